@@ -1,9 +1,11 @@
 /** `quorate import --from`, from a real Valkey into an embedded cluster. */
+import { execFile, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { promisify } from 'node:util';
 import { afterAll, beforeAll, beforeEach, expect, onTestFinished, test, vi } from 'vitest';
 import { secureLocalCluster } from '../../src/kv/config/tls/cert-directory.js';
 import type { EmbeddedCluster } from '../../src/kv/node/embedded/index.js';
@@ -279,7 +281,23 @@ test('fails if it may not see whether fields expire', async () => {
   await expect(readSource({ user: 'blind' })).rejects.toThrow('the source rejected HPTTL: NOPERM');
 });
 
-test('rejects a server in cluster mode', async () => {
+test("the guide's script finds differences, and copies the keys back", async ({ skip }) => {
+  const python = process.env['E2E_PYTHON'] ?? 'python3';
+  skip(spawnSync(python, ['-c', 'import redis']).status !== 0, 'needs the packages of redis/requirements.txt');
+  const guide = readFileSync(join(import.meta.dirname, '../../docs/from-redis.md'), 'utf8');
+  const compare = (...args: string[]) =>
+    promisify(execFile)(python, ['-c', /```python\n([^`]*)/.exec(guide)![1]!, ...args]);
+  await run(source, `SET ${BINARY} ${BINARY} EX 3600`, `HSET h ${BINARY} v`, 'SADD s m', 'SET a 1', 'SET b 1');
+  await importFrom(valkey.url);
+  await run(destination, 'SET a 2', 'EXPIRE b 3600', 'SET extra 1');
+  await expect(compare(valkey.url, cluster.redisUrls[0]!)).rejects.toMatchObject({
+    stdout: expect.stringContaining('6 keys, 3 differ'),
+  });
+  await run(source, 'FLUSHALL');
+  expect((await compare(cluster.redisUrls[0]!, valkey.url, '--copy')).stdout).toBe('6 keys, 0 differ\n');
+});
+
+test('copies from a server in cluster mode only with --from-cluster-node', async () => {
   const bus = String((await freePorts(1))[0]);
   const node = await startValkey([
     '--cluster-enabled',
@@ -290,10 +308,16 @@ test('rejects a server in cluster mode', async () => {
     file('nodes.conf'),
   ]);
   onTestFinished(() => node.close());
-  await run(await RespClient.connect(node.url), 'ACL SETUSER reader on >pw ~* +@read');
+  const primary = await RespClient.connect(node.url);
+  await run(primary, 'ACL SETUSER reader on >pw ~* +@read', 'CLUSTER ADDSLOTSRANGE 0 16383');
   for (const url of [node.url, node.url.replace('//', '//reader:pw@')]) {
     expect(await importFrom(url)).toMatchObject({ exit: 1, err: expect.stringContaining('cluster mode') });
   }
+  await expect.poll(() => primary.call('CLUSTER', 'INFO'), { timeout: 30_000 }).toContain('cluster_state:ok');
+  await run(primary, 'SET a 1 EX 3600', 'HSET b f 2', 'SADD c 3');
+  expect(await importFrom(node.url, ['--from-cluster-node'])).toMatchObject({ exit: 0, out: 'imported 3 keys\n' });
+  expect(await run(destination, 'GET a', 'HGET b f', 'SMEMBERS c')).toEqual(['1', '2', ['3']]);
+  expect(await destination.call('TTL', 'a')).toBeGreaterThan(3_000);
 });
 
 test.each([

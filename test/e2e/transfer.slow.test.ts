@@ -56,6 +56,12 @@ test.each([
   expect(await source.get(key)).not.toBeNull();
 });
 
+test('a dry run names the etcd key whose value is too large', async () => {
+  const kvs = [{ key: btoa('/large'), value: btoa('x'.repeat(2 ** 20 + 1)) }];
+  const { exit, err } = await quorate(primary, 'import --format etcd --dry-run', JSON.stringify({ header: {}, kvs }));
+  expect([exit, err]).toEqual([0, expect.stringContaining('entry 1 ("/large"): the value has 1048577 bytes')]);
+});
+
 test("mirror names the destination's flags if it rejects the token", async () => {
   const { exit, err } = await quorate(primary, `mirror --to ${standby.endpoints} --to-ca ${toStandby.QUORATE_TO_CA}`);
   expect([exit, err]).toEqual([1, expect.stringMatching(/^quorate: destination: .*--to-token-file/)]);

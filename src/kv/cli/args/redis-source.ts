@@ -3,7 +3,7 @@ import { REDIS_DATABASES } from '../../api/redis-keys.js';
 import { readCredentialFile } from '../../config/secret-file.js';
 import type { RedisSource } from '../../tools/import/redis-connection.js';
 import { UsageError } from '../common/errors.js';
-import { timeoutMsOf, valueOption } from './options.js';
+import { booleanOption, timeoutMsOf, valueOption } from './options.js';
 
 const URL_FORM = 'redis[s]://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE]';
 
@@ -13,9 +13,11 @@ export const REDIS_SOURCE_OPTIONS = {
   'from-ca': valueOption('CA certificate file of a rediss:// source'),
   'from-cert': valueOption('Client certificate file for a rediss:// source'),
   'from-key': valueOption('Key file of --from-cert'),
+  'from-cluster-node': booleanOption('The source is a primary of a Redis Cluster: copy its share of the keys'),
 } as const;
 
-type Flags = Readonly<Record<keyof typeof REDIS_SOURCE_OPTIONS, string | undefined> & { timeout: string }>;
+type ValueFlag = Exclude<keyof typeof REDIS_SOURCE_OPTIONS, 'from-cluster-node'>;
+type Flags = Readonly<Record<ValueFlag, string | undefined> & { 'from-cluster-node': boolean; timeout: string }>;
 
 const percentDecoded = (text: string): Buffer =>
   Buffer.from(
@@ -38,7 +40,7 @@ function parseUrl(text: string): URL {
 export function redisSource(flags: Flags, env: NodeJS.ProcessEnv): RedisSource | null {
   const url = flags.from === undefined ? null : parseUrl(flags.from);
   const hasTls = url?.protocol === 'rediss:';
-  const fileOf = (flag: Exclude<keyof Flags, 'timeout'>, isUsed: boolean, needs: string): string | undefined => {
+  const fileOf = (flag: ValueFlag, isUsed: boolean, needs: string): string | undefined => {
     const file = flags[flag];
     if (file !== undefined && !isUsed) throw new UsageError(`--${flag}: requires --from ${needs}`);
     return file === undefined ? undefined : readCredentialFile(`--${flag}`, file);
@@ -49,6 +51,8 @@ export function redisSource(flags: Flags, env: NodeJS.ProcessEnv): RedisSource |
   const separate =
     fileOf('from-password-file', url !== null, 'URL')?.replace(/\r?\n$/, '') ??
     (env['QUORATE_FROM_PASSWORD'] || undefined);
+  const isClusterNode = flags['from-cluster-node'];
+  if (url === null && isClusterNode) throw new UsageError('--from-cluster-node: requires --from URL');
   if (url === null) return null;
   const database = url.pathname.length > 1 ? Number(url.pathname.slice(1)) : null;
   if (database !== null && database >= REDIS_DATABASES) {
@@ -66,6 +70,7 @@ export function redisSource(flags: Flags, env: NodeJS.ProcessEnv): RedisSource |
     user,
     password,
     database,
+    isClusterNode,
     timeoutMs: timeoutMsOf(flags),
   };
 }

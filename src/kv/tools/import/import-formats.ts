@@ -31,6 +31,10 @@ const lineSchema = z.strictObject({
 /** etcd omits empty values. */
 const etcdSchema = z.object({ key: z.string(), value: z.string().default(''), lease: z.unknown().optional() });
 
+/** An expired lease has the TTL -1, and a lease without keys has null. */
+const etcdLeaseSchema = z.object({ ttl: z.int(), keys: z.array(z.string()).nullable() });
+const KEY_BYTES_SHOWN = 100;
+
 function validate<T>(schema: z.ZodType<T>, json: unknown, position: string): T {
   const parsed = schema.safeParse(json);
   if (parsed.success) return parsed.data;
@@ -129,16 +133,50 @@ async function* etcdMembers(input: AsyncIterable<Buffer>): AsyncGenerator<readon
   if (isMalformed || !parser.isEnded) throw new Error(`entry ${entries + 1}: is truncated or not valid JSON`);
 }
 
-/** Reads the output of `etcdctl get --prefix -w json`, which is one JSON document of any size. */
-export async function* readEtcd(input: AsyncIterable<Buffer>, warn: (text: string) => void): AsyncGenerator<InputItem> {
-  let leased = 0;
+/**
+ * Reads the output of `etcdctl lease timetolive --keys -w json`, one lease per line. Returns the remaining milliseconds
+ * by key, in base64.
+ */
+export async function readEtcdTtls(input: AsyncIterable<Buffer>): Promise<Map<string, number>> {
+  const ttls = new Map<string, number>();
+  for await (const [lineNumber, line] of splitLines(input)) {
+    const text = line.toString().trim();
+    if (text === '') continue;
+    const position = `--etcd-leases: ${lineNumber}`;
+    const { ttl, keys } = validate(etcdLeaseSchema, parseJson(text, position), position);
+    // etcd rounds down to seconds, and no key may expire early.
+    if (ttl >= 0) for (const key of keys ?? []) ttls.set(key, (ttl + 1) * 1_000);
+  }
+  return ttls;
+}
+
+/**
+ * Reads the output of `etcdctl get --prefix -w json`, which is one JSON document of any size.
+ * @param ttls the result of `readEtcdTtls`. Without it, keys with a lease do not expire.
+ */
+export async function* readEtcd(
+  input: AsyncIterable<Buffer>,
+  warn: (text: string) => void,
+  ttls?: ReadonlyMap<string, number>,
+): AsyncGenerator<InputItem> {
+  let withoutTtl = 0;
   for await (const [name, json] of etcdMembers(input)) {
     if (name === 'more' && json === true) warn('etcd had more keys than this input holds; run etcdctl without --limit');
     if (typeof name !== 'number') continue;
     const position = `entry ${name + 1}`;
     const { key, value, lease } = validate(etcdSchema, json, position);
-    if (lease) leased++;
-    yield itemOf({ key, key_encoding: 'base64', value, encoding: 'base64' }, position);
+    const ttlMs = lease ? ttls?.get(key) : null;
+    if (ttlMs === undefined) withoutTtl++;
+    if (ttlMs === undefined && ttls !== undefined) continue;
+    // The whole input is one line, in which nobody could find an entry by its number.
+    const shown = Buffer.from(key, 'base64').toString('utf8', 0, KEY_BYTES_SHOWN);
+    const fields = { key, key_encoding: 'base64', value, encoding: 'base64', expires_in: ttlMs } as const;
+    yield itemOf(fields, shown === '' ? position : `${position} (${JSON.stringify(shown)})`);
   }
-  if (leased > 0) warn(`keys with an etcd lease do not expire, because the input has no TTLs (${leased} found)`);
+  if (withoutTtl === 0) return;
+  warn(
+    ttls === undefined
+      ? `keys with an etcd lease do not expire, because the input has no TTLs (${withoutTtl} found); add --etcd-leases`
+      : `keys whose lease has ended, or was listed without --keys, are not imported (${withoutTtl} found)`,
+  );
 }

@@ -11,6 +11,8 @@ export interface RedisSource {
   readonly password: Buffer | null;
   /** Null for all databases. */
   readonly database: number | null;
+  /** The user knows that the source has only a share of the keys. */
+  readonly isClusterNode?: boolean;
   /** How long the source may take to accept the connection, and be silent while a reply is due. */
   readonly timeoutMs: number;
 }

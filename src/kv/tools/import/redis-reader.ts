@@ -68,6 +68,7 @@ export class RedisReader {
   readonly #skipped: SkippedKeys;
   readonly #clock: SourceClock;
   #hasFieldExpiry = false;
+  #isClusterNode = false;
   #database = 0;
   /** The keys of the current attempt that need another. */
   #changed: Buffer[] = [];
@@ -80,7 +81,8 @@ export class RedisReader {
   }
 
   /** Yields the keys of one database or, given null, of all. Like SCAN, it may yield a key twice. */
-  async *read(only: number | null, warn: (text: string) => void): AsyncGenerator<InputItem> {
+  async *read(only: number | null, warn: (text: string) => void, isClusterNode = false): AsyncGenerator<InputItem> {
+    this.#isClusterNode = isClusterNode;
     const info = await this.#describeServer();
     await this.#clock.synchronize();
     // A missing permission does not count as a missing command, or fields that should expire would become permanent.
@@ -104,14 +106,18 @@ export class RedisReader {
     }
   }
 
-  /** Returns the text of INFO, or null if that is not permitted. Throws unless the server has all keys itself. */
+  /** Returns the text of INFO, or null if that is not permitted. Throws if the server unexpectedly lacks some keys. */
   async #describeServer(): Promise<string | null> {
     const info = await this.#source.attempt(['INFO']);
     // Every user may send HELLO.
     const description = String(info instanceof Error ? await this.#source.attempt(['HELLO', 2]) : info);
     const mode = /mode[:,](cluster|sentinel)\b/.exec(description)?.[1];
-    if (mode !== undefined)
-      throw new Error(`the source runs in ${mode} mode; only a standalone server can be imported`);
+    if (mode === 'sentinel')
+      throw new Error('the source runs in sentinel mode; import from the primary that it monitors');
+    if (mode === 'cluster' && !this.#isClusterNode)
+      throw new Error('the source runs in cluster mode; import from each primary in turn, with --from-cluster-node');
+    if (mode === 'cluster' && /role[:,](slave|replica)\b/.test(description))
+      throw new Error('the source is a replica in cluster mode; import from its primary');
     return info instanceof Error ? null : description;
   }
 
@@ -119,7 +125,7 @@ export class RedisReader {
   async #select(database: number, isRequired: boolean): Promise<boolean> {
     if (database === this.#database) return true;
     const reply = await this.#source.attempt(['SELECT', database]);
-    if (!isRequired && reply instanceof Error && reply.message.includes('out of range')) return false;
+    if (!isRequired && reply instanceof Error && /out of range|in cluster mode/.test(reply.message)) return false;
     accepted([`SELECT ${database}`], reply);
     this.#database = database;
     return true;
@@ -136,7 +142,9 @@ export class RedisReader {
       }
       const fitting = found.filter(({ key, bytes }) => this.#fits(key, bytes));
       for (const run of runsOf(fitting, BLOCK.keys, BLOCK.bytes, ({ bytes }) => bytes)) {
-        yield* await this.#readBlock(run, attempt === ATTEMPTS_MAX);
+        // In cluster mode, the keys of a block must be in one slot.
+        const blocks = this.#isClusterNode ? run.map((each) => [each]) : [run];
+        yield* (await Promise.all(blocks.map((block) => this.#readBlock(block, attempt === ATTEMPTS_MAX)))).flat();
       }
       keys = this.#changed;
     }

@@ -22,6 +22,8 @@ export class SourceClock {
   #hasTime = false;
   #offsetMs = 0;
   #measuredAtMs = 0;
+  /** Concurrent reads share one measurement. */
+  #measuring: Promise<void> | null = null;
 
   constructor(source: RedisConnection, destinationNowMs: () => Promise<number>) {
     this.#source = source;
@@ -51,7 +53,12 @@ export class SourceClock {
   async readAtomically(commands: readonly RedisCommand[]): Promise<{ replies: RedisReply[]; atMs: number }> {
     const replies = await this.#source.atomically(this.#hasTime ? [TIME, ...commands] : commands);
     const sourceMs = this.#hasTime ? unixMsOf(replies.shift()) : Date.now();
-    if (Math.abs(sourceMs - this.#measuredAtMs) > OFFSET_AGE_MS) await this.synchronize();
+    if (Math.abs(sourceMs - this.#measuredAtMs) > OFFSET_AGE_MS) {
+      this.#measuring ??= this.synchronize().finally(() => {
+        this.#measuring = null;
+      });
+      await this.#measuring;
+    }
     return { replies, atMs: sourceMs + this.#offsetMs };
   }
 

@@ -1,7 +1,7 @@
 /** Parsing of import input, split into chunks of one byte. */
 import { Readable } from 'node:stream';
 import { describe, expect, it } from 'vitest';
-import { readEtcd, readJsonLines } from '../../../../src/kv/tools/import/import-formats.js';
+import { readEtcd, readEtcdTtls, readJsonLines } from '../../../../src/kv/tools/import/import-formats.js';
 
 const bytesOf = (text: string | Buffer) => Readable.from([...Buffer.from(text)].map((byte) => Buffer.of(byte)));
 
@@ -53,6 +53,20 @@ describe('etcd output', () => {
     const items = await read(`{${HEADER},"kvs":${kvs},"more":true,"count":3}\n`, warnings);
     expect(items.map(({ key, value }) => `${key}=${value}`)).toEqual(['a=1', 'b=']);
     expect(warnings).toEqual([expect.stringContaining('--limit'), expect.stringContaining('lease')]);
+  });
+
+  it('gives keys the remaining TTLs of their leases, and skips those whose lease has ended', async () => {
+    const leases = '{"ttl":59,"keys":["YQ==","Yg=="]}\n{"ttl":9,"keys":null}\n{"ttl":-1,"keys":["Yw=="]}\n';
+    const kvs = '[{"key":"YQ==","lease":7},{"key":"Yg=="},{"key":"Yw==","lease":8}]';
+    const warnings: string[] = [];
+    const ttls = await readEtcdTtls(bytesOf(leases));
+    const items = readEtcd(bytesOf(`{${HEADER},"kvs":${kvs}}`), (warning) => warnings.push(warning), ttls);
+    expect(await Readable.from(items).toArray()).toMatchObject([
+      { position: 'entry 1 ("a")', expiresInMs: 60_000 },
+      { position: 'entry 2 ("b")', expiresInMs: null },
+    ]);
+    expect(warnings).toEqual([expect.stringContaining('not imported (1 found)')]);
+    await expect(readEtcdTtls(bytesOf('found 2 leases'))).rejects.toThrow('--etcd-leases: line 1: is not valid JSON');
   });
 
   it('accepts a result without keys', async () => {

@@ -8,7 +8,7 @@ import type { InputItem } from '../../../tools/import/import-formats.js';
 import type { RedisSource } from '../../../tools/import/redis-connection.js';
 import type { Destination } from '../../../tools/import/redis-reader.js';
 import { SkippedKeys } from '../../../tools/import/skipped-keys.js';
-import { booleanOption, type GlobalOptions } from '../../args/options.js';
+import { booleanOption, type GlobalOptions, valueOption } from '../../args/options.js';
 import { REDIS_SOURCE_OPTIONS, redisSource } from '../../args/redis-source.js';
 import { reworded, UsageError } from '../../common/errors.js';
 import { print, warn } from '../../common/output.js';
@@ -48,9 +48,18 @@ async function store(client: QuorateClient, items: AsyncIterable<InputItem>): Pr
   }
 }
 
+const OVERSIZED_SHOWN = 10;
+
+/** The dry run. It only warns about large values, because the cluster may have a higher limit. */
 async function count(items: AsyncIterable<InputItem>): Promise<number> {
   let total = 0;
-  for await (const _ of items) total++;
+  let oversized = 0;
+  for await (const { value, position } of items) {
+    total++;
+    if (value.length > VALUE_BYTES_DEFAULT && ++oversized <= OVERSIZED_SHOWN)
+      warn(`${position}: the value has ${value.length} bytes, more than the default limits.value_bytes`);
+  }
+  if (oversized > OVERSIZED_SHOWN) warn(`${oversized} values in all exceed the default limits.value_bytes`);
   return total;
 }
 
@@ -71,7 +80,9 @@ async function importRedis(globals: GlobalOptions, source: RedisSource, dryRun: 
   const connection = await RedisConnection.open(source);
   const copy = async (destination: Destination, consume: typeof count): Promise<void> => {
     const skipped = new SkippedKeys();
-    const keys = await consume(new RedisReader(connection, destination, skipped).read(source.database, warn));
+    const keys = await consume(
+      new RedisReader(connection, destination, skipped).read(source.database, warn, source.isClusterNode),
+    );
     const { fields, lines } = skippedReport(skipped.groups, destination.valueBytes);
     await print(globals.output, { keys, dry_run: dryRun, ...fields }, () =>
       [summaryOf(keys, dryRun), ...lines].join('\n'),
@@ -94,12 +105,17 @@ export const importCommand = (yargs: Argv<GlobalOptions>) =>
       command
         .positional('file', { type: 'string', describe: 'Input file (default: stdin)' })
         .option('format', { choices: ['jsonl', 'etcd'], default: 'jsonl', requiresArg: true, describe: 'Input format' })
+        .option(
+          'etcd-leases',
+          valueOption("File with the output of 'etcdctl lease timetolive --keys -w json', for TTLs"),
+        )
         .options(REDIS_SOURCE_OPTIONS)
         .option('dry-run', booleanOption('Only check the input'))
         .example(`etcdctl get --prefix '' -w json | $0 import --format etcd`, 'Copy all keys from etcd')
         .example('$0 import --from redis://127.0.0.1:6379', 'Copy strings, hashes and sets from Redis'),
     async (args) => {
-      const { dryRun, format } = args;
+      const { dryRun, format, etcdLeases } = args;
+      if (etcdLeases !== undefined && format !== 'etcd') throw new UsageError('--etcd-leases: requires --format etcd');
       // The error for a missing file would quote the password.
       if (/^rediss?:\/\//i.test(args.file ?? ''))
         throw new UsageError('to import from Redis, put --from before the URL');
@@ -109,9 +125,10 @@ export const importCommand = (yargs: Argv<GlobalOptions>) =>
           throw new UsageError('--from: cannot be combined with a file or --format');
         return importRedis(args, source, dryRun);
       }
-      const { readEtcd, readJsonLines } = await import('../../../tools/import/import-formats.js');
+      const { readEtcd, readEtcdTtls, readJsonLines } = await import('../../../tools/import/import-formats.js');
+      const ttls = etcdLeases === undefined ? undefined : await readEtcdTtls(await openInput(etcdLeases));
       const input = await openInput(args.file);
-      const items = format === 'etcd' ? readEtcd(input, warn) : readJsonLines(input, warn);
+      const items = format === 'etcd' ? readEtcd(input, warn, ttls) : readJsonLines(input, warn);
       const keys = await (dryRun ? count(items) : withClient(args, (client) => store(client, items)));
       await print(args.output, { keys, dry_run: dryRun }, () => summaryOf(keys, dryRun));
     },
