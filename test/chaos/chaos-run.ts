@@ -196,7 +196,8 @@ class ChaosRun {
     if (testbed === null) {
       const endpoints = (): readonly string[] => this.#endpoints;
       this.#findings.push(...(await changeLeaders({ endpoints, monitor, journal, random, signal })));
-      this.#checks.set('members', PASSED);
+      const hasRun = journal.faults.some(({ lane }) => lane === 'members');
+      this.#checks.set('members', hasRun ? PASSED : notRun('no leader transfer was attempted'));
       return;
     }
     const { replicas } = this.#options;

@@ -67,10 +67,14 @@ export interface Recovery {
   readonly isComplete: boolean;
 }
 
+const outlasts = ({ fromMs, toMs }: Gap, { lane, healedMs }: FaultSpan): boolean =>
+  lane === 'faults' && healedMs !== null && fromMs <= healedMs && healedMs < toMs;
+
 /** Returns null for a reshard or membership operation, which is not healed. */
-export function recoveryOf({ lane, healedMs }: FaultSpan, outages: readonly Gap[]): Recovery | null {
+export function recoveryOf(fault: FaultSpan, outages: readonly Gap[]): Recovery | null {
+  const { lane, healedMs } = fault;
   if (lane !== 'faults' || healedMs === null) return null;
-  const ongoing = outages.filter(({ fromMs, toMs }) => fromMs <= healedMs && healedMs < toMs);
+  const ongoing = outages.filter((gap) => outlasts(gap, fault));
   return {
     durationMs: largest(ongoing.map(({ toMs }) => toMs - healedMs)),
     isComplete: !ongoing.some(({ isOpen }) => isOpen),
@@ -113,12 +117,13 @@ function causeOf(gap: Gap, spans: readonly FaultSpan[]): FaultSpan | undefined {
 
 export const lengthOf = (gap: Gap | null | undefined): number => (gap ? gap.toMs - gap.fromMs : 0);
 
-/** Returns the longest gap that each span caused. `spans` must be in the order in which they began. */
+/** Returns the longest gap that each span caused or prolonged. `spans` must be in the order in which they began. */
 export function longestGapsByCause(spans: readonly FaultSpan[], gaps: readonly Gap[]): Map<FaultSpan, Gap> {
   const longest = new Map<FaultSpan, Gap>();
   for (const gap of gaps) {
     const cause = causeOf(gap, spans);
-    if (cause !== undefined && lengthOf(gap) > lengthOf(longest.get(cause))) longest.set(cause, gap);
+    for (const span of spans.filter((each) => each === cause || outlasts(gap, each)))
+      if (lengthOf(gap) > lengthOf(longest.get(span))) longest.set(span, gap);
   }
   return longest;
 }

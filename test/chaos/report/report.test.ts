@@ -53,7 +53,7 @@ it.each([
 
 it('counts an outage that an earlier fault began towards the recovery of a later one', () => {
   const { json } = render(20_000, { faults: [KILL, { ...KILL, beganMs: 16_000, healedMs: 18_000 }] });
-  expect(json.faults).toMatchObject([{ recovered_ms: 15_000 }, { recovered_ms: 2_000 }]);
+  expect(json.faults).toMatchObject([{ recovered_ms: 15_000 }, { recovered_ms: 2_000, outage_ms: 18_000 }]);
 });
 
 it('does not wait for the recovery of a shard that was merged into another', () => {
