@@ -132,6 +132,20 @@ it('lets a node join, and rejects its certificate once it is removed', { timeout
   expect(await (await openPeer('n5')).discover(seed)).toMatchObject({ node: 'n1' });
 });
 
+it('warns at the start and on each reload until its certificate has its address', { timeout: TEST_MS }, async () => {
+  const environment = { QUORATE_ADVERTISE_HTTP: '127.0.0.2:7001' };
+  cluster = await LocalCluster.start({ secure: true, nodes: 2, launch: (id) => (id === 'n2' ? { environment } : {}) });
+  const node = cluster.node('n2');
+  const warnings = () => timesLogged(node, 'the certificate lacks 127.0.0.2');
+  expect(warnings()).toBe(1);
+  await certs('create', '--renew');
+  await until('a second warning', WAIT_MS, async () => warnings() === 2);
+  await quorate(.../'quorate (certs create .*?)'/.exec(cluster.logOf(node))![1]!.split(' '), '--dir', file(''));
+  await until('another reload', WAIT_MS, async () => timesLogged(node, 'certificates reloaded') === 2);
+  expect(await quorate('events', '--level=warn')).toContain('the certificate lacks 127.0.0.2');
+  expect([warnings(), timesLogged(cluster.node('n1'), 'the certificate lacks')]).toEqual([2, 0]);
+});
+
 it('keeps its certificate when the key is wrong, and does not start with that key', { timeout: TEST_MS }, async () => {
   cluster = await LocalCluster.start({ secure: true, nodes: 2 });
   const node = cluster.node('n1');

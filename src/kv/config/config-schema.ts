@@ -4,7 +4,7 @@
  */
 
 import * as z from 'zod';
-import { isLoopback, parseAddress } from '../../raft/transport/address.js';
+import { isLoopback, isWildcard, parseAddress } from '../../raft/transport/address.js';
 import { bytesOfSize } from '../api/byte-size.js';
 import {
   CLUSTER_REPLICAS_MAX,
@@ -188,11 +188,6 @@ export function describeIssue(issue: z.core.$ZodIssue): string {
   }
 }
 
-const isWildcard = (text: string): boolean => {
-  const host = parseAddress(text)?.host;
-  return host === '0.0.0.0' || host === '::';
-};
-
 /** Returns the effective `bootstrap` section. With `join`, one without nodes is ignored, so nodes can share a file. */
 export function bootstrapOf(config: CheckedConfig): CheckedConfig['bootstrap'] {
   const { bootstrap, join } = config;
@@ -266,9 +261,9 @@ export function checkCombinations(
   if (listen.http === listen.peer) return `listen.peer: is the same address as listen.http (${listen.http})`;
   if (listen.redis === listen.http || listen.redis === listen.peer)
     return `listen.redis: is the same address as another listener (${listen.redis})`;
-  if (isWildcard(advertise.http))
+  if (isWildcard(parseAddress(advertise.http)!.host))
     return `advertise.http: must be an address that clients can reach, not ${advertise.http}`;
-  if (isWildcard(advertise.peer))
+  if (isWildcard(parseAddress(advertise.peer)!.host))
     return `advertise.peer: must be an address that nodes can reach, not ${advertise.peer}`;
   return checkJoin(config) ?? checkBootstrap(config) ?? checkExposure(config, listen);
 }

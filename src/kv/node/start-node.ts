@@ -16,6 +16,7 @@ import { containerBytes, readResources } from '../config/resources/process-limit
 import { checkNewNodeFits, checkReplicasCanOpen } from '../config/resources/startup-checks.js';
 import { Usage } from '../config/resources/usage.js';
 import { CredentialStore } from '../config/tls/credential-store.js';
+import { uncoveredAddresses } from '../config/tls/uncovered-addresses.js';
 import { openLevelEngines, writeBufferBytesFor } from '../storage/engine/index.js';
 import { createStdoutLogger, type NodeLogger, withInfoLevel } from '../telemetry/logger.js';
 import { memoryMetrics } from '../telemetry/metrics/memory.js';
@@ -228,9 +229,17 @@ async function openNode(
     options.http === false
       ? null
       : await listenClients({ ...listening, tracer: tracing?.tracer, certificate: tls?.current.api });
+  const checkAddresses = (): void => {
+    if (tls === null || clients === null) return;
+    for (const text of uncoveredAddresses(config, tls.current.api.cert)) {
+      event('warn', text, { event: 'certificate_lacks_address' });
+    }
+  };
+  checkAddresses();
   const reloading = tls?.watch(systemClock, event, ({ peer, api }) => {
     transport.setTls(peer);
     clients?.setCertificate(api);
+    checkAddresses();
   });
   lifecycle.onStop(() => reloading?.cancel());
   if (tls !== null) telemetry.register(tlsMetrics(tls));

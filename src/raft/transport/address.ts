@@ -17,3 +17,6 @@ export function parseAddress(address: string): HostPort | null {
 
 export const isLoopback = (host: string): boolean =>
   /^(?:localhost|[0:]+:0*1|(?:::ffff:)?127(?:\.\d+){3})$/i.test(host);
+
+/** True for a host that stands for all interfaces. */
+export const isWildcard = (host: string): boolean => host === '0.0.0.0' || host === '::';
