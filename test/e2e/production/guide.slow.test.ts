@@ -44,7 +44,7 @@ const CHECKS = {
   status: 'retry quorate status --strict -o json',
 };
 
-it('the production guide ends in a healthy cluster and a restored backup', { timeout: 180_000 }, async ({ skip }) => {
+it('the production guide ends in a healthy cluster and a restored backup', { timeout: 180_000 }, async ({ skip, signal }) => {
   skip(!succeeds('unshare --net ip link add lan type bridge'), 'needs root and iproute2');
   skip(!succeeds('type curl setpriv promtool && id prometheus'), "needs curl, setpriv and Debian's Prometheus");
   const project = new Project();
@@ -57,7 +57,7 @@ it('the production guide ends in a healthy cluster and a restored backup', { tim
   writeFileSync(project.path('guide.sh'), scripts.map((script) => `${script}\nprintf '\\0'\n`).join(''));
 
   const isolated = ['--pid', '--mount-proc', '--kill-child', join(import.meta.dirname, 'machines.sh')];
-  const { stdout } = await promisify(execFile)('unshare', [...isolated, project.path(), process.execPath]).catch(
+  const { stdout } = await promisify(execFile)('unshare', [...isolated, project.path(), process.execPath], { signal, killSignal: 'SIGKILL' }).catch(
     (error) => expect.fail(error.message + error.stdout),
   );
 
@@ -65,7 +65,7 @@ it('the production guide ends in a healthy cluster and a restored backup', { tim
   for (const [i, { script, expected }] of steps.entries()) {
     for (const text of expected) expect(outputs[i], script).toContain(text);
   }
-  expect(steps.find(({ script }) => script.includes('quorate restore'))?.expected).toEqual(['hello']);
+  expect(steps.find(({ script }) => script.includes('quorate restore'))?.expected).toEqual(['restored 1 key']);
   const outputOf = (check: keyof typeof CHECKS): string => outputs[scripts.indexOf(CHECKS[check])]!;
   expect(outputOf('retention')).toMatch(/^20200102T020000Z\n(\d{8}T\d{6}Z\n){2}notes\n$/);
   expect(outputOf('withoutKey')).toContain('encrypted');

@@ -39,4 +39,4 @@ for i in 1 2 3; do
 done
 cp -r "$1/release" "$MACHINES/$ADMIN/root/quorate"
 cp "$1/guide.sh" "$MACHINES/"
-on $ADMIN "timeout 170 bash -eo pipefail $MACHINES/guide.sh"
+on $ADMIN "timeout 150 bash -eo pipefail $MACHINES/guide.sh"
