@@ -44,7 +44,10 @@ const CHECKS = {
   status: 'retry quorate status --strict -o json',
 };
 
-it('the production guide ends in a healthy cluster and a restored backup', { timeout: 180_000 }, async ({ skip, signal }) => {
+it('the production guide ends in a healthy cluster and a restored backup', { timeout: 180_000 }, async ({
+  skip,
+  signal,
+}) => {
   skip(!succeeds('unshare --net ip link add lan type bridge'), 'needs root and iproute2');
   skip(!succeeds('type curl setpriv promtool && id prometheus'), "needs curl, setpriv and Debian's Prometheus");
   const project = new Project();
@@ -57,9 +60,10 @@ it('the production guide ends in a healthy cluster and a restored backup', { tim
   writeFileSync(project.path('guide.sh'), scripts.map((script) => `${script}\nprintf '\\0'\n`).join(''));
 
   const isolated = ['--pid', '--mount-proc', '--kill-child', join(import.meta.dirname, 'machines.sh')];
-  const { stdout } = await promisify(execFile)('unshare', [...isolated, project.path(), process.execPath], { signal, killSignal: 'SIGKILL' }).catch(
-    (error) => expect.fail(error.message + error.stdout),
-  );
+  const { stdout } = await promisify(execFile)('unshare', [...isolated, project.path(), process.execPath], {
+    signal,
+    killSignal: 'SIGKILL',
+  }).catch((error) => expect.fail(error.message + error.stdout));
 
   const outputs = stdout.split('\0');
   for (const [i, { script, expected }] of steps.entries()) {
