@@ -33,7 +33,7 @@ test('has checksums, one version, and nothing to build', async () => {
   expect(parse(read('deploy/helm/Chart.yaml'))).toMatchObject({ version, appVersion: version });
   expect(read('CHANGELOG.md')).toContain(`\n## ${version} - `);
   expect(JSON.parse(read('package.json'))).not.toHaveProperty('scripts');
-  expect(readdirSync(join(DIST, '../deploy'))).toEqual(expect.arrayContaining(['quorate.service', 'monitoring']));
+  expect(readdirSync(join(DIST, '../deploy'))).toEqual(expect.arrayContaining(['quorate@.service', 'monitoring']));
 });
 
 test('runs nodes with their console and Lua engine, and the CLI', async () => {
