@@ -29,3 +29,30 @@ it.each([
     [],
   );
 });
+
+/** Returns the anchors that GitHub gives a document's headings. */
+function anchorsOf(file: string): string[] {
+  const prose = readFileSync(join(ROOT, file), 'utf8').replaceAll(/^```.*?^```/gms, '');
+  return (prose.match(/(?<=^#+ ).*/gm) ?? []).map((heading) =>
+    heading
+      .toLowerCase()
+      .replaceAll(/[^\p{L}\d _-]/gu, '')
+      .replaceAll(' ', '-'),
+  );
+}
+
+it('has every heading that a link points to', () => {
+  const links = files
+    .filter((file) => file.endsWith('.md'))
+    .flatMap((file) =>
+      [...readFileSync(join(ROOT, file), 'utf8').matchAll(/\]\(([\w./-]+\.md)?#([^)]+)\)/g)].map(
+        ([, path, anchor]) => ({
+          file,
+          target: path === undefined ? file : join(dirname(file), path),
+          anchor: anchor!,
+        }),
+      ),
+    );
+  expect(links).not.toEqual([]);
+  expect(links.filter(({ target, anchor }) => !anchorsOf(target).includes(anchor))).toEqual([]);
+});
