@@ -233,7 +233,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/core/reads.ts',
     find: 'core.leading?.isQuorumWith(from) &&',
     replace: 'core.leading !== null &&',
-    seed: 1,
+    seed: 2,
   },
   {
     name: 'read-before-apply',
