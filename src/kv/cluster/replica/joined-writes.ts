@@ -4,11 +4,12 @@
  * A small request can name a thousand of the largest values, which take seconds to read and rewrite. Such a batch is
  * proposed in steps, each after the last has been applied, so that other requests wait for one step at most.
  */
-import type { Clock, ProposalWaiter, Replica } from '../../../raft/index.js';
+import type { Clock, ProposalRejection, ProposalWaiter, Replica } from '../../../raft/index.js';
 import { BATCH_OPS_MAX } from '../../api/cluster-limits.js';
 import { BATCH_STORED_BYTES_MAX, joinWrites, type KvResult } from '../../storage/store/index.js';
 import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
-import type { Rejection } from './local-executor.js';
+
+export type WriteRejection = ProposalRejection | 'clock_unsynced';
 
 /** A write that has passed the leader's checks. */
 export interface AdmittedWrite {
@@ -16,13 +17,13 @@ export interface AdmittedWrite {
   readonly command: Buffer;
   /** An estimate of the record that it replaces. */
   readonly storedBytes: number;
-  readonly waiter: Omit<ProposalWaiter, 'rejected'> & { rejected(reason: Rejection): void };
+  readonly waiter: Omit<ProposalWaiter, 'rejected'> & { rejected(reason: WriteRejection): void };
 }
 
 export interface StepProposer {
   readonly clock: Pick<Clock, 'wallMs'>;
   /** Repeats the checks of a write that has waited. Returns null if it may still be proposed. */
-  recheck(replica: Replica, command: Buffer): Rejection | null;
+  recheck(replica: Replica, command: Buffer): WriteRejection | null;
   /** Timestamps and proposes an entry. */
   append(replica: Replica, entry: Buffer, waiter: ProposalWaiter): void;
 }

@@ -4,7 +4,7 @@
  * to Raft unwrapped, which saves an allocation per request; the waiter calls back `recordWrite` or `lookup`.
  */
 
-import type { Clock, GroupId, ProposalRejection, ProposalWaiter, ReadWaiter, Replica } from '../../../raft/index.js';
+import type { Clock, GroupId, ProposalWaiter, ReadWaiter, Replica } from '../../../raft/index.js';
 import type { Span } from '../../api/tracing.js';
 import {
   addsData,
@@ -26,7 +26,7 @@ import {
 import type { DiskSpaceGuard } from '../map/disk-space-guard.js';
 import type { ProposalClock } from '../map/proposal-clock.js';
 import { withCommitSpan } from './commit-span.js';
-import { type AdmittedWrite, proposeJoined, type StepProposer } from './joined-writes.js';
+import { type AdmittedWrite, proposeJoined, type StepProposer, type WriteRejection } from './joined-writes.js';
 import type { LockQueues } from './lock-queue.js';
 import { awaitUnlock } from './locked-reads.js';
 import { hasReached } from './session-position.js';
@@ -37,7 +37,7 @@ import type { WriteHolds } from './write-holds.js';
 const LOADING_READS_MAX = 65_536;
 
 /** Why a request was not executed. A rejected write was certainly not applied. */
-export type Rejection = ProposalRejection | 'no_replica' | 'too_stale' | 'clock_unsynced' | 'locked';
+export type Rejection = WriteRejection | 'no_replica' | 'too_stale' | 'locked';
 
 export interface KeyWriteWaiter extends ProposalWaiter {
   /** Set if the write is traced. */
@@ -177,7 +177,7 @@ export class LocalExecutor {
     }
   }
 
-  #check(replica: Replica, command: Buffer): Rejection | null {
+  #check(replica: Replica, command: Buffer): WriteRejection | null {
     const { diskGuard, proposalClockOf } = this.#options;
     if (!replica.isLeader) return 'not_leader';
     const machine = kvMachineOf(replica);
