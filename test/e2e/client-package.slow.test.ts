@@ -103,7 +103,7 @@ test.each(['app.mjs', 'app.cjs', '--no-experimental-require-module app.cjs'])('r
 test.each([
   ['without @types/node', '--module node16 typed.mts typed.cts'],
   ['with @types/node', `--module node16 --lib es2022 ${NODE_TYPES} typed.mts typed.cts buffer.mts`],
-  ['for a bundler', '--module preserve typed.mts'],
+  ['for a bundler', '--module preserve --lib es2020,dom typed.mts'],
 ])('has types %s', async (_, flags) => {
   expect(await typeCheck(`--skipLibCheck false ${flags}`)).toBe('');
 });

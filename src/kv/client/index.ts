@@ -1,4 +1,5 @@
 /** Package entry point: the TypeScript client. See docs/client.md. */
+/// <reference lib="es2022" preserve="true" />
 /// <reference lib="esnext.disposable" preserve="true" />
 
 export type { Access, Grant, Limits } from '../api/access.js';
