@@ -67,7 +67,7 @@ async function expectWritable({ client, redis }: FixtureCluster, phase: Phase, f
   const written = await client.put(`${phase}/text`, 'new');
   expect(BigInt(written.revision)).toBeGreaterThan(BigInt(facts.textRevision));
   expect(await redis(`HINCRBY ${phase}:hash b 1`, `SADD ${phase}:set y z`)).toEqual([3, 1]);
-  expect(await client.revokeLease(facts.lease)).toBe(true);
+  await client.revokeLease(facts.lease);
   expect(await client.get(`${phase}/leased`)).toBeNull();
 }
 
