@@ -12,7 +12,7 @@ import { ConsoleTab } from './support/console-tab.js';
 import { startCluster } from './support/embedded.js';
 import { LocalCluster } from './support/local-cluster.js';
 
-const PAGES = ['Overview', 'Keys', 'Nodes', 'Shards', 'Resharding', 'Hot spots', 'Events'];
+const PAGES = ['Overview', 'Keys', 'Nodes', 'Shards', 'Resharding', 'Hot spots', 'Events', 'Roles and tokens'];
 
 describe.skipIf(!HAS_CHROMIUM)('the web console', { timeout: 120_000 }, () => {
   let cluster: LocalCluster;
@@ -217,7 +217,9 @@ describe.skipIf(!HAS_CHROMIUM)('the web console', { timeout: 120_000 }, () => {
   it('offers a monitor token no keys and no actions', async () => {
     await visit('keys', (await client.createToken({ name: 'monitor', roles: ['monitor'] })).token);
     await tab.sees('may not read the keys');
-    expect(await navigation()).toEqual(PAGES.filter((name) => name !== 'Keys'));
+    expect(await navigation()).toEqual(PAGES.filter((name) => name !== 'Keys' && name !== 'Roles and tokens'));
+    await tab.page.goto('/ui/#/access');
+    await tab.sees('it needs the admin role');
     for (const [page, text] of Object.entries({
       Nodes: 'Certificate expires',
       Resharding: 'No plans',
@@ -227,6 +229,72 @@ describe.skipIf(!HAS_CHROMIUM)('the web console', { timeout: 120_000 }, () => {
       await tab.sees(text);
       expect(await tab.page.getByRole('button', { name: /Drain|Transfer|Preview/ }).count()).toBe(0);
     }
+  });
+
+  it('manages roles and tokens, and warns before the own token is revoked', async () => {
+    await tab.page.context().grantPermissions(['clipboard-read', 'clipboard-write']);
+    await visit('access');
+    const inRow = (row: RegExp, name: string) => tab.page.getByRole('row', { name: row }).getByRole('button', { name });
+    await tab.press('New role', 'Add grant');
+    const fields = { Name: 'admin', 'Prefix 1': 'shop/', 'Prefix 2': '\\xff', 'In flight (MiB)': '0.5', Watches: '0' };
+    for (const [label, text] of Object.entries(fields)) await tab.labelled(label).fill(text);
+    await tab.labelled('Access 1').selectOption('readwrite');
+    await tab.press('Create role');
+    await tab.sees('The role admin already exists');
+    await expectAccessible();
+    await tab.labelled('Name').fill('shop');
+    await tab.press('Create role');
+    await inRow(/^shop/, 'Edit').click();
+    await tab.labelled('Requests per second').fill('500');
+    await tab.press('Save role');
+    await tab.sees('500 requests/s, 512 KiB in flight, 0 watches');
+    expect((await client.role('shop')).grants).toEqual([
+      { prefix: 'shop/', access: 'readwrite' },
+      { prefix: '/w==', prefix_encoding: 'base64', access: 'read' },
+    ]);
+
+    await inRow(/^shop/, 'Edit').click();
+    await client.putRole('shop', []);
+    await tab.press('Save role');
+    await tab.sees('The role has changed meanwhile');
+    await tab.press('Back', 'New token');
+    await tab.labelled('Name').fill('operator');
+    for (const name of ['admin', 'shop']) await tab.page.getByRole('checkbox', { name }).check();
+    await tab.labelled('Expires after').fill('90d');
+    await tab.press('Create token', 'Copy');
+    await tab.sees('Copied');
+    await expectAccessible();
+    const secret = await tab.page.evaluate<string>('navigator.clipboard.readText()');
+    await tab.press('Done');
+    await tab.labelled('Secret').waitFor({ state: 'detached' });
+
+    await tab.press('Log out');
+    await tab.logIn(secret);
+    await tab.sees('in 90d');
+    await inRow(/^shop/, 'Delete').click();
+    await tab.sees('1 token: operator. You are logged in with one of them');
+    await tab.press('Delete role');
+    await inRow(/^shop/, 'Delete').waitFor({ state: 'detached' });
+    await inRow(/^operator/, 'Revoke').click();
+    await tab.sees('You will be locked out');
+    await tab.sees('the last admin token');
+    expect(tab.errors).toEqual([]);
+    provoked = /401/;
+    await tab.press('Revoke and log out');
+    await tab.sees('expired or was revoked');
+  });
+
+  it("shows each node's resources, and marks bad values and old versions", async () => {
+    await visit('nodes');
+    const resources = tab.labelled('Resources');
+    const figures = /^n2 .*\d+\.\d+\.\d+ up .*\d% event loop .* MiB of .* p99 .*(in sync|ahead|behind)$/;
+    await resources.getByRole('row', { name: figures }).waitFor();
+    const stats = await client.stats();
+    const nodes = stats.nodes.with(1, { ...stats.nodes[1]!, version: '0.0.9', clock_offset_ms: -3_000 });
+    await tab.page.route('**/v1/cluster/stats*', (route) => route.fulfill({ json: { ...stats, nodes } }));
+    await tab.sees('different versions: 0.0.9 on n2');
+    await resources.getByRole('row', { name: /^n2 Warning: 0\.0\.9 .* Critical: 3 s behind$/ }).waitFor();
+    await expectAccessible();
   });
 
   it('previews and runs a reshard from 2 to 4, then shows its receipts and the earlier map', async () => {
@@ -296,7 +364,7 @@ describe.skipIf(!HAS_CHROMIUM)('the web console', { timeout: 120_000 }, () => {
     // The focus is back on the button that opened the dialog.
     await tab.page.keyboard.press('Enter');
     await tab.press('Drain node');
-    await tab.link('n4').waitFor({ state: 'detached' });
+    await tab.link('n4').first().waitFor({ state: 'detached' });
   });
 
   it('shows killed nodes go down and return, and loads without a quorum', async () => {
@@ -311,6 +379,9 @@ describe.skipIf(!HAS_CHROMIUM)('the web console', { timeout: 120_000 }, () => {
     await tab.sees('no leader and cannot serve', 'Health');
     expect(await tab.labelled('n2: down').count()).toBe(4);
     await expectAccessible();
+    await tab.link('Nodes').click();
+    await tab.labelled('Resources').getByRole('row', { name: 'n3 Critical: Down' }).waitFor();
+    await tab.link('Overview').click();
     for (const id of ['n2', 'n3']) cluster.startNode(cluster.node(id));
     await tab.sees('All 4 shards serve on 3 healthy nodes', 'Health');
   });
@@ -320,6 +391,10 @@ describe.skipIf(!HAS_CHROMIUM)('the web console', { timeout: 120_000 }, () => {
     onTestFinished(() => embedded.close());
     await tab.page.goto(embedded.endpoints[0]!);
     await tab.sees('3 healthy nodes', 'Health');
+    await tab.link('Roles and tokens').click();
+    await tab.sees('Authentication is off');
+    await tab.sees('No tokens');
+    await tab.link('Overview').click();
     expect(tab.errors).toEqual([]);
     provoked = /net::ERR_|503/;
     await embedded.stopNode('n1');

@@ -74,3 +74,6 @@ export const LOCK_WAIT_MS_MAX = 3_600_000;
 export const LOCK_HOLDER_BYTES_MAX = 16_384;
 /** The waiters of one lock. Each takes about 100 bytes and the description of its holder. */
 export const LOCK_QUEUE_BYTES_MAX = 1_048_576;
+
+/** The time over which current rates and resource use are averaged. */
+export const RATE_WINDOW_S = 10;

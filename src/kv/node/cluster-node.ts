@@ -177,7 +177,11 @@ export class ClusterNode {
       ...context,
       log: ports.log,
       diskSpace: ports.diskSpace,
-      operations: () => router.admitted,
+      resourceUse: ports.resourceUse,
+      operations: () => {
+        const { reads, writes } = meter.recent.totals;
+        return { operations: router.admitted, keyReads: reads, keyWrites: writes };
+      },
       readiness: () => this.admin.readiness(),
       recentEvents: hooks.recentEvents,
     });

@@ -5,7 +5,15 @@
 import { constants } from 'node:fs';
 import { open, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
-import { type Clock, type DiskSpace, diskSpace, type LogStorage, type ReplicaHost, spaceOf } from '../../raft/index.js';
+import {
+  type Clock,
+  type DiskSpace,
+  DurationHistogram,
+  diskSpace,
+  type LogStorage,
+  type ReplicaHost,
+  spaceOf,
+} from '../../raft/index.js';
 import type { DiskReserve } from './disk-reserve.js';
 
 const SPACE_INTERVAL_MS = 100;
@@ -14,11 +22,13 @@ const SYNC_INTERVAL_MS = 2_000;
 const MEASURE_SHARE = 1 / 100;
 const PROBE_FILE = 'disk-probe';
 
-async function writeAndSync(dataDir: string, flags: number): Promise<void> {
+async function writeAndSync(dataDir: string, flags: number, durations?: DurationHistogram): Promise<void> {
   const file = await open(join(dataDir, PROBE_FILE), constants.O_WRONLY | flags);
   try {
     await file.write('\n', 0);
+    const startMs = performance.now();
     await file.datasync();
+    durations?.record(performance.now() - startMs);
   } finally {
     await file.close();
   }
@@ -30,6 +40,7 @@ export const diskResponds = (dataDir: string): Promise<void> => writeAndSync(dat
 export class DiskProbe {
   /** Of the file system that holds the log. */
   space: DiskSpace;
+  readonly syncDurations = new DurationHistogram();
   readonly #dataDir: string;
   readonly #logDirectory: string;
   readonly #clock: Clock;
@@ -51,7 +62,7 @@ export class DiskProbe {
     let syncs = -1;
     this.#repeat(SYNC_INTERVAL_MS, fatal, async () => {
       const isDue = syncs === -1 || log.stats().syncs === syncs;
-      if (isDue) await disk.track('log', writeAndSync(this.#dataDir, constants.O_CREAT));
+      if (isDue) await disk.track('log', writeAndSync(this.#dataDir, constants.O_CREAT, this.syncDurations));
       syncs = log.stats().syncs;
     });
   }

@@ -23,6 +23,7 @@ import type { ThrottleSettings } from '../cluster/throttle/rate-controller.js';
 import type { Budget } from '../config/resources/budget.js';
 import type { RetentionSettings } from '../data/watch/retention.js';
 import type { JournalSize } from '../storage/store/index.js';
+import type { ResourceUse } from '../telemetry/monitor/resource-meter.js';
 
 /** Time, randomness and I/O. The caller owns these resources and closes them after the node. */
 export interface NodePorts {
@@ -35,6 +36,8 @@ export interface NodePorts {
   readonly engines: StateEngines;
   /** Total time that the event loop has been busy. */
   readonly busyMs: () => number;
+  /** Absent for a node without a process of its own, as in the simulator. */
+  readonly resourceUse?: () => ResourceUse;
   readonly diskSpace: () => DiskSpace;
   /** True if the disk is too full to accept more data. */
   readonly nearlyFull: () => boolean;

@@ -12,9 +12,10 @@ import { delay } from '../cluster/rpc/waiting.js';
 import type { NodeConfig } from '../config/config.js';
 import { Budget } from '../config/resources/budget.js';
 import { MemoryPlan } from '../config/resources/memory-plan.js';
-import { containerBytes, readResources } from '../config/resources/process-limits.js';
+import { containerBytes, cpuMs, memoryUse, readResources } from '../config/resources/process-limits.js';
 import { checkNewNodeFits, checkReplicasCanOpen } from '../config/resources/startup-checks.js';
 import { Usage } from '../config/resources/usage.js';
+import { readVersion } from '../config/resources/version.js';
 import { CredentialStore } from '../config/tls/credential-store.js';
 import { uncoveredAddresses } from '../config/tls/uncovered-addresses.js';
 import { openLevelEngines, writeBufferBytesFor } from '../storage/engine/index.js';
@@ -24,6 +25,7 @@ import { nodeMetrics } from '../telemetry/metrics/node.js';
 import { processMetrics } from '../telemetry/metrics/process.js';
 import { tlsMetrics } from '../telemetry/metrics/tls.js';
 import { EventLog } from '../telemetry/monitor/event-log.js';
+import { ResourceMeter } from '../telemetry/monitor/resource-meter.js';
 import { startTelemetry } from '../telemetry/telemetry.js';
 import { startTracing } from '../telemetry/traces/start-tracing.js';
 import { ClusterNode } from './cluster-node.js';
@@ -161,6 +163,13 @@ async function openNode(
 
   const disk = new DiskProbe(config.dataDir, logDirectory, clock);
   lifecycle.onStop(() => disk.close());
+  const resources = new ResourceMeter(clock, {
+    version: readVersion(),
+    cpuMs,
+    busyMs: systemBusyMs,
+    memory: () => memoryUse(budget.resources),
+    syncDurations: [disk.syncDurations, ...(wal.syncDurations ? [wal.syncDurations] : [])],
+  });
   const raft = raftSettingsOf(config, memory, budget);
   const node = await ClusterNode.start(
     { ...setupOf(config, identity, raft, budget), fences, auth, filterBytes: memory.filterBytes },
@@ -172,6 +181,7 @@ async function openNode(
       transport,
       engines,
       busyMs: systemBusyMs,
+      resourceUse: () => resources.read(),
       diskSpace: () => disk.space,
       nearlyFull: () => reserve.isSpent || isNearlyFull(disk.space),
       certificateExpiresMs: () => tls?.expiresMs,

@@ -38,6 +38,7 @@ export function viewOf(nodes: string, shards: Readonly<Record<string, string>>, 
     shards: Object.entries(shards).map(([id, members]) => shardOf(id, members)),
     controller: { leader: null, term: null, members: controller.split(' ') },
     balance: null,
+    rate_window_s: 10,
     missing_replicas: [],
     rebuilds: [],
   };

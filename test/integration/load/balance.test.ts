@@ -42,6 +42,19 @@ describe('hot slots and keys', () => {
     expect(shards[1]).toMatchObject({ reads_per_s: 0, writes_per_s: 0 });
   });
 
+  it('agree with the status and the statistics soon after the load has changed', { tags: 'slow' }, async () => {
+    const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
+    await cluster.scheduler.runFor(30_000);
+    await sendLoad(cluster, ['k'], 30, 12);
+    const { admin } = cluster.node('n2');
+    const { shards } = unwrap(await cluster.settle(admin.cluster({}, 2_000)));
+    const { slots } = unwrap(await cluster.settle(admin.hot({ limit: 1, recent: true }, 2_000)));
+    const { samples } = unwrap(await cluster.settle(admin.stats({ window_s: 10 }, 2_000)));
+    const charted = samples.reduce((sum, sample) => sum + sample.key_writes_per_s, 0) / samples.length;
+    for (const rate of [shards[0]!.writes_per_s!, slots[0]!.writes_per_s, charted])
+      expect(Math.abs(rate - 10)).toBeLessThan(1);
+  });
+
   it('list unresponsive nodes and leaderless shards', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
     const dead = cluster.leaderOf(1)!;

@@ -20,6 +20,7 @@ async function clusterWithTraffic(): Promise<SimCluster> {
 
 const BUSY_SAMPLE = {
   operations_per_s: 0.5,
+  key_writes_per_s: 0.5,
   errors_per_s: 5,
   reads: { per_s: 50, p50_ms: 0.778, p95_ms: 75, p99_ms: 95 },
   writes: { per_s: 0, p50_ms: null },
@@ -33,6 +34,7 @@ it('sums the history of all nodes on the first request', async () => {
   expect(samples.at(-10)).toMatchObject(BUSY_SAMPLE);
   expect(missing_nodes).toEqual([]);
   expect(nodes[1]).toMatchObject({ id: 'n2', disk: { total_bytes: 2 ** 30, low: false } });
+  expect(nodes.map(({ clock_offset_ms }) => Math.abs(Math.round(clock_offset_ms / 1_000)))).toEqual([0, 3_600, 0]);
   expect(nodes[1]!.disk.data_bytes).toBeGreaterThan(0);
   expect((await stats(cluster, 21)).samples).toEqual(samples.slice(-11));
 });

@@ -28,7 +28,7 @@ const settings = component('BalanceSettings', {
 
 const shardLoad = z.object({
   id: z.string(),
-  requests_per_s: z.number(),
+  requests_per_s: z.number().describe('Key reads and writes, averaged over about the last minute'),
   load_share: z.number(),
   bytes: z.int(),
   bytes_share: z.number(),
@@ -62,7 +62,8 @@ const keyLoad = z.object({
 });
 
 const hot = component('Hot', {
-  half_life_s: z.number().describe('Half-life of the exponentially decayed rates'),
+  rate_window_s: z.int().optional().describe('With `recent`: the rates are averages over this many seconds'),
+  half_life_s: z.number().describe('Without `recent`: the rates are moving averages with this half-life'),
   shards: z.array(z.object({ id: z.string(), ...rates })),
   slots: z.array(slotLoad),
   keys: z.array(keyLoad).describe('Only keys that the caller may read'),
@@ -76,7 +77,13 @@ export const balanceRoutes = {
     path: '/v1/cluster/hot',
     summary: 'List the most requested slots and keys, hottest first',
     permission: 'monitor',
-    query: z.object({ limit: integerIn(1, 1_000).default(10).describe('Maximum number of slots, and of keys') }),
+    query: z.object({
+      limit: integerIn(1, 1_000).default(10).describe('Maximum number of slots, and of keys'),
+      recent: z
+        .boolean()
+        .optional()
+        .describe('Report the last 10 s instead of the sustained load that the balancer uses'),
+    }),
     response: hot,
     redact: (view: HotView, principal: Principal) => ({
       ...view,

@@ -54,8 +54,8 @@ const shard = component('Shard', {
   keys: z.int().nullable(),
   bytes: z.int().nullable(),
   weight: z.number(),
-  reads_per_s: z.number().nullable(),
-  writes_per_s: z.number().nullable(),
+  reads_per_s: z.number().nullable().describe('Keys read, averaged over rate_window_s; lists do not count'),
+  writes_per_s: z.number().nullable().describe('Keys written or deleted, averaged over rate_window_s'),
 });
 
 const missingReplica = component('MissingReplica', {
@@ -72,6 +72,7 @@ const cluster = component('Cluster', {
   health: z.string().describe('A one-line summary'),
   nodes: z.array(node),
   shards: z.array(shard),
+  rate_window_s: z.int().describe("The shards' rates are averages over this many seconds"),
   certificate_warnings: strings.optional().describe('Certificates that expire within 30 days, if any'),
   clock_warnings: strings.optional().describe("Clocks that are over a second away from the cluster's time, if any"),
   full_shards: strings.optional().describe('Shards that reject writes for lack of disk space, if any'),

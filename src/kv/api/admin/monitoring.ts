@@ -12,15 +12,38 @@ const missingNodes = strings.describe('Nodes that did not respond');
 const sample = component('StatsSample', {
   time: timestamp.describe('The end of the interval'),
   operations_per_s: z.number().describe('Key operations and transactions; each item of a batch counts'),
+  key_reads_per_s: z.number().describe('Keys read, also in batches and transactions; lists do not count'),
+  key_writes_per_s: z.number().describe('Keys written or deleted, also in batches and transactions'),
   errors_per_s: z.number().describe('Requests for keys that got status 429 or 5xx'),
-  reads: requests.describe('Gets and lists'),
-  writes: requests.describe('Puts, updates, deletes and transactions'),
+  reads: requests.describe('Requests: gets and lists'),
+  writes: requests.describe('Requests: puts, updates, deletes and transactions'),
   batches: requests,
 });
 
 export const nodeStats = z.object({
   id: z.string(),
   uptime_s: z.int(),
+  version: z.string().exactOptional(),
+  cpu: z
+    .object({
+      cores: z.number().describe('CPU time of all threads per elapsed time; 1 is one core'),
+      event_loop: z
+        .number()
+        .describe('Fraction of the time that the event loop was busy; near 1, the node is saturated'),
+    })
+    .exactOptional(),
+  memory: z
+    .object({
+      used_bytes: z.number().describe('Resident memory of the process, on Linux without mapped files'),
+      limit_bytes: z.number(),
+      limit_source: z.enum(['setting', 'container', 'host']).describe('Whichever has the lowest limit'),
+    })
+    .exactOptional(),
+  disk_sync: z
+    .object({ mean_ms: z.number(), p99_ms: z.number().describe('Estimated from histogram buckets') })
+    .exactOptional()
+    .describe('Time of one fsync of the log, or of a test file while the log is idle; absent if none has completed'),
+  clock_offset_ms: z.number().describe("How far the node's wall clock is ahead of the cluster's time"),
   disk: z.object({
     total_bytes: z.number().describe('Size of the file system'),
     free_bytes: z.number(),
@@ -30,7 +53,8 @@ export const nodeStats = z.object({
 });
 
 const stats = component('Stats', {
-  interval_ms: z.int(),
+  interval_ms: z.int().describe('The rates of a sample are averages over this time'),
+  rate_window_s: z.int().describe("The nodes' cpu and disk_sync cover this many seconds"),
   samples: z.array(sample).describe('Totals over the nodes, one per interval without gaps, oldest first'),
   nodes: z.array(nodeStats).describe('The nodes that responded'),
   missing_nodes: missingNodes,
@@ -51,7 +75,7 @@ export const monitoringRoutes = {
     method: 'GET',
     path: '/v1/cluster/stats',
     permission: 'monitor',
-    summary: 'Get recent throughput and latency, and the disk use of each node',
+    summary: 'Get recent throughput and latency, and the version and resource use of each node',
     query: z.object({
       window_s: integerIn(1, STATS_KEPT_S).default(STATS_KEPT_S).describe('Seconds of history to return'),
     }),
@@ -71,5 +95,6 @@ export const monitoringRoutes = {
 } as const satisfies Routes;
 
 export type StatsView = Infer<typeof stats>;
+export type NodeStats = StatsView['nodes'][number];
 export type EventView = Infer<typeof event>;
 export type EventsView = Infer<typeof monitoringRoutes.events.response>;

@@ -84,7 +84,7 @@ const move = component('Move', {
   phase: z.string(),
   keys: z.int().nullable(),
   bytes: z.int().nullable(),
-  rate: z.number().nullable().describe('Keys per second, while running'),
+  rate: z.number().nullable().describe('Keys per second since the move started, while it runs'),
   eta_ms: z.int().nullable(),
   pause_ms: z.int().nullable().describe('The longest freeze of any of its slots so far'),
   checksum: z.string().nullable(),

@@ -50,9 +50,13 @@ export async function renderHot(colors: Colors, view: HotView): Promise<string> 
     rateText(key.requests_per_s),
     rateText(key.error_per_s),
   ]);
+  const averaging =
+    view.rate_window_s === undefined
+      ? `moving average, half-life ${view.half_life_s}s`
+      : `average of the last ${view.rate_window_s}s`;
   const unresponsive = [...view.silent_nodes, ...view.silent_shards.map((shard) => `the leader of ${shard}`)];
   return [
-    `requests per second (moving average, half-life ${view.half_life_s}s)`,
+    `keys read and written per second (${averaging})`,
     ...(unresponsive.length === 0 ? [] : [colors.yellow(`incomplete: no response from ${unresponsive.join(', ')}`)]),
     '',
     await renderTable(colors, SHARDS, shards),

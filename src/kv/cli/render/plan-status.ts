@@ -16,7 +16,7 @@ const MOVE_COLUMNS: readonly Column[] = [
   { title: 'PHASE' },
   { title: 'KEYS', right: true },
   { title: 'BYTES', right: true },
-  { title: 'RATE', right: true },
+  { title: 'RATE SINCE START', right: true },
   { title: 'ETA', right: true },
   { title: 'PAUSE', right: true },
   { title: 'CHECKSUM' },
@@ -28,7 +28,7 @@ export const amountText = ({ keys, bytes }: PlanMoveView): string => `${countTex
 
 /** Returns the rate and the ETA, omitting whichever is unknown. */
 export const rateAndEta = (move: PlanMoveView): string[] => [
-  ...(move.rate === null ? [] : [rateText(move)]),
+  ...(move.rate === null ? [] : [`${rateText(move)} since start`]),
   ...(move.eta_ms === null ? [] : [`ETA ${durationText(move.eta_ms)}`]),
 ];
 

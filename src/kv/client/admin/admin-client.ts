@@ -216,11 +216,16 @@ export class AdminClient {
   /**
    * Returns the most requested slots and keys.
    * @param options.limit maximum number of each; default 10
+   * @param options.recent average over the last 10 s, instead of with a half-life of 60 s
    * @throws QuorateError if the cluster is unavailable until the deadline
    * @example const { keys } = await client.hot({ limit: 5 });
    */
-  async hot({ limit, ...options }: CallOptions & { readonly limit?: number } = {}): Promise<HotView> {
-    return this.#admin('GET /v1/cluster/hot', { limit }, options, 'slots');
+  async hot({
+    limit,
+    recent,
+    ...options
+  }: CallOptions & { readonly limit?: number; readonly recent?: boolean } = {}): Promise<HotView> {
+    return this.#admin('GET /v1/cluster/hot', { limit, recent }, options, 'slots');
   }
 
   /**

@@ -1,4 +1,4 @@
-/** Reads the limits of this process from the operating system. */
+/** Reads the limits of this process, and its use of them, from the operating system. */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { totalmem } from 'node:os';
 import type { Resources } from './budget.js';
@@ -23,6 +23,25 @@ export function readResources(nodes: number, memoryBytes = Number.POSITIVE_INFIN
     memoryBytes: Math.min(totalmem(), containerBytes(), nodes * memoryBytes),
     nodes,
   };
+}
+
+/** The user and system time of all threads. */
+export function cpuMs(): number {
+  const { user, system } = process.cpuUsage();
+  return (user + system) / 1_000;
+}
+
+/** Leaves out LevelDB's mapped files where the system tells them apart, since it reclaims them when memory is short. */
+export function memoryUse({ memoryBytes }: Resources) {
+  let usedBytes: number;
+  try {
+    usedBytes = 1024 * Number(/^RssAnon:\s+(\d+) kB/m.exec(readFileSync('/proc/self/status', 'utf8'))![1]);
+  } catch {
+    // There is no /proc, or no free descriptor to read it with.
+    usedBytes = process.memoryUsage.rss();
+  }
+  const source = memoryBytes === containerBytes() ? 'container' : memoryBytes === totalmem() ? 'host' : 'setting';
+  return { used_bytes: usedBytes, limit_bytes: memoryBytes, limit_source: source } as const;
 }
 
 /** Counts the descriptors that this process has open, or returns 0 without /proc. */

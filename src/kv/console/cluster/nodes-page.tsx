@@ -1,14 +1,14 @@
 /** The table of nodes, and the details of the selected one. */
 import type { NodeView } from '../../client/index.js';
-import { durationText } from '../lib/format.js';
 import type { Params } from '../lib/route.js';
 import { useCluster, useSession } from '../lib/session.js';
 import { ConfirmButton } from '../ui/dialog.js';
 import { Badge, NodeLink, Time } from '../ui/indicators.js';
 import { Card, Facts, Page } from '../ui/layout.js';
-import { Empty, Notice } from '../ui/states.js';
+import { Empty, Loaded, Notice } from '../ui/states.js';
 import { numeric, Table } from '../ui/table.js';
 import { DiskUse, useStats } from './disk-use.js';
+import { NodeResources } from './node-resources.js';
 import type { Shard } from './replica.js';
 import { ShardTable } from './shards-page.js';
 
@@ -17,10 +17,9 @@ const shardsOn = (id: string, shards: readonly Shard[]) =>
 
 export function NodesPage({ params }: { params: Params }) {
   const { admin } = useSession();
-  const { nodes, shards } = useCluster().cluster;
-  const stats = useStats().data;
+  const { nodes, shards, rate_window_s } = useCluster().cluster;
+  const stats = useStats();
   const selected = params.node ? nodes.find(({ id }) => id === params.node) : nodes[0];
-  const uptimesMs = new Map(stats?.nodes.map(({ id, uptime_s }) => [id, uptime_s * 1_000]));
   return (
     <Page title="Nodes" subtitle="Select a node to see its replicas.">
       <section class="card" aria-label="All nodes">
@@ -31,14 +30,21 @@ export function NodesPage({ params }: { params: Params }) {
             { title: 'Node', cell: ({ id }) => <NodeLink id={id} /> },
             { title: 'State', cell: ({ state }) => <Badge state={state} /> },
             { title: 'Address', cell: ({ http }) => <code>{http}</code> },
-            { title: 'Disk', cell: ({ id }) => <DiskUse node={id} stats={stats} /> },
+            { title: 'Disk', cell: ({ id }) => <DiskUse node={id} stats={stats.data} /> },
             numeric('Replicas', ({ id }) => shardsOn(id, shards).length),
             numeric('Leaders', ({ id }) => shards.filter(({ leader }) => leader === id).length),
-            numeric('Uptime', ({ id }) => uptimesMs.get(id), durationText),
             admin && { title: 'Actions', cell: (node) => <Drain node={node} /> },
           ]}
         />
       </section>
+      <Card
+        title="Resources"
+        subtitle={`CPU (100% is one core) and disk latency (one fsync) are averages of the last ${rate_window_s} s.`}
+      >
+        <Loaded query={stats} what="the resource use">
+          {(view) => <NodeResources stats={view} />}
+        </Loaded>
+      </Card>
       {selected ? <NodeDetail node={selected} /> : <Notice tone="info">{params.node} is not in this cluster.</Notice>}
     </Page>
   );

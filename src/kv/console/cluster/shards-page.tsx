@@ -37,7 +37,10 @@ export const ShardsPage = () => (
 );
 
 export const ShardTable = ({ shards }: { shards: readonly Shard[] }) => (
-  <Table columns={[...COLUMNS, useSession().admin && ACTIONS]} rows={shards} rowKey={({ id }) => id} />
+  <>
+    <Table columns={[...COLUMNS, useSession().admin && ACTIONS]} rows={shards} rowKey={({ id }) => id} />
+    <small>Reads/s and writes/s count keys, averaged over the last {useCluster().cluster.rate_window_s} s.</small>
+  </>
 );
 
 function TransferLeader({ shard }: { shard: Shard }) {

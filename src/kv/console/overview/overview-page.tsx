@@ -10,8 +10,9 @@ import { Loaded } from '../ui/states.js';
 import { ActivePlan } from './active-plan.js';
 import { EventList } from './events.js';
 import { Health } from './health.js';
+import { currentRates } from './rates.js';
 import { ReplicaMatrix } from './replica-matrix.js';
-import { type Sample, Traffic } from './traffic.js';
+import { Traffic } from './traffic.js';
 
 export function OverviewPage() {
   const { cluster } = useCluster();
@@ -27,7 +28,7 @@ export function OverviewPage() {
     >
       <Health />
       <ActivePlan />
-      <Totals latest={stats.data?.samples.at(-1)} />
+      <Totals />
       <Traffic stats={stats} />
       <ReplicaMatrix />
       <div class="columns">
@@ -63,8 +64,10 @@ const Tile = ({ label, note, children }: { label: string; note: string; children
   </div>
 );
 
-function Totals({ latest }: { latest: Sample | undefined }) {
-  const { nodes, shards, controller, last_backup: backup } = useCluster().cluster;
+function Totals() {
+  const { cluster } = useCluster();
+  const { nodes, shards, controller, last_backup: backup } = cluster;
+  const { reads, writes } = currentRates(cluster);
   const up = nodes.filter(({ state }) => ['healthy', 'degraded', 'draining'].includes(state));
   const owners = shards.filter(({ slot_count }) => slot_count > 0);
   const bytes = sum(owners.map((shard) => shard.bytes));
@@ -82,8 +85,8 @@ function Totals({ latest }: { latest: Sample | undefined }) {
       <Tile label="Keys" note={bytes === null ? 'Not all shards report' : `${byteText(bytes)} of data`}>
         {countText(sum(owners.map(({ keys }) => keys)))}
       </Tile>
-      <Tile label="Operations/s" note={latest ? `${rateText(latest.errors_per_s)} errors/s` : ''}>
-        {rateText(latest?.operations_per_s)}
+      <Tile label="Operations/s" note={`Average of the last ${cluster.rate_window_s} s`}>
+        {rateText(reads + writes)}
       </Tile>
       <Tile
         label="Last backup"

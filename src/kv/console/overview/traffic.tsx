@@ -3,17 +3,17 @@ import { useState } from 'preact/hooks';
 import type { StatsView } from '../../client/index.js';
 import { durationText, rateText } from '../lib/format.js';
 import type { Query } from '../lib/query.js';
+import { useCluster } from '../lib/session.js';
 import { Chart, type Series } from '../ui/chart.js';
 import { Segments } from '../ui/controls.js';
 import { Card } from '../ui/layout.js';
 import { Empty, Loaded } from '../ui/states.js';
-
-export type Sample = StatsView['samples'][number];
+import { currentRates, requestsOf, type Sample } from './rates.js';
 
 const THROUGHPUT: readonly Series<Sample>[] = [
-  { label: 'Reads', color: '--reads', value: ({ reads }) => reads.per_s },
-  { label: 'Writes', color: '--writes', value: ({ writes }) => writes.per_s },
-  { label: 'Batches', color: '--batches', value: ({ batches }) => batches.per_s },
+  { label: 'Reads', color: '--reads', value: ({ key_reads_per_s }) => key_reads_per_s },
+  { label: 'Writes', color: '--writes', value: ({ key_writes_per_s }) => key_writes_per_s },
+  { label: 'Requests', color: '--requests', value: requestsOf },
   { label: 'Errors', color: '--error', value: ({ errors_per_s }) => errors_per_s },
 ];
 const latencyAt = (percentile: 'p50_ms' | 'p95_ms' | 'p99_ms'): readonly Series<Sample>[] => [
@@ -33,15 +33,18 @@ export function Traffic({ stats }: { stats: Query<StatsView> }) {
   const samples = stats.data?.samples.slice(-PERIODS_MS[period] / stats.data.interval_ms) ?? [];
   const missing = stats.data?.missing_nodes.join(', ');
   const scope = missing ? `without ${missing}` : 'all nodes';
-  const chart = (series: readonly Series<Sample>[], format: typeof rateText) => (
+  const { cluster } = useCluster();
+  const { reads, writes, requests, errors } = currentRates(cluster, stats.data);
+  const current = { seconds: cluster.rate_window_s, values: [reads, writes, requests, errors] };
+  const chart = (series: readonly Series<Sample>[], format: typeof rateText, summary?: typeof current) => (
     <Loaded query={stats} what="the statistics">
-      {() =>
+      {({ interval_ms }) =>
         samples.every(isIdle) ? (
           <Empty icon="load" title="No recent requests">
             The chart starts with the next read or write.
           </Empty>
         ) : (
-          <Chart samples={samples} series={series} format={format} />
+          <Chart samples={samples} series={series} format={format} intervalMs={interval_ms} summary={summary} />
         )
       }
     </Loaded>
@@ -50,10 +53,10 @@ export function Traffic({ stats }: { stats: Query<StatsView> }) {
     <div class="columns">
       <Card
         title="Throughput"
-        subtitle={`Requests per second, ${scope}`}
+        subtitle={`Keys and requests per second, ${scope}`}
         actions={<Segments label="Period" options={['1 min', '5 min']} value={period} onChange={setPeriod} />}
       >
-        {chart(THROUGHPUT, rateText)}
+        {chart(THROUGHPUT, rateText, current)}
       </Card>
       <Card
         title="Latency"

@@ -1,10 +1,12 @@
 /** The slots and keys that receive the most requests. */
+import { useState } from 'preact/hooks';
 import type { HotView } from '../../client/index.js';
 import { percentText, rateText, sentence } from '../lib/format.js';
 import { keyText } from '../lib/key-text.js';
 import { useQuery } from '../lib/query.js';
 import { href } from '../lib/route.js';
 import { useCluster, useSession } from '../lib/session.js';
+import { Segments } from '../ui/controls.js';
 import { ShardName } from '../ui/indicators.js';
 import { Card, Page } from '../ui/layout.js';
 import { Empty, Loaded, Notice } from '../ui/states.js';
@@ -40,9 +42,16 @@ const KEY_COLUMNS: Column<HotKey>[] = [
 
 export function LoadPage() {
   const { client } = useSession();
-  const query = useQuery((options) => client.hot({ limit: 12, ...options }));
+  const [period, setPeriod] = useState<'Current' | 'Sustained'>('Current');
+  const query = useQuery((options) => client.hot({ limit: 12, recent: period === 'Current', ...options }), {
+    input: period,
+  });
   return (
-    <Page title="Hot spots" subtitle="The slots and keys that receive the most requests.">
+    <Page
+      title="Hot spots"
+      subtitle="The slots and keys that receive the most requests."
+      actions={<Segments label="Period" options={['Current', 'Sustained']} value={period} onChange={setPeriod} />}
+    >
       <Loaded query={query} what="the request rates">
         {(hot) => <HotSpots hot={hot} />}
       </Loaded>
@@ -55,6 +64,10 @@ function HotSpots({ hot }: { hot: HotView }) {
   const { shards, balance } = useCluster().cluster;
   const silent = [...hot.silent_nodes, ...hot.silent_shards];
   const keys = hot.keys.toSorted((a, b) => b.requests_per_s - a.requests_per_s);
+  const averaging =
+    hot.rate_window_s === undefined
+      ? `Moving average with a half-life of ${hot.half_life_s} s`
+      : `Average of the last ${hot.rate_window_s} s`;
   const idle = <Empty icon="load" title="No recent requests" />;
   const noKeys = admin ? idle : <Empty icon="lock" title="No hot keys that your token can read" />;
   return (
@@ -65,21 +78,18 @@ function HotSpots({ hot }: { hot: HotView }) {
       {(balance?.state === 'unbalanced' || balance?.state === 'stuck') && (
         <Notice tone="warning">{sentence(balance.detail)}</Notice>
       )}
-      <Card
-        title="Load by slot"
-        subtitle={`A larger dot is a hotter slot. Rates are averages with a half-life of ${hot.half_life_s} s.`}
-      >
+      <Card title="Load by slot" subtitle="A larger dot is a hotter slot.">
         <SlotMap owners={shards} hot={hot.slots} />
       </Card>
       <div class="columns">
-        <Card title="Hot slots">
+        <Card title="Hot slots" subtitle={averaging}>
           {hot.slots.length === 0 ? (
             idle
           ) : (
             <Table columns={SLOT_COLUMNS} rows={hot.slots} rowKey={({ slot }) => slot} />
           )}
         </Card>
-        <Card title="Hot keys">
+        <Card title="Hot keys" subtitle={`${averaging}, estimated from a sample`}>
           {keys.length === 0 ? noKeys : <Table columns={KEY_COLUMNS} rows={keys} rowKey={nameOf} />}
         </Card>
       </div>

@@ -46,14 +46,18 @@ function Main(props: MainProps) {
   );
 }
 
+const NEEDED = { cluster: 'the monitor role', keys: 'a role with a grant', 'roles and tokens': 'the admin role' };
+
 function Content({ name, params, status }: MainProps) {
   const permitted = permittedPages(useSession());
   const page = PAGES.find((candidate) => candidate.name === name);
   const { data: cluster, error, refresh } = status;
   if (page === undefined) return <DeadEnd title="Not found" detail="There is no such page" />;
   if (!permitted.includes(page))
-    return <DeadEnd title="No access" detail={`Your token may not read the ${page.reads}`} />;
-  if (page.reads === 'keys') return <page.View params={params} />;
+    return (
+      <DeadEnd title="No access" detail={`Your token may not read the ${page.reads}: it needs ${NEEDED[page.reads]}`} />
+    );
+  if (page.reads !== 'cluster') return <page.View params={params} />;
   if (!cluster)
     return (
       <Loaded query={status} what="the cluster status">

@@ -1,5 +1,6 @@
 /** The console's pages, in the order of the navigation. */
 import type { FunctionComponent } from 'preact';
+import { AccessPage } from '../access/access-page.js';
 import { NodesPage } from '../cluster/nodes-page.js';
 import { ShardsPage } from '../cluster/shards-page.js';
 import { KeysPage } from '../keys/keys-page.js';
@@ -13,7 +14,7 @@ import { ReshardPage } from '../reshard/reshard-page.js';
 interface PageDefinition {
   readonly name: PageName;
   readonly label: string;
-  readonly reads: 'cluster' | 'keys';
+  readonly reads: 'cluster' | 'keys' | 'roles and tokens';
   readonly View: FunctionComponent<{ params: Params }>;
 }
 
@@ -25,7 +26,8 @@ export const PAGES: readonly PageDefinition[] = [
   { name: 'resharding', label: 'Resharding', reads: 'cluster', View: ReshardPage },
   { name: 'load', label: 'Hot spots', reads: 'cluster', View: LoadPage },
   { name: 'events', label: 'Events', reads: 'cluster', View: EventsPage },
+  { name: 'access', label: 'Roles and tokens', reads: 'roles and tokens', View: AccessPage },
 ];
 
-export const permittedPages = ({ monitor, grants }: Session): PageDefinition[] =>
-  PAGES.filter(({ reads }) => (reads === 'cluster' ? monitor : grants.length > 0));
+export const permittedPages = ({ admin, monitor, grants }: Session): PageDefinition[] =>
+  PAGES.filter(({ reads }) => ({ cluster: monitor, keys: grants.length > 0, 'roles and tokens': admin })[reads]);

@@ -1,4 +1,4 @@
-/** A time series chart. Its legend gives the latest values, or those under the pointer, as text. */
+/** A time series chart. Its legend gives the latest values, or those under the pointer, and the time that they cover. */
 import { useEffect, useRef, useState } from 'preact/hooks';
 import uPlot from 'uplot';
 import { useTheme } from '../lib/theme.js';
@@ -14,6 +14,10 @@ interface ChartProps<Sample> {
   samples: readonly Sample[];
   series: readonly Series<Sample>[];
   format(value: number | null | undefined): string;
+  /** The time that a sample covers. */
+  intervalMs: number;
+  /** One value per series, which the legend shows instead of the latest sample. */
+  summary?: { readonly seconds: number; readonly values: readonly (number | null)[] } | undefined;
 }
 
 const HEIGHT_PX = 168;
@@ -23,7 +27,7 @@ const clockText = (timeMs: number): string => new Date(timeMs).toLocaleTimeStrin
 
 function plotOptions<Sample>(
   host: HTMLElement,
-  { series, format }: Omit<ChartProps<Sample>, 'samples'>,
+  { series, format }: Pick<ChartProps<Sample>, 'series' | 'format'>,
 ): uPlot.Options {
   const style = getComputedStyle(host);
   const colorOf = (name: string) => style.getPropertyValue(name);
@@ -63,7 +67,8 @@ function isolatedSamples(plot: uPlot, series: number): number[] {
   return [...known.keys()].filter((i) => known[i] && !known[i - 1] && !known[i + 1]);
 }
 
-export function Chart<Sample extends { readonly time: string }>({ samples, series, format }: ChartProps<Sample>) {
+export function Chart<Sample extends { readonly time: string }>(props: ChartProps<Sample>) {
+  const { samples, series, format, intervalMs } = props;
   const host = useRef<HTMLDivElement>(null);
   const [plot, setPlot] = useState<uPlot>();
   const [pointed, setPointed] = useState(-1);
@@ -86,15 +91,20 @@ export function Chart<Sample extends { readonly time: string }>({ samples, serie
     plot?.setData([samples.map(({ time }) => Date.parse(time)), ...lines]);
   }, [plot, samples, series]);
   const sample = samples.at(pointed);
+  const summary = pointed === -1 ? props.summary : undefined;
+  const period = `${summary?.seconds ?? intervalMs / 1_000} s`;
   return (
     <>
       <div ref={host} style={{ height: `${HEIGHT_PX}px` }} />
       <ul class="legend">
-        {series.map(({ label, color, value }) => (
+        {series.map(({ label, color, value }, i) => (
           <li key={label} class="swatch" style={{ '--color': `var(${color})` }}>
-            {label} <b>{format(sample && value(sample))}</b>
+            {label} <b>{format(summary ? summary.values[i] : sample && value(sample))}</b>
           </li>
         ))}
+        <li class="muted">
+          {sample && pointed !== -1 ? `${period} to ${clockText(Date.parse(sample.time))}` : `last ${period}`}
+        </li>
       </ul>
     </>
   );

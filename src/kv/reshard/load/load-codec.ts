@@ -8,7 +8,7 @@
  */
 import * as z from 'zod';
 import { SLOT_COUNT } from '../../../shardctrl/index.js';
-import type { SlotRate } from './load-meter.js';
+import type { SlotRate } from './load-rates.js';
 
 const RATE_BYTES = 10;
 const SIZE_BYTES = 10;
@@ -77,6 +77,8 @@ function isValidSizeTable(table: Uint8Array): boolean {
 export const loadRequestSchema = z.object({
   /** Also report slot sizes for the shards the node leads. */
   sizes: z.boolean(),
+  /** Report the rates of the last seconds instead of the sustained ones. */
+  recent: z.boolean().optional(),
 });
 
 export interface LoadResponse {

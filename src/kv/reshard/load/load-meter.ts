@@ -1,10 +1,10 @@
 /**
- * Measures this node's recent read and write rates per slot, and its most requested keys. In memory only.
+ * Measures this node's sustained read and write rates per slot, and its most requested keys. In memory only.
  *
  * Only requests executed by a local replica count, never forwarded ones, so the reports of all nodes add up to the
  * cluster's load.
  *
- * Counting is on the hot path, so it is one array addition with no clock read or allocation. It uses forward decay
+ * Counting is on the hot path, so it only adds to arrays, and reads no clock. It uses forward decay
  * (Cormode, Shkapenyuk, Srivastava and Xu, "Forward decay", ICDE 2009): the weight of a new request doubles every
  * half-life, and readers divide by the current weight. The weight is updated every second and reset every hour.
  *
@@ -15,6 +15,8 @@ import type { Clock, Random, Timer } from '../../../raft/index.js';
 import { LOAD_HALF_LIFE_MS, SLOT_COUNT, type SlotRanges } from '../../../shardctrl/index.js';
 import { isReserved } from '../../api/reserved-keys.js';
 import type { RequestCounter } from '../../cluster/replica/local-executor.js';
+import type { HeavyKeys, KeyRate, LoadRates, SlotRate } from './load-rates.js';
+import { RecentLoad } from './recent-load.js';
 import { SpaceSaving } from './space-saving.js';
 
 export const HALF_LIFE_S = LOAD_HALF_LIFE_MS / 1_000;
@@ -28,30 +30,9 @@ const RESCALE_S = 60 * HALF_LIFE_S;
 /** Rates below about one request per 15 minutes are not reported. */
 const RATE_MIN = 0.001;
 
-export interface SlotRate {
-  readonly slot: number;
-  /** Requests per second. */
-  readonly reads: number;
-  readonly writes: number;
-}
-
-/** All numbers are in requests per second. */
-export interface KeyRate {
-  readonly key: Buffer;
-  readonly rate: number;
-  /** Upper bound on the sketch's overestimate. */
-  readonly excess: number;
-  /** Standard deviation due to sampling. */
-  readonly deviation: number;
-}
-
-interface HeavyKeys {
-  readonly keys: readonly KeyRate[];
-  /** Upper bound on the rate of any unlisted key, in requests per second. */
-  readonly floor: number;
-}
-
-export class LoadMeter implements RequestCounter {
+export class LoadMeter implements RequestCounter, LoadRates {
+  /** The same requests over a short window. */
+  readonly recent: RecentLoad;
   readonly #clock: Clock;
   readonly #random: Random;
   readonly #reads = new Float64Array(SLOT_COUNT);
@@ -67,6 +48,7 @@ export class LoadMeter implements RequestCounter {
   constructor(clock: Clock, random: Random) {
     this.#clock = clock;
     this.#random = random;
+    this.recent = new RecentLoad(clock, SAMPLE_INTERVAL);
     this.#startedMs = clock.monotonicMs();
     this.#landmarkMs = this.#startedMs;
   }
@@ -77,11 +59,13 @@ export class LoadMeter implements RequestCounter {
 
   countRead(slot: number): boolean {
     this.#reads[slot]! += this.#weight;
+    this.recent.countRead(slot);
     return this.#isSampled();
   }
 
   countWrite(slot: number): boolean {
     this.#writes[slot]! += this.#weight;
+    this.recent.countWrite(slot);
     return this.#isSampled();
   }
 
@@ -94,12 +78,14 @@ export class LoadMeter implements RequestCounter {
 
   sampleKey(key: Uint8Array): void {
     if (isReserved(key)) return;
-    const bytes = Buffer.from(key.buffer, key.byteOffset, key.byteLength);
-    this.#keys.add(bytes.toString('latin1'), SAMPLE_INTERVAL * this.#weight);
+    const text = Buffer.from(key.buffer, key.byteOffset, key.byteLength).toString('latin1');
+    this.#keys.add(text, SAMPLE_INTERVAL * this.#weight);
+    this.recent.sampleKey(text);
   }
 
   #tick(): void {
     this.#timer = this.#clock.after(TICK_MS, () => this.#tick());
+    this.recent.advance();
     this.#weight = this.#weightNow();
     if (this.#weight > 2 ** (RESCALE_S / HALF_LIFE_S)) this.#rescale();
   }
@@ -133,7 +119,6 @@ export class LoadMeter implements RequestCounter {
     return 1 / this.#weightNow() / this.#windowSeconds(HALF_LIFE_S);
   }
 
-  /** Rates of the slots with any load, ascending by slot. */
   slots(): readonly SlotRate[] {
     const scale = this.#scale();
     const rates: SlotRate[] = [];
@@ -159,7 +144,6 @@ export class LoadMeter implements RequestCounter {
     return { reads: reads * scale, writes: writes * scale };
   }
 
-  /** The most requested keys, unordered. */
   keys(): HeavyKeys {
     const scale = this.#scale();
     const keys = this.#keys.entries().map(({ key, count, error }): KeyRate => {

@@ -3,6 +3,7 @@
  * not report, so that missing data is not mistaken for zero load.
  */
 
+import type * as z from 'zod';
 import type { GroupId, NodeId, ReplicaHost } from '../../../raft/index.js';
 import {
   CONTROLLER_GROUP,
@@ -27,6 +28,8 @@ import {
 import type { LoadMeter } from './load-meter.js';
 
 const loadMethod = defineMethod(Method.Load, loadRequestSchema, loadResponseSchema);
+
+type LoadRequest = z.infer<typeof loadRequestSchema>;
 
 interface LoadServiceOptions {
   readonly self: NodeId;
@@ -65,11 +68,11 @@ export class LoadService implements LoadPort {
   constructor(options: LoadServiceOptions) {
     this.#options = options;
     const { rpc } = options;
-    rpc.serve(loadMethod, ({ sizes }) => this.#localReport(sizes));
+    rpc.serve(loadMethod, (request) => this.#localReport(request));
   }
 
-  #localReport(sizes: boolean): LoadResponse {
-    const { meter } = this.#options;
+  #localReport({ sizes, recent }: LoadRequest): LoadResponse {
+    const meter = recent ? this.#options.meter.recent : this.#options.meter;
     const { keys, floor } = meter.keys();
     return { rates: encodeRates(meter.slots()), leads: this.#ledShards(sizes), keys, floor };
   }
@@ -91,13 +94,13 @@ export class LoadService implements LoadPort {
   }
 
   /** Queries all nodes in parallel, waiting at most `timeoutMs`. */
-  async gather(map: ShardMap, include: { readonly sizes: boolean }, timeoutMs: number): Promise<ClusterLoad> {
+  async gather(map: ShardMap, request: LoadRequest, timeoutMs: number): Promise<ClusterLoad> {
     const { self, rpc, down } = this.#options;
     const reports = new Map<NodeId, LoadResponse>();
     const query = async (node: NodeId): Promise<void> => {
-      if (node === self) reports.set(node, this.#localReport(include.sizes));
+      if (node === self) reports.set(node, this.#localReport(request));
       else if (!down(node)) {
-        const called = await rpc.request(node, loadMethod, { sizes: include.sizes }, timeoutMs);
+        const called = await rpc.request(node, loadMethod, request, timeoutMs);
         if (called.kind === 'reply') reports.set(node, called.value);
       }
     };

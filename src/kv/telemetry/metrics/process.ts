@@ -2,7 +2,7 @@
 import { getHeapStatistics } from 'node:v8';
 import { type Clock, DurationHistogram } from '../../../raft/index.js';
 import type { Budget } from '../../config/resources/budget.js';
-import { countOpenFiles } from '../../config/resources/process-limits.js';
+import { countOpenFiles, cpuMs } from '../../config/resources/process-limits.js';
 import type { Usage } from '../../config/resources/usage.js';
 import { readVersion } from '../../config/resources/version.js';
 import { counter, gauge, histogram, type Metric, type Series } from './metric.js';
@@ -25,17 +25,12 @@ export function processMetrics(clock: Clock, budget: Budget, usage: Usage): Metr
     histogram('quorate_event_loop_delay_seconds', 'Lateness of a timer that runs every 100 ms', () => delays),
     gauge('nodejs_heap_size_used_bytes', 'Used JavaScript heap', () => getHeapStatistics().used_heap_size),
     gauge('nodejs_heap_size_limit_bytes', 'Limit of the JavaScript heap', () => getHeapStatistics().heap_size_limit),
-    counter('process_cpu_seconds_total', 'User and system CPU time', cpuSeconds),
+    counter('process_cpu_seconds_total', 'User and system CPU time', () => cpuMs() / 1_000),
     gauge('process_resident_memory_bytes', 'Resident memory', () => process.memoryUsage.rss()),
     gauge('process_open_fds', 'Open file descriptors', countOpenFiles),
     gauge('process_max_fds', 'Limit on file descriptors', () => budget.resources.openFiles),
     gauge('process_start_time_seconds', 'Unix time at which the process started', () => performance.timeOrigin / 1_000),
   ];
-}
-
-function cpuSeconds(): number {
-  const { user, system } = process.cpuUsage();
-  return (user + system) / 1e6;
 }
 
 function probeEventLoop(clock: Clock, delays: DurationHistogram): void {

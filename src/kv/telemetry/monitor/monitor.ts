@@ -5,7 +5,8 @@
 import * as z from 'zod';
 import { type DiskSpace, DurationHistogram, type GroupId, type LogStorage, type NodeId } from '../../../raft/index.js';
 import { CONTROLLER_GROUP } from '../../../shardctrl/index.js';
-import { event, eventLevel, monitoringRoutes, nodeStats } from '../../api/admin/monitoring.js';
+import { event, eventLevel, monitoringRoutes, type NodeStats, nodeStats } from '../../api/admin/monitoring.js';
+import { RATE_WINDOW_S } from '../../api/cluster-limits.js';
 import type { ClientLatencyView, EventsView, EventView, InputOf, StatsView } from '../../api/index.js';
 import type { DiskSpaceGuard } from '../../cluster/map/disk-space-guard.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
@@ -16,7 +17,8 @@ import { HealthObserver, type HealthObserverOptions } from './health-observer.js
 import { nodeLatencySchema, PlanLatency, type PlanPeriod, planPeriodSchema, sumLatencies } from './plan-latency.js';
 import { PlanObserver, type PlanObserverOptions } from './plan-observer.js';
 import { RequestCounters } from './request-counters.js';
-import { isKeyRequest, totalTraffic, trafficSchema } from './traffic.js';
+import type { ResourceUse } from './resource-meter.js';
+import { isKeyRequest, type OperationCounts, totalTraffic, trafficSchema } from './traffic.js';
 import { INTERVAL_MS, TrafficHistory } from './traffic-history.js';
 import { warnOnTwoReplicas } from './two-replica-warning.js';
 
@@ -24,6 +26,8 @@ import { warnOnTwoReplicas } from './two-replica-warning.js';
 const GATHER_TIMEOUT_MS = 1_000;
 /** The status of a running plan is polled, so a hung node must not hold it up. */
 const PROGRESS_TIMEOUT_MS = 200;
+/** From this duration on, a sync in progress is reported as the disk's latency. */
+const HUNG_SYNC_MS = 1_000;
 
 const statsMethod = defineMethod(
   Method.Stats,
@@ -38,15 +42,13 @@ const latencyMethod = defineMethod(
   nodeLatencySchema.extend({ node: z.string() }),
 );
 
-type NodeStats = StatsView['nodes'][number];
-
 interface MonitorOptions extends HealthObserverOptions, PlanObserverOptions {
   readonly rpc: Rpc;
   readonly log: LogStorage;
   readonly diskGuard: DiskSpaceGuard;
   readonly diskSpace: () => DiskSpace;
-  /** The number of key operations that this node has accepted from clients. */
-  readonly operations: () => number;
+  readonly resourceUse: (() => ResourceUse) | undefined;
+  readonly operations: () => OperationCounts;
   readonly recentEvents: () => readonly EventView[];
 }
 
@@ -108,10 +110,20 @@ export class Monitor {
   }
 
   async #localStats(): Promise<NodeStats> {
-    const { self, host, log, liveness } = this.#options;
+    const { self, host, log, liveness, clusterClock, resourceUse } = this.#options;
     const states = await Promise.all(host.groups().map((group) => stateBytesOf(host, group)));
     const disk = { ...this.disk(), data_bytes: states.reduce((sum, bytes) => sum + bytes, log.stats().bytes) };
-    return { id: self, uptime_s: Math.floor(liveness.healthyForMs(self) / 1_000), disk };
+    const use = resourceUse?.();
+    // A sync is measured when it completes, so a disk that hangs would otherwise look as fast as it was before.
+    const waitMs = host.disk.waitMs('log');
+    return {
+      id: self,
+      uptime_s: Math.floor(liveness.healthyForMs(self) / 1_000),
+      ...use,
+      ...(waitMs >= HUNG_SYNC_MS && { disk_sync: { mean_ms: waitMs, p99_ms: waitMs } }),
+      clock_offset_ms: clusterClock.wallErrorMs() ?? 0,
+      disk,
+    };
   }
 
   /** Returns the cluster's statistics of the last `seconds`. */
@@ -125,6 +137,7 @@ export class Monitor {
     }
     return {
       interval_ms: INTERVAL_MS,
+      rate_window_s: RATE_WINDOW_S,
       samples: Array.from({ length }, (_, i) => this.#history.sample(first + i)),
       nodes: replies.map(({ node }) => node),
       missing_nodes: missing,

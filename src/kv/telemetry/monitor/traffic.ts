@@ -10,6 +10,8 @@ const buckets = z.array(z.number()).length(EMPTY.length);
 
 export const trafficSchema = z.object({
   operations: z.number(),
+  keyReads: z.number(),
+  keyWrites: z.number(),
   errors: z.number(),
   reads: buckets,
   writes: buckets,
@@ -17,7 +19,18 @@ export const trafficSchema = z.object({
 });
 export type Traffic = Readonly<z.infer<typeof trafficSchema>>;
 
-export const NO_TRAFFIC: Traffic = { operations: 0, errors: 0, reads: EMPTY, writes: EMPTY, batches: EMPTY };
+/** The key operations that a node has accepted from clients, and the keys that its replicas have read and written. */
+export type OperationCounts = Pick<Traffic, 'operations' | 'keyReads' | 'keyWrites'>;
+
+export const NO_TRAFFIC: Traffic = {
+  operations: 0,
+  keyReads: 0,
+  keyWrites: 0,
+  errors: 0,
+  reads: EMPTY,
+  writes: EMPTY,
+  batches: EMPTY,
+};
 
 const KINDS: Readonly<Partial<Record<ApiOperation, 'reads' | 'writes' | 'batches'>>> = {
   get: 'reads',
@@ -47,6 +60,8 @@ export function addTraffic(a: Traffic, b: Traffic, factor = 1): Traffic {
   const add = (left: number[], right: number[]) => left.map((count, i) => count + factor * right[i]!);
   return {
     operations: a.operations + factor * b.operations,
+    keyReads: a.keyReads + factor * b.keyReads,
+    keyWrites: a.keyWrites + factor * b.keyWrites,
     errors: a.errors + factor * b.errors,
     reads: add(a.reads, b.reads),
     writes: add(a.writes, b.writes),
@@ -55,8 +70,8 @@ export function addTraffic(a: Traffic, b: Traffic, factor = 1): Traffic {
 }
 
 /** Returns the totals since the node started. */
-export function totalTraffic(requests: RequestCounters, operations: number): Traffic {
-  let total = { ...NO_TRAFFIC, operations };
+export function totalTraffic(requests: RequestCounters, counts: OperationCounts): Traffic {
+  let total = { ...NO_TRAFFIC, ...counts };
   for (const [operation, { responses, durations }] of requests.operations) {
     const kind = KINDS[operation];
     if (kind !== undefined) total = addTraffic(total, { ...NO_TRAFFIC, [kind]: durations.counts() });
@@ -75,6 +90,8 @@ export function ratesOf(traffic: Traffic, seconds: number): Omit<StatsView['samp
   };
   return {
     operations_per_s: traffic.operations / seconds,
+    key_reads_per_s: traffic.keyReads / seconds,
+    key_writes_per_s: traffic.keyWrites / seconds,
     errors_per_s: traffic.errors / seconds,
     reads: summarize(traffic.reads),
     writes: summarize(traffic.writes),
@@ -83,7 +100,7 @@ export function ratesOf(traffic: Traffic, seconds: number): Omit<StatsView['samp
 }
 
 /** Interpolates within a bucket, as `histogram_quantile` in Prometheus does. */
-function durationAtRank(counts: readonly number[], rank: number): number {
+export function durationAtRank(counts: readonly number[], rank: number): number {
   let remaining = rank;
   let lowerMs = 0;
   for (const [i, upperMs] of DURATION_BOUNDS_MS.entries()) {

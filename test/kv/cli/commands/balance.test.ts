@@ -22,7 +22,7 @@ const HOT = {
   silent_nodes: [],
 };
 
-const HOT_TABLE = `requests per second (moving average, half-life 60s)
+const HOT_TABLE = `keys read and written per second (moving average, half-life 60s)
 
 SHARD  READS/S  WRITES/S   SHARE
 s1         813        90  95.0 %
@@ -41,7 +41,19 @@ describe('status --hot', () => {
   test('shows the hottest slots and keys', async () => {
     const { exit, out, requests } = await runAgainst(() => json(200, HOT), ['status', '--hot', '--limit', '2']);
     expect([exit, out]).toEqual([0, HOT_TABLE]);
-    expect(requests.map(({ target }) => target)).toEqual(['/v1/cluster/hot?limit=2']);
+    expect(requests.map(({ target }) => target)).toEqual(['/v1/cluster/hot?limit=2&recent=true']);
+  });
+
+  test.each([
+    ['the last 10 s under load', [], HOT.slots, 'average of the last 10s'],
+    ['the sustained load once the requests have stopped', [], [], 'half-life 60s'],
+    ['the sustained load on request', ['--sustained'], HOT.slots, 'half-life 60s'],
+  ])('shows %s', async (_, flags, slots, averaging) => {
+    const { out } = await runAgainst(
+      ({ target }) => json(200, target.includes('recent') ? { ...HOT, slots, rate_window_s: 10 } : HOT),
+      ['status', '--hot', ...flags],
+    );
+    expect(out.split('\n')[0]).toContain(averaging);
   });
 
   test('names unresponsive nodes and omits empty tables', async () => {
@@ -59,6 +71,7 @@ describe('status --hot', () => {
   });
 
   test.each([
+    [['--sustained'], '--sustained: requires --hot'],
     [['--limit', '5'], '--limit: requires --hot'],
     [['--hot', '--limit', '0'], '--limit: must be an integer from 1 to 1000'],
   ])('rejects %j', async (flags, line) => {
@@ -134,6 +147,7 @@ overload threshold: 30 % above fair share for 2m00s; automatic balancing is off 
 SHARD  REQ/S    LOAD    BYTES  STORED    FAIR
 s1       710  71.0 %  2.0 KiB  50.0 %  50.0 %
 s2       290  29.0 %  2.0 KiB  50.0 %  50.0 %
+REQ/S and LOAD are averaged over about the last minute
 `;
   const PLAN_TEXT = `1 move, 4 slots
 MOVE  FROM  TO  METHOD  COUNT  SLOTS

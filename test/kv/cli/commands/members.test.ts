@@ -43,6 +43,40 @@ describe('nodes list', () => {
     ]);
   });
 
+  test('shows resource use, and marks bad values, old versions and nodes that do not respond', async () => {
+    const good = {
+      id: 'n1',
+      version: '0.10.0',
+      cpu: { cores: 0.25, event_loop: 0.2 },
+      memory: { used_bytes: 2 ** 29, limit_bytes: 2 ** 29, limit_source: 'setting' },
+      disk_sync: { mean_ms: 0.4, p99_ms: 2 },
+      clock_offset_ms: 3,
+    };
+    const bad = {
+      id: 'n2',
+      version: '0.9.0',
+      cpu: { cores: 1.3, event_loop: 0.99 },
+      memory: { ...good.memory, limit_source: 'container' },
+      disk_sync: { mean_ms: 30, p99_ms: 400 },
+      clock_offset_ms: -2_000,
+    };
+    const stats = { samples: [], rate_window_s: 10, nodes: [good, bad] };
+    const run = (...flags: string[]) =>
+      runAgainst(
+        ({ target }) => json(200, target.includes('stats') ? stats : view(4, 'down')),
+        ['nodes', 'list', ...flags],
+      );
+    expect((await run()).rows.slice(5, 11)).toEqual([
+      ['NODE', 'VERSION', 'CPU', 'EVENT LOOP', 'MEMORY', 'DISK SYNC', 'SYNC P99', 'CLOCK OFFSET'],
+      ['n1', '0.10.0', '25.0 %', '20.0 %', '512.0 MiB of 512.0 MiB', '0.40ms', '2.00ms', '+3ms'],
+      ['n2', '0.9.0 !', '130.0 %', '99.0 % !', '512.0 MiB of 512.0 MiB !', '30ms', '400ms !', '-2.0s !'],
+      ['n3', 'no response', '-', '-', '-', '-', '-', '-'],
+      ['CPU (100 % is one core), event loop and disk sync cover the last 10s'],
+      ['warning: the nodes run different versions: 0.9.0 on n2; 0.10.0 on n1'],
+    ]);
+    expect(JSON.parse((await run('-o', 'json')).out).nodes[0]).toMatchObject({ state: 'healthy', stats: good });
+  });
+
   test('prints the nodes as JSON', async () => {
     const { out } = await runAgainst(() => json(200, CLUSTER), ['nodes', 'list', '-o', 'json']);
     expect(JSON.parse(out)).toEqual({ nodes: CLUSTER.nodes });

@@ -182,7 +182,7 @@ describe('reshard', () => {
       ['reshard', '--shards', '3', '--watch'],
     );
     expect(exit).toBe(0);
-    expect(err).toContain('m1 s1→s3 moving: 5 keys, 512 B, 40 keys/s, ETA 2.0s\n');
+    expect(err).toContain('m1 s1→s3 moving: 5 keys, 512 B, 40 keys/s since start, ETA 2.0s\n');
     expect(err).toContain('m1 s1→s3 done: 10 keys, 1.0 KiB\n');
     expect(err).toMatch(/m2 s1→s3 done.*\nplan 5 done\n$/);
     const rows = out.split('\n').map((line) => line.split(/ {2,}/));

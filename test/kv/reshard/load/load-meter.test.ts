@@ -1,7 +1,8 @@
 /** Decaying slot rates and key sampling. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { HALF_LIFE_S, type KeyRate, LoadMeter } from '../../../../src/kv/reshard/load/load-meter.js';
+import { HALF_LIFE_S, LoadMeter } from '../../../../src/kv/reshard/load/load-meter.js';
+import type { KeyRate } from '../../../../src/kv/reshard/load/load-rates.js';
 import { SimClock, SimScheduler } from '../../../support/clock.js';
 import { SimRandom } from '../../../support/random.js';
 
@@ -82,6 +83,31 @@ describe('slot rates', () => {
     };
     // The hourly rescale falls within the first run.
     expect(await rates(HOUR_S - 100)).toBeCloseTo(await rates(HOUR_S / 2), 1);
+  });
+});
+
+describe('recent rates', () => {
+  it('follow a change of load within 10 s, in both directions', async () => {
+    const world = new World();
+    await world.scheduler.runFor(600_000);
+    for (const perSecond of [620, 20]) {
+      await world.send(9, perSecond, 10);
+      const { reads, writes } = world.meter.recent.sum([[0, 9]]);
+      expect(reads / perSecond).toBeCloseTo(1, 1);
+      expect(writes / perSecond).toBeCloseTo(0.5, 1);
+      expect(world.meter.recent.slots()).toEqual([{ slot: 9, reads, writes }]);
+      const [key] = world.meter.recent.keys().keys;
+      expect(Math.abs(key!.rate - 1.5 * perSecond)).toBeLessThan(errorOf(key!));
+    }
+    await world.scheduler.runFor(10_000);
+    expect([world.meter.recent.slots(), world.meter.recent.keys().keys]).toEqual([[], []]);
+    expect(world.meter.recent.totals).toEqual({ reads: 6_400, writes: 3_200 });
+  });
+
+  it('are right on a node that has just started', async () => {
+    const world = new World();
+    await world.send(9, 100, 2);
+    expect(world.meter.recent.sum([[9, 9]]).reads).toBeCloseTo(100);
   });
 });
 

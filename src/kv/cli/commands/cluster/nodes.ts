@@ -3,8 +3,8 @@
 import type { Argv } from 'yargs';
 import type { GlobalOptions } from '../../args/options.js';
 import { print } from '../../common/output.js';
-import { renderNodes } from '../../render/cluster.js';
 import { withClient } from '../with-client.js';
+import { loadNodeStatus, renderNodeStatus } from './node-status.js';
 import { nodesAddCommand } from './nodes-add.js';
 import { nodesDrainCommand } from './nodes-drain.js';
 import { nodesReplaceCommand } from './nodes-replace.js';
@@ -12,11 +12,15 @@ import { nodesReplaceCommand } from './nodes-replace.js';
 const nodesListCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'list',
-    'List nodes with their state and replica counts',
+    'List nodes with their state, replicas, version and resource use',
     (command) => command,
     async (args) => {
-      const view = await withClient(args, (client) => client.cluster());
-      await print(args.output, { nodes: view.nodes }, (colors) => renderNodes(colors, view.nodes, view));
+      const status = await withClient(args, loadNodeStatus);
+      const nodes = status.view.nodes.map((node) => {
+        const stats = status.stats?.nodes.find(({ id }) => id === node.id);
+        return { ...node, ...(stats && { stats }) };
+      });
+      await print(args.output, { nodes }, (colors) => renderNodeStatus(colors, status));
     },
   );
 

@@ -1,15 +1,16 @@
 /** `quorate status`: shows cluster health, or the hottest slots and keys. */
 import type { Argv } from 'yargs';
-import type { ClusterView } from '../../../client/index.js';
+import type { ClusterView, HotView, QuorateClient } from '../../../client/index.js';
 import { booleanOption, type GlobalOptions, valueOption } from '../../args/options.js';
 import { parseInteger } from '../../args/values.js';
 import { CliError, UsageError } from '../../common/errors.js';
 import { type Colors, print, printAndFail } from '../../common/output.js';
-import { missingReplicaLines, renderNodes } from '../../render/cluster.js';
+import { missingReplicaLines } from '../../render/cluster.js';
 import { byteText, countText, hasWeights } from '../../render/format.js';
 import { renderHot } from '../../render/hot.js';
 import { type Column, renderTable } from '../../render/table.js';
 import { withClient } from '../with-client.js';
+import { loadNodeStatus, type NodeStatus, renderNodeStatus } from './node-status.js';
 
 type Shard = ClusterView['shards'][number];
 
@@ -71,7 +72,8 @@ function balanceLines(colors: Colors, { balance }: ClusterView): string[] {
 const isRedundant = ({ shards, nodes }: ClusterView): boolean =>
   shards.every(({ state }) => state === 'ok') && nodes.every(({ state }) => state === 'healthy');
 
-async function render(colors: Colors, view: ClusterView): Promise<string> {
+async function render(colors: Colors, status: NodeStatus): Promise<string> {
+  const { view } = status;
   const { controller } = view;
   const healthy = outage(view) === null && isRedundant(view);
   return [
@@ -88,7 +90,7 @@ async function render(colors: Colors, view: ClusterView): Promise<string> {
     '',
     await renderShards(colors, view),
     '',
-    await renderNodes(colors, view.nodes, view),
+    await renderNodeStatus(colors, status),
   ].join('\n');
 }
 
@@ -119,6 +121,12 @@ function degradation({ nodes }: ClusterView): CliError | null {
   return lines.length === 0 ? null : new CliError(lines.join('; '));
 }
 
+/** Shows the same rates as the console. Once a load has ended, only the sustained rates still tell where it was. */
+async function loadHot(client: QuorateClient, options: { limit?: number }, sustained = false): Promise<HotView> {
+  const recent = sustained ? null : await client.hot({ ...options, recent: true });
+  return recent !== null && recent.slots.length > 0 ? recent : client.hot(options);
+}
+
 export const statusCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'status',
@@ -127,19 +135,24 @@ export const statusCommand = (yargs: Argv<GlobalOptions>) =>
       command
         .option('strict', booleanOption('Exit with 1 unless it is safe to stop a node'))
         .option('hot', booleanOption('Show the most requested slots and keys'))
+        .option('sustained', booleanOption('With --hot, show the load of the last minutes instead of 10 s'))
         .option('limit', valueOption('Number of slots and keys for --hot (default: 10)'))
         .example('$0 status --hot --limit 20', 'Show the 20 hottest slots and keys'),
     async (args) => {
       if (args.hot) {
         const options = args.limit === undefined ? {} : { limit: parseInteger('--limit', args.limit, 1, HOT_MAX) };
-        const hot = await withClient(args, (client) => client.hot(options));
+        const hot = await withClient(args, (client) => loadHot(client, options, args.sustained));
         return print(args.output, hot, (colors) => renderHot(colors, hot));
       }
       if (args.limit !== undefined) throw new UsageError('--limit: requires --hot');
-      const view = await withClient(args, (client) => client.cluster());
+      if (args.sustained) throw new UsageError('--sustained: requires --hot');
+      const status = await withClient(args, async (client) =>
+        args.output === 'table' ? loadNodeStatus(client) : { view: await client.cluster(), stats: null },
+      );
+      const { view } = status;
       const atRisk = args.strict && !isRedundant(view) ? new CliError(`do not stop a node now: ${view.health}`) : null;
       return printAndFail(outage(view) ?? degradation(view) ?? atRisk, () =>
-        print(args.output, view, (colors) => render(colors, view)),
+        print(args.output, view, (colors) => render(colors, status)),
       );
     },
   );

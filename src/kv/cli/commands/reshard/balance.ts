@@ -48,7 +48,9 @@ async function render(colors: Colors, view: BalanceView): Promise<string> {
   return [
     view.state === 'balanced' ? colors.green(view.detail) : colors.yellow(view.detail),
     settingsText(view),
-    ...(rows.length === 0 ? [] : ['', await renderTable(colors, COLUMNS, rows)]),
+    ...(rows.length === 0
+      ? []
+      : ['', await renderTable(colors, COLUMNS, rows), 'REQ/S and LOAD are averaged over about the last minute']),
   ].join('\n');
 }
 

@@ -1,5 +1,7 @@
 /** Handles the routes that report load and rebalance overloaded shards. */
+
 import { type BalanceStatus, type PlanLimits, shardName } from '../../../../shardctrl/index.js';
+import { RATE_WINDOW_S } from '../../../api/cluster-limits.js';
 import type { balanceRoutes, Handlers, PlanView } from '../../../api/index.js';
 import { fail, ok, type Result } from '../../../api/result.js';
 import { balanceView, describeBalance } from '../../../reshard/load/balance-view.js';
@@ -25,11 +27,12 @@ export function balanceHandlers(context: AdminContext): Handlers<typeof balanceR
   }
 
   return {
-    async hot({ limit }, timeoutMs) {
+    async hot({ limit, recent }, timeoutMs) {
       const { map } = maps;
       if (map === null) return noMap(context);
       const gatherMs = Math.max(1, Math.min(GATHER_MS, timeoutMs - RESPONSE_MARGIN_MS));
-      return ok(hotReport(map, await loads.gather(map, { sizes: false }, gatherMs), limit));
+      const report = hotReport(map, await loads.gather(map, { sizes: false, recent }, gatherMs), limit);
+      return ok(recent ? { rate_window_s: RATE_WINDOW_S, ...report } : report);
     },
 
     async balance(_, timeoutMs) {

@@ -21,6 +21,7 @@ import {
 } from '../../../../shardctrl/index.js';
 import { lastBackup } from '../../../api/admin/backup.js';
 import { balanceSummary } from '../../../api/admin/balance.js';
+import { RATE_WINDOW_S } from '../../../api/cluster-limits.js';
 import type { ClusterView, NodeView } from '../../../api/index.js';
 import type { PlanShards } from '../../../cluster/map/controller-methods.js';
 import { kvMachineOf } from '../../../cluster/replica/state-access.js';
@@ -105,7 +106,7 @@ export class ClusterReporter {
   #loadOf(group: GroupId, replica: Replica): Pick<ReplicaReport, 'reads_per_s' | 'writes_per_s' | 'balance'> {
     const { maps, meter, balance } = this.#context;
     const status = group === CONTROLLER_GROUP && replica.isReadyLeader ? balance.lastStatus : null;
-    const { reads, writes } = meter.sum(maps.shard(group)?.slots ?? []);
+    const { reads, writes } = meter.recent.sum(maps.shard(group)?.slots ?? []);
     return {
       reads_per_s: reads,
       writes_per_s: writes,
@@ -186,6 +187,7 @@ export class ClusterReporter {
       health: healthOf(map, shards, full, this.#nodeStates(map, nodes), leader, diverged),
       nodes,
       shards,
+      rate_window_s: RATE_WINDOW_S,
       ...(expiring.length > 0 && { certificate_warnings: expiring }),
       ...(diverged.length > 0 && { diverged_replicas: diverged }),
       ...(wrongClocks.length > 0 && { clock_warnings: wrongClocks }),

@@ -3,11 +3,9 @@ import { groupLabel, isReplacing, type NodeEntry, type ShardMap } from '../../..
 import { CERTIFICATE_DAYS, DAY_MS } from '../../../api/certificate-days.js';
 import { formatDuration } from '../../../api/duration.js';
 import type { NodeView } from '../../../api/index.js';
+import { CLOCK_WARNING_MS } from '../../../api/node-concerns.js';
 import { describeProblem } from '../../../cluster/peers/node-health.js';
 import type { AdminContext } from '../admin-context.js';
-
-/** Exceeds the error of a clock sample. */
-const CLOCK_WARNING_MS = 1_000;
 
 export function nodeView(node: NodeEntry, map: ShardMap, { self, liveness, health }: AdminContext): NodeView {
   const { id, http, peer, labels } = node;

@@ -1,0 +1,43 @@
+/** Renders the version, CPU, memory, disk latency and clock offset of each node. */
+import { type Concern, concernsOf, mixedVersions } from '../../api/node-concerns.js';
+import type { NodeView, StatsView } from '../../client/index.js';
+import type { Colors } from '../common/output.js';
+import { byteText, durationText, percentText } from './format.js';
+import { type Column, renderTable } from './table.js';
+
+const COLUMNS: readonly Column[] = [
+  { title: 'NODE' },
+  { title: 'VERSION' },
+  ...['CPU', 'EVENT LOOP', 'MEMORY', 'DISK SYNC', 'SYNC P99', 'CLOCK OFFSET'].map((title) => ({ title, right: true })),
+];
+
+const latencyText = (ms: number): string => (ms < 10 ? `${ms.toFixed(2)}ms` : durationText(ms));
+const offsetText = (ms: number): string => `${ms < 0 ? '-' : ms > 0 ? '+' : ''}${durationText(Math.abs(ms))}`;
+
+export async function renderNodeStats(colors: Colors, nodes: readonly NodeView[], stats: StatsView): Promise<string> {
+  // The mark also shows without colors.
+  const cell = (text: string | undefined, concern?: Concern): string =>
+    concern === undefined ? (text ?? '-') : (concern === 'error' ? colors.red : colors.yellow)(`${text} !`);
+  const rows = nodes.map(({ id }) => {
+    const node = stats.nodes.find((candidate) => candidate.id === id);
+    if (node === undefined) return [id, colors.red('no response'), ...COLUMNS.slice(2).map(() => '-')];
+    const { version, cpu, memory, disk_sync: sync } = node;
+    const concerns = concernsOf(node, stats.nodes);
+    return [
+      id,
+      cell(version, concerns.version),
+      cell(cpu && percentText(cpu.cores)),
+      cell(cpu && percentText(cpu.event_loop), concerns.cpu),
+      cell(memory && `${byteText(memory.used_bytes)} of ${byteText(memory.limit_bytes)}`, concerns.memory),
+      cell(sync && latencyText(sync.mean_ms)),
+      cell(sync && latencyText(sync.p99_ms), concerns.disk),
+      cell(offsetText(node.clock_offset_ms), concerns.clock),
+    ];
+  });
+  const mixed = mixedVersions(stats.nodes);
+  return [
+    await renderTable(colors, COLUMNS, rows),
+    `CPU (100 % is one core), event loop and disk sync cover the last ${stats.rate_window_s}s`,
+    ...(mixed === null ? [] : [colors.yellow(`warning: ${mixed}`)]),
+  ].join('\n');
+}

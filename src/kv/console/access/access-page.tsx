@@ -1,0 +1,50 @@
+/** Lists the roles and tokens, and lets an admin change them. */
+import { useState } from 'preact/hooks';
+import type { NewTokenView } from '../../client/index.js';
+import { useQuery } from '../lib/query.js';
+import { useSession } from '../lib/session.js';
+import { Button } from '../ui/controls.js';
+import { Page } from '../ui/layout.js';
+import { Loaded, Notice } from '../ui/states.js';
+import { Roles } from './roles.js';
+import { Secret } from './secret.js';
+import { Tokens } from './tokens.js';
+
+export function AccessPage() {
+  const { client, auth_enabled } = useSession();
+  const [created, setCreated] = useState<readonly NewTokenView[]>([]);
+  const query = useQuery(
+    async (options) => {
+      const [roles, tokens] = await Promise.all([client.roles(options), client.tokens(options)]);
+      return { roles, tokens };
+    },
+    // Each of these requests is written to the audit log, which polling would flood.
+    { everyMs: null },
+  );
+  const { refresh } = query;
+  return (
+    <Page
+      title="Roles and tokens"
+      subtitle="A role grants access to key prefixes. A token has the rights of all its roles."
+      actions={<Button onClick={refresh}>Refresh</Button>}
+    >
+      {!auth_enabled && (
+        <Notice tone="warning">
+          <b>Authentication is off, so anyone can do anything.</b> You can prepare roles and tokens here. They take
+          effect once every node has <code>auth.root_token_file</code>.
+        </Notice>
+      )}
+      {created.map((token) => (
+        <Secret key={token.id} token={token} onDone={() => setCreated(created.filter((other) => other !== token))} />
+      ))}
+      <Loaded query={query} what="the roles and tokens">
+        {(access) => (
+          <>
+            <Roles {...access} refresh={refresh} />
+            <Tokens {...access} refresh={refresh} onCreated={(token) => setCreated((shown) => [token, ...shown])} />
+          </>
+        )}
+      </Loaded>
+    </Page>
+  );
+}

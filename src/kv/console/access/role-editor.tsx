@@ -1,0 +1,107 @@
+/** The dialog that creates a role, or replaces its grants and limits. */
+import type { ComponentChildren } from 'preact';
+import { useState } from 'preact/hooks';
+import type { RoleView } from '../../client/index.js';
+import { useSession } from '../lib/session.js';
+import { Button, Field, Select } from '../ui/controls.js';
+import { ConfirmButton } from '../ui/dialog.js';
+import { formOf, grantsOf, limitsOf, type RoleForm } from './role-form.js';
+
+const NEW_GRANT = { prefix: '', access: 'read' } as const;
+const NEW_ROLE = formOf({ name: '', grants: [NEW_GRANT] });
+
+interface RoleEditorProps {
+  /** Absent for a new role. */
+  role?: RoleView;
+  refresh(): void;
+  /** Tells whom a change affects. */
+  children?: ComponentChildren;
+}
+
+export function RoleEditor({ role, refresh, children }: RoleEditorProps) {
+  const { client } = useSession();
+  const [form, setForm] = useState(NEW_ROLE);
+  const [base, setBase] = useState(role);
+  const bind = (field: Exclude<keyof RoleForm, 'grants'>) => ({
+    value: form[field],
+    onChange: (value: string) => setForm({ ...form, [field]: value }),
+  });
+  function open() {
+    setBase(role);
+    setForm(role ? formOf(role) : NEW_ROLE);
+  }
+  async function save() {
+    // The API replaces a role unconditionally, and the list on the page may be old.
+    const stored = (await client.roles()).find(({ name }) => name === form.name);
+    if (JSON.stringify(stored) !== JSON.stringify(base)) {
+      throw new Error(
+        base ? 'The role has changed meanwhile. Go back and edit it again.' : `The role ${form.name} already exists.`,
+      );
+    }
+    const limits = limitsOf(form);
+    await client.putRole(form.name, grantsOf(form), limits && { limits });
+  }
+  return (
+    <ConfirmButton
+      label={role ? 'Edit' : 'New role'}
+      title={role ? `Edit the role ${role.name}` : 'New role'}
+      action={role ? 'Save role' : 'Create role'}
+      onOpen={open}
+      onConfirm={() => save().finally(refresh)}
+    >
+      {!role && (
+        <Field label="Name" hint="Letters, digits, dots, dashes and underscores." {...bind('name')}>
+          {(control) => <input {...control} required maxLength={64} />}
+        </Field>
+      )}
+      <Grants grants={form.grants} onChange={(grants) => setForm({ ...form, grants })} />
+      <fieldset class="field">
+        <legend>Limits for each token on each node</legend>
+        <div class="fields">
+          <Field label="Requests per second" {...bind('rate')}>
+            {(control) => <input {...control} type="number" min={1} placeholder="No limit" />}
+          </Field>
+          <Field label="In flight (MiB)" {...bind('inflightMiB')}>
+            {(control) => <input {...control} type="number" min={1 / 16} step="any" placeholder="No limit" />}
+          </Field>
+          <Field label="Watches" {...bind('watches')}>
+            {(control) => <input {...control} type="number" min={0} placeholder="No limit" />}
+          </Field>
+        </div>
+      </fieldset>
+      {children}
+    </ConfirmButton>
+  );
+}
+
+function Grants({ grants, onChange }: { grants: RoleForm['grants']; onChange(grants: RoleForm['grants']): void }) {
+  return (
+    <fieldset class="field">
+      <legend>Grants</legend>
+      {grants.map((grant, i) => (
+        <div key={i} class="grant">
+          <Field
+            label={`Prefix ${i + 1}`}
+            value={grant.prefix}
+            onChange={(prefix) => onChange(grants.with(i, { ...grant, prefix }))}
+          >
+            {(control) => <input {...control} class="mono" placeholder="All keys" spellcheck={false} />}
+          </Field>
+          <Select
+            label={`Access ${i + 1}`}
+            options={['read', 'readwrite']}
+            value={grant.access}
+            onChange={(access) => onChange(grants.with(i, { ...grant, access }))}
+          />
+          <Button aria-label={`Remove grant ${i + 1}`} onClick={() => onChange(grants.toSpliced(i, 1))}>
+            Remove
+          </Button>
+        </div>
+      ))}
+      <div class="row spread">
+        <small>An empty prefix covers all keys.</small>
+        <Button onClick={() => onChange([...grants, NEW_GRANT])}>Add grant</Button>
+      </div>
+    </fieldset>
+  );
+}

@@ -1,0 +1,131 @@
+/** The table of tokens, and the dialogs that create and revoke one. */
+import { useState } from 'preact/hooks';
+import type { NewTokenView, TokenView } from '../../client/index.js';
+import { useSession } from '../lib/session.js';
+import { Field } from '../ui/controls.js';
+import { ConfirmButton } from '../ui/dialog.js';
+import { Badge, Time } from '../ui/indicators.js';
+import { Card } from '../ui/layout.js';
+import { Empty, Notice } from '../ui/states.js';
+import { Table } from '../ui/table.js';
+import type { AccessProps } from './roles.js';
+
+type TokensProps = AccessProps & { onCreated(token: NewTokenView): void };
+
+export function Tokens(props: TokensProps) {
+  const { id: ownId } = useSession();
+  return (
+    <Card
+      title="Tokens"
+      subtitle="Tokens from the nodes’ token files, such as the root token, are not listed."
+      actions={<NewToken {...props} />}
+    >
+      {props.tokens.length === 0 ? (
+        <Empty icon="access" title="No tokens" />
+      ) : (
+        <Table<TokenView>
+          rows={props.tokens.toReversed()}
+          rowKey={({ id }) => id}
+          columns={[
+            {
+              title: 'Name',
+              cell: ({ id, name }) => (
+                <>
+                  <b>{name}</b> {id === ownId && <Badge state="yours" />}
+                </>
+              ),
+            },
+            { title: 'ID', cell: ({ id }) => <code>{id}</code> },
+            { title: 'Roles', cell: ({ roles }) => roles.join(', ') || <span class="muted">None</span> },
+            { title: 'Created', cell: ({ created }) => <Time at={created} /> },
+            { title: 'Expires', cell: ({ expires }) => (expires ? <Time at={expires} /> : 'Never') },
+            { title: 'Actions', cell: (token) => <Revoke {...props} token={token} /> },
+          ]}
+        />
+      )}
+    </Card>
+  );
+}
+
+const NEW_TOKEN = { name: '', roles: [] as readonly string[], ttl: '' };
+
+function NewToken({ roles, refresh, onCreated }: TokensProps) {
+  const { client } = useSession();
+  const [form, setForm] = useState(NEW_TOKEN);
+  const toggle = (role: string) =>
+    setForm({
+      ...form,
+      roles: form.roles.includes(role) ? form.roles.filter((r) => r !== role) : [...form.roles, role],
+    });
+  async function create() {
+    if (form.roles.length === 0) throw new Error('Select at least one role.');
+    onCreated(await client.request('POST /v1/admin/tokens', { ...form, ttl: form.ttl.trim() || undefined }));
+  }
+  return (
+    <ConfirmButton
+      label="New token"
+      title="New token"
+      action="Create token"
+      onOpen={() => setForm(NEW_TOKEN)}
+      onConfirm={() => create().finally(refresh)}
+    >
+      <Field
+        label="Name"
+        hint="It appears in the audit log."
+        value={form.name}
+        onChange={(name) => setForm({ ...form, name })}
+      >
+        {(control) => <input {...control} required maxLength={128} />}
+      </Field>
+      <fieldset class="choices">
+        <legend>Roles</legend>
+        {roles.map(({ name }) => (
+          <label key={name}>
+            <input type="checkbox" checked={form.roles.includes(name)} onChange={() => toggle(name)} />
+            {name}
+          </label>
+        ))}
+      </fieldset>
+      <Field
+        label="Expires after"
+        hint="Such as 12h or 90d."
+        value={form.ttl}
+        onChange={(ttl) => setForm({ ...form, ttl })}
+      >
+        {(control) => <input {...control} placeholder="Never" />}
+      </Field>
+    </ConfirmButton>
+  );
+}
+
+/** The admin role cannot be changed or deleted, so revoking a token is the only way to lose access here. */
+function Revoke({ token, tokens, refresh }: AccessProps & { token: TokenView }) {
+  const { client, id: ownId } = useSession();
+  const isOwn = token.id === ownId;
+  const isLastAdmin = tokens.every((other) => other.roles.includes('admin') === (other.id === token.id));
+  return (
+    <ConfirmButton
+      variant="danger"
+      label="Revoke"
+      title={`Revoke the token ${token.name}?`}
+      action={isOwn ? 'Revoke and log out' : 'Revoke token'}
+      onOpen={refresh}
+      onConfirm={() => client.revokeToken(token.id).finally(refresh)}
+    >
+      <p>
+        Requests with the token <code>{token.id}</code> fail from now on, and its watches end. This cannot be undone.
+      </p>
+      {isOwn && (
+        <Notice tone="error">
+          <b>You are logged in with this token.</b> You will be locked out until you log in with another.
+        </Notice>
+      )}
+      {isLastAdmin && (
+        <Notice tone="warning">
+          This is the last admin token in the list. Afterwards, only a token from <code>auth.root_token_file</code> can
+          administer the cluster.
+        </Notice>
+      )}
+    </ConfirmButton>
+  );
+}

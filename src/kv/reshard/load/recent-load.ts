@@ -1,0 +1,126 @@
+/**
+ * Counts this node's key reads and writes of the last `RATE_WINDOW_S` seconds, for display. The balancer's decayed rates
+ * take minutes to follow a change of load, and would contradict the throughput chart meanwhile.
+ */
+import type { Clock } from '../../../raft/index.js';
+import { SLOT_COUNT, type SlotRanges } from '../../../shardctrl/index.js';
+import { RATE_WINDOW_S } from '../../api/cluster-limits.js';
+import type { HeavyKeys, LoadRates, SlotRate } from './load-rates.js';
+import { SpaceSaving } from './space-saving.js';
+
+/** Per second. With 1 KiB keys the window's sketches take about 700 KiB. */
+const SKETCH_CAPACITY = 64;
+/** Counts are kept in cells: the reads of all slots, then their writes. */
+const CELLS = 2 * SLOT_COUNT;
+
+interface Second {
+  readonly startMs: number;
+  /** Null while there has been no request. */
+  counts: Uint32Array | null;
+  readonly samples: SpaceSaving;
+}
+
+export class RecentLoad implements LoadRates {
+  /** Key operations since the node started. */
+  readonly totals = { reads: 0, writes: 0 };
+  readonly #clock: Clock;
+  readonly #sampleInterval: number;
+  /** Oldest first. The last is the one in progress. */
+  readonly #seconds: Second[] = [];
+  #current: Second;
+  /** The sum of the seconds' counts. */
+  readonly #counts = new Uint32Array(CELLS);
+
+  /** @param sampleInterval the number of requests that a sampled key stands for */
+  constructor(clock: Clock, sampleInterval: number) {
+    this.#clock = clock;
+    this.#sampleInterval = sampleInterval;
+    this.#current = this.#beginSecond();
+  }
+
+  countRead(slot: number): void {
+    this.totals.reads++;
+    this.#count(slot);
+  }
+
+  countWrite(slot: number): void {
+    this.totals.writes++;
+    this.#count(SLOT_COUNT + slot);
+  }
+
+  #count(cell: number): void {
+    this.#current.counts ??= new Uint32Array(CELLS);
+    this.#current.counts[cell]!++;
+    this.#counts[cell]!++;
+  }
+
+  /** @param key the key's bytes as Latin-1 */
+  sampleKey(key: string): void {
+    this.#current.samples.add(key, this.#sampleInterval);
+  }
+
+  /** Call once a second. */
+  advance(): void {
+    this.#current = this.#beginSecond();
+    // The window includes the second in progress. Half a second of slack allows for a late timer.
+    while (this.#current.startMs - this.#seconds[0]!.startMs > RATE_WINDOW_S * 1_000 - 500) {
+      const { counts } = this.#seconds.shift()!;
+      if (counts !== null) for (let cell = 0; cell < CELLS; cell++) this.#counts[cell]! -= counts[cell]!;
+    }
+  }
+
+  #beginSecond(): Second {
+    const second = { startMs: this.#clock.monotonicMs(), counts: null, samples: new SpaceSaving(SKETCH_CAPACITY) };
+    this.#seconds.push(second);
+    return second;
+  }
+
+  /** The time that the counts cover, which is shorter on a node that has just started. */
+  #coveredS(): number {
+    return Math.max(1, (this.#clock.monotonicMs() - this.#seconds[0]!.startMs) / 1_000);
+  }
+
+  slots(): readonly SlotRate[] {
+    const coveredS = this.#coveredS();
+    const rates: SlotRate[] = [];
+    for (let slot = 0; slot < SLOT_COUNT; slot++) {
+      const reads = this.#counts[slot]!;
+      const writes = this.#counts[SLOT_COUNT + slot]!;
+      if (reads + writes > 0) rates.push({ slot, reads: reads / coveredS, writes: writes / coveredS });
+    }
+    return rates;
+  }
+
+  /** Total requests per second over the given slots. */
+  sum(ranges: SlotRanges): { readonly reads: number; readonly writes: number } {
+    let reads = 0;
+    let writes = 0;
+    for (const [first, last] of ranges) {
+      for (let slot = first; slot <= last; slot++) {
+        reads += this.#counts[slot]!;
+        writes += this.#counts[SLOT_COUNT + slot]!;
+      }
+    }
+    return { reads: reads / this.#coveredS(), writes: writes / this.#coveredS() };
+  }
+
+  /** A key missing from a second's sketch may have had up to that sketch's floor, which adds to its error. */
+  keys(): HeavyKeys {
+    const coveredS = this.#coveredS();
+    const floors = this.#seconds.reduce((sum, { samples }) => sum + samples.floor, 0);
+    const sums = new Map<string, { count: number; error: number }>();
+    for (const { samples } of this.#seconds) {
+      for (const { key, count, error } of samples.entries()) {
+        const sum = sums.get(key) ?? { count: 0, error: floors };
+        sums.set(key, { count: sum.count + count, error: sum.error + error - samples.floor });
+      }
+    }
+    const keys = [...sums].map(([key, { count, error }]) => ({
+      key: Buffer.from(key, 'latin1'),
+      rate: count / coveredS,
+      excess: error / coveredS,
+      deviation: Math.sqrt((this.#sampleInterval - 1) * count) / coveredS,
+    }));
+    return { keys, floor: floors / coveredS };
+  }
+}
