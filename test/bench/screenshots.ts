@@ -1,0 +1,81 @@
+/**
+ * Takes the console's screenshots for the documents, from a real cluster under light load. Run it on a quiet machine,
+ * since the overview shows latencies.
+ *
+ *   npm run screenshots [-- DIRECTORY]
+ */
+
+import { execFile } from 'node:child_process';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { promisify } from 'node:util';
+import { QuorateClient } from '../../src/kv/client/index.js';
+import { launchBrowser } from '../e2e/support/browser.js';
+import { ConsoleTab } from '../e2e/support/console-tab.js';
+import { LocalCluster } from '../e2e/support/local-cluster.js';
+import { PROGRAM } from '../e2e/support/program.js';
+
+const KEYS = 24_000;
+const CALLERS = 8;
+const PAUSE_MS = 25;
+/** The charts show one minute, which must not include the warm-up. */
+const LOAD_MS = 75_000;
+
+const directory = process.argv[2] ?? 'docs/images';
+const keyOf = (i: number): string => `sessions/${i}`;
+const VALUE = JSON.stringify({ user: 42, cart: 'x'.repeat(300) });
+
+const browser = await launchBrowser();
+const cluster = await LocalCluster.start({ secure: true, shards: 4 });
+const client = new QuorateClient({ endpoints: cluster.endpoints, ...cluster.access, coalesce: false });
+let loading = true;
+
+async function sendLoad(): Promise<void> {
+  while (loading) {
+    const key = keyOf(Math.floor(Math.random() * KEYS));
+    await (Math.random() < 0.3 ? client.put(key, VALUE) : client.get(key));
+    await sleep(2 * PAUSE_MS * Math.random());
+  }
+}
+
+async function fill(): Promise<void> {
+  const batching = new QuorateClient({ endpoints: cluster.endpoints, ...cluster.access });
+  for (let first = 0; first < KEYS; first += 500) {
+    await Promise.all(Array.from({ length: 500 }, (_, i) => batching.put(keyOf(first + i), VALUE)));
+  }
+  batching.close();
+}
+
+async function takeScreenshots(): Promise<void> {
+  await sleep(LOAD_MS);
+  const tab = await ConsoleTab.open(browser, cluster.node('n1').http);
+  const save = (name: string) => tab.page.screenshot({ path: join(directory, name) });
+  await tab.page.setViewportSize({ width: 1360, height: 845 });
+  await tab.page.goto('/ui/');
+  await tab.logIn(cluster.access.token!);
+  await tab.sees('3 healthy nodes', 'Health');
+  await tab.labelled('Latency').locator('canvas').waitFor();
+  await save('console.png');
+
+  // A merge copies its slots, so that there is progress to show. A split would be over at once.
+  await client.reshard({ shards: 2, maxRateBytes: 128 * 1024 });
+  await tab.page.emulateMedia({ colorScheme: 'dark' });
+  await tab.link('Resharding').click();
+  await tab.sees(/^[2-7],\d{3} of 8,192 slots moved/);
+  await tab.page.mouse.move(0, 0);
+  await save('console-resharding.png');
+}
+
+try {
+  await fill();
+  const backup = [PROGRAM, 'backup', 'create', join(cluster.dir, 'backup')];
+  await promisify(execFile)(process.execPath, backup, { env: cluster.environment });
+  const finished = takeScreenshots().finally(() => {
+    loading = false;
+  });
+  await Promise.all([finished, ...Array.from({ length: CALLERS }, sendLoad)]);
+  console.log(`wrote console.png and console-resharding.png to ${directory}`);
+} finally {
+  client.close();
+  await Promise.all([browser.close(), cluster.close()]);
+}
