@@ -6,7 +6,7 @@ import {
   type CollectionType,
   encodeItems,
 } from '../../src/kv/api/format/collection-codec.js';
-import { QuorateClient } from '../../src/kv/client/index.js';
+import { QuorateClient, type StatsView } from '../../src/kv/client/index.js';
 import { HAS_CHROMIUM, launchBrowser } from './support/browser.js';
 import { ConsoleTab } from './support/console-tab.js';
 import { startCluster } from './support/embedded.js';
@@ -289,12 +289,16 @@ describe.skipIf(!HAS_CHROMIUM)('the web console', { timeout: 120_000 }, () => {
     const resources = tab.labelled('Resources');
     const figures = /^n2 .*\d+\.\d+\.\d+ up .*\d% event loop .* MiB of .* p99 .*(in sync|ahead|behind)$/;
     await resources.getByRole('row', { name: figures }).waitFor();
-    const stats = await client.stats();
-    const nodes = stats.nodes.with(1, { ...stats.nodes[1]!, version: '0.0.9', clock_offset_ms: -3_000 });
-    await tab.page.route('**/v1/cluster/stats*', (route) => route.fulfill({ json: { ...stats, nodes } }));
+    await tab.page.route(/\/v1\/cluster\/stats/, async (route) => {
+      const response = await route.fetch();
+      const stats: StatsView = await response.json();
+      const nodes = stats.nodes.map((n) => (n.id === 'n2' ? { ...n, version: '0.0.9', clock_offset_ms: -3_000 } : n));
+      await route.fulfill({ response, json: { ...stats, nodes } });
+    });
     await tab.sees('different versions: 0.0.9 on n2');
     await resources.getByRole('row', { name: /^n2 Warning: 0\.0\.9 .* Critical: 3 s behind$/ }).waitFor();
     await expectAccessible();
+    await tab.page.unrouteAll({ behavior: 'wait' });
   });
 
   it('previews and runs a reshard from 2 to 4, then shows its receipts and the earlier map', async () => {
