@@ -27,7 +27,12 @@ const VALUE = JSON.stringify({ user: 42, cart: 'x'.repeat(300) });
 
 const browser = await launchBrowser();
 const cluster = await LocalCluster.start({ secure: true, shards: 4 });
-const client = new QuorateClient({ endpoints: cluster.endpoints, ...cluster.access, coalesce: false });
+const client = new QuorateClient({
+  endpoints: cluster.endpoints,
+  ...cluster.access,
+  coalesce: false,
+  timeoutMs: 60_000,
+});
 let loading = true;
 
 async function sendLoad(): Promise<void> {
@@ -39,7 +44,7 @@ async function sendLoad(): Promise<void> {
 }
 
 async function fill(): Promise<void> {
-  const batching = new QuorateClient({ endpoints: cluster.endpoints, ...cluster.access });
+  const batching = new QuorateClient({ endpoints: cluster.endpoints, ...cluster.access, timeoutMs: 60_000 });
   for (let first = 0; first < KEYS; first += 500) {
     await Promise.all(Array.from({ length: 500 }, (_, i) => batching.put(keyOf(first + i), VALUE)));
   }
