@@ -12,7 +12,7 @@ import { promisify } from 'node:util';
 import { QuorateClient } from '../../src/kv/client/index.js';
 import { launchBrowser } from '../e2e/support/browser.js';
 import { ConsoleTab } from '../e2e/support/console-tab.js';
-import { LocalCluster } from '../e2e/support/local-cluster.js';
+import { LocalCluster, until } from '../e2e/support/local-cluster.js';
 import { PROGRAM } from '../e2e/support/program.js';
 
 const KEYS = 24_000;
@@ -63,10 +63,13 @@ async function takeScreenshots(): Promise<void> {
   await save('console.png');
 
   // A merge copies its slots, so that there is progress to show. A split would be over at once.
-  await client.reshard({ shards: 2, maxRateBytes: 128 * 1024 });
+  const { id } = await client.reshard({ shards: 2, maxRateBytes: 128 * 1024 });
   await tab.page.emulateMedia({ colorScheme: 'dark' });
   await tab.link('Resharding').click();
-  await tab.sees(/^[2-7],\d{3} of 8,192 slots moved/);
+  await until('progress of the plan', 120_000, async () =>
+    (await client.planStatus(id))!.moves.some(({ keys }) => (keys ?? 0) > KEYS / 10),
+  );
+  await tab.sees('slots moved');
   await tab.page.mouse.move(0, 0);
   await save('console-resharding.png');
 }
