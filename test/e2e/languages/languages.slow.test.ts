@@ -57,7 +57,10 @@ async function expectExampleToSurvive(command: string, args: string[], signal: A
 
   const copies = lines.filter((line) => line.startsWith('watch:')).map((line) => line.slice('watch:'.length).trim());
   expect(copies.slice(0, 4)).toEqual(['expired=x', '', 'interrupted=x', '']);
-  expect(copies.slice(-15)).toEqual(Array.from({ length: 15 }, (_, i) => `count=${i + 6} name=Zoë`));
+  // The initial state can have any count. From there on, each change must arrive exactly once.
+  const counts = copies.flatMap((copy) => /^count=(\d+) name=Zoë$/.exec(copy)?.[1] ?? []).map(Number);
+  expect(counts).toEqual(Array.from({ length: 21 - counts[0]! }, (_, i) => counts[0]! + i));
+  expect(counts.length).toBeGreaterThan(1);
   const cursors = proxy.watches.map(({ cursor }) => cursor);
   expect(cursors.slice(0, 4)).toEqual(['', 'expired', '', expect.stringMatching(/\./)]);
 }
