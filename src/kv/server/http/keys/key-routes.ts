@@ -90,7 +90,7 @@ const get = defineRoute({
   responses() {
     const headers = responseHeaders(RECORD_HEADERS);
     return {
-      200: { ...bytes('The value, with its stored Content-Type', '*/*'), headers },
+      200: { ...bytes('The value, with its stored Content-Type', { '*/*': {} }), headers },
       304: { description: 'If-None-Match matches', headers },
     };
   },

@@ -40,11 +40,10 @@ export function json(description: string, schema: z.ZodType, mediaType = 'applic
 /**
  * A body of raw bytes. Generated clients handle only `application/octet-stream` as bytes, so that comes first.
  *
- * @param otherTypes the media types that the body may have instead
+ * @param otherContent the media types that the body may have instead
  */
-export function bytes(description: string, ...otherTypes: string[]): object {
-  const types = ['application/octet-stream', ...otherTypes];
-  return { description, content: Object.fromEntries(types.map((type) => [type, { schema: jsonSchema(binary) }])) };
+export function bytes(description: string, otherContent: object = {}): object {
+  return { description, content: { 'application/octet-stream': { schema: jsonSchema(binary) }, ...otherContent } };
 }
 
 /** Returns a JSON request body, or undefined if the schema has no fields. */
