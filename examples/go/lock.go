@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"log"
 	"net/url"
 	"time"
@@ -13,7 +14,8 @@ const leaseTTL = 10 * time.Second
 // write. The context of work ends once the lease is known to have ended.
 func (c *Client) WithLock(ctx context.Context, name string, work func(ctx context.Context, token string) error) error {
 	var lease struct{ ID string }
-	ttl := map[string]string{"ttl": leaseTTL.String()}
+	// The API takes an integer with one unit, so it rejects the "1m0s" of Duration.String.
+	ttl := map[string]string{"ttl": fmt.Sprintf("%dms", leaseTTL.Milliseconds())}
 	if err := c.JSON(ctx, Request{Method: "POST", Path: "/v1/leases"}, ttl, &lease); err != nil {
 		return err
 	}

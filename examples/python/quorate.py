@@ -1,5 +1,6 @@
 """A small client for Quorate's HTTP API. docs/other-languages.md explains the rules that it follows."""
 
+import base64
 import json
 import logging
 import random
@@ -43,6 +44,11 @@ class Client:
         """
         # The node gives up before this client does, so that it can say why.
         params = {"timeout": "2s", **(params or {})}
+        # requests resolves . and .. in a path, which would turn the key users/../admin into admin.
+        if {".", ".."} & set(path.split("/")):
+            _, version, resource, key = path.split("/", 3)
+            path = f"/{version}/{resource}/{base64.urlsafe_b64encode(key.encode()).decode()}"
+            params["enc"] = "b64url"
         # Every attempt has the same key. A batch takes one in each operation instead.
         if method != "GET" and path != "/v1/batch":
             headers = {"Idempotency-Key": str(uuid.uuid4()), **(headers or {})}
@@ -139,7 +145,8 @@ def problem_of(response):
 def events_of(response):
     """Parses server-sent events. An event that was cut off is dropped."""
     event = {}
-    for line in response.iter_lines(decode_unicode=True):
+    # With the default chunks of 512 bytes, a value of 1 MiB takes about a second to read.
+    for line in response.iter_lines(chunk_size=65536, decode_unicode=True):
         name, _, value = line.partition(": ")
         if name:
             event[name] = value

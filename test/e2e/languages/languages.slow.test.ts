@@ -1,5 +1,6 @@
 /** Uses a real cluster from Python and Go: through a client generated from `/openapi.json`, and with the examples. */
 import { execFile, spawnSync } from 'node:child_process';
+import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
@@ -32,6 +33,21 @@ it('generates a Python client without warnings, which works with binary and text
   const { stdout, stderr } = await run(PYTHON, ['-m', 'openapi_python_client', 'generate', ...flags], options);
   expect(stdout + stderr).not.toMatch(/warning/i);
   expect((await run(PYTHON, [join(import.meta.dirname, 'generated-client.py'), url], options)).stdout).toBe('ok\n');
+});
+
+it('keeps dot segments in the keys and lock names of the Python example', async ({ skip, signal }) => {
+  skip(lacks('requests'), NEEDS_PYTHON);
+  const names = ['users/../admin', 'users/./Zoë', 'users/.', '.', '..', '../../cluster', 'users/%2E%2E/.x'];
+  const script = `
+import sys, quorate
+client = quorate.Client([sys.argv[1]])
+for name in sys.argv[2:]:
+    with client.lock(name):
+        keys = [item["key"] for item in client.request("GET", "/v1/kv", params={"prefix": name}).json()["items"]]
+    print(client.request("PUT", "/v1/kv/" + name).json()["key"], name in keys)`;
+  const options = { cwd: join(EXAMPLES, 'python'), env: ENVIRONMENT, signal };
+  const { stdout } = await run(PYTHON, ['-c', script, cluster.endpoints[0]!, ...names], options);
+  expect(stdout.trimEnd().split('\n')).toEqual(names.map((name) => `${name} True`));
 });
 
 /** Runs an example behind a `FaultyProxy`, and kills the node that serves its watch while it counts. */
@@ -77,4 +93,20 @@ it('runs the Go example through the same failures', { timeout: 300_000 }, async 
   const env = { ...process.env, CGO_ENABLED: '0' };
   await run('go', ['build', '-buildvcs=false', '-o', program], { cwd: join(EXAMPLES, 'go'), env, signal });
   await expectExampleToSurvive(program, [], signal);
+});
+
+it('runs the Go example with a lease of a minute, which Go prints as 1m0s', { timeout: 300_000 }, async (test) => {
+  test.skip(spawnSync('go', ['version']).status !== 0, 'needs Go');
+  const cwd = join(cluster.dir, 'edited');
+  cpSync(join(EXAMPLES, 'go'), cwd, { recursive: true });
+  const setConstant = (file: string, name: string, value: string) => {
+    const parts = readFileSync(join(cwd, file), 'utf8').split(new RegExp(`\\b${name} += .*`));
+    expect(parts).toHaveLength(2);
+    writeFileSync(join(cwd, file), parts.join(`${name} = ${value}`));
+  };
+  setConstant('lock.go', 'leaseTTL', 'time.Minute');
+  setConstant('main.go', 'steps', '1');
+  const env = { ...ENVIRONMENT, CGO_ENABLED: '0', QUORATE_ENDPOINTS: cluster.endpoints.join(',') };
+  const { stdout } = await run('go', ['run', '-buildvcs=false', '.'], { cwd, env, signal: test.signal });
+  expect(stdout).toContain('counted to 1\n');
 });
