@@ -68,6 +68,17 @@ test('lists encrypted backups without their key, and shows the contents of those
   expect((await list(dir, '--key-file', join(dir, 'key'))).backups).toMatchObject([{ keys: 3 }, locked]);
 });
 
+test('warns if the key does not open every encrypted backup', async () => {
+  writeFileSync(join(dir, 'key'), SECRET);
+  const warnings = async (...flags: string[]) => (await runInProcess(['backup', 'list', dir, ...flags])).err;
+  await backup('plain');
+  await backup('this-key', SECRET);
+  expect(await warnings('--key-file', join(dir, 'key'))).toBe('');
+  await backup('other-key', 'o'.repeat(32));
+  expect(await warnings('--key-file', join(dir, 'key'))).toContain('cannot decrypt 1 of 2 encrypted backups');
+  expect(await warnings()).toBe('');
+});
+
 test('tells an empty directory from a missing one', async () => {
   expect(await list(dir)).toEqual({ backups: [], newest: null });
   const missing = await runInProcess(['backup', 'list', join(dir, 'x')]);

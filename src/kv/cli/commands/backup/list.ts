@@ -3,7 +3,7 @@ import type { Argv } from 'yargs';
 import type { FoundBackup } from '../../../tools/backup/archive/list-backups.js';
 import { openTarget } from '../../../tools/backup/archive/open-target.js';
 import type { GlobalOptions } from '../../args/options.js';
-import { type Colors, print } from '../../common/output.js';
+import { type Colors, print, warn } from '../../common/output.js';
 import { byteText, countText, printable } from '../../render/format.js';
 import { type Column, renderTable } from '../../render/table.js';
 import { secretOf, withTarget } from './options.js';
@@ -36,6 +36,14 @@ function row(colors: Colors, backup: ReturnType<typeof fieldsOf>): string[] {
   ];
 }
 
+/** A backup that the key does not open is listed as complete, which must not pass for proof that the key is right. */
+function warnOfOtherKeys(found: readonly FoundBackup[]): void {
+  const encrypted = found.filter((backup) => backup.encrypted);
+  const unopened = encrypted.filter(({ manifest }) => manifest === null).length;
+  if (unopened === 0) return;
+  warn(`the key cannot decrypt ${unopened} of ${encrypted.length} encrypted backups; their files were not checked`);
+}
+
 export const backupListCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'list <target>',
@@ -43,7 +51,9 @@ export const backupListCommand = (yargs: Argv<GlobalOptions>) =>
     (command) => withTarget(command).example('$0 backup list s3://backups/prod', 'List timestamped backups in S3'),
     async (args) => {
       const { listBackups } = await import('../../../tools/backup/archive/list-backups.js');
-      const found = await listBackups(await openTarget(args.target), await secretOf(args));
+      const secret = await secretOf(args);
+      const found = await listBackups(await openTarget(args.target), secret);
+      if (secret !== null) warnOfOtherKeys(found);
       const backups = found.map(fieldsOf);
       const newest = backups.findLast(({ complete }) => complete)?.location ?? null;
       await print(args.output, { backups, newest }, (colors) => {
