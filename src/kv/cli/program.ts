@@ -17,7 +17,7 @@ import {
 } from './args/argv.js';
 import { type Command, commandTree } from './args/command-tree.js';
 import { type GlobalOptions, withGlobalOptions } from './args/options.js';
-import { correctedLine, unknownCommand, unknownFlag } from './args/suggestions.js';
+import { correctedLine, unknownCommand, unknownFlag, withTtlHint } from './args/suggestions.js';
 import { rolesCommand } from './commands/access/roles.js';
 import { tokensCommand } from './commands/access/tokens.js';
 import { backupCommand } from './commands/backup/backup.js';
@@ -126,7 +126,9 @@ function usageError(args: readonly string[], reported: string): UsageError {
   const program = programTree();
   // A stray argument is quoted, and may be a URL with a password.
   const redacted = withoutMarks(reported).replace(/:\/\/\S*@/g, '://…@');
-  return new UsageError(unknownCommand(program, args) ?? unknownFlag(program, args) ?? redacted);
+  return new UsageError(
+    unknownCommand(program, args) ?? unknownFlag(program, args) ?? withTtlHint(program, args, redacted),
+  );
 }
 
 function parser(args: readonly string[], env: NodeJS.ProcessEnv): Argv<GlobalOptions> {

@@ -111,7 +111,10 @@ export function ttlMsOf({ ttl, ttlMs }: TtlOptions): number | undefined {
   if (ttlMs !== undefined) throw clientError('invalid_argument', 'ttl and ttlMs are mutually exclusive');
   const parsedMs = parseDuration(ttl);
   if (parsedMs !== null && parsedMs <= DURATION_MS_MAX) return parsedMs;
-  const hint = parsedMs === null ? `; ${ttlForms(ttl)}` : '';
+  const form = /^\d+$/.test(ttl)
+    ? ttlForms(ttl)
+    : "write an integer with one of the units ms, s, m, h and d, such as '90m'";
+  const hint = parsedMs === null ? `; ${form}` : '';
   throw clientError('invalid_argument', `the ttl must be a duration from 1ms to 36500d, not "${ttl}"${hint}`);
 }
 

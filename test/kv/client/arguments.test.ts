@@ -17,6 +17,8 @@ test.each<[keyof QuorateClient, unknown[], string]>([
   ['put', ['k', 'v', { ttlMs: 5, expiresAt: 2e12 }], 'ttlMs and expiresAt are mutually exclusive'],
   ['put', ['k', 'v', { expiresAt: 3_600 }], '3600 looks like a duration'],
   ['put', ['k', 'v', { ttl: '5 minutes' }], 'the ttl must be a duration'],
+  ['put', ['k', 'v', { ttl: '1h30m' }], `not "1h30m"; write an integer with one of the units ms, s, m, h and d`],
+  ['put', ['k', 'v', { ttl: '1.5h' }], `not "1.5h"; write an integer with one of the units ms, s, m, h and d`],
   ['put', ['k', 'v', { ttl: '30' }], `not "30"; write { ttl: '30s' } for seconds, or { ttlMs: 30 }`],
   ['put', ['k', 'v', { ttlMs: Number.NaN }], 'ttlMs must be from 1 to'],
   ['put', ['k', 'v', { ifMatch: null }], 'ifMatch: expected string, got null'],

@@ -112,6 +112,13 @@ export function unknownFlag(program: Command, args: readonly string[]): string |
   return `unknown flag ${JSON.stringify(shorten(flag, WORD_WIDTH))}${owner}${flagHint(program, command, flag)}`;
 }
 
+/** Adds a hint to the error for a surplus operand that is probably a TTL, as in `lease grant 60` or `put k v EX 60`. */
+export function withTtlHint(program: Command, args: readonly string[], message: string): string {
+  const isTtl = /^Unknown arguments?: ([EP]X, )?\d+(ms|[smhd])?$/i.test(message);
+  const hasTtl = readCommandLine(program, args).command.flags.has('ttl');
+  return isTtl && hasTtl ? message + didYouMean(['--ttl DURATION']) : message;
+}
+
 const shellWord = (arg: string): string => (/^[\w@%+=:,./-]+$/.test(arg) ? arg : `'${arg.replaceAll("'", "'\\''")}'`);
 
 /** Returns the line to run instead. It keeps every flag: without `--prefix` or `--endpoints`, it could do harm. */

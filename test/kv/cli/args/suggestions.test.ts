@@ -65,6 +65,11 @@ test.each([
   ['redis://ada:secret@host', 'unknown command "redis://…@host"'],
   // Valid flags in any spelling do not hide the real mistake.
   ['list a b -lo json --keysOnly --no-atomic --reverse true', 'Unknown argument: b'],
+  ['lease grant 60', 'Unknown argument: 60; did you mean --ttl DURATION?'],
+  ['touch k 60s', 'Unknown argument: 60s; did you mean --ttl DURATION?'],
+  ['put k v EX 60', 'Unknown arguments: EX, 60; did you mean --ttl DURATION?'],
+  ['put k hello world', 'Unknown argument: world'],
+  ['get k 60', 'Unknown argument: 60'],
   ['incr k -5 -- --x', 'Unknown argument: --x'],
 ])('explains %s', async (line, message) => {
   expect(await errorOf(line)).toBe(message);
