@@ -51,7 +51,7 @@ export function KeyEditor({ current, onSaved, onCancel, ...initial }: KeyEditorP
   // An edit of a collection's text would have to correct the lengths in it.
   const [collection] = useState(() => current && collectionOf(current.value, current.contentType));
   const [draft, setDraft] = useState(original);
-  const [contentType, setContentType] = useState(current?.contentType ?? 'text/plain');
+  const [contentType, setContentType] = useState(current?.contentType ?? 'text/plain; charset=utf-8');
   // Until the user types a TTL, the key keeps its expiry.
   const [ttl, setTtl] = useState<string>();
   const conflict = !pending && current?.revision !== base?.revision;
