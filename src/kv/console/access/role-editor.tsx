@@ -33,6 +33,7 @@ export function RoleEditor({ role, refresh, children }: RoleEditorProps) {
   async function save() {
     // The API replaces a role unconditionally, and the list on the page may be old.
     const stored = (await client.roles()).find(({ name }) => name === form.name);
+    if (base && !stored) throw new Error('The role has been deleted meanwhile.');
     if (JSON.stringify(stored) !== JSON.stringify(base)) {
       throw new Error(
         base ? 'The role has changed meanwhile. Go back and edit it again.' : `The role ${form.name} already exists.`,
@@ -47,7 +48,9 @@ export function RoleEditor({ role, refresh, children }: RoleEditorProps) {
       title={role ? `Edit the role ${role.name}` : 'New role'}
       action={role ? 'Save role' : 'Create role'}
       onOpen={open}
-      onConfirm={() => save().finally(refresh)}
+      onConfirm={save}
+      // An earlier refresh could remove the role's row, and with it this dialog and its error.
+      onClose={refresh}
     >
       {!role && (
         <Field label="Name" hint="Letters, digits, dots, dashes and underscores." {...bind('name')}>

@@ -13,7 +13,9 @@ export interface RoleForm {
   readonly watches: string;
 }
 
-export const prefixText = ({ prefix, prefix_encoding }: Grant): string => keyText(Buffer.from(prefix, prefix_encoding));
+/** Also escapes a space at either end: pasted by accident, it would deny access for no visible reason. */
+export const prefixText = ({ prefix, prefix_encoding }: Grant): string =>
+  keyText(Buffer.from(prefix, prefix_encoding)).replace(/^ | $/g, '\\x20');
 
 export const formOf = ({ name, grants, limits = {} }: Omit<RoleView, 'built_in'>): RoleForm => ({
   name,

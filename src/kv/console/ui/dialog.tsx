@@ -17,6 +17,8 @@ interface ConfirmProps {
   onOpen?(): void;
   /** If it rejects, the dialog stays open and shows the error. */
   onConfirm(): Promise<unknown>;
+  /** Called whether or not the action was confirmed. */
+  onClose?(): void;
   children: ComponentChildren;
 }
 
@@ -26,13 +28,17 @@ export function ConfirmButton(props: ConfirmProps) {
     props.onOpen?.();
     setOpen(true);
   };
+  const hide = () => {
+    setOpen(false);
+    props.onClose?.();
+  };
   return (
     <>
       <Button class={props.variant} disabled={props.disabled} onClick={show}>
         {props.label}
       </Button>
       {/* Inside a table row, the dialog would stop being modal when live data reorders the rows. */}
-      {open && createPortal(<Dialog {...props} onClose={() => setOpen(false)} />, document.body)}
+      {open && createPortal(<Dialog {...props} onClose={hide} />, document.body)}
     </>
   );
 }
