@@ -60,12 +60,12 @@ describe('a folder listing', () => {
 
   async function browse(keys: string[], prefix: string, reverse = false) {
     const result = { paths: [] as string[], pages: 0, requests: 0 };
-    async function listPage({ start = '', end = '~', limit = 0 }: ListOptions = {}) {
+    async function listPage({ start = '', end = '~', pageSize = 0 }: ListOptions = {}) {
       result.requests++;
       const rest = keys.filter((key) => key.startsWith(prefix) && key >= String(start) && key < String(end)).sort();
       if (reverse) rest.reverse();
-      const items = rest.slice(0, limit).map((key) => ({ key: Buffer.from(key) }) as ListedKey);
-      return { items, cursor: rest.length > limit ? 'more' : null };
+      const items = rest.slice(0, pageSize).map((key) => ({ key: Buffer.from(key) }) as ListedKey);
+      return { items, cursor: rest.length > pageSize ? 'more' : null };
     }
     for (let start: Buffer | null | undefined; start !== null; result.pages++) {
       const { entries, next } = await listFolder({ listPage }, { prefix: Buffer.from(prefix), start, reverse });
