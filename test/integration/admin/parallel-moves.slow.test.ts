@@ -6,12 +6,14 @@ import { get, put, SimCluster, slowDown } from '../../support/sim-cluster.js';
 import { TestWatch } from '../watch/test-watch.js';
 
 const SNAPSHOT_MS = 1_500;
+const NEW_NODES = ['n4', 'n5', 'n6'];
 
 /** Writes and reads through each node in turn until `isDone`. Returns the longest request. */
 async function longestRequestMs(cluster: SimCluster, client: number, isDone: () => boolean): Promise<number> {
   let longestMs = 0;
   for (let i = 0; !isDone(); i++) {
-    const nodes = [...cluster.machines.keys()].filter((id) => cluster.node(id).admin.readiness().ready);
+    // A leadership transfer makes all members of a shard unready for an instant, so the old nodes are used regardless.
+    const nodes = ['n1', 'n2', 'n3', ...NEW_NODES.filter((id) => cluster.node(id).admin.readiness().ready)];
     const key = `client-${client}-${(i >> 1) % 50}`;
     const startedMs = cluster.scheduler.nowMs;
     const outcome = await cluster.send(nodes[(i >> 1) % nodes.length]!, i % 2 === 0 ? put(key, 'v') : get(key));
@@ -25,7 +27,7 @@ async function longestRequestMs(cluster: SimCluster, client: number, isDone: () 
 it('moves replicas to three new nodes at once, with one snapshot each and without stalling clients', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 8 });
   await fill(cluster, 'n1');
-  for (const id of ['n4', 'n5', 'n6']) {
+  for (const id of NEW_NODES) {
     await cluster.join(id, ['n1']);
     cluster.kill(id);
     // A snapshot ends with a flush.
