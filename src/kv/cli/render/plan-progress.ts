@@ -49,7 +49,7 @@ export async function planBars(stream: BarStream): Promise<PlanProgress> {
   const multi = new MultiBar(
     {
       format: '{move}  {way}  {bar} {percentage}%  {phase}  {numbers}',
-      barsize: 24,
+      barsize: 12,
       // These options leave the terminal modes unchanged, so Ctrl-C needs no handler.
       gracefulExit: false,
       linewrap: true,

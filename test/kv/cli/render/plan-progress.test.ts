@@ -60,7 +60,7 @@ async function drawn(moves: (step: number) => PlanMoveView[]): Promise<Terminal>
 
 test('fits rate and ETA in 80 columns', { tags: 'slow' }, async () => {
   const { text } = await drawn(() => [move(1, 'moving')]);
-  expect(text).toMatch(/m1 .* moving .*12000 keys\/s, ETA 4m10s/);
+  expect(text).toMatch(/m1 .* moving .*12000 keys\/s since start, ETA 4m10s/);
 });
 
 test('shows active moves without scrolling when not all fit', { tags: 'slow' }, async () => {
