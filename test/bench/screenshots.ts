@@ -52,7 +52,6 @@ async function fill(): Promise<void> {
 }
 
 async function takeScreenshots(): Promise<void> {
-  await sleep(LOAD_MS);
   const tab = await ConsoleTab.open(browser, cluster.node('n1').http);
   const save = (name: string) => tab.page.screenshot({ path: join(directory, name) });
   await tab.page.setViewportSize({ width: 1360, height: 845 });
@@ -60,6 +59,8 @@ async function takeScreenshots(): Promise<void> {
   await tab.logIn(cluster.access.token!);
   await tab.sees('3 healthy nodes', 'Health');
   await tab.labelled('Latency').locator('canvas').waitFor();
+  // Loading the page takes CPU from the cluster too, which would show as a spike at the end of the charts.
+  await sleep(LOAD_MS);
   await save('console.png');
 
   // A merge copies its slots, so that there is progress to show. A split would be over at once.
