@@ -15,7 +15,15 @@ import type { Clock, Random, Timer } from '../../../raft/index.js';
 import { LOAD_HALF_LIFE_MS, SLOT_COUNT, type SlotRanges } from '../../../shardctrl/index.js';
 import { isReserved } from '../../api/reserved-keys.js';
 import type { RequestCounter } from '../../cluster/replica/local-executor.js';
-import type { HeavyKeys, KeyRate, LoadRates, SlotRate } from './load-rates.js';
+import {
+  type HeavyKeys,
+  type KeyRate,
+  type LoadRates,
+  type SlotCounts,
+  type SlotRate,
+  slotRates,
+  totalRate,
+} from './load-rates.js';
 import { RecentLoad } from './recent-load.js';
 import { SpaceSaving } from './space-saving.js';
 
@@ -27,8 +35,6 @@ const SAMPLE_INTERVAL = 16;
 const TICK_MS = 1_000;
 /** The weight grows to 2^60 between rescales, well within the range of a double. */
 const RESCALE_S = 60 * HALF_LIFE_S;
-/** Rates below about one request per 15 minutes are not reported. */
-const RATE_MIN = 0.001;
 
 export class LoadMeter implements RequestCounter, LoadRates {
   /** The same requests over a short window. */
@@ -119,29 +125,18 @@ export class LoadMeter implements RequestCounter, LoadRates {
     return 1 / this.#weightNow() / this.#windowSeconds(HALF_LIFE_S);
   }
 
-  slots(): readonly SlotRate[] {
+  #slotCounts(): SlotCounts {
     const scale = this.#scale();
-    const rates: SlotRate[] = [];
-    for (let slot = 0; slot < SLOT_COUNT; slot++) {
-      const reads = this.#reads[slot]! * scale;
-      const writes = this.#writes[slot]! * scale;
-      if (reads + writes >= RATE_MIN) rates.push({ slot, reads, writes });
-    }
-    return rates;
+    return { reads: this.#reads, writes: this.#writes, rateOf: (count) => count * scale };
+  }
+
+  slots(): readonly SlotRate[] {
+    return slotRates(this.#slotCounts());
   }
 
   /** Total requests per second over the given slots. */
-  sum(ranges: SlotRanges): { readonly reads: number; readonly writes: number } {
-    let reads = 0;
-    let writes = 0;
-    for (const [first, last] of ranges) {
-      for (let slot = first; slot <= last; slot++) {
-        reads += this.#reads[slot]!;
-        writes += this.#writes[slot]!;
-      }
-    }
-    const scale = this.#scale();
-    return { reads: reads * scale, writes: writes * scale };
+  sum(ranges: SlotRanges): Omit<SlotRate, 'slot'> {
+    return totalRate(this.#slotCounts(), ranges);
   }
 
   keys(): HeavyKeys {

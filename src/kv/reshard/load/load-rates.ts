@@ -1,4 +1,8 @@
 /** The request rates that a node measures, over whichever time. */
+import { SLOT_COUNT, type SlotRanges } from '../../../shardctrl/index.js';
+
+/** Rates below about one request per 15 minutes are not reported. */
+const RATE_MIN = 0.001;
 
 export interface SlotRate {
   readonly slot: number;
@@ -28,4 +32,36 @@ export interface LoadRates {
   slots(): readonly SlotRate[];
   /** The most requested keys, unordered. */
   keys(): HeavyKeys;
+}
+
+/** Request counts, indexed by slot. */
+export interface SlotCounts {
+  readonly reads: ArrayLike<number>;
+  readonly writes: ArrayLike<number>;
+  /** Converts a count to requests per second. */
+  readonly rateOf: (count: number) => number;
+}
+
+/** Returns the rates of the slots with any load, ascending by slot. */
+export function slotRates(counts: SlotCounts): SlotRate[] {
+  const rates: SlotRate[] = [];
+  for (let slot = 0; slot < SLOT_COUNT; slot++) {
+    const reads = counts.rateOf(counts.reads[slot]!);
+    const writes = counts.rateOf(counts.writes[slot]!);
+    if (reads + writes >= RATE_MIN) rates.push({ slot, reads, writes });
+  }
+  return rates;
+}
+
+/** Returns the total requests per second over the given slots. */
+export function totalRate(counts: SlotCounts, ranges: SlotRanges): Omit<SlotRate, 'slot'> {
+  let reads = 0;
+  let writes = 0;
+  for (const [first, last] of ranges) {
+    for (let slot = first; slot <= last; slot++) {
+      reads += counts.reads[slot]!;
+      writes += counts.writes[slot]!;
+    }
+  }
+  return { reads: counts.rateOf(reads), writes: counts.rateOf(writes) };
 }

@@ -5,7 +5,7 @@
 import type { Clock } from '../../../raft/index.js';
 import { SLOT_COUNT, type SlotRanges } from '../../../shardctrl/index.js';
 import { RATE_WINDOW_S } from '../../api/cluster-limits.js';
-import type { HeavyKeys, LoadRates, SlotRate } from './load-rates.js';
+import { type HeavyKeys, type LoadRates, type SlotCounts, type SlotRate, slotRates, totalRate } from './load-rates.js';
 import { SpaceSaving } from './space-saving.js';
 
 /** Per second. With 1 KiB keys the window's sketches take about 700 KiB. */
@@ -80,28 +80,18 @@ export class RecentLoad implements LoadRates {
     return Math.max(1, (this.#clock.monotonicMs() - this.#seconds[0]!.startMs) / 1_000);
   }
 
-  slots(): readonly SlotRate[] {
+  #slotCounts(): SlotCounts {
     const coveredS = this.#coveredS();
-    const rates: SlotRate[] = [];
-    for (let slot = 0; slot < SLOT_COUNT; slot++) {
-      const reads = this.#counts[slot]!;
-      const writes = this.#counts[SLOT_COUNT + slot]!;
-      if (reads + writes > 0) rates.push({ slot, reads: reads / coveredS, writes: writes / coveredS });
-    }
-    return rates;
+    return { reads: this.#counts, writes: this.#counts.subarray(SLOT_COUNT), rateOf: (count) => count / coveredS };
+  }
+
+  slots(): readonly SlotRate[] {
+    return slotRates(this.#slotCounts());
   }
 
   /** Total requests per second over the given slots. */
-  sum(ranges: SlotRanges): { readonly reads: number; readonly writes: number } {
-    let reads = 0;
-    let writes = 0;
-    for (const [first, last] of ranges) {
-      for (let slot = first; slot <= last; slot++) {
-        reads += this.#counts[slot]!;
-        writes += this.#counts[SLOT_COUNT + slot]!;
-      }
-    }
-    return { reads: reads / this.#coveredS(), writes: writes / this.#coveredS() };
+  sum(ranges: SlotRanges): Omit<SlotRate, 'slot'> {
+    return totalRate(this.#slotCounts(), ranges);
   }
 
   /** A key missing from a second's sketch may have had up to that sketch's floor, which adds to its error. */
