@@ -41,6 +41,18 @@ describe('status', () => {
     expect(result).toMatchObject({ exit: 1, err: expect.stringContaining('s1 cannot store more data') });
   });
 
+  test.each([
+    ['a shard has no leader', {}, 's2 cannot serve'],
+    ['a shard is full', { shards: [], full_shards: ['s1'] }, 's1 cannot store more data'],
+  ])('names a degraded node even if %s', async (_, changes, outage) => {
+    const problems = [{ cause: 'disk_stalled', detail: 'disk stalled' }];
+    const nodes = [{ ...CLUSTER.nodes[0], state: 'degraded', problems }];
+    const { exit, err } = await runAgainst(() => json(200, { ...CLUSTER, ...changes, nodes }), ['status']);
+    expect(exit).toBe(1);
+    expect(err).toContain(outage);
+    expect(err).toContain('n1 is degraded: disk stalled');
+  });
+
   test('groups missing replicas by cause', async () => {
     const lost = (group: string, reason: string, state = 'blocked') => ({
       group,

@@ -94,31 +94,37 @@ async function render(colors: Colors, status: NodeStatus): Promise<string> {
   ].join('\n');
 }
 
-/** Returns an error if some keys cannot be served or may be lost. */
-function outage({ shards, full_shards: full, restore, diverged_replicas: diverged }: ClusterView): CliError | null {
+/** Returns the reason why some keys cannot be served or may be lost, if there is one. */
+function outage({ shards, full_shards: full, restore, diverged_replicas: diverged }: ClusterView): string | null {
   if (diverged !== undefined) {
     const names = diverged.map(({ group, node }) => `${group} on ${node}`).join(', ');
-    return new CliError(`${names} diverged: acknowledged writes may be missing; see docs/runbooks/diverged-replica.md`);
+    return `${names} diverged: acknowledged writes may be missing; see docs/runbooks/diverged-replica.md`;
   }
   const ids = shards.filter(({ state }) => state === 'no_leader').map(({ id }) => id);
   if (ids.length > 0)
-    return new CliError(`${ids.join(', ')} cannot serve without a leader; check that a majority of the members is up`);
+    return `${ids.join(', ')} cannot serve without a leader; check that a majority of the members is up`;
   if (restore !== undefined) {
     const hint =
       restore.phase === 'loading' ? "; if it was interrupted, run it again or 'quorate restore --abort'" : '';
-    return new CliError(`the cluster is closed for the restore of backup ${restore.backup}${hint}`);
+    return `the cluster is closed for the restore of backup ${restore.backup}${hint}`;
   }
-  return full ? new CliError(`${full.join(', ')} cannot store more data; delete keys or add disk space`) : null;
+  return full ? `${full.join(', ')} cannot store more data; delete keys or add disk space` : null;
 }
 
-/** Returns an error if a node runs but does not keep up. It looks alive, so a script might go on to stop another. */
-function degradation({ nodes }: ClusterView): CliError | null {
-  const lines = nodes.flatMap(({ id, state, problems }) =>
+/** Describes each node that runs but does not keep up. It looks alive, so a script might go on to stop another. */
+function degradedNodes({ nodes }: ClusterView): string[] {
+  return nodes.flatMap(({ id, state, problems }) =>
     problems
       ? `${id} is ${state === 'down' ? 'down, last seen ' : ''}degraded: ${problems.map(({ detail }) => detail).join(', ')}`
       : [],
   );
-  return lines.length === 0 ? null : new CliError(lines.join('; '));
+}
+
+/** Returns the error to exit with, if any. An outage does not hide a degraded node, which is often its cause. */
+function failure(view: ClusterView, strict = false): CliError | null {
+  const reasons = [outage(view), ...degradedNodes(view)].filter((reason) => reason !== null);
+  if (reasons.length > 0) return new CliError(reasons.join('; '));
+  return strict && !isRedundant(view) ? new CliError(`do not stop a node now: ${view.health}`) : null;
 }
 
 /** Shows the same rates as the console. Once a load has ended, only the sustained rates still tell where it was. */
@@ -150,8 +156,7 @@ export const statusCommand = (yargs: Argv<GlobalOptions>) =>
         args.output === 'table' ? loadNodeStatus(client) : { view: await client.cluster(), stats: null },
       );
       const { view } = status;
-      const atRisk = args.strict && !isRedundant(view) ? new CliError(`do not stop a node now: ${view.health}`) : null;
-      return printAndFail(outage(view) ?? degradation(view) ?? atRisk, () =>
+      return printAndFail(failure(view, args.strict), () =>
         print(args.output, view, (colors) => render(colors, status)),
       );
     },
