@@ -64,10 +64,11 @@ describe.skipIf(!HAS_GCC)('a cluster with a degraded node (needs gcc)', () => {
         resolve({ code: error?.code ?? 0, stderr }),
       );
     });
-  const untilUnready = (node: LocalNode, path: string) =>
-    until(`${path} to fail`, 10_000, async () => {
-      const response = await fetch(`${node.http}${path}`);
-      return response.status === 503 && response.text();
+  /** On a busy machine, the node may first be unready because its real disk is slow. */
+  const untilStalled = (node: LocalNode) =>
+    until('/readyz to fail for a stalled disk', 10_000, async () => {
+      const response = await fetch(`${node.http}/readyz`);
+      return response.status === 503 && (await response.text()).includes('disk stalled');
     });
 
   /** Stalls the node's files whose path contains `text`, runs `meanwhile`, and returns the node's log after its exit. */
@@ -113,7 +114,7 @@ describe.skipIf(!HAS_GCC)('a cluster with a degraded node (needs gcc)', () => {
     const other = othersOf(node)[0]!;
     const log = await stall(node, '.wal', async () => {
       await put(other, 'stalled');
-      expect(await untilUnready(node, '/readyz')).toContain('disk stalled');
+      await untilStalled(node);
       const [own, remote, metrics, serving, read] = await Promise.all([
         status(node),
         status(other),
@@ -141,7 +142,7 @@ describe.skipIf(!HAS_GCC)('a cluster with a degraded node (needs gcc)', () => {
   it('reports and ends an idle node whose whole file system hangs', async () => {
     const node = cluster.node('n2');
     const log = await stall(node, node.dataDir, async () => {
-      expect(await untilUnready(node, '/readyz')).toContain('disk stalled');
+      await untilStalled(node);
     });
     expect(log).toContain('failed: disk stalled');
   }, 60_000);
