@@ -9,7 +9,7 @@ import { type MaintenanceTask, ShardMaintenance } from '../cluster/replica/shard
 import { shardMethods } from '../cluster/replica/shard-methods.js';
 import { BackupSource } from '../maintenance/backup/backup-source.js';
 import { ScanService } from '../maintenance/verify/scan-service.js';
-import { importPage } from '../reshard/migration/destination.js';
+import { pageImporter } from '../reshard/migration/destination.js';
 import { forgetTask } from '../reshard/migration/forget-task.js';
 import { LocalShards } from '../reshard/migration/local-shards.js';
 import { OrphanedMoves } from '../reshard/migration/orphaned-moves.js';
@@ -76,7 +76,7 @@ export class ShardServices {
     rpc.serve(shardMethods.cutOver, (request) =>
       context.writeHolds.beforeCutover().then(() => source.cutOver(request)),
     );
-    rpc.serve(shardMethods.page, (request) => importPage({ ...context, shards, onSlotsChanged }, request));
+    rpc.serve(shardMethods.page, pageImporter({ ...context, shards, onSlotsChanged }));
     serveShardQueries(rpc, shards);
     serveMembers({ host, clock, rpc });
   }

@@ -33,7 +33,9 @@ export function encodeAdminRequest(operation: AdminOperation, input: object): Ca
   const upload = fields.get('upload');
   if (upload instanceof Uint8Array) {
     fields.delete('upload');
-    return { method, path, query: query(), headers: { 'Content-Type': BINARY_TYPE }, body: upload, safety };
+    const headers = { 'Content-Type': BINARY_TYPE };
+    // Each further attempt would repeat the work of a cluster that is merely slow.
+    return { method, path, query: query(), headers, body: upload, safety, longRunning: true };
   }
   if (method === 'DELETE' && fields.size === 0) return { method, path, query: [], headers: {}, safety: 'repeatable' };
   // A dry run changes nothing, but it queries every shard.

@@ -53,7 +53,7 @@ export class ShardClient {
     });
     if (result.kind === 'ok') return result.value;
     const cause = result.kind === 'unavailable' && result.lastError !== null ? ` (${result.lastError})` : '';
-    throw new ShardUnavailable(`shard s${shard} did not respond within ${timeoutMs} ms${cause}`);
+    throw new ShardUnavailable(`shard s${shard} did not respond within ${Math.round(timeoutMs)} ms${cause}`);
   }
 
   /** Appends encoded migration commands to the shard's log, in order: a page, an install, or both. */

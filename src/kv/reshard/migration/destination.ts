@@ -1,4 +1,5 @@
 /** The destination leader's side of a move: appends the source's pages, and the final install, to its log. */
+import { hash } from 'node:crypto';
 import type { SlotResponse } from '../../../shardctrl/index.js';
 import type { DiskSpaceGuard } from '../../cluster/map/disk-space-guard.js';
 import type { LeaderResponse } from '../../cluster/map/leader-call.js';
@@ -17,10 +18,29 @@ interface DestinationOptions {
   readonly onSlotsChanged: () => void;
 }
 
+type PageRequest = RequestOf<typeof shardMethods.page>;
+
+/**
+ * Returns the handler of page requests. Senders repeat a page after a timeout, and that retry waits for the proposal of
+ * the first attempt. Appending it again would add work to a shard that is already slow, until no page succeeds in time.
+ */
+export function pageImporter(options: DestinationOptions) {
+  const pending = new Map<string, Promise<LeaderResponse<SlotResponse>>>();
+  return async (request: PageRequest): Promise<LeaderResponse<SlotResponse>> => {
+    const leader = options.shards.leader(request.shard);
+    if (leader === null) return options.shards.redirect(request.shard);
+    // A proposal of an earlier term may never commit.
+    const key = [request.shard, leader.term, ...request.commands.map((command) => hash('sha256', command))].join();
+    const response = pending.get(key) ?? importPage(options, request).finally(() => pending.delete(key));
+    pending.set(key, response);
+    return response;
+  };
+}
+
 /** Proposes the commands together, so that they share a commit. Returns the first rejection, or the last result. */
-export async function importPage(
+async function importPage(
   { shards, diskGuard, throttle, onSlotsChanged }: DestinationOptions,
-  { shard, commands }: RequestOf<typeof shardMethods.page>,
+  { shard, commands }: PageRequest,
 ): Promise<LeaderResponse<SlotResponse>> {
   // A nearly full disk rejects pages, but not the last one, which comes with the Install. Clients are waiting for the
   // frozen slots, and that page is small.

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { importPage } from '../../../../src/kv/reshard/migration/destination.js';
+import { pageImporter } from '../../../../src/kv/reshard/migration/destination.js';
 import { LocalShards } from '../../../../src/kv/reshard/migration/local-shards.js';
 import { decodeCommand, encodeCommand } from '../../../../src/kv/storage/store/index.js';
 import type { ReplicaHost } from '../../../../src/raft/index.js';
@@ -7,7 +7,7 @@ import type { SlotResponse } from '../../../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from '../../../support/clock.js';
 import { idleThrottle } from '../../../support/throttle.js';
 
-describe('importPage with a page and an install', () => {
+describe('a request with a page and an install', () => {
   const encoded = [
     encodeCommand({ kind: 'page', move: 7, slots: [[0, 9]], records: [] }, 0),
     encodeCommand({ kind: 'fence', move: 7, slots: [[0, 9]], round: 1 }, 0),
@@ -36,7 +36,7 @@ describe('importPage with a page and an install', () => {
     });
     const diskGuard = { acceptsWrites: () => true };
     const throttle = idleThrottle(new SimClock(new SimScheduler()));
-    const response = importPage({ shards, diskGuard, throttle, onSlotsChanged }, { shard: 2, commands: encoded });
+    const response = pageImporter({ shards, diskGuard, throttle, onSlotsChanged })({ shard: 2, commands: encoded });
     // Both are proposed synchronously, so that they share a commit.
     expect(proposed.map((data) => (decodeCommand(data) as { command: { kind: string } }).command.kind)).toEqual([
       'page',
