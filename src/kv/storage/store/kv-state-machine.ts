@@ -40,6 +40,7 @@ import type { Invalid, TxnPart } from './format/txn-types.js';
 import type { ListPage, ListRequest, LookupResult, Malformed } from './format/types.js';
 import { ChangeExport } from './migration/change-export.js';
 import { type ForgetCommand, hasTrackedChanges, nextForgetCommand } from './migration/forget-command.js';
+import { estimateRecords } from './migration/page-command.js';
 import { RecordExport } from './migration/record-export.js';
 import { RowSweeper } from './migration/row-sweeper.js';
 import { type SlotCopy, slotCopies } from './recovery/slot-copies.js';
@@ -103,7 +104,8 @@ export class KvStateMachine implements StateMachine {
   }
 
   weigh(data: Uint8Array): number {
-    return countWrites(asBuffer(data));
+    const command = asBuffer(data);
+    return estimateRecords(command) ?? countWrites(command);
   }
 
   prefetch(entry: Entry): void {

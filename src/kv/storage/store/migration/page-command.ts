@@ -20,7 +20,7 @@ import { idempotencyExpires } from '../../../api/format/idempotency-codec.js';
 import { decodePageRecord, type PageItem } from '../../../api/format/page-codec.js';
 import { revisionOf } from '../../../api/format/record-codec.js';
 import { defineCommand } from '../commands/definition.js';
-import { malformed, readSlots, writeSlots } from '../format/command-fields.js';
+import { malformed, readSlots, TAG_AT, writeSlots } from '../format/command-fields.js';
 import { recordKey, tokenRowKey } from '../format/key-layout.js';
 import { type RecordList, readRecords, writeRecords } from '../format/record-list.js';
 import type { Malformed } from '../format/types.js';
@@ -72,6 +72,13 @@ export const page = defineCommand<PageCommand, SlotResponse | Malformed>({
     return { kind: 'ok' };
   },
 });
+
+/** Between the sizes of a small record with and without compression. */
+const RECORD_BYTES = 32;
+
+/** Estimates the number of records in an encoded page without decoding it. Returns null for any other command. */
+export const estimateRecords = (command: Buffer): number | null =>
+  command[TAG_AT] === page.tag ? Math.ceil(command.length / RECORD_BYTES) : null;
 
 const verdictOf = (state: StoreState, { move, slots }: PageCommand): Verdict =>
   checkSlots(state.slots.control, slots, (slot) => checkPage(state.slots.control, slot, move));

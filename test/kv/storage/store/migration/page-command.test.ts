@@ -2,7 +2,7 @@
 import { describe, expect, it, vi } from 'vitest';
 import { CorruptStateError } from '../../../../../src/kv/api/format/corrupt-state-error.js';
 import { Table } from '../../../../../src/kv/storage/store/format/key-layout.js';
-import type { KvCommand } from '../../../../../src/kv/storage/store/index.js';
+import { encodeCommand, type KvCommand } from '../../../../../src/kv/storage/store/index.js';
 import { del, put, SWEPT_MS, token } from '../support/commands.js';
 import { A, B, BOTH, corruptRow, shardAfter, times } from '../support/few-slots.js';
 import { Machine } from '../support/machine.js';
@@ -38,6 +38,13 @@ describe.each([
     await corruptRow(from, table);
     await expect(exportSince(from, BOTH, since)).rejects.toThrow(CorruptStateError);
   });
+});
+
+it('counts a page as at least as many entries as it has records', async () => {
+  const from = await shardAfter(BEGIN, ...times(300, (i) => put(`{a}${i}`, 'v')));
+  const records = (await exportSince(from, BOTH, null, 1 << 20)).flat();
+  const page = encodeCommand({ kind: 'page', move: 7, slots: BOTH, records }, 0);
+  expect(from.machine.weigh(page)).toBeGreaterThanOrEqual(300);
 });
 
 it('skips a key that is deleted after its index row was read', async () => {
