@@ -61,6 +61,25 @@ describe('a restore', () => {
     expect(cluster.errors).toEqual([]);
   });
 
+  it.each([3_000, 25_000])('appends a page once although its commit takes %i ms', async (syncMs) => {
+    const { cluster, client } = await interrupted();
+    await cluster.scheduler.runFor(1_000);
+    const { restore } = await cluster.settle(client.request('GET /v1/admin/restore', {}));
+    for (const machine of cluster.machines.values()) machine.log!.setSyncLatency(syncMs, syncMs);
+    const proposals = [1, 2].map((shard) => vi.spyOn(cluster.replica(cluster.leaderOf(shard)!, shard), 'propose'));
+    const page = { id: restore!.id, upload: joinRecords(keyRecords(KEYS)) };
+    await cluster.settle(client.request('PUT /v1/admin/restore/{id}/records', page, { timeoutMs: 60_000 }));
+    expect(proposals.map(({ mock }) => mock.calls.length)).toEqual([1, 1]);
+  });
+
+  it('limits the records of a page, however small they are', { tags: 'slow' }, async () => {
+    const destination = await Destination.start();
+    const request = vi.spyOn(destination.client, 'request');
+    const options = { ...destination.options(), pageBytes: 1024 * 1024 };
+    await destination.cluster.settle(restoreCluster(await backupOf(keyRecords(3_000)), options));
+    expect(request.mock.calls.filter(([operation]) => operation.endsWith('/records'))).toHaveLength(2);
+  });
+
   it('does not repeat revisions, cursors or sessions when a backup is restored twice', { tags: 'slow' }, async () => {
     const first = await Destination.start();
     const { revision } = await first.restore(backup);

@@ -7,6 +7,8 @@ import type { BackupReader } from './archive/backup-reader.js';
 import { BackupError } from './archive/target.js';
 
 const PAGE_BYTES = 512 * 1024;
+/** A node checks and applies a page without yielding, and that time depends on the number of records. */
+const PAGE_RECORDS = 2_048;
 const PAGES_IN_FLIGHT = 4;
 /** Outlasts an election or a stalled disk, because a failure means sending every page again. */
 const PAGE_TIMEOUT_MS = 60_000;
@@ -110,7 +112,7 @@ async function* pagesOf(files: AsyncIterable<Iterable<Buffer>>, pageBytes: numbe
     for (const record of records) {
       pending.push(record);
       bytes += record.length;
-      if (bytes < pageBytes) continue;
+      if (bytes < pageBytes && pending.length < PAGE_RECORDS) continue;
       yield joinRecords(pending.splice(0));
       bytes = 0;
     }
