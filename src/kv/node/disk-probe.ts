@@ -61,7 +61,10 @@ export class DiskProbe {
     });
     let syncs = -1;
     this.#repeat(SYNC_INTERVAL_MS, fatal, async () => {
-      const isDue = syncs === -1 || log.stats().syncs === syncs;
+      // A log with a waiting write is not idle, and a slow probe that completes would count as progress of that write.
+      const isIdle = log.stats().syncs === syncs && disk.waitMs('log') === 0;
+      // The first probe creates the file that `diskResponds` needs at the next start.
+      const isDue = syncs === -1 || isIdle;
       if (isDue) await disk.track('log', writeAndSync(this.#dataDir, constants.O_CREAT, this.syncDurations));
       syncs = log.stats().syncs;
     });
