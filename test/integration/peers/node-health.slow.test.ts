@@ -71,6 +71,16 @@ describe('a degraded node', () => {
     expect(cluster.scheduler.nowMs - startMs).toBeLessThan(500);
   });
 
+  it('forwards its reads at once if its log hung while it led', async () => {
+    const { leader, other } = await start();
+    setSyncMs(leader, FOREVER_MS);
+    void cluster.send(other, put('a', 'new'));
+    await untilCause(leader, 'disk_stalled', 3_500);
+    const startMs = cluster.scheduler.nowMs;
+    expect(await cluster.value(leader, 'a')).toBe('new');
+    expect(cluster.scheduler.nowMs - startMs).toBeLessThan(500);
+  });
+
   it('hands over its leaderships if its engine hangs, and gets them back only after it has recovered', async () => {
     const { leader } = await start(3);
     const led = () => [0, 1, 2, 3].filter((group) => cluster.leaderOf(group) === leader);
