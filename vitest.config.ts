@@ -24,14 +24,17 @@ const WORKER_FLAGS = [
   '--initial-heap-size=400',
 ];
 
+/** Ends a test that hangs. It says nothing about speed, and leaves room for a machine that is several times slower. */
+const HANG_MS = 240_000;
+
 export default defineConfig(({ mode }) => ({
   test: {
     include: ['test/**/*.test.ts'],
     exclude: EXCLUDED[mode] ?? [],
     tags: [{ name: 'slow', description: 'Runs in `npm run test:full` instead of `npm test`.' }],
     runner: './test/support/tier-runner.ts',
-    testTimeout: 30_000,
-    hookTimeout: 30_000,
+    testTimeout: HANG_MS,
+    hookTimeout: HANG_MS,
     // Tests on real processes check failover times, which more workers would distort on a small machine.
     maxWorkers: 2,
     // The slow tier measures memory, and so keeps the defaults.

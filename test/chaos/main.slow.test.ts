@@ -64,7 +64,7 @@ describe('npm run chaos', () => {
     ]);
   });
 
-  it('tests a secure cluster, given its CA and a token', { timeout: 120_000 }, async () => {
+  it('tests a secure cluster, given its CA and a token', async () => {
     const cluster = await LocalCluster.start({ secure: true });
     onTestFinished(() => cluster.close());
     const certs = join(cluster.dir, 'certs');
@@ -120,7 +120,7 @@ describe('npm run chaos', () => {
       const committed = readFileSync(join(out, `history-${name}.jsonl`), 'utf8').match(/"committed"/g);
       expect(committed?.length, name).toBeGreaterThan(20);
     }
-  }, 180_000);
+  });
 
   it('reports and leaves no processes after SIGINT', async () => {
     const requested = [
@@ -147,7 +147,7 @@ describe('npm run chaos', () => {
       .filter((pid) => /^\d+$/.test(pid))
       .filter((pid) => parentOf(pid) === 1 && commandOf(pid).includes('dist/kv/cli/main.js node'));
     expect(mine.filter((pid) => commandOf(pid).includes(process.cwd()))).toEqual([]);
-  }, 120_000);
+  });
 });
 
 function readProc(pid: string, name: string): string {

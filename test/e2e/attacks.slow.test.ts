@@ -60,7 +60,7 @@ beforeAll(async () => {
   const members = Array.from({ length: BIG_SET_MEMBERS }, (_, i) => `member${i}`);
   expect(await redis.call('SADD', 'big/set', ...members)).toBe(BIG_SET_MEMBERS);
   redis.close();
-}, 120_000);
+});
 afterAll(async () => {
   admin?.close();
   await cluster?.close();
@@ -126,7 +126,7 @@ async function metricOf(name: string): Promise<string[]> {
 const sumOf = (series: readonly string[]): number =>
   series.reduce((sum, line) => sum + Number(line.split(' ').at(-1)), 0);
 
-it.each(NAMES)('withstands %s', { timeout: 120_000 }, async (name) => {
+it.each(NAMES)('withstands %s', async (name) => {
   const { id, token } = await admin.createToken({ name: 'attacker', roles: ['big'] });
   const terms = await metricOf('quorate_raft_term');
   expect(terms).toHaveLength(9);

@@ -102,7 +102,7 @@ async function valuesUnder(client: QuorateClient, prefix: string): Promise<strin
   return values;
 }
 
-it('keeps the total and every acknowledged write, and fails no request', { timeout: 180_000 }, async () => {
+it('keeps the total and every acknowledged write, and fails no request', async () => {
   const { cluster, client } = await startCluster(3, 4);
   for (const key of COLD_KEYS) await client.put(key, COLD_VALUE);
   const writers = startWriters(cluster);

@@ -59,9 +59,7 @@ const settings = async (body: object): Promise<void> => {
 };
 
 describe('load balancing', () => {
-  it('reports a single hot slot with its keys and does not move it', {
-    timeout: 120_000,
-  }, async () => {
+  it('reports a single hot slot with its keys and does not move it', async () => {
     cluster = await LocalCluster.start({ nodes: 3, shards: 2 });
     await settings({ auto: true, hold_s: 1 });
     const [tag] = (await tagsOfShard(cluster, 's1', 'hot', 1)) as [string];
@@ -86,7 +84,7 @@ describe('load balancing', () => {
     expect(load.failures).toEqual([]);
   });
 
-  it('automatically moves some of several hot slots without failing a request', { timeout: 180_000 }, async () => {
+  it('automatically moves some of several hot slots without failing a request', async () => {
     cluster = await LocalCluster.start({ nodes: 3, shards: 2 });
     await settings({ auto: true, hold_s: 5 });
     const tags = await tagsOfShard(cluster, 's1', 'busy', 6);

@@ -9,7 +9,7 @@ const SCRIPT = `globalThis.ran = true; fetch('/v1/admin/reshard', { method: 'POS
 const XHTML = `<html xmlns="http://www.w3.org/1999/xhtml"><script>${SCRIPT}</script></html>`;
 const SVG = `<svg xmlns="http://www.w3.org/2000/svg"><script>${SCRIPT}</script></svg>`;
 
-describe.skipIf(!HAS_CHROMIUM)('in a browser', { timeout: 60_000 }, () => {
+describe.skipIf(!HAS_CHROMIUM)('in a browser', () => {
   let cluster: LocalCluster;
   let browser: Browser;
   let site: Site;
@@ -26,11 +26,11 @@ describe.skipIf(!HAS_CHROMIUM)('in a browser', { timeout: 60_000 }, () => {
     });
     node = cluster.node('n1').http;
     origins = { own: node, configured, foreign: `http://evil.test:${site.port}` };
-  }, 120_000);
+  });
   afterAll(() => Promise.all([browser?.close(), cluster?.close(), site?.close()]));
   beforeEach(async () => {
     page = await browser.newPage();
-  }, 60_000);
+  });
   afterEach(() => page.close());
 
   const visit = (origin: keyof typeof origins) => page.goto(`${origins[origin]}/livez`);

@@ -32,7 +32,7 @@ beforeAll(async () => {
     },
   });
   client = new QuorateClient({ endpoints: cluster.endpoints.slice(0, 2), timeoutMs: 30_000 });
-}, 60_000);
+});
 afterAll(async () => {
   client.close();
   await cluster.close();
@@ -44,7 +44,7 @@ async function metric(node: LocalNode, name: string, label: string): Promise<num
   return Number(lines.find((line) => line.startsWith(`${name}{`) && line.includes(label))?.split(' ')[1]);
 }
 
-it('needs one snapshot, and loses no write', { timeout: 90_000 }, async () => {
+it('needs one snapshot, and loses no write', async () => {
   const [n1, n3] = [cluster.node('n1'), cluster.node('n3')];
   const applied = (node: LocalNode): Promise<number> => metric(node, 'quorate_raft_applied_index', '"s1"');
   let writes = 0;

@@ -18,7 +18,7 @@ let cluster: LocalCluster;
 beforeAll(async () => {
   cluster = await LocalCluster.start({ nodes: 3, shards: 1, config });
   clusters.push(cluster);
-}, 60_000);
+});
 afterEach(() => {
   for (const client of clients.splice(0)) client.close();
 });
@@ -43,7 +43,7 @@ async function takeOver(nodes: readonly LocalNode[]): Promise<LocalCluster> {
   return clusters.at(-1)!;
 }
 
-it('fails over from a paused leader when calls end by their signal', { timeout: 60_000 }, async () => {
+it('fails over from a paused leader when calls end by their signal', async () => {
   const client = connect();
   await client.put('k', 'v');
   await client.cluster();
@@ -60,7 +60,7 @@ it('fails over from a paused leader when calls end by their signal', { timeout: 
   expect(successes).toBeGreaterThanOrEqual(5);
 });
 
-it('does not apply a retrying write after close()', { timeout: 60_000 }, async () => {
+it('does not apply a retrying write after close()', async () => {
   const [node] = cluster.nodes;
   await cluster.kill(node!);
   const client = connect([node!.http]);
@@ -73,7 +73,7 @@ it('does not apply a retrying write after close()', { timeout: 60_000 }, async (
   expect(await connect().get('closed')).toBeNull();
 });
 
-it('keeps writes in its cluster when another one takes the address of the leader', { timeout: 60_000 }, async () => {
+it('keeps writes in its cluster when another one takes the address of the leader', async () => {
   const client = connect();
   await client.cluster();
   const leader = await cluster.leaderOf('s1');
@@ -84,7 +84,7 @@ it('keeps writes in its cluster when another one takes the address of the leader
   await cluster.whenReady(leader);
 });
 
-it('gives a slow consumer its whole initial state, and then the changes', { timeout: 120_000 }, async () => {
+it('gives a slow consumer its whole initial state, and then the changes', async () => {
   const client = connect();
   // More than the client and the sockets buffer, in few keys.
   for (let i = 0; i < 40; i++) await client.put(`large/${i}`, Buffer.alloc(800_000, 'v'));
@@ -98,7 +98,7 @@ it('gives a slow consumer its whole initial state, and then the changes', { time
   expect(types).toEqual([...Array(40).fill('put'), 'synced', 'delete']);
 });
 
-it('follows its endpoints to a restored cluster, with its watches and elections', { timeout: 120_000 }, async () => {
+it('follows its endpoints to a restored cluster, with its watches and elections', async () => {
   const backup = join(cluster.dir, 'backup');
   await connect().put('restored', 'v');
   await quorate(cluster, 'backup', 'create', backup);

@@ -83,7 +83,7 @@ beforeAll(async () => {
   await project.pack();
   // Succeeds offline only as long as the package has no dependencies.
   await project.run('npm', 'install', '--offline', '--cache=.cache', project.tarball('quorate-client'));
-}, 60_000);
+});
 
 afterAll(() => {
   site.close();

@@ -54,7 +54,7 @@ async function expectTimelyExpiry(client: QuorateClient, meanwhile: () => unknow
   expect(seenMs - storedMs).toBeLessThan(TTL_MS + 1_500);
 }
 
-describe.skipIf(FAKETIME === null)('wrong clocks', { timeout: 120_000 }, () => {
+describe.skipIf(FAKETIME === null)('wrong clocks', () => {
   it('one slow clock is reported, and shortens no TTL when a node restarts', async () => {
     const clocks = fakeClocks();
     clocks.set('n1', -60);
@@ -104,7 +104,7 @@ describe.skipIf(FAKETIME === null)('wrong clocks', { timeout: 120_000 }, () => {
   });
 });
 
-it('lists a renewed key although another shard is paused for longer than its TTL', { timeout: 120_000 }, async () => {
+it('lists a renewed key although another shard is paused for longer than its TTL', async () => {
   const { cluster, client } = await start({ nodes: 3, shards: 3, replicas: 2 });
   const { members } = await client.request('GET /v1/cluster/locate', { key: Buffer.from('live') });
   const home = cluster.node(members[0]!);

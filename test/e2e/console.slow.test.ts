@@ -14,7 +14,7 @@ import { LocalCluster } from './support/local-cluster.js';
 
 const PAGES = ['Overview', 'Keys', 'Nodes', 'Shards', 'Resharding', 'Hot spots', 'Events', 'Roles and tokens'];
 
-describe.skipIf(!HAS_CHROMIUM)('the web console', { timeout: 120_000 }, () => {
+describe.skipIf(!HAS_CHROMIUM)('the web console', () => {
   let cluster: LocalCluster;
   let client: QuorateClient;
   let browser: Browser;
@@ -27,7 +27,7 @@ describe.skipIf(!HAS_CHROMIUM)('the web console', { timeout: 120_000 }, () => {
     cluster = await LocalCluster.start({ secure: true });
     client = new QuorateClient({ endpoints: cluster.endpoints, ...cluster.access });
     await Promise.all(Array.from({ length: 1_000 }, (_, i) => client.put(`bulk/${i}`, 'x'.repeat(1_000))));
-  }, 120_000);
+  });
   afterAll(() => Promise.all([client?.close(), browser?.close(), cluster?.close()]));
   beforeEach(async () => {
     provoked = null;

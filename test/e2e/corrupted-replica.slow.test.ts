@@ -17,7 +17,7 @@ let client: QuorateClient;
 beforeAll(async () => {
   cluster = await LocalCluster.start({ nodes: 3, shards: 1 });
   client = new QuorateClient({ endpoints: cluster.endpoints, timeoutMs: 30_000 });
-}, 60_000);
+});
 afterAll(async () => {
   client.close();
   await cluster.close();
@@ -89,5 +89,5 @@ describe('a corrupted value on a follower', () => {
     const again = await quorate('verify', '--repair');
     expect(again.err).toContain(`rebuilding s1 on ${victim.id}`);
     expect([again.exit, again.out]).toEqual([0, expect.stringContaining(victim.id)]);
-  }, 180_000);
+  });
 });

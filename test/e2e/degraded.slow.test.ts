@@ -24,7 +24,7 @@ const put = (node: LocalNode, value: string) =>
     async () => (await fetch(`${node.http}/v1/kv/a?timeout=2s`, { method: 'PUT', body: value })).ok,
   );
 
-it('moves a watch off a partitioned node within a few election timeouts', { timeout: 90_000 }, async () => {
+it('moves a watch off a partitioned node within a few election timeouts', async () => {
   let links!: ProxyLinks;
   cluster = await LocalCluster.start({
     shards: 1,
@@ -64,7 +64,7 @@ it('moves a watch off a partitioned node within a few election timeouts', { time
   expect(performance.now() - startMs).toBeLessThan(10_000);
 });
 
-describe.skipIf(!HAS_GCC)('a node with a stalled disk (needs gcc)', { timeout: 90_000 }, () => {
+describe.skipIf(!HAS_GCC)('a node with a stalled disk (needs gcc)', () => {
   let dir: string;
 
   beforeAll(() => {
@@ -120,7 +120,7 @@ describe.skipIf(!HAS_GCC)('a node with a stalled disk (needs gcc)', { timeout: 9
   });
 
   describe('and a stall timeout', () => {
-    beforeAll(() => start(8_000), 60_000);
+    beforeAll(() => start(8_000));
     afterAll(() => cluster.close());
 
     /** Stalls the node, runs `meanwhile`, and returns the node's log after its exit. */

@@ -122,7 +122,7 @@ describe('quorate dev', () => {
     for (const [i, base] of endpoints.entries())
       expect(await get(base, `dev${(i + 1) % 3}`)).toBe(`200 value ${(i + 1) % 3}`);
     expect(await stop(second, nodesOf(second), 'SIGINT')).toEqual({ code: 0, signal: null });
-  }, 120_000);
+  });
 
   it('restarts a killed node, and its nodes exit when it is killed', async () => {
     const data = newDirectory();
@@ -151,7 +151,7 @@ describe('quorate dev', () => {
     const after = startDev(data, Number(new URL(endpoints[0]!).port));
     expect(await whenReady(after)).toEqual(endpoints);
     expect(await get(endpoints[2]!, 'before')).toBe('200 x');
-  }, 150_000);
+  });
 
   it('does not restart a killed node with --no-restart', async () => {
     const dev = startDev(newDirectory(), await freePortWith(DEV_OFFSETS), '--no-restart');
@@ -165,7 +165,7 @@ describe('quorate dev', () => {
     });
     expect(served).toBe(true);
     expect(nodesOf(dev)).toEqual(others);
-  }, 90_000);
+  });
 
   it.each([0, 2, 101])('exits with 1 and names the port if the port at offset %i is in use', async (offset) => {
     const port = await freePortWith(DEV_OFFSETS);
@@ -184,9 +184,7 @@ describe('quorate dev', () => {
   });
 });
 
-it('prints working commands with --secure, and stays secure without it', { timeout: 3 * READY_MS }, async ({
-  skip,
-}) => {
+it('prints working commands with --secure, and stays secure without it', async ({ skip }) => {
   const [data, port] = [`${newDirectory()} it's`, await freePortWith(DEV_OFFSETS)];
   const shell = (script: string) => execSync(script, { encoding: 'utf8', stdio: 'pipe', env: nodeEnvironment() });
   const first = startDev(data, port, '--secure');

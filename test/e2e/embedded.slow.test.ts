@@ -4,9 +4,7 @@ import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { expect, it, onTestFinished, vi } from 'vitest';
-
-vi.setConfig({ testTimeout: 90_000 });
+import { expect, it, onTestFinished } from 'vitest';
 
 /** Runs a script and expects it to print nothing and to leave no files. */
 async function run(body: string): Promise<void> {

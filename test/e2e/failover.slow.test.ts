@@ -17,7 +17,7 @@ const ALLOWED_ERRORS = /^plain (put|delete|get) (outcome_unknown|no_leader|unava
 let cluster: LocalCluster;
 beforeAll(async () => {
   cluster = await LocalCluster.start({ nodes: 3, shards: 2 });
-}, 60_000);
+});
 afterAll(() => cluster.close());
 
 async function acknowledged(base: string, key: string, value: string): Promise<boolean> {
@@ -97,7 +97,7 @@ describe('failover under load', () => {
       'first',
     ]);
     await cluster.whenReady(leader);
-  }, 60_000);
+  });
 
   it('keeps acknowledged writes when all nodes are killed at once', async () => {
     const keys = keysNamed('all/', 150);
@@ -117,7 +117,7 @@ describe('failover under load', () => {
       failures: countFailures(load.failures),
     });
     expect(await checkByReads(cluster.endpoints, keys, load.history)).toEqual(CONSISTENT);
-  }, 60_000);
+  });
 
   it('keeps acknowledged writes and exits with 0 when all nodes get SIGTERM', async () => {
     const keys = keysNamed('stop/', 150);
@@ -137,7 +137,7 @@ describe('failover under load', () => {
     });
     expect(codes).toEqual([0, 0, 0]);
     expect(await checkByReads(cluster.endpoints, keys, load.history)).toEqual(CONSISTENT);
-  }, 60_000);
+  });
 
   it('completes in-flight requests when one node gets SIGTERM', async () => {
     const keys = keysNamed('drain/', 150);
@@ -153,5 +153,5 @@ describe('failover under load', () => {
     expect(code).toBe(0);
     expect(Object.keys(countFailures(load.failures)).filter((failure) => !ALLOWED_ERRORS.test(failure))).toEqual([]);
     expect(await checkByReads(cluster.endpoints, keys, load.history)).toEqual(CONSISTENT);
-  }, 60_000);
+  });
 });

@@ -40,42 +40,36 @@ function expectCleanVerification(): void {
   expect(status, stdout + stderr).toBe(0);
 }
 
-it.skipIf(!MAY_MOUNT)(
-  'serves reads and survives restarts when all disks are full',
-  {
-    timeout: 150_000,
-  },
-  async () => {
-    cluster = await onSmallDisks(64);
-    const [first] = cluster.nodes;
-    const put = async (key: string, bytes: number): Promise<number> => {
-      const signal = AbortSignal.timeout(8_000);
-      const request = fetch(`${first!.http}/v1/kv/${key}?timeout=3s`, {
-        method: 'PUT',
-        body: randomBytes(bytes),
-        signal,
-      });
-      // A write that blocks on disk space counts as rejected.
-      return request.then(
-        ({ status }) => status,
-        (error: Error) => (error.name === 'TimeoutError' ? 503 : Promise.reject(error)),
-      );
-    };
-    expect(await put('before', 100)).toBe(201);
-    for (const { dataDir } of cluster.nodes) writeFileSync(`${diskOf(dataDir)}/other`, Buffer.alloc(44 * 2 ** 20));
-    await until('a rejected write', 90_000, async () => (await put(randomUUID(), 200_000)) === 503);
-    const read = async (http: string): Promise<number> => (await fetch(`${http}/v1/kv/before`)).status;
-    const everywhere = (): Promise<number[]> => Promise.all(cluster!.nodes.map(({ http }) => read(http)));
+it.skipIf(!MAY_MOUNT)('serves reads and survives restarts when all disks are full', async () => {
+  cluster = await onSmallDisks(64);
+  const [first] = cluster.nodes;
+  const put = async (key: string, bytes: number): Promise<number> => {
+    const signal = AbortSignal.timeout(8_000);
+    const request = fetch(`${first!.http}/v1/kv/${key}?timeout=3s`, {
+      method: 'PUT',
+      body: randomBytes(bytes),
+      signal,
+    });
+    // A write that blocks on disk space counts as rejected.
+    return request.then(
+      ({ status }) => status,
+      (error: Error) => (error.name === 'TimeoutError' ? 503 : Promise.reject(error)),
+    );
+  };
+  expect(await put('before', 100)).toBe(201);
+  for (const { dataDir } of cluster.nodes) writeFileSync(`${diskOf(dataDir)}/other`, Buffer.alloc(44 * 2 ** 20));
+  await until('a rejected write', 90_000, async () => (await put(randomUUID(), 200_000)) === 503);
+  const read = async (http: string): Promise<number> => (await fetch(`${http}/v1/kv/before`)).status;
+  const everywhere = (): Promise<number[]> => Promise.all(cluster!.nodes.map(({ http }) => read(http)));
+  expect(await everywhere()).toEqual([200, 200, 200]);
+  expect(cluster.running).toHaveLength(3);
+  // Restarting every node includes every shard leader.
+  for (const node of cluster.nodes) {
+    expect(await cluster.kill(node, 'SIGTERM')).toBe(0);
+    await cluster.whenReady(node);
     expect(await everywhere()).toEqual([200, 200, 200]);
-    expect(cluster.running).toHaveLength(3);
-    // Restarting every node includes every shard leader.
-    for (const node of cluster.nodes) {
-      expect(await cluster.kill(node, 'SIGTERM')).toBe(0);
-      await cluster.whenReady(node);
-      expect(await everywhere()).toEqual([200, 200, 200]);
-    }
-  },
-);
+  }
+});
 
 const DISK_MIB = Number(process.env['QUORATE_E2E_DISK_MIB'] ?? 256);
 
@@ -113,66 +107,58 @@ describe.skipIf(!MAY_MOUNT)('disks filled with large values', { timeout: 800 * D
 
 const SMALL_MIB = Number(process.env['QUORATE_E2E_DISK_MIB'] ?? 64);
 
-it.skipIf(!MAY_MOUNT)(
-  'stays up, restarts, reads and deletes while another program takes every free byte',
-  { timeout: 120_000 },
-  async () => {
-    cluster = await onSmallDisks(SMALL_MIB);
-    const { nodes } = cluster;
-    const value = randomBytes(100_000);
-    const stored: string[] = [];
-    const write = async (key: string): Promise<number> => {
-      const status = await send('PUT', key, value);
-      if (status === 201) stored.push(key);
-      return status;
-    };
-    const expectStored = async (): Promise<void> => {
-      for (const [i, key] of stored.entries()) {
-        const response = await fetch(`${nodes[i % 3]!.http}/v1/kv/${key}`);
-        expect([key, response.status, value.equals(Buffer.from(await response.arrayBuffer()))]).toEqual([
-          key,
-          200,
-          true,
-        ]);
-      }
-    };
-    for (let i = 0; i < 100; i++) expect(await write(`k${i}`)).toBe(201);
-
-    const ballasts = nodes.map(({ dataDir }) => `${diskOf(dataDir)}/other`);
-    const fill = (): void => ballasts.forEach(fillDisk);
-    fill();
-    const filling = setInterval(fill, 5);
-    try {
-      await until('a rejected write', 10_000, async () => (await write(randomUUID())) === 503);
-      for (const key of stored.splice(0, 10)) expect(await send('DELETE', key)).toBe(200);
-      await expectStored();
-      expect(cluster.running).toHaveLength(3);
-
-      await Promise.all(nodes.map((node, i) => cluster!.kill(node, i === 0 ? 'SIGTERM' : 'SIGKILL')));
-      for (const node of nodes) cluster.startNode(node);
-      for (const { http } of nodes)
-        await until('a read', 30_000, async () => (await fetch(`${http}/v1/kv/k0`)).status === 404);
-      await expectStored();
-      for (const key of stored.splice(0, 10)) expect(await send('DELETE', key)).toBe(200);
-      const startMs = performance.now();
-      const rejected = await fetch(`${nodes[1]!.http}/v1/kv/more`, { method: 'PUT', body: 'x' });
-      expect(await rejected.json()).toMatchObject({ status: 503, code: 'unavailable', reason: 'disk_full' });
-      expect(performance.now() - startMs).toBeLessThan(4_000);
-    } finally {
-      clearInterval(filling);
+it.skipIf(!MAY_MOUNT)('stays up, restarts, reads and deletes while another program takes every free byte', async () => {
+  cluster = await onSmallDisks(SMALL_MIB);
+  const { nodes } = cluster;
+  const value = randomBytes(100_000);
+  const stored: string[] = [];
+  const write = async (key: string): Promise<number> => {
+    const status = await send('PUT', key, value);
+    if (status === 201) stored.push(key);
+    return status;
+  };
+  const expectStored = async (): Promise<void> => {
+    for (const [i, key] of stored.entries()) {
+      const response = await fetch(`${nodes[i % 3]!.http}/v1/kv/${key}`);
+      expect([key, response.status, value.equals(Buffer.from(await response.arrayBuffer()))]).toEqual([key, 200, true]);
     }
+  };
+  for (let i = 0; i < 100; i++) expect(await write(`k${i}`)).toBe(201);
 
-    const pids = nodes.map(({ process }) => process!.pid);
-    for (const ballast of ballasts) rmSync(ballast);
-    await until('a write', 30_000, async () => (await write('after')) === 201);
-    await cluster.whenHealthy();
+  const ballasts = nodes.map(({ dataDir }) => `${diskOf(dataDir)}/other`);
+  const fill = (): void => ballasts.forEach(fillDisk);
+  fill();
+  const filling = setInterval(fill, 5);
+  try {
+    await until('a rejected write', 10_000, async () => (await write(randomUUID())) === 503);
+    for (const key of stored.splice(0, 10)) expect(await send('DELETE', key)).toBe(200);
     await expectStored();
-    expectCleanVerification();
-    expect(nodes.map(({ process }) => process?.pid)).toEqual(pids);
-    for (const { dataDir } of nodes)
-      await until('the reserve', 10_000, async () => statSync(`${diskOf(dataDir)}/reserve/space`).blocks >= 8192);
-  },
-);
+    expect(cluster.running).toHaveLength(3);
+
+    await Promise.all(nodes.map((node, i) => cluster!.kill(node, i === 0 ? 'SIGTERM' : 'SIGKILL')));
+    for (const node of nodes) cluster.startNode(node);
+    for (const { http } of nodes)
+      await until('a read', 30_000, async () => (await fetch(`${http}/v1/kv/k0`)).status === 404);
+    await expectStored();
+    for (const key of stored.splice(0, 10)) expect(await send('DELETE', key)).toBe(200);
+    const startMs = performance.now();
+    const rejected = await fetch(`${nodes[1]!.http}/v1/kv/more`, { method: 'PUT', body: 'x' });
+    expect(await rejected.json()).toMatchObject({ status: 503, code: 'unavailable', reason: 'disk_full' });
+    expect(performance.now() - startMs).toBeLessThan(4_000);
+  } finally {
+    clearInterval(filling);
+  }
+
+  const pids = nodes.map(({ process }) => process!.pid);
+  for (const ballast of ballasts) rmSync(ballast);
+  await until('a write', 30_000, async () => (await write('after')) === 201);
+  await cluster.whenHealthy();
+  await expectStored();
+  expectCleanVerification();
+  expect(nodes.map(({ process }) => process?.pid)).toEqual(pids);
+  for (const { dataDir } of nodes)
+    await until('the reserve', 10_000, async () => statSync(`${diskOf(dataDir)}/reserve/space`).blocks >= 8192);
+});
 
 it.skipIf(!MAY_MOUNT)(
   'gives up a replica that outgrows its disk, and gets a new one once the data is deleted',

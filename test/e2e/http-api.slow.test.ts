@@ -11,7 +11,7 @@ const MIB = 1_048_576;
 let cluster: LocalCluster;
 beforeAll(async () => {
   cluster = await LocalCluster.start({ nodes: 3, shards: 2 });
-}, 60_000);
+});
 afterAll(() => cluster.close());
 
 const endpoint = (i: number): string => cluster.endpoints[i % cluster.endpoints.length]!;

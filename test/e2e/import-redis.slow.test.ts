@@ -18,8 +18,6 @@ import { hasValkey, NEEDS_VALKEY, startValkey, type Valkey } from '../support/va
 import { startCluster } from './support/embedded.js';
 import { freePorts } from './support/ports.js';
 
-vi.setConfig({ testTimeout: 60_000, hookTimeout: 60_000 });
-
 const VALUE_BYTES = 65_536;
 const BINARY = '\0\xff\r\n,:';
 const HAS_VALKEY = hasValkey();

@@ -14,7 +14,7 @@ let n3: LocalNode;
 beforeAll(async () => {
   cluster = await LocalCluster.start({ nodes: 3, shards: 1 });
   [n1, n2, n3] = cluster.nodes as [LocalNode, LocalNode, LocalNode];
-}, 60_000);
+});
 afterAll(() => cluster.close());
 
 const quorate = (node: LocalNode, ...args: readonly string[]) => runCli([...args, '--endpoints', node.http]);
@@ -49,7 +49,7 @@ it('loses no write if the end of the log is cut off', async () => {
   await start(n1);
   await until('n2 to be rebuilt', 60_000, async () => (await cluster.whenHealthy()).health.includes('3 healthy nodes'));
   for (const node of cluster.nodes) expect(await statusesOf(node, keys)).toEqual(keys.map(() => 200));
-}, 120_000);
+});
 
 it('stops the replica that has the writes if a data directory is rolled back, and can export them', async () => {
   const keys = keysNamed('rolled-back/', 20);
@@ -86,4 +86,4 @@ it('stops the replica that has the writes if a data directory is rolled back, an
   expect(recovered.exit, recovered.err).toBe(0);
   const exported = await quorate(n1, 'export');
   expect(keys.filter((key) => !exported.out.includes(`"${key}"`))).toEqual([]);
-}, 120_000);
+});

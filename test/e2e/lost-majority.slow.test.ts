@@ -30,7 +30,7 @@ async function followRunbook(cluster: LocalCluster): Promise<void> {
   }
 }
 
-it('ends with three healthy nodes and all that the survivor had applied', { timeout: 180_000 }, async () => {
+it('ends with three healthy nodes and all that the survivor had applied', async () => {
   const cluster = await LocalCluster.start({ secure: true });
   onTestFinished(() => cluster.close());
   const clientAt = (id: string): QuorateClient => {
@@ -65,7 +65,7 @@ it('ends with three healthy nodes and all that the survivor had applied', { time
   await until('another controller leader', 15_000, async () => (await cluster.leaderOf('controller')).id !== 'n1');
 });
 
-it('keeps lost nodes stopped when they restart before the survivor', { timeout: 120_000 }, async () => {
+it('keeps lost nodes stopped when they restart before the survivor', async () => {
   const cluster = await LocalCluster.start();
   onTestFinished(() => cluster.close());
   const [survivor, ...lost] = cluster.nodes as [LocalNode, ...LocalNode[]];

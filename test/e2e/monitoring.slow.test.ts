@@ -116,5 +116,5 @@ describe.skipIf(!HAS_PROMETHEUS)('Prometheus', () => {
     expect(await quorate('events', '--level=warn')).toMatch(/warn +n1,n2 +peer n3 is unreachable$/m);
     await cluster.whenReady(cluster.node('n3'));
     await expect.poll(nodeDown, POLLING).toEqual([]);
-  }, 120_000);
+  });
 });

@@ -31,11 +31,11 @@ const removeNode = async (by: LocalNode, id: string): Promise<void> => {
 
 beforeAll(async () => {
   cluster = await LocalCluster.start({ nodes: 3, shards: 4 });
-}, 60_000);
+});
 afterAll(() => cluster.close());
 
 describe('node membership', () => {
-  it('adds a node and drains the controller leader without failing a request', { timeout: 240_000 }, async () => {
+  it('adds a node and drains the controller leader without failing a request', async () => {
     const history = newHistory();
     await fill(cluster.endpoints, keys, history);
     const leaving = await cluster.leaderOf('controller');
@@ -61,7 +61,7 @@ describe('node membership', () => {
     expect(await checkByReads(endpoints, keys, history)).toEqual(CONSISTENT);
   });
 
-  it('replaces a dead node and rejects it when it returns', { timeout: 120_000 }, async () => {
+  it('replaces a dead node and rejects it when it returns', async () => {
     const [dead, survivor] = cluster.running as [LocalNode, LocalNode];
     await cluster.kill(dead);
     await cluster.join('n5');
@@ -91,7 +91,7 @@ describe('node membership', () => {
     await cluster.kill(dead);
   });
 
-  it('rebuilds the replicas of an unreachable node once rebuild_after is set', { timeout: 180_000 }, async () => {
+  it('rebuilds the replicas of an unreachable node once rebuild_after is set', async () => {
     const n6 = await cluster.join('n6');
     const [down, survivor] = cluster.running.filter((node) => node !== n6) as [LocalNode, LocalNode];
     await until('n6 to join', TIMEOUT_MS, async () => (await viewFrom(survivor)).nodes.some(({ id }) => id === 'n6'));

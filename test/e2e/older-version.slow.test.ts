@@ -23,7 +23,7 @@ it.each([
   expect(snapshot()).toEqual(before);
 });
 
-it('verifies and restores its backups', { timeout: 90_000 }, async () => {
+it('verifies and restores its backups', async () => {
   const cluster = await LocalCluster.start({ nodes: 2, shards: 2 });
   onTestFinished(() => cluster.close());
   const quorate = async (...args: string[]): Promise<string> => {

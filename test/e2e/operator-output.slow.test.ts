@@ -6,14 +6,14 @@ import { LocalCluster, until } from './support/local-cluster.js';
 let cluster: LocalCluster;
 beforeAll(async () => {
   cluster = await LocalCluster.start({ nodes: 3, shards: 2 });
-}, 60_000);
+});
 afterAll(() => cluster.close());
 
 const quorate = (line: string, env = {}) =>
   runCli(line.split(' '), { env: { QUORATE_ENDPOINTS: cluster.endpoints[0]!, ...env } });
 const request = (path: string, init?: RequestInit) => fetch(cluster.endpoints[0] + path, init);
 
-describe('operator output', { timeout: 60_000 }, () => {
+describe('operator output', () => {
   it('accepts a binary key in the form in which it was returned', async () => {
     const key = '+//+AA==';
     expect(await (await request('/v1/kv/%FB%FF%FE%00', { method: 'PUT', body: 'v' })).json()).toMatchObject({ key });

@@ -20,7 +20,7 @@ const quorate = (...args: string[]) => project.run(process.execPath, MAIN, ...ar
 beforeAll(async () => {
   await project.pack();
   project.install('quorate');
-}, 60_000);
+});
 afterAll(() => project.remove());
 
 test('has checksums, one version, and nothing to build', async () => {

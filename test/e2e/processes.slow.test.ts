@@ -39,27 +39,23 @@ async function start(command: string, args: readonly string[], cwd: string, read
   return { child, output: () => output };
 }
 
-it.each(['npm start --', 'npx --no quorate dev'])(
-  'stops all nodes on SIGTERM to %s',
-  { timeout: 90_000 },
-  async (line) => {
-    mkdirSync(join(directory, 'node_modules/.bin'), { recursive: true });
-    symlinkSync(PROGRAM, join(directory, 'node_modules/.bin/quorate'));
-    const [command = '', ...args] = line.split(' ');
-    const port = await freePortWith(DEV_OFFSETS);
-    const flags = ['--data', join(directory, 'data'), '--port', String(port)];
-    const cwd = command === 'npx' ? directory : join(import.meta.dirname, '../..');
-    const { child } = await start(command, [...args, ...flags], cwd, 'Ctrl-C');
-    expect(processes().length).toBeGreaterThan(3);
-    for (const id of ['n1', 'n2', 'n3']) {
-      expect(readFileSync(join(directory, 'data', id, 'node.log'), 'utf8')).not.toMatch(/cluster id changed|_broken/);
-    }
-    child.kill('SIGTERM');
-    await until('all processes to exit', 20_000, async () => processes().length === 0);
-  },
-);
+it.each(['npm start --', 'npx --no quorate dev'])('stops all nodes on SIGTERM to %s', async (line) => {
+  mkdirSync(join(directory, 'node_modules/.bin'), { recursive: true });
+  symlinkSync(PROGRAM, join(directory, 'node_modules/.bin/quorate'));
+  const [command = '', ...args] = line.split(' ');
+  const port = await freePortWith(DEV_OFFSETS);
+  const flags = ['--data', join(directory, 'data'), '--port', String(port)];
+  const cwd = command === 'npx' ? directory : join(import.meta.dirname, '../..');
+  const { child } = await start(command, [...args, ...flags], cwd, 'Ctrl-C');
+  expect(processes().length).toBeGreaterThan(3);
+  for (const id of ['n1', 'n2', 'n3']) {
+    expect(readFileSync(join(directory, 'data', id, 'node.log'), 'utf8')).not.toMatch(/cluster id changed|_broken/);
+  }
+  child.kill('SIGTERM');
+  await until('all processes to exit', 20_000, async () => processes().length === 0);
+});
 
-it('tunes the runtime of `quorate node` without a second process', { timeout: 90_000 }, async () => {
+it('tunes the runtime of `quorate node` without a second process', async () => {
   // V8 derives this tag from its flags.
   const printTag = "console.error('tag', require('node:v8').cachedDataVersionTag())";
   const probe = join(directory, 'probe.cjs');

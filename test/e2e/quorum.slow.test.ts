@@ -16,12 +16,12 @@ beforeAll(async () => {
   cluster = await LocalCluster.start({ nodes: 3, shards: 2 });
   for (const shard of SHARDS) keys.push((await keysOfShard(cluster, shard, 'quorum/', 1))[0]!);
   for (const key of keys) await put(cluster.nodes[0]!, key, key);
-}, 60_000);
+});
 afterAll(() => cluster.close());
 beforeEach(async () => {
   await Promise.all(cluster.nodes.map((node) => cluster.whenReady(node)));
   await cluster.whenHealthy();
-}, 60_000);
+});
 
 const put = (node: LocalNode, key: string, value: string, timeout = '8s'): Promise<RawResponse> =>
   rawRequest(node.http, `${keyPath(key)}&timeout=${timeout}`, { method: 'PUT', body: value });
@@ -51,7 +51,7 @@ describe('a three-node cluster', () => {
     }
     await cluster.whenHealthy();
     await expectServing(cluster.nodes, 'all');
-  }, 60_000);
+  });
 
   it('returns 503 no_leader without a quorum, serves stale reads for 10 s, and recovers', async () => {
     // Keep a leader, so that stale reads are also tested on a leader that stepped down.
@@ -115,7 +115,7 @@ describe('a three-node cluster', () => {
       expect(status === 503 ? ['all'] : ['all', 'in flight']).toContain(found);
     }
     await expectServing(cluster.nodes, 'again');
-  }, 90_000);
+  });
 });
 
 describe('a node with a wiped disk', () => {
@@ -150,5 +150,5 @@ describe('a node with a wiped disk', () => {
     expect(ready?.status ?? 503).toBe(503);
     const view = await cluster.clusterView();
     for (const shard of view.shards) expect(['n1', 'n2']).toContain(shard.leader);
-  }, 60_000);
+  });
 });

@@ -27,7 +27,7 @@ function tourSteps(): { command: string; expected: string[] }[] {
   return steps;
 }
 
-it('the README tour works as written', { timeout: 120_000 }, async ({ skip }) => {
+it('the README tour works as written', async ({ skip }) => {
   skip(spawnSync('bash', ['-c', 'type curl pgrep redis-cli']).status !== 0, 'needs bash, curl, pgrep and redis-cli');
   const steps = tourSteps();
   expect(steps.map(({ command }) => command)).toContainEqual(expect.stringContaining('quorate reshard'));

@@ -19,7 +19,7 @@ let cluster: LocalCluster;
 beforeAll(async () => {
   cluster = await LocalCluster.start({ nodes: 3, shards: 2 });
   await fill(cluster.endpoints, COLD_KEYS, history);
-}, 60_000);
+});
 afterAll(() => cluster.close());
 
 async function quorate(...args: readonly string[]): Promise<string> {
@@ -44,7 +44,7 @@ async function expectNoLossDuring(faults: (load: Load) => Promise<void>): Promis
   expect(await quorate('verify', '--watch')).toContain('clean');
 }
 
-it('replaces each of three wiped nodes in turn under its name', { timeout: 180_000 }, () =>
+it('replaces each of three wiped nodes in turn under its name', () =>
   expectNoLossDuring(async (load) => {
     for (const node of cluster.nodes) {
       const before = load.acknowledged;
@@ -55,10 +55,9 @@ it('replaces each of three wiped nodes in turn under its name', { timeout: 180_0
       expect(await quorate('nodes', 'replace', node.id)).toContain('healthy');
       expect(load.acknowledged).toBeGreaterThan(before);
     }
-  }),
-);
+  }));
 
-it('recovers without an operator from an unreadable log and from lost replica directories', { timeout: 180_000 }, () =>
+it('recovers without an operator from an unreadable log and from lost replica directories', () =>
   expectNoLossDuring(async () => {
     await quorate('settings', 'auto-replace=on');
     const node = cluster.node('n2');
@@ -75,5 +74,4 @@ it('recovers without an operator from an unreadable log and from lost replica di
     cluster.startNode(node);
     await untilNotReady(node, /s1: rebuilding: the replica on n2 is corrupt: the state is at index 0/);
     await cluster.whenReady(node, 60_000);
-  }),
-);
+  }));

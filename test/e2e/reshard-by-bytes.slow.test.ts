@@ -20,7 +20,7 @@ beforeAll(async () => {
   cluster = await LocalCluster.start({ nodes: 3, shards: 2 });
   client = new QuorateClient({ endpoints: cluster.endpoints });
   await Promise.all(KEYS.map(({ key, value }) => client.put(key, value)));
-}, 60_000);
+});
 afterAll(async () => {
   client.close();
   await cluster.close();
@@ -67,5 +67,5 @@ describe('a reshard by bytes', () => {
     expect({ ownerless, movedTwice }).toEqual({ ownerless: 0, movedTwice: 0 });
     // The shards are balanced, so a second plan is empty.
     expect((await client.reshard({ shards: 2, by: 'bytes', dryRun: true })).moves).toEqual([]);
-  }, 60_000);
+  });
 });

@@ -21,7 +21,7 @@ beforeAll(async () => {
   cluster = await LocalCluster.start({ nodes: 3, shards: 1, config: { watch: { retention_ms: 2_000 } } });
   await fill(cluster.endpoints, keys, history);
   load = Load.start({ endpoints: cluster.endpoints, safe: 8, plain: 8, keys, deletes: 0, puts: 0.5, history });
-}, 120_000);
+});
 afterAll(async () => {
   await load.stop();
   await cluster.close();
@@ -75,7 +75,6 @@ describe('resharding with leader failures', () => {
         async () => String(shardsOnDisk(cluster)) === String(expected),
       );
     },
-    120_000,
   );
 
   it('keeps every key exactly once, with a linearizable history', async () => {
@@ -85,5 +84,5 @@ describe('resharding with leader failures', () => {
     expect(listed).toEqual(keys);
     const counts = (await cluster.clusterView()).shards.map((shard) => shard.keys ?? Number.NaN);
     expect(counts.reduce((sum, count) => sum + count, 0)).toBe(KEYS);
-  }, 60_000);
+  });
 });

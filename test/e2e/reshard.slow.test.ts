@@ -54,7 +54,7 @@ beforeAll(async () => {
     firstResponses.set(key, { response: await putTagged(key, i), ends: await endOf(key, i) });
   }
   load = Load.start({ endpoints: cluster.endpoints, safe: 8, plain: 8, keys, deletes: 0, puts: 0.5, history });
-}, 120_000);
+});
 afterAll(async () => {
   await load.stop();
   await cluster.close();
@@ -132,7 +132,6 @@ describe(`resharding under load, with ${KEYS} keys`, () => {
         async () => String(shardsOnDisk(cluster)) === String(expected),
       );
     },
-    120_000,
   );
 
   it('preserves idempotency records and expiry times', async () => {
@@ -157,5 +156,5 @@ describe(`resharding under load, with ${KEYS} keys`, () => {
     logMeasurement('judged', { operations: history.operations().length, failures: load.failures.length });
     expect(verdict).toEqual(CONSISTENT);
     expect(listed).toEqual(keys);
-  }, 60_000);
+  });
 });

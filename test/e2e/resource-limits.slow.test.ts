@@ -11,7 +11,7 @@ import { jsonOf, rawRequest } from './support/raw-http.js';
 const HAS_PRLIMIT = spawnSync('prlimit', ['--version']).status === 0;
 if (!HAS_PRLIMIT) console.warn('skipping descriptor limit tests: prlimit not found');
 
-describe.skipIf(!HAS_PRLIMIT)('with ulimit -n 1024', { timeout: 120_000 }, () => {
+describe.skipIf(!HAS_PRLIMIT)('with ulimit -n 1024', () => {
   const sockets = new Set<Socket>();
   let limit = 1_024;
   let cluster: LocalCluster;
@@ -23,7 +23,7 @@ describe.skipIf(!HAS_PRLIMIT)('with ulimit -n 1024', { timeout: 120_000 }, () =>
     // With such a short log, every large write makes the replicas open new files.
     cluster = await LocalCluster.start({ launch, config: { raft: { snapshot_log_bytes: 65_536 } } });
     [n1, n3] = [cluster.node('n1'), cluster.node('n3')];
-  }, 120_000);
+  });
   afterAll(() => cluster?.close());
   afterEach(() => {
     limit = 1_024;

@@ -45,7 +45,7 @@ beforeAll(async () => {
   backup = join(source.dir, 'backup');
   key = keyFlags('right');
   await succeed(source, ['backup', 'create', backup, ...key]);
-}, 90_000);
+});
 afterAll(() => Promise.all([source?.close(), destination?.close()]));
 
 function flipBit(file: string): void {
@@ -54,7 +54,7 @@ function flipBit(file: string): void {
   writeFileSync(file, bytes);
 }
 
-it('changes nothing for a truncated, corrupt or missing file, or a wrong key', { timeout: 60_000 }, async () => {
+it('changes nothing for a truncated, corrupt or missing file, or a wrong key', async () => {
   const damages = { truncated: (file: string) => truncateSync(file, 50), corrupt: flipBit, missing: rmSync };
   const lastDataFile = readdirSync(backup).sort().at(-2)!;
   for (const [problem, damage] of Object.entries(damages)) {
@@ -128,7 +128,7 @@ it('does not revive a revoked token, and adds no role with --no-access', async (
   expect(await run(destination, ['get', 'users/7'], { QUORATE_TOKEN: appToken })).toMatchObject(failure('revoked'));
 });
 
-it('keeps a backup in S3-compatible storage', { timeout: 120_000 }, async ({ skip }) => {
+it('keeps a backup in S3-compatible storage', async ({ skip }) => {
   skip(!hasSeaweed(), 'needs weed (SeaweedFS)');
   const env = await startSeaweed('backups');
   const url = 's3://backups/a b/monday';
@@ -144,7 +144,7 @@ it('keeps a backup in S3-compatible storage', { timeout: 120_000 }, async ({ ski
   expect(await succeed(source, ['restore', url, '--prefix', ''], env)).toContain('restored 501 keys');
 });
 
-it('restores many full-size pages, which survive a crash of every node', { timeout: 120_000 }, async () => {
+it('restores many full-size pages, which survive a crash of every node', async () => {
   const cluster = await LocalCluster.start({ nodes: 3, shards: 2 });
   onTestFinished(() => cluster.close());
   const large = join(cluster.dir, 'large');

@@ -49,7 +49,7 @@ beforeAll(async () => {
   await fill(cluster.endpoints, keys, history);
   const mix = { puts: 0.45, deletes: 0.15, safeWrites: SAFE_WRITES, pauseMs: 20 };
   load = Load.start({ endpoints: cluster.endpoints, safe: 6, plain: 6, keys, ...mix, history });
-}, 60_000);
+});
 afterAll(async () => {
   await load.stop();
   client.close();
@@ -188,12 +188,12 @@ describe(`${ROUNDS} round trips of the same slots under load`, () => {
     logMeasurement('judged', { operations: history.operations().length, graves: deletedKeys.length });
     expect(await checkByReads(cluster.endpoints, [...keys, ...deletedKeys], history)).toEqual(CONSISTENT);
     await expectOnlyLiveKeys();
-  }, 120_000);
+  });
 
   it('leave equal replicas and valid receipts', async () => {
     const shards = map.shards.map(({ id }) => id).join();
     const flags = ['--shard', shards, '--plan', lastPlan, '--watch', '--endpoints', cluster.endpoints.join()];
     const verified = await runCli(['verify', ...flags]);
     expect(verified.exit, `${verified.out}${verified.err}`).toBe(0);
-  }, 60_000);
+  });
 });

@@ -6,7 +6,7 @@ import { fill, Load, newHistory } from './support/load.js';
 import { LocalCluster } from './support/local-cluster.js';
 import { auditMaps, NO_DEFECTS, startReshard, waitForPlan } from './support/resharding.js';
 
-it('keeps every acknowledged write through a reshard and a leader kill', { timeout: 120_000 }, async () => {
+it('keeps every acknowledged write through a reshard and a leader kill', async () => {
   const cluster = await LocalCluster.start({ nodes: 3, shards: 2 });
   onTestFinished(() => cluster.close());
   const keys = keysNamed('smoke/', 300);

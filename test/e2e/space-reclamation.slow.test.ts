@@ -22,7 +22,7 @@ let client: QuorateClient;
 beforeAll(async () => {
   cluster = await LocalCluster.start({ nodes: 3, shards: 1 });
   client = new QuorateClient({ endpoints: cluster.endpoints, timeoutMs: 30_000 });
-}, 60_000);
+});
 afterAll(async () => {
   client.close();
   await cluster.close();
@@ -83,7 +83,7 @@ describe('space reclamation', () => {
       const found = await client.get(KEYS[i]!);
       expect(found?.value.equals(valueFor(i))).toBe(true);
     });
-  }, 90_000);
+  });
 
   /** Leaves out the smallest reserve and the headroom of the log, which a node keeps however little it stores. */
   const largestNodeBytes = (): number =>
@@ -95,12 +95,12 @@ describe('space reclamation', () => {
     expect(largestNodeBytes()).toBeGreaterThan(2 * WRITTEN);
     await until('small data directories', 90_000, async () => largestNodeBytes() < WRITTEN / 2, 250);
     expect((await client.get(KEYS[0]!))?.value.toString()).toBe('small');
-  }, 120_000);
+  });
 
   it('has freed deleted values when `quorate compact` returns', async () => {
     await inParallel((i) => client.put(KEYS[i]!, valueFor(i)));
     await inParallel((i) => client.delete(KEYS[i]!));
     expect((await quorate('compact')).match(/^n\d +done /gm)).toHaveLength(3);
     expect(largestNodeBytes()).toBeLessThan(WRITTEN / 8);
-  }, 60_000);
+  });
 });

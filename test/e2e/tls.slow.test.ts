@@ -14,7 +14,6 @@ import { systemClock, systemRandom } from '../raft/transport/system-clock.js';
 import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
 import { rawRequest, setAccess } from './support/raw-http.js';
 
-const TEST_MS = 150_000;
 const WAIT_MS = 30_000;
 
 let cluster: LocalCluster;
@@ -40,7 +39,7 @@ async function servedCertificate({ http }: LocalNode): Promise<string> {
   return pem;
 }
 
-it('secures an open cluster and keeps its data', { timeout: TEST_MS }, async () => {
+it('secures an open cluster and keeps its data', async () => {
   cluster = await LocalCluster.start();
   await quorate('put', 'greeting', 'hello');
   const { config } = JSON.parse(await certs('create', '--days=5', '-o', 'json'));
@@ -65,7 +64,7 @@ it('secures an open cluster and keeps its data', { timeout: TEST_MS }, async () 
   }
 });
 
-it('replaces the CA and all certificates under load with no failed request', { timeout: TEST_MS }, async () => {
+it('replaces the CA and all certificates under load with no failed request', async () => {
   cluster = await LocalCluster.start({ secure: true });
   const failures: unknown[] = [];
   let running = true;
@@ -120,7 +119,7 @@ async function openPeer(holder: string, self = holder) {
   return transport;
 }
 
-it('lets a node join, and rejects its certificate once it is removed', { timeout: TEST_MS }, async () => {
+it('lets a node join, and rejects its certificate once it is removed', async () => {
   cluster = await LocalCluster.start({ secure: true });
   await cluster.whenReady(await cluster.join('n4'));
   await quorate('nodes', 'drain', 'n4');
@@ -132,7 +131,7 @@ it('lets a node join, and rejects its certificate once it is removed', { timeout
   expect(await (await openPeer('n5')).discover(seed)).toMatchObject({ node: 'n1' });
 });
 
-it('warns at the start and on each reload until its certificate has its address', { timeout: TEST_MS }, async () => {
+it('warns at the start and on each reload until its certificate has its address', async () => {
   const environment = { QUORATE_ADVERTISE_HTTP: '127.0.0.2:7001' };
   cluster = await LocalCluster.start({ secure: true, nodes: 2, launch: (id) => (id === 'n2' ? { environment } : {}) });
   const node = cluster.node('n2');
@@ -146,7 +145,7 @@ it('warns at the start and on each reload until its certificate has its address'
   expect([warnings(), timesLogged(cluster.node('n1'), 'the certificate lacks')]).toEqual([2, 0]);
 });
 
-it('keeps its certificate when the key is wrong, and does not start with that key', { timeout: TEST_MS }, async () => {
+it('keeps its certificate when the key is wrong, and does not start with that key', async () => {
   cluster = await LocalCluster.start({ secure: true, nodes: 2 });
   const node = cluster.node('n1');
   copyFileSync(file('n2.key'), file('n1.key'));

@@ -67,7 +67,7 @@ test("mirror names the destination's flags if it rejects the token", async () =>
   expect([exit, err]).toEqual([1, expect.stringMatching(/^quorate: destination: .*--to-token-file/)]);
 });
 
-test('both clusters export the same after kills of the mirror and reshards', { timeout: 180_000 }, async () => {
+test('both clusters export the same after kills of the mirror and reshards', async () => {
   const metrics = `127.0.0.1:${await freePorts(1)}`;
   const start = () => {
     const args = [PROGRAM, 'mirror', `--to=${standby.endpoints}`, `--metrics-listen=${metrics}`];
@@ -109,7 +109,7 @@ test('both clusters export the same after kills of the mirror and reshards', { t
   expect(await once(mirror, 'exit')).toEqual([0, null]);
 });
 
-test('the failover runbook promotes the standby and reverses the mirror', { timeout: 120_000 }, async () => {
+test('the failover runbook promotes the standby and reverses the mirror', async () => {
   const runbook = readFileSync(new URL('../../docs/runbooks/mirror-failover.md', import.meta.url), 'utf8');
   const urls = { PRIMARY: `${primary.endpoints}`, STANDBY: `${standby.endpoints}` };
   const env = cleanEnvironment({ ...standby.environment, ...toStandby, ...urls });

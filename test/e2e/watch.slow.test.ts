@@ -6,7 +6,7 @@ import { LocalCluster } from './support/local-cluster.js';
 let cluster: LocalCluster;
 beforeAll(async () => {
   cluster = await LocalCluster.start({ nodes: 3, shards: 2, config: { limits: { watchers: 1 } } });
-}, 60_000);
+});
 afterAll(() => cluster.close());
 
 const call = (path: string, init?: RequestInit) => fetch(`${cluster.endpoints[0]}${path}`, init);
@@ -44,4 +44,4 @@ it('streams, ends at shutdown, resumes after a restart of all nodes, and frees i
   expect([await second.next(), await second.next()]).toMatchObject([{ event: 'synced' }, { value: '2' }]);
   await second.close();
   await expect.poll(metrics, { timeout: 10_000 }).toMatch(/^quorate_watchers\{.*\} 0$/m);
-}, 90_000);
+});

@@ -5,7 +5,7 @@ import { describe, expect, it } from 'vitest';
 import { Simulation } from './runner/simulation.js';
 
 describe('npm run sim', () => {
-  it('replays a seed with the same trace in a new process', { timeout: 120_000 }, async () => {
+  it('replays a seed with the same trace in a new process', async () => {
     const { digest } = await new Simulation({ seed: 3, seconds: 8, keepTrace: false }).run();
     const args = ['--import', 'tsx', join(import.meta.dirname, 'main.ts'), '--seed', '3', '--seconds', '8'];
     const { stdout } = await promisify(execFile)(process.execPath, args);

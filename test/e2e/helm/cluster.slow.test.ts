@@ -44,7 +44,7 @@ afterAll(async () => {
   rmSync(dir, { recursive: true });
 });
 
-describe('a release', { timeout: 2 * WAIT_MS }, () => {
+describe('a release', () => {
   test('three pods form a secure cluster', async () => {
     upgrade({});
     await Promise.all([0, 1, 2].map(startPod));

@@ -3,7 +3,7 @@ import { execFile, spawnSync } from 'node:child_process';
 import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 import { LocalCluster, until } from '../support/local-cluster.js';
 import { FaultyProxy } from './faulty-proxy.js';
 
@@ -16,10 +16,9 @@ const lacks = (module: string): boolean => spawnSync(PYTHON, ['-c', `import ${mo
 
 let cluster: LocalCluster;
 
-vi.setConfig({ testTimeout: 120_000 });
 beforeAll(async () => {
   cluster = await LocalCluster.start();
-}, 60_000);
+});
 afterAll(() => cluster.close());
 
 it('generates a Python client without warnings, which works with binary and text values', async ({ skip, signal }) => {

@@ -44,10 +44,7 @@ const CHECKS = {
   status: 'retry quorate status --strict -o json',
 };
 
-it('the production guide ends in a healthy cluster and a restored backup', { timeout: 180_000 }, async ({
-  skip,
-  signal,
-}) => {
+it('the production guide ends in a healthy cluster and a restored backup', async ({ skip, signal }) => {
   skip(!succeeds('unshare --net ip link add lan type bridge'), 'needs root and iproute2');
   skip(!succeeds('type curl setpriv promtool && id prometheus'), "needs curl, setpriv and Debian's Prometheus");
   const project = new Project();

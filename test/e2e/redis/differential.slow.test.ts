@@ -62,7 +62,7 @@ beforeAll(async () => {
   // A small hash keeps the order of insertion in Valkey too.
   valkey = await startValkey(['--hash-max-listpack-value', '100000']);
   cluster = await LocalCluster.start({ redis: true });
-}, 60_000);
+});
 afterAll(() => Promise.all([cluster?.close(), valkey?.close()]));
 beforeEach(({ skip }) => skip(!hasValkey(), NEEDS_VALKEY));
 

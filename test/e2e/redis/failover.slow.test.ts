@@ -16,7 +16,7 @@ let cluster: LocalCluster;
 
 beforeAll(async () => {
   cluster = await LocalCluster.start({ redis: true, shards: 1 });
-}, 60_000);
+});
 afterAll(() => cluster?.close());
 
 async function callOnce(...args: string[]): Promise<Resp> {
@@ -71,7 +71,7 @@ async function startIncrements() {
   };
 }
 
-it('fails no call, and loses no increment, during a split and a merge', { timeout: 120_000 }, async () => {
+it('fails no call, and loses no increment, during a split and a merge', async () => {
   const load = await startIncrements();
   for (const shards of [2, 1]) {
     await load.progress();
@@ -89,7 +89,7 @@ it('fails no call, and loses no increment, during a split and a merge', { timeou
   });
 });
 
-it('keeps every acknowledged increment while leaders are killed too', { timeout: 180_000 }, async () => {
+it('keeps every acknowledged increment while leaders are killed too', async () => {
   const load = await startIncrements();
   for (const shards of [2, 1]) {
     await load.progress();

@@ -13,7 +13,7 @@ import { Keyv } from 'keyv';
 import { RateLimiterRedis, RateLimiterRes } from 'rate-limiter-flexible';
 import { createClient, WatchError } from 'redis';
 import Redlock from 'redlock';
-import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 import { QuorateClient } from '../../../src/kv/client/index.js';
 import { encodeCommand } from '../../support/resp-client.js';
 import { hasValkey, NEEDS_VALKEY } from '../../support/valkey.js';
@@ -35,7 +35,6 @@ let cluster: LocalCluster;
 let token: string;
 let caFile: string;
 
-vi.setConfig({ testTimeout: TIMEOUT_MS });
 beforeAll(async () => {
   cluster = await LocalCluster.start({ redis: true, secure: true });
   caFile = join(cluster.dir, 'certs/ca.crt');
@@ -46,7 +45,7 @@ beforeAll(async () => {
   });
   token = (await admin.request('POST /v1/admin/tokens', { name: 'application', roles: ['redis'] })).token;
   admin.close();
-}, 60_000);
+});
 afterAll(() => cluster?.close());
 
 const urlOf = (node: number, database = 0): string =>

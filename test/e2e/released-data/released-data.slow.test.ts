@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { describe, expect, it, onTestFinished } from 'vitest';
 import { runCli } from '../../kv/cli/run-cli.js';
 import type { LocalClusterOptions } from '../support/local-cluster.js';
 import { rawRequest } from '../support/raw-http.js';
@@ -20,8 +20,6 @@ import {
   startFixtureCluster,
   writeOnce,
 } from './fixture.js';
-
-vi.setConfig({ testTimeout: 120_000 });
 
 const HOUR_MS = 3_600_000;
 

@@ -21,4 +21,4 @@ it('reports a pruned plan as pruned rather than empty', async () => {
   expect(old.warnings).toEqual(['the moves and receipts of this old plan are no longer kept']);
   const receipts = await cluster.settle(admin.receipts({ id: first, after: 0, limit: 10 }, 5_000));
   expect(receipts).toMatchObject({ ok: false, error: { code: 'not_found' } });
-}, 120_000);
+});

@@ -90,7 +90,7 @@ describe('writers of 32 KiB values with a round trip of 20 ms', () => {
       nodes[0]!.admin.reshard(request, 5_000),
     );
     expect(await statusOf(cluster)).toMatchObject({ max_pause_ms: 50, adaptive_pause: true });
-  }, 120_000);
+  });
 
   it('are slowed if they outrun the copy', async () => {
     const request = { ...MOVE, max_pause_ms: 80 };
@@ -98,5 +98,5 @@ describe('writers of 32 KiB values with a round trip of 20 ms', () => {
     const cluster = await underWriters(keysWith('{b}', 60), 40, ({ nodes }) => nodes[0]!.admin.move(request, 5_000));
     expect(held).toHaveBeenCalled();
     expect((await statusOf(cluster)).moves[0]!.pause_ms).toBeLessThan(160);
-  }, 120_000);
+  });
 });

@@ -6,47 +6,39 @@ import { expectMoveCompletes, startIsolatedMove } from './isolated-move.js';
 it.each([
   ['', false],
   [', after a source leader change', true],
-])(
-  'aborts an abandoned export%s',
-  async (_, isDeposed) => {
-    const move = await startIsolatedMove(1);
-    const { cluster, from, to, controllerMajority: controllers, slot } = move;
-    const source = cluster.leaderOf(from.id)!;
-    const controllerMajority = isDeposed ? [...controllers, source] : controllers;
-    const at = from.nodes.find((node) => node !== source)!;
-    const state = (shard: number): number => cluster.shard(shard).stateOf(slot);
-    await cluster.until(() => state(to.id) === SlotState.Importing, 'the first page');
-    for (const node of controllerMajority) cluster.kill(node);
-    await cluster.scheduler.runFor(30_000);
-    expect(state(from.id)).toBe(SlotState.Exporting);
-    await cluster.scheduler.runFor(120_000);
-    expect([state(from.id), state(to.id)]).toEqual([SlotState.Own, SlotState.None]);
-    await expectMoveCompletes(move, at, controllerMajority);
-  },
-  120_000,
-);
+])('aborts an abandoned export%s', async (_, isDeposed) => {
+  const move = await startIsolatedMove(1);
+  const { cluster, from, to, controllerMajority: controllers, slot } = move;
+  const source = cluster.leaderOf(from.id)!;
+  const controllerMajority = isDeposed ? [...controllers, source] : controllers;
+  const at = from.nodes.find((node) => node !== source)!;
+  const state = (shard: number): number => cluster.shard(shard).stateOf(slot);
+  await cluster.until(() => state(to.id) === SlotState.Importing, 'the first page');
+  for (const node of controllerMajority) cluster.kill(node);
+  await cluster.scheduler.runFor(30_000);
+  expect(state(from.id)).toBe(SlotState.Exporting);
+  await cluster.scheduler.runFor(120_000);
+  expect([state(from.id), state(to.id)]).toEqual([SlotState.Own, SlotState.None]);
+  await expectMoveCompletes(move, at, controllerMajority);
+});
 
 it.each([
   ['', false],
   [', after a source leader change', true],
-])(
-  'aborts an export when the destination and the controller leader fail%s',
-  async (_, isDeposed) => {
-    const move = await startIsolatedMove(1);
-    const { cluster, from, to, slot } = move;
-    const state = (shard: number): number => cluster.shard(shard).stateOf(slot);
-    await cluster.until(() => state(to.id) === SlotState.Importing, 'the first page');
-    const source = cluster.leaderOf(from.id)!;
-    const at = from.nodes.find((node) => node !== source)!;
-    const stopped = [cluster.leaderOf(0)!, ...to.nodes.slice(0, 2), ...(isDeposed ? [source] : [])];
-    for (const node of new Set(stopped)) cluster.kill(node);
-    await cluster.scheduler.runFor(240_000);
-    expect(cluster.leaderOf(0)).not.toBe(null);
-    expect(state(from.id)).toBe(SlotState.Own);
-    await expectMoveCompletes(move, at, new Set(stopped));
-  },
-  120_000,
-);
+])('aborts an export when the destination and the controller leader fail%s', async (_, isDeposed) => {
+  const move = await startIsolatedMove(1);
+  const { cluster, from, to, slot } = move;
+  const state = (shard: number): number => cluster.shard(shard).stateOf(slot);
+  await cluster.until(() => state(to.id) === SlotState.Importing, 'the first page');
+  const source = cluster.leaderOf(from.id)!;
+  const at = from.nodes.find((node) => node !== source)!;
+  const stopped = [cluster.leaderOf(0)!, ...to.nodes.slice(0, 2), ...(isDeposed ? [source] : [])];
+  for (const node of new Set(stopped)) cluster.kill(node);
+  await cluster.scheduler.runFor(240_000);
+  expect(cluster.leaderOf(0)).not.toBe(null);
+  expect(state(from.id)).toBe(SlotState.Own);
+  await expectMoveCompletes(move, at, new Set(stopped));
+});
 
 /** Freezes the slot with the source leader cut off from the destination, then takes the controller's quorum away. */
 async function orphanedFreeze(seed: number) {
@@ -108,7 +100,7 @@ it('thaws slots frozen by a previous source leader', async () => {
   await cluster.scheduler.runFor(30_000);
   const at = from.nodes.find((node) => node !== source)!;
   await expectMoveCompletes(move, at, [...controllerMajority, source]);
-}, 120_000);
+});
 
 it('serves installed but unpublished slots, even through a restarted node', async () => {
   const { cluster, from, to, controllerMajority, slot, key, at } = await startIsolatedMove(1);

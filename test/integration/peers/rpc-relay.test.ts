@@ -13,7 +13,7 @@ const links: [string, Link][] = [
   ['inbound', ({ network }, from, to) => network.sever(to, from, HOURS_MS)],
 ];
 
-describe.each(links)('a node whose link to a leader is broken %s', { timeout: 60_000 }, (_, breakLink) => {
+describe.each(links)('a node whose link to a leader is broken %s', (_, breakLink) => {
   const broken = async (group: GroupId) => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 3, seed: 1 });
     await cluster.scheduler.runFor(15_000);

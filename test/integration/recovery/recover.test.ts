@@ -43,7 +43,7 @@ function watch(cluster: SimCluster, cursor: string | null, at = 'n1') {
   return cluster.settle(cluster.node(at).kv.watch({ filter, cursor, initial: false, encode }, context));
 }
 
-describe('recover', { timeout: 60_000 }, () => {
+describe('recover', () => {
   it('changes nothing unless a majority is lost, the lost nodes are exact and the preview is confirmed', {
     tags: 'slow',
   }, async () => {
@@ -292,7 +292,7 @@ describe('recover', { timeout: 60_000 }, () => {
   });
 });
 
-describe('a lost node that returns', { timeout: 60_000, tags: 'slow' }, () => {
+describe('a lost node that returns', { tags: 'slow' }, () => {
   async function expectFenced(cluster: SimCluster, ids: readonly string[]): Promise<void> {
     await cluster.scheduler.runFor(5_000);
     for (const id of ids) {

@@ -92,7 +92,7 @@ it('does not relay writes received during a long process pause', async () => {
   for (const id of paused) cluster.machine(id).clock!.resume();
   await cluster.scheduler.runFor(5_000);
   expect(await cluster.value(leader, key)).toBe('2');
-}, 60_000);
+});
 
 it.each(['pause', 'suspend'] as const)('drops forwarded writes after a long %s of all nodes', async (stop) => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });

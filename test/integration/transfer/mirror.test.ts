@@ -47,7 +47,7 @@ async function createScene() {
 type Play = (scene: Awaited<ReturnType<typeof createScene>>) => Promise<void>;
 
 const scenario = (title: string, play: Play, tags: string[] = []) =>
-  it(title, { timeout: 60_000, tags }, async () => {
+  it(title, { tags }, async () => {
     const scene = await createScene();
     await scene.from.settle(play(scene), 120_000);
   });

@@ -72,7 +72,7 @@ it('records no more than 640 KiB of values, and only results that a restore acce
   }
 });
 
-it('stops loading at 100 MiB of stored values, and applies nothing', { timeout: 60_000 }, async () => {
+it('stops loading at 100 MiB of stored values, and applies nothing', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, raft: { rowCacheBytes: 0 } });
   const keys = keysOf('{tag}', 135);
   for (const key of keys) await cluster.execute('n1', put(key, 'v'.repeat(MIB)));

@@ -278,4 +278,4 @@ it('keeps prepared replicas alive while waiting for another verification', async
   expect(view.shards[0]!.replicas.map(({ node, state, detail }) => `${node} ${state} ${detail}`)).toEqual(
     on(s2).map((node) => `${node} read null`),
   );
-}, 180_000);
+});

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { MAY_MOUNT } from '../../e2e/support/mounts.js';
 
-it.skipIf(!MAY_MOUNT)('saves a fence and survives a partial write on a full disk', { timeout: 60_000 }, () => {
+it.skipIf(!MAY_MOUNT)('saves a fence and survives a partial write on a full disk', () => {
   const directory = mkdtempSync(join(tmpdir(), 'quorate-identity-'));
   const script = join(directory, 'script.mts');
   writeFileSync(

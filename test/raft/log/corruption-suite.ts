@@ -113,7 +113,7 @@ export const preambleBytes = (bytes: Buffer, segment: number): number =>
 
 /** Declares tests that corrupt a log at every `step`-th byte. */
 export function describeSweeps(name: string, newDisk: DiskFactory, step: number): void {
-  describe(`a log of one segment, ${name}`, { timeout: 120_000 }, () => {
+  describe(`a log of one segment, ${name}`, () => {
     it('keeps exactly the complete batches after truncation, if the end mark is lost too', () => {
       const log = written('closed');
       const segment = log.segments[0]!;
@@ -169,7 +169,7 @@ export function describeSweeps(name: string, newDisk: DiskFactory, step: number)
     });
   });
 
-  describe(`a log of several segments, ${name}`, { timeout: 120_000 }, () => {
+  describe(`a log of several segments, ${name}`, () => {
     const SMALL = { segmentBytes: 2400, zeroAheadBytes: 0 };
 
     it('recovers each group intact or corrupt after a bit flip in any segment', () => {

@@ -130,7 +130,7 @@ function opened(disk: SimDisk): DrivenLog | null {
 
 const seeds = fc.integer({ min: 0, max: 2 ** 31 });
 
-describe('the log against its model', { timeout: 120_000 }, () => {
+describe('the log against its model', () => {
   it('recovers a prefix with all synced writes after power losses', () => {
     fc.assert(
       fc.property(seeds, (seed) => {

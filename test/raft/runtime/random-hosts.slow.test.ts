@@ -28,5 +28,5 @@ describe('replica hosts under random faults', () => {
       fullDisks: 200,
     };
     for (const [what, count] of Object.entries(least)) expect(sums.get(what), what).toBeGreaterThan(count);
-  }, 120_000);
+  });
 });

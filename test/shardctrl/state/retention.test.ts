@@ -21,7 +21,7 @@ function addPlans(controller: MemoryController, count: number): void {
   }
 }
 
-it('stays at a constant size', { tags: 'slow', timeout: 60_000 }, async () => {
+it('stays at a constant size', { tags: 'slow' }, async () => {
   const controller = await MemoryController.cluster(3, 3);
   const { machine, map: first, rows } = controller;
   controller.apply({ kind: 'reshard', shards: 2 });

@@ -1,10 +1,6 @@
 import { expect, it } from 'vitest';
 import { runDisaster } from './disaster.js';
 
-it.each(Array.from({ length: 15 }, (_, i) => i + 1))(
-  'recovers from disaster %i',
-  { timeout: 120_000 },
-  async (seed) => {
-    expect(await runDisaster(seed)).not.toEqual([]);
-  },
-);
+it.each(Array.from({ length: 15 }, (_, i) => i + 1))('recovers from disaster %i', async (seed) => {
+  expect(await runDisaster(seed)).not.toEqual([]);
+});

@@ -5,7 +5,7 @@ import { Simulation } from './simulation.js';
 import type { Report } from './worker.js';
 
 describe('Simulation', () => {
-  it('passes a few short seeds, and repeats one exactly', { tags: 'slow', timeout: 120_000 }, async () => {
+  it('passes a few short seeds, and repeats one exactly', { tags: 'slow' }, async () => {
     const jobs = [3, 11, 12, 13, 3].map((seed) => ({ seed, seconds: 8, only: null }));
     const results: Report['result'][] = [];
     const lost = vi.fn();

@@ -6,7 +6,7 @@ import { alive, Dev, data, freePorts, inNode, occupy, pidsOf, until, useDevDirec
 
 useDevDirectory();
 
-describe('dev', { timeout: 90_000 }, () => {
+describe('dev', () => {
   test('reuses existing data and warns about ignored flags', async () => {
     const port = await freePorts(3);
     const first = new Dev({ port, nodes: 2, shards: 1 });

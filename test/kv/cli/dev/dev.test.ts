@@ -7,7 +7,7 @@ import { alive, Dev, data, freePorts, inNode, pidsOf, useDevDirectory } from './
 
 useDevDirectory();
 
-describe('dev', { timeout: 90_000 }, () => {
+describe('dev', () => {
   test('starts the nodes, prints endpoints and stops on SIGTERM', async () => {
     const port = await freePorts(3);
     const dev = new Dev({ port });

@@ -28,9 +28,7 @@ function useUpInodes(prefix: string): void {
 }
 
 describe.skipIf(!MAY_MOUNT).each(['blocks', 'inodes'])('without free %s', (resource) => {
-  it('reads and writes, also after a restart, and stores everything once there is space', {
-    timeout: 60_000,
-  }, async () => {
+  it('reads and writes, also after a restart, and stores everything once there is space', async () => {
     root = mkdtempSync(join(tmpdir(), 'quorate-full-'));
     mounts.mount(root, 'size=16m,nr_inodes=300');
     const other = mkdtempSync(join(mounts.pathOf(root), 'other'));

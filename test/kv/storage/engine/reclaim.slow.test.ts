@@ -21,7 +21,7 @@ afterEach(async () => {
 
 const keyOf = (row: number): Buffer => Buffer.from(`k${String(row).padStart(5, '0')}`);
 
-it('needs little extra space while compacting', { timeout: 120_000 }, async () => {
+it('needs little extra space while compacting', async () => {
   directory = await mkdtemp(join(tmpdir(), 'reclaim-'));
   const engine = await (await openLevelEngines({ directory })).open('shard');
   // Write out of order, as clients do.
@@ -116,7 +116,7 @@ describe('closing a long-lived snapshot', () => {
     await level.compactRange(Buffer.of(0), Buffer.of(0xff));
   }
 
-  it('frees the tables it pinned without further writes', { timeout: 60_000 }, async () => {
+  it('frees the tables it pinned without further writes', async () => {
     directory = await mkdtemp(join(tmpdir(), 'earlier-'));
     const engine = await (await openLevelEngines({ directory, writeBufferBytes: 512 * 1024 })).open('shard');
     await writeAll(engine);

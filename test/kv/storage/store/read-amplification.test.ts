@@ -76,5 +76,5 @@ describe('mixed record sizes', { tags: 'slow' }, () => {
     expect(peakBytes).toBeLessThan(READ_BYTES_MAX);
     const receipt = await freeze(from, 7, SLOTS);
     expect(await install(to, 7, SLOTS, receipt)).toMatchObject({ kind: 'installed' });
-  }, 60_000);
+  });
 });

@@ -119,7 +119,7 @@ it('resumes an interrupted copy under puts, deletes and expiry', async () => {
     ),
     { seed: 11, numRuns: 150 },
   );
-}, 120_000);
+});
 
 it('sends no install once the cutover is late', async () => {
   const from = await Machine.create();

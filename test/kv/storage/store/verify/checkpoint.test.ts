@@ -142,7 +142,7 @@ describe('a checkpoint of intact rows', () => {
     await view.close();
   });
 
-  it('stays clean after random writes, expiry and moves', { tags: 'slow', timeout: 120_000 }, async () => {
+  it('stays clean after random writes, expiry and moves', { tags: 'slow' }, async () => {
     await fc.assert(
       fc.asyncProperty(fc.array(step, { minLength: 10, maxLength: 60 }), async (steps) => {
         const world = new TwoShards();
