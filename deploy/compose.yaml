@@ -1,4 +1,4 @@
-# Three nodes with TLS and tokens on one host. See docs/deployment.md.
+# Three nodes with TLS and tokens on one host. See docs/operators/deployment.md.
 #
 #   docker compose -f deploy/compose.yaml up --build
 #   docker compose -f deploy/compose.yaml exec n1 quorate status

@@ -45,7 +45,7 @@ const client = JSON.parse(readFileSync(join(ROOT, 'dist/kv/client/package.json')
 mkdirSync(OUT, { recursive: true });
 const packages = await Promise.all([
   pack(server, unmoved('dist', 'deploy', 'README.md', 'CHANGELOG.md', 'LICENSE')),
-  pack(client, { '.': 'dist/kv/client', LICENSE: 'LICENSE', 'README.md': 'docs/client.md' }),
+  pack(client, { '.': 'dist/kv/client', LICENSE: 'LICENSE', 'README.md': 'docs/applications/client.md' }),
 ]);
 
 const sha256 = (name: string): string =>

@@ -1,4 +1,4 @@
-# See docs/deployment.md.
+# See docs/operators/deployment.md.
 
 # Build it from deploy/Dockerfile and push it to your registry.
 image:
@@ -24,7 +24,7 @@ bootstrap:
   # Replace a pod that returns with an empty volume.
   autoReplace: true
 
-# Further node settings, such as `log: { level: debug }`. See docs/configuration.md.
+# Further node settings, such as `log: { level: debug }`. See docs/operators/configuration.md.
 config: {}
 # Further variables of the nodes, such as OTEL_EXPORTER_OTLP_ENDPOINT.
 env: []

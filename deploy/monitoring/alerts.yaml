@@ -1,4 +1,4 @@
-# Prometheus alert rules for Quorate; see docs/monitoring.md. The labels `job` and `namespace` identify a cluster.
+# Prometheus alert rules for Quorate; see docs/operators/monitoring.md. The labels `job` and `namespace` identify a cluster.
 groups:
   - name: quorate-availability
     rules:

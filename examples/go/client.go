@@ -1,4 +1,4 @@
-// A small client for Quorate's HTTP API. docs/other-languages.md explains the rules that it follows.
+// A small client for Quorate's HTTP API. docs/applications/other-languages.md explains the rules that it follows.
 
 package main
 

@@ -1,4 +1,4 @@
-/** Entry point of `npm run chaos`. See docs/chaos.md. */
+/** Entry point of `npm run chaos`. See docs/contributors/chaos.md. */
 import { randomInt } from 'node:crypto';
 import { type ChaosOptions, parseArguments } from './arguments.js';
 import { type ChaosPorts, runChaos } from './chaos-run.js';

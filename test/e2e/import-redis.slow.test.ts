@@ -282,7 +282,7 @@ test('fails if it may not see whether fields expire', async () => {
 test("the guide's script finds differences, and copies the keys back", async ({ skip }) => {
   const python = process.env['E2E_PYTHON'] ?? 'python3';
   skip(spawnSync(python, ['-c', 'import redis']).status !== 0, 'needs the packages of redis/requirements.txt');
-  const guide = readFileSync(join(import.meta.dirname, '../../docs/from-redis.md'), 'utf8');
+  const guide = readFileSync(join(import.meta.dirname, '../../docs/applications/from-redis.md'), 'utf8');
   const compare = (...args: string[]) =>
     promisify(execFile)(python, ['-c', /```python\n([^`]*)/.exec(guide)![1]!, ...args]);
   await run(source, `SET ${BINARY} ${BINARY} EX 3600`, `HSET h ${BINARY} v`, 'SADD s m', 'SET a 1', 'SET b 1');

@@ -40,7 +40,7 @@ const quorate = async (...args: string[]) =>
 const scrape = async () => String((await rawRequest((await cluster.leaderOf('controller')).http, '/metrics')).body);
 
 it('exports exactly the documented metrics, types and labels from the start', async () => {
-  const rows = readRepositoryFile('docs/monitoring.md').matchAll(
+  const rows = readRepositoryFile('docs/operators/monitoring.md').matchAll(
     /^\| `(\w+)` \| (counter|gauge|histogram) \|(.*?)\|/gm,
   );
   const documented = [...rows].map(([, name, type, labels]) => [name, type, 'node', ...(labels!.match(/\w+/g) ?? [])]);

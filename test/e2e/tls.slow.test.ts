@@ -1,4 +1,4 @@
-/** The procedures of docs/security.md on real processes: securing a cluster, rotation, joining and bad files. */
+/** The procedures of docs/operators/security.md on real processes: setup, rotation, joining and bad files. */
 import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { copyFileSync, readFileSync } from 'node:fs';

@@ -12,7 +12,7 @@
  * first state of its replicas is modelled, for two of them.
  *
  * Each guard has a flag (1 = enabled), and `npm run model` disables one at a time. A step is enabled only if it changes
- * something, so `timeout` identifies final states. docs/testing.md lists what is not modelled.
+ * something, so `timeout` identifies final states. docs/contributors/testing.md lists what is not modelled.
  */
 
 #ifndef M

@@ -14,6 +14,6 @@
 {{- end }}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "quorate.name" .) }}
   {{- if lt $end (add (dig "ordinals" "start" 0 .spec) .spec.replicas) }}
-    {{- fail "replicaCount: to scale down, drain the first pod and also raise firstOrdinal (see docs/deployment.md)" }}
+    {{- fail "replicaCount: to scale down, drain the first pod and also raise firstOrdinal (see docs/operators/deployment.md)" }}
   {{- end }}
 {{- end }}

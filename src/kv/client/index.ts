@@ -1,4 +1,4 @@
-/** Package entry point: the TypeScript client. See docs/client.md. */
+/** Package entry point: the TypeScript client. See docs/applications/client.md. */
 /// <reference lib="es2022" preserve="true" />
 /// <reference lib="esnext.disposable" preserve="true" />
 

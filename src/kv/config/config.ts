@@ -1,6 +1,6 @@
 /**
  * Loads node configuration. Precedence per setting: flag, environment, file, default. Records the source of each value
- * for `quorate config print`. See docs/configuration.md.
+ * for `quorate config print`. See docs/operators/configuration.md.
  */
 import { readConfigFile } from './config-file.js';
 import {

@@ -29,7 +29,7 @@ export function checkEtcd(program: string): Etcd {
   const version = /^etcd Version: (\S+)/.exec(spawnSync(program, ['--version'], { encoding: 'utf8' }).stdout)?.[1];
   if (version?.startsWith('3.7.')) return { program, version };
   throw new Error(
-    `${program} is ${version ? `etcd ${version}, ` : ''}not etcd 3.7 (docs/benchmarks.md shows how to build it)`,
+    `${program} is ${version ? `etcd ${version}, ` : ''}not etcd 3.7 (docs/operators/benchmarks.md shows how to build it)`,
   );
 }
 

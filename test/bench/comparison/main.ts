@@ -1,5 +1,5 @@
 /**
- * `npm run bench`: compares Quorate with etcd 3.7 and Valkey, and writes the results to docs/benchmarks.md, which
+ * `npm run bench`: compares Quorate with etcd 3.7 and Valkey, and updates docs/operators/benchmarks.md, which
  * describes the method. Without etcd it measures Quorate alone. Exits with 1 if a request fails.
  */
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
@@ -18,13 +18,13 @@ import { buildGenerator, etcdLauncher, quorateLauncher, redisLauncher, valkeyLau
 const PART_NAMES = Object.keys(PARTS) as (keyof typeof PARTS)[];
 const NEED_GO: typeof PART_NAMES = ['batches', 'redis', 'nodes', 'ycsb'];
 const DEFAULT_SHARDS = 2;
-const CHART = 'images/benchmarks.svg';
+const CHART = '../images/benchmarks.svg';
 const RESULTS = join(CHECKOUT, '.tmp/bench.json');
 
 const flags = readFlags(
   {
     script: 'bench',
-    about: 'Measure three local nodes. A run of all parts with --etcd updates docs/benchmarks.md.',
+    about: 'Measure three local nodes. A run of all parts with --etcd updates docs/operators/benchmarks.md.',
     examples: { '--etcd .tmp/etcd': 'the whole comparison, in about 30 minutes', '--parts basic': 'PUT and GET alone' },
   },
   {
@@ -55,7 +55,7 @@ function earlierResults(): Record<string, Row[]> {
 function publish(title: string, allRows: readonly Row[]): void {
   // The page does not say what the baseline was.
   const rows = allRows.filter(({ section }) => section !== 'baseline');
-  const page = join(CHECKOUT, 'docs/benchmarks.md');
+  const page = join(CHECKOUT, 'docs/operators/benchmarks.md');
   writeFileSync(
     join(dirname(page), CHART),
     chart(title, `Three nodes each unless stated, 100-byte values, ${MACHINE}`, rows),

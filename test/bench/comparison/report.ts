@@ -1,4 +1,4 @@
-/** Turns the measurements of the comparison into the tables of docs/benchmarks.md. */
+/** Turns the measurements of the comparison into the tables of docs/operators/benchmarks.md. */
 import { medianBy, type Ratio, rangeOf, ratioOf } from '../support/compare.js';
 import { figure, times } from '../support/output.js';
 

@@ -34,7 +34,7 @@ it('the production guide restores the newest backup, not the folder that a faile
   for (const name of ['20200101T020000Z', '20200102T020000Z']) addBackup(name);
   mkdirSync(join(target, '20200103T020000Z'));
 
-  const command = lineOf('docs/production.md', /^backup=.*/m).replace('/var/backups/quorate', target);
+  const command = lineOf('docs/operators/production.md', /^backup=.*/m).replace('/var/backups/quorate', target);
   const chosen = execFileSync('bash', ['-eo', 'pipefail', '-c', `${command}; printf %s "$backup"`]);
 
   expect(String(chosen)).toBe(join(target, '20200102T020000Z'));

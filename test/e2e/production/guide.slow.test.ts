@@ -1,5 +1,5 @@
 /**
- * Follows docs/production.md: runs its shell blocks unchanged, from the release's package, and checks the output that it
+ * Follows docs/operators/production.md: runs its shell blocks as written on the release, and checks the output that it
  * shows. The three hosts and the admin host are network and mount namespaces; see `machines.sh`.
  *
  * `stand-ins/` replaces what cannot exist there. `ssh` and `scp` enter a host's namespaces. `systemctl` runs a unit's real
@@ -17,7 +17,7 @@ import { Project, ROOT } from '../support/project.js';
 const succeeds = (command: string): boolean => spawnSync('bash', ['-c', command]).status === 0;
 
 function guideSteps(): { script: string; expected: string[] }[] {
-  const guide = readFileSync(join(ROOT, 'docs/production.md'), 'utf8');
+  const guide = readFileSync(join(ROOT, 'docs/operators/production.md'), 'utf8');
   const blocks = [...guide.matchAll(/^```sh\n(.*?\n)```/gms)].map(([, block]) => block!);
   // A step ends with the output that its last command should show.
   return blocks

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Usage: machines.sh DIR NODE. Creates the machines of docs/production.md, and runs DIR/guide.sh on the admin host with
+# Usage: machines.sh DIR NODE. Creates the machines of docs/operators/production.md, and runs DIR/guide.sh on the admin host with
 # the files of DIR/release. NODE is the Node.js executable.
 # It must be process 1 of new PID and mount namespaces, so that no process or mount outlives it.
 set -eu

@@ -1,4 +1,4 @@
-/** Makes `test/fixtures/data-VERSION` with the current build. See the README there, and docs/releasing.md. */
+/** Makes `test/fixtures/data-VERSION` with this build. See the README there and docs/contributors/releasing.md. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { cpSync, existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';

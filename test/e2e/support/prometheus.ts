@@ -40,9 +40,9 @@ export interface Prometheus {
   close(): Promise<void>;
 }
 
-/** Scrapes `endpoints` every second with the configuration in docs/monitoring.md, whose files must be in `dir`. */
+/** Scrapes `endpoints` every second as configured in docs/operators/monitoring.md. Its files must be in `dir`. */
 export async function startPrometheus(dir: string, endpoints: readonly string[]): Promise<Prometheus> {
-  const config = parse(/```yaml\n(.*?)```/s.exec(readRepositoryFile('docs/monitoring.md'))![1]!);
+  const config = parse(/```yaml\n(.*?)```/s.exec(readRepositoryFile('docs/operators/monitoring.md'))![1]!);
   config.scrape_configs[0].static_configs[0].targets = endpoints.map((endpoint) => new URL(endpoint).host);
   const global = { scrape_interval: '1s', evaluation_interval: '1s' };
   writeFileSync(join(dir, 'prometheus.yml'), stringify({ ...config, global, rule_files: [RULES_FILE] }));

@@ -12,7 +12,7 @@ export interface ClusterOptions {
   readonly shards?: number;
   /** Requires TLS and tokens, with a CA and an admin token made for this cluster. Default: false. */
   readonly secure?: boolean;
-  /** Node settings by dotted path, such as `{ 'log.level': 'info' }`. See docs/configuration.md. */
+  /** Node settings by dotted path, such as `{ 'log.level': 'info' }`. See docs/operators/configuration.md. */
   readonly settings?: Readonly<Record<string, string | number | boolean>>;
 }
 

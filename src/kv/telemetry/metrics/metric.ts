@@ -1,6 +1,6 @@
 /**
  * Declares metrics. A metric holds no state: it reads the numbers that a component keeps when `/metrics` is scraped, so
- * a series disappears with its shard or peer. List each metric in docs/monitoring.md.
+ * a series disappears with its shard or peer. List each metric in docs/operators/monitoring.md.
  */
 import type { DurationHistogram } from '../../../raft/index.js';
 

@@ -1,4 +1,4 @@
-/** Replicates a key prefix to another cluster, one way and asynchronously. See docs/mirror.md. */
+/** Replicates a key prefix to another cluster, one way and asynchronously. See docs/operators/mirror.md. */
 import { childController, sleep } from '../../client/abort.js';
 import { hasCode, isTransient } from '../../client/errors.js';
 import type { QuorateClient } from '../../client/index.js';
