@@ -3,7 +3,7 @@
  * are caught, and with 2 on a usage error or an outdated snippet.
  */
 import type { Plugin } from 'esbuild';
-import { readFlags, whole } from '../../command-line.js';
+import { readFlags, valued, whole } from '../../command-line.js';
 import { drawFaults } from '../faults/catalog.js';
 import { runJobs } from '../runner/pool.js';
 import { isCrash, type Mutant, pluginFor } from './mutant.js';
@@ -19,8 +19,15 @@ const flags = readFlags(
   {
     seeds: { ...whole('if the recorded seed passes, try seeds 1 to this'), default: '100' },
     jobs: { ...whole('processes'), default: '2' },
+    shard: { ...valued('run part I of N, as in 2/4', parseShard), default: '1/1' },
   },
 );
+
+function parseShard(text: string): { index: number; count: number } {
+  const [index = 0, count = 0] = /^\d+\/\d+$/.test(text) ? text.split('/').map(Number) : [];
+  if (index < 1 || index > count) throw new Error(`${text} is not I/N with I from 1 to N`);
+  return { index, count };
+}
 
 const SECONDS = 60;
 
@@ -86,7 +93,8 @@ function prepare(names: readonly string[]): { mutant: Mutant; plugin: Plugin }[]
   return process.exit(2);
 }
 
-const queue = prepare(flags.names.length > 0 ? flags.names : MUTANTS.map(({ name }) => name));
+const selected = flags.names.length > 0 ? flags.names : MUTANTS.map(({ name }) => name);
+const queue = prepare(selected.filter((_, i) => i % flags.shard.count === flags.shard.index - 1));
 const total = queue.length;
 let caught = 0;
 

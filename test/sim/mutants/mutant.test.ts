@@ -1,5 +1,12 @@
 import { describe, expect, it } from 'vitest';
-import { isCrash, mutate } from './mutant.js';
+import { isCrash, mutate, pluginFor } from './mutant.js';
+import { MUTANTS } from './table.js';
+
+describe('the mutant table', () => {
+  it('matches the source', () => {
+    for (const mutant of MUTANTS) expect.soft(() => pluginFor(mutant), mutant.name).not.toThrow();
+  });
+});
 
 describe('mutate', () => {
   it('replaces a literal snippet, ignoring line breaks and indentation', () => {

@@ -1,7 +1,4 @@
-/**
- * The mutants: one deliberate bug per safety property. Only `npm run sim:mutants` checks the snippets against the
- * source, so a refactoring does not have to update them right away.
- */
+/** The mutants: one deliberate bug per safety property. `npm test` checks that the snippets match the source. */
 import type { Mutant } from './mutant.js';
 
 export const MUTANTS: readonly Mutant[] = [
