@@ -1,13 +1,13 @@
 /** How a request accounts for the memory that it holds. See docs/design/overload.md. */
 import type { ApiError } from './result.js';
 
-/** A hold up to this size is free. A connection runs one request at a time, so the connection limit bounds their sum. */
+/** A reservation up to this size is free. A connection runs one request at a time, so the connection limit bounds their sum. */
 export const UNCOUNTED_BYTES = 16_384;
 
 export type Size = number | (() => number);
 
 /** Memory that a request holds for one purpose. It is released when the request ends, after which calls do nothing. */
-export interface Hold {
+export interface Reservation {
   /** Records memory that is already in use, whether or not it fits. */
   set(bytes: number): void;
   /** Returns false, and changes nothing, if the size does not fit. */
@@ -18,7 +18,7 @@ export interface Hold {
    * @param maxWaitMs a finite wait ends sooner if the line moves too slowly
    */
   reserve(bytes: Size, maxWaitMs: number): Promise<boolean>;
-  /** What the client's recent requests in this lane have turned out to need, or undefined if there were none. */
+  /** What the client's recent requests in this category have turned out to need, or undefined if there were none. */
   readonly recentBytes: number | undefined;
   /** Updates `recentBytes`, which rises at once and halves with each smaller request. */
   record(bytes: number): void;
@@ -32,15 +32,15 @@ export interface Allowance {
   readonly maxWatches: number;
   /** How often the client's requests have found its share of memory exhausted. Only a rise has a meaning. */
   readonly shortages: number;
-  /** @param lane holds of one lane wait for each other, and together leave part of the share to the other lanes */
-  hold(lane: string): Hold;
+  /** @param category reservations of one category wait for each other, and together leave part of the share to the other categories */
+  reservation(category: string): Reservation;
   /** Counts further operations of the request against the rate limit. */
   countOperations(count: number): void;
-  /** Like `hold`, but from the node's limit on the work in flight, as measured by `workOf`. */
-  work(lane: string): Hold;
+  /** Like `reservation`, but from the node's limit on the work in flight, as measured by `workOf`. */
+  work(category: string): Reservation;
 }
 
-const FREE_HOLD: Hold = {
+const FREE_RESERVATION: Reservation = {
   set() {},
   trySet: () => true,
   reserve: async () => true,
@@ -53,8 +53,8 @@ export const UNLIMITED: Allowance = {
   client: '',
   maxWatches: Number.POSITIVE_INFINITY,
   shortages: 0,
-  hold: () => FREE_HOLD,
-  work: () => FREE_HOLD,
+  reservation: () => FREE_RESERVATION,
+  work: () => FREE_RESERVATION,
   countOperations() {},
 };
 

@@ -273,7 +273,7 @@ export interface ReserveRequest {
   readonly isOnAllShards: boolean;
 }
 
-export interface Reservation {
+export interface KeyReservation {
   /** True if another one was ahead of it. */
   readonly hasWaited: boolean;
   release(): void;

@@ -4,12 +4,12 @@ import type { CursorStore, MessageBus } from './broadcast.js';
 import type {
   DeleteRangeOutcome,
   KeyRange,
+  KeyReservation,
   KvOutcome,
   KvRequest,
   ListOutcome,
   ListRangeRequest,
   RequestContext,
-  Reservation,
   ReserveRequest,
   Session,
   TxnOutcome,
@@ -43,7 +43,7 @@ export interface KvService {
    * Resolves once earlier reservations and writes of the keys have ended. It makes a conflict unlikely, but not
    * impossible, so the write must still be conditional. The caller must release it.
    */
-  reserve(request: ReserveRequest, context: RequestContext): Promise<Reservation>;
+  reserve(request: ReserveRequest, context: RequestContext): Promise<KeyReservation>;
   /** Deletes the first keys of a range, at most as many as fit in a batch. */
   deleteRange(range: KeyRange, context: RequestContext): Promise<DeleteRangeOutcome>;
   list(request: ListRangeRequest, context: RequestContext): Promise<ListOutcome>;

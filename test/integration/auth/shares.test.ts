@@ -1,7 +1,7 @@
 /** Tests the limits of roles, and what lists and watches do when their client is short of memory or places. */
 import { expect, it, vi } from 'vitest';
 import { ANONYMOUS } from '../../../src/kv/api/access.js';
-import { type Allowance, type Hold, type Size, UNLIMITED } from '../../../src/kv/api/allowance.js';
+import { type Allowance, type Reservation, type Size, UNLIMITED } from '../../../src/kv/api/allowance.js';
 import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.js';
 import { delay } from '../../../src/kv/cluster/rpc/waiting.js';
 import type { ClusterNode } from '../../../src/kv/node/cluster-node.js';
@@ -29,12 +29,12 @@ const contextOf = (allowance: Partial<Allowance>) => ({
   allowance: { ...UNLIMITED, ...allowance },
 });
 
-/** A hold that never grows without waiting, and records what it has waited for. */
-function tightHold(grants: boolean): Hold & { readonly reserved: number[] } {
+/** A reservation that never grows without waiting, and records what it has waited for. */
+function tightReservation(grants: boolean): Reservation & { readonly reserved: number[] } {
   const reserved: number[] = [];
-  const hold = new Claim(new Share(new BytePool(0), new TurnScheduler().anonymous)).hold('lane');
+  const reservation = new Claim(new Share(new BytePool(0), new TurnScheduler().anonymous)).reservation('category');
   const reserve = async (size: Size) => reserved.push(typeof size === 'number' ? size : size()) > 0 && grants;
-  return Object.assign(hold, { reserved, set() {}, trySet: () => false, reserve });
+  return Object.assign(reservation, { reserved, set() {}, trySet: () => false, reserve });
 }
 
 function watch({ kv }: ClusterNode, allowance: Partial<Allowance>, initial = false) {
@@ -69,27 +69,30 @@ it('limits the watches of a role, and at the limit of the node ends one of the c
 
 it('refuses a list and an initial state for which there is no memory, before reading anything', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
-  const [node, short] = [cluster.node('n1'), { hold: () => tightHold(false) }];
+  const [node, short] = [cluster.node('n1'), { reservation: () => tightReservation(false) }];
   expect(await node.kv.list(ALL_KEYS, contextOf(short))).toMatchObject({ error: { code: 'overloaded' } });
   expect(await watch(node, short, true)).toMatchObject({ error: { code: 'overloaded' } });
 });
 
 it('counts the values that a list of keys has read', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
-  const hold = tightHold(true);
+  const reservation = tightReservation(true);
   await cluster.put('n1', 'a', 'x'.repeat(200 * KIB));
-  await cluster.settle(cluster.node('n1').kv.list({ ...ALL_KEYS, keysOnly: true }, contextOf({ hold: () => hold })));
-  expect(hold.recentBytes).toBeGreaterThan(200 * KIB);
+  await cluster.settle(
+    cluster.node('n1').kv.list({ ...ALL_KEYS, keysOnly: true }, contextOf({ reservation: () => reservation })),
+  );
+  expect(reservation.recentBytes).toBeGreaterThan(200 * KIB);
 });
 
 it('reserves less for small lists, and starts a list over with more if it outgrows that', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
-  const hold = tightHold(true);
-  const list = () => cluster.settle(cluster.node('n1').kv.list(ALL_KEYS, contextOf({ hold: () => hold })));
+  const reservation = tightReservation(true);
+  const list = () =>
+    cluster.settle(cluster.node('n1').kv.list(ALL_KEYS, contextOf({ reservation: () => reservation })));
   for (let i = 0; i < 2; i++) await list();
   for (const key of 'abc') await cluster.put('n1', key, 'x'.repeat(200 * KIB));
   expect(await list()).toMatchObject({ items: { length: 3 }, next: null });
-  expect(hold.reserved.map((bytes) => bytes / KIB)).toEqual([12_288, 128, 128, 12_288]);
+  expect(reservation.reserved.map((bytes) => bytes / KIB)).toEqual([12_288, 128, 128, 12_288]);
 });
 
 /** Returns a cluster of one shard whose replicas take `readMs` to read a page. */
@@ -123,7 +126,7 @@ it.each([
   if (isIsolated) await cluster.scheduler.runFor(6_000);
   const allowance = new RequestClaim(new Clients(64 * KIB).of(ANONYMOUS, 'address', false));
   const exhaust = (): void => {
-    while (allowance.hold('other').trySet(32 * KIB));
+    while (allowance.reservation('other').trySet(32 * KIB));
   };
   exhaust();
   const listed = cluster.node('n1').kv.list(ALL_KEYS, { ...contextOf({}), timeoutMs: 500, allowance });

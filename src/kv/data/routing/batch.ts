@@ -64,7 +64,9 @@ export async function runBatch(
   const outcomes = requests.map(() => BLOCKED);
   const batch: SharedBatch = { bundler: new Bundler(rpc, executor, context.span), overflow: null };
   // By shard, so that batches that wait for an unavailable one hold up no others.
-  const values = (context.allowance ?? UNLIMITED).hold(`batch values ${requests[0] && shardOf(requests[0].key)}`);
+  const values = (context.allowance ?? UNLIMITED).reservation(
+    `batch values ${requests[0] && shardOf(requests[0].key)}`,
+  );
   // Without a reservation, many batches of large values would each get a part of theirs, and none would get all.
   const reservedBytes = requests.some(({ kind }) => kind === 'get')
     ? RESERVATION_FACTOR * (values.recentBytes ?? 0)

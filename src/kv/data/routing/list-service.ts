@@ -12,7 +12,7 @@ import {
   type SlotRanges,
   slotOfKey,
 } from '../../../shardctrl/index.js';
-import { type Hold, OVER_BUDGET, UNLIMITED } from '../../api/allowance.js';
+import { OVER_BUDGET, type Reservation, UNLIMITED } from '../../api/allowance.js';
 import type { ApiError, KeyRange, ListOutcome, ListRangeRequest, RequestContext } from '../../api/index.js';
 import { prefixSuccessor } from '../../api/key-range.js';
 import { hasReached } from '../../cluster/replica/session-position.js';
@@ -88,7 +88,7 @@ interface Listing {
   readonly shortages: number;
   /** Null once the pages have outgrown the memory that was available. */
   coverage: Coverage | null;
-  readonly memory: Hold;
+  readonly memory: Reservation;
   reservedBytes: number;
   skippedBytes: number;
 }
@@ -139,7 +139,7 @@ export class ListService {
       wasCrowdedOut: false,
       shortages: allowance.shortages,
       coverage: null,
-      memory: allowance.hold('list'),
+      memory: allowance.reservation('list'),
       reservedBytes: 0,
       skippedBytes: 0,
     };

@@ -1,6 +1,6 @@
 /** Reserves keys on their leaders for a writer that keeps losing to others. See docs/design/redis.md. */
 import { slotOfKey } from '../../../shardctrl/index.js';
-import type { RequestContext, Reservation, ReserveRequest } from '../../api/index.js';
+import type { KeyReservation, RequestContext, ReserveRequest } from '../../api/index.js';
 import { RESERVATION_MS_MAX } from '../../cluster/replica/write-holds.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { lockName } from '../../storage/store/index.js';
@@ -12,7 +12,7 @@ export async function reserve(
   { clock, rpc, maps, leaders }: SnapshotOptions,
   { keys, idempotencyKey: reader, durationMs, isOnAllShards }: ReserveRequest,
   context: RequestContext,
-): Promise<Reservation> {
+): Promise<KeyReservation> {
   const deadline = new Deadline(clock, Math.min(context.timeoutMs / 2, RESERVATION_MS_MAX), context.isCancelled);
   const shards = [...new Set(keys.map((key) => maps.ownerOf(slotOfKey(key))))];
   // Any shard can be the home of a transaction on these keys.

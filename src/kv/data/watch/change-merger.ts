@@ -6,7 +6,7 @@
  */
 import type { GroupId } from '../../../raft/index.js';
 import type { LogPosition } from '../../../shardctrl/index.js';
-import type { Hold } from '../../api/allowance.js';
+import type { Reservation } from '../../api/allowance.js';
 import type { ApiError, WatchFilter } from '../../api/index.js';
 import { Signal } from '../../api/signal.js';
 import { type Cursor, endOfEntry, isAfter, type Position } from '../../api/watch-cursor.js';
@@ -31,7 +31,7 @@ interface ChangeMergerOptions {
   readonly filter: WatchFilter;
   readonly queue: Pick<EventQueue, 'isFull' | 'hasWaitingProducers' | 'waitForSpace'>;
   /** For the page that waits for the client. */
-  readonly memory: Hold;
+  readonly memory: Reservation;
   /** Called when `cursor` has just passed the event. */
   readonly emit: (event: KeyEvent) => void;
   /** Both must close the merger. `crashed` receives unexpected exceptions. */

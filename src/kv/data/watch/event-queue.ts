@@ -1,5 +1,5 @@
 /** Buffers a watcher's encoded events until its connection takes them. Producers pause while it is full. */
-import type { Hold } from '../../api/allowance.js';
+import type { Reservation } from '../../api/allowance.js';
 import type { WatchEvent } from '../../api/index.js';
 import { Signal } from '../../api/signal.js';
 import type { Pacer } from './pacer.js';
@@ -11,7 +11,7 @@ const STEP_BYTES = 16_384;
 export class EventQueue {
   readonly #encode: (event: WatchEvent) => string;
   readonly #pacer: Pick<Pacer, 'charge'>;
-  readonly #memory: Hold;
+  readonly #memory: Reservation;
   readonly #filled = new Signal();
   readonly #emptied = new Signal();
   #text = '';
@@ -20,7 +20,7 @@ export class EventQueue {
   #isShort = false;
   #ended = false;
 
-  constructor(encode: (event: WatchEvent) => string, pacer: Pick<Pacer, 'charge'>, memory: Hold) {
+  constructor(encode: (event: WatchEvent) => string, pacer: Pick<Pacer, 'charge'>, memory: Reservation) {
     this.#encode = encode;
     this.#pacer = pacer;
     this.#memory = memory;

@@ -1,6 +1,6 @@
 /** One open watch: sends the initial state if requested, then `synced`, then changes and periodic progress. */
 import type { Timer } from '../../../raft/index.js';
-import { type Hold, OVER_BUDGET, UNLIMITED } from '../../api/allowance.js';
+import { OVER_BUDGET, type Reservation, UNLIMITED } from '../../api/allowance.js';
 import type { ApiError, KeyRange, ListItem, RequestContext, WatchRequest, WatchStream } from '../../api/index.js';
 import { rangeOf } from '../../api/key-range.js';
 import { type Cursor, type CursorCodec, UNSYNCED } from '../../api/watch-cursor.js';
@@ -39,7 +39,7 @@ export class Watcher implements WatchStream {
   readonly #codec: CursorCodec;
   readonly #context: RequestContext;
   readonly #queue: EventQueue;
-  readonly #memory: Readonly<Record<'readers' | 'views' | 'page', Hold>>;
+  readonly #memory: Readonly<Record<'readers' | 'views' | 'page', Reservation>>;
   /** Null until the initial state is complete. */
   #merger: ChangeMerger | null = null;
   #progressTimer: Timer | null = null;
@@ -52,12 +52,12 @@ export class Watcher implements WatchStream {
     this.#codec = codec;
     this.#context = context;
     const allowance = context.allowance ?? UNLIMITED;
-    // Pages, queued events and unread output share a lane, so that clients that do not read hold up further pages.
-    this.#queue = new EventQueue(request.encode, options.pacer, allowance.hold('watch'));
+    // Pages, queued events and unread output share a category, so that clients that do not read hold up further pages.
+    this.#queue = new EventQueue(request.encode, options.pacer, allowance.reservation('watch'));
     this.#memory = {
-      readers: allowance.hold('watch readers'),
-      views: allowance.hold('watch views'),
-      page: allowance.hold('watch'),
+      readers: allowance.reservation('watch readers'),
+      views: allowance.reservation('watch views'),
+      page: allowance.reservation('watch'),
     };
   }
 
@@ -87,7 +87,8 @@ export class Watcher implements WatchStream {
     const { readers, views, page } = this.#memory;
     const { filter, valueBytes } = this.#request;
     const shards = filter.kind === 'key' ? 1 : this.#options.maps.map!.shards.length;
-    const reserve = (hold: Hold, bytes: number): Promise<boolean> => hold.reserve(bytes, deadline.remainingMs / 2);
+    const reserve = (reservation: Reservation, bytes: number): Promise<boolean> =>
+      reservation.reserve(bytes, deadline.remainingMs / 2);
     if (!hasInitialState) return reserve(readers, shards * READER_BYTES);
     // Once the stream has begun, it waits for each page's memory indefinitely. Refuse it now if that line is too slow.
     if (!(await reserve(page, pageBytesFor(valueBytes)))) return false;

@@ -1,11 +1,11 @@
 /**
- * Divides a number of bytes among clients, and each client's share among its lanes. See docs/design/overload.md.
+ * Divides a number of bytes among clients, and each client's share among its categories. See docs/design/overload.md.
  *
- * Both divisions use dynamic thresholds (Choudhury and Hahne, 1998): a client or lane may take only a part of what
- * remains free. One client gets at most 3/4 of the pool, and one lane 1/2. So there is always room for the next client,
+ * Both divisions use dynamic thresholds (Choudhury and Hahne, 1998): a client or category may take only a part of what
+ * remains free. One client gets at most 3/4 of the pool, and one category 1/2. So there is always room for the next client,
  * and requests that wait for an unavailable shard leave room for the other shards.
  */
-import { type Hold, type Size, UNCOUNTED_BYTES } from '../../api/allowance.js';
+import { type Reservation, type Size, UNCOUNTED_BYTES } from '../../api/allowance.js';
 import type { Turns } from './turns.js';
 
 /** A transfer is stalled if it makes no progress for this long. It is ended only if its client needs the memory. */
@@ -21,13 +21,13 @@ export const BYTES_PER_MS = 524_288;
 const RESERVATION_MS_MAX = 4;
 
 interface Waiter {
-  readonly hold: PoolHold;
+  readonly reservation: PoolReservation;
   readonly bytes: () => number;
   readonly deadlineMs: number;
   readonly resume: (granted: boolean) => void;
 }
 
-class Lane {
+class Category {
   bytes = 0;
   waiters: Waiter[] = [];
   /** How many waiters can expect to be served in time. */
@@ -40,8 +40,8 @@ class Lane {
 export class Share {
   readonly pool: BytePool;
   readonly turns: Turns;
-  readonly lanes = new Map<string, Lane>();
-  /** By lane; see `Hold`. */
+  readonly categories = new Map<string, Category>();
+  /** By category; see `Reservation`. */
   readonly recentBytes = new Map<string, number>();
   /** The requests that hold memory. */
   readonly claims = new Set<Claim>();
@@ -65,49 +65,49 @@ export class Claim {
   evict: (() => void) | null = null;
   /** `performance.now()` since which the node has been waiting for the client to send or read, or else Infinity. */
   blockedSinceMs = Number.POSITIVE_INFINITY;
-  #holds: PoolHold[] | null = null;
+  #reservations: PoolReservation[] | null = null;
 
   constructor(share: Share) {
     this.share = share;
   }
 
-  hold(lane: string): PoolHold {
-    const hold = new PoolHold(this, lane);
-    this.#holds ??= [];
-    this.#holds.push(hold);
-    return hold;
+  reservation(category: string): PoolReservation {
+    const reservation = new PoolReservation(this, category);
+    this.#reservations ??= [];
+    this.#reservations.push(reservation);
+    return reservation;
   }
 
-  /** Ends all current holds. */
+  /** Ends all current reservations. */
   release(): void {
-    const holds = this.#holds;
-    if (holds === null) return;
-    this.#holds = null;
+    const reservations = this.#reservations;
+    if (reservations === null) return;
+    this.#reservations = null;
     this.evict = null;
     this.blockedSinceMs = Number.POSITIVE_INFINITY;
-    for (const hold of holds) hold.close();
+    for (const reservation of reservations) reservation.close();
   }
 }
 
-export class PoolHold implements Hold {
+export class PoolReservation implements Reservation {
   readonly claim: Claim;
-  readonly lane: string;
+  readonly category: string;
   /** As counted by the pool. */
   bytes = 0;
   isClosed = false;
   isWaiting = false;
 
-  constructor(claim: Claim, lane: string) {
+  constructor(claim: Claim, category: string) {
     this.claim = claim;
-    this.lane = lane;
+    this.category = category;
   }
 
   get recentBytes(): number | undefined {
-    return this.claim.share.recentBytes.get(this.lane);
+    return this.claim.share.recentBytes.get(this.category);
   }
 
   record(bytes: number): void {
-    this.claim.share.recentBytes.set(this.lane, Math.max(bytes, (this.recentBytes ?? 0) / 2));
+    this.claim.share.recentBytes.set(this.category, Math.max(bytes, (this.recentBytes ?? 0) / 2));
   }
 
   set(bytes: number): void {
@@ -176,42 +176,42 @@ export class BytePool {
     return this.#bytes;
   }
 
-  set(hold: PoolHold, bytes: number): void {
-    const extraBytes = this.#counted(bytes) - hold.bytes;
+  set(reservation: PoolReservation, bytes: number): void {
+    const extraBytes = this.#counted(bytes) - reservation.bytes;
     if (extraBytes === 0) return;
-    const { claim } = hold;
+    const { claim } = reservation;
     const { share } = claim;
-    const lane = laneOf(hold);
-    hold.bytes += extraBytes;
-    lane.bytes += extraBytes;
+    const category = categoryOf(reservation);
+    reservation.bytes += extraBytes;
+    category.bytes += extraBytes;
     claim.bytes += extraBytes;
     share.bytes += extraBytes;
     this.#bytes += extraBytes;
-    if (lane.bytes < 0) throw new Error('invariant: a lane has released more than it held');
-    dropIfUnused(share, hold.lane, lane);
+    if (category.bytes < 0) throw new Error('invariant: a category has released more than it held');
+    dropIfUnused(share, reservation.category, category);
     share.claims[claim.bytes > 0 ? 'add' : 'delete'](claim);
     this.#holding[share.bytes > 0 ? 'add' : 'delete'](share);
     if (extraBytes < 0) this.#serveSoon();
     else if (this.#bytes > this.limitBytes) this.#sweepSoon();
   }
 
-  reserve(hold: PoolHold, bytes: () => number, maxWaitMs: number, resume: Waiter['resume']): void {
-    if (hold.isWaiting) throw new Error('invariant: a hold waits twice');
-    if (this.trySet(hold, bytes())) return resume(true);
-    // A waiter that kept memory in its lane could wait for others that wait for it.
-    this.set(hold, 0);
-    const lane = laneOf(hold);
+  reserve(reservation: PoolReservation, bytes: () => number, maxWaitMs: number, resume: Waiter['resume']): void {
+    if (reservation.isWaiting) throw new Error('invariant: a reservation waits twice');
+    if (this.trySet(reservation, bytes())) return resume(true);
+    // A waiter that kept memory in its category could wait for others that wait for it.
+    this.set(reservation, 0);
+    const category = categoryOf(reservation);
     const nowMs = performance.now();
     const isPatient = maxWaitMs === Number.POSITIVE_INFINITY;
-    if (lane.waiters.length === 0) {
-      Object.assign(lane, { capacity: Number.POSITIVE_INFINITY, windowStartMs: nowMs, grantsInWindow: 0 });
-    } else if (!isPatient && lane.waiters.length >= lane.capacity) {
+    if (category.waiters.length === 0) {
+      Object.assign(category, { capacity: Number.POSITIVE_INFINITY, windowStartMs: nowMs, grantsInWindow: 0 });
+    } else if (!isPatient && category.waiters.length >= category.capacity) {
       this.counts.refused++;
       return resume(false);
     }
-    hold.isWaiting = true;
-    lane.waiters.push({
-      hold,
+    reservation.isWaiting = true;
+    category.waiters.push({
+      reservation,
       bytes,
       deadlineMs: nowMs + (isPatient ? maxWaitMs : Math.min(maxWaitMs, WAIT_MS_MAX)),
       resume,
@@ -220,13 +220,13 @@ export class BytePool {
   }
 
   /** Takes back a reservation that has been granted. */
-  refuse(hold: PoolHold): void {
+  refuse(reservation: PoolReservation): void {
     this.counts.refused++;
-    this.set(hold, 0);
+    this.set(reservation, 0);
   }
 
-  cancel(hold: PoolHold): void {
-    this.#dismiss(hold.claim.share, hold.lane, (waiter) => waiter.hold === hold);
+  cancel(reservation: PoolReservation): void {
+    this.#dismiss(reservation.claim.share, reservation.category, (waiter) => waiter.reservation === reservation);
   }
 
   /** A request that is too large for the pool runs with few others, instead of never. */
@@ -234,12 +234,12 @@ export class BytePool {
     return bytes <= UNCOUNTED_BYTES ? 0 : Math.ceil(Math.min(bytes, this.limitBytes / 4));
   }
 
-  trySet(hold: PoolHold, bytes: number): boolean {
-    const { share } = hold.claim;
-    const extraBytes = this.#counted(bytes) - hold.bytes;
-    const isNext = hold.bytes > 0 || !share.lanes.get(hold.lane)?.waiters.length;
-    if (extraBytes <= 0 || (isNext && this.#fits(hold, extraBytes))) {
-      this.set(hold, bytes);
+  trySet(reservation: PoolReservation, bytes: number): boolean {
+    const { share } = reservation.claim;
+    const extraBytes = this.#counted(bytes) - reservation.bytes;
+    const isNext = reservation.bytes > 0 || !share.categories.get(reservation.category)?.waiters.length;
+    if (extraBytes <= 0 || (isNext && this.#fits(reservation, extraBytes))) {
+      this.set(reservation, bytes);
       return true;
     }
     share.shortages++;
@@ -248,21 +248,21 @@ export class BytePool {
     return false;
   }
 
-  #fits(hold: PoolHold, extraBytes: number): boolean {
-    const { share } = hold.claim;
+  #fits(reservation: PoolReservation, extraBytes: number): boolean {
+    const { share } = reservation.claim;
     const freeBytes = this.limitBytes - this.#bytes;
-    if (this.#isEntitled(hold, extraBytes)) return extraBytes <= freeBytes;
-    // The solutions of `share ≤ 3 × free` and `lane ≤ 2 × room`, after the extra bytes have been taken.
+    if (this.#isEntitled(reservation, extraBytes)) return extraBytes <= freeBytes;
+    // The solutions of `share ≤ 3 × free` and `category ≤ 2 × room`, after the extra bytes have been taken.
     const roomBytes = (3 * (freeBytes - this.#owedBytes) - share.bytes) / 4;
-    const laneBytes = share.lanes.get(hold.lane)?.bytes ?? 0;
-    return laneBytes + extraBytes <= 2 * (roomBytes - extraBytes) && share.bytes + extraBytes <= share.limitBytes;
+    const categoryBytes = share.categories.get(reservation.category)?.bytes ?? 0;
+    return categoryBytes + extraBytes <= 2 * (roomBytes - extraBytes) && share.bytes + extraBytes <= share.limitBytes;
   }
 
-  /** The only hold of a lane is exempt from the thresholds, so that every lane of every client makes progress. */
-  #isEntitled({ claim, lane, bytes }: PoolHold, extraBytes: number): boolean {
+  /** The only reservation of a category is exempt from the thresholds, so that every category of every client makes progress. */
+  #isEntitled({ claim, category, bytes }: PoolReservation, extraBytes: number): boolean {
     const { share } = claim;
     return (
-      (share.lanes.get(lane)?.bytes ?? 0) === bytes &&
+      (share.categories.get(category)?.bytes ?? 0) === bytes &&
       share.bytes + extraBytes <= this.limitBytes * (3 / 4) &&
       share.bytes - claim.bytes < share.limitBytes
     );
@@ -283,19 +283,19 @@ export class BytePool {
     this.#smallestOwedBytes = Number.POSITIVE_INFINITY;
     const granted: Waiter[] = [];
     for (const share of [...this.#short].sort((a, b) => a.bytes - b.bytes)) {
-      for (const lane of share.lanes.values()) {
-        for (let [first] = lane.waiters; first !== undefined; [first] = lane.waiters) {
+      for (const category of share.categories.values()) {
+        for (let [first] = category.waiters; first !== undefined; [first] = category.waiters) {
           const bytes = this.#counted(first.bytes());
-          if (!this.#fits(first.hold, bytes)) {
-            if (!this.#isEntitled(first.hold, bytes)) break;
+          if (!this.#fits(first.reservation, bytes)) {
+            if (!this.#isEntitled(first.reservation, bytes)) break;
             this.#owedBytes += bytes;
             this.#smallestOwedBytes = Math.min(this.#smallestOwedBytes, share.bytes + bytes);
             break;
           }
-          this.set(first.hold, first.bytes());
-          first.hold.isWaiting = false;
-          lane.grantsInWindow++;
-          granted.push(lane.waiters.shift()!);
+          this.set(first.reservation, first.bytes());
+          first.reservation.isWaiting = false;
+          category.grantsInWindow++;
+          granted.push(category.waiters.shift()!);
         }
       }
     }
@@ -315,8 +315,8 @@ export class BytePool {
     this.#serve();
     this.#evictForOthers();
     for (const share of this.#short) {
-      for (const [name, lane] of share.lanes) this.#cutLine(share, name, lane, nowMs);
-      if (![...share.lanes.values()].some(({ waiters }) => waiters.length > 0)) this.#short.delete(share);
+      for (const [name, category] of share.categories) this.#cutLine(share, name, category, nowMs);
+      if (![...share.categories.values()].some(({ waiters }) => waiters.length > 0)) this.#short.delete(share);
     }
     if (this.#short.size > 0 || this.#bytes > this.limitBytes) this.#sweepSoon();
   }
@@ -349,28 +349,28 @@ export class BytePool {
   }
 
   /** Refuses the waiters that are overdue, and those that will be. A client that is told early can try another node. */
-  #cutLine(share: Share, name: string, lane: Lane, nowMs: number): void {
-    const [first] = lane.waiters;
+  #cutLine(share: Share, name: string, category: Category, nowMs: number): void {
+    const [first] = category.waiters;
     if (first === undefined) return;
-    if (nowMs - lane.windowStartMs >= WINDOW_MS) {
+    if (nowMs - category.windowStartMs >= WINDOW_MS) {
       // The minimum lets a moderate load ride out an election or a slow write.
       const minimum = Math.floor(this.#lineBytes / this.#counted(first.bytes()));
-      lane.capacity = Math.max(minimum, LINE_WINDOWS * lane.grantsInWindow);
-      lane.windowStartMs = nowMs;
-      lane.grantsInWindow = 0;
+      category.capacity = Math.max(minimum, LINE_WINDOWS * category.grantsInWindow);
+      category.windowStartMs = nowMs;
+      category.grantsInWindow = 0;
     }
     const isLate = ({ deadlineMs }: Waiter, position: number): boolean =>
-      deadlineMs <= nowMs || (position >= lane.capacity && deadlineMs !== Number.POSITIVE_INFINITY);
+      deadlineMs <= nowMs || (position >= category.capacity && deadlineMs !== Number.POSITIVE_INFINITY);
     this.counts.refused += this.#dismiss(share, name, isLate);
   }
 
   /** Returns the number of waiters that it has removed. */
   #dismiss(share: Share, name: string, matches: (waiter: Waiter, position: number) => boolean): number {
-    const lane = share.lanes.get(name)!;
-    const dismissed = lane.waiters.filter(matches);
-    for (const { hold } of dismissed) hold.isWaiting = false;
-    lane.waiters = lane.waiters.filter(({ hold }) => hold.isWaiting);
-    dropIfUnused(share, name, lane);
+    const category = share.categories.get(name)!;
+    const dismissed = category.waiters.filter(matches);
+    for (const { reservation } of dismissed) reservation.isWaiting = false;
+    category.waiters = category.waiters.filter(({ reservation }) => reservation.isWaiting);
+    dropIfUnused(share, name, category);
     for (const { resume } of dismissed) resume(false);
     return dismissed.length;
   }
@@ -380,12 +380,12 @@ export class BytePool {
 const byProgress = (a: Claim, b: Claim): number =>
   Number(a.blockedSinceMs < b.blockedSinceMs) - Number(a.blockedSinceMs > b.blockedSinceMs);
 
-function laneOf({ claim: { share }, lane: name }: PoolHold): Lane {
-  const lane = share.lanes.get(name) ?? new Lane();
-  share.lanes.set(name, lane);
-  return lane;
+function categoryOf({ claim: { share }, category: name }: PoolReservation): Category {
+  const category = share.categories.get(name) ?? new Category();
+  share.categories.set(name, category);
+  return category;
 }
 
-function dropIfUnused(share: Share, name: string, lane: Lane): void {
-  if (lane.bytes === 0 && lane.waiters.length === 0) share.lanes.delete(name);
+function dropIfUnused(share: Share, name: string, category: Category): void {
+  if (category.bytes === 0 && category.waiters.length === 0) share.categories.delete(name);
 }

@@ -1,6 +1,6 @@
 /** Keeps each client's share of a node's memory and time, and enforces the limits of its roles. */
 import { ANONYMOUS, type Limits, type Principal } from '../../api/access.js';
-import type { Allowance, Hold } from '../../api/allowance.js';
+import type { Allowance, Reservation } from '../../api/allowance.js';
 import { BytePool, Claim, Share } from './byte-pool.js';
 import { TurnScheduler, Turns } from './turns.js';
 
@@ -41,7 +41,9 @@ export class Client extends Share {
 
   get isIdle(): boolean {
     return (
-      this.connections === 0 && this.lanes.size + this.work.lanes.size === 0 && this.#paidAtMs <= performance.now()
+      this.connections === 0 &&
+      this.categories.size + this.work.categories.size === 0 &&
+      this.#paidAtMs <= performance.now()
     );
   }
 
@@ -77,9 +79,9 @@ export class RequestClaim extends Claim implements Allowance {
     return this.share.shortages;
   }
 
-  work(lane: string): Hold {
+  work(category: string): Reservation {
     this.#work ??= new Claim(this.share.work);
-    return this.#work.hold(lane);
+    return this.#work.reservation(category);
   }
 
   override release(): void {

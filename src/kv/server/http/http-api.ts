@@ -198,7 +198,7 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
       return TOO_MANY_REQUESTS;
     }
     const headerBytes = HEADER_PART_BYTES * rawHeaders.length;
-    return headerBytes <= UNCOUNTED_BYTES || claim.hold('headers').trySet(headerBytes) ? null : OVER_BUDGET;
+    return headerBytes <= UNCOUNTED_BYTES || claim.reservation('headers').trySet(headerBytes) ? null : OVER_BUDGET;
   };
   const rejectRequest = (req: IncomingMessage, res: ServerResponse, detail: string): void => {
     responder.sendAndClose(invalidCall(req, res), problemResponse({ code: 'invalid_argument', detail }, kv.epoch()));

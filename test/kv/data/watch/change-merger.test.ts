@@ -32,14 +32,14 @@ function setup(logs: (NewEvent | null)[][], slow = false) {
     return ok({ events: writer.done(), through: log.length, more: false, stalenessMs: 0 });
   };
   const pacer = new Pacer(clock);
-  const queue = new EventQueue(() => ' '.repeat(slow ? 100_000 : 1), pacer, UNLIMITED.hold('watch'));
+  const queue = new EventQueue(() => ' '.repeat(slow ? 100_000 : 1), pacer, UNLIMITED.reservation('watch'));
   const merger = new ChangeMerger(
     {
       maps: new ShardMapCache(),
       feeds: new ShardFeeds({ clock, client: { read }, failed }),
       filter: { kind: 'prefix', bytes: Buffer.alloc(0) },
       pacer,
-      memory: UNLIMITED.hold('watch'),
+      memory: UNLIMITED.reservation('watch'),
       queue,
       emit: ({ key }) => {
         seen.push(key.toString());

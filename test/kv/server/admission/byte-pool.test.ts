@@ -16,21 +16,21 @@ afterEach(() => void vi.useRealTimers());
 const newShare = (): Share => new Share(pool, new Turns(new TurnScheduler()));
 
 /** A request that waits for memory. */
-function request(share: Share, mib: number, lane = 'lane', maxWaitMs = 8_000) {
+function request(share: Share, mib: number, category = 'category', maxWaitMs = 8_000) {
   const claim = new Claim(share);
   const result = { claim, state: 'waiting' };
-  claim.hold(lane).whenReserved(mib * MIB, maxWaitMs, (granted) => {
+  claim.reservation(category).whenReserved(mib * MIB, maxWaitMs, (granted) => {
     result.state = granted ? 'granted' : 'refused';
   });
   return result;
 }
 
 /** Takes all that the share can get, as responses that are being sent. */
-function fill(share: Share, lanes: number): Claim[] {
+function fill(share: Share, categories: number): Claim[] {
   const claims: Claim[] = [];
-  for (let i = 0; i < 100 * lanes; i++) {
+  for (let i = 0; i < 100 * categories; i++) {
     const claim = new Claim(share);
-    if (!claim.hold(`lane ${i % lanes}`).trySet(MIB)) continue;
+    if (!claim.reservation(`category ${i % categories}`).trySet(MIB)) continue;
     claim.evict = () => {};
     claim.blockedSinceMs = performance.now();
     claims.push(claim);
@@ -42,18 +42,21 @@ const countIn = (requests: readonly { state: string }[], state: string): number 
   requests.filter((each) => each.state === state).length;
 
 it.each([
-  { lanes: 1, mib: 32 },
-  { lanes: 100, mib: 48 },
-])('gives a client with $lanes lanes $mib of 64 MiB, and the next one room at once', ({ lanes, mib }) => {
-  expect(fill(newShare(), lanes)).toHaveLength(mib);
-  expect(request(newShare(), 16).state).toBe('granted');
-});
+  { categories: 1, mib: 32 },
+  { categories: 100, mib: 48 },
+])(
+  'gives a client with $categories categories $mib of 64 MiB, and the next one room at once',
+  ({ categories, mib }) => {
+    expect(fill(newShare(), categories)).toHaveLength(mib);
+    expect(request(newShare(), 16).state).toBe('granted');
+  },
+);
 
 it("refuses a request whose client's turn comes only after the longest wait", () => {
   const share = newShare();
   share.turns.wait(() => {});
   const wait = vi.spyOn(share.turns, 'wait').mockImplementation(() => {});
-  const requests = [1_000, 4_000, FOREVER].map((maxWaitMs) => request(share, 1, 'lane', maxWaitMs));
+  const requests = [1_000, 4_000, FOREVER].map((maxWaitMs) => request(share, 1, 'category', maxWaitMs));
   vi.advanceTimersByTime(2_000);
   for (const [start] of wait.mock.calls) start();
   expect(requests.map(({ state }) => state)).toEqual(['refused', 'granted', 'granted']);
@@ -84,10 +87,10 @@ it('takes memory from the largest of several clients for one that has none', () 
 it('ends the stalled transfers of a client that is short of memory, and of no other', () => {
   const [idle, busy] = [newShare(), newShare()];
   const slow = new Claim(idle);
-  slow.hold('lane').set(MIB);
+  slow.reservation('category').set(MIB);
   Object.assign(slow, { evict: () => {}, blockedSinceMs: 0 });
   const [moving] = fill(busy, 1);
-  const stream = request(busy, 1, 'lane 0', FOREVER);
+  const stream = request(busy, 1, 'category 0', FOREVER);
   vi.advanceTimersByTime(STALLED_MS - 100);
   moving!.blockedSinceMs = performance.now();
   expect([stream.state, pool.counts.evicted]).toEqual(['waiting', 0]);
@@ -99,7 +102,7 @@ it('evicts until the pool is within its limit again', () => {
   const share = newShare();
   for (let i = 0; i < 10; i++)
     Object.assign(new Claim(share), { evict: () => {} })
-      .hold('lane')
+      .reservation('category')
       .set(10 * MIB);
   vi.advanceTimersByTime(100);
   expect(pool.bytes).toBe(60 * MIB);
@@ -129,7 +132,7 @@ it('serves a line at the size that its waiters need by then', () => {
   const share = newShare();
   let [mib, granted] = [16, 0];
   for (let i = 0; i < 30; i++)
-    new Claim(share).hold('lane').whenReserved(
+    new Claim(share).reservation('category').whenReserved(
       () => mib * MIB,
       8_000,
       (ok) => (granted += Number(ok)),
@@ -142,14 +145,14 @@ it('serves a line at the size that its waiters need by then', () => {
 });
 
 it('answers every request once and ends empty, in any order of events', () => {
-  const step = fc.record({ share: fc.nat(2), lane: fc.nat(2), mib: fc.nat(40), action: fc.nat(4), pick: fc.nat() });
+  const step = fc.record({ share: fc.nat(2), category: fc.nat(2), mib: fc.nat(40), action: fc.nat(4), pick: fc.nat() });
   fc.assert(
     fc.property(fc.array(step, { maxLength: 80, size: 'max' }), (steps) => {
       pool = new BytePool(64 * MIB);
       const shares = Array.from({ length: 3 }, newShare);
       const requests: ReturnType<typeof request>[] = [];
-      for (const { share, lane, mib, action, pick } of steps) {
-        if (action < 3) requests.push(request(shares[share]!, mib, `${lane}`, action === 0 ? FOREVER : 1_000));
+      for (const { share, category, mib, action, pick } of steps) {
+        if (action < 3) requests.push(request(shares[share]!, mib, `${category}`, action === 0 ? FOREVER : 1_000));
         else if (action === 3) requests[pick % requests.length]?.claim.release();
         else vi.advanceTimersByTime(pick % 600);
         expect(pool.bytes).toBeLessThanOrEqual(pool.limitBytes);
@@ -159,7 +162,7 @@ it('answers every request once and ends empty, in any order of events', () => {
         vi.advanceTimersByTime(60);
       }
       expect([countIn(requests, 'waiting'), pool.bytes]).toEqual([0, 0]);
-      expect(shares.map(({ lanes, claims }) => lanes.size + claims.size)).toEqual([0, 0, 0]);
+      expect(shares.map(({ categories, claims }) => categories.size + claims.size)).toEqual([0, 0, 0]);
     }),
   );
 });

@@ -126,7 +126,13 @@ function readInput({ upload, bodyLimits }: Endpoint, { kv, responder }: ExpressA
       return;
     }
     if (expectsContinue(req)) res.writeContinue();
-    const options = { maxBytes, isJson: !upload, claim: claimOf(req), lane: () => 'admin body', maxWaitMs: WAIT_MS };
+    const options = {
+      maxBytes,
+      isJson: !upload,
+      claim: claimOf(req),
+      category: () => 'admin body',
+      maxWaitMs: WAIT_MS,
+    };
     readBody(req, declaredBytes, options, (result) => {
       if (result.kind === 'whole') {
         const parsed = upload ? ok(result.body) : parseJson(result.body, bodyLimits?.values);

@@ -152,7 +152,7 @@ export function dispatch(
   });
 }
 
-export function laneOf(kv: KvService, route: DataRoute, input: unknown): string {
+export function categoryOf(kv: KvService, route: DataRoute, input: unknown): string {
   const key = route.keyOf?.(input);
   return key === undefined ? route.name : `shard ${kv.shardOf(key)}`;
 }
@@ -165,9 +165,9 @@ async function runInTurn(
   call: RouteCall,
   work: number,
 ): Promise<void> {
-  const hold = call.context.allowance?.work(laneOf(kv, route, input));
-  if (hold?.trySet(work) === false) {
-    const error = await waitForRoom(hold, work, call, route.permission(input));
+  const reservation = call.context.allowance?.work(categoryOf(kv, route, input));
+  if (reservation?.trySet(work) === false) {
+    const error = await waitForRoom(reservation, work, call, route.permission(input));
     if (error !== null) return call.respond(problemResponse(error, kv.epoch()));
   }
   return route.run(kv, input, call);

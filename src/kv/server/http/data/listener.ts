@@ -15,7 +15,7 @@ import { requestIdOf } from '../server/request-headers.js';
 import { spanOf } from '../server/request-span.js';
 import type { Call, Responder } from '../server/responder.js';
 import { EMPTY_BODY, type HttpResponse, internalError, type Rejection, rejectionResponse } from '../server/response.js';
-import { type Accepted, accept, bodyBytesMax, bodyTooLarge, dispatch, laneOf, type Resource } from './dispatch.js';
+import { type Accepted, accept, bodyBytesMax, bodyTooLarge, categoryOf, dispatch, type Resource } from './dispatch.js';
 
 export class DataListener {
   readonly #kv: KvService;
@@ -58,7 +58,7 @@ export class DataListener {
       maxBytes,
       isJson: route.body !== 'value',
       claim: claimOf(call.req),
-      lane: () => (route.body === 'value' ? laneOf(this.#kv, route, input) : route.name),
+      category: () => (route.body === 'value' ? categoryOf(this.#kv, route, input) : route.name),
       maxWaitMs: head.context.timeoutMs / 2,
     };
     readBody(call.req, declaredBytes, options, (result) => {

@@ -1,6 +1,6 @@
 /** Lets a request that may write wait for its client's share before it starts. */
 import type { Requirement } from '../../../api/access.js';
-import { type Hold, OVER_BUDGET, type Size } from '../../../api/allowance.js';
+import { OVER_BUDGET, type Reservation, type Size } from '../../../api/allowance.js';
 import type { ApiError } from '../../../api/index.js';
 import type { RouteCall } from './route.js';
 
@@ -11,13 +11,13 @@ const CANCELLED: ApiError = { code: 'unavailable', detail: 'the request was canc
  * start: there was no room in time, or meanwhile its client has gone or has lost its access.
  */
 export async function waitForRoom(
-  hold: Hold,
+  reservation: Reservation,
   bytes: Size,
   { caller, context }: RouteCall,
   requirements: readonly Requirement[],
 ): Promise<ApiError | null> {
   const startMs = performance.now();
-  if (!(await hold.reserve(bytes, context.timeoutMs / 2))) return OVER_BUDGET;
+  if (!(await reservation.reserve(bytes, context.timeoutMs / 2))) return OVER_BUDGET;
   context.timeoutMs = Math.max(1, context.timeoutMs - Math.floor(performance.now() - startMs));
   return caller.check(requirements)?.error ?? (context.isCancelled?.() ? CANCELLED : null);
 }

@@ -70,10 +70,10 @@ function read(kv: KvService, request: KvRequest, { context, respond }: RouteCall
   kv.execute(request, context, (outcome) => {
     const size = outcome.kind === 'found' ? outcome.value.length : 0;
     if (size <= UNCOUNTED_BYTES) return send(outcome);
-    const hold = (context.allowance ?? UNLIMITED).hold('get');
-    if (hold.trySet(size)) return send(outcome);
+    const reservation = (context.allowance ?? UNLIMITED).reservation('get');
+    if (reservation.trySet(size)) return send(outcome);
     const leftMs = (): number => Math.max(1, Math.ceil(context.timeoutMs - (performance.now() - startMs)));
-    void hold.reserve(size, leftMs() / 2).then((hasMemory) => {
+    void reservation.reserve(size, leftMs() / 2).then((hasMemory) => {
       if (hasMemory) kv.execute(request, { ...context, timeoutMs: leftMs() }, send);
       else send({ kind: 'failed', error: OVER_BUDGET });
     });

@@ -107,12 +107,12 @@ export const txnRoute = defineRoute({
     if (txn.limitsStoredBytes) context.allowance?.countOperations(Math.floor(longestList(txn) / TXN_NARROW_KEYS_MAX));
     const request = isReadOnly(txn) ? { ...txn, idempotency: null } : txn;
     const key = firstKeyOf(txn);
-    const hold = (context.allowance ?? UNLIMITED).hold(`txn results ${key && kv.shardOf(key)}`);
-    const bytes = (): number => reservationFor(request, valueBytes, hold.recentBytes);
-    const error = hold.trySet(bytes()) ? null : await waitForRoom(hold, bytes, call, requirementsOf(txn));
+    const reservation = (context.allowance ?? UNLIMITED).reservation(`txn results ${key && kv.shardOf(key)}`);
+    const bytes = (): number => reservationFor(request, valueBytes, reservation.recentBytes);
+    const error = reservation.trySet(bytes()) ? null : await waitForRoom(reservation, bytes, call, requirementsOf(txn));
     if (error !== null) return respond(problemResponse(error, kv.epoch()));
     const outcome = await kv.transact(request, context);
-    hold.record(bytesRead(outcome));
+    reservation.record(bytesRead(outcome));
     if (outcome.kind === 'failed') return respond(problemResponse(outcome.error, kv.epoch()));
     const ops = outcome.succeeded ? txn.success : txn.failure;
     const results = outcome.results.map((result, i) => renderResult(ops[i]!.key, result));

@@ -7,7 +7,7 @@
 import type { IncomingMessage } from 'node:http';
 import { UNCOUNTED_BYTES } from '../../../api/allowance.js';
 import { BATCH_OPS_MAX } from '../../../api/cluster-limits.js';
-import type { Claim, PoolHold } from '../../admission/byte-pool.js';
+import type { Claim, PoolReservation } from '../../admission/byte-pool.js';
 import { EMPTY_BODY } from './response.js';
 
 /** An upload has made progress when this much more has arrived. */
@@ -34,7 +34,7 @@ interface BodyOptions {
   readonly isJson: boolean;
   readonly claim: Claim;
   /** Called only for a body that is large enough to count. */
-  readonly lane: () => string;
+  readonly category: () => string;
   /** How long the body may wait for memory. */
   readonly maxWaitMs: number;
 }
@@ -85,7 +85,7 @@ class BodyReader {
   #nextProgressBytes = 0;
   /** The size that the body may reach without more memory. */
   #reservedBytes = UNCOUNTED_BYTES;
-  #hold: PoolHold | null = null;
+  #reservation: PoolReservation | null = null;
   #waitedMs = 0;
   #state: 'reading' | 'waiting' | 'whole' | 'done' = 'reading';
   #hasEnded = false;
@@ -142,8 +142,8 @@ class BodyReader {
     this.#reservedBytes =
       this.#declaredBytes ?? Math.min(this.#options.maxBytes, Math.max(CHUNKED_BYTES, 2 * this.#bytes));
     const memoryBytes = this.#memoryFor(this.#reservedBytes);
-    if (this.#hold !== null) {
-      if (!this.#hold.trySet(memoryBytes)) this.#fail('overloaded');
+    if (this.#reservation !== null) {
+      if (!this.#reservation.trySet(memoryBytes)) this.#fail('overloaded');
       return;
     }
     this.#state = 'waiting';
@@ -158,10 +158,10 @@ class BodyReader {
   }
 
   #reserve(memoryBytes: number, proceed: () => void): void {
-    const { claim, lane, maxWaitMs } = this.#options;
+    const { claim, category, maxWaitMs } = this.#options;
     const startMs = performance.now();
-    this.#hold = claim.hold(lane());
-    this.#hold.whenReserved(memoryBytes, maxWaitMs, (granted) => {
+    this.#reservation = claim.reservation(category());
+    this.#reservation.whenReserved(memoryBytes, maxWaitMs, (granted) => {
       this.#waitedMs = performance.now() - startMs;
       if (!granted) this.#fail('overloaded');
       else if (this.#state !== 'done') proceed();
@@ -170,7 +170,7 @@ class BodyReader {
 
   #recordProgress(): void {
     this.#nextProgressBytes = this.#bytes + PROGRESS_BYTES;
-    if (this.#hold !== null) this.#options.claim.blockedSinceMs = performance.now();
+    if (this.#reservation !== null) this.#options.claim.blockedSinceMs = performance.now();
   }
 
   #finishWhole(): void {
@@ -183,10 +183,10 @@ class BodyReader {
       this.#state = 'done';
       this.#done({ kind: 'whole', body, waitedMs: this.#waitedMs });
     };
-    if (this.#hold !== null) {
+    if (this.#reservation !== null) {
       claim.evict = null;
       claim.blockedSinceMs = Number.POSITIVE_INFINITY;
-      this.#hold.set(memoryBytes);
+      this.#reservation.set(memoryBytes);
       claim.share.turns.run(finish);
     } else if (memoryBytes > UNCOUNTED_BYTES) {
       this.#reserve(memoryBytes, finish);

@@ -8,7 +8,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
-import { type Hold, UNCOUNTED_BYTES } from '../../../api/allowance.js';
+import { type Reservation, UNCOUNTED_BYTES } from '../../../api/allowance.js';
 import { Claim, STALLED_MS } from '../../admission/byte-pool.js';
 import { type Client, RequestClaim } from '../../admission/clients.js';
 import { IDLE_MS } from '../../admission/connection-limit.js';
@@ -56,7 +56,7 @@ export class Connection {
   #isLineOpen = false;
   /** Input that the parser has not been given yet. The socket is paused if more arrives meanwhile. */
   #unparsed: Buffer | null = null;
-  #input: { readonly claim: Claim; readonly hold: Hold } | null = null;
+  #input: { readonly claim: Claim; readonly reservation: Reservation } | null = null;
   #isStopped = false;
   #hasHadToken = false;
 
@@ -231,9 +231,9 @@ export class Connection {
     if (this.#input === null) {
       const claim = new Claim(share);
       claim.evict = () => this.#socket.destroy();
-      this.#input = { claim, hold: claim.hold('input') };
+      this.#input = { claim, reservation: claim.reservation('input') };
     }
-    this.#input.hold.set(bytes);
+    this.#input.reservation.set(bytes);
   }
 }
 

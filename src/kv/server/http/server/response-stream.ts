@@ -1,6 +1,6 @@
 /** Writes large and streamed response bodies at the pace of the client, and accounts for what it has not read. */
 import type { ServerResponse } from 'node:http';
-import type { Hold } from '../../../api/allowance.js';
+import type { Reservation } from '../../../api/allowance.js';
 import { BYTES_PER_MS, type Claim, STALLED_MS } from '../../admission/byte-pool.js';
 import { probeStream } from './client-presence.js';
 import type { ResponseStream } from './response.js';
@@ -12,13 +12,13 @@ const SLICE_BYTES = 65_536;
 export class BodyWriter {
   readonly #res: ServerResponse;
   readonly #claim: Claim;
-  readonly #hold: Hold;
+  readonly #reservation: Reservation;
   #resume = (): void => {};
 
-  constructor(res: ServerResponse, claim: Claim, lane: string) {
+  constructor(res: ServerResponse, claim: Claim, category: string) {
     this.#res = res;
     this.#claim = claim;
-    this.#hold = claim.hold(lane);
+    this.#reservation = claim.reservation(category);
     claim.evict = () => res.req.socket.destroy();
     res.on('drain', () => this.#resume());
     res.once('close', () => {
@@ -30,7 +30,7 @@ export class BodyWriter {
 
   /** @param isShared true if many responses send the same buffer, so that only the part being written counts */
   async end(body: Buffer, isShared: boolean): Promise<void> {
-    this.#hold.set(isShared ? SLICE_BYTES : body.length);
+    this.#reservation.set(isShared ? SLICE_BYTES : body.length);
     this.#claim.share.turns.spend(body.length / BYTES_PER_MS);
     const lastAt = Math.max(0, body.length - SLICE_BYTES);
     if (lastAt > 0) await this.#write(body.subarray(0, lastAt));
@@ -65,9 +65,9 @@ export class BodyWriter {
     return stream.next().then((chunk) => {
       if (chunk === null) return false;
       const bytes = Buffer.from(chunk);
-      this.#hold.set(bytes.length);
+      this.#reservation.set(bytes.length);
       return this.#write(bytes).then(() => {
-        this.#hold.set(0);
+        this.#reservation.set(0);
         return true;
       });
     });

@@ -47,7 +47,7 @@ class Matches {
     this.#type = type;
     this.#prefixBytes = databasePrefix(database).length;
     this.#context = context;
-    this.#memory = (context.allowance ?? UNLIMITED).hold('redis keys');
+    this.#memory = (context.allowance ?? UNLIMITED).reservation('redis keys');
   }
 
   /** @throws CommandError if there is no memory for them */
@@ -160,7 +160,7 @@ async function deleteAll(session: Session, keys: readonly Listed[], context: Ser
 /** Passes over the keys once. Starting each page at the first key would never end while other clients write. */
 async function deleteKeys(session: Session, walk: KeyWalk, context: ServeContext): Promise<void> {
   const allowance = context.allowance ?? UNLIMITED;
-  const [memory, work] = [allowance.hold('redis keys'), allowance.work('redis flush')];
+  const [memory, work] = [allowance.reservation('redis keys'), allowance.work('redis flush')];
   while (walk.position !== null) {
     const listed = (await walk.next(PAGE_KEYS, context)).map(({ key, revision }) => ({ key, revision }));
     if (!memory.trySet(listed.reduce((sum, { key }) => sum + key.length + 4 * ELEMENT_BYTES, 0)))

@@ -12,7 +12,7 @@ import { ERRORS } from '../../../api/errors.js';
 import type { ApiError } from '../../../api/index.js';
 import type { ApiMetrics, RequestLog } from '../../../api/request-observers.js';
 import type { Tracer } from '../../../api/tracing.js';
-import { BYTES_PER_MS, Claim, type PoolHold, STALLED_MS } from '../../admission/byte-pool.js';
+import { BYTES_PER_MS, Claim, type PoolReservation, STALLED_MS } from '../../admission/byte-pool.js';
 import { type ClientGate, TOO_MANY_REQUESTS } from '../../admission/client-gate.js';
 import { type Client, RequestClaim } from '../../admission/clients.js';
 import { IDLE_MS } from '../../admission/connection-limit.js';
@@ -79,12 +79,12 @@ export interface ConnectionServices extends SessionServices {
 /** The memory that a connection holds between requests, in one direction. */
 class Buffered {
   readonly claim: Claim;
-  readonly hold: PoolHold;
+  readonly reservation: PoolReservation;
 
-  constructor(client: Client, lane: string, evict: () => void) {
+  constructor(client: Client, category: string, evict: () => void) {
     this.claim = new Claim(client);
     this.claim.evict = evict;
-    this.hold = this.claim.hold(lane);
+    this.reservation = this.claim.reservation(category);
   }
 }
 
@@ -177,7 +177,7 @@ export class Connection implements Peer {
 
   push(reply: Reply): boolean {
     if (this.#isEnding || !this.#socket.writable) return false;
-    // The pool counts no hold for more than a quarter of its size.
+    // The pool counts no reservation for more than a quarter of its size.
     const bytesMax = Math.min(UNREAD_BYTES_MAX, this.#client.pool.limitBytes / 4);
     if (this.#unsentBytes > bytesMax) return this.#closeAsSlow();
     const bytes = encodeReply(reply, this.#session.protocol);
@@ -312,13 +312,13 @@ export class Connection implements Peer {
   /** Accounts for the input, and reads on if that is all parsed. Returns false if it waits for memory first. */
   #holdInput(): boolean {
     const [parser, session, socket] = [this.#parser, this.#session, this.#socket];
-    const { claim, hold } = this.#inputMemory;
+    const { claim, reservation } = this.#inputMemory;
     const unparsedBytes = parser.isDrained ? 0 : socket.isPaused() ? PAUSED_BYTES : UNCOUNTED_BYTES / 2;
     const bytes = (): number => INPUT_COPIES * (parser.pendingBytes + session.bytes) + unparsedBytes;
     // Closing the connection would not free a running command, and would make its client send it again.
     claim.evict = session.hasPending ? null : this.#evict;
     claim.blockedSinceMs = session.hasPending || !parser.isDrained ? Number.POSITIVE_INFINITY : performance.now();
-    if (hold.trySet(bytes())) {
+    if (reservation.trySet(bytes())) {
       if (parser.isDrained && socket.isPaused()) socket.resume();
       return true;
     }
@@ -326,7 +326,7 @@ export class Connection implements Peer {
     const receivedBytes = parser.receivedBytes + session.bytes;
     if (session.hasPending) {
       // What has arrived in full is in memory anyway, and running it is the fastest way to free that.
-      hold.set(receivedBytes + unparsedBytes);
+      reservation.set(receivedBytes + unparsedBytes);
       return true;
     }
     const onResult = (isGranted: boolean): void => {
@@ -334,12 +334,12 @@ export class Connection implements Peer {
       if (socket.destroyed) return;
       if (parser.discard()) session.accept(errorReply(OVER_BUDGET), performance.now());
       session.abortBlock();
-      hold.set(bytes());
+      reservation.set(bytes());
       this.#advance();
     };
     // A waiter's memory is not counted, so only one that has little may wait.
     if (receivedBytes > PAUSED_BYTES) onResult(false);
-    else hold.whenReserved(bytes, REQUEST_TIMEOUT_MS / 2, onResult);
+    else reservation.whenReserved(bytes, REQUEST_TIMEOUT_MS / 2, onResult);
     return false;
   }
 
@@ -377,7 +377,7 @@ export class Connection implements Peer {
   #flush(): void {
     const socket = this.#socket;
     if (!socket.writable) return;
-    const { claim, hold } = this.#outputMemory;
+    const { claim, reservation } = this.#outputMemory;
     const queuedBytes = this.#outputBytes;
     while (this.#output.length > 0 && !socket.writableNeedDrain) {
       const first = this.#output[0]!;
@@ -391,14 +391,14 @@ export class Connection implements Peer {
     const bytes = this.#unsentBytes;
     if (bytes === 0) claim.blockedSinceMs = Number.POSITIVE_INFINITY;
     else if (sentBytes > 0 || !Number.isFinite(claim.blockedSinceMs)) claim.blockedSinceMs = performance.now();
-    this.#isBlocked = !hold.trySet(bytes);
-    if (this.#isBlocked) hold.set(bytes);
+    this.#isBlocked = !reservation.trySet(bytes);
+    if (this.#isBlocked) reservation.set(bytes);
     else if (this.#hasWork) this.#wake();
   }
 
   get #hasWork(): boolean {
     const socket = this.#socket;
-    if (this.#session.hasPending || !this.#parser.isDrained || this.#inputMemory.hold.bytes > 0) return true;
+    if (this.#session.hasPending || !this.#parser.isDrained || this.#inputMemory.reservation.bytes > 0) return true;
     return this.#isEnding || socket.readableEnded || socket.isPaused();
   }
 

@@ -1,6 +1,6 @@
 /** The subscriptions of one connection. */
 import { type Caller, toRead } from '../../../api/access.js';
-import { type Hold, OVER_BUDGET } from '../../../api/allowance.js';
+import { OVER_BUDGET, type Reservation } from '../../../api/allowance.js';
 import type { Message } from '../../../api/index.js';
 import { REDIS_PREFIX } from '../../../api/redis-keys.js';
 import {
@@ -33,7 +33,7 @@ export interface Outlet {
 /** What a connection has only while it has subscriptions. */
 interface Membership {
   readonly budget: Budget;
-  readonly memory: Hold;
+  readonly memory: Reservation;
   /** With the grants that it had at the latest subscription. */
   caller: Caller;
   stopChecking: () => void;
@@ -146,7 +146,7 @@ export class Subscriber implements Subscriptions, Member {
     const access = { caller, stopChecking: caller.keepChecking(requirements, () => this.disconnect()) };
     if (this.#membership !== null) return Object.assign(this.#membership, access);
     const budget = this.#outlet.openBudget();
-    this.#membership = { ...access, budget, memory: budget.allowance.hold('redis subscriptions'), feed: null };
+    this.#membership = { ...access, budget, memory: budget.allowance.reservation('redis subscriptions'), feed: null };
     return this.#membership;
   }
 

@@ -112,9 +112,9 @@ function directReply(call: DirectCall, result: Result<readonly KvOutcome[]>, req
   const bytes = bytesFound(result.value);
   if (result.value.length === 0) return undefined;
   if (bytes <= UNCOUNTED_BYTES) return call.reply(result.value);
-  const hold = requester.allowance.hold('redis');
-  hold.record(bytes);
-  const reply = hold.trySet(bytes) ? call.reply(result.value) : undefined;
-  if (reply === undefined) hold.set(0);
+  const reservation = requester.allowance.reservation('redis');
+  reservation.record(bytes);
+  const reply = reservation.trySet(bytes) ? call.reply(result.value) : undefined;
+  if (reply === undefined) reservation.set(0);
   return reply;
 }

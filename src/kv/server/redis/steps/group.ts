@@ -3,9 +3,9 @@
  * what they read is unchanged, and otherwise starts again. See docs/design/redis.md.
  */
 import { type Caller, toRead, toWrite } from '../../../api/access.js';
-import { type Allowance, type Hold, UNCOUNTED_BYTES } from '../../../api/allowance.js';
+import { type Allowance, type Reservation, UNCOUNTED_BYTES } from '../../../api/allowance.js';
 import { REQUEST_TIMEOUT_MS, TXN_KEYS_MAX } from '../../../api/cluster-limits.js';
-import type { ApiError, Idempotency, RequestContext, Reservation } from '../../../api/index.js';
+import type { ApiError, Idempotency, KeyReservation, RequestContext } from '../../../api/index.js';
 import type { Span } from '../../../api/tracing.js';
 import { runInTurn } from '../commands/definition.js';
 import { subjectOf } from '../keyspace/channels.js';
@@ -82,7 +82,7 @@ export class Group {
   hadSlowStep = false;
   readonly #services: GroupServices;
   readonly #requester: Requester;
-  readonly #memory: Hold;
+  readonly #memory: Reservation;
   #jobs: Job[] = [];
   #bytes = 0;
   /** The most memory that a round has needed. */
@@ -96,14 +96,14 @@ export class Group {
   #receivers: Snapshot['receivers'];
   #conflicts = 0;
   #roundMs = 0;
-  #reserved: { readonly idempotency: Idempotency; readonly reservation: Reservation } | null = null;
+  #reserved: { readonly idempotency: Idempotency; readonly reservation: KeyReservation } | null = null;
 
   /** Takes the first job, and as many others as fit. */
   constructor(services: GroupServices, jobs: Job[]) {
     this.#services = services;
     this.waiting = jobs;
     this.#requester = jobs[0]!.requester;
-    this.#memory = this.#requester.allowance.hold('redis');
+    this.#memory = this.#requester.allowance.reservation('redis');
     this.#deadlineMs = services.monotonicMs() + REQUEST_TIMEOUT_MS;
     this.#admit(TXN_KEYS_MAX);
     // Other steps reveal what they read by running on an empty snapshot, which for a script is too costly.

@@ -1,6 +1,13 @@
 /** The requests to the key-value service by which steps are read and committed. */
 
-import { type Hold, OVER_BUDGET, type Size, UNCOUNTED_BYTES, UNLIMITED, workOf } from '../../../api/allowance.js';
+import {
+  OVER_BUDGET,
+  type Reservation,
+  type Size,
+  UNCOUNTED_BYTES,
+  UNLIMITED,
+  workOf,
+} from '../../../api/allowance.js';
 import { REQUEST_TIMEOUT_MS, TXN_NARROW_KEYS_MAX, TXN_RESULT_BYTES_MAX } from '../../../api/cluster-limits.js';
 import { FINGERPRINT_BYTES } from '../../../api/format/idempotency-codec.js';
 import type {
@@ -53,12 +60,16 @@ export const bytesFound = (outcomes: readonly KvOutcome[]): number =>
   outcomes.reduce((sum, outcome) => sum + (outcome.kind === 'found' ? outcome.value.length : 0), 0);
 
 /** Returns the memory to reserve for a read. Each read of a single key is small enough to be counted afterwards. */
-export const typicalBytes = (hold: Hold, keys: number): number =>
-  keys === 0 ? 0 : (hold.recentBytes ?? (keys > 1 ? TXN_RESULT_BYTES_MAX : 0));
+export const typicalBytes = (reservation: Reservation, keys: number): number =>
+  keys === 0 ? 0 : (reservation.recentBytes ?? (keys > 1 ? TXN_RESULT_BYTES_MAX : 0));
 
-/** Resolves to null once the hold has the size, or to the reason why the request must fail. */
-export async function waitForRoom(hold: Hold, bytes: Size, { timeoutMs }: RequestContext): Promise<Failure | null> {
-  return (await hold.reserve(bytes, timeoutMs / 2)) ? null : NO_ROOM;
+/** Resolves to null once the reservation has the size, or to the reason why the request must fail. */
+export async function waitForRoom(
+  reservation: Reservation,
+  bytes: Size,
+  { timeoutMs }: RequestContext,
+): Promise<Failure | null> {
+  return (await reservation.reserve(bytes, timeoutMs / 2)) ? null : NO_ROOM;
 }
 
 export class Store {
@@ -92,11 +103,11 @@ export class Store {
 
   /** Like `read`, but returns only each key's revision, or 0 if it is absent. */
   async revisions(names: readonly Bytes[], context: RequestContext): Promise<Result<number[]>> {
-    const hold = (context.allowance ?? UNLIMITED).hold('redis');
-    const failure = await waitForRoom(hold, () => typicalBytes(hold, names.length), context);
+    const reservation = (context.allowance ?? UNLIMITED).reservation('redis');
+    const failure = await waitForRoom(reservation, () => typicalBytes(reservation, names.length), context);
     const result = failure ?? (await this.read(names, context));
     if (!result.ok) return result;
-    hold.record(bytesFound(result.value));
+    reservation.record(bytesFound(result.value));
     return ok(result.value.map((outcome) => (outcome.kind === 'found' ? outcome.revision : 0)));
   }
 
@@ -147,10 +158,10 @@ export class Store {
   ): Promise<Result<T>> {
     const work = workOf(names.length, bytes);
     if (work <= UNCOUNTED_BYTES) return write();
-    const hold = (context.allowance ?? UNLIMITED).work(`shard ${this.kv.shardOf(toBuffer(names[0]!))}`);
-    return waitForRoom(hold, work, context)
+    const reservation = (context.allowance ?? UNLIMITED).work(`shard ${this.kv.shardOf(toBuffer(names[0]!))}`);
+    return waitForRoom(reservation, work, context)
       .then((failure) => failure ?? write())
-      .finally(() => hold.set(0));
+      .finally(() => reservation.set(0));
   }
 
   #execute(request: KvRequest, context: RequestContext): Promise<Result<readonly KvOutcome[]>> {

@@ -9,7 +9,7 @@ const VALUE = Buffer.alloc(VALUE_BYTES, 'v');
 let api: ApiFixture;
 beforeEach(async () => {
   vi.useFakeTimers({ toFake: ['performance', 'setTimeout', 'clearTimeout'] });
-  // A lane has room for two uploads of `VALUE`.
+  // A category has room for two uploads of `VALUE`.
   api = await new ApiFixture({ inflightBytes: 8 * MIB }).start();
   api.auth = authByToken({ slow: { requests_per_second: 5 } });
 });
@@ -23,8 +23,8 @@ const as = (token: string) => ({ Authorization: token });
 const upload = (key: string, token = 'a', chunked = false) =>
   api.call('PUT', `/v1/kv/${key}`, { body: VALUE, chunked, headers: as(token) });
 
-async function eventually(holds: () => boolean): Promise<void> {
-  while (!holds()) await new Promise(setImmediate);
+async function eventually(reservations: () => boolean): Promise<void> {
+  while (!reservations()) await new Promise(setImmediate);
 }
 
 /** Advances the time until the response has arrived. */
@@ -45,7 +45,7 @@ async function beginUpload(bytes: number): Promise<RawSocket> {
 }
 
 describe.each([false, true])('an upload, chunked: %s,', (chunked) => {
-  async function fillLane(key: string): Promise<Promise<unknown>[]> {
+  async function fillCategory(key: string): Promise<Promise<unknown>[]> {
     api.kv.held = [];
     const held = [upload(key, 'a', chunked), upload(key, 'a', chunked)];
     await eventually(() => api.kv.held?.length === 2);
@@ -59,7 +59,7 @@ describe.each([false, true])('an upload, chunked: %s,', (chunked) => {
   }
 
   it('waits for memory, and arrives intact', async () => {
-    const held = await fillLane('k');
+    const held = await fillCategory('k');
     const waiting = upload('third', 'a', chunked);
     await eventually(() => (api.connections[2]?.bytesRead ?? 0) > 20_000);
     expect([api.kv.requests.length, pool().bytes]).toEqual([2, 4 * MIB]);
@@ -72,7 +72,7 @@ describe.each([false, true])('an upload, chunked: %s,', (chunked) => {
 
   it('gets 429 if none becomes free, while other tokens, other shards and small requests are served', async () => {
     api.kv.sharded = true;
-    const held = await fillLane('dead');
+    const held = await fillCategory('dead');
     const refused = await afterWaiting(upload('dead', 'a', chunked));
     expect([refused.status, refused.json()]).toMatchObject([429, { code: 'overloaded', retryable: true }]);
     const blocked = api.kv.held;
