@@ -15,7 +15,6 @@ const flags = readFlags(
     quick: { type: 'boolean', default: false, describe: 'small bounds only' },
     list: { type: 'boolean', default: false, describe: 'list the variants' },
     runs: { type: 'boolean', default: false, describe: 'print counterexamples' },
-    'if-present': { type: 'boolean', default: false, describe: 'succeed with a warning if spin or gcc is missing' },
     limit: { ...whole('seconds for each variant'), default: '600' },
   },
 );
@@ -53,8 +52,7 @@ function main(): number {
   const missing = missingTools();
   if (missing.length > 0) {
     console.error(`model: NOT CHECKED: ${missing.join(' and ')} missing; apt-get install -y spin gcc`);
-    console.log(`model: 0 passed, 0 failed, ${variants.length} skipped`);
-    return flags['if-present'] ? 0 : 2;
+    return 2;
   }
   return checkAll(variants, { timeMs: flags.limit * 1000, memoryMib: 1_900 }) === 0 ? 0 : 1;
 }

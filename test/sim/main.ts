@@ -1,7 +1,6 @@
 /** `npm run sim`: runs seeds and reports violations. Exits with 1 if a seed fails, and 2 on a usage error. */
-import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { readFlags, valued, whole } from '../command-line.js';
+import { commitNumber } from '../commit.js';
 import { FAULTS, type Fault } from './faults/catalog.js';
 import { type Coverage, describeCoverage } from './runner/coverage.js';
 import { runJobs } from './runner/pool.js';
@@ -15,7 +14,7 @@ const flags = readFlags(
     about: 'Simulates a cluster under faults, one run per seed, and reports the seeds that fail.',
     examples: {
       '--seed 7': 'run one seed and print its trace if it fails',
-      '--seeds 1000': 'run the regression seeds, then seeds 1 to 1000',
+      '--seeds 1000': 'run 1000 seeds that are derived from the commit',
       '--time 10m': 'run seeds for ten minutes',
       '--seed 7 --shrink': 'find the faults and duration needed to fail',
     },
@@ -23,7 +22,7 @@ const flags = readFlags(
   {
     seed: whole('run only this seed', 0),
     seeds: whole('number of seeds (default 100)'),
-    from: { ...whole('first seed', 0), default: '1' },
+    from: whole('first seed (default: derived from the commit)', 0),
     time: valued('stop starting seeds after this long (s, m, h)', duration),
     jobs: { ...whole('processes'), default: '2' },
     seconds: { ...whole('simulated seconds of faults for each seed'), default: '60' },
@@ -31,12 +30,12 @@ const flags = readFlags(
     trace: { type: 'boolean', default: false, describe: 'with --seed: print the trace even if it passes' },
     shrink: { type: 'boolean', default: false, describe: 'with --seed: minimize the faults and duration' },
     first: { type: 'boolean', default: false, describe: 'stop at the first failing seed' },
-    fresh: { type: 'boolean', default: false, describe: 'skip the regression seeds in seeds.txt' },
   },
 );
 const { seconds, only } = flags;
 
-type SeedRun = Pick<Job, 'seed' | 'seconds'>;
+const replayCommand = (seed: number): string =>
+  `npm run sim -- --seed ${seed} --seconds ${seconds}${only === undefined ? '' : ` --only ${only.join(',')}`}`;
 
 const runSeed = (seed: number, keepTrace: boolean): Promise<SimulationResult> =>
   new Simulation({ seed, seconds, keepTrace, ...(only === undefined ? {} : { only }) }).run();
@@ -53,14 +52,6 @@ function faults(text: string): Fault[] {
   const unknown = names.find((name) => !FAULTS.includes(name));
   if (unknown !== undefined) throw new Error(`unknown fault ${JSON.stringify(unknown)}; expected ${FAULTS.join(', ')}`);
   return names;
-}
-
-function regressionSeeds(): SeedRun[] {
-  const text = readFileSync(join(import.meta.dirname, 'seeds.txt'), 'utf8');
-  return [...text.matchAll(/^(\d+)(?:\/(\d+)s)? /gm)].map(([, seed, own]) => ({
-    seed: Number(seed),
-    seconds: Number(own ?? seconds),
-  }));
 }
 
 async function runOne(seed: number): Promise<number> {
@@ -97,8 +88,12 @@ async function shrinkOne(seed: number): Promise<number> {
   return 1;
 }
 
-/** Runs seeds in worker processes until `next` returns undefined. Returns the exit code. */
-async function runMany(next: () => SeedRun | undefined): Promise<number> {
+/** Runs seeds in worker processes until the count or the time limit is reached. Returns the exit code. */
+async function runMany(): Promise<number> {
+  const { from = commitNumber(), time: timeMs = Number.POSITIVE_INFINITY } = flags;
+  const count = flags.seeds ?? (flags.time === undefined ? 100 : Number.POSITIVE_INFINITY);
+  console.log(`seeds from ${from}; to replay one on this commit: ${replayCommand(from)}`);
+  let nextSeed = from;
   const started = performance.now();
   const failed: number[] = [];
   const coverage: Coverage[] = [];
@@ -106,15 +101,16 @@ async function runMany(next: () => SeedRun | undefined): Promise<number> {
   let simulatedMs = 0;
   let cpuMs = 0;
   let operations = 0;
-  const fail = ({ seed, seconds }: SeedRun, violation: string): void => {
+  const fail = ({ seed }: Job, violation: string): void => {
     failed.push(seed);
-    console.log(`seed ${seed}: ${violation.split('\n')[0]}\n  npm run sim -- --seed ${seed} --seconds ${seconds}`);
+    console.log(`seed ${seed}: ${violation.split('\n')[0]}\n  ${replayCommand(seed)}`);
   };
   await runJobs({
     workers: flags.jobs,
     next: () => {
-      const run = flags.first && failed.length > 0 ? undefined : next();
-      return run === undefined ? undefined : { ...run, only: only ?? null };
+      if (flags.first && failed.length > 0) return undefined;
+      if (nextSeed >= from + count || performance.now() - started >= timeMs) return undefined;
+      return { seed: nextSeed++, seconds, only: only ?? null };
     },
     done: ({ result, cpuMs: spentMs }, job) => {
       done++;
@@ -142,19 +138,5 @@ async function runMany(next: () => SeedRun | undefined): Promise<number> {
 if (flags.seed !== undefined) {
   process.exitCode = await (flags.shrink ? shrinkOne(flags.seed) : runOne(flags.seed));
 } else {
-  process.exitCode = await runMany(seedsToRun(flags.fresh ? [] : regressionSeeds()));
-}
-
-/** Yields the regression seeds, then the requested range until the count or time limit is reached. */
-function seedsToRun(regressions: SeedRun[]): () => SeedRun | undefined {
-  const { from, time: timeMs = Number.POSITIVE_INFINITY } = flags;
-  const deadline = performance.now() + timeMs;
-  const count = flags.seeds ?? (flags.time === undefined ? 100 : Number.POSITIVE_INFINITY);
-  const covered = new Set(regressions.filter((run) => run.seconds === seconds).map(({ seed }) => seed));
-  let at = from;
-  return () => {
-    if (regressions.length > 0) return regressions.shift();
-    while (covered.has(at)) at++;
-    return at < from + count && performance.now() < deadline ? { seed: at++, seconds } : undefined;
-  };
+  process.exitCode = await runMany();
 }
