@@ -299,8 +299,8 @@ export interface StateEngines {
 
 // ---- State machine
 
-/** Keeps rows in memory, and up to date, until it is released. It can be used again afterwards. */
-export interface RowHold {
+/** A set of pinned rows, which stay in memory and up to date until `release`. The set can then be used again. */
+export interface RowPins {
   /** Returns null if all rows are in memory, or else their load, which rejects if the engine is unreadable. */
   add(keys: readonly Uint8Array[]): Promise<void> | null;
   /**
@@ -318,14 +318,14 @@ export interface RowLoader {
   /** True if the row is in the cache. Any other access may evict it. */
   isCached(key: Uint8Array): boolean;
   /**
-   * Returns true if all rows are in the cache, and then keeps them readable until `unpin`. Cheaper than a hold, but
+   * Returns true if all rows are in the cache, and then keeps them readable until `unpin`. Cheaper than `RowPins`, but
    * only for synchronous work: nothing can be added to the cache meanwhile.
    */
   pin(keys: readonly Uint8Array[]): boolean;
   unpin(): void;
   /** Starts loading a row into the cache. Best effort. */
   prefetch(key: Uint8Array): void;
-  hold(): RowHold;
+  newPins(): RowPins;
   /** Tells which rows may be so large that only a few should be loaded at once. By default, none is. */
   expectLarge(isLarge: (key: Uint8Array) => boolean): void;
 }
@@ -334,11 +334,11 @@ export interface RowLoader {
 export interface StateRows {
   /** Absent if all rows are in memory. */
   readonly loader?: RowLoader;
-  /** Blocks on the disk unless the row is cached or held. */
+  /** Blocks on the disk unless the row is cached or pinned. */
   get(key: Uint8Array): Buffer | undefined;
   /**
    * Like `get`, but does not populate the cache. Use it for scans.
-   * @param readAhead Further rows to load if this one aborts a `RowHold.attempt`.
+   * @param readAhead Further rows to load if this one aborts a `RowPins.attempt`.
    */
   peek(key: Uint8Array, readAhead?: () => Uint8Array[]): Buffer | undefined;
   put(key: Uint8Array, value: Uint8Array): void;

@@ -49,7 +49,7 @@ export class KeyServices {
       load: this.meter,
       clock,
       lockQueues: context.lockQueues,
-      writeHolds: context.writeHolds,
+      writeBarriers: context.writeBarriers,
       coordinate: (home, txn, waiter) => this.transactions.coordinator.execute(home, txn, waiter),
     });
     this.cacheReads = executor.cacheReads;

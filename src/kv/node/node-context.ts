@@ -34,7 +34,7 @@ import { NodeLiveness } from '../cluster/peers/node-liveness.js';
 import { LockQueues } from '../cluster/replica/lock-queue.js';
 import { ShardClient } from '../cluster/replica/shard-client.js';
 import { filterBytesOf, kvMachineOf, shardReplicas } from '../cluster/replica/state-access.js';
-import { WriteHolds } from '../cluster/replica/write-holds.js';
+import { WriteBarriers } from '../cluster/replica/write-barriers.js';
 import { Rpc } from '../cluster/rpc/rpc.js';
 import { RateController } from '../cluster/throttle/rate-controller.js';
 import { Throttle } from '../cluster/throttle/throttle.js';
@@ -69,7 +69,7 @@ export interface NodeContext {
   readonly controller: ControllerClient;
   readonly shardClient: ShardClient;
   readonly lockQueues: LockQueues;
-  readonly writeHolds: WriteHolds;
+  readonly writeBarriers: WriteBarriers;
   readonly throttle: Throttle;
   readonly rateController: RateController;
   readonly isDown: (node: NodeId) => boolean;
@@ -222,7 +222,7 @@ export async function openNodeContext(
     controller,
     shardClient: new ShardClient({ clock, rpc, leaders, maps }),
     lockQueues: new LockQueues(clock),
-    writeHolds: new WriteHolds(clock),
+    writeBarriers: new WriteBarriers(clock),
     throttle,
     rateController,
     isDown: (node) => liveness.isDown(node),

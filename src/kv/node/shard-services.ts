@@ -74,7 +74,7 @@ export class ShardServices {
     rpc.serve(shardMethods.slotCommand, ({ shard, command }) => shards.slotCommand(shard, command));
     rpc.serve(shardMethods.copy, (request) => source.copy(request));
     rpc.serve(shardMethods.cutOver, (request) =>
-      context.writeHolds.beforeCutover().then(() => source.cutOver(request)),
+      context.writeBarriers.beforeCutover().then(() => source.cutOver(request)),
     );
     rpc.serve(shardMethods.page, pageImporter({ ...context, shards, onSlotsChanged }));
     serveShardQueries(rpc, shards);

@@ -294,7 +294,7 @@ export class RaftCore {
       if (write.snapshot !== 0) log.snapshotPersisted(write.snapshot);
       log.stableTo(write.last);
       if (write.ownVote !== 0) ownVotePersisted(core, write.ownVote);
-      if (write.held !== null) core.outbox.sendAll(write.held);
+      if (write.deferred !== null) core.outbox.sendAll(write.deferred);
     }
     ownLogPersisted(core);
   }
@@ -365,7 +365,7 @@ export class RaftCore {
       // This Ready writes nothing, but its messages may acknowledge entries or repeat a vote that an earlier Ready is
       // still writing. They wait for those writes.
       if (core.writes.idle) outbox.sendAll(afterAppend);
-      else core.writes.hold(afterAppend);
+      else core.writes.defer(afterAppend);
     }
     const reads = core.reads.length === 0 ? NO_READS : core.reads;
     if (reads.length > 0) core.reads = [];

@@ -16,7 +16,7 @@ interface PendingWrite {
   /** Index of the snapshot that this write installs, or 0. */
   readonly snapshot: number;
   /** Messages to send once this write is durable. */
-  held: Message[] | null;
+  deferred: Message[] | null;
 }
 
 export class WriteQueue {
@@ -30,24 +30,24 @@ export class WriteQueue {
   /** Returns the write's sequence number. */
   push(last: number, ownVote: Term | 0, snapshot: number): number {
     const seq = ++this.#seq;
-    this.#writes.push({ seq, last, ownVote, snapshot, held: null });
+    this.#writes.push({ seq, last, ownVote, snapshot, deferred: null });
     return seq;
   }
 
   /**
-   * Holds messages until all queued writes are durable. The queue must not be idle. Duplicates are coalesced, because a
-   * full disk can block a write for days while the leader keeps probing.
+   * Defers messages until all queued writes are durable. The queue must not be idle. Duplicates are coalesced, because
+   * a full disk can block a write for days while the leader keeps probing.
    */
-  hold(messages: readonly Message[]): void {
+  defer(messages: readonly Message[]): void {
     const newest = this.#writes.at(-1);
-    if (newest === undefined) throw new Error('invariant: messages are held, but no write is pending');
-    newest.held ??= [];
-    const held = newest.held;
+    if (newest === undefined) throw new Error('invariant: messages are deferred, but no write is pending');
+    newest.deferred ??= [];
+    const deferred = newest.deferred;
     for (const message of messages) {
       const { type, to, term, index } = message;
-      const at = held.findIndex((earlier) => earlier.type === type && earlier.to === to && earlier.term === term);
-      if (at < 0) held.push(message);
-      else if (type === MessageType.AppendResponse && index > held[at]!.index) held[at] = message;
+      const at = deferred.findIndex((earlier) => earlier.type === type && earlier.to === to && earlier.term === term);
+      if (at < 0) deferred.push(message);
+      else if (type === MessageType.AppendResponse && index > deferred[at]!.index) deferred[at] = message;
     }
   }
 

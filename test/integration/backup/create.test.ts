@@ -48,8 +48,8 @@ function gateRequests(matches: (method: object, request: Request) => boolean): G
   return gate;
 }
 
-const gateHold = (id: number): Gate =>
-  gateRequests((method, { shard }) => method === backupMethods.hold && shard === id);
+const gatePause = (id: number): Gate =>
+  gateRequests((method, { shard }) => method === backupMethods.pause && shard === id);
 /** A request carries its command either encoded or as an object. */
 const gateCommand = (kind: KvCommand['kind']): Gate =>
   gateRequests((_, request) => {
@@ -86,9 +86,9 @@ async function setUp(shards = 2) {
 }
 
 describe('the cut', () => {
-  it('pauses writes, but not reads, until every shard is held', async () => {
+  it('pauses writes, but not reads, until every shard is paused', async () => {
     const { cluster, x, y, start, values, reach } = await setUp();
-    const gate = gateHold(2);
+    const gate = gatePause(2);
     const backup = start();
     await reach(gate);
     const writes = cluster.send('n3', put(x, '1')).then(() => cluster.send('n3', put(y, '1')));
@@ -101,7 +101,7 @@ describe('the cut', () => {
 
   it('is taken again if one pause ends before another begins', { tags: 'slow' }, async () => {
     const { x, y, start, values, reach, putMs } = await setUp();
-    const gate = gateHold(2);
+    const gate = gatePause(2);
     const backup = start({ maxPauseMs: 200 });
     await reach(gate);
     expect(await putMs(x, '1')).toBeLessThan(250);
@@ -112,7 +112,7 @@ describe('the cut', () => {
 
   it('is not confirmed by a deposed leader that has not noticed', { tags: 'slow' }, async () => {
     const { cluster, x, y, start, values, reach, putMs } = await setUp();
-    const gate = gateHold(2);
+    const gate = gatePause(2);
     const backup = start({ maxPauseMs: 2_000 });
     await reach(gate);
     const deposed = cluster.replica('n1', 1);
@@ -127,7 +127,7 @@ describe('the cut', () => {
     expect(await values(backup)).toEqual(['1', '1']);
   });
 
-  it('ignores a hold that is repeated later, whose pause ends by itself', { tags: 'slow' }, async () => {
+  it('ignores a pause request that is repeated later, whose pause ends by itself', { tags: 'slow' }, async () => {
     const { cluster, x, start, values, reach, putMs } = await setUp();
     let repeat = async (): Promise<unknown> => null;
     onTestFinished(
@@ -137,7 +137,7 @@ describe('the cut', () => {
         (request) =>
           function (this: Rpc, ...args) {
             const call = () => request.apply(this, args) as never;
-            if (args[1] === (backupMethods.hold as object) && args[0] === 'n1') repeat = call;
+            if (args[1] === (backupMethods.pause as object) && args[0] === 'n1') repeat = call;
             return call();
           },
       ),
@@ -165,10 +165,10 @@ describe('the cut', () => {
 
   it('names an unavailable shard, and does not pause the others', { tags: 'slow' }, async () => {
     const { cluster, start } = await setUp();
-    const holds = gateHold(1);
+    const pauses = gatePause(1);
     for (const id of ['n1', 'n2', 'n3']) void cluster.replica(id, 2).stop();
     await expect(cluster.settle(start())).rejects.toThrow(/cannot start the backup: shard s2 did not respond/);
-    expect(holds.arrivals).toBe(0);
+    expect(pauses.arrivals).toBe(0);
   });
 
   it('needs neither the controller nor a log entry', { tags: 'slow' }, async () => {
@@ -213,18 +213,18 @@ describe('transactions', () => {
   });
 
   it.each([100, 2_000])(
-    'keeps a transaction whole if its home is held %i ms after its participant',
+    'keeps a transaction whole if its home is paused %i ms after its participant',
     { tags: 'slow' },
     async (lateMs) => {
       const { cluster, x, y, start, values, reach } = await setUp();
       const finish = gateCommand('txn_finish');
       await run(cluster, transfer(x, y));
-      const hold = gateHold(1);
+      const pause = gatePause(1);
       const backup = start();
-      await reach(hold);
+      await reach(pause);
       finish.open();
       await cluster.scheduler.runFor(lateMs);
-      hold.open();
+      pause.open();
       expect(await values(backup)).toEqual(['-1', '1']);
     },
   );
@@ -243,15 +243,15 @@ describe('resharding', () => {
 
   it('does not take a frozen slot that a shard missing from its map serves', { tags: 'slow' }, async () => {
     const { cluster, start, reach, putMs } = await setUp();
-    const holds = gateRequests((method) => method === backupMethods.hold);
+    const pauses = gateRequests((method) => method === backupMethods.pause);
     const backup = start();
-    await reach(holds);
+    await reach(pauses);
     const release = gateCommand('release');
     unwrap(await cluster.settle(cluster.node('n1').admin.reshard({ shards: 3, dry_run: false }, TIMEOUT_MS)));
     await reach(release);
     const moved = keyOn(cluster, 3, 'c');
     await putMs(moved, '1');
-    holds.open();
+    pauses.open();
     expect((await cluster.settle(backup)).records.has(moved)).toBe(true);
   });
 

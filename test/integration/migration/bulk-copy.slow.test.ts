@@ -94,7 +94,7 @@ describe('writers of 32 KiB values with a round trip of 20 ms', () => {
 
   it('are slowed if they outrun the copy', async () => {
     const request = { ...MOVE, max_pause_ms: 80 };
-    const held = vi.spyOn(WriteBrake.prototype, 'hold');
+    const held = vi.spyOn(WriteBrake.prototype, 'delay');
     const cluster = await underWriters(keysWith('{b}', 60), 40, ({ nodes }) => nodes[0]!.admin.move(request, 5_000));
     expect(held).toHaveBeenCalled();
     expect((await statusOf(cluster)).moves[0]!.pause_ms).toBeLessThan(160);

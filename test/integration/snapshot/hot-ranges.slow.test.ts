@@ -7,7 +7,7 @@ import { beforeConfirm, keepRunning, list, sleep } from './helpers.js';
 const times = <T>(length: number, make: (i: number) => T): T[] => Array.from({ length }, (_, i) => make(i));
 const sum = (items: readonly { value?: string | undefined }[]) =>
   items.reduce((all, { value }) => all + Number(value ?? 0), 0);
-const heldReads = (cluster: SimCluster, kind: 'list' | 'txn') => cluster.node('n1').snapshots.reads[kind].held;
+const barrierReads = (cluster: SimCluster, kind: 'list' | 'txn') => cluster.node('n1').snapshots.reads[kind].held;
 
 async function setUp(): Promise<SimCluster> {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 3 });
@@ -42,14 +42,14 @@ it('serves overlapping readers and single writes, and does not delay other keys'
   const readers = keepRunning(cluster, times(3, () => auditors(cluster, keys)).flat());
   await cluster.scheduler.runFor(2_000);
   const [read, written, other] = [await readers(), await writers(), await others()];
-  expect(Math.min(heldReads(cluster, 'list'), heldReads(cluster, 'txn'))).toBeGreaterThan(0);
-  // A held read takes at least four rounds of about 45 ms.
+  expect(Math.min(barrierReads(cluster, 'list'), barrierReads(cluster, 'txn'))).toBeGreaterThan(0);
+  // A read with a write barrier takes at least four rounds of about 45 ms.
   expect(Math.min(read.fewest, written.fewest)).toBeGreaterThan(5);
   expect(Math.max(read.slowestMs, written.slowestMs)).toBeLessThan(1_000);
   expect(other.slowestMs).toBeLessThan(40);
 });
 
-// With a home outside the range, only the prepares of a transaction touch it. Holding those would deadlock.
+// With a home outside the range, only the prepares of a transaction touch it. Delaying those would deadlock.
 it.each(['inside', 'outside'])('does not deadlock with transactions whose home key is %s the range', async (where) => {
   const cluster = await setUp();
   const accounts = times(8, (i) => keyOn(cluster, 2 + (i % 2), `k/${i}`));
@@ -61,7 +61,7 @@ it.each(['inside', 'outside'])('does not deadlock with transactions whose home k
   const [writers, readers] = [keepRunning(cluster, transfers), keepRunning(cluster, auditors(cluster, accounts))];
   await cluster.scheduler.runFor(3_000);
   const [read, written] = [await readers(), await writers()];
-  expect(heldReads(cluster, 'list')).toBeGreaterThan(0);
+  expect(barrierReads(cluster, 'list')).toBeGreaterThan(0);
   // A deadlock would last until a wait for a lock times out, after 500 ms.
   expect(Math.max(read.slowestMs, written.slowestMs)).toBeLessThan(500);
 });
@@ -79,7 +79,7 @@ it('reads whole pages of accounts for which many transactions queue', async () =
   expect((await writers()).fewest).toBeGreaterThan(2);
 });
 
-it('reads a range whose keys expire all the time, and holds no writes for that', async () => {
+it('reads a range whose keys expire all the time, and delays no writes for that', async () => {
   const cluster = await setUp();
   await cluster.settle(Promise.all(times(900, (i) => cluster.send('n1', put(`k/${i}`, '0', { ttlMs: 500 + 2 * i })))));
   const writers = keepRunning(
@@ -97,7 +97,7 @@ it('reads a range whose keys expire all the time, and holds no writes for that',
   expect((await readers()).slowestMs).toBeLessThan(600);
   expect((await writers()).slowestMs).toBeLessThan(50);
   expect(cluster.node('n1').snapshots.conflicts.expired).toBeGreaterThan(0);
-  expect([heldReads(cluster, 'list'), heldReads(cluster, 'txn')]).toEqual([0, 0]);
+  expect([barrierReads(cluster, 'list'), barrierReads(cluster, 'txn')]).toEqual([0, 0]);
 });
 
 it('lists all keys under writes during a reshard', async () => {
@@ -120,7 +120,7 @@ it('lists all keys under writes during a reshard', async () => {
   expect((await writers()).slowestMs).toBeLessThan(1_000);
 });
 
-it('lets writes continue when a reader that holds them stalls', async () => {
+it('lets writes continue when a reader that delays them stalls', async () => {
   const cluster = await setUp();
   const writers = keepRunning(
     cluster,
@@ -128,7 +128,7 @@ it('lets writes continue when a reader that holds them stalls', async () => {
   );
   let hasStalled = false;
   beforeConfirm(async () => {
-    if (hasStalled || cluster.nodes.every(({ snapshots }) => snapshots.options.writeHolds.isIdle)) return;
+    if (hasStalled || cluster.nodes.every(({ snapshots }) => snapshots.options.writeBarriers.isIdle)) return;
     hasStalled = true;
     await sleep(cluster, 3_000);
   }, 100);

@@ -442,7 +442,7 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'apply-blocks-on-disk',
     property: 'applying an entry never blocks on the disk',
     file: 'src/kv/storage/store/entry-loader.ts',
-    find: 'this.#hold.add(keys)',
+    find: 'this.#pins.add(keys)',
     replace: 'null',
     caughtBy: 'blocking read',
     seed: 1,

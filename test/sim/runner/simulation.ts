@@ -18,7 +18,7 @@ import { SimNode } from '../cluster/sim-node.js';
 import { withSpies } from '../common/spy.js';
 import { CHECKOUT, Trace } from '../common/trace.js';
 import { runDisaster } from '../disaster/disaster.js';
-import { lateHolds } from '../faults/admin/late-holds.js';
+import { latePauses } from '../faults/admin/late-pauses.js';
 import { isFinalized, prepareRollingUpgrade } from '../faults/admin/rolling-upgrade.js';
 import { drawFaults, type Fault } from '../faults/catalog.js';
 import { takeOverAddress } from '../faults/client/address-takeover.js';
@@ -171,9 +171,9 @@ export class Simulation {
     const batches = new SmallBatches(this.#random.fork('small batches'));
     const play = (): Promise<void> => this.#invariants.during(() => this.#play(http, workload));
     const forks = missedForks(this.#random.fork('missed forks'));
-    const holds = lateHolds(nodes, this.#random.fork('late holds'));
+    const pauses = latePauses(nodes, this.#random.fork('late holds'));
     const leaseEnds = lateLeaseEnds(nodes, this.#random.fork('late lease ends'));
-    await this.#guarded(() => batches.during(() => lists.during(() => withSpies(play, [forks, holds, leaseEnds]))));
+    await this.#guarded(() => batches.during(() => lists.during(() => withSpies(play, [forks, pauses, leaseEnds]))));
     if (this.#violation === null) {
       // A failed run has calls in flight, which closing would reject after the trace has ended.
       workload.close();

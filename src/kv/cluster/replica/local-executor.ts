@@ -31,7 +31,7 @@ import type { LockQueues } from './lock-queue.js';
 import { awaitUnlock } from './locked-reads.js';
 import { hasReached } from './session-position.js';
 import { kvMachineOf, readStateSync } from './state-access.js';
-import type { WriteHolds } from './write-holds.js';
+import type { WriteBarriers } from './write-barriers.js';
 
 /** Bounds the retries that pile up behind a stalled disk. */
 const LOADING_READS_MAX = 65_536;
@@ -64,7 +64,7 @@ export interface LocalExecutorOptions {
   readonly load: RequestCounter;
   readonly clock: Clock;
   readonly lockQueues: LockQueues;
-  readonly writeHolds: WriteHolds;
+  readonly writeBarriers: WriteBarriers;
   /** Runs a transaction on a ready leader that serves its anchor key. */
   readonly coordinate: (home: Replica, txn: TxnPart, waiter: KeyWriteWaiter) => void;
 }
@@ -113,9 +113,9 @@ export class LocalExecutor {
    * @param buffer whether `command` may be modified and kept in the log ('owned') or must be copied first ('shared')
    */
   write(replica: Replica, slot: number, command: Buffer, buffer: 'owned' | 'shared', waiter: KeyWriteWaiter): void {
-    const { writeHolds } = this.#options;
-    if (writeHolds.isIdle || !replica.isLeader) return this.#write(replica, slot, command, buffer, waiter);
-    writeHolds.pass(command, (isFresh, release) => {
+    const { writeBarriers } = this.#options;
+    if (writeBarriers.isIdle || !replica.isLeader) return this.#write(replica, slot, command, buffer, waiter);
+    writeBarriers.pass(command, (isFresh, release) => {
       const target = release === null ? waiter : afterResult(waiter, release);
       if (isFresh && !replica.stopped) this.#write(replica, slot, command, buffer, target);
       else target.rejected('not_leader');
@@ -134,7 +134,7 @@ export class LocalExecutor {
     const queue = this.#options.lockQueues.of(replica);
     const delayMs = queue.brake.delayOf(slot);
     if (delayMs > 0) {
-      return queue.brake.hold(delayMs, (isFresh) =>
+      return queue.brake.delay(delayMs, (isFresh) =>
         isFresh && !replica.stopped
           ? this.#write(replica, slot, command, buffer, waiter)
           : waiter.rejected('not_leader'),

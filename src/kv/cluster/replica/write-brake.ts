@@ -1,5 +1,5 @@
 /**
- * Slows the writes to slots whose copy cannot keep up with them, by holding them on the leader and releasing them
+ * Slows the writes to slots whose copy cannot keep up with them, by queueing them on the leader and releasing them
  * together. A client that waits for its responses then writes once per interval. No write is rejected.
  */
 import type { Clock, Timer } from '../../../raft/index.js';
@@ -9,7 +9,7 @@ import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
 /** A limit ends unless it is renewed, because the move's driver may be gone. */
 const LEASE_MS = 3_000;
 /** This many writes are released early. */
-const MAX_HELD = 4_096;
+const MAX_DELAYED = 4_096;
 
 interface Limit {
   readonly slots: SlotRanges;
@@ -21,8 +21,8 @@ export class WriteBrake {
   readonly #clock: Clock;
   readonly #limits = new Map<MoveId, Limit>();
   /** One queue for all limits keeps the writes in order. */
-  readonly #held: ((isFresh: boolean) => void)[] = [];
-  #heldSinceWallMs = 0;
+  readonly #delayed: ((isFresh: boolean) => void)[] = [];
+  #delayedSinceWallMs = 0;
   #timer: Timer | null = null;
   #isReleasing = false;
 
@@ -48,19 +48,19 @@ export class WriteBrake {
   }
 
   /** Calls `resume` once. `isFresh` is false if the host was suspended for so long that the write must be dropped. */
-  hold(delayMs: number, resume: (isFresh: boolean) => void): void {
-    if (this.#held.push(resume) === 1) {
-      this.#heldSinceWallMs = this.#clock.wallMs();
+  delay(delayMs: number, resume: (isFresh: boolean) => void): void {
+    if (this.#delayed.push(resume) === 1) {
+      this.#delayedSinceWallMs = this.#clock.wallMs();
       this.#timer = this.#clock.after(delayMs, () => this.#release());
     }
-    if (this.#held.length >= MAX_HELD) this.#release();
+    if (this.#delayed.length >= MAX_DELAYED) this.#release();
   }
 
   #release(): void {
     this.#timer?.cancel();
-    const isFresh = this.#clock.wallMs() - this.#heldSinceWallMs <= MAX_REQUEST_AGE_MS;
+    const isFresh = this.#clock.wallMs() - this.#delayedSinceWallMs <= MAX_REQUEST_AGE_MS;
     this.#isReleasing = true;
-    for (const resume of this.#held.splice(0)) resume(isFresh);
+    for (const resume of this.#delayed.splice(0)) resume(isFresh);
     this.#isReleasing = false;
   }
 }

@@ -1,7 +1,7 @@
-/** The RPC methods that confirm a snapshot read and hold writes for it. Property names are part of the peer protocol. */
+/** The RPC methods that confirm snapshot reads and set write barriers. Property names are part of the peer protocol. */
 import * as z from 'zod';
 import { slots } from '../../cluster/replica/shard-methods.js';
-import { HOLD_SCOPES, type KeyMatcher } from '../../cluster/replica/write-holds.js';
+import { BARRIER_SCOPES, type KeyMatcher } from '../../cluster/replica/write-barriers.js';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
 
 /** A range or a set of keys, in the form of `LockKey.name`. Such strings sort like the keys. */
@@ -34,11 +34,11 @@ export const snapshotMethods = {
     verdict.nullable(),
   ),
   /** Responds once the writes that were in flight have ended, or after `drainMs`. */
-  hold: method(
+  setBarrier: method(
     'hold',
     {
       reader: z.string(),
-      scope: z.enum(HOLD_SCOPES),
+      scope: z.enum(BARRIER_SCOPES),
       selection,
       shards: z.array(z.number()),
       drainMs: z.number(),

@@ -5,22 +5,22 @@
  */
 import type { GroupId, NodeId } from '../../../raft/index.js';
 import type { SlotRanges } from '../../../shardctrl/index.js';
-import type { HoldScope } from '../../cluster/replica/write-holds.js';
+import type { BarrierScope } from '../../cluster/replica/write-barriers.js';
 import type { Deadline } from '../../cluster/rpc/deadline.js';
 import type { Retry } from '../../cluster/rpc/retry.js';
 import { type Conflict, type Selection, snapshotMethods, type Verdict } from './snapshot-methods.js';
 import type { SnapshotService } from './snapshot-service.js';
 
-/** A read holds writes after this many failed rounds. The first may only have found a follower behind. */
-const ROUNDS_BEFORE_HOLD = 3;
+/** A read sets a write barrier after this many failed rounds. The first may only have found a follower behind. */
+const ROUNDS_BEFORE_BARRIER = 3;
 /** Or after this long. Slow rounds are unlikely to get through by chance, and would use up the read's time. */
-const MS_BEFORE_HOLD = 150;
-/** A hold normally ends with its read. It lasts for this many rounds like the last one at most, within these bounds. */
-const HOLD = { rounds: 3, minMs: 100, maxMs: 2_000 } as const;
+const MS_BEFORE_BARRIER = 150;
+/** A barrier ends with its read, or after `rounds` times the duration of the last round, within these bounds. */
+const BARRIER = { rounds: 3, minMs: 100, maxMs: 2_000 } as const;
 /** Contended transactions can wait for their locks for about this long. */
 const TXN_DRAIN_MS = 2_000;
 const RESPONSE_MS = 250;
-/** A hold on the keys of the read cannot prevent these: other writes fill the record of changes, and slots move. */
+/** A barrier on the keys of the read cannot prevent these: other writes fill the record of changes, and slots move. */
 const SHARD_CONFLICTS: readonly Conflict[] = ['forgotten', 'moved'];
 
 /** Where and when a shard was read. */
@@ -38,11 +38,11 @@ export class SnapshotRead {
   readonly #deadline: Deadline;
   readonly #retry: Retry;
   #failedRounds = 0;
-  #heldRounds = 0;
+  #barrierRounds = 0;
   #shardConflicts = 0;
   readonly #startMs: number;
   #roundStartMs: number;
-  #held: { readonly reader: string; readonly nodes: readonly NodeId[] } | null = null;
+  #barrier: { readonly reader: string; readonly nodes: readonly NodeId[] } | null = null;
 
   constructor(service: SnapshotService, deadline: Deadline, retry: Retry) {
     this.#service = service;
@@ -57,10 +57,10 @@ export class SnapshotRead {
     return this.#failedRounds === 0 && this.#retry.attempt === 1;
   }
 
-  /** True if a further conflict leads to a hold. */
+  /** True if a further conflict leads to a barrier. */
   get willHold(): boolean {
     const elapsedMs = this.#service.options.clock.monotonicMs() - this.#startMs;
-    return this.#failedRounds + 1 >= ROUNDS_BEFORE_HOLD || elapsedMs >= MS_BEFORE_HOLD;
+    return this.#failedRounds + 1 >= ROUNDS_BEFORE_BARRIER || elapsedMs >= MS_BEFORE_BARRIER;
   }
 
   /** Returns each replica's verdict, or null if it gave none. Without conflicts, all samples were true at the call. */
@@ -74,7 +74,7 @@ export class SnapshotRead {
     );
   }
 
-  /** Holds the writes to `selection` if too many rounds have failed. Resolves to false if there is no time left. */
+  /** Delays the writes to `selection` if too many rounds have failed. Resolves to false if there is no time left. */
   async prepareRetry(conflicts: readonly Conflict[], selection: Selection, shards: GroupId[]): Promise<boolean> {
     const { clock, maps } = this.#service.options;
     for (const conflict of new Set(conflicts)) this.#service.conflicts[conflict]++;
@@ -84,19 +84,19 @@ export class SnapshotRead {
     // An expiry costs just one more round.
     const hasOnlyExpired = conflicts.length > 0 && conflicts.every((conflict) => conflict === 'expired');
     if (willHold && !hasOnlyExpired && !this.#deadline.isExpired()) {
-      const neededMs = Math.max(HOLD.minMs, HOLD.rounds * (clock.monotonicMs() - this.#roundStartMs));
-      const durationMs = Math.min(HOLD.maxMs, neededMs * (1 + this.#heldRounds++ / 2));
+      const neededMs = Math.max(BARRIER.minMs, BARRIER.rounds * (clock.monotonicMs() - this.#roundStartMs));
+      const durationMs = Math.min(BARRIER.maxMs, neededMs * (1 + this.#barrierRounds++ / 2));
       const roundMs = durationMs / 2;
       // Any shard can be the home of a transaction on these keys. Single writes go on while the transactions drain.
       const homes = maps.map?.shards.map(({ id }) => id) ?? [];
-      await this.#hold('transactions', selection, homes, {
+      await this.#setBarrier('transactions', selection, homes, {
         drainMs: TXN_DRAIN_MS,
         durationMs: TXN_DRAIN_MS + durationMs,
         roundMs,
       });
       // A read that is still waiting for locks would keep single writes waiting for as long.
       if (conflicts.some((conflict) => conflict !== 'locked'))
-        await this.#hold(this.#holdsShards ? 'shards' : 'writes', selection, shards, {
+        await this.#setBarrier(this.#needsShardBarrier ? 'shards' : 'writes', selection, shards, {
           drainMs: roundMs,
           durationMs,
           roundMs,
@@ -106,14 +106,15 @@ export class SnapshotRead {
     return !this.#deadline.isExpired();
   }
 
-  get #holdsShards(): boolean {
-    return this.#shardConflicts >= ROUNDS_BEFORE_HOLD;
+  get #needsShardBarrier(): boolean {
+    return this.#shardConflicts >= ROUNDS_BEFORE_BARRIER;
   }
 
   /** Waits for a shard that was unavailable. Resolves to false if there is no time left. */
   async awaitShards(): Promise<boolean> {
-    // Writers should not wait for that shard too. But a cutover in progress is worth waiting for, while the next is held.
-    if (!this.#holdsShards) this.release();
+    // Writers should not have to wait for the unavailable shard too. A barrier on whole shards stays: the cutover in
+    // progress will end soon, and the barrier keeps the next one from starting.
+    if (!this.#needsShardBarrier) this.release();
     const hasTime = await this.#retry.again();
     this.#roundStartMs = this.#service.options.clock.monotonicMs();
     return hasTime;
@@ -121,39 +122,40 @@ export class SnapshotRead {
 
   /** Counts a successful read. */
   count(kind: keyof SnapshotService['reads']): void {
-    this.#service.reads[kind][this.#failedRounds === 0 ? 'direct' : this.#heldRounds === 0 ? 'repeated' : 'held']++;
+    this.#service.reads[kind][this.#failedRounds === 0 ? 'direct' : this.#barrierRounds === 0 ? 'repeated' : 'held']++;
   }
 
   /** Must be called when the read ends. */
   release(): void {
-    if (this.#held === null) return;
-    const { reader, nodes } = this.#held;
-    this.#held = null;
+    if (this.#barrier === null) return;
+    const { reader, nodes } = this.#barrier;
+    this.#barrier = null;
     const { rpc } = this.#service.options;
-    for (const node of nodes) void rpc.request(node, snapshotMethods.release, { kind: 'release', reader }, HOLD.maxMs);
+    for (const node of nodes)
+      void rpc.request(node, snapshotMethods.release, { kind: 'release', reader }, BARRIER.maxMs);
   }
 
-  /** Sends a hold to every node that may lead a shard, but waits only for the known leaders of `shards`. */
-  async #hold(
-    scope: HoldScope,
+  /** Sends a barrier to every node that may lead a shard, but waits only for the known leaders of `shards`. */
+  async #setBarrier(
+    scope: BarrierScope,
     selection: Selection,
     shards: GroupId[],
     times: Record<'drainMs' | 'durationMs' | 'roundMs', number>,
   ) {
     const { self, rpc, maps, leaders } = this.#service.options;
-    this.#held ??= {
+    this.#barrier ??= {
       reader: this.#service.nextReader(),
       nodes: [
         ...new Set([self, ...leaders.reachable(maps.map?.shards.flatMap(({ id }) => maps.replicasOf(id)) ?? [])]),
       ],
     };
-    const request = { kind: 'hold', reader: this.#held.reader, scope, selection, shards, ...times } as const;
+    const request = { kind: 'hold', reader: this.#barrier.reader, scope, selection, shards, ...times } as const;
     const awaited = new Set(shards.map((shard) => leaders.leaderOf(shard)));
     await Promise.all(
-      this.#held.nodes.map((node) => {
+      this.#barrier.nodes.map((node) => {
         const response = rpc.request(
           node,
-          snapshotMethods.hold,
+          snapshotMethods.setBarrier,
           request,
           this.#deadline.limit(times.drainMs + RESPONSE_MS),
         );

@@ -1,10 +1,10 @@
-/** A node's part in snapshot reads: it confirms what was read from its replicas, and holds writes on its leaders. */
+/** A node's part in snapshot reads: it confirms what was read from its replicas, and delays writes on its leaders. */
 import type { Clock, NodeId, Replica, ReplicaHost, Timer } from '../../../raft/index.js';
 import type { ClusterClock } from '../../cluster/map/cluster-clock.js';
 import type { LeaderCache } from '../../cluster/map/leader-cache.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';
-import type { KeyMatcher, WriteHolds } from '../../cluster/replica/write-holds.js';
+import type { KeyMatcher, WriteBarriers } from '../../cluster/replica/write-barriers.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
 import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';
@@ -28,7 +28,7 @@ export interface SnapshotOptions {
   readonly rpc: Rpc;
   readonly maps: ShardMapCache;
   readonly leaders: LeaderCache;
-  readonly writeHolds: WriteHolds;
+  readonly writeBarriers: WriteBarriers;
 }
 
 type Request<Name extends keyof typeof snapshotMethods> = RequestOf<(typeof snapshotMethods)[Name]>;
@@ -54,14 +54,14 @@ export class SnapshotService {
 
   /** @param transactionsEnded waits for the transactions on matching keys that this node is coordinating now */
   constructor(options: SnapshotOptions, transactionsEnded: (matches: KeyMatcher) => Promise<unknown>) {
-    const { rpc, writeHolds } = options;
+    const { rpc, writeBarriers } = options;
     this.options = options;
     this.#transactionsEnded = transactionsEnded;
     rpc.serve(snapshotMethods.confirm, (request) => this.#confirm(request));
-    rpc.serve(snapshotMethods.hold, (request) => this.#hold(request));
+    rpc.serve(snapshotMethods.setBarrier, (request) => this.#setBarrier(request));
     rpc.serve(snapshotMethods.reserve, (request) => this.#reserve(request));
     rpc.serve(snapshotMethods.release, ({ reader }) => {
-      writeHolds.release(reader);
+      writeBarriers.release(reader);
       return null;
     });
   }
@@ -82,14 +82,14 @@ export class SnapshotService {
     return machine.recent.start(replica.applied);
   }
 
-  /** True if the locks are too old for contention, so that holding back other transactions would not free them. */
+  /** True if the locks are too old for contention, so that delaying other transactions would not free them. */
   isStuck(holder: Prepared): boolean {
     return this.options.clusterClock.nowMs() - holder.clockMs > CONTENDED_MS;
   }
 
   close(): void {
     this.#sweeper?.cancel();
-    this.options.writeHolds.close();
+    this.options.writeBarriers.close();
   }
 
   #sweep(): void {
@@ -101,7 +101,7 @@ export class SnapshotService {
     this.#sweeper = this.#recording.size === 0 ? null : this.options.clock.after(IDLE_MS, () => this.#sweep());
   }
 
-  /** The consistency of a read rests on this check alone. Holds only make it likely to succeed. */
+  /** The consistency of a read rests on this check alone. Write barriers only make it likely to succeed. */
   async #confirm({ shard, index, selection, slots, timeoutMs }: Request<'confirm'>): Promise<Verdict | null> {
     const replica = this.options.leaders.localReplica(shard);
     if (replica === undefined || !(await readBarrier(replica, this.options.clock, timeoutMs))) return null;
@@ -113,19 +113,20 @@ export class SnapshotService {
     return { conflict: changed ?? (hasLocks(machine, matches) ? 'locked' : null), clockMs: machine.clockMs };
   }
 
-  async #hold({ reader, scope, selection, shards, drainMs, durationMs, roundMs }: Request<'hold'>): Promise<null> {
-    const { clock, writeHolds } = this.options;
+  async #setBarrier(request: Request<'setBarrier'>): Promise<null> {
+    const { reader, scope, selection, shards, drainMs, durationMs, roundMs } = request;
+    const { clock, writeBarriers } = this.options;
     const matches = matcherOf(selection);
-    writeHolds.set(reader, scope, matches, durationMs, roundMs);
+    writeBarriers.set(reader, scope, matches, durationMs, roundMs);
     if (scope === 'transactions') await withTimeout(clock, this.#transactionsEnded(matches), drainMs, null);
     else await this.#drainLogs(shards, drainMs);
     return null;
   }
 
   async #reserve({ reader, names, shards, durationMs }: Request<'reserve'>): Promise<boolean> {
-    const { clock, writeHolds } = this.options;
+    const { clock, writeBarriers } = this.options;
     const matches = matcherOf({ names });
-    const hasWaited = await writeHolds.reserve(reader, names, matches, durationMs);
+    const hasWaited = await writeBarriers.reserve(reader, names, matches, durationMs);
     const drained = Promise.all([this.#transactionsEnded(matches), this.#drainLogs(shards, durationMs / 2)]);
     await withTimeout(clock, drained, durationMs / 2, null);
     return hasWaited;

@@ -7,7 +7,7 @@ import { inSpan, type Span } from '../../api/tracing.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import type { KeyWriteWaiter } from '../../cluster/replica/local-executor.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';
-import type { KeyMatcher } from '../../cluster/replica/write-holds.js';
+import type { KeyMatcher } from '../../cluster/replica/write-barriers.js';
 import { MAX_REQUEST_AGE_MS } from '../../cluster/rpc/deadline.js';
 import { keysOf, type TxnId, type TxnPart } from '../../storage/store/index.js';
 import type { Proposed } from './participant.js';

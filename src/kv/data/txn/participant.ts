@@ -59,7 +59,7 @@ export class Participant {
       };
       const delayMs = Math.max(0, ...keys.map(({ slot }) => queue.brake.delayOf(slot)));
       if (delayMs === 0) queue.enter(request, mayWait);
-      else queue.brake.hold(delayMs, (isFresh) => (isFresh ? queue.enter(request, mayWait) : request.giveUp()));
+      else queue.brake.delay(delayMs, (isFresh) => (isFresh ? queue.enter(request, mayWait) : request.giveUp()));
     });
   }
 

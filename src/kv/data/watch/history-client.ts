@@ -17,8 +17,8 @@ const RETRY: RetryPolicy = { delayMs: 50, attemptMs: (timeouts) => Math.min(1_00
 /** Each watch retries its start on its own, whereas all watches share the later reads. */
 const START_RETRY: RetryPolicy = { ...RETRY, maxDelayMs: 500 };
 const VIEW_TIMEOUT_MS = 10_000;
-/** One request holds a shard's history for all watchers of this node. */
-const HOLD_GAP_MS = 1_000;
+/** One request retains a shard's history for all watchers of this node. */
+const RETAIN_GAP_MS = 1_000;
 
 const NO_HISTORY: HistoryPage = { events: Buffer.alloc(0), through: 0, more: false, stalenessMs: 0 };
 const NO_KEYS: KeyRange = { start: Buffer.alloc(0), end: Buffer.alloc(0) };
@@ -49,7 +49,7 @@ export interface ShardSample extends Sample {
 
 export class HistoryClient {
   readonly #options: HistoryClientOptions;
-  readonly #held = new Set<GroupId>();
+  readonly #retained = new Set<GroupId>();
 
   constructor(options: HistoryClientOptions) {
     this.#options = options;
@@ -150,13 +150,13 @@ export class HistoryClient {
   }
 
   /** Asks every replica to keep the shard's history for a while, because any of them can become the leader and trim it. */
-  hold(shard: GroupId): void {
+  retain(shard: GroupId): void {
     const { clock, rpc } = this.#options;
-    if (this.#held.has(shard)) return;
-    this.#held.add(shard);
-    clock.after(HOLD_GAP_MS, () => this.#held.delete(shard));
+    if (this.#retained.has(shard)) return;
+    this.#retained.add(shard);
+    clock.after(RETAIN_GAP_MS, () => this.#retained.delete(shard));
     for (const node of this.#replicasOf(shard)) {
-      void rpc.request(node, watchMethods.hold, { kind: 'hold', shard }, VIEW_TIMEOUT_MS);
+      void rpc.request(node, watchMethods.retain, { kind: 'hold', shard }, VIEW_TIMEOUT_MS);
     }
   }
 

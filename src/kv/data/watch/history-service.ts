@@ -21,7 +21,7 @@ interface HistoryServiceOptions {
   readonly host: ReplicaHost;
   readonly rpc: Rpc;
   readonly maps: ShardMapCache;
-  readonly retention: Pick<Retention, 'hold'>;
+  readonly retention: Pick<Retention, 'retain'>;
   readonly views: PinnedViews<PinnedRecords>;
   /** A replica that lags by more than this declines reads, so that watchers move to another one. */
   readonly maxStalenessMs: number;
@@ -40,8 +40,8 @@ export function serveHistory(options: HistoryServiceOptions): void {
     views.renew(view, isStalled);
     return null;
   });
-  rpc.serve(watchMethods.hold, ({ shard }) => {
-    retention.hold(shard);
+  rpc.serve(watchMethods.retain, ({ shard }) => {
+    retention.retain(shard);
     return null;
   });
   rpc.serve(watchMethods.release, ({ view }) => {

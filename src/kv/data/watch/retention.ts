@@ -15,7 +15,7 @@ const LOW_ON_SPACE: RetentionSettings = { retentionMs: 10_000, historyBytes: 8 *
 /** Trimming starts at this multiple of a limit, so that it runs in batches. */
 const SLACK = 1.02;
 /** Outlasts several renewals. */
-const HOLD_MS = 30_000;
+const RETAIN_MS = 30_000;
 
 interface RetentionOptions {
   readonly clock: Clock;
@@ -33,14 +33,14 @@ export class Retention {
   readonly #options: RetentionOptions;
   /** Monotonic time at which each retired shard was first seen. Limits its life if the wall clock is set back. */
   readonly #retiredSinceMs = new Map<GroupId, number>();
-  /** Monotonic time until which each shard's history is held. */
-  readonly #heldUntilMs = new Map<GroupId, number>();
+  /** Monotonic time until which each shard's history is retained. */
+  readonly #retainedUntilMs = new Map<GroupId, number>();
 
   readonly trimTask: MaintenanceTask = {
     isDue: (shard) =>
       shard.machine.history.bytes > 0 &&
       shard.machine.history.exceeds(this.#limits(shard, SLACK)) &&
-      !this.#isHeld(shard),
+      !this.#isRetained(shard),
     run: async (shard) => {
       const { history } = shard.machine;
       // The search starts over whenever it has to load a row. If it measured from the current end of the history, each
@@ -59,10 +59,10 @@ export class Retention {
   }
 
   /** Suspends the age limit of a shard for a while. The limits on size and for low disk space still apply. */
-  hold(shard: GroupId): void {
+  retain(shard: GroupId): void {
     const nowMs = this.#options.clock.monotonicMs();
-    for (const [each, untilMs] of this.#heldUntilMs) if (untilMs <= nowMs) this.#heldUntilMs.delete(each);
-    this.#heldUntilMs.set(shard, nowMs + HOLD_MS);
+    for (const [each, untilMs] of this.#retainedUntilMs) if (untilMs <= nowMs) this.#retainedUntilMs.delete(each);
+    this.#retainedUntilMs.set(shard, nowMs + RETAIN_MS);
   }
 
   /** True if the shard has retired and its history has not expired yet. */
@@ -80,7 +80,7 @@ export class Retention {
    * The recovery from a lost majority finds broken transactions in the histories of the other shards, and may begin
    * hours after the loss. Until then, only the limits on space apply.
    */
-  #isHeld({ id, machine }: LedShard): boolean {
+  #isRetained({ id, machine }: LedShard): boolean {
     const { settings, isLowOnSpace, isMajorityDown } = this.#options;
     return machine.history.bytes <= settings.historyBytes && !isLowOnSpace(id) && isMajorityDown();
   }
@@ -95,7 +95,7 @@ export class Retention {
   #setting(shard: GroupId, name: keyof RetentionSettings): number {
     const { clock, settings, isLowOnSpace } = this.#options;
     if (isLowOnSpace(shard)) return Math.min(settings[name], LOW_ON_SPACE[name]);
-    const isHeld = name === 'retentionMs' && clock.monotonicMs() < (this.#heldUntilMs.get(shard) ?? 0);
-    return isHeld ? Number.POSITIVE_INFINITY : settings[name];
+    const isRetained = name === 'retentionMs' && clock.monotonicMs() < (this.#retainedUntilMs.get(shard) ?? 0);
+    return isRetained ? Number.POSITIVE_INFINITY : settings[name];
   }
 }

@@ -21,7 +21,7 @@ export class StartLease {
     const renew = (): void => {
       client.renew(this.unread, !this.hasProgressed);
       this.hasProgressed = false;
-      for (const shard of this.unread.size > 0 ? pinned.map(({ shard }) => shard) : lagging()) client.hold(shard);
+      for (const shard of this.unread.size > 0 ? pinned.map(({ shard }) => shard) : lagging()) client.retain(shard);
       this.#timer = clock.after(RENEW_MS.later, renew);
     };
     this.#timer = clock.after(RENEW_MS.first, renew);

@@ -43,6 +43,6 @@ export const watchMethods = {
   page: method('page', { view: z.string(), range }, viewPage),
   renew: method('renew', { view: z.string(), isStalled: z.boolean() }, z.null()),
   /** Keeps a shard's history from expiring by age for a while. */
-  hold: method('hold', { shard: count }, z.null()),
+  retain: method('hold', { shard: count }, z.null()),
   release: method('release', { view: z.string() }, z.null()),
 };

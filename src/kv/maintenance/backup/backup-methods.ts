@@ -30,7 +30,7 @@ const request = <Kind extends string, Shape extends z.ZodRawShape>(kind: Kind, s
 
 export const backupMethods = {
   /** Pauses the leader's proposals and pins its state. */
-  hold: defineLeaderMethod(Method.Backup, request('hold', { shard: count, maxPauseMs: count }), sample),
+  pause: defineLeaderMethod(Method.Backup, request('hold', { shard: count, maxPauseMs: count }), sample),
   /** Ends the pause. Responds true if the shard has committed nothing after `index`. */
   confirm: defineMethod(Method.Backup, request('confirm', { shard: count, index: count }), z.boolean()),
   /** Sets what the pages of a view contain. Like `page`, responds null if the view is lost. */

@@ -39,7 +39,7 @@ export class BackupSource {
     const { clock, host, rpc } = options;
     this.#options = options;
     this.views = new PinnedViews({ clock, host, ...VIEW_LIMITS, open: (machine) => machine.openBackupView() });
-    rpc.serve(backupMethods.hold, (request) => this.#hold(request));
+    rpc.serve(backupMethods.pause, (request) => this.#pause(request));
     rpc.serve(backupMethods.confirm, (request) => this.#confirm(request));
     rpc.serve(backupMethods.select, (request) =>
       this.views.read(viewId(request.id, request.shard), (view) => this.#select(view, request)),
@@ -56,7 +56,7 @@ export class BackupSource {
     });
   }
 
-  async #hold({ id, shard, maxPauseMs }: Request<'hold'>): Promise<LeaderResponse<Sample>> {
+  async #pause({ id, shard, maxPauseMs }: Request<'pause'>): Promise<LeaderResponse<Sample>> {
     const { clock, rpc, shards } = this.#options;
     const replica = shards.leader(shard);
     if (replica === null) return shards.redirect(shard);
@@ -82,7 +82,7 @@ export class BackupSource {
   }
 
   async #select(view: BackupView, { index, slots, commits }: Request<'select'>) {
-    // A late duplicate of `hold` may have taken the place of a lost view.
+    // A late duplicate of `pause` may have taken the place of a lost view.
     if (view.index !== index) return null;
     const { revision, clockMs, keys, bytes, digest } = await view.select(slots, commits);
     this.#jobs.set(view, this.#options.throttle.start('backup'));

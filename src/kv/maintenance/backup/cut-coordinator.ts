@@ -77,7 +77,7 @@ export class CutCoordinator {
     const { retired } = maps;
     const shards = (await Promise.all(map.shards.map((shard) => this.#probe(shard, deadline)))).flat();
     const known = new Set([...shards, ...retired]);
-    const samples = await this.#holdAll(id, shards, maxPauseMs, deadline);
+    const samples = await this.#pauseAll(id, shards, maxPauseMs, deadline);
     if (!clusterClock.hasTime) throw new CutFailed('this node has not synchronized its clock');
     const nowMs = clusterClock.nowMs();
     const instant = { created: clusterClock.dateOf(nowMs), cluster_time_ms: nowMs };
@@ -105,12 +105,12 @@ export class CutCoordinator {
     }
   }
 
-  #holdAll(id: string, shards: readonly GroupId[], maxPauseMs: number, deadline: Deadline): Promise<Sample[]> {
+  #pauseAll(id: string, shards: readonly GroupId[], maxPauseMs: number, deadline: Deadline): Promise<Sample[]> {
     const { shardClient } = this.#options;
-    const hold = { kind: 'hold', id, maxPauseMs } as const;
+    const pause = { kind: 'hold', id, maxPauseMs } as const;
     const timeoutMs = deadline.limit(maxPauseMs + STEP_MS);
     return Promise.all(
-      shards.map((shard) => shardClient.call(shard, backupMethods.hold, { ...hold, shard }, timeoutMs)),
+      shards.map((shard) => shardClient.call(shard, backupMethods.pause, { ...pause, shard }, timeoutMs)),
     );
   }
 

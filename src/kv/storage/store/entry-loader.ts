@@ -1,7 +1,7 @@
 /** Gets log entries ready to apply: decodes each command once, and loads the rows that it reads. */
 
 import { asBuffer, DecodeError } from '../../../raft/byte-reader.js';
-import { type Entry, type RowHold, UnsupportedFormatError } from '../../../raft/index.js';
+import { type Entry, type RowPins, UnsupportedFormatError } from '../../../raft/index.js';
 import { decodeHeader } from './command-codec.js';
 import { countWrites } from './commands/batch.js';
 import { malformed } from './format/command-fields.js';
@@ -29,7 +29,7 @@ export class EntryLoader {
   readonly #sweeper: RowSweeper;
   readonly #supportedLevel: number;
   /** The rows that the next entry reads. */
-  readonly #hold: RowHold | undefined;
+  readonly #pins: RowPins | undefined;
   /** Proposals that have no index yet, oldest first. */
   readonly #screened: Decoded[] = [];
   #screenedBytes = 0;
@@ -41,7 +41,7 @@ export class EntryLoader {
   constructor(state: StoreState, sweeper: RowSweeper, supportedLevel: number) {
     this.#supportedLevel = supportedLevel;
     this.#sweeper = sweeper;
-    this.#hold = state.rows.loader?.hold();
+    this.#pins = state.rows.loader?.newPins();
     this.#state = state;
   }
 
@@ -60,7 +60,7 @@ export class EntryLoader {
     if ('command' in decoded) for (const key of this.#rowsOf(decoded)) this.#state.rows.loader?.prefetch(key);
   }
 
-  /** Clears the slots that the entry claims, then holds its rows. Throws `UnsupportedFormatError`. */
+  /** Clears the slots that the entry claims, then pins its rows. Throws `UnsupportedFormatError`. */
   prepare(entry: Entry): Promise<void> | null {
     const state = this.#state;
     const decoded = this.#require(entry);
@@ -69,18 +69,18 @@ export class EntryLoader {
       const sweep = this.#sweeper.stepIfMarked(definition.claims(state, command));
       if (sweep !== null) return sweep;
     }
-    if (this.#hold === undefined) return null;
-    if (definition.load !== undefined) return definition.load(state, command, this.#hold);
+    if (this.#pins === undefined) return null;
+    if (definition.load !== undefined) return definition.load(state, command, this.#pins);
     const keys = this.#rowsOf(decoded);
-    // A command's only row needs no hold, because nothing can evict it before it is read.
+    // A command's only row needs no pin, because nothing can evict it before it is read.
     if (keys.length === 1 && state.rows.loader?.isCached(keys[0]!)) return null;
-    return this.#hold.add(keys);
+    return this.#pins.add(keys);
   }
 
   /** Call once the entry is applied, or has failed. */
   release(): void {
     this.#state.rows.loader?.unpin();
-    this.#hold?.release();
+    this.#pins?.release();
   }
 
   /** Returns the entry's command and forgets it. Throws `UnsupportedFormatError`. */

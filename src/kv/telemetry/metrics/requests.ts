@@ -64,7 +64,7 @@ export const snapshotReadMetrics = ({ snapshots }: MetricSources): Metric[] => [
   counter(
     'quorate_snapshot_read_delayed_writes_total',
     'Writes that waited on this node for such a read',
-    () => snapshots.options.writeHolds.delayed,
+    () => snapshots.options.writeBarriers.delayed,
   ),
 ];
 

@@ -1,12 +1,12 @@
 /**
- * The read side of the applied state. A row comes from the cache, the write buffer or the held rows, into which the
+ * The read side of the applied state. A row comes from the cache, the write buffer or the pinned rows, into which the
  * engine's rows are loaded off the event loop. Only a row that nobody has loaded is read with a blocking call.
  *
  * A load starts only for a row that is not in the write buffer, so the engine has its current value. A later write
- * updates the held row, and the loaded value is then discarded.
+ * updates the pinned row, and the loaded value is then discarded.
  */
 import { asBuffer } from '../../byte-reader.js';
-import type { EngineOp, RowHold, RowLoader, StateEngine } from '../../ports.js';
+import type { EngineOp, RowLoader, RowPins, StateEngine } from '../../ports.js';
 import { nameOf } from '../../sorted-rows.js';
 import { asError, EngineReadError, isCorruption } from '../context/corruption.js';
 import { type LoadListener, LoadQueue } from './load-queue.js';
@@ -14,18 +14,18 @@ import type { RowCache } from './row-cache.js';
 
 const PREFETCHED_ROWS_MAX = 8_192;
 /** Further values are not kept. They are read again when needed, by then from the operating system's cache. */
-const HELD_BYTES_MAX = 16 * 1024 * 1024;
+const PINNED_BYTES_MAX = 16 * 1024 * 1024;
 const LARGE_ROWS_AT_ONCE = 4;
 /** Aborts a query. Shared, because capturing a stack costs more than the query. */
 const NOT_IN_MEMORY = new Error('a row is not in memory');
 
-interface HeldRow {
+interface PinnedRow {
   readonly key: Uint8Array;
   readonly name: string;
   /** Null if the row does not exist, undefined if it is not in memory. */
   value: Uint8Array | null | undefined;
   /** A load in progress counts as one. */
-  holders: number;
+  pinCount: number;
   loadedBytes: number;
   /** The size of a value that was loaded but not kept. */
   droppedBytes: number;
@@ -39,12 +39,12 @@ export class RowReader implements RowLoader {
   readonly #cache: RowCache;
   readonly #scope: number;
   readonly #buffered: (name: string) => EngineOp | undefined;
-  readonly #loads: LoadQueue<HeldRow>;
+  readonly #loads: LoadQueue<PinnedRow>;
   /** The window of `#loads` adapts only after a load, which for 128 rows of 1 MiB is too late. */
-  readonly #largeLoads: LoadQueue<HeldRow>;
+  readonly #largeLoads: LoadQueue<PinnedRow>;
   #isLarge = (_key: Uint8Array): boolean => false;
-  #held = new Map<string, HeldRow>();
-  #heldBytes = 0;
+  #pinned = new Map<string, PinnedRow>();
+  #pinnedBytes = 0;
   /** Receives the keys that the running query lacks. Null outside of queries. */
   #missing: Uint8Array[] | null = null;
 
@@ -58,7 +58,7 @@ export class RowReader implements RowLoader {
     this.#cache = cache;
     this.#scope = cache.newScope();
     this.#buffered = buffered;
-    const listener: LoadListener<HeldRow> = {
+    const listener: LoadListener<PinnedRow> = {
       loaded: (row, value) => this.#loaded(row, value),
       failed: (row, error) => {
         for (const { reject } of this.#endLoad(row)) reject(asReadError(error));
@@ -84,7 +84,7 @@ export class RowReader implements RowLoader {
     const name = nameOf(key);
     const value = this.#inMemory(key, name);
     if (value !== undefined) return value === null ? undefined : asBuffer(value);
-    if (this.#missing !== null && this.#held.get(name)?.waiters !== null) {
+    if (this.#missing !== null && this.#pinned.get(name)?.waiters !== null) {
       this.#missing.push(key, ...(readAhead?.() ?? []));
       throw NOT_IN_MEMORY;
     }
@@ -96,14 +96,14 @@ export class RowReader implements RowLoader {
   }
 
   #inMemory(key: Uint8Array, name: string): Uint8Array | null | undefined {
-    const value = (this.#held.get(name) ?? this.#buffered(name))?.value;
+    const value = (this.#pinned.get(name) ?? this.#buffered(name))?.value;
     return value === undefined ? this.#cache.get(this.#scope, key) : value;
   }
 
   /** Must be called for every write. */
   written(key: Uint8Array, name: string, value: Uint8Array | null): void {
     this.#cache.update(this.#scope, key, value);
-    const row = this.#held.get(name);
+    const row = this.#pinned.get(name);
     if (row !== undefined) row.value = value;
   }
 
@@ -128,14 +128,14 @@ export class RowReader implements RowLoader {
   }
 
   prefetch(key: Uint8Array): void {
-    if (this.isCached(key) || this.#held.size >= PREFETCHED_ROWS_MAX) return;
+    if (this.isCached(key) || this.#pinned.size >= PREFETCHED_ROWS_MAX) return;
     const row = this.#acquire(key);
     row.isPrefetched = true;
     this.#release(row);
   }
 
-  hold(): RowHold {
-    const rows: HeldRow[] = [];
+  newPins(): RowPins {
+    const rows: PinnedRow[] = [];
     const add = (keys: readonly Uint8Array[]): Promise<void> | null => {
       const loads: Promise<void>[] = [];
       for (const key of keys) {
@@ -171,47 +171,47 @@ export class RowReader implements RowLoader {
     return missing;
   }
 
-  #acquire(key: Uint8Array): HeldRow {
+  #acquire(key: Uint8Array): PinnedRow {
     const name = nameOf(key);
-    let row = this.#held.get(name);
+    let row = this.#pinned.get(name);
     if (row === undefined) {
       const value = this.#inMemory(key, name);
-      row = { key, name, value, holders: 0, loadedBytes: 0, droppedBytes: 0, isPrefetched: false, waiters: null };
-      this.#held.set(name, row);
+      row = { key, name, value, pinCount: 0, loadedBytes: 0, droppedBytes: 0, isPrefetched: false, waiters: null };
+      this.#pinned.set(name, row);
       if (value === undefined) this.#startLoad(row);
     }
-    row.holders++;
+    row.pinCount++;
     return row;
   }
 
-  #release(row: HeldRow): void {
-    if (--row.holders > 0) return;
+  #release(row: PinnedRow): void {
+    if (--row.pinCount > 0) return;
     if (row.isPrefetched && row.value !== undefined) this.#cache.fill(this.#scope, row.key, row.value);
-    this.#heldBytes -= row.loadedBytes;
-    this.#held.delete(row.name);
+    this.#pinnedBytes -= row.loadedBytes;
+    this.#pinned.delete(row.name);
     // Keeps the map in the young generation (docs/design/raft.md, "Garbage collection").
-    if (this.#held.size === 0) this.#held = new Map();
+    if (this.#pinned.size === 0) this.#pinned = new Map();
   }
 
-  #startLoad(row: HeldRow): void {
-    row.holders++;
+  #startLoad(row: PinnedRow): void {
+    row.pinCount++;
     row.waiters = [];
     (this.#isLarge(row.key) ? this.#largeLoads : this.#loads).add(row);
   }
 
-  #loaded(row: HeldRow, value: Buffer | null): void {
+  #loaded(row: PinnedRow, value: Buffer | null): void {
     const wasWritten = row.value !== undefined;
-    if (!wasWritten && this.#heldBytes < HELD_BYTES_MAX) {
+    if (!wasWritten && this.#pinnedBytes < PINNED_BYTES_MAX) {
       row.value = value;
       row.loadedBytes = value?.length ?? 0;
-      this.#heldBytes += row.loadedBytes;
+      this.#pinnedBytes += row.loadedBytes;
     } else if (!wasWritten) {
       row.droppedBytes = value?.length ?? 0;
     }
     for (const { resolve } of this.#endLoad(row)) resolve();
   }
 
-  #endLoad(row: HeldRow): NonNullable<HeldRow['waiters']> {
+  #endLoad(row: PinnedRow): NonNullable<PinnedRow['waiters']> {
     const waiters = row.waiters!;
     row.waiters = null;
     this.#release(row);

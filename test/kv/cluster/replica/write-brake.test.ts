@@ -23,21 +23,21 @@ it('delays only the moving slots, until the limit expires', async () => {
 
 it('releases writes together and in order, without holding them again', async () => {
   for (const name of ['a', 'b']) {
-    brake.hold(100, () => resumed.push(name, scheduler.nowMs, brake.delayOf(9)));
+    brake.delay(100, () => resumed.push(name, scheduler.nowMs, brake.delayOf(9)));
     await scheduler.runFor(60);
   }
   expect(resumed).toEqual(['a', 100, 0, 'b', 100, 0]);
 });
 
 it('releases writes when too many wait and when the limit ends', () => {
-  for (let i = 0; i < 5_000; i++) brake.hold(100, () => resumed.push(i));
+  for (let i = 0; i < 5_000; i++) brake.delay(100, () => resumed.push(i));
   expect(resumed).toHaveLength(4_096);
   brake.set(7, [[0, 9]], 0);
   expect(resumed).toHaveLength(5_000);
 });
 
 it('reports a write that was held across a host suspend', async () => {
-  brake.hold(100, (isFresh) => resumed.push(isFresh));
+  brake.delay(100, (isFresh) => resumed.push(isFresh));
   clock.jumpWall(120_000);
   await scheduler.runFor(101);
   expect(resumed).toEqual([false]);

@@ -4,7 +4,7 @@ import type { ProposalClock } from '../../../../src/kv/cluster/map/proposal-cloc
 import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.js';
 import { LocalExecutor } from '../../../../src/kv/cluster/replica/local-executor.js';
 import { LockQueues } from '../../../../src/kv/cluster/replica/lock-queue.js';
-import { WriteHolds } from '../../../../src/kv/cluster/replica/write-holds.js';
+import { WriteBarriers } from '../../../../src/kv/cluster/replica/write-barriers.js';
 import type { Handler, Rpc } from '../../../../src/kv/cluster/rpc/rpc.js';
 import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
 import {
@@ -102,7 +102,7 @@ function setup(replica: Record<string, unknown> = {}, synced = true) {
     executor: new LocalExecutor({
       clock,
       lockQueues: new LockQueues(clock),
-      writeHolds: new WriteHolds(clock),
+      writeBarriers: new WriteBarriers(clock),
       coordinate: (_home, _txn, waiter) => waiter.unknown(),
       proposalClockOf: () => ({ next: () => 123, mustDefer }) as unknown as ProposalClock,
       load,

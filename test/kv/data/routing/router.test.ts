@@ -8,7 +8,7 @@ import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.js
 import type { Rejection } from '../../../../src/kv/cluster/replica/local-executor.js';
 import { LocalExecutor } from '../../../../src/kv/cluster/replica/local-executor.js';
 import { LockQueues } from '../../../../src/kv/cluster/replica/lock-queue.js';
-import { WriteHolds } from '../../../../src/kv/cluster/replica/write-holds.js';
+import { WriteBarriers } from '../../../../src/kv/cluster/replica/write-barriers.js';
 import type { CallResult, Rpc } from '../../../../src/kv/cluster/rpc/rpc.js';
 import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
 import { encodeRejection, encodeResultReply, UNKNOWN_REPLY } from '../../../../src/kv/data/routing/forward-codec.js';
@@ -148,7 +148,7 @@ class Fixture {
       executor: new LocalExecutor({
         clock: this.clock,
         lockQueues: new LockQueues(this.clock),
-        writeHolds: new WriteHolds(this.clock),
+        writeBarriers: new WriteBarriers(this.clock),
         coordinate: (_home, _txn, waiter) => waiter.unknown(),
         load: this.load,
         proposalClockOf: () => proposalClock,

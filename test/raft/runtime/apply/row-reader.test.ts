@@ -24,7 +24,7 @@ function open(cacheBytes: number, stored = OLD) {
 it('loads the rows of one turn in one call, each once', async () => {
   const { reader, get, getMany, finish } = open(10_000);
   for (const key of [A, B, A]) reader.prefetch(key);
-  await Promise.all([reader.hold().add([B]), finish()]);
+  await Promise.all([reader.newPins().add([B]), finish()]);
   expect([reader.get(A), reader.get(B)]).toEqual([OLD, OLD]);
   expect(getMany.mock.calls).toEqual([[[A, B]]]);
   expect(get).not.toHaveBeenCalled();
@@ -39,12 +39,12 @@ it.each([NEW, null])('prefers a write during the load to the loaded value: %s', 
   expect(reader.get(A)).toEqual(value ?? undefined);
 });
 
-it('holds a row without a cache until its last holder releases it', async () => {
+it('pins a row without a cache until its last reader releases it', async () => {
   const { reader, get, finish } = open(0);
-  const holds = [reader.hold(), reader.hold()];
-  await Promise.all([...holds.map((hold) => hold.add([A])), finish()]);
-  for (const [blockingReads, hold] of holds.entries()) {
-    hold.release();
+  const pinSets = [reader.newPins(), reader.newPins()];
+  await Promise.all([...pinSets.map((pins) => pins.add([A])), finish()]);
+  for (const [blockingReads, pins] of pinSets.entries()) {
+    pins.release();
     reader.get(A);
     expect(get).toHaveBeenCalledTimes(blockingReads);
   }
@@ -52,32 +52,32 @@ it('holds a row without a cache until its last holder releases it', async () => 
 
 it('loads the rows of a query one after the other', async () => {
   const { reader, get, getMany, finish } = open(0);
-  const hold = reader.hold();
-  while (hold.attempt(() => reader.peek(reader.peek(A, () => [B])!)) !== null) await finish();
+  const pins = reader.newPins();
+  while (pins.attempt(() => reader.peek(reader.peek(A, () => [B])!)) !== null) await finish();
   expect(getMany.mock.calls).toEqual([[[A, B]], [[OLD]]]);
   expect(get).not.toHaveBeenCalled();
 });
 
 it('bounds the large rows in flight and in memory', async () => {
   const { reader, get, getMany, finish } = open(0, Buffer.alloc(MIB));
-  const hold = reader.hold();
-  await Promise.all([hold.add(keys(72)), finish()]);
+  const pins = reader.newPins();
+  await Promise.all([pins.add(keys(72)), finish()]);
   expect(getMany.mock.calls.map(([rows]) => rows.length)).toEqual([32, 8, 8, 8, 8, 8]);
-  expect(hold.attempt(() => keys(72).map((key) => reader.peek(key)))).toBeNull();
+  expect(pins.attempt(() => keys(72).map((key) => reader.peek(key)))).toBeNull();
   expect(get).toHaveBeenCalledTimes(72 - 16);
 });
 
 it('loads rows that are expected to be large four at a time, without delaying the others', async () => {
   const { reader, getMany, finish } = open(0, Buffer.alloc(MIB));
   reader.expectLarge((key) => key !== A);
-  await Promise.all([reader.hold().add([...keys(10), A]), finish()]);
+  await Promise.all([reader.newPins().add([...keys(10), A]), finish()]);
   expect(getMany.mock.calls.map(([rows]) => rows.length)).toEqual([4, 1, 4, 2]);
 });
 
-it('reports a failed load to its holders, and caches nothing', async () => {
+it('reports a failed load to its readers, and caches nothing', async () => {
   const { reader, getMany } = open(10_000);
   getMany.mockRejectedValue(new Error('EIO'));
   reader.prefetch(B);
-  await expect(reader.hold().add([A])).rejects.toSatisfy(isUnreadable);
+  await expect(reader.newPins().add([A])).rejects.toSatisfy(isUnreadable);
   expect(reader.isCached(B)).toBe(false);
 });

@@ -14,7 +14,7 @@ import {
 import { containsSlot, type SlotRanges, slotOfKey } from '../../../../src/shardctrl/index.js';
 import type { CommandInvariant } from '../migration/command-checker.js';
 
-interface Hold {
+interface PreparedPart {
   readonly txn: string;
   readonly group: number;
   readonly index: number;
@@ -26,7 +26,7 @@ interface Hold {
 const nameOf = ({ home, index }: TxnId): string => `s${home}/${index}`;
 
 export class AtomicCommit implements CommandInvariant {
-  #holds: Hold[] = [];
+  #parts: PreparedPart[] = [];
   /** Transactions that have begun, and that no shard has committed or aborted. */
   readonly #pending = new Set<string>();
 
@@ -61,18 +61,18 @@ export class AtomicCommit implements CommandInvariant {
     }
   }
 
-  #find(txn: string, group: number): Hold | undefined {
-    return this.#holds.find((hold) => hold.txn === txn && hold.group === group);
+  #find(txn: string, group: number): PreparedPart | undefined {
+    return this.#parts.find((part) => part.txn === txn && part.group === group);
   }
 
   #conflict(keys: readonly Uint8Array[], action: string): string | null {
-    const holder = this.#holds.find((hold) => hold.keys.some((held) => keys.some((key) => held.equals(key))));
+    const holder = this.#parts.find((part) => part.keys.some((held) => keys.some((key) => held.equals(key))));
     return holder === undefined ? null : `a key was ${action} while ${holder.txn} held it`;
   }
 
   #freeze(slots: SlotRanges, { kind }: KvResult, group: number): string | null {
-    const isLocked = this.#holds.some(
-      (hold) => hold.group === group && hold.keys.some((key) => containsSlot(slots, slotOfKey(key))),
+    const isLocked = this.#parts.some(
+      (part) => part.group === group && part.keys.some((key) => containsSlot(slots, slotOfKey(key))),
     );
     return kind === (isLocked ? 'frozen' : 'busy')
       ? `a freeze ${isLocked ? 'with' : 'without'} locks is ${kind}`
@@ -83,26 +83,26 @@ export class AtomicCommit implements CommandInvariant {
     if (this.#find(txn, group)?.index === index) return null;
     const keys = [...compare, ...success, ...failure].map(({ key }) => Buffer.from(key));
     const violation = this.#conflict(keys, 'locked');
-    this.#holds.push({ txn, group, index, keys });
+    this.#parts.push({ txn, group, index, keys });
     return violation;
   }
 
   #decide(txn: string, home: number, decision: Decision): string | null {
     if (!this.#pending.has(txn) || !this.#find(txn, home)) return `${txn} committed, but was not pending`;
     for (const [group, index] of decision.participants) {
-      const hold = this.#find(txn, group);
-      if (hold?.index !== index) return `${txn} committed without its locks on s${group}`;
-      hold.decision = decision;
+      const part = this.#find(txn, group);
+      if (part?.index !== index) return `${txn} committed without its locks on s${group}`;
+      part.decision = decision;
     }
     return this.#finish(txn, home, null);
   }
 
   #finish(txn: string, group: number, commit: Extract<KvCommand, { kind: 'txn_finish' }>['commit']): string | null {
     this.#pending.delete(txn);
-    const hold = this.#find(txn, group);
-    if (hold === undefined) return null;
-    this.#holds = this.#holds.filter((other) => other !== hold);
-    const [decided, applied] = [hold.decision, commit?.prepareIndex === hold.index ? commit : undefined].map(
+    const part = this.#find(txn, group);
+    if (part === undefined) return null;
+    this.#parts = this.#parts.filter((other) => other !== part);
+    const [decided, applied] = [part.decision, commit?.prepareIndex === part.index ? commit : undefined].map(
       (outcome) =>
         outcome === undefined ? 'abort' : `${outcome.succeeded ? 'success' : 'failure'} at ${outcome.revision}`,
     );
@@ -110,7 +110,7 @@ export class AtomicCommit implements CommandInvariant {
   }
 
   #forget(txns: readonly string[]): string | null {
-    const hold = this.#holds.find(({ txn, decision }) => decision !== undefined && txns.includes(txn));
-    return hold === undefined ? null : `${hold.txn} was forgotten before s${hold.group} finished it`;
+    const part = this.#parts.find(({ txn, decision }) => decision !== undefined && txns.includes(txn));
+    return part === undefined ? null : `${part.txn} was forgotten before s${part.group} finished it`;
   }
 }

@@ -96,9 +96,9 @@ export const batch: CommandDefinition<BatchCommand, Batched> = {
   encode: ({ writes }) => joinWrites(writes.map(encodePart)),
   decode,
   reads: (state, command) => (state.idempotencyFilter.isComplete ? recordKeysOf(command) : rowsOf(state, command)),
-  load(state, command, hold) {
+  load(state, command, pins) {
     const rows = rowsOf(state, command);
-    return state.rows.loader!.pin(rows) ? null : loadInSteps(command, () => rows, hold, BATCH_STORED_BYTES_MAX);
+    return state.rows.loader!.pin(rows) ? null : loadInSteps(command, () => rows, pins, BATCH_STORED_BYTES_MAX);
   },
   apply(state, command) {
     const results: Batched['results'][number][] = [];

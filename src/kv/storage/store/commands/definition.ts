@@ -1,7 +1,7 @@
 /** The interface that every log command implements. Definitions are listed in ../registry.ts. */
 
 import { ByteReader } from '../../../../raft/byte-reader.js';
-import type { RowHold } from '../../../../raft/index.js';
+import type { RowPins } from '../../../../raft/index.js';
 import type { SlotRanges } from '../../../../shardctrl/index.js';
 import { ByteWriter } from '../../../api/format/byte-writer.js';
 import { COMMAND_HEAD_BYTES } from '../format/command-fields.js';
@@ -40,8 +40,8 @@ export interface CommandDefinition<Command extends Tagged, Result extends Tagged
    * is appended, on an earlier state. Must not throw.
    */
   reads?(state: StoreState, command: Command): readonly Buffer[];
-  /** Loads rows that depend on the exact state into `hold`. Called right before `apply`, until it returns null. */
-  load?(state: StoreState, command: Command, hold: RowHold): Promise<void> | null;
+  /** Loads rows that depend on the exact state into `pins`. Called right before `apply`, until it returns null. */
+  load?(state: StoreState, command: Command, pins: RowPins): Promise<void> | null;
   /** Applies the command at log position `index`. Must be deterministic, and may throw only `CorruptStateError`. */
   apply(state: StoreState, command: Command, index: number): Result;
 }

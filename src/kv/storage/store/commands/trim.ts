@@ -12,7 +12,7 @@ export const trim = defineCommand<{ readonly kind: 'trim'; readonly floor: numbe
   ignoresTimestamp: true,
   write: (writer, { floor }) => writer.f64(floor),
   read: (reader) => ({ floor: reader.count('floor') }),
-  load: ({ history, clockMs }, { floor }, hold) => hold.attempt(() => history.locateTrim(floor, clockMs)),
+  load: ({ history, clockMs }, { floor }, pins) => pins.attempt(() => history.locateTrim(floor, clockMs)),
   apply(state, { floor }) {
     state.history.trim(floor, state.clockMs);
     return { kind: 'ok' };

@@ -60,7 +60,7 @@ export const page = defineCommand<PageCommand, SlotResponse | Malformed>({
     ...readRecords(reader),
   }),
   claims: (state, command) => (verdictOf(state, command) === 'do' ? command.slots : NO_SLOTS),
-  load: (state, command, hold) => hold.add(rowsToMerge(state, command)),
+  load: (state, command, pins) => pins.add(rowsToMerge(state, command)),
   apply(state, command) {
     const items = itemsOf(command);
     if (!Array.isArray(items)) return items;

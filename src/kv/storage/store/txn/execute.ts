@@ -2,7 +2,7 @@
  * The steps that one shard takes for its part of a transaction: admit, evaluate and write. The last two see the keys as
  * of the same time, so that a key cannot expire between them.
  */
-import type { RowHold } from '../../../../raft/index.js';
+import type { RowPins } from '../../../../raft/index.js';
 import { slotOfKey } from '../../../../shardctrl/index.js';
 import { TXN_NARROW_KEYS_MAX, TXN_RESULT_BYTES_MAX, TXN_STORED_BYTES_MAX } from '../../../api/cluster-limits.js';
 import type { Compare, TxnOp } from '../../../api/keys.js';
@@ -23,7 +23,7 @@ export type NotAdmitted = Blocked | Conflict | Committed | Invalid;
 
 export const TOO_MUCH_STORED = invalid(
   'value_too_large',
-  `the keys hold more than ${TXN_STORED_BYTES_MAX} bytes on one shard, the limit with over ${TXN_NARROW_KEYS_MAX} keys`,
+  `the keys pins more than ${TXN_STORED_BYTES_MAX} bytes on one shard, the limit with over ${TXN_NARROW_KEYS_MAX} keys`,
 );
 
 /** Lists the rows that any step of the part may read. */
@@ -45,10 +45,10 @@ function admittedRows(state: StoreState, part: TxnPart): Buffer[] {
 export const partLoading = {
   reads: (state: StoreState, { part }: { readonly part: TxnPart }): Buffer[] =>
     part.limitsStoredBytes ? admittedRows(state, part).slice(0, ROWS_PER_LOAD) : rowsOfPart(state, part),
-  load: (state: StoreState, { part }: { readonly part: TxnPart }, hold: RowHold): Promise<void> | null =>
+  load: (state: StoreState, { part }: { readonly part: TxnPart }, pins: RowPins): Promise<void> | null =>
     part.limitsStoredBytes
-      ? loadInSteps(part, () => admittedRows(state, part), hold, TXN_STORED_BYTES_MAX)
-      : hold.add(rowsOfPart(state, part)),
+      ? loadInSteps(part, () => admittedRows(state, part), pins, TXN_STORED_BYTES_MAX)
+      : pins.add(rowsOfPart(state, part)),
 };
 
 /** Returns null if the part may run, after removing those of its keys that have expired. */

@@ -22,16 +22,16 @@ export interface ReadPart {
 export async function withRecords<T>(state: StoreState, part: TxnPart, query: () => T): Promise<T> {
   const { loader } = state.rows;
   if (loader === undefined || rowsOfPart(state, part).every((row) => loader.isCached(row))) return query();
-  const hold = loader.hold();
+  const pins = loader.newPins();
   try {
-    let load = partLoading.load(state, { part }, hold);
+    let load = partLoading.load(state, { part }, pins);
     while (load !== null) {
       await load;
-      load = part.limitsStoredBytes ? partLoading.load(state, { part }, hold) : null;
+      load = part.limitsStoredBytes ? partLoading.load(state, { part }, pins) : null;
     }
     return query();
   } finally {
-    hold.release();
+    pins.release();
   }
 }
 

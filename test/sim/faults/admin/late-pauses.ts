@@ -1,4 +1,4 @@
-/** Delays some of a backup's holds. Otherwise all shards are pinned so close together that no write falls between. */
+/** Delays some of a backup's pauses. Otherwise all shards are pinned so close together that no write falls between. */
 
 import { Rpc } from '../../../../src/kv/cluster/rpc/rpc.js';
 import { delay } from '../../../../src/kv/cluster/rpc/waiting.js';
@@ -9,14 +9,14 @@ import { type Spy, spyOn } from '../../common/spy.js';
 
 const DELAY_MS_MAX = 250;
 
-export function lateHolds(nodes: readonly SimNode[], random: SimRandom): Spy {
+export function latePauses(nodes: readonly SimNode[], random: SimRandom): Spy {
   return spyOn(
     Rpc.prototype,
     'request',
     (request) =>
       function (this: Rpc, ...args) {
         const send = () => request.apply(this, args) as Promise<never>;
-        if (args[1] !== (backupMethods.hold as object) || random.chance(0.5)) return send();
+        if (args[1] !== (backupMethods.pause as object) || random.chance(0.5)) return send();
         const clock = nodes.find(({ id }) => id === this.self)?.clock;
         return clock ? delay(clock, random.between(0, DELAY_MS_MAX)).then(send) : send();
       },

@@ -1,19 +1,20 @@
 /**
  * Delays new writes on this node's leaders for snapshot reads that keep conflicting with them. No write is rejected,
- * and no read relies on a hold for its correctness. See docs/design/snapshot-reads.md.
+ * and no read relies on a write barrier for its correctness. See docs/design/snapshot-reads.md.
  *
  * A transaction is delayed only before it takes its first lock. The read waits for locks, so delaying a later step
  * would deadlock with it.
  *
- * A *reservation* is a hold for a writer: it waits for earlier ones on its keys, and lets that writer's commit pass.
+ * A *key reservation* is a barrier that a writer sets. It waits for earlier reservations of the same keys, and lets
+ * only that writer's commit pass.
  */
 import type { Clock, Timer } from '../../../raft/index.js';
 import { KEY_BYTES_MAX } from '../../api/cluster-limits.js';
 import { decodeCommand, isTxn, keysOf, lockName, writeTarget } from '../../storage/store/index.js';
 import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
 
-/** Further holds are ignored, because every write is compared with all of them. */
-const MAX_HOLDS = 512;
+/** Further barriers are ignored, because every write is compared with all of them. */
+const MAX_BARRIERS = 512;
 /** This many writes are released early. */
 const MAX_WAITING = 8_192;
 /** The time for which a reservation may wait for others and then last. */
@@ -23,11 +24,11 @@ export const RESERVATION_MS_MAX = 3_000;
 export type KeyMatcher = (name: string) => boolean;
 
 /** `transactions` and `writes` delay those on matching keys. `shards` delays the writes to all keys, and cutovers. */
-export const HOLD_SCOPES = ['transactions', 'writes', 'shards'] as const;
-export type HoldScope = (typeof HOLD_SCOPES)[number];
+export const BARRIER_SCOPES = ['transactions', 'writes', 'shards'] as const;
+export type BarrierScope = (typeof BARRIER_SCOPES)[number];
 
-interface Hold {
-  readonly scope: HoldScope;
+interface Barrier {
+  readonly scope: BarrierScope;
   matches: KeyMatcher;
   readonly endMs: number;
   timer: Timer;
@@ -36,7 +37,7 @@ interface Hold {
 
 interface Waiting {
   /** Only those that existed on arrival, so that a stream of readers cannot starve a write. */
-  readonly holds: Set<Hold>;
+  readonly barriers: Set<Barrier>;
   readonly sinceWallMs: number;
   readonly resume: (isFresh: boolean) => void;
 }
@@ -55,11 +56,11 @@ function targetOf(command: Buffer): { names: string[]; token: string | undefined
   return { names: target === null ? [] : [lockName(target.key)], token: target?.token?.key };
 }
 
-export class WriteHolds {
+export class WriteBarriers {
   /** Counts the writes, transactions and cutovers that have waited. */
   delayed = 0;
   readonly #clock: Clock;
-  readonly #holds = new Map<string, Hold>();
+  readonly #barriers = new Map<string, Barrier>();
   #waiting: Waiting[] = [];
 
   constructor(clock: Clock) {
@@ -67,20 +68,20 @@ export class WriteHolds {
   }
 
   /**
-   * Starts a hold. If the reader has one of this scope, changes its keys, but never extends it. One that would end
+   * Starts a barrier. If the reader has one of this scope, changes its keys, but never extends it. One that would end
    * within `roundMs`, in the middle of the next read, is replaced, which lets its writes go now.
    */
-  set(reader: string, scope: HoldScope, keys: KeyMatcher, durationMs: number, roundMs: number): void {
+  set(reader: string, scope: BarrierScope, keys: KeyMatcher, durationMs: number, roundMs: number): void {
     const id = `${reader} ${scope}`;
     const matches = scope === 'shards' ? isUserKey : keys;
     const nowMs = this.#clock.monotonicMs();
     const endMs = nowMs + durationMs;
-    if ((this.#holds.get(id)?.endMs ?? endMs) < nowMs + roundMs) this.#end([id]);
-    const hold = this.#holds.get(id);
-    if (hold !== undefined) {
-      hold.matches = matches;
-    } else if (this.#holds.size < MAX_HOLDS) {
-      this.#holds.set(id, { scope, matches, endMs, timer: this.#clock.after(durationMs, () => this.#end([id])) });
+    if ((this.#barriers.get(id)?.endMs ?? endMs) < nowMs + roundMs) this.#end([id]);
+    const barrier = this.#barriers.get(id);
+    if (barrier !== undefined) {
+      barrier.matches = matches;
+    } else if (this.#barriers.size < MAX_BARRIERS) {
+      this.#barriers.set(id, { scope, matches, endMs, timer: this.#clock.after(durationMs, () => this.#end([id])) });
     }
   }
 
@@ -91,37 +92,37 @@ export class WriteHolds {
    */
   reserve(token: string, names: readonly string[], matches: KeyMatcher, durationMs: number): Promise<boolean> {
     const id = `${token} writes`;
-    if (this.#holds.has(id) || this.#holds.size >= MAX_HOLDS) return Promise.resolve(false);
+    if (this.#barriers.has(id) || this.#barriers.size >= MAX_BARRIERS) return Promise.resolve(false);
     const endMs = this.#clock.monotonicMs() + RESERVATION_MS_MAX;
     const end = (): void => this.#end([id]);
     const timer = this.#clock.after(RESERVATION_MS_MAX, end);
-    const hold: Hold = { scope: 'writes', matches, endMs, timer, isReservation: true };
+    const barrier: Barrier = { scope: 'writes', matches, endMs, timer, isReservation: true };
     return new Promise((resolve) => {
       const grant = (hasWaited: boolean): void => {
-        if (this.#holds.get(id) === hold && this.#clock.monotonicMs() + durationMs < endMs) {
+        if (this.#barriers.get(id) === barrier && this.#clock.monotonicMs() + durationMs < endMs) {
           timer.cancel();
-          hold.timer = this.#clock.after(durationMs, end);
+          barrier.timer = this.#clock.after(durationMs, end);
         }
         resolve(hasWaited);
       };
-      const isAhead = (other: Hold): boolean => other.isReservation === true && names.some(other.matches);
+      const isAhead = (other: Barrier): boolean => other.isReservation === true && names.some(other.matches);
       const mustWait = this.#wait(isAhead, () => grant(true));
-      this.#holds.set(id, hold);
+      this.#barriers.set(id, barrier);
       if (!mustWait) grant(false);
     });
   }
 
   release(reader: string): void {
-    this.#end(HOLD_SCOPES.map((scope) => `${reader} ${scope}`));
+    this.#end(BARRIER_SCOPES.map((scope) => `${reader} ${scope}`));
   }
 
   close(): void {
-    this.#end([...this.#holds.keys()]);
+    this.#end([...this.#barriers.keys()]);
   }
 
   /** True if no write has to be given to `pass`. */
   get isIdle(): boolean {
-    return this.#holds.size === 0;
+    return this.#barriers.size === 0;
   }
 
   /**
@@ -131,10 +132,10 @@ export class WriteHolds {
    */
   pass(command: Buffer, resume: (isFresh: boolean, release: (() => void) | null) => void): void {
     const { names, token } = targetOf(command);
-    const isReserved = token !== undefined && this.#holds.get(`${token} writes`)?.isReservation === true;
+    const isReserved = token !== undefined && this.#barriers.get(`${token} writes`)?.isReservation === true;
     const release = isReserved ? () => this.release(token) : null;
     // The reservations behind its own are waiting for it.
-    const applies = ({ scope, matches, isReservation }: Hold): boolean =>
+    const applies = ({ scope, matches, isReservation }: Barrier): boolean =>
       !(isReserved && isReservation) && (scope !== 'transactions' || isTxn(command)) && names.some(matches);
     if (!this.#wait(applies, (isFresh) => resume(isFresh, release))) resume(true, release);
   }
@@ -146,25 +147,25 @@ export class WriteHolds {
     });
   }
 
-  #wait(applies: (hold: Hold) => boolean, resume: Waiting['resume']): boolean {
+  #wait(applies: (barrier: Barrier) => boolean, resume: Waiting['resume']): boolean {
     if (this.#waiting.length >= MAX_WAITING) this.close();
-    const holds = new Set([...this.#holds.values()].filter(applies));
-    if (holds.size === 0) return false;
+    const barriers = new Set([...this.#barriers.values()].filter(applies));
+    if (barriers.size === 0) return false;
     this.delayed++;
-    this.#waiting.push({ holds, sinceWallMs: this.#clock.wallMs(), resume });
+    this.#waiting.push({ barriers, sinceWallMs: this.#clock.wallMs(), resume });
     return true;
   }
 
   #end(ids: readonly string[]): void {
     for (const id of ids) {
-      const hold = this.#holds.get(id);
-      if (hold === undefined) continue;
-      hold.timer.cancel();
-      this.#holds.delete(id);
-      for (const { holds } of this.#waiting) holds.delete(hold);
+      const barrier = this.#barriers.get(id);
+      if (barrier === undefined) continue;
+      barrier.timer.cancel();
+      this.#barriers.delete(id);
+      for (const { barriers } of this.#waiting) barriers.delete(barrier);
     }
-    const free = this.#waiting.filter(({ holds }) => holds.size === 0);
-    this.#waiting = this.#waiting.filter(({ holds }) => holds.size > 0);
+    const free = this.#waiting.filter(({ barriers }) => barriers.size === 0);
+    this.#waiting = this.#waiting.filter(({ barriers }) => barriers.size > 0);
     for (const { sinceWallMs, resume } of free) resume(this.#clock.wallMs() - sinceWallMs <= MAX_REQUEST_AGE_MS);
   }
 }
