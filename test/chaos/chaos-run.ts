@@ -196,7 +196,7 @@ class ChaosRun {
     if (testbed === null) {
       const endpoints = (): readonly string[] => this.#endpoints;
       this.#findings.push(...(await changeLeaders({ endpoints, monitor, journal, random, signal })));
-      const hasRun = journal.faults.some(({ lane }) => lane === 'members');
+      const hasRun = journal.faults.some(({ track }) => track === 'members');
       this.#checks.set('members', hasRun ? PASSED : notRun('no leader transfer was attempted'));
       return;
     }
@@ -301,7 +301,7 @@ class ChaosRun {
       findings: this.#findings.slice(0, MAX_SHOWN),
       planned: [
         ...this.#plan.nemeses.map(({ name }) => name),
-        ...(['reshard', 'members'] as const).filter((lane) => this.#options[lane]),
+        ...(['reshard', 'members'] as const).filter((track) => this.#options[track]),
       ],
       skipped: this.#plan.skipped,
       interrupted: interrupt.aborted,

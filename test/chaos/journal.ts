@@ -7,7 +7,7 @@ export interface FaultSpan {
   readonly nemesis: string;
   /** For example `kill -9 n1, n3`. */
   readonly what: string;
-  readonly lane: 'faults' | 'reshards' | 'members';
+  readonly track: 'faults' | 'reshards' | 'members';
   readonly beganMs: number;
   /** When healing began; null while active. */
   healedMs: number | null;
@@ -62,11 +62,11 @@ export class Journal {
     return this.#now();
   }
 
-  begin(nemesis: string, what: string, lane: FaultSpan['lane'], beganMs = this.#now()): FaultSpan {
+  begin(nemesis: string, what: string, track: FaultSpan['track'], beganMs = this.#now()): FaultSpan {
     const span: FaultSpan = {
       nemesis,
       what,
-      lane,
+      track,
       beganMs,
       healedMs: null,
       ended: '',

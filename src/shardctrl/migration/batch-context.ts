@@ -1,7 +1,7 @@
 /** What the steps of one batch share: its trace, whether it is stalled, and retried calls to its two shards. */
 
 import { FOREVER, type LeaderScope, type RetryLimit, type StallListener } from '../leader-scope.js';
-import type { Batch } from '../model/plan.js';
+import type { SlotBatch } from '../model/plan.js';
 import { shardName } from '../model/shard-map.js';
 import type { SlotCommand, SlotResponse } from '../model/shard-port.js';
 import { BatchTrace } from './batch-trace.js';
@@ -17,14 +17,14 @@ export const PLAN_ENDING = abort('the plan is ending');
 
 export class BatchContext implements StallListener {
   readonly scope: LeaderScope;
-  readonly batch: Batch;
+  readonly batch: SlotBatch;
   readonly trace: BatchTrace;
   readonly untilPlanEnds: RetryLimit;
   isStalled = false;
   readonly #onStalled: () => void;
   readonly #latestCommitMs = new Map<number, number>();
 
-  constructor(scope: LeaderScope, batch: Batch, onStalled: () => void) {
+  constructor(scope: LeaderScope, batch: SlotBatch, onStalled: () => void) {
     this.scope = scope;
     this.batch = batch;
     this.trace = new BatchTrace(scope, batch);
@@ -72,7 +72,7 @@ export class BatchContext implements StallListener {
     return abort(`${symptom}: it has no leader, or its disks are full`);
   }
 
-  command<K extends SlotCommand['kind']>(kind: K): { kind: K; move: number; slots: Batch['slots'] } {
+  command<K extends SlotCommand['kind']>(kind: K): { kind: K; move: number; slots: SlotBatch['slots'] } {
     return { kind, move: this.batch.move, slots: this.batch.slots };
   }
 

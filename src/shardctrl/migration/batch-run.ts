@@ -12,7 +12,7 @@
  */
 
 import type { LeaderScope } from '../leader-scope.js';
-import { type Batch, isResumable, receiptOf } from '../model/plan.js';
+import { isResumable, receiptOf, type SlotBatch } from '../model/plan.js';
 import { groupOf, shardName } from '../model/shard-map.js';
 import type { ChildShard, FreezeReceipt, Installed, SlotCommand } from '../model/shard-port.js';
 import { type Abort, abort, BatchContext, PLAN_ENDING } from './batch-context.js';
@@ -29,13 +29,19 @@ const SETTLE = { intervalMs: 50, probesMin: 10, calmProbes: 4, factor: 2.5 } as 
 export class BatchRun {
   readonly #scope: LeaderScope;
   readonly #lock: CutoverLock;
-  readonly #batch: Batch;
+  readonly #batch: SlotBatch;
   readonly #context: BatchContext;
   readonly #pauses: PauseTimer;
   /** The reason to abort, if an earlier run may have frozen this batch. Otherwise null. */
   readonly #inherited: string | null;
 
-  constructor(scope: LeaderScope, lock: CutoverLock, batch: Batch, inherited: string | null, onStalled: () => void) {
+  constructor(
+    scope: LeaderScope,
+    lock: CutoverLock,
+    batch: SlotBatch,
+    inherited: string | null,
+    onStalled: () => void,
+  ) {
     this.#scope = scope;
     this.#lock = lock;
     this.#batch = batch;
@@ -66,7 +72,7 @@ export class BatchRun {
 
   // Copy and cutover
 
-  #migrateOrAbort(phase: Batch['phase']): Promise<BatchOutcome> | BatchOutcome {
+  #migrateOrAbort(phase: SlotBatch['phase']): Promise<BatchOutcome> | BatchOutcome {
     if (phase !== 'running') return abort(this.#batch.reason ?? 'cancelled');
     if (this.#inherited !== null) return abort(this.#inherited);
     return this.#migrate();

@@ -1,6 +1,6 @@
 /** The trace and the log lines of one migration batch. A plan can run for hours, so each batch is its own trace. */
 import type { LeaderScope } from '../leader-scope.js';
-import type { Batch } from '../model/plan.js';
+import type { SlotBatch } from '../model/plan.js';
 import { shardName } from '../model/shard-map.js';
 import { formatSlots } from '../model/slot-ranges.js';
 import type { DriverEvents, DriverSpan } from '../state/driver-ports.js';
@@ -10,7 +10,7 @@ export class BatchTrace {
   readonly event: DriverEvents;
   readonly #span: DriverSpan | undefined;
 
-  constructor({ tracer, event }: LeaderScope, { plan, move, from, to, slots }: Batch) {
+  constructor({ tracer, event }: LeaderScope, { plan, move, from, to, slots }: SlotBatch) {
     const batch = { plan, move, from: shardName(from), to: shardName(to), slots: formatSlots(slots) };
     const attributes = Object.entries(batch).map(([name, value]) => [`quorate.migration.${name}`, value]);
     const span = tracer?.start('migration batch', Object.fromEntries(attributes));

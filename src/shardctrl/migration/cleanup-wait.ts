@@ -4,10 +4,10 @@
  * meanwhile.
  */
 import type { LeaderScope } from '../leader-scope.js';
-import type { Batch } from '../model/plan.js';
+import type { SlotBatch } from '../model/plan.js';
 
 /** Resolves early if the plan is ending. Followers get a limited time, so that a stuck disk cannot block the plan. */
-export async function waitForCleanup(scope: LeaderScope, { plan, to, slots }: Batch): Promise<void> {
+export async function waitForCleanup(scope: LeaderScope, { plan, to, slots }: SlotBatch): Promise<void> {
   const { clock, settings, shards } = scope;
   let sinceMs = clock.monotonicMs();
   for (let attempt = 1; !scope.isPlanEnding(plan); attempt++) {

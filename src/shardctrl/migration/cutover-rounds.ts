@@ -4,7 +4,7 @@
  */
 
 import type { LeaderScope } from '../leader-scope.js';
-import { type Batch, MAX_PAUSE_DEFAULT_MS } from '../model/plan.js';
+import { MAX_PAUSE_DEFAULT_MS, type SlotBatch } from '../model/plan.js';
 import { shardName } from '../model/shard-map.js';
 import type {
   ChangeCursor,
@@ -57,7 +57,7 @@ const ADAPTIVE_PAUSE_MAX_MS = 2_000;
 export class CutoverRounds {
   readonly #context: BatchContext;
   readonly #scope: LeaderScope;
-  readonly #batch: Batch;
+  readonly #batch: SlotBatch;
   readonly #lock: CutoverLock;
   readonly #pauses: PauseTimer;
   readonly #publish: Publish;

@@ -7,13 +7,13 @@
 import { type DriverOptions, LeaderScope, type StallListener } from '../leader-scope.js';
 import { activeLevel, FIRST_LEVEL } from '../model/feature-level.js';
 import {
-  type Batch,
   DRIVER_ENDED,
   isMoved,
   isResumable,
   type PlanMove,
   type PlanState,
   pendingResizes,
+  type SlotBatch,
   shardsAwaitingSplit,
   slotsToStart,
 } from '../model/plan.js';
@@ -89,7 +89,7 @@ class PlanReconciler {
     else if (batches.length === 0 && this.#runs.size === 0 && this.#pending.size === 0) this.#finalize(plan);
   }
 
-  #runBatch(batch: Batch): void {
+  #runBatch(batch: SlotBatch): void {
     if (this.#runs.has(batch.move)) return;
     const run = new BatchRun(this.#scope, this.#lock, batch, this.#inherited.get(batch.move) ?? null, this.#wake);
     this.#runs.set(batch.move, run);
@@ -118,7 +118,7 @@ class PlanReconciler {
   }
 
   /** Splits go first, then the moves with the fewest active batches, so that an unreachable shard delays no others. */
-  #startBatches(plan: PlanState, batches: readonly Batch[]): void {
+  #startBatches(plan: PlanState, batches: readonly SlotBatch[]): void {
     const active = batches.filter((batch) => batch.phase !== 'published');
     const activeOf = (move: PlanMove): number => active.filter((batch) => batch.planMove === move.id).length;
     const limiter = this.#limiterFor(plan, active);
@@ -137,7 +137,7 @@ class PlanReconciler {
   }
 
   /** Returns a limiter that counts all active work that is not stalled. */
-  #limiterFor(plan: PlanState, active: readonly Batch[]): ConcurrencyLimiter {
+  #limiterFor(plan: PlanState, active: readonly SlotBatch[]): ConcurrencyLimiter {
     const map = this.#scope.controller.state().map();
     if (map === null) throw new Error('invariant: a plan is running without a shard map');
     const { batchesMax, batchesPerNodeMax } = this.#scope.settings;
@@ -149,7 +149,7 @@ class PlanReconciler {
     return limiter;
   }
 
-  #mayStart(plan: PlanState, move: PlanMove, active: number, batches: readonly Batch[]): boolean {
+  #mayStart(plan: PlanState, move: PlanMove, active: number, batches: readonly SlotBatch[]): boolean {
     const { batchesPerMoveMax, purgesPerSourceMax } = this.#scope.settings;
     // After a failure, run one batch at a time to isolate the cause.
     if (active >= (move.failures > 0 ? 1 : batchesPerMoveMax)) return false;
@@ -159,7 +159,7 @@ class PlanReconciler {
   }
 
   /** A source makes one checkpoint at a time, and none while its members change. */
-  #maySplit({ from }: PlanMove, active: readonly Batch[]): boolean {
+  #maySplit({ from }: PlanMove, active: readonly SlotBatch[]): boolean {
     const changes = this.#scope.controller.state().changes();
     const started = [...active, ...Array.from(this.#pending.values(), ({ move }) => move)];
     return !changes.some(({ group }) => group === from) && !started.some((other) => other.from === from);

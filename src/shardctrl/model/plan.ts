@@ -141,7 +141,7 @@ type BatchPhase =
   /** The destination owns the slots; the source still has to release and purge them. */
   | 'published';
 
-export interface Batch extends SlotMove {
+export interface SlotBatch extends SlotMove {
   readonly move: MoveId;
   readonly plan: PlanId;
   readonly planMove: PlanMoveId;
@@ -178,7 +178,7 @@ export interface CopyOutlook {
 }
 
 /** True if the log shows that the batch has never been frozen. */
-export const isResumable = ({ progress, split }: Batch): boolean =>
+export const isResumable = ({ progress, split }: SlotBatch): boolean =>
   progress === undefined ? split === true : progress.cursor !== null;
 
 /** Abort reason after a leader change, which does not count as a failure. The state machine matches on this text. */
@@ -269,7 +269,7 @@ export function fastWorkOf(plan: PlanState | null): FastWork | null {
 }
 
 /** The slots of a move that are neither moved nor in a batch. */
-export function slotsToStart(move: PlanMove, plan: PlanId, batches: Iterable<Batch>): SlotRanges {
+export function slotsToStart(move: PlanMove, plan: PlanId, batches: Iterable<SlotBatch>): SlotRanges {
   let left = subtractSlots(move.slots, move.moved);
   for (const batch of batches) {
     if (batch.plan === plan && batch.planMove === move.id) left = subtractSlots(left, batch.slots);

@@ -16,7 +16,7 @@ import type { AccessTable } from '../model/access.js';
 import { NEWEST_LEVEL } from '../model/feature-level.js';
 import type { LastBackup } from '../model/last-backup.js';
 import type { MemberChange } from '../model/member-change.js';
-import type { Batch, PlanId, PlanState, PlanSummary, StoredReceipt, Tombstone } from '../model/plan.js';
+import type { PlanId, PlanState, PlanSummary, SlotBatch, StoredReceipt, Tombstone } from '../model/plan.js';
 import type { ClusterSettings } from '../model/settings.js';
 import type { ShardMap } from '../model/shard-map.js';
 import type { SlotStatsSnapshot } from '../model/slot-stats.js';
@@ -224,7 +224,7 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
   }
 
   /** Batches in flight. */
-  batches(): Batch[] {
+  batches(): SlotBatch[] {
     return [...this.#opened.batches.values()];
   }
 }

@@ -20,12 +20,12 @@ import {
 } from '../model/map-delta.js';
 import type { MemberChange } from '../model/member-change.js';
 import {
-  type Batch,
   isFinished,
   type PlanId,
   type PlanMove,
   type PlanState,
   type PlanSummary,
+  type SlotBatch,
   type StoredReceipt,
   type Tombstone,
 } from '../model/plan.js';
@@ -72,7 +72,7 @@ export class ControllerState {
   readonly #plans = new Map<number, PlanState>();
   /** Pruned plans that still have receipts, ascending. */
   readonly #plansBeingPruned = new Set<number>();
-  readonly #batches = new Map<MoveId, Batch>();
+  readonly #batches = new Map<MoveId, SlotBatch>();
   readonly #tombstones = new Map<GroupId, Tombstone>();
   readonly #changes = new Map<GroupId, MemberChange>();
   #lastBackup: LastBackup | null = null;
@@ -126,7 +126,7 @@ export class ControllerState {
         break;
       }
       case RowKind.Batch:
-        this.#batches.set((value as Batch).move, value as Batch);
+        this.#batches.set((value as SlotBatch).move, value as SlotBatch);
         break;
       case RowKind.Tombstone:
         this.#tombstones.set((value as Tombstone).shard, value as Tombstone);
@@ -472,11 +472,11 @@ export class ControllerState {
     this.#rows.put(rowKey(RowKind.Move, number, moveNumber(move)), move);
   }
 
-  get batches(): ReadonlyMap<MoveId, Batch> {
+  get batches(): ReadonlyMap<MoveId, SlotBatch> {
     return this.#batches;
   }
 
-  putBatch(batch: Batch): void {
+  putBatch(batch: SlotBatch): void {
     this.#batches.set(batch.move, batch);
     this.#rows.put(rowKey(RowKind.Batch, batch.move), batch);
   }

@@ -2,7 +2,7 @@
 
 import type { GroupId } from '../../raft/index.js';
 import type { MemberChange } from '../model/member-change.js';
-import type { Batch, PlanState, Tombstone } from '../model/plan.js';
+import type { PlanState, SlotBatch, Tombstone } from '../model/plan.js';
 import type { ClusterSettings } from '../model/settings.js';
 import type { ShardMap } from '../model/shard-map.js';
 import type { ControllerCommand } from './commands/registry.js';
@@ -15,7 +15,7 @@ export interface ControllerView {
   /** The unfinished plan, which may be paused or ending. */
   runningPlan(): PlanState | null;
   /** Batches in flight. */
-  batches(): readonly Batch[];
+  batches(): readonly SlotBatch[];
   /** Membership changes in flight, at most one per group. */
   changes(): readonly MemberChange[];
   tombstones(): ReadonlyMap<GroupId, Tombstone>;

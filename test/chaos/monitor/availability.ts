@@ -67,13 +67,13 @@ export interface Recovery {
   readonly isComplete: boolean;
 }
 
-const outlasts = ({ fromMs, toMs }: Gap, { lane, healedMs }: FaultSpan): boolean =>
-  lane === 'faults' && healedMs !== null && fromMs <= healedMs && healedMs < toMs;
+const outlasts = ({ fromMs, toMs }: Gap, { track, healedMs }: FaultSpan): boolean =>
+  track === 'faults' && healedMs !== null && fromMs <= healedMs && healedMs < toMs;
 
 /** Returns null for a reshard or membership operation, which is not healed. */
 export function recoveryOf(fault: FaultSpan, outages: readonly Gap[]): Recovery | null {
-  const { lane, healedMs } = fault;
-  if (lane !== 'faults' || healedMs === null) return null;
+  const { track, healedMs } = fault;
+  if (track !== 'faults' || healedMs === null) return null;
   const ongoing = outages.filter((gap) => outlasts(gap, fault));
   return {
     durationMs: largest(ongoing.map(({ toMs }) => toMs - healedMs)),
@@ -112,7 +112,7 @@ function causeOf(gap: Gap, spans: readonly FaultSpan[]): FaultSpan | undefined {
     const hasEnded = healedMs !== null && healedMs + ONSET_MS < gap.fromMs;
     return !hasEnded && beganMs <= Math.min(gap.toMs, gap.fromMs + ONSET_MS);
   });
-  return active.findLast(({ lane }) => lane === 'faults') ?? active.at(-1);
+  return active.findLast(({ track }) => track === 'faults') ?? active.at(-1);
 }
 
 export const lengthOf = (gap: Gap | null | undefined): number => (gap ? gap.toMs - gap.fromMs : 0);

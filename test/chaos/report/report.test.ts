@@ -12,7 +12,7 @@ const RUN_MS = 30_000;
 const KILL: FaultSpan = {
   nemesis: 'kill:one',
   what: 'kill',
-  lane: 'faults',
+  track: 'faults',
   beganMs: 2_000,
   healedMs: 5_000,
   ended: '',
@@ -62,7 +62,7 @@ it('does not wait for the recovery of a shard that was merged into another', () 
 });
 
 it('keeps the result of a membership operation out of the recovery column', () => {
-  const { html } = render(0, { faults: [{ ...KILL, lane: 'members', ended: 'in term 6' }] });
+  const { html } = render(0, { faults: [{ ...KILL, track: 'members', ended: 'in term 6' }] });
   expect(html).toContain('<th>recovery time</th><th>result</th></tr>');
   expect(html).toContain('<td>-</td><td>in term 6</td></tr>');
 });

@@ -57,7 +57,7 @@ function faultBand({ journal, runMs, limitMs }: RunRecord, summary: Summary, x: 
       recovery === null ? fault.ended || 'unfinished' : `recovery time ${describeRecovery(recovery, limitMs)}`;
     const title = `${fault.what}: ${seconds(fault.beganMs)} to ${seconds(healedMs)}; ${ending}; longest outage: ${describeOutage(gap)}`;
     svg.push(
-      rect({ x: x(fault.beganMs), y, width: x(healedMs) - x(fault.beganMs), height: ROW - 4 }, fault.lane, title),
+      rect({ x: x(fault.beganMs), y, width: x(healedMs) - x(fault.beganMs), height: ROW - 4 }, fault.track, title),
     );
     const recoveredMs = healedMs + (recovery?.durationMs ?? 0);
     if (recoveredMs > healedMs)

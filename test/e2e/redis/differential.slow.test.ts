@@ -19,7 +19,7 @@ const FIRST_SEED = Number(process.env['QUORATE_E2E_SEED'] ?? 0);
 const ROUNDS = 60;
 const ROUND_KINDS = ['single', 'single', 'single', 'pipeline', 'pipeline', 'watch', 'session', 'cache'] as const;
 /** So many sequences run at once, each in two databases of its own. */
-const LANES = 8;
+const WORKERS = 8;
 
 /** The commands that are not compared, with the reason. */
 const EXEMPT: Readonly<Record<string, string>> = {
@@ -85,7 +85,7 @@ class Sequence {
     this.#seed = seed;
     this.#succeeded = succeeded;
     this.#random = new SimRandom(seed);
-    this.#databases = [seed % LANES, (seed % LANES) + LANES];
+    this.#databases = [seed % WORKERS, (seed % WORKERS) + WORKERS];
     this.#commands = new RandomCommands(this.#random, this.#databases);
   }
 
@@ -97,7 +97,7 @@ class Sequence {
         await this.#send([requestOf('select', String(database)), requestOf('flushdb')], -1);
       }
       await this.#send([requestOf('select', String(this.#databases[0]))], 1);
-      await this.#send([this.#hello(), ...(this.#seed % LANES === 0 ? [requestOf('script', 'flush')] : [])]);
+      await this.#send([this.#hello(), ...(this.#seed % WORKERS === 0 ? [requestOf('script', 'flush')] : [])]);
       for (let round = 0; round < ROUNDS; round++) await this.#round();
       await this.#compareState();
     } finally {
@@ -112,7 +112,7 @@ class Sequence {
     if (kind === 'pipeline')
       return this.#send(this.#several(1, 8, () => (random.chance(0.2) ? this.#block() : [this.#request()])));
     if (kind === 'cache')
-      return this.#seed % LANES === 0 ? this.#send(this.#several(1, 6, () => [this.#cacheRequest()])) : undefined;
+      return this.#seed % WORKERS === 0 ? this.#send(this.#several(1, 6, () => [this.#cacheRequest()])) : undefined;
     if (kind === 'session') {
       const reset = [requestOf('reset'), requestOf('select', String(this.#databases[0]))];
       return this.#send(
@@ -173,7 +173,7 @@ class Sequence {
     return { args: ['eval', source, keyCount, ...args.slice(1)], matches };
   }
 
-  /** The cache of scripts is shared, so only one lane uses it. */
+  /** The cache of scripts is shared, so only one worker uses it. */
   #cacheRequest(): Request {
     const random = this.#random;
     const source = random.pick(['return {KEYS, ARGV}', 'return 1.9', 'return redis.call("incr", KEYS[1])', 'return (']);
@@ -232,11 +232,11 @@ class Sequence {
 it('replies as Valkey does to random sequences of all commands', { timeout: 60_000 + 2_000 * SEQUENCES }, async () => {
   const succeeded = new Set<string>();
   const differences: string[] = [];
-  const runLane = async (_: unknown, lane: number): Promise<void> => {
-    for (let seed = FIRST_SEED + lane; seed < FIRST_SEED + SEQUENCES && differences.length < 20; seed += LANES)
+  const runWorker = async (_: unknown, worker: number): Promise<void> => {
+    for (let seed = FIRST_SEED + worker; seed < FIRST_SEED + SEQUENCES && differences.length < 20; seed += WORKERS)
       await new Sequence(seed, succeeded).run().catch((error: Error) => differences.push(error.message));
   };
-  await Promise.all(Array.from({ length: LANES }, runLane));
+  await Promise.all(Array.from({ length: WORKERS }, runWorker));
   if (differences.length > 0) expect.fail(differences.join('\n\n'));
   const untested = COMMANDS.map(({ name }) => name).filter((name) => !succeeded.has(name));
   expect(untested.sort()).toEqual(Object.keys(EXEMPT).sort());

@@ -6,11 +6,11 @@ import { describe, expect, it } from 'vitest';
 import type { MoveEndingView, PlanView } from '../../../src/kv/api/index.js';
 import { Method } from '../../../src/kv/cluster/rpc/typed-rpc.js';
 import {
-  type Batch,
   containsSlot,
   eachSlot,
   formatSlots,
   parseSlots,
+  type SlotBatch,
   type SlotRanges,
   SlotState,
   slotOfKey,
@@ -26,7 +26,7 @@ const KEYS = Array.from({ length: 4_000 }, (_, i) => `key-${i}`).filter((key) =>
 interface Fixture {
   readonly cluster: SimCluster;
   readonly id: string;
-  readonly batch: () => Batch | undefined;
+  readonly batch: () => SlotBatch | undefined;
   /** States of the first slot. */
   readonly states: () => readonly [source: SlotState, destination: SlotState];
 }

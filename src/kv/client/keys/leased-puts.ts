@@ -35,19 +35,19 @@ interface Put {
   readonly reject: (error: unknown) => void;
 }
 
-interface Lane {
+interface PutQueue {
   readonly name: string;
   readonly isMapped: boolean;
   readonly waiting: Put[];
   inFlight: number;
 }
 
-const hasRoom = ({ isMapped, inFlight }: Lane): boolean => inFlight < (isMapped ? 1 : UNMAPPED_IN_FLIGHT_MAX);
+const hasRoom = ({ isMapped, inFlight }: PutQueue): boolean => inFlight < (isMapped ? 1 : UNMAPPED_IN_FLIGHT_MAX);
 
 export class LeasedPuts {
   readonly #context: ClientContext;
-  /** Holds only lanes that are in use. */
-  readonly #lanes = new Map<string, Lane>();
+  /** Holds only queues that are in use. */
+  readonly #queues = new Map<string, PutQueue>();
 
   constructor(context: ClientContext) {
     this.#context = context;
@@ -60,36 +60,36 @@ export class LeasedPuts {
     // With equal timeouts, the puts that one waits for end before its deadline.
     const kind = `${operation.lease} ${checkTimeout(timeoutMs)} ${trace?.isSampled && trace.headers.traceparent}`;
     const slot = slotOfKey(operation.key);
-    const lane = this.#laneOf(kind, slot);
-    if (hasRoom(lane)) return this.#occupy(lane, sendAlone(options));
+    const queue = this.#queueOf(kind, slot);
+    if (hasRoom(queue)) return this.#occupy(queue, sendAlone(options));
     const deadlineMs = this.#context.clock.monotonicMs() + timeoutMs;
-    if (!lane.isMapped) this.#context.directory.requireMap();
+    if (!queue.isMapped) this.#context.directory.requireMap();
     const result = new Promise<PutResult>((resolve, reject) => {
-      lane.waiting.push({ operation, slot, kind, timeoutMs, deadlineMs, signal, sendAlone, resolve, reject });
+      queue.waiting.push({ operation, slot, kind, timeoutMs, deadlineMs, signal, sendAlone, resolve, reject });
     });
     return abortable(result, signal);
   }
 
-  #laneOf(kind: string, slot: number): Lane {
+  #queueOf(kind: string, slot: number): PutQueue {
     const shard = this.#context.directory.shardOf(slot);
     const name = `${kind} ${shard}`;
-    const lane = this.#lanes.get(name) ?? { name, isMapped: shard !== undefined, waiting: [], inFlight: 0 };
-    this.#lanes.set(name, lane);
-    return lane;
+    const queue = this.#queues.get(name) ?? { name, isMapped: shard !== undefined, waiting: [], inFlight: 0 };
+    this.#queues.set(name, queue);
+    return queue;
   }
 
-  #occupy<T>(lane: Lane, request: Promise<T>): Promise<T> {
-    lane.inFlight++;
+  #occupy<T>(queue: PutQueue, request: Promise<T>): Promise<T> {
+    queue.inFlight++;
     return request.finally(() => {
-      if (--lane.inFlight === 0) this.#lanes.delete(lane.name);
+      if (--queue.inFlight === 0) this.#queues.delete(queue.name);
       // The shard map may have arrived or changed meanwhile.
-      const lanes = new Set<Lane>();
-      for (const put of lane.waiting.splice(0)) {
-        const next = this.#laneOf(put.kind, put.slot);
+      const queues = new Set<PutQueue>();
+      for (const put of queue.waiting.splice(0)) {
+        const next = this.#queueOf(put.kind, put.slot);
         next.waiting.push(put);
-        lanes.add(next);
+        queues.add(next);
       }
-      for (const next of lanes) {
+      for (const next of queues) {
         while (next.waiting.length > 0 && hasRoom(next)) void this.#occupy(next, this.#send(takeGroup(next)));
       }
     });
@@ -139,7 +139,7 @@ function timedOut(): QuorateError {
 }
 
 /** Removes the first puts that can share a transaction, which writes a key only once. */
-function takeGroup({ waiting, isMapped }: Lane): Put[] {
+function takeGroup({ waiting, isMapped }: PutQueue): Put[] {
   const keys = new Set<string>();
   let bytes = 0;
   for (const { operation, timeoutMs, deadlineMs } of waiting.slice(0, isMapped ? TXN_NARROW_KEYS_MAX : 1)) {

@@ -4,7 +4,6 @@ import * as z from 'zod';
 import {
   type AccessTable,
   type AuditedReceipt,
-  type Batch,
   type ClusterSettings,
   type ControllerCommand,
   type ControllerResult,
@@ -18,6 +17,7 @@ import {
   type PlanThroughput,
   type ShardMap,
   type ShardMember,
+  type SlotBatch,
   type StoredReceipt,
   shardMapSchema,
   type Tombstone,
@@ -41,7 +41,7 @@ export interface MembersResponse {
 
 export interface PlanReport {
   readonly plan: PlanState | null;
-  readonly batches: readonly Batch[];
+  readonly batches: readonly SlotBatch[];
   /** Empty if the plan was requested by id: progress is polled often, and the history can be long. */
   readonly history: readonly PlanSummary[];
   /** Absent if there has been no plan. */

@@ -20,7 +20,7 @@ const HEADER_BYTES = 11;
 const SWEEP_MS = 50;
 /** Larger replies (values, list pages) use their own lane, so that they cannot delay write replies on a slow link. */
 const SMALL_REPLY_BYTES = 16_384;
-const Lane = { Calls: 0, LargeReplies: 1, LargeControl: 2 } as const;
+const LaneId = { Calls: 0, LargeReplies: 1, LargeControl: 2 } as const;
 /** Forwarded requests can fill the lanes. That must not keep a token from being revoked, or the map from being read. */
 const CONTROL_METHODS: ReadonlySet<number> = new Set([Method.Controller, Method.AccessChanged]);
 /** Limit on the replies queued for one disconnected peer, and on all requests queued during startup. */
@@ -354,8 +354,8 @@ function laneOf(frame: Buffer): number | undefined {
   // Queueing would distort clock samples and failure detection.
   if (frame[2] === Method.Hello) return undefined;
   const isLarge = frame.length > SMALL_REPLY_BYTES;
-  if (CONTROL_METHODS.has(frame[2]!)) return isLarge ? Lane.LargeControl : undefined;
-  return frame[1] === Kind.Reply && isLarge ? Lane.LargeReplies : Lane.Calls;
+  if (CONTROL_METHODS.has(frame[2]!)) return isLarge ? LaneId.LargeControl : undefined;
+  return frame[1] === Kind.Reply && isLarge ? LaneId.LargeReplies : LaneId.Calls;
 }
 
 function encodeResponse(method: number, session: number, id: number, response: Uint8Array | Error): Buffer {

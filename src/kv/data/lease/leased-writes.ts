@@ -116,21 +116,21 @@ export class LeasedWrites {
   execute(put: LeasedPut, context: RequestContext, done: Done): void {
     const { clock, shardOf } = this.#options;
     // By shard, so that one which is down holds up no others.
-    const lane = `${put.lease} ${shardOf(put.key)} ${context.noForward}`;
-    const queue = this.#queues.get(lane) ?? new Set();
+    const queueName = `${put.lease} ${shardOf(put.key)} ${context.noForward}`;
+    const queue = this.#queues.get(queueName) ?? new Set();
     const turn = new Deadline(clock, TURN_SHARE * context.timeoutMs, context.isCancelled);
     const timer = turn.onExpiry(() => queue.delete(queued) && done({ kind: 'failed', error: NO_TURN }));
     const queued = { put, context, done, timer, deadlineMs: clock.monotonicMs() + context.timeoutMs };
     queue.add(queued);
-    if (this.#queues.has(lane)) return;
-    this.#queues.set(lane, queue);
+    if (this.#queues.has(queueName)) return;
+    this.#queues.set(queueName, queue);
     // Starts after the caller has returned, so that the puts of a batch are all in the queue.
-    queueMicrotask(() => void this.#drain(lane, queue));
+    queueMicrotask(() => void this.#drain(queueName, queue));
   }
 
-  async #drain(lane: string, queue: Set<QueuedPut>): Promise<void> {
+  async #drain(queueName: string, queue: Set<QueuedPut>): Promise<void> {
     while (queue.size > 0) await this.#putAll(takeGroup(queue)).catch(this.#options.failed);
-    this.#queues.delete(lane);
+    this.#queues.delete(queueName);
   }
 
   async #putAll(group: readonly QueuedPut[], mayPrune = true): Promise<void> {

@@ -37,7 +37,7 @@ interface Op extends EngineOp {
 
 type ViewCallback = (snapshot: EngineSnapshot | null) => void;
 
-interface Batch {
+interface EngineBatch {
   readonly ops: Op[];
   readonly byName: Map<string, Op>;
   readonly views: ViewCallback[];
@@ -50,7 +50,7 @@ interface SettledWaiter {
   readonly resolve: () => void;
 }
 
-const newBatch = (): Batch => ({ ops: [], byName: new Map(), views: [], bytes: 0, meta: null });
+const newBatch = (): EngineBatch => ({ ops: [], byName: new Map(), views: [], bytes: 0, meta: null });
 
 /** Configurations and term histories are written with every batch but rarely change. */
 const jsonTexts = new WeakMap<object, string>();
@@ -97,8 +97,8 @@ export class AppliedState implements ViewableRows {
   readonly #ranges: RangeCache;
   #open = newBatch();
   /** Unwritten batches that end with a view request, oldest first. Usually empty. */
-  readonly #sealed: Batch[] = [];
-  #inFlight: Batch | null = null;
+  readonly #sealed: EngineBatch[] = [];
+  #inFlight: EngineBatch | null = null;
   #written: AppliedMeta;
   #settledWaiters: SettledWaiter[] = [];
   #onDrained: (() => void) | null = null;
@@ -283,7 +283,7 @@ export class AppliedState implements ViewableRows {
     return this.#sealed.length > 0 || this.#open.meta !== null;
   }
 
-  #seal(): Batch {
+  #seal(): EngineBatch {
     this.#beforeSeal();
     const batch = this.#open;
     this.#open = newBatch();

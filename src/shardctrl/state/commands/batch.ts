@@ -6,7 +6,14 @@
 import * as z from 'zod';
 import type { GroupId } from '../../../raft/index.js';
 import { WEIGHT_DEFAULT } from '../../model/limits.js';
-import { addDigests, type Batch, DRIVER_ENDED, type PlanMove, type PlanState, slotsToStart } from '../../model/plan.js';
+import {
+  addDigests,
+  DRIVER_ENDED,
+  type PlanMove,
+  type PlanState,
+  type SlotBatch,
+  slotsToStart,
+} from '../../model/plan.js';
 import { groupOf, isFormed, shardName } from '../../model/shard-map.js';
 import { countSlots, equalSlots, includesSlots, type SlotRanges, unionSlots } from '../../model/slot-ranges.js';
 import { initialShard } from '../../planner/split-planner.js';
@@ -228,7 +235,7 @@ export const batchDone = defineCommand('batch_done', { move: field.count, pauseM
 const longer = (a: number | null, b: number | null): number | null => (b === null ? a : Math.max(a ?? 0, b));
 
 /** A batch never outlives its plan. */
-function planOf(state: ControllerState, batch: Batch): { plan: PlanState; move: PlanMove } {
+function planOf(state: ControllerState, batch: SlotBatch): { plan: PlanState; move: PlanMove } {
   const plan = state.plan(batch.plan);
   const move = plan?.moves.find((other) => other.id === batch.planMove);
   if (plan === null || move === undefined) {

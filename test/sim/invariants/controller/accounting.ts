@@ -17,7 +17,6 @@ import { isWrite, type KvCommand, type KvResult } from '../../../../src/kv/stora
 import { type Entry, EntryKind, type GroupId } from '../../../../src/raft/index.js';
 import {
   addDigests,
-  type Batch,
   type BatchReceipt,
   type CheckedCommand,
   type ControllerResult,
@@ -34,6 +33,7 @@ import {
   type PlanState,
   type ShardMap,
   type ShardMember,
+  type SlotBatch,
   type SlotTotals,
   shardName,
 } from '../../../../src/shardctrl/index.js';
@@ -340,7 +340,7 @@ export class ControllerAccounting {
       : `the receipt of move ${move} says ${found.join(', ')}; its shards said ${expected.join(', ')}`;
   }
 
-  #aborted(machine: ControllerStateMachine, { plan, planMove, move, to, split }: Batch): string | null {
+  #aborted(machine: ControllerStateMachine, { plan, planMove, move, to, split }: SlotBatch): string | null {
     const { aborted, undone, installed } = this.#attempt(move);
     if (installed !== null) return `move ${move} was installed`;
     const next = split ? machine.plan(plan)!.moves.find(({ id }) => id === planMove)!.to : to;
@@ -354,7 +354,7 @@ export class ControllerAccounting {
     return undone ? null : `the source of move ${move} has not resumed serving`;
   }
 
-  #done(machine: ControllerStateMachine, { plan, receipt, move, from, slots }: Batch): string | null {
+  #done(machine: ControllerStateMachine, { plan, receipt, move, from, slots }: SlotBatch): string | null {
     for (const slot of eachSlot(slots)) {
       const slotStatus = this.#options.statusOf(from, slot);
       if (slotStatus.move === move)
@@ -390,7 +390,7 @@ const asPlanned = (map: ShardMap, { newShards }: PlanState): ShardMap => ({
 /** Controller state captured before an entry is applied. */
 interface Before {
   /** The batch that the command refers to. */
-  readonly batch: Batch | undefined;
+  readonly batch: SlotBatch | undefined;
   /** Failed attempts of that batch's move. */
   readonly failures: number;
   /** Set if the command requests a plan. */
@@ -432,16 +432,16 @@ function membersDiffer(machine: ControllerStateMachine, { id, members }: Changed
 const isPlanRequest = (command: CheckedCommand): command is PlanCommand =>
   command.kind === 'reshard' || command.kind === 'move' || command.kind === 'balance';
 
-const failuresOf = (machine: ControllerStateMachine, { plan, planMove }: Batch): number =>
+const failuresOf = (machine: ControllerStateMachine, { plan, planMove }: SlotBatch): number =>
   machine.plan(plan)?.moves.find(({ id }) => id === planMove)?.failures ?? 0;
 
 /** A success must reset the failure count, since only consecutive failures end a plan. */
-function checkFailuresReset(machine: ControllerStateMachine, batch: Batch | undefined): string | null {
+function checkFailuresReset(machine: ControllerStateMachine, batch: SlotBatch | undefined): string | null {
   const failures = batch === undefined ? 0 : failuresOf(machine, batch);
   return failures === 0 ? null : `${failures} earlier failures are still counted`;
 }
 
-function checkFailureCount({ reason }: Batch, before: number, after: number): string | null {
+function checkFailureCount({ reason }: SlotBatch, before: number, after: number): string | null {
   const expected = reason === DRIVER_ENDED ? before : before + 1;
   return after === expected ? null : `expected ${expected} failed attempts (last: ${reason}), found ${after}`;
 }

@@ -3,12 +3,12 @@
  * are rolled back.
  */
 import {
-  type Batch,
   countSlots,
   formatSlots,
   NO_SLOTS,
   type PlanMove,
   type PlanState,
+  type SlotBatch,
   type SlotRanges,
   shardName,
   subtractSlots,
@@ -23,7 +23,7 @@ const wasStopped = ({ ending, status, reason }: PlanState): boolean =>
   ending !== null || status === 'cancelled' || status === 'failed' || (status === 'done' && reason !== null);
 
 /** Returns null unless the plan was cancelled or failed. `batches` are the move's batches in flight. */
-export function endingOf(plan: PlanState, move: PlanMove, batches: readonly Batch[]): MoveEndingView | null {
+export function endingOf(plan: PlanState, move: PlanMove, batches: readonly SlotBatch[]): MoveEndingView | null {
   if (!wasStopped(plan)) return null;
   const undoing = batches
     .filter(({ phase }) => phase !== 'published')

@@ -1,5 +1,5 @@
 /** Estimates the remaining time of a running plan from its measured rate. */
-import { type Batch, countSlots, isMoved, type PlanMove, type PlanState } from '../../../../shardctrl/index.js';
+import { countSlots, isMoved, type PlanMove, type PlanState, type SlotBatch } from '../../../../shardctrl/index.js';
 import type { PlanView } from '../../../api/index.js';
 
 /** The factor by which an estimate may be off, when the plan starts and when it ends. */
@@ -19,7 +19,12 @@ const sum = <T>(items: readonly T[], value: (item: T) => number): number =>
   items.reduce((total, item) => total + value(item), 0);
 
 /** Includes batches that are being copied. Their `share` goes by bytes, since one slot may hold most of the data. */
-export function progressOf(plan: PlanState, move: PlanMove, batches: readonly Batch[], nowMs: number): MoveProgress {
+export function progressOf(
+  plan: PlanState,
+  move: PlanMove,
+  batches: readonly SlotBatch[],
+  nowMs: number,
+): MoveProgress {
   const copying = batches
     .filter((batch) => batch.plan === plan.id && batch.planMove === move.id && batch.phase === 'running')
     .flatMap(({ progress }) => progress ?? []);
@@ -46,7 +51,7 @@ export function progressOf(plan: PlanState, move: PlanMove, batches: readonly Ba
 /** Copies that have not been timed yet are assumed to take as long per slot as the others. */
 export function planEta(
   plan: PlanState,
-  batches: readonly Batch[],
+  batches: readonly SlotBatch[],
   nowMs: number,
 ): Pick<PlanView, 'eta_ms' | 'eta_ms_min' | 'eta_ms_max'> {
   const copies = plan.moves

@@ -1,7 +1,6 @@
 /** Converts plans, dry runs and receipts to their API form. */
 
 import {
-  type Batch,
   countSlots,
   type DraftForecast,
   formatSlots,
@@ -12,6 +11,7 @@ import {
   type PlanState,
   type PlanThroughput,
   type ShardMap,
+  type SlotBatch,
   type SlotSizes,
   type StoredReceipt,
   shardName,
@@ -24,7 +24,7 @@ import { balanceView, newShardView, placedShardView, predictedView } from './pla
 
 export function planView(
   plan: PlanState,
-  batches: readonly Batch[],
+  batches: readonly SlotBatch[],
   clock: Pick<ClusterClock, 'nowMs' | 'dateOf'>,
 ): PlanView {
   // A plan that is still stopping has its reason in `ending`.
@@ -124,7 +124,7 @@ const methodOf = (split: boolean | undefined): PlanMoveView['method'] => (split 
 const sharesOf = (shares: readonly (readonly [number, number])[]): Record<string, number> =>
   Object.fromEntries(shares.map(([shard, slots]) => [shardName(shard), slots]));
 
-function moveView(plan: PlanState, move: PlanMove, batches: readonly Batch[], nowMs: number): PlanMoveView {
+function moveView(plan: PlanState, move: PlanMove, batches: readonly SlotBatch[], nowMs: number): PlanMoveView {
   const moveBatches = batches.filter((batch) => batch.plan === plan.id && batch.planMove === move.id);
   const phase = phaseOf(plan, move, moveBatches);
   const slotCount = countSlots(move.slots);
@@ -183,7 +183,7 @@ export function receiptsView(plan: PlanState, receipts: readonly StoredReceipt[]
   };
 }
 
-function phaseOf(plan: PlanState, move: PlanMove, batches: readonly Batch[]): string {
+function phaseOf(plan: PlanState, move: PlanMove, batches: readonly SlotBatch[]): string {
   if (batches.some((batch) => batch.phase === 'cancelling')) return 'undoing';
   if (batches.some((batch) => batch.phase === 'running')) return 'moving';
   if (batches.some((batch) => batch.phase === 'published')) return isMoved(move) ? 'purging' : 'moving';
