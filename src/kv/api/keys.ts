@@ -101,8 +101,9 @@ export type WriteCommand = ClientWrite | AttachCommand | AcquireCommand | Withdr
 
 /** The results that only the commands of leases and locks have. */
 export type LeaseResult =
-  /** The lease has just got the lock, or held it before. */
+  /** The lease has just got the lock. */
   | { readonly kind: 'granted'; readonly revision: number }
+  /** The lease already held the lock. `token` is its fencing token. */
   | { readonly kind: 'held'; readonly token: number }
   | { readonly kind: 'queued'; readonly untilMs: number }
   | { readonly kind: 'dequeued' }

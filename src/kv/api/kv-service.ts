@@ -32,7 +32,7 @@ export interface KvService {
   /** Returns the shard to charge for an upload to `key`, or null unless there are several shards. */
   shardOf(key: Buffer): number | null;
   /** Begins a request with its `X-Quorate-Session` header, if any. */
-  openSession(token: string | undefined): Result<Session>;
+  openSession(sessionToken: string | undefined): Result<Session>;
   /** Calls `done` exactly once, possibly synchronously. A callback avoids a promise on the hot path. */
   execute(request: KvRequest, context: RequestContext, done: (outcome: KvOutcome) => void): void;
   /** Resolves to one outcome per request. Requests are independent, except that those on one key run in order. */

@@ -110,7 +110,7 @@ export class KeyServices {
       clusterId: () => maps.map?.clusterId ?? setup.clusterId,
       unixMs: () => clusterClock.unixMs(),
       shardOf,
-      openSession: (token) => openSession(maps, token),
+      openSession: (sessionToken) => openSession(maps, sessionToken),
       execute,
       batch: (requests, context) => runBatch({ clock, rpc, executor, router: { execute }, shardOf }, requests, context),
       transact: (request, context) =>

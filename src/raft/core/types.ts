@@ -132,7 +132,7 @@ export interface Message {
    * - Append: the first index of the leader's term.
    * - Rejecting AppendResponse: the last index at which the logs may match.
    * - Vote, PreVote and their rejections: the term of the entry at `commit`.
-   * - Heartbeat and its response: the runtime's echo token.
+   * - Heartbeat and its response: the runtime's nonce.
    */
   readonly hint: Index;
   /**

@@ -1,5 +1,5 @@
 /**
- * Sends a replica's messages to the nodes of its group's members, and adds the echo tokens to heartbeats that bound
+ * Sends a replica's messages to the nodes of its group's members, and adds the nonces to heartbeats that bound
  * follower staleness.
  */
 import {
@@ -31,8 +31,8 @@ export class GroupPeers {
   readonly #leaderContact: LeaderContact;
   readonly #pauseDetector: PauseDetector;
   readonly #echoes: HeartbeatEchoes;
-  /** The latest token from each follower, to be echoed in the next heartbeat. */
-  readonly #tokenOf = new Map<ReplicaId, Index>();
+  /** The latest nonce from each follower, to be echoed in the next heartbeat. */
+  readonly #nonceOf = new Map<ReplicaId, Index>();
   #nodeOf = new Map<ReplicaId, NodeId>();
   /** The configuration that `#nodeOf` was built from. */
   #conf: ConfState | null = null;
@@ -58,7 +58,7 @@ export class GroupPeers {
       this.#conf = this.#core.conf;
       this.#nodeOf = new Map(this.members.map((member) => [member.id, member.node]));
       if (this.#nodeOf.has(this.#unknownSender?.id ?? NO_REPLICA)) this.#unknownSender = null;
-      for (const id of this.#tokenOf.keys()) if (!this.#nodeOf.has(id)) this.#tokenOf.delete(id);
+      for (const id of this.#nonceOf.keys()) if (!this.#nodeOf.has(id)) this.#nonceOf.delete(id);
     }
     return this.#nodeOf.get(id) ?? (this.#unknownSender?.id === id ? this.#unknownSender.node : undefined);
   }
@@ -71,7 +71,7 @@ export class GroupPeers {
   }
 
   onHeartbeatResponse({ from, hint }: Message): void {
-    this.#tokenOf.set(from, hint);
+    this.#nonceOf.set(from, hint);
   }
 
   /** Lower bound on when a heartbeat was sent, in `PauseDetector` time. Null if unknown. */
@@ -93,7 +93,7 @@ export class GroupPeers {
       return { ...message, hint: index(this.#echoes.issue(this.#pauseDetector.nowMs())) };
     if (message.type !== MessageType.Heartbeat) return message;
     const confirmed = this.#leaderContact.ageMs() <= settings.electionTimeoutMs;
-    const hint = this.#tokenOf.get(message.to) ?? index(0);
+    const hint = this.#nonceOf.get(message.to) ?? index(0);
     return { ...message, hint, index: confirmed ? message.index : UNKNOWN_BOUND };
   }
 }

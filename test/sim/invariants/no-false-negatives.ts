@@ -1,6 +1,6 @@
 /** Checks that a replica's idempotency filter never rules out a record that its engine has and that is still valid. */
 import { idempotencyExpires } from '../../../src/kv/api/format/idempotency-codec.js';
-import { keyAfter, tokenRowKey } from '../../../src/kv/storage/store/format/key-layout.js';
+import { idempotencyRowKeyOf, keyAfter } from '../../../src/kv/storage/store/format/key-layout.js';
 import { KvStateMachine } from '../../../src/kv/storage/store/index.js';
 import { IdempotencyFilter } from '../../../src/kv/storage/store/state/idempotency-filter.js';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
@@ -40,19 +40,19 @@ export class NoFalseNegatives {
         IdempotencyFilter.prototype,
         'mayContain',
         (mayContain) =>
-          function (this: IdempotencyFilter, key, token) {
-            const isPossible = mayContain.call(this, key, token);
-            if (!isPossible && applying !== null) self.#ruledOut(applying, key, token);
+          function (this: IdempotencyFilter, key, idempotencyKey) {
+            const isPossible = mayContain.call(this, key, idempotencyKey);
+            if (!isPossible && applying !== null) self.#ruledOut(applying, key, idempotencyKey);
             return isPossible;
           },
       ),
     ]);
   }
 
-  #ruledOut(machine: KvStateMachine, key: Uint8Array, token: string): void {
-    const rowKey = tokenRowKey(key, token);
+  #ruledOut(machine: KvStateMachine, key: Uint8Array, idempotencyKey: string): void {
+    const rowKey = idempotencyRowKeyOf(key, idempotencyKey);
     const row = this.#rowsOf(machine)?.first(rowKey, keyAfter(rowKey));
     if (row !== undefined && machine.serves(slotOfKey(key)) && idempotencyExpires(row.value) > machine.clockMs)
-      this.#failed(`idempotency filter: the stored record ${token} of ${key} was ruled out`);
+      this.#failed(`idempotency filter: the stored record ${idempotencyKey} of ${key} was ruled out`);
   }
 }

@@ -42,25 +42,25 @@ export const isIdempotencyKey = (key: string): boolean => STORED_KEY.test(key);
  * Returns the id of an idempotency record: its row key without the table byte.
  * @param at the number of bytes to leave unset before the id
  */
-export function idempotencyId(slot: number, key: Uint8Array, token: string, at = 0): Buffer {
-  const id = Buffer.allocUnsafe(at + 4 + key.length + token.length);
+export function idempotencyId(slot: number, key: Uint8Array, idempotencyKey: string, at = 0): Buffer {
+  const id = Buffer.allocUnsafe(at + 4 + key.length + idempotencyKey.length);
   id.writeUInt16BE(slot, at);
   id.writeUInt16BE(key.length, at + 2);
   id.set(key, at + 4);
   // For so short a string, a loop is faster than the native call behind `write`.
-  for (let i = 0, to = at + 4 + key.length; i < token.length; i++) id[to + i] = token.charCodeAt(i);
+  for (let i = 0, to = at + 4 + key.length; i < idempotencyKey.length; i++) id[to + i] = idempotencyKey.charCodeAt(i);
   return id;
 }
 
 export interface IdempotencyId {
   readonly slot: number;
   readonly key: Buffer;
-  readonly token: string;
+  readonly idempotencyKey: string;
 }
 
 export function parseIdempotencyId(id: Buffer): IdempotencyId {
   const end = 4 + id.readUInt16BE(2);
-  return { slot: id.readUInt16BE(0), key: id.subarray(4, end), token: id.toString('latin1', end) };
+  return { slot: id.readUInt16BE(0), key: id.subarray(4, end), idempotencyKey: id.toString('latin1', end) };
 }
 
 function outcomeOf(result: RecordedResult): number {

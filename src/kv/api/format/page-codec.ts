@@ -1,7 +1,7 @@
 /**
  * Encodes the records that a migration copies between shards and that a backup stores.
  *
- *   page_record := version:u8=1 kind:u8 key_length:u16 token_length:u8 key token body
+ *   page_record := version:u8=1 kind:u8 key_length:u16 idempotency_key_length:u8 key idempotency_key body
  *   kind 1, key:                  body = record row (record-codec.ts)
  *   kind 2, idempotency record:   body = idempotency row (idempotency-codec.ts)
  *   kind 3, key removed:          body = revision:f64
@@ -38,7 +38,7 @@ export type PageItem =
       readonly kind: 'idempotency';
       readonly slot: number;
       readonly key: Buffer;
-      readonly token: string;
+      readonly idempotencyKey: string;
       readonly id: Buffer;
       readonly row: Buffer;
     }
@@ -47,20 +47,25 @@ export type PageItem =
       readonly slot: number;
       readonly key: Buffer;
       /** The idempotency key, or empty for a plain key. */
-      readonly token: string;
+      readonly idempotencyKey: string;
       /** For an idempotency record, its expiry time. */
       readonly revision: number;
     };
 
-export function encodePageRecord(kind: PageKind, key: Uint8Array, token: string, body: Uint8Array): PageRecord {
-  const record = Buffer.allocUnsafe(HEAD_BYTES + key.length + token.length + body.length);
+export function encodePageRecord(
+  kind: PageKind,
+  key: Uint8Array,
+  idempotencyKey: string,
+  body: Uint8Array,
+): PageRecord {
+  const record = Buffer.allocUnsafe(HEAD_BYTES + key.length + idempotencyKey.length + body.length);
   record[0] = FORMAT;
   record[1] = kind;
   record.writeUInt16LE(key.length, 2);
-  record[4] = token.length;
+  record[4] = idempotencyKey.length;
   record.set(key, HEAD_BYTES);
-  if (token !== '') record.write(token, HEAD_BYTES + key.length, 'latin1');
-  record.set(body, HEAD_BYTES + key.length + token.length);
+  if (idempotencyKey !== '') record.write(idempotencyKey, HEAD_BYTES + key.length, 'latin1');
+  record.set(body, HEAD_BYTES + key.length + idempotencyKey.length);
   return record;
 }
 
@@ -75,14 +80,19 @@ export function encodeKeyRecord(key: Uint8Array, row: Buffer): PageRecord {
 export function encodeIdempotencyRecord(id: Buffer, row: Buffer): PageRecord {
   const fault = idempotencyFault(id, row);
   if (fault !== null) throw new CorruptStateError(fault);
-  const { key, token } = parseIdempotencyId(id);
-  return encodePageRecord(PageKind.Idempotency, key, token, row);
+  const { key, idempotencyKey } = parseIdempotencyId(id);
+  return encodePageRecord(PageKind.Idempotency, key, idempotencyKey, row);
 }
 
-export function encodeRemoval(key: Uint8Array, token: string, revision: number): PageRecord {
+export function encodeRemoval(key: Uint8Array, idempotencyKey: string, revision: number): PageRecord {
   const body = Buffer.allocUnsafe(8);
   body.writeDoubleLE(revision, 0);
-  return encodePageRecord(token === '' ? PageKind.KeyRemoved : PageKind.IdempotencyRemoved, key, token, body);
+  return encodePageRecord(
+    idempotencyKey === '' ? PageKind.KeyRemoved : PageKind.IdempotencyRemoved,
+    key,
+    idempotencyKey,
+    body,
+  );
 }
 
 /** Decodes and validates a record, returning views into `bytes`. Throws `DecodeError`. */
@@ -92,21 +102,23 @@ export function decodePageRecord(bytes: Uint8Array): PageItem {
   if (format !== FORMAT) throw new DecodeError(`has a page record of format ${format}, expected ${FORMAT}`);
   const kind = reader.u8('page record');
   const keyLength = reader.u16('page record');
-  const tokenLength = reader.u8('page record');
+  const idempotencyLength = reader.u8('page record');
   checkKeyLength(keyLength);
   const key = reader.raw(keyLength, 'key');
-  const token = tokenLength === 0 ? '' : reader.raw(tokenLength, 'idempotency key').toString('latin1');
-  const wantsToken = kind === PageKind.Idempotency || kind === PageKind.IdempotencyRemoved;
-  if (wantsToken ? !isIdempotencyKey(token) : token !== '') throw new DecodeError('has an invalid idempotency key');
+  const idempotencyKey =
+    idempotencyLength === 0 ? '' : reader.raw(idempotencyLength, 'idempotency key').toString('latin1');
+  const needsIdempotencyKey = kind === PageKind.Idempotency || kind === PageKind.IdempotencyRemoved;
+  if (needsIdempotencyKey ? !isIdempotencyKey(idempotencyKey) : idempotencyKey !== '')
+    throw new DecodeError('has an invalid idempotency key');
   const body = reader.raw(reader.remaining, 'page record');
-  return itemOf(kind, slotOfKey(key), key, token, body);
+  return itemOf(kind, slotOfKey(key), key, idempotencyKey, body);
 }
 
 export function checkKeyLength(length: number): void {
   if (!isStoredKeyLength(length)) throw new DecodeError(`has a key of ${length} bytes`);
 }
 
-function itemOf(kind: number, slot: number, key: Buffer, token: string, body: Buffer): PageItem {
+function itemOf(kind: number, slot: number, key: Buffer, idempotencyKey: string, body: Buffer): PageItem {
   switch (kind) {
     case PageKind.Key: {
       const fault = recordFault(key, body) ?? contentFault(body);
@@ -115,18 +127,18 @@ function itemOf(kind: number, slot: number, key: Buffer, token: string, body: Bu
       return { kind: 'key', slot, key, row: body };
     }
     case PageKind.Idempotency: {
-      const id = idempotencyId(slot, key, token);
+      const id = idempotencyId(slot, key, idempotencyKey);
       const fault = idempotencyFault(id, body);
       if (fault !== null) throw new DecodeError(`has a corrupt page record: ${fault}`);
       if (idempotencySlot(body) !== slot) throw new DecodeError('has a page record of another slot');
-      return { kind: 'idempotency', slot, key, token, id, row: body };
+      return { kind: 'idempotency', slot, key, idempotencyKey, id, row: body };
     }
     case PageKind.KeyRemoved:
     case PageKind.IdempotencyRemoved: {
       const reader = new ByteReader(body);
       const revision = reader.count('revision');
       reader.end();
-      return { kind: 'removed', slot, key, token, revision };
+      return { kind: 'removed', slot, key, idempotencyKey, revision };
     }
     default:
       throw new DecodeError(`has a page record of the unknown kind ${kind}`);

@@ -69,7 +69,7 @@ export class Dispatcher {
       const url = base + target;
       const response = await send({ method, url, headers, body, stream, longPoll, timeoutMs, connectMs, signal });
       const { status, headers: received } = response;
-      const { 'x-quorate-epoch': epoch = '', 'x-quorate-shard': shard, 'x-quorate-session': token } = received;
+      const { 'x-quorate-epoch': epoch = '', 'x-quorate-shard': shard, 'x-quorate-session': sessionToken } = received;
       const responder = received['x-quorate-cluster'];
       if (responder !== undefined && !identity.observe(responder)) {
         directory.recordFailure(base, slot, 'suspect');
@@ -80,7 +80,7 @@ export class Dispatcher {
         directory.recordResponse(base, /^\d{1,15}$/.test(epoch) ? Number(epoch) : null);
         if (shard !== undefined && slot !== null) directory.setOwner(slot, shard);
         if (status === 421 || status >= 503) directory.recordFailure(base, slot, 'declined');
-        if (token !== undefined) session.observe(token, headers['X-Quorate-Session']);
+        if (sessionToken !== undefined) session.observe(sessionToken, headers['X-Quorate-Session']);
       } else directory.recordFailure(base, slot, 'unreachable');
       return { kind: 'response', base, response };
     } catch (error) {

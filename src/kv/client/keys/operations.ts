@@ -135,8 +135,8 @@ export function readMode(context: ClientContext, { consistency, maxStalenessMs }
   const query: string[] = [];
   if (consistency !== undefined && consistency !== 'linearizable') query.push(`consistency=${consistency}`);
   if (maxStalenessMs !== undefined) query.push(`max_staleness=${maxStalenessMs}ms`);
-  const token = consistency === 'session' ? context.session.token : null;
-  return { query, headers: token === null ? {} : { 'X-Quorate-Session': token } };
+  const sessionToken = consistency === 'session' ? context.session.token : null;
+  return { query, headers: sessionToken === null ? {} : { 'X-Quorate-Session': sessionToken } };
 }
 
 /** Returns the path of a key, and adds its encoding to `query` if necessary. */

@@ -124,7 +124,7 @@ export const shardMethods = {
   stats: query('stats', { slots }, stats),
   purged: query('purged', { slots }, z.boolean()),
   ready: query('ready', { level: count.optional() }, z.literal(true)),
-  /** Appends a verification checkpoint and returns its index. Of several with one token, the first counts. */
+  /** Appends a verification checkpoint and returns its index. Of several with one id (`token`), the first counts. */
   mark: query('mark', { token: z.string().regex(/^[\x21-\x7e]{1,200}$/) }, count),
   /** Broadcast to all nodes after a cutover; see `ShardMapCache.hintOwner`. */
   ownershipHint: defineMethod(Method.OwnershipHint, z.object({ shard: count, slots, epoch: count }), z.literal(true)),

@@ -46,14 +46,14 @@ interface Waiting {
 const isUserKey: KeyMatcher = (name) => name.length <= KEY_BYTES_MAX;
 
 /** Returns the keys of an encoded write or transaction, and its idempotency key. */
-function targetOf(command: Buffer): { names: string[]; token: string | undefined } {
+function targetOf(command: Buffer): { names: string[]; idempotencyKey: string | undefined } {
   const decoded = isTxn(command) ? decodeCommand(command) : null;
   if (decoded !== null && 'command' in decoded && decoded.command.kind === 'txn') {
     const { part } = decoded.command;
-    return { names: keysOf(part).map(({ name }) => name), token: part.idempotency?.key };
+    return { names: keysOf(part).map(({ name }) => name), idempotencyKey: part.idempotency?.key };
   }
   const target = writeTarget(command);
-  return { names: target === null ? [] : [lockName(target.key)], token: target?.token?.key };
+  return { names: target === null ? [] : [lockName(target.key)], idempotencyKey: target?.idempotency?.key };
 }
 
 export class WriteBarriers {
@@ -88,10 +88,10 @@ export class WriteBarriers {
   /**
    * Starts a reservation, which delays later writes at once. Resolves when earlier ones on its keys have ended, to true
    * if there were any.
-   * @param token the idempotency key of the write that may pass, and the name by which to release it
+   * @param idempotencyKey identifies the write that may pass, and is the name by which to release the reservation
    */
-  reserve(token: string, names: readonly string[], matches: KeyMatcher, durationMs: number): Promise<boolean> {
-    const id = `${token} writes`;
+  reserve(idempotencyKey: string, names: readonly string[], matches: KeyMatcher, durationMs: number): Promise<boolean> {
+    const id = `${idempotencyKey} writes`;
     if (this.#barriers.has(id) || this.#barriers.size >= MAX_BARRIERS) return Promise.resolve(false);
     const endMs = this.#clock.monotonicMs() + RESERVATION_MS_MAX;
     const end = (): void => this.#end([id]);
@@ -131,9 +131,10 @@ export class WriteBarriers {
    * reservation, `release` must be called with its result.
    */
   pass(command: Buffer, resume: (isFresh: boolean, release: (() => void) | null) => void): void {
-    const { names, token } = targetOf(command);
-    const isReserved = token !== undefined && this.#barriers.get(`${token} writes`)?.isReservation === true;
-    const release = isReserved ? () => this.release(token) : null;
+    const { names, idempotencyKey } = targetOf(command);
+    const isReserved =
+      idempotencyKey !== undefined && this.#barriers.get(`${idempotencyKey} writes`)?.isReservation === true;
+    const release = isReserved ? () => this.release(idempotencyKey) : null;
     // The reservations behind its own are waiting for it.
     const applies = ({ scope, matches, isReservation }: Barrier): boolean =>
       !(isReserved && isReservation) && (scope !== 'transactions' || isTxn(command)) && names.some(matches);

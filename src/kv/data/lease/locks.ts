@@ -29,7 +29,7 @@ const interrupted = (name: Buffer, cause: string): Failure =>
     `the lease may still get the lock ${quoted(name)}; repeat the request or release it: ${cause}`,
   );
 
-function tokenOf(outcome: KvOutcome): number | null {
+function fencingTokenOf(outcome: KvOutcome): number | null {
   if (outcome.kind === 'granted') return outcome.revision;
   return outcome.kind === 'held' ? outcome.token : null;
 }
@@ -93,8 +93,8 @@ export class Locks {
     if (outcome.kind === 'failed') return { ok: false, error: outcome.error };
     const place = outcome.results[0]!;
     if (place.kind === 'queued' && waitMs > 0) return this.#wait(request, place.untilMs, context);
-    const token = tokenOf(place);
-    return token === null ? held(name) : ok(token);
+    const fencingToken = fencingTokenOf(place);
+    return fencingToken === null ? held(name) : ok(fencingToken);
   }
 
   async #wait(request: AcquireRequest, untilMs: number, context: RequestContext): Promise<Result<number>> {
@@ -118,8 +118,8 @@ export class Locks {
     // Only the log can tell whether a grant came before the end of the wait.
     const last = await withdraw(context);
     if (last.kind === 'failed') return interrupted(name, last.error.detail);
-    const token = tokenOf(last);
-    return token === null ? held(name) : ok(token);
+    const fencingToken = fencingTokenOf(last);
+    return fencingToken === null ? held(name) : ok(fencingToken);
   }
 
   /** Reports the end of the lease instead of `failure`, since that is then its cause. */

@@ -1,4 +1,4 @@
-/** Tracks what one request has seen: the token it came with, and the position of every replica that served it. */
+/** Tracks what one request has seen: its session token, and the position of every replica that served it. */
 import type { Session } from '../../api/index.js';
 import { fail, ok, type Result } from '../../api/result.js';
 import { formatSessionToken, parseSessionToken, SessionVector } from '../../api/session-token.js';
@@ -9,10 +9,10 @@ const NOTHING_SEEN = new SessionVector().encode();
 
 const clusterOf = (maps: ShardMapCache): string | undefined => maps.map?.clusterId.slice(0, 8);
 
-/** Fails if the token is malformed or was issued by another cluster. */
-export function openSession(maps: ShardMapCache, token: string | undefined): Result<Session> {
-  if (token === undefined || token === '') return ok(new RequestSession(maps));
-  const parsed = parseSessionToken(token);
+/** Fails if the session token is malformed or was issued by another cluster. */
+export function openSession(maps: ShardMapCache, sessionToken: string | undefined): Result<Session> {
+  if (sessionToken === undefined || sessionToken === '') return ok(new RequestSession(maps));
+  const parsed = parseSessionToken(sessionToken);
   if (parsed === null) return fail('invalid_argument', 'X-Quorate-Session is malformed');
   if (parsed.cluster !== (clusterOf(maps) ?? parsed.cluster)) {
     return fail('invalid_argument', 'X-Quorate-Session was issued by another cluster');

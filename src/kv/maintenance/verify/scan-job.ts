@@ -57,7 +57,7 @@ export class ScanJob {
     this.#awaitCheckpoint();
   }
 
-  get token(): string {
+  get checkpointId(): string {
     return this.#options.request.token;
   }
 
@@ -72,7 +72,9 @@ export class ScanJob {
     if (replica === undefined || unavailable !== null)
       return this.#fail(unavailable ?? 'node hosts no replica of the shard');
     const machine = kvMachineOf(replica);
-    const stop = machine.expectCheckpoint(this.token, (checkpoint) => this.#onCheckpoint(checkpoint, replica, machine));
+    const stop = machine.expectCheckpoint(this.checkpointId, (checkpoint) =>
+      this.#onCheckpoint(checkpoint, replica, machine),
+    );
     this.#state = { kind: 'waiting', replica, machine, stop };
   }
 
@@ -180,7 +182,7 @@ export class ScanJob {
     }
     if (this.#state.kind !== 'waiting') return;
     const { replica, machine, stop } = this.#state;
-    if (index === null || replica.applied < index || !machine.expectsCheckpoint(this.token)) return;
+    if (index === null || replica.applied < index || !machine.expectsCheckpoint(this.checkpointId)) return;
     stop();
     this.#fail(`missed the checkpoint: ${invalidated ?? 'node was unreachable or has just restarted'}`);
   }

@@ -9,7 +9,7 @@ const count = z.number().int().nonnegative();
 const slots = z.custom<SlotRanges>(
   (value) => Array.isArray(value) && value.every((range) => Array.isArray(range)) && isNormalized(value),
 );
-/** Identifies one verification of one shard. The checkpoint entry carries it. */
+/** The checkpoint id, which identifies one verification of one shard. The peer protocol calls it `token`. */
 const token = z.string().regex(/^[\x21-\x7e]{1,200}$/);
 
 const prepare = z.object({
@@ -78,10 +78,10 @@ const listing: z.ZodType<RecordListing> = z.object({
 });
 
 const scanResponseSchema = z.discriminatedUnion('kind', [
-  /** The token was never prepared on this node, or has been released. */
+  /** The checkpoint id was never prepared on this node, or has been released. */
   z.object({ kind: z.literal('unknown') }),
   z.object({ kind: z.literal('ready') }),
-  /** `by` is the token of the scan that occupies the node. */
+  /** `by` is the checkpoint id of the scan that occupies the node. */
   z.object({ kind: z.literal('busy'), by: z.string() }),
   z.object({ kind: z.literal('waiting'), applied: count }),
   /** `keys` and `bytes` are expected totals. `read` counts record bytes; `pages` also shows progress on other rows. */

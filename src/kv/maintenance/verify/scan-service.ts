@@ -32,7 +32,7 @@ export class ScanService {
   #handle(request: ScanRequest): ScanResponse {
     if (request.op === 'prepare') return this.#prepare(request);
     const job = this.#job;
-    if (job === null || job.token !== request.token) return UNKNOWN;
+    if (job === null || job.checkpointId !== request.token) return UNKNOWN;
     this.#lastRequestMs = this.#options.clock.monotonicMs();
     switch (request.op) {
       case 'look':
@@ -51,7 +51,7 @@ export class ScanService {
 
   #prepare(request: PrepareRequest): ScanResponse {
     const job = this.#job;
-    if (job !== null && job.token !== request.token) return { kind: 'busy', by: job.token };
+    if (job !== null && job.checkpointId !== request.token) return { kind: 'busy', by: job.checkpointId };
     const { clock, host, throttle } = this.#options;
     this.#lastRequestMs = clock.monotonicMs();
     this.#job = job ?? new ScanJob({ clock, host, throttle, request });

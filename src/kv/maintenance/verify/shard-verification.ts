@@ -38,7 +38,7 @@ const NO_RESPONSE = 'no response';
 export interface ShardTask {
   readonly shard: GroupId;
   readonly nodes: readonly NodeId[];
-  readonly token: string;
+  readonly checkpointId: string;
   /** Whether to scan every record. */
   readonly records: boolean;
   /** Slots for which the shard must hold no data. */
@@ -52,7 +52,7 @@ export interface ShardVerificationOptions {
   /** Resolves to null if the node does not respond. */
   readonly send: (node: NodeId, request: ScanRequest, timeoutMs: number) => Promise<ScanResponse | null>;
   /** Resolves to the checkpoint's log index. Rejects with `ShardUnavailable`. */
-  readonly proposeCheckpoint: (shard: GroupId, token: string, timeoutMs: number) => Promise<number>;
+  readonly proposeCheckpoint: (shard: GroupId, checkpointId: string, timeoutMs: number) => Promise<number>;
   readonly isDown: (node: NodeId) => boolean;
 }
 
@@ -134,7 +134,9 @@ export class ShardVerification {
       }
     } finally {
       this.#state = 'done';
-      await Promise.all(this.#members.map(({ node }) => this.#send(node, { op: 'release', token: this.task.token })));
+      await Promise.all(
+        this.#members.map(({ node }) => this.#send(node, { op: 'release', token: this.task.checkpointId })),
+      );
     }
   }
 
@@ -161,10 +163,10 @@ export class ShardVerification {
   }
 
   async #prepare(member: Member): Promise<void> {
-    const { shard, token, records, gone, bytesPerS, giveUpMs } = this.task;
+    const { shard, checkpointId, records, gone, bytesPerS, giveUpMs } = this.task;
     const response = await this.#send(member.node, {
       op: 'prepare',
-      token,
+      token: checkpointId,
       shard,
       records,
       gone,
@@ -181,7 +183,11 @@ export class ShardVerification {
   async #proposeCheckpoint(): Promise<boolean> {
     if (!this.#members.some(({ prepared }) => prepared)) return false;
     try {
-      this.#index = await this.#options.proposeCheckpoint(this.task.shard, this.task.token, CHECKPOINT_TIMEOUT_MS);
+      this.#index = await this.#options.proposeCheckpoint(
+        this.task.shard,
+        this.task.checkpointId,
+        CHECKPOINT_TIMEOUT_MS,
+      );
       for (const member of this.#pending) member.lastProgressMs = this.#nowMs;
       return true;
     } catch (error) {
@@ -195,7 +201,7 @@ export class ShardVerification {
   /** Polls until each member has finished, failed or stalled. */
   #awaitScans(): Promise<void> {
     return this.#poll(async (member) => {
-      const response = await this.#send(member.node, { op: 'look', token: this.task.token, index: this.#index });
+      const response = await this.#send(member.node, { op: 'look', token: this.task.checkpointId, index: this.#index });
       // The member missed the prepare step or has restarted. It may not have applied the checkpoint yet.
       if (response?.kind === 'unknown') await this.#prepare(member);
       else this.#recordResponse(member, response);
@@ -227,7 +233,7 @@ export class ShardVerification {
     const waiting = this.#members.filter(
       ({ prepared, state }) => prepared && (state === 'waiting' || state === 'read'),
     );
-    await Promise.all(waiting.map(({ node }) => this.#send(node, { op: 'keep', token: this.task.token })));
+    await Promise.all(waiting.map(({ node }) => this.#send(node, { op: 'keep', token: this.task.checkpointId })));
   }
 
   #recordResponse(member: Member, response: ScanResponse | null): void {
@@ -320,7 +326,7 @@ export class ShardVerification {
     let slots: SlotRanges = [];
     const differences: VerifyDifference[] = [];
     for (const block of blocks) {
-      const stats = await this.#collect({ op: 'slots', token: this.task.token, block }, (response) =>
+      const stats = await this.#collect({ op: 'slots', token: this.task.checkpointId, block }, (response) =>
         response.kind === 'slots' ? response.slots : null,
       );
       const compared = compareSlots(block, stats);
@@ -360,7 +366,7 @@ export class ShardVerification {
   }
 
   async #list(node: NodeId, slots: SlotRanges, listed: Map<NodeId, RecordListing | null>): Promise<void> {
-    const response = await this.#send(node, { op: 'list', token: this.task.token, slots: [...slots] });
+    const response = await this.#send(node, { op: 'list', token: this.task.checkpointId, slots: [...slots] });
     if (response?.kind === 'listed') listed.set(node, response.listing);
     else if (response?.kind === 'listing') return;
     else if (response !== null || this.#options.isDown(node)) listed.set(node, null);

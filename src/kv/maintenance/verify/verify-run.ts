@@ -93,7 +93,7 @@ export class VerifyRun {
       .map((shard) => ({
         shard: shard.id,
         nodes: shard.members.map(({ node }) => node),
-        token: `${id}/s${shard.id}`,
+        checkpointId: `${id}/s${shard.id}`,
         records: shards.includes(shard.id),
         gone: this.#plan?.slotsMovedFrom(shard.id) ?? [],
         bytesPerS: request.mib_per_s * MIB,

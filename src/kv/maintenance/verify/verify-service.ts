@@ -109,7 +109,7 @@ export class VerifyService {
       isDown,
       repair: (shard, reports) => repairShard({ map, shards: port, controller, leaderOf }, shard, reports),
       send: (node, scan, limitMs) => this.#sendScan(node, scan, limitMs),
-      proposeCheckpoint: (shard, token, limitMs) => this.#proposeCheckpoint(shard, token, limitMs),
+      proposeCheckpoint: (shard, checkpointId, limitMs) => this.#proposeCheckpoint(shard, checkpointId, limitMs),
       leftoverReplicas: (shard, members, limitMs) => port.leftoverReplicas(shard, members, limitMs),
     });
     return { ok: true, value: run };
@@ -139,8 +139,8 @@ export class VerifyService {
     return result.kind === 'reply' ? result.value : null;
   }
 
-  #proposeCheckpoint(shard: GroupId, token: string, timeoutMs: number): Promise<number> {
-    const request = { kind: 'mark', shard, token } as const;
+  #proposeCheckpoint(shard: GroupId, checkpointId: string, timeoutMs: number): Promise<number> {
+    const request = { kind: 'mark', shard, token: checkpointId } as const;
     return this.#options.shardClient.call(shard, shardMethods.mark, request, timeoutMs, CHECKPOINT_ATTEMPT_MS);
   }
 

@@ -32,7 +32,7 @@ import { SplitMembers } from './split-members.js';
 
 const ATTEMPT_MS = 1_000;
 /** A checkpoint that no verification waits for is a no-op entry. */
-const PROBE_TOKEN = 'nobody';
+const PROBE_CHECKPOINT_ID = 'nobody';
 
 const statusRequestSchema = z.object({ group: z.number() });
 /** `healthyReplica` is the id of the node's replica, or null if it has none or it is corrupt. */
@@ -94,7 +94,7 @@ export class ShardPortAdapter implements ShardPort {
     await this.#options.shardClient.call(
       shard,
       shardMethods.mark,
-      { kind: 'mark', shard, token: PROBE_TOKEN },
+      { kind: 'mark', shard, token: PROBE_CHECKPOINT_ID },
       timeoutMs,
     );
   }

@@ -16,7 +16,7 @@ export function serveShardQueries(rpc: Rpc, shards: LocalShards): void {
       ? shards.redirect(shard)
       : read(shards, shard, () => true as const),
   );
-  rpc.serve(shardMethods.mark, ({ shard, token }) => appendCheckpoint(shards, shard, token));
+  rpc.serve(shardMethods.mark, ({ shard, token: checkpointId }) => appendCheckpoint(shards, shard, checkpointId));
 }
 
 /** Performs a linearizable read on the leader. */
@@ -31,10 +31,14 @@ async function read<T>(
 }
 
 /** Returns the checkpoint's log index. */
-async function appendCheckpoint(shards: LocalShards, shard: GroupId, token: string): Promise<LeaderResponse<number>> {
+async function appendCheckpoint(
+  shards: LocalShards,
+  shard: GroupId,
+  checkpointId: string,
+): Promise<LeaderResponse<number>> {
   const replica = shards.leader(shard);
   if (replica === null) return shards.redirect(shard);
   // The format requires a timestamp, but a checkpoint does not advance the shard's clock.
-  const outcome = await propose(replica, encodeCommand({ kind: 'mark', token }, kvMachineOf(replica).clockMs));
+  const outcome = await propose(replica, encodeCommand({ kind: 'mark', checkpointId }, kvMachineOf(replica).clockMs));
   return outcome.kind === 'applied' ? { ok: true, value: outcome.index } : shards.redirect(shard);
 }

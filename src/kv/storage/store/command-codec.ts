@@ -12,7 +12,7 @@ import {
   Trait,
 } from './format/command-fields.js';
 import type { Malformed } from './format/types.js';
-import { writeHasExpiryTime, writeHasToken, writeHasTtl } from './format/write-codec.js';
+import { writeHasExpiryTime, writeHasIdempotencyKey, writeHasTtl } from './format/write-codec.js';
 import { type AnyDefinition, definitionOf, definitionOfTag, isWrite, type KvCommand } from './registry.js';
 
 interface TimestampedCommand {
@@ -103,11 +103,13 @@ export function toClusterTime(data: Buffer, unixOffsetMs: number): Buffer {
 }
 
 export const hasIdempotencyKey = (command: Buffer): boolean =>
-  (isKeyWrite(command) && writeHasToken(command)) || hasTrait(command, Trait.HasToken);
+  (isKeyWrite(command) && writeHasIdempotencyKey(command)) || hasTrait(command, Trait.HasIdempotencyKey);
 
 /** Returns the key and idempotency key of an encoded write, or null for any other bytes. */
-export function writeTarget(data: Uint8Array): { readonly key: Buffer; readonly token: Idempotency | null } | null {
+export function writeTarget(
+  data: Uint8Array,
+): { readonly key: Buffer; readonly idempotency: Idempotency | null } | null {
   const decoded = decodeCommand(data);
   if (!('command' in decoded) || !isWrite(decoded.command)) return null;
-  return { key: asBuffer(decoded.command.key), token: decoded.command.idempotency };
+  return { key: asBuffer(decoded.command.key), idempotency: decoded.command.idempotency };
 }

@@ -73,7 +73,7 @@ export class KvStateMachine implements StateMachine {
   /** Caches `servedSlots()`. Slot states change rarely, and comparing them is cheaper than rebuilding the ranges. */
   #served = servedSlotsOf(NO_SLOTS);
   readonly #servedStates = new Uint8Array(SLOT_COUNT);
-  /** By checkpoint token. Local to this process. */
+  /** By checkpoint id. Local to this process. */
   readonly #checkpointCallbacks = new Map<string, CheckpointCallback>();
   readonly #options: StoreOptions;
   readonly #supportedLevel: number;
@@ -91,7 +91,7 @@ export class KvStateMachine implements StateMachine {
     this.#rows = rows;
     this.#sweeper = new RowSweeper(this.#state, rows);
     this.#entries = new EntryLoader(this.#state, this.#sweeper, this.#supportedLevel);
-    this.#state.onMark = (token, index) => this.#takeCheckpoint(rows, token, index);
+    this.#state.onMark = (checkpointId, index) => this.#takeCheckpoint(rows, checkpointId, index);
   }
 
   get #opened(): StoreState {
@@ -137,27 +137,27 @@ export class KvStateMachine implements StateMachine {
     return definition.apply(state, command, entry.index);
   }
 
-  /** Only the first `mark` with a token counts, so all replicas that expect it use the same index. */
-  #takeCheckpoint(rows: ViewableRows, token: string, index: number): void {
-    const callback = this.#checkpointCallbacks.get(token);
+  /** Only the first `mark` with a id counts, so all replicas that expect it use the same index. */
+  #takeCheckpoint(rows: ViewableRows, checkpointId: string, index: number): void {
+    const callback = this.#checkpointCallbacks.get(checkpointId);
     if (callback === undefined) return;
-    this.#checkpointCallbacks.delete(token);
+    this.#checkpointCallbacks.delete(checkpointId);
     const memory = copyMemoryState(this.#opened, index);
     rows.view((snapshot) => callback(snapshot === null ? null : new Checkpoint(snapshot, memory)));
   }
 
   /**
-   * Requests a checkpoint at the next `mark` command with this token, and returns a function that cancels the request.
+   * Requests a checkpoint at the next `mark` command with this id, and returns a function that cancels the request.
    * `callback` must close the checkpoint. It receives null if the state is closed first.
    */
-  expectCheckpoint(token: string, callback: CheckpointCallback): () => void {
-    this.#checkpointCallbacks.set(token, callback);
-    return () => this.#checkpointCallbacks.delete(token);
+  expectCheckpoint(checkpointId: string, callback: CheckpointCallback): () => void {
+    this.#checkpointCallbacks.set(checkpointId, callback);
+    return () => this.#checkpointCallbacks.delete(checkpointId);
   }
 
-  /** True until the `mark` command with this token is applied. */
-  expectsCheckpoint(token: string): boolean {
-    return this.#checkpointCallbacks.has(token);
+  /** True until the `mark` command with this id is applied. */
+  expectsCheckpoint(checkpointId: string): boolean {
+    return this.#checkpointCallbacks.has(checkpointId);
   }
 
   endRound(): void {
@@ -416,8 +416,8 @@ export class KvStateMachine implements StateMachine {
   /** Estimates the size of those changes from the average record of the slots. */
   changedBytesAfter(slots: SlotRanges, sequence: number): number {
     const { keys, bytes } = this.slotTotals(slots);
-    const sizeOf = ({ kind, key, token }: TrackedChange): number =>
-      kind === SubjectKind.Key ? bytes / Math.max(1, keys) : key.length + token.length;
+    const sizeOf = ({ kind, key, idempotencyKey }: TrackedChange): number =>
+      kind === SubjectKind.Key ? bytes / Math.max(1, keys) : key.length + idempotencyKey.length;
     return Math.round(this.#opened.dirtyKeys.after(slots, sequence).reduce((sum, change) => sum + sizeOf(change), 0));
   }
 

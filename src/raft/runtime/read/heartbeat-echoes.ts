@@ -1,11 +1,11 @@
 /**
- * Tokens that let a follower bound the age of a heartbeat without comparing clocks. The follower puts a token in each
- * heartbeat response and the leader echoes the latest one. A heartbeat was therefore sent after its token was issued,
+ * Nonces that let a follower bound the age of a heartbeat without comparing clocks. The follower puts a nonce in each
+ * heartbeat response and the leader echoes the latest one. A heartbeat was therefore sent after its nonce was issued,
  * however long it was delayed.
  */
 import type { Random } from '../../ports.js';
 
-/** Number of tokens whose issue times are remembered. */
+/** Number of nonces whose issue times are remembered. */
 const HISTORY = 1024;
 const FIRST_MAX = 2 ** 48;
 
@@ -14,7 +14,7 @@ export class HeartbeatEchoes {
   readonly #first: number;
   #next: number;
 
-  /** Starts at a random value, so that tokens from before a restart are not recognized. */
+  /** Starts at a random value, so that nonces from before a restart are not recognized. */
   constructor(random: Random) {
     this.#first = 1 + Math.floor(random.next() * FIRST_MAX);
     this.#next = this.#first;
@@ -25,9 +25,9 @@ export class HeartbeatEchoes {
     return this.#next++;
   }
 
-  /** Returns when the token was issued, or null if it is unknown or too old. */
-  sentAtMs(token: number): number | null {
-    const known = token >= Math.max(this.#first, this.#next - HISTORY) && token < this.#next;
-    return known ? this.#sentMs[token % HISTORY]! : null;
+  /** Returns when the nonce was issued, or null if it is unknown or too old. */
+  sentAtMs(nonce: number): number | null {
+    const known = nonce >= Math.max(this.#first, this.#next - HISTORY) && nonce < this.#next;
+    return known ? this.#sentMs[nonce % HISTORY]! : null;
   }
 }

@@ -21,7 +21,7 @@ it('does not mistake a slow scan of index rows for a stall', async () => {
   const task = {
     shard: 1,
     nodes: ['n1'],
-    token: 't',
+    checkpointId: 't',
     records: true,
     gone: [],
     bytesPerS: 1_024,
@@ -31,7 +31,7 @@ it('does not mistake a slow scan of index rows for a stall', async () => {
     clock,
     isDown: () => false,
     proposeCheckpoint: async () => {
-      await shard.run({ kind: 'mark', token: 't' });
+      await shard.run({ kind: 'mark', checkpointId: 't' });
       return 1_500;
     },
     send: async (_node, call) => {

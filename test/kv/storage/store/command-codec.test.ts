@@ -18,7 +18,7 @@ import {
   setTimestamp,
 } from '../../../../src/kv/storage/store/index.js';
 import { normalizeSlots, SLOT_COUNT } from '../../../../src/shardctrl/index.js';
-import { del, EVERYTHING, put, token } from './support/commands.js';
+import { del, EVERYTHING, idempotencyOf, put } from './support/commands.js';
 import { Machine } from './support/machine.js';
 
 const count = fc.maxSafeNat();
@@ -43,7 +43,7 @@ const slots = fc
   .array(fc.tuple(slot, slot), { minLength: 1, maxLength: 8 })
   .map((pairs) => normalizeSlots(pairs.map(([a, b]) => [Math.min(a, b), Math.max(a, b)] as const)));
 const bytes = fc.uint8Array({ maxLength: 60 }).map((b) => Buffer.from(b));
-const tokens = fc.array(fc.record({ key, idempotencyKey }), { maxLength: 3 });
+const dueRecords = fc.array(fc.record({ key, idempotencyKey }), { maxLength: 3 });
 const move = count;
 const round = count;
 const digest = fc.uint8Array({ minLength: 16, maxLength: 16 }).map((b) => Buffer.from(b).toString('hex'));
@@ -67,12 +67,12 @@ const command: fc.Arbitrary<KvCommand> = fc.oneof(
   fc.record({
     kind: kind('expire'),
     keys: fc.array(fc.record({ key, revision: count }), { maxLength: 3 }),
-    idempotency: tokens,
+    idempotency: dueRecords,
   }),
   fc.record({ kind: kind('page'), move, slots, records: fc.array(bytes, { maxLength: 3 }) }),
   fc.record({ kind: kind('forget'), rows: fc.array(changeRow, { maxLength: 3 }) }),
   fc.record({ kind: kind('init'), slots }),
-  fc.record({ kind: kind('mark'), token: idempotencyKey }),
+  fc.record({ kind: kind('mark'), checkpointId: idempotencyKey }),
   fc.record({ kind: kind('begin_export'), move, slots }),
   fc.record({ kind: kind('freeze'), move, round, slots }),
   fc.record({
@@ -194,7 +194,7 @@ describe('result codec', () => {
 });
 
 describe('command traits and validation', () => {
-  const idempotency = token('t', 1);
+  const idempotency = idempotencyOf('t', 1);
 
   it.each<[string, KvCommand, boolean[]]>([
     ['a put', put('k', 'v'), [true, false, false]],
@@ -202,7 +202,7 @@ describe('command traits and validation', () => {
     ['a delete', del('k'), [false, false, false]],
     ['a delete with an idempotency key', del('k', { idempotency }), [false, true, false]],
     ['a page', { kind: 'page', move: 7, slots: EVERYTHING, records: [] }, [true, false, false]],
-    ['a mark whose bytes resemble a write', { kind: 'mark', token: 'x'.repeat(127) }, [false, false, false]],
+    ['a mark whose bytes resemble a write', { kind: 'mark', checkpointId: 'x'.repeat(127) }, [false, false, false]],
   ])('reads the traits of %s', (_, command, expected) => {
     const bytes = encodeCommand(command, 1);
     expect([addsData(bytes), hasIdempotencyKey(bytes), hasTtl(bytes)]).toEqual(expected);

@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest';
 import { CorruptStateError } from '../../../../src/kv/api/format/corrupt-state-error.js';
 import { KvStateMachine } from '../../../../src/kv/storage/store/index.js';
 import type { ViewableRows } from '../../../../src/raft/index.js';
-import { del, EVERYTHING, put, token } from './support/commands.js';
+import { del, EVERYTHING, idempotencyOf, put } from './support/commands.js';
 import { Machine } from './support/machine.js';
 
 /** These tests are CPU-bound. */
@@ -23,7 +23,7 @@ const NOT_ROWS: ViewableRows = {
 async function filled(): Promise<Machine> {
   const shard = await Machine.create();
   await shard.run({ kind: 'init', slots: EVERYTHING });
-  await shard.run(put('a', 'the value', { contentType: 'x/y', idempotency: token('t', 1) }));
+  await shard.run(put('a', 'the value', { contentType: 'x/y', idempotency: idempotencyOf('t', 1) }));
   await shard.run({ kind: 'begin_export', move: 1, slots: [[0, 16_383]] });
   await shard.run(put('a', 'the other', { contentType: 'x/y', ttlMs: 5_000 }));
   await shard.run({ kind: 'freeze', move: 1, round: 1, slots: EVERYTHING });
@@ -82,7 +82,9 @@ describe('a corrupt row', () => {
   it('fails an idempotent retry', async () => {
     const shard = await filled();
     for await (const flip of flips(shard, 0x12)) {
-      expect(() => shard.apply(put('a', 'the value', { idempotency: token('t', 1) })), flip).toThrow(CorruptStateError);
+      expect(() => shard.apply(put('a', 'the value', { idempotency: idempotencyOf('t', 1) })), flip).toThrow(
+        CorruptStateError,
+      );
     }
   });
 

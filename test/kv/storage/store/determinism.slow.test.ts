@@ -3,7 +3,7 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { encodeCommand, type KvCommand } from '../../../../src/kv/storage/store/index.js';
 import { slotOfKey } from '../../../../src/shardctrl/index.js';
-import { EVERYTHING, put, token } from './support/commands.js';
+import { EVERYTHING, idempotencyOf, put } from './support/commands.js';
 import { Machine } from './support/machine.js';
 import { exportAll, importPages } from './support/moves.js';
 import { KEYS, type Step, step, TwoShards } from './support/two-shards.js';
@@ -118,7 +118,7 @@ describe('replicas', () => {
       [put('a', '2')],
       [put('a', '1', { ttlMs: 5 })],
       [put('a', '1', { contentType: 'text/plain' })],
-      [put('a', '1', { idempotency: token('t', 1) })],
+      [put('a', '1', { idempotency: idempotencyOf('t', 1) })],
       [put('b', '1')],
       [put('a', '1'), { kind: 'begin_export', move: 1, slots: EVERYTHING }],
       [put('a', '1'), { kind: 'begin_export', move: 2, slots: EVERYTHING }],

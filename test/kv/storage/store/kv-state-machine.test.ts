@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest';
 import { KvStateMachine } from '../../../../src/kv/storage/store/index.js';
 import { type SlotRanges, SlotState, slotOfKey } from '../../../../src/shardctrl/index.js';
-import { del, put, token } from './support/commands.js';
+import { del, idempotencyOf, put } from './support/commands.js';
 import { A, B, shardAfter } from './support/few-slots.js';
 import { Machine } from './support/machine.js';
 import { keysIn } from './support/moves.js';
@@ -23,7 +23,7 @@ async function shard(): Promise<Machine> {
   const made = await Machine.create();
   await made.run({ kind: 'init', slots: OWNED });
   await made.run(put(FIRST, 'one'));
-  await made.run(put(SECOND, 'two', { idempotency: token('t', 1) }));
+  await made.run(put(SECOND, 'two', { idempotency: idempotencyOf('t', 1) }));
   await made.run(put(STAYS, 'three'));
   return made;
 }
@@ -106,7 +106,7 @@ describe('KvStateMachine', () => {
     await made.run(put(STAYS, 'not noted'));
     const note = machine.changeSequence;
     expect(machine.changesAfter(MOVING, 0)).toBe(1);
-    await made.run(del(SECOND, { idempotency: token('u', 2) }));
+    await made.run(del(SECOND, { idempotency: idempotencyOf('u', 2) }));
     await made.run(put(FIRST, 'noted again'));
     expect(machine.changesAfter(MOVING, note)).toBe(3);
     expect(machine.changesAfter([[slotOf(STAYS), slotOf(STAYS)]], 0)).toBe(0);

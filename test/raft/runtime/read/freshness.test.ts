@@ -177,14 +177,14 @@ describe('a delayed heartbeat', () => {
     await world.end();
   });
 
-  it('is ignored if its token is unknown', () => {
+  it('is ignored if its nonce is unknown', () => {
     const echoes = new HeartbeatEchoes(new SimRandom(1));
     const [first, second] = [echoes.issue(10), echoes.issue(20)];
-    expect([first, second].map((token) => echoes.sentAtMs(token))).toEqual([10, 20]);
-    expect([0, first - 1, second + 1].map((token) => echoes.sentAtMs(token))).toEqual([null, null, null]);
+    expect([first, second].map((nonce) => echoes.sentAtMs(nonce))).toEqual([10, 20]);
+    expect([0, first - 1, second + 1].map((nonce) => echoes.sentAtMs(nonce))).toEqual([null, null, null]);
     for (let i = 0; i < 1_023; i++) echoes.issue(30 + i);
-    expect([first, second].map((token) => echoes.sentAtMs(token))).toEqual([null, 20]);
-    // Tokens do not survive a restart.
+    expect([first, second].map((nonce) => echoes.sentAtMs(nonce))).toEqual([null, 20]);
+    // Nonces do not survive a restart.
     const later = new HeartbeatEchoes(new SimRandom(2));
     later.issue(5);
     expect(later.sentAtMs(second)).toBeNull();

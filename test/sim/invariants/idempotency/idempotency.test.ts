@@ -8,14 +8,14 @@ import { AtMostOnce } from './at-most-once.js';
 import { RejectionIsFinal } from './rejection-is-final.js';
 
 describe('AtMostOnce', () => {
-  const write = (token: string, fingerprint: number): KvCommand => ({
+  const write = (idempotencyKey: string, fingerprint: number): KvCommand => ({
     kind: 'put',
     key: Buffer.from('k'),
     value: Buffer.from('v'),
     contentType: '',
     ttlMs: 0,
     condition: { kind: 'none' },
-    idempotency: { key: token, fingerprint: Buffer.alloc(16, fingerprint) },
+    idempotency: { key: idempotencyKey, fingerprint: Buffer.alloc(16, fingerprint) },
   });
   const stored = (revision: number): KvResult => ({ kind: 'stored', created: true, revision, version: 1 });
 

@@ -9,7 +9,7 @@ import {
 } from '../../../../src/kv/storage/store/format/key-layout.js';
 import type { EngineRow } from '../../../../src/raft/index.js';
 import { slotOfKey } from '../../../../src/shardctrl/index.js';
-import { del, EVERYTHING, put, token } from '../../../kv/storage/store/support/commands.js';
+import { del, EVERYTHING, idempotencyOf, put } from '../../../kv/storage/store/support/commands.js';
 import { Machine } from '../../../kv/storage/store/support/machine.js';
 import { type SlotStatus, UNOWNED } from './guards-table.js';
 import { checkRows } from './row-consistency.js';
@@ -28,11 +28,11 @@ beforeEach(async () => {
   await shard.run({ kind: 'init', slots: EVERYTHING });
   await shard.run(put('a', '1'));
   await shard.run(put('b', '2', { ttlMs: 9_000 }));
-  await shard.run(put('b', '3', { ttlMs: 8_000, idempotency: token('once', 1) }));
+  await shard.run(put('b', '3', { ttlMs: 8_000, idempotency: idempotencyOf('once', 1) }));
   await shard.run(put('c', '4', { ttlMs: 7_000 }));
   await shard.run(put('c', '5'));
   await shard.run(put('d', '6'));
-  await shard.run(del('d', { idempotency: token('gone', 2) }));
+  await shard.run(del('d', { idempotency: idempotencyOf('gone', 2) }));
   rows = await shard.engine.range({ gte: Buffer.from([1]), lt: Buffer.from([0xff]) });
 });
 

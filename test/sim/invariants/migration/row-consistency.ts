@@ -168,12 +168,12 @@ class RowChecker {
   #readIdempotency(): void {
     for (const { key: row, value } of this.#of(Table.Idempotency)) {
       const place = idOfIdempotencyRow(row);
-      const { slot: number, key, token } = parseIdempotencyId(place);
+      const { slot: number, key, idempotencyKey } = parseIdempotencyId(place);
       if (number !== slotOfKey(key))
-        this.#violations.push(`idempotency record ${token} of ${key} is stored in slot ${number}`);
+        this.#violations.push(`idempotency record ${idempotencyKey} of ${key} is stored in slot ${number}`);
       const fault = idempotencyFault(place, value);
       if (fault !== null) this.#violations.push(fault);
-      const slot = this.#slot(number, `idempotency record ${token} of ${key}`);
+      const slot = this.#slot(number, `idempotency record ${idempotencyKey} of ${key}`);
       slot.idempotency++;
       slot.bytes += place.length + value.length;
       hashIdempotency(place, value);

@@ -147,8 +147,10 @@ export class BackupView {
     const id = idOfIdempotencyRow(row.key);
     const fault = idempotencyFault(id, row.value);
     if (fault !== null) throw new CorruptStateError(fault);
-    const { slot, key, token } = parseIdempotencyId(id);
-    return containsSlot(this.#slots, slot) ? encodePageRecord(PageKind.Idempotency, key, token, row.value) : null;
+    const { slot, key, idempotencyKey } = parseIdempotencyId(id);
+    return containsSlot(this.#slots, slot)
+      ? encodePageRecord(PageKind.Idempotency, key, idempotencyKey, row.value)
+      : null;
   }
 
   close(): Promise<void> {

@@ -3,19 +3,19 @@
  * the same revision and is due. Frozen and importing slots are skipped until a shard serves them again, and
  * locked keys until their transaction ends.
  *
- *   body := list(key revision:f64) list(key token)
+ *   body := list(key revision:f64) list(key idempotency_key)
  */
 import { slotOfKey } from '../../../../shardctrl/index.js';
 import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
-import { readKey, readList, readToken, writeList, writeToken } from '../format/command-fields.js';
+import { readIdempotencyKey, readKey, readList, writeIdempotencyKey, writeList } from '../format/command-fields.js';
 import {
   decodeKeyExpiry,
+  idempotencyRowKeyOf,
   keyAfter,
   keyExpiryKey,
   recordKey,
   subjectOfExpiry,
   timeOfExpiry,
-  tokenRowKey,
 } from '../format/key-layout.js';
 import type { StoreState } from '../state/store-state.js';
 import { defineCommand } from './definition.js';
@@ -38,15 +38,17 @@ export const expire = defineCommand<ExpireCommand, { readonly kind: 'expired'; r
   results: ['expired'],
   write(writer, { keys, idempotency }) {
     writeList(writer, keys, ({ key, revision }) => writer.bytes16(key).f64(revision));
-    writeList(writer, idempotency, ({ key, idempotencyKey }) => writeToken(writer.bytes16(key), idempotencyKey));
+    writeList(writer, idempotency, ({ key, idempotencyKey }) =>
+      writeIdempotencyKey(writer.bytes16(key), idempotencyKey),
+    );
   },
   read: (reader) => ({
     keys: readList(reader, () => ({ key: readKey(reader), revision: reader.count('revision') })),
-    idempotency: readList(reader, () => ({ key: readKey(reader), idempotencyKey: readToken(reader) })),
+    idempotency: readList(reader, () => ({ key: readKey(reader), idempotencyKey: readIdempotencyKey(reader) })),
   }),
   reads: (_, { keys, idempotency }) => [
     ...keys.map(({ key }) => recordKey(key)),
-    ...idempotency.map(({ key, idempotencyKey }) => tokenRowKey(key, idempotencyKey)),
+    ...idempotency.map(({ key, idempotencyKey }) => idempotencyRowKeyOf(key, idempotencyKey)),
   ],
   apply(state, { keys, idempotency }) {
     const { control } = state.slots;
@@ -80,7 +82,7 @@ export async function nextExpireCommand(
 ): Promise<ExpireCommand | null> {
   const keys = (await dueRecords(state, 0, nowMs, limit)).map(({ key, revision }) => ({ key, revision }));
   const records = await sweep.next(state, nowMs, limit - keys.length);
-  const idempotency = records.map(({ key, token }) => ({ key, idempotencyKey: token }));
+  const idempotency = records.map(({ key, idempotencyKey }) => ({ key, idempotencyKey }));
   return keys.length + idempotency.length === 0 ? null : { kind: 'expire', keys, idempotency };
 }
 

@@ -22,8 +22,8 @@ function decodeRow({ key, value }: EngineRow): IdempotencyId & { readonly expire
   const id = idOfIdempotencyRow(key);
   const fault = idempotencyFault(id, value);
   if (fault !== null) throw new CorruptStateError(fault);
-  const { slot, key: userKey, token } = parseIdempotencyId(id);
-  return { slot, key: userKey, token, expiresMs: idempotencyExpires(value) };
+  const { slot, key: userKey, idempotencyKey } = parseIdempotencyId(id);
+  return { slot, key: userKey, idempotencyKey, expiresMs: idempotencyExpires(value) };
 }
 
 /** Adds all stored records to the filter. Only one call may run at a time. Rejects with `CorruptStateError`. */
@@ -43,8 +43,8 @@ export async function rebuildFilter(state: StoreState, rows: ViewableRows, job: 
       for (const row of page) {
         bytes += row.value.length;
         if (hasRecords[row.key.readUInt16BE(1)] !== 1) continue;
-        const { key, token, expiresMs } = decodeRow(row);
-        filter.add(key, token, expiresMs);
+        const { key, idempotencyKey, expiresMs } = decodeRow(row);
+        filter.add(key, idempotencyKey, expiresMs);
         missing--;
       }
       if (isLastPage(page, part)) break;

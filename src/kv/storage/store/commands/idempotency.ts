@@ -11,7 +11,7 @@ import {
   sameFingerprint,
 } from '../../../api/format/idempotency-codec.js';
 import type { WriteResult } from '../../../api/keys.js';
-import { tokenRowKey } from '../format/key-layout.js';
+import { idempotencyRowKeyOf } from '../format/key-layout.js';
 import { idempotencySubject } from '../state/change-table.js';
 import {
   type IdempotencyPlace,
@@ -31,8 +31,13 @@ export interface Conflict {
 }
 
 /** Adds the row that an `IdempotencyHandle` would read, if any, to `rows`. */
-export function rowsOfToken(state: StoreState, key: Uint8Array, token: string, rows: Buffer[] = []): Buffer[] {
-  if (state.idempotencyFilter.mayContain(key, token)) rows.push(tokenRowKey(key, token));
+export function idempotencyRows(
+  state: StoreState,
+  key: Uint8Array,
+  idempotencyKey: string,
+  rows: Buffer[] = [],
+): Buffer[] {
+  if (state.idempotencyFilter.mayContain(key, idempotencyKey)) rows.push(idempotencyRowKeyOf(key, idempotencyKey));
   return rows;
 }
 
@@ -42,9 +47,9 @@ export class IdempotencyHandle<Result extends RecordedResult = WriteResult> {
   readonly #place: IdempotencyPlace;
   readonly #row: Buffer | undefined;
 
-  constructor(state: StoreState, slot: number, key: Uint8Array, token: string) {
+  constructor(state: StoreState, slot: number, key: Uint8Array, idempotencyKey: string) {
     this.#state = state;
-    this.#place = idempotencyPlace(slot, asBuffer(key), token);
+    this.#place = idempotencyPlace(slot, asBuffer(key), idempotencyKey);
     this.#row = readIdempotency(state, this.#place);
   }
 
@@ -53,7 +58,7 @@ export class IdempotencyHandle<Result extends RecordedResult = WriteResult> {
     const row = this.#row;
     const { idempotencyChecks: checks, idempotencyFilter: filter } = this.#state;
     if (row !== undefined) checks.found++;
-    else if (filter.mayContain(this.#place.key, this.#place.token)) checks.missing++;
+    else if (filter.mayContain(this.#place.key, this.#place.idempotencyKey)) checks.missing++;
     else checks.filtered++;
     if (row === undefined || idempotencyExpires(row) <= this.#state.clockMs) return null;
     if (!sameFingerprint(row, fingerprint)) return { kind: 'conflict' };
@@ -80,8 +85,8 @@ export class IdempotencyHandle<Result extends RecordedResult = WriteResult> {
 
   #markDirty(expiresMs: number): void {
     const state = this.#state;
-    const { slot, key, token } = this.#place;
+    const { slot, key, idempotencyKey } = this.#place;
     if (!state.exporting(slot)) return;
-    state.dirtyKeys.record(state.rows, slot, idempotencySubject(key, token), expiresMs);
+    state.dirtyKeys.record(state.rows, slot, idempotencySubject(key, idempotencyKey), expiresMs);
   }
 }

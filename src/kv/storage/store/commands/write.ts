@@ -10,7 +10,7 @@ import { type Blocked, LOCKED, type NotServing } from '../format/types.js';
 import { decodeWrite, encodeWrite, type WriteCodec } from '../format/write-codec.js';
 import { type StoreState, timeAfter } from '../state/store-state.js';
 import type { CommandDefinition, Tagged } from './definition.js';
-import { type Conflict, IdempotencyHandle, rowsOfToken } from './idempotency.js';
+import { type Conflict, IdempotencyHandle, idempotencyRows } from './idempotency.js';
 import { KeyHandle } from './key-handle.js';
 
 /** What a write may do to its key. */
@@ -44,7 +44,7 @@ export function rowsOfWrite(
 ): Buffer[] {
   const { key, idempotency } = command;
   for (const each of keysOfOp(command)) rows.push(each === key ? rowKey : recordKey(each));
-  return idempotency === null ? rows : rowsOfToken(state, key, idempotency.key, rows);
+  return idempotency === null ? rows : idempotencyRows(state, key, idempotency.key, rows);
 }
 
 /** Defines a client's write to one key. */

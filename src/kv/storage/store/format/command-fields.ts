@@ -6,7 +6,7 @@
  *   list(x) := count:u32 x*
  *   slots   := count:u16 (first:u16 last:u16)+          -- sorted, disjoint, not adjacent
  *   key     := length:u16 bytes
- *   token   := length:u8 ascii                          -- an idempotency key
+ *   idempotency_key := length:u8 ascii
  *   position := shard:f64 index:f64
  */
 
@@ -24,7 +24,7 @@ export const COMMAND_HEAD_BYTES = 10;
 export const POSITION_BYTES = 16;
 
 /** Bits of a `traits` byte, from which the leader decides whether to admit a command without decoding it. */
-export const Trait = { AddsData: 1, HasTtl: 2, HasToken: 4, HasExpiryTime: 8, LimitsStoredBytes: 16 } as const;
+export const Trait = { AddsData: 1, HasTtl: 2, HasIdempotencyKey: 4, HasExpiryTime: 8, LimitsStoredBytes: 16 } as const;
 
 /** Converts a `DecodeError` to a command result. Rethrows any other error. */
 export function malformed(error: unknown): Malformed {
@@ -69,11 +69,11 @@ export function readKey(reader: ByteReader): Buffer {
   return key;
 }
 
-export const writeToken = (writer: ByteWriter, token: string): ByteWriter =>
-  writer.u8(token.length).raw(Buffer.from(token, 'latin1'));
+export const writeIdempotencyKey = (writer: ByteWriter, idempotencyKey: string): ByteWriter =>
+  writer.u8(idempotencyKey.length).raw(Buffer.from(idempotencyKey, 'latin1'));
 
-export function readToken(reader: ByteReader): string {
-  const token = reader.raw(reader.u8('idempotency key'), 'idempotency key').toString('latin1');
-  if (!isIdempotencyKey(token)) throw new DecodeError('has an invalid idempotency key');
-  return token;
+export function readIdempotencyKey(reader: ByteReader): string {
+  const idempotencyKey = reader.raw(reader.u8('idempotency key'), 'idempotency key').toString('latin1');
+  if (!isIdempotencyKey(idempotencyKey)) throw new DecodeError('has an invalid idempotency key');
+  return idempotencyKey;
 }

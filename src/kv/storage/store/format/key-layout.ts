@@ -22,9 +22,9 @@
  *   0x18 home:u32 index:u64 transaction record (txn-table.ts)
  *   0x1b [number:u64]       change history (history.ts)
  *
- *   id      := slot:u16 key_length:u16 key token
- *   subject := slot:u16 kind:u8 key_length:u16 key token
- *   token   := the idempotency key in ASCII
+ *   id      := slot:u16 key_length:u16 key idempotency_key
+ *   subject := slot:u16 kind:u8 key_length:u16 key idempotency_key
+ *   idempotency_key := ascii
  */
 import { slotOfKey } from '../../../../shardctrl/index.js';
 import { idempotencyId } from '../../../api/format/idempotency-codec.js';
@@ -117,8 +117,8 @@ export const slotOfIndex = (row: Buffer): number => row.readUInt16BE(1);
 export const keyOfSlotIndex = (row: Buffer): Buffer => row.subarray(3);
 
 /** Returns the row key of the idempotency record for a key and an idempotency key. */
-export function tokenRowKey(key: Uint8Array, token: string, slot = slotOfKey(key)): Buffer {
-  const row = idempotencyId(slot, key, token, 1);
+export function idempotencyRowKeyOf(key: Uint8Array, idempotencyKey: string, slot = slotOfKey(key)): Buffer {
+  const row = idempotencyId(slot, key, idempotencyKey, 1);
   row[0] = Table.Idempotency;
   return row;
 }

@@ -2,12 +2,12 @@
  * The log encoding shared by all writes to a key. It uses fixed offsets and a single buffer because every write passes
  * through it on every replica.
  *
- *   body  := flags:u8 type:u8 key_length:u16 ttl_ms:f64 revision:f64 key [lease] [text] [token] payload
- *   flags := bits 0-1: the condition (none, exists, absent, revision); bit 2: a token follows;
+ *   body  := flags:u8 type:u8 key_length:u16 ttl_ms:f64 revision:f64 key [lease] [text] [idempotency_key] payload
+ *   flags := bits 0-1: the condition (none, exists, absent, revision); bit 2: an idempotency key follows;
  *            bit 3: `ttl_ms` is the time of expiry; bit 4: the key keeps its expiry; bit 5: a lease follows
  *   lease := length:u8 ascii
  *   text  := length:u16 utf8                  -- the content type, if `type` is 255 (see content-type.ts)
- *   token := length:u8 ascii fingerprint:16   -- the idempotency key
+ *   idempotency_key := length:u8 ascii fingerprint:16
  *
  * Fields that a command does not use are zero.
  */
@@ -31,7 +31,7 @@ const KEY_LENGTH_AT = 12;
 const TTL_AT = 14;
 const REVISION_AT = 22;
 const KEY_AT = 30;
-const HAS_TOKEN = 4;
+const HAS_IDEMPOTENCY_KEY = 4;
 const HAS_EXPIRY_TIME = 8;
 const KEEPS_EXPIRY = 16;
 const HAS_LEASE = 32;
@@ -73,7 +73,8 @@ export const writeHasTtl = (bytes: Buffer): boolean => bytes.length >= KEY_AT &&
 export const writeHasExpiryTime = (bytes: Buffer): boolean =>
   bytes.length >= KEY_AT && (bytes[FLAGS_AT]! & HAS_EXPIRY_TIME) !== 0;
 
-export const writeHasToken = (bytes: Buffer): boolean => bytes.length >= KEY_AT && (bytes[FLAGS_AT]! & HAS_TOKEN) !== 0;
+export const writeHasIdempotencyKey = (bytes: Buffer): boolean =>
+  bytes.length >= KEY_AT && (bytes[FLAGS_AT]! & HAS_IDEMPOTENCY_KEY) !== 0;
 
 /** Encodes a write, leaving the command header unset. */
 export function encodeWrite<Command extends WriteFields>(codec: WriteCodec<Command>, command: Command): Buffer {
@@ -82,12 +83,12 @@ export function encodeWrite<Command extends WriteFields>(codec: WriteCodec<Comma
   const textLength = type === EXPLICIT_TYPE ? 2 + Buffer.byteLength(contentType) : 0;
   const payload = codec.payload?.(command) ?? EMPTY;
   checkWrite(command, textLength);
-  const tokenLength = idempotency === null ? 0 : 1 + idempotency.key.length + FINGERPRINT_BYTES;
+  const idempotencyLength = idempotency === null ? 0 : 1 + idempotency.key.length + FINGERPRINT_BYTES;
   const leaseLength = lease === undefined ? 0 : 1 + lease.length;
-  const bytes = Buffer.allocUnsafe(KEY_AT + key.length + leaseLength + textLength + tokenLength + payload.length);
+  const bytes = Buffer.allocUnsafe(KEY_AT + key.length + leaseLength + textLength + idempotencyLength + payload.length);
   bytes[FLAGS_AT] =
     CONDITIONS.indexOf(condition.kind) |
-    (idempotency === null ? 0 : HAS_TOKEN) |
+    (idempotency === null ? 0 : HAS_IDEMPOTENCY_KEY) |
     (expiresAtMs === undefined ? 0 : HAS_EXPIRY_TIME) |
     (keepsExpiry ? KEEPS_EXPIRY : 0) |
     (lease === undefined ? 0 : HAS_LEASE);
@@ -110,7 +111,7 @@ export function encodeWrite<Command extends WriteFields>(codec: WriteCodec<Comma
     bytes[at] = idempotency.key.length;
     bytes.write(idempotency.key, at + 1, 'latin1');
     bytes.set(idempotency.fingerprint, at + 1 + idempotency.key.length);
-    at += tokenLength;
+    at += idempotencyLength;
   }
   bytes.set(payload, at);
   return bytes;
@@ -140,7 +141,7 @@ export function decodeWrite<Command>(codec: WriteCodec<Command>, bytes: Buffer):
   if (leaseEnd > bytes.length) throw new DecodeError('is truncated in its lease');
   const lease = leaseEnd === keyEnd ? undefined : bytes.toString('latin1', keyEnd + 1, leaseEnd);
   const typeEnd = codec.takesContentType && bytes[TYPE_AT] === EXPLICIT_TYPE ? textEnd(bytes, leaseEnd) : leaseEnd;
-  const idempotency = (flags & HAS_TOKEN) === 0 ? null : decodeToken(bytes, typeEnd);
+  const idempotency = (flags & HAS_IDEMPOTENCY_KEY) === 0 ? null : decodeIdempotencyKey(bytes, typeEnd);
   const end = idempotency === null ? typeEnd : typeEnd + 1 + idempotency.key.length + FINGERPRINT_BYTES;
   const payload = end === bytes.length ? EMPTY : bytes.subarray(end);
   if (codec.payload === undefined && payload.length > 0) throw new DecodeError(`has ${payload.length} trailing bytes`);
@@ -181,7 +182,7 @@ function decodeType(bytes: Buffer, from: number, to: number): string {
   return type;
 }
 
-function decodeToken(bytes: Buffer, at: number): Idempotency {
+function decodeIdempotencyKey(bytes: Buffer, at: number): Idempotency {
   const length = bytes[at];
   if (length === undefined || at + 1 + length + FINGERPRINT_BYTES > bytes.length) {
     throw new DecodeError('is truncated in its idempotency key');

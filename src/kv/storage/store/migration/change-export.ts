@@ -8,7 +8,7 @@ import {
   encodeRemoval,
   type PageRecord,
 } from '../../../api/format/page-codec.js';
-import { recordKey, tokenRowKey } from '../format/key-layout.js';
+import { idempotencyRowKeyOf, recordKey } from '../format/key-layout.js';
 import { SubjectKind, type TrackedChange } from '../state/change-table.js';
 import { queryRows } from '../state/row-queries.js';
 import type { StoreState } from '../state/store-state.js';
@@ -62,11 +62,11 @@ export class ChangeExport implements Export {
   }
 }
 
-const rowKeyOf = ({ kind, key, token }: TrackedChange): Buffer =>
-  kind === SubjectKind.Key ? recordKey(key) : tokenRowKey(key, token);
+const rowKeyOf = ({ kind, key, idempotencyKey }: TrackedChange): Buffer =>
+  kind === SubjectKind.Key ? recordKey(key) : idempotencyRowKeyOf(key, idempotencyKey);
 
-function recordOf({ kind, key, token, revision }: TrackedChange, row: Buffer | undefined): PageRecord {
-  const id = kind === SubjectKind.Key ? null : idempotencyId(slotOfKey(key), key, token);
-  if (row === undefined) return encodeRemoval(key, token, revision);
+function recordOf({ kind, key, idempotencyKey, revision }: TrackedChange, row: Buffer | undefined): PageRecord {
+  const id = kind === SubjectKind.Key ? null : idempotencyId(slotOfKey(key), key, idempotencyKey);
+  if (row === undefined) return encodeRemoval(key, idempotencyKey, revision);
   return id === null ? encodeKeyRecord(key, row) : encodeIdempotencyRecord(id, row);
 }

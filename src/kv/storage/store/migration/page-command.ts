@@ -21,7 +21,7 @@ import { decodePageRecord, type PageItem } from '../../../api/format/page-codec.
 import { revisionOf } from '../../../api/format/record-codec.js';
 import { defineCommand } from '../commands/definition.js';
 import { malformed, readSlots, TAG_AT, writeSlots } from '../format/command-fields.js';
-import { recordKey, tokenRowKey } from '../format/key-layout.js';
+import { idempotencyRowKeyOf, recordKey } from '../format/key-layout.js';
 import { type RecordList, readRecords, writeRecords } from '../format/record-list.js';
 import type { Malformed } from '../format/types.js';
 import { idempotencySubject, keySubject } from '../state/change-table.js';
@@ -109,7 +109,10 @@ function rowsToMerge({ importMarks, slots }: StoreState, command: PageCommand): 
   const isNew = importMarks.rehearse((slot) => slots.control.state[slot] === SlotState.None);
   const rows: Buffer[] = [];
   for (const item of Array.isArray(items) ? items : []) {
-    const row = item.kind === 'key' || item.token === '' ? recordKey(item.key) : tokenRowKey(item.key, item.token);
+    const row =
+      item.kind === 'key' || item.idempotencyKey === ''
+        ? recordKey(item.key)
+        : idempotencyRowKeyOf(item.key, item.idempotencyKey);
     if (item.kind === 'removed' || !isNew(item.slot, row)) rows.push(row);
   }
   return rows;
@@ -149,26 +152,26 @@ function mergeKey(state: StoreState, item: Extract<PageItem, { kind: 'key' }>): 
 
 /** Idempotency records have no revision. An id is reused only after it has expired, so the later expiry is newer. */
 function mergeIdempotency(state: StoreState, item: Extract<PageItem, { kind: 'idempotency' }>): void {
-  const { slot, key, token, row } = item;
-  const place = idempotencyPlace(slot, key, token);
+  const { slot, key, idempotencyKey, row } = item;
+  const place = idempotencyPlace(slot, key, idempotencyKey);
   const old = state.importMarks.isNew(slot, place.rowKey) ? undefined : readIdempotency(state, place);
   const expiresMs = idempotencyExpires(row);
   if (old !== undefined && idempotencyExpires(old) >= expiresMs) return;
-  if (state.tombstones.revisionOf(slot, idempotencySubject(key, token)) >= expiresMs) return;
+  if (state.tombstones.revisionOf(slot, idempotencySubject(key, idempotencyKey)) >= expiresMs) return;
   putIdempotency(state, place, old, Buffer.from(row));
 }
 
 function mergeRemoval(state: StoreState, item: Extract<PageItem, { kind: 'removed' }>): void {
-  const { slot, key, token, revision } = item;
-  if (token === '') {
+  const { slot, key, idempotencyKey, revision } = item;
+  if (idempotencyKey === '') {
     const rowKey = recordKey(key);
     const old = peekRecord(state, key, rowKey);
     if (old !== undefined && revisionOf(old) <= revision) removeRecord(state, slot, key, rowKey, old);
     state.tombstones.record(state.rows, slot, keySubject(key), revision);
     return;
   }
-  const place = idempotencyPlace(slot, key, token);
+  const place = idempotencyPlace(slot, key, idempotencyKey);
   const old = readIdempotency(state, place);
   if (old !== undefined && idempotencyExpires(old) <= revision) removeIdempotency(state, place, old);
-  state.tombstones.record(state.rows, slot, idempotencySubject(key, token), revision);
+  state.tombstones.record(state.rows, slot, idempotencySubject(key, idempotencyKey), revision);
 }

@@ -21,7 +21,7 @@ interface Subject {
   readonly kind: SubjectKind;
   readonly key: Uint8Array;
   /** The idempotency key, or empty for a plain key. */
-  readonly token: string;
+  readonly idempotencyKey: string;
 }
 
 /** A subject with its latest change. */
@@ -36,11 +36,11 @@ interface ChangeRow extends TrackedChange {
   sequence: number;
 }
 
-export const keySubject = (key: Uint8Array): Subject => ({ kind: SubjectKind.Key, key, token: '' });
-export const idempotencySubject = (key: Uint8Array, token: string): Subject => ({
+export const keySubject = (key: Uint8Array): Subject => ({ kind: SubjectKind.Key, key, idempotencyKey: '' });
+export const idempotencySubject = (key: Uint8Array, idempotencyKey: string): Subject => ({
   kind: SubjectKind.Idempotency,
   key,
-  token,
+  idempotencyKey,
 });
 
 const HASH_SEED = 0x0d15ea5e;
@@ -77,7 +77,7 @@ export class ChangeTable {
     if (fault !== null) throw new CorruptStateError(fault);
     const keyEnd = HEAD_BYTES + key.readUInt16BE(4);
     const kind = key[3] === SubjectKind.Key ? SubjectKind.Key : SubjectKind.Idempotency;
-    const subject = { kind, key: key.subarray(HEAD_BYTES, keyEnd), token: key.toString('latin1', keyEnd) };
+    const subject = { kind, key: key.subarray(HEAD_BYTES, keyEnd), idempotencyKey: key.toString('latin1', keyEnd) };
     const row = { ...subject, row: key, revision: value.readDoubleLE(0), sequence: ++this.#sequence };
     this.#rowsOf(key.readUInt16BE(1)).set(key.toString('latin1'), row);
     hashPair(HASH_SEED, key, value);
@@ -94,13 +94,13 @@ export class ChangeTable {
   }
 
   #rowKey(slot: number, subject: Subject): Buffer {
-    const row = Buffer.allocUnsafe(HEAD_BYTES + subject.key.length + subject.token.length);
+    const row = Buffer.allocUnsafe(HEAD_BYTES + subject.key.length + subject.idempotencyKey.length);
     row[0] = this.#table;
     row.writeUInt16BE(slot, 1);
     row[3] = subject.kind;
     row.writeUInt16BE(subject.key.length, 4);
     row.set(subject.key, HEAD_BYTES);
-    row.write(subject.token, HEAD_BYTES + subject.key.length, 'latin1');
+    row.write(subject.idempotencyKey, HEAD_BYTES + subject.key.length, 'latin1');
     return row;
   }
 
@@ -118,11 +118,11 @@ export class ChangeTable {
       subtractHash(this.#hash, 0);
       existing.revision = revision;
     } else {
-      const { kind, token } = subject;
+      const { kind, idempotencyKey } = subject;
       slotRows.set(text, {
         kind,
-        token,
-        key: row.subarray(HEAD_BYTES, row.length - token.length),
+        idempotencyKey,
+        key: row.subarray(HEAD_BYTES, row.length - idempotencyKey.length),
         row,
         revision,
         sequence,

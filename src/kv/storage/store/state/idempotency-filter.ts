@@ -35,16 +35,16 @@ let bitsHash = 0;
 
 /** A write tests its id and then adds it. Keys are never modified, so their identity suffices. */
 let hashedKey: Uint8Array | undefined;
-let hashedToken = '';
+let hashedIdempotencyKey = '';
 
-function hashId(key: Uint8Array, token: string): void {
-  if (key === hashedKey && token === hashedToken) return;
+function hashId(key: Uint8Array, idempotencyKey: string): void {
+  if (key === hashedKey && idempotencyKey === hashedIdempotencyKey) return;
   hashedKey = key;
-  hashedToken = token;
+  hashedIdempotencyKey = idempotencyKey;
   let a = key.length;
-  let b = token.length;
-  for (let i = 0; i < key.length + token.length; i++) {
-    const byte = i < key.length ? key[i]! : token.charCodeAt(i - key.length);
+  let b = idempotencyKey.length;
+  for (let i = 0; i < key.length + idempotencyKey.length; i++) {
+    const byte = i < key.length ? key[i]! : idempotencyKey.charCodeAt(i - key.length);
     a = Math.imul(a ^ byte, 0x9e3779b1);
     a ^= a >>> 15;
     b = Math.imul(b + byte, 0x85ebca6b);
@@ -131,19 +131,19 @@ export class IdempotencyFilter {
     return this.#isComplete;
   }
 
-  mayContain(key: Uint8Array, token: string): boolean {
+  mayContain(key: Uint8Array, idempotencyKey: string): boolean {
     if (!this.#isComplete) return true;
-    hashId(key, token);
+    hashId(key, idempotencyKey);
     return anyHas(this.#filters);
   }
 
   /** Must be called for every record that is stored. */
-  add(key: Uint8Array, token: string, expiresMs: number): void {
+  add(key: Uint8Array, idempotencyKey: string, expiresMs: number): void {
     const number = bucketOf(expiresMs);
     const bucket = this.#buckets[number]!;
     bucket.records++;
     bucket.earliestMs = Math.min(bucket.earliestMs, expiresMs);
-    hashId(key, token);
+    hashId(key, idempotencyKey);
     // A rebuild adds records that the filters may have already.
     if (this.#isCounted || !anyHas(bucket.filters)) this.#filterWithRoom(number).add();
   }

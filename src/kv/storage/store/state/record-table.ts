@@ -13,12 +13,12 @@ import { expiresOf, hashRecord, headFault, revisionOf } from '../../../api/forma
 import { reservedKindOf } from '../../../api/reserved-keys.js';
 import {
   encodeKeyExpiry,
+  idempotencyRowKeyOf,
   idOfIdempotencyRow,
   keyExpiryKey,
   slotIndexKey,
   Table,
   tableStart,
-  tokenRowKey,
 } from '../format/key-layout.js';
 import type { StoreState } from './store-state.js';
 
@@ -111,15 +111,18 @@ export interface IdempotencyPlace extends IdempotencyId {
   readonly id: Buffer;
 }
 
-export function idempotencyPlace(slot: number, key: Buffer, token: string): IdempotencyPlace {
-  const rowKey = tokenRowKey(key, token, slot);
-  return { slot, key, token, rowKey, id: idOfIdempotencyRow(rowKey) };
+export function idempotencyPlace(slot: number, key: Buffer, idempotencyKey: string): IdempotencyPlace {
+  const rowKey = idempotencyRowKeyOf(key, idempotencyKey, slot);
+  return { slot, key, idempotencyKey, rowKey, id: idOfIdempotencyRow(rowKey) };
 }
 
 /** Reads and verifies an idempotency record, unless the filter rules it out. Throws `CorruptStateError`. */
-export function readIdempotency(state: StoreState, { key, token, rowKey, id }: IdempotencyPlace): Buffer | undefined {
+export function readIdempotency(
+  state: StoreState,
+  { key, idempotencyKey, rowKey, id }: IdempotencyPlace,
+): Buffer | undefined {
   // A record is rarely read twice, so it would only evict others from the cache.
-  const row = state.idempotencyFilter.mayContain(key, token) ? state.rows.peek(rowKey) : undefined;
+  const row = state.idempotencyFilter.mayContain(key, idempotencyKey) ? state.rows.peek(rowKey) : undefined;
   if (row === undefined) return undefined;
   const fault = idempotencyFault(id, row);
   if (fault !== null) throw new CorruptStateError(fault);
@@ -127,10 +130,10 @@ export function readIdempotency(state: StoreState, { key, token, rowKey, id }: I
 }
 
 export function putIdempotency(state: StoreState, place: IdempotencyPlace, old: Buffer | undefined, row: Buffer): void {
-  const { slot, key, token, rowKey, id } = place;
+  const { slot, key, idempotencyKey, rowKey, id } = place;
   if (old !== undefined) removeIdempotency(state, place, old);
   state.rows.put(rowKey, row);
-  state.idempotencyFilter.add(key, token, idempotencyExpires(row));
+  state.idempotencyFilter.add(key, idempotencyKey, idempotencyExpires(row));
   hashIdempotency(id, row);
   state.slots.add(slot, id.length + row.length, false);
 }

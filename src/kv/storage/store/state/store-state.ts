@@ -79,7 +79,7 @@ export class StoreState {
   bytesRead = 0;
   /** Set by an entry that starts a split, until the runtime takes it. */
   fork: Fork | null = null;
-  onMark: ((token: string, index: number) => void) | undefined;
+  onMark: ((checkpointId: string, index: number) => void) | undefined;
   readonly #migrationHash = new Uint32Array(4);
   #writtenMeta: Buffer | null = null;
 

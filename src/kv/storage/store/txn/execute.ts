@@ -7,7 +7,7 @@ import { slotOfKey } from '../../../../shardctrl/index.js';
 import { TXN_NARROW_KEYS_MAX, TXN_RESULT_BYTES_MAX, TXN_STORED_BYTES_MAX } from '../../../api/cluster-limits.js';
 import type { Compare, TxnOp } from '../../../api/keys.js';
 import { applyWrite } from '../commands/apply-write.js';
-import { type Conflict, IdempotencyHandle, rowsOfToken } from '../commands/idempotency.js';
+import { type Conflict, IdempotencyHandle, idempotencyRows } from '../commands/idempotency.js';
 import { KeyHandle } from '../commands/key-handle.js';
 import type { KeyAccess } from '../commands/write.js';
 import { recordKey } from '../format/key-layout.js';
@@ -30,14 +30,14 @@ export const TOO_MUCH_STORED = invalid(
 export function rowsOfPart(state: StoreState, part: TxnPart): Buffer[] {
   const rows = [...part.compare, ...part.success, ...part.failure].flatMap(keysOfOp).map(recordKey);
   if (part.idempotency === null || rows.length === 0) return rows;
-  return rowsOfToken(state, keysOf(part)[0]!.key, part.idempotency.key, rows);
+  return idempotencyRows(state, keysOf(part)[0]!.key, part.idempotency.key, rows);
 }
 
 /** Returns the distinct rows of a part in the order in which `admit` reads them. */
 function admittedRows(state: StoreState, part: TxnPart): Buffer[] {
   const keys = keysOf(part);
   const rows =
-    part.idempotency !== null && keys.length > 0 ? rowsOfToken(state, keys[0]!.key, part.idempotency.key) : [];
+    part.idempotency !== null && keys.length > 0 ? idempotencyRows(state, keys[0]!.key, part.idempotency.key) : [];
   return [...rows, ...keys.map(({ key }) => recordKey(key))];
 }
 
@@ -78,8 +78,8 @@ export function remember(state: StoreState, { idempotency }: TxnPart, anchor: Lo
   if (idempotency !== null) recordOf(state, anchor, idempotency.key).save(idempotency.fingerprint, result);
 }
 
-const recordOf = (state: StoreState, { slot, key }: LockKey, token: string) =>
-  new IdempotencyHandle<Committed>(state, slot, key, token);
+const recordOf = (state: StoreState, { slot, key }: LockKey, idempotencyKey: string) =>
+  new IdempotencyHandle<Committed>(state, slot, key, idempotencyKey);
 
 /**
  * Computes the results of both branches without changing anything, since other shards' comparisons decide between them.

@@ -2,7 +2,7 @@
  * Encodes a transaction, or one shard's part of it. See command-fields.ts for the notation. Readers throw
  * `DecodeError`.
  *
- *   part    := traits:u8 started_ms:f64 [token fingerprint:16] list(compare) list(op) list(op)
+ *   part    := traits:u8 started_ms:f64 [idempotency_key fingerprint:16] list(compare) list(op) list(op)
  *   compare := key (0 exists:u8 | 1 revision:f64 | 2 length:u32 value)
  *   op      := 0 key | tag:u8 length:u32 command    -- a get, or a write encoded as on its own, with a zeroed header
  */
@@ -14,12 +14,12 @@ import type { Compare, TxnOp } from '../../../api/keys.js';
 import { WRITES } from '../commands/apply-write.js';
 import {
   COMMAND_HEAD_BYTES,
+  readIdempotencyKey,
   readKey,
   readList,
-  readToken,
   Trait,
+  writeIdempotencyKey,
   writeList,
-  writeToken,
 } from '../format/command-fields.js';
 import { isEmpty } from '../format/txn-keys.js';
 import type { TxnPart } from '../format/txn-types.js';
@@ -34,7 +34,7 @@ export const decodePart = (bytes: Buffer): TxnPart => readPart(new ByteReader(by
 export function writePart(writer: ByteWriter, part: TxnPart): ByteWriter {
   const { idempotency } = part;
   writer.u8(traitsOf(part)).f64(part.startedMs);
-  if (idempotency !== null) writeToken(writer, idempotency.key).raw(idempotency.fingerprint);
+  if (idempotency !== null) writeIdempotencyKey(writer, idempotency.key).raw(idempotency.fingerprint);
   writeList(writer, part.compare, (compare) => writeCompare(writer, compare));
   for (const branch of [part.success, part.failure]) writeList(writer, branch, (op) => writeOp(writer, op));
   return writer;
@@ -42,11 +42,11 @@ export function writePart(writer: ByteWriter, part: TxnPart): ByteWriter {
 
 export function readPart(reader: ByteReader): TxnPart {
   const traits = reader.u8('traits');
-  const hasToken = (traits & Trait.HasToken) !== 0;
+  const hasIdempotencyKey = (traits & Trait.HasIdempotencyKey) !== 0;
   return {
     startedMs: reader.count('start time'),
-    idempotency: hasToken
-      ? { key: readToken(reader), fingerprint: reader.raw(FINGERPRINT_BYTES, 'fingerprint') }
+    idempotency: hasIdempotencyKey
+      ? { key: readIdempotencyKey(reader), fingerprint: reader.raw(FINGERPRINT_BYTES, 'fingerprint') }
       : null,
     compare: readList(reader, () => readCompare(reader)),
     success: readList(reader, () => readOp(reader)),
@@ -63,7 +63,7 @@ export function readNonEmptyPart(reader: ByteReader): TxnPart {
 
 /** Lets the leader check disk space and its clock before proposing, without decoding the operations. */
 function traitsOf({ success, failure, idempotency, limitsStoredBytes }: TxnPart): number {
-  let traits = (idempotency === null ? 0 : Trait.HasToken) | (limitsStoredBytes ? Trait.LimitsStoredBytes : 0);
+  let traits = (idempotency === null ? 0 : Trait.HasIdempotencyKey) | (limitsStoredBytes ? Trait.LimitsStoredBytes : 0);
   for (const op of [...success, ...failure]) {
     if (op.kind !== 'get' && WRITES[op.kind].addsData) traits |= Trait.AddsData;
     if ('ttlMs' in op && op.ttlMs > 0) traits |= Trait.HasTtl;

@@ -11,27 +11,27 @@ import { defineCommand } from '../commands/definition.js';
 export interface MarkCommand {
   readonly kind: 'mark';
   /** Identifies the checkpoint: 1 to 200 visible ASCII characters. */
-  readonly token: string;
+  readonly checkpointId: string;
 }
 
-const TOKEN = /^[\x21-\x7e]{1,200}$/;
+const CHECKPOINT_ID = /^[\x21-\x7e]{1,200}$/;
 
 export const mark = defineCommand<MarkCommand, { readonly kind: 'marked'; readonly index: number }>({
   kind: 'mark',
   tag: 7,
   results: ['marked'],
   ignoresTimestamp: true,
-  write(writer, { token }) {
-    if (!TOKEN.test(token)) throw new Error('invariant: invalid mark token');
-    writer.bytes16(Buffer.from(token, 'latin1'));
+  write(writer, { checkpointId }) {
+    if (!CHECKPOINT_ID.test(checkpointId)) throw new Error('invariant: invalid checkpoint id');
+    writer.bytes16(Buffer.from(checkpointId, 'latin1'));
   },
   read(reader) {
-    const token = reader.bytes16('mark').toString('latin1');
-    if (!TOKEN.test(token)) throw new DecodeError('has an invalid mark');
-    return { token };
+    const checkpointId = reader.bytes16('mark').toString('latin1');
+    if (!CHECKPOINT_ID.test(checkpointId)) throw new DecodeError('has an invalid mark');
+    return { checkpointId };
   },
-  apply(state, { token }, index) {
-    state.onMark?.(token, index);
+  apply(state, { checkpointId }, index) {
+    state.onMark?.(checkpointId, index);
     return { kind: 'marked', index };
   },
 });

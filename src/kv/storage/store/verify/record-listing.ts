@@ -20,7 +20,7 @@ import { type AfterPage, eachRow, type ScanSource } from './each-row.js';
 export interface ListedRecord {
   readonly slot: number;
   readonly key: Uint8Array;
-  /** The idempotency key, or empty for a plain key. */
+  /** The idempotency key, or empty for a plain key. The field's name is part of the peer protocol. */
   readonly token: string;
   /** `rotten`: corrupt. `unlisted`: not in the slot index. `missing`: only in the slot index. */
   readonly state: 'present' | 'rotten' | 'unlisted' | 'missing';
@@ -131,10 +131,10 @@ async function listIdempotency(
       const fault = idempotencyFault(id, row.value);
       // The key of a corrupt record cannot be trusted.
       if (fault !== null) return true;
-      const { slot, key, token } = parseIdempotencyId(id);
+      const { slot, key, idempotencyKey } = parseIdempotencyId(id);
       hashIdempotency(id, row.value);
       const digest = digestText(hash);
-      return listing.add({ slot, key: Buffer.from(key), token, state: 'present', revision: 0, digest });
+      return listing.add({ slot, key: Buffer.from(key), token: idempotencyKey, state: 'present', revision: 0, digest });
     });
     if (!more) return false;
   }

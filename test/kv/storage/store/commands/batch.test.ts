@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { BATCH_OPS_MAX } from '../../../../../src/kv/api/cluster-limits.js';
 import { decodeCommand, encodeCommand, joinWrites, setTimestamp } from '../../../../../src/kv/storage/store/index.js';
-import { del, EVERYTHING, put, token } from '../support/commands.js';
+import { del, EVERYTHING, idempotencyOf, put } from '../support/commands.js';
 import { A } from '../support/few-slots.js';
 import { Machine } from '../support/machine.js';
 
@@ -23,7 +23,9 @@ describe('the batch command', () => {
     const key = fc.constantFrom('{a}1', '{a}2', '{b}');
     const options = fc.record(
       {
-        idempotency: fc.tuple(fc.constantFrom('s', 't'), fc.nat(1)).map(([name, request]) => token(name, request)),
+        idempotency: fc
+          .tuple(fc.constantFrom('s', 't'), fc.nat(1))
+          .map(([name, request]) => idempotencyOf(name, request)),
         condition: fc.constantFrom({ kind: 'exists' } as const, { kind: 'absent' } as const),
         ttlMs: fc.constant(5),
       },

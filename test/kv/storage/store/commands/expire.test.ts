@@ -4,7 +4,7 @@ import { CorruptStateError } from '../../../../../src/kv/api/format/corrupt-stat
 import { keyExpiryKey, Table, timeOfExpiry } from '../../../../../src/kv/storage/store/format/key-layout.js';
 import { type Condition, IDEMPOTENCY_TTL_MS, type KvResult } from '../../../../../src/kv/storage/store/index.js';
 import { type SlotRanges, slotOfKey } from '../../../../../src/shardctrl/index.js';
-import { del, EVERYTHING, put, SWEPT_MS, token } from '../support/commands.js';
+import { del, EVERYTHING, idempotencyOf, put, SWEPT_MS } from '../support/commands.js';
 import { A } from '../support/few-slots.js';
 import { Machine } from '../support/machine.js';
 import { freeze } from '../support/moves.js';
@@ -151,7 +151,7 @@ describe('expiry', () => {
   it('skips unserved slots until they are served again', { tags: 'slow' }, async () => {
     const slot = slotOfKey(Buffer.from('{gone}'));
     const slots: SlotRanges = [[slot, slot]];
-    const options = { ttlMs: 600_000, idempotency: token('t', 1) };
+    const options = { ttlMs: 600_000, idempotency: idempotencyOf('t', 1) };
     for (let i = 0; i < 2_500; i++) shard.apply(put(`{gone}${i}`, 'v', options));
     shard.apply(put('stays', 'v', { ttlMs: 600_001 }));
     await shard.endRound();
@@ -215,7 +215,7 @@ describe('expiry', () => {
 });
 
 describe('expire command', () => {
-  const idempotentPut = (key: string, ttlMs = 0) => put(key, 'v', { ttlMs, idempotency: token('t', 1) });
+  const idempotentPut = (key: string, ttlMs = 0) => put(key, 'v', { ttlMs, idempotency: idempotencyOf('t', 1) });
 
   it('includes a key that becomes due after a restart', async () => {
     await shard.run(put('a', 'v', { ttlMs: IDEMPOTENCY_TTL_MS }));

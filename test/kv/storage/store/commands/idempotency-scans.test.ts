@@ -1,17 +1,17 @@
 /** Tests the rebuild of the idempotency filter, and the sweep for expired records. */
 import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { CorruptStateError } from '../../../../../src/kv/api/format/corrupt-state-error.js';
-import { Table, tokenRowKey } from '../../../../../src/kv/storage/store/format/key-layout.js';
+import { idempotencyRowKeyOf, Table } from '../../../../../src/kv/storage/store/format/key-layout.js';
 import { IDEMPOTENCY_SWEEP_MS, IDEMPOTENCY_TTL_MS } from '../../../../../src/kv/storage/store/index.js';
 import type { ThrottledJob } from '../../../../../src/raft/index.js';
-import { EVERYTHING, put, SWEPT_MS, token } from '../support/commands.js';
+import { EVERYTHING, idempotencyOf, put, SWEPT_MS } from '../support/commands.js';
 import { A } from '../support/few-slots.js';
 import { Machine } from '../support/machine.js';
 import { moveSlots } from '../support/moves.js';
 
 let shard: Machine;
 
-const keyed = (key: string, id = 't') => put(key, 'v', { idempotency: token(id, 1) });
+const keyed = (key: string, id = 't') => put(key, 'v', { idempotency: idempotencyOf(id, 1) });
 const job = (pace = async () => {}): ThrottledJob => ({ step: { rows: 3, bytes: 10_000 }, pace, cancel() {} });
 const records = (): number => shard.machine.slotTotals(EVERYTHING).idempotencyRecords;
 
@@ -80,7 +80,7 @@ describe('the filter', () => {
 
   it('is not rebuilt from rows that contradict the totals', async () => {
     for (const key of ['a', 'b']) await shard.run(keyed(key));
-    await shard.engine.write([{ key: tokenRowKey(Buffer.from('a'), 't'), value: null }]);
+    await shard.engine.write([{ key: idempotencyRowKeyOf(Buffer.from('a'), 't'), value: null }]);
     await shard.reopen();
     await expect(shard.machine.rebuildFilter(job())).rejects.toThrow(CorruptStateError);
     expect(await lookupsOfNewWrite()).toBe(1);

@@ -1,7 +1,7 @@
 /** The `incr` and `touch` commands. */
 import { beforeEach, expect, it } from 'vitest';
 import { decodeCommand, encodeCommand } from '../../../../../src/kv/storage/store/index.js';
-import { del, EVERYTHING, put, token } from '../support/commands.js';
+import { del, EVERYTHING, idempotencyOf, put } from '../support/commands.js';
 import { Machine } from '../support/machine.js';
 
 const MAX = 2n ** 63n - 1n;
@@ -42,7 +42,7 @@ it('applies the TTL of an increment only when it creates the key', () => {
 });
 
 it('does not record a failed increment under its idempotency key', () => {
-  const keyed = { ...incr(1n), idempotency: token('t', 1) };
+  const keyed = { ...incr(1n), idempotency: idempotencyOf('t', 1) };
   shard.apply(put('k', 'x'));
   shard.apply(keyed);
   shard.apply(put('k', '1'));

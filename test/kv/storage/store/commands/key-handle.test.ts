@@ -3,7 +3,7 @@ import { beforeEach, describe, expect, it } from 'vitest';
 import { KeyHandle } from '../../../../../src/kv/storage/store/commands/key-handle.js';
 import { decodeEvents } from '../../../../../src/kv/storage/store/index.js';
 import { StoreState } from '../../../../../src/kv/storage/store/state/store-state.js';
-import { del, put, token } from '../support/commands.js';
+import { del, idempotencyOf, put } from '../support/commands.js';
 import { A } from '../support/few-slots.js';
 import { Machine } from '../support/machine.js';
 import { MemoryRows } from '../support/memory-rows.js';
@@ -54,7 +54,7 @@ describe('change history', () => {
   });
 
   it('receives nothing for replays, rejected writes or migration', async () => {
-    const write = put('a', 'v', { idempotency: token('t', 1) });
+    const write = put('a', 'v', { idempotency: idempotencyOf('t', 1) });
     const rejected = [put('a', 'v', { condition: { kind: 'absent' } }), del('{a}missing'), put('b', 'unowned')];
     for (const command of [write, write, ...rejected]) await shard.run(command);
     const destination = await Machine.create();

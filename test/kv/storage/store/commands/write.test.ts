@@ -1,7 +1,7 @@
 /** Tests put and delete with conditions and idempotency keys. */
 import { beforeEach, describe, expect, it } from 'vitest';
 import type { Condition, KvResult } from '../../../../../src/kv/storage/store/index.js';
-import { del, EVERYTHING, put, SWEPT_MS, token } from '../support/commands.js';
+import { del, EVERYTHING, idempotencyOf, put, SWEPT_MS } from '../support/commands.js';
 import { Machine } from '../support/machine.js';
 
 let shard: Machine;
@@ -120,10 +120,10 @@ describe('conditions', () => {
 
 describe('idempotency keys', () => {
   it('replays the first result without a second effect, even after a restart', async () => {
-    const first = await shard.run(put('a', '1', { idempotency: token('t', 1) }));
+    const first = await shard.run(put('a', '1', { idempotency: idempotencyOf('t', 1) }));
     await shard.run(put('a', '2'));
     await shard.reopen();
-    expect(await shard.run(put('a', '1', { idempotency: token('t', 1) }))).toEqual(first);
+    expect(await shard.run(put('a', '1', { idempotency: idempotencyOf('t', 1) }))).toEqual(first);
     expect(textOf('a')).toBe('2');
     expect(shard.machine.revision).toBe(2);
   });
@@ -131,31 +131,31 @@ describe('idempotency keys', () => {
   it('replays missing, failed and deleted results', async () => {
     const condition: Condition = { kind: 'exists' };
     const results = async (): Promise<KvResult[]> => [
-      await shard.run(del('a', { idempotency: token('miss', 1) })),
-      await shard.run(put('a', '1', { condition, idempotency: token('fail', 1) })),
+      await shard.run(del('a', { idempotency: idempotencyOf('miss', 1) })),
+      await shard.run(put('a', '1', { condition, idempotency: idempotencyOf('fail', 1) })),
     ];
     const first = await results();
     expect(first).toEqual([{ kind: 'missing' }, { kind: 'precondition_failed', revision: null }]);
     await shard.run(put('a', 'now there'));
     expect(await results()).toEqual(first);
-    const onRevision = put('a', '1', { condition: { kind: 'absent' }, idempotency: token('rev', 1) });
+    const onRevision = put('a', '1', { condition: { kind: 'absent' }, idempotency: idempotencyOf('rev', 1) });
     expect(await shard.run(onRevision)).toEqual({ kind: 'precondition_failed', revision: 1 });
     await shard.run(put('a', 'newer'));
     expect(await shard.run(onRevision)).toEqual({ kind: 'precondition_failed', revision: 1 });
-    const deletion = del('a', { idempotency: token('del', 1) });
+    const deletion = del('a', { idempotency: idempotencyOf('del', 1) });
     expect(await shard.run(deletion)).toEqual({ kind: 'deleted', revision: 3 });
     expect(await shard.run(deletion)).toEqual({ kind: 'deleted', revision: 3 });
   });
 
   it('returns conflict for a different request on the same key', async () => {
-    await shard.run(put('a', '1', { idempotency: token('t', 1) }));
-    expect(await shard.run(put('a', '2', { idempotency: token('t', 2) }))).toEqual({ kind: 'conflict' });
-    expect(await shard.run(put('b', '2', { idempotency: token('t', 2) }))).toMatchObject({ kind: 'stored' });
+    await shard.run(put('a', '1', { idempotency: idempotencyOf('t', 1) }));
+    expect(await shard.run(put('a', '2', { idempotency: idempotencyOf('t', 2) }))).toEqual({ kind: 'conflict' });
+    expect(await shard.run(put('b', '2', { idempotency: idempotencyOf('t', 2) }))).toMatchObject({ kind: 'stored' });
     expect(textOf('a')).toBe('1');
   });
 
   it('keeps a result for exactly ten minutes of the replicated clock', async () => {
-    const write = put('a', '1', { idempotency: token('t', 1) });
+    const write = put('a', '1', { idempotency: idempotencyOf('t', 1) });
     await shard.run(write);
     shard.nowMs += 600_000 - 1;
     expect(await shard.run(write)).toMatchObject({ revision: 1 });
@@ -166,7 +166,7 @@ describe('idempotency keys', () => {
   });
 
   it('removes expired records with the expire command', async () => {
-    await shard.run(put('a', '1', { idempotency: token('t', 1) }));
+    await shard.run(put('a', '1', { idempotency: idempotencyOf('t', 1) }));
     const rows = await shard.countRows();
     shard.nowMs += SWEPT_MS;
     const due = await shard.machine.nextExpireCommand(shard.nowMs, 10);

@@ -23,7 +23,7 @@ import {
   type KvCommand,
 } from '../../../../../src/kv/storage/store/index.js';
 import { slotOfKey } from '../../../../../src/shardctrl/index.js';
-import { del, put, token } from '../support/commands.js';
+import { del, idempotencyOf, put } from '../support/commands.js';
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 const text = (string: string): string => hex(Buffer.from(string));
@@ -46,7 +46,7 @@ const FINGERPRINT = '07'.repeat(16);
 const DIGEST = '0123456789abcdef0123456789abcdef';
 const KEYS = [{ key: Buffer.from('k'), idempotencyKey: 't' }];
 /** 7,629: the slot of `k`. */
-const TOKENS = bytesOf('01000000', '0100', text('k'), '01', text('t'));
+const DUE_RECORDS = bytesOf('01000000', '0100', text('k'), '01', text('t'));
 
 const HANDOFF = { freeze: [1, 2], inherited: [[3, 5]] } as const;
 
@@ -57,7 +57,7 @@ const COMMANDS: readonly (readonly [KvCommand, string])[] = [
       contentType: 'a/ü',
       ttlMs: 2,
       condition: { kind: 'revision', revision: 3 },
-      idempotency: token('t', 7),
+      idempotency: idempotencyOf('t', 7),
     }),
     bytesOf(
       '0101',
@@ -81,12 +81,12 @@ const COMMANDS: readonly (readonly [KvCommand, string])[] = [
   ],
   [del('k', { condition: { kind: 'absent' } }), bytesOf('0102', STAMP, '0200', '0100', ZERO, ZERO, text('k'))],
   [
-    del('k', { idempotency: token('t', 7) }),
+    del('k', { idempotency: idempotencyOf('t', 7) }),
     bytesOf('0102', STAMP, '0400', '0100', ZERO, ZERO, text('k'), '01', text('t'), FINGERPRINT),
   ],
   [
     { kind: 'expire', keys: [{ key: Buffer.from('k'), revision: 3 }], idempotency: KEYS },
-    bytesOf('0103', STAMP, '01000000', '0100', text('k'), THREE, TOKENS),
+    bytesOf('0103', STAMP, '01000000', '0100', text('k'), THREE, DUE_RECORDS),
   ],
   [
     { kind: 'page', move: 2, slots: SLOTS, records: [Buffer.from('rec')] },
@@ -97,7 +97,7 @@ const COMMANDS: readonly (readonly [KvCommand, string])[] = [
     { kind: 'forget', rows: [Buffer.from('15123400', 'hex'), Buffer.from('16000001', 'hex')] },
     bytesOf('0109', STAMP, '02000000', '0400', '15123400', '0400', '16000001'),
   ],
-  [{ kind: 'mark', token: 'n1/s1' }, bytesOf('0107', STAMP, '0500', text('n1/s1'))],
+  [{ kind: 'mark', checkpointId: 'n1/s1' }, bytesOf('0107', STAMP, '0500', text('n1/s1'))],
   [{ kind: 'begin_export', move: 2, slots: SLOTS }, bytesOf('010a', STAMP, TWO, SLOTS_BYTES, '00')],
   [
     { kind: 'begin_export', move: 2, slots: SLOTS, child: { id: 3, members: [{ node: 'n1', replica: 2 }] } },
@@ -217,12 +217,12 @@ describe('command encoding', () => {
     expect(encoded(put('', 'v'))).toThrow('a key of 0 bytes');
     expect(encoded(put('k'.repeat(1_025), 'v'))).toThrow('a key of 1025 bytes');
     expect(encoded(put('k', 'v', { contentType: 'x'.repeat(1_030) }))).toThrow('overlong content type');
-    expect(encoded(put('k', 'v', { idempotency: token('', 1) }))).toThrow('invalid idempotency key');
+    expect(encoded(put('k', 'v', { idempotency: idempotencyOf('', 1) }))).toThrow('invalid idempotency key');
     const short = { key: 't', fingerprint: Buffer.alloc(15) };
     expect(encoded(put('k', 'v', { idempotency: short }))).toThrow('a fingerprint must have 16 bytes');
     expect(encoded({ kind: 'init', slots: [] })).toThrow('slots must be non-empty');
     for (const mark of ['', 'a b', 'ü', 'm'.repeat(201)]) {
-      expect(encoded({ kind: 'mark', token: mark })).toThrow('invalid mark');
+      expect(encoded({ kind: 'mark', checkpointId: mark })).toThrow('invalid mark');
     }
     expect(encoded({ kind: 'init', slots: [[5, 4]] })).toThrow('in order');
     const install = {
@@ -252,11 +252,11 @@ describe('command encoding', () => {
   });
 
   it('exposes the key and TTL flag of a write', () => {
-    const withToken = encodeCommand(put('k', 'v', { idempotency: token('t', 7) }), 1);
-    expect(writeTarget(withToken)).toEqual({ key: Buffer.from('k'), token: token('t', 7) });
-    expect(writeTarget(encodeCommand(del('k'), 1))).toEqual({ key: Buffer.from('k'), token: null });
+    const idempotent = encodeCommand(put('k', 'v', { idempotency: idempotencyOf('t', 7) }), 1);
+    expect(writeTarget(idempotent)).toEqual({ key: Buffer.from('k'), idempotency: idempotencyOf('t', 7) });
+    expect(writeTarget(encodeCommand(del('k'), 1))).toEqual({ key: Buffer.from('k'), idempotency: null });
     expect(writeTarget(encodeCommand({ kind: 'init', slots: SLOTS }, 1))).toBeNull();
-    expect(writeTarget(withToken.subarray(0, 31))).toBeNull();
+    expect(writeTarget(idempotent.subarray(0, 31))).toBeNull();
     const times = [put('k', 'v', { ttlMs: 1 }), put('k', 'v'), del('k')].map((write) => encodeCommand(write, 1));
     expect(times.map(hasTtl)).toEqual([true, false, false]);
     expect(hasTtl(times[0]!.subarray(0, 29))).toBe(false);
@@ -375,14 +375,20 @@ describe('page record encoding', () => {
       bytesOf('0104', '0100', '01', text('kt'), FIVE),
     ]);
     expect(decodePageRecord(encodePageRecord(PageKind.Key, key, '', row))).toEqual({ kind: 'key', slot, key, row });
-    const expected = { kind: 'idempotency', slot, key, token: 't', id, row: idempotencyRow };
+    const expected = { kind: 'idempotency', slot, key, idempotencyKey: 't', id, row: idempotencyRow };
     expect(decodePageRecord(encodePageRecord(PageKind.Idempotency, key, 't', idempotencyRow))).toEqual(expected);
-    expect(decodePageRecord(encodeRemoval(key, '', 2))).toEqual({ kind: 'removed', slot, key, token: '', revision: 2 });
+    expect(decodePageRecord(encodeRemoval(key, '', 2))).toEqual({
+      kind: 'removed',
+      slot,
+      key,
+      idempotencyKey: '',
+      revision: 2,
+    });
     expect(decodePageRecord(encodeRemoval(key, 't', 5))).toEqual({
       kind: 'removed',
       slot,
       key,
-      token: 't',
+      idempotencyKey: 't',
       revision: 5,
     });
   });

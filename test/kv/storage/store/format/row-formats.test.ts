@@ -29,6 +29,7 @@ import {
   controlKey,
   decodeKeyExpiry,
   encodeKeyExpiry,
+  idempotencyRowKeyOf,
   idempotencyStart,
   idOfIdempotencyRow,
   journalKey,
@@ -44,7 +45,6 @@ import {
   subjectOfExpiry,
   tableStart,
   timeOfExpiry,
-  tokenRowKey,
   totalsKey,
 } from '../../../../../src/kv/storage/store/format/key-layout.js';
 
@@ -68,7 +68,7 @@ describe('row keys', () => {
       slotIndex: hex(slotIndexKey(0x1234, AB)),
       firstOfSlot: hex(slotIndexKey(0x1234)),
       place: hex(place),
-      idempotency: hex(tokenRowKey(AB, 'tok', 0x1234)),
+      idempotency: hex(idempotencyRowKeyOf(AB, 'tok', 0x1234)),
       firstIdempotencyOfSlot: hex(idempotencyStart(0x1234)),
       keyExpiry: hex(keyExpiryKey(BIG, AB)),
       firstExpiry: hex(keyExpiryKey(BIG)),
@@ -100,10 +100,10 @@ describe('row keys', () => {
     expect(hex(subjectOfExpiry(keyExpiryKey(BIG, AB)))).toBe('6162');
     expect(hex(keyOfRecord(recordKey(AB)))).toBe('6162');
     expect(hex(keyOfSlotIndex(slotIndexKey(5, AB)))).toBe('6162');
-    expect(parseIdempotencyId(idOfIdempotencyRow(tokenRowKey(AB, 'tok', 0x1234)))).toEqual({
+    expect(parseIdempotencyId(idOfIdempotencyRow(idempotencyRowKeyOf(AB, 'tok', 0x1234)))).toEqual({
       slot: 0x1234,
       key: AB,
-      token: 'tok',
+      idempotencyKey: 'tok',
     });
     expect(decodeKeyExpiry(encodeKeyExpiry(0x1234, 3))).toEqual({ slot: 0x1234, revision: 3 });
     for (const length of [0, 9, 11]) expect(decodeKeyExpiry(Buffer.alloc(length))).toBeNull();

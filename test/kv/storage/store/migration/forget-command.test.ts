@@ -4,7 +4,7 @@ import { CorruptStateError } from '../../../../../src/kv/api/format/corrupt-stat
 import { Table } from '../../../../../src/kv/storage/store/format/key-layout.js';
 import type { KvCommand } from '../../../../../src/kv/storage/store/index.js';
 import { tableRows } from '../../../../../src/kv/storage/store/state/slot-table.js';
-import { del, put, token } from '../support/commands.js';
+import { del, idempotencyOf, put } from '../support/commands.js';
 import { A, B, BOTH, corruptRow, shardAfter, times } from '../support/few-slots.js';
 import { Machine } from '../support/machine.js';
 import { exportSince, freeze, importPages } from '../support/moves.js';
@@ -64,7 +64,7 @@ describe.each([
 
 describe('a restarted source', () => {
   it('exports the same changes, then only later ones', async () => {
-    const shard = await shardAfter(BEGIN, put('{b}', 'v', { idempotency: token('t', 1) }));
+    const shard = await shardAfter(BEGIN, put('{b}', 'v', { idempotency: idempotencyOf('t', 1) }));
     const pages = await exportSince(shard, B, 0);
     await shard.reopen();
     expect(await exportSince(shard, B, 0)).toEqual(pages);

@@ -9,7 +9,7 @@ import {
   slotOfKey,
   slotsOf,
 } from '../../../../../src/shardctrl/index.js';
-import { del, EVERYTHING, put, token } from '../support/commands.js';
+import { del, EVERYTHING, idempotencyOf, put } from '../support/commands.js';
 import { Machine } from '../support/machine.js';
 import { copyJob, exportSince, freeze, install, keysIn } from '../support/moves.js';
 
@@ -19,7 +19,7 @@ const KEYS = keysIn(SLOTS, 6);
 const LARGE = 'v'.repeat(20_000);
 
 type Change =
-  | { readonly kind: 'put'; readonly key: number; readonly ttl: boolean; readonly token: number }
+  | { readonly kind: 'put'; readonly key: number; readonly ttl: boolean; readonly request: number }
   | { readonly kind: 'delete'; readonly key: number }
   | { readonly kind: 'time' };
 /** `pages` is the number of pages confirmed before the interruption. */
@@ -35,7 +35,10 @@ interface Copy {
 
 const key = fc.nat(KEYS.length - 1);
 const change: fc.Arbitrary<Change> = fc.oneof(
-  { weight: 4, arbitrary: fc.record({ kind: fc.constant('put' as const), key, ttl: fc.boolean(), token: fc.nat(3) }) },
+  {
+    weight: 4,
+    arbitrary: fc.record({ kind: fc.constant('put' as const), key, ttl: fc.boolean(), request: fc.nat(3) }),
+  },
   { weight: 3, arbitrary: fc.record({ kind: fc.constant('delete' as const), key }) },
   { weight: 1, arbitrary: fc.constant({ kind: 'time' as const }) },
 );
@@ -49,8 +52,8 @@ const copy: fc.Arbitrary<Copy> = fc.record({
 
 async function applyChange(shard: Machine, step: Change): Promise<void> {
   if (step.kind === 'put') {
-    const options = { ttlMs: step.ttl ? 40_000 : 0, idempotency: token(`t${step.token}`, step.token) };
-    await shard.run(put(KEYS[step.key]!, LARGE, step.token === 0 ? { ttlMs: options.ttlMs } : options));
+    const options = { ttlMs: step.ttl ? 40_000 : 0, idempotency: idempotencyOf(`t${step.request}`, step.request) };
+    await shard.run(put(KEYS[step.key]!, LARGE, step.request === 0 ? { ttlMs: options.ttlMs } : options));
   } else if (step.kind === 'delete') {
     await shard.run(del(KEYS[step.key]!));
   } else {

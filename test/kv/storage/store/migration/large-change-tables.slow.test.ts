@@ -5,7 +5,7 @@ import type { KvCommand } from '../../../../../src/kv/storage/store/index.js';
 import { ChangeTable } from '../../../../../src/kv/storage/store/state/change-table.js';
 import type { StateEngine } from '../../../../../src/raft/index.js';
 import { type SlotRanges, slotOfKey } from '../../../../../src/shardctrl/index.js';
-import { del, EVERYTHING, put, token } from '../support/commands.js';
+import { del, EVERYTHING, idempotencyOf, put } from '../support/commands.js';
 import { Machine } from '../support/machine.js';
 import { exportAll, exportSince, freeze, importPages, install } from '../support/moves.js';
 
@@ -26,7 +26,7 @@ async function exported(): Promise<Machine> {
   for (let i = 0; i < MANY; i++) shard.apply(put(`{a}${i}`, 'v'));
   await shard.run({ kind: 'begin_export', move: 7, slots: SLOTS });
   for (let i = 0; i < MANY; i++) shard.apply(del(`{a}${i}`));
-  await shard.run(put('{a}', 'v', { idempotency: token('t', 1) }));
+  await shard.run(put('{a}', 'v', { idempotency: idempotencyOf('t', 1) }));
   return shard;
 }
 
@@ -95,7 +95,7 @@ describe('large change tables', BUSY, () => {
     const late = from.machine.nextForgetCommand(10)!;
     await from.run(put('{a}5', 'again'));
     await from.run({ kind: 'begin_export', move: 8, slots: SLOTS });
-    await from.run(put('{a}6', 'again', { idempotency: token('t', 1) }));
+    await from.run(put('{a}6', 'again', { idempotency: idempotencyOf('t', 1) }));
     await from.run(late);
     expect(await changeRows(from)).toBe(MANY + 3);
     const receipt = await freeze(from, 8, SLOTS);

@@ -3,13 +3,13 @@ import { describe, expect, it, vi } from 'vitest';
 import { CorruptStateError } from '../../../../../src/kv/api/format/corrupt-state-error.js';
 import { Table } from '../../../../../src/kv/storage/store/format/key-layout.js';
 import { encodeCommand, type KvCommand } from '../../../../../src/kv/storage/store/index.js';
-import { del, put, SWEPT_MS, token } from '../support/commands.js';
+import { del, idempotencyOf, put, SWEPT_MS } from '../support/commands.js';
 import { A, B, BOTH, corruptRow, shardAfter, times } from '../support/few-slots.js';
 import { Machine } from '../support/machine.js';
 import { exportSince, freeze, importPages, install } from '../support/moves.js';
 
 const BEGIN: KvCommand = { kind: 'begin_export', move: 7, slots: BOTH };
-const idempotentPut = (key: string): KvCommand => put(key, 'v', { idempotency: token('t', 1) });
+const idempotentPut = (key: string): KvCommand => put(key, 'v', { idempotency: idempotencyOf('t', 1) });
 
 describe.each([
   ['all records', null],
@@ -66,7 +66,7 @@ describe('records created and removed twice during a copy', () => {
       const history = [];
       for (let i = 0; i < 4; i++) {
         const note = from.machine.changeSequence;
-        const write = put('{a}', 'v', { ttlMs: 1, idempotency: token('t', 1) });
+        const write = put('{a}', 'v', { ttlMs: 1, idempotency: idempotencyOf('t', 1) });
         await from.run((await from.machine.nextExpireCommand(from.nowMs, 9)) ?? write);
         history.push({ pages: await exportSince(from, A, note), totals: from.machine.slotTotals(A) });
         from.nowMs += SWEPT_MS;

@@ -1,6 +1,6 @@
 import { describe, expect, it, vi } from 'vitest';
 import type { SlotRanges } from '../../../../../src/shardctrl/index.js';
-import { EVERYTHING, put, token } from '../support/commands.js';
+import { EVERYTHING, idempotencyOf, put } from '../support/commands.js';
 import { Machine } from '../support/machine.js';
 import { exportSince, importPages } from '../support/moves.js';
 
@@ -16,7 +16,7 @@ const FEW: SlotRanges = [
 async function filled(): Promise<Machine> {
   const shard = await Machine.create();
   await shard.run({ kind: 'init', slots: EVERYTHING });
-  for (let i = 0; i < 600; i++) shard.apply(put(`key-${i}`, 'value', { idempotency: token(`t${i}`, 1) }));
+  for (let i = 0; i < 600; i++) shard.apply(put(`key-${i}`, 'value', { idempotency: idempotencyOf(`t${i}`, 1) }));
   await shard.endRound();
   return shard;
 }

@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest';
 import type { KvCommand } from '../../../../../src/kv/storage/store/index.js';
 import { keyRecord } from '../../../tools/backup/sample-backup.js';
-import { del, EVERYTHING, part, put, token } from '../support/commands.js';
+import { del, EVERYTHING, idempotencyOf, part, put } from '../support/commands.js';
 import { Machine } from '../support/machine.js';
 
 const STEP = { move: 5, slots: EVERYTHING };
@@ -14,7 +14,7 @@ const CANCEL: KvCommand = { kind: 'restore_cancel', ...STEP, discard: false };
 const DISCARD: KvCommand = { ...CANCEL, discard: true };
 const PUT = put('a', '1');
 const PREPARE: KvCommand = { kind: 'txn_prepare', id: { home: 2, index: 1 }, part: part([PUT]) };
-const deleteOnce = (request: number) => del('a', { idempotency: token('t', request) });
+const deleteOnce = (request: number) => del('a', { idempotency: idempotencyOf('t', request) });
 
 it.each<[string, KvCommand[], string]>([
   ['waits until a new shard owns its slots', [CLOSE, CANCEL, INIT, CLOSE], 'busy busy ok frozen'],

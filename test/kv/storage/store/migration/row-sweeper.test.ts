@@ -5,7 +5,7 @@ import type { KvCommand } from '../../../../../src/kv/storage/store/index.js';
 import { tableRows } from '../../../../../src/kv/storage/store/state/slot-table.js';
 import { containsSlot, type SlotRanges } from '../../../../../src/shardctrl/index.js';
 import { scanReport } from '../support/checkpoints.js';
-import { del, put, token } from '../support/commands.js';
+import { del, idempotencyOf, put } from '../support/commands.js';
 import { A, B, BOTH, shardAfter, times } from '../support/few-slots.js';
 import { Machine } from '../support/machine.js';
 import { moveSlots } from '../support/moves.js';
@@ -13,7 +13,7 @@ import { moveSlots } from '../support/moves.js';
 const ROWS_PER_PUT = 4;
 
 const puts = (tag: string, count: number): KvCommand[] =>
-  times(count, (i) => put(`${tag}${i}`, 'v', { ttlMs: 1_000, idempotency: token('t', 1) }));
+  times(count, (i) => put(`${tag}${i}`, 'v', { ttlMs: 1_000, idempotency: idempotencyOf('t', 1) }));
 
 const release = (slots: SlotRanges, move = 7): KvCommand[] => [
   { kind: 'begin_export', move, slots },

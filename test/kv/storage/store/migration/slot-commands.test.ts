@@ -5,7 +5,7 @@ import type { PageRecord } from '../../../../../src/kv/api/format/page-codec.js'
 import type { KvResult } from '../../../../../src/kv/storage/store/index.js';
 import { SlotControl } from '../../../../../src/kv/storage/store/state/slot-control.js';
 import { type SlotRanges, SlotState, slotOfKey, slotsOf } from '../../../../../src/shardctrl/index.js';
-import { del, EVERYTHING, put, SWEPT_MS, token } from '../support/commands.js';
+import { del, EVERYTHING, idempotencyOf, put, SWEPT_MS } from '../support/commands.js';
 import { Machine } from '../support/machine.js';
 import { exportAll, exportSince, freeze, importPages, install, keysIn, moveSlots } from '../support/moves.js';
 
@@ -23,7 +23,9 @@ async function source(): Promise<Machine> {
   const shard = await Machine.create();
   await shard.run({ kind: 'init', slots: EVERYTHING });
   for (const [i, key] of KEYS.entries()) {
-    await shard.run(put(key, `value of ${key}`, { ttlMs: i % 3 === 0 ? 60_000 : 0, idempotency: token(`t${i}`, i) }));
+    await shard.run(
+      put(key, `value of ${key}`, { ttlMs: i % 3 === 0 ? 60_000 : 0, idempotency: idempotencyOf(`t${i}`, i) }),
+    );
   }
   for (const key of OUTSIDE) await shard.run(put(key, 'stays'));
   return shard;
@@ -48,11 +50,11 @@ describe('a move', () => {
     expect(await moveSlots(from, to, 7, SLOTS)).toMatchObject({ kind: 'installed', totals });
     expect(KEYS.map((key) => lookup(to, key))).toEqual(before);
     expect(KEYS.map((key) => lookup(from, key).kind)).toEqual(KEYS.map(() => 'not_serving'));
-    expect(await to.run(put(KEYS[0]!, 'x', { idempotency: token('t0', 0) }))).toMatchObject({
+    expect(await to.run(put(KEYS[0]!, 'x', { idempotency: idempotencyOf('t0', 0) }))).toMatchObject({
       revision: 1,
       created: true,
     });
-    expect(await to.run(put(KEYS[0]!, 'x', { idempotency: token('t0', 1) }))).toEqual({ kind: 'conflict' });
+    expect(await to.run(put(KEYS[0]!, 'x', { idempotency: idempotencyOf('t0', 1) }))).toEqual({ kind: 'conflict' });
     expect(from.machine.purged(SLOTS)).toBe(true);
     const left = (await from.dump()).filter((row) => row.includes(Buffer.from('moved-').toString('hex')));
     expect(left).toEqual([]);
@@ -159,7 +161,7 @@ describe('a move', () => {
     expect(await to.run({ kind: 'fence', move: 7, round: 1, slots: SLOTS })).toEqual({ kind: 'ok' });
     await from.run({ kind: 'thaw', move: 7, round: 1, slots: SLOTS });
     await from.run(del(KEYS[1]!));
-    await from.run(put(KEYS[2]!, 'newer', { idempotency: token('new', 1) }));
+    await from.run(put(KEYS[2]!, 'newer', { idempotency: idempotencyOf('new', 1) }));
     // Also tracked for an incremental copy.
     const noted = (await from.dump()).filter((row) => row.startsWith('15'));
     expect(noted.length).toBe(3);
@@ -338,7 +340,7 @@ describe('pages', () => {
     await from.run({ kind: 'begin_export', move: 7, slots: SLOTS });
     const first = (await exportAll(from, SLOTS)).flat();
     from.nowMs += 600_000;
-    await from.run(put(KEYS[0]!, 'again', { idempotency: token('t0', 99) }));
+    await from.run(put(KEYS[0]!, 'again', { idempotency: idempotencyOf('t0', 99) }));
     const receipt = await freeze(from, 7, SLOTS);
     const now = (await exportAll(from, SLOTS)).flat();
     for (const pages of [
@@ -349,8 +351,12 @@ describe('pages', () => {
       await importPages(to, 7, SLOTS, pages);
       expect(await install(to, 7, SLOTS, receipt)).toMatchObject({ kind: 'installed' });
       to.nowMs = from.nowMs;
-      expect(await to.run(put(KEYS[0]!, 'again', { idempotency: token('t0', 99) }))).toMatchObject({ kind: 'stored' });
-      expect(await to.run(put(KEYS[0]!, 'else', { idempotency: token('t0', 0) }))).toEqual({ kind: 'conflict' });
+      expect(await to.run(put(KEYS[0]!, 'again', { idempotency: idempotencyOf('t0', 99) }))).toMatchObject({
+        kind: 'stored',
+      });
+      expect(await to.run(put(KEYS[0]!, 'else', { idempotency: idempotencyOf('t0', 0) }))).toEqual({
+        kind: 'conflict',
+      });
     }
   });
 

@@ -2,7 +2,7 @@
 import { assert, beforeEach, expect, it, vi } from 'vitest';
 import { decodeEvents, type KvCommand } from '../../../../../src/kv/storage/store/index.js';
 import { SlotState, slotOfKey, slotsOf, subtractSlots } from '../../../../../src/shardctrl/index.js';
-import { del, EVERYTHING, part, put, token } from '../support/commands.js';
+import { del, EVERYTHING, idempotencyOf, part, put } from '../support/commands.js';
 import { Machine } from '../support/machine.js';
 import { MemoryRows } from '../support/memory-rows.js';
 
@@ -97,7 +97,7 @@ it('starts the new shard as the destination of the move, without other slots, mo
 });
 
 it('hands over records, expiry times and idempotency records', async () => {
-  const write = put('a', '1', { ttlMs: 5_000, idempotency: token('t', 1) });
+  const write = put('a', '1', { ttlMs: 5_000, idempotency: idempotencyOf('t', 1) });
   const stored = await source.run(write);
   await run(put('b', '2', { ttlMs: 5_000 }));
   const child = await split();
@@ -120,7 +120,7 @@ it('looks up each imported key, because the checkpoint may already have it', asy
 });
 
 it('receives a key that was locked at the checkpoint, an expiry and an idempotency record as changes', async () => {
-  const write = put('{a}late', '1', { idempotency: token('t', 1) });
+  const write = put('{a}late', '1', { idempotency: idempotencyOf('t', 1) });
   await run(put('{a}ttl', '1', { ttlMs: 5_000 }), { kind: 'txn_prepare', id: ID, part: part([put('a', 'txn')]) });
   const child = await split();
   source.nowMs += 6_000;

@@ -5,7 +5,7 @@ const MINUTE_MS = 60_000;
 const KEY = Buffer.from('counter');
 const numbers = (count: number, first = 0): number[] => Array.from({ length: count }, (_, i) => first + i);
 
-/** The share of unused tokens that would cost a lookup. They differ from the used ones in a few characters only. */
+/** The share of unused idempotency keys that would cost a lookup. They closely resemble the used ones. */
 const falsePositives = (filter: IdempotencyFilter): number =>
   numbers(20_000, 1e9).filter((i) => filter.mayContain(KEY, `token-${i}`)).length / 20_000;
 
@@ -72,12 +72,12 @@ describe('IdempotencyFilter', () => {
 
   it('keeps a bucket whose count passes through zero during a rebuild', () => {
     const filter = new IdempotencyFilter();
-    for (const token of ['old', 'kept']) filter.add(KEY, token, 1);
+    for (const idempotencyKey of ['old', 'kept']) filter.add(KEY, idempotencyKey, 1);
     filter.beginRebuild();
     filter.add(KEY, 'new', 1);
     filter.remove(1);
-    expect(['new', 'kept'].map((token) => filter.mayContain(KEY, token))).toEqual([true, true]);
-    for (const token of ['old', 'kept']) filter.add(KEY, token, 1);
+    expect(['new', 'kept'].map((idempotencyKey) => filter.mayContain(KEY, idempotencyKey))).toEqual([true, true]);
+    for (const idempotencyKey of ['old', 'kept']) filter.add(KEY, idempotencyKey, 1);
     filter.endRebuild();
     expect(filter.needsRebuild(2)).toBe(false);
   });

@@ -2,11 +2,11 @@
 import { expect, it } from 'vitest';
 import { Table, tableStart } from '../../../../../src/kv/storage/store/format/key-layout.js';
 import { scanReport } from '../support/checkpoints.js';
-import { put, token } from '../support/commands.js';
+import { idempotencyOf, put } from '../support/commands.js';
 import { shardAfter } from '../support/few-slots.js';
 
 it('writes no empty value, for which the LevelDB binding would leak memory', async () => {
-  const shard = await shardAfter(put('{a}', '', { idempotency: token('t', 1), ttlMs: 60_000 }));
+  const shard = await shardAfter(put('{a}', '', { idempotency: idempotencyOf('t', 1), ttlMs: 60_000 }));
   expect((await scanReport(shard)).findings).toEqual([]);
   const rows = await shard.engine.range({ gte: tableStart(Table.Meta), lt: tableStart(0xff) });
   expect(rows.filter(({ value }) => value.length === 0)).toEqual([]);

@@ -16,7 +16,7 @@ export async function mark(shard: Shard, name = 'run/s1'): Promise<Checkpoint> {
   shard.machine.expectCheckpoint(name, (view) => {
     taken = view;
   });
-  await shard.run({ kind: 'mark', token: name });
+  await shard.run({ kind: 'mark', checkpointId: name });
   if (taken === null) throw new Error('no view was taken');
   return taken;
 }

@@ -40,7 +40,7 @@ export const del = (key: string, options: Options = {}): DeleteCommand => ({
 });
 
 /** An idempotency key with a fingerprint made of one byte. */
-export const token = (key: string, request: number): Idempotency => ({
+export const idempotencyOf = (key: string, request: number): Idempotency => ({
   key,
   fingerprint: Buffer.alloc(16, request),
 });

@@ -7,7 +7,7 @@ import type { Condition, WriteCommand } from '../../../../../src/kv/storage/stor
 import { containsSlot, slotOfKey, slotsOf, subtractSlots } from '../../../../../src/shardctrl/index.js';
 import { SimRandom } from '../../../../support/random.js';
 import { ClientModel } from './client-model.js';
-import { del, EVERYTHING, put, token } from './commands.js';
+import { del, EVERYTHING, idempotencyOf, put } from './commands.js';
 import { RandomMove } from './random-move.js';
 import { ReplicatedShard } from './replicated-shard.js';
 
@@ -98,7 +98,7 @@ export class RandomShards {
   #randomWrite(key: Buffer, clockMs: number): WriteCommand {
     const random = this.#random;
     const condition = this.#randomCondition(key, clockMs);
-    const idempotency = random.chance(0.5) ? token(`t${random.int(1, 4)}`, random.int(1, 3)) : null;
+    const idempotency = random.chance(0.5) ? idempotencyOf(`t${random.int(1, 4)}`, random.int(1, 3)) : null;
     if (random.chance(0.45)) return { ...del('', { condition }), key, idempotency };
     const [contentType, ttlMs] = [random.pick(CONTENT_TYPES), random.pick(TTLS_MS)];
     return { ...put('', random.pick(VALUES), { condition, contentType, ttlMs }), key, idempotency };

@@ -4,7 +4,7 @@ import { expect } from 'vitest';
 import type { KvCommand, KvResult } from '../../../../../src/kv/storage/store/index.js';
 import { type SlotRanges, slotOfKey } from '../../../../../src/shardctrl/index.js';
 import { ClientModel } from './client-model.js';
-import { del, EVERYTHING, put, token } from './commands.js';
+import { del, EVERYTHING, idempotencyOf, put } from './commands.js';
 import { Machine } from './machine.js';
 import { exportAll, install, keysIn } from './moves.js';
 
@@ -20,9 +20,9 @@ export type Step =
       readonly key: number;
       readonly value: number;
       readonly ttlMs: number;
-      readonly token: number;
+      readonly idempotencyKey: number;
     }
-  | { readonly kind: 'delete'; readonly key: number; readonly token: number }
+  | { readonly kind: 'delete'; readonly key: number; readonly idempotencyKey: number }
   | { readonly kind: 'expire' }
   | { readonly kind: 'wait'; readonly ms: number }
   | { readonly kind: 'move'; readonly at: MoveStep };
@@ -50,10 +50,10 @@ export const step: fc.Arbitrary<Step> = fc.oneof(
       key: keyAt,
       value: fc.nat(99),
       ttlMs: fc.constantFrom(0, 0, 40, 900_000),
-      token: fc.nat(4),
+      idempotencyKey: fc.nat(4),
     }),
   },
-  { weight: 3, arbitrary: fc.record({ kind: fc.constant('delete' as const), key: keyAt, token: fc.nat(4) }) },
+  { weight: 3, arbitrary: fc.record({ kind: fc.constant('delete' as const), key: keyAt, idempotencyKey: fc.nat(4) }) },
   { weight: 1, arbitrary: fc.record({ kind: fc.constant('expire' as const) }) },
   { weight: 1, arbitrary: fc.record({ kind: fc.constant('wait' as const), ms: fc.constantFrom(20, 50, 600_000) }) },
   {
@@ -120,7 +120,7 @@ export class TwoShards {
   async write(step: Extract<Step, { kind: 'put' | 'delete' }>): Promise<void> {
     const key = KEYS[step.key]!;
     const fingerprint = step.kind === 'put' ? step.value : 200;
-    const idempotency = step.token === 0 ? null : token(`t${step.token}`, fingerprint);
+    const idempotency = step.idempotencyKey === 0 ? null : idempotencyOf(`t${step.idempotencyKey}`, fingerprint);
     const options = idempotency === null ? {} : { idempotency };
     const command =
       step.kind === 'put' ? put(key, `v${step.value}`, { ...options, ttlMs: step.ttlMs }) : del(key, options);

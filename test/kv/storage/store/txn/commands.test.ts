@@ -14,7 +14,7 @@ import {
 } from '../../../../../src/kv/storage/store/index.js';
 import { tableRows } from '../../../../../src/kv/storage/store/state/slot-table.js';
 import { slotOfKey, slotsOf } from '../../../../../src/shardctrl/index.js';
-import { del, EVERYTHING, part, put, token } from '../support/commands.js';
+import { del, EVERYTHING, idempotencyOf, part, put } from '../support/commands.js';
 import { Machine } from '../support/machine.js';
 import { exportAll, exportSince, freeze, importPages, install, moveSlots } from '../support/moves.js';
 
@@ -165,7 +165,7 @@ it('replays a transaction whose other key has moved away', async () => {
   const txn = {
     kind: 'txn',
     shard: 1,
-    part: { ...part([put('a', 'v'), put('k', 'v')]), idempotency: token('t', 1) },
+    part: { ...part([put('a', 'v'), put('k', 'v')]), idempotency: idempotencyOf('t', 1) },
   } as const;
   const first = await shard.run(txn);
   await moveSlots(shard, await Machine.create(), 1, slots);
@@ -194,7 +194,7 @@ const FULL = {
   ...part([{ kind: 'get', key: KEY }]),
   compare: [{ key: KEY, value: KEY }],
   failure: [put('k', 'v', { ttlMs: 1 })],
-  idempotency: token('t', 1),
+  idempotency: idempotencyOf('t', 1),
 };
 const COMMANDS: readonly (readonly [KvCommand, hasTraits: boolean])[] = [
   [{ kind: 'txn', shard: 1, part: FULL }, true],

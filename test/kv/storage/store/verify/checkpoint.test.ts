@@ -12,7 +12,7 @@ import { Checkpoint as View } from '../../../../../src/kv/storage/store/verify/c
 import type { EngineOp, EngineSnapshot } from '../../../../../src/raft/index.js';
 import { eachSlot, formatSlots, NO_SLOTS, type SlotRanges, slotOfKey } from '../../../../../src/shardctrl/index.js';
 import { FULL, mark, scanReport, UNTHROTTLED } from '../support/checkpoints.js';
-import { del, EVERYTHING, put, token } from '../support/commands.js';
+import { del, EVERYTHING, idempotencyOf, put } from '../support/commands.js';
 import { Machine } from '../support/machine.js';
 import { MemoryRows } from '../support/memory-rows.js';
 import { exportAll, importPages, keysIn, moveSlots } from '../support/moves.js';
@@ -25,7 +25,8 @@ const row = (key: string): Buffer => recordKey(Buffer.from(key));
 async function filled(): Promise<Machine> {
   const shard = await Machine.create();
   await shard.run({ kind: 'init', slots: EVERYTHING });
-  for (const key of ['a', 'b', 'c', 'd']) await shard.run(put(key, `value of ${key}`, { idempotency: token('t', 1) }));
+  for (const key of ['a', 'b', 'c', 'd'])
+    await shard.run(put(key, `value of ${key}`, { idempotency: idempotencyOf('t', 1) }));
   await shard.run(put('e', 'short', { ttlMs: 60_000 }));
   await shard.run(del('d'));
   return shard;
@@ -61,14 +62,14 @@ describe('a mark', () => {
     const shard = await filled();
     const [before, rows] = [shard.machine.stateHash(), await shard.dump()];
     shard.nowMs += 10_000;
-    expect(await shard.run({ kind: 'mark', token: 'x' })).toEqual({ kind: 'marked', index: shard.index });
+    expect(await shard.run({ kind: 'mark', checkpointId: 'x' })).toEqual({ kind: 'marked', index: shard.index });
     await (await mark(shard)).close();
     expect(shard.machine.stateHash()).toBe(before);
     expect(await shard.dump()).toEqual(rows);
     expect(shard.engines.openSnapshots(ENGINE)).toBe(0);
   });
 
-  it('triggers once per token and not after cancellation', async () => {
+  it('triggers once per checkpoint id and not after cancellation', async () => {
     const shard = await filled();
     const indexes: number[] = [];
     shard.machine.expectCheckpoint('x', (view) => {
@@ -78,7 +79,7 @@ describe('a mark', () => {
     const stop = shard.machine.expectCheckpoint('y', () => indexes.push(-1));
     stop();
     expect(['x', 'y'].map((name) => shard.machine.expectsCheckpoint(name))).toEqual([true, false]);
-    for (const name of ['y', 'x', 'x']) await shard.run({ kind: 'mark', token: name });
+    for (const name of ['y', 'x', 'x']) await shard.run({ kind: 'mark', checkpointId: name });
     expect(indexes).toEqual([shard.index - 1]);
     expect(shard.engines.openSnapshots(ENGINE)).toBe(0);
   });
@@ -102,7 +103,7 @@ describe('a mark', () => {
     const shard = await filled();
     await (await mark(shard)).close();
     await shard.reopen();
-    expect(await shard.run({ kind: 'mark', token: 'run/s1' })).toMatchObject({ kind: 'marked' });
+    expect(await shard.run({ kind: 'mark', checkpointId: 'run/s1' })).toMatchObject({ kind: 'marked' });
     expect(shard.engines.openSnapshots(ENGINE)).toBe(0);
   });
 });
@@ -123,7 +124,7 @@ describe('a checkpoint of intact rows', () => {
     const shard = await filled();
     const view = await mark(shard);
     const before = shard.machine.slotTotals(EVERYTHING);
-    await shard.run(put('later', 'x', { idempotency: token('t', 1) }));
+    await shard.run(put('later', 'x', { idempotency: idempotencyOf('t', 1) }));
     await shard.run(del('a'));
     expect(view.expected).toEqual(before);
     const report = await view.read(FULL, UNTHROTTLED);
@@ -360,7 +361,7 @@ describe('migrated slots', () => {
     const [from, to] = [await Machine.create(), await Machine.create()];
     await from.run({ kind: 'init', slots: EVERYTHING });
     const keys = keysIn(SLOTS, 5);
-    for (const key of keys) await from.run(put(key, 'v', { idempotency: token('t', 1) }));
+    for (const key of keys) await from.run(put(key, 'v', { idempotency: idempotencyOf('t', 1) }));
     await moveSlots(from, to, 1, SLOTS);
     await from.sweep();
     return { from, to, keys };

@@ -6,7 +6,7 @@ import type { AfterPage, Checkpoint, CheckpointRequest } from '../../../../../sr
 import { tableRows } from '../../../../../src/kv/storage/store/state/slot-table.js';
 import { slotOfKey } from '../../../../../src/shardctrl/index.js';
 import { FULL, mark, scanReport, UNTHROTTLED } from '../support/checkpoints.js';
-import { put, token } from '../support/commands.js';
+import { idempotencyOf, put } from '../support/commands.js';
 import { A, BOTH, corruptRow, shardAfter, times } from '../support/few-slots.js';
 import type { Machine } from '../support/machine.js';
 
@@ -14,7 +14,8 @@ const KEY = Buffer.from('{a}');
 const SLOT = slotOfKey(KEY);
 const NOTHING = Buffer.alloc(0);
 
-const holding = (value = 'v'): Promise<Machine> => shardAfter(put('{a}', value, { idempotency: token('t', 1) }));
+const holding = (value = 'v'): Promise<Machine> =>
+  shardAfter(put('{a}', value, { idempotency: idempotencyOf('t', 1) }));
 const found = async (shard: Machine, request: CheckpointRequest = FULL): Promise<string[]> =>
   (await scanReport(shard, request)).findings.map(({ kind, detail }) => `${kind}: ${detail}`);
 const listed = async (shard: Machine) => (await (await mark(shard)).list(A, UNTHROTTLED))!;
@@ -131,7 +132,7 @@ describe('a checkpoint', () => {
   it('truncates keys and idempotency records separately, without reporting the rest as missing', {
     tags: 'slow',
   }, async () => {
-    const shard = await shardAfter(...times(2_002, (i) => put(`{a}${i}`, 'v', { idempotency: token('t', 1) })));
+    const shard = await shardAfter(...times(2_002, (i) => put(`{a}${i}`, 'v', { idempotency: idempotencyOf('t', 1) })));
     const { records, complete } = await listed(shard);
     expect([records.length, complete]).toEqual([4_000, false]);
     expect(records.filter(({ state }) => state !== 'present')).toEqual([]);
