@@ -3,6 +3,7 @@ import * as z from 'zod';
 import { NO_SLOTS } from '../../../shardctrl/index.js';
 import type { KeyRange } from '../../api/index.js';
 import { RESERVED_START } from '../../api/reserved-keys.js';
+import { TurnBudget } from '../../api/turn-budget.js';
 import { awaitRangeUnlock } from '../../cluster/replica/locked-reads.js';
 import { hasReached, positionOf } from '../../cluster/replica/session-position.js';
 import { readState } from '../../cluster/replica/state-access.js';
@@ -16,8 +17,8 @@ import { goneKeys } from './gone-keys.js';
 
 /** Limit on concurrent page reads on this node, including those for peers. */
 const MAX_READS = 4;
-/** After pages of about this size in total, the node's other work gets a turn. An item counts as `ITEM_BYTES` more. */
-const BYTES_PER_TURN = 2 * 1024 * 1024;
+/** The time to read a page is estimated from its size, plus fixed costs per item and per page. */
+const BYTES_PER_MS = 210_000;
 const ITEM_BYTES = 1024;
 const PAGE_BYTES = 32 * ITEM_BYTES;
 
@@ -118,35 +119,19 @@ export const selectionOf = ({ start, end }: KeyRange) => ({
   end: lockName(end ?? RESERVED_START),
 });
 
+const estimatedMs = ({ items, skippedBytes = 0 }: ListPage): number =>
+  items.reduce((sum, { value }) => sum + ITEM_BYTES + value.length, PAGE_BYTES + skippedBytes) / BYTES_PER_MS;
+
 export class PageReader {
   readonly #snapshots: SnapshotService;
   readonly #reads: Semaphore;
-  #bytesSinceYield = 0;
-  #nextTurn: Promise<void> | null = null;
+  /** A cached page needs no I/O, so a queue of such reads would otherwise block the event loop until it is empty. */
+  readonly #turnBudget: TurnBudget;
 
   constructor(snapshots: SnapshotService) {
     this.#snapshots = snapshots;
     this.#reads = new Semaphore(snapshots.options.clock, MAX_READS);
-  }
-
-  /** A cached page needs no I/O, so a queue of such lists would otherwise keep the event loop until it is empty. */
-  #mustYield({ items, skippedBytes = 0 }: ListPage): boolean {
-    this.#bytesSinceYield += items.reduce(
-      (sum, { value }) => sum + ITEM_BYTES + value.length,
-      PAGE_BYTES + skippedBytes,
-    );
-    return this.#bytesSinceYield >= BYTES_PER_TURN;
-  }
-
-  #yield(): Promise<void> {
-    this.#nextTurn ??= new Promise((resolve) =>
-      this.#snapshots.options.clock.soon(() => {
-        this.#bytesSinceYield = 0;
-        this.#nextTurn = null;
-        resolve();
-      }),
-    );
-    return this.#nextTurn;
+    this.#turnBudget = new TurnBudget(snapshots.options.clock);
   }
 
   async read(list: PageRequest): Promise<PageResponse | null> {
@@ -177,7 +162,8 @@ export class PageReader {
           if (tooOld || replica.failure !== null || replica.machine !== machine) return null;
           // The page ends before a key that stays locked.
           const page = await host.disk.track('state', machine.listPage({ ...request, ...rangeUpTo(request, locked) }));
-          if (this.#mustYield(page)) await this.#yield();
+          this.#turnBudget.spend(estimatedMs(page));
+          if (!this.#turnBudget.hasTime) await this.#turnBudget.nextTurn();
           return page;
         });
       if (replica.machine !== machine) return null;

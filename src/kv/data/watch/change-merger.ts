@@ -9,11 +9,11 @@ import type { LogPosition } from '../../../shardctrl/index.js';
 import type { Reservation } from '../../api/allowance.js';
 import type { ApiError, WatchFilter } from '../../api/index.js';
 import { Signal } from '../../api/signal.js';
+import type { TurnBudget } from '../../api/turn-budget.js';
 import { type Cursor, endOfEntry, isAfter, type Position } from '../../api/watch-cursor.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import type { HistoryEvent } from '../../storage/store/index.js';
 import type { EventQueue } from './event-queue.js';
-import type { Pacer } from './pacer.js';
 import type { Delivery, Reader, ShardFeed, ShardFeeds } from './shard-feed.js';
 import { alignWithMap, historyEndOf } from './start-point.js';
 
@@ -27,7 +27,7 @@ export type KeyEvent = Extract<HistoryEvent, { readonly key: Buffer }>;
 interface ChangeMergerOptions {
   readonly maps: ShardMapCache;
   readonly feeds: ShardFeeds;
-  readonly pacer: Pacer;
+  readonly turnBudget: TurnBudget;
   readonly filter: WatchFilter;
   readonly queue: Pick<EventQueue, 'isFull' | 'hasWaitingProducers' | 'waitForSpace'>;
   /** For the page that waits for the client. */
@@ -140,14 +140,14 @@ export class ChangeMerger {
   }
 
   async #deliver(source: Source, { changes, through, pageBytes }: Delivery): Promise<void> {
-    const { queue, pacer, memory, emit } = this.#options;
+    const { queue, turnBudget, memory, emit } = this.#options;
     const { reader } = source;
     for (const { event, position } of changes) {
       // Pages begin at the start of a row and are shared between readers, so they can repeat events that were sent.
       if (!isAfter(position, reader.position)) continue;
-      while (queue.isFull || pacer.isSpent) {
+      while (queue.isFull || !turnBudget.hasTime) {
         if (!queue.isFull) {
-          await pacer.nextTurn();
+          await turnBudget.nextTurn();
           continue;
         }
         // Waiting here keeps the page in memory. A slow watcher of many shards would hold one page per shard, so only

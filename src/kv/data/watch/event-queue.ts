@@ -2,15 +2,19 @@
 import type { Reservation } from '../../api/allowance.js';
 import type { WatchEvent } from '../../api/index.js';
 import { Signal } from '../../api/signal.js';
-import type { Pacer } from './pacer.js';
+import type { TurnBudget } from '../../api/turn-budget.js';
 
 const FULL_CHARS = 64 * 1024;
 /** Memory is held in steps of this size, so that most events need no accounting. */
 const STEP_BYTES = 16_384;
+/** The time to send events is estimated from their length, plus fixed costs per event and per socket write. */
+const CHARS_PER_MS = 105_000;
+const EVENT_CHARS = 256;
+const WRITE_CHARS = 2_048;
 
 export class EventQueue {
   readonly #encode: (event: WatchEvent) => string;
-  readonly #pacer: Pick<Pacer, 'charge'>;
+  readonly #turnBudget: TurnBudget;
   readonly #memory: Reservation;
   readonly #filled = new Signal();
   readonly #emptied = new Signal();
@@ -20,9 +24,9 @@ export class EventQueue {
   #isShort = false;
   #ended = false;
 
-  constructor(encode: (event: WatchEvent) => string, pacer: Pick<Pacer, 'charge'>, memory: Reservation) {
+  constructor(encode: (event: WatchEvent) => string, turnBudget: TurnBudget, memory: Reservation) {
     this.#encode = encode;
-    this.#pacer = pacer;
+    this.#turnBudget = turnBudget;
     this.#memory = memory;
   }
 
@@ -46,7 +50,7 @@ export class EventQueue {
   push(event: WatchEvent): void {
     if (this.#ended) return;
     const text = this.#encode(event);
-    this.#pacer.charge(text.length, this.#text === '');
+    this.#turnBudget.spend((text.length + EVENT_CHARS + (this.#text === '' ? WRITE_CHARS : 0)) / CHARS_PER_MS);
     this.#text += text;
     // A string takes up to two bytes per character.
     if (2 * this.#text.length > this.#heldBytes) {

@@ -3,10 +3,10 @@ import { type Allowance, UNLIMITED } from '../../api/allowance.js';
 import { FairSet } from '../../api/fair-set.js';
 import type { ApiError, RequestContext, WatchEvent, WatchRequest, WatchStream } from '../../api/index.js';
 import { fail, ok, type Result } from '../../api/result.js';
+import { TurnBudget } from '../../api/turn-budget.js';
 import { CursorCodec } from '../../api/watch-cursor.js';
 import type { ControllerClient } from '../../cluster/map/controller-client.js';
 import { sharedRead } from '../../cluster/rpc/shared-read.js';
-import { Pacer } from './pacer.js';
 import { ShardFeeds } from './shard-feed.js';
 import { Watcher, type WatcherOptions } from './watcher.js';
 
@@ -20,7 +20,7 @@ const DISPLACED: ApiError = {
   detail: 'this node has too many watches, and this client has the most',
 };
 
-interface WatchServiceOptions extends Omit<WatcherOptions, 'feeds' | 'pacer' | 'refreshMap' | 'onClose'> {
+interface WatchServiceOptions extends Omit<WatcherOptions, 'feeds' | 'turnBudget' | 'refreshMap' | 'onClose'> {
   readonly controller: Pick<ControllerClient, 'map'>;
   readonly maxWatchers: number;
   /** The number of client connections that watches may currently hold. */
@@ -40,7 +40,7 @@ export class WatchService {
     this.#options = {
       ...options,
       feeds: new ShardFeeds(options),
-      pacer: new Pacer(options.clock),
+      turnBudget: new TurnBudget(options.clock),
       refreshMap: sharedRead(options.clock, MAP_READ_GAP_MS, () => this.#readMap()),
       onClose: (watcher) => this.#watchers.delete(watcher),
     };

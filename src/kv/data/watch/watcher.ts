@@ -3,12 +3,12 @@ import type { Timer } from '../../../raft/index.js';
 import { OVER_BUDGET, type Reservation, UNLIMITED } from '../../api/allowance.js';
 import type { ApiError, KeyRange, ListItem, RequestContext, WatchRequest, WatchStream } from '../../api/index.js';
 import { rangeOf } from '../../api/key-range.js';
+import type { TurnBudget } from '../../api/turn-budget.js';
 import { type Cursor, type CursorCodec, UNSYNCED } from '../../api/watch-cursor.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { ChangeMerger, type KeyEvent } from './change-merger.js';
 import { EventQueue } from './event-queue.js';
 import type { ShardSample } from './history-client.js';
-import type { Pacer } from './pacer.js';
 import type { ShardFeeds } from './shard-feed.js';
 import { StartLease } from './start-lease.js';
 import { type StartOptions, type StartPoint, startAtCursor, startNow } from './start-point.js';
@@ -24,7 +24,8 @@ const pageBytesFor = (valueBytes = 0): number => 3 * (valueBytes + 64 * 1024);
 
 export interface WatcherOptions extends StartOptions {
   readonly feeds: ShardFeeds;
-  readonly pacer: Pacer;
+  /** Shared by all watchers. One write can concern thousands, and serving them at once would block the node. */
+  readonly turnBudget: TurnBudget;
   /** How far a replica may be behind for its pages to justify `progress`. */
   readonly progressLagMs: number;
   /** The cluster's Unix time. */
@@ -53,7 +54,7 @@ export class Watcher implements WatchStream {
     this.#context = context;
     const allowance = context.allowance ?? UNLIMITED;
     // Pages, queued events and unread output share a category, so that clients that do not read hold up further pages.
-    this.#queue = new EventQueue(request.encode, options.pacer, allowance.reservation('watch'));
+    this.#queue = new EventQueue(request.encode, options.turnBudget, allowance.reservation('watch'));
     this.#memory = {
       readers: allowance.reservation('watch readers'),
       views: allowance.reservation('watch views'),
@@ -135,11 +136,21 @@ export class Watcher implements WatchStream {
       if (error !== null) this.end(error);
       return;
     }
-    const { maps, feeds, pacer } = this.#options;
+    const { maps, feeds, turnBudget } = this.#options;
     const { filter } = this.#request;
     const emit = (event: KeyEvent): void => this.#sendChange(event);
     this.#merger = new ChangeMerger(
-      { maps, feeds, pacer, filter, queue, memory: this.#memory.page, emit, end: this.end, crashed: this.#crashed },
+      {
+        maps,
+        feeds,
+        turnBudget,
+        filter,
+        queue,
+        memory: this.#memory.page,
+        emit,
+        end: this.end,
+        crashed: this.#crashed,
+      },
       cursor,
     );
     this.#send('synced');
@@ -173,14 +184,14 @@ export class Watcher implements WatchStream {
 
   /** Returns the start of the next page. A method of its own, so that the page is not retained while the client reads. */
   async #sendPage(sample: ShardSample, range: KeyRange): Promise<Buffer | null | 'lost'> {
-    const { client, pacer } = this.#options;
+    const { client, turnBudget } = this.#options;
     const memory = this.#memory.page;
     const hasMemory = await memory.reserve(pageBytesFor(this.#request.valueBytes), Number.POSITIVE_INFINITY);
     // The wait fails only if the request has ended.
     if (!hasMemory) this.close();
     const page = this.#queue.isEnded ? null : await client.page(sample, range);
     if (page === null) return 'lost';
-    if (pacer.isSpent) await pacer.nextTurn();
+    if (!turnBudget.hasTime) await turnBudget.nextTurn();
     memory.set(0);
     for (const item of page.items) this.#sendPut(item, false);
     return page.next;

@@ -1,24 +1,25 @@
 /**
- * Shares the event loop among clients by deficit round robin (Shreedhar and Varghese, 1996), where a round is one turn
- * of the loop. A client that has used its quantum waits for the next turn. An idle loop turns at once, so no time is
- * wasted, and a busy one serves Raft and the other clients in between.
+ * Shares the event loop among clients by deficit round robin (Shreedhar and Varghese, 1996). Each client has a
+ * `TurnBudget`, and the scheduler sets its quantum according to who else is active.
  */
+import { TURN_MS, TurnBudget } from '../../api/turn-budget.js';
 
-/** For all clients together. Long enough for full batches of log writes, and far below a heartbeat interval. */
-const TURN_MS = 10;
-/** A request needs several turns, so they are kept short while a client with little load is waiting for responses. */
+/** The quantum while another client with little load is active. Its requests need several turns, so turns stay short. */
 const CONTENDED_MS = 0.5;
+/** How long a client counts as active after it has run. */
 const RECENT_MS = 20;
-/** A garbage collection or a pause of the process is charged to the client that is running. */
+/** A garbage collection or a process pause is charged to whichever client is running. This limits the penalty. */
 const DEBT_MS_MAX = 100;
-/** For all connections without a token. Several handshakes fit, and the loop accepts one connection per turn. */
+/** The quantum that all connections without a token share. Several TLS handshakes fit in it. */
 const ANONYMOUS_MS = 2;
 
 export class TurnScheduler {
-  /** Connections that have not shown a token yet. They carry no debt, or one could delay every new client. */
-  readonly anonymous = new Turns(this, ANONYMOUS_MS);
-  /** Those that have used time or have work waiting. */
-  #active: Turns[] = [];
+  /** For connections that have not sent a token yet. It carries no debt over, which would delay every new client. */
+  readonly anonymous: Turns = new Turns(this, ANONYMOUS_MS);
+  /** One callback for each client that has debt or waiting work. */
+  #due: (() => void)[] = [];
+  /** The number of clients whose callbacks are being run. */
+  #running = 0;
   /** The last two clients that ran without waiting, the most recent first. */
   readonly #light: [Turns | null, Turns | null] = [null, null];
   #nowMs = 0;
@@ -27,12 +28,12 @@ export class TurnScheduler {
     if (turns === this.anonymous) return ANONYMOUS_MS;
     const other = this.#light[this.#light[0] === turns ? 1 : 0];
     if (other !== null && this.#nowMs - other.ranMs < RECENT_MS) return CONTENDED_MS;
-    // Long turns would keep new connections waiting in the kernel's queue.
+    // Node.js accepts one connection per turn, so long turns would keep new connections waiting in the kernel's queue.
     const turnMs = this.#nowMs - this.anonymous.ranMs < RECENT_MS ? ANONYMOUS_MS : TURN_MS;
-    return Math.max(CONTENDED_MS, turnMs / Math.max(1, this.#active.length));
+    return Math.max(CONTENDED_MS, turnMs / Math.max(1, this.#running, this.#due.length));
   }
 
-  /** Records that a client has run without waiting. */
+  /** Records that a client has run without waiting, which shows that its load is light. */
   markLight(turns: Turns, nowMs: number): void {
     turns.ranMs = this.#nowMs = nowMs;
     if (turns === this.anonymous || turns === this.#light[0]) return;
@@ -40,59 +41,44 @@ export class TurnScheduler {
     this.#light[0] = turns;
   }
 
-  activate(turns: Turns): void {
-    turns.isActive = true;
-    if (this.#active.push(turns) === 1) setImmediate(this.#endTurn);
+  soon(run: () => void): void {
+    if (this.#due.push(run) === 1) setImmediate(this.#beginTurn);
   }
 
-  readonly #endTurn = (): void => {
+  readonly #beginTurn = (): void => {
     this.#nowMs = performance.now();
     if (this.anonymous.isActive) this.anonymous.ranMs = this.#nowMs;
-    for (const turns of this.#active) turns.beginTurn();
-    this.#active = this.#active.filter((turns) => turns.staysActive());
-    if (this.#active.length > 0) setImmediate(this.#endTurn);
+    const due = this.#due;
+    this.#due = [];
+    this.#running = due.length;
+    for (const run of due) run();
+    this.#running = 0;
   };
 }
 
 /** One client's time on the event loop. */
-export class Turns {
+export class Turns extends TurnBudget {
   readonly #scheduler: TurnScheduler;
-  readonly #debtMaxMs: number;
-  /** At most one entry per connection and hold. */
-  readonly #waiting: (() => void)[] = [];
-  #usedMs = 0;
-  /** These two belong to the scheduler. */
-  isActive = false;
+  /** `performance.now()` when the client last ran without waiting. Set by the scheduler. */
   ranMs = Number.NEGATIVE_INFINITY;
 
-  constructor(scheduler: TurnScheduler, debtMaxMs = DEBT_MS_MAX) {
+  constructor(scheduler: TurnScheduler, maxDebtMs = DEBT_MS_MAX) {
+    super(scheduler, maxDebtMs);
     this.#scheduler = scheduler;
-    this.#debtMaxMs = debtMaxMs;
   }
 
-  get hasTime(): boolean {
-    return this.#usedMs < this.#scheduler.quantumOf(this);
+  protected override get quantumMs(): number {
+    return this.#scheduler.quantumOf(this);
   }
 
-  /** Returns true if work may start now, ahead of nobody. The caller must then `spend` the time that it takes. */
+  /** Returns true if the client has time left and no earlier work waiting. The caller must `spend` what it uses. */
   tryBegin(nowMs: number): boolean {
-    if (this.#waiting.length > 0 || !this.hasTime) return false;
+    if (this.hasWaiters || !this.hasTime) return false;
     this.#scheduler.markLight(this, nowMs);
     return true;
   }
 
-  spend(ms: number): void {
-    this.#usedMs = Math.min(this.#usedMs + ms, this.#debtMaxMs);
-    if (!this.isActive) this.#scheduler.activate(this);
-  }
-
-  /** Runs `work` in a later turn, after the work that is already waiting. It must `spend` the time that it takes. */
-  wait(work: () => void): void {
-    this.#waiting.push(work);
-    this.spend(0);
-  }
-
-  /** Runs `work`, at once if possible, and charges the time that it takes plus `laterMs` for what it sets off. */
+  /** Runs `work`, at once if possible. Charges its duration plus `laterMs`, an estimate for the callbacks it causes. */
   run(work: () => void, laterMs = 0): void {
     const timed = (): void => {
       const startMs = performance.now();
@@ -101,15 +87,5 @@ export class Turns {
     };
     if (this.tryBegin(performance.now())) timed();
     else this.wait(timed);
-  }
-
-  beginTurn(): void {
-    this.#usedMs = Math.max(0, this.#usedMs - this.#scheduler.quantumOf(this));
-    for (let left = this.#waiting.length; left > 0 && this.hasTime; left--) this.#waiting.shift()!();
-  }
-
-  staysActive(): boolean {
-    this.isActive = this.#usedMs > 0 || this.#waiting.length > 0;
-    return this.isActive;
   }
 }

@@ -3,12 +3,12 @@ import { expect, it } from 'vitest';
 import { UNLIMITED } from '../../../../src/kv/api/allowance.js';
 import { ByteWriter } from '../../../../src/kv/api/format/byte-writer.js';
 import { ok } from '../../../../src/kv/api/result.js';
+import { TurnBudget } from '../../../../src/kv/api/turn-budget.js';
 import { endOfEntry } from '../../../../src/kv/api/watch-cursor.js';
 import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.js';
 import { delay } from '../../../../src/kv/cluster/rpc/waiting.js';
 import { ChangeMerger } from '../../../../src/kv/data/watch/change-merger.js';
 import { EventQueue } from '../../../../src/kv/data/watch/event-queue.js';
-import { Pacer } from '../../../../src/kv/data/watch/pacer.js';
 import { ShardFeeds } from '../../../../src/kv/data/watch/shard-feed.js';
 import { type NewEvent, writeEvent } from '../../../../src/kv/storage/store/format/event-codec.js';
 import { SimClock, SimScheduler } from '../../../support/clock.js';
@@ -31,14 +31,14 @@ function setup(logs: (NewEvent | null)[][], slow = false) {
     for (const [i, event] of log.entries()) if (event !== null && i >= after) writeEvent(writer, i + 1, event);
     return ok({ events: writer.done(), through: log.length, more: false, stalenessMs: 0 });
   };
-  const pacer = new Pacer(clock);
-  const queue = new EventQueue(() => ' '.repeat(slow ? 100_000 : 1), pacer, UNLIMITED.reservation('watch'));
+  const turnBudget = new TurnBudget(clock);
+  const queue = new EventQueue(() => ' '.repeat(slow ? 100_000 : 1), turnBudget, UNLIMITED.reservation('watch'));
   const merger = new ChangeMerger(
     {
       maps: new ShardMapCache(),
       feeds: new ShardFeeds({ clock, client: { read }, failed }),
       filter: { kind: 'prefix', bytes: Buffer.alloc(0) },
-      pacer,
+      turnBudget,
       memory: UNLIMITED.reservation('watch'),
       queue,
       emit: ({ key }) => {
