@@ -2,36 +2,46 @@
  * Limits concurrency. Without a limit, overload slows all tasks equally until every one times out and is retried; with
  * one, the tasks that start still finish. Clients take turns, and each one's tasks start in order.
  */
-import type { Clock } from '../../../raft/index.js';
+import type { Deadline } from './deadline.js';
 
-interface Waiter {
-  readonly deadlineMs: number;
-  readonly resume: (inTime: boolean) => void;
-}
+/** Offers a permit to a waiting task. Returns false if the task's deadline has expired. */
+type Waiter = () => boolean;
 
 export class Semaphore {
-  readonly #clock: Pick<Clock, 'monotonicMs'>;
   readonly #max: number;
+  readonly #usesTimers: boolean;
   /** Non-empty, and in the order in which the clients are served. */
-  readonly #queues = new Map<string, Waiter[]>();
+  readonly #queues = new Map<string, Set<Waiter>>();
   #active = 0;
 
-  constructor(clock: Pick<Clock, 'monotonicMs'>, max: number) {
-    this.#clock = clock;
+  /** @param usesTimers ends each wait at its deadline. Otherwise deadlines are checked only when a task finishes. */
+  constructor(max: number, { usesTimers = false } = {}) {
     this.#max = max;
+    this.#usesTimers = usesTimers;
   }
 
-  /** Runs `work` when a permit is free. Resolves to null, without running it, if that took longer than `maxWaitMs`. */
-  run<T>(client: string, maxWaitMs: number, work: (waited: boolean) => Promise<T>): Promise<T | null> {
+  get isIdle(): boolean {
+    return this.#active === 0;
+  }
+
+  /** Runs `work` when a permit is free. Resolves to null, without running it, if the deadline expires first. */
+  run<T>(client: string, deadline: Deadline, work: (waited: boolean) => Promise<T>): Promise<T | null> {
     if (this.#active < this.#max) {
       this.#active++;
       return this.#releaseAfter(work(false));
     }
-    const deadlineMs = this.#clock.monotonicMs() + maxWaitMs;
     return new Promise((resolve) => {
-      const queue = this.#queues.get(client) ?? [];
-      this.#queues.set(client, queue);
-      queue.push({ deadlineMs, resume: (inTime) => resolve(inTime ? this.#releaseAfter(work(true)) : null) });
+      const queue = this.#queues.get(client) ?? new Set();
+      const endWait = (mayRun: boolean): boolean => {
+        timer?.cancel();
+        queue.delete(waiter);
+        if (queue.size === 0) this.#queues.delete(client);
+        resolve(mayRun ? this.#releaseAfter(work(true)) : null);
+        return mayRun;
+      };
+      const waiter: Waiter = () => endWait(!deadline.isExpired());
+      const timer = this.#usesTimers ? deadline.onExpiry(() => endWait(false)) : null;
+      this.#queues.set(client, queue.add(waiter));
     });
   }
 
@@ -42,14 +52,12 @@ export class Semaphore {
   }
 
   #release(): void {
-    const nowMs = this.#clock.monotonicMs();
     for (const [client, queue] of this.#queues) {
-      const next = queue.shift()!;
+      // Moves the client to the end, where this loop reaches it again if its first waiter has expired.
       this.#queues.delete(client);
-      if (queue.length > 0) this.#queues.set(client, queue);
-      const inTime = next.deadlineMs >= nowMs;
-      next.resume(inTime);
-      if (inTime) return;
+      this.#queues.set(client, queue);
+      const [offerPermit] = queue;
+      if (offerPermit!()) return;
     }
     this.#active--;
   }

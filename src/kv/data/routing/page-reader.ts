@@ -7,6 +7,7 @@ import { TurnBudget } from '../../api/turn-budget.js';
 import { awaitRangeUnlock } from '../../cluster/replica/locked-reads.js';
 import { hasReached, positionOf } from '../../cluster/replica/session-position.js';
 import { readState } from '../../cluster/replica/state-access.js';
+import { Deadline } from '../../cluster/rpc/deadline.js';
 import { Semaphore } from '../../cluster/rpc/semaphore.js';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
 import { readBarrier } from '../../cluster/rpc/waiting.js';
@@ -124,13 +125,12 @@ const estimatedMs = ({ items, skippedBytes = 0 }: ListPage): number =>
 
 export class PageReader {
   readonly #snapshots: SnapshotService;
-  readonly #reads: Semaphore;
+  readonly #reads = new Semaphore(MAX_READS);
   /** A cached page needs no I/O, so a queue of such reads would otherwise block the event loop until it is empty. */
   readonly #turnBudget: TurnBudget;
 
   constructor(snapshots: SnapshotService) {
     this.#snapshots = snapshots;
-    this.#reads = new Semaphore(snapshots.options.clock, MAX_READS);
     this.#turnBudget = new TurnBudget(snapshots.options.clock);
   }
 
@@ -155,7 +155,7 @@ export class PageReader {
       let hadTurn = false;
       // Queue for at most half of the timeout, leaving the rest for the read.
       const readPage = () =>
-        this.#reads.run(list.client, list.timeoutMs / 2, async (waited) => {
+        this.#reads.run(list.client, new Deadline(clock, list.timeoutMs / 2), async (waited) => {
           hadTurn = true;
           const tooOld = waited && staleMs !== null && !replica.isLeader && replica.stalenessMs() > staleMs;
           // The state of a failed or replaced machine can be that of an incomplete round.
