@@ -117,8 +117,6 @@ export const PARTS = {
           rowOf(`${name}, p99 at ${figure(rate)}/s`, await measure(systems, { workload, durationMs, rate }), 'p99Ms'),
         );
       }
-      const minimal = await measure(systems, { workload: 'get', durationMs, minimal: true });
-      report(rowOf('GET without optional headers', minimal));
     }),
 
   large: ({ contenders, keys, durationMs, report }) =>

@@ -24,8 +24,6 @@ export interface Job {
   readonly library?: boolean;
   /** Default: `CLIENTS`, or `CALLERS` for a library. */
   readonly clients?: number;
-  /** Opts out of Quorate's optional response headers. */
-  readonly minimal?: boolean;
 }
 
 /** A running cluster that holds the keys. */
@@ -60,8 +58,8 @@ async function goGenerator(
   };
   await generate({ workload: 'fill', clients: FILL_CLIENTS });
   return async (job) => {
-    const { workload, rate = 0, library: shared = false, minimal = false, clients = shared ? CALLERS : CLIENTS } = job;
-    return JSON.parse(await generate({ workload, rate, shared, minimal, clients, duration: `${job.durationMs}ms` }));
+    const { workload, rate = 0, library: shared = false, clients = shared ? CALLERS : CLIENTS } = job;
+    return JSON.parse(await generate({ workload, rate, shared, clients, duration: `${job.durationMs}ms` }));
   };
 }
 

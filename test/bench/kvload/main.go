@@ -29,7 +29,6 @@ var (
 	keys      = flag.Int("keys", 10_000, "number of keys; write them first with the fill workload")
 	clients   = flag.Int("clients", 64, "concurrent clients, each bound to one endpoint")
 	shared    = flag.Bool("shared", false, "share one etcd client that balances over all endpoints instead")
-	minimal   = flag.Bool("minimal", false, "opt out of all optional response headers of Quorate")
 	replicas  = flag.Int("wait", 0, "replicas that must have each SET, by way of WAIT")
 	rate      = flag.Float64("rate", 0, "scheduled operations per second; 0 for as many as possible")
 	warmup    = flag.Duration("warmup", 500*time.Millisecond, "time before the measurement")
@@ -63,7 +62,7 @@ func connect(urls []string) (stores []store, err error) {
 	for i := 0; i < len(stores) && err == nil; i++ {
 		switch {
 		case *system == "quorate":
-			stores[i] = &quorate{address: strings.TrimPrefix(urls[i%len(urls)], "http://"), minimal: *minimal}
+			stores[i] = &quorate{address: strings.TrimPrefix(urls[i%len(urls)], "http://")}
 		case *system == "redis":
 			stores[i] = &redis{address: strings.TrimPrefix(urls[i%len(urls)], "redis://"), replicas: *replicas}
 		case *system != "etcd":

@@ -19,7 +19,6 @@ type quorate struct {
 	address string
 	conn    net.Conn
 	reader  *bufio.Reader
-	minimal bool
 	// The body of the last response.
 	body bytes.Buffer
 }
@@ -42,11 +41,8 @@ func (q *quorate) request(method, path, body string) (err error) {
 func (q *quorate) exchange(method, path, body string) error {
 	q.conn.SetDeadline(time.Now().Add(requestTimeout))
 	headers := ""
-	if q.minimal {
-		headers = "X-Quorate-Omit: browser,routing,session\r\n"
-	}
 	if body != "" {
-		headers += fmt.Sprintf("Content-Length: %d\r\n", len(body))
+		headers = fmt.Sprintf("Content-Length: %d\r\n", len(body))
 	}
 	_, err := fmt.Fprintf(q.conn, "%s %s HTTP/1.1\r\nHost: %s\r\n%s\r\n%s", method, path, q.address, headers, body)
 	if err != nil {

@@ -79,18 +79,15 @@ interface Case {
   readonly depth: number;
 }
 
-function get(path: string, headers = ''): string {
-  return `GET ${path} HTTP/1.1\r\nHost: 127.0.0.1:7001\r\nUser-Agent: bench\r\nAccept: */*\r\n${headers}\r\n`;
+function get(path: string): string {
+  return `GET ${path} HTTP/1.1\r\nHost: 127.0.0.1:7001\r\nUser-Agent: bench\r\nAccept: */*\r\n\r\n`;
 }
 
 const PUT = `PUT /v1/kv/users/42 HTTP/1.1\r\nHost: 127.0.0.1:7001\r\nUser-Agent: bench\r\nContent-Length: 64\r\n\r\n${'v'.repeat(64)}`;
 
-const OMIT = 'X-Quorate-Omit: browser,routing,session\r\n';
-
 const CASES: readonly Case[] = [
   { name: 'bare GET', server: 'bare', request: get('/v1/kv/users/42'), connections: 64, depth: 1 },
   { name: 'GET', server: 'api', request: get('/v1/kv/users/42'), connections: 64, depth: 1 },
-  { name: 'GET, headers omitted', server: 'api', request: get('/v1/kv/users/42', OMIT), connections: 64, depth: 1 },
   { name: 'bare PUT', server: 'bare', request: PUT, connections: 64, depth: 1 },
   { name: 'PUT', server: 'api', request: PUT, connections: 64, depth: 1 },
   { name: 'bare GET, 16 pipelined', server: 'bare', request: get('/v1/kv/users/42'), connections: 16, depth: 16 },

@@ -6,7 +6,6 @@ import type { KvService } from '../../../api/index.js';
 import { fail } from '../../../api/result.js';
 import { Cancellation } from '../server/cancellation.js';
 import { parseJson, validate } from '../server/json-input.js';
-import { parseOmitted } from '../server/omitted-headers.js';
 import { type Parsed, parseQuery, pathEnd, timeoutParameter } from '../server/query.js';
 import {
   checkBodyHeaders,
@@ -84,8 +83,6 @@ export function accept(
   if (!timeout.ok) return timeout;
   const noForward = parseNoForward(headers);
   if (!noForward.ok) return noForward;
-  const omitted = parseOmitted(headers);
-  if (!omitted.ok) return omitted;
   const rejection = route.body === undefined ? null : checkBodyHeaders(headers);
   if (rejection !== null) return rejection;
   const session = kv.openSession(headerText(headers, 'x-quorate-session'));
@@ -100,7 +97,7 @@ export function accept(
     isCancelled: undefined,
   };
   const { idempotencyScope } = caller;
-  const head = { target, query: query.value, headers, context, valueBytes, idempotencyScope, omitted: omitted.value };
+  const head = { target, query: query.value, headers, context, valueBytes, idempotencyScope };
   if (typeof route.body === 'object') return { ok: true, route, caller, head, input: undefined };
   const input = route.parse(head, undefined);
   if (!input.ok) return input;

@@ -38,8 +38,8 @@ export class DataListener {
     request.head.context.span = spanOf(req);
     request.head.context.allowance = claimOf(req);
     const { name: operation, isLongPoll: longPoll = false } = request.route;
-    const { context, omitted } = request.head;
-    const call: Call = { req, res, operation, requestId: context.requestId, startMs, longPoll, omitted };
+    const { context } = request.head;
+    const call: Call = { req, res, operation, requestId: context.requestId, startMs, longPoll };
     if (request.route.body === undefined) this.#run(call, request, EMPTY_BODY);
     else this.#readAndRun(call, request);
   }

@@ -2,14 +2,12 @@
 import * as z from 'zod';
 import { KEY_CHARS_MAX } from '../../../api/cluster-limits.js';
 import { SESSION_TOKEN } from '../../../api/session-token.js';
-import { OMIT_PATTERN } from '../server/omitted-headers.js';
 import { bytes, jsonBody, type Operation, parameters, problem, problems, timeout } from '../server/openapi-parts.js';
 import type { DataRoute } from './route.js';
 import { DATA_ROUTES } from './routes.js';
 
 const key = z.string().min(1).max(KEY_CHARS_MAX).describe('1 to 1,024 bytes, percent-encoded; `/` needs no escape');
 const session = z.string().regex(SESSION_TOKEN).optional().describe('The same header of an earlier response');
-const omit = z.string().regex(OMIT_PATTERN).optional().describe('Groups of response headers to leave out');
 
 function pathParameters({ path }: DataRoute): Record<string, z.ZodType> {
   const name = /\{(\w+)\}/.exec(path)?.[1];
@@ -40,7 +38,7 @@ export const dataOperations = (): Operation[] =>
     parameters: [
       ...parameters('path', pathParameters(route)),
       ...parameters('query', { ...route.query, timeout }),
-      ...parameters('header', { ...route.headers, 'X-Quorate-Session': session, 'X-Quorate-Omit': omit }),
+      ...parameters('header', { ...route.headers, 'X-Quorate-Session': session }),
     ],
     requestBody: requestBody(route),
     responses: { ...route.responses(), ...errorResponses(route) },

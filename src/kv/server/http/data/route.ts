@@ -15,8 +15,6 @@ export const LEASE_PATH = `${LEASE_PREFIX}{id}`;
 
 /** A request without its body. */
 export interface RequestHead {
-  /** The headers that the client does not want in a successful response. */
-  readonly omitted: ReadonlySet<string> | null;
   /** The path and query exactly as received. */
   readonly target: string;
   /** Holds only parameters that the route declares. */

@@ -30,7 +30,7 @@ const ETAG = { ETag: z.string().describe('The revision, in quotes') };
 const RECORD_HEADERS = {
   ...ETAG,
   'X-Quorate-Version': z.int(),
-  'X-Quorate-Shard': z.string().optional().describe('Absent only with X-Quorate-Omit'),
+  'X-Quorate-Shard': z.string(),
   'X-Quorate-Expires-In': z.int().optional().describe('Milliseconds'),
   'X-Quorate-Lease': z.string().optional(),
 };

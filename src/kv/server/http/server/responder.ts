@@ -12,7 +12,6 @@ import { withoutTokens } from '../../../api/token.js';
 import { declaredLength, expectsContinue } from './body-reader.js';
 import { claimOf } from './connection.js';
 import type { CorsPolicy } from './cors.js';
-import { omitHeaders } from './omitted-headers.js';
 import { requestIdOf } from './request-headers.js';
 import { traceIdOf } from './request-span.js';
 import type { HttpResponse, ResponseStream } from './response.js';
@@ -40,7 +39,6 @@ export interface Call {
   readonly startMs: number;
   /** Long polls are never logged as slow. */
   readonly longPoll?: boolean;
-  readonly omitted?: ReadonlySet<string> | null;
 }
 
 export type RejectionListener = (call: Call, status: number, code: ErrorCode) => void;
@@ -202,8 +200,6 @@ export class Responder {
     if (response.status >= 400 || call.req.headers['x-request-id'] !== undefined)
       headers.push('X-Request-Id', call.requestId);
     this.#cors?.decorate(call.req, headers);
-    // A cache that revalidates its copy takes the headers of the 304, so that one must have them all.
-    if (call.omitted && response.status < 300) omitHeaders(headers, call.omitted);
     call.res.writeHead(response.status, headers);
   }
 
