@@ -27,6 +27,7 @@ const LAYERS = {
 
 /** The only modules that may do I/O or use real time and randomness. All others get these through ports. */
 const ADAPTERS = [
+  /^src\/node-internals\.ts$/,
   /^src\/raft\/log\/(.*\/)?(node-log-files|worker-log-storage|free-buffer|log-worker|directory-lock)\.ts$/,
   /^src\/raft\/transport\//,
   /^src\/kv\/telemetry\/traces\/otlp-export\.ts$/,
@@ -44,10 +45,10 @@ const NONDETERMINISTIC_CALL =
   /^(new Date\(\)|(Date\.now|performance\.now|Math\.random|set(Timeout|Interval|Immediate)|random(UUID|Bytes))\()/;
 /** Helpers without dependencies, which any module may import directly. */
 const STANDALONE =
-  /^src\/(shardctrl\/model\/(slots|slot-ranges|feature-level)|raft\/(byte-reader|sorted-rows|transport\/address))\.ts$/;
+  /^src\/(node-internals|shardctrl\/model\/(slots|slot-ranges|feature-level)|raft\/(byte-reader|sorted-rows|transport\/address))\.ts$/;
 
 /** Returns what a file imports (repository paths or package names) and the text of its calls. */
-function scan(file: string): { file: string; imports: string[]; calls: string[] } {
+function scan(file: string): { file: string; text: string; imports: string[]; calls: string[] } {
   const text = readFileSync(join(ROOT, file), 'utf8');
   const imports: string[] = [];
   const calls: string[] = [];
@@ -66,7 +67,7 @@ function scan(file: string): { file: string; imports: string[]; calls: string[] 
     NewExpression: onCall,
   }).visit(parseSync(file, text).program);
   // Import paths do not distinguish the two extensions.
-  return { file: file.replace(/\.tsx$/, '.ts'), imports, calls };
+  return { file: file.replace(/\.tsx$/, '.ts'), text, imports, calls };
 }
 
 const modules = ['src', 'test']
@@ -154,4 +155,10 @@ it('uses private methods, iterators and debug output of LevelDB only in level-bi
   const isPrivate = (call: string): boolean => /\._[a-z]\w*\(|\.iterator[(<]|'leveldb\.(?!num-files)/.test(call);
   const users = sources.filter(({ calls }) => calls.some(isPrivate));
   expect(users.map(({ file }) => file)).toEqual(['src/kv/storage/engine/level-binding.ts']);
+});
+
+it('uses undocumented members of sockets and servers only in node-internals.ts', () => {
+  const internal =
+    /(\w[?!]?\.|\)\.|\{ )_[a-z]\w*\b(?!\()|shouldKeepAlive|httpAllow|\.listeners\(|(Socket|Server)\.prototype/;
+  expect(sources.filter(({ text }) => internal.test(text)).map(({ file }) => file)).toEqual(['src/node-internals.ts']);
 });

@@ -2,6 +2,7 @@
 import { lookup as lookUp } from 'node:dns';
 import { createServer, connect as dialTcp, type LookupFunction, type Server, type Socket } from 'node:net';
 import { connect as dialTls, Server as TlsServer } from 'node:tls';
+import { tcpSocketOf } from '../../node-internals.js';
 import type { HostPort } from './address.js';
 import type { LinkContext } from './link-context.js';
 import { type PeerTls, tlsProblem } from './peer-tls.js';
@@ -150,7 +151,7 @@ function tlsServer(
   });
   server.on('tlsClientError', (error, socket) => {
     // The TLS socket may be closed by now, but the TCP socket below it has cached the address.
-    const remote = remoteName((socket as { _parent?: Socket })._parent ?? socket);
+    const remote = remoteName(tcpSocketOf(socket));
     const problem = tlsProblem(socket, error);
     if (problem !== null) report({ name: 'inbound_refused', node: null, remote, reason: problem });
     socket.destroy();

@@ -20,10 +20,7 @@ function watchSocket(socket: Socket, onConnect: () => void): void {
   if (socket.destroyed) return;
   if (!socket.connecting) return onConnect();
   // With TLS, nothing is sent until the handshake completes.
-  socket.once(socket instanceof TLSSocket ? 'secure' : 'connect', () => {
-    // Node has already destroyed the socket if the certificate is untrusted.
-    if (!socket.destroyed) onConnect();
-  });
+  socket.once(socket instanceof TLSSocket ? 'secureConnect' : 'connect', onConnect);
 }
 
 const explainTlsError: Platform['explainTlsError'] = ({ message, request }) => {

@@ -2,8 +2,10 @@
  * Limits connections that have not yet sent an authenticated request, in number, time and bytes. It works on TCP
  * sockets, so that it also covers TLS handshakes and bytes that never form a request.
  */
+
+import type { Socket } from 'node:net';
+import { tcpSocketOf } from '../../../node-internals.js';
 import { JSON_BODY_BYTES_MAX } from '../../api/cluster-limits.js';
-import { type ServerSocket, tcpSocketOf } from './server-socket.js';
 
 export const ANONYMOUS_LIMITS = {
   /** The oldest is closed for a new one. Rejecting the newest would let silent connections lock out real clients. */
@@ -18,10 +20,10 @@ const SWEEP_MS = 50;
 
 export class AnonymousConnections {
   /** Oldest first. Ages advance by sweep, so that a pause of this process is not blamed on the client. */
-  readonly #agesMs = new Map<ServerSocket, number>();
+  readonly #agesMs = new Map<Socket, number>();
   #timer: NodeJS.Timeout | null = null;
 
-  add(socket: ServerSocket): void {
+  add(socket: Socket): void {
     this.#agesMs.set(socket, 0);
     socket.once('close', () => this.#agesMs.delete(socket));
     if (this.#agesMs.size > ANONYMOUS_LIMITS.connections) this.#close(this.#agesMs.keys().next().value!);
@@ -29,7 +31,7 @@ export class AnonymousConnections {
   }
 
   /** Lifts the limits from a connection. */
-  release(socket: ServerSocket): void {
+  release(socket: Socket): void {
     if (this.#agesMs.size > 0) this.#agesMs.delete(tcpSocketOf(socket));
   }
 
@@ -39,14 +41,14 @@ export class AnonymousConnections {
 
   #sweep(): void {
     for (const [socket, ageMs] of this.#agesMs) {
-      if (ageMs >= ANONYMOUS_LIMITS.ageMs || (socket.bytesRead ?? 0) > ANONYMOUS_LIMITS.bytes) this.#close(socket);
+      if (ageMs >= ANONYMOUS_LIMITS.ageMs || socket.bytesRead > ANONYMOUS_LIMITS.bytes) this.#close(socket);
       else this.#agesMs.set(socket, ageMs + SWEEP_MS);
     }
     this.#timer = null;
     if (this.#agesMs.size > 0) this.#schedule();
   }
 
-  #close(socket: ServerSocket): void {
+  #close(socket: Socket): void {
     this.#agesMs.delete(socket);
     socket.destroy();
   }

@@ -1,11 +1,10 @@
 /** The limits that all of a node's client listeners share: memory, time and connections. See docs/design/overload.md. */
-import type { Server } from 'node:net';
+import type { Server, Socket } from 'node:net';
 import { Server as TlsServer } from 'node:tls';
 import type { ApiError } from '../../api/index.js';
 import { AnonymousConnections } from './anonymous-connections.js';
 import { type Client, Clients } from './clients.js';
 import { ConnectionLimit, type ConnectionProtocol, type RequestKind } from './connection-limit.js';
-import type { ServerSocket } from './server-socket.js';
 import { controlHandshakes } from './tls-handshakes.js';
 
 /** Charged for a TLS handshake, whose time is spent in native code. */
@@ -51,7 +50,7 @@ export class ClientGate {
   }
 
   /** Call for each request that has a valid token. If it returns false, the response must close the connection. */
-  admit(socket: ServerSocket, client: Client, kind: RequestKind): boolean {
+  admit(socket: Socket, client: Client, kind: RequestKind): boolean {
     if (!this.connections.admit(socket, client.name, kind)) return false;
     this.#anonymous?.release(socket);
     return true;

@@ -5,8 +5,10 @@
  * Admitted connections never take the whole limit, so a new client can always be given a response: it replaces an idle
  * or stalled connection, or one of the client that has the most, or else gets 429.
  */
+
+import type { Socket } from 'node:net';
+import { tcpSocketOf } from '../../../node-internals.js';
 import { FairSet } from '../../api/fair-set.js';
-import { type ServerSocket, tcpSocketOf } from './server-socket.js';
 
 const ADMITTED_SHARE = 7 / 8;
 /** What remains when a lower limit closes connections. Less than is admitted, because all of them may be streams. */
@@ -22,18 +24,18 @@ export type RequestKind = 'data' | 'admin' | 'probe';
 /** What depends on the listener that a connection belongs to. */
 export interface ConnectionProtocol {
   /** Tells a displaced connection that has no request why it is closed, in case one is in transit. */
-  reject(socket: ServerSocket): void;
+  reject(socket: Socket): void;
   /** True if an admitted connection has been waiting for its client for long. The times are `performance.now()`. */
-  isUnused(socket: ServerSocket, requestMs: number, nowMs: number): boolean;
+  isUnused(socket: Socket, requestMs: number, nowMs: number): boolean;
 }
 
 export class ConnectionLimit {
-  readonly #protocols = new WeakMap<ServerSocket, ConnectionProtocol>();
+  readonly #protocols = new WeakMap<Socket, ConnectionProtocol>();
   /** By address, and by whether they have sent anything. A flood of either kind displaces only its own kind. */
-  readonly #pending = new FairSet<ServerSocket>();
-  readonly #clients = new FairSet<ServerSocket>();
+  readonly #pending = new FairSet<Socket>();
+  readonly #clients = new FairSet<Socket>();
   /** `performance.now()` at each connection's latest request. */
-  readonly #admitted = new Map<ServerSocket, number>();
+  readonly #admitted = new Map<Socket, number>();
   #limit = Number.POSITIVE_INFINITY;
 
   get open(): number {
@@ -50,7 +52,7 @@ export class ConnectionLimit {
   }
 
   /** Call again with the TLS socket, which then takes the place of its TCP socket. */
-  add(socket: ServerSocket, protocol: ConnectionProtocol): void {
+  add(socket: Socket, protocol: ConnectionProtocol): void {
     this.#protocols.set(socket, protocol);
     this.#pending.delete(tcpSocketOf(socket));
     this.#pending.add(socket, `${socket.remoteAddress}${socket === tcpSocketOf(socket) ? '' : ' started'}`);
@@ -59,12 +61,12 @@ export class ConnectionLimit {
   }
 
   /** Call when a TLS handshake begins. */
-  markStarted(socket: ServerSocket): void {
+  markStarted(socket: Socket): void {
     if (this.#pending.clientOf(socket) !== undefined) this.#pending.add(socket, `${socket.remoteAddress} started`);
   }
 
   /** Call for each request. If it returns false, the response must close the connection. */
-  admit(socket: ServerSocket, client: string, kind: RequestKind): boolean {
+  admit(socket: Socket, client: string, kind: RequestKind): boolean {
     if (!this.#admitted.has(socket)) {
       if (socket.destroyed) return false;
       if (this.#admitted.size >= this.#admittedMax) {
@@ -80,7 +82,7 @@ export class ConnectionLimit {
   }
 
   /** Closing even an idle connection can fail a request in transit, so a client never does that to a smaller one. */
-  #findVictim(client: string, kind: RequestKind): ServerSocket | undefined {
+  #findVictim(client: string, kind: RequestKind): Socket | undefined {
     const clients = this.#clients;
     const own = clients.countOf(client);
     const minimum = Math.min(own + 1, clients.largest().size);
@@ -102,7 +104,7 @@ export class ConnectionLimit {
   }
 
   /** Moves connections in use to the end, so that successive searches cover all of them. */
-  #findUnused(isEligible: (socket: ServerSocket) => boolean): ServerSocket | undefined {
+  #findUnused(isEligible: (socket: Socket) => boolean): Socket | undefined {
     const nowMs = performance.now();
     let left = Math.min(this.#admitted.size, SEARCH_MAX);
     for (const [socket, requestMs] of this.#admitted) {
@@ -114,12 +116,12 @@ export class ConnectionLimit {
     return undefined;
   }
 
-  #close(socket: ServerSocket): void {
+  #close(socket: Socket): void {
     this.#forget(socket);
     socket.destroy();
   }
 
-  #forget(socket: ServerSocket): void {
+  #forget(socket: Socket): void {
     this.#pending.delete(socket);
     this.#admitted.delete(socket);
     this.#clients.delete(socket);

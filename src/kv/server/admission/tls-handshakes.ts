@@ -1,7 +1,7 @@
 /** Schedules a server's TLS handshakes, and tells a plain client what is wrong, where Node.js would only disconnect it. */
 import type { Socket } from 'node:net';
 import type { Server } from 'node:tls';
-import { tcpSocketOf } from './server-socket.js';
+import { isConnected, takeHandshakes } from '../../../node-internals.js';
 
 /** PEM text. */
 export interface ApiCertificate {
@@ -23,8 +23,7 @@ export function controlHandshakes(
   rejection: () => string,
   schedule: (socket: Socket, begin: () => void) => void,
 ): void {
-  const [startTls] = server.listeners('connection');
-  server.removeAllListeners('connection');
+  const startHandshake = takeHandshakes(server);
   server.on('connection', (socket: Socket) => {
     socket.on('error', () => socket.destroy());
     let hello: Buffer = Buffer.alloc(0);
@@ -36,18 +35,15 @@ export function controlHandshakes(
       socket.off('data', collect);
       if (!isTls) return void socket.end(rejection());
       socket.pause().unshift(hello);
-      schedule(socket, () => socket.destroyed || startTls!.call(server, socket));
+      schedule(socket, () => socket.destroyed || startHandshake(socket));
     });
   });
-  // The default listener treats a failed handshake as a malformed request, to which no response can be sent.
-  server.removeAllListeners('tlsClientError');
-  server.on('tlsClientError', (_error, socket) => socket.destroy());
   server.on('secureConnection', (socket) => {
     socket.allowHalfOpen = true;
     socket.disableRenegotiation();
     // If the client resets the connection now, sending the session tickets fails. Node.js reports that as an orderly end
     // of input, and then never completes a write, so the socket and its request would stay open.
-    setImmediate(() => tcpSocketOf(socket)._handle?.getpeername({}) === 0 || socket.destroy());
+    setImmediate(() => isConnected(socket) || socket.destroy());
   });
 }
 

@@ -5,13 +5,13 @@
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import { createServer as createHttpsServer } from 'node:https';
 import type { Socket } from 'node:net';
+import { closeAfter } from '../../../node-internals.js';
 import type { AuthService, Caller } from '../../api/access.js';
 import { OVER_BUDGET, UNCOUNTED_BYTES } from '../../api/allowance.js';
 import type { AdminService, ApiError, KvService } from '../../api/index.js';
 import type { ApiMetrics, RequestLog } from '../../api/request-observers.js';
 import type { Tracer } from '../../api/tracing.js';
 import { type ClientGate, TOO_MANY_REQUESTS } from '../admission/client-gate.js';
-import type { ServerSocket } from '../admission/server-socket.js';
 import type { ApiCertificate } from '../admission/tls-handshakes.js';
 import { auditRejections } from './admin/audit-rejection.js';
 import { createExpressApp } from './admin/express-app.js';
@@ -19,7 +19,7 @@ import { resourceOf } from './data/dispatch.js';
 import { DataListener } from './data/listener.js';
 import { BrowserGuard } from './server/browser-guard.js';
 import { handleClientError, rawResponse, rejectConnect } from './server/client-error.js';
-import { Connection, connectionOf, isUnused } from './server/connection.js';
+import { Connection, connectionOf } from './server/connection.js';
 import { Connections } from './server/connections.js';
 import { CorsPolicy } from './server/cors.js';
 import { originForm } from './server/query.js';
@@ -89,11 +89,6 @@ const TOO_MANY_CONNECTIONS: ApiError = {
   detail: "too many client connections; use fewer, or raise the node's open file limit (ulimit -n) or memory",
 };
 
-/** A server property missing from `@types/node`. */
-interface HalfOpenServer {
-  httpAllowHalfOpen: boolean;
-}
-
 export function createHttpApi(options: HttpApiOptions): HttpApi {
   const { kv, gate, config, certificate } = options;
   const cors = config.cors && new CorsPolicy(config.cors.origins);
@@ -110,17 +105,16 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
   };
   const https = certificate && createHttpsServer({ ...SERVER_OPTIONS, ...certificate });
   const server = https ?? createServer(SERVER_OPTIONS);
-  const reject = (socket: ServerSocket): void => {
-    const canRespond = !socket._httpMessage && (https === undefined || 'encrypted' in socket);
+  const reject = (socket: Socket): void => {
+    const canRespond = !connectionOf(socket)?.pendingResponse && (https === undefined || 'encrypted' in socket);
     if (canRespond) socket.write(rawProblem(TOO_MANY_CONNECTIONS));
   };
+  const isUnused = (socket: Socket, requestMs: number, nowMs: number): boolean =>
+    connectionOf(socket)!.isUnused(requestMs, nowMs);
   gate.guard(server, { reject, isUnused }, () => rawProblem(TLS_REQUIRED));
   // Limit headers by size only. Node.js silently drops those beyond its default count.
   server.maxHeadersCount = 0;
   server.timeout = INACTIVITY_MS;
-  // A client may half-close after sending its requests (`nc -N`) and still expect the responses.
-  const halfOpen: HalfOpenServer = { httpAllowHalfOpen: true };
-  Object.assign(server, halfOpen);
   const connections = new Connections(server);
 
   const route = (req: IncomingMessage, res: ServerResponse): void => {
@@ -150,7 +144,7 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
     const misdirected = checkCluster(headerText(req.headers, 'x-quorate-cluster'), kv.clusterId());
     if (misdirected !== null) {
       // Behind a TCP load balancer, only a new connection can reach another node.
-      res.shouldKeepAlive = false;
+      closeAfter(res);
       rejectUnread(req, res, misdirected);
       return;
     }
@@ -188,9 +182,9 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
     const kind = client.pool === clients.pools.admin ? 'admin' : 'data';
     if (principal === null) {
       // Never admitted, so that it cannot take the place of a client that has a token.
-      res.shouldKeepAlive = false;
+      closeAfter(res);
     } else if (!gate.admit(socket, client, isProbe ? 'probe' : kind)) {
-      res.shouldKeepAlive = false;
+      closeAfter(res);
       return TOO_MANY_CONNECTIONS;
     }
     if (!isAdminRoute && !client.tryCount()) {
@@ -216,8 +210,8 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
   server.on('checkExpectation', (req, res) => {
     if (connectionOf(req.socket)!.begin(req, res)) rejectRequest(req, res, 'Expect must be 100-continue');
   });
-  server.on('connect', (req, socket) => rejectConnect(req, socket, () => kv.epoch()));
-  server.on('clientError', (error, socket) => handleClientError(error, socket, () => kv.epoch()));
+  server.on('connect', (req) => rejectConnect(req, req.socket, () => kv.epoch()));
+  server.on('clientError', (error, socket) => handleClientError(error, socket as Socket, () => kv.epoch()));
 
   return {
     server,

@@ -17,8 +17,7 @@ import type { ApiOperation } from '../../../api/request-observers.js';
 import { fail, ok } from '../../../api/result.js';
 import { CONSOLE_PATHS, consoleResponse } from '../console-page.js';
 import { declaredLength, expectsContinue, readBody } from '../server/body-reader.js';
-import { isClientGone } from '../server/client-presence.js';
-import { claimOf } from '../server/connection.js';
+import { claimOf, isClientGone } from '../server/connection.js';
 import { parseJson } from '../server/json-input.js';
 import { parseQuery, pathEnd } from '../server/query.js';
 import { requestIdOf } from '../server/request-headers.js';
@@ -185,7 +184,7 @@ function serve(endpoint: Endpoint, { kv, responder }: ExpressAppOptions): Reques
       ? await endpoint.handle(
           { params: req.params, query: query.value, body: endpoint.readsBody ? req.body : {} },
           callerOf(res),
-          () => isClientGone(res),
+          () => isClientGone(req),
         )
       : rejectionResponse(query, kv.epoch());
     responder.send(callOf(res, req, operation, endpoint.longPoll), response);

@@ -9,8 +9,7 @@ import { OVER_BUDGET } from '../../../api/allowance.js';
 import type { KvService } from '../../../api/index.js';
 import { fail } from '../../../api/result.js';
 import { declaredLength, expectsContinue, readBody } from '../server/body-reader.js';
-import { isClientGone } from '../server/client-presence.js';
-import { claimOf } from '../server/connection.js';
+import { claimOf, isClientGone } from '../server/connection.js';
 import { requestIdOf } from '../server/request-headers.js';
 import { spanOf } from '../server/request-span.js';
 import type { Call, Responder } from '../server/responder.js';
@@ -92,7 +91,7 @@ export class DataListener {
       this.#responder.logFailure(call, error);
       respond(internalError(this.#kv.epoch()));
     };
-    const isCancelled = (): boolean => isClientGone(call.res) || (call.longPoll === true && this.#responder.isClosing);
+    const isCancelled = (): boolean => isClientGone(call.req) || (call.longPoll === true && this.#responder.isClosing);
     try {
       dispatch(this.#kv, request, body, respond, isCancelled)?.catch(onError);
     } catch (error) {

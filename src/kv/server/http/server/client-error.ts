@@ -1,7 +1,7 @@
 /** Responds to malformed, oversized and timed-out HTTP messages with a problem document, then closes the connection. */
 import type { IncomingMessage } from 'node:http';
+import type { Socket } from 'node:net';
 import { KEY_BYTES_MAX } from '../../../api/cluster-limits.js';
-import type { ServerSocket } from '../../admission/server-socket.js';
 import { connectionOf } from './connection.js';
 import {
   type HttpResponse,
@@ -17,7 +17,7 @@ interface ParserError extends Error {
   readonly rawPacket?: Buffer;
 }
 
-export function handleClientError(error: ParserError, socket: ServerSocket, epoch: () => number): void {
+export function handleClientError(error: ParserError, socket: Socket, epoch: () => number): void {
   if (error.code === 'ECONNRESET') {
     socket.destroy();
     return;
@@ -30,13 +30,13 @@ export function handleClientError(error: ParserError, socket: ServerSocket, epoc
  * True if a request is really overdue. Node.js also times out connections that have sent nothing; a pooling client
  * would mistake that 408 for the response to its first request. `server.timeout` closes those silently.
  */
-function isLate(socket: ServerSocket): boolean {
+function isLate(socket: Socket): boolean {
   // On a paused socket, the rest of the request may have arrived without being read.
-  return socket.bytesRead !== 0 && connectionOf(socket)?.hasUnparsedInput !== true;
+  return socket.bytesRead !== 0 && connectionOf(socket)?.hasBacklog !== true;
 }
 
 /** Rejects CONNECT, for which Node.js provides only the raw socket. */
-export function rejectConnect(req: IncomingMessage, socket: ServerSocket, epoch: () => number): void {
+export function rejectConnect(req: IncomingMessage, socket: Socket, epoch: () => number): void {
   // Node.js has removed its own listeners.
   socket.on('error', () => socket.destroy());
   socket.on('timeout', () => socket.destroy());
@@ -44,9 +44,9 @@ export function rejectConnect(req: IncomingMessage, socket: ServerSocket, epoch:
   respondAndClose(socket, rejectionResponse(rejection, epoch()));
 }
 
-function respondAndClose(socket: ServerSocket, response: HttpResponse): void {
+function respondAndClose(socket: Socket, response: HttpResponse): void {
   connectionOf(socket)?.stop();
-  if (!socket.writable || socket._httpMessage?.headersSent === true) {
+  if (!socket.writable || connectionOf(socket)?.pendingResponse?.headersSent === true) {
     socket.destroy();
     return;
   }

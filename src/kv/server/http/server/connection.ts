@@ -1,112 +1,130 @@
 /**
  * Passes a connection's input to the HTTP parser of Node.js, one request at a time and only in its client's turn.
  *
- * Left to itself, the parser turns everything that has arrived into objects: a single read can hold 3,500 pipelined
+ * Left to itself, the parser turns everything that has arrived into objects: a single read can contain 3,500 pipelined
  * requests, which take 5 MiB and 30 ms. Node.js would also run them concurrently, and order only their responses, so
  * that a read could miss the write sent before it (RFC 9112 section 9.3.2).
+ *
+ *   socket ──► #parse ──► parser ──► begin ──► assign ──► response
+ *               │  ▲
+ *               ▼  │ after the previous response, when the client has time
+ *             #backlog
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { Socket } from 'node:net';
-import type { Duplex } from 'node:stream';
-import { type Reservation, UNCOUNTED_BYTES } from '../../../api/allowance.js';
-import { Claim, STALLED_MS } from '../../admission/byte-pool.js';
+import type { Socket } from 'node:net';
+import { closeAfter, type HttpParser, takeHttpParser } from '../../../../node-internals.js';
+import { UNCOUNTED_BYTES } from '../../../api/allowance.js';
+import { Claim, type PoolReservation, STALLED_MS } from '../../admission/byte-pool.js';
 import { type Client, RequestClaim } from '../../admission/clients.js';
 import { IDLE_MS } from '../../admission/connection-limit.js';
-import type { ServerSocket } from '../../admission/server-socket.js';
 import { declaredLength } from './body-reader.js';
+import { RequestSlicer, SLICE_BYTES } from './request-slicer.js';
 
-/** Ends both the headers and a chunked body, so a slice that stops there never reaches into the next request. */
-const BLANK_LINE = Buffer.from('\r\n\r\n');
-/** Bounds the time of one step, such as for a body of one-byte chunks. */
-const SLICE_BYTES = 4_096;
-/** The parser's own limit leaves out separators and empty lines. */
-const HEAD_BYTES_MAX = 65_536;
-/** The memory that the shortest headers take once they are parsed, per byte. */
+/**
+ * How long a request may go on after its client's input has ended. A client that has gone looks the same as one that
+ * has closed only its sending side (`nc -N`) and still expects responses.
+ */
+export const HALF_CLOSE_GRACE_MS = 500;
+/** Limits the head: the request line and headers. The parser's own limit does not count separators and empty lines. */
+const MAX_HEAD_BYTES = 65_536;
+/** Parsed headers take up to this many times the memory of their text. */
 const HEAD_EXPANSION = 12;
-/** What a paused socket may have read already. */
-const PAUSED_BYTES = 96 * 1024;
-/** The typical cost of a request after it has been parsed. */
+/** The memory charged for a large backlog, including what the socket reads ahead while it is paused. */
+const BACKLOG_BYTES = 96 * 1024;
+/** The time charged for a request's callbacks, which are not measured. */
 const REQUEST_MS = 0.03;
 /** Limits on discarding input before a connection is closed. */
 const LINGER_MS = 5_000;
 const LINGER_BYTES = 16 * 1_048_576;
 
-const connections = new WeakMap<Duplex, Connection>();
+const connections = new WeakMap<Socket, Connection>();
 
 /** Returns undefined during a TLS handshake. */
-export const connectionOf = (socket: Duplex): Connection | undefined => connections.get(socket);
+export const connectionOf = (socket: Socket): Connection | undefined => connections.get(socket);
 
 /** Returns the claim of the request, which must be the latest one of its connection. */
 export const claimOf = (req: IncomingMessage): RequestClaim => connections.get(req.socket)!.claim;
 
+/** True if the request's connection is closed, or has been half-closed for longer than the grace period. */
+export const isClientGone = ({ socket }: IncomingMessage): boolean =>
+  socket.destroyed || connections.get(socket)!.hasGraceExpired;
+
 export class Connection {
-  /** That of the latest request. It is the previous client's until the request has been authenticated. */
+  /** The memory of the latest request. Until `assign`, it is charged to the client that last used this connection. */
   claim: RequestClaim;
-  /** The start of the request being parsed, if its headers take more than one slice. */
+  /** The start of a head that takes several slices, for error messages. A parser error has only the last slice. */
   longHead: Buffer | undefined;
+  /** True once the latest request has outlasted `HALF_CLOSE_GRACE_MS`. */
+  hasGraceExpired = false;
+  onGraceExpired: (() => void) | undefined;
   readonly #socket: Socket;
-  readonly #parse: (bytes: Buffer) => void;
-  readonly #parseEnd: () => void;
-  #response: ServerResponse | null = null;
-  /** What remains of a body with a declared length. */
-  #bodyBytes = 0;
-  /** Of the request whose headers are incomplete. */
+  readonly #parser: HttpParser;
+  readonly #slicer = new RequestSlicer();
+  #latestResponse: ServerResponse | null = null;
+  /** How much of an incomplete head has been parsed. */
   #headBytes = 0;
-  /** True if the last slice may have ended within a blank line. */
-  #isLineOpen = false;
-  /** Input that the parser has not been given yet. The socket is paused if more arrives meanwhile. */
-  #unparsed: Buffer | null = null;
-  #input: { readonly claim: Claim; readonly reservation: Reservation } | null = null;
+  /** Input that waits to be parsed. While there is any, one call of `#parseBacklog` is scheduled or running. */
+  #backlog: Buffer | null = null;
+  /** The memory of the backlog or of an incomplete head, which belong to no request yet. */
+  #inputMemory: PoolReservation | null = null;
   #isStopped = false;
-  #hasHadToken = false;
+  #wasAuthenticated = false;
 
   /** Must be called right after the HTTP server has added its listeners to the socket. */
   constructor(socket: Socket, client: Client) {
     this.#socket = socket;
     this.claim = new RequestClaim(client);
     client.connections++;
-    this.#parse = takeListener(socket, 'data');
-    this.#parseEnd = takeListener(socket, 'end');
-    // Node.js resumes the socket after each request. While input is postponed, that would add a read to its buffer each time.
-    socket.resume = () => (this.#unparsed === null ? Socket.prototype.resume.call(socket) : socket);
-    socket.destroySoon = () => this.#closeAfterResponse();
-    socket.on('data', (chunk: Buffer) => this.#onData(chunk));
-    socket.on('end', () => this.#onEnd());
+    this.#parser = takeHttpParser(socket, {
+      onData: (chunk) => this.#onData(chunk),
+      // Otherwise the socket would buffer one more read for each pipelined request, without bound.
+      mayResume: () => this.#backlog === null,
+      deferClose: () => this.#linger(),
+    });
+    socket.on('end', () => {
+      this.#startGrace();
+      this.#endIfDrained();
+    });
     socket.once('close', () => {
       this.claim.share.connections--;
-      this.#holdInput(0);
+      this.#chargeInput(0);
     });
     connections.set(socket, this);
   }
 
-  /** True if input has arrived that the parser has not seen. */
-  get hasUnparsedInput(): boolean {
-    return this.#unparsed !== null;
+  /** The response that is being prepared or sent. Node.js detaches a response from its socket once it has been sent. */
+  get pendingResponse(): ServerResponse | null {
+    return this.#latestResponse?.socket ? this.#latestResponse : null;
   }
 
-  /** Call for each request. Returns false if the request must be ignored. */
+  get hasBacklog(): boolean {
+    return this.#backlog !== null;
+  }
+
+  /** Call when the parser emits a request. Returns false if the request must be ignored. */
   begin(req: IncomingMessage, res: ServerResponse): boolean {
-    if (res.socket === null) {
-      // The previous request is unanswered, so it has ended without a blank line. Older parsers tolerate that.
+    if (this.pendingResponse !== null) {
+      // One slice contained two requests, so the first lacked a proper blank line. Older parsers tolerate that.
       this.#socket.destroy();
       return false;
     }
-    this.#response = res;
+    this.#latestResponse = res;
     this.claim = new RequestClaim(this.claim.share);
-    this.#bodyBytes = declaredLength(req) ?? 0;
+    this.#slicer.bodyBytes = declaredLength(req) ?? 0;
     this.#headBytes = 0;
     this.longHead = undefined;
+    if (this.#socket.readableEnded) this.#startGrace();
     return true;
   }
 
-  /** Gives the latest request, and the input that follows it, to a client. */
-  assign(client: Client, hasToken: boolean): RequestClaim {
+  /** Call after authentication. Charges the latest request, and the input that follows it, to `client`. */
+  assign(client: Client, isAuthenticated: boolean): RequestClaim {
     if (client !== this.claim.share && !this.#socket.destroyed) {
       this.claim.share.connections--;
       client.connections++;
       this.claim = new RequestClaim(client);
     }
-    this.#hasHadToken ||= hasToken;
+    this.#wasAuthenticated ||= isAuthenticated;
     client.turns.spend(REQUEST_MS);
     return this.claim;
   }
@@ -116,142 +134,136 @@ export class Connection {
     this.#isStopped = true;
   }
 
+  /** See `ConnectionProtocol`. A request that is being executed, or a stream that is being read, is never unused. */
+  isUnused(requestMs: number, nowMs: number): boolean {
+    const response = this.pendingResponse;
+    if (response === null || this.#socket.readableEnded) return nowMs - requestMs >= IDLE_MS;
+    const waitsForClient = !response.req.complete || response.writableEnded;
+    return nowMs - (waitsForClient ? requestMs : this.claim.blockedSinceMs) >= STALLED_MS;
+  }
+
+  /** True if the latest request has arrived completely, and its response has not been sent completely. */
+  get #awaitsResponse(): boolean {
+    return this.pendingResponse?.req.complete === true;
+  }
+
   #onData(chunk: Buffer): void {
-    if (this.#unparsed !== null) {
+    if (this.#backlog === null) {
+      const nowMs = performance.now();
+      const rest = this.claim.share.turns.tryBegin(nowMs) ? this.#parse(chunk, nowMs) : chunk;
+      if (rest !== null) this.#postpone(rest);
+    } else if (this.#backlog.length + chunk.length <= SLICE_BYTES) {
+      // A paused socket does not report that its client has gone, so keep reading while the backlog is small.
+      this.#backlog = Buffer.concat([this.#backlog, chunk]);
+    } else {
       this.#socket.pause().unshift(chunk);
-      if (this.#awaitsResponse) this.#holdInput(PAUSED_BYTES);
-      return;
+      if (this.#awaitsResponse) this.#chargeInput(BACKLOG_BYTES);
     }
-    const nowMs = performance.now();
-    if (this.claim.share.turns.tryBegin(nowMs)) this.#feed(chunk, nowMs);
-    else this.#postpone(chunk);
+  }
+
+  /** Parses until a request awaits its response or the client's time is used up. Returns the rest of the input. */
+  #parse(input: Buffer, nowMs: number): Buffer | null {
+    const { turns } = this.claim.share;
+    let rest: Buffer | null = input;
+    let startMs = nowMs;
+    // The parser of a closed socket may already belong to another connection.
+    while (rest !== null && !this.#isStopped && this.#socket.writable) {
+      // The caller has checked the time for the first slice, and a body of a declared length needs no parsing.
+      const hasTime = rest === input || this.#slicer.bodyBytes > 0 || turns.hasTime;
+      if (this.#awaitsResponse || !hasTime) return rest;
+      rest = this.#parseSlice(rest);
+      const endMs = performance.now();
+      turns.spend(endMs - startMs);
+      startMs = endMs;
+    }
+    if (this.#headBytes > MAX_HEAD_BYTES) this.#socket.destroy();
+    else this.#chargeInput(HEAD_EXPANSION * this.#headBytes);
+    return null;
+  }
+
+  #parseSlice(input: Buffer): Buffer | null {
+    const length = this.#slicer.next(input);
+    const isHead = this.#latestResponse?.req.complete ?? true;
+    if (isHead) {
+      if (this.#headBytes === 0 && length === SLICE_BYTES) this.longHead = input;
+      this.#headBytes += length;
+    }
+    const isAll = length === input.length;
+    this.#parser.write(isAll ? input : input.subarray(0, length));
+    return isAll ? null : input.subarray(length);
+  }
+
+  /** Under TLS this happens even without pipelining: a request can arrive before the last write is reported as done. */
+  #postpone(input: Buffer): void {
+    this.#backlog = input;
+    if (!this.#awaitsResponse) return this.claim.share.turns.wait(this.#parseBacklog);
+    if (input.length > SLICE_BYTES) this.#chargeInput(BACKLOG_BYTES);
+    this.pendingResponse!.on('close', () => {
+      const { turns } = this.claim.share;
+      if (turns.tryBegin(performance.now())) this.#parseBacklog();
+      else turns.wait(this.#parseBacklog);
+    });
+  }
+
+  readonly #parseBacklog = (): void => {
+    const rest = this.#parse(this.#backlog!, performance.now());
+    if (rest !== null) return this.#postpone(rest);
+    this.#backlog = null;
+    if (this.#socket.readableEnded) return this.#endIfDrained();
+    // A request whose body buffer is full has paused the socket, and resumes it when the body is read.
+    const req = this.#latestResponse?.req;
+    const isBodyBufferFull = req?.complete === false && req.readableLength >= req.readableHighWaterMark;
+    if (!isBodyBufferFull) this.#socket.resume();
+  };
+
+  /** After the input has ended, closes the connection once every complete request has been answered. */
+  #endIfDrained(): void {
+    if (this.#backlog !== null || this.#isStopped || this.#socket.destroyed) return;
+    if (this.#awaitsResponse) this.pendingResponse!.once('close', () => this.#endIfDrained());
+    else this.#parser.end();
+  }
+
+  /** A finite response that is already being sent is not affected: writing to a client that has gone fails anyway. */
+  #startGrace(): void {
+    const response = this.pendingResponse;
+    if (response === null) return;
+    this.hasGraceExpired = false;
+    const timer = setTimeout(() => {
+      this.hasGraceExpired = true;
+      // The requests that are pipelined behind a cancelled one must not start.
+      closeAfter(response);
+      this.onGraceExpired?.();
+    }, HALF_CLOSE_GRACE_MS).unref();
+    response.once('close', () => clearTimeout(timer));
   }
 
   /**
-   * Node.js calls this after a response with `Connection: close`. Closing with unread input makes the kernel send a reset
-   * and drop the responses that it still holds (RFC 9112 section 9.6), so pipelined input is discarded first.
+   * Closing with unread input makes the kernel send a reset and drop the responses that it has not sent yet (RFC 9112
+   * section 9.6). So pipelined input is read and discarded first. Returns false if the socket can be closed at once.
    */
-  #closeAfterResponse(): void {
+  #linger(): boolean {
+    if (this.#backlog === null || !this.#wasAuthenticated) return false;
     const socket = this.#socket;
-    if (this.#unparsed === null || !this.#hasHadToken) return Socket.prototype.destroySoon.call(socket);
     const maxBytes = socket.bytesRead + LINGER_BYTES;
     const timer = setTimeout(() => socket.destroy(), LINGER_MS).unref();
     socket.once('close', () => clearTimeout(timer));
     socket.on('data', () => socket.bytesRead > maxBytes && socket.destroy());
-    // `#proceed` follows, and resumes the socket.
+    // `#parseBacklog` runs next. It drops the backlog of an ended socket, and resumes reading.
     socket.end();
-  }
-
-  #onEnd(): void {
-    if (this.#unparsed === null && !this.#socket.destroyed) this.#parseEnd();
-  }
-
-  /** Returns false if it has postponed a part of the chunk. */
-  #feed(chunk: Buffer, beginMs: number): boolean {
-    const socket = this.#socket;
-    const { turns } = this.claim.share;
-    let startMs = beginMs;
-    // The parser of a closed socket may already belong to another one.
-    for (let at = 0; at < chunk.length && !this.#isStopped && socket.writable; ) {
-      if (this.#awaitsResponse || (at > 0 && this.#bodyBytes === 0 && !turns.hasTime)) {
-        this.#postpone(chunk.subarray(at));
-        return false;
-      }
-      const end = this.#nextSlice(chunk, at);
-      this.#parse(end - at === chunk.length ? chunk : chunk.subarray(at, end));
-      at = end;
-      const nowMs = performance.now();
-      turns.spend(nowMs - startMs);
-      startMs = nowMs;
-    }
-    if (this.#headBytes > HEAD_BYTES_MAX) socket.destroy();
-    else this.#holdInput(HEAD_EXPANSION * this.#headBytes);
     return true;
   }
 
-  /** True if the latest request is complete, and its response is not. */
-  get #awaitsResponse(): boolean {
-    const response = this.#response;
-    return response !== null && response.socket !== null && response.req.complete;
-  }
-
-  /** Returns the end of the slice that begins at `at`, and counts it as parsed. */
-  #nextSlice(chunk: Buffer, at: number): number {
-    if (this.#bodyBytes > 0) {
-      const bytes = Math.min(this.#bodyBytes, chunk.length - at);
-      this.#bodyBytes -= bytes;
-      return at + bytes;
-    }
-    let end = at + 1;
-    if (this.#isLineOpen) {
-      // The search below would miss the rest of it, so line breaks go singly.
-      this.#isLineOpen = isLineBreak(chunk[at]!);
-    } else {
-      const found = chunk.indexOf(BLANK_LINE, at);
-      end = Math.min(found < 0 ? chunk.length : found + BLANK_LINE.length, at + SLICE_BYTES);
-      this.#isLineOpen = (found < 0 || end !== found + BLANK_LINE.length) && isLineBreak(chunk[end - 1]!);
-    }
-    if (this.#response?.req.complete === false) return end;
-    if (this.#headBytes === 0 && end - at === SLICE_BYTES) this.longHead = chunk.subarray(at);
-    this.#headBytes += end - at;
-    return end;
-  }
-
-  /** This is common under TLS, where a client's next request can arrive before the last write is reported as done. */
-  #postpone(input: Buffer): void {
-    this.#unparsed = input;
-    if (!this.#awaitsResponse) return this.claim.share.turns.wait(this.#proceed);
-    if (input.length > SLICE_BYTES) this.#holdInput(PAUSED_BYTES);
-    this.#response!.on('close', this.#afterResponse);
-  }
-
-  readonly #afterResponse = (): void => {
-    const { turns } = this.claim.share;
-    if (turns.tryBegin(performance.now())) this.#proceed();
-    else turns.wait(this.#proceed);
-  };
-
-  readonly #proceed = (): void => {
-    const socket = this.#socket;
-    if (!this.#feed(this.#unparsed!, performance.now())) return;
-    this.#unparsed = null;
-    const req = this.#response?.req;
-    // If the body's reader is behind, it resumes the socket when it has caught up.
-    if (socket.readableEnded) this.#onEnd();
-    else if (req?.complete !== false || req.readableLength < req.readableHighWaterMark) socket.resume();
-  };
-
-  #holdInput(bytes: number): void {
+  /** Sets the size of `#inputMemory`, and moves it to the current client. The pool may close the socket to free it. */
+  #chargeInput(bytes: number): void {
     const { share } = this.claim;
-    if (this.#input !== null && (bytes <= UNCOUNTED_BYTES || this.#input.claim.share !== share)) {
-      this.#input.claim.release();
-      this.#input = null;
+    const isCounted = bytes > UNCOUNTED_BYTES && !this.#socket.destroyed;
+    if (!isCounted || this.#inputMemory?.claim.share !== share) {
+      this.#inputMemory?.claim.release();
+      this.#inputMemory = null;
     }
-    if (bytes <= UNCOUNTED_BYTES || this.#socket.destroyed) return;
-    if (this.#input === null) {
-      const claim = new Claim(share);
-      claim.evict = () => this.#socket.destroy();
-      this.#input = { claim, reservation: claim.reservation('input') };
-    }
-    this.#input.reservation.set(bytes);
+    if (!isCounted) return;
+    this.#inputMemory ??= new Claim(share).reservation('input');
+    this.#inputMemory.claim.evict = () => this.#socket.destroy();
+    this.#inputMemory.set(bytes);
   }
-}
-
-const isLineBreak = (byte: number): boolean => byte === 0x0d || byte === 0x0a;
-
-/** Removes the listener that was added last, and returns it. */
-function takeListener(socket: Socket, event: 'data' | 'end'): (bytes?: Buffer) => void {
-  const listener = socket.listeners(event).at(-1) as (bytes?: Buffer) => void;
-  socket.off(event, listener);
-  return listener;
-}
-
-/** True if the node is waiting for the client. A request being executed, or a stream that is read, is in use at any age. */
-export function isUnused(socket: ServerSocket, requestMs: number, nowMs: number): boolean {
-  const { _httpMessage: response, readableEnded } = socket;
-  // A client that abandons a long poll leaves a half-closed connection behind.
-  if (!response || readableEnded) return nowMs - requestMs >= IDLE_MS;
-  const sinceMs =
-    !response.req.complete || response.writableEnded ? requestMs : connectionOf(socket)!.claim.blockedSinceMs;
-  return nowMs - sinceMs >= STALLED_MS;
 }

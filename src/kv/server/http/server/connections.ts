@@ -3,8 +3,9 @@
  * still buffered as idle, which truncates the response for a slow reader.
  */
 import type { Server } from 'node:http';
-import { Server as TcpServer } from 'node:net';
-import type { ServerSocket } from '../../admission/server-socket.js';
+import type { Socket } from 'node:net';
+import { stopAccepting } from '../../../../node-internals.js';
+import { connectionOf } from './connection.js';
 
 /**
  * Delay before idle connections are closed. A busy client's next write may already be in transit while its connection
@@ -14,11 +15,11 @@ const IDLE_DELAY_MS = 500;
 
 export class Connections {
   readonly #server: Server;
-  readonly #open = new Set<ServerSocket>();
+  readonly #open = new Set<Socket>();
 
   constructor(server: Server) {
     this.#server = server;
-    const track = (socket: ServerSocket): void => {
+    const track = (socket: Socket): void => {
       this.#open.add(socket);
       socket.once('close', () => this.#open.delete(socket));
     };
@@ -30,12 +31,11 @@ export class Connections {
     return new Promise((resolve, reject) => {
       const timer = setTimeout(() => this.#destroyAll(), graceMs);
       const idleTimer = setTimeout(() => this.#closeIdle(), Math.min(IDLE_DELAY_MS, graceMs));
-      // The TCP-level close only stops accepting. Further requests are served, with `Connection: close`.
-      TcpServer.prototype.close.call(this.#server, (error) => {
+      // Further requests on open connections are served, with `Connection: close`.
+      stopAccepting(this.#server, (error) => {
         clearTimeout(timer);
         clearTimeout(idleTimer);
-        const code = error && 'code' in error ? error.code : undefined;
-        if (error === undefined || code === 'ERR_SERVER_NOT_RUNNING') resolve();
+        if (error === undefined || error.code === 'ERR_SERVER_NOT_RUNNING') resolve();
         else reject(error);
       });
     });
@@ -47,7 +47,8 @@ export class Connections {
   }
 
   #closeIdle(): void {
-    for (const { _httpMessage: response } of this.#open) {
+    for (const socket of this.#open) {
+      const response = connectionOf(socket)?.pendingResponse;
       if (response?.headersSent !== true) continue;
       response.once('close', () => this.#closeIdle());
       return;

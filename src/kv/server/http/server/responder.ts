@@ -5,6 +5,7 @@
  * of the cluster and would flood the log during an outage, so only one slow request a minute is logged at info.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
+import { keepsAlive } from '../../../../node-internals.js';
 import { UNCOUNTED_BYTES } from '../../../api/allowance.js';
 import type { ErrorCode } from '../../../api/errors.js';
 import type { ApiMetrics, ApiOperation, RequestLog } from '../../../api/request-observers.js';
@@ -47,7 +48,7 @@ const loggedUrl = ({ req }: Call): string => withoutTokens(req.url ?? '');
 
 function addConnectionHeader(res: ServerResponse, headers: string[], close: boolean): void {
   if (close) headers.push('Connection', 'close');
-  else if (res.shouldKeepAlive) headers.push('Keep-Alive', KEEP_ALIVE);
+  else if (keepsAlive(res)) headers.push('Keep-Alive', KEEP_ALIVE);
 }
 
 export class Responder {
@@ -121,7 +122,7 @@ export class Responder {
   /** Responds without reading the body. Keeps the connection only if the declared length is at most `keepBytes`. */
   sendBeforeBody(call: Call, response: HttpResponse, keepBytes: number): void {
     const declaredBytes = declaredLength(call.req);
-    const maxBytes = call.res.shouldKeepAlive ? keepBytes : 0;
+    const maxBytes = keepsAlive(call.res) ? keepBytes : 0;
     if (expectsContinue(call.req)) this.sendAndClose(call, response);
     else if (declaredBytes === null || declaredBytes > maxBytes) this.sendAndLinger(call, response);
     else this.send(call, response);

@@ -2,7 +2,7 @@
 import type { ServerResponse } from 'node:http';
 import type { Reservation } from '../../../api/allowance.js';
 import { BYTES_PER_MS, type Claim, STALLED_MS } from '../../admission/byte-pool.js';
-import { probeStream } from './client-presence.js';
+import { connectionOf, isClientGone } from './connection.js';
 import type { ResponseStream } from './response.js';
 
 /** TLS keeps an encrypted copy of all that it is given, and progress shows only when a write completes. */
@@ -50,7 +50,8 @@ export class BodyWriter {
     // Only a client that has lost its access must not keep its connection by not reading.
     res.setTimeout(STALLED_MS, () => (stream.isClosed?.() ? res.destroy() : res.setTimeout(STALLED_MS)));
     res.flushHeaders();
-    probeStream(res);
+    if (isClientGone(res.req)) stream.close();
+    else connectionOf(res.req.socket)!.onGraceExpired = () => stream.close();
     try {
       while (!res.destroyed && (await this.#writeNext(stream)));
     } finally {
