@@ -1,7 +1,10 @@
 /** How a request accounts for the memory that it holds. See docs/design/overload.md. */
 import type { ApiError } from './result.js';
 
-/** A reservation up to this size is free. A connection runs one request at a time, so the connection limit bounds their sum. */
+/**
+ * Reservations up to this size are not counted. A connection runs one request at a time, so the connection limit bounds
+ * their sum.
+ */
 export const UNCOUNTED_BYTES = 16_384;
 
 export type Size = number | (() => number);
@@ -30,9 +33,12 @@ export interface Allowance {
   readonly client: string;
   /** How many watches the client's roles allow on this node. */
   readonly maxWatches: number;
-  /** How often the client's requests have found its share of memory exhausted. Only a rise has a meaning. */
+  /** Counts how often the client's share was exhausted. Compare two readings to detect a shortage in between. */
   readonly shortages: number;
-  /** @param category reservations of one category wait for each other, and together leave part of the share to the other categories */
+  /**
+   * Creates an empty reservation.
+   * @param category usually a route or shard. Each category has its own queue, and cannot take the whole share.
+   */
   reservation(category: string): Reservation;
   /** Counts further operations of the request against the rate limit. */
   countOperations(count: number): void;

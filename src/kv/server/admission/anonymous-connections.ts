@@ -15,7 +15,7 @@ export const ANONYMOUS_LIMITS = {
   bytes: JSON_BODY_BYTES_MAX + 1_048_576,
 } as const;
 
-/** Node.js reads in native code, so the byte count can only be polled. */
+/** How often ages and byte counts are checked. A TCP socket below TLS emits no data events, so it must be polled. */
 const SWEEP_MS = 50;
 
 export class AnonymousConnections {

@@ -1,9 +1,10 @@
 /**
- * Divides a number of bytes among clients, and each client's share among its categories. See docs/design/overload.md.
+ * Divides a number of bytes among clients. The pool has a `Share` per client, a share has a `Claim` per request, and a
+ * claim has a reservation per purpose. See docs/design/overload.md.
  *
- * Both divisions use dynamic thresholds (Choudhury and Hahne, 1998): a client or category may take only a part of what
- * remains free. One client gets at most 3/4 of the pool, and one category 1/2. So there is always room for the next client,
- * and requests that wait for an unavailable shard leave room for the other shards.
+ * Limits are dynamic thresholds (Choudhury and Hahne, 1998): a client, or one `Category` of its reservations, may take
+ * only a part of what remains free. One client gets at most 3/4 of the pool, and one category 1/2. So there is always
+ * room for the next client, and requests that wait for an unavailable shard leave room for the other shards.
  */
 import { type Reservation, type Size, UNCOUNTED_BYTES } from '../../api/allowance.js';
 import type { Turns } from './turns.js';
@@ -11,13 +12,13 @@ import type { Turns } from './turns.js';
 /** A transfer is stalled if it makes no progress for this long. It is ended only if its client needs the memory. */
 export const STALLED_MS = 5_000;
 const SWEEP_MS = 50;
-/** How often a line is cut to what it can serve in `LINE_WINDOWS` such intervals, at the speed that it last had. */
+/** A queue's speed is measured over this interval. It keeps the waiters that it can serve in `QUEUE_WINDOWS` more. */
 const WINDOW_MS = 400;
-const LINE_WINDOWS = 4;
+const QUEUE_WINDOWS = 4;
 const WAIT_MS_MAX = 3_000;
-/** Copying, encoding and collecting memory takes time that is not measured, because it is spread over callbacks. */
+/** Estimates the time to copy, encode and collect memory, which is spread over callbacks and cannot be measured. */
 export const BYTES_PER_MS = 524_288;
-/** A reservation is charged for no more than this, since it may be far larger than what is used. */
+/** The most time charged for one reservation, which may be far larger than the memory that is really used. */
 const RESERVATION_MS_MAX = 4;
 
 interface Waiter {
@@ -27,6 +28,7 @@ interface Waiter {
   readonly resume: (granted: boolean) => void;
 }
 
+/** A client's reservations for one route or shard, and the queue of those that wait. */
 class Category {
   bytes = 0;
   waiters: Waiter[] = [];
@@ -61,7 +63,7 @@ export class Share {
 export class Claim {
   readonly share: Share;
   bytes = 0;
-  /** Ends the request. Set while that would free its memory, which is not so while it is being executed. */
+  /** Aborts the request to free its memory. Null while it is being executed, when aborting would free nothing. */
   evict: (() => void) | null = null;
   /** `performance.now()` since which the node has been waiting for the client to send or read, or else Infinity. */
   blockedSinceMs = Number.POSITIVE_INFINITY;
@@ -152,23 +154,23 @@ export class BytePool {
   readonly limitBytes: number;
   /** Counts the reservations that were refused, and the requests that were ended to free memory. */
   readonly counts = { refused: 0, evicted: 0 };
-  readonly #lineBytes: number;
+  readonly #minQueueBytes: number;
   #bytes = 0;
   /** The shares that hold memory. */
   readonly #holding = new Set<Share>();
   /** The shares that wait for memory, or have been denied some since the last sweep. */
   readonly #short = new Set<Share>();
-  /** Kept free for waiters that are within their share, and held up only by other clients. */
+  /** Kept free for waiters that are entitled to memory (`#isEntitled`), but find the pool filled by other clients. */
   #owedBytes = 0;
-  /** What the smallest of those shares would hold once it is served. */
+  /** The size that the smallest share with such a waiter would have once the waiter is served. */
   #smallestOwedBytes = 0;
   #wasOverdrawn = false;
   #isServing = false;
   #sweeper: NodeJS.Timeout | null = null;
 
-  /** @param lineBytes a line is never cut to less than this */
-  constructor(limitBytes: number, lineBytes = limitBytes) {
-    this.#lineBytes = lineBytes;
+  /** @param minQueueBytes however slow a queue is, waiters for this many bytes may stay in it */
+  constructor(limitBytes: number, minQueueBytes = limitBytes) {
+    this.#minQueueBytes = minQueueBytes;
     this.limitBytes = limitBytes;
   }
 
@@ -198,14 +200,14 @@ export class BytePool {
   reserve(reservation: PoolReservation, bytes: () => number, maxWaitMs: number, resume: Waiter['resume']): void {
     if (reservation.isWaiting) throw new Error('invariant: a reservation waits twice');
     if (this.trySet(reservation, bytes())) return resume(true);
-    // A waiter that kept memory in its category could wait for others that wait for it.
+    // Waiters that kept their memory could deadlock, each waiting for the others to release theirs.
     this.set(reservation, 0);
     const category = categoryOf(reservation);
     const nowMs = performance.now();
-    const isPatient = maxWaitMs === Number.POSITIVE_INFINITY;
+    const waitsForever = maxWaitMs === Number.POSITIVE_INFINITY;
     if (category.waiters.length === 0) {
       Object.assign(category, { capacity: Number.POSITIVE_INFINITY, windowStartMs: nowMs, grantsInWindow: 0 });
-    } else if (!isPatient && category.waiters.length >= category.capacity) {
+    } else if (!waitsForever && category.waiters.length >= category.capacity) {
       this.counts.refused++;
       return resume(false);
     }
@@ -213,7 +215,7 @@ export class BytePool {
     category.waiters.push({
       reservation,
       bytes,
-      deadlineMs: nowMs + (isPatient ? maxWaitMs : Math.min(maxWaitMs, WAIT_MS_MAX)),
+      deadlineMs: nowMs + (waitsForever ? maxWaitMs : Math.min(maxWaitMs, WAIT_MS_MAX)),
       resume,
     });
     this.#serveSoon();
@@ -229,7 +231,7 @@ export class BytePool {
     this.#dismiss(reservation.claim.share, reservation.category, (waiter) => waiter.reservation === reservation);
   }
 
-  /** A request that is too large for the pool runs with few others, instead of never. */
+  /** Returns the size that is accounted. It is capped, so that a request larger than the pool can still run. */
   #counted(bytes: number): number {
     return bytes <= UNCOUNTED_BYTES ? 0 : Math.ceil(Math.min(bytes, this.limitBytes / 4));
   }
@@ -252,13 +254,14 @@ export class BytePool {
     const { share } = reservation.claim;
     const freeBytes = this.limitBytes - this.#bytes;
     if (this.#isEntitled(reservation, extraBytes)) return extraBytes <= freeBytes;
-    // The solutions of `share ≤ 3 × free` and `category ≤ 2 × room`, after the extra bytes have been taken.
+    // With the extra bytes, the share may be at most 3 times the pool's free bytes. `roomBytes` is how far it can grow
+    // under that rule. The category may be at most twice the room that then remains.
     const roomBytes = (3 * (freeBytes - this.#owedBytes) - share.bytes) / 4;
     const categoryBytes = share.categories.get(reservation.category)?.bytes ?? 0;
     return categoryBytes + extraBytes <= 2 * (roomBytes - extraBytes) && share.bytes + extraBytes <= share.limitBytes;
   }
 
-  /** The only reservation of a category is exempt from the thresholds, so that every category of every client makes progress. */
+  /** A category's only reservation is exempt from the thresholds, so that every category makes progress. */
   #isEntitled({ claim, category, bytes }: PoolReservation, extraBytes: number): boolean {
     const { share } = claim;
     return (
@@ -315,13 +318,16 @@ export class BytePool {
     this.#serve();
     this.#evictForOthers();
     for (const share of this.#short) {
-      for (const [name, category] of share.categories) this.#cutLine(share, name, category, nowMs);
+      for (const [name, category] of share.categories) this.#trimQueue(share, name, category, nowMs);
       if (![...share.categories.values()].some(({ waiters }) => waiters.length > 0)) this.#short.delete(share);
     }
     if (this.#short.size > 0 || this.#bytes > this.limitBytes) this.#sweepSoon();
   }
 
-  /** Takes memory from the largest shares, if the pool has been exceeded or a smaller share has waited since last time. */
+  /**
+   * Evicts requests of the largest shares if the pool is over its limit, or cannot serve a smaller share. The shortage
+   * must last for two sweeps, since most end by themselves.
+   */
   #evictForOthers(): void {
     const isOverdrawn = (): boolean => this.#bytes + this.#owedBytes > this.limitBytes;
     const mayEvict = this.#wasOverdrawn;
@@ -348,14 +354,14 @@ export class BytePool {
     claim.release();
   }
 
-  /** Refuses the waiters that are overdue, and those that will be. A client that is told early can try another node. */
-  #cutLine(share: Share, name: string, category: Category, nowMs: number): void {
+  /** Rejects waiters that are overdue or too far back to be served in time, so that they can try another node. */
+  #trimQueue(share: Share, name: string, category: Category, nowMs: number): void {
     const [first] = category.waiters;
     if (first === undefined) return;
     if (nowMs - category.windowStartMs >= WINDOW_MS) {
       // The minimum lets a moderate load ride out an election or a slow write.
-      const minimum = Math.floor(this.#lineBytes / this.#counted(first.bytes()));
-      category.capacity = Math.max(minimum, LINE_WINDOWS * category.grantsInWindow);
+      const minimum = Math.floor(this.#minQueueBytes / this.#counted(first.bytes()));
+      category.capacity = Math.max(minimum, QUEUE_WINDOWS * category.grantsInWindow);
       category.windowStartMs = nowMs;
       category.grantsInWindow = 0;
     }

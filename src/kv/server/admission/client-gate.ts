@@ -23,7 +23,7 @@ export class ClientGate {
 
   /**
    * @param inflightBytes the memory that requests on keys may hold together
-   * @param isSecure true with TLS or tokens. Limits connections until they have passed both.
+   * @param isSecure true with TLS or tokens. Connections then have `ANONYMOUS_LIMITS` until they are admitted.
    */
   constructor(inflightBytes: number, isSecure: boolean) {
     this.clients = new Clients(inflightBytes);

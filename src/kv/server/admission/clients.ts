@@ -8,8 +8,8 @@ const MIB = 1_048_576;
 const NO_LIMITS: Limits = {};
 const SWEEP_MS = 10_000;
 /**
- * Eight full batches, or ten values of 1 MiB. More would add no throughput, but would queue in the logs, ahead of other
- * clients' writes, until replicas lag and leaders change.
+ * Limits the work in flight (see `workOf`) to eight full batches, or ten values of 1 MiB. More would add no throughput,
+ * but would queue in the logs ahead of other clients' writes, until replicas lag and leaders change.
  */
 const WORK_MAX = 32 * MIB;
 
@@ -19,7 +19,10 @@ export class Client extends Share {
   /** The open connections whose latest request was this client's. */
   connections = 0;
   #limits = NO_LIMITS;
-  /** When the requests so far will have been paid for (the generic cell rate algorithm, ITU-T I.371). */
+  /**
+   * The state of the rate limit (the generic cell rate algorithm, ITU-T I.371). Each request moves this time forward by
+   * 1/rate, and requests are rejected while it is a second ahead of the clock.
+   */
   #paidAtMs = 0;
 
   constructor(name: string, pool: BytePool, work: BytePool, turns: Turns) {
@@ -96,7 +99,7 @@ export class RequestClaim extends Claim implements Allowance {
 
 export class Clients {
   readonly scheduler = new TurnScheduler();
-  /** Admin requests and clients without a token have reserves, which the others cannot use up, and vice versa. */
+  /** Separate pools keep data requests, admin requests and clients without a token from starving each other. */
   readonly pools: Readonly<Record<'data' | 'admin' | 'anonymous', BytePool>>;
   /** Counts the requests that a role's rate limit has rejected. */
   rateLimited = 0;
@@ -104,7 +107,7 @@ export class Clients {
   readonly #byName = new Map<string, Client>();
   #sweptMs = 0;
 
-  /** @param limitBytes for requests on keys. The reserves add a third. */
+  /** @param limitBytes the size of the data pool. The other two pools together add a third of that. */
   constructor(limitBytes: number) {
     this.#work = new BytePool(WORK_MAX, 3 * WORK_MAX);
     this.pools = {
@@ -115,7 +118,8 @@ export class Clients {
   }
 
   /**
-   * Returns the client that a request belongs to. The caller must count itself in `connections` before it yields.
+   * Returns the client that a request belongs to. Idle clients are forgotten, so the caller must increment
+   * `connections` before it returns to the event loop.
    * @param principal null without a valid token
    * @param isAdminRoute false for requests on keys
    */

@@ -11,27 +11,42 @@ import { tcpSocketOf } from '../../../node-internals.js';
 import { FairSet } from '../../api/fair-set.js';
 
 const ADMITTED_SHARE = 7 / 8;
-/** What remains when a lower limit closes connections. Less than is admitted, because all of them may be streams. */
+/**
+ * The part of a lowered limit that stays in use. It is below `ADMITTED_SHARE` to leave room for new clients, because
+ * the remaining connections may all be streams, which never become idle.
+ */
 const KEPT_SHARE = 3 / 4;
-/** A more recently used connection may have its next write in transit, whose outcome the client could not know. */
+/**
+ * A connection counts as idle after this long. Before that, its next write may be in transit, and closing it would
+ * leave the client unsure of the outcome.
+ */
 export const IDLE_MS = 1_000;
 /** Bounds the work for one rejected request. */
 const SEARCH_MAX = 1_024;
 
-/** An admin can always get one connection. A probe is served without being admitted, so it displaces no busy one. */
+/**
+ * At the limit, an admin's first connection may displace any other. A probe displaces only an unused connection,
+ * because it is served even if it is not admitted.
+ */
 export type RequestKind = 'data' | 'admin' | 'probe';
 
-/** What depends on the listener that a connection belongs to. */
+/** The behaviour that differs between HTTP and Redis connections. */
 export interface ConnectionProtocol {
-  /** Tells a displaced connection that has no request why it is closed, in case one is in transit. */
+  /** Sends an overload error to a pending connection that is about to be closed, in case a request is in transit. */
   reject(socket: Socket): void;
-  /** True if an admitted connection has been waiting for its client for long. The times are `performance.now()`. */
+  /**
+   * True if an admitted connection is idle or stalled.
+   * @param requestMs `performance.now()` at its latest request
+   */
   isUnused(socket: Socket, requestMs: number, nowMs: number): boolean;
 }
 
 export class ConnectionLimit {
   readonly #protocols = new WeakMap<Socket, ConnectionProtocol>();
-  /** By address, and by whether they have sent anything. A flood of either kind displaces only its own kind. */
+  /**
+   * Grouped by address and by whether a TLS handshake has begun. The largest group loses a connection first, so a flood
+   * of silent connections does not displace handshakes, or the reverse.
+   */
   readonly #pending = new FairSet<Socket>();
   readonly #clients = new FairSet<Socket>();
   /** `performance.now()` at each connection's latest request. */
@@ -51,7 +66,9 @@ export class ConnectionLimit {
     this.#trimPending();
   }
 
-  /** Call again with the TLS socket, which then takes the place of its TCP socket. */
+  /**
+   * Adds a pending connection. After a TLS handshake, call it again with the TLS socket, which replaces the TCP one.
+   */
   add(socket: Socket, protocol: ConnectionProtocol): void {
     this.#protocols.set(socket, protocol);
     this.#pending.delete(tcpSocketOf(socket));
@@ -81,7 +98,10 @@ export class ConnectionLimit {
     return true;
   }
 
-  /** Closing even an idle connection can fail a request in transit, so a client never does that to a smaller one. */
+  /**
+   * Chooses a connection to close in favour of `client`. Closing even an idle one can fail a request in transit, so it
+   * is never taken from a client that has fewer connections.
+   */
   #findVictim(client: string, kind: RequestKind): Socket | undefined {
     const clients = this.#clients;
     const own = clients.countOf(client);

@@ -1,4 +1,4 @@
-/** Schedules a server's TLS handshakes, and tells a plain client what is wrong, where Node.js would only disconnect it. */
+/** Schedules a server's TLS handshakes. A client without TLS gets an error; Node.js would only disconnect it. */
 import type { Socket } from 'node:net';
 import type { Server } from 'node:tls';
 import { isConnected, takeHandshakes } from '../../../node-internals.js';

@@ -34,7 +34,7 @@ function securityPolicy(html: string): string {
 async function loadPage(loginRequired: boolean) {
   const built = await readFile(FILE, 'utf8');
   const html = loginRequired ? built.replace('<html', '<html data-login') : built;
-  // Weak, because both encodings share it.
+  // The ETag is weak, because the compressed and the uncompressed page share it.
   const etag = `W/"${sha256(html)}"`;
   const headers = Object.entries({
     ETag: etag,

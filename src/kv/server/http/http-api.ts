@@ -74,11 +74,11 @@ const SERVER_OPTIONS = {
   headersTimeout: HEADERS_MS,
   requestTimeout: REQUEST_MS,
   maxHeaderSize: HEADER_BYTES_MAX,
-  // Checked for each request, so that the response is a problem document.
+  // `route` checks `Host` instead, so that the error is a problem document.
   requireHostHeader: false,
 };
 
-/** Served even by an overloaded node, which must not be restarted or lose its monitoring for that. */
+/** These paths are served even under overload, or a busy node would be restarted and lose its monitoring. */
 const PROBE = /^\/(?:livez|readyz|metrics)(?:\?|$)/;
 const TLS_REQUIRED: ApiError = {
   code: 'invalid_argument',
@@ -181,7 +181,7 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
     const claim = connectionOf(socket)!.assign(client, principal !== null);
     const kind = client.pool === clients.pools.admin ? 'admin' : 'data';
     if (principal === null) {
-      // Never admitted, so that it cannot take the place of a client that has a token.
+      // A connection without a valid token is never admitted, so that it cannot displace one that has a token.
       closeAfter(res);
     } else if (!gate.admit(socket, client, isProbe ? 'probe' : kind)) {
       closeAfter(res);

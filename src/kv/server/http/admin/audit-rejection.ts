@@ -1,4 +1,4 @@
-/** Audits the admin requests that no handler has audited, whichever step rejects them. */
+/** Audits admin requests that are rejected before a handler could audit them. */
 import type { ServerResponse } from 'node:http';
 import { type AuthService, type Caller, isAdminTarget } from '../../../api/access.js';
 import { originForm } from '../server/query.js';
@@ -8,7 +8,7 @@ export const auditRejections =
   (auth: AuthService): RejectionListener =>
   ({ req, res }, status, code) => {
     const target = originForm(req.url ?? '');
-    // Only a check of the token results in 401, and it has recorded the denial.
+    // A 401 comes from the token check, which has already written its own audit record.
     if (status === 401 || !isAdminTarget(target)) return;
     const origin = { address: req.socket.remoteAddress, method: req.method ?? '', target };
     const { locals } = res as ServerResponse & { locals?: { caller: Caller } };

@@ -71,7 +71,7 @@ function routeEndpoint(route: Route, handler: Handler, epoch: () => number): End
     path: route.path,
     permission: route.permission,
     queryNames: queryNames(route),
-    // Also if the route declares no body, so that an option such as {"force":true} is rejected rather than ignored.
+    // The body is read even if the route takes none, so that {"force":true} is rejected rather than ignored.
     readsBody: route.method !== 'GET',
     bodyLimits: route.bodyLimits,
     upload: route.upload,
@@ -126,7 +126,7 @@ function serialize(value: object): Buffer {
   return json;
 }
 
-/** The checks that concern no replica. A node that passes them can forward requests to every available shard. */
+/** The readiness checks of the node itself, not its replicas. If they pass, the node can forward requests. */
 const NODE_CHECKS = ['cluster', 'map', 'disk'];
 
 function readinessResponse(admin: AdminService, query: Query, caller: Caller, epoch: number): HttpResponse {

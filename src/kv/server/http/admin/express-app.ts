@@ -170,7 +170,7 @@ function rejectMethod(allow: string, { kv, responder }: ExpressAppOptions): Requ
     responder.send(callOf(res, req), rejectionResponse(methodNotAllowed(req.method, allow), kv.epoch()));
 }
 
-/** Public: the page holds no data, and asks for a token if the request for it had none. */
+/** Serves the console without authentication. The page contains no data, and asks for a token if it needs one. */
 function serveConsole({ kv, responder }: ExpressAppOptions): RequestHandler {
   return async (req, res) =>
     responder.send(callOf(res, req, 'probe'), await consoleResponse(req, callerOf(res).principal === null, kv.epoch()));

@@ -101,7 +101,7 @@ export function accept(
   if (typeof route.body === 'object') return { ok: true, route, caller, head, input: undefined };
   const input = route.parse(head, undefined);
   if (!input.ok) return input;
-  // `dispatch` checks every request. This spares the upload of a value that would be denied.
+  // `dispatch` checks permissions again. Checking here too avoids the upload of a value that would be denied.
   const early = route.body === 'value' ? caller.check(route.permission(input.value)) : null;
   return early ?? { ok: true, route, caller, head, input: input.value };
 }
@@ -134,7 +134,7 @@ export function dispatch(
     const lateDenial = cancellation.denialFor(response.status);
     if (lateDenial !== null) return respond(problemResponse(lateDenial, kv.epoch()));
     const { stream } = response;
-    // A stream's headers are sent before it has read anything.
+    // A stream gets no session token, because its headers are sent before it has read anything.
     const token = stream === undefined ? context.session?.token() : null;
     if (token) response.headers.push('X-Quorate-Session', token);
     respond(stream ? { ...response, stream: guardStream(stream, caller, requirements, route.streamError) } : response);

@@ -27,7 +27,7 @@ export function guardStream(
     isClosed: () => !open,
     async next() {
       const chunk = open ? await source.next() : null;
-      // The periodic check serves idle streams. This one lets nothing through in between.
+      // `keepChecking` runs only periodically. Checking each chunk too ensures that none is sent after access is lost.
       const denial = open ? caller.check(requirements) : null;
       if (denial !== null) deny(denial.error);
       return open ? chunk : (lastChunks.pop() ?? null);

@@ -62,7 +62,7 @@ export interface DataRoute<Input = unknown, Body = unknown> {
   parse(head: RequestHead, body: Body): Parsed<Input>;
   /** Returns the access that the request needs. It is checked before `run`, and for as long as a response streams. */
   permission(input: NoInfer<Input>): readonly Requirement[];
-  /** Returns the last chunk of a stream whose caller has lost that access. */
+  /** Returns the last chunk of a stream whose caller has lost the access that `permission` requires. */
   streamError?(error: ApiError): string;
   /** Returns the key to whose shard the request is charged, so that an unavailable shard holds up no others. */
   keyOf?(input: Input): Buffer | undefined;

@@ -1,4 +1,4 @@
-/** Lets a request that may write wait for its client's share before it starts. */
+/** Delays the start of a request until its client's share of memory or work has room for it. */
 import type { Requirement } from '../../../api/access.js';
 import { OVER_BUDGET, type Reservation, type Size } from '../../../api/allowance.js';
 import type { ApiError } from '../../../api/index.js';

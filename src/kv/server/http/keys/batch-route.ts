@@ -15,7 +15,7 @@ import { parseReadMode } from './request.js';
 const batch = named('Batch', z.strictObject({ ops: boundedArray(batchOpSchema, BATCH_OPS_MAX) }));
 const batchResults = component('BatchResults', { results: z.array(opResultSchema) });
 
-/** Ignoring one of these would silently drop the protection that the client asked for. */
+/** Headers that a batch rejects. Ignoring them would silently drop the protection that the client asked for. */
 const PER_OPERATION_HEADERS = ['idempotency-key', 'if-match', 'if-none-match'];
 
 export const batchRoute = defineRoute({

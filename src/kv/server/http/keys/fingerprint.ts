@@ -27,7 +27,7 @@ export function withIdempotency(write: KvWrite, key: string | null, headerType =
   return { ...write, idempotency: { key, fingerprint: digest(input) } };
 }
 
-/** The time is the client's own. Converted to cluster time, it could differ between a request and its retry. */
+/** Uses `expires_at` as the client sent it. In cluster time, it could differ between a request and its retry. */
 const expiryField = ({ ttlMs, expiresAtMs, keepsExpiry, lease }: Lifetime): number | string =>
   lease ?? (keepsExpiry ? 'keep' : expiresAtMs === undefined ? ttlMs : `at ${expiresAtMs}`);
 

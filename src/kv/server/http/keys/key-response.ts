@@ -74,7 +74,8 @@ function renderFound(outcome: Outcome<'found'>, epoch: number, ifNoneMatch: stri
     epochText(epoch),
     'X-Content-Type-Options',
     'nosniff',
-    // For every type: browsers differ in which ones run scripts, and the admin API shares this origin.
+    // Values of every content type are sandboxed: browsers differ in which types run scripts, and a script could call
+    // the admin API, which has the same origin.
     'Content-Security-Policy',
     "default-src 'none'; sandbox",
   ];

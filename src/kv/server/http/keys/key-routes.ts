@@ -23,7 +23,7 @@ const updated = component('Updated', {
   expires_in: z.int().optional().describe('For op=incr on a key that expires: the remaining milliseconds'),
 });
 
-/** In JSON, this is a number or a string. A query has no such difference, and generators handle a single type better. */
+/** A JSON body takes a number or a string. The query declares only the number, which suits client generators. */
 const expiresAt = integerIn(1, EXPIRES_AT_MAX).optional().describe(expiryFields.put.expires_at.description!);
 
 const ETAG = { ETag: z.string().describe('The revision, in quotes') };

@@ -58,7 +58,10 @@ function valueMembers(value: Buffer): string {
   return `"value":"${value.toString('base64')}","encoding":"base64"`;
 }
 
-/** JSON takes six bytes for a control character. As text, 4 MiB of zeros would make a response of 24 MiB. */
+/**
+ * Decides between text and base64. JSON takes six bytes for a control character, so as text, 4 MiB of zeros would make
+ * a response of 24 MiB.
+ */
 function isText(value: Buffer): boolean {
   if (!isUtf8(value)) return false;
   if (value.length <= SHORT_VALUE_BYTES) return true;

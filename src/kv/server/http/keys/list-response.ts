@@ -62,7 +62,7 @@ function writeItem(out: ByteWriter, item: ListedItem, withValue: boolean): void 
   out.raw(typeMemberOf(contentType)).ascii(expiryMember(item)).ascii('}');
 }
 
-/** The keys of a page mostly have the same content type. */
+/** Caches the last content type's encoding, because most keys of a page have the same type. */
 let lastType: string | undefined;
 let typeMember = Buffer.alloc(0);
 

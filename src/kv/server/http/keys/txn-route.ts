@@ -97,13 +97,13 @@ export const txnRoute = defineRoute({
     const txn = { compare: compare.value, success: success.value, failure: failure.value, idempotency };
     return ok(size > TXN_NARROW_KEYS_MAX ? { ...txn, limitsStoredBytes: true } : txn);
   },
-  // This also covers a replay: the fingerprint ties a recorded response to exactly these keys.
+  // A retry that gets a recorded response needs no other check: its fingerprint proves that it names the same keys.
   permission: requirementsOf,
   keyOf: firstKeyOf,
   operations: ({ compare, success, failure }) => compare.length + Math.max(success.length, failure.length),
   async run(kv, txn, call) {
     const { context, valueBytes, respond } = call;
-    // Otherwise wide transactions would be a way around a role's rate limit.
+    // A transaction of many keys counts as several requests, or it would be a way around a role's rate limit.
     if (txn.limitsStoredBytes) context.allowance?.countOperations(Math.floor(longestList(txn) / TXN_NARROW_KEYS_MAX));
     const request = isReadOnly(txn) ? { ...txn, idempotency: null } : txn;
     const key = firstKeyOf(txn);
@@ -121,10 +121,12 @@ export const txnRoute = defineRoute({
 });
 
 /**
- * A result cannot be dropped once the transaction has committed, so the largest possible one is reserved. Every replica
- * also loads the value of each key named, and meanwhile applies nothing else. Transactions of many keys, and those of a
- * client that has just read much, therefore reserve more than they need, so that few of them run at once. A wide
- * one loads no more than the largest narrow one, so it reserves no more either.
+ * Returns the bytes to reserve for a transaction. A committed result cannot be dropped, so this is at least the largest
+ * possible result.
+ *
+ * The reservation also limits concurrency, because a replica applies nothing else while it loads a transaction's
+ * values. More is therefore reserved for many keys, or if the client's recent results were large. Keys beyond the limit
+ * of a narrow transaction add nothing, because the shards limit what a wide transaction loads.
  */
 function reservationFor(txn: TxnRequest, valueBytes: number, recentBytes = TXN_RESULT_BYTES_MAX): number {
   const { success, failure, idempotency } = txn;

@@ -46,7 +46,7 @@ export const watchRoute = defineRoute<WatchRequest>({
     if (!initial.ok) return initial;
     const parameter = textParameter(query, 'cursor');
     if (!parameter.ok) return parameter;
-    // EventSource reconnects with its original URL, so the header is the newer of the two.
+    // `Last-Event-ID` overrides `cursor`, because EventSource reconnects with the outdated cursor still in its URL.
     const cursor = headerText(headers, 'last-event-id') || parameter.value || null;
     return ok({ filter: filter.value, initial: initial.value, valueBytes, cursor, encode });
   },

@@ -22,7 +22,7 @@ export function leaseParameter({ query, idempotencyScope }: RequestHead): Parsed
   return fail('invalid_argument', `lease ${JSON.stringify(id.value!.slice(0, 100))} is not the id of a lease`);
 }
 
-/** Ignoring a condition would silently drop the protection that the client asked for. */
+/** Rejects conditional headers. Ignoring them would silently drop the protection that the client asked for. */
 export function rejectConditions(headers: RequestHeaders): Failure | null {
   const header = conditionHeader(headers);
   return header === undefined ? null : fail('invalid_argument', `leases and locks take no ${header} header`);

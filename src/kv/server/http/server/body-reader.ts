@@ -118,7 +118,7 @@ class BodyReader {
     });
   }
 
-  /** A value is copied into a command. JSON is also held as parsed strings. */
+  /** Estimates a body's memory: the body, its copy in a command, and for JSON the parsed strings and operations. */
   #memoryFor(bytes: number, operations = operationsIn(bytes)): number {
     return this.#options.isJson ? 3 * bytes + operations * OPERATION_BYTES : 2 * bytes;
   }
@@ -137,7 +137,10 @@ class BodyReader {
     else if (this.#bytes >= this.#nextProgressBytes) this.#recordProgress();
   }
 
-  /** Not done for the declared length alone, so that clients that send next to nothing hold nothing. */
+  /**
+   * Reserves memory for the whole body once its first part has arrived. Reserving on `Content-Length` alone would let a
+   * client take memory by sending only headers.
+   */
   #reserveRest(): void {
     this.#reservedBytes =
       this.#declaredBytes ?? Math.min(this.#options.maxBytes, Math.max(CHUNKED_BYTES, 2 * this.#bytes));

@@ -21,7 +21,8 @@ export class BrowserGuard {
 
   /** @param hosts names allowed in `Host` besides IP addresses and `localhost`, or null to allow all */
   constructor(cors: CorsPolicy | null, hosts: readonly string[] | null, tls: boolean) {
-    // A proxy may add TLS. But a page that came without it, which anyone on the path can forge, is another origin.
+    // A node without TLS may be behind a proxy that adds it, so both schemes count as its own origin. A node with TLS
+    // must not trust an http:// page of its host, which anyone on the network path can forge.
     this.#schemes = tls ? ['https'] : ['http', 'https'];
     this.#cors = cors;
     this.#hosts = hosts && new Set(hosts.map((name) => name.toLowerCase().replace(/\.$/, '')));

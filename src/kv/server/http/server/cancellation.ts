@@ -16,7 +16,7 @@ export class Cancellation {
     this.#isClientGone = isClientGone;
   }
 
-  /** Most requests complete without ever calling this, so the checks begin only with the first call. */
+  /** Access is rechecked periodically only from the first call on, because most requests never call this. */
   readonly isCancelled = (): boolean => {
     if (this.#ended) return false;
     this.#stopChecking ??= this.#caller.keepChecking(this.#requirements, (error) => {
@@ -25,7 +25,7 @@ export class Cancellation {
     return this.#denial !== null || this.#isClientGone();
   };
 
-  /** Cancelled work fails as it would at its timeout, with 503. Returns the error to send instead, if there is one. */
+  /** Cancelled work fails with 503. If the cause was lost access, returns the error to send instead. */
   denialFor(status: number): ApiError | null {
     return status === 503 ? this.#denial : null;
   }

@@ -31,7 +31,7 @@ export function handleClientError(error: ParserError, socket: Socket, epoch: () 
  * would mistake that 408 for the response to its first request. `server.timeout` closes those silently.
  */
 function isLate(socket: Socket): boolean {
-  // On a paused socket, the rest of the request may have arrived without being read.
+  // With a backlog, the rest of the request may have arrived in time and be waiting for this node to parse it.
   return socket.bytesRead !== 0 && connectionOf(socket)?.hasBacklog !== true;
 }
 

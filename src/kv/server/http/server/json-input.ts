@@ -5,7 +5,7 @@ import type { ErrorCode } from '../../../api/errors.js';
 import { exceededJsonLimit } from '../../../api/json-shape.js';
 import { fail, ok, type Result } from '../../../api/result.js';
 
-/** Messages quote the input, such as the names of unknown fields. */
+/** Error messages are truncated, because they quote input such as the names of unknown fields. */
 const DETAIL_CHARS_MAX = 1_000;
 /** Unlike `Buffer.toString`, this skips a byte order mark and does not silently replace invalid bytes. */
 const UTF8 = new TextDecoder('utf-8', { fatal: true });

@@ -14,7 +14,8 @@ const embedded = ({ $schema, $id, ...schema }: JsonSchema): JsonSchema => schema
 
 /** Rewrites, in place, the keywords that generators turn into wrong code. */
 function adaptForGenerators(schema: JsonSchema): void {
-  // A generated client sends every default, but `atomic=true` is an error in a stale list, and `limit` shortens a count.
+  // Generated clients send every default explicitly, which is not the same as omitting it: `atomic=true` is an error in
+  // a stale list, and `limit` shortens a count. So defaults appear only in descriptions.
   if (schema.default !== undefined) {
     const sentence = `Default: ${JSON.stringify(schema.default)}`;
     schema.description = schema.description === undefined ? sentence : `${schema.description}. ${sentence}`;

@@ -42,7 +42,7 @@ export function parseCondition(headers: RequestHeaders): Parsed<Condition> {
   return { ok: true, value: revisionCondition(Number(digits)) };
 }
 
-/** No key has a revision beyond the safe integers. Clamping one yields a 412 with the current revision. */
+/** Clamps the revision to the safe integers. No key has a larger one, so the write fails with 412 as it should. */
 export function revisionCondition(revision: number): Condition {
   return { kind: 'revision', revision: Math.min(revision, Number.MAX_SAFE_INTEGER) };
 }

@@ -31,6 +31,6 @@ export function traceRequest(tracer: Tracer, req: TracedRequest, res: ServerResp
 
 export const spanOf = (req: TracedRequest): Span | undefined => req.span;
 
-/** Returns the id for log lines. Without a span it is the client's, if any. */
+/** Returns the trace id for log lines: the span's, or else the one in the client's `traceparent`. */
 export const traceIdOf = (req: TracedRequest): string | undefined =>
   req.span?.traceId ?? TRACEPARENT.exec(String(req.headers['traceparent']))?.[1];

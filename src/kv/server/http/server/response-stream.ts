@@ -5,10 +5,10 @@ import { BYTES_PER_MS, type Claim, STALLED_MS } from '../../admission/byte-pool.
 import { connectionOf, isClientGone } from './connection.js';
 import type { ResponseStream } from './response.js';
 
-/** TLS keeps an encrypted copy of all that it is given, and progress shows only when a write completes. */
+/** Bodies are written in slices, because TLS copies each write whole and progress shows only when one completes. */
 const SLICE_BYTES = 65_536;
 
-/** One response. It may be evicted at any time, and its claim is released when it closes. */
+/** Writes one response, and releases its claim at the end. The pool may close the connection to free the memory. */
 export class BodyWriter {
   readonly #res: ServerResponse;
   readonly #claim: Claim;
@@ -45,9 +45,9 @@ export class BodyWriter {
   async pipe(stream: ResponseStream): Promise<void> {
     const res = this.#res;
     res.once('close', () => stream.close());
-    // A slow reader can take minutes to drain the socket's buffers, which looks like inactivity. TCP still detects a
-    // peer that is gone, because there is always unacknowledged data or a periodic event.
-    // Only a client that has lost its access must not keep its connection by not reading.
+    // Replaces the inactivity timeout, which would disconnect a slow reader that takes minutes to drain the socket's
+    // buffers. TCP still detects a peer that is gone, because there is always unacknowledged data or a periodic event.
+    // Once the stream is closed, for example by a revocation, a client that does not read is disconnected.
     res.setTimeout(STALLED_MS, () => (stream.isClosed?.() ? res.destroy() : res.setTimeout(STALLED_MS)));
     res.flushHeaders();
     if (isClientGone(res.req)) stream.close();
