@@ -1,9 +1,8 @@
 /** Estimates the clients' p99 at rest from intervals without background work. */
+import { LatencyHistogram } from './latency-histogram.js';
 
-const BUCKETS_PER_DOUBLING = 8;
 const MIN_LATENCY_MS = 1 / 8;
-/** Up to 8 s. */
-const BUCKETS = 16 * BUCKETS_PER_DOUBLING + 1;
+const MAX_LATENCY_MS = 8_192;
 /** As many as one probe yields. */
 const TICKS_PER_SAMPLE = 3;
 /** A minute at rest. */
@@ -17,34 +16,13 @@ const OTHER_LOAD_FACTOR = 1.5;
 /** Bounds the effect of a single long stall on a short history. */
 const MAX_STALL_FACTOR = 2;
 
-const bucketOf = (latencyMs: number): number =>
-  Math.min(BUCKETS - 1, Math.floor(BUCKETS_PER_DOUBLING * Math.log2(Math.max(1, latencyMs / MIN_LATENCY_MS))));
-
-/** Finer than `DurationHistogram`, whose buckets are wider than the increase that must be detected. */
-export class LatencyHistogram {
-  readonly #counts = new Uint32Array(BUCKETS);
-  total = 0;
-
-  record(latencyMs: number): void {
-    this.#counts[bucketOf(latencyMs)]!++;
-    this.total++;
-  }
-
-  /** The latency that `share` of the requests exceed. */
-  static tailMs(histograms: readonly LatencyHistogram[], share: number): number {
-    let allowed = histograms.reduce((sum, { total }) => sum + total, 0) * share;
-    let bucket = BUCKETS - 1;
-    for (; bucket > 0; bucket--) {
-      for (const histogram of histograms) allowed -= histogram.#counts[bucket]!;
-      if (allowed < 0) break;
-    }
-    return MIN_LATENCY_MS * 2 ** (bucket / BUCKETS_PER_DOUBLING);
-  }
-}
+/** The latency that `share` of the requests exceed, rounded down. */
+const tailMs = (latencies: LatencyHistogram, share: number): number =>
+  Math.min(Math.max(latencies.tail(share).lowerMs, MIN_LATENCY_MS), MAX_LATENCY_MS);
 
 interface Sample {
   readonly atMs: number;
-  readonly ticks: readonly LatencyHistogram[];
+  readonly histogram: LatencyHistogram;
   readonly medianMs: number;
   readonly p99Ms: number;
 }
@@ -62,10 +40,10 @@ export class Baseline {
   /** Adds the latencies of one tick without background work. */
   add(latencies: LatencyHistogram, nowMs: number): void {
     if (latencies.total === 0 || this.#pending.push(latencies) < TICKS_PER_SAMPLE) return;
-    const ticks = this.#pending.splice(0);
-    const [medianMs, p99Ms] = [LatencyHistogram.tailMs(ticks, 0.5), LatencyHistogram.tailMs(ticks, 0.01)];
+    const histogram = LatencyHistogram.sum(this.#pending.splice(0));
+    const [medianMs, p99Ms] = [tailMs(histogram, 0.5), tailMs(histogram, 0.01)];
     const kept = this.#samples.filter(({ atMs }) => nowMs - atMs < MAX_SAMPLE_AGE_MS);
-    this.#samples = [...kept, { atMs: nowMs, ticks, medianMs, p99Ms }].slice(-MAX_SAMPLES);
+    this.#samples = [...kept, { atMs: nowMs, histogram, medianMs, p99Ms }].slice(-MAX_SAMPLES);
     const recent = this.#samples.filter(({ atMs }) => nowMs - atMs < RECENT_MS).slice(-RECENT_SAMPLES);
     // The upper quartile: a typical short sample understates the long-term p99, and the worst one is an outlier.
     const typicalMs = tailOf(
@@ -79,8 +57,8 @@ export class Baseline {
         recent.map((sample) => sample.medianMs),
         1 / 2,
       );
-    const comparable = this.#samples.flatMap((sample) => (sample.medianMs <= limitMs ? sample.ticks : []));
-    const overallMs = LatencyHistogram.tailMs(comparable, 0.01);
+    const comparable = this.#samples.flatMap((sample) => (sample.medianMs <= limitMs ? sample.histogram : []));
+    const overallMs = tailMs(LatencyHistogram.sum(comparable), 0.01);
     this.p99Ms = Math.min(Math.max(typicalMs, overallMs), MAX_STALL_FACTOR * typicalMs);
   }
 }

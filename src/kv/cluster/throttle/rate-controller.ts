@@ -5,7 +5,8 @@
  */
 import * as z from 'zod';
 import type { Clock, NodeId, Timer } from '../../../raft/index.js';
-import { Baseline, LatencyHistogram } from './baseline.js';
+import { Baseline } from './baseline.js';
+import { LatencyHistogram } from './latency-histogram.js';
 
 /** Ticks are numbered by the cluster's time, so they coincide on all nodes. */
 const TICK_MS = 250;

@@ -9,7 +9,7 @@ import { PLANS_KEPT } from '../../../shardctrl/index.js';
 import { LATENCY_BEFORE_PLAN_S } from '../../api/cluster-limits.js';
 import type { ClientLatencyView } from '../../api/index.js';
 import type { ClusterClock } from '../../cluster/map/cluster-clock.js';
-import { LatencyHistogram, latencyCountsSchema } from './latency-histogram.js';
+import { LatencyHistogram, latencyCountsSchema } from '../../cluster/throttle/latency-histogram.js';
 
 const SLICE_MS = 100;
 const SLICES_BEFORE = (LATENCY_BEFORE_PLAN_S * 1_000) / SLICE_MS;
@@ -83,7 +83,7 @@ export class PlanLatency {
   /** Returns the latencies so far. Must also be called soon after a plan starts and after it ends. */
   of(plan: PlanPeriod): NodeLatency {
     const totals = this.#track(plan);
-    const [before, during] = [totals.before, totals.during].map((sum) => new LatencyHistogram().add(sum.counts()));
+    const [before, during] = [totals.before, totals.during].map((sum) => LatencyHistogram.sum([sum]));
     const sums = { ...totals, before: before!, during: during! };
     for (const [slice, latencies] of this.#slices) addSlice(sums, slice, latencies);
     return { before: sums.before.counts(), during: sums.during.counts(), isComplete: sums.isComplete };

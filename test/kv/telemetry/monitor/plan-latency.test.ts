@@ -1,7 +1,7 @@
 /** One node's record of client latency around plans. */
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
-import { LatencyHistogram } from '../../../../src/kv/telemetry/monitor/latency-histogram.js';
+import { LatencyHistogram } from '../../../../src/kv/cluster/throttle/latency-histogram.js';
 import { PlanLatency, type PlanPeriod, sumLatencies } from '../../../../src/kv/telemetry/monitor/plan-latency.js';
 
 function nodeStartedAt(startMs: number) {
