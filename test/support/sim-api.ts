@@ -3,12 +3,6 @@ import { ok } from '../../src/kv/api/result.js';
 import type { ClusterNode } from '../../src/kv/node/index.js';
 import { createEndpoints, type Endpoint } from '../../src/kv/server/http/admin/endpoints.js';
 import { resourceOf } from '../../src/kv/server/http/data/dispatch.js';
-import {
-  type Exchange,
-  type ExchangeResponse,
-  exchangeResponse,
-  handleApi,
-} from '../../src/kv/server/http/data/exchange.js';
 import { parseJson } from '../../src/kv/server/http/server/json-input.js';
 import { parseQuery, pathEnd } from '../../src/kv/server/http/server/query.js';
 import { checkCluster } from '../../src/kv/server/http/server/request-headers.js';
@@ -18,6 +12,7 @@ import {
   problemResponse,
   rejectionResponse,
 } from '../../src/kv/server/http/server/response.js';
+import { type Exchange, type ExchangeResponse, exchangeResponse, handleApi } from './http-exchange.js';
 import { ROOT_TOKEN } from './sim-auth.js';
 
 /** A request without an `Authorization` header has the root token, so that any client runs on a secure cluster. */

@@ -16,9 +16,9 @@ import type {
   RecoveredGroup,
   Term,
 } from '../../src/raft/index.js';
-import { openInProcessLog } from '../../src/raft/log/index.js';
 import { type DiskCopy, SimDisk } from './disk.js';
 import { DurableLog } from './durable-log.js';
+import { openInProcessLog } from './in-process-log.js';
 import { never } from './process-gone.js';
 
 export interface SimLogOptions {

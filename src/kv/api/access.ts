@@ -90,16 +90,6 @@ export interface Caller {
   auditRejection(status: number, code: ApiError['code']): void;
 }
 
-/** For calls from within the process. */
-export const TRUSTED_CALLER: Caller = {
-  principal: ANONYMOUS,
-  idempotencyScope: '',
-  check: () => null,
-  keepChecking: () => () => {},
-  audit() {},
-  auditRejection() {},
-};
-
 export interface AuthService {
   /** Returns a promise, which never rejects, only if the controller must be consulted. */
   authenticate(authorization: string | undefined, origin: RequestOrigin): Caller | Promise<Caller>;

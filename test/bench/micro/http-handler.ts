@@ -8,12 +8,12 @@ import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { createServer, type Server, type ServerResponse } from 'node:http';
 import { type AddressInfo, connect } from 'node:net';
-import { TRUSTED_CALLER } from '../../../src/kv/api/access.js';
 import type { KvOutcome, KvService } from '../../../src/kv/api/index.js';
 import { ClientGate } from '../../../src/kv/server/admission/client-gate.js';
 import { createHttpApi } from '../../../src/kv/server/http/http-api.js';
 import { RequestCounters } from '../../../src/kv/telemetry/monitor/request-counters.js';
 import { FakeAdmin, FakeKv } from '../../kv/server/http/fake-services.js';
+import { TRUSTED_CALLER } from '../../support/http-exchange.js';
 
 const VALUE = Buffer.alloc(64, 'v');
 

@@ -1,7 +1,7 @@
 /** Calls the data routes of a simulated node. */
 import type { BatchOp, OpResult } from '../../../src/kv/api/index.js';
-import { handleApi } from '../../../src/kv/server/http/data/exchange.js';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
+import { handleApi } from '../../support/http-exchange.js';
 import { type SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 /** @param line the method and target, such as `GET /v1/kv/a` */

@@ -5,7 +5,7 @@ import { ControllerClient } from '../../../src/kv/cluster/map/controller-client.
 import { PinnedViews } from '../../../src/kv/cluster/replica/pinned-views.js';
 import { Rpc } from '../../../src/kv/cluster/rpc/rpc.js';
 import { Method } from '../../../src/kv/cluster/rpc/typed-rpc.js';
-import { handleApi } from '../../../src/kv/server/http/data/exchange.js';
+import { handleApi } from '../../support/http-exchange.js';
 import { put, SimCluster } from '../../support/sim-cluster.js';
 import { reshard, TestWatch } from './test-watch.js';
 

@@ -1,6 +1,7 @@
 /** Opens watches on a simulated cluster through the HTTP route. */
-import { type ExchangeResponse, handleApi } from '../../../src/kv/server/http/data/exchange.js';
+
 import { slotOfKey } from '../../../src/shardctrl/index.js';
+import { type ExchangeResponse, handleApi } from '../../support/http-exchange.js';
 import { type SimCluster, unwrap } from '../../support/sim-cluster.js';
 import { parseEvents, type ReceivedEvent } from '../../support/watch-events.js';
 

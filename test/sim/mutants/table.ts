@@ -91,7 +91,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'failed-sync-ignored',
     property: 'a failed sync stops the node',
-    file: 'src/raft/log/in-process-log-storage.ts',
+    file: 'test/support/in-process-log.ts',
     find: 'this.#log.sync();',
     replace: 'try { this.#log.sync(); } catch {}',
     faults: ['sync_failure'],

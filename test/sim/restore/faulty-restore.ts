@@ -1,13 +1,13 @@
 /** Interrupts, aborts and repeats restores under crashes, partitions and late requests. */
 import assert from 'node:assert/strict';
 import { QuorateError } from '../../../src/kv/client/index.js';
-import { handleApi } from '../../../src/kv/server/http/data/exchange.js';
 import type { KvStateMachine } from '../../../src/kv/storage/store/index.js';
 import type { BackupReader } from '../../../src/kv/tools/backup/archive/backup-reader.js';
 import { BackupError } from '../../../src/kv/tools/backup/archive/target.js';
 import { abortRestore, restoreCluster } from '../../../src/kv/tools/backup/restore-cluster.js';
 import { containsSlot, slotOfKey } from '../../../src/shardctrl/index.js';
 import { keyRecord, keyRecords } from '../../kv/tools/backup/sample-backup.js';
+import { handleApi } from '../../support/http-exchange.js';
 import type { SimCluster } from '../../support/sim-cluster.js';
 import { backupOf, Destination, INTERRUPTED } from './destination.js';
 

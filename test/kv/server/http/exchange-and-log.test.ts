@@ -1,6 +1,6 @@
 /** Tests the key API without sockets, and the slow request log. */
 import { describe, expect, it } from 'vitest';
-import { type ExchangeResponse, handleApi } from '../../../../src/kv/server/http/data/exchange.js';
+import { type ExchangeResponse, handleApi } from '../../../support/http-exchange.js';
 import { ApiFixture } from './api-fixture.js';
 import { FakeKv } from './fake-services.js';
 

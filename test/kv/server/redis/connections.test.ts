@@ -2,10 +2,11 @@
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { ANONYMOUS, type Caller, TRUSTED_CALLER } from '../../../../src/kv/api/access.js';
+import { ANONYMOUS, type Caller } from '../../../../src/kv/api/access.js';
 import type { Tracer } from '../../../../src/kv/api/tracing.js';
 import { ClientGate } from '../../../../src/kv/server/admission/client-gate.js';
 import { createRedisApi } from '../../../../src/kv/server/redis/redis-api.js';
+import { TRUSTED_CALLER } from '../../../support/http-exchange.js';
 import { encodeCommand, OK, RespClient } from '../../../support/resp-client.js';
 import { FakeKv } from '../http/fake-services.js';
 

@@ -2,9 +2,10 @@
  * The `address_takeover` fault: whenever one chosen node is down, a node of another cluster has its HTTP address. The
  * run fails if that node would serve anything but a probe.
  */
-import { exchangeResponse } from '../../../../src/kv/server/http/data/exchange.js';
+
 import { checkCluster } from '../../../../src/kv/server/http/server/request-headers.js';
 import { jsonResponse, problemResponse } from '../../../../src/kv/server/http/server/response.js';
+import { exchangeResponse } from '../../../support/http-exchange.js';
 import type { SimHttp } from '../../../support/sim-http.js';
 import type { Trace } from '../../common/trace.js';
 

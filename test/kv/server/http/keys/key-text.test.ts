@@ -2,8 +2,8 @@
 import fc from 'fast-check';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { encodeBytes } from '../../../../../src/kv/client/key-path.js';
-import { handleApi } from '../../../../../src/kv/server/http/data/exchange.js';
 import { decodePercent } from '../../../../../src/kv/server/http/server/percent.js';
+import { handleApi } from '../../../../support/http-exchange.js';
 import { ApiFixture } from '../api-fixture.js';
 import { FakeKv } from '../fake-services.js';
 

@@ -3,7 +3,7 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { ListedItem } from '../../../../../src/kv/api/index.js';
 import { encodeBytes } from '../../../../../src/kv/client/key-path.js';
-import { handleApi } from '../../../../../src/kv/server/http/data/exchange.js';
+import { handleApi } from '../../../../support/http-exchange.js';
 import { FakeKv } from '../fake-services.js';
 
 interface Page {

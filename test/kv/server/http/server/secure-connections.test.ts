@@ -4,12 +4,12 @@ import { connect, type Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { connect as connectTls } from 'node:tls';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { TRUSTED_CALLER } from '../../../../../src/kv/api/access.js';
 import { JSON_BODY_BYTES_MAX } from '../../../../../src/kv/api/cluster-limits.js';
 import { fail } from '../../../../../src/kv/api/result.js';
 import { QuorateClient, type QuorateClientOptions } from '../../../../../src/kv/client/index.js';
 import { ANONYMOUS_LIMITS } from '../../../../../src/kv/server/admission/anonymous-connections.js';
 import { credentialsOf, newAuthority } from '../../../../support/certificates.js';
+import { TRUSTED_CALLER } from '../../../../support/http-exchange.js';
 import { ApiFixture } from '../api-fixture.js';
 
 const { ca, ...certificate } = await credentialsOf(await newAuthority(), 'n1');

@@ -2,13 +2,13 @@
  * A `LogStorage` that runs on the caller's thread, with the same group commit as production. The caller schedules each
  * step, which lets the simulator model disk latency.
  */
-import type { Entry, GroupId, Index, Term } from '../core/index.js';
-import type { LogStats, LogStorage, LogWrite, RecoveredGroup } from '../ports.js';
-import { asError, LogClosedError } from './segments/log-error.js';
-import type { LogFiles } from './segments/log-files.js';
-import { type OpenedLog, SegmentedLog, type SegmentedLogOptions } from './segments/segmented-log.js';
-import { entriesOf, toRecovered } from './segments/stored-group.js';
-import { type BatchWaiters, WriteBatcher } from './write-batcher.js';
+import type { Entry, GroupId, Index, Term } from '../../src/raft/core/index.js';
+import { asError, LogClosedError } from '../../src/raft/log/segments/log-error.js';
+import type { LogFiles } from '../../src/raft/log/segments/log-files.js';
+import { type OpenedLog, SegmentedLog, type SegmentedLogOptions } from '../../src/raft/log/segments/segmented-log.js';
+import { entriesOf, toRecovered } from '../../src/raft/log/segments/stored-group.js';
+import { type BatchWaiters, WriteBatcher } from '../../src/raft/log/write-batcher.js';
+import type { LogStats, LogStorage, LogWrite, RecoveredGroup } from '../../src/raft/ports.js';
 
 /** When to run a step: `write` soon, `sync` after the disk's latency, `retry` after a delay on a full disk. */
 type LogStep = 'write' | 'sync' | 'retry';
@@ -16,10 +16,9 @@ type LogStep = 'write' | 'sync' | 'retry';
 interface InProcessLogOptions extends SegmentedLogOptions {
   readonly files: LogFiles;
   readonly schedule: (step: LogStep, run: () => void) => void;
-  /** Bytes copied out of old segments per step. Default 256 KiB. */
-  readonly maintenanceBytes?: number;
 }
 
+/** Bytes copied out of old segments per step. */
 const MAINTENANCE_BYTES = 256 * 1024;
 
 /** Throws as `SegmentedLog.open` does. */
@@ -30,7 +29,6 @@ export function openInProcessLog(options: InProcessLogOptions): LogStorage {
 class InProcessLogStorage implements LogStorage {
   readonly #log: SegmentedLog;
   readonly #schedule: InProcessLogOptions['schedule'];
-  readonly #maintenanceBytes: number;
   readonly #batcher: WriteBatcher;
   #recovered: Map<GroupId, RecoveredGroup>;
   /** Waiters of the batches being written. */
@@ -47,11 +45,10 @@ class InProcessLogStorage implements LogStorage {
 
   readonly fresh: boolean;
 
-  constructor({ log, recovered, fresh }: OpenedLog, { schedule, maintenanceBytes }: InProcessLogOptions) {
+  constructor({ log, recovered, fresh }: OpenedLog, { schedule }: InProcessLogOptions) {
     this.#log = log;
     this.fresh = fresh;
     this.#schedule = schedule;
-    this.#maintenanceBytes = maintenanceBytes ?? MAINTENANCE_BYTES;
     this.#batcher = new WriteBatcher(recovered);
     this.#recovered = new Map(recovered.map((stored) => [stored.group, toRecovered(stored)]));
     // Reclaim obsolete segments right after recovery, as the worker does.
@@ -184,7 +181,7 @@ class InProcessLogStorage implements LogStorage {
       this.#shrinkRequested = false;
       this.#log.shrink();
     }
-    if (this.#log.maintain(this.#maintenanceBytes) || !this.#batcher.empty) {
+    if (this.#log.maintain(MAINTENANCE_BYTES) || !this.#batcher.empty) {
       this.#schedule('write', () => this.#run(() => this.#next()));
       return;
     }

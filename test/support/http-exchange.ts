@@ -1,6 +1,7 @@
 /** Serves the data routes without sockets, for the simulator's clients. */
-import { type Caller, TRUSTED_CALLER } from '../../../api/access.js';
-import type { KvService } from '../../../api/index.js';
+import { ANONYMOUS, type Caller } from '../../src/kv/api/access.js';
+import type { KvService } from '../../src/kv/api/index.js';
+import { accept, bodyBytesMax, bodyTooLarge, dispatch, resourceOf } from '../../src/kv/server/http/data/dispatch.js';
 import {
   EMPTY_BODY,
   type HttpResponse,
@@ -8,8 +9,17 @@ import {
   noSuchPath,
   type ResponseStream,
   rejectionResponse,
-} from '../server/response.js';
-import { accept, bodyBytesMax, bodyTooLarge, dispatch, resourceOf } from './dispatch.js';
+} from '../../src/kv/server/http/server/response.js';
+
+/** May do everything, and is not audited. */
+export const TRUSTED_CALLER: Caller = {
+  principal: ANONYMOUS,
+  idempotencyScope: '',
+  check: () => null,
+  keepChecking: () => () => {},
+  audit() {},
+  auditRejection() {},
+};
 
 export interface Exchange {
   readonly method: string;
