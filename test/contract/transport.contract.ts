@@ -14,7 +14,6 @@ export interface TransportIdentity {
   readonly self: string;
   readonly incarnation: string;
   readonly clusterId: () => string | null;
-  readonly onClusterId?: (clusterId: string, from: string) => void;
   readonly admit?: (peer: Identity) => string | null;
 }
 
@@ -338,15 +337,13 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
       expect(await discover(a, 'nowhere')).toBeNull();
     });
 
-    it('creates no peers and adopts no cluster id during discovery', async () => {
-      const learned: string[] = [];
-      const onClusterId = (clusterId: string): number => learned.push(clusterId);
-      const a = await open('n1', { clusterId: () => null, onClusterId });
+    it('creates no peers during discovery', async () => {
+      const a = await open('n1', { clusterId: () => null });
       const b = await open('n2');
       expect(await discover(a, world.address('n2'))).not.toBeNull();
       expect(await discover(b, world.address('n1'))).not.toBeNull();
       expect([a.send('n2', 'x'), b.send('n1', 'x')]).toEqual([false, false]);
-      expect([...a.events, ...b.events, ...learned]).toEqual([]);
+      expect([...a.events, ...b.events]).toEqual([]);
     });
 
     it('keeps existing connections during discovery', async () => {

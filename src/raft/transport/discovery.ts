@@ -78,7 +78,6 @@ export class Discovery {
       if (handshake !== null) this.#onResponse(socket, this.#read(socket, handshake));
     } catch (error) {
       if (!(error instanceof MalformedFrame)) throw error;
-      this.#context.counters.malformed++;
       this.#report('outbound_broken', error.message);
       this.#end(null);
     }
@@ -115,7 +114,6 @@ export class Discovery {
   }
 
   #rejected(reason: string, node: string | null): null {
-    this.#context.counters.handshakesRejected++;
     this.#report('outbound_refused', reason, node);
     return null;
   }

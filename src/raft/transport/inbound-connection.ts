@@ -66,7 +66,6 @@ export class InboundConnection {
     this.#certificate = new PeerCertificate(context, socket);
     this.#own = context.identity();
     this.#parser = new FrameParser(context.limits.frameBytes, (channel, frame) => {
-      context.counters.framesReceived++;
       owner.deliver(this.#peer!.node, channel, frame);
     });
     this.#deadline = context.clock.after(context.limits.handshakeMs, () => this.close('handshake timed out'));
@@ -124,7 +123,6 @@ export class InboundConnection {
       }
     } catch (error) {
       if (!(error instanceof MalformedFrame)) throw error;
-      this.#context.counters.malformed++;
       this.close(error.message);
     }
   }
@@ -138,7 +136,6 @@ export class InboundConnection {
     const hello = decodeHello(handshake.body);
     const impostor = this.#certificate.check(hello.node);
     if (impostor !== null) {
-      this.#context.counters.handshakesRejected++;
       this.#report('inbound_refused', impostor);
       // A response would reveal the cluster's identity.
       this.close(null);
@@ -158,9 +155,6 @@ export class InboundConnection {
     this.#peer = { clusterId: hello.clusterId, node: hello.node, incarnation: hello.incarnation };
     this.#phase = 'open';
     this.#socket.write(this.#encodeResponse(null));
-    if (this.#own.clusterId === null && hello.clusterId !== null) {
-      this.#context.learnClusterId(hello.clusterId, hello.node);
-    }
     this.#owner.accepted(this);
     if (handshake.rest.length > 0) this.#onFrames(handshake.rest);
   }
@@ -171,7 +165,6 @@ export class InboundConnection {
   }
 
   #reject(node: NodeId | null, rejection: Rejection): void {
-    this.#context.counters.handshakesRejected++;
     this.#report('inbound_refused', formatRejection(rejection), node);
     this.#respondAndClose({ ...rejection, detail: rejection.detail.slice(0, DETAIL_CHARS_MAX) });
   }
@@ -188,7 +181,6 @@ export class InboundConnection {
 
   #onFrames(chunk: Buffer): void {
     if (this.#phase !== 'open' || !this.#checkCluster()) return;
-    this.#context.counters.receivedBytes += chunk.length;
     this.#parser.push(chunk);
     this.#receivedBytes += chunk.length;
     if (this.#receivedBytes - this.#ackedBytes >= ACK_EVERY_BYTES) this.#acknowledge();

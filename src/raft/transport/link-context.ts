@@ -74,36 +74,8 @@ export interface TransportStats {
   readonly inbound: number;
   /** Bytes in all send queues, including per-frame overhead. */
   readonly queuedBytes: number;
-  readonly framesSent: number;
-  readonly framesReceived: number;
-  /** Frames dropped because a queue was full. */
-  readonly framesRejected: number;
-  readonly sentBytes: number;
-  readonly receivedBytes: number;
   readonly writes: number;
   readonly dials: number;
-  /** Handshakes rejected by either side. */
-  readonly handshakesRejected: number;
-  /** Connections closed because of malformed data. */
-  readonly malformed: number;
-}
-
-export type Counters = {
-  -readonly [K in Exclude<keyof TransportStats, 'connected' | 'inbound' | 'queuedBytes'>]: number;
-};
-
-export function newCounters(): Counters {
-  return {
-    framesSent: 0,
-    framesReceived: 0,
-    framesRejected: 0,
-    sentBytes: 0,
-    receivedBytes: 0,
-    writes: 0,
-    dials: 0,
-    handshakesRejected: 0,
-    malformed: 0,
-  };
 }
 
 export interface LinkContext {
@@ -111,12 +83,10 @@ export interface LinkContext {
   readonly random: Random;
   readonly limits: TransportLimits;
   tls: PeerTls | undefined;
-  readonly counters: Counters;
+  readonly counters: { writes: number; dials: number };
   readonly writer: SocketWriter;
   /** This node's current identity. The cluster id is set when it joins. */
   identity(): Identity;
-  /** Called with the cluster id of a peer while this node has none. */
-  learnClusterId(clusterId: string, from: NodeId): void;
   emit(peer: NodeId, event: PeerEvent): void;
   report(event: TransportEvent): void;
 }

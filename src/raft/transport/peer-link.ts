@@ -188,7 +188,6 @@ export class PeerLink {
       }
     } catch (error) {
       if (!(error instanceof MalformedFrame)) throw error;
-      this.#context.counters.malformed++;
       this.#end(socket, { reason: error.message });
     }
   }
@@ -231,9 +230,6 @@ export class PeerLink {
     this.#ackTail = Buffer.alloc(0);
     this.#lastReported = null;
     if (rest.length > 0) this.#onAcks(rest);
-    if (this.#own.clusterId === null && remote.clusterId !== null) {
-      this.#context.learnClusterId(remote.clusterId, remote.node);
-    }
     if (this.#renewing) {
       this.#renewing = false;
       this.#flush();
@@ -253,7 +249,6 @@ export class PeerLink {
   }
 
   #reject(socket: Socket, rejection: Rejection, takenIn?: string): void {
-    this.#context.counters.handshakesRejected++;
     if (rejection.name === 'wrong_node' && socket.remoteAddress !== undefined)
       this.#wrongAddresses.add(socket.remoteAddress);
     this.#end(socket, { reason: formatRejection(rejection), rejection, idTakenIn: takenIn });
@@ -325,11 +320,7 @@ export class PeerLink {
       this.#report('frame_too_large', `frame of ${frame.length} bytes exceeds the limit of ${this.#maxFrameBytes}`);
       return false;
     }
-    if (!this.#queue.push(channel, frame, lane)) {
-      this.#context.counters.framesRejected++;
-      return false;
-    }
-    this.#context.counters.framesSent++;
+    if (!this.#queue.push(channel, frame, lane)) return false;
     this.#schedule(channel);
     return true;
   }
@@ -360,7 +351,6 @@ export class PeerLink {
       const bytes = this.#queue.fill(writer.buffer, freeBytes, credit);
       if (bytes === 0) return;
       this.#sentBytes += bytes;
-      counters.sentBytes += bytes;
       counters.writes++;
       writer.write(socket, bytes);
     }

@@ -11,7 +11,6 @@ import { InboundConnection, type InboundOwner } from './inbound-connection.js';
 import {
   DEFAULT_LIMITS,
   type LinkContext,
-  newCounters,
   SocketWriter,
   TICK_MS,
   type TransportEvent,
@@ -31,8 +30,6 @@ export interface TcpTransportOptions {
   readonly incarnation: string;
   /** Returns the current cluster id, or null before the node has joined. */
   readonly clusterId: () => string | null;
-  /** Called with a peer's cluster id while this node has none. */
-  readonly onClusterId?: (clusterId: string, from: NodeId) => void;
   /** Returns a reason to reject an inbound peer, such as its removal, or null. Precedes the incarnation check. */
   readonly admit?: (peer: Identity) => string | null;
   readonly onEvent?: (event: TransportEvent) => void;
@@ -87,10 +84,9 @@ class TcpTransportImpl implements TcpTransport, InboundOwner {
       random: options.random,
       limits,
       tls: options.tls && parsePeerTls(options.tls),
-      counters: newCounters(),
+      counters: { writes: 0, dials: 0 },
       writer: new SocketWriter(limits.socketBytes),
       identity: () => ({ clusterId: clusterId(), node: self, incarnation }),
-      learnClusterId: (id, from) => options.onClusterId?.(id, from),
       emit: (peer, event) => {
         for (const listener of this.#listeners) listener(peer, event);
       },

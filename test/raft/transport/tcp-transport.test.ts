@@ -111,7 +111,7 @@ describe('TCP transport', () => {
     }
     await until(() => frames === garbage.length);
     expect(events).toEqual(['n2 up']);
-    expect(b.stats().malformed).toBe(garbage.length);
+    expect(reasons().filter((reason) => reason.startsWith('inbound_broken'))).toHaveLength(garbage.length);
     expect(reasons()[0]).toBe('inbound_broken: not the Quorate peer protocol');
   });
 
@@ -265,8 +265,8 @@ describe('TCP transport', () => {
     await until(() => a.stats().connected === 1);
     for (let i = 0; i < 100; i++) a.send('n2', i % 2 === 0 ? Channel.Raft : Channel.Rpc, Buffer.from(`${i}`));
     await until(() => frames === 100);
-    expect(a.stats()).toMatchObject({ writes: 1, framesSent: 100 });
-    expect(b.stats()).toMatchObject({ framesReceived: 100, inbound: 1 });
+    expect(a.stats()).toMatchObject({ writes: 1 });
+    expect(b.stats()).toMatchObject({ inbound: 1 });
   });
 
   it.each([
@@ -331,7 +331,7 @@ describe('TCP transport', () => {
       maxFrameBytes: 1000,
     });
     expect(frames).toEqual([]);
-    expect(b.stats()).toMatchObject({ inbound: 0, handshakesRejected: 0, malformed: 0 });
+    expect(b.stats()).toMatchObject({ inbound: 0 });
     expect(reasons()).toEqual([]);
   });
 
@@ -388,7 +388,7 @@ describe('TCP transport', () => {
       'outbound_broken: handshake checksum mismatch',
       `outbound_refused: unknown_version: ${later.address} speaks protocol version 9, we speak 2`,
     ]);
-    expect(a.stats()).toMatchObject({ malformed: 1, handshakesRejected: 1, dials: 2 });
+    expect(a.stats()).toMatchObject({ dials: 2 });
   });
 
   it('rejects a discovery response from another cluster', async () => {

@@ -32,7 +32,6 @@ export interface SimTransportOptions {
   readonly address: string;
   readonly incarnation: string;
   readonly clusterId: () => string | null;
-  readonly onClusterId?: (clusterId: string, from: NodeId) => void;
   readonly admit?: (peer: Identity) => string | null;
   readonly clock: SimClock;
 }
@@ -187,7 +186,6 @@ export class SimTransport implements Transport {
     const before = this.#inbound.get(hello.node);
     if (before !== undefined) this.dropInbound(before);
     this.#inbound.set(hello.node, connection);
-    this.learn(toShown, hello);
     this.#links.get(hello.node)?.peerDialled();
     return { connection };
   }
@@ -266,10 +264,6 @@ export class SimTransport implements Transport {
 
   emit(peer: NodeId, event: PeerEvent): void {
     for (const listener of this.#listeners) listener(peer, event);
-  }
-
-  learn(own: Identity, peer: Identity): void {
-    if (own.clusterId === null && peer.clusterId !== null) this.#options.onClusterId?.(peer.clusterId, peer.node);
   }
 }
 
@@ -382,7 +376,6 @@ class SimLink {
     this.#upSinceMs = this.#owner.clock.monotonicMs();
     this.#backoffMs = DEFAULT_LIMITS.backoffMinMs;
     this.#lastEvent = null;
-    this.#owner.learn(connection.fromIdentity, connection.toIdentity);
     this.#owner.emit(this.#peer, { kind: 'up', incarnation: connection.toIdentity.incarnation });
   }
 
