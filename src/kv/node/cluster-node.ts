@@ -259,7 +259,6 @@ export class ClusterNode {
       diskSpace: diskGuard,
       splitSpace,
       shards,
-      shardClient,
       throttle: context.throttle,
       addressBook,
       registrar,

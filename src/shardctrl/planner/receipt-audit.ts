@@ -87,10 +87,6 @@ export class ReceiptAudit {
     this.#plan = plan;
   }
 
-  get faults(): readonly AuditFault[] {
-    return this.#faults;
-  }
-
   #fault(slots: SlotRanges, detail: string): void {
     if (this.#faults.length < FAULTS_MAX) this.#faults.push({ slots, detail });
   }

@@ -7,12 +7,6 @@ import type { LeaderResponse } from '../../cluster/map/leader-call.js';
 
 export class SingleFlight<T> {
   readonly #last = new Map<GroupId, { readonly key: string; readonly result: Promise<LeaderResponse<T>> }>();
-  readonly #isFinal: (value: T) => boolean;
-
-  /** @param isFinal false for a result that a retry could change, which is then not cached either */
-  constructor(isFinal: (value: T) => boolean = () => true) {
-    this.#isFinal = isFinal;
-  }
 
   run(shard: GroupId, key: string, start: () => Promise<LeaderResponse<T>>): Promise<LeaderResponse<T>> {
     const cached = this.#last.get(shard);
@@ -22,7 +16,7 @@ export class SingleFlight<T> {
     const evict = (): void => {
       if (this.#last.get(shard)?.result === result) this.#last.delete(shard);
     };
-    result.then((response) => (response.ok && this.#isFinal(response.value) ? undefined : evict()), evict);
+    result.then((response) => (response.ok ? undefined : evict()), evict);
     return result;
   }
 }

@@ -16,7 +16,7 @@ import { bytesOfFiles, LevelEngine, type LevelEngineOptions } from './level-engi
 import { LevelReader, listFiles } from './level-reader.js';
 import { SMALL_BUFFER_BYTES, WriteBuffers } from './level-write-buffers.js';
 import { syncPath } from './recovery/file-sync.js';
-import { type LogRepair, logNumber, repairLevelLogs } from './recovery/log-repair.js';
+import { logNumber, repairLevelLogs } from './recovery/log-repair.js';
 import { type LevelManifest, readManifest } from './recovery/manifest.js';
 import { rewriteLargeManifest } from './recovery/manifest-rewrite.js';
 import { checkTables } from './recovery/table-check.js';
@@ -46,12 +46,8 @@ export interface LevelEnginesOptions extends Partial<LevelEngineOptions> {
   readonly directory: string;
   /** The budget for all memtables, given the number of open engines. Unlimited by default. */
   readonly memtableBytes?: (engines: number) => number;
-  /** Whether to verify all tables when an engine is opened. True by default. */
-  readonly checkTables?: boolean;
   /** Called when an engine runs out of disk space. */
   readonly onFull?: () => void;
-  /** Called when recovery truncates or removes a log. */
-  readonly repaired?: (engine: string, repair: LogRepair) => void;
 }
 
 class LevelEngines implements StateEngines {
@@ -81,7 +77,7 @@ class LevelEngines implements StateEngines {
 
   /** Rejects with `EngineCorruptError` if the files are corrupt, and with other errors if they cannot be read. */
   open(name: string): Promise<StateEngine> {
-    return this.#register(name, () => this.#openOrRead(name, this.#options.checkTables ?? true));
+    return this.#register(name, () => this.#openOrRead(name, true));
   }
 
   /** Does not verify the tables: the source is already serving from them, and it would take time for every byte. */
@@ -265,8 +261,7 @@ class LevelEngines implements StateEngines {
     const manifest = await readManifest(directory, names);
     if (manifest === null) return null;
     if (verifiesTables) await checkTables(directory, names, manifest);
-    const repair = await repairLevelLogs(directory, names, manifest);
-    if (repair.cut !== null || repair.removed.length > 0) this.#options.repaired?.(name, repair);
+    await repairLevelLogs(directory, names, manifest);
     // LevelDB deletes these only after it has opened, for which it may need their space. After a process crash, the
     // edit that replaced them may not be durable yet.
     const dead = deadTables(names, manifest);

@@ -57,7 +57,6 @@ export class SnapshotInstaller {
     const { environment, group, id, lifecycle, event } = context;
     this.#receiver = new SnapshotReceiver({
       clock: environment.clock,
-      group,
       replica: id,
       engines: environment.engines,
       newEngineName: () => environment.newEngineName(group),

@@ -3,7 +3,7 @@
  * flushed. Engine operations run serially. Out-of-order frames within the window are buffered.
  */
 import { crc32c } from '@node-rs/crc32';
-import type { GroupId, NodeId, ReplicaId, SnapshotMeta, Term } from '../../core/index.js';
+import type { NodeId, ReplicaId, SnapshotMeta, Term } from '../../core/index.js';
 import type { Clock, StateEngine, StateEngines, Timer, Work } from '../../ports.js';
 import { asError } from '../context/corruption.js';
 import { bytesOfRows, encodeSnapshotFrame, type SnapshotFrame, unpackRows, WINDOW_FRAMES } from './snapshot-codec.js';
@@ -23,7 +23,6 @@ const IDLE_TIMEOUT_MS = 20_000;
 
 interface SnapshotReceiverOptions {
   readonly clock: Clock;
-  readonly group: GroupId;
   readonly replica: ReplicaId;
   readonly engines: StateEngines;
   readonly newEngineName: () => string;

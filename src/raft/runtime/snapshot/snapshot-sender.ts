@@ -80,10 +80,6 @@ export class SnapshotSender {
     this.#fill();
   }
 
-  get stream(): number {
-    return this.#options.stream;
-  }
-
   /** Number of acknowledged frames. */
   get acknowledged(): number {
     return this.#nextSeq - this.#unacked.length;

@@ -319,28 +319,7 @@ describe('LevelDB engines', () => {
       const table = tablesOf(image)[0]!;
       writeImage(sandbox.directory, withFlippedBit(image, table, 80));
       await expect(engines.open('e')).rejects.toThrow(EngineCorruptError);
-      const trusting = await openLevelEngines({ directory: sandbox.root, checkTables: false });
-      await (await trusting.open('e')).close();
     });
-  });
-
-  it('reports a truncated log once', async () => {
-    const engine = await sandbox.open();
-    await writeBatches(engine, 1, 10);
-    const image = readImage(sandbox.directory);
-    await engine.close();
-    const log = logsOf(image)[0]!;
-    writeImage(sandbox.directory, withFile(image, log, image.get(log)!.subarray(0, -3)));
-    const repairs: unknown[] = [];
-    const engines = await openLevelEngines({
-      directory: sandbox.root,
-      repaired: (name, repair) => repairs.push([name, repair]),
-    });
-    await (await engines.open('e')).close();
-    await (await engines.open('e')).close();
-    expect(repairs).toEqual([
-      ['e', { cut: expect.objectContaining({ file: log, reason: 'the file ends within a record' }), removed: [] }],
-    ]);
   });
 
   it('cleans up after an interrupted removal', async () => {
