@@ -29,6 +29,7 @@ import {
   PlanDriver,
   type ReshardSpec,
   type ShardPort,
+  sameNode,
   startUpgradeDriver,
 } from '../../shardctrl/index.js';
 import type { Tracer } from '../api/tracing.js';
@@ -306,9 +307,4 @@ function bootstrapFailure(result: ControllerResult): string | null {
     default:
       return `unexpected controller result: ${result.kind}`;
   }
-}
-
-function sameNode(a: NodeEntry, b: NodeEntry): boolean {
-  const labels = (node: NodeEntry): string => JSON.stringify(Object.entries(node.labels).sort());
-  return a.http === b.http && a.peer === b.peer && labels(a) === labels(b);
 }

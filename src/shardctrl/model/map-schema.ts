@@ -5,6 +5,15 @@ import type { ShardMap } from './shard-map.js';
 import { isNormalized, type SlotRanges } from './slot-ranges.js';
 
 const count = z.int().min(0);
+
+export const nodeEntrySchema = z.object({
+  id: z.string(),
+  http: z.string(),
+  peer: z.string(),
+  labels: z.record(z.string(), z.string()),
+  incarnation: z.string(),
+});
+
 export const membersSchema = z.array(z.object({ node: z.string(), replica: count }));
 const groupMembers = {
   members: membersSchema,
@@ -41,13 +50,5 @@ export const shardMapSchema: z.ZodType<ShardMap> = z.object({
   restore: restoreSchema.optional(),
   level: count,
   targetLevel: count,
-  nodes: z.array(
-    z.object({
-      id: z.string(),
-      http: z.string(),
-      peer: z.string(),
-      labels: z.record(z.string(), z.string()),
-      incarnation: z.string(),
-    }),
-  ),
+  nodes: z.array(nodeEntrySchema),
 });

@@ -210,3 +210,14 @@ export const newShardEntry = (
   weight: WEIGHT_DEFAULT,
   ...(splitFrom !== undefined && { splitFrom }),
 });
+
+/** True if two entries of a node have the same addresses and labels. */
+export function sameNode(a: NodeEntry, b: NodeEntry): boolean {
+  const labels = Object.keys(a.labels);
+  return (
+    a.http === b.http &&
+    a.peer === b.peer &&
+    labels.length === Object.keys(b.labels).length &&
+    labels.every((label) => a.labels[label] === b.labels[label])
+  );
+}

@@ -27,15 +27,7 @@ const EXPIRES_AT = 32;
 const TEXT_AT = 40;
 const RECORD_SEED = 0x51ab0de5;
 
-interface RecordFields {
-  readonly slot: number;
-  readonly contentType: string;
-  readonly revision: number;
-  readonly version: number;
-  /** 0 for no expiry. */
-  readonly expiresMs: number;
-  readonly lease?: string | undefined;
-}
+type RecordFields = Omit<KvRecord, 'value'> & { readonly slot: number };
 
 export function encodeRecord(key: Uint8Array, fields: RecordFields, value: Uint8Array): Buffer {
   const type = contentTypeCode(fields.contentType);

@@ -6,6 +6,7 @@
 import * as z from 'zod';
 import type { Clock, GroupId, NodeId, Timer } from '../../../raft/index.js';
 import type { NodeEntry } from '../../../shardctrl/index.js';
+import { nodeEntrySchema } from '../../../shardctrl/index.js';
 import { type ProblemCause, problemCause } from '../../api/admin/cluster.js';
 import { type CapacityReport, capacityReportSchema } from '../../config/resources/cluster-capacity.js';
 import { type ClockReport, type ClusterClock, clockReportSchema } from '../map/cluster-clock.js';
@@ -67,13 +68,7 @@ export interface Heartbeat {
 export type LocalStatus = Omit<Heartbeat, 'clocks' | 'reaches'>;
 
 const heartbeatSchema: z.ZodType<Heartbeat> = z.object({
-  node: z.object({
-    id: z.string(),
-    http: z.string(),
-    peer: z.string(),
-    labels: z.record(z.string(), z.string()),
-    incarnation: z.string(),
-  }),
+  node: nodeEntrySchema,
   clocks: clockReportSchema,
   clusterId: z.string().nullable(),
   epoch: z.number(),

@@ -9,6 +9,7 @@ import { ByteReader } from '../../../raft/byte-reader.js';
 import type { EngineOp, EngineRange, EngineRow } from '../../../raft/index.js';
 import { firstAtLeast, type Row, takeRange } from '../../../raft/sorted-rows.js';
 import { EngineCorruptError } from './errors.js';
+import type { LiveTable } from './level-binding.js';
 import { MemoryRows } from './memory-rows.js';
 import { KEY_TRAILER_BYTES } from './reclaim/table-sample.js';
 import { BATCH_HEADER_BYTES, liveLogs } from './recovery/log-repair.js';
@@ -17,13 +18,6 @@ import { walkRecords } from './recovery/record-format.js';
 import { entriesIn, FOOTER_BYTES, type Handle, readFooter, readHandle, tableNames } from './recovery/table-format.js';
 
 const CACHED_INDEXES = 64;
-
-interface Table {
-  readonly name: string;
-  readonly sizeBytes: number;
-  readonly firstKey: Buffer;
-  readonly lastKey: Buffer;
-}
 
 /** One version of a row. The highest sequence number is the current one. */
 interface Version extends Row {
@@ -37,7 +31,7 @@ interface Cursor {
 
 const userKey = (key: Buffer): Buffer => key.subarray(0, -KEY_TRAILER_BYTES);
 
-const tableOf = ([number, { sizeBytes, firstKey, lastKey }]: [number, LevelTable]): Table => ({
+const tableOf = ([number, { sizeBytes, firstKey, lastKey }]: [number, LevelTable]): LiveTable => ({
   name: tableNames(number)[0],
   sizeBytes,
   firstKey: userKey(firstKey),
@@ -75,11 +69,11 @@ function* fromStart<T extends Row>(rows: readonly T[], { gte, lt, reverse }: Eng
 export class LevelReader {
   readonly #name: string;
   readonly #directory: string;
-  readonly #tables: readonly Table[];
+  readonly #tables: readonly LiveTable[];
   readonly #logged: MemoryRows;
-  readonly #indexes = new Map<Table, readonly Version[]>();
+  readonly #indexes = new Map<LiveTable, readonly Version[]>();
 
-  private constructor(name: string, directory: string, tables: Table[], logged: MemoryRows) {
+  private constructor(name: string, directory: string, tables: LiveTable[], logged: MemoryRows) {
     this.#name = name;
     this.#directory = directory;
     this.#tables = tables;
@@ -124,7 +118,7 @@ export class LevelReader {
   *#merge(range: EngineRange): Generator<Row> {
     const { gte, lt, reverse } = range;
     const order = (a: Buffer, b: Buffer): number => (reverse ? b.compare(a) : a.compare(b));
-    const entryOf = (table: Table): Buffer => (reverse ? table.lastKey : table.firstKey);
+    const entryOf = (table: LiveTable): Buffer => (reverse ? table.lastKey : table.firstKey);
     const ahead = this.#tables
       .filter(({ firstKey, lastKey }) => lastKey.compare(gte) >= 0 && firstKey.compare(lt) < 0)
       .sort((a, b) => order(entryOf(a), entryOf(b)));
@@ -153,7 +147,7 @@ export class LevelReader {
     for (const row of fromStart(this.#logged.sorted(), range)) yield { ...row, sequence: Number.MAX_VALUE };
   }
 
-  *#scanTable(table: Table, range: EngineRange): Generator<Version, void> {
+  *#scanTable(table: LiveTable, range: EngineRange): Generator<Version, void> {
     // The key of an index entry is at least that of its block's last row.
     const index = this.#indexOf(table);
     const { gte, lt, reverse } = range;
@@ -164,7 +158,7 @@ export class LevelReader {
     }
   }
 
-  #indexOf(table: Table): readonly Version[] {
+  #indexOf(table: LiveTable): readonly Version[] {
     const cached = this.#indexes.get(table);
     if (cached !== undefined) return cached;
     const { sizeBytes } = table;
@@ -178,7 +172,7 @@ export class LevelReader {
     return index;
   }
 
-  #read({ name }: Table, { offset, end }: Handle): Buffer {
+  #read({ name }: LiveTable, { offset, end }: Handle): Buffer {
     const fd = openSync(join(this.#directory, name), 'r');
     try {
       const bytes = Buffer.alloc(end - offset);

@@ -1,16 +1,11 @@
 /** A recovered group with its entries still encoded, so that the worker can transfer it without copying. */
-import { type Entry, type GroupId, type HardState, index } from '../../core/index.js';
-import type { RecoveredGroup, SnapshotRecord } from '../../ports.js';
+import { type Entry, type GroupId, index } from '../../core/index.js';
+import type { RecoveredGroup } from '../../ports.js';
 import type { GroupTable } from './group-table.js';
-import { type Position, readEntries } from './record-bodies.js';
+import { type GroupStateBody, readEntries } from './record-bodies.js';
 
-export interface StoredGroup {
+export interface StoredGroup extends GroupStateBody {
   readonly group: GroupId;
-  readonly hardState: HardState;
-  readonly snapshot: SnapshotRecord;
-  readonly compacted: Position;
-  readonly last: number;
-  readonly corruption: string | null;
   readonly runs: readonly StoredRun[];
 }
 

@@ -11,6 +11,7 @@ import {
   type NodeEntry,
   newShardEntry,
   type ShardMap,
+  sameNode,
 } from '../../model/shard-map.js';
 import { SLOT_COUNT, type SlotRanges } from '../../model/slot-ranges.js';
 import { placeShards } from '../../planner/placement.js';
@@ -162,13 +163,3 @@ export const balanceSettings = defineCommand(
     return { kind: 'balance_settings', settings: balance };
   },
 );
-
-function sameNode(a: NodeEntry, b: NodeEntry): boolean {
-  const labels = Object.keys(a.labels);
-  return (
-    a.http === b.http &&
-    a.peer === b.peer &&
-    labels.length === Object.keys(b.labels).length &&
-    labels.every((label) => a.labels[label] === b.labels[label])
-  );
-}

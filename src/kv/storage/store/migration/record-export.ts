@@ -28,7 +28,7 @@ export interface Export {
   next(size: Work): Promise<PageRecord[]>;
 }
 
-interface RowRange {
+export interface RowRange {
   gte: Buffer;
   readonly lt: Buffer;
 }

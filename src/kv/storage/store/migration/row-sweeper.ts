@@ -16,18 +16,14 @@ import {
 } from '../format/key-layout.js';
 import type { StoreState } from '../state/store-state.js';
 import type { RowSet } from '../state/unowned-rows.js';
+import type { RowRange } from './record-export.js';
 
 const UNTHROTTLED_STEP: Work = { rows: 2_048, bytes: 1024 * 1024 };
-
-interface KeyRange {
-  gte: Buffer;
-  readonly lt: Buffer;
-}
 
 interface Pass {
   readonly unowned: RowSet;
   /** What is left to read: for each table, its ranges in ascending order. */
-  readonly tables: KeyRange[][];
+  readonly tables: RowRange[][];
 }
 
 export class RowSweeper {
@@ -94,8 +90,8 @@ export class RowSweeper {
     // The scan sees only rows that have reached the engine.
     await this.#rows.writeNow();
     const slots = slotsOf([...eachSlot(ALL_SLOTS)].filter((slot) => unowned.hasSlot(slot)));
-    const whole = (table: Table): KeyRange[] => [{ gte: tableStart(table), lt: tableStart(table + 1) }];
-    const bySlot = (startOf: (slot: number) => Buffer): KeyRange[] =>
+    const whole = (table: Table): RowRange[] => [{ gte: tableStart(table), lt: tableStart(table + 1) }];
+    const bySlot = (startOf: (slot: number) => Buffer): RowRange[] =>
       slots.map(([first, last]) => ({ gte: startOf(first), lt: startOf(last + 1) }));
     const tables = [
       // Each record is deleted with its index row, without being read.
