@@ -90,9 +90,23 @@ export class ClusterNode {
   private constructor(context: NodeContext, setup: NodeSetup, ports: NodePorts, hooks: NodeHooks) {
     this.#context = context;
     this.#setup = setup;
-    const { self, clock, random, transport, event, failed, rpc, host, maps, leaders, controller } = context;
-    const { clusterClock, addressBook, liveness, capacity, diskGuard, shardClient, isDown, controllerNodes } = context;
-    const { health } = context;
+    const {
+      self,
+      clock,
+      event,
+      failed,
+      rpc,
+      host,
+      maps,
+      leaders,
+      controller,
+      clusterClock,
+      liveness,
+      capacity,
+      diskGuard,
+      shardClient,
+      isDown,
+    } = context;
     const proposalClock = context.proposalClockOf(CONTROLLER_GROUP);
     // The log takes precedence, because the configuration may have changed since the replica was created.
     const initialVoters = () =>
@@ -111,26 +125,17 @@ export class ClusterNode {
     const shards = this.#shards.port;
     this.#cleaner = new Cleaner({ ...context, shortOfSpace: ports.shortOfSpace });
     this.#compactor = new Compactor({
-      self,
-      clock,
-      host,
-      rpc,
+      ...context,
       log: ports.log,
       raft: setup.raft,
-      throttle: context.throttle,
       shortOfSpace: ports.shortOfSpace,
       onPinned: (group) => {
         if (diskGuard.isNearlyFull(self)) this.#shards.releaseSnapshots(group);
       },
-      failed,
     });
     this.#reconciler = new ReplicaReconciler({
-      self,
+      ...context,
       incarnation: setup.self.incarnation,
-      clock,
-      host,
-      maps,
-      failed,
       canCreate: () => setup.budget === undefined || host.size < setup.budget.openReplicas,
       keepsRetired: (shard) => this.#watches.retention.keepsRetired(shard) || this.#shards.isInBackup(shard),
       newestMap: async (timeoutMs) => {
@@ -140,6 +145,7 @@ export class ClusterNode {
     });
     this.#mapWatcher = new MapWatcher({ clock, host, maps, controller, failed });
     this.#peers = new PeerManager({
+      ...context,
       self: setup.self,
       clusterId: setup.clusterId,
       savedPeers: setup.knownPeers ?? new Map(),
@@ -147,18 +153,7 @@ export class ClusterNode {
       bootstrapAddresses: setup.bootstrap?.nodes ?? new Map(),
       joinAddresses: setup.join ?? [],
       initialVoters,
-      clock,
-      transport,
-      host,
-      maps,
       mapWatcher: this.#mapWatcher,
-      leaders,
-      capacity,
-      diskGuard,
-      controller,
-      addressBook,
-      liveness,
-      health,
       requests: {
         active: () => router.active,
         close: (detail) => {
@@ -166,10 +161,7 @@ export class ClusterNode {
           this.#watches.service.close({ code: 'unavailable', detail });
         },
       },
-      levels: context.levels,
       store: hooks,
-      event,
-      failed,
       fatal: hooks.fatal,
     });
     const { duplicates, registrar, decommission, losses, readmission } = this.#peers;
@@ -189,78 +181,44 @@ export class ClusterNode {
     const splitSpace = new SplitSpace({ capacity, diskUse });
     const loads = new LoadService({ self, host, rpc, meter, down: isDown });
     this.#controllerTasks = new ControllerLeaderTasks({
+      ...context,
       self: setup.self,
       bootstrap: setup.bootstrap,
       supportedLevel: context.levels.supported,
       initialMembers: this.#peers.initialMembers,
       prepareSplit: (spec) => prepareAutoSplit(adminContext, spec),
       startRestoreDriver: serveRestores(context),
-      clock,
-      random,
-      host,
       proposalClock,
       shards,
       loads,
-      liveness,
-      health,
-      capacity,
-      diskGuard,
       diskUse,
       duplicates,
       losses,
       pauses: this.monitor.migrationPauses,
       tracer: ports.tracer,
-      throttle: context.throttle,
-      event,
-      failed,
     });
     maps.onChange(() => {
       if (isRecovering(maps.map)) this.#controllerTasks.check();
     });
     const balance = new BalanceService({
-      clock,
-      host,
-      rpc,
+      ...context,
       caller: shardClient,
       driver: () => this.#controllerTasks.balance,
     });
     this.#verifier = new VerifyService({
-      self,
-      clock,
-      random,
-      rpc,
-      maps,
-      controller,
-      shardClient,
+      ...context,
       shards,
       leaderOf: (shard) => leaders.leaderOf(shard),
-      isDown,
-      event,
-      failed,
     });
     const adminContext: AdminContext = {
-      self,
-      clock,
-      host,
-      maps,
-      leaders,
-      rpc,
-      transport,
-      clusterClock,
-      controller,
-      liveness,
-      health,
+      ...context,
       losses,
-      levels: context.levels,
       secretBytes: ports.secretBytes,
       valueBytes: setup.valueBytes,
       kv: this.#keys.kv,
-      capacity,
       diskSpace: diskGuard,
       splitSpace,
       shards,
-      throttle: context.throttle,
-      addressBook,
       registrar,
       readmission,
       meter,
@@ -268,7 +226,6 @@ export class ClusterNode {
       loads,
       backups: new CutCoordinator(context),
       balance,
-      controllerNodes,
       verifier: this.#verifier,
       recover: (request, timeoutMs, _principal, isCancelled) =>
         recover({ clock, rpc, event, clusterClock }, request, timeoutMs, isCancelled),

@@ -45,7 +45,7 @@ import type { NodeHooks, NodePorts, NodeSetup } from './node-options.js';
 
 const FAST_WORK_TIMEOUT_MS = 2_000;
 
-/** For the wiring in this folder only. Services receive the members that they need by name. */
+/** For the wiring in this folder only. The options type of each service names the members that it needs. */
 export interface NodeContext {
   readonly self: NodeId;
   readonly clock: Clock;

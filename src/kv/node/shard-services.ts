@@ -39,18 +39,7 @@ export class ShardServices {
     const shards = new LocalShards({ clock, host, proposalClockOf, onSlotsChanged });
     const hints = new OwnershipHints({ rpc, maps, onSlotsChanged });
     const orphans = new OrphanedMoves({ clock, maps, shards, shardClient, hints, failed });
-    const source = new MigrationSource({
-      self,
-      clock,
-      host,
-      maps,
-      shards,
-      shardClient,
-      throttle: context.throttle,
-      hints,
-      orphans,
-      lockQueues: context.lockQueues,
-    });
+    const source = new MigrationSource({ ...context, shards, hints, orphans });
     const tasks = [
       levelTask(maps),
       initialSlotsTask(maps, controller),

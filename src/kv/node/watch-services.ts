@@ -19,7 +19,7 @@ export class WatchServices {
   readonly service: WatchService;
 
   constructor(context: NodeContext, { raft, watch, maxWatchers, budget }: NodeSetup) {
-    const { self, clock, random, host, rpc, maps, clusterClock, diskGuard, health, isDown, failed } = context;
+    const { self, clock, host, rpc, maps, clusterClock, diskGuard, health, isDown } = context;
     const nowMs = (): number => clusterClock.nowMs();
     // Cached per map, because every shard asks several times a second.
     let awaiting = { map: null as ShardMap | null, rebuilds: [] as ReturnType<typeof rebuildsOf> };
@@ -44,11 +44,7 @@ export class WatchServices {
     });
     this.views = new PinnedViews({ clock, host, ...VIEW_LIMITS, open: (machine) => machine.pinRecords() });
     serveHistory({
-      clock,
-      random,
-      host,
-      rpc,
-      maps,
+      ...context,
       views: this.views,
       retention: this.retention,
       maxStalenessMs: 2 * raft.electionTimeoutMs,
@@ -57,15 +53,12 @@ export class WatchServices {
     const maxStreams = (): number => budget?.streams(host.size) ?? Number.POSITIVE_INFINITY;
     const progressLagMs = raft.electionTimeoutMs;
     this.service = new WatchService({
-      clock,
-      maps,
-      controller: context.controller,
+      ...context,
       client,
       nowMs,
       progressLagMs,
       maxWatchers,
       maxStreams,
-      failed,
     });
     health.onPoll(() => this.service.endCutOff());
   }
