@@ -16,7 +16,7 @@ export interface Grant {
   readonly access: Access;
 }
 
-/** Each applies to every token of a role separately, and on each node separately. */
+/** The limits of a role. They are counted separately for each of its tokens, and on each node. */
 export interface Limits {
   /** Requests on keys. Every operation of a batch counts. */
   readonly requests_per_second?: number;
@@ -47,7 +47,7 @@ export interface Principal {
   allows(requirement: Requirement): boolean;
 }
 
-/** Every caller of a node that does not authenticate. */
+/** The principal of all requests if authentication is off. */
 export const ANONYMOUS: Principal = {
   id: null,
   name: 'anonymous',
@@ -76,7 +76,7 @@ export interface AuditedResult {
 
 /** The sender of one request. */
 export interface Caller {
-  /** As of the request's arrival. Null without a valid token. */
+  /** The token's holder and rights when the request arrived. Null without a valid token. */
   readonly principal: Principal | null;
   /** Precedes the caller's idempotency keys, to keep them apart from those of other tokens. Empty without a token. */
   readonly idempotencyScope: string;

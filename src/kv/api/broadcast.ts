@@ -4,23 +4,23 @@ import type { Result } from './result.js';
 /** Positions of iterations, for protocols whose cursors are too short to contain one. */
 export interface CursorStore {
   /**
-   * Makes a position known on all nodes, until newer ones displace it. A name must always have the same position.
-   * @param client the one that has the most positions loses its oldest
+   * Stores a position on all nodes, until newer ones evict it. A name must always stand for the same position.
+   * @param client the owner. If the table is full, the client with the most positions loses its oldest one.
    */
   save(name: string, position: string, client: string): void;
   /** Resolves to null if no reachable node has it. */
   find(name: string): Promise<string | null>;
 }
 
-/** Its strings have one byte per character. */
+/** A published message. Its strings are binary, with one byte per character. */
 export interface Message {
-  /** That of the publisher. It decides who may receive the message. */
+  /** The publisher's database, which decides who may receive the message. */
   readonly database: number;
   readonly channel: string;
   readonly payload: string;
   /** Only subscribers in these databases may receive it. Default: all. */
   readonly reach?: number[] | undefined;
-  /** Its receivers are only counted. */
+  /** If true, the message is not delivered, and only its receivers are counted. */
   readonly isProbe?: boolean | undefined;
 }
 

@@ -45,7 +45,10 @@ export const TXN_LIST_MAX = 2 * TXN_KEYS_MAX;
 export const TXN_JSON_VALUES_MAX = 40_960;
 /** Total size of the values that a transaction reads. */
 export const TXN_RESULT_BYTES_MAX = 4 * 1024 * 1024;
-/** The same with an idempotency key, whose record holds the values: 64 KiB for every 100 keys that a branch reads. */
+/**
+ * The limit on the values that a transaction with an idempotency key reads. It is lower, because the values are stored
+ * for retries: 64 KiB for every 100 keys that a branch reads.
+ */
 export const txnRecordedBytesMax = (gets: number): number =>
   64 * 1024 * Math.max(1, Math.ceil(Math.min(gets, TXN_KEYS_MAX) / TXN_NARROW_KEYS_MAX));
 
@@ -68,11 +71,11 @@ export const LATENCY_BEFORE_PLAN_S = 10;
 export const EVENTS_KEPT = 1_000;
 
 export const LEASE_TTL_MS_MIN = 1_000;
-/** The keys and locks of one lease. */
+/** Maximum number of keys and locks that are attached to one lease. */
 export const LEASE_KEYS_MAX = 999;
 export const LOCK_WAIT_MS_MAX = 3_600_000;
 export const LOCK_HOLDER_BYTES_MAX = 16_384;
-/** The waiters of one lock. Each takes about 100 bytes and the description of its holder. */
+/** Maximum size of a lock's queue. Each waiter takes about 100 bytes plus its `holder` text. */
 export const LOCK_QUEUE_BYTES_MAX = 1_048_576;
 
 /** The time over which current rates and resource use are averaged. */

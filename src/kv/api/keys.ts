@@ -107,7 +107,7 @@ export type LeaseResult =
   | { readonly kind: 'held'; readonly token: number }
   | { readonly kind: 'queued'; readonly untilMs: number }
   | { readonly kind: 'dequeued' }
-  /** Makes its transaction fail as a whole. */
+  /** The command was rejected, which fails the whole transaction that contains it. */
   | { readonly kind: 'refused'; readonly error: Pick<ApiError, 'code' | 'detail'> };
 
 /** The result of an applied write. Must survive JSON serialization: it is forwarded and recorded for retries. */
@@ -175,7 +175,7 @@ export interface RequestContext {
   /** Set by `X-Quorate-No-Forward: 1`: fail with `wrong_shard` instead of forwarding to another node. */
   readonly noForward: boolean;
   readonly requestId: string;
-  /** Without it, session reads are linearizable. */
+  /** What the client has seen so far. If absent, session reads are served as linearizable reads. */
   readonly session?: Session;
   /** Set if the request is traced. */
   span?: Span | undefined;
@@ -208,7 +208,7 @@ interface Found extends Omit<KvRecord, 'expiresMs'> {
   readonly kind: 'found';
   /** Null if the key never expires. */
   readonly expiresInMs: number | null;
-  /** The same as Unix time. Absent if it never expires, and in the results of a transaction that can write. */
+  /** The expiry as Unix time. Absent if the key never expires, and in the results of a transaction that can write. */
   readonly expiresAtMs?: number | undefined;
 }
 
@@ -255,7 +255,7 @@ export interface TxnRequest {
   readonly success: readonly TxnOp[];
   readonly failure: readonly TxnOp[];
   readonly idempotency: Idempotency | null;
-  /** Subjects it to `TXN_STORED_BYTES_MAX`. Set for a wide transaction. */
+  /** If true, `TXN_STORED_BYTES_MAX` applies. Set for a wide transaction. */
   readonly limitsStoredBytes?: boolean;
 }
 
@@ -266,7 +266,7 @@ export type TxnOutcome =
 /** Asks that other writes to some keys wait, while their caller reads them and then writes. */
 export interface ReserveRequest {
   readonly keys: readonly Buffer[];
-  /** That of the write or transaction which may pass. Its result ends the reservation. */
+  /** Identifies the one write or transaction that is not delayed. The key reservation ends when it completes. */
   readonly idempotencyKey: string;
   /** How long the reservation lasts at most once it is granted. */
   readonly durationMs: number;
@@ -275,7 +275,7 @@ export interface ReserveRequest {
 }
 
 export interface KeyReservation {
-  /** True if another one was ahead of it. */
+  /** True if an earlier reservation of the keys had to end first. */
   readonly hasWaited: boolean;
   release(): void;
 }

@@ -27,7 +27,7 @@ export interface KvService {
   epoch(): number;
   /** Returns the id that every response carries as `X-Quorate-Cluster`, or null until the node has joined a cluster. */
   clusterId(): string | null;
-  /** Returns the Unix time in whole milliseconds, as most nodes have it. */
+  /** Returns the Unix time in whole milliseconds, according to the clocks of most nodes. */
   unixMs(): number;
   /** Returns the shard to charge for an upload to `key`, or null unless there are several shards. */
   shardOf(key: Buffer): number | null;

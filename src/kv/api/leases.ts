@@ -12,14 +12,17 @@ const TTL_DIGITS = 12;
 export const LEASE_ID_DIGITS = 32;
 export const LEASE_ID = /^[0-9a-f]{32}$/;
 export const LEASE_NAME = /^[0-9a-f]{32}(?:[0-9a-f]{16} )?$/;
-/** What a write may give as an id. It has no space, so it cannot end in the scope of another token. */
+/**
+ * The lease ids that a write may name. Spaces are excluded, or a client could append the scope of another token to an
+ * id and so address that token's lease.
+ */
 export const LEASE_ID_TEXT = /^[\x21-\x7e]{1,64}$/;
 const SCOPE = /[0-9a-f]{16} $/;
 
 export const newLeaseId = (ttlMs: number, randomHex: string): string =>
   ttlMs.toString(16).padStart(TTL_DIGITS, '0') + randomHex.slice(0, LEASE_ID_DIGITS - TTL_DIGITS);
 
-/** Takes an id or a name. */
+/** Returns the TTL that is encoded in a lease's id or name. */
 export const leaseTtlMs = (lease: string): number => Number.parseInt(lease.slice(0, TTL_DIGITS), 16);
 
 export const leaseIdOf = (name: string): string => name.replace(SCOPE, '');
@@ -27,14 +30,14 @@ export const leaseIdOf = (name: string): string => name.replace(SCOPE, '');
 /** Returns null if `id` is malformed. */
 export const leaseName = (id: string, scope: string): string | null => (LEASE_ID.test(id) ? id + scope : null);
 
-/** The same for a lease that is malformed, has ended or belongs to another token, which must not learn that it exists. */
+/** One error for malformed, ended and foreign leases, so that a caller cannot discover another token's leases. */
 export const leaseNotFound = (id: string): ApiError => ({
   code: 'lease_not_found',
   detail: `the lease ${JSON.stringify(id.slice(0, 2 * LEASE_ID_DIGITS))} has ended, or was not granted to this token`,
 });
 
 export interface LeaseState {
-  /** Until the deadline. A lease that is past it, but has not ended yet, has 1. */
+  /** The time until the lease's deadline. It is 1 if the deadline has passed but the lease has not been ended yet. */
   readonly expiresInMs: number;
   readonly keys: readonly Buffer[];
 }

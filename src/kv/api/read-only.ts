@@ -1,4 +1,4 @@
-/** Tells the transactions that need no log entry from those that do. */
+/** Identifies read-only transactions, which need no log entry. */
 import type { TxnRequest } from './keys.js';
 
 /** True if neither branch writes. Such a transaction is a snapshot read, and its idempotency key is ignored. */

@@ -10,9 +10,9 @@ import type { RowSweeper } from './migration/row-sweeper.js';
 import type { AnyDefinition, KvCommand } from './registry.js';
 import type { StoreState } from './state/store-state.js';
 
-/** Further commands are decoded again when they are needed. */
+/** How many decoded commands are kept until they are applied. Any others are decoded a second time. */
 const DECODED_MAX = 1_024;
-/** Bounds what rejected proposals retain until the next append. */
+/** Bounds the proposals that are kept in decoded form. A rejected one is only dropped at the next append. */
 const SCREENED_BYTES_MAX = 1024 * 1024;
 /** Bounds the writes of the batches that are decoded in advance. */
 const PREFETCHED_WRITES_MAX = 8 * DECODED_MAX;
@@ -54,7 +54,7 @@ export class EntryLoader {
   }
 
   prefetch(entry: Entry): void {
-    // A batch loses little by this, because its rows are loaded together anyway.
+    // Skipping the prefetch costs a batch little, because all its rows are loaded together before it is applied.
     if (this.#decodedWrites >= PREFETCHED_WRITES_MAX && countWrites(asBuffer(entry.data)) > 1) return;
     const decoded = this.#decode(entry);
     if ('command' in decoded) for (const key of this.#rowsOf(decoded)) this.#state.rows.loader?.prefetch(key);

@@ -137,7 +137,7 @@ export class KvStateMachine implements StateMachine {
     return definition.apply(state, command, entry.index);
   }
 
-  /** Only the first `mark` with a id counts, so all replicas that expect it use the same index. */
+  /** Only the first `mark` with a given id counts, so all replicas that expect it use the same index. */
   #takeCheckpoint(rows: ViewableRows, checkpointId: string, index: number): void {
     const callback = this.#checkpointCallbacks.get(checkpointId);
     if (callback === undefined) return;

@@ -238,7 +238,7 @@ export class AppliedState implements ViewableRows {
   async writeNow(): Promise<void> {
     const snapshot = await new Promise<EngineSnapshot | null>((resolve) => {
       if (this.#closed) return resolve(null);
-      // An empty round with a view is written at once, and reports when it has been.
+      // Requesting a view forces the buffered rows to be written now, and its callback reports when they have been.
       this.view(resolve);
       this.endRound(this.#open.meta ?? (this.#sealed.at(-1) ?? this.#inFlight)?.meta ?? this.#written);
     });

@@ -11,7 +11,7 @@ import type { OpenState } from './open-state.js';
 import type { PendingProposals } from './pending-proposals.js';
 import { type TermHistory, withEntry } from './term-history.js';
 
-/** An entry may count as several (see `StateMachine.weigh`). */
+/** The most entries in one round. An expensive entry counts as several (see `StateMachine.weigh`). */
 const ROUND_ENTRIES = 1024;
 const ROUND_BYTES = 4 * 1024 * 1024;
 /** Heap that an entry takes until it is applied, besides its payload. */
@@ -69,7 +69,7 @@ export class Applier {
       this.#prefetch(core.entriesFrom(index(next), ROUND_BYTES));
   }
 
-  /** Stays within a round of the applied index. Rows loaded earlier might be evicted before they are used. */
+  /** Loads rows at most one round ahead of the applied index. Rows loaded earlier might be evicted before use. */
   #prefetch(entries: readonly Entry[]): void {
     const lastIndex = this.#context.core.appliedIndex + ROUND_ENTRIES;
     for (const entry of entries) {
@@ -125,7 +125,10 @@ export class Applier {
   readonly #weigh = ({ kind, data }: Entry): number =>
     (kind === EntryKind.Command ? this.#state.machine.weigh?.(data) : undefined) ?? 1;
 
-  /** The view ends the engine batch at this entry, and reports before the next batch is written. */
+  /**
+   * Offers the fork when the engine contains exactly the entries up to this one. Requesting a view ends the engine
+   * batch here, and its callback runs before the next batch is written.
+   */
   #offerOnceWritten(fork: Fork): void {
     const { environment, group } = this.#context;
     this.#state.rows.view((snapshot) => {

@@ -4,7 +4,7 @@ import type { StateEngine } from '../../ports.js';
 /** The engine reads the rows of one call serially, so a slow disk needs several calls at once. */
 const ROWS_PER_CALL = 32;
 const WINDOW_ROWS = 128;
-/** Sizes are unknown in advance, so the window follows the largest row of the last call. */
+/** The bytes to load at once. Sizes are unknown in advance, so the largest row of the last call is the estimate. */
 const WINDOW_BYTES = 8 * 1024 * 1024;
 
 export interface LoadListener<Row> {

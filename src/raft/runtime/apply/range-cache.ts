@@ -11,13 +11,19 @@ import { compareBytes } from '../../byte-reader.js';
 import type { EngineRange, EngineRow } from '../../ports.js';
 import { isLastPage, nameOf } from '../../sorted-rows.js';
 
-/** Bounds what a write copies. A range with a larger row is not cached. */
+/** A write copies the whole block of its row, so blocks are small. A range with a larger row is not cached. */
 const BLOCK_BYTES = 8 * 1024;
 const BLOCK_OVERHEAD_BYTES = 512;
-/** The bounds of blocks are on the JavaScript heap, and an empty range has nothing else. */
+/**
+ * Caps the pool to protect the JavaScript heap: the start and end keys of blocks are strings, so a cache full of empty
+ * ranges would live entirely on the heap.
+ */
 const POOL_BYTES_MAX = 256 * 1024 * 1024;
 const WRITES_PER_READ_MAX = 8;
-/** A full cache takes one read in this many, so that a pass over all keys neither empties it nor pays for it. */
+/**
+ * A full cache stores the result of only one read in this many. Otherwise a scan of all keys would evict every useful
+ * block, and spend time on copying rows that are never read again.
+ */
 const ADMIT_EVERY = 8;
 /** A read that overlaps more writes is not cached. */
 const CONCURRENT_WRITES_MAX = 1_024;

@@ -25,14 +25,17 @@ const ROW_SHARE_MAX = 1 / 8;
 const OLDEST_SHARE = 1 / 4;
 
 export class RowCache {
-  /** As much memory again, for ranges of rows. */
+  /** The memory for cached ranges, which has a separate budget of the same size. */
   readonly blocks: BlockPool;
-  /** While set, nothing is appended and so nothing is evicted. Receives the keys of the rows that would have been. */
+  /** Non-null while rows are pinned. Adding a row could evict them, so its key is collected here for later. */
   deferred: Uint8Array[] | null = null;
   readonly #ring: Buffer;
   readonly #words: Int32Array;
   readonly #hashes: Int32Array;
-  /** Positions count all bytes ever appended. Those more than a lap behind `#head` are void, as is 0. */
+  /**
+   * Where each indexed row is, as a count of all bytes ever appended to the ring. A position more than the ring's size
+   * behind `#head` has been overwritten, and 0 marks an unused index slot.
+   */
   readonly #positions: Float64Array;
   #head: number;
   #scopes = 0;

@@ -13,7 +13,7 @@ import { type LoadListener, LoadQueue } from './load-queue.js';
 import type { RowCache } from './row-cache.js';
 
 const PREFETCHED_ROWS_MAX = 8_192;
-/** Further values are not kept. They are read again when needed, by then from the operating system's cache. */
+/** Bounds the pinned values. Any others are read again when needed, by then from the operating system's cache. */
 const PINNED_BYTES_MAX = 16 * 1024 * 1024;
 const LARGE_ROWS_AT_ONCE = 4;
 /** Aborts a query. Shared, because capturing a stack costs more than the query. */
@@ -24,7 +24,7 @@ interface PinnedRow {
   readonly name: string;
   /** Null if the row does not exist, undefined if it is not in memory. */
   value: Uint8Array | null | undefined;
-  /** A load in progress counts as one. */
+  /** The row is dropped when this reaches 0. A load in progress counts as one pin. */
   pinCount: number;
   loadedBytes: number;
   /** The size of a value that was loaded but not kept. */
@@ -40,7 +40,10 @@ export class RowReader implements RowLoader {
   readonly #scope: number;
   readonly #buffered: (name: string) => EngineOp | undefined;
   readonly #loads: LoadQueue<PinnedRow>;
-  /** The window of `#loads` adapts only after a load, which for 128 rows of 1 MiB is too late. */
+  /**
+   * A narrow queue for rows that may be large. `#loads` shrinks its window only after it has seen a large row, by which
+   * time it could have requested 128 rows of 1 MiB.
+   */
   readonly #largeLoads: LoadQueue<PinnedRow>;
   #isLarge = (_key: Uint8Array): boolean => false;
   #pinned = new Map<string, PinnedRow>();

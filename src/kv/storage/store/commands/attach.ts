@@ -36,7 +36,8 @@ export const attach = defineWrite<AttachCommand>({
       const detail = `the lease "${id}" would have ${members.size} keys and locks; the limit is ${LEASE_KEYS_MAX}`;
       return { kind: 'refused', error: { code: 'lease_full', detail } };
     }
-    // Written even if nothing is new: the revision tells a concurrent pruning that a member may be in use again.
+    // Write the list even if it is unchanged. The new revision makes a concurrent pruning of the list fail, which could
+    // otherwise remove a member that is in use again.
     const revision = key.put(encodeMembers(members.values()), old.contentType, 0);
     return { kind: 'touched', revision, version: key.version };
   },

@@ -101,7 +101,7 @@ export async function dueRecords(state: StoreState, kind: number, nowMs: number,
     if (entry === null) throw new CorruptStateError('corrupt expiry index row');
     if (!state.slots.control.serves(entry.slot)) return 'skipped';
     const key = subjectOfExpiry(row);
-    // A locked key counts as taken, so that the next scan returns to it.
+    // A locked key cannot expire yet. It is still reported as taken, so that the next scan visits it again.
     if (!state.txns.isLocked(key)) records.push({ ...entry, key, expiresMs: timeOfExpiry(row) });
     return records.length < limit ? 'taken' : 'last';
   });

@@ -29,7 +29,8 @@ function decodeRow({ key, value }: EngineRow): IdempotencyId & { readonly expire
 /** Adds all stored records to the filter. Only one call may run at a time. Rejects with `CorruptStateError`. */
 export async function rebuildFilter(state: StoreState, rows: ViewableRows, job: ThrottledJob): Promise<void> {
   const { idempotencyFilter: filter, slots } = state;
-  // Rows of other slots are unowned. They are deleted before their slot can return.
+  // Only slots whose totals count idempotency records matter. Rows in other slots are left over from a move, and are
+  // deleted before the shard can own the slot again.
   const hasRecords = Uint8Array.from(slots.idempotency, (count) => Number(count > 0));
   const range = { gte: idempotencyStart(0), lt: idempotencyStart(hasRecords.lastIndexOf(1) + 1) };
   const snapshot = rows.snapshotRange(range, false);
@@ -58,7 +59,7 @@ export async function rebuildFilter(state: StoreState, rows: ViewableRows, job: 
   filter.endRebuild();
 }
 
-/** Counts the slots that a sweep without an end would have passed by this time. */
+/** Converts a time to a position of the sweep: the number of slots visited since time 0, over all passes. */
 const stepAt = (timeMs: number): number => Math.floor((timeMs / IDEMPOTENCY_SWEEP_MS) * SLOT_COUNT);
 
 /**
@@ -77,7 +78,8 @@ export class IdempotencySweep {
     const { earliestMs } = idempotencyFilter;
     if (earliestMs > nowMs) return false;
     const last = stepAt(nowMs);
-    // If this replica did not lead recently, its predecessor has covered the time up to the last entry.
+    // A replica that has just become leader starts at the time of the last log entry, because the previous leader has
+    // swept up to there.
     const isCurrent = this.#step !== null && this.#step > stepAt(clockMs) - SLOT_COUNT;
     let step = Math.max(isCurrent ? this.#step! : stepAt(clockMs), stepAt(earliestMs), last + 1 - SLOT_COUNT);
     const hasWork = (slot: number): boolean => slots.idempotency[slot]! > 0 && slots.control.serves(slot);

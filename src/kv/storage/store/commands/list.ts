@@ -34,7 +34,7 @@ const BYTES_PER_READ = 1024 * 1024;
  */
 const SKIPPED_BYTES_MAX = 16 * 1024 * 1024;
 const SKIPPED_ROW_BYTES = 1024;
-/** The cache is read without a pause. Further rows come from the engine, which lets the node's other work run. */
+/** Reading the cache blocks the event loop, so rows beyond this number are read asynchronously from the engine. */
 const CACHED_ROWS_MAX = 4 * ROWS_PER_READ;
 const NO_VALUE = Buffer.alloc(0);
 

@@ -101,7 +101,8 @@ export const acquire = defineWrite<AcquireCommand>({
     const change = new LockChange(key, name);
     const untilMs = keepsPlace ? FOREVER_MS : Math.min(FOREVER_MS, key.clockMs + ttlMs);
     const at = change.waiters.findIndex((waiter) => waiter.lease === lease);
-    // Earlier requests may still be waiting, and end by themselves. The latest decides whether the place is kept.
+    // The lease's earlier requests may still be waiting, and each removes its own entry when it ends. Only the latest
+    // request decides whether the lease keeps its place after the wait.
     change.waiters = change.waiters.filter(
       (waiter) => waiter.lease !== lease || (waiter.untilMs !== FOREVER_MS && waiter.untilMs !== untilMs),
     );

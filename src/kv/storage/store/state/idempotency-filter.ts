@@ -33,7 +33,10 @@ const SALTS = Int32Array.of(
 let blockHash = 0;
 let bitsHash = 0;
 
-/** A write tests its id and then adds it. Keys are never modified, so their identity suffices. */
+/**
+ * The input of the latest hash. A write tests the filter and then adds to it, and this saves hashing twice. Key buffers
+ * are never modified, so comparing references is enough.
+ */
 let hashedKey: Uint8Array | undefined;
 let hashedIdempotencyKey = '';
 
@@ -94,7 +97,7 @@ const bytesOf = (filters: readonly BloomFilter[]): number =>
 
 interface Bucket {
   filters: BloomFilter[];
-  /** Too high after the shard has given up slots, until the next rebuild. */
+  /** The number of stored records. After the shard has given up slots, it is too high until the next rebuild. */
   records: number;
   /** No record of the bucket expires earlier. */
   earliestMs: number;
@@ -108,7 +111,7 @@ export class IdempotencyFilter {
     records: 0,
     earliestMs: Number.POSITIVE_INFINITY,
   }));
-  /** Those of all buckets. */
+  /** The Bloom filters of all buckets. */
   #filters: readonly BloomFilter[] = [];
   readonly #freeBytes: () => number;
   /** False until all stored records have been added. */
@@ -161,7 +164,8 @@ export class IdempotencyFilter {
     if (last !== undefined && last.room > 0) return last;
     // At a steady rate of writes, a bucket gets about as many records as the one before it.
     const expected = last === undefined ? 1.25 * this.#buckets.at(number - 1)!.records : GROWTH * records;
-    // Buckets get equal shares. One that found no memory left would overflow its filter, which then matches every id.
+    // Give each bucket an equal share of the memory. A bucket that got none would overfill its Bloom filter, which
+    // would then match every id.
     const freeBytes = this.#freeBytes();
     const shareBytes = (freeBytes + this.bytes) / BUCKETS - bytesOf(filters);
     const bytes = Math.min((expected * BITS_PER_RECORD) / 8, shareBytes, freeBytes);

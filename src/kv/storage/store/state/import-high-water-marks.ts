@@ -14,7 +14,7 @@ export class ImportHighWaterMarks {
     this.#lastKeys.set(slot, '');
   }
 
-  /** Returns an `isNew` that works on a copy of the marks, in which the unowned slots have been opened. */
+  /** Returns a dry run of `isNew`, which leaves the real marks unchanged. It treats unowned slots as just opened. */
   rehearse(isUnowned: (slot: number) => boolean): (slot: number, key: Buffer) => boolean {
     const copy = new ImportHighWaterMarks();
     return (slot, key) => {

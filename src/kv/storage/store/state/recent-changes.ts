@@ -7,7 +7,7 @@
 import { intersectSlots, type SlotRanges } from '../../../../shardctrl/index.js';
 import { lockName } from '../format/txn-keys.js';
 
-/** At least the changes of this size are kept, and at most twice as many. */
+/** The newest changes are kept up to at least this total size, and at most twice this size. */
 const KEPT_BYTES = 1024 * 1024;
 const CHANGE_BYTES = 64;
 

@@ -59,7 +59,10 @@ export class SlotControl {
     }
   }
 
-  /** Compares each field with itself, shifted by one slot. Moves are too rare for V8 to have compiled a loop. */
+  /**
+   * True if all slots in `[first, end)` are equal. Each array is compared natively with itself, shifted by one slot,
+   * because this runs too rarely for V8 to optimize a loop.
+   */
   #isUniform(first: number, end: number): boolean {
     if (end - first < 2) return true;
     return FIELDS.every((name) => {

@@ -75,7 +75,10 @@ export class StoreState {
   level: number = FIRST_LEVEL;
   /** One hint for the users' keys, and then one for each kind of reserved key. */
   readonly due: readonly DueHint[] = [0, ...Object.values(Reserved)].map(() => new DueHint());
-  /** A running total of the records that commands have read. Only the difference within one command is replicated. */
+  /**
+   * The total size of the records that commands have read. It differs between replicas, so a command may only depend on
+   * how much it grows during that command.
+   */
   bytesRead = 0;
   /** Set by an entry that starts a split, until the runtime takes it. */
   fork: Fork | null = null;
@@ -100,7 +103,7 @@ export class StoreState {
     rows.loader?.expectLarge((row) => this.#mayBeLarge(row));
   }
 
-  /** Judges a record by its slot's totals, the only sizes that are in memory. */
+  /** Estimates whether a row is large from its slot's totals, because the sizes of single rows are not in memory. */
   #mayBeLarge(row: Uint8Array): boolean {
     if (row[0] !== Table.Record) return false;
     const slot = slotOfKey(keyOfRecord(asBuffer(row)));
