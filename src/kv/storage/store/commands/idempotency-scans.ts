@@ -78,7 +78,7 @@ export class IdempotencySweep {
     const { earliestMs } = idempotencyFilter;
     if (earliestMs > nowMs) return false;
     const last = stepAt(nowMs);
-    // A replica that has just become leader starts at the time of the last log entry, because the previous leader has
+    // A replica that has not led recently starts at the time of the last log entry, because the previous leader has
     // swept up to there.
     const isCurrent = this.#step !== null && this.#step > stepAt(clockMs) - SLOT_COUNT;
     let step = Math.max(isCurrent ? this.#step! : stepAt(clockMs), stepAt(earliestMs), last + 1 - SLOT_COUNT);
