@@ -222,7 +222,7 @@ describe('command encoding', () => {
     expect(encoded(put('k', 'v', { idempotency: short }))).toThrow('a fingerprint must have 16 bytes');
     expect(encoded({ kind: 'init', slots: [] })).toThrow('slots must be non-empty');
     for (const mark of ['', 'a b', 'ü', 'm'.repeat(201)]) {
-      expect(encoded({ kind: 'mark', checkpointId: mark })).toThrow('invalid mark');
+      expect(encoded({ kind: 'mark', checkpointId: mark })).toThrow('invalid checkpoint id');
     }
     expect(encoded({ kind: 'init', slots: [[5, 4]] })).toThrow('in order');
     const install = {
