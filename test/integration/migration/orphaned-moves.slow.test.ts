@@ -74,6 +74,15 @@ it.each([
   await expectMoveCompletes(move, move.at, move.controllerMajority);
 });
 
+it('thaws slots if the destination commits slowly', async () => {
+  const { cluster, from, to, state } = await orphanedFreeze(1);
+  for (const node of to.nodes) cluster.kill(node);
+  for (const node of to.nodes) await cluster.start(node);
+  for (const node of to.nodes) cluster.machine(node).log!.setSyncLatency(2_200, 2_200);
+  cluster.heal();
+  await cluster.until(() => state(from.id) === SlotState.Exporting, 'the thaw');
+});
+
 it('keeps slots frozen while the destination, which may install them, is unreachable', async () => {
   const move = await orphanedFreeze(1);
   const { cluster, from, to, state } = move;

@@ -23,6 +23,18 @@ describe('a restarted node', () => {
     expect(await cluster.value('n1', 'k')).toBe('v');
   });
 
+  it('rejects a wiped peer before it has a map', async () => {
+    const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
+    for (const id of ['n1', 'n2', 'n3']) cluster.kill(id);
+    cluster.wipe('n3', 'everything');
+    // As after a power cut before the first flush.
+    cluster.machine('n1').resetEngines({});
+    await cluster.start('n3');
+    const { maps } = await cluster.start('n1');
+    await cluster.until(() => cluster.errors.join().includes('wrong_incarnation'), 'n3 to be rejected');
+    expect(maps.map).toBe(null);
+  });
+
   it('does not start without its log', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     cluster.kill('n2');

@@ -48,7 +48,8 @@ describe('a failing disk', () => {
 
   it('never empties the directory while recreating an unused log', async () => {
     const disk = newDisk();
-    await open(disk).close();
+    // Left by a process that died while it created the log.
+    disk.put('0000000001.wal', Buffer.alloc(0));
     const without: string[] = [];
     for (const name of ['create', 'open', 'remove', 'syncDirectory'] as const) {
       const step = disk[name].bind(disk) as (...names: string[]) => never;

@@ -225,7 +225,7 @@ describe('PlanDriver', () => {
     expect(plan.reason).toContain('cutover exceeded max_pause_ms (20 ms) in all 5 rounds');
     world.expectConsistent();
     expect(world.shards.shard(1).serves(4)).toBe(true);
-    expect(world.calls.filter((call) => call === 'thaw').length).toBeGreaterThanOrEqual(15);
+    expect(world.calls.filter((call) => call === 'thaw')).toHaveLength(15);
     expect(plan.moves[0]!.pauseMs).toBeLessThan(60);
   });
 

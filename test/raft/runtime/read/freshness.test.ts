@@ -167,6 +167,8 @@ describe('a delayed heartbeat', () => {
     const n3 = world.nodes[2]!;
     await world.put(['k=old']);
     await world.converged();
+    // A heartbeat counts only if it echoes an earlier response.
+    await world.scheduler.runFor(3 * HEARTBEAT_MS);
     world.network.split(['n3'], ['n1', 'n2']);
     // Shorter than the connection timeout, so the old heartbeats are eventually delivered.
     await world.scheduler.runFor(3 * HEARTBEAT_MS);
