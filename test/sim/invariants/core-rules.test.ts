@@ -31,6 +31,14 @@ function holdsOver(Rule: Rule, state: object, turns: readonly Turn[]): boolean {
 const holds = (Rule: Rule, state: object, ...turn: Turn): boolean => holdsOver(Rule, state, [turn]);
 
 describe('Raft core rules', () => {
+  it('ElectionRestriction: a vote must be stored', () => {
+    const request = { type: MessageType.Vote, from: 2, term: 5, logTerm: 4 };
+    const messages = [{ type: MessageType.VoteResponse, to: 2, term: 5 }];
+    const storing = (vote: number) =>
+      holds(ElectionRestriction, { termAt: () => 1 }, [request], { messages, hardState: { term: 5, vote } });
+    expect([storing(2), storing(0)]).toEqual([true, false]);
+  });
+
   it.each([
     [10, 4, true],
     [2, 5, true],

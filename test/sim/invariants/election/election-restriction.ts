@@ -1,5 +1,6 @@
 /**
- * Checks that no vote or pre-vote goes to a log less up to date than the voter's (Raft dissertation, section 3.6.1).
+ * Checks that no vote or pre-vote goes to a log less up to date than the voter's (Raft dissertation, section 3.6.1),
+ * and that the hard state which is written before a vote names the candidate.
  */
 import { type Message, MessageType, type RaftCore, type Ready } from '../../../../src/raft/core/index.js';
 import type { CoreListener } from '../core-listener.js';
@@ -25,14 +26,16 @@ export class ElectionRestriction implements CoreListener {
     this.#eligible.set(core, (this.#eligible.get(core) ?? new Set<string>()).add(`${from} ${term}`));
   }
 
-  onReady(core: RaftCore, { messages, messagesAfterAppend }: Ready): void {
-    for (const message of messages) this.#sends(core, message);
-    for (const message of messagesAfterAppend) this.#sends(core, message);
+  onReady(core: RaftCore, { messages, messagesAfterAppend, hardState }: Ready): void {
+    for (const message of messages) this.#sends(core, message, hardState);
+    for (const message of messagesAfterAppend) this.#sends(core, message, hardState);
   }
 
-  #sends(core: RaftCore, { type, to, term, reject }: Message): void {
+  #sends(core: RaftCore, { type, to, term, reject }: Message, written: Ready['hardState']): void {
     if (reject || (type !== MessageType.VoteResponse && type !== MessageType.PreVoteResponse)) return;
     if (!this.#eligible.get(core)?.has(`${to} ${term}`))
       this.#failed(`election restriction: replica ${core.id} voted for ${to} in term ${term}, whose log is behind`);
+    if (type === MessageType.VoteResponse && written?.term === term && written.vote !== to)
+      this.#failed(`replica ${core.id} voted for ${to} in term ${term}, but stored a vote for ${written.vote}`);
   }
 }
