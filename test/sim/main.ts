@@ -7,6 +7,7 @@ import { runJobs } from './runner/pool.js';
 import { shrink } from './runner/shrink.js';
 import { Simulation, type SimulationResult } from './runner/simulation.js';
 import type { Job } from './runner/worker.js';
+import { SCENARIOS } from './scenarios/all.js';
 
 const flags = readFlags(
   {
@@ -27,18 +28,20 @@ const flags = readFlags(
     jobs: { ...whole('processes'), default: '2' },
     seconds: { ...whole('simulated seconds of faults for each seed'), default: '60' },
     only: valued('disable all faults except these (comma-separated)', faults),
+    scenario: { type: 'string', choices: Object.keys(SCENARIOS), describe: 'run this scenario, and no other' },
     trace: { type: 'boolean', default: false, describe: 'with --seed: print the trace even if it passes' },
     shrink: { type: 'boolean', default: false, describe: 'with --seed: minimize the faults and duration' },
     first: { type: 'boolean', default: false, describe: 'stop at the first failing seed' },
   },
 );
-const { seconds, only } = flags;
+const { seconds, only, scenario } = flags;
 
+const scenarioFlag = scenario === undefined ? '' : ` --scenario ${scenario}`;
 const replayCommand = (seed: number): string =>
-  `npm run sim -- --seed ${seed} --seconds ${seconds}${only === undefined ? '' : ` --only ${only.join(',')}`}`;
+  `npm run sim -- --seed ${seed} --seconds ${seconds}${only === undefined ? '' : ` --only ${only.join(',')}`}${scenarioFlag}`;
 
 const runSeed = (seed: number, keepTrace: boolean): Promise<SimulationResult> =>
-  new Simulation({ seed, seconds, keepTrace, ...(only === undefined ? {} : { only }) }).run();
+  new Simulation({ seed, seconds, scenario, keepTrace, ...(only === undefined ? {} : { only }) }).run();
 
 /** Parses a duration such as `10m` into milliseconds. */
 function duration(text: string): number {
@@ -75,6 +78,7 @@ async function shrinkOne(seed: number): Promise<number> {
       seconds: attempt.seconds,
       keepTrace: false,
       only: attempt.faults,
+      scenario,
     }).run();
     console.log(`${violation === null ? 'passes' : 'fails'}: ${attempt.seconds} s of ${attempt.faults.join(' ')}`);
     return violation;
@@ -84,7 +88,9 @@ async function shrinkOne(seed: number): Promise<number> {
     return 0;
   }
   console.log(`VIOLATION at ${found.violation}`);
-  console.log(`  npm run sim -- --seed ${seed} --seconds ${found.seconds} --only ${found.faults.join(',')}`);
+  console.log(
+    `  npm run sim -- --seed ${seed} --seconds ${found.seconds} --only ${found.faults.join(',')}${scenarioFlag}`,
+  );
   return 1;
 }
 
@@ -110,7 +116,7 @@ async function runMany(): Promise<number> {
     next: () => {
       if (flags.first && failed.length > 0) return undefined;
       if (nextSeed >= from + count || performance.now() - started >= timeMs) return undefined;
-      return { seed: nextSeed++, seconds, only: only ?? null };
+      return { seed: nextSeed++, seconds, scenario, only: only ?? null };
     },
     done: ({ result, cpuMs: spentMs }, job) => {
       done++;

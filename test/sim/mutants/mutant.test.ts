@@ -1,10 +1,22 @@
+import { existsSync, readFileSync } from 'node:fs';
+import { resolve } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import { isCrash, mutate, pluginFor } from './mutant.js';
+import { isCrash, mutate, mutatedFile, ROOT } from './mutant.js';
+import { REGRESSIONS } from './regressions.js';
 import { MUTANTS } from './table.js';
 
-describe('the mutant table', () => {
-  it('matches the source', () => {
-    for (const mutant of MUTANTS) expect.soft(() => pluginFor(mutant), mutant.name).not.toThrow();
+describe('the mutants', () => {
+  it('match the source', () => {
+    for (const mutant of [...MUTANTS, ...REGRESSIONS])
+      expect.soft(() => mutatedFile(mutant), mutant.name).not.toThrow();
+  });
+
+  it('name tests that exist', () => {
+    // A data-driven test is named after its file in testdata/.
+    const exists = (file: string, title: string): boolean =>
+      readFileSync(resolve(ROOT, file), 'utf8').includes(title) ||
+      existsSync(resolve(ROOT, file, '../testdata', title));
+    expect(REGRESSIONS.filter(({ test }) => !exists(...test))).toEqual([]);
   });
 });
 

@@ -1,45 +1,56 @@
-/** A mutant is a deliberate bug, applied to one source file while the simulator's worker is bundled. */
+/** A mutant is a deliberate bug, applied to one source file in memory. */
 import { readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
-import type { Plugin } from 'esbuild';
 import type { Fault } from '../faults/catalog.js';
+import type { ScenarioName } from '../scenarios/all.js';
 
-export interface Mutant {
+interface Mutation {
   readonly name: string;
-  /** The safety property that the mutant breaks. */
+  /** The property that the mutant breaks. */
   readonly property: string;
   /** Path relative to the repository root. */
   readonly file: string;
   /** Code that occurs exactly once in the file. A space matches any run of white space. */
   readonly find: string;
   readonly replace: string;
+}
+
+export interface TestedMutant extends Mutation {
+  /** The deterministic test that must fail. A part of its title is enough. */
+  readonly test: readonly [file: string, title: string];
+}
+
+export interface SimulatedMutant extends Mutation {
   /** Text that the violation must contain, if the mutant is meant to test one particular check. */
   readonly caughtBy?: string;
-  /** The faults that expose the mutant. Seeds that draw all of them are tried before the others. */
+  /** The faults that expose the mutant. Every run has exactly these. By default, it has those that its seed draws. */
   readonly faults?: readonly Fault[];
+  /** The scenario that exposes the mutant. Every seed runs it, and no other scenario. */
+  readonly scenario?: ScenarioName;
+  /** Simulated seconds of faults, 60 by default. */
+  readonly seconds?: number;
   /** A seed that has caught the mutant. It is tried first. */
   readonly seed: number;
 }
 
-const ROOT = resolve(import.meta.dirname, '../../..');
+export type Mutant = SimulatedMutant | TestedMutant;
+
+export const ROOT = resolve(import.meta.dirname, '../../..');
+
+export const escapeRegExp = (text: string): string => text.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&');
 
 /** Returns the source with the snippet replaced. Throws unless it matches exactly once. */
 export function mutate(source: string, { find, replace }: Pick<Mutant, 'find' | 'replace'>): string {
-  const pattern = find.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&').replace(/\s+/g, '\\s+');
+  const pattern = escapeRegExp(find).replace(/\s+/g, '\\s+');
   const parts = source.split(new RegExp(pattern));
   if (parts.length !== 2) throw new Error(`expected 1 match, found ${parts.length - 1}: ${find}`);
   return parts.join(replace);
 }
 
-/** Returns an esbuild plugin that applies the mutant. Throws if its file or snippet is out of date. */
-export function pluginFor(mutant: Mutant): Plugin {
-  const file = resolve(ROOT, mutant.file);
-  const contents = mutate(readFileSync(file, 'utf8'), mutant);
-  return {
-    name: mutant.name,
-    setup: (build) =>
-      build.onLoad({ filter: /\.ts$/ }, ({ path }) => (path === file ? { contents, loader: 'ts' } : null)),
-  };
+/** Returns the mutant's file with the bug applied. Throws if the path or the snippet is out of date. */
+export function mutatedFile(mutant: Mutant): { path: string; contents: string } {
+  const path = resolve(ROOT, mutant.file);
+  return { path, contents: mutate(readFileSync(path, 'utf8'), mutant) };
 }
 
 /**

@@ -1,7 +1,7 @@
-/** The mutants: one deliberate bug per safety property. `npm test` checks that the snippets match the source. */
-import type { Mutant } from './mutant.js';
+/** The mutants that the simulator must catch: one deliberate bug per safety property. */
+import type { SimulatedMutant } from './mutant.js';
 
-export const MUTANTS: readonly Mutant[] = [
+export const MUTANTS: readonly SimulatedMutant[] = [
   // Upgrades
   {
     name: 'level-active-too-early',
@@ -9,6 +9,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/shardctrl/upgrade/upgrade-driver.ts',
     find: 'scope.shards.ready(id, timeoutMs, level)',
     replace: 'scope.shards.ready(id, timeoutMs)',
+    faults: ['rolling_upgrade'],
     seed: 8,
   },
   {
@@ -17,6 +18,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/cluster/map/node-levels.ts',
     find: 'this.#save(level);',
     replace: '',
+    faults: ['rolling_upgrade'],
     seed: 8,
   },
 
@@ -43,7 +45,8 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/core/election.ts',
     find: 'core.log.isUpToDate(request.index, request.logTerm)',
     replace: 'true',
-    seed: 2,
+    faults: ['leader_isolation'],
+    seed: 1,
   },
   {
     name: 'append-without-match',
@@ -51,7 +54,8 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/core/follower.ts',
     find: '!log.matches(append.index, append.logTerm)',
     replace: 'append.index > log.last',
-    seed: 3,
+    faults: ['leader_isolation'],
+    seed: 1,
   },
   {
     name: 'commit-earlier-term',
@@ -86,6 +90,8 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/log/segments/segmented-log.ts',
     find: 'file.sync(); this.#files.syncDirectory();',
     replace: 'file.sync();',
+    scenario: 'crashDuringSegmentRoll',
+    seconds: 1,
     seed: 2,
   },
   {
@@ -94,8 +100,8 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'test/support/in-process-log.ts',
     find: 'this.#log.sync();',
     replace: 'try { this.#log.sync(); } catch {}',
-    faults: ['sync_failure'],
-    seed: 2,
+    faults: ['sync_failure', 'power_cut'],
+    seed: 1,
   },
   {
     name: 'corruption-taken-for-torn-tail',
@@ -112,7 +118,8 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/log/segments/segmented-log.ts',
     find: 'recover(files, readEndMark(endMark))',
     replace: 'recover(files, null)',
-    seed: 3,
+    faults: ['corruption'],
+    seed: 1,
   },
   {
     name: 'compact-before-flush',
@@ -131,7 +138,9 @@ export const MUTANTS: readonly Mutant[] = [
     find: 'environment.log.retain(group, after, to);',
     replace: '',
     caughtBy: 'snapshots',
-    seed: 11,
+    scenario: 'catchUpUnderWrites',
+    seconds: 1,
+    seed: 2,
   },
   {
     name: 'snapshot-not-flushed',
@@ -165,8 +174,8 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/runtime/fork-state.ts',
     find: 'await checkpoint.sync();',
     replace: '',
-    faults: ['splits'],
-    seed: 15,
+    faults: ['splits', 'quick_restart'],
+    seed: 1,
   },
   {
     name: 'fork-resets-replica',
@@ -174,8 +183,8 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/runtime/forker.ts',
     find: 'replica.conf.voters.length === 0 &&',
     replace: '',
-    faults: ['splits'],
-    seed: 55,
+    faults: ['splits', 'quick_restart'],
+    seed: 1,
   },
   {
     name: 'child-founded-empty',
@@ -202,8 +211,8 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/core/leadership.ts',
     find: 'committedIndex(this.voters, this.outgoing)',
     replace: 'committedIndex(this.voters, [])',
-    faults: ['joint_partition'],
-    seed: 7,
+    faults: ['membership', 'joint_partition'],
+    seed: 1,
   },
   {
     name: 'lagging-learner-promoted',
@@ -211,8 +220,9 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/core/membership.ts',
     find: 'behind !== NO_REPLICA',
     replace: 'false',
-    faults: ['membership'],
-    seed: 6,
+    scenario: 'slowLearner',
+    seconds: 1,
+    seed: 1,
   },
 
   // Reads
@@ -246,7 +256,9 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/raft/runtime/read/leader-contact.ts',
     find: 'note(bound, asOfMs',
     replace: 'note(this.#core.commit, asOfMs',
-    seed: 3,
+    scenario: 'staleReadAtLaggingFollower',
+    seconds: 1,
+    seed: 1,
   },
 
   // Idempotency
@@ -272,6 +284,8 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/client/calls/attempt-outcome.ts',
     find: 'error instanceof NotSent',
     replace: 'true',
+    faults: ['client_loss'],
+    seconds: 20,
     seed: 1,
   },
 
@@ -327,6 +341,7 @@ export const MUTANTS: readonly Mutant[] = [
     replace: 'sessionIndex !== null ? this.#whenUnlocked',
     caughtBy: 'dependency cycle',
     faults: ['txn_messages'],
+    seconds: 30,
     seed: 1,
   },
   {
@@ -485,8 +500,8 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/storage/store/kv-state-machine.ts',
     find: 'Math.max(state.clockMs, timestampOf(asBuffer(entry.data)))',
     replace: 'timestampOf(asBuffer(entry.data))',
-    faults: ['wall_jump'],
-    seed: 10,
+    faults: ['wall_jump', 'leader_transfer', 'clock_rate'],
+    seed: 1,
   },
 
   // Migration
@@ -496,7 +511,8 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/storage/store/commands/write.ts',
     find: '!state.slots.control.serves(slot)',
     replace: 'false',
-    seed: 9,
+    faults: ['slot_moves', 'migration_traffic'],
+    seed: 1,
   },
   {
     name: 'dirty-keys-not-tracked',
@@ -504,6 +520,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/storage/store/commands/key-handle.ts',
     find: 'state.exporting(slot)',
     replace: 'false',
+    faults: ['slot_moves', 'migration_traffic'],
     seed: 1,
   },
   {
@@ -512,8 +529,8 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/storage/store/migration/slot-commands.ts',
     find: 'totals.digest !== command.digest',
     replace: 'false',
-    faults: ['torn_page'],
-    seed: 41,
+    faults: ['slot_moves', 'leader_transfer', 'torn_page'],
+    seed: 1,
   },
   {
     name: 'revision-not-carried',
@@ -529,7 +546,9 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/shardctrl/migration/progress-recorder.ts',
     find: 'if (isResumable({ ...batch, ...(this.#logged && { progress: this.#logged }) })) await this.#record(this.#progress);',
     replace: '',
-    seed: 60,
+    scenario: 'resumedCopy',
+    seconds: 1,
+    seed: 2,
   },
   {
     name: 'resumed-copy-skips-keys',
@@ -537,7 +556,9 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/storage/store/migration/record-export.ts',
     find: 'this.#rows[0]?.key ?? this.#unread[0]?.gte ?? null',
     replace: 'this.#unread[0]?.gte ?? null',
-    seed: 60,
+    scenario: 'resumedCopy',
+    seconds: 1,
+    seed: 2,
   },
   {
     name: 'unfreeze-before-abort',
@@ -545,8 +566,8 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/shardctrl/migration/batch-run.ts',
     find: 'if (isServing) await',
     replace: 'await',
-    faults: ['late_install'],
-    seed: 2,
+    faults: ['slot_moves', 'leader_transfer', 'late_install'],
+    seed: 1,
   },
 
   // Cleanup
@@ -564,6 +585,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/storage/store/migration/row-sweeper.ts',
     find: 'bySlot(slotIndexKey),',
     replace: '',
+    seconds: 10,
     seed: 1,
   },
   {
@@ -572,6 +594,8 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/storage/store/migration/page-command.ts',
     find: '? command.slots : NO_SLOTS',
     replace: '? NO_SLOTS : NO_SLOTS',
+    scenario: 'returningSlot',
+    seconds: 1,
     seed: 2,
   },
 
@@ -608,6 +632,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/shardctrl/state/commands/members.ts',
     find: 'size < minimum',
     replace: 'size < 1',
+    seconds: 1,
     seed: 1,
   },
   {
@@ -624,7 +649,9 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/shardctrl/state/commands/members.ts',
     find: 'hasSize(group, resize.after.length)',
     replace: 'true',
-    seed: 32,
+    scenario: 'replicationFactor',
+    seconds: 1,
+    seed: 2,
   },
 
   // Watch
@@ -685,7 +712,8 @@ export const MUTANTS: readonly Mutant[] = [
     find: '({ decisions }) => decisions',
     replace: '() => []',
     faults: ['txn_messages'],
-    seed: 4,
+    seconds: 30,
+    seed: 1,
   },
   {
     name: 'aborted-restore-kept',
@@ -694,6 +722,7 @@ export const MUTANTS: readonly Mutant[] = [
     find: 'command.discard && progress',
     replace: 'false && progress',
     caughtBy: 'serves',
+    seconds: 1,
     seed: 1,
   },
 
@@ -705,6 +734,7 @@ export const MUTANTS: readonly Mutant[] = [
     find: 'declareLost(opening, lost)',
     replace: '{ ...opening, replacing: lost }',
     caughtBy: 'the lost nodes to be rejected',
+    seconds: 1,
     seed: 5,
   },
 
@@ -791,6 +821,7 @@ export const MUTANTS: readonly Mutant[] = [
     find: "kind === 'ok' ?",
     replace: 'true ?',
     faults: ['txn_messages'],
+    seconds: 30,
     seed: 1,
   },
   {
@@ -809,7 +840,8 @@ export const MUTANTS: readonly Mutant[] = [
     find: "proposals.push(participant.release(shard.replica, { kind: 'txn_resolve', id }));",
     replace: 'continue;',
     faults: ['txn_messages'],
-    seed: 12,
+    seconds: 30,
+    seed: 1,
   },
   {
     name: 'list-ignores-locks',
@@ -819,6 +851,7 @@ export const MUTANTS: readonly Mutant[] = [
     replace: 'list.sessionIndex !== undefined ? await awaitRangeUnlock',
     caughtBy: 'dependency cycle',
     faults: ['txn_messages'],
+    seconds: 30,
     seed: 1,
   },
   {
@@ -871,6 +904,7 @@ export const MUTANTS: readonly Mutant[] = [
     file: 'src/kv/data/txn/recovery-task.ts',
     find: 'delivered.length > 0',
     replace: 'false',
+    seconds: 10,
     seed: 1,
   },
   {

@@ -22,7 +22,7 @@ export interface ClusterShape {
   readonly raft: RaftSettings;
 }
 
-/** Do not reorder the draws from the `shape` stream: that would change every regression seed. */
+/** Do not reorder the draws from the `shape` stream: that would change every seed. */
 export function drawShape(seed: SimRandom, faults: Faults): ClusterShape {
   const random = seed.fork('shape');
   const drawn = random.pick([3, 3, 3, 3, 4, 5]);

@@ -52,6 +52,10 @@ export interface SimulationOptions {
   readonly keepTrace: boolean;
   /** Restricts the faults that the seed draws to these. */
   readonly only?: readonly Fault[];
+  /** Runs this scenario instead of those that the seed draws. */
+  readonly scenario?: string | undefined;
+  /** Ends the run after this simulated time, without the remaining checks. */
+  readonly stopAtMs?: number | undefined;
 }
 
 export interface SimulationResult {
@@ -81,6 +85,8 @@ const SECOND_CLUSTER_EVERY = 5;
 
 /** Polling interval of `#until`. */
 const POLL_MS = 25;
+/** Takes the place of a violation at `stopAtMs`, because every phase ends at a violation. */
+const STOPPED = 'stopped';
 
 export class Simulation {
   readonly #options: SimulationOptions;
@@ -188,7 +194,7 @@ export class Simulation {
       await this.#guarded(() => runFaultyRestore(seed));
     return {
       seed: this.#options.seed,
-      violation: this.#violation,
+      violation: this.#violation === STOPPED ? null : this.#violation,
       simulatedMs: this.#scheduler.nowMs,
       steps: this.#scheduler.steps,
       faults: [...this.#faults],
@@ -347,7 +353,7 @@ export class Simulation {
       this.#violation === null && !(await runFinalAdminOperation(run)) ? await checkGracefulStop(run) : null;
     if (this.#violation === null && stopped !== null) await checkLongOutage(run, stopped);
     if (this.#violation === null) await sendInvalidRequests(run);
-    await runScenarios({ ...run, http }, () => this.#violation === null);
+    await runScenarios({ ...run, http }, () => this.#violation === null, this.#options.scenario);
   }
 
   async #finalRequests(http: SimHttp): Promise<void> {
@@ -371,6 +377,7 @@ export class Simulation {
     // A timer keeps the clock going even if nothing else would.
     const poll = (): void => {
       this.#milestone();
+      if (this.#scheduler.nowMs > (this.#options.stopAtMs ?? Number.POSITIVE_INFINITY)) this.#violation ??= STOPPED;
       held = condition();
       if (!held && this.#scheduler.nowMs < untilMs) this.#scheduler.after(POLL_MS, poll);
     };

@@ -1,10 +1,8 @@
 /** Worker process of the pool. Runs the seeds that its parent sends, one at a time. */
 import type { Fault } from '../faults/catalog.js';
-import { Simulation, type SimulationResult } from './simulation.js';
+import { Simulation, type SimulationOptions, type SimulationResult } from './simulation.js';
 
-export interface Job {
-  readonly seed: number;
-  readonly seconds: number;
+export interface Job extends Omit<SimulationOptions, 'keepTrace' | 'only'> {
   /** Restricts the faults that the seed draws to these. */
   readonly only: readonly Fault[] | null;
 }
@@ -15,9 +13,9 @@ export interface Report {
   readonly cpuMs: number;
 }
 
-async function runJob({ seed, seconds, only }: Job): Promise<Report> {
+async function runJob({ only, ...job }: Job): Promise<Report> {
   const before = process.cpuUsage();
-  const simulation = new Simulation({ seed, seconds, keepTrace: false, ...(only === null ? {} : { only }) });
+  const simulation = new Simulation({ ...job, keepTrace: false, ...(only === null ? {} : { only }) });
   const { trace: _, ...result } = await simulation.run();
   return { result, cpuMs: process.cpuUsage(before).user / 1000 };
 }

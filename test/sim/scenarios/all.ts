@@ -45,7 +45,7 @@ import { staleReadAfterSuspend } from './routing/stale-read-after-suspend.js';
 import { staleReadAtLaggingFollower } from './routing/stale-read-at-lagging-follower.js';
 import type { Scenario, ScenarioContext } from './scenario.js';
 
-const SCENARIOS: Readonly<Record<string, Scenario>> = {
+export const SCENARIOS = {
   logSpaceReclaimed,
   crashDuringSegmentRoll,
   nearlyFullDisks,
@@ -87,14 +87,17 @@ const SCENARIOS: Readonly<Record<string, Scenario>> = {
   reElectedLeader,
   shardWithoutSlots,
   staleReadAtLaggingFollower,
-};
+} satisfies Record<string, Scenario>;
 
-/** Runs the scenarios that the seed draws, for as long as `isPassing` holds. */
-export async function runScenarios(context: ScenarioContext, isPassing: () => boolean): Promise<void> {
+export type ScenarioName = keyof typeof SCENARIOS;
+
+/** Runs the scenarios that the seed draws, or else `only`, for as long as `isPassing` holds. */
+export async function runScenarios(context: ScenarioContext, isPassing: () => boolean, only?: string): Promise<void> {
   for (const [name, { randomLabel, probability, play }] of Object.entries(SCENARIOS)) {
     // The prefix is part of the stream label; changing it would change every seed.
     const random = context.random.fork(`epilogue ${randomLabel}`);
-    if (!random.chance(probability)) continue;
+    const isDrawn = random.chance(probability);
+    if (only === undefined ? !isDrawn : name !== only) continue;
     if (isPassing()) await settle(context, name);
     if (isPassing()) await play(context, random);
   }
