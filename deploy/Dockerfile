@@ -10,7 +10,8 @@ RUN npm run build && npm prune --omit=dev --ignore-scripts
 FROM node:24-bookworm-slim
 ENV NODE_ENV=production MALLOC_ARENA_MAX=2 QUORATE_CONFIG=/etc/quorate/node.yaml
 WORKDIR /app
-COPY --from=build --chown=root:root /app/package.json ./
+# `npm audit` needs the lock file.
+COPY --from=build --chown=root:root /app/package.json /app/package-lock.json ./
 COPY --from=build --chown=root:root /app/node_modules node_modules
 COPY --from=build --chown=root:root /app/dist dist
 COPY LICENSE ./

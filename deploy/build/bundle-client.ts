@@ -1,28 +1,32 @@
-/**
- * Makes `dist/kv/client` the package `quorate-client`, with bundles for ESM, CommonJS and browsers. Its
- * libraries are included, because those of axios fail in an application that is itself bundled as ESM.
- */
+/** Makes `dist/kv/client` the package `quorate-client`, with builds for ESM, CommonJS and browsers. */
 import { existsSync, realpathSync, rmSync, symlinkSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import { type BuildOptions, build } from 'esbuild';
 import root from '../../package.json' with { type: 'json' };
 import { FOR_BROWSERS } from './browser-build.js';
 import { LICENSES_FILE, licensesOf } from './licenses.js';
+import { externalPackages } from './node-build.js';
 import { writeChanged } from './write-changed.js';
 
 const ROOT = join(import.meta.dirname, '../..');
 const PACKAGE = join(ROOT, 'dist/kv/client');
 
+const dependencies = { axios: root.dependencies.axios, 'eventsource-parser': root.dependencies['eventsource-parser'] };
+/**
+ * Every build uses the application's copy of the OpenTelemetry API. A copy of our own would see no active span whenever
+ * the application's copy is older, and requests would silently lose their `traceparent`.
+ */
+const peerDependencies = { '@opentelemetry/api': '^1.0.0' };
+
+const FOR_NODE: BuildOptions = {
+  platform: 'node',
+  plugins: [externalPackages(Object.keys({ ...dependencies, ...peerDependencies }))],
+};
+
 const VARIANTS: readonly BuildOptions[] = [
-  {
-    outfile: 'dist/kv/client/index.js',
-    platform: 'node',
-    format: 'esm',
-    // Bundled CommonJS libraries call `require` for built-in modules.
-    banner: { js: 'const require = process.getBuiltinModule;' },
-  },
-  { outfile: 'dist/kv/client/cjs/index.js', platform: 'node', format: 'cjs' },
-  { outfile: 'dist/kv/client/browser.js', ...FOR_BROWSERS },
+  { outfile: 'dist/kv/client/index.js', ...FOR_NODE, format: 'esm' },
+  { outfile: 'dist/kv/client/cjs/index.js', ...FOR_NODE, format: 'cjs' },
+  { outfile: 'dist/kv/client/browser.js', ...FOR_BROWSERS, external: Object.keys(peerDependencies) },
 ];
 
 const results = await Promise.all(
@@ -46,7 +50,7 @@ const { version, license, type, engines, main, exports } = root;
 const manifest = {
   name: 'quorate-client',
   description: 'The client for Quorate, a sharded, strongly consistent key-value store',
-  ...{ version, license, type, engines, main },
+  ...{ version, license, type, engines, main, dependencies, peerDependencies },
   sideEffects: false,
   exports: { '.': exports['.'], './package.json': './package.json' },
 };

@@ -1,16 +1,32 @@
 /**
- * Bundles the program and its libraries into `dist/kv/lib/`. Loading unbundled modules takes about a third of a node's
- * startup time (`npm run bench:restart`). The output is not minified, so that stack traces stay readable.
+ * Bundles the program's own sources and the Lua engine into `dist/kv/lib/`, because loading hundreds of modules one by
+ * one slows a node's startup (`npm run bench:restart`). The output is not minified, so that stack traces stay readable.
  */
 import { chmodSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { build, type OutputFile, type Plugin } from 'esbuild';
+import root from '../../package.json' with { type: 'json' };
 import { LICENSES_FILE, licensesOf } from './licenses.js';
+import { externalPackages } from './node-build.js';
 import { writeChanged } from './write-changed.js';
 
 const ROOT = join(import.meta.dirname, '../..');
 const OUT = join(ROOT, 'dist', 'kv', 'lib');
 const BIN = join(ROOT, 'dist', 'kv', 'cli');
+const DEPENDENCIES = Object.keys(root.dependencies);
+
+/**
+ * Loads the larger CommonJS libraries with `require`, which takes about half as long as `import`. To import CommonJS,
+ * Node.js first scans it for the names of its exports. And axios is one file for `require`, but dozens for `import`.
+ */
+const requiredPackages: Plugin = {
+  name: 'required-packages',
+  setup({ onResolve, onLoad }) {
+    const filter = /^(@opentelemetry\/.*|axios|express|pino|yaml)$/;
+    onResolve({ filter, namespace: 'file' }, ({ path }) => ({ path, namespace: 'required' }));
+    onLoad({ filter, namespace: 'required' }, ({ path }) => ({ contents: `module.exports = require('${path}');` }));
+  },
+};
 
 const sharedClient: Plugin = {
   name: 'shared-client',
@@ -36,12 +52,9 @@ const { outputFiles, metafile } = await build({
   format: 'esm',
   platform: 'node',
   target: 'node20.19',
-  // These packages load native addons or locale files relative to their own directories, so they are
-  // runtime dependencies.
-  external: ['@node-rs/crc32', 'classic-level', 'level', 'msgpackr', 'yargs'],
-  plugins: [sharedClient],
+  plugins: [sharedClient, requiredPackages, externalPackages(DEPENDENCIES)],
   inject: ['deploy/build/node-globals.ts'],
-  // Bundled CommonJS libraries call `require` for built-in modules.
+  // An ES module has no `require`, which `requiredPackages` needs.
   banner: { js: "const require = process.getBuiltinModule('node:module').createRequire(import.meta.url);" },
   sourcemap: true,
   sourcesContent: false,
@@ -62,7 +75,7 @@ const launcher = await build({
   format: 'cjs',
   platform: 'node',
   target: 'node20.19',
-  plugins: [bundledProgram],
+  plugins: [bundledProgram, externalPackages(DEPENDENCIES)],
   write: false,
 });
 

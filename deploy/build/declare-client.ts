@@ -1,6 +1,6 @@
 /**
  * Writes the client's type declarations so that they need no other package. The API's types are inferred from zod
- * schemas, and zod and `@types/node` together are five times the size of the client.
+ * schemas, and zod and `@types/node` together are many times the size of the client.
  */
 import { readFileSync } from 'node:fs';
 import { dirname, join, posix } from 'node:path';

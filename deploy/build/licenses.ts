@@ -10,14 +10,9 @@ function noticeOf(directory: string): string {
   const files = readdirSync(directory);
   const read = (pattern: RegExp): string[] =>
     files.filter((file) => pattern.test(file)).map((file) => readFileSync(join(directory, file), 'utf8'));
-  const { name, version, license, author } = JSON.parse(readFileSync(join(directory, 'package.json'), 'utf8'));
+  const { name, version } = JSON.parse(readFileSync(join(directory, 'package.json'), 'utf8'));
   const texts = read(/^licen[sc]e/i);
-  // A few packages declare the MIT license but have no file with its text.
-  if (texts.length === 0) {
-    if (license !== 'MIT') throw new Error(`cannot bundle ${name}: it has no license file`);
-    const copyright = read(/^readme/i)[0]?.match(/^Copyright .*/m)?.[0] ?? `Copyright (c) ${author.name ?? author}`;
-    texts.push(copyright, readFileSync(join(import.meta.dirname, 'mit-license.txt'), 'utf8'));
-  }
+  if (texts.length === 0) throw new Error(`cannot bundle ${name}: it has no license file`);
   return [`=== ${name} ${version} ===`, ...texts, ...read(/^(copyright|third_party_)?notice/i)].join('\n\n');
 }
 
@@ -28,4 +23,10 @@ export function licensesOf(inputs: readonly string[]): string {
     .sort()
     .map((directory) => noticeOf(join(ROOT, directory)))
     .join('\n');
+}
+
+/** Returns `name@version` for each package that the bundles in a directory of the repository contain. */
+export function bundledPackages(directory: string): string[] {
+  const licenses = readFileSync(join(ROOT, directory, LICENSES_FILE), 'utf8');
+  return [...licenses.matchAll(/^=== (\S+) (\S+) ===$/gm)].map(([, name, version]) => `${name}@${version}`);
 }

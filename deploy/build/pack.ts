@@ -1,56 +1,95 @@
-/** Packs the current build. Writes the server's package, the client's and `SHA256SUMS` to the directory in the argument. */
-import { execFile } from 'node:child_process';
+/**
+ * Packs the current build. Writes the server's package, its software bill of materials (SBOM), the client's package and
+ * `SHA256SUMS` to the directory in the argument.
+ */
+import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
-import { promisify } from 'node:util';
 import root from '../../package.json' with { type: 'json' };
+import { bundledPackages } from './licenses.js';
 
 const ROOT = join(import.meta.dirname, '../..');
 const OUT = resolve(process.argv[2] ?? 'release');
+const STAGING = mkdtempSync(join(tmpdir(), 'quorate-pack-'));
 
-/**
- * Returns the file name of the package.
- * @param contents The path in the repository for each path in the package.
- */
-async function pack(manifest: { name: string; version: string }, contents: Record<string, string>): Promise<string> {
-  const staging = mkdtempSync(join(tmpdir(), 'quorate-pack-'));
-  try {
-    for (const [to, from] of Object.entries(contents)) cpSync(join(ROOT, from), join(staging, to), { recursive: true });
-    writeFileSync(join(staging, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
-    await promisify(execFile)('npm', ['pack', '--loglevel=error', staging], { cwd: OUT });
-    return `${manifest.name}-${manifest.version}.tgz`;
-  } finally {
-    rmSync(staging, { recursive: true });
-  }
+/** The fields of a CycloneDX document that are used here. A `bom-ref` is `name@version`. */
+interface Sbom {
+  components: { 'bom-ref': string; scope: string; properties: { name: string; value: string }[] }[];
 }
 
-const unmoved = (...paths: string[]) => Object.fromEntries(paths.map((path) => [path, path]));
-const installedVersion = (name: string): string =>
-  JSON.parse(readFileSync(join(ROOT, 'node_modules', name, 'package.json'), 'utf8')).version;
+const npm = (cwd: string, ...args: string[]): string =>
+  execFileSync('npm', [...args, '--offline', '--loglevel=error'], { cwd, encoding: 'utf8', maxBuffer: 2 ** 26 });
+const writeJson = (path: string, value: unknown): void => writeFileSync(path, `${JSON.stringify(value, null, 2)}\n`);
 
-const { scripts, devDependencies, overrides, allowScripts, ...published } = root;
-const server = {
-  ...published,
-  // The lock file does not apply to an installed package, and every node should run the versions that were tested.
-  dependencies: Object.fromEntries(Object.keys(root.dependencies).map((name) => [name, installedVersion(name)])),
-  // Lets `quorate/embedded` find the application's client under package managers that isolate packages.
-  peerDependencies: { 'quorate-client': '*' },
-  peerDependenciesMeta: { 'quorate-client': { optional: true } },
-};
+/**
+ * Copies the files of a package to a new directory, and returns its path.
+ * @param contents The path in the repository for each path in the package.
+ */
+function stage(name: string, contents: Record<string, string>): string {
+  const directory = join(STAGING, name);
+  for (const [to, from] of Object.entries(contents)) cpSync(join(ROOT, from), join(directory, to), { recursive: true });
+  return directory;
+}
 
-const client = JSON.parse(readFileSync(join(ROOT, 'dist/kv/client/package.json'), 'utf8'));
+function stageServer(): string {
+  const paths = ['dist', 'deploy', 'README.md', 'CHANGELOG.md', 'LICENSE', 'package-lock.json', '.npmrc'];
+  const directory = stage('quorate', Object.fromEntries(paths.map((path) => [path, path])));
+  const { packages } = JSON.parse(readFileSync(join(ROOT, 'package-lock.json'), 'utf8'));
+  const { scripts, devDependencies, overrides, allowScripts, ...published } = root;
+  writeJson(join(directory, 'package.json'), {
+    ...published,
+    files: [...root.files, 'npm-shrinkwrap.json'],
+    // npm ignores the shrinkwrap when it installs a package from a file. Exact versions give such an installation at
+    // least the direct dependencies that were tested.
+    dependencies: Object.fromEntries(
+      Object.keys(root.dependencies).map((name) => [name, packages[`node_modules/${name}`].version]),
+    ),
+    // Lets `quorate/embedded` find the application's client under package managers that isolate packages.
+    peerDependencies: { 'quorate-client': '*' },
+    peerDependenciesMeta: { 'quorate-client': { optional: true } },
+  });
+  // Removes the development tools from the lock file.
+  npm(directory, 'install', '--package-lock-only');
+  cpSync(join(directory, 'package-lock.json'), join(directory, 'npm-shrinkwrap.json'));
+  return directory;
+}
 
-mkdirSync(OUT, { recursive: true });
-const packages = await Promise.all([
-  pack(server, unmoved('dist', 'deploy', 'README.md', 'CHANGELOG.md', 'LICENSE')),
-  pack(client, { '.': 'dist/kv/client', LICENSE: 'LICENSE', 'README.md': 'docs/applications/client.md' }),
-]);
+const sbomOf = (directory: string): Sbom =>
+  JSON.parse(npm(directory, 'sbom', '--sbom-format=cyclonedx', '--sbom-type=application', '--package-lock-only'));
+
+/** Adds and marks the packages that are bundled into `dist/`. To npm, most of them are development tools. */
+function withBundled(sbom: Sbom): Sbom {
+  const bundled = ['dist/kv/lib', 'dist/kv/client', 'dist/console'].flatMap(bundledPackages);
+  const properties = [{ name: 'cdx:npm:package:bundled', value: 'true' }];
+  const installedOnly = sbom.components.filter((component) => !bundled.includes(component['bom-ref']));
+  const marked = sbomOf(ROOT)
+    .components.filter((component) => bundled.includes(component['bom-ref']))
+    .map((component) => ({ ...component, scope: 'required', properties }));
+  return { ...sbom, components: [...installedOnly, ...marked] };
+}
 
 const sha256 = (name: string): string =>
   createHash('sha256')
     .update(readFileSync(join(OUT, name)))
     .digest('hex');
-writeFileSync(join(OUT, 'SHA256SUMS'), packages.map((name) => `${sha256(name)}  ${name}\n`).join(''));
-for (const name of [...packages, 'SHA256SUMS']) console.log(join(OUT, name));
+
+try {
+  mkdirSync(OUT, { recursive: true });
+  const server = stageServer();
+  const client = stage('quorate-client', {
+    '.': 'dist/kv/client',
+    LICENSE: 'LICENSE',
+    'README.md': 'docs/applications/client.md',
+  });
+  if (!npm(OUT, 'pack', '--json', server, client).includes('npm-shrinkwrap.json'))
+    throw new Error('npm left the shrinkwrap out of the package, as version 12 does; use npm 11');
+  const sbom = `quorate-${root.version}.cdx.json`;
+  writeJson(join(OUT, sbom), withBundled(sbomOf(server)));
+  const files = [`quorate-${root.version}.tgz`, `quorate-client-${root.version}.tgz`, sbom];
+  writeFileSync(join(OUT, 'SHA256SUMS'), files.map((name) => `${sha256(name)}  ${name}\n`).join(''));
+  for (const name of [...files, 'SHA256SUMS']) console.log(join(OUT, name));
+} finally {
+  rmSync(STAGING, { recursive: true });
+}

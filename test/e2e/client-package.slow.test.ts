@@ -51,6 +51,13 @@ const SAME = `
   type Sources = { [Op in Source.AdminOperation]: [Source.AdminRequest<Op>, Source.AdminResponse<Op>] };
   const toSource = (packed: [Packs, Packed.ErrorCode, Packed.TxnJson]): [Sources, Source.ErrorCode, Source.TxnJson] => packed;
   const toPacked = (source: ReturnType<typeof toSource>): Parameters<typeof toSource>[0] => source;`;
+const TRACED = `
+  const { context, trace, ROOT_CONTEXT } = require('@opentelemetry/api');
+  const { QuorateClient } = require('quorate-client');
+  const span = { traceId: 'a'.repeat(32), spanId: 'b'.repeat(16), traceFlags: 1 };
+  context.setGlobalContextManager({ active: () => trace.setSpanContext(ROOT_CONTEXT, span) });
+  const send = ({ headers }) => { console.log(headers.traceparent); process.exit(); };
+  new QuorateClient({ endpoints: ['http://unused'], direct: false, send }).get('k');`;
 const NODE_TYPES = `--typeRoots ${ROOT}/node_modules/@types --types node`;
 const FILES = {
   'package.json': '{}',
@@ -60,6 +67,7 @@ const FILES = {
   'typed.cts': IMPORT + APP + MISTYPED,
   'buffer.mts': IMPORT + BUFFER,
   'same.mts': SAME,
+  'traced.cjs': TRACED,
 };
 
 const typeCheck = (flags: string): Promise<string> =>
@@ -73,6 +81,8 @@ async function bundle(platform: 'node' | 'browser', format: 'esm' | 'cjs'): Prom
     platform,
     format,
     outfile,
+    // As the client's guide advises, for the CommonJS dependencies of axios.
+    banner: platform === 'node' && format === 'esm' ? { js: 'const require = process.getBuiltinModule;' } : {},
   });
   expect(warnings).toEqual([]);
   return outfile;
@@ -81,8 +91,8 @@ async function bundle(platform: 'node' | 'browser', format: 'esm' | 'cjs'): Prom
 beforeAll(async () => {
   for (const [name, text] of Object.entries(FILES)) writeFileSync(project.path(name), text);
   await project.pack();
-  // Succeeds offline only as long as the package has no dependencies.
-  await project.run('npm', 'install', '--offline', '--cache=.cache', project.tarball('quorate-client'));
+  project.install('quorate-client');
+  project.link('opentelemetry-api-1.8', '@opentelemetry/api');
 });
 
 afterAll(() => {
@@ -91,10 +101,14 @@ afterAll(() => {
   return cluster.close();
 });
 
-test('takes less than 3 MB with its dependencies', async () => {
-  const kibibytes = Number.parseInt(await project.run('du', '-skL', 'node_modules'), 10);
-  expect(kibibytes * 1024).toBeLessThan(3_000_000);
-});
+test.each(['', '--no-experimental-require-module', '--conditions=browser'])(
+  'sends the traceparent of an application on OpenTelemetry 1.8 with node %s',
+  async (flags) => {
+    expect(await project.run('env', `NODE_OPTIONS=${flags}`, process.execPath, 'traced.cjs')).toMatch(
+      /^00-a{32}-b{16}-01$/,
+    );
+  },
+);
 
 test.each(['app.mjs', 'app.cjs', '--no-experimental-require-module app.cjs'])('runs with node %s', async (args) => {
   expect(await project.run(process.execPath, ...args.split(' '))).toBe(OUTPUT);

@@ -15,25 +15,35 @@ const DIST = project.path('node_modules/quorate/dist');
 const MAIN = join(DIST, 'kv/cli/main.js');
 const LIB = join(DIST, 'kv/lib');
 
+const read = (path: string): string => readFileSync(join(DIST, '..', path), 'utf8');
 const quorate = (...args: string[]) => project.run(process.execPath, MAIN, ...args);
 
 beforeAll(async () => {
   await project.pack();
   project.install('quorate');
+  project.link('@opentelemetry/api');
 });
 afterAll(() => project.remove());
 
 test('has checksums, one version, and nothing to build', async () => {
   const { version } = root;
   expect(await project.run('sh', '-c', 'cd release && sha256sum -c SHA256SUMS')).toBe(
-    `quorate-${version}.tgz: OK\nquorate-client-${version}.tgz: OK`,
+    `quorate-${version}.tgz: OK\nquorate-client-${version}.tgz: OK\nquorate-${version}.cdx.json: OK`,
   );
-  const read = (path: string): string => readFileSync(join(DIST, '..', path), 'utf8');
   expect(await project.run(MAIN, '--version')).toBe(version);
   expect(parse(read('deploy/helm/Chart.yaml'))).toMatchObject({ version, appVersion: version });
   expect(read('CHANGELOG.md')).toContain(`\n## ${version} - `);
   expect(JSON.parse(read('package.json'))).not.toHaveProperty('scripts');
   expect(readdirSync(join(DIST, '../deploy'))).toEqual(expect.arrayContaining(['quorate@.service', 'monitoring']));
+});
+
+test('lists installed libraries in the shrinkwrap, and bundled ones too in the SBOM', () => {
+  const shrinkwrap = read('npm-shrinkwrap.json');
+  const sbom = readFileSync(project.path(`release/quorate-${root.version}.cdx.json`), 'utf8');
+  const names = ['express', 'qs', 'lua-redis-wasm', 'preact', 'vitest'];
+  expect(names.filter((name) => shrinkwrap.includes(`"node_modules/${name}"`))).toEqual(['express', 'qs']);
+  expect(names.filter((name) => !sbom.includes(`"pkg:npm/${name}@`))).toEqual(['vitest']);
+  expect(shrinkwrap + sbom, 'names no registry').not.toContain('.tgz');
 });
 
 test('runs nodes with their console and Lua engine, and the CLI', async () => {
@@ -74,8 +84,8 @@ test('can load every part that is imported on demand, such as trace export and S
 });
 
 test.each([
-  ['kv/lib', ['express', 'lua-redis-wasm', 'pino', 'minio', '@opentelemetry/api']],
-  ['kv/client', ['axios', '@opentelemetry/api']],
+  ['kv/lib', ['lua-redis-wasm']],
+  ['kv/client', ['axios', 'buffer']],
   ['console', ['preact', 'uplot', '@fontsource-variable/inter']],
 ])('ships license texts for the libraries in dist/%s', (folder, libraries) => {
   const notices = readFileSync(join(DIST, folder, 'THIRD-PARTY-LICENSES.txt'), 'utf8').split(/^=== (?=\S+ \d)/m);

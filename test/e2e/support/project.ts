@@ -37,20 +37,15 @@ export class Project {
     const target = this.path('node_modules', name);
     mkdirSync(target, { recursive: true });
     execFileSync('tar', ['-xzf', this.tarball(name), '-C', target, '--strip-components=1']);
-    for (const dependency of this.#dependenciesOf(name)) this.#link(dependency);
+    const { dependencies } = JSON.parse(readFileSync(join(target, 'package.json'), 'utf8'));
+    for (const dependency of Object.keys(dependencies)) this.link(dependency, join(name, 'node_modules', dependency));
   }
 
-  /** Installs a package from the repository's `node_modules`. */
-  #link(name: string): void {
-    const target = this.path('node_modules', name);
+  /** Links a package from the repository's `node_modules` to `path` in the project's. */
+  link(name: string, path = name): void {
+    const target = this.path('node_modules', path);
     mkdirSync(dirname(target), { recursive: true });
     symlinkSync(join(ROOT, 'node_modules', name), target);
-  }
-
-  #dependenciesOf(name: string): string[] {
-    return Object.keys(
-      JSON.parse(readFileSync(this.path('node_modules', name, 'package.json'), 'utf8')).dependencies ?? {},
-    );
   }
 
   remove(): void {
