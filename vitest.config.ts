@@ -11,6 +11,7 @@ const NOT_UNIT = [
   'test/raft/{log,runtime,transport}/**',
   'test/shardctrl/*/*-driver.test.ts',
   'test/sim/runner/**',
+  'test/node-internals.test.ts',
 ];
 
 /** Files that are not loaded, by `--mode`. The scripts in package.json add a filter on the tag `slow`. */
