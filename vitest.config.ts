@@ -1,4 +1,5 @@
 import { defineConfig } from 'vitest/config';
+import { BaseSequencer, type TestSpecification } from 'vitest/node';
 
 const SLOW_FILES = 'test/**/*.slow.test.ts';
 
@@ -8,6 +9,7 @@ const NOT_UNIT = [
   'test/kv/{auth,cli/commands,cli/dev,config/tls,server/http,storage/engine}/**',
   'test/kv/{cli/main,cli/program,cli/common/poll,client/axios-send,client/imports,tools/backup/s3-target}.test.ts',
   'test/kv/server/redis/connections.test.ts',
+  'test/node-internals.test.ts',
   'test/raft/{log,runtime,transport}/**',
   'test/shardctrl/*/*-driver.test.ts',
   'test/sim/runner/**',
@@ -28,15 +30,24 @@ const WORKER_FLAGS = [
 /** Ends a test that hangs. It says nothing about speed, and leaves room for a machine that is several times slower. */
 const HANG_MS = 240_000;
 
+/** Starts the files with real processes first. They take longest, and one that starts last leaves the other worker idle. */
+class LongestFirst extends BaseSequencer {
+  override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
+    const rank = ({ moduleId }: TestSpecification): number => (/\/test\/(e2e|chaos)\//.test(moduleId) ? 0 : 1);
+    return (await super.sort(files)).toSorted((a, b) => rank(a) - rank(b));
+  }
+}
+
 export default defineConfig(({ mode }) => ({
   test: {
     include: ['test/**/*.test.ts'],
     exclude: EXCLUDED[mode] ?? [],
     tags: [{ name: 'slow', description: 'Runs in `npm run test:full` instead of `npm test`.' }],
     runner: './test/support/tier-runner.ts',
+    sequence: { sequencer: LongestFirst },
     testTimeout: HANG_MS,
     hookTimeout: HANG_MS,
-    // Tests on real processes check failover times, which more workers would distort on a small machine.
+    // A test on real processes starts several nodes, so more workers would overload a small machine.
     maxWorkers: 2,
     // The slow tier measures memory, and so keeps the defaults.
     execArgv: mode in EXCLUDED ? WORKER_FLAGS : [],

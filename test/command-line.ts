@@ -4,6 +4,7 @@ import { hideBin } from 'yargs/helpers';
 
 /** `names` labels the positional arguments; omit it if the script takes none. */
 export interface Program {
+  /** The name of an npm script, or the path of an executable. */
   readonly script: string;
   readonly about: string;
   readonly names?: string;
@@ -18,7 +19,7 @@ type Flags<O extends Readonly<Record<string, Options>>> = InferredOptionTypes<O>
 export function readFlags<O extends Readonly<Record<string, Options>>>(program: Program, options: O): Flags<O> {
   const { script, about, names, examples = {} } = program;
   const parsed = yargs(hideBin(process.argv))
-    .scriptName(`npm run ${script} --`)
+    .scriptName(script.includes('/') ? script : `npm run ${script} --`)
     .usage(`$0${names === undefined ? '' : ` [${names}…]`} [options]\n\n${about}`)
     .parserConfiguration({ 'duplicate-arguments-array': false, 'parse-positional-numbers': false })
     .locale('en')
@@ -74,6 +75,14 @@ export const share = (describe: string) =>
   valued(describe, (text) => {
     if (!/^(0|1|0?\.[0-9]{1,6})$/.test(text)) throw new Error(`${text} is not a number from 0 to 1, like 0.5`);
     return Number(text);
+  });
+
+/** Share I of N, for dividing work among parallel jobs. */
+export const jobShare = (describe: string) =>
+  valued(describe, (text) => {
+    const [index = 0, count = 0] = /^\d+\/\d+$/.test(text) ? text.split('/').map(Number) : [];
+    if (index < 1 || index > count) throw new Error(`${text} is not I/N with I from 1 to N`);
+    return { index, count };
   });
 
 /** A comma-separated subset of `choices`, all by default. It is returned in the order of `choices`. */

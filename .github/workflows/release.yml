@@ -25,10 +25,14 @@ jobs:
 
   check:
     needs: version
-    uses: ./.github/workflows/ci.yml
+    uses: ./.github/workflows/full.yml
+
+  audit:
+    needs: version
+    uses: ./.github/workflows/audit.yml
 
   publish:
-    needs: check
+    needs: [check, audit]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:

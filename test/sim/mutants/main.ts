@@ -1,6 +1,6 @@
 /** `npm run sim:mutants`: runs each deliberate bug. Exits with 1 unless all are caught, and 2 on a usage error. */
 import { readFileSync, writeFileSync } from 'node:fs';
-import { readFlags, valued, whole } from '../../command-line.js';
+import { jobShare, readFlags, whole } from '../../command-line.js';
 import { type Failure, failingUnmutated, findFailure } from './by-simulator.js';
 import { catchByTest } from './by-test.js';
 import type { Mutant } from './mutant.js';
@@ -17,16 +17,10 @@ const flags = readFlags(
   {
     seeds: { ...whole('the most seeds to try for a mutant'), default: '100' },
     jobs: { ...whole('processes'), default: '2' },
-    shard: { ...valued('run part I of N, as in 2/4', parseShard), default: '1/1' },
+    shard: { ...jobShare('run share I of N, as in 2/4'), default: '1/1' },
     record: { type: 'boolean', default: false, describe: 'write new seeds to table.ts' },
   },
 );
-
-function parseShard(text: string): { index: number; count: number } {
-  const [index = 0, count = 0] = /^\d+\/\d+$/.test(text) ? text.split('/').map(Number) : [];
-  if (index < 1 || index > count) throw new Error(`${text} is not I/N with I from 1 to N`);
-  return { index, count };
-}
 
 function recordSeed(name: string, seed: number): void {
   const table = new URL('table.ts', import.meta.url);

@@ -1,0 +1,133 @@
+/** The checks of `.ci/run`. The last line is `N passed, N failed`. Exits with 1 on a failure, and 2 on a usage error. */
+import { spawnSync } from 'node:child_process';
+import { existsSync, readFileSync, rmSync } from 'node:fs';
+import { resolve } from 'node:path';
+import { jobShare, readFlags, someOf, valued } from '../test/command-line.js';
+import { commitNumber } from '../test/commit.js';
+import { type Outcome, outcomeOfTests } from './outcome.js';
+import { fixedFiles, gateFiles, ROTATING_SHARES, shareOf, testFiles } from './selection.js';
+
+const GATE_PARTS = ['static', 'fast', 'sim', 'node24'] as const;
+const ALL_PARTS = [...GATE_PARTS, 'slow', 'model', 'mutants'] as const;
+type Part = (typeof ALL_PARTS)[number];
+
+const TOOLS = resolve('.tmp/ci-tools');
+const REPORTS = '.tmp/ci-reports';
+
+const flags = readFlags(
+  {
+    script: '.ci/run',
+    about: `Runs the gate (${GATE_PARTS.join(', ')}), or every check.`,
+    examples: {
+      '--parts node24 --shard 3/12': "run the gate's tests with another share of the rotating files",
+      '--full --parts slow --shard 1/4': 'run a quarter of the slow tier',
+    },
+  },
+  {
+    full: { type: 'boolean', default: false, describe: 'run everything' },
+    parts: valued(`run only these: ${ALL_PARTS.join(',')}`, someOf('', ALL_PARTS).coerce),
+    shard: jobShare('run only share I of N of the rotating files, the slow tier and the mutants'),
+    list: { type: 'boolean', default: false, describe: 'print the commands instead of running them' },
+  },
+);
+
+interface Step {
+  readonly name: string;
+  readonly command: readonly [string, ...string[]];
+  /** Present if the command runs Vitest. Empty for all files. */
+  readonly testFiles?: readonly string[];
+  readonly env?: NodeJS.ProcessEnv;
+}
+
+const ENV = {
+  ...process.env,
+  PATH: `${TOOLS}/bin:${process.env['PATH']}`,
+  E2E_PYTHON: `${TOOLS}/python/bin/python`,
+  ...(flags.full && { QUORATE_E2E_ATTACKS: 'all' }),
+};
+
+function stepsOf(part: Part): Step[] {
+  const { full, shard } = flags;
+  switch (part) {
+    case 'static':
+      return [
+        { name: 'types', command: ['npm', 'run', 'typecheck'] },
+        { name: 'lint', command: ['npm', 'run', 'lint'] },
+        { name: 'workflows', command: ['sh', '-c', 'actionlint .github/workflows/*.yml'] },
+      ];
+    case 'fast':
+      return [{ name: part, command: ['npm', 'test', '--'], testFiles: [] }];
+    case 'sim':
+      return [{ name: part, command: ['npm', 'run', 'sim', '--', '--seeds', full ? '48' : '4'] }];
+    case 'node24': {
+      const share = shard ?? { index: (commitNumber() % ROTATING_SHARES) + 1, count: ROTATING_SHARES };
+      return [
+        {
+          name: full ? part : `${part} --shard ${share.index}/${share.count}`,
+          command: [`${TOOLS}/node24/bin/node`, 'node_modules/vitest/vitest.mjs', 'run'],
+          testFiles: full ? fixedFiles(testFiles()) : gateFiles(testFiles(), share),
+          // Tests also start `node` and `npm` by name.
+          env: { PATH: `${TOOLS}/node24/bin:${ENV.PATH}` },
+        },
+      ];
+    }
+    case 'slow':
+      return [
+        { name: part, command: ['npm', 'run', 'test:full', '--'], testFiles: shard ? shareOf(testFiles(), shard) : [] },
+      ];
+    case 'model':
+      return [{ name: part, command: ['npm', 'run', 'model'] }];
+    case 'mutants': {
+      const share = shard ? ['--', '--shard', `${shard.index}/${shard.count}`] : [];
+      return [{ name: part, command: ['npm', 'run', 'sim:mutants', ...share] }];
+    }
+  }
+}
+
+/** Runs a step with its output on ours. A step that does not run Vitest counts as one check. */
+function run({ name, command: [program, ...args], testFiles, env }: Step): Outcome {
+  const exitCodeWith = (...more: string[]): number | null => {
+    const { status, error } = spawnSync(program, [...args, ...more], { stdio: 'inherit', env: { ...ENV, ...env } });
+    if (error !== undefined) console.error(error.message);
+    return status;
+  };
+  if (testFiles === undefined) {
+    return exitCodeWith() === 0 ? { passed: 1, failures: [] } : { passed: 0, failures: ['see its output above'] };
+  }
+  const report = `${REPORTS}/${name.replaceAll(/\W+/g, '-')}.json`;
+  rmSync(report, { force: true });
+  const exitCode = exitCodeWith('--reporter=default', '--reporter=json', `--outputFile.json=${report}`, ...testFiles);
+  return outcomeOfTests(existsSync(report) ? JSON.parse(readFileSync(report, 'utf8')).testResults : [], exitCode);
+}
+
+const INSTALL: Step = { name: 'tools', command: ['.ci/install-tools', TOOLS] };
+
+/** Runs the steps and prints a summary. Continues after a failure, unless the tools are missing. Returns the exit code. */
+function runAll(steps: readonly Step[]): number {
+  const durations: string[] = [];
+  const failures: string[] = [];
+  let passed = 0;
+  for (const step of steps) {
+    console.log(`\n=== ${step.name}`);
+    const startedMs = performance.now();
+    const outcome = run(step);
+    durations.push(`${((performance.now() - startedMs) / 1000).toFixed(0).padStart(5)} s  ${step.name}`);
+    passed += outcome.passed;
+    failures.push(...outcome.failures.map((failure) => `FAILED ${step.name}: ${failure}`));
+    if (step === INSTALL && failures.length > 0) break;
+  }
+  console.log(['\n=== summary', ...durations, ...failures, `${passed} passed, ${failures.length} failed`].join('\n'));
+  return failures.length === 0 ? 0 : 1;
+}
+
+const parts = flags.parts ?? (flags.full ? ALL_PARTS : GATE_PARTS);
+const needsTools = parts.some((part) => !['fast', 'sim', 'mutants'].includes(part));
+const steps = [...(needsTools ? [INSTALL] : []), ...parts.flatMap(stepsOf)];
+
+if (flags.list) {
+  for (const { name, command, testFiles = [] } of steps) {
+    console.log([`${name}: ${command.join(' ')}`, ...testFiles].join('\n  '));
+  }
+} else {
+  process.exitCode = runAll(steps);
+}

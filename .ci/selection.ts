@@ -1,0 +1,78 @@
+/** Selects the test files that the gate runs on Node.js 24, the version in the container image. */
+import { readdirSync } from 'node:fs';
+import { join } from 'node:path';
+
+/** The main path of each feature on real processes. Each entry is the start of a path. */
+const MAIN_PATHS = [
+  'test/e2e/access-control.',
+  'test/e2e/backup.',
+  'test/e2e/console.',
+  'test/e2e/data-commands.',
+  'test/e2e/embedded.',
+  'test/e2e/failover.',
+  'test/e2e/http-api.',
+  'test/e2e/import-redis.',
+  'test/e2e/lost-majority.',
+  'test/e2e/monitoring.',
+  'test/e2e/nodes.',
+  'test/e2e/package.',
+  'test/e2e/redis/differential.',
+  'test/e2e/released-data/released-data.',
+  'test/e2e/reshard.',
+  'test/e2e/restore.',
+  'test/e2e/smoke.',
+  'test/e2e/tls.',
+  'test/e2e/transfer.',
+  'test/e2e/watch.',
+  'test/kv/cli/main.',
+];
+
+/** Tests of sockets and TLS, whose behaviour differs between versions of Node.js. */
+const SOCKETS = [
+  'test/kv/client/axios-send.',
+  'test/kv/client/endings.',
+  'test/kv/auth/http.',
+  'test/kv/config/tls/',
+  'test/kv/server/admission/',
+  'test/kv/server/http/',
+  'test/kv/server/redis/connections.',
+  'test/node-internals.',
+  'test/raft/transport/',
+];
+
+/** The other test files are divided into this many shares, and the commit selects one. */
+export const ROTATING_SHARES = 12;
+
+/** Share number `index` of `count`, from 1. */
+export interface Share {
+  readonly index: number;
+  readonly count: number;
+}
+
+/** Returns every test file's path from the repository's root, sorted. */
+export function testFiles(): string[] {
+  return readdirSync(join(import.meta.dirname, '../test'), { recursive: true })
+    .map((name) => `test/${name}`)
+    .filter((file) => file.endsWith('.test.ts'))
+    .sort();
+}
+
+/** Returns every `count`th file. Files of one folder cost about the same, so this gives shares of similar duration. */
+export const shareOf = (files: readonly string[], { index, count }: Share): string[] =>
+  files.filter((_, position) => position % count === index - 1);
+
+/** Returns the files that run for every commit. Throws if an entry above matches no file, as after a rename. */
+export function fixedFiles(files: readonly string[]): string[] {
+  return [...MAIN_PATHS, ...SOCKETS].flatMap((start) => {
+    const matches = files.filter((file) => file.startsWith(start));
+    if (matches.length === 0) throw new Error(`.ci/selection.ts: no test file starts with ${start}`);
+    return matches;
+  });
+}
+
+/** Returns the fixed files, and one share of the others. */
+export function gateFiles(files: readonly string[], share: Share): string[] {
+  const fixed = fixedFiles(files);
+  const others = files.filter((file) => !fixed.includes(file));
+  return [...fixed, ...shareOf(others, share)];
+}

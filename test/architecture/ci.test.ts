@@ -1,0 +1,33 @@
+import { describe, expect, it } from 'vitest';
+import { outcomeOfTests } from '../../.ci/outcome.js';
+import { fixedFiles, gateFiles, ROTATING_SHARES, testFiles } from '../../.ci/selection.js';
+
+describe("the gate's test files", () => {
+  const files = testFiles();
+
+  it('include every file, either always or in exactly one share', () => {
+    const runs = Array.from({ length: ROTATING_SHARES }, (_, i) =>
+      gateFiles(files, { index: i + 1, count: ROTATING_SHARES }),
+    );
+    const fixed = fixedFiles(files);
+    for (const file of files) {
+      expect(runs.filter((run) => run.includes(file)).length, file).toBe(fixed.includes(file) ? ROTATING_SHARES : 1);
+    }
+  });
+
+  it('cannot lose a main path through a rename', () => {
+    expect(() => fixedFiles(files.map((file) => file.replace('smoke', 'basic')))).toThrow('test/e2e/smoke.');
+  });
+});
+
+it.each([
+  ['passed', ['passed'], 0, []],
+  ['passed', ['passed', 'skipped'], 0, ['file: test (skipped)']],
+  ['failed', ['failed'], 1, ['file: test (failed)']],
+  ['failed', ['passed'], 1, ['file: failed on import or in a hook']],
+  ['passed', ['passed'], 1, ['Vitest exited with 1']],
+  ['passed', [], 0, ['no test ran']],
+])('reports a %s file with tests %j and exit code %i as %j', (status, tests, exitCode, failures) => {
+  const assertionResults = tests.map((status) => ({ fullName: 'test', status }));
+  expect(outcomeOfTests([{ name: 'file', status, assertionResults }], exitCode).failures).toEqual(failures);
+});
