@@ -46,6 +46,8 @@ jobs:
           node-version: 24
           package-manager-cache: false
       - run: echo "VERSION=${GITHUB_REF_NAME#v}" >> "$GITHUB_ENV"
+      # npm 12 leaves the shrinkwrap out of a package.
+      - run: npm install --global npm@11
       - run: npm ci --ignore-scripts
       - run: npm run release
       - name: Build the image
