@@ -90,23 +90,8 @@ export class ClusterNode {
   private constructor(context: NodeContext, setup: NodeSetup, ports: NodePorts, hooks: NodeHooks) {
     this.#context = context;
     this.#setup = setup;
-    const {
-      self,
-      clock,
-      event,
-      failed,
-      rpc,
-      host,
-      maps,
-      leaders,
-      controller,
-      clusterClock,
-      liveness,
-      capacity,
-      diskGuard,
-      shardClient,
-      isDown,
-    } = context;
+    const { self, clock, event, failed, rpc, host, maps, leaders, controller } = context;
+    const { clusterClock, liveness, capacity, diskGuard, shardClient, isDown } = context;
     const proposalClock = context.proposalClockOf(CONTROLLER_GROUP);
     // The log takes precedence, because the configuration may have changed since the replica was created.
     const initialVoters = () =>

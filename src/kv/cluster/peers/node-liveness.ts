@@ -5,8 +5,7 @@
 
 import * as z from 'zod';
 import type { Clock, GroupId, NodeId, Timer } from '../../../raft/index.js';
-import type { NodeEntry } from '../../../shardctrl/index.js';
-import { nodeEntrySchema } from '../../../shardctrl/index.js';
+import { type NodeEntry, nodeEntrySchema } from '../../../shardctrl/index.js';
 import { type ProblemCause, problemCause } from '../../api/admin/cluster.js';
 import { type CapacityReport, capacityReportSchema } from '../../config/resources/cluster-capacity.js';
 import { type ClockReport, type ClusterClock, clockReportSchema } from '../map/cluster-clock.js';
