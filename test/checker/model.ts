@@ -14,7 +14,7 @@ export interface Task {
   readonly op: Operation;
   /** Every linearization has the ranked tasks in rank order. Null for open operations. */
   readonly rank: number | null;
-  /** The `token(state)` this task requires. The token must never recur once replaced. */
+  /** The `marker(state)` this task requires. The marker must never recur once replaced. */
   readonly needs: string | null;
 }
 
@@ -36,7 +36,7 @@ export interface Model<State> {
   reached?(state: State): number;
   describe(state: State): string;
   /** Returns the value by which reads identify the state; see `Task.needs`. */
-  token?(state: State): string | null;
+  marker?(state: State): string | null;
   /** Preprocesses one key's non-failed operations: merges retries, completes observed writes and assigns hints. */
   prepare?(operations: readonly Operation[]): Prepared<State>;
 }

@@ -35,7 +35,7 @@ export const registerModel: Model<RegisterState> = {
   cost: ({ present, revision, exact }) => (present && exact ? 0 : revision),
   reached: ({ revision }) => writeRank(revision),
   describe,
-  token: ({ present, value }) => (present ? value : null),
+  marker: ({ present, value }) => (present ? value : null),
   prepare: (operations) => prepareRegister(operations, EMPTY),
 };
 

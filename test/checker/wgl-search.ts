@@ -65,7 +65,7 @@ export class WglSearch<State> {
   /** All ranks, ascending. `#ranked` indexes the next one to place. */
   readonly #ranks: readonly number[];
   #ranked = 0;
-  /** Number of pending tasks that need each token. */
+  /** Number of pending tasks that need each marker. */
   readonly #needed = new Map<string, number>();
   readonly #stack: Frame<State>[] = [];
   #longest: PartialOrder | null = null;
@@ -163,8 +163,8 @@ export class WglSearch<State> {
     this.#countNeed(move.task.needs, 1);
   }
 
-  #countNeed(token: string | null, by: number): void {
-    if (token !== null) this.#needed.set(token, (this.#needed.get(token) ?? 0) + by);
+  #countNeed(marker: string | null, by: number): void {
+    if (marker !== null) this.#needed.set(marker, (this.#needed.get(marker) ?? 0) + by);
   }
 
   /** Lists the valid moves. A move that leaves the state unchanged is always safe and is returned alone. */
@@ -223,10 +223,10 @@ export class WglSearch<State> {
     return task.rank !== null && task.rank !== this.#ranks[this.#ranked];
   }
 
-  /** Returns whether the step replaces a token that another pending task needs. */
+  /** Returns whether the step replaces a marker that another pending task needs. */
   #losesNeededToken(from: State, to: State, task: Task): boolean {
-    const before = this.#model.token?.(from) ?? null;
-    if (before === null || before === this.#model.token!(to)) return false;
+    const before = this.#model.marker?.(from) ?? null;
+    if (before === null || before === this.#model.marker!(to)) return false;
     return (this.#needed.get(before) ?? 0) > (task.needs === before ? 1 : 0);
   }
 
@@ -254,8 +254,8 @@ export class WglSearch<State> {
     const step = this.#model.step(state, operation);
     if (!step.ok) return { operation, because: 'state', other: null };
     if (this.#losesNeededToken(state, step.state, task)) {
-      const token = this.#model.token!(state);
-      return { operation, because: 'seen', other: pending((other) => other !== task && other.needs === token) };
+      const marker = this.#model.marker!(state);
+      return { operation, because: 'seen', other: pending((other) => other !== task && other.needs === marker) };
     }
     const passed = this.#skippedRank(step.state, task);
     if (passed < 0) return { operation, because: 'later', other: null };

@@ -255,7 +255,12 @@ export class SimCluster {
     return this.settle(this.send(id, request, context));
   }
 
-  put(id: string, key: string, value: string, more: { ttlMs?: number; token?: string } = {}): Promise<KvOutcome> {
+  put(
+    id: string,
+    key: string,
+    value: string,
+    more: { ttlMs?: number; idempotencyKey?: string } = {},
+  ): Promise<KvOutcome> {
     return this.execute(id, put(key, value, more));
   }
 
@@ -275,7 +280,7 @@ export class SimCluster {
   }
 }
 
-export function put(key: string, value: string, more: { ttlMs?: number; token?: string } = {}): KvRequest {
+export function put(key: string, value: string, more: { ttlMs?: number; idempotencyKey?: string } = {}): KvRequest {
   const fingerprint = new Uint8Array(16).fill(value.length);
   return {
     kind: 'put',
@@ -284,7 +289,7 @@ export function put(key: string, value: string, more: { ttlMs?: number; token?: 
     contentType: 'text/plain',
     ttlMs: more.ttlMs ?? 0,
     condition: { kind: 'none' },
-    idempotency: more.token === undefined ? null : { key: more.token, fingerprint },
+    idempotency: more.idempotencyKey === undefined ? null : { key: more.idempotencyKey, fingerprint },
   };
 }
 

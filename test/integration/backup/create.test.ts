@@ -60,7 +60,7 @@ const gateCommand = (kind: KvCommand['kind']): Gate =>
 async function setUp(shards = 2) {
   const cluster = await SimCluster.healthy({ nodes: 3, shards });
   const [x, y] = [keyOn(cluster, 1, 'a'), keyOn(cluster, 2, 'b')];
-  for (const key of [x, y]) await cluster.put('n1', key, '0', { token: key });
+  for (const key of [x, y]) await cluster.put('n1', key, '0', { idempotencyKey: key });
   const restarts: string[] = [];
   const start = (options: Partial<CollectOptions> = {}, node = 'n3'): Promise<CollectedBackup> => {
     const { http, random, scheduler } = cluster;

@@ -86,14 +86,14 @@ describe('while slots move', () => {
   it('idempotency records move with their keys', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed: 64 });
     const first = new Map<string, KvOutcome>();
-    for (const key of KEYS) first.set(key, await cluster.put('n1', key, 'v', { token: 'once' }));
+    for (const key of KEYS) first.set(key, await cluster.put('n1', key, 'v', { idempotencyKey: 'once' }));
     await moveAll(cluster);
     await cluster.untilPlanEnds();
     for (const key of KEYS) {
-      const again = await cluster.put('n2', key, 'v', { token: 'once' });
+      const again = await cluster.put('n2', key, 'v', { idempotencyKey: 'once' });
       const { created, revision, version } = first.get(key) as Extract<KvOutcome, { kind: 'stored' }>;
       expect(again).toMatchObject({ kind: 'stored', created, revision, version });
-      const other = await cluster.put('n2', key, 'other', { token: 'once' });
+      const other = await cluster.put('n2', key, 'other', { idempotencyKey: 'once' });
       expect(other).toMatchObject({ kind: 'failed', error: { code: 'conflict' } });
       expect(await cluster.value('n3', key)).toBe('v');
     }

@@ -95,7 +95,7 @@ describe('a node with a slow disk', () => {
     const slow = cluster.leaderOf(1)!;
     const fast = ['n1', 'n2', 'n3'].find((id) => id !== slow)!;
     cluster.machine(slow).log!.setSyncLatency(20_000, 20_000);
-    const waiting = cluster.send(fast, put(keys[0]!, 'w', { token: 'once' }), { timeoutMs: 30_000 });
+    const waiting = cluster.send(fast, put(keys[0]!, 'w', { idempotencyKey: 'once' }), { timeoutMs: 30_000 });
     const tookMs = await cluster.until(() => ![null, slow].includes(cluster.leaderOf(1)), 'another leader of s1');
     // One election timeout to detect it, then a transfer instead of an election.
     expect(tookMs).toBeLessThan(1.5 * cluster.raft.electionTimeoutMs);

@@ -70,7 +70,7 @@ it('serves in-process requests without HTTP and writes to the given logger', asy
   const [n1, n2] = [await start(1, bootstrap(), false), await start(2)];
   expect(n1.http).toBeNull();
   await expect(fetch(`http://127.0.0.1:${httpPort(1)}/livez`)).rejects.toThrow();
-  expect(await execute(n1, put('k', 'v', { token: 't' }))).toMatchObject({ kind: 'stored' });
+  expect(await execute(n1, put('k', 'v', { idempotencyKey: 't' }))).toMatchObject({ kind: 'stored' });
   expect(await (await fetch(`${n2.http}/v1/kv/k`)).text()).toBe('v');
   await Promise.all([n1.close(), n1.closed]);
   expect(logs).toEqual(expect.arrayContaining(['n1 node started', 'n1 node stopped']));
@@ -87,7 +87,7 @@ it('releases its ports and locks after a fatal error', async () => {
   expect(await execute(n1, get('k'))).toMatchObject({ error: { code: 'unavailable' } });
 
   rmSync(obstacle, { recursive: true });
-  expect(await execute(await start(1), put('k', 'v', { token: 't' }))).toMatchObject({ kind: 'stored' });
+  expect(await execute(await start(1), put('k', 'v', { idempotencyKey: 't' }))).toMatchObject({ kind: 'stored' });
 });
 
 it('releases its ports and locks after a failed start', async () => {

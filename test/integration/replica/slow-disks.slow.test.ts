@@ -35,7 +35,7 @@ describe('a write waiting for a slow disk', () => {
     slowDown(cluster, 3_500);
     const value = 'x'.repeat(100_000);
     const writes = Array.from({ length: 20 }, (_, i) =>
-      cluster.send(by, put(`k${i}`, value, { token: `t${i}` }), { timeoutMs: 20_000 }),
+      cluster.send(by, put(`k${i}`, value, { idempotencyKey: `t${i}` }), { timeoutMs: 20_000 }),
     );
     const outcomes = await cluster.settle(Promise.all(writes));
     expect(outcomes.map(({ kind }) => kind)).toEqual(writes.map(() => 'stored'));

@@ -46,7 +46,7 @@ describe('a restore', () => {
     ];
     const { revision } = await destination.restore(await backupOf([...keyRecords(KEYS), ...extras]));
 
-    expect(await cluster.put('n2', 'k1', 'x', { token: 'once' })).toMatchObject(stored);
+    expect(await cluster.put('n2', 'k1', 'x', { idempotencyKey: 'once' })).toMatchObject(stored);
     const restored = { value: Buffer.from('value of k1'), contentType: 'text/x-sample', version: 3 };
     expect(await cluster.execute('n2', get('k1'))).toMatchObject({ ...restored, revision: Number(revision) });
     expect([await cluster.value('n1', 'past'), await cluster.value('n1', 'soon')]).toEqual([null, 'value of soon']);

@@ -102,7 +102,7 @@ it('shortens endless lifetimes, and does not replay the result of a transaction 
   const committed = { kind: 'committed', succeeded: true, results: [], positions: [] };
   await destination.restore(await backupOf([keyRecord('k', 9e15), idempotencyRecord('k', 'once', 9e15, committed)]));
   expect(await cluster.execute('n1', get('k'))).toMatchObject({ expiresInMs: expect.closeTo(DURATION_MS_MAX, -5) });
-  expect(await cluster.put('n1', 'k', 'v', { token: 'once' })).toMatchObject({ error: { code: 'conflict' } });
+  expect(await cluster.put('n1', 'k', 'v', { idempotencyKey: 'once' })).toMatchObject({ error: { code: 'conflict' } });
   await cluster.scheduler.runFor(IDEMPOTENCY_TTL_MS);
-  expect(await cluster.put('n1', 'k', 'v', { token: 'once' })).toMatchObject({ kind: 'stored' });
+  expect(await cluster.put('n1', 'k', 'v', { idempotencyKey: 'once' })).toMatchObject({ kind: 'stored' });
 });

@@ -43,7 +43,9 @@ describe('the first attempt of a write with an idempotency key', () => {
   const replicas = 3;
   const ways = {
     alone: (cluster: SimCluster, keys: string[]) =>
-      cluster.settle(Promise.all(keys.map((key) => cluster.send('n1', put(key, 'v', { token: `token-${key}` }))))),
+      cluster.settle(
+        Promise.all(keys.map((key) => cluster.send('n1', put(key, 'v', { idempotencyKey: `token-${key}` })))),
+      ),
     'in a batch': (cluster: SimCluster, keys: string[]) => batch(cluster, 'n1', keys.map(keyedPut)),
   };
 

@@ -30,32 +30,37 @@ async function remainingMs(): Promise<number | null> {
   return 'x-quorate-expires-in' in headers ? Number(headers['x-quorate-expires-in']) : null;
 }
 
-async function inTxn(ops: Op[], token?: string): Promise<OpResult> {
-  const response = await call(cluster, 'n1', 'POST /v1/txn', { success: ops }, token ? ONCE : {});
+async function inTxn(ops: Op[], idempotencyKey?: string): Promise<OpResult> {
+  const response = await call(cluster, 'n1', 'POST /v1/txn', { success: ops }, idempotencyKey ? ONCE : {});
   return response.status === 200 ? response.json().results[0] : { ...response.json(), status: response.status };
 }
 
-const FORMS: Record<string, (op: Op, token?: 'once') => Promise<OpResult>> = {
-  async 'a single request'({ op, key, ...fields }, token) {
+const FORMS: Record<string, (op: Op, idempotencyKey?: 'once') => Promise<OpResult>> = {
+  async 'a single request'({ op, key, ...fields }, idempotencyKey) {
     const { value = '', ...query } = fields as Record<string, string>;
     const parameters = new URLSearchParams(op === 'put' ? query : { op, ...query });
     const line = `${op === 'put' ? 'PUT' : 'POST'} /v1/kv/${key}?${parameters}`;
-    const response = await call(cluster, 'n1', line, value, token ? ONCE : {});
+    const response = await call(cluster, 'n1', line, value, idempotencyKey ? ONCE : {});
     return { ...response.json(), status: response.status };
   },
-  async 'a batch'(op, token) {
-    const response = await call(cluster, 'n1', 'POST /v1/batch', { ops: [{ ...op, idempotency_key: token }] });
+  async 'a batch'(op, idempotencyKey) {
+    const response = await call(cluster, 'n1', 'POST /v1/batch', { ops: [{ ...op, idempotency_key: idempotencyKey }] });
     return response.status === 200 ? response.json().results[0] : response.json();
   },
-  'a transaction': (op, token) => inTxn([op], token),
-  'a transaction across shards': (op, token) =>
-    inTxn([op, ...[1, 2].map((shard): Op => ({ op: 'put', key: keyOn(cluster, shard, 'a'), value: '' }))], token),
+  'a transaction': (op, idempotencyKey) => inTxn([op], idempotencyKey),
+  'a transaction across shards': (op, idempotencyKey) =>
+    inTxn(
+      [op, ...[1, 2].map((shard): Op => ({ op: 'put', key: keyOn(cluster, shard, 'a'), value: '' }))],
+      idempotencyKey,
+    ),
 };
 
 describe.each(Object.entries(FORMS))('%s', (_, send) => {
-  const put = (fields: object, token?: 'once') => send({ op: 'put', key: 'k', value: '1', ...fields }, token);
+  const put = (fields: object, idempotencyKey?: 'once') =>
+    send({ op: 'put', key: 'k', value: '1', ...fields }, idempotencyKey);
   const touch = (fields: object) => send({ op: 'touch', key: 'k', ...fields });
-  const incr = (fields: object = {}, token?: 'once') => send({ op: 'incr', key: 'k', ...fields }, token);
+  const incr = (fields: object = {}, idempotencyKey?: 'once') =>
+    send({ op: 'incr', key: 'k', ...fields }, idempotencyKey);
 
   it('keeps and removes an expiry', async () => {
     await put({ ttl: '2s' });

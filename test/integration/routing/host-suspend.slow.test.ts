@@ -36,7 +36,7 @@ describe('an idempotent write that spans a long host suspend', () => {
   it('is not resent, and has an unknown outcome', async () => {
     // Withhold the reply.
     cluster.network.delayRpc((frame) => frame[1] === 1 && frame[2] === Method.Write, 2 * PAUSE_MS);
-    const response = cluster.send(suspended, put('k', '1', { token: 'a' }));
+    const response = cluster.send(suspended, put('k', '1', { idempotencyKey: 'a' }));
     await cluster.until(() => cluster.shard(1).lookup(Buffer.from('k')).kind === 'found', 'the write to be applied');
     await suspend(async () => undefined);
     expect(errorOf(await cluster.settle(response))).toMatchObject({ code: 'outcome_unknown' });
@@ -46,9 +46,9 @@ describe('an idempotent write that spans a long host suspend', () => {
   it('is not sent for the first time either', async () => {
     cluster.isolate(suspended);
     await cluster.scheduler.runFor(12_000);
-    const response = cluster.send(suspended, put('k', '1', { token: 'a' }));
+    const response = cluster.send(suspended, put('k', '1', { idempotencyKey: 'a' }));
     await cluster.scheduler.runFor(100);
-    await suspend(() => cluster.put(leader, 'k', '1', { token: 'a' }));
+    await suspend(() => cluster.put(leader, 'k', '1', { idempotencyKey: 'a' }));
     expect(errorOf(await cluster.settle(response))).toMatchObject({ code: 'unavailable' });
     expect(await cluster.value(leader, 'k')).toBe('2');
   });
@@ -59,10 +59,10 @@ it('drops client writes received during a long process pause', async () => {
   const leader = cluster.leaderOf(1)!;
   const paused = [...cluster.machines.keys()].find((id) => id !== leader)!;
   cluster.machine(paused).clock!.pause();
-  const found = [cluster.send(paused, put('k', '1', { token: 'a' })), cluster.send(paused, put('k', '1'))];
+  const found = [cluster.send(paused, put('k', '1', { idempotencyKey: 'a' })), cluster.send(paused, put('k', '1'))];
   await cluster.scheduler.runFor(3_000);
   // The client times out and retries on another node.
-  expect(await cluster.put(leader, 'k', '1', { token: 'a' })).toMatchObject({ kind: 'stored', version: 1 });
+  expect(await cluster.put(leader, 'k', '1', { idempotencyKey: 'a' })).toMatchObject({ kind: 'stored', version: 1 });
   expect(await cluster.put(leader, 'k', '2')).toMatchObject({ kind: 'stored', version: 2 });
   await cluster.scheduler.runFor(PAUSE_MS);
   cluster.machine(paused).clock!.resume();
@@ -85,7 +85,7 @@ it('does not relay writes received during a long process pause', async () => {
   expect(await cluster.put(entryNode, key, '0')).toMatchObject({ kind: 'stored' });
   for (const id of paused) cluster.machine(id).clock!.pause();
   // Each retry uses the next relay.
-  const sent = ['a', 'b', 'c'].map((token) => cluster.send(entryNode, put(key, '1', { token })));
+  const sent = ['a', 'b', 'c'].map((idempotencyKey) => cluster.send(entryNode, put(key, '1', { idempotencyKey })));
   for (const response of sent) expect(await cluster.settle(response)).toMatchObject({ kind: 'stored' });
   expect(await cluster.put(leader, key, '2')).toMatchObject({ kind: 'stored' });
   await cluster.scheduler.runFor(PAUSE_MS);
@@ -98,11 +98,11 @@ it.each(['pause', 'suspend'] as const)('drops forwarded writes after a long %s o
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
   const leader = cluster.leaderOf(1)!;
   const [entryNode, third] = [...cluster.machines.keys()].filter((id) => id !== leader);
-  expect(await cluster.put(leader, 'k', '1', { token: 'a' })).toMatchObject({ kind: 'stored', version: 1 });
+  expect(await cluster.put(leader, 'k', '1', { idempotencyKey: 'a' })).toMatchObject({ kind: 'stored', version: 1 });
   expect(await cluster.put(leader, 'k', '2')).toMatchObject({ kind: 'stored', version: 2 });
   cluster.machine(leader).clock![stop]();
   // The client missed the response and retries.
-  const retry = cluster.send(entryNode!, put('k', '1', { token: 'a' }));
+  const retry = cluster.send(entryNode!, put('k', '1', { idempotencyKey: 'a' }));
   await cluster.scheduler.runFor(100);
   for (const id of [entryNode!, third!]) cluster.machine(id).clock![stop]();
   await cluster.scheduler.runFor(PAUSE_MS);

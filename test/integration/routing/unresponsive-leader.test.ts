@@ -20,7 +20,7 @@ describe('a node without a replica of the shard', () => {
   });
 
   it('retries an idempotent write on the new leader', async () => {
-    expect(await cluster.put(outside, 'k', '2', { token: 'a' })).toMatchObject({ kind: 'stored', version: 2 });
+    expect(await cluster.put(outside, 'k', '2', { idempotencyKey: 'a' })).toMatchObject({ kind: 'stored', version: 2 });
   });
 
   it('completes a list on time', { tags: 'slow' }, async () => {

@@ -80,7 +80,7 @@ it('appends nothing to any log for a list or a read-only transaction', async () 
     expect((await read(query)).status).toBe(200);
   for (const body of [readAll(keys), readAll(['k']), { compare: keys.map((key) => ({ key, exists: true })) }, {}]) {
     expect((await run(cluster, body)).status).toBe(200);
-    expect((await run(cluster, body, { token: 'token' })).status).toBe(200);
+    expect((await run(cluster, body, { idempotencyKey: 'token' })).status).toBe(200);
   }
   await cluster.scheduler.runFor(500);
   expect(lastIndexes()).toEqual(before);
@@ -90,8 +90,8 @@ it('reads again for a repeated idempotency key, unless a branch of the transacti
   const { cluster } = await setUp(['a', 'b']);
   const readOnly = readAll(['a', 'b']);
   const canWrite = { ...readOnly, failure: transfer('a', 'b').success };
-  const values = async (body: object, token: string) =>
-    (await run(cluster, body, { token })).results.map(({ value }) => value);
+  const values = async (body: object, idempotencyKey: string) =>
+    (await run(cluster, body, { idempotencyKey })).results.map(({ value }) => value);
   await values(readOnly, 'first');
   await values(canWrite, 'second');
   await run(cluster, transfer('a', 'b'));

@@ -60,25 +60,28 @@ describe.each([
   it('applies and records nothing if an increment fails', async () => {
     const [a, b] = keys('text');
     await cluster.put('n1', b, 'text');
-    const rejected = await run(cluster, transfer(a, b), { token: 't' });
+    const rejected = await run(cluster, transfer(a, b), { idempotencyKey: 't' });
     expect(rejected).toMatchObject({
       status: 409,
       code: 'not_a_number',
       detail: expect.stringContaining('success[1]'),
     });
     await cluster.put('n1', b, '7');
-    expect((await run(cluster, transfer(a, b), { token: 't' })).results).toMatchObject([
+    expect((await run(cluster, transfer(a, b), { idempotencyKey: 't' })).results).toMatchObject([
       { value: '-1' },
       { value: '8' },
     ]);
-    expect(await run(cluster, transfer(b, a), { token: 't' })).toMatchObject({ status: 409, code: 'conflict' });
+    expect(await run(cluster, transfer(b, a), { idempotencyKey: 't' })).toMatchObject({
+      status: 409,
+      code: 'conflict',
+    });
   });
 
   it('applies nothing if the results are too large', async () => {
     const [a, b, c] = keys('large');
     for (const key of [b, c]) await cluster.put('n1', key, 'x'.repeat(40_000));
     const reading = (read: string[]) => ({ success: [{ op: 'incr', key: a }, ...readAll(read).success] });
-    expect((await run(cluster, reading([b, c]), { token: 't' })).status).toBe(413);
+    expect((await run(cluster, reading([b, c]), { idempotencyKey: 't' })).status).toBe(413);
     expect((await run(cluster, reading(Array(110).fill(b)))).status).toBe(413);
     expect((await run(cluster, reading([b, c]))).results[0]).toMatchObject({ value: '1' });
   });
@@ -97,10 +100,10 @@ it.each([
   ['separates its keys', 1],
 ])('replays a transaction after a move that %s', async (name, other) => {
   const [a, b] = [keyOn(cluster, 1, `a ${name}`), keyOn(cluster, other, `b ${name}`)];
-  const first = await run(cluster, transfer(a, b), { token: 't' });
+  const first = await run(cluster, transfer(a, b), { idempotencyKey: 't' });
   await startMove(cluster, a, 2);
   await cluster.untilPlanEnds();
-  expect(await run(cluster, transfer(a, b), { token: 't', node: 'n3' })).toEqual(first);
+  expect(await run(cluster, transfer(a, b), { idempotencyKey: 't', node: 'n3' })).toEqual(first);
   expect(await cluster.value('n1', b)).toBe('1');
 });
 

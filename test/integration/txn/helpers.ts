@@ -16,19 +16,19 @@ interface Reply {
 
 interface Options {
   readonly node?: string;
-  readonly token?: string;
+  readonly idempotencyKey?: string;
   readonly timeout?: string;
 }
 
 export async function send(
   cluster: SimCluster,
   body: object,
-  { node = 'n1', token, timeout = '8s' }: Options = {},
+  { node = 'n1', idempotencyKey, timeout = '8s' }: Options = {},
 ): Promise<Reply> {
   const response = await cluster.http.send({
     method: 'POST',
     url: `http://${node}:80/v1/txn?timeout=${timeout}`,
-    headers: token === undefined ? {} : { 'idempotency-key': token },
+    headers: idempotencyKey === undefined ? {} : { 'idempotency-key': idempotencyKey },
     body: Buffer.from(JSON.stringify(body)),
     timeoutMs: 60_000,
   });

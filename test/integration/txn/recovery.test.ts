@@ -50,7 +50,7 @@ it.each(STEPS.flatMap((step) => [HOME, OTHER].map((shard) => [shard, step] as co
   'applies once if the leader of s%i dies after %s',
   async (shard, step) => {
     afterFirst(cluster, step, () => cluster.kill(cluster.leaderOf(shard)!));
-    const { results } = await run(cluster, transfer(a, b), { node, token: 't' });
+    const { results } = await run(cluster, transfer(a, b), { node, idempotencyKey: 't' });
     expect(results).toMatchObject([{ value: '-1' }, { value: '1' }]);
     await expectNoLeftovers(cluster);
     expect([await values(), cluster.nodes.length]).toEqual([['-1', '1'], 2]);
@@ -59,7 +59,7 @@ it.each(STEPS.flatMap((step) => [HOME, OTHER].map((shard) => [shard, step] as co
 
 it('applies concurrent duplicates once', { tags: 'slow' }, async () => {
   const replies = await cluster.settle(
-    Promise.all(['n1', 'n2', 'n3'].map((id) => send(cluster, transfer(a, b), { node: id, token: 't' }))),
+    Promise.all(['n1', 'n2', 'n3'].map((id) => send(cluster, transfer(a, b), { node: id, idempotencyKey: 't' }))),
   );
   expect(replies).toEqual(Array(3).fill(replies[0]));
   expect(await values()).toEqual(['-1', '1']);
@@ -191,5 +191,5 @@ it('does not report a rejection while an earlier attempt may still commit', { ta
   await cluster.put(node, b, 'text');
   const { coordinator } = cluster.node(cluster.leaderOf(HOME)!).transactions;
   vi.spyOn(coordinator, 'execute').mockImplementationOnce((_home, _txn, waiter) => waiter.unknown());
-  expect((await run(cluster, transfer(a, b), { node, token: 't' })).status).toBe(504);
+  expect((await run(cluster, transfer(a, b), { node, idempotencyKey: 't' })).status).toBe(504);
 });

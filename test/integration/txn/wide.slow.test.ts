@@ -30,13 +30,13 @@ it.each([
   ];
   const compare = [...named, ...named].map((key) => ({ ...key, value, encoding: 'utf8' }));
   const txn = { compare, success: branch, failure: branch };
-  const first = await run(cluster, txn, { token: 'once' });
+  const first = await run(cluster, txn, { idempotencyKey: 'once' });
   expect(first).toMatchObject({ status: 200, succeeded: true });
   expect(first.results.map((result) => result.value ?? result.version)).toEqual([
     ...keys.map(() => value),
     ...keys.map(() => 2),
   ]);
-  expect(await run(cluster, txn, { token: 'once', node: 'n2' })).toEqual(first);
+  expect(await run(cluster, txn, { idempotencyKey: 'once', node: 'n2' })).toEqual(first);
   await expectNoLeftovers(cluster);
 });
 
@@ -45,15 +45,15 @@ it('records no more than 640 KiB of values, and only results that a restore acce
   const keys = keysOf('k');
   await run(cluster, { success: putAll(keys, 'v'.repeat(700)) });
   const tooLarge = { success: [...readAll(keys).success, ...putAll(keys, '')] };
-  expect(await run(cluster, tooLarge, { token: 'a' })).toMatchObject({ status: 413 });
+  expect(await run(cluster, tooLarge, { idempotencyKey: 'a' })).toMatchObject({ status: 413 });
   await run(cluster, { success: putAll(keys, '1'.repeat(71), { content_type: '"'.repeat(256), ttl: '36500d' }) });
   const recorded: KvResult[] = [];
   onApply((_, result) => result.kind === 'committed' && recorded.push(result));
-  await run(cluster, readAll([...keys, ...keys]), { token: 'b' });
+  await run(cluster, readAll([...keys, ...keys]), { idempotencyKey: 'b' });
   await run(
     cluster,
     { success: [...readAll([...keys, ...keys.slice(1)]).success, ...putAll(['k0'], '1')] },
-    { token: 'c' },
+    { idempotencyKey: 'c' },
   );
   await run(
     cluster,
@@ -63,7 +63,7 @@ it('records no more than 640 KiB of values, and only results that a restore acce
         { op: 'incr', key: 'n', ttl: '1m' },
       ],
     },
-    { token: 'd' },
+    { idempotencyKey: 'd' },
   );
   expect(recorded.length).toBeGreaterThanOrEqual(2);
   for (const result of recorded) {
@@ -108,7 +108,7 @@ it('starves neither wide nor narrow transactions on the same keys, also during a
     while (!stopped) {
       const pair = cluster.random.pick([0, 2, 4, 6]) + 8 * i;
       const txn = i < 6 ? wide : transfer(keys[pair]!, keys[pair + 1]!);
-      const options = { node: `n${(i % 3) + 1}`, token: `${i}-${commits[i]}` };
+      const options = { node: `n${(i % 3) + 1}`, idempotencyKey: `${i}-${commits[i]}` };
       expect(await send(cluster, txn, options)).toMatchObject({ status: 200 });
       commits[i]!++;
     }

@@ -52,7 +52,7 @@ describe('verifying a corrupt replica', () => {
     expect(found.map(({ kind }) => kind)).toEqual(['records', 'index', 'replicas', 'record']);
     for (const { nodes, slots } of found) expect([nodes, slots]).toEqual([[victim], String(slotOf(key))]);
     const others = [...cluster.machines.keys()].filter((id) => id !== victim);
-    const { revision } = (await cluster.put('n1', key, 'v', { token: 't' })) as { revision: number };
+    const { revision } = (await cluster.put('n1', key, 'v', { idempotencyKey: 't' })) as { revision: number };
     const has = [
       ...others.map((id) => `${id} has revision ${revision}`),
       `${victim} has an index entry, but no record`,

@@ -123,7 +123,7 @@ it('survives the death of each remote replica in turn', async () => {
   const watch = await TestWatch.open(cluster, other, 'key=a');
   for (const [i, member] of members.entries()) {
     cluster.kill(member);
-    await cluster.put(other, 'a', `${i}`, { token: member });
+    await cluster.put(other, 'a', `${i}`, { idempotencyKey: member });
     expect(await watch.read(i + 1)).toEqual(values('a', i + 1));
     await cluster.start(member);
     await cluster.untilHealthy();

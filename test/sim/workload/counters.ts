@@ -37,7 +37,7 @@ export class Counters {
   readonly #options: CountersOptions;
   #counters: Counter[] = [];
   #created = 0;
-  #token = '';
+  #sessionToken = '';
   /** 1 while a round of requests is in flight. */
   open = 0;
 
@@ -154,12 +154,12 @@ export class Counters {
       .send({
         method: body === '' ? 'GET' : 'POST',
         url: random.pick(endpoints) + target,
-        headers: { 'X-Quorate-Session': this.#token },
+        headers: { 'X-Quorate-Session': this.#sessionToken },
         body: Buffer.from(body),
         timeoutMs: 2_000,
       })
       .catch(() => null);
-    this.#token = response?.headers['x-quorate-session'] ?? this.#token;
+    this.#sessionToken = response?.headers['x-quorate-session'] ?? this.#sessionToken;
     return response;
   }
 }

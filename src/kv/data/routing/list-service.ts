@@ -75,7 +75,7 @@ interface Listing {
   /** Where a key that stayed locked ends the page. Further rounds stop there, instead of waiting for it again. */
   stopAt: Buffer | null;
   /** The end of the range whose writes are held. */
-  heldUpTo?: Buffer | null;
+  barrierEnd?: Buffer | null;
   /** The shards that did not respond in the last round. */
   failedShards: GroupId[];
   /** The last complete page was not confirmed because of a conflict. */
@@ -190,7 +190,7 @@ export class ListService {
         }
         if (listing.failedShards.length === 0) {
           listing.hasConflict = true;
-          hasTime = await snapshot.prepareRetry(conflicts, this.#rangeToHold(coverage, page.next, listing), shards);
+          hasTime = await snapshot.prepareRetry(conflicts, this.#barrierRange(coverage, page.next, listing), shards);
           continue;
         }
       }
@@ -246,10 +246,10 @@ export class ListService {
   }
 
   /** The range never shrinks, or writes that it has let go could undo the next round. */
-  #rangeToHold(coverage: Coverage, next: Buffer | null, listing: Listing) {
-    const { heldUpTo = next } = listing;
-    const upTo = heldUpTo === null || !coverage.isBefore(heldUpTo, next) ? heldUpTo : next;
-    if (listing.snapshot.willHold) listing.heldUpTo = upTo;
+  #barrierRange(coverage: Coverage, next: Buffer | null, listing: Listing) {
+    const { barrierEnd = next } = listing;
+    const upTo = barrierEnd === null || !coverage.isBefore(barrierEnd, next) ? barrierEnd : next;
+    if (listing.snapshot.willSetBarrier) listing.barrierEnd = upTo;
     return selectionOf(rangeUpTo(listing.request, upTo));
   }
 

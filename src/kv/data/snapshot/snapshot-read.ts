@@ -58,7 +58,7 @@ export class SnapshotRead {
   }
 
   /** True if a further conflict leads to a barrier. */
-  get willHold(): boolean {
+  get willSetBarrier(): boolean {
     const elapsedMs = this.#service.options.clock.monotonicMs() - this.#startMs;
     return this.#failedRounds + 1 >= ROUNDS_BEFORE_BARRIER || elapsedMs >= MS_BEFORE_BARRIER;
   }
@@ -79,11 +79,11 @@ export class SnapshotRead {
     const { clock, maps } = this.#service.options;
     for (const conflict of new Set(conflicts)) this.#service.conflicts[conflict]++;
     if (conflicts.some((conflict) => SHARD_CONFLICTS.includes(conflict))) this.#shardConflicts++;
-    const { willHold } = this;
+    const { willSetBarrier } = this;
     this.#failedRounds++;
     // An expiry costs just one more round.
     const hasOnlyExpired = conflicts.length > 0 && conflicts.every((conflict) => conflict === 'expired');
-    if (willHold && !hasOnlyExpired && !this.#deadline.isExpired()) {
+    if (willSetBarrier && !hasOnlyExpired && !this.#deadline.isExpired()) {
       const neededMs = Math.max(BARRIER.minMs, BARRIER.rounds * (clock.monotonicMs() - this.#roundStartMs));
       const durationMs = Math.min(BARRIER.maxMs, neededMs * (1 + this.#barrierRounds++ / 2));
       const roundMs = durationMs / 2;

@@ -186,7 +186,7 @@ class Fixture {
 }
 
 const plain = put('k', 'v');
-const idempotent = put('k', 'v', { token: 'once' });
+const idempotent = put('k', 'v', { idempotencyKey: 'once' });
 
 describe('a write on the leader', () => {
   it.each([

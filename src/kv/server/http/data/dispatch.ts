@@ -129,17 +129,17 @@ export function dispatch(
   const { context, valueBytes } = request.head;
   const cancellation = new Cancellation(caller, requirements, isClientGone);
   context.isCancelled = cancellation.isCancelled;
-  const respondWithToken = (response: HttpResponse): void => {
+  const respondWithSession = (response: HttpResponse): void => {
     cancellation.end();
     const lateDenial = cancellation.denialFor(response.status);
     if (lateDenial !== null) return respond(problemResponse(lateDenial, kv.epoch()));
     const { stream } = response;
     // A stream gets no session token, because its headers are sent before it has read anything.
-    const token = stream === undefined ? context.session?.token() : null;
-    if (token) response.headers.push('X-Quorate-Session', token);
+    const sessionToken = stream === undefined ? context.session?.token() : null;
+    if (sessionToken) response.headers.push('X-Quorate-Session', sessionToken);
     respond(stream ? { ...response, stream: guardStream(stream, caller, requirements, route.streamError) } : response);
   };
-  const call = { caller, context, value: body, valueBytes, respond: respondWithToken };
+  const call = { caller, context, value: body, valueBytes, respond: respondWithSession };
   const work = route.operations === undefined ? 0 : workOf(route.operations(input.value), body.length);
   const running =
     work > UNCOUNTED_BYTES ? runInTurn(kv, route, input.value, call, work) : route.run(kv, input.value, call);

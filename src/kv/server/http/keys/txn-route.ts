@@ -81,8 +81,8 @@ export const txnRoute = defineRoute({
   parse({ headers, valueBytes, idempotencyScope }, body) {
     const header = conditionHeader(headers);
     if (header !== undefined) return fail('invalid_argument', `a transaction takes no ${header} header; use compare`);
-    const token = parseIdempotencyKey(headers, idempotencyScope);
-    if (!token.ok) return token;
+    const idempotencyKey = parseIdempotencyKey(headers, idempotencyScope);
+    if (!idempotencyKey.ok) return idempotencyKey;
     const compare = parseCompares(body.compare ?? [], valueBytes);
     if (!compare.ok) return compare;
     const success = parseBranch(body.success ?? [], 'success', valueBytes, idempotencyScope);
@@ -93,7 +93,8 @@ export const txnRoute = defineRoute({
     if (size > TXN_KEYS_MAX) {
       return fail('invalid_body', `compare, success and failure: have ${size} keys; the limit is ${TXN_KEYS_MAX}`);
     }
-    const idempotency = token.value === null ? null : { key: token.value, fingerprint: txnFingerprint(body) };
+    const idempotency =
+      idempotencyKey.value === null ? null : { key: idempotencyKey.value, fingerprint: txnFingerprint(body) };
     const txn = { compare: compare.value, success: success.value, failure: failure.value, idempotency };
     return ok(size > TXN_NARROW_KEYS_MAX ? { ...txn, limitsStoredBytes: true } : txn);
   },
