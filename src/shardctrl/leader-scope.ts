@@ -32,7 +32,7 @@ export interface RetryLimit {
 }
 
 /** The timeout doubles with each attempt up to this limit, so that calls to slow disks eventually succeed. */
-const CALL_TIMEOUT_MAX_MS = 16_000;
+const MAX_CALL_TIMEOUT_MS = 16_000;
 
 const NEVER = (): boolean => false;
 export const FOREVER: RetryLimit = { deadlineMs: null, cancelled: NEVER };
@@ -176,7 +176,7 @@ export class LeaderScope {
       this.throwIfEnded();
       const remainingMs = this.#remainingMs(limit);
       if (remainingMs <= 0 || limit.cancelled()) return null;
-      const grownMs = Math.max(timeoutMs, Math.min(CALL_TIMEOUT_MAX_MS, timeoutMs * 2 ** (attempt - 1)));
+      const grownMs = Math.max(timeoutMs, Math.min(MAX_CALL_TIMEOUT_MS, timeoutMs * 2 ** (attempt - 1)));
       const limitMs = Math.min(grownMs, remainingMs);
       const response = await this.#attempt(() => call(limitMs), limit.cancelled);
       this.throwIfEnded();

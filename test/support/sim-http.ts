@@ -37,7 +37,7 @@ export interface SimClientOptions {
 
 type SentListener = (request: HttpRequest, response: Promise<HttpResponse>) => void;
 
-const LATE_MAX_MS = 9_000;
+const MAX_LATENESS_MS = 9_000;
 
 export const clientClock = (scheduler: SimScheduler): ClientClock => ({
   monotonicMs: () => scheduler.nowMs,
@@ -109,7 +109,7 @@ export class SimHttp {
         });
       };
       const url = parseUrl(request.url);
-      const lateMs = this.#lateness.chance(this.faults.late) ? this.#lateness.between(0, LATE_MAX_MS) : 0;
+      const lateMs = this.#lateness.chance(this.faults.late) ? this.#lateness.between(0, MAX_LATENESS_MS) : 0;
       this.#scheduler.after(this.#delay() + lateMs, () => {
         // Requests still delayed when the fault is switched off are dropped.
         if (lateMs > 0 && this.faults.late === 0) return;

@@ -2,14 +2,14 @@
  * Bounds the structure of a JSON text before it is parsed. The size alone does not bound the cost: 4 MiB can hold a
  * million objects or fields, which take seconds and many times that memory to parse and validate.
  */
-import { CLUSTER_SHARDS_MAX } from './cluster-limits.js';
+import { MAX_CLUSTER_SHARDS } from './cluster-limits.js';
 
 /** Well above the deepest valid body. */
-const DEPTH_MAX = 16;
+const MAX_DEPTH = 16;
 /** Also keeps names below 16 KiB, beyond which V8 hashes only their length, so that they all collide. */
-const NAME_BYTES_MAX = 1_024;
+const MAX_NAME_BYTES = 1_024;
 /** The widest valid object has a field for each shard. Every unknown field costs a validation error. */
-const FIELDS_MAX = CLUSTER_SHARDS_MAX;
+const MAX_FIELDS = MAX_CLUSTER_SHARDS;
 /** Below this distance, a loop finds the end of a string faster than a native search. */
 const SHORT_BYTES = 64;
 
@@ -39,14 +39,14 @@ export function exceededJsonLimit(text: Buffer, valuesMax: number): string | nul
       stringBytes = end - at - 1;
       at = end;
     } else if (byte === COLON) {
-      if (stringBytes > NAME_BYTES_MAX) return `has a field name of more than ${NAME_BYTES_MAX} bytes`;
-      if (fields.length > 0 && ++fields[fields.length - 1]! > FIELDS_MAX)
-        return `has an object with more than ${FIELDS_MAX} fields`;
+      if (stringBytes > MAX_NAME_BYTES) return `has a field name of more than ${MAX_NAME_BYTES} bytes`;
+      if (fields.length > 0 && ++fields[fields.length - 1]! > MAX_FIELDS)
+        return `has an object with more than ${MAX_FIELDS} fields`;
     } else if (byte === CLOSE_ARRAY || byte === CLOSE_OBJECT) {
       fields.pop();
     } else if (byte === COMMA || byte === OPEN_ARRAY || byte === OPEN_OBJECT) {
       if (++values > valuesMax) return `has more than ${valuesMax} fields and array elements`;
-      if (byte !== COMMA && fields.push(0) > DEPTH_MAX) return `is nested more than ${DEPTH_MAX} levels deep`;
+      if (byte !== COMMA && fields.push(0) > MAX_DEPTH) return `is nested more than ${MAX_DEPTH} levels deep`;
     }
   }
   return null;

@@ -255,7 +255,7 @@ export interface TxnRequest {
   readonly success: readonly TxnOp[];
   readonly failure: readonly TxnOp[];
   readonly idempotency: Idempotency | null;
-  /** If true, `TXN_STORED_BYTES_MAX` applies. Set for a wide transaction. */
+  /** If true, `MAX_TXN_STORED_BYTES` applies. Set for a wide transaction. */
   readonly limitsStoredBytes?: boolean;
 }
 

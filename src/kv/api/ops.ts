@@ -1,7 +1,7 @@
 /** The JSON form of operations and their results in batches and transactions. The schemas also serve OpenAPI. */
 import * as z from 'zod';
 import { component, type Infer, keyEncoding, named } from './admin/schemas.js';
-import { CONTENT_TYPE, EXPIRES_AT_MAX, IDEMPOTENCY_KEY, KEY_CHARS_MAX } from './cluster-limits.js';
+import { CONTENT_TYPE, IDEMPOTENCY_KEY, MAX_EXPIRES_AT_MS, MAX_KEY_CHARS } from './cluster-limits.js';
 import { INT64_PATTERN } from './counter.js';
 import { DURATION_PATTERN, DURATION_RULE } from './duration.js';
 import { ERRORS } from './errors.js';
@@ -21,7 +21,7 @@ function ttlOr(description: string, ...words: string[]) {
 }
 
 const EXPIRES_AT_RULE = 'must be a Unix time in milliseconds';
-const expiresAt = numeric(/^[1-9][0-9]{0,14}$/, z.int().min(1).max(EXPIRES_AT_MAX, EXPIRES_AT_RULE), EXPIRES_AT_RULE)
+const expiresAt = numeric(/^[1-9][0-9]{0,14}$/, z.int().min(1).max(MAX_EXPIRES_AT_MS, EXPIRES_AT_RULE), EXPIRES_AT_RULE)
   .optional()
   .describe('Instead of ttl: the Unix time in milliseconds at which the key expires');
 
@@ -41,7 +41,7 @@ export const expiryFields = {
 };
 
 export const keyFields = {
-  key: z.string().meta({ minLength: 1, maxLength: KEY_CHARS_MAX, description: '1 to 1,024 bytes' }),
+  key: z.string().meta({ minLength: 1, maxLength: MAX_KEY_CHARS, description: '1 to 1,024 bytes' }),
   key_encoding: encoding,
 };
 export const valueFields = { value: z.string(), encoding };

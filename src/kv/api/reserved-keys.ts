@@ -5,10 +5,10 @@
  *
  *   reserved key := 0xff{1025} kind:u8 subject    -- only the subject determines the slot
  */
-import { KEY_BYTES_MAX } from './cluster-limits.js';
+import { MAX_KEY_BYTES } from './cluster-limits.js';
 
 /** The end of the users' keys. No bound of a list is greater. */
-export const RESERVED_START: Buffer = Buffer.alloc(KEY_BYTES_MAX + 1, 0xff);
+export const RESERVED_START: Buffer = Buffer.alloc(MAX_KEY_BYTES + 1, 0xff);
 
 export const Reserved = {
   /** A live lease. The record is empty, and its expiry time is the deadline. */
@@ -25,10 +25,10 @@ const SUBJECT_AT = RESERVED_START.length + 1;
 /** True if a user's key or a reserved key can have this length. */
 export function isStoredKeyLength(length: number): boolean {
   const ownLength = length > SUBJECT_AT ? length - SUBJECT_AT : length;
-  return ownLength >= 1 && ownLength <= KEY_BYTES_MAX;
+  return ownLength >= 1 && ownLength <= MAX_KEY_BYTES;
 }
 
-export const isReserved = (key: Uint8Array): boolean => key.length > KEY_BYTES_MAX;
+export const isReserved = (key: Uint8Array): boolean => key.length > MAX_KEY_BYTES;
 
 export const reservedKey = (kind: Reserved, subject: Uint8Array): Buffer =>
   Buffer.concat([RESERVED_START, Buffer.of(kind), subject]);

@@ -7,12 +7,12 @@
  */
 
 /** Keeps a token within about 3 KiB, which proxies accept in a header. */
-const SHARDS_MAX = 256;
+const MAX_SHARDS = 256;
 /** No node ever reaches this epoch, so a token with it makes every read linearizable. */
 const EPOCH_NEVER = 36 ** 10 - 1;
 const NUMBER = '[0-9a-z]{1,10}';
 
-export const SESSION_TOKEN = new RegExp(`^1\\.(${NUMBER})\\.(${NUMBER}(?:\\.${NUMBER}-${NUMBER}){0,${SHARDS_MAX}})$`);
+export const SESSION_TOKEN = new RegExp(`^1\\.(${NUMBER})\\.(${NUMBER}(?:\\.${NUMBER}-${NUMBER}){0,${MAX_SHARDS}})$`);
 
 export class SessionVector {
   epoch = 0;
@@ -32,7 +32,7 @@ export class SessionVector {
   }
 
   encode(): string {
-    if (this.indexes.size > SHARDS_MAX || this.epoch === EPOCH_NEVER) return EPOCH_NEVER.toString(36);
+    if (this.indexes.size > MAX_SHARDS || this.epoch === EPOCH_NEVER) return EPOCH_NEVER.toString(36);
     let encoded = this.epoch.toString(36);
     for (const [shard, index] of this.indexes) encoded += `.${shard.toString(36)}-${index.toString(36)}`;
     return encoded;

@@ -10,12 +10,12 @@ import { withoutTokens } from '../api/token.js';
  * reason. Each source has its own limits, so that a flood does not hide the requests of others.
  */
 const WINDOW_MS = 10_000;
-const PER_SOURCE_MAX = 100;
+const MAX_RECORDS_PER_SOURCE = 100;
 /** For one admin path and method, or for all other paths together. */
-const PER_PATH_MAX = 10;
+const MAX_RECORDS_PER_PATH = 10;
 /** Addresses, unlike tokens, are unlimited. Beyond `repeated` records, only the first one of a source is logged. */
-const WITHOUT_TOKEN_MAX = { repeated: 1_000, first: 2_000 };
-const PATH_CHARS_MAX = 256;
+const MAX_RECORDS_WITHOUT_TOKEN = { repeated: 1_000, first: 2_000 };
+const MAX_PATH_CHARS = 256;
 
 export type AuditSink = (level: 'info' | 'warn', text: string, fields: object) => void;
 export type DenialReason = keyof AuditLog['denials'];
@@ -64,9 +64,9 @@ export class AuditLog {
     const source = `${sender} ${reason} ${isAdmin}`;
     const path = `${source} ${isAdmin ? `${origin.method} ${pathOf(origin)}` : ''}`;
     const [ofSource = 0, ofPath = 0] = [this.#logged.get(source), this.#logged.get(path)];
-    const sharedMax = ofSource === 0 ? WITHOUT_TOKEN_MAX.first : WITHOUT_TOKEN_MAX.repeated;
+    const sharedMax = ofSource === 0 ? MAX_RECORDS_WITHOUT_TOKEN.first : MAX_RECORDS_WITHOUT_TOKEN.repeated;
     const isSharedFull = !hasToken(subject) && this.#loggedWithoutToken >= sharedMax;
-    if (ofSource >= PER_SOURCE_MAX || ofPath >= PER_PATH_MAX || isSharedFull) {
+    if (ofSource >= MAX_RECORDS_PER_SOURCE || ofPath >= MAX_RECORDS_PER_PATH || isSharedFull) {
       this.#suppressed++;
       return false;
     }
@@ -90,7 +90,7 @@ export class AuditLog {
 
 const hasToken = (subject: Subject): subject is Principal => subject.name !== null && subject !== ANONYMOUS;
 
-const pathOf = ({ target }: RequestOrigin): string => target.slice(0, PATH_CHARS_MAX).split('?', 1)[0]!;
+const pathOf = ({ target }: RequestOrigin): string => target.slice(0, MAX_PATH_CHARS).split('?', 1)[0]!;
 
 function describe({ id, name }: Subject, origin: RequestOrigin): object {
   return { token_id: id, token_name: name, address: origin.address, method: origin.method, path: pathOf(origin) };

@@ -2,7 +2,7 @@
  * Checks arguments before anything is sent. A wrong type or an unknown option is a `TypeError`. A value that the server
  * would reject is the `QuorateError` that it would return.
  */
-import { DURATION_MS_MAX, KEY_BYTES_MAX } from '../api/cluster-limits.js';
+import { MAX_DURATION_MS, MAX_KEY_BYTES } from '../api/cluster-limits.js';
 import { parseDuration } from '../api/duration.js';
 import { LEASE_ID } from '../api/leases.js';
 import { clientError } from './errors.js';
@@ -91,8 +91,8 @@ export function keyBytes(key: KeyInput, name = 'key'): Buffer {
 /** Like `keyBytes`, and also checks the length. */
 export function checkedKey(key: KeyInput, name = 'key'): Buffer {
   const bytes = keyBytes(key, name);
-  if (bytes.length > 0 && bytes.length <= KEY_BYTES_MAX) return bytes;
-  const detail = `the ${name} must be 1 to ${KEY_BYTES_MAX} bytes, not ${bytes.length}`;
+  if (bytes.length > 0 && bytes.length <= MAX_KEY_BYTES) return bytes;
+  const detail = `the ${name} must be 1 to ${MAX_KEY_BYTES} bytes, not ${bytes.length}`;
   throw clientError(bytes.length === 0 ? 'invalid_key' : 'key_too_large', detail);
 }
 
@@ -105,12 +105,12 @@ export function valueBytes(value: ValueInput): Buffer {
 export function ttlMsOf({ ttl, ttlMs }: TtlOptions): number | undefined {
   if (ttl === undefined) {
     if (ttlMs === undefined) return undefined;
-    if (ttlMs > 0 && ttlMs <= DURATION_MS_MAX) return Math.ceil(ttlMs);
-    throw clientError('invalid_argument', `ttlMs must be from 1 to ${DURATION_MS_MAX}, not ${ttlMs}`);
+    if (ttlMs > 0 && ttlMs <= MAX_DURATION_MS) return Math.ceil(ttlMs);
+    throw clientError('invalid_argument', `ttlMs must be from 1 to ${MAX_DURATION_MS}, not ${ttlMs}`);
   }
   if (ttlMs !== undefined) throw clientError('invalid_argument', 'ttl and ttlMs are mutually exclusive');
   const parsedMs = parseDuration(ttl);
-  if (parsedMs !== null && parsedMs <= DURATION_MS_MAX) return parsedMs;
+  if (parsedMs !== null && parsedMs <= MAX_DURATION_MS) return parsedMs;
   const form = /^\d+$/.test(ttl)
     ? ttlForms(ttl)
     : "write an integer with one of the units ms, s, m, h and d, such as '90m'";

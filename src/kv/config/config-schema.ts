@@ -7,9 +7,9 @@ import * as z from 'zod';
 import { isLoopback, isWildcard, parseAddress } from '../../raft/transport/address.js';
 import { bytesOfSize } from '../api/byte-size.js';
 import {
-  CLUSTER_REPLICAS_MAX,
-  CLUSTER_SHARDS_MAX,
-  CLUSTER_TEXT_MAX,
+  MAX_CLUSTER_REPLICAS,
+  MAX_CLUSTER_SHARDS,
+  MAX_CLUSTER_TEXT_LENGTH,
   NODE_ID,
   VALUE_BYTES_DEFAULT,
 } from '../api/cluster-limits.js';
@@ -20,7 +20,9 @@ export type LogLevel = (typeof LOG_LEVELS)[number];
 const DEFAULT_REPLICAS = 3;
 const MAX_JOIN_ADDRESSES = 32;
 
-const shortText = z.string().max(CLUSTER_TEXT_MAX, { error: `must have at most ${CLUSTER_TEXT_MAX} characters` });
+const shortText = z
+  .string()
+  .max(MAX_CLUSTER_TEXT_LENGTH, { error: `must have at most ${MAX_CLUSTER_TEXT_LENGTH} characters` });
 const address = shortText.refine((text) => parseAddress(text) !== null, {
   error: 'must be host:port with a port from 1 to 65535',
 });
@@ -74,8 +76,8 @@ export const configSchema = z.strictObject({
   bootstrap: z
     .strictObject({
       nodes: z.record(nodeId, address),
-      shards: integer(1, CLUSTER_SHARDS_MAX).default(2),
-      replicas: integer(1, CLUSTER_REPLICAS_MAX).optional(),
+      shards: integer(1, MAX_CLUSTER_SHARDS).default(2),
+      replicas: integer(1, MAX_CLUSTER_REPLICAS).optional(),
       auto_join: z.boolean().default(false),
       auto_replace: z.boolean().default(false),
     })

@@ -10,9 +10,9 @@ import { promisify } from 'node:util';
 import { type DiskSpace, isDiskFull, spareBytes } from '../../raft/index.js';
 
 const MIB = 1024 * 1024;
-const BYTES_MIN = 4 * MIB;
+const MIN_BYTES = 4 * MIB;
 /** Enough to flush the largest memtable and compact a few tables. */
-const BYTES_MAX = 128 * MIB;
+const MAX_BYTES = 128 * MIB;
 const INODES = 24;
 const SPACE_FILE = 'space';
 /** A program that is still filling the disk would take the reserve too, so a low reading must last this long. */
@@ -21,8 +21,8 @@ const RETRY_MS = 1_000;
 
 /** A quarter of the data, in powers of two so that it rarely changes. */
 function wantedBytes(dataBytes: number, diskBytes: number): number {
-  const bytes = Math.max(BYTES_MIN, 2 ** Math.floor(Math.log2(dataBytes / 4)));
-  return Math.floor(Math.min(bytes, BYTES_MAX, diskBytes / 16));
+  const bytes = Math.max(MIN_BYTES, 2 ** Math.floor(Math.log2(dataBytes / 4)));
+  return Math.floor(Math.min(bytes, MAX_BYTES, diskBytes / 16));
 }
 
 export class DiskReserve {
@@ -76,7 +76,7 @@ export class DiskReserve {
     if (isNeeded || nowMs - this.#lowSinceMs >= LOW_FOR_MS) return this.release();
     const bytes = wantedBytes(dataBytes, space.totalBytes);
     const isDue =
-      bytes > heldBytes ? spareBytes(space) >= bytes - heldBytes : bytes < heldBytes / 2 || bytes <= BYTES_MIN;
+      bytes > heldBytes ? spareBytes(space) >= bytes - heldBytes : bytes < heldBytes / 2 || bytes <= MIN_BYTES;
     if (!isDue || bytes === heldBytes || nowMs < this.#retryAtMs) return;
     try {
       await this.#resize(heldBytes, bytes);
@@ -104,7 +104,7 @@ export class DiskReserve {
     try {
       // After a release there must be room for more than the reserve, or it would be needed again at once. The bytes
       // are random because a file system may compress zeros.
-      const end = this.isSpent ? bytes + BYTES_MIN : bytes;
+      const end = this.isSpent ? bytes + MIN_BYTES : bytes;
       for (let at = fromBytes; at < end && releases === this.#releases; ) {
         const chunk = await promisify(randomBytes)(Math.min(MIB, end - at));
         at += (await file.write(chunk, 0, chunk.length, at)).bytesWritten;

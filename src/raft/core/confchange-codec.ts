@@ -9,7 +9,7 @@ import type { ConfChange, ConfChangeStep } from './types.js';
 const VERSION = 1;
 const TRANSITIONS: readonly ConfChange['transition'][] = ['auto', 'joint_implicit', 'joint_explicit'];
 const OPS: readonly ConfChangeStep['op'][] = ['add_voter', 'add_learner', 'remove'];
-const U16_MAX = 0xffff;
+const MAX_U16 = 0xffff;
 
 const utf8 = new TextEncoder();
 const fromUtf8 = new TextDecoder('utf-8', { fatal: true });
@@ -20,7 +20,7 @@ export function encodeConfChange(change: ConfChange): Uint8Array {
   for (const node of nodes) size += 9 + (node === null ? 0 : 2 + node.length);
   const bytes = new Uint8Array(size);
   const view = new DataView(bytes.buffer);
-  if (change.steps.length > U16_MAX) throw new Error(`a membership change cannot have ${change.steps.length} steps`);
+  if (change.steps.length > MAX_U16) throw new Error(`a membership change cannot have ${change.steps.length} steps`);
   view.setUint8(0, VERSION);
   view.setUint8(1, TRANSITIONS.indexOf(change.transition));
   view.setUint16(2, change.steps.length, true);
@@ -31,7 +31,7 @@ export function encodeConfChange(change: ConfChange): Uint8Array {
     view.setBigUint64(at + 1, BigInt(step.op === 'remove' ? step.id : step.member.id), true);
     at += 9;
     if (node === null) return;
-    if (node.length > U16_MAX) throw new Error(`node name is too long: ${node.length} bytes`);
+    if (node.length > MAX_U16) throw new Error(`node name is too long: ${node.length} bytes`);
     view.setUint16(at, node.length, true);
     bytes.set(node, at + 2);
     at += 2 + node.length;

@@ -22,7 +22,7 @@ import { WriteQueue } from './write-queue.js';
 
 /** Number of election attempts with a short timeout after the leader's process has exited. */
 const FAST_ELECTIONS = 3;
-const FAST_ELECTION_MIN_TICKS = 2;
+const MIN_FAST_ELECTION_TICKS = 2;
 
 export const NO_DATA = new Uint8Array(0);
 const NO_CONF: ConfState = { voters: [], outgoing: [], learners: [], learnersNext: [], autoLeave: false };
@@ -193,7 +193,7 @@ export class CoreState {
   #maybeShortenTimeout(): void {
     if (this.fastElections === 0) return;
     this.fastElections--;
-    this.electionTimeout = FAST_ELECTION_MIN_TICKS + Math.floor(this.options.random() * 3);
+    this.electionTimeout = MIN_FAST_ELECTION_TICKS + Math.floor(this.options.random() * 3);
   }
 
   /**

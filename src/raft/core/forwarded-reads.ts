@@ -4,7 +4,7 @@
  */
 
 const ID_RANGE = 2 ** 48;
-const WAITING_MAX = 65_536;
+const MAX_WAITING = 65_536;
 
 export class ForwardedReads {
   #waiting: number[] = [];
@@ -22,7 +22,7 @@ export class ForwardedReads {
   }
 
   add(context: number): boolean {
-    if (this.#waiting.length >= WAITING_MAX) return false;
+    if (this.#waiting.length >= MAX_WAITING) return false;
     this.#waiting.push(context);
     return true;
   }

@@ -6,7 +6,7 @@
 import type { ReplicaId } from './types.js';
 
 /** Bounds memory while the group has no quorum. */
-const WAITING_MAX = 65_536;
+const MAX_WAITING = 65_536;
 
 export class ReadBatch {
   /** Contexts of local requests. */
@@ -38,13 +38,13 @@ export class ReadRounds {
 
   /** Returns false if the queue is full. */
   addOwn(context: number): boolean {
-    if (this.#waiting.size >= WAITING_MAX) return false;
+    if (this.#waiting.size >= MAX_WAITING) return false;
     this.#waiting.own.push(context);
     return true;
   }
 
   addForwarded(follower: ReplicaId, requestId: number): boolean {
-    if (this.#waiting.size >= WAITING_MAX) return false;
+    if (this.#waiting.size >= MAX_WAITING) return false;
     this.#waiting.followers.push(follower);
     this.#waiting.requestIds.push(requestId);
     return true;

@@ -29,7 +29,7 @@ export type LogWorkerMessage =
 type Post = (message: LogWorkerMessage, transfer?: ArrayBuffer[]) => void;
 
 /** Target size of one write and sync. Batches are never split. */
-const SYNC_BYTES_MAX = 4 * 1024 * 1024;
+const MAX_SYNC_BYTES = 4 * 1024 * 1024;
 const MAINTENANCE_BYTES = 256 * 1024;
 const SYNC_MARKER_DELAY_MS = 20;
 const RETRY_FULL_MS = 100;
@@ -90,7 +90,7 @@ function serve(log: SegmentedLog, files: NodeLogFiles, control: SharedControl, r
       files.checkSegments();
       checkedMs = performance.now();
     }
-    const frames = ring.take(SYNC_BYTES_MAX);
+    const frames = ring.take(MAX_SYNC_BYTES);
     if (frames.length === 0) {
       log.sync();
       const hasMore = log.maintain(MAINTENANCE_BYTES);
@@ -114,7 +114,7 @@ function serve(log: SegmentedLog, files: NodeLogFiles, control: SharedControl, r
     post(null);
     // Old segments are normally cleaned when the ring is empty, which never happens under load. Cleaning here as well,
     // in proportion to the write, keeps the log from growing without bound. The next sync covers the copies.
-    if (log.maintain(Math.min(SYNC_BYTES_MAX, Math.max(MAINTENANCE_BYTES, bytes)))) shareStats(log, control);
+    if (log.maintain(Math.min(MAX_SYNC_BYTES, Math.max(MAINTENANCE_BYTES, bytes)))) shareStats(log, control);
   }
 }
 
@@ -153,7 +153,7 @@ function waitForSpace(log: SegmentedLog, control: SharedControl, ring: RingReade
     ring.release(0);
     post(null);
     if (control.stoppedWithin(RETRY_FULL_MS)) return null;
-    const more = ring.take(SYNC_BYTES_MAX);
+    const more = ring.take(MAX_SYNC_BYTES);
     extraFrames.push(...more);
     serveRetention(log, more, post);
     result = log.append(batchesOf(more));

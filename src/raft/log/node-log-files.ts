@@ -25,7 +25,7 @@ import { isDiskFull, type LogFile, type LogFiles } from './segments/log-files.js
 
 const MIB = 1024 * 1024;
 /** With fewer inodes left, no database can be opened. */
-const FREE_INODES_MIN = 8;
+const MIN_FREE_INODES = 8;
 
 /** Calls `overwrite` until it returns true, or throws. */
 type Retry = (overwrite: () => boolean) => void;
@@ -41,7 +41,7 @@ export interface DiskSpace {
 
 /** A file system without free inodes has no usable space. Those that do not limit inodes report a total of 0. */
 export function spaceOf({ bavail, blocks, bsize, files, ffree }: StatsFs): DiskSpace {
-  return { totalBytes: blocks * bsize, freeBytes: files > 0 && ffree < FREE_INODES_MIN ? 0 : bavail * bsize };
+  return { totalBytes: blocks * bsize, freeBytes: files > 0 && ffree < MIN_FREE_INODES ? 0 : bavail * bsize };
 }
 
 /** Returns the size and the available space of the file system that holds `directory`. Blocks on the disk. */

@@ -27,7 +27,7 @@ import { FrameParser } from './wire-frame.js';
 /** Received bytes are acknowledged at this interval, and on every tick. */
 const ACK_EVERY_BYTES = 128 * 1024;
 /** A rejection can quote peer input and must fit a 4 KiB handshake at three bytes per character. */
-const DETAIL_CHARS_MAX = 1_000;
+const MAX_DETAIL_CHARS = 1_000;
 /** TCP keep-alive delay, which frees the sockets of dead hosts. */
 const KEEP_ALIVE_MS = 30_000;
 
@@ -166,7 +166,7 @@ export class InboundConnection {
 
   #reject(node: NodeId | null, rejection: Rejection): void {
     this.#report('inbound_refused', formatRejection(rejection), node);
-    this.#respondAndClose({ ...rejection, detail: rejection.detail.slice(0, DETAIL_CHARS_MAX) });
+    this.#respondAndClose({ ...rejection, detail: rejection.detail.slice(0, MAX_DETAIL_CHARS) });
   }
 
   /** Responds and half-closes. The handshake deadline closes the socket if the peer does not. */

@@ -49,8 +49,8 @@ const ENTRY_HEAD_BYTES = 8 + 1 + 4;
 const SNAPSHOT_HEAD_BYTES = 8 + 8 + 1;
 const MEMBER_HEAD_BYTES = 8 + 2;
 const U32 = 0x1_0000_0000;
-const TYPE_MAX = MessageType.TimeoutNow;
-const KIND_MAX = EntryKind.Noop;
+const MAX_TYPE = MessageType.TimeoutNow;
+const MAX_KIND = EntryKind.Noop;
 
 /** Encodes messages in order into new buffers. A frame exceeds `maxFrameBytes` only for a single large message. */
 export function encodeMessages(
@@ -223,7 +223,7 @@ export function decodeMessages(frame: Buffer, deliver: (group: GroupId, message:
 
 function readMessage(r: ByteReader): Message {
   const type = r.u8('type');
-  if (type < 1 || type > TYPE_MAX) throw new MalformedFrame(`unknown message type ${type}`);
+  if (type < 1 || type > MAX_TYPE) throw new MalformedFrame(`unknown message type ${type}`);
   const flags = r.u8('flags');
   if (flags > 7) throw new MalformedFrame(`unknown message flags ${flags}`);
   return {
@@ -252,7 +252,7 @@ function readEntries(r: ByteReader): readonly Entry[] {
   for (let i = 0; i < count; i++) {
     const term = r.u53('term') as Term;
     const kind = r.u8('kind');
-    if (kind > KIND_MAX) throw new MalformedFrame(`unknown entry kind ${kind}`);
+    if (kind > MAX_KIND) throw new MalformedFrame(`unknown entry kind ${kind}`);
     entries[i] = { term, index: (first + i) as Index, kind: kind as EntryKind, data: r.bytes32('data') };
   }
   return entries;

@@ -12,8 +12,8 @@ import { isOverloaded, RESOURCES, type Resource, type ShardShares, type SlotShar
 import { rebalance } from './rebalance-planner.js';
 
 /** A resource is ignored while its cluster-wide total is below these minimums. */
-export const LOAD_MIN_PER_S = 50;
-export const BYTES_MIN = 64 * 1024 * 1024;
+export const MIN_LOAD_PER_S = 50;
+export const MIN_BYTES = 64 * 1024 * 1024;
 
 /** Both arrays are indexed by slot. */
 export interface SlotUsage {
@@ -104,7 +104,7 @@ interface ClusterShares {
 
 function computeShares(allShards: readonly WeightedShard[], usage: SlotUsage): ClusterShares {
   const shards = allShards.filter(({ slots }) => slots.length > 0);
-  const shares = sharesOf(shards, usage, { load: LOAD_MIN_PER_S, bytes: BYTES_MIN });
+  const shares = sharesOf(shards, usage, { load: MIN_LOAD_PER_S, bytes: MIN_BYTES });
   const weights = shards.reduce((sum, { weight }) => sum + weight, 0);
   const shardShares = shards.map(({ id, slots, weight }): ShardShares => {
     return { id, fair: weight / weights, load: sumOf(shares.load, slots), bytes: sumOf(shares.bytes, slots) };

@@ -71,7 +71,7 @@ const CALL_TIMEOUT_MS = 2_000;
 /** Half-life of the exponentially weighted request rates that `LoadPort` reports. */
 export const LOAD_HALF_LIFE_MS = 60_000;
 /** Pause limit of automatic plans. Generous, because no operator is there to raise it on slow disks. */
-const AUTO_MAX_PAUSE_MS = 1_000;
+const MAX_AUTO_PLAN_PAUSE_MS = 1_000;
 
 const reachesHoldTime = (lastedMs: number | null, { hold_s: holdSeconds }: BalanceSettings): boolean =>
   lastedMs !== null && lastedMs >= holdSeconds * 1_000;
@@ -170,7 +170,7 @@ export class BalanceDriver {
     const splits = this.#splitter.dueSplits(view.map()!, view.retired(), settings.hold_s * 1_000);
     for await (const { shard, spec, cause } of splits) {
       if (!(await this.#canMove([{ from: shard, to: shard }]))) continue;
-      return { kind: 'reshard', ...spec, maxPauseMs: AUTO_MAX_PAUSE_MS, autoSplit: { shard, cause } };
+      return { kind: 'reshard', ...spec, maxPauseMs: MAX_AUTO_PLAN_PAUSE_MS, autoSplit: { shard, cause } };
     }
     return null;
   }
@@ -182,7 +182,7 @@ export class BalanceDriver {
       kind: 'balance',
       moves,
       cause: this.#options.explain(status),
-      maxPauseMs: AUTO_MAX_PAUSE_MS,
+      maxPauseMs: MAX_AUTO_PLAN_PAUSE_MS,
       auto: true,
     };
   }

@@ -9,7 +9,7 @@ import { EPSILON, isOverloaded, RESOURCES, type Resource, type ShardShares, type
 /** Sources are relieved, and destinations filled, to this fraction of the limit. The margin prevents flapping. */
 const TARGET_FRACTION = 1 / 3;
 /** If a shard stays overloaded, its moves must shed at least this fraction of its fair share. */
-const GAIN_MIN = 0.05;
+const MIN_GAIN = 0.05;
 
 /** Reassigns slots, updating `shards` and `owner` in place. */
 export function rebalance(shards: readonly ShardShares[], shares: SlotShares, owner: Int32Array, limit: number): void {
@@ -64,7 +64,7 @@ class RebalancePlanner {
     const before = source[resource];
     const moved = this.#moveLargestFirst(source, resource, destinations);
     if (moved.length === 0) return false;
-    const helps = before - source[resource] >= GAIN_MIN * source.fair;
+    const helps = before - source[resource] >= MIN_GAIN * source.fair;
     if (helps || !isOverloaded(source, resource, this.#limit)) return true;
     for (const { slot, destination } of moved) this.#move(slot, destination, source);
     return false;

@@ -6,9 +6,9 @@
 import type { LearnerProgress } from '../model/member-change.js';
 
 /** Longer gaps between reports, for example while the group has no leader, do not count against the learner. */
-const REPORT_GAP_MAX_MS = 2_000;
+const MAX_REPORT_GAP_MS = 2_000;
 /** After this many consecutive snapshot restarts, snapshot frames no longer count as progress. */
-const SNAPSHOT_RESTARTS_MAX = 5;
+const MAX_SNAPSHOT_RESTARTS = 5;
 
 export class CatchUpTracker {
   #previous: LearnerProgress | null = null;
@@ -24,7 +24,7 @@ export class CatchUpTracker {
   #restarts = 0;
 
   record(progress: LearnerProgress, term: number, nowMs: number): void {
-    this.#observedMs += Math.min(REPORT_GAP_MAX_MS, nowMs - (this.#reportedMs ?? nowMs));
+    this.#observedMs += Math.min(MAX_REPORT_GAP_MS, nowMs - (this.#reportedMs ?? nowMs));
     this.#reportedMs = nowMs;
     const before = this.#previous;
     this.#previous = progress;
@@ -54,7 +54,7 @@ export class CatchUpTracker {
   /** True if the learner received nothing, or only snapshots that kept restarting, for `timeoutMs`. */
   isStuck(timeoutMs: number): boolean {
     if (this.#observedMs - this.#receivedMs >= timeoutMs) return true;
-    return this.#restarts >= SNAPSHOT_RESTARTS_MAX && this.#observedMs - this.#matchedMs >= timeoutMs;
+    return this.#restarts >= MAX_SNAPSHOT_RESTARTS && this.#observedMs - this.#matchedMs >= timeoutMs;
   }
 
   /** True if the learner's lag has not reached a new low for `timeoutMs`. */

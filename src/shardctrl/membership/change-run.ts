@@ -18,7 +18,7 @@ import { CatchUpTracker } from './catch-up.js';
 import { currentChange, type MemberDriverOptions, nodeList, sendStep } from './member-context.js';
 
 /** Leadership transfers attempted to one node before trying another. */
-const TRANSFERS_MAX = 3;
+const MAX_TRANSFERS = 3;
 /** The delay after a configuration change. It doubles with each poll, up to `memberPollMs`. */
 const FIRST_POLL_MS = 10;
 
@@ -111,7 +111,7 @@ export class ChangeRun implements StallListener {
 
   /** Nodes that are unhealthy or have repeatedly failed to take over the leadership. */
   #unfitLeaders({ before, target }: MemberChange): ReadonlySet<NodeId> {
-    const isUnfit = (node: NodeId) => !this.#options.healthy(node) || (this.#transfers.get(node) ?? 0) >= TRANSFERS_MAX;
+    const isUnfit = (node: NodeId) => !this.#options.healthy(node) || (this.#transfers.get(node) ?? 0) >= MAX_TRANSFERS;
     return new Set([...before, ...target].map(({ node }) => node).filter(isUnfit));
   }
 

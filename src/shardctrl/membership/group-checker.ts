@@ -20,7 +20,7 @@ import { isQuiescent, type RepairView } from './member-repair.js';
 import { MembershipPoller } from './membership-poller.js';
 import { nextLeaderChange } from './spreading.js';
 
-const TRANSFER_BACKOFF_MAX_MS = 30 * 60_000;
+const MAX_TRANSFER_BACKOFF_MS = 30 * 60_000;
 /** The transfer backoff is reset if the preferred leader still leads after this long. */
 const STABLE_LEADER_MS = 5 * 60_000;
 
@@ -101,7 +101,7 @@ export class GroupChecker {
     }
     if (elapsedMs < previous.backoffMs || !(await this.#options.confirm())) return false;
     if (!(await sendStep(this.#scope, shard, membership, { kind: 'transfer', to: to.node }))) return false;
-    const backoffMs = Math.min(Math.max(settings.transferBackoffMs, 2 * previous.backoffMs), TRANSFER_BACKOFF_MAX_MS);
+    const backoffMs = Math.min(Math.max(settings.transferBackoffMs, 2 * previous.backoffMs), MAX_TRANSFER_BACKOFF_MS);
     this.#lastTransfers.set(shard, { to: to.replica, atMs: clock.monotonicMs(), backoffMs });
     // Others probably need a transfer too, as after the restart of a node.
     this.#nextRoundMs = clock.monotonicMs();

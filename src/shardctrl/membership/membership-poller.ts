@@ -8,9 +8,9 @@ import type { GroupId, NodeId } from '../../raft/index.js';
 import type { Membership } from '../model/member-change.js';
 import { CONTROLLER_GROUP, type GroupMembers, groupsOf, nodesOf, type ShardMap } from '../model/shard-map.js';
 
-/** Matching groups polled per round; raised if needed so that each is polled within `ROUNDS_MAX` rounds. */
-const POLLS_MIN = 6;
-const ROUNDS_MAX = 12;
+/** Matching groups polled per round; raised if needed so that each is polled within `MAX_ROUNDS` rounds. */
+const MIN_POLLS = 6;
+const MAX_ROUNDS = 12;
 
 export class MembershipPoller {
   readonly #steady: (node: NodeId) => boolean;
@@ -31,7 +31,7 @@ export class MembershipPoller {
     if (map.epoch !== this.#epoch || this.#unpolled > 0) this.#matching.clear();
     this.#epoch = map.epoch;
     for (const [group, entry] of groups) if (!nodesOf(entry).every(this.#steady)) this.#matching.delete(group);
-    const next = new Set([...this.#matching].slice(0, Math.max(POLLS_MIN, Math.ceil(groups.length / ROUNDS_MAX))));
+    const next = new Set([...this.#matching].slice(0, Math.max(MIN_POLLS, Math.ceil(groups.length / MAX_ROUNDS))));
     const due = groups.filter(([group]) => next.has(group) || !this.#matching.has(group));
     this.#unpolled = due.length;
     return due;

@@ -7,8 +7,8 @@ import type { Clock, GroupId, NodeId } from '../../raft/index.js';
 const RECHECK_MS = 2_000;
 /** The delay after the second failure. It doubles with each further one. */
 const FIRST_BACKOFF_MS = 30_000;
-const BACKOFF_MAX_MS = 10 * 60_000;
-const FORGET_MS = 2 * BACKOFF_MAX_MS;
+const MAX_BACKOFF_MS = 10 * 60_000;
+const FORGET_MS = 2 * MAX_BACKOFF_MS;
 
 interface Wait {
   failures: number;
@@ -38,7 +38,7 @@ export class SpaceBackoff {
     const [wait, nowMs] = [this.#waitOf(group, node), this.#clock.monotonicMs()];
     wait.failures = nowMs - wait.failedMs > FORGET_MS ? 1 : wait.failures + 1;
     wait.failedMs = nowMs;
-    const backoffMs = Math.min(FIRST_BACKOFF_MS * 2 ** (wait.failures - 2), BACKOFF_MAX_MS);
+    const backoffMs = Math.min(FIRST_BACKOFF_MS * 2 ** (wait.failures - 2), MAX_BACKOFF_MS);
     wait.untilMs = nowMs + (wait.failures === 1 ? RECHECK_MS : backoffMs);
     return wait.untilMs;
   }

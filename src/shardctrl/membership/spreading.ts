@@ -1,7 +1,7 @@
 /** Chooses the changes that spread replicas over hosts, zones and nodes, and preferred leaders over nodes. */
 
 import type { GroupId, NodeId } from '../../raft/index.js';
-import { REPLICAS_MAX } from '../model/limits.js';
+import { MAX_REPLICAS } from '../model/limits.js';
 import type { MemberProposal } from '../model/member-change.js';
 import {
   CONTROLLER_GROUP,
@@ -71,7 +71,7 @@ function* colocationMoves(map: ShardMap, backedOff: ReadonlySet<NodeId>): Genera
   for (const [group, members] of groupsOf(map)) {
     const candidates = (): NodeEntry[] => eligibleNodes(map, members).filter((node) => !backedOff.has(node.id));
     // The newest replica leaves last, since an operator may have placed it deliberately.
-    const newest = Math.max(REPLICAS_MAX, ...members.members.map(({ replica }) => replica));
+    const newest = Math.max(MAX_REPLICAS, ...members.members.map(({ replica }) => replica));
     const kept = members.members.find(({ replica }) => replica === newest)?.node;
     const rank = ({ id }: NodeEntry): number => (id === kept ? -1 : load.get(id)!);
     let hosts = members.members.flatMap(({ node }) => byId.get(node) ?? []);

@@ -17,7 +17,7 @@ type CopyOutcome = Copied | Abort | null;
 /** The timeout of a throttled call, as a multiple of the call timeout. */
 const THROTTLED_TIMEOUT_FACTOR = 5;
 /** A backlog below both limits is copied without the throttle, since it takes only milliseconds. */
-const THROTTLED_CHANGES_MIN = { records: 256, bytes: 1024 * 1024 };
+const MIN_THROTTLED_CHANGES = { records: 256, bytes: 1024 * 1024 };
 /**
  * How long the source delays writes to the slots, for each level of pressure. The longest delay is well below the time
  * after which a router gives up on an attempt.
@@ -28,7 +28,7 @@ const RATE_MARGIN = 1.5;
 /** A call below this share of its minimum rate was held back by something other than the throttle. */
 const MIN_RATE_REACHED = 0.8;
 /** The backlog, as a share of the bytes scanned, up to which the throttle alone sets the scan's rate. */
-const BACKLOG_SHARE_MAX = 1 / 4;
+const MAX_BACKLOG_SHARE = 1 / 4;
 /** Lock key that serializes rate-limited copies. No shard has id 0. */
 const RATE_LIMITED_COPIES = 0;
 
@@ -102,7 +102,7 @@ export class BatchCopy {
    */
   #keepLead({ leftBytes }: Copied): void {
     const { bytes, writersRowsPerS } = this.#progress;
-    const isBehind = leftBytes > BACKLOG_SHARE_MAX * bytes;
+    const isBehind = leftBytes > MAX_BACKLOG_SHARE * bytes;
     this.#leadRowsPerS = isBehind ? Math.max(this.#leadRowsPerS, Math.ceil(2 * writersRowsPerS)) : 0;
   }
 
@@ -137,7 +137,7 @@ export class BatchCopy {
     const { cutoverThreshold, catchUpPassesMax } = scope.settings;
     let last = first;
     for (let losses = 0; last.left > cutoverThreshold && losses < catchUpPassesMax; ) {
-      const throttled = last.left >= THROTTLED_CHANGES_MIN.records || last.leftBytes >= THROTTLED_CHANGES_MIN.bytes;
+      const throttled = last.left >= MIN_THROTTLED_CHANGES.records || last.leftBytes >= MIN_THROTTLED_CHANGES.bytes;
       const copied = await this.copyChanges(last.changeCursor, untilPlanEnds, throttled);
       if (copied?.kind !== 'copied') return copied;
       const dirtied = copied.records + copied.left - last.left;

@@ -52,7 +52,7 @@ const CUTOVER_TIMEOUT_FACTOR = 8;
 /** A cutover takes a commit at each shard and a round trip between them. The rest allows for jitter. */
 const PAUSE_PER_COMMITS = 3;
 /** Bounds the adaptive pause budget, because an outage may have delayed the commits from which it is computed. */
-const ADAPTIVE_PAUSE_MAX_MS = 2_000;
+const MAX_ADAPTIVE_PAUSE_MS = 2_000;
 
 export class CutoverRounds {
   readonly #context: BatchContext;
@@ -103,7 +103,7 @@ export class CutoverRounds {
     const plan = this.#scope.runningPlan(this.#batch.plan);
     if (!plan?.adaptivePause) return plan?.maxPauseMs ?? MAX_PAUSE_DEFAULT_MS;
     const budgetMs = Math.max(plan.maxPauseMs, Math.ceil(PAUSE_PER_COMMITS * this.#context.commitsMs));
-    return Math.min(budgetMs * (1 + this.#lateRounds), ADAPTIVE_PAUSE_MAX_MS);
+    return Math.min(budgetMs * (1 + this.#lateRounds), MAX_ADAPTIVE_PAUSE_MS);
   }
 
   #abortNotReady(notReady: number): Abort {

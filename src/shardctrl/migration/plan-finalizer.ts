@@ -4,7 +4,7 @@
  */
 
 import type { LeaderScope } from '../leader-scope.js';
-import { type PlanState, type Tombstone, WARNINGS_MAX } from '../model/plan.js';
+import { MAX_WARNINGS, type PlanState, type Tombstone } from '../model/plan.js';
 import { shardName } from '../model/shard-map.js';
 import type { LeftoverReplicas } from '../model/shard-port.js';
 
@@ -72,11 +72,11 @@ async function withLeftovers(scope: LeaderScope, shards: readonly RetiredShard[]
   return polled.filter(({ hosting, silent }) => hosting.length + silent.length > 0);
 }
 
-/** Truncated to `WARNINGS_MAX`, since a plan may retire a thousand shards. */
+/** Truncated to `MAX_WARNINGS`, since a plan may retire a thousand shards. */
 function warningsOf(remaining: readonly RetiredShard[], waitedMs: number): readonly string[] {
   const warnings = remaining.map((shard) => warningOf(shard, waitedMs));
-  if (warnings.length <= WARNINGS_MAX) return warnings;
-  const kept = warnings.slice(0, WARNINGS_MAX - 1);
+  if (warnings.length <= MAX_WARNINGS) return warnings;
+  const kept = warnings.slice(0, MAX_WARNINGS - 1);
   return [...kept, `likewise for ${warnings.length - kept.length} more shards`];
 }
 

@@ -2,7 +2,7 @@
 import * as z from 'zod';
 
 /** Limit on the JSON of all roles and tokens, which every node fetches after a change. About 10,000 tokens. */
-export const ACCESS_BYTES_MAX = 2 * 1024 * 1024;
+export const MAX_ACCESS_BYTES = 2 * 1024 * 1024;
 
 export const isBuiltInRole = (name: string): boolean => name === 'admin' || name === 'monitor';
 

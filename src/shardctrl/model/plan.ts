@@ -26,7 +26,7 @@ export const ZERO_DIGEST = '0'.repeat(32);
 export const MAX_PAUSE_DEFAULT_MS = 50;
 
 /** Maximum number of warnings added when a plan finishes. */
-export const WARNINGS_MAX = 100;
+export const MAX_WARNINGS = 100;
 
 export interface SlotMove {
   readonly from: GroupId;

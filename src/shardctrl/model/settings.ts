@@ -13,9 +13,9 @@ export interface BalanceSettings {
 export const BALANCE_DEFAULTS: BalanceSettings = { auto: false, limit_percent: 30, hold_s: 120 };
 
 /** A lower limit would move slots in response to noise. */
-export const LIMIT_PERCENT_MIN = 10;
-export const LIMIT_PERCENT_MAX = 1_000;
-export const HOLD_S_MAX = 86_400;
+export const MIN_LIMIT_PERCENT = 10;
+export const MAX_LIMIT_PERCENT = 1_000;
+export const MAX_HOLD_S = 86_400;
 
 /** Minimum time between any balance plan and the next automatic one. */
 export const AUTO_BALANCE_COOLDOWN_MS = 600_000;
@@ -39,4 +39,4 @@ export const SETTINGS_DEFAULT: ClusterSettings = {
 };
 
 /** A shorter delay would treat process pauses as lost nodes. */
-export const REBUILD_AFTER_MIN_MS = 1_000;
+export const MIN_REBUILD_AFTER_MS = 1_000;

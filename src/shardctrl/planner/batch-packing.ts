@@ -15,7 +15,7 @@ type BatchLimits = DriverSettings['wideBatch'];
 type SizeOf = (slot: number) => DataSize | undefined;
 
 /** A wide batch is used if it reaches this share of its limit on keys or bytes. */
-const WIDE_MIN_SHARE = 1 / 8;
+const MIN_WIDE_SHARE = 1 / 8;
 
 /** The share of its limits that a wide batch may use while clients slow the copy. */
 const THROTTLED_WIDE_SHARE = 1 / 8;
@@ -46,7 +46,7 @@ export function packBatch(slots: SlotRanges, sizeOf: SizeOf, sizes: BatchSizes, 
   const scale = 2 ** -failures;
   if (wideBatch !== null) {
     const { packed, keys, bytes } = fill(slots, sizeOf, wideBatch, scale);
-    if (Math.max(keys / wideBatch.keys, bytes / wideBatch.bytes) >= WIDE_MIN_SHARE) return slotsOf(packed);
+    if (Math.max(keys / wideBatch.keys, bytes / wideBatch.bytes) >= MIN_WIDE_SHARE) return slotsOf(packed);
   }
   return slotsOf(fill(slots, sizeOf, { keys: batchKeys, bytes: batchBytes, slots: batchSlots }, scale).packed);
 }

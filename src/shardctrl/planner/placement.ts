@@ -5,7 +5,7 @@
  */
 
 import type { GroupId, NodeId } from '../../raft/index.js';
-import { REPLICAS_DEFAULT, REPLICAS_MAX, REPLICAS_MIN } from '../model/limits.js';
+import { MAX_REPLICAS, MIN_REPLICAS, REPLICAS_DEFAULT } from '../model/limits.js';
 import {
   activeNodes,
   CONTROLLER_GROUP,
@@ -75,12 +75,12 @@ export function placeShards(request: PlacementRequest): Placement {
 }
 
 function checkReplicaCount(replicas: number, nodes: number): string | null {
-  if (replicas > REPLICAS_MAX) return `a shard can have at most ${REPLICAS_MAX} replicas, requested ${replicas}`;
-  if (nodes < REPLICAS_MIN) {
-    const shortfall = REPLICAS_MIN - nodes;
-    return `a shard needs at least ${REPLICAS_MIN} nodes, the cluster has ${nodes}: ${shortfall} more needed`;
+  if (replicas > MAX_REPLICAS) return `a shard can have at most ${MAX_REPLICAS} replicas, requested ${replicas}`;
+  if (nodes < MIN_REPLICAS) {
+    const shortfall = MIN_REPLICAS - nodes;
+    return `a shard needs at least ${MIN_REPLICAS} nodes, the cluster has ${nodes}: ${shortfall} more needed`;
   }
-  if (replicas < REPLICAS_MIN) return `a shard needs at least ${REPLICAS_MIN} replicas, requested ${replicas}`;
+  if (replicas < MIN_REPLICAS) return `a shard needs at least ${MIN_REPLICAS} replicas, requested ${replicas}`;
   if (replicas > nodes) {
     const shortfall = replicas - nodes;
     return (

@@ -4,7 +4,7 @@
  */
 
 import type { GroupId, NodeId } from '../../raft/index.js';
-import { SHARDS_MAX } from '../model/limits.js';
+import { MAX_SHARDS } from '../model/limits.js';
 import type { ShardBalance, ShardResize, SlotMove } from '../model/plan.js';
 import { activeNodes, type PlacedShard, type ShardMap, type ShardWeight, shardName } from '../model/shard-map.js';
 import {
@@ -52,8 +52,8 @@ export type DraftResult =
 export function draftReshard(map: ShardMap, nextShard: GroupId, request: ReshardSpec): DraftResult {
   const spec = withSpecDefaults(request);
   if (spec.shards < 1) return { ok: false, missing: 'at least one shard must be left to own the slots' };
-  if (spec.shards > SHARDS_MAX) {
-    return { ok: false, missing: `a cluster can have at most ${SHARDS_MAX} shards, requested ${spec.shards}` };
+  if (spec.shards > MAX_SHARDS) {
+    return { ok: false, missing: `a cluster can have at most ${MAX_SHARDS} shards, requested ${spec.shards}` };
   }
   const growth = Math.max(0, spec.shards - map.shards.length);
   const created = Array.from({ length: growth }, (_, i) => nextShard + i);

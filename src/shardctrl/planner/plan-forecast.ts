@@ -92,7 +92,7 @@ const workloadTimeMs = (throughput: PlanThroughput, { batches, keys, bytes }: Wo
   (1_000 * bytes) / throughput.bytesPerSecond;
 
 /** Exceeds the time a plan waits for retired replicas to be deleted. */
-const OVERHEAD_MAX_MS = 120_000;
+const MAX_OVERHEAD_MS = 120_000;
 
 /**
  * Returns null unless the plan succeeded, or if the overhead is so long that the plan must have been paused or blocked.
@@ -102,7 +102,7 @@ function overheadTimeMs({ createdMs, endedMs, status }: PlanState, spans: readon
   const firstMs = Math.min(...spans.map(([fromMs]) => fromMs));
   const lastMs = Math.max(...spans.map(([, toMs]) => toMs));
   const overheadMs = Math.max(0, firstMs - createdMs) + Math.max(0, endedMs - lastMs);
-  return overheadMs > Math.max(OVERHEAD_MAX_MS, busyTimeMs(spans)) ? null : overheadMs;
+  return overheadMs > Math.max(MAX_OVERHEAD_MS, busyTimeMs(spans)) ? null : overheadMs;
 }
 
 /** The length of the union of the spans, which excludes time when no batch was running. */

@@ -65,7 +65,7 @@ interface FreezePoint {
   readonly clockMs: number;
 }
 
-const FAULTS_MAX = 200;
+const MAX_FAULTS = 200;
 
 export class ReceiptAudit {
   readonly #plan: PlanState;
@@ -88,7 +88,7 @@ export class ReceiptAudit {
   }
 
   #fault(slots: SlotRanges, detail: string): void {
-    if (this.#faults.length < FAULTS_MAX) this.#faults.push({ slots, detail });
+    if (this.#faults.length < MAX_FAULTS) this.#faults.push({ slots, detail });
   }
 
   /** Receipts must be added in order. */

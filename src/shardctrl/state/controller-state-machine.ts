@@ -158,7 +158,7 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
   #copyThroughput(): PlanThroughput | null {
     for (const { id } of this.history()) {
       const plan = this.plan(id);
-      const representative = plan !== null && plan.maxRate === undefined && copiedKeys(plan) >= THROUGHPUT_MIN_KEYS;
+      const representative = plan !== null && plan.maxRate === undefined && copiedKeys(plan) >= MIN_THROUGHPUT_KEYS;
       const throughput = representative ? this.#throughputOf(plan) : null;
       if (throughput !== null) return throughput;
     }
@@ -230,6 +230,6 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
 }
 
 /** Smaller plans are dominated by fixed delays and would overstate the cost per key. */
-const THROUGHPUT_MIN_KEYS = 1_000;
+const MIN_THROUGHPUT_KEYS = 1_000;
 const copiedKeys = ({ moves }: PlanState): number =>
   moves.reduce((sum, { keys, split }) => sum + (split ? 0 : keys), 0);

@@ -4,8 +4,8 @@ import { MARGIN, svgPage, text, WIDTH } from '../support/svg.js';
 import type { Phase, Timeline } from './timeline.js';
 
 const PLOT = { left: 84, right: WIDTH - MARGIN, top: 156, bottom: 396 };
-const POINTS_MAX = 240;
-const TIME_TICKS_MAX = 10;
+const MAX_POINTS = 240;
+const MAX_TIME_TICKS = 10;
 const TIME_STEPS_S = [5, 10, 20, 30, 60, 120, 300, 600, 1_200, 3_600];
 const SERIES = [
   { name: 'slowest', share: 1 },
@@ -53,7 +53,7 @@ function drawPhases(phases: readonly Phase[], xOf: Scale): string[] {
 }
 
 function drawTimeAxis(durationMs: number, xOf: Scale): string[] {
-  const stepS = TIME_STEPS_S.find((step) => step * 1000 * TIME_TICKS_MAX >= durationMs) ?? TIME_STEPS_S.at(-1)!;
+  const stepS = TIME_STEPS_S.find((step) => step * 1000 * MAX_TIME_TICKS >= durationMs) ?? TIME_STEPS_S.at(-1)!;
   return Array.from({ length: Math.floor(durationMs / 1000 / stepS) + 1 }, (_, i) => i * stepS).map((atS) =>
     text(xOf(atS * 1000), PLOT.bottom + 16, stepS < 60 ? `${atS} s` : `${atS / 60} min`, 'note middle'),
   );
@@ -74,7 +74,7 @@ function drawLegend(y: number, stepMs: number): string[] {
 export function chart(subtitle: string, timeline: Timeline): string {
   const { left, right, top, bottom } = PLOT;
   const { durationMs, phases } = timeline;
-  const stepMs = 1000 * Math.ceil(durationMs / 1000 / POINTS_MAX);
+  const stepMs = 1000 * Math.ceil(durationMs / 1000 / MAX_POINTS);
   const groups = groupsOf(timeline, stepMs);
   const percentiles = (share: number) => groups.map(({ sorted }) => sorted[Math.ceil(share * sorted.length) - 1]!);
   const lowest = Math.floor(Math.log10(Math.min(...percentiles(0.5))));

@@ -5,7 +5,7 @@ import { figure, print, times } from '../support/output.js';
 import { reshard, type Subject } from './changes.js';
 
 const ROUNDS = 5;
-const RATIO_MAX = 2;
+const MAX_RATIO = 2;
 
 const MEASURES = { pauseMs: 'median pause', latencyMs: 'median of the longest latencies' } as const;
 type Pauses = Record<keyof typeof MEASURES, number>;
@@ -35,8 +35,8 @@ export async function comparePauses(subject: Subject, load: Load): Promise<void>
   }
   for (const measure of ['pauseMs', 'latencyMs'] as const) {
     const [splitMs, copyMs] = [median(splits.map((one) => one[measure])), median(copies.map((one) => one[measure]))];
-    const holds = splitMs <= RATIO_MAX * copyMs;
-    const verdict = `${times(splitMs / copyMs)} (${holds ? 'required' : 'FAILED, required'}: at most ${RATIO_MAX})`;
+    const holds = splitMs <= MAX_RATIO * copyMs;
+    const verdict = `${times(splitMs / copyMs)} (${holds ? 'required' : 'FAILED, required'}: at most ${MAX_RATIO})`;
     print(MEASURES[measure], `splits ${figure(splitMs)} ms`, `copies ${figure(copyMs)} ms`, verdict);
     if (!holds) process.exitCode = 1;
   }

@@ -10,8 +10,8 @@ import type { FaultSpan, Journal } from '../journal.js';
 import type { ClusterMonitor } from '../monitor/cluster-monitor.js';
 import { sleep } from '../sleep.js';
 
-const SHARDS_MAX = 5;
-const SLOTS_MOVED_MAX = 500;
+const MAX_SHARDS = 5;
+const MAX_MOVED_SLOTS = 500;
 const SLOT_COUNT = 16_384;
 const INTERVAL_MS = { min: 500, max: 2_000 } as const;
 const POLL_MS = 250;
@@ -98,11 +98,11 @@ export class ReshardDriver {
     const now = this.#options.monitor.shards.map(({ id }) => id);
     if (now.length >= 2 && random.chance(0.3)) {
       const to = random.pick(now);
-      const first = random.int(0, SLOT_COUNT - SLOTS_MOVED_MAX);
-      const slots = `${first}-${first + random.int(1, SLOTS_MOVED_MAX - 1)}`;
+      const first = random.int(0, SLOT_COUNT - MAX_MOVED_SLOTS);
+      const slots = `${first}-${first + random.int(1, MAX_MOVED_SLOTS - 1)}`;
       return this.#start(`move slots ${slots} to ${to}`, () => this.#client.move({ slots, to }));
     }
-    const others = Array.from({ length: SHARDS_MAX }, (_, i) => i + 1).filter((count) => count !== now.length);
+    const others = Array.from({ length: MAX_SHARDS }, (_, i) => i + 1).filter((count) => count !== now.length);
     const shards = random.pick(others);
     const what = `${shards > now.length ? 'grow' : 'shrink'} from ${now.length} to ${shards} shards`;
     const method = random.chance(0.2) ? 'copy' : undefined;

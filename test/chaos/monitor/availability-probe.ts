@@ -13,7 +13,7 @@ const INTERVAL_MS = 200;
 const SERVER_TIMEOUT_MS = 1_500;
 /** A paused node keeps connections open without responding. */
 const REQUEST_TIMEOUT_MS = 2_000;
-const OPEN_PER_SHARD_MAX = 4;
+const MAX_OPEN_PER_SHARD = 4;
 
 export interface Sample {
   readonly shard: string;
@@ -72,7 +72,7 @@ export class AvailabilityProbe {
     const open = new Set<Promise<void>>();
     while (!this.#stop.signal.aborted) {
       for (const shard of this.#ports.monitor.shards) {
-        if ((this.#open.get(shard.id) ?? 0) >= OPEN_PER_SHARD_MAX) continue;
+        if ((this.#open.get(shard.id) ?? 0) >= MAX_OPEN_PER_SHARD) continue;
         const probe = this.#probe(shard);
         open.add(probe);
         void probe.finally(() => open.delete(probe));

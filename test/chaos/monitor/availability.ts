@@ -55,10 +55,10 @@ function gapsOf(samples: readonly Sample[]): Gap[] {
 }
 
 /** Probes are 200 ms apart, so a healthy shard has gaps too. */
-const OUTAGE_MIN_MS = 500;
+const MIN_OUTAGE_MS = 500;
 
 export const outagesOf = (samples: readonly Sample[]): Gap[] =>
-  gapsOf(samples).filter((gap) => gap.hasFailure || lengthOf(gap) >= OUTAGE_MIN_MS);
+  gapsOf(samples).filter((gap) => gap.hasFailure || lengthOf(gap) >= MIN_OUTAGE_MS);
 
 export interface Recovery {
   /** From the heal until the last shard served again, or until the end of the run. 0 if all were serving at the heal. */

@@ -6,7 +6,7 @@ import type { Socket } from 'node:net';
 import type { LinkConditions } from './links.js';
 
 /** Buffer limit, above which the sender gets backpressure. */
-const HELD_BYTES_MAX = 256 * 1024;
+const MAX_HELD_BYTES = 256 * 1024;
 /** TCP's retransmission delay after one to two losses. */
 const RETRANSMIT_MS = { min: 200, max: 600 } as const;
 
@@ -56,7 +56,7 @@ export class BytePipe {
     this.#lastMs = Math.max(this.#lastMs, dueMs);
     this.#held.push({ bytes, dueMs: this.#lastMs });
     this.#heldBytes += bytes.length;
-    if (this.#heldBytes > HELD_BYTES_MAX) this.#from.pause();
+    if (this.#heldBytes > MAX_HELD_BYTES) this.#from.pause();
     this.flush();
   }
 
@@ -77,7 +77,7 @@ export class BytePipe {
       this.#heldBytes -= next.bytes.length;
       this.#full = !this.#to.write(next.bytes);
     }
-    if (this.#heldBytes <= HELD_BYTES_MAX && this.#from.isPaused()) this.#from.resume();
+    if (this.#heldBytes <= MAX_HELD_BYTES && this.#from.isPaused()) this.#from.resume();
   }
 
   close(): void {

@@ -5,7 +5,7 @@
 import { describeOperation, type Operation } from '../../checker/history.js';
 import type { Scan } from './list-oracle.js';
 
-const SHOWN_MAX = 5;
+const MAX_SHOWN = 5;
 
 /** Every put in `operations` must have a unique value. */
 export function checkScanFreshness(scans: readonly Scan[], operations: readonly Operation[]): readonly string[] {
@@ -29,8 +29,8 @@ export function checkScanFreshness(scans: readonly Scan[], operations: readonly 
       });
       if (problems.length === 0) return [];
       const { client, prefix, call, return: end } = scan;
-      const more = problems.length > SHOWN_MAX ? [`${problems.length - SHOWN_MAX} more`] : [];
-      return [[`${client} list ${prefix} [${call}, ${end}]:`, ...problems.slice(0, SHOWN_MAX), ...more].join('\n  ')];
+      const more = problems.length > MAX_SHOWN ? [`${problems.length - MAX_SHOWN} more`] : [];
+      return [[`${client} list ${prefix} [${call}, ${end}]:`, ...problems.slice(0, MAX_SHOWN), ...more].join('\n  ')];
     });
 }
 

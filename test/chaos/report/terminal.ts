@@ -7,7 +7,7 @@ import { summarize } from './summary.js';
 import { VERDICT_TEXT, verdictOf } from './verdict.js';
 
 const STRIP = 60;
-const LINES_MAX = 8;
+const MAX_LINES = 8;
 
 const percent = (share: number): string => `${(share * 100).toFixed(1)}%`;
 
@@ -70,8 +70,8 @@ export function renderSummary(record: RunRecord, files: readonly string[]): stri
 
 function section(title: string, lines: readonly string[]): string[] {
   if (lines.length === 0) return [];
-  const more = lines.length > LINES_MAX ? [`  … ${lines.length - LINES_MAX} more in the timeline`] : [];
-  return ['', `${title}:`, ...lines.slice(0, LINES_MAX).map((line) => `  ${line.replaceAll('\n', '\n    ')}`), ...more];
+  const more = lines.length > MAX_LINES ? [`  … ${lines.length - MAX_LINES} more in the timeline`] : [];
+  return ['', `${title}:`, ...lines.slice(0, MAX_LINES).map((line) => `  ${line.replaceAll('\n', '\n    ')}`), ...more];
 }
 
 /** Downsamples per-second availability to at most `width` characters. */

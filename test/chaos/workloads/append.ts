@@ -12,8 +12,8 @@ import type { Workload, WorkloadContext, WorkloadRun } from './workload.js';
 const LISTS = 4;
 const CLIENTS = 3;
 /** Switch to a new key at this length to keep values small. */
-const ELEMENTS_MAX = 150;
-const ROUNDS_MAX = 8;
+const MAX_ELEMENTS = 150;
+const MAX_ROUNDS = 8;
 
 class AppendRun implements WorkloadRun {
   readonly #clients: Clients;
@@ -48,7 +48,7 @@ class AppendRun implements WorkloadRun {
   async #append(client: RecordingClient, list: number, key: string, random: SimRandom): Promise<void> {
     const element = `${client.name}:${this.#sequence++}`;
     await client.recorded({ kind: 'append', key, value: element }, async () => {
-      for (let round = 0; round < ROUNDS_MAX; round++) {
+      for (let round = 0; round < MAX_ROUNDS; round++) {
         const attempt = await this.#round(client, list, key, element, random);
         if (attempt !== null) return attempt;
       }
@@ -78,7 +78,7 @@ class AppendRun implements WorkloadRun {
     const written = await client.write(key, value, { ...guard, ...keyed });
     if (written.kind !== 'answer') return written;
     if (written.answer.kind === 'precondition_failed') return null;
-    if (elements.length >= ELEMENTS_MAX && this.#keyOf(list) === key) this.#generation[list]!++;
+    if (elements.length >= MAX_ELEMENTS && this.#keyOf(list) === key) this.#generation[list]!++;
     return { kind: 'answer', answer: { kind: 'stored', value } };
   }
 

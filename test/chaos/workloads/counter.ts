@@ -14,7 +14,7 @@ import type { Workload, WorkloadContext, WorkloadRun } from './workload.js';
 const COUNTERS = 3;
 const CLIENTS = 3;
 /** Keeps resends within the ten-minute lifetime of idempotency records. */
-const RESENDS_MAX = 30;
+const MAX_RESENDS = 30;
 
 class CounterRun implements WorkloadRun {
   readonly #clients: Clients;
@@ -62,7 +62,7 @@ class CounterRun implements WorkloadRun {
 
   async #untilKnown(client: RecordingClient, key: string, value: string, guard: WriteOptions): Promise<Attempt> {
     let attempt = await client.write(key, value, guard);
-    for (let sent = 1; attempt.kind === 'unknown' && sent < RESENDS_MAX; sent++) {
+    for (let sent = 1; attempt.kind === 'unknown' && sent < MAX_RESENDS; sent++) {
       await sleep(200, this.#context.signal);
       const next = await client.write(key, value, guard);
       // A failed retry says nothing about earlier attempts.

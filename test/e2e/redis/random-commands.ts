@@ -7,7 +7,7 @@ type Part = string | readonly Part[];
 
 const KEYS = ['a', 'b', 'A', '', 'k\0\xff\r\n'];
 export const ALL_KEYS = [...KEYS, 'hash', 'set'];
-const [INT64_MAX, INT64_MIN] = [String(2n ** 63n - 1n), String(-(2n ** 63n))];
+const [MAX_INT64, MIN_INT64] = [String(2n ** 63n - 1n), String(-(2n ** 63n))];
 const NOT_INTEGERS = [
   '',
   ' 1',
@@ -21,11 +21,11 @@ const NOT_INTEGERS = [
   '1\0',
   '0x1',
   String(2n ** 63n),
-  `${INT64_MIN}0`,
+  `${MIN_INT64}0`,
 ];
 const LARGE_INTEGERS = [
-  INT64_MAX,
-  INT64_MIN,
+  MAX_INT64,
+  MIN_INT64,
   String(2n ** 63n - 2n),
   String(2n ** 53n + 1n),
   '2147483648',
@@ -116,8 +116,8 @@ export class RandomCommands {
   #time(unit: string, mayBeEndless = true): string {
     const [unitMs, isAbsolute] = [unit.startsWith('p') ? 1 : 1_000, unit.endsWith('at')];
     const timeMs = isAbsolute ? ABSOLUTE_FROM_MS + 250 * this.#random.int(0, 8) : this.#ttlSteps.pop()! * TTL_STEP_MS;
-    const past = ['0', '-1', INT64_MIN, '-9223372036854776', ...(isAbsolute ? ['1', '1000000000'] : [])];
-    const overflowing = unit === 'pxat' ? [] : unit === 'px' ? [INT64_MAX] : [INT64_MAX, '9223372036854776'];
+    const past = ['0', '-1', MIN_INT64, '-9223372036854776', ...(isAbsolute ? ['1', '1000000000'] : [])];
+    const overflowing = unit === 'pxat' ? [] : unit === 'px' ? [MAX_INT64] : [MAX_INT64, '9223372036854776'];
     const endless = mayBeEndless ? ['9007199254740993'] : [];
     return this.#mostly(String(Math.floor(timeMs / unitMs)), past, [...overflowing, ...endless, 'x'], NOT_INTEGERS);
   }
@@ -153,7 +153,7 @@ export class RandomCommands {
   #strings(): Record<string, () => Part> {
     const [key, value] = [this.key, this.#value];
     const offset = (): string =>
-      this.#mostly(String(this.#random.int(0, 12)), ['-1', INT64_MIN, INT64_MAX, '536870912'], NOT_INTEGERS);
+      this.#mostly(String(this.#random.int(0, 12)), ['-1', MIN_INT64, MAX_INT64, '536870912'], NOT_INTEGERS);
     return {
       'get getdel incr decr strlen': key,
       set: () => [key(), value(), this.#some(0, 3, 'nx', 'xx', 'get', 'keepttl', this.#expiry, this.#expiry)],

@@ -1,6 +1,6 @@
 /** Decides whether a reply of Quorate matches Valkey's. They must be identical, except where this module says otherwise. */
 import { isDeepStrictEqual } from 'node:util';
-import { EXPIRES_AT_MAX } from '../../../src/kv/api/cluster-limits.js';
+import { MAX_EXPIRES_AT_MS } from '../../../src/kv/api/cluster-limits.js';
 import type { Resp } from '../../support/resp-client.js';
 import { ABSOLUTE_FROM_MS, type Args, TTL_STEP_MS } from './random-commands.js';
 
@@ -28,7 +28,7 @@ const sameExpiry =
   (ours, valkeys) => {
     if (!isInteger(ours) || !isInteger(valkeys) || valkeys < 0) return isDeepStrictEqual(ours, valkeys);
     const atMs = (reply: number | bigint): number =>
-      Math.min(EXPIRES_AT_MAX, Number(reply) * unitMs + (isRelative ? Date.now() : 0));
+      Math.min(MAX_EXPIRES_AT_MS, Number(reply) * unitMs + (isRelative ? Date.now() : 0));
     const isExact = !isRelative && atMs(valkeys) >= ABSOLUTE_FROM_MS;
     return Math.abs(atMs(ours) - atMs(valkeys)) <= (isExact ? 0 : TTL_STEP_MS / 10);
   };

@@ -1,6 +1,6 @@
 /** Leases over HTTP, without faults. */
 import { describe, expect, it } from 'vitest';
-import { LEASE_KEYS_MAX } from '../../../src/kv/api/cluster-limits.js';
+import { MAX_LEASE_KEYS } from '../../../src/kv/api/cluster-limits.js';
 import { RESERVED_START } from '../../../src/kv/api/reserved-keys.js';
 import { secureCluster } from '../auth/secure-cluster.js';
 import { afterFirst, keyOn } from '../txn/helpers.js';
@@ -81,7 +81,7 @@ it('deletes only the keys that still name it', async () => {
 it('holds 999 keys, and makes room by forgetting those that no longer name it', { tags: 'slow' }, async () => {
   const cluster = await LeaseCluster.start();
   const lease = await cluster.grant();
-  const ops = names(LEASE_KEYS_MAX - 1).map((key) => ({ op: 'put', key, value: '', lease }));
+  const ops = names(MAX_LEASE_KEYS - 1).map((key) => ({ op: 'put', key, value: '', lease }));
   const { results } = await cluster.call('POST /v1/batch', { body: { ops } });
   expect(results.filter(({ status }: { status: number }) => status !== 201)).toEqual([]);
   await cluster.call(`POST /v1/locks/l?lease=${await cluster.grant()}`);
@@ -144,12 +144,12 @@ describe('a put with a lease', () => {
   it('shares a transaction with others, until the lease is full', { tags: 'slow' }, async () => {
     const cluster = await LeaseCluster.start();
     const lease = await cluster.grant();
-    const puts = names(LEASE_KEYS_MAX + 3).map((key, i) =>
+    const puts = names(MAX_LEASE_KEYS + 3).map((key, i) =>
       cluster.send(`PUT /v1/kv/${key}?lease=${lease}`, { node: `n${(i % 3) + 1}` }),
     );
     const responses = await cluster.sim.settle(Promise.all(puts), 2_000);
     expect(responses.map(({ status }) => status).filter((status) => status !== 201)).toEqual([409, 409, 409]);
-    expect((await cluster.call(`GET /v1/leases/${lease}`)).keys).toHaveLength(LEASE_KEYS_MAX);
+    expect((await cluster.call(`GET /v1/leases/${lease}`)).keys).toHaveLength(MAX_LEASE_KEYS);
   });
 });
 

@@ -1,6 +1,6 @@
 /** Fair locks over HTTP. */
 import { expect, it } from 'vitest';
-import { LOCK_HOLDER_BYTES_MAX, LOCK_QUEUE_BYTES_MAX } from '../../../src/kv/api/cluster-limits.js';
+import { MAX_LOCK_HOLDER_BYTES, MAX_LOCK_QUEUE_BYTES } from '../../../src/kv/api/cluster-limits.js';
 import { ownerOf, TestWatch } from '../watch/test-watch.js';
 import { LeaseCluster } from './lease-cluster.js';
 
@@ -152,9 +152,9 @@ it('passes to the next waiter when its key is deleted or expires', async () => {
 
 it('refuses waiters beyond the size of its queue', { tags: 'slow' }, async () => {
   const cluster = await LeaseCluster.start({ shards: 1 });
-  const body = { holder: 'x'.repeat(LOCK_HOLDER_BYTES_MAX) };
+  const body = { holder: 'x'.repeat(MAX_LOCK_HOLDER_BYTES) };
   const statuses: number[] = [];
-  while (statuses.length <= LOCK_QUEUE_BYTES_MAX / LOCK_HOLDER_BYTES_MAX) {
+  while (statuses.length <= MAX_LOCK_QUEUE_BYTES / MAX_LOCK_HOLDER_BYTES) {
     statuses.push(await cluster.status(acquire(await cluster.grant(), '&keep_place=true'), { body }));
   }
   expect(statuses.slice(-2)).toEqual([409, 429]);

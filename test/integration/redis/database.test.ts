@@ -1,5 +1,5 @@
 import { describe, expect, it, vi } from 'vitest';
-import { CURSORS_MAX } from '../../../src/kv/data/broadcast/cursor-table.js';
+import { MAX_CURSORS } from '../../../src/kv/data/broadcast/cursor-table.js';
 import { OK } from '../../support/resp-client.js';
 import { SimCluster } from '../../support/sim-cluster.js';
 import { type SimConnection, SimRedis } from '../../support/sim-redis.js';
@@ -94,7 +94,7 @@ describe('SCAN', () => {
     await fill(client, named('k', 15));
     const [cursor] = await scan(client, '0');
     const { cursors } = cluster.node('n1').kv;
-    for (let i = 0; i <= CURSORS_MAX; i++) cursors.save(`flood ${i}`, 'x', 'flooder');
+    for (let i = 0; i <= MAX_CURSORS; i++) cursors.save(`flood ${i}`, 'x', 'flooder');
     expect((await scan(client, cursor))[1]).toHaveLength(5);
     expect(await cluster.settle(cursors.find('flood 0'))).toBeNull();
   });

@@ -1,6 +1,6 @@
 /** What a restore does with roles and tokens, and with records that bypass the command's checks. */
 import { beforeAll, describe, expect, it } from 'vitest';
-import { DURATION_MS_MAX } from '../../../src/kv/api/cluster-limits.js';
+import { MAX_DURATION_MS } from '../../../src/kv/api/cluster-limits.js';
 import { joinRecords } from '../../../src/kv/api/format/backup-page.js';
 import type { AccessSnapshot } from '../../../src/kv/api/index.js';
 import { IDEMPOTENCY_TTL_MS } from '../../../src/kv/storage/store/index.js';
@@ -101,7 +101,7 @@ it('shortens endless lifetimes, and does not replay the result of a transaction 
   const { cluster } = destination;
   const committed = { kind: 'committed', succeeded: true, results: [], positions: [] };
   await destination.restore(await backupOf([keyRecord('k', 9e15), idempotencyRecord('k', 'once', 9e15, committed)]));
-  expect(await cluster.execute('n1', get('k'))).toMatchObject({ expiresInMs: expect.closeTo(DURATION_MS_MAX, -5) });
+  expect(await cluster.execute('n1', get('k'))).toMatchObject({ expiresInMs: expect.closeTo(MAX_DURATION_MS, -5) });
   expect(await cluster.put('n1', 'k', 'v', { idempotencyKey: 'once' })).toMatchObject({ error: { code: 'conflict' } });
   await cluster.scheduler.runFor(IDEMPOTENCY_TTL_MS);
   expect(await cluster.put('n1', 'k', 'v', { idempotencyKey: 'once' })).toMatchObject({ kind: 'stored' });

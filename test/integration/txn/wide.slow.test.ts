@@ -1,6 +1,6 @@
 /** Transactions of up to 1,000 keys. */
 import { afterEach, expect, it, vi } from 'vitest';
-import { TXN_KEYS_MAX } from '../../../src/kv/api/cluster-limits.js';
+import { MAX_TXN_KEYS } from '../../../src/kv/api/cluster-limits.js';
 import { encodeIdempotency, idempotencyId } from '../../../src/kv/api/format/idempotency-codec.js';
 import { restoreFault, type StoredItem } from '../../../src/kv/api/format/restorable.js';
 import type { KvResult } from '../../../src/kv/storage/store/index.js';
@@ -9,7 +9,7 @@ import { put, SimCluster, unwrap } from '../../support/sim-cluster.js';
 import { expectNoLeftovers, keyOn, onApply, readAll, run, send, transfer } from './helpers.js';
 
 const MIB = 1_048_576;
-const keysOf = (prefix: string, length = TXN_KEYS_MAX) => Array.from({ length }, (_, i) => `${prefix}${i}`);
+const keysOf = (prefix: string, length = MAX_TXN_KEYS) => Array.from({ length }, (_, i) => `${prefix}${i}`);
 const putAll = (keys: readonly string[], value: string, more = {}) =>
   keys.map((key) => ({ op: 'put', key, value, ...more }));
 

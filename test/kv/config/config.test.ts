@@ -3,13 +3,17 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, test } from 'vitest';
-import { CLUSTER_REPLICAS_MAX, CLUSTER_SHARDS_MAX, CLUSTER_TEXT_MAX } from '../../../src/kv/api/cluster-limits.js';
+import {
+  MAX_CLUSTER_REPLICAS,
+  MAX_CLUSTER_SHARDS,
+  MAX_CLUSTER_TEXT_LENGTH,
+} from '../../../src/kv/api/cluster-limits.js';
 import { loadNodeConfig } from '../../../src/kv/config/config.js';
 import {
   decodeControllerCommand,
   encodeControllerCommand,
-  REPLICAS_MAX,
-  SHARDS_MAX,
+  MAX_REPLICAS,
+  MAX_SHARDS,
 } from '../../../src/shardctrl/index.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'quorate-config-'));
@@ -349,7 +353,7 @@ describe('invalid configuration', () => {
 });
 
 test('accepts the same shard and replica limits as the controller', () => {
-  expect([CLUSTER_SHARDS_MAX, CLUSTER_REPLICAS_MAX]).toEqual([SHARDS_MAX, REPLICAS_MAX]);
+  expect([MAX_CLUSTER_SHARDS, MAX_CLUSTER_REPLICAS]).toEqual([MAX_SHARDS, MAX_REPLICAS]);
   const ids = Array.from({ length: 8 }, (_, i) => `n${i + 1}: "127.0.0.1:${7101 + i}"`);
   const most = EXAMPLE.replace(/nodes: .*/, `nodes: { ${ids.join(', ')} }`)
     .replace('shards: 2', 'shards: 1024')
@@ -363,7 +367,7 @@ test('accepts the same text length as the controller', () => {
     const node = { id: 'n1', http: text, peer: text, labels: { [text]: text }, incarnation: 'i' };
     return decodeControllerCommand(encodeControllerCommand({ kind: 'register_node', node }, 1)).ok;
   };
-  expect([kept(CLUSTER_TEXT_MAX), kept(CLUSTER_TEXT_MAX + 1)]).toEqual([true, false]);
+  expect([kept(MAX_CLUSTER_TEXT_LENGTH), kept(MAX_CLUSTER_TEXT_LENGTH + 1)]).toEqual([true, false]);
 });
 
 describe('security', () => {

@@ -33,7 +33,7 @@ interface Replica {
 
 type Options = ReadonlyMap<string, string>;
 
-const SETTLE_ROUNDS_MAX = 200;
+const MAX_SETTLE_ROUNDS = 200;
 const member = (id: number) => ({ id, node: `n${id}` });
 
 function numbers(list: string | undefined): number[] {
@@ -389,7 +389,7 @@ export class Interpreter {
 
   #settle(show: boolean): void {
     const before = this.#out.length;
-    for (let round = 0; round < SETTLE_ROUNDS_MAX; round++) {
+    for (let round = 0; round < MAX_SETTLE_ROUNDS; round++) {
       let busy = false;
       for (const replica of this.#replicas.values()) {
         if (replica.core === null) continue;

@@ -5,7 +5,7 @@ import { World } from './world.js';
 const GROUPS = Array.from({ length: 100 }, (_, i) => i + 1);
 const MEMBERS = ['n1', 'n2', 'n3'].map((node, i) => ({ id: i + 1, node }));
 const SECONDS = 10;
-const MESSAGE_BYTES_MAX = 80;
+const MAX_MESSAGE_BYTES = 80;
 
 /** Totals of all three nodes per heartbeat interval. */
 interface IdleWork {
@@ -64,7 +64,7 @@ describe('a hundred idle groups on three nodes', () => {
     // Each of the six ticks, and each frame that arrives, is followed by one turn at most.
     expect(events).toBeLessThanOrEqual(2 * (6 + frames));
     // Two heartbeats and two responses per group.
-    expect(bytes).toBeLessThanOrEqual(GROUPS.length * 4 * MESSAGE_BYTES_MAX);
+    expect(bytes).toBeLessThanOrEqual(GROUPS.length * 4 * MAX_MESSAGE_BYTES);
     // One turn on the leader and one on each follower.
     expect(passes).toBeLessThanOrEqual(GROUPS.length * (1 + 2));
   });

@@ -3,8 +3,8 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import {
-  BYTES_MIN,
-  LOAD_MIN_PER_S,
+  MIN_BYTES,
+  MIN_LOAD_PER_S,
   type SlotUsage,
   type WeightedShard,
 } from '../../../src/shardctrl/balance/assessment.js';
@@ -90,10 +90,10 @@ describe('assessBalance', () => {
   });
 
   it('ignores very small totals', () => {
-    const few = LOAD_MIN_PER_S - 1;
+    const few = MIN_LOAD_PER_S - 1;
     expect(assessBalance(HALVES, usageOf({ 0: few }), LIMIT).worst).toBeNull();
-    expect(assessBalance(HALVES, usageOf({}, { 0: BYTES_MIN - 1 }), LIMIT).worst).toBeNull();
-    expect(assessBalance(HALVES, usageOf({}, { 0: BYTES_MIN }), LIMIT).worst).toMatchObject({
+    expect(assessBalance(HALVES, usageOf({}, { 0: MIN_BYTES - 1 }), LIMIT).worst).toBeNull();
+    expect(assessBalance(HALVES, usageOf({}, { 0: MIN_BYTES }), LIMIT).worst).toMatchObject({
       resource: 'bytes',
       share: 1,
     });
@@ -119,7 +119,7 @@ describe('assessBalance', () => {
     const thirds = weightedShards([[0, 99]], [[100, 199]], [[200, 299]]);
     const load = { 0: 60, 1: 30, 100: 5, 200: 5 };
     // s2 has almost no load, but is at its limit in bytes.
-    const bytes = { 0: 25 * BYTES_MIN, 1: 2 * BYTES_MIN, 100: 42 * BYTES_MIN, 200: 31 * BYTES_MIN };
+    const bytes = { 0: 25 * MIN_BYTES, 1: 2 * MIN_BYTES, 100: 42 * MIN_BYTES, 200: 31 * MIN_BYTES };
     const assessment = assessBalance(thirds, usageOf(load, bytes), LIMIT);
     expect(movesOf(assessment)).toEqual(['1 s1→s3']);
   });

@@ -12,9 +12,9 @@ import { executePlan, MemoryController, nodeOf } from '../support/memory-control
 
 const SEEDS_PER_TEST = 100;
 const STEPS = 25;
-const NODES_MAX = 12;
+const MAX_NODES = 12;
 /** More changes in a row than any of these clusters needs. */
-const CHANGES_MAX = 400;
+const MAX_CHANGES = 400;
 const CAUSE = 'manual';
 
 class RandomRun {
@@ -74,7 +74,7 @@ class RandomRun {
     const more = { remove: [], add: [node], replicas: members.length + 1 };
     const exclude = random.chance(0.3) ? [node] : [];
     const steps = [
-      () => nodes.length < NODES_MAX && this.#apply({ kind: 'register_node', node: this.#newNode() }),
+      () => nodes.length < MAX_NODES && this.#apply({ kind: 'register_node', node: this.#newNode() }),
       () => this.#apply({ kind: 'drain_node', node }),
       () => this.#apply({ kind: 'drain_node', node }),
       () => this.#down.size === 0 && this.#down.add(node),
@@ -93,7 +93,7 @@ class RandomRun {
     const { machine } = this.#controller;
     const healthy = (node: string): boolean => !this.#down.has(node);
     const downForMs = (node: string): number | null => (healthy(node) ? null : 3_600_000);
-    for (let changes = 0; changes < CHANGES_MAX; changes++) {
+    for (let changes = 0; changes < MAX_CHANGES; changes++) {
       const { map } = this.#controller;
       for (const node of drainedNodes(map)) this.#apply({ kind: 'remove_node', node });
       const seen = { changes: machine.changes(), plan: null, settings: machine.settings(), healthy, downForMs };

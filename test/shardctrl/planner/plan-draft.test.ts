@@ -7,9 +7,9 @@ import {
   type DraftResult,
   draftMove,
   draftReshard,
+  MAX_SHARDS,
   type PlanDraft,
   type ReshardSpec,
-  SHARDS_MAX,
   type ShardEntry,
   type ShardMap,
   type SlotRanges,
@@ -80,8 +80,8 @@ describe('draftReshard', () => {
 
   it('bounds the number of shards', { tags: 'slow' }, () => {
     expect(missing(reshard(one, 0))).toBe('at least one shard must be left to own the slots');
-    expect(missing(reshard(one, SHARDS_MAX))).toBe('nothing');
-    expect(missing(reshard(one, SHARDS_MAX + 1))).toBe('a cluster can have at most 1024 shards, requested 1025');
+    expect(missing(reshard(one, MAX_SHARDS))).toBe('nothing');
+    expect(missing(reshard(one, MAX_SHARDS + 1))).toBe('a cluster can have at most 1024 shards, requested 1025');
   });
 
   it('defaults to the highest existing replica count', () => {

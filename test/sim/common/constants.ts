@@ -4,7 +4,7 @@
 export const MAX_CLOCK_DRIFT = 0.05;
 
 /** The smallest group that tolerates a failure. */
-export const MEMBERS_MIN = 3;
+export const MIN_MEMBERS = 3;
 
 /** A plan whose `max_pause_ms` is at most this is allowed to fail. */
 export const SHORT_PAUSE_MS = 150;

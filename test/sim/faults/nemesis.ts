@@ -12,7 +12,7 @@ import type { SimRandom } from '../../support/random.js';
 import type { SimHttp } from '../../support/sim-http.js';
 import { newestMap } from '../cluster/newest-map.js';
 import type { SimNode } from '../cluster/sim-node.js';
-import { MEMBERS_MIN, SHORT_PAUSE_MS } from '../common/constants.js';
+import { MIN_MEMBERS, SHORT_PAUSE_MS } from '../common/constants.js';
 import { withSpies } from '../common/spy.js';
 import type { Trace } from '../common/trace.js';
 import type { ReplicaView } from '../invariants/invariant.js';
@@ -131,7 +131,7 @@ function listedRange(random: SimRandom): string {
 /** With spare nodes, a plan also moves the replicas of a shard that it has split off. */
 function changesMembers({ faults, nodes }: NemesisOptions): boolean {
   const reshards = faults.has('reshard') || faults.has('plan_options') || faults.has('splits');
-  return faults.has('membership') || faults.has('auto_balance') || (reshards && nodes.length > MEMBERS_MIN);
+  return faults.has('membership') || faults.has('auto_balance') || (reshards && nodes.length > MIN_MEMBERS);
 }
 
 type PlanResult = { ok: true; value: { id: string } } | { ok: false; error: { code: string; detail: string } };

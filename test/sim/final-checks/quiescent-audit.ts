@@ -22,7 +22,7 @@ const QUIET_MS = 2_000;
 /** No read should wait this long: leaders are stable, and lost read rounds are retried with each heartbeat. */
 const READ_LIMIT_MS = 5_000;
 /** Attempts allowed for a verification to reach every replica. */
-const VERIFICATIONS_MAX = 5;
+const MAX_VERIFICATIONS = 5;
 /** Generous, since shards scan for expired keys ten times a second. */
 const OVERDUE_MS = 10_000;
 
@@ -208,7 +208,7 @@ async function verify(run: RunContext): Promise<void> {
     const verification = new FinalVerification({ node, plan: id, nodes: cluster.nodes });
     verification.begin();
     if (!(await until(() => verification.finished, RECOVERY_TIMEOUT_MS))) return fail('final verification timed out');
-    if (attempt < VERIFICATIONS_MAX && verification.needsRetry) continue;
+    if (attempt < MAX_VERIFICATIONS && verification.needsRetry) continue;
     const violation = verification.violation();
     if (violation !== null) fail(violation);
     return;

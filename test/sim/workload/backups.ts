@@ -20,7 +20,7 @@ interface BackupsOptions {
   readonly failed: (what: string) => void;
 }
 
-const INTERVAL_MS_MAX = 6_000;
+const MAX_INTERVAL_MS = 6_000;
 const ACCOUNTS = [...'abcdef'].map((name) => `bank-in-backup/${name}`);
 const TRANSFERS = 3;
 /** Few backups succeed during the faults, because every shard needs a leader. */
@@ -64,7 +64,7 @@ export class Backups {
     const endpoints = nodes.map(({ id }) => `http://${id}:80`);
     const client = http.client({ endpoints, timeoutMs: 2_500, direct: false, random: random.fork('client') });
     while (!this.finished) {
-      if (!this.#stopping) await this.#sleep(INTERVAL_MS_MAX);
+      if (!this.#stopping) await this.#sleep(MAX_INTERVAL_MS);
       const [saved] = await Promise.all([this.#sleep(30).then(() => this.#take(client)), this.#transfer(client)]);
       if (saved && this.#stopping) this.#savedAfterStop++;
     }

@@ -17,9 +17,9 @@ interface WatcherOptions {
 }
 
 const RETRYABLE = new Set(['unavailable', 'slot_moving']);
-const CONNECTION_MS_MAX = 8_000;
+const MAX_CONNECTION_MS = 8_000;
 /** Long enough for slots to move several times meanwhile. */
-const ABSENCE_MS_MAX = 5_000;
+const MAX_ABSENCE_MS = 5_000;
 
 /** Starts watchers of all keys, of a prefix and of two of `keys`. */
 export function startWatchers(options: WatcherOptions, keys: readonly string[]): SimWatcher[] {
@@ -73,13 +73,13 @@ export class SimWatcher {
     while (this.#phase !== 'stopped') {
       const connection = new AbortController();
       this.#connection = connection;
-      const timer = scheduler.after(random.between(500, CONNECTION_MS_MAX), () => connection.abort());
+      const timer = scheduler.after(random.between(500, MAX_CONNECTION_MS), () => connection.abort());
       const wasConnected = await this.#connect(connection.signal);
       timer.cancel();
       connection.abort();
       // Starting over while behind would hide a stalled watch.
       if (wasConnected && this.#sometimes(0.1) && this.missing().length === 0) this.#cursor = null;
-      const absenceMs = wasConnected && this.#sometimes(0.5) ? random.between(0, ABSENCE_MS_MAX) : 200;
+      const absenceMs = wasConnected && this.#sometimes(0.5) ? random.between(0, MAX_ABSENCE_MS) : 200;
       await new Promise<void>((resolve) => scheduler.after(absenceMs, resolve));
     }
   }

@@ -62,7 +62,7 @@ const TARGETED_KEYS = 3;
 const SHORT_LIVED_KEYS = 8;
 
 /** The explicit bound of every other stale read, and the server's default bound. */
-const STALE_MAX_MS = 1_000;
+const MAX_STALE_MS = 1_000;
 const STALE_LIMIT_MS = 10_000;
 
 /** Timeout of a repeated write; deliberately different from every client's default. */
@@ -264,10 +264,10 @@ export class Workload {
   async #staleGet(client: QuorateClient, key: string): Promise<void> {
     const { scheduler, lateMs, failed } = this.#options;
     this.#open++;
-    const maxMs = this.stats.stale % 2 === 0 ? STALE_MAX_MS : STALE_LIMIT_MS;
+    const maxMs = this.stats.stale % 2 === 0 ? MAX_STALE_MS : STALE_LIMIT_MS;
     const expected = this.#acknowledged.newestAt(key, scheduler.nowMs - maxMs - lateMs);
     try {
-      const bound = maxMs === STALE_MAX_MS ? { maxStalenessMs: maxMs } : {};
+      const bound = maxMs === MAX_STALE_MS ? { maxStalenessMs: maxMs } : {};
       const found = await client.get(key, { consistency: 'stale', ...bound });
       this.stats.stale++;
       if (found !== null && Number(found.revision) < expected)
@@ -589,10 +589,10 @@ export class Workload {
   async #staleList(client: QuorateClient): Promise<void> {
     const { scheduler, lateMs, failed } = this.#options;
     this.#open++;
-    const untilMs = scheduler.nowMs - STALE_MAX_MS - lateMs;
+    const untilMs = scheduler.nowMs - MAX_STALE_MS - lateMs;
     const expected = new Map(this.contended.map((key) => [key, this.#acknowledged.newestAt(key, untilMs)]));
     try {
-      for await (const item of client.list({ consistency: 'stale', maxStalenessMs: STALE_MAX_MS })) {
+      for await (const item of client.list({ consistency: 'stale', maxStalenessMs: MAX_STALE_MS })) {
         const [key, revision] = [item.key.toString(), Number(item.revision)];
         if (revision < (expected.get(key) ?? 0))
           failed(`stale list returned ${key} at revision ${revision}, expected at least ${expected.get(key)}`);

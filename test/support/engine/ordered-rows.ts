@@ -5,7 +5,7 @@
  * `fork` gives both trees new tokens. Deletes drop empty nodes but do not rebalance, which is fine for a simulator.
  */
 
-const NODE_KEYS_MAX = 32;
+const MAX_NODE_KEYS = 32;
 
 type Token = object;
 
@@ -97,7 +97,7 @@ export class OrderedRows {
   put(key: Buffer, value: Buffer): Buffer | undefined {
     const root = this.#owned(this.#root);
     const before = this.#putInto(root, key, value);
-    this.#root = root.keys.length > NODE_KEYS_MAX ? this.#splitRoot(root) : root;
+    this.#root = root.keys.length > MAX_NODE_KEYS ? this.#splitRoot(root) : root;
     this.#bytes += value.length - (before === undefined ? -key.length : before.length);
     if (before === undefined) this.#size++;
     return before;
@@ -151,7 +151,7 @@ export class OrderedRows {
       const child = this.#owned(node.children[at]!);
       node.children[at] = child;
       const before = this.#putInto(child, key, value);
-      if (child.keys.length > NODE_KEYS_MAX) this.#splitChild(node, at, child);
+      if (child.keys.length > MAX_NODE_KEYS) this.#splitChild(node, at, child);
       return before;
     }
     const at = lowerBound(node.keys, key);

@@ -27,7 +27,7 @@ export type CrashKind = 'power-cut' | 'kill';
 
 export type EnginesCopy = ReadonlyMap<string, readonly (readonly [Buffer, Buffer])[]>;
 
-const UNFLUSHED_BYTES_MAX = 4 * 1024 * 1024;
+const MAX_UNFLUSHED_BYTES = 4 * 1024 * 1024;
 
 /** The engines of one node. Pass the same object to the restarted process after a crash. */
 export class SimEngines implements StateEngines {
@@ -210,7 +210,7 @@ export class SimEngines implements StateEngines {
   #disk(name: string): SimEngineDisk {
     let disk = this.#disks.get(name);
     if (disk === undefined) {
-      disk = new SimEngineDisk(this.#options.unflushedBytesMax ?? UNFLUSHED_BYTES_MAX);
+      disk = new SimEngineDisk(this.#options.unflushedBytesMax ?? MAX_UNFLUSHED_BYTES);
       this.#disks.set(name, disk);
     }
     return disk;

@@ -1,7 +1,7 @@
 /** Routes that report hot slots and keys, and rebalance overloaded shards. */
 import * as z from 'zod';
 import { type Principal, toRead } from '../access.js';
-import { HOLD_S_MAX, LIMIT_PERCENT_MAX, LIMIT_PERCENT_MIN } from '../cluster-limits.js';
+import { MAX_HOLD_S, MAX_LIMIT_PERCENT, MIN_LIMIT_PERCENT } from '../cluster-limits.js';
 import { plan, planRequest, startsPlan } from './plans.js';
 import type { Routes } from './route.js';
 import { component, type Infer, integerIn, keyEncoding, strings } from './schemas.js';
@@ -20,10 +20,10 @@ const settings = component('BalanceSettings', {
   auto,
   limit_percent: z
     .int()
-    .min(LIMIT_PERCENT_MIN)
-    .max(LIMIT_PERCENT_MAX)
+    .min(MIN_LIMIT_PERCENT)
+    .max(MAX_LIMIT_PERCENT)
     .describe('A shard is overloaded if it exceeds its fair share by this much'),
-  hold_s: z.int().min(1).max(HOLD_S_MAX).describe('How long an overload must last before it counts'),
+  hold_s: z.int().min(1).max(MAX_HOLD_S).describe('How long an overload must last before it counts'),
 });
 
 const shardLoad = z.object({

@@ -2,12 +2,12 @@
 import * as z from 'zod';
 import { SLOT_COUNT } from '../../../shardctrl/model/slot-ranges.js';
 import {
-  CLUSTER_SHARDS_MAX,
   LATENCY_BEFORE_PLAN_S,
+  MAX_CLUSTER_SHARDS,
+  MAX_WEIGHT,
+  MIN_WEIGHT,
   RESHARD_METHODS,
   SHARE_BY,
-  WEIGHT_MAX,
-  WEIGHT_MIN,
 } from '../cluster-limits.js';
 import type { Routes } from './route.js';
 import {
@@ -45,10 +45,10 @@ const reshardRequest = z.strictObject({
   method: z.enum(RESHARD_METHODS).optional().describe('auto (default): split where possible; copy: never split'),
   by: shareBy.optional(),
   weights: z
-    .record(shardId, z.number().min(WEIGHT_MIN).max(WEIGHT_MAX))
+    .record(shardId, z.number().min(MIN_WEIGHT).max(MAX_WEIGHT))
     .optional()
     .describe('Relative shard sizes, kept until changed'),
-  exclude_shards: boundedArray(shardId, CLUSTER_SHARDS_MAX).optional().describe('Shards whose slots do not change'),
+  exclude_shards: boundedArray(shardId, MAX_CLUSTER_SHARDS).optional().describe('Shards whose slots do not change'),
   exclude_nodes: nodeIds.optional().describe('Nodes that receive no new replica'),
 });
 

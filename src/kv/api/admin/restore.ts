@@ -4,9 +4,9 @@ import type { Routes } from './route.js';
 import { component, type Infer, integerIn } from './schemas.js';
 
 /** A page of records, and one more record with the largest value that any cluster allows. */
-const UPLOAD_BYTES_MAX = 17 * 1024 * 1024;
+const MAX_UPLOAD_BYTES = 17 * 1024 * 1024;
 /** Leaves room below 2^52, the highest revision with which slots can migrate. */
-export const REVISION_MAX = 2 ** 52 - 2 ** 48;
+export const MAX_REVISION = 2 ** 52 - 2 ** 48;
 
 export const restore = component('Restore', {
   id: z.string(),
@@ -38,7 +38,7 @@ export const restoreRoutes = {
       after: restoreId.nullable().describe('The latest restore, so that a late duplicate does not begin another'),
       backup: z.string().regex(/^[0-9a-f]{16}$/, 'must be 16 hexadecimal digits'),
       keys: integerIn(0),
-      revision: integerIn(0, REVISION_MAX).describe("The highest revision counter of the backup's shards"),
+      revision: integerIn(0, MAX_REVISION).describe("The highest revision counter of the backup's shards"),
       clock_ms: integerIn(0).describe('The Unix time of the backup. Uploaded records expire at Unix times.'),
     }),
     response: restore,
@@ -52,7 +52,7 @@ export const restoreRoutes = {
     permission: 'admin',
     audit: 'none',
     params,
-    upload: { maxBytes: UPLOAD_BYTES_MAX },
+    upload: { maxBytes: MAX_UPLOAD_BYTES },
     response: restore,
     errors: { 409: 'The restore is not loading' },
     longPoll: true,

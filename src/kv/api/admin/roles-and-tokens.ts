@@ -1,7 +1,7 @@
 /** Routes that manage roles and tokens, and describe the caller. */
 import * as z from 'zod';
 import { decodeText } from '../base64.js';
-import { DURATION_MS_MAX, KEY_BYTES_MAX } from '../cluster-limits.js';
+import { MAX_DURATION_MS, MAX_KEY_BYTES } from '../cluster-limits.js';
 import { DURATION_PATTERN, parseDuration } from '../duration.js';
 import { idOfHash } from '../token.js';
 import type { Routes } from './route.js';
@@ -22,10 +22,10 @@ const grant = named(
       access: z.enum(['read', 'readwrite']),
     })
     .refine(
-      ({ prefix, prefix_encoding }) => (decodeText(prefix, prefix_encoding)?.length ?? Infinity) <= KEY_BYTES_MAX,
+      ({ prefix, prefix_encoding }) => (decodeText(prefix, prefix_encoding)?.length ?? Infinity) <= MAX_KEY_BYTES,
       {
         path: ['prefix'],
-        error: `must be valid in its encoding and at most ${KEY_BYTES_MAX} bytes`,
+        error: `must be valid in its encoding and at most ${MAX_KEY_BYTES} bytes`,
       },
     ),
 );
@@ -60,7 +60,7 @@ const newToken = component('NewToken', { ...token.shape, token: z.string().descr
 
 const ttl = z
   .string()
-  .refine((text) => (parseDuration(text) ?? Infinity) <= DURATION_MS_MAX, 'must be a duration like "30d", up to 36500d')
+  .refine((text) => (parseDuration(text) ?? Infinity) <= MAX_DURATION_MS, 'must be a duration like "30d", up to 36500d')
   .meta({ pattern: DURATION_PATTERN.source });
 
 const unixMs = integerIn(0, Date.UTC(9999, 0));

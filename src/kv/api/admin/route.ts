@@ -24,7 +24,7 @@ export interface Route {
   readonly query?: z.ZodObject;
   /** Use `z.strictObject`: a misspelled `dry_run` must not start a plan. If omitted, the body must be empty. */
   readonly body?: z.ZodObject;
-  /** The limits on `body`: its size, and its fields and array elements. Default: 64 KiB and `JSON_VALUES_MAX`. */
+  /** The limits on `body`: its size, and its fields and array elements. Default: 64 KiB and `MAX_JSON_VALUES`. */
   readonly bodyLimits?: { readonly bytes: number; readonly values: number };
   /** Replaces `body` with raw bytes, which the client passes and the handler receives as the field `upload`. */
   readonly upload?: { readonly maxBytes: number };

@@ -1,6 +1,6 @@
 /** Schemas and schema helpers shared by the route declarations. */
 import * as z from 'zod';
-import { KEY_CHARS_MAX, NODE_ID } from '../cluster-limits.js';
+import { MAX_KEY_CHARS, NODE_ID } from '../cluster-limits.js';
 
 /** The type that a schema parses to, made deeply read-only. */
 export type Infer<Schema> = Immutable<z.output<Schema>>;
@@ -49,7 +49,7 @@ export const keyEncoding = named('Encoding', z.enum(['utf8', 'base64']));
 /** A required key in a query: percent-encoded, or base64url if the request has `enc=b64url`. */
 export const keyBytes = z
   .custom<Buffer>(Buffer.isBuffer)
-  .meta({ type: 'string', minLength: 1, maxLength: KEY_CHARS_MAX, description: 'The key' });
+  .meta({ type: 'string', minLength: 1, maxLength: MAX_KEY_CHARS, description: 'The key' });
 
 /** A body of raw bytes. */
 export const binary = z.custom<Buffer>(Buffer.isBuffer).meta({ type: 'string', format: 'binary' });

@@ -1,13 +1,13 @@
 /** Routes that read and change the cluster-wide settings. */
 import * as z from 'zod';
-import { DURATION_MS_MAX, REBUILD_AFTER_MIN_MS } from '../cluster-limits.js';
+import { MAX_DURATION_MS, MIN_REBUILD_AFTER_MS } from '../cluster-limits.js';
 import { DURATION_PATTERN, parseDuration } from '../duration.js';
 import type { Routes } from './route.js';
 import { component, type Infer } from './schemas.js';
 
 function isRebuildDelay(text: string): boolean {
   const durationMs = parseDuration(text);
-  return durationMs !== null && durationMs >= REBUILD_AFTER_MIN_MS && durationMs <= DURATION_MS_MAX;
+  return durationMs !== null && durationMs >= MIN_REBUILD_AFTER_MS && durationMs <= MAX_DURATION_MS;
 }
 
 const settings = component('Settings', {

@@ -19,4 +19,4 @@ export const contentTypeCode = (type: string): number => (type === KNOWN[0] ? 0 
 
 export const contentTypeOfCode = (code: number): string | undefined => KNOWN[code];
 
-export const CONTENT_TYPE_MAX_BYTES = 1_024;
+export const MAX_CONTENT_TYPE_BYTES = 1_024;

@@ -6,7 +6,7 @@
  */
 import * as z from 'zod';
 import { ByteReader, DecodeError } from '../../../raft/byte-reader.js';
-import { KEY_BYTES_MAX, LEASE_KEYS_MAX } from '../cluster-limits.js';
+import { MAX_KEY_BYTES, MAX_LEASE_KEYS } from '../cluster-limits.js';
 import type { KvRecord, LeaseMember } from '../keys.js';
 import { LEASE_NAME } from '../leases.js';
 import { RESERVED_START, Reserved, reservedKey, reservedKindOf, subjectOf } from '../reserved-keys.js';
@@ -27,7 +27,7 @@ export function decodeMembers(bytes: Uint8Array): LeaseMember[] {
   const members: LeaseMember[] = [];
   for (const reader = new ByteReader(bytes); reader.remaining > 0; ) {
     const member = { isLock: reader.u8('member') === 1, key: reader.bytes16('member') };
-    if (member.key.length < 1 || member.key.length > KEY_BYTES_MAX) throw new DecodeError('has an invalid member');
+    if (member.key.length < 1 || member.key.length > MAX_KEY_BYTES) throw new DecodeError('has an invalid member');
     members.push(member);
   }
   return members;
@@ -56,7 +56,7 @@ export function isValidReserved(key: Buffer, { value, expiresMs, lease }: KvReco
       case Reserved.Lease:
         return isLease && expiresMs > 0;
       case Reserved.Members:
-        return isLease && decodeMembers(value).length <= LEASE_KEYS_MAX;
+        return isLease && decodeMembers(value).length <= MAX_LEASE_KEYS;
       case Reserved.Queue:
         return expiresMs === 0 && z.validate(z.array(waiterSchema), decodeQueue(value));
       default:

@@ -4,7 +4,7 @@
  */
 import * as z from 'zod';
 import { boundedArray, shardId } from '../admin/schemas.js';
-import { CONTENT_TYPE, TXN_LIST_MAX, VALUE_BYTES_MAX } from '../cluster-limits.js';
+import { CONTENT_TYPE, MAX_TXN_LIST_LENGTH, MAX_VALUE_BYTES } from '../cluster-limits.js';
 import { INT64_PATTERN } from '../counter.js';
 import { LEASE_NAME } from '../leases.js';
 import { isReserved } from '../reserved-keys.js';
@@ -16,9 +16,9 @@ import { decodeRecord } from './record-codec.js';
 export type StoredItem = Exclude<PageItem, { kind: 'removed' }>;
 
 /** Leaves room to count further without exceeding the safe integers. */
-const VERSION_MAX = 2 ** 52;
+const MAX_VERSION = 2 ** 52;
 /** Above the largest recorded result of a transaction, which has 1.6 MiB if JSON escapes all of its content types. */
-const IDEMPOTENCY_ROW_BYTES_MAX = 2 * 1024 * 1024;
+const MAX_IDEMPOTENCY_ROW_BYTES = 2 * 1024 * 1024;
 
 const count = z.int().min(0);
 const written = { revision: count, version: count };
@@ -61,7 +61,7 @@ const recorded = z.discriminatedUnion('kind', [
   result('committed', {
     succeeded: z.boolean(),
     // Each put may come with the attachment to its lease.
-    results: boundedArray(stepResult, 2 * TXN_LIST_MAX),
+    results: boundedArray(stepResult, 2 * MAX_TXN_LIST_LENGTH),
     positions: boundedArray(z.tuple([count, count])),
   }),
 ]);
@@ -73,14 +73,14 @@ export function restoreFault({ kind, key, row }: StoredItem): string | null {
   const { value, contentType, version, lease } = record;
   if (isReserved(key) && !isValidReserved(key, record)) return 'an invalid record of a lease or lock';
   if (lease !== undefined && !LEASE_NAME.test(lease)) return 'a record with an invalid lease';
-  if (value.length > VALUE_BYTES_MAX) return `a value of ${value.length} bytes`;
+  if (value.length > MAX_VALUE_BYTES) return `a value of ${value.length} bytes`;
   if (!CONTENT_TYPE.test(contentType)) return 'a record with an invalid content type';
-  return version >= 1 && version <= VERSION_MAX ? null : `a record with the version ${version}`;
+  return version >= 1 && version <= MAX_VERSION ? null : `a record with the version ${version}`;
 }
 
 function hasValidResult(row: Buffer): boolean {
   try {
-    return row.length <= IDEMPOTENCY_ROW_BYTES_MAX && z.validate(recorded, recordedResult(row));
+    return row.length <= MAX_IDEMPOTENCY_ROW_BYTES && z.validate(recorded, recordedResult(row));
   } catch (error) {
     if (error instanceof SyntaxError) return false;
     throw error;

@@ -58,10 +58,10 @@ export function withGlobalOptions(yargs: Argv, env: NodeJS.ProcessEnv): Argv<Glo
     );
 }
 
-const TIMEOUT_MS_MAX = 300_000;
+const MAX_TIMEOUT_MS = 300_000;
 
 export const timeoutMsOf = ({ timeout }: Pick<GlobalOptions, 'timeout'>): number =>
-  Math.min(TIMEOUT_MS_MAX, parseDuration('--timeout', timeout));
+  Math.min(MAX_TIMEOUT_MS, parseDuration('--timeout', timeout));
 
 /** Hides options from subcommands. Otherwise `reshard cancel --dry-run` would be accepted and really cancel. */
 export function localOptions<O extends Readonly<Record<string, Options>>>(options: O): O {
@@ -98,7 +98,7 @@ export interface PlanLimits {
   readonly fast?: boolean;
 }
 
-const RATE_BYTES_MIN = 1024;
+const MIN_RATE_BYTES = 1024;
 
 /** Parses `PLAN_LIMIT_OPTIONS`. The result contains only the limits that were given. */
 export function parsePlanLimits(args: {
@@ -108,7 +108,7 @@ export function parsePlanLimits(args: {
 }): PlanLimits {
   const { maxPause, maxRate, fast } = args;
   const rateBytes = maxRate === undefined ? undefined : parseByteSize('--max-rate', maxRate);
-  if (rateBytes !== undefined && rateBytes < RATE_BYTES_MIN) {
+  if (rateBytes !== undefined && rateBytes < MIN_RATE_BYTES) {
     throw new UsageError(`--max-rate: must be at least 1KiB, not ${JSON.stringify(maxRate)}`);
   }
   return {

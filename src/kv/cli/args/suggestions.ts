@@ -6,11 +6,11 @@ import { type Command, definitionOf, readCommandLine } from './command-tree.js';
 import { COMMAND_SYNONYMS, FLAG_SYNONYMS, PHRASES } from './synonyms.js';
 
 const WORD_WIDTH = 40;
-const SUGGESTIONS_MAX = 3;
+const MAX_SUGGESTIONS = 3;
 
 const either = (items: readonly string[]): string =>
   items.length > 1 ? `${items.slice(0, -1).join(', ')} or ${items.at(-1)}` : items.join('');
-const didYouMean = (items: readonly string[]): string => `; did you mean ${either(items.slice(0, SUGGESTIONS_MAX))}?`;
+const didYouMean = (items: readonly string[]): string => `; did you mean ${either(items.slice(0, MAX_SUGGESTIONS))}?`;
 const quoted = (path: string): string => `'${`quorate ${path}`.trim()}'`;
 const descendants = ({ subcommands }: Command): Command[] =>
   [...subcommands.values()].flatMap((each) => [each, ...descendants(each)]);
@@ -99,7 +99,7 @@ function flagHint(program: Command, command: Command, flag: string): string {
   if (meant !== undefined) return didYouMean([quoted(PHRASES.get(prefix + meant)!)]);
   if (!flag.startsWith('--')) return '; put keys and values that start with - after --';
   const owners = descendants(program).filter(({ flags }) => flags.has(name));
-  const isRare = owners.length > 0 && owners.length <= SUGGESTIONS_MAX;
+  const isRare = owners.length > 0 && owners.length <= MAX_SUGGESTIONS;
   return isRare ? `; it belongs to ${either(owners.map(({ path }) => quoted(path)))}` : '';
 }
 

@@ -1,13 +1,13 @@
 /** `quorate dev`: parses the options. The supervisor in `../dev/` is loaded only when the command runs. */
 import type { Argv } from 'yargs';
-import { CLUSTER_REPLICAS_MAX, CLUSTER_SHARDS_MAX } from '../../api/cluster-limits.js';
+import { MAX_CLUSTER_REPLICAS, MAX_CLUSTER_SHARDS } from '../../api/cluster-limits.js';
 import { booleanOption, type GlobalOptions, valueOption } from '../args/options.js';
 import { parseInteger } from '../args/values.js';
 import { NODE_FLAGS } from '../node/runtime-flags.js';
 
-const NODES_MAX = 50;
-const REPLICAS_MIN = 2;
-const PORT_MAX = 65_535;
+const MAX_NODES = 50;
+const MIN_REPLICAS = 2;
+const MAX_PORT = 65_535;
 
 const optional = (flag: string, text: string | undefined, min: number, max: number): number | undefined =>
   text === undefined ? undefined : parseInteger(flag, text, min, max);
@@ -33,10 +33,10 @@ export const devCommand = (yargs: Argv<GlobalOptions>) =>
         .option('restart', booleanOption('Restart nodes that exit (disable with --no-restart)', true)),
     async (args) => {
       const options = {
-        nodes: optional('--nodes', args.nodes, 0, NODES_MAX),
-        shards: optional('--shards', args.shards, 1, CLUSTER_SHARDS_MAX),
-        replicas: optional('--replicas', args.replicas, REPLICAS_MIN, CLUSTER_REPLICAS_MAX),
-        port: optional('--port', args.port, 1, PORT_MAX),
+        nodes: optional('--nodes', args.nodes, 0, MAX_NODES),
+        shards: optional('--shards', args.shards, 1, MAX_CLUSTER_SHARDS),
+        replicas: optional('--replicas', args.replicas, MIN_REPLICAS, MAX_CLUSTER_REPLICAS),
+        port: optional('--port', args.port, 1, MAX_PORT),
         data: args.data,
         secure: args.secure,
         fresh: args.fresh,

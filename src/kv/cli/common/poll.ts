@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 const POLL_MS = 400;
 /** Polling fails once retryable errors have lasted this long. */
-const OUTAGE_MS_MAX = 60_000;
+const MAX_OUTAGE_MS = 60_000;
 const STALL_MS_DEFAULT = 30_000;
 
 interface PollOptions<T> {
@@ -42,7 +42,7 @@ export async function poll<T>(options: PollOptions<T>): Promise<T> {
       state = await fetch();
       fetchedMs = performance.now();
     } catch (error) {
-      if (!isRetryable(error) || performance.now() - fetchedMs > OUTAGE_MS_MAX) throw error;
+      if (!isRetryable(error) || performance.now() - fetchedMs > MAX_OUTAGE_MS) throw error;
     }
   }
 }

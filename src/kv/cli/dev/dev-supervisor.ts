@@ -12,7 +12,7 @@ const POLL_MS = 150;
 const REMINDER_INTERVAL_MS = 15_000;
 const STOP_GRACE_MS = 5_000;
 /** Startup fails once a node has crashed this many times. */
-const STARTUP_CRASHES_MAX = 3;
+const MAX_STARTUP_CRASHES = 3;
 
 export interface SupervisorOptions {
   readonly nodes: readonly NodeFiles[];
@@ -44,7 +44,7 @@ export class DevSupervisor {
   #onCrash(node: NodeProcess): void {
     const allDown = this.#processes.every((other) => !other.running);
     const { restart } = this.#options;
-    if (node.crashes < STARTUP_CRASHES_MAX && (restart || !allDown)) return;
+    if (node.crashes < MAX_STARTUP_CRASHES && (restart || !allDown)) return;
     this.#startupError ??= new CliError(
       `${node.files.id} failed to start: ${lastLogLine(node.files)}; see ${node.files.log}`,
     );

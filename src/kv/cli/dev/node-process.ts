@@ -9,7 +9,7 @@ import type { NodeFiles } from './dev-directory.js';
 const BACKOFF_MS = { first: 500, max: 10_000 } as const;
 /** Uptime after which the backoff and crash count reset. */
 const STABLE_UPTIME_MS = 30_000;
-const LOG_BYTES_MAX = 16 * 1024 * 1024;
+const MAX_LOG_BYTES = 16 * 1024 * 1024;
 
 /** Removed from the child's environment, where they would override its configuration file. */
 const PER_NODE_VARIABLES = [
@@ -70,7 +70,7 @@ export class NodeProcess {
     const { files, program } = this.#options;
     const [command, ...args] = program;
     if (command === undefined) throw new Error('invariant: program is not empty');
-    if (existsSync(files.log) && statSync(files.log).size > LOG_BYTES_MAX) renameSync(files.log, `${files.log}.1`);
+    if (existsSync(files.log) && statSync(files.log).size > MAX_LOG_BYTES) renameSync(files.log, `${files.log}.1`);
     const log = openSync(files.log, 'a');
     const startedMs = performance.now();
     // Detached, so that Ctrl-C reaches only the supervisor. The IPC channel lets the node detect the supervisor's exit,

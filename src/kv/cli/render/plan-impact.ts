@@ -3,7 +3,7 @@ import type { LatencyView, PlanView } from '../../client/index.js';
 import { durationText, plural } from './format.js';
 
 /** With fewer requests, the 99th percentile is simply the slowest one. */
-const REQUESTS_MIN = 100;
+const MIN_REQUESTS = 100;
 
 const latencyText = (latencyMs: number): string =>
   latencyMs < 10 ? `${Number(latencyMs.toPrecision(2))}ms` : durationText(latencyMs);
@@ -11,7 +11,7 @@ const latencyText = (latencyMs: number): string =>
 function periodText({ requests, p99_ms: p99Ms }: LatencyView, when: string): string {
   if (p99Ms === null) return `no requests ${when}`;
   const count = plural(requests, 'request');
-  return `${latencyText(p99Ms)} ${when} (${requests < REQUESTS_MIN ? `slowest of only ${count}` : count})`;
+  return `${latencyText(p99Ms)} ${when} (${requests < MIN_REQUESTS ? `slowest of only ${count}` : count})`;
 }
 
 function clientText({ client_latency: latency }: PlanView): string {

@@ -1,5 +1,5 @@
 /** Reports the keys that an import from Redis has left out. */
-import { KEY_BYTES_MAX } from '../../api/cluster-limits.js';
+import { MAX_KEY_BYTES } from '../../api/cluster-limits.js';
 import { REDIS_DATABASES } from '../../api/redis-keys.js';
 import type { SkippedGroup } from '../../tools/import/skipped-keys.js';
 import { keyFields, plural, printable, shorten } from './format.js';
@@ -11,7 +11,7 @@ function detailOf({ reason, type, database }: SkippedGroup, valueBytes: number):
   return {
     unsupported_type: `the type ${type} is not supported`,
     value_too_large: `the value is too large: limits.value_bytes is ${valueBytes}`,
-    key_too_long: `the key is too long: the limit is ${KEY_BYTES_MAX} bytes with its prefix`,
+    key_too_long: `the key is too long: the limit is ${MAX_KEY_BYTES} bytes with its prefix`,
     field_expiry: 'the hash has fields with their own expiry',
     kept_changing: 'the type changed during every attempt to read it',
     database_out_of_range: `database ${database} is above ${REDIS_DATABASES - 1}`,

@@ -15,7 +15,7 @@ import type { Dispatcher } from './dispatcher.js';
 import type { LeaderDirectory } from './leader-directory.js';
 
 /** Requests in flight from one queue before further calls wait. */
-const IN_FLIGHT_MAX = 2;
+const MAX_IN_FLIGHT = 2;
 /**
  * A call waits for at most two round trips, within these bounds, so that a stalled request does not hold it up. A fixed
  * limit would break batches into small ones just when the cluster is busiest.
@@ -24,13 +24,13 @@ const LINGER_MS = { min: 10, max: 100 } as const;
 /** After a batch of this size, more calls are likely to follow. */
 const BUSY_CALLS = 16;
 /** Together these keep a batch under the limit of 4 MiB, also in base64. */
-const BATCH_CALLS_MAX = 250;
-const VALUE_BYTES_MAX = 8 * 1024;
+const MAX_BATCH_CALLS = 250;
+const MAX_VALUE_BYTES = 8 * 1024;
 /** With this many calls in flight and no shard map, further calls wait for the map. */
-const UNMAPPED_MAX = 8;
+const MAX_UNMAPPED_CALLS = 8;
 const MAP_WAIT_MS = 250;
 /** A call with a shorter timeout cannot afford to wait. */
-const TIMEOUT_MS_MIN = 500;
+const MIN_TIMEOUT_MS = 500;
 /** How long to send single requests after a node has rejected a batch, as it does during an upgrade. */
 const SUSPEND_MS = 10_000;
 
@@ -108,8 +108,8 @@ export class Coalescer {
     const eligible =
       call.toOp !== undefined &&
       plan.avoid === null &&
-      plan.nominalMs >= TIMEOUT_MS_MIN &&
-      (call.body?.length ?? 0) <= VALUE_BYTES_MAX;
+      plan.nominalMs >= MIN_TIMEOUT_MS &&
+      (call.body?.length ?? 0) <= MAX_VALUE_BYTES;
     if (!eligible || sinceMs < this.#suspendedUntilMs) return this.#dispatcher.attempt(call, plan);
     return new Promise((resolve) => {
       const waiting = { call, plan, sinceMs, resolve };
@@ -127,13 +127,13 @@ export class Coalescer {
     const queue = this.#queues.get(name) ?? { name, waiting: [], inFlight: 0, roundTripMs: 0, timer: null };
     this.#queues.set(name, queue);
     const length = queue.waiting.push(waiting);
-    if (length === BATCH_CALLS_MAX) void this.#flush(queue);
-    else if (queue.inFlight >= IN_FLIGHT_MAX) this.#linger(queue);
+    if (length === MAX_BATCH_CALLS) void this.#flush(queue);
+    else if (queue.inFlight >= MAX_IN_FLIGHT) this.#linger(queue);
     else if (length === 1) void Promise.resolve().then(() => this.#flush(queue));
   }
 
   async #sendUnmapped(waiting: Waiting): Promise<void> {
-    if (this.#unmapped >= UNMAPPED_MAX) {
+    if (this.#unmapped >= MAX_UNMAPPED_CALLS) {
       this.#mapWait ??= this.#awaitMap().finally(() => (this.#mapWait = null));
       await this.#mapWait;
       // If the map is still missing, a batch across shards costs less than a connection per call.
@@ -178,7 +178,7 @@ export class Coalescer {
       if (isBusy && queue.waiting.length > 0) await sleep(this.#clock, 0);
       queue.inFlight--;
     }
-    if (queue.inFlight >= IN_FLIGHT_MAX) return;
+    if (queue.inFlight >= MAX_IN_FLIGHT) return;
     if (queue.waiting.length > 0) void this.#flush(queue);
     else if (queue.inFlight === 0 && this.#queues.get(queue.name) === queue) this.#queues.delete(queue.name);
   }

@@ -10,11 +10,11 @@ import type { Session } from './session.js';
 
 /** The server times out this much earlier than the client, so that its more informative error arrives. */
 const RESPONSE_MARGIN_MS = 250;
-const SERVER_TIMEOUT_MS_MAX = 60_000;
+const MAX_SERVER_TIMEOUT_MS = 60_000;
 const REFRESH_TIMEOUT_MS = 3_000;
 
 function targetOf(call: Call, nominalMs: number): string {
-  const serverMs = Math.min(SERVER_TIMEOUT_MS_MAX, Math.max(nominalMs - RESPONSE_MARGIN_MS, nominalMs / 2));
+  const serverMs = Math.min(MAX_SERVER_TIMEOUT_MS, Math.max(nominalMs - RESPONSE_MARGIN_MS, nominalMs / 2));
   const timeout = call.sendTimeout === false ? [] : [`timeout=${Math.max(1, Math.round(serverMs))}ms`];
   return `${call.path}?${[...(call.query ?? []), ...timeout].join('&')}`;
 }

@@ -30,7 +30,7 @@ export interface CallerPorts {
   readonly timeoutMs: number;
 }
 
-export const TIMEOUT_MS_MAX = 300_000;
+export const MAX_TIMEOUT_MS = 300_000;
 /**
  * Bounds one attempt, so that a hung node leaves time to try others. The limit doubles after every node has timed out,
  * because the cause may be a large response on a slow link.
@@ -39,12 +39,12 @@ const ATTEMPT_MS = { min: 2_500, max: 10_000 } as const;
 const ATTEMPTS_PER_CALL = 3;
 /** A failure after this fraction of the limit counts as a timeout, since timers can fire slightly early. */
 const TIMED_OUT_FRACTION = 0.9;
-const INTERNAL_ERRORS_MAX = 3;
+const MAX_INTERNAL_ERRORS = 3;
 /**
  * A longer suspend may have outlived the server's idempotency record. A host suspend stops the monotonic clock and
  * shows as a wall clock jump. A process pause shows as monotonic time far past the deadline.
  */
-const SUSPEND_MS_MAX = 60_000;
+const MAX_SUSPEND_MS = 60_000;
 
 /** Accumulated over all attempts of one call. */
 interface CallState {
@@ -90,8 +90,8 @@ function withoutSession(call: Call): Call {
 }
 
 export function checkTimeout(timeoutMs: number): number {
-  if (timeoutMs > 0 && timeoutMs <= TIMEOUT_MS_MAX) return timeoutMs;
-  throw new RangeError(`timeoutMs: must be above 0 and at most ${TIMEOUT_MS_MAX}`);
+  if (timeoutMs > 0 && timeoutMs <= MAX_TIMEOUT_MS) return timeoutMs;
+  throw new RangeError(`timeoutMs: must be above 0 and at most ${MAX_TIMEOUT_MS}`);
 }
 
 export class RetryingCaller {
@@ -236,7 +236,7 @@ export class RetryingCaller {
   #wasSuspended({ wallOffsetMs: beforeMs, deadlineMs }: CallState): boolean {
     const { clock } = this.#ports;
     const sleptMs = wallOffsetMs(clock) - beforeMs;
-    return Math.max(sleptMs, clock.monotonicMs() - deadlineMs) > SUSPEND_MS_MAX;
+    return Math.max(sleptMs, clock.monotonicMs() - deadlineMs) > MAX_SUSPEND_MS;
   }
 
   /** Returns the delay in ms before the next attempt. Throws if the call has failed. */
@@ -275,7 +275,7 @@ export class RetryingCaller {
     if (!maybeApplied) state.connectFailures = attempt.kind === 'failure' ? state.connectFailures + 1 : 0;
     if (
       (maybeApplied && call.safety === 'once') ||
-      (retry === 'few' && ++state.internalErrors >= INTERNAL_ERRORS_MAX) ||
+      (retry === 'few' && ++state.internalErrors >= MAX_INTERNAL_ERRORS) ||
       (failFast && state.connectFailures >= 2 * directory.size)
     ) {
       throw this.#finalError(call, state, problem);

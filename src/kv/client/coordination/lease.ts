@@ -1,9 +1,9 @@
 /** Renews a lease in the background, and signals when it is lost or may be. */
-import { LEASE_TTL_MS_MIN } from '../../api/cluster-limits.js';
+import { MIN_LEASE_TTL_MS } from '../../api/cluster-limits.js';
 import { ignore, onAbort, sleep } from '../abort.js';
 import { type TtlOptions, ttlMsOf } from '../arguments.js';
 import { backoffMs } from '../calls/backoff.js';
-import { TIMEOUT_MS_MAX } from '../calls/retrying-caller.js';
+import { MAX_TIMEOUT_MS } from '../calls/retrying-caller.js';
 import type { ClientContext } from '../context.js';
 import { clientError, hasCode, LeaseLost } from '../errors.js';
 import type { ClientClock, ClientTimer } from '../system-ports.js';
@@ -32,8 +32,8 @@ interface Instant {
 const now = (clock: ClientClock): Instant => ({ monotonicMs: clock.monotonicMs(), wallMs: clock.wallMs() });
 
 /** Timers overflow at 2^31 ms. */
-export const TIMER_MS_MAX = 24 * 86_400_000;
-const TTL_MS = { min: LEASE_TTL_MS_MIN, default: 15_000 } as const;
+export const MAX_TIMER_MS = 24 * 86_400_000;
+const TTL_MS = { min: MIN_LEASE_TTL_MS, default: 15_000 } as const;
 /** Fractions of the TTL. The lease counts as lost a little early, to allow for clock drift and late timers. */
 export const RENEW_AFTER = 1 / 3;
 const RENEWAL_TIMEOUT = 1 / 4;
@@ -43,7 +43,7 @@ const DISCARD_WAIT_MS = 1_000;
 
 export function checkedTtlMs(owner: 'lease' | 'lock', options: TtlOptions): number {
   const ttlMs = ttlMsOf(options) ?? TTL_MS.default;
-  if (ttlMs >= TTL_MS.min && ttlMs <= TIMER_MS_MAX) return ttlMs;
+  if (ttlMs >= TTL_MS.min && ttlMs <= MAX_TIMER_MS) return ttlMs;
   throw clientError('invalid_argument', `the ttl of a ${owner} must be from 1s to 24d, not ${ttlMs}ms`);
 }
 
@@ -159,7 +159,7 @@ export class KeptLease implements Lease {
   discard(): Promise<void> {
     return new Promise((resolve) => {
       const timer = this.#context.clock.after(DISCARD_WAIT_MS, resolve);
-      void this.#revoke(Math.min(TIMEOUT_MS_MAX, this.ttlMs)).then(() => {
+      void this.#revoke(Math.min(MAX_TIMEOUT_MS, this.ttlMs)).then(() => {
         timer.cancel();
         resolve();
       });
@@ -180,7 +180,7 @@ export class KeptLease implements Lease {
   #msUntil(fraction: number): number {
     const { monotonicMs, wallMs } = now(this.#context.clock);
     const elapsedMs = Math.max(monotonicMs - this.#renewed.monotonicMs, wallMs - this.#renewed.wallMs);
-    return Math.min(TIMER_MS_MAX, fraction * this.ttlMs - elapsedMs);
+    return Math.min(MAX_TIMER_MS, fraction * this.ttlMs - elapsedMs);
   }
 
   #watchExpiry(): void {

@@ -7,9 +7,9 @@ import type { ClientContext } from '../context.js';
 import { KeptLease, type LossError } from './lease.js';
 import { LeaseCalls } from './lease-calls.js';
 
-const IDLE_MAX = 256;
+const MAX_IDLE = 256;
 /** A lease remembers every lock that it has held. Each acquisition rewrites that list, and its end visits them all. */
-const USES_MAX = 64;
+const MAX_USES = 64;
 
 interface IdleLease {
   readonly lease: KeptLease;
@@ -49,9 +49,9 @@ export class LockLeases {
   async giveBack(name: Buffer, lease: KeptLease): Promise<void> {
     const nowMs = this.#context.clock.monotonicMs();
     // A program that takes a lock once, or rarely, should leave no lease behind.
-    const isNeeded = nowMs - this.#returnedMs < lease.ttlMs / 2 && this.#idle.length < IDLE_MAX;
+    const isNeeded = nowMs - this.#returnedMs < lease.ttlMs / 2 && this.#idle.length < MAX_IDLE;
     this.#returnedMs = nowMs;
-    if (!isNeeded || !lease.isReusable || lease.reuses + 1 >= USES_MAX) return lease.discard();
+    if (!isNeeded || !lease.isReusable || lease.reuses + 1 >= MAX_USES) return lease.discard();
     lease.stop(null);
     this.#idle.push({ lease, slot: slotOfKey(name) });
   }

@@ -19,7 +19,7 @@ import { backoffMs } from '../calls/backoff.js';
 import type { ClientContext } from '../context.js';
 import { hasCode, isTransient, LockTimeout, OutcomeUnknown } from '../errors.js';
 import type { KeyClient } from '../keys/key-client.js';
-import { checkedTtlMs, type KeptLease, type LossError, TIMER_MS_MAX } from './lease.js';
+import { checkedTtlMs, type KeptLease, type LossError, MAX_TIMER_MS } from './lease.js';
 import { LeaseCalls } from './lease-calls.js';
 import { HeldLock, lockLost } from './lock.js';
 import type { LockLeases } from './lock-leases.js';
@@ -69,7 +69,7 @@ export class LockRequest {
     this.#key = checkedKey(name, 'name');
     this.#options = options;
     this.#ttlMs = checkedTtlMs('lock', options);
-    if (!(waitMs >= 0 && waitMs <= TIMER_MS_MAX)) throw new RangeError(`waitMs: must be from 0 to ${TIMER_MS_MAX}`);
+    if (!(waitMs >= 0 && waitMs <= MAX_TIMER_MS)) throw new RangeError(`waitMs: must be from 0 to ${MAX_TIMER_MS}`);
   }
 
   /** Returns null if the lock is taken. */

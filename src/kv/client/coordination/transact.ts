@@ -7,7 +7,7 @@
  * does not matter: the function saw only that it is missing, which is true again.
  */
 import { slotOfKey } from '../../../shardctrl/model/slots.js';
-import { TXN_KEYS_MAX } from '../../api/cluster-limits.js';
+import { MAX_TXN_KEYS } from '../../api/cluster-limits.js';
 import { isInt64, parseInt64 } from '../../api/counter.js';
 import { abortable, childController, sleep } from '../abort.js';
 import { checkedKey, checkNoOptions, checkOptions, FUNCTION, type KeyInput, type ValueInput } from '../arguments.js';
@@ -47,7 +47,7 @@ export interface TransactScope {
  * Stops the delay at about 300 ms. A longer one would leave a transaction on a busy key too few attempts against others
  * that have just started, and have no delay yet.
  */
-const BACKOFF_DOUBLINGS_MAX = 4;
+const MAX_BACKOFF_DOUBLINGS = 4;
 
 interface KeyUse {
   readonly key: Buffer;
@@ -158,8 +158,8 @@ class Attempt {
     const name = key.toString('latin1');
     const use = this.#uses.get(name) ?? { key: Buffer.from(key), writes: [] };
     // The server would reject the commit too, but then the reads that led here could not be validated.
-    if (!this.#uses.has(name) && this.#uses.size === TXN_KEYS_MAX) {
-      throw clientError('invalid_body', `a transaction can use at most ${TXN_KEYS_MAX} keys`);
+    if (!this.#uses.has(name) && this.#uses.size === MAX_TXN_KEYS) {
+      throw clientError('invalid_body', `a transaction can use at most ${MAX_TXN_KEYS} keys`);
     }
     this.#uses.set(name, use);
     return use;
@@ -242,7 +242,7 @@ export async function transact<T>(
     // Each request gets the full timeout: cutting the commit short would turn a conflict into an unknown outcome.
     const outcome = await new Attempt(context, client, { timeoutMs, signal }).run(work);
     if (outcome !== null) return outcome.result;
-    const delayMs = backoffMs(Math.min(conflicts, BACKOFF_DOUBLINGS_MAX), random);
+    const delayMs = backoffMs(Math.min(conflicts, MAX_BACKOFF_DOUBLINGS), random);
     if (clock.monotonicMs() + delayMs >= deadlineMs) {
       const detail = `the keys that the transaction read changed in each of ${conflicts + 1} attempts; nothing was written`;
       throw clientError('precondition_failed', detail);

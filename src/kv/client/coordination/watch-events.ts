@@ -2,7 +2,7 @@
 import { createParser, type EventSourceMessage } from 'eventsource-parser';
 import { QuorateError, readProblem } from '../errors.js';
 import { malformed, parseFields, readItem, readRemoval } from '../responses.js';
-import { RESPONSE_BYTES_MAX } from '../transport/http-send.js';
+import { MAX_RESPONSE_BYTES } from '../transport/http-send.js';
 import type { ListedKey } from '../types.js';
 
 /** `cursor` resumes the watch after this event. */
@@ -49,9 +49,9 @@ export function createEventDecoder(): (chunk: Uint8Array) => Iterable<WatchEvent
   const messages: EventSourceMessage[] = [];
   const parser = createParser({
     onEvent: (message) => messages.push(message),
-    maxBufferSize: RESPONSE_BYTES_MAX,
+    maxBufferSize: MAX_RESPONSE_BYTES,
     onError({ type }) {
-      if (type === 'max-buffer-size-exceeded') throw malformed(`an event exceeded ${RESPONSE_BYTES_MAX} bytes`);
+      if (type === 'max-buffer-size-exceeded') throw malformed(`an event exceeded ${MAX_RESPONSE_BYTES} bytes`);
     },
   });
   return function* (chunk) {

@@ -44,7 +44,7 @@ const WATCH_OPTIONS: OptionTypes<WatchOptions> = {
   ...CALL_OPTIONS,
 };
 /** A node sends progress every 5 s. An initial state gets longer, because a new connection has to start it over. */
-const SILENCE_MS_MAX = { initial: 15_000, synced: 8_000 } as const;
+const MAX_SILENCE_MS = { initial: 15_000, synced: 8_000 } as const;
 /**
  * An initial state cannot be resumed, and proxies close a connection that is not read for a while. The client therefore
  * receives this much of it regardless of the consumer's pace.
@@ -197,8 +197,8 @@ export class Watch {
     else if (this.#sendsState) query.push('initial=true');
     const aheadBytes = this.#sendsState && (this.#cursor === '' || this.#phase !== 'synced') ? READ_AHEAD_BYTES : 0;
     const silenceMs = (): number => {
-      if (!this.#everConnected) return Math.min(SILENCE_MS_MAX.initial, timeoutMs / 2);
-      return this.#phase === 'synced' ? SILENCE_MS_MAX.synced : SILENCE_MS_MAX.initial;
+      if (!this.#everConnected) return Math.min(MAX_SILENCE_MS.initial, timeoutMs / 2);
+      return this.#phase === 'synced' ? MAX_SILENCE_MS.synced : MAX_SILENCE_MS.initial;
     };
     const call = { method: 'GET', path: '/v1/watch', query, safety: 'read', stream: true, avoid: this.#base } as const;
     return caller.call(call, { timeoutMs, signal: connection.signal }, ({ stream, headers }, base) => {

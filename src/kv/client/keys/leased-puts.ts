@@ -5,7 +5,7 @@
  * Unlike the `Coalescer`, this sits above the retry loop: a transaction has one idempotency key, and is retried as a whole.
  */
 import { slotOfKey } from '../../../shardctrl/model/slots.js';
-import { TXN_NARROW_KEYS_MAX } from '../../api/cluster-limits.js';
+import { MAX_NARROW_TXN_KEYS } from '../../api/cluster-limits.js';
 import { abortable } from '../abort.js';
 import { activeTrace } from '../calls/active-trace.js';
 import { type Call, jsonBody } from '../calls/call.js';
@@ -20,7 +20,7 @@ const GROUP_BYTES = 512 * 1024;
 /** A transaction ends at the earliest deadline of its puts, which may cost the others this share of their timeout. */
 const DEADLINE_SPREAD = 0.1;
 /** Until the shards are known, puts go singly, because one unavailable shard would fail a whole transaction. */
-const UNMAPPED_IN_FLIGHT_MAX = 8;
+const MAX_UNMAPPED_IN_FLIGHT = 8;
 
 interface Put {
   readonly operation: Operation;
@@ -42,7 +42,7 @@ interface PutQueue {
   inFlight: number;
 }
 
-const hasRoom = ({ isMapped, inFlight }: PutQueue): boolean => inFlight < (isMapped ? 1 : UNMAPPED_IN_FLIGHT_MAX);
+const hasRoom = ({ isMapped, inFlight }: PutQueue): boolean => inFlight < (isMapped ? 1 : MAX_UNMAPPED_IN_FLIGHT);
 
 export class LeasedPuts {
   readonly #context: ClientContext;
@@ -142,7 +142,7 @@ function timedOut(): QuorateError {
 function takeGroup({ waiting, isMapped }: PutQueue): Put[] {
   const keys = new Set<string>();
   let bytes = 0;
-  for (const { operation, timeoutMs, deadlineMs } of waiting.slice(0, isMapped ? TXN_NARROW_KEYS_MAX : 1)) {
+  for (const { operation, timeoutMs, deadlineMs } of waiting.slice(0, isMapped ? MAX_NARROW_TXN_KEYS : 1)) {
     const key = operation.key.toString('latin1');
     bytes += operation.value!.length;
     const isMuchLater = deadlineMs - waiting[0]!.deadlineMs > DEADLINE_SPREAD * timeoutMs;

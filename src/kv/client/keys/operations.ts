@@ -41,7 +41,7 @@ const VISIBLE_AND_SPACE = /^(?:[\x21-\x7e](?:[\x20-\x7e]*[\x21-\x7e])?)?$/;
 
 export const EXPIRY_OPTIONS: OptionTypes<ExpiryOptions> = { ...TTL_OPTIONS, expiresAt: ['Date', 'number'] };
 /** A smaller `expiresAt` lies in January 1970. It was meant as a duration, and the write would delete the key. */
-const UNIX_MS_MIN = 1e9;
+const MIN_UNIX_MS = 1e9;
 
 /** @param words what `ttl` may be besides a duration */
 function expiryOf(options: ExpiryOptions, ...words: string[]): Pick<Operation, 'ttl' | 'expiresAtMs'> {
@@ -60,7 +60,7 @@ function expiryOf(options: ExpiryOptions, ...words: string[]): Pick<Operation, '
   const expiresAtMs = Math.ceil(Number(expiresAt));
   const fault = expiryTimeFault(expiresAtMs);
   if (fault !== null) throw clientError('invalid_argument', `expiresAt ${fault}: ${expiresAt}`);
-  if (typeof expiresAt === 'number' && expiresAtMs < UNIX_MS_MIN) {
+  if (typeof expiresAt === 'number' && expiresAtMs < MIN_UNIX_MS) {
     const detail = `expiresAt must be a Unix time in milliseconds, but ${expiresAt} looks like a duration`;
     throw clientError('invalid_argument', `${detail}; ${ttlForms(expiresAt)}`);
   }

@@ -36,7 +36,7 @@ const LIST_OPTIONS: OptionTypes<ListOptions> = {
   cursor: STRING,
 };
 
-const PAGE_SIZE_MAX = 1_000;
+const MAX_PAGE_SIZE = 1_000;
 
 export function checkListOptions(options: ListOptions): void {
   checkOptions(options, LIST_OPTIONS);
@@ -44,8 +44,8 @@ export function checkListOptions(options: ListOptions): void {
   if (!(Number.isSafeInteger(limit) && limit >= 1)) {
     throw clientError('invalid_argument', `limit must be a positive integer, not ${limit}; omit it to list all keys`);
   }
-  if (!(Number.isInteger(pageSize) && pageSize >= 1 && pageSize <= PAGE_SIZE_MAX)) {
-    throw clientError('invalid_argument', `pageSize must be an integer from 1 to ${PAGE_SIZE_MAX}, not ${pageSize}`);
+  if (!(Number.isInteger(pageSize) && pageSize >= 1 && pageSize <= MAX_PAGE_SIZE)) {
+    throw clientError('invalid_argument', `pageSize must be an integer from 1 to ${MAX_PAGE_SIZE}, not ${pageSize}`);
   }
 }
 
@@ -56,7 +56,7 @@ function listCall(context: ClientContext, options: ListOptions, ...more: string[
     if (bound !== undefined) query.push(`${name}=${encodeBytes(keyBytes(bound, name))}`);
   }
   // In the HTTP API, `limit` is the size of one page.
-  const pageLimit = limit === undefined ? pageSize : Math.min(limit, pageSize ?? PAGE_SIZE_MAX);
+  const pageLimit = limit === undefined ? pageSize : Math.min(limit, pageSize ?? MAX_PAGE_SIZE);
   if (pageLimit !== undefined) query.push(`limit=${pageLimit}`);
   if (keysOnly === true) query.push('keys_only=true');
   if (reverse === true) query.push('reverse=true');

@@ -3,7 +3,7 @@
 import axios, { type AxiosResponse } from 'axios';
 import { onAbort } from '../abort.js';
 import { toBuffer } from '../arguments.js';
-import { type HttpResponse, type HttpSend, NotSent, RESPONSE_BYTES_MAX, TlsFailure } from './http-send.js';
+import { type HttpResponse, type HttpSend, MAX_RESPONSE_BYTES, NotSent, TlsFailure } from './http-send.js';
 import { createPlatform } from './node.js';
 
 export interface AxiosSend {
@@ -25,7 +25,7 @@ async function concat(stream: AsyncIterable<Uint8Array>): Promise<Buffer> {
   let bytes = 0;
   for await (const chunk of stream) {
     bytes += chunk.length;
-    if (bytes > RESPONSE_BYTES_MAX) throw new Error(`the response exceeded ${RESPONSE_BYTES_MAX} bytes`);
+    if (bytes > MAX_RESPONSE_BYTES) throw new Error(`the response exceeded ${MAX_RESPONSE_BYTES} bytes`);
     chunks.push(chunk);
   }
   return Buffer.concat(chunks);
@@ -74,7 +74,7 @@ export function createAxiosSend(ca?: string | Uint8Array): AxiosSend {
         data: body && toBuffer(body),
         responseType: stream ? 'stream' : 'arraybuffer',
         // Counts decompressed bytes. A watch has no end, so its decoder limits each event instead.
-        maxContentLength: stream ? -1 : RESPONSE_BYTES_MAX,
+        maxContentLength: stream ? -1 : MAX_RESPONSE_BYTES,
         signal: abort.signal,
         ...platform.configure(request, () => {
           connected = true;

@@ -1,7 +1,7 @@
 /** The client's network interface. Implemented with axios in production, and by the simulator in tests. */
 
 /** Above the largest response of a node: 20 MiB of values, which JSON can enlarge 2.5 times, and 1,000 keys. */
-export const RESPONSE_BYTES_MAX = 80 * 1024 * 1024;
+export const MAX_RESPONSE_BYTES = 80 * 1024 * 1024;
 
 export interface HttpRequest {
   readonly method: 'GET' | 'PUT' | 'POST' | 'DELETE';

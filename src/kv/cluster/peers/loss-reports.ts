@@ -11,13 +11,13 @@ import type { SpaceShortage } from './space-shortage.js';
 
 /** A rejected node dials again at least once a second. */
 const CLAIM_TTL_MS = 5_000;
-const CLAIMS_MAX = 32;
-const REASON_CHARS_MAX = 200;
+const MAX_CLAIMS = 32;
+const MAX_REASON_CHARS = 200;
 
 export const lossReportSchema = z.object({
-  corrupt: z.array(z.object({ group: z.int(), replica: z.int().nullable(), reason: z.string().max(REASON_CHARS_MAX) })),
+  corrupt: z.array(z.object({ group: z.int(), replica: z.int().nullable(), reason: z.string().max(MAX_REASON_CHARS) })),
   unfit: z.array(z.object({ group: z.int(), replica: z.int() })).readonly(),
-  claims: z.array(z.object({ node: z.string(), incarnation: z.string() })).max(CLAIMS_MAX),
+  claims: z.array(z.object({ node: z.string(), incarnation: z.string() })).max(MAX_CLAIMS),
 });
 
 export type LossReport = z.infer<typeof lossReportSchema>;
@@ -47,7 +47,7 @@ export class LossReports {
     const { maps, clock } = this.#options;
     if (clusterId === null || !isIdTaken(maps.map, { id: node, incarnation })) return;
     const others = this.#claims.filter((claim) => claim.incarnation !== incarnation);
-    this.#claims = [...others, { node, incarnation, expiresMs: clock.monotonicMs() + CLAIM_TTL_MS }].slice(-CLAIMS_MAX);
+    this.#claims = [...others, { node, incarnation, expiresMs: clock.monotonicMs() + CLAIM_TTL_MS }].slice(-MAX_CLAIMS);
   }
 
   /** Updates and returns this node's report, or undefined if it is empty. Call it for each outgoing heartbeat. */
@@ -55,7 +55,7 @@ export class LossReports {
     const { host, clock } = this.#options;
     const corrupt = host
       .corrupt()
-      .map(({ group, id, reason }) => ({ group, replica: id, reason: reason.slice(0, REASON_CHARS_MAX) }));
+      .map(({ group, id, reason }) => ({ group, replica: id, reason: reason.slice(0, MAX_REASON_CHARS) }));
     this.#claims = this.#claims.filter(({ expiresMs }) => expiresMs > clock.monotonicMs());
     const claims = this.#claims.map(({ node, incarnation }) => ({ node, incarnation }));
     const { unfit } = this.#options.shortage;

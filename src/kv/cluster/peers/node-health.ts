@@ -27,7 +27,7 @@ const LEADERLESS = 3;
 const EVIDENCE_MS = 2_000;
 /** Peers need this long to respond after this process was paused. */
 const CUT_OFF_MS = 3 * POLL_MS;
-const NAMED_GROUPS_MAX = 5;
+const MAX_NAMED_GROUPS = 5;
 
 const NO_PROBLEMS: readonly Problem[] = [];
 
@@ -43,8 +43,8 @@ const DESCRIPTIONS: Readonly<Record<ProblemCause, string>> = {
 /** Returns text such as `replica lags behind its leader (s1, s2)`. */
 export function describeProblem({ cause, groups }: Problem): string {
   if (groups === null) return DESCRIPTIONS[cause];
-  const more = groups.length > NAMED_GROUPS_MAX ? ` and ${groups.length - NAMED_GROUPS_MAX} more` : '';
-  return `${DESCRIPTIONS[cause]} (${groups.slice(0, NAMED_GROUPS_MAX).map(groupLabel).join(', ')}${more})`;
+  const more = groups.length > MAX_NAMED_GROUPS ? ` and ${groups.length - MAX_NAMED_GROUPS} more` : '';
+  return `${DESCRIPTIONS[cause]} (${groups.slice(0, MAX_NAMED_GROUPS).map(groupLabel).join(', ')}${more})`;
 }
 
 interface NodeHealthOptions {

@@ -13,7 +13,7 @@ const REPORT_MS = 2_500;
 /** How often to measure the replicas' files while the disk is nearly full. */
 const MEASURE_MS = 10_000;
 /** Less garbage is not worth a rebuild. */
-const GARBAGE_BYTES_MIN = 8 * 1024 * 1024;
+const MIN_GARBAGE_BYTES = 8 * 1024 * 1024;
 
 interface SpaceShortageOptions {
   readonly host: ReplicaHost;
@@ -78,7 +78,7 @@ export class SpaceShortage {
       // The log cannot be compacted either while the engine has no space to flush.
       const logBytes = this.#options.outOfSpace() ? replica.logBytes : 0;
       const bytes = logBytes + (await replica.engine.sizeBytes().catch(() => 0));
-      if (bytes > 4 * dataBytes + GARBAGE_BYTES_MIN) sizes.set(replica, bytes);
+      if (bytes > 4 * dataBytes + MIN_GARBAGE_BYTES) sizes.set(replica, bytes);
     }
     this.#garbageSizes = sizes;
     const stuck = [...sizes].filter(([replica, bytes]) => bytes > 0.9 * (before.get(replica) ?? Infinity));

@@ -5,8 +5,8 @@
  * proposed in steps, each after the last has been applied, so that other requests wait for one step at most.
  */
 import type { Clock, ProposalRejection, ProposalWaiter, Replica } from '../../../raft/index.js';
-import { BATCH_OPS_MAX } from '../../api/cluster-limits.js';
-import { BATCH_STORED_BYTES_MAX, joinWrites, type KvResult } from '../../storage/store/index.js';
+import { MAX_BATCH_OPS } from '../../api/cluster-limits.js';
+import { joinWrites, type KvResult, MAX_BATCH_STORED_BYTES } from '../../storage/store/index.js';
 import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
 
 export type WriteRejection = ProposalRejection | 'clock_unsynced';
@@ -33,7 +33,7 @@ function countFitting(writes: readonly AdmittedWrite[], maxCount: number): numbe
   let bytes = 0;
   const count = writes.findIndex(({ storedBytes }, i) => {
     bytes += storedBytes;
-    return i === maxCount || (i > 0 && bytes > BATCH_STORED_BYTES_MAX);
+    return i === maxCount || (i > 0 && bytes > MAX_BATCH_STORED_BYTES);
   });
   return count < 0 ? writes.length : count;
 }
@@ -73,8 +73,8 @@ export function proposeJoined(proposer: StepProposer, replica: Replica, admitted
       if (rejection !== null) waiter.rejected(rejection);
       return rejection === null;
     });
-    if (writes.length > 0) step(writes, Math.min(maxCount, BATCH_OPS_MAX));
+    if (writes.length > 0) step(writes, Math.min(maxCount, MAX_BATCH_OPS));
   }
 
-  step(admitted, BATCH_OPS_MAX);
+  step(admitted, MAX_BATCH_OPS);
 }

@@ -34,7 +34,7 @@ import { kvMachineOf, readStateSync } from './state-access.js';
 import type { WriteBarriers } from './write-barriers.js';
 
 /** Bounds the retries that pile up behind a stalled disk. */
-const LOADING_READS_MAX = 65_536;
+const MAX_LOADING_READS = 65_536;
 
 /** Why a request was not executed. A rejected write was certainly not applied. */
 export type Rejection = WriteRejection | 'no_replica' | 'too_stale' | 'locked';
@@ -272,7 +272,7 @@ export class LocalExecutor {
    * newer record and checks ownership itself, and a lock taken since does not concern this read (locked-reads.ts).
    */
   #whenLoaded(replica: Replica, key: Buffer, waiter: KeyReadWaiter): void {
-    if (this.#loading >= LOADING_READS_MAX) return waiter.rejected('overloaded');
+    if (this.#loading >= MAX_LOADING_READS) return waiter.rejected('overloaded');
     const machine = kvMachineOf(replica);
     const loaded = (error?: Error): void => {
       this.#loading--;

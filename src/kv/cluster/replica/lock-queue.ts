@@ -7,7 +7,7 @@
  */
 import type { Clock, Replica, Timer } from '../../../raft/index.js';
 import { containsSlot, type SlotRanges } from '../../../shardctrl/index.js';
-import { TXN_NARROW_KEYS_MAX } from '../../api/cluster-limits.js';
+import { MAX_NARROW_TXN_KEYS } from '../../api/cluster-limits.js';
 import type { LockKey, Prepared, TxnView } from '../../storage/store/index.js';
 import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
 import { withTimeout } from '../rpc/waiting.js';
@@ -50,7 +50,7 @@ interface Drain {
   readonly drained: () => void;
 }
 
-const isWide = ({ keys }: LockRequest): boolean => keys.length > TXN_NARROW_KEYS_MAX;
+const isWide = ({ keys }: LockRequest): boolean => keys.length > MAX_NARROW_TXN_KEYS;
 
 export class LockQueue {
   /** Requests pass the brake before they enter the queue. */

@@ -2,7 +2,7 @@
 
 import type { Replica } from '../../../raft/index.js';
 import type { LogPosition } from '../../../shardctrl/index.js';
-import { STALENESS_MS_MAX } from '../../api/cluster-limits.js';
+import { MAX_STALENESS_MS } from '../../api/cluster-limits.js';
 import { SessionVector } from '../../api/session-token.js';
 import type { ShardMapCache } from '../map/shard-map-cache.js';
 import { kvMachineOf } from './state-access.js';
@@ -10,7 +10,7 @@ import { kvMachineOf } from './state-access.js';
 /** True if the replica can serve a session read without its leader. A null `index` stands for any other read. */
 export function hasReached(replica: Replica, index: number | null): boolean {
   if (index === null || replica.applied < index) return false;
-  return replica.stalenessMs() <= STALENESS_MS_MAX;
+  return replica.stalenessMs() <= MAX_STALENESS_MS;
 }
 
 /** Encodes a vector without the retired shards. In their place, its epoch keeps out nodes that still route to them. */

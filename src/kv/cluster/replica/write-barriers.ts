@@ -9,7 +9,7 @@
  * only that writer's commit pass.
  */
 import type { Clock, Timer } from '../../../raft/index.js';
-import { KEY_BYTES_MAX } from '../../api/cluster-limits.js';
+import { MAX_KEY_BYTES } from '../../api/cluster-limits.js';
 import { decodeCommand, isTxn, keysOf, lockName, writeTarget } from '../../storage/store/index.js';
 import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
 
@@ -18,7 +18,7 @@ const MAX_BARRIERS = 512;
 /** This many writes are released early. */
 const MAX_WAITING = 8_192;
 /** The time for which a reservation may wait for others and then last. */
-export const RESERVATION_MS_MAX = 3_000;
+export const MAX_RESERVATION_MS = 3_000;
 
 /** Tests a key in the form of `LockKey.name`. */
 export type KeyMatcher = (name: string) => boolean;
@@ -43,7 +43,7 @@ interface Waiting {
 }
 
 /** Leases are renewed under reserved keys, and must not end because of a read. */
-const isUserKey: KeyMatcher = (name) => name.length <= KEY_BYTES_MAX;
+const isUserKey: KeyMatcher = (name) => name.length <= MAX_KEY_BYTES;
 
 /** Returns the keys of an encoded write or transaction, and its idempotency key. */
 function targetOf(command: Buffer): { names: string[]; idempotencyKey: string | undefined } {
@@ -93,9 +93,9 @@ export class WriteBarriers {
   reserve(idempotencyKey: string, names: readonly string[], matches: KeyMatcher, durationMs: number): Promise<boolean> {
     const id = `${idempotencyKey} writes`;
     if (this.#barriers.has(id) || this.#barriers.size >= MAX_BARRIERS) return Promise.resolve(false);
-    const endMs = this.#clock.monotonicMs() + RESERVATION_MS_MAX;
+    const endMs = this.#clock.monotonicMs() + MAX_RESERVATION_MS;
     const end = (): void => this.#end([id]);
-    const timer = this.#clock.after(RESERVATION_MS_MAX, end);
+    const timer = this.#clock.after(MAX_RESERVATION_MS, end);
     const barrier: Barrier = { scope: 'writes', matches, endMs, timer, isReservation: true };
     return new Promise((resolve) => {
       const grant = (hasWaited: boolean): void => {

@@ -16,8 +16,8 @@ const REPLICA_FILES = 2 * ENGINE_FILES;
 const REPLICA_BYTES = 8 * MIB;
 /** The maximum size of request headers. */
 const CONNECTION_BYTES = 32 * 1024;
-const INFLIGHT_BYTES_MAX = 512 * MIB;
-const HANDSHAKES_MAX = 1_024;
+const MAX_INFLIGHT_BYTES = 512 * MIB;
+const MAX_HANDSHAKES = 1_024;
 
 /** The limits of a process. Sent in heartbeats with these property names. */
 export const resourcesSchema = z.object({
@@ -52,7 +52,7 @@ export class Budget {
 
   /** Connections to the peer port that have not completed a handshake: half of the peers' share. */
   get handshakes(): number {
-    return Math.min(HANDSHAKES_MAX, Math.ceil(this.#files / 16));
+    return Math.min(MAX_HANDSHAKES, Math.ceil(this.#files / 16));
   }
 
   /** Connections from nodes that are not members, such as joining ones. */
@@ -62,7 +62,7 @@ export class Budget {
 
   /** The default of `limits.inflight_bytes`. More than the maximum would only make requests wait longer. */
   get inflightBytes(): number {
-    return Math.min(INFLIGHT_BYTES_MAX, Math.floor(this.memoryBytes * (3 / 16)));
+    return Math.min(MAX_INFLIGHT_BYTES, Math.floor(this.memoryBytes * (3 / 16)));
   }
 
   /** For forwarded requests and their replies, per peer. */

@@ -1,9 +1,9 @@
 /** Sizes a node's caches and buffers from its `memory` setting. docs/design/node.md has the table of shares. */
 const MIB = 1024 * 1024;
 /** Without a setting or a container limit the host may be shared, so a node takes only what its replicas need. */
-const UNLIMITED_BYTES_MIN = 512 * MIB;
+const MIN_UNLIMITED_BYTES = 512 * MIB;
 const UNLIMITED_BYTES_PER_REPLICA = 64 * MIB;
-const BLOCK_CACHE_BYTES_MAX = 2 * MIB;
+const MAX_BLOCK_CACHE_BYTES = 2 * MIB;
 
 export class MemoryPlan {
   readonly #memoryBytes: number;
@@ -18,7 +18,7 @@ export class MemoryPlan {
   /** The amount that the shares refer to. */
   totalBytes(replicas = 0): number {
     if (this.#isDedicated) return this.#memoryBytes;
-    return Math.min(this.#memoryBytes, Math.max(UNLIMITED_BYTES_MIN, replicas * UNLIMITED_BYTES_PER_REPLICA));
+    return Math.min(this.#memoryBytes, Math.max(MIN_UNLIMITED_BYTES, replicas * UNLIMITED_BYTES_PER_REPLICA));
   }
 
   get rowCacheBytes(): number {
@@ -32,7 +32,7 @@ export class MemoryPlan {
 
   /** Per replica. Small, because it lies between the row cache and the operating system's cache. */
   get blockCacheBytes(): number {
-    return Math.min(BLOCK_CACHE_BYTES_MAX, Math.floor(this.totalBytes() / 2_048));
+    return Math.min(MAX_BLOCK_CACHE_BYTES, Math.floor(this.totalBytes() / 2_048));
   }
 
   /** Unacknowledged entries per follower. Behind a slow link they wait in the peer's queue, as copies. */

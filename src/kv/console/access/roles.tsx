@@ -16,7 +16,7 @@ export interface AccessProps {
 }
 
 const BUILT_IN: Readonly<Record<string, string>> = { admin: 'Everything', monitor: 'Cluster state and metrics' };
-const HOLDERS_NAMED_MAX = 5;
+const MAX_NAMED_HOLDERS = 5;
 
 export function Roles({ roles, tokens, refresh }: AccessProps) {
   const holdersOf = (role: RoleView) => tokens.filter((token) => token.roles.includes(role.name));
@@ -70,7 +70,7 @@ function limitsText({ limits = {} }: RoleView) {
 
 function Actions({ role, holders, refresh }: { role: RoleView; holders: readonly TokenView[]; refresh(): void }) {
   const { client, id } = useSession();
-  const names = holders.slice(0, HOLDERS_NAMED_MAX).map(({ name }) => name);
+  const names = holders.slice(0, MAX_NAMED_HOLDERS).map(({ name }) => name);
   const affected = holders.length > 0 && (
     <Notice tone="warning">
       This applies at once to {plural(holders.length, 'token')}: {names.join(', ')}

@@ -8,7 +8,7 @@ export type Shard = ClusterView['shards'][number];
 type Member = Shard['members'][number];
 
 /** A busy follower is always some entries behind, because replicas do not report at the same instant. */
-const LAG_NORMAL_MAX = 1_000;
+const MAX_NORMAL_LAG = 1_000;
 
 function appearanceOf({ state, role, lag }: Member) {
   if (state !== 'ok')
@@ -19,7 +19,7 @@ function appearanceOf({ state, role, lag }: Member) {
     } as const;
   if (role === 'leader') return { tone: 'leader', text: role, icon: 'leader' } as const;
   if (lag === null) return { tone: 'warning', text: role, icon: 'warning' } as const;
-  const tone = lag > LAG_NORMAL_MAX || role !== 'follower' ? 'warning' : 'neutral';
+  const tone = lag > MAX_NORMAL_LAG || role !== 'follower' ? 'warning' : 'neutral';
   return { tone, text: `${role}, lag`, icon: null };
 }
 

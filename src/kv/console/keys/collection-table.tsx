@@ -4,13 +4,13 @@ import { keyText } from '../lib/key-text.js';
 import { Table } from '../ui/table.js';
 import type { CollectionRows } from './value-formats.js';
 
-const CELL_BYTES_MAX = 1_024;
+const MAX_CELL_BYTES = 1_024;
 
 function Cell({ item }: { item: string }) {
   if (item === '') return <small>empty</small>;
-  let end = Math.min(item.length, CELL_BYTES_MAX);
+  let end = Math.min(item.length, MAX_CELL_BYTES);
   // Cutting within a UTF-8 character would make the whole text look binary.
-  while (end > CELL_BYTES_MAX - 3 && (item.charCodeAt(end) & 0xc0) === 0x80) end--;
+  while (end > MAX_CELL_BYTES - 3 && (item.charCodeAt(end) & 0xc0) === 0x80) end--;
   return (
     <>
       <span class="mono">{keyText(Buffer.from(item.slice(0, end), 'latin1'))}</span>

@@ -15,9 +15,9 @@ interface Listing {
   readonly next: Buffer | null;
 }
 
-const ENTRIES_MAX = 100;
+const MAX_ENTRIES = 100;
 /** Each large folder takes one request, which reads every shard. */
-const REQUESTS_MAX = 16;
+const MAX_REQUESTS = 16;
 
 /** Returns the prefix up to and including its last `/`. */
 export const folderOf = (path: Buffer): Buffer => Buffer.from(path.subarray(0, path.lastIndexOf('/') + 1));
@@ -39,7 +39,7 @@ export async function listFolder(
     const { items, cursor } = await client.listPage({
       ...range,
       ...bound,
-      pageSize: ENTRIES_MAX + 1,
+      pageSize: MAX_ENTRIES + 1,
       keysOnly: true,
       atomic: false,
     });
@@ -47,12 +47,12 @@ export async function listFolder(
       const end = item.key.indexOf('/', range.prefix.length) + 1;
       const entry = end === 0 ? { path: item.key, item } : { path: Buffer.from(item.key.subarray(0, end)), item: null };
       if (entries.at(-1)?.path.equals(entry.path)) continue;
-      if (entries.length === ENTRIES_MAX) return { entries, next: entry.path };
+      if (entries.length === MAX_ENTRIES) return { entries, next: entry.path };
       entries.push(entry);
     }
     const last = entries.at(-1);
     if (cursor === null || last === undefined) return { entries, next: null };
-    if (requests === REQUESTS_MAX) return { entries: entries.slice(0, -1), next: last.path };
+    if (requests === MAX_REQUESTS) return { entries: entries.slice(0, -1), next: last.path };
     bound = range.reverse
       ? { end: last.path }
       : { start: last.item === null ? prefixSuccessor(last.path)! : last.path };

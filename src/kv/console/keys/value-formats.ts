@@ -41,12 +41,12 @@ interface JsonToken {
 
 const JSON_TOKEN = /"(?:[^"\\]|\\.)*"|\{\s*\}|\[\s*\]|[{}[\],:]|[^\s{}[\],:]+/g;
 /** Keeps the output linear in the size of a deeply nested value. */
-const INDENT_MAX = 32;
+const MAX_INDENT = 32;
 
 /** Indents valid JSON. It works on tokens, because parsing would round large numbers and reorder members. */
 export function formatJson(json: string): JsonToken[] {
   let depth = 0;
-  const newline = () => `\n${'  '.repeat(Math.min(depth, INDENT_MAX))}`;
+  const newline = () => `\n${'  '.repeat(Math.min(depth, MAX_INDENT))}`;
   return (json.match(JSON_TOKEN) ?? []).map((text, i, tokens) => {
     if (text.startsWith('"')) return { kind: tokens[i + 1] === ':' ? 'name' : 'string', text };
     if (/^[\w-]/.test(text)) return { kind: 'literal', text };

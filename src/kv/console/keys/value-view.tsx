@@ -10,17 +10,17 @@ import { collectionOf, formatJson, hexDump, jsonError, textOf } from './value-fo
 
 type Format = 'Table' | 'JSON' | 'Text' | 'Hex';
 
-const SHOWN_BYTES_MAX = 65_536;
+const MAX_SHOWN_BYTES = 65_536;
 
 /** Returns the formats that can show the value, best first. */
 function formatsOf(value: Buffer): Format[] {
   const text = textOf(value);
   if (text === null) return ['Hex'];
-  return value.length <= SHOWN_BYTES_MAX && jsonError(text) === null ? ['JSON', 'Text', 'Hex'] : ['Text', 'Hex'];
+  return value.length <= MAX_SHOWN_BYTES && jsonError(text) === null ? ['JSON', 'Text', 'Hex'] : ['Text', 'Hex'];
 }
 
 function render(value: Buffer, format: Format) {
-  const shown = Buffer.from(value.subarray(0, SHOWN_BYTES_MAX));
+  const shown = Buffer.from(value.subarray(0, MAX_SHOWN_BYTES));
   if (format === 'Hex') return hexDump(shown);
   if (format === 'Text') return shown.toString();
   return formatJson(shown.toString()).map(({ kind, text }, i) => (
@@ -69,8 +69,8 @@ export function ValueView({
               <pre>{content}</pre>
             </Scrollable>
           </div>
-          {value.length > SHOWN_BYTES_MAX && (
-            <small>Showing the first {byteText(SHOWN_BYTES_MAX)}. Download the value to see all of it.</small>
+          {value.length > MAX_SHOWN_BYTES && (
+            <small>Showing the first {byteText(MAX_SHOWN_BYTES)}. Download the value to see all of it.</small>
           )}
         </>
       )}

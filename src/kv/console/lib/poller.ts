@@ -1,7 +1,7 @@
 /** Repeats a request, with at most one in flight. */
 
 /** The shortest pause between requests, however often `refresh` is called. */
-const PAUSE_MS_MIN = 100;
+const MIN_PAUSE_MS = 100;
 
 export class Poller {
   readonly #request: (signal: AbortSignal) => Promise<void>;
@@ -44,7 +44,7 @@ export class Poller {
 
   #schedule(): void {
     clearTimeout(this.#timer);
-    const pauseMs = this.#refreshDue ? PAUSE_MS_MIN : this.#intervalMs;
+    const pauseMs = this.#refreshDue ? MIN_PAUSE_MS : this.#intervalMs;
     if (pauseMs !== null && !this.#stopped.signal.aborted) this.#timer = setTimeout(() => this.#poll(), pauseMs);
   }
 }

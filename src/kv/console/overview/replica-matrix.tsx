@@ -5,11 +5,11 @@ import { useCluster } from '../lib/session.js';
 import { NodeLink } from '../ui/indicators.js';
 import { Card, Scrollable } from '../ui/layout.js';
 
-const BLOCK_SHARDS_MAX = 22;
+const MAX_BLOCK_SHARDS = 22;
 
 export function ReplicaMatrix() {
   const { shards } = useCluster().cluster;
-  const blocks = Math.ceil(shards.length / BLOCK_SHARDS_MAX);
+  const blocks = Math.ceil(shards.length / MAX_BLOCK_SHARDS);
   const width = Math.ceil(shards.length / blocks);
   return (
     <Card

@@ -1,6 +1,6 @@
 /** Previews a reshard with a dry run, and starts it. */
 import { useState } from 'preact/hooks';
-import { CLUSTER_REPLICAS_MAX, CLUSTER_SHARDS_MAX, RESHARD_METHODS, SHARE_BY } from '../../api/cluster-limits.js';
+import { MAX_CLUSTER_REPLICAS, MAX_CLUSTER_SHARDS, RESHARD_METHODS, SHARE_BY } from '../../api/cluster-limits.js';
 import type { PlanView, ReshardOptions } from '../../client/index.js';
 import { byteText, countText, durationText, plural, sum } from '../lib/format.js';
 import { useAction } from '../lib/hooks.js';
@@ -61,11 +61,11 @@ export function Planner({ preview, onPreview, onStarted }: PlannerProps) {
       <Form onSubmit={() => run(dryRun)}>
         <div class="fields">
           <Field label="Shards" {...bind('shards')}>
-            {(control) => <input {...control} type="number" min={1} max={CLUSTER_SHARDS_MAX} required />}
+            {(control) => <input {...control} type="number" min={1} max={MAX_CLUSTER_SHARDS} required />}
           </Field>
           <Field label="Replicas" {...bind('replicas')}>
             {(control) => (
-              <input {...control} type="number" min={1} max={CLUSTER_REPLICAS_MAX} placeholder="Unchanged" />
+              <input {...control} type="number" min={1} max={MAX_CLUSTER_REPLICAS} placeholder="Unchanged" />
             )}
           </Field>
           <Select label="Balance by" options={SHARE_BY} {...bind('by')} />

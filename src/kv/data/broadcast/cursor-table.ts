@@ -7,7 +7,7 @@ import type { Rpc } from '../../cluster/rpc/rpc.js';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
 
 /** A position is at most a key, so they take 2 MiB with typical keys, and 10 MiB with the longest. */
-export const CURSORS_MAX = 8_192;
+export const MAX_CURSORS = 8_192;
 const TIMEOUT_MS = 2_000;
 
 const saveMethod = defineMethod(
@@ -55,7 +55,7 @@ export class CursorTable implements CursorStore {
   #add(name: string, position: string, client: string): void {
     this.#positions.set(name, position);
     this.#names.add(name, client);
-    if (this.#names.size <= CURSORS_MAX) return;
+    if (this.#names.size <= MAX_CURSORS) return;
     const oldest = this.#names.oldestOfLargest()!;
     this.#names.delete(oldest);
     this.#positions.delete(oldest);

@@ -15,7 +15,7 @@ const OUTAGE_HEARTBEATS = 5;
 const LEASES_PER_PASS = 4_096;
 const CONCURRENCY = 64;
 /** The deletions that this node runs beside the passes, each right after it has ended the lease. */
-const FIRST_ATTEMPTS_MAX = 256;
+const MAX_FIRST_ATTEMPTS = 256;
 const EXPIRE_TIMEOUT_MS = 1_000;
 const DELETE_TIMEOUT_MS = 5_000;
 const RETRY_MS = 500;
@@ -84,7 +84,7 @@ export class LeaseExpiry {
     if (!this.#observe(shard.replica).mayEnd(clock.monotonicMs(), overdue)) return false;
     const calls = new StoreCalls(this.#options, background(EXPIRE_TIMEOUT_MS));
     if (!(await leases.expire(lease, revision, calls))) return false;
-    if (this.#deleting.size < FIRST_ATTEMPTS_MAX) this.#deleteKeys(lease).catch(failed);
+    if (this.#deleting.size < MAX_FIRST_ATTEMPTS) this.#deleteKeys(lease).catch(failed);
     return true;
   }
 

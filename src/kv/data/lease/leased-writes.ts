@@ -1,7 +1,7 @@
 /** Runs the writes that name a lease. Each becomes a transaction that also adds its key to the lease's members. */
 import { asBuffer } from '../../../raft/byte-reader.js';
 import type { Timer } from '../../../raft/index.js';
-import { TXN_NARROW_KEYS_MAX } from '../../api/cluster-limits.js';
+import { MAX_NARROW_TXN_KEYS } from '../../api/cluster-limits.js';
 import { membersKey } from '../../api/format/lease-codec.js';
 import type {
   ApiError,
@@ -177,7 +177,7 @@ function takeGroup(queue: Set<QueuedPut>): QueuedPut[] {
     group.set(name, queued);
     queue.delete(queued);
     queued.timer.cancel();
-    if (idempotency !== null || group.size === TXN_NARROW_KEYS_MAX) break;
+    if (idempotency !== null || group.size === MAX_NARROW_TXN_KEYS) break;
   }
   return [...group.values()];
 }

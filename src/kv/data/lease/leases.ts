@@ -1,5 +1,5 @@
 /** Grants, renews and ends leases. Any node can do so, through its router. See docs/design/leases.md. */
-import { TXN_NARROW_KEYS_MAX } from '../../api/cluster-limits.js';
+import { MAX_NARROW_TXN_KEYS } from '../../api/cluster-limits.js';
 import { decodeMembers, leaseKey, membersKey } from '../../api/format/lease-codec.js';
 import type { Compare, LeaseState, RequestContext, TxnOp } from '../../api/index.js';
 import { type GrantRequest, leaseIdOf, leaseNotFound, leaseTtlMs, newLeaseId } from '../../api/leases.js';
@@ -10,8 +10,8 @@ import { StoreCalls, type StoreOptions, UNCONDITIONAL } from './store-calls.js';
 /** How long the node that has ended a lease has to delete its keys, before the leader of the lease's shard tries too. */
 const TAKE_OVER_MS = 1_000;
 /** A shard with very few slots may not be hit. Its leases are then stored elsewhere, which is only slower. */
-const ID_DRAWS_MAX = 1_024;
-const GROUP_KEYS = TXN_NARROW_KEYS_MAX / 2;
+const MAX_ID_DRAWS = 1_024;
+const GROUP_KEYS = MAX_NARROW_TXN_KEYS / 2;
 const EMPTY = {
   ...UNCONDITIONAL,
   kind: 'put',
@@ -51,7 +51,7 @@ export class Leases {
     const shard = near && shardOf(near);
     for (let draws = 1; ; draws++) {
       const id = newLeaseId(ttlMs, this.#options.randomBytes(16).toString('hex'));
-      if (near === undefined || draws === ID_DRAWS_MAX || shardOf(leaseKey(id + scope)) === shard) return id;
+      if (near === undefined || draws === MAX_ID_DRAWS || shardOf(leaseKey(id + scope)) === shard) return id;
     }
   }
 
@@ -117,7 +117,7 @@ export class Leases {
       (member): TxnOp => ({ ...UNCONDITIONAL, kind: 'release_key', lease, ...member }),
     );
     success.push({ ...UNCONDITIONAL, kind: 'delete', key: membersKey(lease) });
-    const limitsStoredBytes = success.length > TXN_NARROW_KEYS_MAX;
+    const limitsStoredBytes = success.length > MAX_NARROW_TXN_KEYS;
     const outcome = await calls.transact({ success, limitsStoredBytes }, { isRepeatable: true });
     if (outcome.kind !== 'failed') return ok(null);
     return outcome.error.code === 'value_too_large' ? inGroups(calls, success) : { ok: false, error: outcome.error };

@@ -3,7 +3,7 @@
  * lease, which may be on another shard, so its members are a superset of its keys.
  */
 import { OVER_BUDGET, UNLIMITED, workOf } from '../../api/allowance.js';
-import { LEASE_KEYS_MAX } from '../../api/cluster-limits.js';
+import { MAX_LEASE_KEYS } from '../../api/cluster-limits.js';
 import { decodeMembers, decodeQueue, encodeMembers, membersKey, queueKey } from '../../api/format/lease-codec.js';
 import type { LeaseMember } from '../../api/index.js';
 import { type Failure, ok, type Result } from '../../api/result.js';
@@ -58,7 +58,7 @@ export async function prune(calls: StoreCalls, lease: string, added: number): Pr
   if (list.value === null || list.value.expiresInMs !== null) return ok(true);
   const { value, contentType, revision } = list.value;
   const members = decodeMembers(value);
-  if (members.length + added <= LEASE_KEYS_MAX) return ok(true);
+  if (members.length + added <= MAX_LEASE_KEYS) return ok(true);
   const used = await filterMembers(calls, members, (member) => isInUse(calls, member, lease));
   if (!used.ok) return used;
   if (used.value.length === members.length) return ok(false);

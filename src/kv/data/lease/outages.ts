@@ -7,7 +7,7 @@ import type { Replica } from '../../../raft/index.js';
 import { containsSlot, type SlotRanges, subtractSlots } from '../../../shardctrl/index.js';
 
 /** Only outages this close to a deadline count, or a lease with a long TTL would outlive it by as long. */
-const WINDOW_MS_MAX = 10_000;
+const MAX_WINDOW_MS = 10_000;
 /** After an outage, the holder gets as long again to find a working node, but at most this. */
 const RECONNECT_MS = 3_000;
 const OUTAGES_KEPT = 64;
@@ -52,7 +52,7 @@ export class Outages {
     // This replica cannot know for how long a slot was frozen before it arrived.
     if (this.#arrivals.some(({ slots, atMs }) => nowMs - atMs < RECONNECT_MS && containsSlot(slots, slot)))
       return false;
-    const startMs = nowMs - overdueMs - Math.min(ttlMs, WINDOW_MS_MAX);
+    const startMs = nowMs - overdueMs - Math.min(ttlMs, MAX_WINDOW_MS);
     const lengthsMs = this.#outages.map(({ fromMs, toMs }) => Math.max(0, toMs - Math.max(fromMs, startMs)));
     const lostMs = lengthsMs.reduce((sum, lengthMs) => sum + lengthMs, 0);
     return overdueMs >= lostMs + Math.min(RECONNECT_MS, Math.max(0, ...lengthsMs));

@@ -1,6 +1,6 @@
 /** Deletes the first keys of a range: lists them, then deletes them in a batch. */
 import type { Clock } from '../../../raft/index.js';
-import { BATCH_OPS_MAX } from '../../api/cluster-limits.js';
+import { MAX_BATCH_OPS } from '../../api/cluster-limits.js';
 import type { DeleteRangeOutcome, KeyRange, KvRequest, KvService, RequestContext } from '../../api/index.js';
 import { LIST_KEYS } from '../../api/key-range.js';
 
@@ -18,7 +18,7 @@ export async function deleteRange(
   let next: Buffer | null = start;
   // A page may be empty before the end of the range. The client has no cursor, so stopping there would never progress.
   while (next !== null && deletes.length === 0) {
-    const page = await kv.list({ ...LIST_KEYS, start: next, end, limit: BATCH_OPS_MAX }, remaining());
+    const page = await kv.list({ ...LIST_KEYS, start: next, end, limit: MAX_BATCH_OPS }, remaining());
     if (page.kind === 'failed') return page;
     if (context.isCancelled?.()) return CANCELLED;
     deletes = page.items.map(({ key }) => ({ kind: 'delete', key, condition: { kind: 'none' }, idempotency: null }));

@@ -37,7 +37,7 @@ const MIN_SHARE = { items: 16, bytes: 64 * 1024 } as const;
 /** All shards together are read for this multiple of the page. */
 const OVERFETCH = { items: 16, bytes: 2 } as const;
 /** Counts have larger pages than lists, but read no more than the largest list. */
-const READ_ITEMS_MAX = OVERFETCH.items * 1_001;
+const MAX_READ_ITEMS = OVERFETCH.items * 1_001;
 /** The timeout doubles after every second timeout, by which time more than one replica has been tried. */
 const RETRY: RetryPolicy = {
   delayMs: 25,
@@ -280,7 +280,7 @@ export class ListService {
     const share = (all: number, min: number): number => Math.max(min, Math.ceil(all / shardCount));
     const range = {
       ...rangeUpTo(request, stopAt),
-      limit: Math.min(limit + 1, share(Math.min(READ_ITEMS_MAX, OVERFETCH.items * (limit + 1)), MIN_SHARE.items)),
+      limit: Math.min(limit + 1, share(Math.min(MAX_READ_ITEMS, OVERFETCH.items * (limit + 1)), MIN_SHARE.items)),
       maxBytes: Math.min(PAGE_BYTES, share(OVERFETCH.bytes * PAGE_BYTES, MIN_SHARE.bytes)),
       keysOnly,
       reverse,

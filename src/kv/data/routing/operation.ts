@@ -2,7 +2,7 @@
 
 import { type Clock, type GroupId, type NodeId, wallClockOffsetMs } from '../../../raft/index.js';
 import { shardName, slotOfKey } from '../../../shardctrl/index.js';
-import { STALENESS_MS_MAX } from '../../api/cluster-limits.js';
+import { MAX_STALENESS_MS } from '../../api/cluster-limits.js';
 import type {
   ApiError,
   Idempotency,
@@ -54,7 +54,7 @@ const UNKNOWN_OUTCOME = 'it may or may not have been applied. Read the key, or r
 
 /** Returns how stale the result of a read may be in milliseconds, or null unless it is a stale read. */
 export function stalenessBound({ consistency, maxStalenessMs }: ReadMode): number | null {
-  return consistency === 'stale' ? Math.min(maxStalenessMs ?? STALENESS_MS_MAX, STALENESS_MS_MAX) : null;
+  return consistency === 'stale' ? Math.min(maxStalenessMs ?? MAX_STALENESS_MS, MAX_STALENESS_MS) : null;
 }
 
 /** Returns the index that a replica of `shard` must have applied to serve a session read, or null for other reads. */

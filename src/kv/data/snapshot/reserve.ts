@@ -1,7 +1,7 @@
 /** Reserves keys on their leaders for a writer that keeps losing to others. See docs/design/redis.md. */
 import { slotOfKey } from '../../../shardctrl/index.js';
 import type { KeyReservation, RequestContext, ReserveRequest } from '../../api/index.js';
-import { RESERVATION_MS_MAX } from '../../cluster/replica/write-barriers.js';
+import { MAX_RESERVATION_MS } from '../../cluster/replica/write-barriers.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { lockName } from '../../storage/store/index.js';
 import { snapshotMethods } from './snapshot-methods.js';
@@ -13,7 +13,7 @@ export async function reserve(
   { keys, idempotencyKey: reader, durationMs, isOnAllShards }: ReserveRequest,
   context: RequestContext,
 ): Promise<KeyReservation> {
-  const deadline = new Deadline(clock, Math.min(context.timeoutMs / 2, RESERVATION_MS_MAX), context.isCancelled);
+  const deadline = new Deadline(clock, Math.min(context.timeoutMs / 2, MAX_RESERVATION_MS), context.isCancelled);
   const shards = [...new Set(keys.map((key) => maps.ownerOf(slotOfKey(key))))];
   // Any shard can be the home of a transaction on these keys.
   const homes = isOnAllShards ? (maps.map?.shards.map(({ id }) => id) ?? []) : shards;
@@ -23,7 +23,7 @@ export async function reserve(
   let hasWaited = false;
   for (const node of nodes) {
     if (deadline.isExpired()) break;
-    const result = await rpc.request(node, snapshotMethods.reserve, request, deadline.limit(RESERVATION_MS_MAX));
+    const result = await rpc.request(node, snapshotMethods.reserve, request, deadline.limit(MAX_RESERVATION_MS));
     hasWaited ||= result.kind === 'reply' && result.value;
   }
   const release = (): void => {

@@ -7,7 +7,7 @@ import { kvMachineOf } from '../../cluster/replica/state-access.js';
 import { encodeCommand, type KvCommand, type KvResult, keysOf, LOCKED } from '../../storage/store/index.js';
 
 /** A shard takes no new locks while its unfinished transactions, which every replica holds in memory, exceed this. */
-const UNFINISHED_BYTES_MAX = 32 * 1024 * 1024;
+const MAX_UNFINISHED_BYTES = 32 * 1024 * 1024;
 
 export type Command<Kind extends KvCommand['kind']> = Extract<KvCommand, { kind: Kind }>;
 
@@ -38,7 +38,7 @@ export class Participant {
     // the first one took, so it bypasses the queue and gets the same vote.
     if ('id' in command && txns.prepared(command.id) !== undefined) return this.#propose(replica, command, span);
     const takesLocks = command.kind !== 'txn';
-    if (takesLocks && txns.bytes > UNFINISHED_BYTES_MAX) return { kind: 'rejected', reason: 'overloaded' };
+    if (takesLocks && txns.bytes > MAX_UNFINISHED_BYTES) return { kind: 'rejected', reason: 'overloaded' };
     const queue = this.#queues.of(replica);
     const keys = keysOf(command.part);
     const propose = async (request: LockRequest): Promise<Proposed> => {

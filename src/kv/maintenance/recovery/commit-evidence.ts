@@ -11,7 +11,7 @@ import type { SurvivorClient } from './survivor-client.js';
 
 /** Covers the duration of a transaction and the difference between the shards' clocks. */
 const MARGIN_MS = 60_000;
-const COMMITS_PER_SHARD_MAX = 50_000;
+const MAX_COMMITS_PER_SHARD = 50_000;
 
 interface Scan {
   /** The log index after which the history was read. */
@@ -63,7 +63,7 @@ export async function readCommitEvidence(
     const first = await client.commits(shard, { sinceMs, after: null, settled });
     const commits = [...first.commits];
     let { through } = first;
-    while (through !== null && commits.length < COMMITS_PER_SHARD_MAX) {
+    while (through !== null && commits.length < MAX_COMMITS_PER_SHARD) {
       const page = await client.commits(shard, { sinceMs, after: through, settled });
       for (const commit of page.commits) commits.push(commit);
       through = page.through;

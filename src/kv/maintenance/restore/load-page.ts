@@ -2,7 +2,7 @@
 
 import { DecodeError } from '../../../raft/byte-reader.js';
 import { type Restore, type ShardMap, SLOT_COUNT, shardName } from '../../../shardctrl/index.js';
-import { DURATION_MS_MAX } from '../../api/cluster-limits.js';
+import { MAX_DURATION_MS } from '../../api/cluster-limits.js';
 import { decodeStoredItem, shiftExpiry, splitRecords } from '../../api/format/backup-page.js';
 import { idempotencyExpires } from '../../api/format/idempotency-codec.js';
 import { setRevision } from '../../api/format/record-codec.js';
@@ -52,7 +52,7 @@ function partition(page: Buffer, { shards }: ShardMap, { revision, clockMs, shif
       const item = decodeStoredItem(record);
       const { kind, slot, key, row } = item;
       // A forged record must not live longer than one that a request creates.
-      shiftExpiry(item, shiftMs, clockMs + (kind === 'key' ? DURATION_MS_MAX : IDEMPOTENCY_TTL_MS));
+      shiftExpiry(item, shiftMs, clockMs + (kind === 'key' ? MAX_DURATION_MS : IDEMPOTENCY_TTL_MS));
       if (kind === 'key') setRevision(key, row, revision);
       else if (idempotencyExpires(row) <= clockMs) continue;
       parts[partOfSlot[slot]!]!.records.push(record);

@@ -13,7 +13,7 @@ import {
   type SlotRanges,
   type SlotResponse,
 } from '../../../shardctrl/index.js';
-import { STALENESS_MS_MAX } from '../../api/cluster-limits.js';
+import { MAX_STALENESS_MS } from '../../api/cluster-limits.js';
 import type { ShardClient } from '../../cluster/replica/shard-client.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
@@ -24,7 +24,7 @@ import { encodeCommand, type KvCommand, levelOf } from '../../storage/store/inde
 const POLL_MS = 100;
 const PROBE_TIMEOUT_MS = 1_000;
 /** After this time, a lagging replica serves no reads. The margin covers a deposed leader and clock drift. */
-const STALE_READS_END_MS = 1.5 * STALENESS_MS_MAX;
+const STALE_READS_END_MS = 1.5 * MAX_STALENESS_MS;
 
 /** Returns true if all of the node's replicas have applied `restore_close`. `slots` has one slot of each shard. */
 const hasClosedMethod = defineMethod(

@@ -13,7 +13,7 @@ import type { SlotRate } from './load-rates.js';
 const RATE_BYTES = 10;
 const SIZE_BYTES = 10;
 /** Maximum number of keys in one report. */
-const KEYS_MAX = 1_000;
+const MAX_KEYS = 1_000;
 
 interface SlotSize {
   readonly slot: number;
@@ -102,6 +102,6 @@ export const loadResponseSchema: z.ZodType<LoadResponse> = z.object({
   leads: z.array(
     z.object({ shard: z.number(), term: z.number(), sizes: bytes.refine(isValidSizeTable, 'invalid size table') }),
   ),
-  keys: z.array(z.object({ key: bytes, rate, excess: rate, deviation: rate })).max(KEYS_MAX),
+  keys: z.array(z.object({ key: bytes, rate, excess: rate, deviation: rate })).max(MAX_KEYS),
   floor: rate,
 });

@@ -2,7 +2,7 @@
 import { SLOT_COUNT, type SlotRanges } from '../../../shardctrl/index.js';
 
 /** Rates below about one request per 15 minutes are not reported. */
-const RATE_MIN = 0.001;
+const MIN_RATE = 0.001;
 
 export interface SlotRate {
   readonly slot: number;
@@ -48,7 +48,7 @@ export function slotRates(counts: SlotCounts): SlotRate[] {
   for (let slot = 0; slot < SLOT_COUNT; slot++) {
     const reads = counts.rateOf(counts.reads[slot]!);
     const writes = counts.rateOf(counts.writes[slot]!);
-    if (reads + writes >= RATE_MIN) rates.push({ slot, reads, writes });
+    if (reads + writes >= MIN_RATE) rates.push({ slot, reads, writes });
   }
   return rates;
 }

@@ -9,7 +9,7 @@ import { Deadline } from '../../cluster/rpc/deadline.js';
 import { Semaphore } from '../../cluster/rpc/semaphore.js';
 import type { AdminMiddleware } from './middleware.js';
 
-const RUNNING_MAX = 8;
+const MAX_RUNNING = 8;
 
 export function limitMonitoring(clock: Clock): AdminMiddleware {
   const semaphores = new Map<string, Semaphore>();
@@ -18,7 +18,7 @@ export function limitMonitoring(clock: Clock): AdminMiddleware {
     const isShared = call.name === 'cluster' || (call.name === 'map' && call.input.epoch === undefined);
     if (isShared || call.principal === undefined || ADMIN_ROUTES[call.name].permission !== 'monitor') return next();
     const name = `${call.name} ${call.principal.id} ${call.principal.name}`;
-    const semaphore = semaphores.get(name) ?? new Semaphore(RUNNING_MAX, { usesTimers: true });
+    const semaphore = semaphores.get(name) ?? new Semaphore(MAX_RUNNING, { usesTimers: true });
     semaphores.set(name, semaphore);
     const deadline = new Deadline(clock, call.timeoutMs, call.isCancelled);
     try {

@@ -5,14 +5,14 @@
 
 import type { Socket } from 'node:net';
 import { tcpSocketOf } from '../../../node-internals.js';
-import { JSON_BODY_BYTES_MAX } from '../../api/cluster-limits.js';
+import { MAX_JSON_BODY_BYTES } from '../../api/cluster-limits.js';
 
 export const ANONYMOUS_LIMITS = {
   /** The oldest is closed for a new one. Rejecting the newest would let silent connections lock out real clients. */
   connections: 1_024,
   ageMs: 10_000,
   /** Lets a client that writes a whole batch before it reads see its 401. Nothing beyond the headers is kept. */
-  bytes: JSON_BODY_BYTES_MAX + 1_048_576,
+  bytes: MAX_JSON_BODY_BYTES + 1_048_576,
 } as const;
 
 /** How often ages and byte counts are checked. A TCP socket below TLS emits no data events, so it must be polled. */

@@ -15,11 +15,11 @@ const SWEEP_MS = 50;
 /** A queue's speed is measured over this interval. It keeps the waiters that it can serve in `QUEUE_WINDOWS` more. */
 const WINDOW_MS = 400;
 const QUEUE_WINDOWS = 4;
-const WAIT_MS_MAX = 3_000;
+const MAX_WAIT_MS = 3_000;
 /** Estimates the time to copy, encode and collect memory, which is spread over callbacks and cannot be measured. */
 export const BYTES_PER_MS = 524_288;
 /** The most time charged for one reservation, which may be far larger than the memory that is really used. */
-const RESERVATION_MS_MAX = 4;
+const MAX_RESERVATION_MS = 4;
 
 interface Waiter {
   readonly reservation: PoolReservation;
@@ -138,7 +138,7 @@ export class PoolReservation implements Reservation {
       done(!isLate && !this.isClosed);
     };
     pool.reserve(this, bytes, maxWaitMs, (granted) => {
-      if (granted) turns.run(start, Math.min(RESERVATION_MS_MAX, this.bytes / BYTES_PER_MS));
+      if (granted) turns.run(start, Math.min(MAX_RESERVATION_MS, this.bytes / BYTES_PER_MS));
       else done(false);
     });
   }
@@ -215,7 +215,7 @@ export class BytePool {
     category.waiters.push({
       reservation,
       bytes,
-      deadlineMs: nowMs + (waitsForever ? maxWaitMs : Math.min(maxWaitMs, WAIT_MS_MAX)),
+      deadlineMs: nowMs + (waitsForever ? maxWaitMs : Math.min(maxWaitMs, MAX_WAIT_MS)),
       resume,
     });
     this.#serveSoon();

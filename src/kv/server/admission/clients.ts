@@ -11,7 +11,7 @@ const SWEEP_MS = 10_000;
  * Limits the work in flight (see `workOf`) to eight full batches, or ten values of 1 MiB. More would add no throughput,
  * but would queue in the logs ahead of other clients' writes, until replicas lag and leaders change.
  */
-const WORK_MAX = 32 * MIB;
+const MAX_WORK = 32 * MIB;
 
 export class Client extends Share {
   readonly name: string;
@@ -109,7 +109,7 @@ export class Clients {
 
   /** @param limitBytes the size of the data pool. The other two pools together add a third of that. */
   constructor(limitBytes: number) {
-    this.#work = new BytePool(WORK_MAX, 3 * WORK_MAX);
+    this.#work = new BytePool(MAX_WORK, 3 * MAX_WORK);
     this.pools = {
       data: new BytePool(limitBytes, Math.min(limitBytes, 48 * MIB)),
       admin: new BytePool(Math.max(MIB, limitBytes / 4)),

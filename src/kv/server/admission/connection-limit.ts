@@ -22,7 +22,7 @@ const KEPT_SHARE = 3 / 4;
  */
 export const IDLE_MS = 1_000;
 /** Bounds the work for one rejected request. */
-const SEARCH_MAX = 1_024;
+const MAX_SEARCHED = 1_024;
 
 /**
  * At the limit, an admin's first connection may displace any other. A probe displaces only an unused connection,
@@ -126,7 +126,7 @@ export class ConnectionLimit {
   /** Moves connections in use to the end, so that successive searches cover all of them. */
   #findUnused(isEligible: (socket: Socket) => boolean): Socket | undefined {
     const nowMs = performance.now();
-    let left = Math.min(this.#admitted.size, SEARCH_MAX);
+    let left = Math.min(this.#admitted.size, MAX_SEARCHED);
     for (const [socket, requestMs] of this.#admitted) {
       if (left-- === 0) break;
       if (this.#protocols.get(socket)!.isUnused(socket, requestMs, nowMs) && isEligible(socket)) return socket;

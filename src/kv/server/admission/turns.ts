@@ -9,7 +9,7 @@ const CONTENDED_MS = 0.5;
 /** How long a client counts as active after it has run. */
 const RECENT_MS = 20;
 /** A garbage collection or a process pause is charged to whichever client is running. This limits the penalty. */
-const DEBT_MS_MAX = 100;
+const MAX_DEBT_MS = 100;
 /** The quantum that all connections without a token share. Several TLS handshakes fit in it. */
 const ANONYMOUS_MS = 2;
 
@@ -62,7 +62,7 @@ export class Turns extends TurnBudget {
   /** `performance.now()` when the client last ran without waiting. Set by the scheduler. */
   ranMs = Number.NEGATIVE_INFINITY;
 
-  constructor(scheduler: TurnScheduler, maxDebtMs = DEBT_MS_MAX) {
+  constructor(scheduler: TurnScheduler, maxDebtMs = MAX_DEBT_MS) {
     super(scheduler, maxDebtMs);
     this.#scheduler = scheduler;
   }

@@ -64,7 +64,7 @@ export interface HttpApi {
 const HEADERS_MS = 20_000;
 const REQUEST_MS = 120_000;
 /** Fits three fully escaped keys (`prefix`, `start`, `end`) and the headers added by proxies. */
-const HEADER_BYTES_MAX = 32_768;
+const MAX_HEADER_BYTES = 32_768;
 const GRACE_MS = 10_000;
 /** The memory of a parsed header's name or value, beyond its text. */
 const HEADER_PART_BYTES = 64;
@@ -73,7 +73,7 @@ const SERVER_OPTIONS = {
   keepAliveTimeout: 0,
   headersTimeout: HEADERS_MS,
   requestTimeout: REQUEST_MS,
-  maxHeaderSize: HEADER_BYTES_MAX,
+  maxHeaderSize: MAX_HEADER_BYTES,
   // `route` checks `Host` instead, so that the error is a problem document.
   requireHostHeader: false,
 };

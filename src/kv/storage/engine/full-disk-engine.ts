@@ -26,7 +26,7 @@ import { SerialQueue } from './serial-queue.js';
 
 const POLL_MS = 200;
 /** A compaction that does not fit fails again after each reopening, so the pauses between them grow. */
-const PAUSE_MAX_MS = 3_000;
+const MAX_PAUSE_MS = 3_000;
 const FAILURES_FORGOTTEN_MS = 30_000;
 /** How long new reads wait while a reopening waits for the earlier ones. */
 const DRAIN_MS = 100;
@@ -266,7 +266,7 @@ export class FullDiskEngine implements StateEngine {
       const waitedMs = performance.now() - this.#pause.sinceMs;
       if (waitedMs < this.#pause.ms || !(await this.#files.hasSpaceFor(buffer.bytes)) || this.#closing !== null)
         continue;
-      const pauseMs = waitedMs > FAILURES_FORGOTTEN_MS ? POLL_MS : Math.min(2 * this.#pause.ms + POLL_MS, PAUSE_MAX_MS);
+      const pauseMs = waitedMs > FAILURES_FORGOTTEN_MS ? POLL_MS : Math.min(2 * this.#pause.ms + POLL_MS, MAX_PAUSE_MS);
       this.#reopening = this.#reopen(buffer)
         .catch((error: Error) => {
           this.#failure = error;

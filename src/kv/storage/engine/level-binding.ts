@@ -74,7 +74,7 @@ interface NativeBatch {
 }
 
 /** A cleared batch keeps its capacity, so a larger one is not reused. */
-const REUSED_BYTES_MAX = 1024 * 1024;
+const MAX_REUSED_BYTES = 1024 * 1024;
 
 /**
  * Writes through a reused native batch. The public interface offers two ways, both worse: an array batch costs more
@@ -102,7 +102,7 @@ export class BatchPool {
     return async () => {
       await batch._write({ sync: false });
       batch._clear();
-      if (this.#spare === null && bytes <= REUSED_BYTES_MAX) this.#spare = batch;
+      if (this.#spare === null && bytes <= MAX_REUSED_BYTES) this.#spare = batch;
       else await batch.close();
     };
   }

@@ -35,7 +35,7 @@ const TRASH = '.trash';
 const STOP_NOTE = 'STOPPED';
 const CACHE_BYTES = 256 * 1024;
 /** Rows that all engines together keep in memory while the disk is full. Further writes wait. */
-const BUFFERED_BYTES_MAX = 32 * 1024 * 1024;
+const MAX_BUFFERED_BYTES = 32 * 1024 * 1024;
 /** Opening a database writes its logs as a table, and a few small files. */
 const OPEN_EXTRA_BYTES = 256 * 1024;
 /** An engine that receives a snapshot is deleted as soon as it is full, which health checks must not miss. */
@@ -102,7 +102,7 @@ class LevelEngines implements StateEngines {
         // If the files cannot be examined, the attempt reports why.
         hasSpaceFor: (bytes) => this.#canReopen(directory, bytes).catch(() => true),
         sizeBytes: async () => bytesOfFiles(directory, await listFiles(directory)),
-        mayBuffer: () => this.#engines().reduce((sum, each) => sum + each.bufferedBytes, 0) < BUFFERED_BYTES_MAX,
+        mayBuffer: () => this.#engines().reduce((sum, each) => sum + each.bufferedBytes, 0) < MAX_BUFFERED_BYTES,
         onFull: () => {
           this.#fullUntilMs = performance.now() + FULL_AT_LEAST_MS;
           this.#options.onFull?.();

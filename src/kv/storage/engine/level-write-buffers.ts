@@ -10,15 +10,15 @@ const MIB = 1024 * 1024;
 /** LevelDB's default. */
 export const SMALL_BUFFER_BYTES = 4 * MIB;
 /** Bounds the log that LevelDB replays after a crash. */
-const BUFFER_BYTES_MAX = 64 * MIB;
+const MAX_BUFFER_BYTES = 64 * MIB;
 /** On a smaller disk, the Raft log leaves too little space to compact large tables. */
-const DISK_BYTES_MIN = 5 * 1024 * MIB;
+const MIN_DISK_BYTES = 5 * 1024 * MIB;
 
 /** Returns the limit for a single memtable. It is jittered so that a shard's replicas do not all compact at once. */
 export const writeBufferBytesFor = (totalBytes: number, diskBytes: number): number =>
-  diskBytes < DISK_BYTES_MIN
+  diskBytes < MIN_DISK_BYTES
     ? SMALL_BUFFER_BYTES
-    : Math.round(Math.min(totalBytes, BUFFER_BYTES_MAX) * (1 - Math.random() / 4));
+    : Math.round(Math.min(totalBytes, MAX_BUFFER_BYTES) * (1 - Math.random() / 4));
 
 interface BufferOwner {
   /** Starts writing the memtable to a table. */

@@ -11,11 +11,11 @@ import type { AnyDefinition, KvCommand } from './registry.js';
 import type { StoreState } from './state/store-state.js';
 
 /** How many decoded commands are kept until they are applied. Any others are decoded a second time. */
-const DECODED_MAX = 1_024;
+const MAX_DECODED_COMMANDS = 1_024;
 /** Bounds the proposals that are kept in decoded form. A rejected one is only dropped at the next append. */
-const SCREENED_BYTES_MAX = 1024 * 1024;
+const MAX_SCREENED_BYTES = 1024 * 1024;
 /** Bounds the writes of the batches that are decoded in advance. */
-const PREFETCHED_WRITES_MAX = 8 * DECODED_MAX;
+const MAX_PREFETCHED_WRITES = 8 * MAX_DECODED_COMMANDS;
 const NO_ROWS: readonly Buffer[] = [];
 
 interface Decoded {
@@ -34,7 +34,7 @@ export class EntryLoader {
   readonly #screened: Decoded[] = [];
   #screenedBytes = 0;
   /** By log index, modulo the length. */
-  readonly #decoded = new Array<Decoded | undefined>(DECODED_MAX).fill(undefined);
+  readonly #decoded = new Array<Decoded | undefined>(MAX_DECODED_COMMANDS).fill(undefined);
   /** The number of writes in the batches of `#decoded`. */
   #decodedWrites = 0;
 
@@ -49,13 +49,14 @@ export class EntryLoader {
     const decoded = decode(data, this.#supportedLevel);
     if (!('command' in decoded)) return decoded;
     this.#screenedBytes = data.length + (this.#screened.length === 0 ? 0 : this.#screenedBytes);
-    if (this.#screened.length < DECODED_MAX && this.#screenedBytes <= SCREENED_BYTES_MAX) this.#screened.push(decoded);
+    if (this.#screened.length < MAX_DECODED_COMMANDS && this.#screenedBytes <= MAX_SCREENED_BYTES)
+      this.#screened.push(decoded);
     return null;
   }
 
   prefetch(entry: Entry): void {
     // Skipping the prefetch costs a batch little, because all its rows are loaded together before it is applied.
-    if (this.#decodedWrites >= PREFETCHED_WRITES_MAX && countWrites(asBuffer(entry.data)) > 1) return;
+    if (this.#decodedWrites >= MAX_PREFETCHED_WRITES && countWrites(asBuffer(entry.data)) > 1) return;
     const decoded = this.#decode(entry);
     if ('command' in decoded) for (const key of this.#rowsOf(decoded)) this.#state.rows.loader?.prefetch(key);
   }
@@ -91,8 +92,8 @@ export class EntryLoader {
   }
 
   #remember(index: number, decoded: Decoded | undefined): void {
-    this.#decodedWrites += batchedWrites(decoded) - batchedWrites(this.#decoded[index % DECODED_MAX]);
-    this.#decoded[index % DECODED_MAX] = decoded;
+    this.#decodedWrites += batchedWrites(decoded) - batchedWrites(this.#decoded[index % MAX_DECODED_COMMANDS]);
+    this.#decoded[index % MAX_DECODED_COMMANDS] = decoded;
   }
 
   #rowsOf({ definition, command }: Decoded): readonly Buffer[] {
@@ -106,7 +107,7 @@ export class EntryLoader {
   }
 
   #decode({ index, data }: Entry): Decoded | Malformed {
-    const known = this.#decoded[index % DECODED_MAX];
+    const known = this.#decoded[index % MAX_DECODED_COMMANDS];
     if (known?.data === data) return known;
     // Proposals that were rejected are skipped.
     let screened = this.#screened.shift();

@@ -24,7 +24,7 @@ export {
   toClusterTime,
   writeTarget,
 } from './command-codec.js';
-export { BATCH_STORED_BYTES_MAX, joinWrites } from './commands/batch.js';
+export { joinWrites, MAX_BATCH_STORED_BYTES } from './commands/batch.js';
 export type { DueRecord, ExpireCommand } from './commands/expire.js';
 export { IDEMPOTENCY_TTL_MS } from './commands/idempotency.js';
 export { IDEMPOTENCY_SWEEP_MS } from './commands/idempotency-scans.js';

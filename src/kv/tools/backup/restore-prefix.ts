@@ -1,6 +1,6 @@
 /** Writes the keys of a backup that have a prefix to a live cluster, as ordinary puts. */
 
-import { EXPIRES_AT_MAX } from '../../api/cluster-limits.js';
+import { MAX_EXPIRES_AT_MS } from '../../api/cluster-limits.js';
 import { decodeStoredItem } from '../../api/format/backup-page.js';
 import { decodeRecord } from '../../api/format/record-codec.js';
 import { isReserved } from '../../api/reserved-keys.js';
@@ -55,7 +55,7 @@ export async function restorePrefix(
         leased++;
         continue;
       }
-      const expiresAtMs = expiresMs === 0 ? undefined : Math.min(expiresMs - aheadMs, EXPIRES_AT_MAX);
+      const expiresAtMs = expiresMs === 0 ? undefined : Math.min(expiresMs - aheadMs, MAX_EXPIRES_AT_MS);
       if (expiresAtMs !== undefined && expiresAtMs <= baseMs + monotonicMs()) {
         expired++;
         continue;

@@ -1,5 +1,5 @@
 /** Stores a stream of keys as ordinary writes, with bounded memory. */
-import { DURATION_MS_MAX } from '../../api/cluster-limits.js';
+import { MAX_DURATION_MS } from '../../api/cluster-limits.js';
 import type { QuorateClient } from '../../client/index.js';
 
 /** A key with everything that can be carried to another cluster. Revisions and versions cannot. */
@@ -21,7 +21,7 @@ const WINDOW_BYTES = 2 * 1024 * 1024;
 export const valueOptionsOf = ({ contentType, expiresInMs, expiresAtMs }: Item) => ({
   contentType: contentType ?? undefined,
   // A key that was given its time of expiry can have more than the longest TTL left.
-  ttlMs: expiresInMs === null ? undefined : Math.min(expiresInMs, DURATION_MS_MAX),
+  ttlMs: expiresInMs === null ? undefined : Math.min(expiresInMs, MAX_DURATION_MS),
   expiresAt: expiresAtMs === undefined ? undefined : new Date(Math.ceil(expiresAtMs)),
 });
 

@@ -3,7 +3,7 @@ import { isUtf8 } from 'node:buffer';
 import { JSONParser } from '@streamparser/json';
 import * as z from 'zod';
 import { decodeText } from '../../api/base64.js';
-import { CONTENT_TYPE, EXPIRES_AT_MAX, KEY_BYTES_MAX } from '../../api/cluster-limits.js';
+import { CONTENT_TYPE, MAX_EXPIRES_AT_MS, MAX_KEY_BYTES } from '../../api/cluster-limits.js';
 import { expiryTimeFault } from '../../api/expiry-time.js';
 import { keyFields, valueFields } from '../../api/ops.js';
 import type { Item } from './bulk-writer.js';
@@ -14,14 +14,14 @@ export interface InputItem extends Item {
 }
 
 const NEWLINE = 0x0a;
-const LINE_BYTES_MAX = 128 * 1024 * 1024;
+const MAX_LINE_BYTES = 128 * 1024 * 1024;
 
 /** Strict, because ignoring a misspelled `encoding` would store the wrong bytes. */
 const lineSchema = z.strictObject({
   ...keyFields,
   ...valueFields,
   content_type: z.string().trim().regex(CONTENT_TYPE, 'must be at most 256 visible ASCII characters').nullish(),
-  expires_in: z.int().min(0).max(EXPIRES_AT_MAX).nullish(),
+  expires_in: z.int().min(0).max(MAX_EXPIRES_AT_MS).nullish(),
   expires_at: z.number().nullish(),
   lease: z.string().nullish(),
   revision: z.unknown().optional(),
@@ -48,8 +48,8 @@ function itemOf(fields: z.output<typeof lineSchema>, position: string): InputIte
   const value = decodeText(fields.value, encoding);
   if (key === null) throw new Error(`${position}: key: is not valid ${keyEncoding}`);
   if (value === null) throw new Error(`${position}: value: is not valid ${encoding}`);
-  if (key.length === 0 || key.length > KEY_BYTES_MAX) {
-    throw new Error(`${position}: key: must be 1 to ${KEY_BYTES_MAX} bytes`);
+  if (key.length === 0 || key.length > MAX_KEY_BYTES) {
+    throw new Error(`${position}: key: must be 1 to ${MAX_KEY_BYTES} bytes`);
   }
   const contentType = fields.content_type ?? null;
   const item = { key, value, contentType, expiresInMs: expiresInMs === 0 ? 1 : expiresInMs, position };
@@ -74,7 +74,7 @@ async function* splitLines(input: AsyncIterable<Buffer>): AsyncGenerator<readonl
     }
     parts.push(chunk);
     lineBytes += chunk.length;
-    if (lineBytes > LINE_BYTES_MAX) throw new Error(`line ${number}: is longer than ${LINE_BYTES_MAX} bytes`);
+    if (lineBytes > MAX_LINE_BYTES) throw new Error(`line ${number}: is longer than ${MAX_LINE_BYTES} bytes`);
   }
   yield [`line ${number}`, Buffer.concat(parts)];
 }

@@ -3,7 +3,7 @@
  * scan, it first finds the types and sizes, so that it never requests a huge value. It then reads a few keys at a time,
  * with their types and expiries, between MULTI and EXEC. A script could do both at once, but many servers forbid scripts.
  */
-import { EXPIRES_AT_MAX, KEY_BYTES_MAX } from '../../api/cluster-limits.js';
+import { MAX_EXPIRES_AT_MS, MAX_KEY_BYTES } from '../../api/cluster-limits.js';
 import { COLLECTION_CONTENT_TYPES, encodedItemBytes, encodeItems } from '../../api/format/collection-codec.js';
 import { databasePrefix, REDIS_DATABASES } from '../../api/redis-keys.js';
 import type { InputItem } from './import-formats.js';
@@ -23,7 +23,7 @@ const BLOCK = { keys: 100, bytes: 1_048_576 };
 /** The same for the collections that are measured together. */
 const MEASURED = { keys: 32, elements: 32_000 };
 /** How often a key is read if it changes its type or grows between measuring and reading. */
-const ATTEMPTS_MAX = 5;
+const MAX_ATTEMPTS = 5;
 /** What the source may use for an element beyond twice its bytes, with a wide margin. */
 const ELEMENT_OVERHEAD_BYTES = 256;
 
@@ -133,7 +133,7 @@ export class RedisReader {
 
   async *#readPage(page: readonly Buffer[]): AsyncGenerator<InputItem> {
     let keys = page;
-    for (let attempt = 1; keys.length > 0 && attempt <= ATTEMPTS_MAX; attempt++) {
+    for (let attempt = 1; keys.length > 0 && attempt <= MAX_ATTEMPTS; attempt++) {
       this.#changed = [];
       const found = (await Promise.all(keys.map((key) => this.#inspect(key)))).filter((each) => each !== null);
       const collections = found.filter(({ type }) => type !== 'string');
@@ -144,7 +144,7 @@ export class RedisReader {
       for (const run of runsOf(fitting, BLOCK.keys, BLOCK.bytes, ({ bytes }) => bytes)) {
         // In cluster mode, the keys of a block must be in one slot.
         const blocks = this.#isClusterNode ? run.map((each) => [each]) : [run];
-        yield* (await Promise.all(blocks.map((block) => this.#readBlock(block, attempt === ATTEMPTS_MAX)))).flat();
+        yield* (await Promise.all(blocks.map((block) => this.#readBlock(block, attempt === MAX_ATTEMPTS)))).flat();
       }
       keys = this.#changed;
     }
@@ -154,7 +154,7 @@ export class RedisReader {
   /** Returns null if the key is gone, is skipped or has changed. */
   async #inspect(key: Buffer): Promise<Found | null> {
     const name = this.#nameOf(key);
-    if (name.length > KEY_BYTES_MAX) return this.#skipped.add('key_too_long', name);
+    if (name.length > MAX_KEY_BYTES) return this.#skipped.add('key_too_long', name);
     const typeName = latin1(await this.#source.call<Buffer>(['TYPE', key]));
     if (typeName === 'none') return null;
     if (!Object.hasOwn(TYPES, typeName)) return this.#skipped.add('unsupported_type', name, typeName);
@@ -234,7 +234,7 @@ export class RedisReader {
     if (fieldTtls.some((ttl) => ttl >= 0)) return this.#skipped.add('field_expiry', name);
     // A field that has vanished may have had an expiry. If that happens every time, a client is deleting fields.
     if (fieldTtls.includes(MISSING) && !isLastAttempt) return this.#retry(key);
-    const expiresAtMs = ttlMs < 0 ? undefined : Math.min(atMs + ttlMs, EXPIRES_AT_MAX);
+    const expiresAtMs = ttlMs < 0 ? undefined : Math.min(atMs + ttlMs, MAX_EXPIRES_AT_MS);
     const position = `key ${JSON.stringify(name.toString())}`;
     return { key: name, value, contentType: TYPES[type].contentType, expiresInMs: null, expiresAtMs, position };
   }

@@ -1,5 +1,5 @@
 /** Counts the keys that an import from Redis leaves out, by reason, and keeps the first few of each. */
-import { KEY_BYTES_MAX } from '../../api/cluster-limits.js';
+import { MAX_KEY_BYTES } from '../../api/cluster-limits.js';
 
 type KeyReason = 'unsupported_type' | 'value_too_large' | 'key_too_long' | 'field_expiry' | 'kept_changing';
 
@@ -14,7 +14,7 @@ export interface SkippedGroup {
   readonly examples: Buffer[];
 }
 
-const EXAMPLES_MAX = 100;
+const MAX_EXAMPLES = 100;
 
 export class SkippedKeys {
   readonly groups: SkippedGroup[] = [];
@@ -25,7 +25,7 @@ export class SkippedKeys {
       group = { reason, type, keys: 0, examples: [] };
       this.groups.push(group);
     }
-    if (group.keys++ < EXAMPLES_MAX) group.examples.push(Buffer.from(name.subarray(0, KEY_BYTES_MAX)));
+    if (group.keys++ < MAX_EXAMPLES) group.examples.push(Buffer.from(name.subarray(0, MAX_KEY_BYTES)));
     return null;
   }
 

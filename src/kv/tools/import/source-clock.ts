@@ -4,9 +4,9 @@ import { accepted, type RedisCommand, type RedisConnection, type RedisReply } fr
 const TIME: RedisCommand = ['TIME'];
 /** The offset is measured again once the source's clock has moved this far, which includes being set. */
 const OFFSET_AGE_MS = 5_000;
-/** A measurement that takes longer than this is repeated, up to `SAMPLES_MAX` times. */
+/** A measurement that takes longer than this is repeated, up to `MAX_SAMPLES` times. */
 const SAMPLE_MS = 20;
-const SAMPLES_MAX = 5;
+const MAX_SAMPLES = 5;
 /** Both sides round to milliseconds, and the destination's time is an estimate of several clocks. */
 const TOLERANCE_MS = 10;
 
@@ -34,7 +34,7 @@ export class SourceClock {
   async synchronize(): Promise<void> {
     this.#hasTime = !((await this.#source.attempt(TIME)) instanceof Error);
     let bestMs = Number.POSITIVE_INFINITY;
-    for (let sample = 0; sample < SAMPLES_MAX && bestMs > SAMPLE_MS; sample++) {
+    for (let sample = 0; sample < MAX_SAMPLES && bestMs > SAMPLE_MS; sample++) {
       const [beforeMs, destinationMs, afterMs] = [
         await this.#nowMs(),
         await this.#destinationNowMs(),

@@ -1,5 +1,5 @@
 /** The changes that a mirror applies in one transaction. */
-import { TXN_NARROW_KEYS_MAX } from '../../api/cluster-limits.js';
+import { MAX_NARROW_TXN_KEYS } from '../../api/cluster-limits.js';
 import type { ClientClock } from '../../client/index.js';
 import type { Item } from '../import/bulk-writer.js';
 
@@ -13,7 +13,7 @@ export type Change = Item | { readonly key: Buffer; readonly value: null };
 export const isLeased = ({ lease }: { readonly lease?: string }): boolean => lease !== undefined;
 
 /** One key of the transaction is the checkpoint. A wide one would be rejected if the values it replaces are large. */
-const KEYS_MAX = TXN_NARROW_KEYS_MAX - 1;
+const MAX_KEYS = MAX_NARROW_TXN_KEYS - 1;
 /** Leaves room for one more value of 2 MiB in a request of 4 MiB, in base64. */
 const FULL_BYTES = 512 * 1024;
 
@@ -32,7 +32,7 @@ export class ChangeSet {
   }
 
   get isFull(): boolean {
-    return this.size >= KEYS_MAX || this.#bytes >= FULL_BYTES;
+    return this.size >= MAX_KEYS || this.#bytes >= FULL_BYTES;
   }
 
   add(change: Change): void {

@@ -1,5 +1,5 @@
 /** One step of a mirror's full copy: compares the next keys of both clusters. */
-import { KEY_BYTES_MAX } from '../../api/cluster-limits.js';
+import { MAX_KEY_BYTES } from '../../api/cluster-limits.js';
 import { prefixSuccessor } from '../../api/key-range.js';
 import type { ClientClock, ListedKey, ListedPage, QuorateClient } from '../../client/index.js';
 import { type Change, ChangeSet, isLeased } from './change-set.js';
@@ -67,4 +67,4 @@ export async function comparePage(
 
 /** Returns the smallest valid key above `key`, or null if there is none. */
 const keyAfter = (key: Buffer): Buffer | null =>
-  key.length < KEY_BYTES_MAX ? Buffer.concat([key, Buffer.of(0)]) : prefixSuccessor(key);
+  key.length < MAX_KEY_BYTES ? Buffer.concat([key, Buffer.of(0)]) : prefixSuccessor(key);

@@ -10,7 +10,7 @@ import { isCheckpointKey } from './checkpoint.js';
 import { RESET_HINT } from './destination.js';
 
 const PROBE_INTERVAL_MS = 1_000;
-const PROBES_MAX = 256;
+const MAX_PROBES = 256;
 
 export interface SourceOptions {
   readonly source: QuorateClient;
@@ -120,7 +120,7 @@ export class SourceFeed {
       try {
         const atMs = clock.wallMs();
         const cursor = await openCursor(this.#options, signal);
-        if (this.#probes.length === PROBES_MAX) this.#probes = this.#probes.filter((_, index) => index % 2 === 0);
+        if (this.#probes.length === MAX_PROBES) this.#probes = this.#probes.filter((_, index) => index % 2 === 0);
         this.#probes.push({ atMs, cursor });
         this.#announce();
       } catch (error) {

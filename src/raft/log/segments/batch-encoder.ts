@@ -18,7 +18,7 @@ import {
 import {
   alignUp,
   BATCH_HEADER_BYTES,
-  ENTRY_BYTES_MAX,
+  MAX_ENTRY_BYTES,
   RECORD_HEADER_BYTES,
   RecordType,
   writeRecordHeader,
@@ -27,7 +27,7 @@ import {
 const INITIAL_BYTES = 4 * 1024;
 const NO_BYTES = Buffer.alloc(0);
 /** Larger buffers are not reused. */
-const KEPT_BYTES_MAX = 8 * 1024 * 1024;
+const MAX_KEPT_BYTES = 8 * 1024 * 1024;
 
 export class BatchEncoder {
   #bytes: Buffer = NO_BYTES;
@@ -90,7 +90,7 @@ export class BatchEncoder {
     this.#bytes.fill(0, this.#length, length);
     const batch = this.#bytes.subarray(0, length);
     const spare = this.#spare;
-    this.#spare = this.#bytes.length > KEPT_BYTES_MAX ? null : this.#bytes;
+    this.#spare = this.#bytes.length > MAX_KEPT_BYTES ? null : this.#bytes;
     this.#bytes = spare ?? NO_BYTES;
     this.#length = BATCH_HEADER_BYTES;
     return batch;
@@ -121,5 +121,5 @@ export class BatchEncoder {
 
 /** Throws if the entry's size does not fit the length field. */
 export function checkEntrySize(entry: Entry): void {
-  if (entry.data.length > ENTRY_BYTES_MAX) throw new Error(`invariant: entry too large: ${entry.data.length} bytes`);
+  if (entry.data.length > MAX_ENTRY_BYTES) throw new Error(`invariant: entry too large: ${entry.data.length} bytes`);
 }

@@ -2,7 +2,7 @@
 import type { ConfState, Entry, EntryKind, HardState, Index, Term } from '../../core/index.js';
 import type { SnapshotRecord } from '../../ports.js';
 import { LogCorruptError } from './log-error.js';
-import { ENTRIES_PREFIX_BYTES, ENTRY_BYTES_MAX } from './record-codec.js';
+import { ENTRIES_PREFIX_BYTES, MAX_ENTRY_BYTES } from './record-codec.js';
 
 const KIND_SHIFT = 28;
 
@@ -44,7 +44,7 @@ export function readEntries(body: Buffer, first: number, last: number, into: Ent
   let dataAt = lengthAt + 4 * (range.last - range.first + 1);
   for (let index = range.first; index <= range.last; index++) {
     const word = body.readUInt32LE(lengthAt);
-    const length = word & ENTRY_BYTES_MAX;
+    const length = word & MAX_ENTRY_BYTES;
     if (dataAt + length > body.length) throw new LogCorruptError('an Entries record is truncated');
     if (index >= first && index <= last) {
       const data = body.subarray(dataAt, dataAt + length);

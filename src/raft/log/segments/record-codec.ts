@@ -39,7 +39,7 @@ export const BATCH_HEADER_BYTES = 48;
 export const RECORD_HEADER_BYTES = 24;
 export const ENTRIES_PREFIX_BYTES = 20;
 /** The top four bits of the length field hold the entry kind. */
-export const ENTRY_BYTES_MAX = 0x0fff_ffff;
+export const MAX_ENTRY_BYTES = 0x0fff_ffff;
 
 export const RecordType = {
   Entries: 1,

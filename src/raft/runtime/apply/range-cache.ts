@@ -18,15 +18,15 @@ const BLOCK_OVERHEAD_BYTES = 512;
  * Caps the pool to protect the JavaScript heap: the start and end keys of blocks are strings, so a cache full of empty
  * ranges would live entirely on the heap.
  */
-const POOL_BYTES_MAX = 256 * 1024 * 1024;
-const WRITES_PER_READ_MAX = 8;
+const MAX_POOL_BYTES = 256 * 1024 * 1024;
+const MAX_WRITES_PER_READ = 8;
 /**
  * A full cache stores the result of only one read in this many. Otherwise a scan of all keys would evict every useful
  * block, and spend time on copying rows that are never read again.
  */
 const ADMIT_EVERY = 8;
 /** A read that overlaps more writes is not cached. */
-const CONCURRENT_WRITES_MAX = 1_024;
+const MAX_CONCURRENT_WRITES = 1_024;
 
 /** Keys are Latin-1 strings here, which compare in byte order. */
 interface Block {
@@ -51,7 +51,7 @@ export class BlockPool {
   #offered = 0;
 
   constructor(maxBytes: number) {
-    this.#maxBytes = Math.min(maxBytes, POOL_BYTES_MAX);
+    this.#maxBytes = Math.min(maxBytes, MAX_POOL_BYTES);
   }
 
   admits(): boolean {
@@ -128,7 +128,7 @@ export class RangeCache {
     this.#fills.push(fill);
     return {
       add: (part, rows) => {
-        if (!this.#fills.includes(fill) || fill.written.length >= CONCURRENT_WRITES_MAX) return;
+        if (!this.#fills.includes(fill) || fill.written.length >= MAX_CONCURRENT_WRITES) return;
         if (!this.#pool.admits()) return;
         if (rows.some(({ key, value }) => key.length + value.length > BLOCK_BYTES)) return;
         const last = isLastPage(rows, part) ? null : nameOf(rows.at(-1)!.key);
@@ -176,14 +176,14 @@ export class RangeCache {
   /** Must be called for every write. `name` is the result of `nameOf`. */
   written(key: Uint8Array, name: string, value: Uint8Array | null): void {
     for (const { from, to, written } of this.#fills) {
-      if (name >= from && name < to && written.length < CONCURRENT_WRITES_MAX) written.push(name);
+      if (name >= from && name < to && written.length < MAX_CONCURRENT_WRITES) written.push(name);
     }
     const blocks = this.#blocks;
     if (blocks.length === 0 || name >= blocks[blocks.length - 1]!.to) return;
     const block = blocks[this.#firstWhere(({ to }) => to > name)]!;
     if (name < block.from) return;
     const isTooLarge = block.data.length + (value?.length ?? 0) > 2 * BLOCK_BYTES;
-    if (isTooLarge || ++block.writesSinceRead > WRITES_PER_READ_MAX) return this.drop(block);
+    if (isTooLarge || ++block.writesSinceRead > MAX_WRITES_PER_READ) return this.drop(block);
     this.#pool.delete(block);
     Object.assign(block, withRow(block, key, value));
     this.#pool.add(block);

@@ -18,9 +18,9 @@ const WAYS = 8;
 const SLOT_BYTES = 12;
 const CACHE_BYTES_PER_SLOT = 128;
 /** Keeps offsets within 32-bit arithmetic. */
-const CACHE_BYTES_MAX = 2 ** 31;
+const MAX_CACHE_BYTES = 2 ** 31;
 /** A larger row would evict too many others. */
-const ROW_SHARE_MAX = 1 / 8;
+const MAX_ROW_SHARE = 1 / 8;
 /** The part of the ring that is overwritten next. */
 const OLDEST_SHARE = 1 / 4;
 
@@ -42,7 +42,7 @@ export class RowCache {
 
   /** The memory becomes resident as it fills. A size of 0 disables the cache. */
   constructor(maxBytes: number) {
-    const bytes = Math.min(maxBytes, CACHE_BYTES_MAX);
+    const bytes = Math.min(maxBytes, MAX_CACHE_BYTES);
     const slots = WAYS * Math.max(1, Math.floor(bytes / CACHE_BYTES_PER_SLOT / WAYS));
     this.blocks = new BlockPool(maxBytes);
     this.#hashes = new Int32Array(slots);
@@ -122,7 +122,7 @@ export class RowCache {
     const capacity = this.#ring.length;
     const bytes = (HEADER_BYTES + key.length + (value?.length ?? 0) + 3) & ~3;
     this.#positions[slot] = 0;
-    if (bytes > capacity * ROW_SHARE_MAX) return;
+    if (bytes > capacity * MAX_ROW_SHARE) return;
     const bytesToEnd = capacity - (this.#head % capacity);
     if (bytes > bytesToEnd) this.#head += bytesToEnd;
     this.#positions[slot] = this.#head;

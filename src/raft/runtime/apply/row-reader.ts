@@ -12,9 +12,9 @@ import { asError, EngineReadError, isCorruption } from '../context/corruption.js
 import { type LoadListener, LoadQueue } from './load-queue.js';
 import type { RowCache } from './row-cache.js';
 
-const PREFETCHED_ROWS_MAX = 8_192;
+const MAX_PREFETCHED_ROWS = 8_192;
 /** Bounds the pinned values. Any others are read again when needed, by then from the operating system's cache. */
-const PINNED_BYTES_MAX = 16 * 1024 * 1024;
+const MAX_PINNED_BYTES = 16 * 1024 * 1024;
 const LARGE_ROWS_AT_ONCE = 4;
 /** Aborts a query. Shared, because capturing a stack costs more than the query. */
 const NOT_IN_MEMORY = new Error('a row is not in memory');
@@ -131,7 +131,7 @@ export class RowReader implements RowLoader {
   }
 
   prefetch(key: Uint8Array): void {
-    if (this.isCached(key) || this.#pinned.size >= PREFETCHED_ROWS_MAX) return;
+    if (this.isCached(key) || this.#pinned.size >= MAX_PREFETCHED_ROWS) return;
     const row = this.#acquire(key);
     row.isPrefetched = true;
     this.#release(row);
@@ -204,7 +204,7 @@ export class RowReader implements RowLoader {
 
   #loaded(row: PinnedRow, value: Buffer | null): void {
     const wasWritten = row.value !== undefined;
-    if (!wasWritten && this.#pinnedBytes < PINNED_BYTES_MAX) {
+    if (!wasWritten && this.#pinnedBytes < MAX_PINNED_BYTES) {
       row.value = value;
       row.loadedBytes = value?.length ?? 0;
       this.#pinnedBytes += row.loadedBytes;

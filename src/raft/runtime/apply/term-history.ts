@@ -6,7 +6,7 @@
 import { DivergedError, type Entry, EntryKind, entryChecksum } from '../../core/index.js';
 
 /** A replica that has missed more leaders than this accepts a snapshot unchecked. */
-const TERMS_MAX = 32;
+const MAX_TERMS = 32;
 
 /** The term's first index, and the checksum of its first command, or 0 while it has none. */
 type TermStart = readonly [term: number, index: number, checksum: number];
@@ -18,7 +18,7 @@ export type TermHistory = readonly TermStart[];
 export function withEntry(history: TermHistory, previousTerm: number, entry: Entry): TermHistory {
   const isCommand = entry.kind === EntryKind.Command;
   if (entry.term !== previousTerm)
-    return [...history.slice(1 - TERMS_MAX), [entry.term, entry.index, isCommand ? entryChecksum(entry) : 0]];
+    return [...history.slice(1 - MAX_TERMS), [entry.term, entry.index, isCommand ? entryChecksum(entry) : 0]];
   const last = history[history.length - 1];
   if (!isCommand || last?.[2] !== 0) return history;
   return [...history.slice(0, -1), [last[0], last[1], entryChecksum(entry)]];

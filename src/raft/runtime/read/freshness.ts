@@ -4,7 +4,7 @@
  */
 
 /** Bounds arrive about once per tick. A replica that is further behind is too stale to be useful. */
-const WAITING_MAX = 1024;
+const MAX_WAITING = 1024;
 
 interface CommitBound {
   readonly index: number;
@@ -24,7 +24,7 @@ export class Freshness {
     // A newer bound supersedes older ones with an equal or higher index.
     while (waiting.length > 0 && waiting.at(-1)!.index >= index) waiting.pop();
     if (index <= applied) this.#asOfMs = atMs;
-    else if (waiting.length < WAITING_MAX) waiting.push({ index, atMs });
+    else if (waiting.length < MAX_WAITING) waiting.push({ index, atMs });
   }
 
   /** Returns the time as of which a state at `applied` is complete, or -Infinity if unknown. */

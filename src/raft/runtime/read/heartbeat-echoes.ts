@@ -7,7 +7,7 @@ import type { Random } from '../../ports.js';
 
 /** Number of nonces whose issue times are remembered. */
 const HISTORY = 1024;
-const FIRST_MAX = 2 ** 48;
+const MAX_FIRST_NONCE = 2 ** 48;
 
 export class HeartbeatEchoes {
   readonly #sentMs = new Float64Array(HISTORY);
@@ -16,7 +16,7 @@ export class HeartbeatEchoes {
 
   /** Starts at a random value, so that nonces from before a restart are not recognized. */
   constructor(random: Random) {
-    this.#first = 1 + Math.floor(random.next() * FIRST_MAX);
+    this.#first = 1 + Math.floor(random.next() * MAX_FIRST_NONCE);
     this.#next = this.#first;
   }
 

@@ -27,7 +27,7 @@ interface Confirmed {
 }
 
 /** Bounds memory while there is no leader. */
-const WAITING_MAX = 65_536;
+const MAX_WAITING = 65_536;
 
 export class PendingReads {
   readonly #budget: ReadBudget;
@@ -53,7 +53,7 @@ export class PendingReads {
 
   /** Returns false if the queue is full. */
   add(waiter: ReadWaiter): boolean {
-    if (this.#size >= WAITING_MAX) return false;
+    if (this.#size >= MAX_WAITING) return false;
     this.#size++;
     this.#queued.push(waiter);
     return true;

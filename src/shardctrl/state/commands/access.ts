@@ -1,10 +1,10 @@
 /** Commands that change roles and tokens. See docs/design/access-control.md. */
 import * as z from 'zod';
 import {
-  ACCESS_BYTES_MAX,
   type ImportOutcome,
   isBuiltInRole,
   isExpiredToken,
+  MAX_ACCESS_BYTES,
   roleSchema,
   type StoredRole,
   type StoredToken,
@@ -37,14 +37,14 @@ function store(
   const exists = (name: string): boolean => isBuiltInRole(name) || added.has(name) || access.roles.has(name);
   const unknown = tokens.flatMap((token) => token.roles).find((name) => !exists(name));
   if (unknown !== undefined) return { kind: 'unknown_role', role: unknown };
-  const fits = (): boolean => access.roles.bytesWith(roles) + access.tokens.bytesWith(tokens) <= ACCESS_BYTES_MAX;
+  const fits = (): boolean => access.roles.bytesWith(roles) + access.tokens.bytesWith(tokens) <= MAX_ACCESS_BYTES;
   // Clocks that are set far ahead may be corrected later. Unless space is short, cluster time must agree as well.
   const nowMs = fits() ? Math.min(timestampMs, unixMs) : unixMs;
   for (const token of access.tokens.all()) {
     if (isExpiredToken(token, nowMs)) access.tokens.delete(tokenId(token.hash));
   }
   if (!fits()) {
-    return { kind: 'nothing', detail: `roles and tokens would exceed ${ACCESS_BYTES_MAX} bytes; delete unused ones` };
+    return { kind: 'nothing', detail: `roles and tokens would exceed ${MAX_ACCESS_BYTES} bytes; delete unused ones` };
   }
   if (dryRun) return { kind: 'ok' };
   for (const role of roles) access.roles.put(role);

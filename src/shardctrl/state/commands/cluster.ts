@@ -2,8 +2,8 @@
 
 import * as z from 'zod';
 import { FIRST_LEVEL, targetLevel } from '../../model/feature-level.js';
-import { SHARDS_MAX } from '../../model/limits.js';
-import { HOLD_S_MAX, LIMIT_PERCENT_MAX, LIMIT_PERCENT_MIN, REBUILD_AFTER_MIN_MS } from '../../model/settings.js';
+import { MAX_SHARDS } from '../../model/limits.js';
+import { MAX_HOLD_S, MAX_LIMIT_PERCENT, MIN_LIMIT_PERCENT, MIN_REBUILD_AFTER_MS } from '../../model/settings.js';
 import {
   compareNodeIds,
   controllerMembers,
@@ -43,8 +43,8 @@ export const init = defineCommand(
     const { clusterId, nodes, shards, replicas, level } = command;
     const duplicate = checkDuplicates(nodes);
     if (duplicate !== null) return { kind: 'rejected', reason: duplicate };
-    if (shards < 1 || shards > SHARDS_MAX) {
-      return { kind: 'plan_impossible', missing: `a cluster has 1 to ${SHARDS_MAX} shards, requested ${shards}` };
+    if (shards < 1 || shards > MAX_SHARDS) {
+      return { kind: 'plan_impossible', missing: `a cluster has 1 to ${MAX_SHARDS} shards, requested ${shards}` };
     }
     const ids = Array.from({ length: shards }, (_, i) => i + 1);
     const placed = placeShards({ nodes, existing: [], newShards: ids, replicas });
@@ -131,7 +131,7 @@ export const registerNode = defineCommand(
 export const changeSettings = defineCommand(
   'change_settings',
   {
-    rebuildAfterMs: z.int().min(REBUILD_AFTER_MIN_MS).nullable().optional(),
+    rebuildAfterMs: z.int().min(MIN_REBUILD_AFTER_MS).nullable().optional(),
     autoReplace: z.boolean().optional(),
     autoSplitBytes: z.int().min(1).nullable().optional(),
   },
@@ -149,8 +149,8 @@ export const balanceSettings = defineCommand(
   'balance_settings',
   {
     auto: z.boolean().nullable().default(null),
-    limit_percent: z.int().min(LIMIT_PERCENT_MIN).max(LIMIT_PERCENT_MAX).nullable().default(null),
-    hold_s: z.int().min(1).max(HOLD_S_MAX).nullable().default(null),
+    limit_percent: z.int().min(MIN_LIMIT_PERCENT).max(MAX_LIMIT_PERCENT).nullable().default(null),
+    hold_s: z.int().min(1).max(MAX_HOLD_S).nullable().default(null),
   },
   (state, command) => {
     const before = state.settings.balance;

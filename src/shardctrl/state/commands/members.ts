@@ -2,7 +2,7 @@
 
 import * as z from 'zod';
 import type { GroupId, NodeId, ReplicaId } from '../../../raft/index.js';
-import { REPLICAS_MAX, REPLICAS_MIN } from '../../model/limits.js';
+import { MAX_REPLICAS, MIN_REPLICAS } from '../../model/limits.js';
 import { pendingResizes, type ShardResize } from '../../model/plan.js';
 import {
   CONTROLLER_GROUP,
@@ -37,7 +37,7 @@ const NOT_ALLOWED: ControllerResult = { kind: 'nothing', detail: 'replica rebuil
  */
 const REPLICA_ID_STRIDE = 16;
 
-const nodeIds = z.array(field.name).max(REPLICAS_MAX).readonly();
+const nodeIds = z.array(field.name).max(MAX_REPLICAS).readonly();
 
 /** Starts a membership change. A group has at most one at a time. */
 export const changeMembers = defineCommand(
@@ -50,7 +50,7 @@ export const changeMembers = defineCommand(
     replicas: z.int().min(1).nullable().default(null),
     rebuild: z.boolean().default(false),
     /** If set, the change starts only if these are still the replica ids of the members. */
-    seen: z.array(field.count).max(REPLICAS_MAX).readonly().nullable().default(null),
+    seen: z.array(field.count).max(MAX_REPLICAS).readonly().nullable().default(null),
     cause: field.text,
   },
   (state, command, { index, timestampMs }) => {
@@ -124,8 +124,8 @@ function checkChange(
   const duplicate = [...add, ...remove].find((node, i, all) => all.indexOf(node) !== i);
   if (duplicate !== undefined) return `${duplicate} is named twice`;
   const size = current.members.length + add.length - remove.length;
-  if (size > REPLICAS_MAX) return `a group can have at most ${REPLICAS_MAX} replicas, requested ${size}`;
-  const minimum = group === CONTROLLER_GROUP ? 1 : REPLICAS_MIN;
+  if (size > MAX_REPLICAS) return `a group can have at most ${MAX_REPLICAS} replicas, requested ${size}`;
+  const minimum = group === CONTROLLER_GROUP ? 1 : MIN_REPLICAS;
   if (size < minimum) return `${groupName(group)} needs at least ${minimum} replicas and would be left with ${size}`;
   return null;
 }

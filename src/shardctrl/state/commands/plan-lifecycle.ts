@@ -2,7 +2,7 @@
 
 import * as z from 'zod';
 import type { GroupId } from '../../../raft/index.js';
-import { isMoved, type PlanId, type PlanMove, type PlanState, pendingResizes, WARNINGS_MAX } from '../../model/plan.js';
+import { isMoved, MAX_WARNINGS, type PlanId, type PlanMove, type PlanState, pendingResizes } from '../../model/plan.js';
 import { isFormed, shardName } from '../../model/shard-map.js';
 import type { ControllerState } from '../controller-state.js';
 import { defineCommand, field } from './define.js';
@@ -103,7 +103,7 @@ function inBatch(state: ControllerState, shard: GroupId): boolean {
 /** Finishes the plan: `done` if all of it was executed, even if it was ending; otherwise failed or cancelled. */
 export const planFinished = defineCommand(
   'plan_finished',
-  { plan: field.name, warnings: z.array(field.text).max(WARNINGS_MAX).readonly() },
+  { plan: field.name, warnings: z.array(field.text).max(MAX_WARNINGS).readonly() },
   (state, command, { timestampMs }) => {
     const plan = planIfRunning(state, command.plan);
     if (plan === null) return NOT_RUNNING;

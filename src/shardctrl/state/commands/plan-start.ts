@@ -2,7 +2,7 @@
 
 import * as z from 'zod';
 import { targetLevel } from '../../model/feature-level.js';
-import { WEIGHT_MAX, WEIGHT_MIN } from '../../model/limits.js';
+import { MAX_WEIGHT, MIN_WEIGHT } from '../../model/limits.js';
 import { isNoop, MAX_PAUSE_DEFAULT_MS, type PlanLimits, type PlanState, ZERO_DIGEST } from '../../model/plan.js';
 import { isRestoring } from '../../model/restore.js';
 import { AUTO_BALANCE_COOLDOWN_MS } from '../../model/settings.js';
@@ -44,7 +44,7 @@ export const reshard = defineCommand(
     ...planFields,
     by: z.enum(SHARE_BY).default('slots'),
     weights: z
-      .array(z.tuple([field.shard, z.number().min(WEIGHT_MIN).max(WEIGHT_MAX)]).readonly())
+      .array(z.tuple([field.shard, z.number().min(MIN_WEIGHT).max(MAX_WEIGHT)]).readonly())
       .max(1_024)
       .readonly()
       .default([]),

@@ -1,7 +1,7 @@
 /** Commands that rebuild a replica on its own node and replace a node that has lost its disk. */
 
 import * as z from 'zod';
-import { REPLICAS_MAX } from '../../model/limits.js';
+import { MAX_REPLICAS } from '../../model/limits.js';
 import {
   groupName,
   groupOf,
@@ -26,7 +26,7 @@ export const rebuildReplica = defineCommand(
   {
     group: field.count,
     node: field.name,
-    seen: z.array(field.count).max(REPLICAS_MAX).readonly(),
+    seen: z.array(field.count).max(MAX_REPLICAS).readonly(),
     cause: field.text,
     outOfSpace: z.boolean().default(false),
   },

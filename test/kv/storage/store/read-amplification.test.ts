@@ -47,7 +47,7 @@ describe('mixed record sizes', { tags: 'slow' }, () => {
   const SLOT = slotOfKey(Buffer.from('{tenant}'));
   const SLOTS: SlotRanges = [[SLOT, SLOT]];
   const LARGE = 'v'.repeat(50_000);
-  const READ_BYTES_MAX = 33 * LARGE.length;
+  const MAX_READ_BYTES = 33 * LARGE.length;
 
   /** Reports the bytes returned by each `getMany` call. */
   function watchReads(shard: Machine, onRead: (bytes: number) => void): void {
@@ -73,7 +73,7 @@ describe('mixed record sizes', { tags: 'slow' }, () => {
     });
     await from.run({ kind: 'begin_export', move: 7, slots: SLOTS });
     await importPages(to, 7, SLOTS, await exportSince(from, SLOTS, null, 32 * 1024));
-    expect(peakBytes).toBeLessThan(READ_BYTES_MAX);
+    expect(peakBytes).toBeLessThan(MAX_READ_BYTES);
     const receipt = await freeze(from, 7, SLOTS);
     expect(await install(to, 7, SLOTS, receipt)).toMatchObject({ kind: 'installed' });
   });

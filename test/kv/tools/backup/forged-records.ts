@@ -1,5 +1,5 @@
 /** Records with valid checksums that no request could have stored. */
-import { VALUE_BYTES_MAX } from '../../../../src/kv/api/cluster-limits.js';
+import { MAX_VALUE_BYTES } from '../../../../src/kv/api/cluster-limits.js';
 import { leaseKey, membersKey, queueKey } from '../../../../src/kv/api/format/lease-codec.js';
 import { encodeRemoval, type PageRecord } from '../../../../src/kv/api/format/page-codec.js';
 import { idempotencyRecord, keyRecord } from './sample-backup.js';
@@ -16,7 +16,7 @@ export const FORGED_RECORDS: Readonly<Record<string, () => PageRecord>> = {
   'a lease with truncated members': () => keyRecord(membersKey(LEASE), 0, { value: Buffer.of(0, 5, 0) }),
   'a queue that is not an array': () => keyRecord(queueKey(Buffer.from('k')), 0, { value: Buffer.from('{}') }),
   'a key in another slot': () => keyRecord('k', 0, { slot: 1 }),
-  'a large value': () => keyRecord('k', 0, { value: Buffer.alloc(VALUE_BYTES_MAX + 1) }),
+  'a large value': () => keyRecord('k', 0, { value: Buffer.alloc(MAX_VALUE_BYTES + 1) }),
   'a content type with a line break': () => keyRecord('k', 0, { contentType: 'a\r\nSet-Cookie: b' }),
   'a long content type': () => keyRecord('k', 0, { contentType: 'a'.repeat(60_000) }),
   'a version that cannot grow': () => keyRecord('k', 0, { version: Number.MAX_SAFE_INTEGER }),

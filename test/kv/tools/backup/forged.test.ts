@@ -11,7 +11,7 @@ import { BackupReader } from '../../../../src/kv/tools/backup/archive/backup-rea
 import { sha256 } from '../../../../src/kv/tools/backup/archive/cipher.js';
 import { MANIFEST_FILE } from '../../../../src/kv/tools/backup/archive/manifest.js';
 import { openTarget } from '../../../../src/kv/tools/backup/archive/open-target.js';
-import { BackupError, FILE_BYTES_MAX, type Target } from '../../../../src/kv/tools/backup/archive/target.js';
+import { BackupError, MAX_FILE_BYTES, type Target } from '../../../../src/kv/tools/backup/archive/target.js';
 import { FORGED_RECORDS } from './forged-records.js';
 import { MemoryTarget } from './memory-target.js';
 import { keyRecord, keyRecords, writeBackup } from './sample-backup.js';
@@ -136,7 +136,7 @@ it('stops decompressing a file at the limit', async () => {
 
 function createSparse(path: string): void {
   writeFileSync(path, '');
-  truncateSync(path, FILE_BYTES_MAX + 1);
+  truncateSync(path, MAX_FILE_BYTES + 1);
 }
 
 it.each([

@@ -4,7 +4,7 @@ import { createServer, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { expect, it, onTestFinished } from 'vitest';
 import { S3Target } from '../../../../src/kv/tools/backup/archive/s3-target.js';
-import { FILE_BYTES_MAX } from '../../../../src/kv/tools/backup/archive/target.js';
+import { MAX_FILE_BYTES } from '../../../../src/kv/tools/backup/archive/target.js';
 
 async function scriptedTarget(script: ((response: ServerResponse) => void)[]): Promise<S3Target> {
   const server = createServer((_, response) => script.shift()!(response)).listen(0, '127.0.0.1');
@@ -32,6 +32,6 @@ it('reports an endpoint that is not S3', async () => {
 });
 
 it('stops reading an oversized object, and does not retry', async () => {
-  const target = await scriptedTarget([(response) => response.write(Buffer.alloc(FILE_BYTES_MAX + 1))]);
+  const target = await scriptedTarget([(response) => response.write(Buffer.alloc(MAX_FILE_BYTES + 1))]);
   await expect(target.get('file')).rejects.toThrow('larger than');
 });

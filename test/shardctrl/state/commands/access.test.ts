@@ -1,7 +1,7 @@
 /** The controller's storage of roles and tokens. */
 import { hash } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { ACCESS_BYTES_MAX, type StoredRole, type StoredToken } from '../../../../src/shardctrl/index.js';
+import { MAX_ACCESS_BYTES, type StoredRole, type StoredToken } from '../../../../src/shardctrl/index.js';
 import { hasRevocation, type RevocationRow, withRevocation } from '../../../../src/shardctrl/state/revocations.js';
 import { MemoryController } from '../../support/memory-controller.js';
 
@@ -47,7 +47,7 @@ it('does not give a recreated role to the tokens of the deleted one, and drops e
 
 it('bounds the total size, counting replaced and deleted rows correctly', async () => {
   const { controller, put } = await start();
-  const putHalf = (name: string) => put([role(name, 'x'.repeat(ACCESS_BYTES_MAX / 2))]);
+  const putHalf = (name: string) => put([role(name, 'x'.repeat(MAX_ACCESS_BYTES / 2))]);
   expect(['a', 'a', 'b'].map(putHalf)).toEqual(['ok', 'ok', 'nothing']);
   controller.apply({ kind: 'delete_role', name: 'a' });
   expect(putHalf('b')).toBe('ok');

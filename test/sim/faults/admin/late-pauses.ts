@@ -7,7 +7,7 @@ import type { SimRandom } from '../../../support/random.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import { type Spy, spyOn } from '../../common/spy.js';
 
-const DELAY_MS_MAX = 250;
+const MAX_DELAY_MS = 250;
 
 export function latePauses(nodes: readonly SimNode[], random: SimRandom): Spy {
   return spyOn(
@@ -18,7 +18,7 @@ export function latePauses(nodes: readonly SimNode[], random: SimRandom): Spy {
         const send = () => request.apply(this, args) as Promise<never>;
         if (args[1] !== (backupMethods.pause as object) || random.chance(0.5)) return send();
         const clock = nodes.find(({ id }) => id === this.self)?.clock;
-        return clock ? delay(clock, random.between(0, DELAY_MS_MAX)).then(send) : send();
+        return clock ? delay(clock, random.between(0, MAX_DELAY_MS)).then(send) : send();
       },
   );
 }

@@ -10,7 +10,7 @@ import type { SimScheduler } from '../../../support/clock.js';
 import type { SimRandom } from '../../../support/random.js';
 import { newestMap } from '../../cluster/newest-map.js';
 import type { SimNode } from '../../cluster/sim-node.js';
-import { DRY_RUN_PAUSE_MS, MEMBERS_MIN } from '../../common/constants.js';
+import { DRY_RUN_PAUSE_MS, MIN_MEMBERS } from '../../common/constants.js';
 import type { Trace } from '../../common/trace.js';
 import { checkDryRun } from '../../invariants/controller/plan-outcome.js';
 import { EXPECTED_DRY_RUN_ERRORS, EXPECTED_PLAN_ERRORS } from './expected-errors.js';
@@ -80,7 +80,7 @@ export class RandomReshards {
     const weighed = random.chance(0.8) ? random.shuffle(known).slice(0, random.int(1, 2)) : [];
     const excluded = random.chance(0.4) ? [random.pick(now)] : [];
     // While a replica is rebuilt, excluding one of three nodes yields shards of two, which may include the damaged one.
-    const mayExclude = !this.#options.losesData || map.nodes.length > MEMBERS_MIN;
+    const mayExclude = !this.#options.losesData || map.nodes.length > MIN_MEMBERS;
     return {
       shards,
       dry_run: false,

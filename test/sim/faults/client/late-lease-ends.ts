@@ -7,7 +7,7 @@ import type { SimRandom } from '../../../support/random.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import { type Spy, spyOn } from '../../common/spy.js';
 
-const DELAY_MS_MAX = 400;
+const MAX_DELAY_MS = 400;
 
 export function lateLeaseEnds(nodes: readonly SimNode[], random: SimRandom): Spy {
   return spyOn(
@@ -20,7 +20,7 @@ export function lateLeaseEnds(nodes: readonly SimNode[], random: SimRandom): Spy
         const host = nodes.find(
           ({ node }) => node && [...shardReplicas(node.host)].some(({ machine }) => machine === this),
         );
-        if (host?.clock) await delay(host.clock, random.between(0, DELAY_MS_MAX));
+        if (host?.clock) await delay(host.clock, random.between(0, MAX_DELAY_MS));
         return records;
       },
   );

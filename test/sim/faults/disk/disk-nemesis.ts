@@ -10,7 +10,7 @@ import type { SimScheduler } from '../../../support/clock.js';
 import type { SimRandom } from '../../../support/random.js';
 import { newestMap } from '../../cluster/newest-map.js';
 import type { CorruptionTarget, SimNode } from '../../cluster/sim-node.js';
-import { MEMBERS_MIN } from '../../common/constants.js';
+import { MIN_MEMBERS } from '../../common/constants.js';
 import type { Trace } from '../../common/trace.js';
 import { DiskReplacement } from './disk-replacement.js';
 import { DiskRollback } from './disk-rollback.js';
@@ -139,7 +139,7 @@ export class DiskNemesis {
     if (this.#options.nodes.some((other) => other !== node && mayGiveUp(other))) return false;
     if (rebuildsOf(map).some(({ outOfSpace }) => outOfSpace)) return false;
     const sizes = groupsOf(map).flatMap(([, { members, replicas }]) => [members.length, replicas]);
-    return map.draining.length === 0 && Math.min(...sizes) >= MEMBERS_MIN;
+    return map.draining.length === 0 && Math.min(...sizes) >= MIN_MEMBERS;
   }
 
   #mayLose(node: SimNode): boolean {

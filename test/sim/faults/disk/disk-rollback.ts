@@ -45,9 +45,9 @@ interface Copy {
 const POLL_MS = 50;
 /** Give up if the rollback is not safe by then, because other faults need the node running. */
 const LIMIT_MS = 8_000;
-const AGE_MAX_MS = 15_000;
+const MAX_AGE_MS = 15_000;
 /** Configurations rarely stay unchanged for longer. */
-const AGE_MAX_WHILE_MEMBERS_CHANGE_MS = 3_000;
+const MAX_AGE_WHILE_MEMBERS_CHANGE_MS = 3_000;
 
 export class DiskRollback {
   readonly #options: DiskRollbackOptions;
@@ -70,7 +70,7 @@ export class DiskRollback {
     this.#taken = true;
     trace.add('nemesis', `copying the disk of ${node.id}`);
     const copy = { disk: node.copy(), configurations };
-    const ageMs = random.between(500, membersChange ? AGE_MAX_WHILE_MEMBERS_CHANGE_MS : AGE_MAX_MS);
+    const ageMs = random.between(500, membersChange ? MAX_AGE_WHILE_MEMBERS_CHANGE_MS : MAX_AGE_MS);
     scheduler.after(ageMs, () => this.#rollBackWhenSafe(node, copy, scheduler.nowMs + LIMIT_MS));
   }
 

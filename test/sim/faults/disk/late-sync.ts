@@ -22,8 +22,8 @@ export interface LateSyncOptions {
 }
 
 /** Longer than an election, so that the old sync is still in flight when the new entries arrive. */
-const SYNC_MIN_MS = 2_500;
-const SYNC_MAX_MS = 6_000;
+const MIN_SYNC_MS = 2_500;
+const MAX_SYNC_MS = 6_000;
 /** Heal after this long even if no leader is elected. */
 const LIMIT_MS = 5_000;
 const POWER_CUT_CHANCE = 0.3;
@@ -51,7 +51,7 @@ export class LateSync {
     const victim = { node: nodes.find((node) => node.id === id)!, group };
     this.#victim = victim;
     trace.add('nemesis', `late_sync: isolating ${id} and slowing its syncs`);
-    victim.node.setSyncLatency(SYNC_MAX_MS, SYNC_MIN_MS);
+    victim.node.setSyncLatency(MAX_SYNC_MS, MIN_SYNC_MS);
     network.isolate(id, nodes);
     scheduler.after(LIMIT_MS, () => this.#rejoin(victim));
   }
@@ -71,10 +71,10 @@ export class LateSync {
     trace.add('nemesis', `late_sync: reconnecting ${victim.node.id}`);
     network.heal();
     if (random.chance(POWER_CUT_CHANCE))
-      scheduler.after(random.between(0, SYNC_MAX_MS), () => {
+      scheduler.after(random.between(0, MAX_SYNC_MS), () => {
         if (!this.#finished) powerCut(victim.node);
       });
-    scheduler.after(SYNC_MAX_MS, () => victim.node.setSyncLatency(null));
+    scheduler.after(MAX_SYNC_MS, () => victim.node.setSyncLatency(null));
   }
 
   end(): void {

@@ -16,7 +16,7 @@ export interface MidStepCrashOptions {
 }
 
 /** Limit on consecutive crashes during startup, so that the node eventually returns. */
-const STARTS_MAX = 3;
+const MAX_STARTS = 3;
 
 export class MidStepCrash {
   readonly #options: MidStepCrashOptions;
@@ -31,11 +31,11 @@ export class MidStepCrash {
   /** Schedules a mid-step crash, or crashes the node now so that the mid-step crash can hit its startup. */
   inject(node: SimNode): void {
     if (!node.up || this.#random.chance(0.7)) {
-      node.crashAt(this.#crashPoint(node, STARTS_MAX));
+      node.crashAt(this.#crashPoint(node, MAX_STARTS));
       return;
     }
     node.crash(this.#random.chance(0.5) ? 'kill' : 'power-cut');
-    this.#restartAndMaybeCrash(node, STARTS_MAX);
+    this.#restartAndMaybeCrash(node, MAX_STARTS);
   }
 
   #crashPoint(node: SimNode, starts: number): CrashPoint {

@@ -13,7 +13,7 @@ import type { SimScheduler } from '../../../support/clock.js';
 import type { SimRandom } from '../../../support/random.js';
 import { newestMap } from '../../cluster/newest-map.js';
 import type { SimNode } from '../../cluster/sim-node.js';
-import { MEMBERS_MIN } from '../../common/constants.js';
+import { MIN_MEMBERS } from '../../common/constants.js';
 import type { Trace } from '../../common/trace.js';
 import type { ReplicaView } from '../../invariants/invariant.js';
 
@@ -44,7 +44,7 @@ const LONG_OUTAGE_MS = [13_000, 35_000] as const;
 const SHORT_OUTAGE_MS = [2_000, 7_000] as const;
 const REBUILD_AFTER_MS: readonly (number | null)[] = [1_000, 1_000, 1_000, 4_000, null];
 /** Per run, since each drain removes a node permanently. */
-const DRAINS_MAX = 2;
+const MAX_DRAINS = 2;
 /** Probability that an action is a drain. */
 const DRAIN_PROBABILITY = 0.2;
 /** The same in runs that keep draining until too few nodes remain and the request must be rejected. */
@@ -126,7 +126,7 @@ export class MembershipNemesis {
   /** Removes and re-adds a paused member, which resumes with an outdated replica id. Returns false if skipped. */
   #reAddMember(random: SimRandom): boolean {
     const { nodes, scheduler } = this.#options;
-    const shards = newestMap(nodes)?.shards.filter(({ members }) => members.length >= MEMBERS_MIN) ?? [];
+    const shards = newestMap(nodes)?.shards.filter(({ members }) => members.length >= MIN_MEMBERS) ?? [];
     if (shards.length === 0 || scheduler.nowMs < this.#pausedUntilMs) return false;
     const shard = random.pick(shards);
     const { node, replica } = random.pick(shard.members);
@@ -160,7 +160,7 @@ export class MembershipNemesis {
 
   #drainIsDue(): boolean {
     if (this.#drainsExhaustively) return this.#random.chance(EXHAUSTIVE_DRAIN_PROBABILITY);
-    return this.#drains < DRAINS_MAX && this.#random.chance(DRAIN_PROBABILITY);
+    return this.#drains < MAX_DRAINS && this.#random.chance(DRAIN_PROBABILITY);
   }
 
   #drain(): void {
@@ -173,7 +173,7 @@ export class MembershipNemesis {
   #drainNode(id: string): void {
     const done = (): void => {
       this.#drains++;
-      if (this.#pairs === null || this.#options.losesData || this.#drains >= DRAINS_MAX) return;
+      if (this.#pairs === null || this.#options.losesData || this.#drains >= MAX_DRAINS) return;
       const others = newestMap(this.#options.nodes)?.nodes.filter((node) => node.id !== id) ?? [];
       if (others.length > 0) this.#drainNode(this.#pairs.pick(others).id);
     };
@@ -198,7 +198,7 @@ export class MembershipNemesis {
     const others = map.nodes.flatMap(({ id }) => (members.includes(id) || isLost(id) ? [] : [id]));
     const add = others.length > 0 && this.#random.chance(0.7) ? [this.#random.pick(others)] : [];
     // Keep three members, so that the shard still tolerates a failure.
-    const spare = (members.length > MEMBERS_MIN || given !== null) && !this.#options.losesData;
+    const spare = (members.length > MIN_MEMBERS || given !== null) && !this.#options.losesData;
     const removes = given !== null || this.#random.chance(0.7);
     const remove = (spare || add.length > 0) && removes ? [this.#random.pick(members)] : [];
     if (add.length + remove.length > 0) this.#requestChange(shard, add, remove, this.#random);
@@ -224,7 +224,7 @@ export class MembershipNemesis {
     if (
       joining === undefined ||
       losesData ||
-      this.#drains >= DRAINS_MAX ||
+      this.#drains >= MAX_DRAINS ||
       !this.#learnerDrains.chance(LEARNER_DRAIN_PROBABILITY)
     )
       return;

@@ -40,7 +40,7 @@ interface ExpiringKey {
 }
 
 /** Steps retained per shard: a few moves of about six steps each. */
-const KEPT_MAX = 24;
+const MAX_KEPT_STEPS = 24;
 const DELAYS_MS = [0, 2, 10, 100] as const;
 /** Roughly how long an expired key stays before it is deleted. */
 const JUST_DUE_MS = 200;
@@ -87,7 +87,7 @@ export class ReplayedSteps {
     }
     if (this.#options.random.chance(this.#probability)) this.#replayAfter(group, command, kept);
     kept.push(command);
-    if (kept.length > KEPT_MAX) kept.shift();
+    if (kept.length > MAX_KEPT_STEPS) kept.shift();
   }
 
   /** Duplicates a Freeze. It must return this round's receipt, not that of a thawed round. */

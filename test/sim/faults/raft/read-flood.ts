@@ -2,9 +2,9 @@
 import type { SimRandom } from '../../../support/random.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';
-import { READS_MAX } from '../../invariants/replication/bounded-queues.js';
+import { MAX_READS } from '../../invariants/replication/bounded-queues.js';
 
-const READS = READS_MAX + 2_000;
+const READS = MAX_READS + 2_000;
 const IGNORE = { ready: (): void => {}, rejected: (): void => {} };
 
 export function floodWithReads(node: SimNode, random: SimRandom, trace: Trace): void {

@@ -20,7 +20,7 @@ export interface QueueLimits {
 /** The per-entry overhead that the Raft core counts. */
 const ENTRY_OVERHEAD_BYTES = 32;
 /** The limit of `PendingReads`. */
-export const READS_MAX = 65_536;
+export const MAX_READS = 65_536;
 /** Polling is enough, because an overflowed window stays so while its follower is slow. */
 const POLL_MS = 100;
 
@@ -162,7 +162,7 @@ export class BoundedQueues implements Invariant {
           function (this: Replica, waiter): void {
             const waiting = self.#readsAt(this);
             read.call(this, waiting.add(nowMs(), waiter, complete.onRead(this)));
-            if (waiting.count > READS_MAX)
+            if (waiting.count > MAX_READS)
               failed(`bounded queues: ${waiting.count} reads wait at a replica of ${groupName(this.group)}`);
           },
       ),

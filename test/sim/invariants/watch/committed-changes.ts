@@ -3,7 +3,7 @@
  * that replicas write, so they do not depend on the change history under test.
  */
 
-import { KEY_BYTES_MAX } from '../../../../src/kv/api/cluster-limits.js';
+import { MAX_KEY_BYTES } from '../../../../src/kv/api/cluster-limits.js';
 import { decodeRecord, revisionOf } from '../../../../src/kv/api/format/record-codec.js';
 import { TAG_AT } from '../../../../src/kv/storage/store/format/command-fields.js';
 import { Table } from '../../../../src/kv/storage/store/format/key-layout.js';
@@ -87,7 +87,7 @@ export class WatchChecker {
   constructor(committed: CommittedChanges, isWatched: (key: string) => boolean, initial: boolean) {
     this.#committed = committed;
     // Backups include the reserved keys of leases and locks, but no watch does.
-    this.#isWatched = (key) => key.length <= KEY_BYTES_MAX && isWatched(key);
+    this.#isWatched = (key) => key.length <= MAX_KEY_BYTES && isWatched(key);
     this.#requestedAt = committed.count;
     this.#initial = initial ? new Map() : null;
   }

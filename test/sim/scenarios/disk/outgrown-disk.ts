@@ -5,20 +5,20 @@
 import { groupOf, hasReplicaOn, shardName } from '../../../../src/shardctrl/index.js';
 import type { SimRandom } from '../../../support/random.js';
 import { awaited, get, put, remove, send, sendAll, shardsWithKeys } from '../helpers/direct-requests.js';
-import { awaitSettled, isFaultTolerant, MEMBERS_MIN, mapOf } from '../helpers/membership.js';
+import { awaitSettled, isFaultTolerant, MIN_MEMBERS, mapOf } from '../helpers/membership.js';
 import type { Scenario, ScenarioContext } from '../scenario.js';
 
 /** More than the log has preallocated. */
 const VALUE_BYTES = 10_000;
 const WRITE_INTERVAL_MS = 2_000;
 /** The node's other shards may be given up first. */
-const WRITES_MAX = 60;
+const MAX_WRITES = 60;
 const STAYS_AWAY_MS = 6_000;
 
 export const outgrownDisk: Scenario = { randomLabel: 'outgrown disk', probability: 0.1, play };
 
 async function play(context: ScenarioContext, random: SimRandom): Promise<void> {
-  const shards = shardsWithKeys(context).filter(({ members }) => members.length >= MEMBERS_MIN);
+  const shards = shardsWithKeys(context).filter(({ members }) => members.length >= MIN_MEMBERS);
   if (shards.length === 0 || !isFaultTolerant(context)) return;
   const { id, key, members } = random.pick(shards);
   const [small, other] = random.shuffle(members);
@@ -29,7 +29,7 @@ async function play(context: ScenarioContext, random: SimRandom): Promise<void> 
 
   small!.limitDisk(Number.NEGATIVE_INFINITY, true);
   for (let writes = 0; isMember(); writes++) {
-    if (writes === WRITES_MAX) return context.fail(`${what} was not given up`);
+    if (writes === MAX_WRITES) return context.fail(`${what} was not given up`);
     if ((await awaited(context, send(other!, put(key, VALUE_BYTES)))) === null) return;
     await context.until(() => !isMember(), WRITE_INTERVAL_MS);
   }

@@ -17,7 +17,7 @@ import type { Scenario, ScenarioContext } from '../scenario.js';
 export const truncatedBatch: Scenario = { randomLabel: 'half a batch is kept', probability: 0.1, play };
 
 /** Each entry has to fill a message. */
-const MESSAGE_BYTES_MAX = 5_000;
+const MAX_MESSAGE_BYTES = 5_000;
 
 async function play(context: ScenarioContext, random: SimRandom): Promise<void> {
   const { cluster, fail, network, until } = context;
@@ -26,7 +26,7 @@ async function play(context: ScenarioContext, random: SimRandom): Promise<void> 
   const { id, slots, leader } = random.pick(shards);
   const node = cluster.node(leader.node);
   const writer = SlotWriter.into(context, slots, random);
-  if (writer === null || node.raft.maxMessageBytes > MESSAGE_BYTES_MAX) return;
+  if (writer === null || node.raft.maxMessageBytes > MAX_MESSAGE_BYTES) return;
   const { lastIndex } = leader.replica;
   network.filterRaft((frame, from, to) => {
     if (from !== node.id && to !== node.id) return frame;

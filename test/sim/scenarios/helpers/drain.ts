@@ -9,7 +9,7 @@ import type { SimRandom } from '../../../support/random.js';
 import { requestedMethod } from '../../../support/transport/rpc-frames.js';
 import { TIMEOUT_MS } from '../../cluster/admin-calls.js';
 import { RECOVERY_TIMEOUT_MS, type RunContext } from '../../cluster/run-context.js';
-import { isFaultTolerant, MEMBERS_MIN, mapOf, tryAdmin } from './membership.js';
+import { isFaultTolerant, MIN_MEMBERS, mapOf, tryAdmin } from './membership.js';
 
 const DELAY_PROBABILITY = 0.6;
 /** Longer than the 1 s interval at which the driver checks whether the node can be removed. */
@@ -18,7 +18,7 @@ const LATE_MS = 1_500;
 /** True if every group can keep its size with one node fewer. */
 export function canSpareANode(run: RunContext): boolean {
   const { nodes, shards } = mapOf(run);
-  return isFaultTolerant(run) && nodes.length > Math.max(MEMBERS_MIN, ...shards.map(({ members }) => members.length));
+  return isFaultTolerant(run) && nodes.length > Math.max(MIN_MEMBERS, ...shards.map(({ members }) => members.length));
 }
 
 /** Calls `watch` repeatedly during the drain. */

@@ -10,7 +10,7 @@ import { newestLeaderOf } from '../../invariants/invariant.js';
 import { healthyMap } from './healthy-map.js';
 
 /** The smallest group that tolerates a failure. */
-export const MEMBERS_MIN = 3;
+export const MIN_MEMBERS = 3;
 
 export const mapOf = ({ cluster }: RunContext): ShardMap => newestMap(cluster.nodes)!;
 
@@ -24,7 +24,7 @@ export const leaderNodeOf = ({ cluster }: RunContext, group: GroupId): NodeId | 
 
 /** True if all nodes are healthy and the controller tolerates a failure. */
 export const isFaultTolerant = (run: RunContext): boolean =>
-  (healthyMap(run)?.controller.members.length ?? 0) >= MEMBERS_MIN;
+  (healthyMap(run)?.controller.members.length ?? 0) >= MIN_MEMBERS;
 
 /** Returns null if the request is rejected, which is allowed because automatic rebalancing may have invalidated it. */
 export async function tryAdmin<T>(

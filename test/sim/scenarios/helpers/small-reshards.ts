@@ -3,9 +3,9 @@ import type { ReshardRequest } from '../../../../src/kv/api/index.js';
 import {
   type ControllerStateMachine,
   countSlots,
+  MIN_WEIGHT,
   type ShardMap,
   shardName,
-  WEIGHT_MIN,
 } from '../../../../src/shardctrl/index.js';
 import { submitAdmin, TIMEOUT_MS } from '../../cluster/admin-calls.js';
 import { newestMap } from '../../cluster/newest-map.js';
@@ -34,7 +34,7 @@ export async function splitOff(
   const retired = controllerOf(context)?.retired();
   if (retired === undefined) return false;
   const next = Math.max(...retired, ...map.shards.map(({ id }) => id)) + 1;
-  const weights = Object.fromEntries(Array.from({ length: count }, (_, i) => [shardName(next + i), WEIGHT_MIN]));
+  const weights = Object.fromEntries(Array.from({ length: count }, (_, i) => [shardName(next + i), MIN_WEIGHT]));
   const shards = map.shards.length + count;
   return reshard(context, {
     shards,

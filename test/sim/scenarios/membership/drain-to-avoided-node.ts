@@ -1,12 +1,12 @@
 /** Creates a shard that avoids all nodes except its members, then drains a member. The drain must still finish. */
 
-import { shardName, WEIGHT_MIN } from '../../../../src/shardctrl/index.js';
+import { MIN_WEIGHT, shardName } from '../../../../src/shardctrl/index.js';
 import type { SimRandom } from '../../../support/random.js';
 import { TIMEOUT_MS } from '../../cluster/admin-calls.js';
 import { DRY_RUN_PAUSE_MS } from '../../common/constants.js';
 import { restartDrivers } from '../helpers/controller-leader.js';
 import { canSpareANode, drain } from '../helpers/drain.js';
-import { awaitSettled, MEMBERS_MIN, mapOf, tryAdmin } from '../helpers/membership.js';
+import { awaitSettled, MIN_MEMBERS, mapOf, tryAdmin } from '../helpers/membership.js';
 import type { Scenario, ScenarioContext } from '../scenario.js';
 
 export const drainToAvoidedNode: Scenario = {
@@ -22,15 +22,15 @@ async function play(context: ScenarioContext, random: SimRandom): Promise<void> 
   const source = random.pick(shards.filter(({ slots }) => slots.length > 0));
   const request = {
     shards: shards.length + 1,
-    replicas: MEMBERS_MIN,
-    exclude_nodes: ids.slice(MEMBERS_MIN),
+    replicas: MIN_MEMBERS,
+    exclude_nodes: ids.slice(MIN_MEMBERS),
     exclude_shards: shards.flatMap(({ id }) => (id === source.id ? [] : [shardName(id)])),
   };
   const dry = { ...request, dry_run: true, max_pause_ms: DRY_RUN_PAUSE_MS };
   const [made] = (await tryAdmin(context, (admin) => admin.reshard(dry, TIMEOUT_MS)))?.new_shards ?? [];
   if (made === undefined) return;
   // Minimum weight, to keep the migration cheap.
-  const light = { ...request, weights: { [made.id]: WEIGHT_MIN }, dry_run: false, max_pause_ms: TIMEOUT_MS };
+  const light = { ...request, weights: { [made.id]: MIN_WEIGHT }, dry_run: false, max_pause_ms: TIMEOUT_MS };
   if ((await tryAdmin(context, (admin) => admin.reshard(light, TIMEOUT_MS))) === null) return;
   if (await awaitSettled(context, `${made.id} was created`)) await drain(context, ids[0]!, random);
 }

@@ -8,7 +8,7 @@ import {
   beginChange,
   isFaultTolerant,
   leaderNodeOf,
-  MEMBERS_MIN,
+  MIN_MEMBERS,
   mapOf,
   membersOf,
   nonMembersOf,
@@ -29,8 +29,8 @@ async function play(context: ScenarioContext, random: SimRandom): Promise<void> 
   const { id, members } = random.pick(mapOf(context).shards);
   const add = random.shuffle(nonMembersOf(context, id)).slice(0, 1);
   const leader = newestLeaderOf(cluster.replicas(), id);
-  if (!isFaultTolerant(context) || leader === undefined || members.length + add.length <= MEMBERS_MIN) return;
-  if (members.length < MEMBERS_MIN) return;
+  if (!isFaultTolerant(context) || leader === undefined || members.length + add.length <= MIN_MEMBERS) return;
+  if (members.length < MIN_MEMBERS) return;
   const transferees = leader.replica.conf.voters.filter(({ node }) => node !== leader.node);
   const down = (random.chance(FIRST_VOTER_PROBABILITY) ? transferees[0]! : random.pick(transferees)).node;
   if (leaderNodeOf(context, CONTROLLER_GROUP) === down && !(await restartDrivers(context))) return;

@@ -9,7 +9,7 @@ import {
   awaitSettled,
   beginChange,
   isFaultTolerant,
-  MEMBERS_MIN,
+  MIN_MEMBERS,
   mapOf,
   membersOf,
   tryAdmin,
@@ -20,7 +20,7 @@ export const pinnedLeader: Scenario = { randomLabel: 'a leader is named amid a c
 
 async function play(context: ScenarioContext, random: SimRandom): Promise<void> {
   const { id, members } = random.pick(mapOf(context).shards);
-  if (!isFaultTolerant(context) || members.length < MEMBERS_MIN) return;
+  if (!isFaultTolerant(context) || members.length < MIN_MEMBERS) return;
   const { node } = random.pick(members);
   if (await pinDuringChange(context, id, [], [node], random)) await pinDuringChange(context, id, [node], [], random);
 }

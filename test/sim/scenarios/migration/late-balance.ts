@@ -8,7 +8,7 @@ import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
 import {
   CONTROLLER_GROUP,
   containsSlot,
-  LIMIT_PERCENT_MIN,
+  MIN_LIMIT_PERCENT,
   type ShardEntry,
   slotOfKey,
 } from '../../../../src/shardctrl/index.js';
@@ -72,7 +72,7 @@ async function overload(context: ScenarioContext, { id, slots, members }: ShardE
     for (let i = 0; i < READS; i++) node!.kv.execute({ ...READ, key: keys[i % keys.length]! }, CONTEXT, () => {});
   });
   await context.until(() => false, READS_MS);
-  await tryAdmin(context, (admin) => admin.setBalance({ limit_percent: LIMIT_PERCENT_MIN }, TIMEOUT_MS));
+  await tryAdmin(context, (admin) => admin.setBalance({ limit_percent: MIN_LIMIT_PERCENT }, TIMEOUT_MS));
   return tryAdmin(context, (admin) =>
     admin.startBalance({ dry_run: true, max_pause_ms: DRY_RUN_PAUSE_MS }, TIMEOUT_MS),
   );

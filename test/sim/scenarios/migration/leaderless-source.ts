@@ -16,7 +16,7 @@ import { atFirstCutover } from '../helpers/cutover-trigger.js';
 import { healthyMap } from '../helpers/healthy-map.js';
 import type { Scenario, ScenarioContext } from '../scenario.js';
 
-const SLOTS_MAX = 20;
+const MAX_SLOTS = 20;
 const TRANSFER_PROBABILITY = 0.8;
 /** A transfer times out after one election timeout, and a leader steps down within two. */
 const DROP_MS = [1_500, 2_500] as const;
@@ -28,7 +28,7 @@ export const leaderlessSource: Scenario = {
     const { cluster, fail, network, until } = context;
     const [from, to] = random.shuffle(healthyMap(context)?.shards.filter(({ slots }) => slots.length > 0) ?? []);
     if (from === undefined || to === undefined) return;
-    const slots = firstSlots(from.slots, random.int(1, SLOTS_MAX));
+    const slots = firstSlots(from.slots, random.int(1, MAX_SLOTS));
     const move = { slots: formatSlots(slots), to: shardName(to.id), dry_run: false, max_pause_ms: TIMEOUT_MS };
     const hasArrived = (): boolean =>
       newestMap(cluster.nodes)!.shards.some((shard) => shard.id === to.id && includesSlots(shard.slots, slots));

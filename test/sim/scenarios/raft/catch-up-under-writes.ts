@@ -10,11 +10,11 @@ import { healthyShards } from '../helpers/healthy-shards.js';
 import { SlotWriter } from '../helpers/slot-writer.js';
 import type { Scenario } from '../scenario.js';
 
-const LOG_BYTES_MAX = 20_000;
+const MAX_LOG_BYTES = 20_000;
 /** Each value is as large as the log limit. The leader retains at least twice the size of these keys. */
 const KEYS = 16;
 const WRITES_DURING_SNAPSHOT = 6;
-const WRITES_MAX = 60;
+const MAX_WRITES = 60;
 /** Slower than a follower whose disk needs 150 ms for each entry. */
 const WRITE_INTERVAL_MS = 400;
 /** After this long, the leader no longer retains entries for a silent follower. */
@@ -30,7 +30,7 @@ export const catchUpUnderWrites: Scenario = {
     const { id, slots, leader, followers } = random.pick(shards);
     const { snapshotLogBytes } = cluster.node(leader.node).raft;
     const writer = SlotWriter.into(context, slots, random);
-    if (writer === null || snapshotLogBytes > LOG_BYTES_MAX) return;
+    if (writer === null || snapshotLogBytes > MAX_LOG_BYTES) return;
     const { node, replica } = random.pick(followers);
     const { term, conf } = leader.replica;
     let writes = 0;
@@ -55,7 +55,7 @@ export const catchUpUnderWrites: Scenario = {
         },
     );
     await withSpies(async () => {
-      while (!hasCaughtUp && writes < WRITES_MAX) {
+      while (!hasCaughtUp && writes < MAX_WRITES) {
         const { commit } = leader.replica;
         await write();
         await until(() => false, WRITE_INTERVAL_MS);

@@ -15,8 +15,8 @@ import { SlotWriter } from '../helpers/slot-writer.js';
 import type { Scenario, ScenarioContext } from '../scenario.js';
 
 /** A leader keeps less than twice its log limit in memory, so this many writes of half the limit force a snapshot. */
-const WRITES_MAX = 10;
-const LOG_BYTES_MAX = 20_000;
+const MAX_WRITES = 10;
+const MAX_LOG_BYTES = 20_000;
 /** Disks may need 150 ms for each sync. */
 const STEP_MS = 1_500;
 /** Invariants compare the states of replicas every 100 ms. */
@@ -31,7 +31,7 @@ export const snapshotOverBacklog: Scenario = {
     if (shards.length === 0) return;
     const { id, slots, leader, followers } = random.pick(shards);
     const writer = SlotWriter.into(context, slots, random);
-    if (writer === null || cluster.node(leader.node).raft.snapshotLogBytes > LOG_BYTES_MAX) return;
+    if (writer === null || cluster.node(leader.node).raft.snapshotLogBytes > MAX_LOG_BYTES) return;
     const follower = random.pick(followers);
     const { replica } = follower;
     const engine = replica.engine as SimEngine;
@@ -70,7 +70,7 @@ async function leaveBehind(
   network.filterRaft((frame, _from, to) =>
     to === node ? dropMessages(frame, group, ({ type }) => type === MessageType.Append) : frame,
   );
-  for (let writes = 0; writes < WRITES_MAX && !isBehind(); writes++)
+  for (let writes = 0; writes < MAX_WRITES && !isBehind(); writes++)
     if (!(await writer.put(leader.node, 'backlog', sizeBytes))) break;
   network.filterRaft(null);
   return isBehind();

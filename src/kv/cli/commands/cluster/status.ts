@@ -14,7 +14,7 @@ import { loadNodeStatus, type NodeStatus, renderNodeStatus } from './node-status
 
 type Shard = ClusterView['shards'][number];
 
-const HOT_MAX = 1_000;
+const MAX_HOT_ENTRIES = 1_000;
 const GOOD = new Set(['ok', 'healthy', 'leader', 'follower']);
 
 function stateText(colors: Colors, state: string): string {
@@ -146,7 +146,8 @@ export const statusCommand = (yargs: Argv<GlobalOptions>) =>
         .example('$0 status --hot --limit 20', 'Show the 20 hottest slots and keys'),
     async (args) => {
       if (args.hot) {
-        const options = args.limit === undefined ? {} : { limit: parseInteger('--limit', args.limit, 1, HOT_MAX) };
+        const options =
+          args.limit === undefined ? {} : { limit: parseInteger('--limit', args.limit, 1, MAX_HOT_ENTRIES) };
         const hot = await withClient(args, (client) => loadHot(client, options, args.sustained));
         return print(args.output, hot, (colors) => renderHot(colors, hot));
       }

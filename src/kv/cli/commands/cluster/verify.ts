@@ -12,7 +12,7 @@ import { withClient } from '../with-client.js';
 import { waitUntilRebuilt } from './rebuild-progress.js';
 import { watchVerification } from './verify-watch.js';
 
-const MIB_PER_S_MAX = 1_024;
+const MAX_MIB_PER_S = 1_024;
 
 const HINTS = {
   conflict: "see 'quorate verify list' and 'quorate reshard status'",
@@ -116,7 +116,7 @@ export const verifyCommand = (yargs: Argv<GlobalOptions>) =>
     async (args) => {
       const { shard: shards } = parseNameLists({ shard: args.shard });
       const mibPerS =
-        args.mibPerS === undefined ? undefined : parseInteger('--mib-per-s', args.mibPerS, 1, MIB_PER_S_MAX);
+        args.mibPerS === undefined ? undefined : parseInteger('--mib-per-s', args.mibPerS, 1, MAX_MIB_PER_S);
       const giveUpMs = args.giveUpAfter === undefined ? undefined : parseDuration('--give-up-after', args.giveUpAfter);
       const options = { shards, plan: args.plan, mibPerS, giveUpMs };
       const watch = args.watch || args.repair;

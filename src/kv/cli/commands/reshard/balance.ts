@@ -1,7 +1,7 @@
 /** `quorate balance`: moves slots off overloaded shards, or configures automatic balancing. */
 
 import type { Argv } from 'yargs';
-import { HOLD_S_MAX } from '../../../api/cluster-limits.js';
+import { MAX_HOLD_S } from '../../../api/cluster-limits.js';
 import type { BalanceSettingsView, BalanceView, PlanView, QuorateClient } from '../../../client/index.js';
 import {
   booleanOption,
@@ -29,7 +29,7 @@ const COLUMNS: readonly Column[] = [
   { title: 'FAIR', right: true },
 ];
 
-const LIMIT_MAX = 1_000;
+const MAX_LIMIT = 1_000;
 
 function settingsText({ auto, limit_percent, hold_s: holdSeconds }: BalanceSettingsView): string {
   const when = `overload threshold: ${limit_percent} % above fair share for ${durationText(holdSeconds * 1_000)}`;
@@ -55,11 +55,11 @@ async function render(colors: Colors, view: BalanceView): Promise<string> {
 }
 
 /** Parses `30` or `30%`. */
-const limitPercent = (text: string): number => parseInteger('--limit', text.replace(/\s*%$/, ''), 10, LIMIT_MAX);
+const limitPercent = (text: string): number => parseInteger('--limit', text.replace(/\s*%$/, ''), 10, MAX_LIMIT);
 
 function parseHoldSeconds(text: string): number {
   const holdSeconds = Math.round(parseDuration('--hold', text) / 1_000);
-  if (holdSeconds < 1 || holdSeconds > HOLD_S_MAX) throw new UsageError(`--hold: must be from 1s to 1d, not ${text}`);
+  if (holdSeconds < 1 || holdSeconds > MAX_HOLD_S) throw new UsageError(`--hold: must be from 1s to 1d, not ${text}`);
   return holdSeconds;
 }
 

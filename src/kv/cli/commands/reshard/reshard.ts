@@ -1,7 +1,7 @@
 /** `quorate reshard`: changes the number of shards or replicas. */
 
 import type { Argv } from 'yargs';
-import { CLUSTER_REPLICAS_MAX, CLUSTER_SHARDS_MAX, RESHARD_METHODS, SHARE_BY } from '../../../api/cluster-limits.js';
+import { MAX_CLUSTER_REPLICAS, MAX_CLUSTER_SHARDS, RESHARD_METHODS, SHARE_BY } from '../../../api/cluster-limits.js';
 import {
   booleanOption,
   type GlobalOptions,
@@ -78,9 +78,9 @@ export const reshardCommand = (yargs: Argv<GlobalOptions>) =>
         );
       }
       const requested =
-        args.shards === undefined ? undefined : parseInteger('--shards', args.shards, 1, CLUSTER_SHARDS_MAX);
+        args.shards === undefined ? undefined : parseInteger('--shards', args.shards, 1, MAX_CLUSTER_SHARDS);
       const replicas =
-        args.replicas === undefined ? undefined : parseInteger('--replicas', args.replicas, 2, CLUSTER_REPLICAS_MAX);
+        args.replicas === undefined ? undefined : parseInteger('--replicas', args.replicas, 2, MAX_CLUSTER_REPLICAS);
       const limits = parsePlanLimits(args);
       const distribution = parseDistribution(args);
       await withClient(args, async (client) => {

@@ -1,6 +1,6 @@
 /** `quorate export`: writes keys to stdout as JSON lines. */
 import type { Argv } from 'yargs';
-import { EXPIRES_AT_MAX } from '../../../api/cluster-limits.js';
+import { MAX_EXPIRES_AT_MS } from '../../../api/cluster-limits.js';
 import type { ListedKey, QuorateClient } from '../../../client/index.js';
 import { booleanOption, ENC_OPTION, type GlobalOptions } from '../../args/options.js';
 import { parseKey } from '../../args/values.js';
@@ -16,7 +16,7 @@ async function withExpiryTimes(client: QuorateClient): Promise<(item: ListedKey)
   const baseMs = Date.parse(time) - performance.now();
   return (item) => {
     if (item.expiresInMs === null) return itemFields(item);
-    const expiresAtMs = Math.min(Math.ceil(baseMs + performance.now() + item.expiresInMs), EXPIRES_AT_MAX);
+    const expiresAtMs = Math.min(Math.ceil(baseMs + performance.now() + item.expiresInMs), MAX_EXPIRES_AT_MS);
     return { ...itemFields({ ...item, expiresInMs: null }), expires_at: expiresAtMs };
   };
 }

@@ -20,7 +20,7 @@ import type { ClusterCapacity } from '../../../config/resources/cluster-capacity
 import type { Disks, DiskUse } from '../../../maintenance/compaction/disk-use.js';
 
 /** The share of a node's free space that splits may use. The rest is for clients and the write-ahead log. */
-const FREE_SHARE_MAX = 0.8;
+const MAX_FREE_SHARE = 0.8;
 
 interface SplitSpaceOptions {
   readonly capacity: ClusterCapacity;
@@ -70,7 +70,7 @@ export class SplitSpace {
         const replicas = before.replicas + children.filter((child) => !nodesOf(child).includes(node)).length;
         const sourceBytes = disk?.replicas.find(({ group }) => group === source)?.bytes ?? 0;
         const bytes = before.bytes + children.length * sourceBytes;
-        if (disk !== undefined && bytes > disk.freeBytes * FREE_SHARE_MAX) {
+        if (disk !== undefined && bytes > disk.freeBytes * MAX_FREE_SHARE) {
           shortages.set(source, `${node} has too little free disk space`);
         } else if (replicas > Math.max(before.replicas, this.#options.capacity.capacityOf(node))) {
           shortages.set(source, `${node} cannot host more replicas`);

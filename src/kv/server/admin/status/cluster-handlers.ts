@@ -8,7 +8,7 @@ import {
   shardName,
   slotOfKey,
 } from '../../../../shardctrl/index.js';
-import { KEY_BYTES_MAX } from '../../../api/cluster-limits.js';
+import { MAX_KEY_BYTES } from '../../../api/cluster-limits.js';
 import type { ClusterView, clusterRoutes, Handlers, MapView, RoutingView } from '../../../api/index.js';
 import { encodedKey } from '../../../api/key-json.js';
 import { fail, ok, type Result } from '../../../api/result.js';
@@ -47,7 +47,7 @@ export function clusterHandlers(context: AdminContext): Handlers<typeof clusterR
     },
 
     async limits() {
-      return ok({ key_bytes: KEY_BYTES_MAX, value_bytes: context.valueBytes });
+      return ok({ key_bytes: MAX_KEY_BYTES, value_bytes: context.valueBytes });
     },
 
     async locate({ key }) {

@@ -32,7 +32,7 @@ interface ExpressAppOptions {
   readonly prometheus?: (req: IncomingMessage, res: ServerResponse) => void;
 }
 
-const JSON_BYTES_MAX = 65_536;
+const MAX_JSON_BYTES = 65_536;
 /** How long a body may wait for memory. */
 const WAIT_MS = 3_000;
 
@@ -72,7 +72,7 @@ function authorize(permission: Permission | 'public', { kv, responder }: Express
   return (req, res, next) => {
     const denial = permission === 'public' ? null : callerOf(res).check([permission]);
     if (denial === null) next();
-    else responder.sendBeforeBody(callOf(res, req), rejectionResponse(denial, kv.epoch()), JSON_BYTES_MAX);
+    else responder.sendBeforeBody(callOf(res, req), rejectionResponse(denial, kv.epoch()), MAX_JSON_BYTES);
   };
 }
 
@@ -115,7 +115,7 @@ function callOf(res: Response, req: Request, operation: ApiOperation = 'invalid'
  * honour the header's charset, and rejects an oversized body only after reading all of it.
  */
 function readInput({ upload, bodyLimits }: Endpoint, { kv, responder }: ExpressAppOptions): RequestHandler {
-  const maxBytes = upload?.maxBytes ?? bodyLimits?.bytes ?? JSON_BYTES_MAX;
+  const maxBytes = upload?.maxBytes ?? bodyLimits?.bytes ?? MAX_JSON_BYTES;
   const tooLarge = fail('invalid_body', `the body is larger than ${maxBytes} bytes`);
   const overloaded = fail(OVER_BUDGET.code, OVER_BUDGET.detail);
   return (req, res, next) => {

@@ -2,7 +2,7 @@
 import * as z from 'zod';
 import type { Route } from '../../../api/admin/route.js';
 import { keyBytes } from '../../../api/admin/schemas.js';
-import { KEY_BYTES_MAX } from '../../../api/cluster-limits.js';
+import { MAX_KEY_BYTES } from '../../../api/cluster-limits.js';
 import { fail, ok, type Result } from '../../../api/result.js';
 import { keyParameter } from '../keys/key-text.js';
 import { validate } from '../server/json-input.js';
@@ -56,7 +56,7 @@ function decodeParameter(query: Query, name: string, schema: z.core.$ZodType): R
 function decodeKeyParameter(query: Query, name: string): Result<Buffer> {
   const base64url = encodingParameter(query);
   if (!base64url.ok) return base64url;
-  const decoded = keyParameter(query, name, base64url.value, KEY_BYTES_MAX);
+  const decoded = keyParameter(query, name, base64url.value, MAX_KEY_BYTES);
   if (decoded === null) return fail('invalid_key', `${name} is missing or empty`);
   return decoded.ok ? ok(decoded.key) : decoded;
 }

@@ -1,7 +1,7 @@
 /** Matches a request to a data route, validates and authorizes it, and runs it, independently of sockets. */
 import type { Caller } from '../../../api/access.js';
 import { UNCOUNTED_BYTES, workOf } from '../../../api/allowance.js';
-import { JSON_BODY_BYTES_MAX } from '../../../api/cluster-limits.js';
+import { MAX_JSON_BODY_BYTES } from '../../../api/cluster-limits.js';
 import type { KvService } from '../../../api/index.js';
 import { fail } from '../../../api/result.js';
 import { Cancellation } from '../server/cancellation.js';
@@ -107,7 +107,7 @@ export function accept(
 }
 
 export const bodyBytesMax = ({ route, head }: Accepted): number =>
-  route.body === 'value' ? head.valueBytes : JSON_BODY_BYTES_MAX;
+  route.body === 'value' ? head.valueBytes : MAX_JSON_BODY_BYTES;
 
 export const bodyTooLarge = ({ route }: Accepted, maxBytes: number): Rejection =>
   fail('value_too_large', `the ${route.body === 'value' ? 'value' : 'body'} must be at most ${maxBytes} bytes`);

@@ -1,12 +1,12 @@
 /** Describes the data routes in the OpenAPI document. */
 import * as z from 'zod';
-import { KEY_CHARS_MAX } from '../../../api/cluster-limits.js';
+import { MAX_KEY_CHARS } from '../../../api/cluster-limits.js';
 import { SESSION_TOKEN } from '../../../api/session-token.js';
 import { bytes, jsonBody, type Operation, parameters, problem, problems, timeout } from '../server/openapi-parts.js';
 import type { DataRoute } from './route.js';
 import { DATA_ROUTES } from './routes.js';
 
-const key = z.string().min(1).max(KEY_CHARS_MAX).describe('1 to 1,024 bytes, percent-encoded; `/` needs no escape');
+const key = z.string().min(1).max(MAX_KEY_CHARS).describe('1 to 1,024 bytes, percent-encoded; `/` needs no escape');
 const session = z.string().regex(SESSION_TOKEN).optional().describe('The same header of an earlier response');
 
 function pathParameters({ path }: DataRoute): Record<string, z.ZodType> {

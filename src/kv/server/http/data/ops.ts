@@ -1,6 +1,6 @@
 /** Converts the operations of a batch or transaction to requests, and renders their outcomes as JSON results. */
 import { decodeText } from '../../../api/base64.js';
-import { KEY_BYTES_MAX } from '../../../api/cluster-limits.js';
+import { MAX_KEY_BYTES } from '../../../api/cluster-limits.js';
 import { parseInt64 } from '../../../api/counter.js';
 import { ERRORS } from '../../../api/errors.js';
 import type { BatchOp, Condition, KvOutcome, KvRequest, KvWrite, ReadMode } from '../../../api/index.js';
@@ -20,8 +20,8 @@ type WriteOp = Exclude<BatchOp, { op: 'get' }>;
 export function parseKey(fields: { key: string; key_encoding?: Encoding }, at: string): Result<Buffer> {
   const key = decodeText(fields.key, fields.key_encoding);
   if (key === null) return fail('invalid_key', `${at}.key: is not valid ${fields.key_encoding ?? 'utf8'}`);
-  if (key.length >= 1 && key.length <= KEY_BYTES_MAX) return ok(key);
-  return fail(key.length === 0 ? 'invalid_key' : 'key_too_large', `${at}.key: must be 1 to ${KEY_BYTES_MAX} bytes`);
+  if (key.length >= 1 && key.length <= MAX_KEY_BYTES) return ok(key);
+  return fail(key.length === 0 ? 'invalid_key' : 'key_too_large', `${at}.key: must be 1 to ${MAX_KEY_BYTES} bytes`);
 }
 
 export function parseValue(

@@ -50,7 +50,7 @@ export interface DataRoute<Input = unknown, Body = unknown> {
   readonly headers?: Readonly<Record<string, z.ZodType>>;
   /** A raw value, or JSON that is validated against a schema. If omitted, a body is ignored. */
   readonly body?: 'value' | z.ZodType<Body>;
-  /** The limit on the fields and array elements of a JSON body. Default: `JSON_VALUES_MAX`. */
+  /** The limit on the fields and array elements of a JSON body. Default: `MAX_JSON_VALUES`. */
   readonly jsonValuesMax?: number;
   /** The OpenAPI responses other than errors, by status. */
   responses(): Record<number, object>;

@@ -2,7 +2,7 @@
 import * as z from 'zod';
 import { toRun } from '../../../api/access.js';
 import { boundedArray, component, named } from '../../../api/admin/schemas.js';
-import { BATCH_OPS_MAX } from '../../../api/cluster-limits.js';
+import { MAX_BATCH_OPS } from '../../../api/cluster-limits.js';
 import type { KvOutcome } from '../../../api/index.js';
 import { batchOpSchema, opResultSchema } from '../../../api/ops.js';
 import { fail, ok } from '../../../api/result.js';
@@ -12,7 +12,7 @@ import { json, READ_QUERY } from '../server/openapi-parts.js';
 import { jsonResponse } from '../server/response.js';
 import { parseReadMode } from './request.js';
 
-const batch = named('Batch', z.strictObject({ ops: boundedArray(batchOpSchema, BATCH_OPS_MAX) }));
+const batch = named('Batch', z.strictObject({ ops: boundedArray(batchOpSchema, MAX_BATCH_OPS) }));
 const batchResults = component('BatchResults', { results: z.array(opResultSchema) });
 
 /** Headers that a batch rejects. Ignoring them would silently drop the protection that the client asked for. */

@@ -1,5 +1,5 @@
 /** Parses `ttl`, `expires_at` and `lease`, which mean the same in a query and in an operation of a batch or transaction. */
-import { DURATION_MS_MAX } from '../../../api/cluster-limits.js';
+import { MAX_DURATION_MS } from '../../../api/cluster-limits.js';
 import { DURATION_RULE, formatDuration, parseDuration } from '../../../api/duration.js';
 import { expiryTimeFault } from '../../../api/expiry-time.js';
 import type { Expiry, PutCommand } from '../../../api/keys.js';
@@ -34,7 +34,7 @@ export function parseExpiry(
   if (ttl === 'none') return kind === 'incr' ? invalid(at, 'ttl', 'can be none only in a put or touch') : NO_EXPIRY;
   const ttlMs = parseDuration(ttl);
   if (ttlMs === null) return invalid(at, 'ttl', DURATION_RULE);
-  if (ttlMs > DURATION_MS_MAX) return invalid(at, 'ttl', `must be at most ${formatDuration(DURATION_MS_MAX)}`);
+  if (ttlMs > MAX_DURATION_MS) return invalid(at, 'ttl', `must be at most ${formatDuration(MAX_DURATION_MS)}`);
   return ok({ ttlMs });
 }
 

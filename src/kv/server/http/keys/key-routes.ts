@@ -3,7 +3,7 @@ import * as z from 'zod';
 import { toRead, toWrite } from '../../../api/access.js';
 import { component, integerIn } from '../../../api/admin/schemas.js';
 import { OVER_BUDGET, UNCOUNTED_BYTES, UNLIMITED } from '../../../api/allowance.js';
-import { CONTENT_TYPE, EXPIRES_AT_MAX } from '../../../api/cluster-limits.js';
+import { CONTENT_TYPE, MAX_EXPIRES_AT_MS } from '../../../api/cluster-limits.js';
 import { INT64_PATTERN } from '../../../api/counter.js';
 import type { KvOutcome, KvRequest, KvService, KvWrite } from '../../../api/index.js';
 import { expiryFields, itemSchema, revision } from '../../../api/ops.js';
@@ -24,7 +24,7 @@ const updated = component('Updated', {
 });
 
 /** A JSON body takes a number or a string. The query declares only the number, which suits client generators. */
-const expiresAt = integerIn(1, EXPIRES_AT_MAX).optional().describe(expiryFields.put.expires_at.description!);
+const expiresAt = integerIn(1, MAX_EXPIRES_AT_MS).optional().describe(expiryFields.put.expires_at.description!);
 
 const ETAG = { ETag: z.string().describe('The revision, in quotes') };
 const RECORD_HEADERS = {

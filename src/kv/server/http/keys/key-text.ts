@@ -1,7 +1,7 @@
 /** Decodes keys from URLs (percent-encoded or base64url) and renders keys and values as JSON. */
 import { isUtf8 } from 'node:buffer';
 import { decodeBase64 } from '../../../api/base64.js';
-import { KEY_BYTES_MAX } from '../../../api/cluster-limits.js';
+import { MAX_KEY_BYTES } from '../../../api/cluster-limits.js';
 import type { ListedItem } from '../../../api/index.js';
 import { leaseIdOf } from '../../../api/leases.js';
 import { fail } from '../../../api/result.js';
@@ -10,7 +10,7 @@ import type { Query } from '../server/query.js';
 import type { Rejection } from '../server/response.js';
 
 /** The successor of the longest key is one byte longer and a legal bound of a range. */
-export const BOUND_BYTES_MAX = KEY_BYTES_MAX + 1;
+export const MAX_BOUND_BYTES = MAX_KEY_BYTES + 1;
 
 const SHORT_VALUE_BYTES = 1_024;
 

@@ -13,14 +13,14 @@ import {
   textParameter,
   withoutEmpty,
 } from '../server/query.js';
-import { BOUND_BYTES_MAX, keyParameter } from './key-text.js';
+import { keyParameter, MAX_BOUND_BYTES } from './key-text.js';
 import { decodeCursor } from './list-cursor.js';
 import { parseReadMode } from './request.js';
 
 export const LIMIT_DEFAULT = 100;
-export const LIMIT_MAX = 1_000;
+export const MAX_LIMIT = 1_000;
 /** The most keys that one request counts. */
-export const COUNT_MAX = 10_000;
+export const MAX_COUNT = 10_000;
 /** An empty value counts as absent, so that a client's paging loop needs no special first request. */
 const MAY_BE_EMPTY: ReadonlySet<string> = new Set([
   'prefix',
@@ -48,7 +48,7 @@ export function parseList(head: RequestHead): Parsed<ListHead> {
   if (!bounds.ok) return bounds;
   const mode = parseReadMode(query);
   if (!mode.ok) return mode;
-  const limit = integerParameter(query, 'limit', 1, LIMIT_MAX);
+  const limit = integerParameter(query, 'limit', 1, MAX_LIMIT);
   if (!limit.ok) return limit;
   const keysOnly = flagParameter(query, 'keys_only');
   if (!keysOnly.ok) return keysOnly;
@@ -68,7 +68,7 @@ export function parseList(head: RequestHead): Parsed<ListHead> {
     kind: 'list',
     start,
     end,
-    limit: limit.value ?? (countOnly.value ? COUNT_MAX : LIMIT_DEFAULT),
+    limit: limit.value ?? (countOnly.value ? MAX_COUNT : LIMIT_DEFAULT),
     keysOnly: keysOnly.value || countOnly.value,
     reverse: reverse.value,
     atomic: atomic.value,
@@ -91,11 +91,11 @@ function parseRest(query: Query, bounds: KeyRange, reverse: boolean): Parsed<Key
 export function parseBounds(query: Query): Parsed<KeyRange> {
   const base64url = encodingParameter(query);
   if (!base64url.ok) return base64url;
-  const prefix = keyParameter(query, 'prefix', base64url.value, BOUND_BYTES_MAX);
+  const prefix = keyParameter(query, 'prefix', base64url.value, MAX_BOUND_BYTES);
   if (prefix?.ok === false) return prefix;
-  const start = keyParameter(query, 'start', base64url.value, BOUND_BYTES_MAX);
+  const start = keyParameter(query, 'start', base64url.value, MAX_BOUND_BYTES);
   if (start?.ok === false) return start;
-  const end = keyParameter(query, 'end', base64url.value, BOUND_BYTES_MAX);
+  const end = keyParameter(query, 'end', base64url.value, MAX_BOUND_BYTES);
   if (end?.ok === false) return end;
   const prefixEnd = prefix === null ? null : prefixSuccessor(prefix.key);
   return {

@@ -8,11 +8,11 @@ import { expiryMember, keyMembers, recordMembers } from './key-text.js';
 import { encodeCursor } from './list-cursor.js';
 import type { ListHead } from './list-request.js';
 
-const PAGE_BYTES_MAX = 4 * 1_048_576;
+const MAX_PAGE_BYTES = 4 * 1_048_576;
 /** The usual size of an item, apart from its key and value. */
 const ITEM_BYTES = 160;
 /** Longer text is handled faster by native code. */
-const PLAIN_BYTES_MAX = 1_024;
+const MAX_PLAIN_BYTES = 1_024;
 const PLAIN = new Uint8Array(256).map((_, byte) =>
   Number(byte >= 0x20 && byte < 0x7f && byte !== 0x22 && byte !== 0x5c),
 );
@@ -28,11 +28,11 @@ export function renderListOutcome(head: ListHead, outcome: ListOutcome, epoch: n
   let next = outcome.next;
   let bytes = 0;
   const expectedBytes = outcome.items.reduce((sum, { key, value }) => sum + ITEM_BYTES + key.length + value.length, 0);
-  const out = new ByteWriter(ITEM_BYTES + Math.min(expectedBytes, PAGE_BYTES_MAX)).ascii('{"items":[');
+  const out = new ByteWriter(ITEM_BYTES + Math.min(expectedBytes, MAX_PAGE_BYTES)).ascii('{"items":[');
   for (const item of outcome.items) {
     bytes += item.key.length + (keysOnly ? 0 : item.value.length);
     // Always include the first item, so that paging makes progress.
-    if (bytes > PAGE_BYTES_MAX && item !== outcome.items[0]) {
+    if (bytes > MAX_PAGE_BYTES && item !== outcome.items[0]) {
       next = boundBefore(item.key, reverse);
       break;
     }
@@ -44,7 +44,7 @@ export function renderListOutcome(head: ListHead, outcome: ListOutcome, epoch: n
 
 /** True for short ASCII text that needs no escaping in JSON. */
 function isPlain(bytes: Buffer): boolean {
-  if (bytes.length > PLAIN_BYTES_MAX) return false;
+  if (bytes.length > MAX_PLAIN_BYTES) return false;
   for (let i = 0; i < bytes.length; i++) if (PLAIN[bytes[i]!] === 0) return false;
   return true;
 }

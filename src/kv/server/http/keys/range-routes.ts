@@ -2,7 +2,7 @@
 import * as z from 'zod';
 import { toRead, toWrite } from '../../../api/access.js';
 import { component, integerIn, named } from '../../../api/admin/schemas.js';
-import { BATCH_OPS_MAX } from '../../../api/cluster-limits.js';
+import { MAX_BATCH_OPS } from '../../../api/cluster-limits.js';
 import type { ListOutcome } from '../../../api/index.js';
 import { itemSchema } from '../../../api/ops.js';
 import { fail } from '../../../api/result.js';
@@ -10,7 +10,7 @@ import { type DataRoute, defineRoute } from '../data/route.js';
 import { enc, json, READ_QUERY } from '../server/openapi-parts.js';
 import { conditionHeader } from '../server/request-headers.js';
 import { jsonResponse, problemResponse } from '../server/response.js';
-import { COUNT_MAX, LIMIT_DEFAULT, LIMIT_MAX, parseBounds, parseList } from './list-request.js';
+import { LIMIT_DEFAULT, MAX_COUNT, MAX_LIMIT, parseBounds, parseList } from './list-request.js';
 import { renderListOutcome } from './list-response.js';
 
 const text = (description: string) => z.string().optional().describe(description);
@@ -31,11 +31,11 @@ const list = defineRoute({
     prefix: text('Only keys with this prefix'),
     start: text('Inclusive lower bound'),
     end: text('Exclusive upper bound'),
-    limit: integerIn(1, LIMIT_MAX).default(LIMIT_DEFAULT),
+    limit: integerIn(1, MAX_LIMIT).default(LIMIT_DEFAULT),
     cursor: text('The cursor of the previous page'),
     keys_only: z.boolean().optional().describe('Omit the values'),
     reverse: z.boolean().optional().describe('List in descending order'),
-    count_only: z.boolean().optional().describe(`Count up to ${COUNT_MAX} keys, or up to limit if that is given`),
+    count_only: z.boolean().optional().describe(`Count up to ${MAX_COUNT} keys, or up to limit if that is given`),
     atomic: z
       .boolean()
       .default(true)
@@ -74,7 +74,7 @@ const deletePrefix = defineRoute({
       : bounds;
   },
   permission: (range) => [toWrite(range)],
-  operations: () => BATCH_OPS_MAX,
+  operations: () => MAX_BATCH_OPS,
   async run(kv, range, { context, respond }) {
     const outcome = await kv.deleteRange(range, context);
     if (outcome.kind === 'failed') return respond(problemResponse(outcome.error, kv.epoch()));

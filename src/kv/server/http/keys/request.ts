@@ -1,5 +1,5 @@
 /** Parses the URL and headers of requests to `/v1/kv/{key}`. */
-import { DURATION_MS_MAX, KEY_BYTES_MAX } from '../../../api/cluster-limits.js';
+import { MAX_DURATION_MS, MAX_KEY_BYTES } from '../../../api/cluster-limits.js';
 import { parseInt64 } from '../../../api/counter.js';
 import type { Condition, GetRequest, KvWrite, ReadMode } from '../../../api/index.js';
 import { fail, ok } from '../../../api/result.js';
@@ -18,7 +18,7 @@ import { type Lifetime, parseExpiry } from './expiry.js';
 import { withIdempotency } from './fingerprint.js';
 import { decodeKey, type KeyDecoding } from './key-text.js';
 
-const KEY_LITERAL = { plusIsSpace: false, base64url: false, what: 'the key', bytesMax: KEY_BYTES_MAX };
+const KEY_LITERAL = { plusIsSpace: false, base64url: false, what: 'the key', bytesMax: MAX_KEY_BYTES };
 const KEY_BASE64URL = { ...KEY_LITERAL, base64url: true };
 
 export function parsePathKey({ target, query }: RequestHead, prefix = KEY_PREFIX): KeyDecoding {
@@ -36,7 +36,7 @@ export function parseReadMode(query: Query): Parsed<ReadMode> {
   if (query.size === 0) return ok(LINEARIZABLE);
   const level = textParameter(query, 'consistency');
   if (!level.ok) return level;
-  const staleness = durationParameter(query, 'max_staleness', DURATION_MS_MAX, '36500d');
+  const staleness = durationParameter(query, 'max_staleness', MAX_DURATION_MS, '36500d');
   if (!staleness.ok) return staleness;
   const consistency = level.value ?? 'linearizable';
   if (consistency !== 'linearizable' && consistency !== 'session' && consistency !== 'stale') {

@@ -4,11 +4,11 @@ import { type Requirement, toRead, toRun } from '../../../api/access.js';
 import { boundedArray, component, named } from '../../../api/admin/schemas.js';
 import { UNLIMITED } from '../../../api/allowance.js';
 import {
-  TXN_JSON_VALUES_MAX,
-  TXN_KEYS_MAX,
-  TXN_LIST_MAX,
-  TXN_NARROW_KEYS_MAX,
-  TXN_RESULT_BYTES_MAX,
+  MAX_NARROW_TXN_KEYS,
+  MAX_TXN_JSON_VALUES,
+  MAX_TXN_KEYS,
+  MAX_TXN_LIST_LENGTH,
+  MAX_TXN_RESULT_BYTES,
   txnRecordedBytesMax,
 } from '../../../api/cluster-limits.js';
 import type { Compare, KvRequest, Op, TxnOutcome, TxnRequest } from '../../../api/index.js';
@@ -43,11 +43,11 @@ const compareSchema = named(
   ),
 );
 
-const branchSchema = boundedArray(opSchema, TXN_LIST_MAX).optional();
+const branchSchema = boundedArray(opSchema, MAX_TXN_LIST_LENGTH).optional();
 const txnSchema = named(
   'Txn',
   z.strictObject({
-    compare: boundedArray(compareSchema, TXN_LIST_MAX).optional(),
+    compare: boundedArray(compareSchema, MAX_TXN_LIST_LENGTH).optional(),
     success: branchSchema,
     failure: branchSchema,
   }),
@@ -61,11 +61,11 @@ export const txnRoute = defineRoute({
   name: 'txn',
   method: 'POST',
   path: '/v1/txn',
-  summary: `Compare, then run one of two branches atomically, on up to ${TXN_KEYS_MAX} keys of any shards`,
+  summary: `Compare, then run one of two branches atomically, on up to ${MAX_TXN_KEYS} keys of any shards`,
   query: {},
   headers: IDEMPOTENCY_HEADER,
   body: txnSchema,
-  jsonValuesMax: TXN_JSON_VALUES_MAX,
+  jsonValuesMax: MAX_TXN_JSON_VALUES,
   responses: () => ({ 200: json('Whether all comparisons held, and the results of the branch taken', txnResults) }),
   errors: [
     'invalid_key',
@@ -90,13 +90,13 @@ export const txnRoute = defineRoute({
     const failure = parseBranch(body.failure ?? [], 'failure', valueBytes, idempotencyScope);
     if (!failure.ok) return failure;
     const { size } = new Set([...compare.value, ...success.value, ...failure.value].map(nameOf));
-    if (size > TXN_KEYS_MAX) {
-      return fail('invalid_body', `compare, success and failure: have ${size} keys; the limit is ${TXN_KEYS_MAX}`);
+    if (size > MAX_TXN_KEYS) {
+      return fail('invalid_body', `compare, success and failure: have ${size} keys; the limit is ${MAX_TXN_KEYS}`);
     }
     const idempotency =
       idempotencyKey.value === null ? null : { key: idempotencyKey.value, fingerprint: txnFingerprint(body) };
     const txn = { compare: compare.value, success: success.value, failure: failure.value, idempotency };
-    return ok(size > TXN_NARROW_KEYS_MAX ? { ...txn, limitsStoredBytes: true } : txn);
+    return ok(size > MAX_NARROW_TXN_KEYS ? { ...txn, limitsStoredBytes: true } : txn);
   },
   // A retry that gets a recorded response needs no other check: its fingerprint proves that it names the same keys.
   permission: requirementsOf,
@@ -105,7 +105,7 @@ export const txnRoute = defineRoute({
   async run(kv, txn, call) {
     const { context, valueBytes, respond } = call;
     // A transaction of many keys counts as several requests, or it would be a way around a role's rate limit.
-    if (txn.limitsStoredBytes) context.allowance?.countOperations(Math.floor(longestList(txn) / TXN_NARROW_KEYS_MAX));
+    if (txn.limitsStoredBytes) context.allowance?.countOperations(Math.floor(longestList(txn) / MAX_NARROW_TXN_KEYS));
     const request = isReadOnly(txn) ? { ...txn, idempotency: null } : txn;
     const key = firstKeyOf(txn);
     const reservation = (context.allowance ?? UNLIMITED).reservation(`txn results ${key && kv.shardOf(key)}`);
@@ -129,12 +129,12 @@ export const txnRoute = defineRoute({
  * values. More is therefore reserved for many keys, or if the client's recent results were large. Keys beyond the limit
  * of a narrow transaction add nothing, because the shards limit what a wide transaction loads.
  */
-function reservationFor(txn: TxnRequest, valueBytes: number, recentBytes = TXN_RESULT_BYTES_MAX): number {
+function reservationFor(txn: TxnRequest, valueBytes: number, recentBytes = MAX_TXN_RESULT_BYTES): number {
   const { success, failure, idempotency } = txn;
   const gets = Math.max(...[success, failure].map((ops) => ops.filter(({ kind }) => kind === 'get').length));
-  const keys = Math.min(longestList(txn), TXN_NARROW_KEYS_MAX);
+  const keys = Math.min(longestList(txn), MAX_NARROW_TXN_KEYS);
   return Math.max(
-    Math.min(gets * valueBytes, idempotency === null ? TXN_RESULT_BYTES_MAX : txnRecordedBytesMax(gets)),
+    Math.min(gets * valueBytes, idempotency === null ? MAX_TXN_RESULT_BYTES : txnRecordedBytesMax(gets)),
     gets === 0 ? 0 : RECENT_FACTOR * recentBytes,
     (keys - FEW_KEYS) * BYTES_PER_KEY,
   );
@@ -152,7 +152,7 @@ function requirementsOf({ compare, success, failure }: ParsedTxn): Requirement[]
 }
 
 function bytesRead(outcome: TxnOutcome): number {
-  if (outcome.kind === 'failed') return outcome.error.code === 'value_too_large' ? TXN_RESULT_BYTES_MAX : 0;
+  if (outcome.kind === 'failed') return outcome.error.code === 'value_too_large' ? MAX_TXN_RESULT_BYTES : 0;
   return outcome.results.reduce((sum, result) => sum + (result.kind === 'found' ? result.value.length : 0), 0);
 }
 

@@ -2,7 +2,7 @@
 
 import * as z from 'zod';
 import { toRead } from '../../../api/access.js';
-import { KEY_BYTES_MAX } from '../../../api/cluster-limits.js';
+import { MAX_KEY_BYTES } from '../../../api/cluster-limits.js';
 import type { WatchEvent, WatchFilter, WatchRequest } from '../../../api/index.js';
 import { rangeOf } from '../../../api/key-range.js';
 import { fail, ok } from '../../../api/result.js';
@@ -64,9 +64,9 @@ export const watchRoute = defineRoute<WatchRequest>({
 function parseFilter(query: Query): Parsed<WatchFilter> {
   const base64url = encodingParameter(query);
   if (!base64url.ok) return base64url;
-  const key = keyParameter(query, 'key', base64url.value, KEY_BYTES_MAX);
+  const key = keyParameter(query, 'key', base64url.value, MAX_KEY_BYTES);
   if (key?.ok === false) return key;
-  const prefix = keyParameter(query, 'prefix', base64url.value, KEY_BYTES_MAX);
+  const prefix = keyParameter(query, 'prefix', base64url.value, MAX_KEY_BYTES);
   if (prefix?.ok === false) return prefix;
   if (key !== null && prefix !== null) return fail('invalid_argument', 'key and prefix cannot be combined');
   if (key !== null) return ok({ kind: 'key', bytes: key.key });

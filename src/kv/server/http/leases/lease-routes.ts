@@ -2,7 +2,7 @@
 import { isUtf8 } from 'node:buffer';
 import * as z from 'zod';
 import { component, keyEncoding } from '../../../api/admin/schemas.js';
-import { DURATION_MS_MAX, KEY_BYTES_MAX, LEASE_TTL_MS_MIN } from '../../../api/cluster-limits.js';
+import { MAX_DURATION_MS, MAX_KEY_BYTES, MIN_LEASE_TTL_MS } from '../../../api/cluster-limits.js';
 import { DURATION_PATTERN, DURATION_RULE, formatDuration, parseDuration } from '../../../api/duration.js';
 import { leaseIdOf, leaseTtlMs } from '../../../api/leases.js';
 import { fail, ok, type Result } from '../../../api/result.js';
@@ -43,11 +43,11 @@ const grant = defineRoute({
   errors: ['invalid_key', 'key_too_large'],
   parse({ query, headers, idempotencyScope: scope }, body) {
     const ttlMs = parseDuration(body.ttl) ?? Number.NaN;
-    const isValid = ttlMs >= LEASE_TTL_MS_MIN && ttlMs <= DURATION_MS_MAX;
+    const isValid = ttlMs >= MIN_LEASE_TTL_MS && ttlMs <= MAX_DURATION_MS;
     if (!isValid) return fail('invalid_body', 'ttl: a lease must last from 1s to 36500d');
     const base64url = encodingParameter(query);
     if (!base64url.ok) return base64url;
-    const near = keyParameter(query, 'near', base64url.value, KEY_BYTES_MAX);
+    const near = keyParameter(query, 'near', base64url.value, MAX_KEY_BYTES);
     if (near?.ok === false) return near;
     return rejectConditions(headers) ?? ok({ ttlMs, scope, near: near?.key });
   },

@@ -2,7 +2,7 @@
 import * as z from 'zod';
 import { toRead, toWrite } from '../../../api/access.js';
 import { component } from '../../../api/admin/schemas.js';
-import { LOCK_HOLDER_BYTES_MAX, LOCK_WAIT_MS_MAX } from '../../../api/cluster-limits.js';
+import { MAX_LOCK_HOLDER_BYTES, MAX_LOCK_WAIT_MS } from '../../../api/cluster-limits.js';
 import type { LockTarget } from '../../../api/index.js';
 import { revision } from '../../../api/ops.js';
 import { fail, ok } from '../../../api/result.js';
@@ -52,12 +52,12 @@ const acquire = defineRoute({
   errors: [...NAME_ERRORS, 'lease_not_found', 'lease_full', 'lock_held', 'outcome_unknown'],
   isLongPoll: true,
   parse(head, { holder = '', sequence = 0 }) {
-    const wait = durationParameter(head.query, 'wait', LOCK_WAIT_MS_MAX, '1h');
+    const wait = durationParameter(head.query, 'wait', MAX_LOCK_WAIT_MS, '1h');
     if (!wait.ok) return wait;
     const keepsPlace = flagParameter(head.query, 'keep_place');
     if (!keepsPlace.ok) return keepsPlace;
-    if (Buffer.byteLength(holder) > LOCK_HOLDER_BYTES_MAX)
-      return fail('invalid_body', `holder: must be at most ${LOCK_HOLDER_BYTES_MAX} bytes`);
+    if (Buffer.byteLength(holder) > MAX_LOCK_HOLDER_BYTES)
+      return fail('invalid_body', `holder: must be at most ${MAX_LOCK_HOLDER_BYTES} bytes`);
     const target = parseTarget(head);
     return target.ok
       ? ok({ ...target.value, holder, sequence, waitMs: wait.value ?? 0, keepsPlace: keepsPlace.value })

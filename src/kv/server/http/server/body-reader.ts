@@ -6,14 +6,14 @@
  */
 import type { IncomingMessage } from 'node:http';
 import { UNCOUNTED_BYTES } from '../../../api/allowance.js';
-import { BATCH_OPS_MAX } from '../../../api/cluster-limits.js';
+import { MAX_BATCH_OPS } from '../../../api/cluster-limits.js';
 import type { Claim, PoolReservation } from '../../admission/byte-pool.js';
 import { EMPTY_BODY } from './response.js';
 
 /** An upload has made progress when this much more has arrived. */
 const PROGRESS_BYTES = 16_384;
 /** Each chunk costs about 400 bytes of overhead, so every run of this many is concatenated. */
-const CHUNKS_MAX = 64;
+const MAX_CHUNKS = 64;
 /** The size assumed for a chunked body until it turns out to be larger. */
 const CHUNKED_BYTES = 1_048_576;
 /** The memory of an operation in flight, and the length of the shortest one in JSON. */
@@ -70,7 +70,7 @@ function countOperations(body: Buffer): number {
   return count;
 }
 
-const operationsIn = (bytes: number): number => Math.min(BATCH_OPS_MAX, Math.ceil(bytes / OPERATION_CHARS));
+const operationsIn = (bytes: number): number => Math.min(MAX_BATCH_OPS, Math.ceil(bytes / OPERATION_CHARS));
 
 class BodyReader {
   readonly #req: IncomingMessage;
@@ -128,7 +128,7 @@ class BodyReader {
     this.#bytes += chunk.length;
     if (this.#bytes > this.#options.maxBytes) return this.#fail('too_large');
     this.#chunks.push(chunk);
-    if (this.#chunks.length - this.#joined === CHUNKS_MAX) {
+    if (this.#chunks.length - this.#joined === MAX_CHUNKS) {
       this.#chunks.push(Buffer.concat(this.#chunks.splice(this.#joined)));
       this.#joined++;
     }

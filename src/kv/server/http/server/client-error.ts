@@ -1,7 +1,7 @@
 /** Responds to malformed, oversized and timed-out HTTP messages with a problem document, then closes the connection. */
 import type { IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
-import { KEY_BYTES_MAX } from '../../../api/cluster-limits.js';
+import { MAX_KEY_BYTES } from '../../../api/cluster-limits.js';
 import { connectionOf } from './connection.js';
 import {
   type HttpResponse,
@@ -63,7 +63,7 @@ function responseTo(error: ParserError, packet: Buffer | undefined, epoch: numbe
     case 'HPE_HEADER_OVERFLOW':
       if (isOverlongKey(packet)) {
         return problemResponse(
-          { code: 'key_too_large', detail: `the key is longer than ${KEY_BYTES_MAX} bytes` },
+          { code: 'key_too_large', detail: `the key is longer than ${MAX_KEY_BYTES} bytes` },
           epoch,
         );
       }
@@ -92,7 +92,7 @@ function responseTo(error: ParserError, packet: Buffer | undefined, epoch: numbe
 function isOverlongKey(packet: Buffer | undefined): boolean {
   if (packet === undefined) return false;
   const lineEnd = packet.indexOf('\n');
-  if (lineEnd >= 0 && lineEnd < KEY_BYTES_MAX * 8) return false;
+  if (lineEnd >= 0 && lineEnd < MAX_KEY_BYTES * 8) return false;
   return isKeyRequest(packet);
 }
 

@@ -1,17 +1,17 @@
 /** Parses JSON request bodies and validates input against schemas, with errors that name the field. */
 import * as z from 'zod';
-import { JSON_VALUES_MAX } from '../../../api/cluster-limits.js';
+import { MAX_JSON_VALUES } from '../../../api/cluster-limits.js';
 import type { ErrorCode } from '../../../api/errors.js';
 import { exceededJsonLimit } from '../../../api/json-shape.js';
 import { fail, ok, type Result } from '../../../api/result.js';
 
 /** Error messages are truncated, because they quote input such as the names of unknown fields. */
-const DETAIL_CHARS_MAX = 1_000;
+const MAX_DETAIL_CHARS = 1_000;
 /** Unlike `Buffer.toString`, this skips a byte order mark and does not silently replace invalid bytes. */
 const UTF8 = new TextDecoder('utf-8', { fatal: true });
 
 /** An empty body counts as `{}`, so that validation names the missing fields. */
-export function parseJson(body: Buffer, valuesMax = JSON_VALUES_MAX): Result<unknown> {
+export function parseJson(body: Buffer, valuesMax = MAX_JSON_VALUES): Result<unknown> {
   const excess = exceededJsonLimit(body, valuesMax);
   if (excess !== null) return fail('invalid_body', `the body ${excess}`);
   try {
@@ -35,5 +35,5 @@ export function validate<T>(schema: z.ZodType<T>, value: unknown, code: ErrorCod
   const issues = result.error.issues.map(({ path, message }) =>
     path.length === 0 ? message : `${z.core.toDotPath(path)}: ${message}`,
   );
-  return fail(code, issues.join('; ').slice(0, DETAIL_CHARS_MAX));
+  return fail(code, issues.join('; ').slice(0, MAX_DETAIL_CHARS));
 }

@@ -8,7 +8,7 @@ import { fail } from '../../../api/result.js';
 import { decodePercent } from './percent.js';
 import type { Rejection } from './response.js';
 
-const TIMEOUT_MS_MAX = 60_000;
+const MAX_TIMEOUT_MS = 60_000;
 
 export type Parsed<T> = { readonly ok: true; readonly value: T } | Rejection;
 
@@ -74,7 +74,7 @@ export function durationParameter(query: Query, name: string, maxMs: number, max
 }
 
 export function timeoutParameter(query: Query): Parsed<number> {
-  const timeout = durationParameter(query, 'timeout', TIMEOUT_MS_MAX, '60s');
+  const timeout = durationParameter(query, 'timeout', MAX_TIMEOUT_MS, '60s');
   return timeout.ok ? { ok: true, value: timeout.value ?? REQUEST_TIMEOUT_MS } : timeout;
 }
 

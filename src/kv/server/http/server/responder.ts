@@ -27,8 +27,8 @@ const KEEP_ALIVE = `timeout=${INACTIVITY_MS / 1_000}`;
 const SLOW_MS = 1_000;
 const SLOW_LOG_INTERVAL_MS = 60_000;
 /** Limits on discarding the body of a rejected request; see `sendAndLinger`. */
-const LINGER_BYTES_MAX = 64 * 1_048_576;
-const LINGER_MS_MAX = 5_000;
+const MAX_LINGER_BYTES = 64 * 1_048_576;
+const MAX_LINGER_MS = 5_000;
 
 /** A request being served. */
 export interface Call {
@@ -144,10 +144,10 @@ export class Responder {
       req.removeAllListeners('data');
       res.end();
     };
-    const timer = setTimeout(finish, LINGER_MS_MAX);
+    const timer = setTimeout(finish, MAX_LINGER_MS);
     req.on('data', (chunk: Buffer) => {
       droppedBytes += chunk.length;
-      if (droppedBytes > LINGER_BYTES_MAX) finish();
+      if (droppedBytes > MAX_LINGER_BYTES) finish();
     });
     req.once('end', finish);
     req.once('close', finish);

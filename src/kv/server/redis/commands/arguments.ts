@@ -1,5 +1,5 @@
 /** Parses the arguments of commands, with Valkey's error texts. All functions throw `CommandError`. */
-import { EXPIRES_AT_MAX } from '../../../api/cluster-limits.js';
+import { MAX_EXPIRES_AT_MS } from '../../../api/cluster-limits.js';
 import { isInt64, parseInt64 } from '../../../api/counter.js';
 import { REDIS_DATABASES } from '../../../api/redis-keys.js';
 import type { Deadline } from '../keyspace/workspace.js';
@@ -56,7 +56,7 @@ export function deadlineOf(args: Args, time: bigint, unit: TimeUnit, nowMs: numb
   const atMs = time * unitMs + (isRelative ? BigInt(nowMs) : 0n);
   if (!isInt64(time * unitMs) || !isInt64(atMs)) throw invalidExpireTime(args);
   // Applications pass a huge TTL to mean "never", so it is shortened instead of rejected.
-  return { atMs: Math.min(Number(atMs), EXPIRES_AT_MAX), isRelative };
+  return { atMs: Math.min(Number(atMs), MAX_EXPIRES_AT_MS), isRelative };
 }
 
 const TYPES = ['string', 'hash', 'set', 'list', 'zset', 'stream'];

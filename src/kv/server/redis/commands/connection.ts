@@ -5,12 +5,12 @@ import { ALL_KEYS, type Args, type Command, defineCommands, type Session } from 
 
 /** Libraries choose their commands by this version. It is the one that Valkey reports for Redis. */
 export const REDIS_VERSION = '7.2.4';
-const NAME_BYTES_MAX = 1_024;
+const MAX_NAME_BYTES = 1_024;
 
 function checkPrintable(text: Bytes, subject: string): void {
   if (/[^!-~]/.test(untilNul(text)))
     throw new CommandError(`ERR ${subject} cannot contain spaces, newlines or special characters.`);
-  if (text.length > NAME_BYTES_MAX) throw new CommandError(`ERR ${subject} cannot exceed ${NAME_BYTES_MAX} bytes`);
+  if (text.length > MAX_NAME_BYTES) throw new CommandError(`ERR ${subject} cannot exceed ${MAX_NAME_BYTES} bytes`);
 }
 
 function parseHello(args: Args): { protocol?: 2 | 3; token?: Bytes; name?: Bytes } {

@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import { type Access, toWrite } from '../../../api/access.js';
 import { OVER_BUDGET, UNLIMITED, workOf } from '../../../api/allowance.js';
-import { BATCH_OPS_MAX } from '../../../api/cluster-limits.js';
+import { MAX_BATCH_OPS } from '../../../api/cluster-limits.js';
 import { collectionTypeOf } from '../../../api/format/collection-codec.js';
 import type { ApiError, KvRequest, ListedItem } from '../../../api/index.js';
 import { databasePrefix } from '../../../api/redis-keys.js';
@@ -15,9 +15,9 @@ import { type Args, defineCommands, runInTurn, type ServeContext, type Session }
 
 /** As for a count over HTTP. With smaller pages, most of what each shard returns would be read again. */
 const PAGE_KEYS = 10_000;
-const KEYS_REPLY_BYTES_MAX = 16 * 1_048_576;
+const MAX_KEYS_REPLY_BYTES = 16 * 1_048_576;
 /** One call of SCAN ends after the page that passes either. */
-const SCAN_MAX = { keys: 100_000, replyBytes: 1_048_576 } as const;
+const MAX_PER_SCAN = { keys: 100_000, replyBytes: 1_048_576 } as const;
 /** Every call costs a read of all shards, so a long iteration takes this share of the keys so far, if COUNT is less. */
 const SCAN_GROWTH = { share: 1 / 8, keysMax: 1_000 } as const;
 /** The steps of matching between two looks at the client's time. They take about a millisecond. */
@@ -92,9 +92,9 @@ async function scan(session: Session, args: Args, context: ServeContext): Promis
   const walk = walkOf(session, 'read', glob.prefix, from);
   const matches = new Matches(database, glob, type, context);
   const grown = Math.min(SCAN_GROWTH.keysMax, Math.floor(before * SCAN_GROWTH.share));
-  const wanted = Math.min(SCAN_MAX.keys, Math.max(count, grown));
+  const wanted = Math.min(MAX_PER_SCAN.keys, Math.max(count, grown));
   let seen = 0;
-  while (walk.position !== null && seen < wanted && matches.bytes < SCAN_MAX.replyBytes) {
+  while (walk.position !== null && seen < wanted && matches.bytes < MAX_PER_SCAN.replyBytes) {
     const items = await walk.next(Math.min(PAGE_KEYS, wanted - seen), context);
     await matches.add(items);
     seen += Math.max(1, items.length);
@@ -111,8 +111,8 @@ async function keys(session: Session, [, pattern]: Args, context: ServeContext):
   const matches = new Matches(session.database, glob, null, context);
   for (const walk = walkOf(session, 'read', glob.prefix); walk.position !== null; ) {
     await matches.add(await walk.next(PAGE_KEYS, context));
-    if (matches.bytes > KEYS_REPLY_BYTES_MAX)
-      throw new CommandError(`ERR too many keys: the limit for the reply is ${KEYS_REPLY_BYTES_MAX} bytes; use SCAN`);
+    if (matches.bytes > MAX_KEYS_REPLY_BYTES)
+      throw new CommandError(`ERR too many keys: the limit for the reply is ${MAX_KEYS_REPLY_BYTES} bytes; use SCAN`);
   }
   return matches.keys;
 }
@@ -166,7 +166,7 @@ async function deleteKeys(session: Session, walk: KeyWalk, context: ServeContext
     if (!memory.trySet(listed.reduce((sum, { key }) => sum + key.length + 4 * ELEMENT_BYTES, 0)))
       throw new CommandError(errorReply(OVER_BUDGET));
     while (listed.length > 0 && !context.isCancelled?.()) {
-      const batch = listed.splice(0, BATCH_OPS_MAX);
+      const batch = listed.splice(0, MAX_BATCH_OPS);
       const hasRoom = await work.reserve(workOf(batch.length, 0), context.timeoutMs / 2);
       session.check(batch.map(({ key }) => toWrite(key)));
       allowance.countOperations(batch.length);

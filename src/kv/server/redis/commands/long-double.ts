@@ -9,7 +9,7 @@ export type LongDouble = { readonly numerator: bigint; readonly denominator: big
 
 const DECIMAL = /^([+-]?)(\d*)(?:\.(\d*))?(?:e([+-]?\d+))?$/i;
 const HEXADECIMAL = /^([+-]?)0x([\da-f]*)(?:\.([\da-f]*))?(?:p([+-]?\d+))?$/i;
-const TEXT_BYTES_MAX = 5 * 1_024;
+const MAX_TEXT_BYTES = 5 * 1_024;
 const SIGNIFICAND_BITS = 64;
 const EXPONENT = { min: -16_445, max: 16_384 } as const;
 const DECIMALS = 17;
@@ -43,14 +43,14 @@ function round(numerator: bigint, denominator: bigint): Exclude<LongDouble, 'inf
 /** @throws CommandError with `error` if the text is not a number */
 export function longDouble(text: Bytes, error = 'ERR value is not a valid float'): LongDouble {
   if (/^[+-]?inf(?:inity)?$/i.test(text)) return 'infinite';
-  const isHexadecimal = text.length < TEXT_BYTES_MAX && HEXADECIMAL.test(text);
+  const isHexadecimal = text.length < MAX_TEXT_BYTES && HEXADECIMAL.test(text);
   const [, sign, whole = '', fraction = '', exponent = '0'] =
-    (text.length < TEXT_BYTES_MAX && (isHexadecimal ? HEXADECIMAL : DECIMAL).exec(text)) || [];
+    (text.length < MAX_TEXT_BYTES && (isHexadecimal ? HEXADECIMAL : DECIMAL).exec(text)) || [];
   if (whole + fraction === '') throw new CommandError(error);
   const digits = BigInt((isHexadecimal ? '0x' : '') + whole + fraction) * (sign === '-' ? -1n : 1n);
   const [base, powerPerDigit] = isHexadecimal ? [2n, 4] : [10n, 1];
   const power = digits === 0n ? 0 : Number(exponent) - fraction.length * powerPerDigit;
-  if (Math.abs(power) > 2 * TEXT_BYTES_MAX * powerPerDigit) throw new CommandError(error);
+  if (Math.abs(power) > 2 * MAX_TEXT_BYTES * powerPerDigit) throw new CommandError(error);
   const factor = base ** BigInt(Math.abs(power));
   const value = power < 0 ? round(digits, factor) : round(digits * factor, 1n);
   if (value === null) throw new CommandError(error);

@@ -7,7 +7,7 @@ import { REDIS_VERSION } from './connection.js';
 import { type Args, type Command, defineCommands, keysOf, type Session } from './definition.js';
 import { argumentDocs, SYNTAX } from './syntax.js';
 
-const PATTERNS_MAX = 64;
+const MAX_PATTERNS = 64;
 const NOTIFY_SETTING = 'notify-keyspace-events';
 const NO_KEYS = 'ERR The command has no key arguments';
 
@@ -41,7 +41,7 @@ function info({ node }: Session, args: Args): Reply {
 }
 
 function configGet({ node }: Session, args: Args): Reply {
-  if (args.length - 2 > PATTERNS_MAX) throw new CommandError(`ERR too many patterns: the limit is ${PATTERNS_MAX}`);
+  if (args.length - 2 > MAX_PATTERNS) throw new CommandError(`ERR too many patterns: the limit is ${MAX_PATTERNS}`);
   const settings = {
     appendonly: 'yes',
     appendfsync: 'always',

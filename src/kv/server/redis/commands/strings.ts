@@ -11,7 +11,7 @@ import {
   type Workspace,
 } from '../keyspace/workspace.js';
 import { type Bytes, CommandError, OK, type Reply, toBuffer } from '../protocol/reply.js';
-import { VALKEY_BULK_BYTES_MAX } from '../protocol/request-parser.js';
+import { MAX_VALKEY_BULK_BYTES } from '../protocol/request-parser.js';
 import {
   addIntegers,
   arityError,
@@ -199,7 +199,7 @@ function setRange(db: Workspace, [, key, at, part]: Args): Reply {
   const old = db.string(key!) ?? '';
   if (part === '') return old.length;
   const end = offset + part!.length;
-  if (end > VALKEY_BULK_BYTES_MAX)
+  if (end > MAX_VALKEY_BULK_BYTES)
     throw new CommandError('ERR string exceeds maximum allowed size (proto-max-bulk-len)');
   checkValueBytes(end, db.valueBytes);
   db.update(key!, old.slice(0, offset).padEnd(offset, '\0') + part + old.slice(end));

@@ -1,6 +1,6 @@
 /** Collects commands into a step: a single one, or those between MULTI and EXEC. */
 import type { Requirement } from '../../../api/access.js';
-import { TXN_KEYS_MAX } from '../../../api/cluster-limits.js';
+import { MAX_TXN_KEYS } from '../../../api/cluster-limits.js';
 import { databaseNumber, databaseWideError } from '../commands/arguments.js';
 import { type Args, type Command, keysOf } from '../commands/definition.js';
 import { nameOf, TOO_MANY_KEYS } from '../keyspace/workspace.js';
@@ -22,7 +22,7 @@ export interface Call {
 export function callOf(command: Command, args: Args, database: number, scripts: SessionScripts): Call {
   const keys = keysOf(command, args);
   const distinct = keys.length > 1 ? [...new Set(keys)] : keys;
-  if (distinct.length > TXN_KEYS_MAX) throw new CommandError(TOO_MANY_KEYS);
+  if (distinct.length > MAX_TXN_KEYS) throw new CommandError(TOO_MANY_KEYS);
   const bytes = args.reduce((sum, arg) => sum + arg.length + ELEMENT_BYTES, 0);
   const names = distinct.map((key) => nameOf(database, key));
   const script = (command.run ?? command.serve ?? command.control) ? undefined : scripts.resolve(command, args);
@@ -75,7 +75,7 @@ export class Block {
     if (command.isDatabaseWide) throw databaseWideError(command.name);
     if (this.isAborted) return;
     for (const name of call.names) this.#names.add(name);
-    if (this.#names.size > TXN_KEYS_MAX) throw new CommandError(TOO_MANY_KEYS);
+    if (this.#names.size > MAX_TXN_KEYS) throw new CommandError(TOO_MANY_KEYS);
     this.bytes += call.bytes;
     if (this.bytes > bytesMax) throw new CommandError(`ERR transaction too large: the limit is ${bytesMax} bytes`);
     this.calls.push(call);

@@ -7,7 +7,7 @@
 import type { Socket } from 'node:net';
 import type { Caller } from '../../../api/access.js';
 import { OVER_BUDGET, UNCOUNTED_BYTES } from '../../../api/allowance.js';
-import { REQUEST_TIMEOUT_MS, TXN_NARROW_KEYS_MAX } from '../../../api/cluster-limits.js';
+import { MAX_NARROW_TXN_KEYS, REQUEST_TIMEOUT_MS } from '../../../api/cluster-limits.js';
 import { ERRORS } from '../../../api/errors.js';
 import type { ApiError } from '../../../api/index.js';
 import type { ApiMetrics, RequestLog } from '../../../api/request-observers.js';
@@ -51,9 +51,9 @@ const REQUESTS_PER_CHECK = 64;
 /** Closing with unread input makes the kernel drop the last replies, so input is discarded for this long first. */
 const LINGER_MS = 1_000;
 /** Valkey's limit on a subscriber's unread output. */
-const UNREAD_BYTES_MAX = 32 * 1_048_576;
+const MAX_UNREAD_BYTES = 32 * 1_048_576;
 /** How long a subscriber may read nothing while its messages exceed the client's memory. */
-const UNREAD_MS_MAX = 250;
+const MAX_UNREAD_MS = 250;
 /** The words of an HTTP request. A web page can send one to any port, and its body would be run as commands. */
 const HTTP_WORDS = new Set(['post', 'host:']);
 
@@ -162,7 +162,7 @@ export class Connection implements Peer {
       throw new CommandError(errorReply(TOO_MANY_REQUESTS));
     }
     // As for a transaction over HTTP.
-    if (names.length > TXN_NARROW_KEYS_MAX) this.#client.count(Math.floor(names.length / TXN_NARROW_KEYS_MAX));
+    if (names.length > MAX_NARROW_TXN_KEYS) this.#client.count(Math.floor(names.length / MAX_NARROW_TXN_KEYS));
   }
 
   reply(reply: Reply, command: Command | null, arrivedMs: number): void {
@@ -178,7 +178,7 @@ export class Connection implements Peer {
   push(reply: Reply): boolean {
     if (this.#isEnding || !this.#socket.writable) return false;
     // The pool counts no reservation for more than a quarter of its size.
-    const bytesMax = Math.min(UNREAD_BYTES_MAX, this.#client.pool.limitBytes / 4);
+    const bytesMax = Math.min(MAX_UNREAD_BYTES, this.#client.pool.limitBytes / 4);
     if (this.#unsentBytes > bytesMax) return this.#closeAsSlow();
     const bytes = encodeReply(reply, this.#session.protocol);
     if (this.#heldPushes === null) this.#queue(bytes);
@@ -199,7 +199,7 @@ export class Connection implements Peer {
     this.#hasNewPushes = false;
     this.#flush();
     const blockedMs = performance.now() - this.#outputMemory.claim.blockedSinceMs;
-    if (this.#isBlocked && blockedMs > UNREAD_MS_MAX && this.#socket.writable) this.#closeAsSlow();
+    if (this.#isBlocked && blockedMs > MAX_UNREAD_MS && this.#socket.writable) this.#closeAsSlow();
   };
 
   #closeAsSlow(): false {

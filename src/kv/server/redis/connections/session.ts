@@ -4,7 +4,7 @@
  */
 
 import type { AuthService, Caller, Requirement } from '../../../api/access.js';
-import { TXN_KEYS_MAX } from '../../../api/cluster-limits.js';
+import { MAX_TXN_KEYS } from '../../../api/cluster-limits.js';
 import type { RequestContext } from '../../../api/index.js';
 import { arityError, keyword } from '../commands/arguments.js';
 import type { Args, Command, NodeServices, Session } from '../commands/definition.js';
@@ -28,26 +28,26 @@ import { type Outlet, Subscriber } from '../pubsub/subscriber.js';
 import type { ScriptCache } from '../scripts/script-cache.js';
 import { SessionScripts } from '../scripts/session-scripts.js';
 import type { Executor } from '../steps/executor.js';
-import { GROUP_BYTES_MAX, type Requester } from '../steps/group.js';
+import { MAX_GROUP_BYTES, type Requester } from '../steps/group.js';
 import type { Step, StepResult } from '../steps/step.js';
 import { contextOf } from '../steps/store.js';
 import { Block, type Call, callOf, requirementsOf, stepOf } from './block.js';
 
-const PIPELINE_MAX = 1_000;
+const MAX_PIPELINE = 1_000;
 /** How long the rights and limits of a token are used before it is looked up again. `Caller.check` always does that. */
 const IDENTITY_MS = 500;
 const QUEUED: Reply = { status: 'QUEUED' };
 /** In RESP2 a client could not tell other replies from messages. */
 const WHILE_SUBSCRIBED = /^(p?(un)?subscribe|ping|quit|reset)$/;
 /** A block can hold 100,000 commands such as COMMAND, whose replies the limits of a step do not cover. */
-const SERVED_BYTES_MAX = 1_048_576;
+const MAX_SERVED_BYTES = 1_048_576;
 const REPLIES_TOO_LARGE: Reply = {
-  error: `ERR replies too large: the limit for commands without keys in one transaction is ${SERVED_BYTES_MAX} bytes`,
+  error: `ERR replies too large: the limit for commands without keys in one transaction is ${MAX_SERVED_BYTES} bytes`,
 };
 const NO_AUTH = 'NOAUTH Authentication required.';
 
 /** Leaves room for the keys and the overhead of the arguments, beside the values of a step. */
-export const requestBytesMax = (valueBytes: number): number => stepBytesMax(valueBytes) + 2 * TXN_KEYS_MAX * 128;
+export const requestBytesMax = (valueBytes: number): number => stepBytesMax(valueBytes) + 2 * MAX_TXN_KEYS * 128;
 
 export interface SessionServices extends NodeServices {
   readonly executor: Executor;
@@ -106,7 +106,7 @@ export class ClientSession implements Session {
   #pending: Pending[] = [];
   #pendingBytes = 0;
   /** How many steps to submit at once. It shrinks when the executor takes only a part, as it does for large values. */
-  #window = PIPELINE_MAX;
+  #window = MAX_PIPELINE;
   #arrivedMs = 0;
   #isAdvancing = false;
 
@@ -135,7 +135,7 @@ export class ClientSession implements Session {
   /** False until `advance` has made room. */
   get acceptsRequests(): boolean {
     const { length } = this.#pending;
-    return length < PIPELINE_MAX && this.#pendingBytes < GROUP_BYTES_MAX && !this.#pending[length - 1]?.calls;
+    return length < MAX_PIPELINE && this.#pendingBytes < MAX_GROUP_BYTES && !this.#pending[length - 1]?.calls;
   }
 
   /** Adds a request to the pipeline. */
@@ -209,7 +209,7 @@ export class ClientSession implements Session {
       this.#peer.holdPushes(true);
       results = await publish(this.node.kv.messages, results, requester);
     }
-    this.#window = results.length < steps.length ? results.length : Math.min(PIPELINE_MAX, 2 * this.#window);
+    this.#window = results.length < steps.length ? results.length : Math.min(MAX_PIPELINE, 2 * this.#window);
     let [answered, next] = [0, 0];
     for (const { command, arrivedMs, bytes, reply, step, calls } of this.#pending) {
       if (step !== undefined && next === results.length) break;
@@ -237,7 +237,7 @@ export class ClientSession implements Session {
       if (step === undefined) continue;
       names += step.names.length;
       bytes += step.bytes;
-      if (steps.length > 0 && (steps.length === this.#window || names > TXN_KEYS_MAX || bytes > GROUP_BYTES_MAX)) break;
+      if (steps.length > 0 && (steps.length === this.#window || names > MAX_TXN_KEYS || bytes > MAX_GROUP_BYTES)) break;
       steps.push(step);
     }
     return steps;
@@ -259,7 +259,7 @@ export class ClientSession implements Session {
         replies.push(result.reply[next++]);
         continue;
       }
-      const reply = servedBytes > SERVED_BYTES_MAX ? REPLIES_TOO_LARGE : await serve(call).catch(replyOf);
+      const reply = servedBytes > MAX_SERVED_BYTES ? REPLIES_TOO_LARGE : await serve(call).catch(replyOf);
       servedBytes += replyBytes(reply);
       replies.push(reply);
     }
@@ -320,7 +320,7 @@ export class ClientSession implements Session {
       (name) => !this.#watched.has(name),
     );
     if (names.length === 0) return;
-    if (this.#watched.size + names.length > TXN_KEYS_MAX) throw new CommandError(TOO_MANY_KEYS);
+    if (this.#watched.size + names.length > MAX_TXN_KEYS) throw new CommandError(TOO_MANY_KEYS);
     const result = await this.node.executor.store.revisions(names, context);
     // A client that has pipelined its block does not see the error in time. No key has this revision, so EXEC fails.
     for (const [i, name] of names.entries()) this.#watched.set(name, result.ok ? result.value[i]! : -1);

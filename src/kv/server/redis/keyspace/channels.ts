@@ -1,21 +1,21 @@
 /** Relates channels to keys, so that a token's grants apply to them. See docs/design/redis.md. */
 import { type Principal, toWrite } from '../../../api/access.js';
-import { KEY_BYTES_MAX } from '../../../api/cluster-limits.js';
+import { MAX_KEY_BYTES } from '../../../api/cluster-limits.js';
 import type { Message } from '../../../api/index.js';
 import { databasePrefix, REDIS_DATABASES, REDIS_PREFIX } from '../../../api/redis-keys.js';
 import { type Bytes, CommandError, toBuffer } from '../protocol/reply.js';
 import { prefixRange } from './grants.js';
 
 /** Leaves room for the notifications of the longest key. */
-const CHANNEL_BYTES_MAX = KEY_BYTES_MAX + 16;
+const MAX_CHANNEL_BYTES = MAX_KEY_BYTES + 16;
 const NOTIFICATION = /^__key(space|event)@(?:(0|[1-9]\d?)__:)?/;
 const DATABASES = Array.from({ length: REDIS_DATABASES }, (_, database) => database);
 const ALL_DATABASES = prefixRange(REDIS_PREFIX);
 
 /** @throws CommandError if it is too long */
 export function checkChannel(channel: Bytes): void {
-  if (channel.length > CHANNEL_BYTES_MAX)
-    throw new CommandError(`ERR channel name too long: the limit is ${CHANNEL_BYTES_MAX} bytes`);
+  if (channel.length > MAX_CHANNEL_BYTES)
+    throw new CommandError(`ERR channel name too long: the limit is ${MAX_CHANNEL_BYTES} bytes`);
 }
 
 export const isNotificationChannel = (channel: Bytes): boolean => NOTIFICATION.test(channel);
@@ -30,7 +30,7 @@ export function subjectOf({ database, channel, payload }: Message): Bytes {
   const named = Number(match[2]);
   // Subscribers may read any database into a malformed number.
   if (!(named < REDIS_DATABASES)) return REDIS_PREFIX;
-  const key = match[1] === 'space' ? channel.slice(match[0].length) : payload.slice(0, KEY_BYTES_MAX);
+  const key = match[1] === 'space' ? channel.slice(match[0].length) : payload.slice(0, MAX_KEY_BYTES);
   return databasePrefix(named) + key;
 }
 

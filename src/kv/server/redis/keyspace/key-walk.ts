@@ -1,5 +1,5 @@
 /** Reads the names with some prefixes in order, a page at a time. */
-import { KEY_BYTES_MAX } from '../../../api/cluster-limits.js';
+import { MAX_KEY_BYTES } from '../../../api/cluster-limits.js';
 import type { KeyRange, KvService, ListedItem, RequestContext } from '../../../api/index.js';
 import { LIST_KEYS } from '../../../api/key-range.js';
 import { type Bytes, CommandError, errorReply, toBuffer } from '../protocol/reply.js';
@@ -20,7 +20,7 @@ export class KeyWalk {
     this.#kv = kv;
     this.#check = check;
     this.#ranges = prefixes
-      .filter((prefix) => prefix.length <= KEY_BYTES_MAX && (prefix >= from || from.startsWith(prefix)))
+      .filter((prefix) => prefix.length <= MAX_KEY_BYTES && (prefix >= from || from.startsWith(prefix)))
       .map((prefix) => ({ ...prefixRange(prefix), start: toBuffer(prefix >= from ? prefix : from) }))
       .reverse();
   }

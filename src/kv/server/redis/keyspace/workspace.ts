@@ -2,7 +2,7 @@
  * What commands run against: a snapshot of some keys, and a buffer of writes on top of it. It does no I/O, so it also
  * works in the thread that runs scripts. See docs/design/redis.md.
  */
-import { DURATION_MS_MAX, KEY_BYTES_MAX, TXN_KEYS_MAX, TXN_RESULT_BYTES_MAX } from '../../../api/cluster-limits.js';
+import { MAX_DURATION_MS, MAX_KEY_BYTES, MAX_TXN_KEYS, MAX_TXN_RESULT_BYTES } from '../../../api/cluster-limits.js';
 import {
   COLLECTION_CONTENT_TYPES,
   type CollectionType,
@@ -57,11 +57,11 @@ const MESSAGE_BYTES = 512;
 export const STRING_CONTENT_TYPE = 'application/octet-stream';
 const WRONG_TYPE = 'WRONGTYPE Operation against a key holding the wrong kind of value';
 export const TOO_MANY_KEYS: ErrorReply = {
-  error: `ERR too many keys: the limit for one atomic step is ${TXN_KEYS_MAX}; nothing was applied`,
+  error: `ERR too many keys: the limit for one atomic step is ${MAX_TXN_KEYS}; nothing was applied`,
 };
 
 /** The limit on the values that one atomic step reads, and on those that it writes. */
-export const stepBytesMax = (valueBytes: number): number => Math.max(TXN_RESULT_BYTES_MAX, valueBytes);
+export const stepBytesMax = (valueBytes: number): number => Math.max(MAX_TXN_RESULT_BYTES, valueBytes);
 
 export const tooManyBytes = (valueBytes: number): ErrorReply => ({
   error: `ERR too much data: the limit for one atomic step is ${stepBytesMax(valueBytes)} bytes; nothing was applied`,
@@ -70,15 +70,15 @@ export const tooManyBytes = (valueBytes: number): ErrorReply => ({
 /** @throws CommandError if the key is too long */
 export function nameOf(database: number, key: Bytes): Bytes {
   const prefix = databasePrefix(database);
-  if (prefix.length + key.length <= KEY_BYTES_MAX) return prefix + key;
-  throw new CommandError(`ERR key too long: the limit is ${KEY_BYTES_MAX - prefix.length} bytes`);
+  if (prefix.length + key.length <= MAX_KEY_BYTES) return prefix + key;
+  throw new CommandError(`ERR key too long: the limit is ${MAX_KEY_BYTES - prefix.length} bytes`);
 }
 
 /** Converts a deadline for the store. */
 export function expiryOf(deadline: Deadline | null, nowMs: number): Expiry {
   if (deadline === null) return { ttlMs: 0 };
   const ttlMs = deadline.atMs - nowMs;
-  return deadline.isRelative && ttlMs <= DURATION_MS_MAX ? { ttlMs } : { ttlMs: 0, expiresAtMs: deadline.atMs };
+  return deadline.isRelative && ttlMs <= MAX_DURATION_MS ? { ttlMs } : { ttlMs: 0, expiresAtMs: deadline.atMs };
 }
 
 /** @throws CommandError if a value of this size cannot be stored */
@@ -282,7 +282,7 @@ export class Workspace {
   #slot(name: Bytes): Slot {
     let slot = this.#slots.get(name);
     if (slot !== undefined) return slot;
-    if (this.#slots.size === TXN_KEYS_MAX) this.#fail(TOO_MANY_KEYS);
+    if (this.#slots.size === MAX_TXN_KEYS) this.#fail(TOO_MANY_KEYS);
     slot = {
       stored: undefined,
       value: null,

@@ -2,7 +2,7 @@
 import { type Bytes, CommandError } from './reply.js';
 
 /** Matching takes up to the product of the lengths of pattern and subject. */
-const PATTERN_BYTES_MAX = 1_024;
+const MAX_PATTERN_BYTES = 1_024;
 
 /** Tokens other than bytes. All are numbers, because matching is several times slower with mixed types. */
 const STAR = -1;
@@ -21,8 +21,8 @@ export class Glob {
 
   /** @throws CommandError if the pattern is too long */
   constructor(pattern: Bytes) {
-    if (pattern.length > PATTERN_BYTES_MAX)
-      throw new CommandError(`ERR pattern too long: the limit is ${PATTERN_BYTES_MAX} bytes`);
+    if (pattern.length > MAX_PATTERN_BYTES)
+      throw new CommandError(`ERR pattern too long: the limit is ${MAX_PATTERN_BYTES} bytes`);
     const tokens = this.#tokens;
     for (let at = 0; at < pattern.length; at++) {
       const char = pattern[at]!;

@@ -1,5 +1,5 @@
 /** Parses a connection's input into requests: arrays of bulk strings, or inline commands as typed into telnet. */
-import { VALUE_BYTES_MAX } from '../../../api/cluster-limits.js';
+import { MAX_VALUE_BYTES } from '../../../api/cluster-limits.js';
 import { type Bytes, ELEMENT_BYTES, type ErrorReply } from './reply.js';
 
 export interface ParserLimits {
@@ -16,7 +16,7 @@ export const ANONYMOUS_PARSER_LIMITS: ParserLimits = { requestBytes: 65_536, arg
 export const parserLimits = (requestBytes: number): ParserLimits => ({
   requestBytes,
   arguments: 1_048_576,
-  argumentBytes: VALUE_BYTES_MAX,
+  argumentBytes: MAX_VALUE_BYTES,
 });
 
 /** The input cannot be parsed any further. The message is the error reply. */
@@ -30,8 +30,8 @@ export class ProtocolError extends Error {
 export type Request = Bytes[] | ErrorReply;
 
 /** Beyond this size, Valkey rejects a string too, and errors have its text instead of naming Quorate's limit. */
-export const VALKEY_BULK_BYTES_MAX = 512 * 1_048_576;
-const LINE_BYTES_MAX = 65_536;
+export const MAX_VALKEY_BULK_BYTES = 512 * 1_048_576;
+const MAX_LINE_BYTES = 65_536;
 const EMPTY: Buffer = Buffer.alloc(0);
 const [LF, CR, STAR, DOLLAR, ZERO] = [0x0a, 0x0d, 0x2a, 0x24, 0x30];
 
@@ -99,7 +99,7 @@ export class RequestParser {
     this.#at = end < 0 ? input.length : end + 1;
     if (end >= 0 && this.#partial === '') return this.#onLine(input, start, end);
     this.#partial += input.toString('latin1', start, this.#at);
-    if (this.#partial.length > LINE_BYTES_MAX) {
+    if (this.#partial.length > MAX_LINE_BYTES) {
       const kind = this.#partial[0] === '*' ? 'mbulk count string' : 'inline request';
       throw new ProtocolError(`too big ${this.#missingArgs > 0 ? 'bulk count string' : kind}`);
     }
@@ -125,7 +125,7 @@ export class RequestParser {
     if (input[start] !== DOLLAR) throw new ProtocolError(`expected '$', got '${String.fromCharCode(input[start]!)}'`);
     const length = lengthOf(input, start, end);
     const { argumentBytes, requestBytes } = this.limits;
-    if (length === null || length < 0 || length > VALKEY_BULK_BYTES_MAX) throw new ProtocolError('invalid bulk length');
+    if (length === null || length < 0 || length > MAX_VALKEY_BULK_BYTES) throw new ProtocolError('invalid bulk length');
     if (length > argumentBytes) throw this.#beyondLimit('bulk length', `${argumentBytes} bytes`);
     this.#missingBytes = length + 2;
     if (this.#args === null) return null;

@@ -6,7 +6,7 @@ import { Glob } from '../protocol/glob.js';
 import { type Bytes, CommandError } from '../protocol/reply.js';
 
 /** Bounds the steps that a client's patterns take for each byte of a message's channel. */
-const COMPLEXITY_MAX = 8_192;
+const MAX_COMPLEXITY = 8_192;
 /** Valkey sends no notifications by default, so a program that subscribes to `*` does not expect any. */
 const NOTIFICATION_PATTERN = /^__|__key/;
 
@@ -65,8 +65,8 @@ export class Audience {
     const topic = new Topic(kind, name);
     const { glob } = topic;
     if (glob !== null) {
-      if (this.#complexity + glob.complexity > COMPLEXITY_MAX) {
-        const limit = `the limit for one token on a node is ${COMPLEXITY_MAX} characters from their first wildcards on`;
+      if (this.#complexity + glob.complexity > MAX_COMPLEXITY) {
+        const limit = `the limit for one token on a node is ${MAX_COMPLEXITY} characters from their first wildcards on`;
         throw new CommandError(`ERR too many patterns: ${limit}`);
       }
       this.#complexity += glob.complexity;

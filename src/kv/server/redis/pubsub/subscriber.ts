@@ -18,7 +18,7 @@ import { type Topic, wantsNotifications } from './audience.js';
 import type { Budget } from './feed.js';
 import type { FeedUse, Hub, Member } from './hub.js';
 
-const SUBSCRIPTION_BYTES_MAX = 16 * 1_048_576;
+const MAX_SUBSCRIPTION_BYTES = 16 * 1_048_576;
 const COMMAND_PREFIX = { channel: '', pattern: 'p' } as const;
 
 /** What a subscriber needs of its connection. */
@@ -172,8 +172,8 @@ export class Subscriber implements Subscriptions, Member {
     try {
       const sequence = names.map((name): Reply => {
         if (!topics.has(name)) added.push(this.#add(budget.allowance.client, kind, name));
-        if (this.#bytes > SUBSCRIPTION_BYTES_MAX) {
-          const limit = `the limit for their memory is ${SUBSCRIPTION_BYTES_MAX} bytes per connection`;
+        if (this.#bytes > MAX_SUBSCRIPTION_BYTES) {
+          const limit = `the limit for their memory is ${MAX_SUBSCRIPTION_BYTES} bytes per connection`;
           throw new CommandError(`ERR too many subscriptions: ${limit}`);
         }
         return { push: [`${COMMAND_PREFIX[kind]}subscribe`, name, this.count] };

@@ -4,8 +4,8 @@ import type { Bytes } from '../protocol/reply.js';
 import type { Script } from '../steps/step.js';
 
 const MIB = 1_048_576;
-export const TOKEN_CACHE_BYTES_MAX = 5 * MIB;
-export const CACHE_BYTES_MAX = 20 * MIB;
+export const MAX_TOKEN_CACHE_BYTES = 5 * MIB;
+export const MAX_CACHE_BYTES = 20 * MIB;
 /** The memory that a script takes besides its source. */
 const ENTRY_BYTES = 512;
 
@@ -40,9 +40,9 @@ export class ScriptCache {
       return known;
     }
     const bytes = ENTRY_BYTES + source.length;
-    while (scripts.bytes > 0 && scripts.bytes + bytes > TOKEN_CACHE_BYTES_MAX) this.#evict(token);
+    while (scripts.bytes > 0 && scripts.bytes + bytes > MAX_TOKEN_CACHE_BYTES) this.#evict(token);
     // The token that has the most loses a script, so a flood does not displace those of modest tokens.
-    while (this.#bytes > 0 && this.#bytes + bytes > CACHE_BYTES_MAX) this.#evict(this.#largest());
+    while (this.#bytes > 0 && this.#bytes + bytes > MAX_CACHE_BYTES) this.#evict(this.#largest());
     const script = { sha, source, isInvalid: false, wasFast: false, wasSlow: false };
     scripts[origin].set(sha, script);
     scripts.bytes += bytes;

@@ -19,7 +19,7 @@ import type { ScriptJob } from './lua-session.js';
 import type { ScriptThread } from './script-thread.js';
 import type { BatchResult, ScriptWorkerData } from './script-worker.js';
 
-export const SCRIPT_MS_MAX = 1_000;
+export const MAX_SCRIPT_MS = 1_000;
 /** A step that needs more processor time is slow. */
 const FAST_MS = 10;
 /** In the fast thread, the steps of a batch begin for this long. */
@@ -30,14 +30,14 @@ const WINDOW_MS = 5;
  */
 const SLACK = { factor: 4, minMs: 3, maxMs: 400, halfLifeMs: 1_000 } as const;
 /** Together with the limit, it must be well below the timeout of a command. */
-export const WAIT_MS_MAX = 4_000;
+export const MAX_WAIT_MS = 4_000;
 const MIB = 1_048_576;
 const FAST_ENGINES: ScriptWorkerData = { memoryBytes: 8 * MIB, enginesMax: 8 };
 const BATCH = { jobsMax: 64, bytesMax: 262_144 } as const;
 
 const stopError = (reason: string): ErrorReply => ({ error: `ERR script stopped: ${reason}; nothing was applied` });
 const stopErrors = (memoryBytes: number) => ({
-  time: stopError(`the time limit is ${SCRIPT_MS_MAX} ms`),
+  time: stopError(`the time limit is ${MAX_SCRIPT_MS} ms`),
   memory: stopError(`the memory limit is ${Math.round(memoryBytes / MIB)} MiB`),
   stack: stopError('C stack overflow: calls or data are nested too deeply'),
   crash: stopError('its thread has failed'),
@@ -167,7 +167,7 @@ export class ScriptPool implements ScriptRunner {
       return true;
     }
     // Jobs in the fast thread wait long only while it starts, or on an overloaded machine.
-    if (this.#options.monotonicMs() - waiting.sinceMs > (tier.isSlow ? WAIT_MS_MAX : REQUEST_TIMEOUT_MS)) {
+    if (this.#options.monotonicMs() - waiting.sinceMs > (tier.isSlow ? MAX_WAIT_MS : REQUEST_TIMEOUT_MS)) {
       this.#fail(waiting, stoppedAt(waiting, 0), 'busy');
       return true;
     }
@@ -208,7 +208,7 @@ export class ScriptPool implements ScriptRunner {
       token: uses[0]!.token,
       jobs: batch.map(({ job }) => job),
       windowMs: WINDOW_MS + slackMs / 2,
-      timeoutMs: tier.isSlow ? SCRIPT_MS_MAX : Math.min(SCRIPT_MS_MAX, fastTimeoutMs),
+      timeoutMs: tier.isSlow ? MAX_SCRIPT_MS : Math.min(MAX_SCRIPT_MS, fastTimeoutMs),
     });
     if (result === null) {
       for (const waiting of batch) this.#stop(tier, waiting, stoppedAt(waiting, 0), 'crash');

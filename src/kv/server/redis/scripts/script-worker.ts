@@ -41,9 +41,9 @@ export interface BatchResult {
 }
 
 /** V8 would leave the memory of several dropped engines uncollected. */
-const DROPPED_BYTES_MAX = 16_777_216;
+const MAX_DROPPED_BYTES = 16_777_216;
 /** The engine's own limit, which `pcall` can evade. It is set beyond what fits in any time limit. */
-const INSTRUCTIONS_MAX = 2 ** 31 - 1;
+const MAX_INSTRUCTIONS = 2 ** 31 - 1;
 const RUNTIME_BYTES = Buffer.from(RUNTIME);
 
 /** As an argument, the runtime is not hashed, and gets a name that tells its lines from a script's. */
@@ -78,7 +78,7 @@ function serve(args: Buffer[]): ReplyValue {
 }
 
 async function createEngine(): Promise<LuaEngine> {
-  const module = await load({ wasmBytes, profile: 'valkey-9.0', limits: { maxFuel: INSTRUCTIONS_MAX } });
+  const module = await load({ wasmBytes, profile: 'valkey-9.0', limits: { maxFuel: MAX_INSTRUCTIONS } });
   const onSetResp = (protocol: 2 | 3): void => {
     session.protocol = protocol;
   };
@@ -138,7 +138,7 @@ runRuntime(context.firstEngine);
 parentPort!.on('message', async (batch: Batch) => {
   const result = await runBatch(batch);
   if (!engines.has(batch.token)) droppedBytes += memoryBytes;
-  if (droppedBytes > DROPPED_BYTES_MAX) {
+  if (droppedBytes > MAX_DROPPED_BYTES) {
     // The engine is reachable until this task has ended.
     await setImmediate();
     collectGarbage();

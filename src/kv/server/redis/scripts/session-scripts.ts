@@ -7,7 +7,7 @@ import type { ScriptCache } from './script-cache.js';
 
 export const NO_SCRIPT = 'NOSCRIPT No matching script.';
 const SHA_LENGTH = 40;
-const SHEBANG_BYTES_MAX = 1_024;
+const MAX_SHEBANG_BYTES = 1_024;
 const FLAGS = ['no-writes', 'allow-oom', 'allow-stale', 'no-cluster', 'allow-cross-slot-keys'];
 
 /**
@@ -17,7 +17,7 @@ const FLAGS = ['no-writes', 'allow-oom', 'allow-stale', 'no-cluster', 'allow-cro
 function flagsOf(source: Bytes): string[] | null {
   if (!source.startsWith('#!')) return null;
   const end = source.indexOf('\n');
-  if (end < 0 || end > SHEBANG_BYTES_MAX) throw new CommandError('ERR Invalid script shebang');
+  if (end < 0 || end > MAX_SHEBANG_BYTES) throw new CommandError('ERR Invalid script shebang');
   const [engine, ...options] = source.slice(2, end).trimEnd().split(/\s+/);
   if (keyword(engine!) !== 'lua') throw new CommandError(`ERR Could not find scripting engine '${engine}'`);
   return options.flatMap((option) => {

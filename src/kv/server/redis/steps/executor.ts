@@ -35,7 +35,7 @@ export class Executor {
 
   /**
    * Runs a connection's steps in order. Resolves to the results of at least the first; the others have had no effect.
-   * Together they must have at most `TXN_KEYS_MAX` names.
+   * Together they must have at most `MAX_TXN_KEYS` names.
    */
   run(steps: readonly Step[], requester: Requester): Promise<readonly StepResult[]> {
     return new Promise((resolve, reject) => this.#submit({ steps, requester, wasAlone: false, resolve, reject }));

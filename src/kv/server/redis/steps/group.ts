@@ -4,7 +4,7 @@
  */
 import { type Caller, toRead, toWrite } from '../../../api/access.js';
 import { type Allowance, type Reservation, UNCOUNTED_BYTES } from '../../../api/allowance.js';
-import { REQUEST_TIMEOUT_MS, TXN_KEYS_MAX } from '../../../api/cluster-limits.js';
+import { MAX_TXN_KEYS, REQUEST_TIMEOUT_MS } from '../../../api/cluster-limits.js';
 import type { ApiError, Idempotency, KeyReservation, RequestContext } from '../../../api/index.js';
 import type { Span } from '../../../api/tracing.js';
 import { runInTurn } from '../commands/definition.js';
@@ -25,9 +25,9 @@ import {
 import { bytesFound, contextOf, type Store, storedOf, typicalBytes, waitForRoom } from './store.js';
 
 /** A commit that ran out of time would have an unknown outcome, so a late one may exceed the timeout. */
-const COMMIT_MS_MIN = 3_000;
+const MIN_COMMIT_MS = 3_000;
 /** Steps are run together up to this size of their arguments. */
-export const GROUP_BYTES_MAX = 1_048_576;
+export const MAX_GROUP_BYTES = 1_048_576;
 /** A reservation normally ends with its commit. It lasts for this many rounds like the last one at most. */
 const RESERVATION = { rounds: 3, minMs: 100, maxMs: 2_000 } as const;
 /** After this many conflicts, the cause may be transactions that begin on other shards. */
@@ -105,7 +105,7 @@ export class Group {
     this.#requester = jobs[0]!.requester;
     this.#memory = this.#requester.allowance.reservation('redis');
     this.#deadlineMs = services.monotonicMs() + REQUEST_TIMEOUT_MS;
-    this.#admit(TXN_KEYS_MAX);
+    this.#admit(MAX_TXN_KEYS);
     // Other steps reveal what they read by running on an empty snapshot, which for a script is too costly.
     if (this.#steps.some(({ hasScript }) => hasScript)) this.#reads = [...this.names];
   }
@@ -129,7 +129,7 @@ export class Group {
     for (let [job] = this.waiting; job !== undefined && !this.#isFull; [job] = this.waiting) {
       const names = new Set(job.steps.flatMap((step) => step.names.filter((name) => !this.names.has(name))));
       const bytes = job.steps.reduce((sum, step) => sum + step.bytes, this.#bytes);
-      if (this.#jobs.length > 0 && (this.names.size + names.size > namesMax || bytes > GROUP_BYTES_MAX)) return;
+      if (this.#jobs.length > 0 && (this.names.size + names.size > namesMax || bytes > MAX_GROUP_BYTES)) return;
       for (const name of names) this.names.add(name);
       this.#bytes = bytes;
       this.#jobs.push(this.waiting.shift()!);
@@ -275,7 +275,7 @@ export class Group {
   async #commit(snapshot: Snapshot, run: CompletedRun): Promise<void> {
     const { store, hotKeys, commits } = this.#services;
     const idempotency = this.#reserved?.idempotency ?? store.nextIdempotency();
-    const result = await store.commit(snapshot, run, idempotency, this.#context(COMMIT_MS_MIN));
+    const result = await store.commit(snapshot, run, idempotency, this.#context(MIN_COMMIT_MS));
     this.#reserved?.reservation.release();
     this.#reserved = null;
     this.#nowMs = null;

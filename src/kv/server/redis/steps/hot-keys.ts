@@ -2,7 +2,7 @@
 import type { Bytes } from '../protocol/reply.js';
 
 const HOT_MS = 1_000;
-const KEYS_MAX = 4_096;
+const MAX_KEYS = 4_096;
 
 export class HotKeys {
   readonly #monotonicMs: () => number;
@@ -24,7 +24,7 @@ export class HotKeys {
   includesAny(names: readonly Bytes[]): boolean {
     const nowMs = this.#monotonicMs();
     for (const [name, untilMs] of this.#untilMs) {
-      if (untilMs > nowMs && this.#untilMs.size <= KEYS_MAX) break;
+      if (untilMs > nowMs && this.#untilMs.size <= MAX_KEYS) break;
       this.#untilMs.delete(name);
     }
     return names.some((name) => this.#untilMs.has(name));

@@ -1,6 +1,6 @@
 /** A script needs the result of PUBLISH while it runs, but its messages are sent only after the commit. */
 import type { Principal } from '../../../api/access.js';
-import { KEY_BYTES_MAX } from '../../../api/cluster-limits.js';
+import { MAX_KEY_BYTES } from '../../../api/cluster-limits.js';
 import type { Message, MessageBus } from '../../../api/index.js';
 import { confine } from '../keyspace/channels.js';
 import { audienceOf, type Snapshot } from '../keyspace/workspace.js';
@@ -14,7 +14,7 @@ export function probesOf({ results }: CompletedRun, known: Snapshot['receivers']
     for (const { message, replyAt } of published) {
       if (replyAt !== null) continue;
       // The payload of a notification is a key, which decides who may receive it.
-      const probe = { ...message, payload: message.payload.slice(0, KEY_BYTES_MAX), isProbe: true };
+      const probe = { ...message, payload: message.payload.slice(0, MAX_KEY_BYTES), isProbe: true };
       probes = (probes ?? new Map<Bytes, Message>()).set(audienceOf(message), probe);
     }
   }

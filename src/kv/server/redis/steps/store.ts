@@ -8,7 +8,7 @@ import {
   UNLIMITED,
   workOf,
 } from '../../../api/allowance.js';
-import { REQUEST_TIMEOUT_MS, TXN_NARROW_KEYS_MAX, TXN_RESULT_BYTES_MAX } from '../../../api/cluster-limits.js';
+import { MAX_NARROW_TXN_KEYS, MAX_TXN_RESULT_BYTES, REQUEST_TIMEOUT_MS } from '../../../api/cluster-limits.js';
 import { FINGERPRINT_BYTES } from '../../../api/format/idempotency-codec.js';
 import type {
   Compare,
@@ -61,7 +61,7 @@ export const bytesFound = (outcomes: readonly KvOutcome[]): number =>
 
 /** Returns the memory to reserve for a read. Each read of a single key is small enough to be counted afterwards. */
 export const typicalBytes = (reservation: Reservation, keys: number): number =>
-  keys === 0 ? 0 : (reservation.recentBytes ?? (keys > 1 ? TXN_RESULT_BYTES_MAX : 0));
+  keys === 0 ? 0 : (reservation.recentBytes ?? (keys > 1 ? MAX_TXN_RESULT_BYTES : 0));
 
 /** Resolves to null once the reservation has the size, or to the reason why the request must fail. */
 export async function waitForRoom(
@@ -174,7 +174,7 @@ export class Store {
   }
 
   #transact(compare: Compare[], success: KvRequest[], idempotency: Idempotency | null, context: RequestContext) {
-    const limitsStoredBytes = compare.length + success.length > TXN_NARROW_KEYS_MAX;
+    const limitsStoredBytes = compare.length + success.length > MAX_NARROW_TXN_KEYS;
     return this.kv.transact({ compare, success, failure: [], idempotency, limitsStoredBytes }, context);
   }
 }

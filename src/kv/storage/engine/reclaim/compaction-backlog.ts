@@ -10,7 +10,7 @@ const LEVEL0_TABLES = 4;
 /** Level 1 targets five tables, but some backlog is normal under load. */
 const LEVEL1_TABLES = 16;
 const POLL_MS = 50;
-const POLLS_MIN = 20;
+const MIN_POLLS = 20;
 /**
  * An overloaded LevelDB never catches up, so the wait is limited to this multiple of the manual compaction's duration.
  */
@@ -24,6 +24,6 @@ const isBehind = (db: Db): boolean => tablesAt(db, 0) >= LEVEL0_TABLES || tables
 export async function compactAndYield(db: Db, work: () => Promise<void>): Promise<void> {
   const startMs = performance.now();
   await work();
-  const polls = Math.max(POLLS_MIN, (WAIT_FACTOR * (performance.now() - startMs)) / POLL_MS);
+  const polls = Math.max(MIN_POLLS, (WAIT_FACTOR * (performance.now() - startMs)) / POLL_MS);
   for (let poll = 0; poll < polls && isBehind(db); poll++) await sleep(POLL_MS);
 }

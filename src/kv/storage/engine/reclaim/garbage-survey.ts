@@ -8,7 +8,7 @@ import { SENTINEL_KEY } from '../level-range.js';
 
 const RANGE_BYTES = 16 * 1024 * 1024;
 /** Smaller ranges count as this large, so that a little garbage does not cause a compaction. */
-const RANGE_MIN: Amount = { bytes: 4 * 1024 * 1024, rows: 16_384 };
+const MIN_RANGE: Amount = { bytes: 4 * 1024 * 1024, rows: 16_384 };
 
 interface Amount {
   readonly bytes: number;
@@ -43,7 +43,7 @@ export async function* surveyRanges(
     const inside = samples.filter(({ key }) => key.compare(lastKey) <= 0);
     samples = samples.filter(({ key }) => key.compare(lastKey) > 0);
     const garbage = inside.filter(({ isGarbage }) => isGarbage);
-    const share = (unit: keyof Amount) => total(garbage, unit) / Math.max(RANGE_MIN[unit], total(inside, unit));
+    const share = (unit: keyof Amount) => total(garbage, unit) / Math.max(MIN_RANGE[unit], total(inside, unit));
     const liveBytes = total(inside, 'bytes') - total(garbage, 'bytes');
     yield { firstKey, lastKey, liveBytes, garbageShare: Math.max(share('bytes'), share('rows')) };
     firstKey = lastKey;

@@ -18,11 +18,11 @@ const MIB = 1024 * 1024;
 const TABLE_BYTES = 2 * MIB;
 /** What sampling one row reads. */
 const BLOCK_BYTES = 4_096;
-const SAMPLES_PER_TABLE_MIN = 8;
+const MIN_SAMPLES_PER_TABLE = 8;
 /** The garbage that one write is assumed to create at most. */
-const ROW_BYTES_MAX = MIB;
+const MAX_ROW_BYTES = MIB;
 /** Tombstones in the memtable also slow scans down, but can be sampled only after a flush. */
-const UNFLUSHED_DELETES_MAX = 10_000;
+const MAX_UNFLUSHED_DELETES = 10_000;
 /** A compaction also rewrites the neighbors of its range. */
 const OUTPUT_PER_LIVE_BYTE = 3;
 const WAIT_ATTEMPTS = 10;
@@ -65,7 +65,7 @@ export class Reclaimer {
 
   async run(minShare: number, pace: Pace): Promise<ReclaimOutcome> {
     if (!(await this.hasSpaceFor(0))) return 'disk_full';
-    if (minShare === 0 || this.#unflushedDeletes >= UNFLUSHED_DELETES_MAX) await this.#engine.flush();
+    if (minShare === 0 || this.#unflushedDeletes >= MAX_UNFLUSHED_DELETES) await this.#engine.flush();
     const writes = this.#writes;
     if (minShare >= this.#clean.minShare && writes < this.#clean.untilWrites) return 'done';
     const tables = liveTables(this.#engine.db);
@@ -77,7 +77,7 @@ export class Reclaimer {
     // Tables that were replaced during the pass may have escaped sampling.
     if (replaced.length > 0 || minShare === 0) return outcome;
     const toleratedBytes = minShare * tables.reduce((sum, { sizeBytes }) => sum + sizeBytes, 1);
-    this.#clean = { minShare, untilWrites: writes + Math.ceil(toleratedBytes / ROW_BYTES_MAX) };
+    this.#clean = { minShare, untilWrites: writes + Math.ceil(toleratedBytes / MAX_ROW_BYTES) };
     return outcome;
   }
 
@@ -104,7 +104,7 @@ export class Reclaimer {
   }
 
   async #sample({ name, sizeBytes }: LiveTable, minShare: number, pace: Pace): Promise<GarbageSample[]> {
-    const perTable = Math.max(SAMPLES_PER_TABLE_MIN, minShare === 0 ? 0 : 1 / minShare);
+    const perTable = Math.max(MIN_SAMPLES_PER_TABLE, minShare === 0 ? 0 : 1 / minShare);
     const count = Math.round(perTable * Math.max(1, sizeBytes / TABLE_BYTES));
     await pace?.({ rows: count, bytes: count * BLOCK_BYTES });
     const samples = await sampleTable(join(this.#engine.directory, name), sizeBytes, count).catch((error: unknown) => {

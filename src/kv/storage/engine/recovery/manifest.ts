@@ -27,7 +27,7 @@ import { BLOCK_BYTES, hasRecordAfter, RecordWalker } from './record-format.js';
 
 export const COMPARATOR = 'leveldb.BytewiseComparator';
 /** An edit names only a few tables, so a longer invalid tail is not a torn write. */
-const TORN_BYTES_MAX = 64 * 1024;
+const MAX_TORN_BYTES = 64 * 1024;
 /** The file is read in chunks because it may not fit in memory. */
 const CHUNK_BYTES = 32 * BLOCK_BYTES;
 
@@ -115,7 +115,7 @@ export async function readAt(file: FileHandle, from: number, length: number): Pr
 
 /** True if the invalid bytes from `end` on can be a single torn edit. */
 async function isTorn(file: FileHandle, sizeBytes: number, end: number): Promise<boolean> {
-  if (sizeBytes - end > TORN_BYTES_MAX) return false;
+  if (sizeBytes - end > MAX_TORN_BYTES) return false;
   const block = end - (end % BLOCK_BYTES);
   return !hasRecordAfter(await readAt(file, block, sizeBytes - block), end - block);
 }

@@ -3,7 +3,7 @@
  * keys, which fails as a whole if the lease has ended. A key that names a lease is therefore always among its members.
  */
 import { asBuffer } from '../../../../raft/byte-reader.js';
-import { LEASE_KEYS_MAX } from '../../../api/cluster-limits.js';
+import { MAX_LEASE_KEYS } from '../../../api/cluster-limits.js';
 import { decodeMembers, encodeMembers } from '../../../api/format/lease-codec.js';
 import type { AttachCommand, LeaseMember } from '../../../api/keys.js';
 import { leaseIdOf, leaseNotFound } from '../../../api/leases.js';
@@ -32,8 +32,8 @@ export const attach = defineWrite<AttachCommand>({
     for (const member of [...decodeMembers(old.value), ...command.members]) {
       if (!members.get(lockName(member.key))?.isLock) members.set(lockName(member.key), member);
     }
-    if (members.size > LEASE_KEYS_MAX) {
-      const detail = `the lease "${id}" would have ${members.size} keys and locks; the limit is ${LEASE_KEYS_MAX}`;
+    if (members.size > MAX_LEASE_KEYS) {
+      const detail = `the lease "${id}" would have ${members.size} keys and locks; the limit is ${MAX_LEASE_KEYS}`;
       return { kind: 'refused', error: { code: 'lease_full', detail } };
     }
     // Write the list even if it is unchanged. The new revision makes a concurrent pruning of the list fail, which could

@@ -4,7 +4,7 @@
  *   body := (length:u32 write)+    -- each write is a complete command, whose timestamp is ignored
  */
 import { DecodeError } from '../../../../raft/byte-reader.js';
-import { BATCH_OPS_MAX } from '../../../api/cluster-limits.js';
+import { MAX_BATCH_OPS } from '../../../api/cluster-limits.js';
 import { decodeParts, encodeParts } from '../../../api/format/parts.js';
 import type { WriteCommand } from '../../../api/keys.js';
 import { COMMAND_HEAD_BYTES, COMMAND_VERSION, TAG_AT } from '../format/command-fields.js';
@@ -20,7 +20,7 @@ const TAG = 52;
  * A batch ends once the records that it has replaced reach this size. A small request can name a thousand of the
  * largest values, and the node would do nothing else while it read and rewrote them.
  */
-export const BATCH_STORED_BYTES_MAX = 8 * 1024 * 1024;
+export const MAX_BATCH_STORED_BYTES = 8 * 1024 * 1024;
 
 export interface BatchCommand {
   readonly kind: 'batch';
@@ -35,7 +35,7 @@ export interface Batched {
 
 const WRITES_BY_TAG = new Map(Object.values(WRITES).map((definition) => [definition.tag, definition]));
 
-/** Returns the batch of up to `BATCH_OPS_MAX` encoded writes, with the timestamp unset. */
+/** Returns the batch of up to `MAX_BATCH_OPS` encoded writes, with the timestamp unset. */
 export function joinWrites(writes: readonly Buffer[]): Buffer {
   const bytes = encodeParts(writes, COMMAND_HEAD_BYTES);
   bytes[0] = COMMAND_VERSION;
@@ -62,7 +62,7 @@ function encodePart(write: WriteCommand): Buffer {
 function decode(bytes: Buffer): BatchCommand {
   const parts = decodeParts(bytes.subarray(COMMAND_HEAD_BYTES));
   if (parts.length === 0 && bytes.length > COMMAND_HEAD_BYTES) throw new DecodeError('is truncated in a write');
-  if (parts.length > BATCH_OPS_MAX) throw new DecodeError('has too many writes');
+  if (parts.length > MAX_BATCH_OPS) throw new DecodeError('has too many writes');
   const writes = parts.map((part) => {
     const definition = part[0] === COMMAND_VERSION ? WRITES_BY_TAG.get(part[TAG_AT]!) : undefined;
     if (definition === undefined) throw new DecodeError('has a part that is not a write');
@@ -98,11 +98,11 @@ export const batch: CommandDefinition<BatchCommand, Batched> = {
   reads: (state, command) => (state.idempotencyFilter.isComplete ? recordKeysOf(command) : rowsOf(state, command)),
   load(state, command, pins) {
     const rows = rowsOf(state, command);
-    return state.rows.loader!.pin(rows) ? null : loadInSteps(command, () => rows, pins, BATCH_STORED_BYTES_MAX);
+    return state.rows.loader!.pin(rows) ? null : loadInSteps(command, () => rows, pins, MAX_BATCH_STORED_BYTES);
   },
   apply(state, command) {
     const results: Batched['results'][number][] = [];
-    const endBytes = state.bytesRead + BATCH_STORED_BYTES_MAX;
+    const endBytes = state.bytesRead + MAX_BATCH_STORED_BYTES;
     const keys = recordKeysOf(command);
     for (const write of command.writes) {
       const definition = WRITES[write.kind];

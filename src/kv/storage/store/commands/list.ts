@@ -32,10 +32,10 @@ const BYTES_PER_READ = 1024 * 1024;
  * Bounds the data that one page reads without returning it, to a few tenths of a second of work. A migrating slot can
  * hide millions of keys, and a keys-only list still reads the values.
  */
-const SKIPPED_BYTES_MAX = 16 * 1024 * 1024;
+const MAX_SKIPPED_BYTES = 16 * 1024 * 1024;
 const SKIPPED_ROW_BYTES = 1024;
 /** Reading the cache blocks the event loop, so rows beyond this number are read asynchronously from the engine. */
-const CACHED_ROWS_MAX = 4 * ROWS_PER_READ;
+const MAX_CACHED_ROWS = 4 * ROWS_PER_READ;
 const NO_VALUE = Buffer.alloc(0);
 
 /** An immutable set of slots. */
@@ -73,7 +73,7 @@ export async function listPage(
   const locked = txns.locks.size === 0 ? NO_LOCKS : new Set(txns.locks.keys());
   const reads = collect({ served, clockMs, locked }, request);
   let step = reads.next();
-  for (let count = 0; !step.done && count < CACHED_ROWS_MAX; ) {
+  for (let count = 0; !step.done && count < MAX_CACHED_ROWS; ) {
     const cached = rows.cachedRange?.(step.value) ?? null;
     if (cached === null) break;
     count += cached.length;
@@ -152,7 +152,7 @@ function* collect(view: View, request: ListRequest): PageReads {
     served: view.served.ranges,
   });
   while (compareBytes(gte, lt) < 0) {
-    if (skippedBytes >= SKIPPED_BYTES_MAX) return pageUpTo(keyOfRecord(reverse ? lt : gte));
+    if (skippedBytes >= MAX_SKIPPED_BYTES) return pageUpTo(keyOfRecord(reverse ? lt : gte));
     const limit = allSkipped ? ROWS_PER_READ : Math.min(ROWS_PER_READ, Math.max(request.limit - items.length, 1) + 1);
     const range = { gte, lt, limit, maxBytes: BYTES_PER_READ, reverse };
     const rows = yield range;

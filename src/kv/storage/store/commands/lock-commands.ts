@@ -7,7 +7,7 @@
  *   release  := is_lock:u8
  */
 import { ByteReader, DecodeError } from '../../../../raft/byte-reader.js';
-import { LOCK_QUEUE_BYTES_MAX } from '../../../api/cluster-limits.js';
+import { MAX_LOCK_QUEUE_BYTES } from '../../../api/cluster-limits.js';
 import { ByteWriter } from '../../../api/format/byte-writer.js';
 import { decodeQueue, encodeQueue, FOREVER_MS, queueKey, type Waiter } from '../../../api/format/lease-codec.js';
 import type { AcquireCommand, ReleaseKeyCommand, WithdrawCommand, WriteResult } from '../../../api/keys.js';
@@ -18,7 +18,7 @@ const JSON_TYPE = 'application/json';
 const MISSING: WriteResult = { kind: 'missing' };
 const QUEUE_FULL: WriteResult = {
   kind: 'refused',
-  error: { code: 'overloaded', detail: `the waiters of this lock take more than ${LOCK_QUEUE_BYTES_MAX} bytes` },
+  error: { code: 'overloaded', detail: `the waiters of this lock take more than ${MAX_LOCK_QUEUE_BYTES} bytes` },
 };
 
 /** One change of a lock. It writes each record at most once, as a transaction requires. */
@@ -109,7 +109,7 @@ export const acquire = defineWrite<AcquireCommand>({
     const entry = { lease, holder, sequence: sequence || undefined, untilMs };
     change.waiters.splice(at < 0 ? change.waiters.length : at, 0, entry);
     const stays = untilMs > key.clockMs;
-    if (stays && encodeQueue(change.waiters).length > LOCK_QUEUE_BYTES_MAX) return QUEUE_FULL;
+    if (stays && encodeQueue(change.waiters).length > MAX_LOCK_QUEUE_BYTES) return QUEUE_FULL;
     return change.settle({ lease, untilMs }, stays);
   },
 });

@@ -30,7 +30,7 @@ const Kind = {
   touch: 8,
   largeTouch: 9,
 } as const;
-const VALUE_BYTES_MAX = 4_096;
+const MAX_VALUE_BYTES = 4_096;
 const NO_VALUE = Buffer.alloc(0);
 
 /** Links the histories of the two shards of a move. */
@@ -98,9 +98,9 @@ function encodeCommit({ id, succeeded, revision, manifest }: CommittedTxn): Buff
 
 /** Returns null if the value is small enough to keep. */
 function withoutLargeValue(key: Uint8Array, row: Buffer): Buffer | null {
-  if (row.length <= VALUE_BYTES_MAX) return null;
+  if (row.length <= MAX_VALUE_BYTES) return null;
   const { value, expiresMs, ...fields } = decodeRecord(row);
-  if (value.length <= VALUE_BYTES_MAX) return null;
+  if (value.length <= MAX_VALUE_BYTES) return null;
   return encodeRecord(key, { ...fields, expiresMs, slot: slotOf(row) }, NO_VALUE);
 }
 

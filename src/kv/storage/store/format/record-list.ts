@@ -12,7 +12,7 @@ import { writeList } from './command-fields.js';
 
 const DEFLATED = 0xffffffff;
 /** Larger lists stay plain, because zlib runs on the event loop. */
-const INFLATED_BYTES_MAX = 256 * 1024;
+const MAX_INFLATED_BYTES = 256 * 1024;
 
 export interface RecordList {
   readonly records: readonly PageRecord[];
@@ -20,7 +20,7 @@ export interface RecordList {
 }
 
 export function writeRecords(writer: ByteWriter, { records, compress }: RecordList): void {
-  const deflates = compress && records.reduce((sum, { length }) => sum + 4 + length, 4) <= INFLATED_BYTES_MAX;
+  const deflates = compress && records.reduce((sum, { length }) => sum + 4 + length, 4) <= MAX_INFLATED_BYTES;
   const plain = deflates ? new ByteWriter() : writer;
   writeList(plain, records, (record) => plain.bytes32(record));
   if (deflates) writer.u32(DEFLATED).bytes32(deflateRawSync(plain.done(), { level: constants.Z_BEST_SPEED }));
@@ -44,7 +44,7 @@ function readPlain(reader: ByteReader, count: number): PageRecord[] {
 
 function inflate(bytes: Buffer): Buffer {
   try {
-    return inflateRawSync(bytes, { maxOutputLength: INFLATED_BYTES_MAX });
+    return inflateRawSync(bytes, { maxOutputLength: MAX_INFLATED_BYTES });
   } catch {
     throw new DecodeError('has invalid compressed records');
   }

@@ -14,10 +14,10 @@
 
 import { DecodeError, wholeNumber } from '../../../../raft/byte-reader.js';
 import {
-  CONTENT_TYPE_MAX_BYTES,
   contentTypeCode,
   contentTypeOfCode,
   EXPLICIT_TYPE,
+  MAX_CONTENT_TYPE_BYTES,
 } from '../../../api/format/content-type.js';
 import { FINGERPRINT_BYTES, isIdempotencyKey } from '../../../api/format/idempotency-codec.js';
 import { checkKeyLength } from '../../../api/format/page-codec.js';
@@ -120,7 +120,7 @@ export function encodeWrite<Command extends WriteFields>(codec: WriteCodec<Comma
 function checkWrite(command: KeyWrite, textLength: number): void {
   const { key, idempotency } = command;
   if (!isStoredKeyLength(key.length)) throw new Error(`invariant: a key of ${key.length} bytes`);
-  if (textLength > CONTENT_TYPE_MAX_BYTES) throw new Error('invariant: an overlong content type');
+  if (textLength > MAX_CONTENT_TYPE_BYTES) throw new Error('invariant: an overlong content type');
   if (idempotency === null) return;
   if (!isIdempotencyKey(idempotency.key)) throw new Error('invariant: an invalid idempotency key');
   if (idempotency.fingerprint.length !== FINGERPRINT_BYTES)
@@ -169,7 +169,7 @@ function decodeCondition(code: number, bytes: Buffer): Condition {
 function textEnd(bytes: Buffer, at: number): number {
   if (at + 2 > bytes.length) throw new DecodeError('is truncated in its content type');
   const length = bytes.readUInt16LE(at);
-  if (length > CONTENT_TYPE_MAX_BYTES) throw new DecodeError(`has a content type of ${length} bytes`);
+  if (length > MAX_CONTENT_TYPE_BYTES) throw new DecodeError(`has a content type of ${length} bytes`);
   if (at + 2 + length > bytes.length) throw new DecodeError('is truncated in its content type');
   return at + 2 + length;
 }

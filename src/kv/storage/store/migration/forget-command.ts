@@ -49,11 +49,11 @@ function readRowKey(reader: ByteReader): Buffer {
 }
 
 /** Takes a few milliseconds. */
-const CLEAR_ROWS_MAX = 1_000;
+const MAX_CLEAR_ROWS = 1_000;
 
 /** Deletes the rows of as many whole slots as fit the limit. Deterministic, because the row counts are replicated. */
 export function clearChanges({ rows }: StoreState, table: ChangeTable, slots: SlotRanges): void {
-  let budget = CLEAR_ROWS_MAX;
+  let budget = MAX_CLEAR_ROWS;
   for (const slot of table.changedSlots(slots)) {
     const count = table.count(slot);
     if (count > budget) continue;

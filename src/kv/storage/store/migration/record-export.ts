@@ -38,7 +38,7 @@ const KEY_ORDER_SHARE = 1 / 2;
 const READ_ROWS = 256;
 const READ_BYTES = 256 * 1024;
 /** Ends a page within a long run of other slots' keys, so that the caller can pause or stop. */
-const SKIPPED_ROWS_MAX = 4 * READ_ROWS;
+const MAX_SKIPPED_ROWS = 4 * READ_ROWS;
 
 /** Returns every record that is in the engine from the first page to the last, and possibly others. */
 export class RecordExport implements Export {
@@ -73,7 +73,7 @@ export class RecordExport implements Export {
     const records: PageRecord[] = [];
     let bytes = 0;
     let skipped = 0;
-    while (!this.isDone && records.length < size.rows && bytes < size.bytes && skipped < SKIPPED_ROWS_MAX) {
+    while (!this.isDone && records.length < size.rows && bytes < size.bytes && skipped < MAX_SKIPPED_ROWS) {
       const row = this.#rows.shift();
       if (row === undefined) {
         await this.#read(this.#unread[0]!);

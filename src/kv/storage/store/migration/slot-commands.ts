@@ -79,7 +79,7 @@ const ROUND_CODEC: BodyCodec<{ move: MoveId; round: number; slots: SlotRanges }>
 };
 
 /** Half the safe integer range, so that an installed revision cannot exhaust the counter. */
-const REVISION_MAX = 2 ** 52;
+const MAX_REVISION = 2 ** 52;
 
 /** Source: keeps serving the slots and starts tracking their changes. A duplicate does not fork again. */
 export const beginExport = defineStep<Step<'begin_export'>>({
@@ -151,7 +151,7 @@ export const install = defineStep<Step<'install'>>({
       const common = ROUND_CODEC.read(reader);
       const digest = reader.raw(16, 'digest').toString('hex');
       const revision = reader.count('revision');
-      if (revision > REVISION_MAX) throw new DecodeError('has a revision out of range');
+      if (revision > MAX_REVISION) throw new DecodeError('has a revision out of range');
       const fields = { ...common, digest, revision, clockMs: reader.count('clock') };
       const freeze = readPosition(reader);
       return { ...fields, handoff: { freeze, inherited: readList(reader, () => readPosition(reader)) } };

@@ -14,7 +14,7 @@ const BUCKETS = 10;
 const BITS_PER_RECORD = 20;
 const BLOCK_WORDS = 8;
 const BLOCK_BYTES = 4 * BLOCK_WORDS;
-const BLOCKS_MIN = 64;
+const MIN_BLOCKS = 64;
 /** A bucket that outgrows its Bloom filters gets another one, with room for this multiple of its records. */
 const GROWTH = 3;
 /** Odd multipliers that choose one bit in each word of a block, from the Parquet format. */
@@ -173,7 +173,7 @@ export class IdempotencyFilter {
       last.room = Math.ceil(records / 4);
       return last;
     }
-    const filter = new BloomFilter(Math.max(BLOCKS_MIN, Math.floor(bytes / BLOCK_BYTES)));
+    const filter = new BloomFilter(Math.max(MIN_BLOCKS, Math.floor(bytes / BLOCK_BYTES)));
     filters.push(filter);
     this.#filters = [...this.#filters, filter];
     return filter;

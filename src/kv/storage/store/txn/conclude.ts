@@ -1,7 +1,7 @@
 /** Combines the evaluations of a transaction's parts into its result. */
 import type { GroupId } from '../../../../raft/index.js';
 import { type LogPosition, shardName } from '../../../../shardctrl/index.js';
-import { TXN_RESULT_BYTES_MAX, txnRecordedBytesMax } from '../../../api/cluster-limits.js';
+import { MAX_TXN_RESULT_BYTES, txnRecordedBytesMax } from '../../../api/cluster-limits.js';
 import type { TxnOp, TxnRequest } from '../../../api/keys.js';
 import type { Committed, Evaluation, Invalid, StepResult } from '../format/txn-types.js';
 
@@ -33,7 +33,7 @@ export function conclude(
   const branch = succeeded ? 'success' : 'failure';
   const revision = commitRevision(parts);
   const gets = txn[branch].filter(({ kind }) => kind === 'get').length;
-  const maxBytes = txn.idempotency === null ? TXN_RESULT_BYTES_MAX : txnRecordedBytesMax(gets);
+  const maxBytes = txn.idempotency === null ? MAX_TXN_RESULT_BYTES : txnRecordedBytesMax(gets);
   const byOp = new Map<TxnOp, Committed['results'][number]>();
   for (const { shard, part, vote } of parts) {
     const results = vote[branch];
@@ -57,7 +57,7 @@ const atRevision = (result: StepResult, revision: number): StepResult =>
     : result;
 
 function tooLarge(branch: string, maxBytes: number): Invalid {
-  const cause = maxBytes < TXN_RESULT_BYTES_MAX ? ', the limit with an Idempotency-Key' : '';
+  const cause = maxBytes < MAX_TXN_RESULT_BYTES ? ', the limit with an Idempotency-Key' : '';
   return invalid('value_too_large', `${branch}: the values read exceed ${maxBytes} bytes${cause}`);
 }
 

@@ -4,7 +4,7 @@
  */
 import type { RowPins } from '../../../../raft/index.js';
 import { slotOfKey } from '../../../../shardctrl/index.js';
-import { TXN_NARROW_KEYS_MAX, TXN_RESULT_BYTES_MAX, TXN_STORED_BYTES_MAX } from '../../../api/cluster-limits.js';
+import { MAX_NARROW_TXN_KEYS, MAX_TXN_RESULT_BYTES, MAX_TXN_STORED_BYTES } from '../../../api/cluster-limits.js';
 import type { Compare, TxnOp } from '../../../api/keys.js';
 import { applyWrite } from '../commands/apply-write.js';
 import { type Conflict, IdempotencyHandle, idempotencyRows } from '../commands/idempotency.js';
@@ -23,7 +23,7 @@ export type NotAdmitted = Blocked | Conflict | Committed | Invalid;
 
 export const TOO_MUCH_STORED = invalid(
   'value_too_large',
-  `the keys pins more than ${TXN_STORED_BYTES_MAX} bytes on one shard, the limit with over ${TXN_NARROW_KEYS_MAX} keys`,
+  `the keys pins more than ${MAX_TXN_STORED_BYTES} bytes on one shard, the limit with over ${MAX_NARROW_TXN_KEYS} keys`,
 );
 
 /** Lists the rows that any step of the part may read. */
@@ -47,7 +47,7 @@ export const partLoading = {
     part.limitsStoredBytes ? admittedRows(state, part).slice(0, ROWS_PER_LOAD) : rowsOfPart(state, part),
   load: (state: StoreState, { part }: { readonly part: TxnPart }, pins: RowPins): Promise<void> | null =>
     part.limitsStoredBytes
-      ? loadInSteps(part, () => admittedRows(state, part), pins, TXN_STORED_BYTES_MAX)
+      ? loadInSteps(part, () => admittedRows(state, part), pins, MAX_TXN_STORED_BYTES)
       : pins.add(rowsOfPart(state, part)),
 };
 
@@ -67,7 +67,7 @@ export function admit(state: StoreState, part: TxnPart, keys: readonly LockKey[]
   for (const { slot, key } of keys) {
     const handle = new KeyHandle(state, slot, key);
     storedBytes += handle.storedBytes;
-    if (limitsStoredBytes && storedBytes > TXN_STORED_BYTES_MAX) return TOO_MUCH_STORED;
+    if (limitsStoredBytes && storedBytes > MAX_TXN_STORED_BYTES) return TOO_MUCH_STORED;
     handle.removeIfExpired();
   }
   return null;
@@ -94,7 +94,7 @@ export function evaluate(state: StoreState, part: TxnPart, clockMs: number): Eva
     for (const op of ops) {
       const result = op.kind === 'get' ? read(open(op.key), clockMs) : applyWrite(dryRun(open(op.key)), op);
       bytes += resultBytes(result);
-      if (bytes > TXN_RESULT_BYTES_MAX) return null;
+      if (bytes > MAX_TXN_RESULT_BYTES) return null;
       results.push(result);
     }
     return results;

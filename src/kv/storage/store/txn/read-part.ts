@@ -1,6 +1,6 @@
 /** Evaluates a shard's part of a read-only transaction on the applied state, without a log entry. */
 
-import { TXN_STORED_BYTES_MAX } from '../../../api/cluster-limits.js';
+import { MAX_TXN_STORED_BYTES } from '../../../api/cluster-limits.js';
 import { expiresOf } from '../../../api/format/record-codec.js';
 import { recordKey } from '../format/key-layout.js';
 import type { LockKey } from '../format/txn-keys.js';
@@ -44,7 +44,7 @@ export function readPart(state: StoreState, part: TxnPart, keys: readonly LockKe
   for (const { key } of keys) {
     const row = readRecord(state, key, recordKey(key));
     storedBytes += row?.length ?? 0;
-    if (part.limitsStoredBytes && storedBytes > TXN_STORED_BYTES_MAX) return TOO_MUCH_STORED;
+    if (part.limitsStoredBytes && storedBytes > MAX_TXN_STORED_BYTES) return TOO_MUCH_STORED;
     const timeMs = row === undefined ? 0 : expiresOf(row);
     if (timeMs > clockMs && (expiresMs === 0 || timeMs < expiresMs)) expiresMs = timeMs;
   }

@@ -49,7 +49,7 @@ export interface CheckpointReport {
 }
 
 /** Bounds the search for leftovers. Slots of aborted imports do not count. */
-const LEFTOVER_SLOTS_MAX = 1_000;
+const MAX_LEFTOVER_SLOTS = 1_000;
 
 const isUnreadable = (error: unknown): error is Error =>
   error instanceof Error && (error as Error & { readonly code?: unknown }).code === 'ENGINE_CORRUPT';
@@ -154,7 +154,7 @@ export class Checkpoint {
     for (const [first, last] of gone) {
       const count = (slot: number): boolean => {
         leftovers.set(slot, (leftovers.get(slot) ?? 0) + 1);
-        return leftovers.size < LEFTOVER_SLOTS_MAX;
+        return leftovers.size < MAX_LEFTOVER_SLOTS;
       };
       const rows: readonly (readonly [Buffer, Buffer])[] = [
         [slotIndexKey(first), slotIndexKey(last + 1)],

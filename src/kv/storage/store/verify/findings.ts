@@ -27,7 +27,7 @@ export interface Finding {
   readonly detail: string;
 }
 
-const SHOWN_MAX = 100;
+const MAX_SHOWN = 100;
 
 interface MergedFinding extends Finding {
   readonly slots: SlotRange[];
@@ -47,7 +47,7 @@ export class Findings {
       return;
     }
     this.count++;
-    if (this.#findings.length === SHOWN_MAX) return;
+    if (this.#findings.length === MAX_SHOWN) return;
     const finding = { kind, slots: [...slots], key: key === null ? null : Buffer.from(key), detail };
     this.#findings.push(finding);
     if (message !== null) this.#byMessage.set(message, finding);

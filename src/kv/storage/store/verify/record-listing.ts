@@ -36,8 +36,8 @@ export interface RecordListing {
   readonly complete: boolean;
 }
 
-const RECORDS_MAX = 2_000;
-const BYTES_MAX = 256 * 1024;
+const MAX_RECORDS = 2_000;
+const MAX_BYTES = 256 * 1024;
 const RECORD_OVERHEAD_BYTES = 64;
 
 class Listing {
@@ -50,7 +50,7 @@ class Listing {
   add(record: ListedRecord): boolean {
     this.#bytes += record.key.length + record.token.length + RECORD_OVERHEAD_BYTES;
     this.#count++;
-    if (this.#count > RECORDS_MAX || this.#bytes > BYTES_MAX) {
+    if (this.#count > MAX_RECORDS || this.#bytes > MAX_BYTES) {
       this.complete = false;
       return false;
     }
@@ -73,7 +73,7 @@ export async function listRecords(
 ): Promise<RecordListing | null> {
   const indexed = await keysByIndex(reader, slots, afterPage);
   if (indexed === null) return null;
-  const indexComplete = indexed.size < KEYS_MAX;
+  const indexComplete = indexed.size < MAX_KEYS;
   const listing = new Listing();
   const all = await eachRow(reader, tableStart(Table.Record), tableStart(Table.Record + 1), afterPage, (row) => {
     const key = keyOfRecord(row.key);
@@ -100,7 +100,7 @@ async function keysByIndex(reader: ScanSource, slots: SlotRanges, afterPage: Aft
   for (const [first, last] of slots) {
     const more = await eachRow(reader, slotIndexKey(first), slotIndexKey(last + 1), afterPage, (row) => {
       keys.add(keyOfSlotIndex(row.key).toString('latin1'));
-      return keys.size < KEYS_MAX;
+      return keys.size < MAX_KEYS;
     });
     if (!more) return null;
   }
@@ -108,7 +108,7 @@ async function keysByIndex(reader: ScanSource, slots: SlotRanges, afterPage: Aft
 }
 
 /** Bounds the index keys held in memory. */
-const KEYS_MAX = 100_000;
+const MAX_KEYS = 100_000;
 
 function listedRecord(slot: number, row: Buffer, value: Buffer, isIndexed: boolean): ListedRecord {
   const key = Buffer.from(row);

@@ -20,7 +20,7 @@ import { IndexCheck } from './index-check.js';
 import { countRecord } from './slot-arrays.js';
 
 const TIME_BYTES = 9;
-const ID_BYTES_MIN = 5;
+const MIN_ID_BYTES = 5;
 
 export class RecordScan {
   readonly totals: SlotArrays = newSlotArrays();
@@ -84,7 +84,7 @@ export class RecordScan {
 
   #idempotency(id: Buffer, row: Buffer): void {
     const fault = idempotencyFault(id, row);
-    const slot = id.length < ID_BYTES_MIN ? SLOT_COUNT : id.readUInt16BE(0);
+    const slot = id.length < MIN_ID_BYTES ? SLOT_COUNT : id.readUInt16BE(0);
     if (slot >= SLOT_COUNT)
       return this.#findings.addWithoutSlot('rotten', fault ?? 'idempotency record has an invalid slot');
     const bytes = id.length + row.length;

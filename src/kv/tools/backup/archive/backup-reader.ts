@@ -7,9 +7,9 @@ import type { StoredItem } from '../../../api/format/restorable.js';
 import { Cipher, sha256 } from './cipher.js';
 import { DuplicateKeys } from './duplicate-keys.js';
 import { type DataFile, decodeManifest, MANIFEST_FILE, type Manifest } from './manifest.js';
-import { BackupError, FILE_BYTES_MAX, NoBackupError, type Target } from './target.js';
+import { BackupError, MAX_FILE_BYTES, NoBackupError, type Target } from './target.js';
 
-const GUNZIP_OPTIONS = { maxOutputLength: FILE_BYTES_MAX, chunkSize: 1024 * 1024 };
+const GUNZIP_OPTIONS = { maxOutputLength: MAX_FILE_BYTES, chunkSize: 1024 * 1024 };
 
 /** Receives the share of the files that have been processed, from 0 to 1. */
 type ProgressListener = (share: number) => void;

@@ -2,7 +2,7 @@
 import { constants, existsSync } from 'node:fs';
 import { lstat, mkdir, open, readdir, rename, rm, writeFile } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
-import { BackupError, FILE_BYTES_MAX, type Folder, type Storage } from './target.js';
+import { BackupError, type Folder, MAX_FILE_BYTES, type Storage } from './target.js';
 
 export class DirectoryTarget implements Storage {
   readonly location: string;
@@ -67,7 +67,7 @@ async function readRegularFile(path: string): Promise<Buffer> {
   try {
     const stats = await handle.stat();
     if (!stats.isFile()) throw new Error('it is not a regular file');
-    if (stats.size > FILE_BYTES_MAX) throw new Error(`it is larger than ${FILE_BYTES_MAX} bytes`);
+    if (stats.size > MAX_FILE_BYTES) throw new Error(`it is larger than ${MAX_FILE_BYTES} bytes`);
     return await handle.readFile();
   } finally {
     await handle.close();

@@ -4,7 +4,7 @@
  */
 
 /** Twice the size that a shard's unfinished transactions can have. */
-const UNSORTED_BYTES_MAX = 64 * 1024 * 1024;
+const MAX_UNSORTED_BYTES = 64 * 1024 * 1024;
 const KEY_OVERHEAD_BYTES = 16;
 
 export class DuplicateKeys {
@@ -22,7 +22,7 @@ export class DuplicateKeys {
     this.#last = name;
     this.#count++;
     this.#bytes += key.length + KEY_OVERHEAD_BYTES;
-    return this.#unsorted.bytes <= UNSORTED_BYTES_MAX;
+    return this.#unsorted.bytes <= MAX_UNSORTED_BYTES;
   }
 
   get needsSecondPass(): boolean {

@@ -3,7 +3,7 @@ import { decodeEnvelope, decodeManifest, KeyError, MANIFEST_FILE, type Manifest 
 import { BackupError, type Folder, type Storage } from './target.js';
 
 /** Reaches `CLUSTER/TIMESTAMP`, without searching a whole file system after a mistyped path. */
-const DEPTH_MAX = 2;
+const MAX_DEPTH = 2;
 const CONCURRENT_FOLDERS = 8;
 const DATA_FILE = /^[0-9a-f]{16}-s\d+-\d{6,}\.gz/;
 const TIMESTAMP = /(?:^|\/)(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z\/*$/;
@@ -32,7 +32,7 @@ type Findings = Pick<FoundBackup, 'state' | 'problem' | 'encrypted' | 'manifest'
 export async function listBackups(storage: Storage, secret: Buffer | null): Promise<FoundBackup[]> {
   const found: FoundBackup[] = [];
   let paths = [''];
-  for (let depth = 0; depth <= DEPTH_MAX; depth++) {
+  for (let depth = 0; depth <= MAX_DEPTH; depth++) {
     const below: string[][] = [];
     const visit = async (path: string): Promise<void> => {
       const location = path === '' ? storage.location : `${storage.location.replace(/\/+$/, '')}/${path.slice(0, -1)}`;

@@ -2,19 +2,19 @@
 import * as z from 'zod';
 import { NEWEST_LEVEL } from '../../../../shardctrl/model/feature-level.js';
 import { countSlots, isNormalized, normalizeSlots, SLOT_COUNT } from '../../../../shardctrl/model/slot-ranges.js';
-import { REVISION_MAX } from '../../../api/admin/restore.js';
+import { MAX_REVISION } from '../../../api/admin/restore.js';
 import { accessSnapshot } from '../../../api/admin/roles-and-tokens.js';
 import { boundedArray, type Infer, shardId } from '../../../api/admin/schemas.js';
 import { exceededJsonLimit } from '../../../api/json-shape.js';
 import { CIPHER, Cipher, sha256 } from './cipher.js';
-import { BackupError, FILE_BYTES_MAX } from './target.js';
+import { BackupError, MAX_FILE_BYTES } from './target.js';
 
 export const MANIFEST_FILE = 'manifest.json';
 const FORMAT = 'quorate-backup';
 const VERSION = 1;
 
-/** Above what a valid manifest of `FILE_BYTES_MAX` has. */
-const VALUES_MAX = 2_000_000;
+/** Above what a valid manifest of `MAX_FILE_BYTES` has. */
+const MAX_VALUES = 2_000_000;
 const BUILT_IN_ROLES = ['admin', 'monitor'];
 
 const count = z.int().min(0);
@@ -25,7 +25,7 @@ const envelopeSchema = z.object({ id: backupId, encryption: z.literal(CIPHER).nu
 const shardSchema = z.object({
   shard: shardId,
   slots: boundedArray(z.tuple([count, count]), SLOT_COUNT).refine((slots): boolean => isNormalized(slots)),
-  revision: count.max(REVISION_MAX),
+  revision: count.max(MAX_REVISION),
   clock_ms: count,
   keys: count,
   bytes: count,
@@ -35,7 +35,7 @@ const shardSchema = z.object({
 const fileSchema = z.object({
   name: z.string().regex(/^\w[\w.-]{0,254}$/),
   shard: shardId,
-  bytes: count.max(FILE_BYTES_MAX),
+  bytes: count.max(MAX_FILE_BYTES),
   sha256: z.string(),
 });
 
@@ -99,7 +99,7 @@ export function encodeManifest(manifest: Manifest, cipher: Cipher | null): Buffe
   const { id, ...plain } = validate(manifest);
   const contents = cipher?.seal(MANIFEST_FILE, Buffer.from(JSON.stringify(plain))).toString('base64') ?? plain;
   const bytes = withChecksum({ format: FORMAT, version: VERSION, id, encryption: cipher && CIPHER, contents });
-  if (bytes.length > FILE_BYTES_MAX) throw invalid(`it is larger than ${FILE_BYTES_MAX} bytes`);
+  if (bytes.length > MAX_FILE_BYTES) throw invalid(`it is larger than ${MAX_FILE_BYTES} bytes`);
   return bytes;
 }
 
@@ -141,7 +141,7 @@ function decrypt(base64: unknown, id: string, secret: Buffer | null): Record<str
 const objectOf = (value: unknown): Record<string, unknown> => (typeof value === 'object' ? { ...value } : {});
 
 function parseObject(bytes: Buffer): Record<string, unknown> {
-  const excess = exceededJsonLimit(bytes, VALUES_MAX);
+  const excess = exceededJsonLimit(bytes, MAX_VALUES);
   if (excess !== null) throw new BackupError(`${MANIFEST_FILE} is corrupt: it ${excess}`);
   try {
     return objectOf(JSON.parse(bytes.toString()));

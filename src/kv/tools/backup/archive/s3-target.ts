@@ -3,7 +3,7 @@ import http from 'node:http';
 import https from 'node:https';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type BucketItem, Client, type ClientOptions, S3Error } from 'minio';
-import { BackupError, FILE_BYTES_MAX, type Folder, type Storage } from './target.js';
+import { BackupError, type Folder, MAX_FILE_BYTES, type Storage } from './target.js';
 
 const IDLE_TIMEOUT_MS = 30_000;
 const RETRY_DELAYS_MS = [100, 400, 1_600, 3_200];
@@ -81,7 +81,7 @@ async function download(body: AsyncIterable<Buffer>): Promise<Buffer> {
   let bytes = 0;
   for await (const chunk of body) {
     bytes += chunk.length;
-    if (bytes > FILE_BYTES_MAX) throw new BackupError(`it is larger than ${FILE_BYTES_MAX} bytes`);
+    if (bytes > MAX_FILE_BYTES) throw new BackupError(`it is larger than ${MAX_FILE_BYTES} bytes`);
     chunks.push(chunk);
   }
   return Buffer.concat(chunks);

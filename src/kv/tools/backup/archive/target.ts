@@ -1,14 +1,14 @@
 /** The storage that holds one backup. Files are a few MiB, so they are read and written whole. */
 
 /** The limit on a file, also after decompression. A data file has at most 4 MiB, a page and one value of 16 MiB. */
-export const FILE_BYTES_MAX = 64 * 1024 * 1024;
+export const MAX_FILE_BYTES = 64 * 1024 * 1024;
 
 export interface Target {
   /** The directory or URL, for messages. */
   readonly location: string;
   /** Stores a file atomically and durably. */
   put(name: string, bytes: Buffer): Promise<void>;
-  /** Returns null if the file does not exist. Rejects if it exceeds `FILE_BYTES_MAX`. */
+  /** Returns null if the file does not exist. Rejects if it exceeds `MAX_FILE_BYTES`. */
   get(name: string): Promise<Buffer | null>;
   /** Does nothing if the file does not exist. */
   remove(name: string): Promise<void>;

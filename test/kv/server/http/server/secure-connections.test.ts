@@ -4,7 +4,7 @@ import { connect, type Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { connect as connectTls } from 'node:tls';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { JSON_BODY_BYTES_MAX } from '../../../../../src/kv/api/cluster-limits.js';
+import { MAX_JSON_BODY_BYTES } from '../../../../../src/kv/api/cluster-limits.js';
 import { fail } from '../../../../../src/kv/api/result.js';
 import { QuorateClient, type QuorateClientOptions } from '../../../../../src/kv/client/index.js';
 import { ANONYMOUS_LIMITS } from '../../../../../src/kv/server/admission/anonymous-connections.js';
@@ -74,9 +74,9 @@ describe('anonymous connections', () => {
   it('may send the largest batch before they read their 401', async () => {
     vi.useFakeTimers({ toFake: ['setTimeout'] });
     const socket = await open(true);
-    socket.write(`POST /v1/batch HTTP/1.1\r\nHost: kv\r\nContent-Length: ${JSON_BODY_BYTES_MAX}\r\n\r\n`);
-    socket.write(Buffer.alloc(JSON_BODY_BYTES_MAX - 1));
-    while (api.connections[0]!.bytesRead < JSON_BODY_BYTES_MAX) await new Promise(setImmediate);
+    socket.write(`POST /v1/batch HTTP/1.1\r\nHost: kv\r\nContent-Length: ${MAX_JSON_BODY_BYTES}\r\n\r\n`);
+    socket.write(Buffer.alloc(MAX_JSON_BODY_BYTES - 1));
+    while (api.connections[0]!.bytesRead < MAX_JSON_BODY_BYTES) await new Promise(setImmediate);
     vi.advanceTimersByTime(100);
     expect(closed()).toEqual([false]);
     expect(await statusOf(socket, ' ')).toBe(401);

@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
 import {
-  CACHE_BYTES_MAX,
+  MAX_CACHE_BYTES,
+  MAX_TOKEN_CACHE_BYTES,
   ScriptCache,
-  TOKEN_CACHE_BYTES_MAX,
 } from '../../../../../src/kv/server/redis/scripts/script-cache.js';
 
 const SCRIPT_BYTES = 100_000;
@@ -26,7 +26,7 @@ it("neither shows nor flushes another token's scripts", () => {
 it('evicts the scripts of EVAL before those of SCRIPT LOAD', () => {
   const cache = new ScriptCache();
   const { sha } = cache.add('a', 'return 1', 'loaded');
-  expect(flood(cache, 'a', 'evaluated')()).toBeLessThanOrEqual(TOKEN_CACHE_BYTES_MAX);
+  expect(flood(cache, 'a', 'evaluated')()).toBeLessThanOrEqual(MAX_TOKEN_CACHE_BYTES);
   expect(cache.find('a', sha)).toBeDefined();
 });
 
@@ -34,6 +34,6 @@ it('bounds the sum at the expense of the tokens that have the most', () => {
   const cache = new ScriptCache();
   const { sha } = cache.add('modest', 'return 1', 'evaluated');
   const sizes = [...'abcdef'].map((token) => flood(cache, token, 'loaded'));
-  expect(sizes.reduce((sum, size) => sum + size(), 0)).toBeLessThanOrEqual(CACHE_BYTES_MAX);
+  expect(sizes.reduce((sum, size) => sum + size(), 0)).toBeLessThanOrEqual(MAX_CACHE_BYTES);
   expect(cache.find('modest', sha)).toBeDefined();
 });

@@ -1,7 +1,7 @@
 /** The order in which scripts run, with threads that only pretend to run them, on a fake clock. */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { Workspace } from '../../../../../src/kv/server/redis/keyspace/workspace.js';
-import { SCRIPT_MS_MAX, WAIT_MS_MAX } from '../../../../../src/kv/server/redis/scripts/script-pool.js';
+import { MAX_SCRIPT_MS, MAX_WAIT_MS } from '../../../../../src/kv/server/redis/scripts/script-pool.js';
 import type { Batch, BatchResult } from '../../../../../src/kv/server/redis/scripts/script-worker.js';
 import { type Run, stoppedRun } from '../../../../../src/kv/server/redis/steps/step.js';
 import { ScriptNode } from './script-node.js';
@@ -76,10 +76,10 @@ it('does not take a script for slow because other connections pass it slow argum
 it('lets clients take turns with slow scripts, and bounds the wait', async () => {
   attack('b', () => 'endless');
   expect(await timed(node.connect('a'), 'slow', 100)).toEqual({
-    reply: SCRIPT_MS_MAX,
-    ms: expect.toSatisfy((ms) => ms < SCRIPT_MS_MAX + 200),
+    reply: MAX_SCRIPT_MS,
+    ms: expect.toSatisfy((ms) => ms < MAX_SCRIPT_MS + 200),
   });
-  await vi.advanceTimersByTimeAsync(WAIT_MS_MAX + SCRIPT_MS_MAX);
+  await vi.advanceTimersByTimeAsync(MAX_WAIT_MS + MAX_SCRIPT_MS);
   expect(node.pool.stops.busy).toBeGreaterThan(90);
 });
 
@@ -87,8 +87,8 @@ it('sends a slow script straight to the slow thread, until it is fast again', as
   const connection = node.connect();
   expect((await timed(connection, 'script', 100)).ms).toBeGreaterThan(100);
   expect((await timed(connection, 'script', 100)).ms).toBe(100);
-  expect((await timed(connection, 'script', 1)).reply).toBe(SCRIPT_MS_MAX);
-  expect((await timed(connection, 'script', 1)).reply).toBeLessThan(SCRIPT_MS_MAX);
+  expect((await timed(connection, 'script', 1)).reply).toBe(MAX_SCRIPT_MS);
+  expect((await timed(connection, 'script', 1)).reply).toBeLessThan(MAX_SCRIPT_MS);
 });
 
 it('does not send a whole pipeline to the slow thread after one slow script', async () => {
@@ -96,7 +96,7 @@ it('does not send a whole pipeline to the slow thread after one slow script', as
   await timed(connection, 'slow', 100);
   const replies = Promise.all([1, 2].map(() => connection('EVAL', 'short', '0', '1')));
   await vi.runAllTimersAsync();
-  expect((await replies)[1]).toBeLessThan(SCRIPT_MS_MAX);
+  expect((await replies)[1]).toBeLessThan(MAX_SCRIPT_MS);
 });
 
 it('starts no waiting slow script once the node is stopping', async () => {
@@ -110,5 +110,5 @@ it('starts no waiting slow script once the node is stopping', async () => {
 
 it('keeps a short script in the fast thread on a busy machine', async () => {
   share = 0.02;
-  expect((await timed(node.connect(), 'script', 1)).reply).toBeLessThan(SCRIPT_MS_MAX);
+  expect((await timed(node.connect(), 'script', 1)).reply).toBeLessThan(MAX_SCRIPT_MS);
 });

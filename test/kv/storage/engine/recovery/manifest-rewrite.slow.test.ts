@@ -8,12 +8,12 @@ import { maskedCrc } from '../../../../../src/kv/storage/engine/recovery/record-
 import { batchesIn, batchOf, EngineSandbox, manifestOf, readImage, tablesOf } from '../level-image.js';
 
 /** Stands in for the 2 GiB limit of `readFile`. */
-const WHOLE_BYTES_MAX = 16 * 1024 * 1024;
+const MAX_WHOLE_BYTES = 16 * 1024 * 1024;
 
 vi.mock('node:fs/promises', async (original) => {
   const real = await original<typeof import('node:fs/promises')>();
   const refusing = async (path: string, options?: BufferEncoding): Promise<unknown> => {
-    if (statSync(path).size >= WHOLE_BYTES_MAX) {
+    if (statSync(path).size >= MAX_WHOLE_BYTES) {
       throw Object.assign(new RangeError('File size is too large'), { code: 'ERR_FS_FILE_TOO_LARGE' });
     }
     return real.readFile(path, options);
@@ -63,7 +63,7 @@ describe('a large MANIFEST', () => {
     expect(tablesOf(image)).toHaveLength(2);
     for (const [name, bytes] of image) writeFileSync(join(sandbox.directory, name), bytes);
     const file = join(sandbox.directory, manifestOf(image));
-    writeFileSync(file, Buffer.concat([editsOf(WHOLE_BYTES_MAX), readFileSync(file)]));
+    writeFileSync(file, Buffer.concat([editsOf(MAX_WHOLE_BYTES), readFileSync(file)]));
   });
 
   afterEach(() => sandbox.remove());

@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { BATCH_OPS_MAX } from '../../../../../src/kv/api/cluster-limits.js';
+import { MAX_BATCH_OPS } from '../../../../../src/kv/api/cluster-limits.js';
 import { decodeCommand, encodeCommand, joinWrites, setTimestamp } from '../../../../../src/kv/storage/store/index.js';
 import { del, EVERYTHING, idempotencyOf, put } from '../support/commands.js';
 import { A } from '../support/few-slots.js';
@@ -67,7 +67,7 @@ describe('the batch command', () => {
       joined([Buffer.alloc(0)]),
       joined([joined([write])]),
       joined([encodeCommand({ kind: 'init', slots: A }, 0)]),
-      joined(Array(BATCH_OPS_MAX + 1).fill(write)),
+      joined(Array(MAX_BATCH_OPS + 1).fill(write)),
     ];
     for (const bytes of invalid) expect(decodeCommand(bytes)).toHaveProperty('kind', 'malformed');
   });

@@ -27,7 +27,7 @@ const VALUES = ['', 'v', 'w'.repeat(40)];
 const CONTENT_TYPES = ['text/plain', 'x/y', ''];
 /** The initial clock of each shard. */
 const CLOCKS_MS = [1_000_000, 1_030_000, 1_002_000];
-const SETTLE_STEPS_MAX = 2_000;
+const MAX_SETTLE_STEPS = 2_000;
 
 export type Counts = Record<'given' | 'aborted' | 'expired', number>;
 
@@ -177,7 +177,7 @@ export class RandomShards {
   /** Finishes all moves and checks that they left no data behind. */
   async calm(): Promise<void> {
     for (let step = 0; this.#moves.length > 0; step++) {
-      if (step === SETTLE_STEPS_MAX) throw new Error(`no progress in calm: ${this.#moves.map(({ phase }) => phase)}`);
+      if (step === MAX_SETTLE_STEPS) throw new Error(`no progress in calm: ${this.#moves.map(({ phase }) => phase)}`);
       await this.#moveOn();
       await this.#random.pick(this.#shards).sweepSome();
       await this.#random.pick(this.#shards).forgetSome();

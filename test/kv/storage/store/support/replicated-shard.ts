@@ -13,7 +13,7 @@ import type { SimRandom } from '../../../../support/random.js';
 import { scanReport } from './checkpoints.js';
 import { Machine } from './machine.js';
 
-const ROUND_MAX = 8;
+const MAX_ROUND = 8;
 const RESTART = 0.1;
 const SNAPSHOT = 0.05;
 
@@ -81,7 +81,7 @@ export class ReplicatedShard {
     await this.#follower.endRound();
     if (this.#random.chance(RESTART)) await this.#follower.reopen();
     if (this.#random.chance(SNAPSHOT)) this.#follower = await Machine.restoredFrom(this.#leader);
-    this.#left = this.#random.int(1, ROUND_MAX);
+    this.#left = this.#random.int(1, MAX_ROUND);
   }
 
   async changeLeader(): Promise<void> {
