@@ -1,5 +1,5 @@
 /** Issues certificates for tests. */
-import { DAY_MS } from '../../src/kv/api/certificate-days.js';
+import { DAY_MS } from '../../src/kv/api/auth/certificate-days.js';
 import { issueAuthority, issueCertificate, type KeyPair } from '../../src/kv/config/tls/issue.js';
 import { NODE_NAME_SUFFIX, type TransportTls } from '../../src/raft/index.js';
 

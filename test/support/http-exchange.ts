@@ -1,5 +1,5 @@
 /** Serves the data routes without sockets, for the simulator's clients. */
-import { ANONYMOUS, type Caller } from '../../src/kv/api/access.js';
+import { ANONYMOUS, type Caller } from '../../src/kv/api/auth/access.js';
 import type { KvService } from '../../src/kv/api/index.js';
 import { accept, bodyBytesMax, bodyTooLarge, dispatch, resourceOf } from '../../src/kv/server/http/data/dispatch.js';
 import {

@@ -1,5 +1,5 @@
 /** Connections of the Redis protocol to a simulated cluster, without sockets. */
-import { UNLIMITED } from '../../src/kv/api/allowance.js';
+import { UNLIMITED } from '../../src/kv/api/limits/allowance.js';
 import { ClientSession, type SessionServices } from '../../src/kv/server/redis/connections/session.js';
 import { encodeReply, type Reply } from '../../src/kv/server/redis/protocol/reply.js';
 import { Hub } from '../../src/kv/server/redis/pubsub/hub.js';

@@ -1,6 +1,5 @@
 /** The operations on keys that a node offers to its client listeners. */
 
-import type { CursorStore, MessageBus } from './broadcast.js';
 import type {
   DeleteRangeOutcome,
   KeyRange,
@@ -14,10 +13,11 @@ import type {
   Session,
   TxnOutcome,
   TxnRequest,
-} from './keys.js';
-import type { LeaseService } from './leases.js';
+} from './data/keys.js';
+import type { LeaseService } from './data/leases.js';
+import type { CursorStore, MessageBus } from './redis/broadcast.js';
 import type { Result } from './result.js';
-import type { WatchRequest, WatchStream } from './watch.js';
+import type { WatchRequest, WatchStream } from './watch/watch.js';
 
 export interface KvService {
   readonly leases: LeaseService;

@@ -4,7 +4,7 @@
  */
 import type { Clock } from '../../raft/index.js';
 import { type AccessTable, type StoredToken, tokenId } from '../../shardctrl/index.js';
-import type { Principal } from '../api/access.js';
+import type { Principal } from '../api/auth/access.js';
 import { sharedRead } from '../cluster/rpc/shared-read.js';
 import { createPrincipal, Role } from './principal.js';
 

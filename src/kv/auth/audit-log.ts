@@ -1,9 +1,15 @@
 /** Records admin requests and denials: who, what, from where and the result. Never records a token or a value. */
 import type { Clock } from '../../raft/index.js';
-import { ANONYMOUS, type AuditedResult, isAdminTarget, type Principal, type RequestOrigin } from '../api/access.js';
+import {
+  ANONYMOUS,
+  type AuditedResult,
+  isAdminTarget,
+  type Principal,
+  type RequestOrigin,
+} from '../api/auth/access.js';
+import { withoutTokens } from '../api/auth/token.js';
 import { ERRORS } from '../api/errors.js';
 import type { ApiError } from '../api/result.js';
-import { withoutTokens } from '../api/token.js';
 
 /**
  * Limits on the denials and rejections logged per window. A source is a valid token, or else an address, together with a

@@ -2,9 +2,9 @@
 import { hash as digest } from 'node:crypto';
 import type { Clock, Timer } from '../../raft/index.js';
 import { tokenId } from '../../shardctrl/index.js';
-import { ANONYMOUS, type AuthService, type Caller, type Principal, type RequestOrigin } from '../api/access.js';
+import { ANONYMOUS, type AuthService, type Caller, type Principal, type RequestOrigin } from '../api/auth/access.js';
+import { isGeneratedToken } from '../api/auth/token.js';
 import { idempotencyScope } from '../api/format/idempotency-codec.js';
-import { isGeneratedToken } from '../api/token.js';
 import { withTimeout } from '../cluster/rpc/waiting.js';
 import type { AccessCache } from './access-cache.js';
 import type { AuditLog } from './audit-log.js';

@@ -1,7 +1,7 @@
 /** Decides what a set of roles allows. Keys are compared as decoded bytes, whatever their encoding in a request. */
-import type { Grant, Limits, Principal, Requirement } from '../api/access.js';
+import type { Grant, Limits, Principal, Requirement } from '../api/auth/access.js';
+import { rangeOf } from '../api/data/key-range.js';
 import type { KeyRange } from '../api/index.js';
-import { rangeOf } from '../api/key-range.js';
 
 export const BUILT_IN_ROLES = new Map<string, readonly Grant[]>([
   ['admin', [{ prefix: '', access: 'readwrite' }]],

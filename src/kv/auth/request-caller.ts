@@ -1,5 +1,5 @@
 /** The sender of one request. Each check verifies the token again, because an upload or a watch can outlast it. */
-import type { AuditedResult, Caller, Principal, RequestOrigin, Requirement } from '../api/access.js';
+import type { AuditedResult, Caller, Principal, RequestOrigin, Requirement } from '../api/auth/access.js';
 import { type ApiError, type Failure, fail } from '../api/result.js';
 import type { AuditLog, DenialReason } from './audit-log.js';
 import { describeUnmet } from './principal.js';

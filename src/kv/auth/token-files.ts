@@ -4,8 +4,8 @@
  */
 import { readFileSync } from 'node:fs';
 import type { Clock, EventSink } from '../../raft/index.js';
-import type { Principal } from '../api/access.js';
-import { withoutTokens } from '../api/token.js';
+import type { Principal } from '../api/auth/access.js';
+import { withoutTokens } from '../api/auth/token.js';
 import type { AuthConfig } from '../config/config.js';
 import { type AuthSettings, hashToken } from './authenticator.js';
 import { createPrincipal } from './principal.js';

@@ -2,9 +2,10 @@
  * Checks arguments before anything is sent. A wrong type or an unknown option is a `TypeError`. A value that the server
  * would reject is the `QuorateError` that it would return.
  */
-import { MAX_DURATION_MS, MAX_KEY_BYTES } from '../api/cluster-limits.js';
-import { parseDuration } from '../api/duration.js';
-import { LEASE_ID } from '../api/leases.js';
+
+import { LEASE_ID } from '../api/data/leases.js';
+import { MAX_DURATION_MS, MAX_KEY_BYTES } from '../api/limits/cluster-limits.js';
+import { parseDuration } from '../api/text/duration.js';
 import { clientError } from './errors.js';
 
 /** A string is encoded as UTF-8. */

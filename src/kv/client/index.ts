@@ -2,7 +2,7 @@
 /// <reference lib="es2022" preserve="true" />
 /// <reference lib="esnext.disposable" preserve="true" />
 
-export type { Access, Grant, Limits } from '../api/access.js';
+export type { Access, Grant, Limits } from '../api/auth/access.js';
 export type {
   AccessChanges,
   AccessSnapshot,

@@ -5,14 +5,14 @@
 
 import * as z from 'zod';
 import { isLoopback, isWildcard, parseAddress } from '../../raft/transport/address.js';
-import { bytesOfSize } from '../api/byte-size.js';
 import {
   MAX_CLUSTER_REPLICAS,
   MAX_CLUSTER_SHARDS,
   MAX_CLUSTER_TEXT_LENGTH,
   NODE_ID,
   VALUE_BYTES_DEFAULT,
-} from '../api/cluster-limits.js';
+} from '../api/limits/cluster-limits.js';
+import { bytesOfSize } from '../api/text/byte-size.js';
 
 const LOG_LEVELS = ['fatal', 'error', 'warn', 'info', 'debug', 'trace', 'silent'] as const;
 export type LogLevel = (typeof LOG_LEVELS)[number];

@@ -1,6 +1,6 @@
 /** Reads and writes files that hold keys or tokens. */
 import { lstatSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
-import { withoutTokens } from '../api/token.js';
+import { withoutTokens } from '../api/auth/token.js';
 
 /** Replaces a file atomically. It has `mode` from the start, whatever the mode of the file that it replaces. */
 export function writeSecretFile(file: string, content: string | Uint8Array, mode = 0o600): void {

@@ -32,7 +32,7 @@ import {
   sameNode,
   startUpgradeDriver,
 } from '../../shardctrl/index.js';
-import type { Tracer } from '../api/tracing.js';
+import type { Tracer } from '../api/telemetry/tracing.js';
 import { controllerMachineOf, proposeToController } from '../cluster/map/controller-service.js';
 import type { DiskSpaceGuard } from '../cluster/map/disk-space-guard.js';
 import type { ProposalClock } from '../cluster/map/proposal-clock.js';

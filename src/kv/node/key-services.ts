@@ -1,8 +1,8 @@
 /** Wires the services that execute, forward and meter key requests. */
 
 import { slotOfKey } from '../../shardctrl/index.js';
+import { isReadOnly } from '../api/data/keys.js';
 import type { KvService } from '../api/index.js';
-import { isReadOnly } from '../api/read-only.js';
 import { LocalExecutor } from '../cluster/replica/local-executor.js';
 import { Broadcaster } from '../data/broadcast/broadcaster.js';
 import { CursorTable } from '../data/broadcast/cursor-table.js';

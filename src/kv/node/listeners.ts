@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import type { AddressInfo, Server } from 'node:net';
 import { DEFAULT_LIMITS, openTcpTransport, type TcpTransportOptions } from '../../raft/index.js';
 import { isLoopback, parseAddress } from '../../raft/transport/address.js';
-import type { Tracer } from '../api/tracing.js';
+import type { Tracer } from '../api/telemetry/tracing.js';
 import type { NodeConfig } from '../config/config.js';
 import type { Budget } from '../config/resources/budget.js';
 import { readVersion } from '../config/resources/version.js';

@@ -14,7 +14,7 @@ import type {
 } from '../../raft/index.js';
 import type { NodeEntry } from '../../shardctrl/index.js';
 import type { EventView } from '../api/index.js';
-import type { Tracer } from '../api/tracing.js';
+import type { Tracer } from '../api/telemetry/tracing.js';
 import type { AuditSink } from '../auth/audit-log.js';
 import type { AuthSettings } from '../auth/authenticator.js';
 import type { FenceKind } from '../cluster/peers/fences.js';

@@ -1,5 +1,5 @@
 /** What a hostile client sends. attacker.ts opens the connections, in a process of its own. */
-import { CursorCodec, endOfEntry } from '../../../src/kv/api/watch-cursor.js';
+import { CursorCodec, endOfEntry } from '../../../src/kv/api/watch/watch-cursor.js';
 import { encodeCommand } from '../../support/resp-client.js';
 
 const MIB = 1_048_576;

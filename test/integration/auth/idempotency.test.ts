@@ -1,6 +1,6 @@
 /** The idempotency keys of one token have no effect on the requests of another. */
 import { beforeAll, expect, it } from 'vitest';
-import { formatToken } from '../../../src/kv/api/token.js';
+import { formatToken } from '../../../src/kv/api/auth/token.js';
 import { ROOT_TOKEN } from '../../support/sim-auth.js';
 import { APP_GRANTS, type SecureCluster, secureCluster } from './secure-cluster.js';
 

@@ -1,7 +1,7 @@
 /** A token for `app/` learns and changes nothing outside it, through any encoding, range, cursor or operation. */
 import { afterEach, beforeAll, expect, it } from 'vitest';
-import { rangeOf } from '../../../src/kv/api/key-range.js';
-import { CursorCodec, endOfEntry } from '../../../src/kv/api/watch-cursor.js';
+import { rangeOf } from '../../../src/kv/api/data/key-range.js';
+import { CursorCodec, endOfEntry } from '../../../src/kv/api/watch/watch-cursor.js';
 import { encodeCursor } from '../../../src/kv/server/http/keys/list-cursor.js';
 import { ROOT_TOKEN } from '../../support/sim-auth.js';
 import { parseEvents } from '../../support/watch-events.js';

@@ -1,6 +1,6 @@
 /** How new, changed and revoked tokens reach the nodes, with and without a reachable controller. */
 import { expect, it, vi } from 'vitest';
-import { formatToken } from '../../../src/kv/api/token.js';
+import { formatToken } from '../../../src/kv/api/auth/token.js';
 import { hashToken } from '../../../src/kv/auth/authenticator.js';
 import { ControllerClient } from '../../../src/kv/cluster/map/controller-client.js';
 import { propose } from '../../../src/kv/cluster/rpc/waiting.js';

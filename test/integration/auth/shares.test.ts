@@ -1,7 +1,7 @@
 /** Tests the limits of roles, and what lists and watches do when their client is short of memory or places. */
 import { expect, it, vi } from 'vitest';
-import { ANONYMOUS } from '../../../src/kv/api/access.js';
-import { type Allowance, type Reservation, type Size, UNLIMITED } from '../../../src/kv/api/allowance.js';
+import { ANONYMOUS } from '../../../src/kv/api/auth/access.js';
+import { type Allowance, type Reservation, type Size, UNLIMITED } from '../../../src/kv/api/limits/allowance.js';
 import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.js';
 import { delay } from '../../../src/kv/cluster/rpc/waiting.js';
 import type { ClusterNode } from '../../../src/kv/node/cluster-node.js';

@@ -1,7 +1,7 @@
 /** Leases over HTTP, without faults. */
 import { describe, expect, it } from 'vitest';
-import { MAX_LEASE_KEYS } from '../../../src/kv/api/cluster-limits.js';
-import { RESERVED_START } from '../../../src/kv/api/reserved-keys.js';
+import { RESERVED_START } from '../../../src/kv/api/data/reserved-keys.js';
+import { MAX_LEASE_KEYS } from '../../../src/kv/api/limits/cluster-limits.js';
 import { secureCluster } from '../auth/secure-cluster.js';
 import { afterFirst, keyOn } from '../txn/helpers.js';
 import { TestWatch } from '../watch/test-watch.js';

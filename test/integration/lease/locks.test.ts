@@ -1,6 +1,6 @@
 /** Fair locks over HTTP. */
 import { expect, it } from 'vitest';
-import { MAX_LOCK_HOLDER_BYTES, MAX_LOCK_QUEUE_BYTES } from '../../../src/kv/api/cluster-limits.js';
+import { MAX_LOCK_HOLDER_BYTES, MAX_LOCK_QUEUE_BYTES } from '../../../src/kv/api/limits/cluster-limits.js';
 import { ownerOf, TestWatch } from '../watch/test-watch.js';
 import { LeaseCluster } from './lease-cluster.js';
 

@@ -1,10 +1,10 @@
 /** Restores into a simulated cluster, through the client and the admin routes. */
 import { describe, expect, it, vi } from 'vitest';
+import { newLeaseId } from '../../../src/kv/api/data/leases.js';
 import { joinRecords } from '../../../src/kv/api/format/backup-page.js';
 import { encodeIdempotency, idempotencyId } from '../../../src/kv/api/format/idempotency-codec.js';
 import { membersKey } from '../../../src/kv/api/format/lease-codec.js';
 import { encodePageRecord, PageKind } from '../../../src/kv/api/format/page-codec.js';
-import { newLeaseId } from '../../../src/kv/api/leases.js';
 import type { KvStateMachine } from '../../../src/kv/storage/store/index.js';
 import { restoreCluster } from '../../../src/kv/tools/backup/restore-cluster.js';
 import { restorePrefix } from '../../../src/kv/tools/backup/restore-prefix.js';

@@ -1,8 +1,8 @@
 /** What a restore does with roles and tokens, and with records that bypass the command's checks. */
 import { beforeAll, describe, expect, it } from 'vitest';
-import { MAX_DURATION_MS } from '../../../src/kv/api/cluster-limits.js';
 import { joinRecords } from '../../../src/kv/api/format/backup-page.js';
 import type { AccessSnapshot } from '../../../src/kv/api/index.js';
+import { MAX_DURATION_MS } from '../../../src/kv/api/limits/cluster-limits.js';
 import { IDEMPOTENCY_TTL_MS } from '../../../src/kv/storage/store/index.js';
 import { restoreCluster } from '../../../src/kv/tools/backup/restore-cluster.js';
 import { FORGED_RECORDS } from '../../kv/tools/backup/forged-records.js';

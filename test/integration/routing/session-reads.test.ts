@@ -1,6 +1,6 @@
 /** Session reads on a simulated cluster. With two shards, the keys `b` and `c` start on s1, and `a` on s2. */
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import { parseSessionToken, SessionVector } from '../../../src/kv/api/session-token.js';
+import { parseSessionToken, SessionVector } from '../../../src/kv/api/data/session-token.js';
 import { Replica } from '../../../src/raft/runtime/replica.js';
 import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 import { dropMessages } from '../../support/transport/raft-frames.js';

@@ -1,8 +1,8 @@
 /** Transactions of up to 1,000 keys. */
 import { afterEach, expect, it, vi } from 'vitest';
-import { MAX_TXN_KEYS } from '../../../src/kv/api/cluster-limits.js';
 import { encodeIdempotency, idempotencyId } from '../../../src/kv/api/format/idempotency-codec.js';
 import { restoreFault, type StoredItem } from '../../../src/kv/api/format/restorable.js';
+import { MAX_TXN_KEYS } from '../../../src/kv/api/limits/cluster-limits.js';
 import type { KvResult } from '../../../src/kv/storage/store/index.js';
 import { SimEngine } from '../../support/engine/sim-engine-handle.js';
 import { put, SimCluster, unwrap } from '../../support/sim-cluster.js';

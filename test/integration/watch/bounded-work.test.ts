@@ -1,6 +1,6 @@
 /** Watches whose cursors or numbers are chosen to cost a node as much as possible. */
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { type Cursor, CursorCodec, endOfEntry } from '../../../src/kv/api/watch-cursor.js';
+import { type Cursor, CursorCodec, endOfEntry } from '../../../src/kv/api/watch/watch-cursor.js';
 import { ControllerClient } from '../../../src/kv/cluster/map/controller-client.js';
 import { PinnedViews } from '../../../src/kv/cluster/replica/pinned-views.js';
 import { Rpc } from '../../../src/kv/cluster/rpc/rpc.js';

@@ -1,7 +1,7 @@
 /** Compares the range arithmetic of grants with plain prefix matching, over all short keys of boundary bytes. */
 import { expect, it } from 'vitest';
-import { toRead, toWrite } from '../../../src/kv/api/access.js';
-import { rangeOf } from '../../../src/kv/api/key-range.js';
+import { toRead, toWrite } from '../../../src/kv/api/auth/access.js';
+import { rangeOf } from '../../../src/kv/api/data/key-range.js';
 import { createPrincipal, Role } from '../../../src/kv/auth/principal.js';
 
 const upTo = (length: number): Buffer[] => [

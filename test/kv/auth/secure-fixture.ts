@@ -1,5 +1,5 @@
 /** The real HTTP server and authenticator, over fake services and a table of tokens that tests can change. */
-import { formatToken } from '../../../src/kv/api/token.js';
+import { formatToken } from '../../../src/kv/api/auth/token.js';
 import { AccessCache } from '../../../src/kv/auth/access-cache.js';
 import { AuditLog } from '../../../src/kv/auth/audit-log.js';
 import { Authenticator, hashToken } from '../../../src/kv/auth/authenticator.js';

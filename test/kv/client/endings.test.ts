@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { createServer, type RequestListener, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterEach, describe, expect, it } from 'vitest';
-import { newLeaseId } from '../../../src/kv/api/leases.js';
+import { newLeaseId } from '../../../src/kv/api/data/leases.js';
 import { OutcomeUnknown, QuorateClient, type QuorateClientOptions } from '../../../src/kv/client/index.js';
 
 const NODE = { 'X-Quorate-Epoch': '1', 'X-Quorate-Cluster': 'aaaaaaaa' };

@@ -7,7 +7,7 @@ import {
   MAX_CLUSTER_REPLICAS,
   MAX_CLUSTER_SHARDS,
   MAX_CLUSTER_TEXT_LENGTH,
-} from '../../../src/kv/api/cluster-limits.js';
+} from '../../../src/kv/api/limits/cluster-limits.js';
 import { loadNodeConfig } from '../../../src/kv/config/config.js';
 import {
   decodeControllerCommand,

@@ -1,7 +1,7 @@
 /** Routes that report hot slots and keys, and rebalance overloaded shards. */
 import * as z from 'zod';
-import { type Principal, toRead } from '../access.js';
-import { MAX_HOLD_S, MAX_LIMIT_PERCENT, MIN_LIMIT_PERCENT } from '../cluster-limits.js';
+import { type Principal, toRead } from '../auth/access.js';
+import { MAX_HOLD_S, MAX_LIMIT_PERCENT, MIN_LIMIT_PERCENT } from '../limits/cluster-limits.js';
 import { plan, planRequest, startsPlan } from './plans.js';
 import type { Routes } from './route.js';
 import { component, type Infer, integerIn, keyEncoding, strings } from './schemas.js';

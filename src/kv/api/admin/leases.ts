@@ -1,6 +1,6 @@
 /** Routes through which an operator finds and ends the leases of any token, such as one that has been revoked. */
 import * as z from 'zod';
-import { LEASE_ID } from '../leases.js';
+import { LEASE_ID } from '../data/leases.js';
 import type { Routes } from './route.js';
 import { component, type Infer } from './schemas.js';
 

@@ -1,7 +1,7 @@
 /** Routes that read recent statistics and events. They need no quorum: each reachable node contributes its own. */
 
 import * as z from 'zod';
-import { EVENTS_KEPT, STATS_KEPT_S } from '../cluster-limits.js';
+import { EVENTS_KEPT, STATS_KEPT_S } from '../limits/cluster-limits.js';
 import type { Routes } from './route.js';
 import { component, type Infer, integerIn, named, strings, timestamp } from './schemas.js';
 

@@ -8,7 +8,7 @@ import {
   MIN_WEIGHT,
   RESHARD_METHODS,
   SHARE_BY,
-} from '../cluster-limits.js';
+} from '../limits/cluster-limits.js';
 import type { Routes } from './route.js';
 import {
   boundedArray,

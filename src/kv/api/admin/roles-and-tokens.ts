@@ -1,9 +1,9 @@
 /** Routes that manage roles and tokens, and describe the caller. */
 import * as z from 'zod';
-import { decodeText } from '../base64.js';
-import { MAX_DURATION_MS, MAX_KEY_BYTES } from '../cluster-limits.js';
-import { DURATION_PATTERN, parseDuration } from '../duration.js';
-import { idOfHash } from '../token.js';
+import { idOfHash } from '../auth/token.js';
+import { MAX_DURATION_MS, MAX_KEY_BYTES } from '../limits/cluster-limits.js';
+import { decodeText } from '../text/base64.js';
+import { DURATION_PATTERN, parseDuration } from '../text/duration.js';
 import type { Routes } from './route.js';
 import { boundedArray, component, type Infer, integerIn, keyEncoding, named, strings, timestamp } from './schemas.js';
 

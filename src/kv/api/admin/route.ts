@@ -1,6 +1,6 @@
 /** Defines what an admin route declares, and derives its input, response and handler types from the declaration. */
 import type * as z from 'zod';
-import type { Permission, Principal } from '../access.js';
+import type { Permission, Principal } from '../auth/access.js';
 import type { Result } from '../result.js';
 import type { binary, Infer } from './schemas.js';
 

@@ -1,7 +1,7 @@
 /** Routes that read and change the cluster-wide settings. */
 import * as z from 'zod';
-import { MAX_DURATION_MS, MIN_REBUILD_AFTER_MS } from '../cluster-limits.js';
-import { DURATION_PATTERN, parseDuration } from '../duration.js';
+import { MAX_DURATION_MS, MIN_REBUILD_AFTER_MS } from '../limits/cluster-limits.js';
+import { DURATION_PATTERN, parseDuration } from '../text/duration.js';
 import type { Routes } from './route.js';
 import { component, type Infer } from './schemas.js';
 

@@ -7,7 +7,7 @@
  * expired, so the later expiry identifies the newer record. Accessors expect a row that passed `idempotencyFault`.
  */
 
-import type { WriteResult } from '../keys.js';
+import type { WriteResult } from '../data/keys.js';
 import { crc32cOf } from './checksum.js';
 import { hashPair } from './digest.js';
 

@@ -6,10 +6,10 @@
  */
 import * as z from 'zod';
 import { ByteReader, DecodeError } from '../../../raft/byte-reader.js';
-import { MAX_KEY_BYTES, MAX_LEASE_KEYS } from '../cluster-limits.js';
-import type { KvRecord, LeaseMember } from '../keys.js';
-import { LEASE_NAME } from '../leases.js';
-import { RESERVED_START, Reserved, reservedKey, reservedKindOf, subjectOf } from '../reserved-keys.js';
+import type { KvRecord, LeaseMember } from '../data/keys.js';
+import { LEASE_NAME } from '../data/leases.js';
+import { RESERVED_START, Reserved, reservedKey, reservedKindOf, subjectOf } from '../data/reserved-keys.js';
+import { MAX_KEY_BYTES, MAX_LEASE_KEYS } from '../limits/cluster-limits.js';
 import { ByteWriter } from './byte-writer.js';
 
 export const leaseKey = (lease: string): Buffer => reservedKey(Reserved.Lease, Buffer.from(lease));

@@ -12,7 +12,7 @@
 
 import { asBuffer, ByteReader, DecodeError } from '../../../raft/byte-reader.js';
 import { slotOfKey } from '../../../shardctrl/model/slots.js';
-import { isStoredKeyLength } from '../reserved-keys.js';
+import { isStoredKeyLength } from '../data/reserved-keys.js';
 import { CorruptStateError } from './corrupt-state-error.js';
 import {
   idempotencyFault,

@@ -10,7 +10,7 @@
  * own CRC32C, so overwriting or deleting a record need not checksum it. Accessors expect a row that passed `headFault`.
  */
 
-import type { KvRecord } from '../keys.js';
+import type { KvRecord } from '../data/keys.js';
 import { crc32cOf } from './checksum.js';
 import { contentTypeCode, contentTypeOfCode, EXPLICIT_TYPE } from './content-type.js';
 import { CorruptStateError } from './corrupt-state-error.js';

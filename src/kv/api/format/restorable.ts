@@ -4,10 +4,10 @@
  */
 import * as z from 'zod';
 import { boundedArray, shardId } from '../admin/schemas.js';
-import { CONTENT_TYPE, MAX_TXN_LIST_LENGTH, MAX_VALUE_BYTES } from '../cluster-limits.js';
-import { INT64_PATTERN } from '../counter.js';
-import { LEASE_NAME } from '../leases.js';
-import { isReserved } from '../reserved-keys.js';
+import { INT64_PATTERN } from '../data/counter.js';
+import { LEASE_NAME } from '../data/leases.js';
+import { isReserved } from '../data/reserved-keys.js';
+import { CONTENT_TYPE, MAX_TXN_LIST_LENGTH, MAX_VALUE_BYTES } from '../limits/cluster-limits.js';
 import { recordedResult } from './idempotency-codec.js';
 import { isValidReserved } from './lease-codec.js';
 import type { PageItem } from './page-codec.js';

@@ -1,5 +1,5 @@
 /** Turns `--from` and its companion flags into the description of a Redis server. No error quotes the URL. */
-import { REDIS_DATABASES } from '../../api/redis-keys.js';
+import { REDIS_DATABASES } from '../../api/redis/redis-keys.js';
 import { readCredentialFile } from '../../config/secret-file.js';
 import type { RedisSource } from '../../tools/import/redis-connection.js';
 import { UsageError } from '../common/errors.js';

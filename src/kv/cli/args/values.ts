@@ -1,6 +1,6 @@
 /** Parsers for option values and positionals. Each throws a `UsageError` that names the argument. */
-import { decodeBase64 } from '../../api/base64.js';
-import { bytesOfSize } from '../../api/byte-size.js';
+import { decodeBase64 } from '../../api/text/base64.js';
+import { bytesOfSize } from '../../api/text/byte-size.js';
 import { UsageError } from '../common/errors.js';
 
 const DURATION = /^([1-9][0-9]*)(ms|s|m|h|d)$/;

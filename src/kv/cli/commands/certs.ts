@@ -2,8 +2,8 @@
 import { isIP } from 'node:net';
 import { resolve } from 'node:path';
 import type { Argv } from 'yargs';
-import { CERTIFICATE_DAYS } from '../../api/certificate-days.js';
-import { NODE_ID } from '../../api/cluster-limits.js';
+import { CERTIFICATE_DAYS } from '../../api/auth/certificate-days.js';
+import { NODE_ID } from '../../api/limits/cluster-limits.js';
 import { booleanOption, type GlobalOptions, valueOption } from '../args/options.js';
 import { parseInteger } from '../args/values.js';
 import { UsageError } from '../common/errors.js';

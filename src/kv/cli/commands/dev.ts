@@ -1,6 +1,6 @@
 /** `quorate dev`: parses the options. The supervisor in `../dev/` is loaded only when the command runs. */
 import type { Argv } from 'yargs';
-import { MAX_CLUSTER_REPLICAS, MAX_CLUSTER_SHARDS } from '../../api/cluster-limits.js';
+import { MAX_CLUSTER_REPLICAS, MAX_CLUSTER_SHARDS } from '../../api/limits/cluster-limits.js';
 import { booleanOption, type GlobalOptions, valueOption } from '../args/options.js';
 import { parseInteger } from '../args/values.js';
 import { NODE_FLAGS } from '../node/runtime-flags.js';

@@ -1,5 +1,5 @@
 /** Renders the version, CPU, memory, disk latency and clock offset of each node. */
-import { type Concern, concernsOf, mixedVersions } from '../../api/node-concerns.js';
+import { type Concern, concernsOf, mixedVersions } from '../../api/telemetry/node-concerns.js';
 import type { NodeView, StatsView } from '../../client/index.js';
 import type { Colors } from '../common/output.js';
 import { byteText, durationText, percentText } from './format.js';

@@ -1,6 +1,6 @@
 /** Reports the keys that an import from Redis has left out. */
-import { MAX_KEY_BYTES } from '../../api/cluster-limits.js';
-import { REDIS_DATABASES } from '../../api/redis-keys.js';
+import { MAX_KEY_BYTES } from '../../api/limits/cluster-limits.js';
+import { REDIS_DATABASES } from '../../api/redis/redis-keys.js';
 import type { SkippedGroup } from '../../tools/import/skipped-keys.js';
 import { keyFields, plural, printable, shorten } from './format.js';
 

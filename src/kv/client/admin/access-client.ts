@@ -1,5 +1,5 @@
 /** The client's methods for roles and tokens. All but `whoami` need the admin role. */
-import type { Grant, Limits } from '../../api/access.js';
+import type { Grant, Limits } from '../../api/auth/access.js';
 import type {
   AccessChanges,
   AccessSnapshot,

@@ -1,5 +1,5 @@
 /** Accumulates the session tokens of all responses. Concurrent calls return diverging tokens, so they are merged. */
-import { mergeSessionTokens, parseSessionToken } from '../../api/session-token.js';
+import { mergeSessionTokens, parseSessionToken } from '../../api/data/session-token.js';
 import { clientError } from '../errors.js';
 
 export class Session {

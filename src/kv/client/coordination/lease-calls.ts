@@ -1,8 +1,8 @@
 /** The requests on leases and locks. All are safe to repeat. */
 import { slotOfKey } from '../../../shardctrl/model/slots.js';
-import { formatDuration } from '../../api/duration.js';
+import { leaseTtlMs } from '../../api/data/leases.js';
 import type { ErrorCode } from '../../api/index.js';
-import { leaseTtlMs } from '../../api/leases.js';
+import { formatDuration } from '../../api/text/duration.js';
 import { type Call, jsonBody } from '../calls/call.js';
 import type { ClientContext } from '../context.js';
 import { hasCode } from '../errors.js';

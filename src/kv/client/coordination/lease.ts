@@ -1,5 +1,5 @@
 /** Renews a lease in the background, and signals when it is lost or may be. */
-import { MIN_LEASE_TTL_MS } from '../../api/cluster-limits.js';
+import { MIN_LEASE_TTL_MS } from '../../api/limits/cluster-limits.js';
 import { ignore, onAbort, sleep } from '../abort.js';
 import { type TtlOptions, ttlMsOf } from '../arguments.js';
 import { backoffMs } from '../calls/backoff.js';

@@ -7,8 +7,8 @@
  * does not matter: the function saw only that it is missing, which is true again.
  */
 import { slotOfKey } from '../../../shardctrl/model/slots.js';
-import { MAX_TXN_KEYS } from '../../api/cluster-limits.js';
-import { isInt64, parseInt64 } from '../../api/counter.js';
+import { isInt64, parseInt64 } from '../../api/data/counter.js';
+import { MAX_TXN_KEYS } from '../../api/limits/cluster-limits.js';
 import { abortable, childController, sleep } from '../abort.js';
 import { checkedKey, checkNoOptions, checkOptions, FUNCTION, type KeyInput, type ValueInput } from '../arguments.js';
 import { backoffMs } from '../calls/backoff.js';

@@ -1,5 +1,5 @@
 /** Follows a watch across connections, resuming each time after the last event that the consumer received. */
-import { isFromOtherCluster } from '../../api/cursor-cluster.js';
+import { isFromOtherCluster } from '../../api/watch/cursor-cluster.js';
 import { childController, onAbort, sleep } from '../abort.js';
 import {
   BOOLEAN,

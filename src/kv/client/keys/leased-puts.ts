@@ -5,7 +5,7 @@
  * Unlike the `Coalescer`, this sits above the retry loop: a transaction has one idempotency key, and is retried as a whole.
  */
 import { slotOfKey } from '../../../shardctrl/model/slots.js';
-import { MAX_NARROW_TXN_KEYS } from '../../api/cluster-limits.js';
+import { MAX_NARROW_TXN_KEYS } from '../../api/limits/cluster-limits.js';
 import { abortable } from '../abort.js';
 import { activeTrace } from '../calls/active-trace.js';
 import { type Call, jsonBody } from '../calls/call.js';

@@ -1,9 +1,9 @@
 /** Validates operations on one key, and encodes them as single requests or as JSON for batches and transactions. */
 import { slotOfKey } from '../../../shardctrl/model/slots.js';
-import { IDEMPOTENCY_KEY } from '../../api/cluster-limits.js';
-import { formatDuration } from '../../api/duration.js';
-import { expiryTimeFault } from '../../api/expiry-time.js';
+import { expiryTimeFault } from '../../api/data/expiry-time.js';
 import type { Op } from '../../api/index.js';
+import { IDEMPOTENCY_KEY } from '../../api/limits/cluster-limits.js';
+import { formatDuration } from '../../api/text/duration.js';
 import {
   checkedKey,
   checkedLeaseId,

@@ -1,7 +1,7 @@
 /** Calls the leader of a Raft group, following redirects and retrying until a deadline. */
 import * as z from 'zod';
 import type { GroupId, NodeId } from '../../../raft/index.js';
-import type { Span } from '../../api/tracing.js';
+import type { Span } from '../../api/telemetry/tracing.js';
 import type { Deadline } from '../rpc/deadline.js';
 import { Retry, type RetryOptions, type RetryPolicy } from '../rpc/retry.js';
 import { defineMethod, type Method, type RpcMethod } from '../rpc/typed-rpc.js';

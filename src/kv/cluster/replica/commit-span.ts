@@ -1,7 +1,7 @@
 /** Traces a proposal from the leader's log, through replication and fsync, to its result. */
 import type { ProposalWaiter, Replica } from '../../../raft/index.js';
 import { shardName } from '../../../shardctrl/index.js';
-import type { Span } from '../../api/tracing.js';
+import type { Span } from '../../api/telemetry/tracing.js';
 import type { KvResult } from '../../storage/store/index.js';
 
 /** Starts the span. Returns a waiter that ends it and then completes `waiter`. */

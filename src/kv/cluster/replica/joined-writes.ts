@@ -5,7 +5,7 @@
  * proposed in steps, each after the last has been applied, so that other requests wait for one step at most.
  */
 import type { Clock, ProposalRejection, ProposalWaiter, Replica } from '../../../raft/index.js';
-import { MAX_BATCH_OPS } from '../../api/cluster-limits.js';
+import { MAX_BATCH_OPS } from '../../api/limits/cluster-limits.js';
 import { joinWrites, type KvResult, MAX_BATCH_STORED_BYTES } from '../../storage/store/index.js';
 import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
 

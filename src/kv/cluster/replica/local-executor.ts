@@ -5,7 +5,7 @@
  */
 
 import type { Clock, GroupId, ProposalWaiter, ReadWaiter, Replica } from '../../../raft/index.js';
-import type { Span } from '../../api/tracing.js';
+import type { Span } from '../../api/telemetry/tracing.js';
 import {
   addsData,
   decodeCommand,

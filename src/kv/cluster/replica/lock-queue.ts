@@ -7,7 +7,7 @@
  */
 import type { Clock, Replica, Timer } from '../../../raft/index.js';
 import { containsSlot, type SlotRanges } from '../../../shardctrl/index.js';
-import { MAX_NARROW_TXN_KEYS } from '../../api/cluster-limits.js';
+import { MAX_NARROW_TXN_KEYS } from '../../api/limits/cluster-limits.js';
 import type { LockKey, Prepared, TxnView } from '../../storage/store/index.js';
 import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
 import { withTimeout } from '../rpc/waiting.js';

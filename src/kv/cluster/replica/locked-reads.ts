@@ -6,8 +6,8 @@
  * locks the key later also commits after the read began, and the read is ordered before it.
  */
 import type { Clock } from '../../../raft/index.js';
-import { boundBefore } from '../../api/key-range.js';
-import { RESERVED_START } from '../../api/reserved-keys.js';
+import { boundBefore } from '../../api/data/key-range.js';
+import { RESERVED_START } from '../../api/data/reserved-keys.js';
 import type { ListRequest, Prepared, TxnView } from '../../storage/store/index.js';
 import { withTimeout } from '../rpc/waiting.js';
 import { LOCK_WAIT_MS } from './lock-queue.js';

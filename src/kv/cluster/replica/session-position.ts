@@ -2,8 +2,8 @@
 
 import type { Replica } from '../../../raft/index.js';
 import type { LogPosition } from '../../../shardctrl/index.js';
-import { MAX_STALENESS_MS } from '../../api/cluster-limits.js';
-import { SessionVector } from '../../api/session-token.js';
+import { SessionVector } from '../../api/data/session-token.js';
+import { MAX_STALENESS_MS } from '../../api/limits/cluster-limits.js';
 import type { ShardMapCache } from '../map/shard-map-cache.js';
 import { kvMachineOf } from './state-access.js';
 

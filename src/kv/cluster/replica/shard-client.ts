@@ -1,7 +1,7 @@
 /** Sends idempotent requests to the leader of a shard, whether that is this node or a peer. */
 import type { GroupId } from '../../../raft/index.js';
 import { ShardUnavailable, type SlotResponse } from '../../../shardctrl/index.js';
-import type { Span } from '../../api/tracing.js';
+import type { Span } from '../../api/telemetry/tracing.js';
 import { callLeader, type LeaderCallOptions, type LeaderMethod } from '../map/leader-call.js';
 import type { ShardMapCache } from '../map/shard-map-cache.js';
 import { Deadline } from '../rpc/deadline.js';

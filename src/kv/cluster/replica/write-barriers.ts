@@ -9,7 +9,7 @@
  * only that writer's commit pass.
  */
 import type { Clock, Timer } from '../../../raft/index.js';
-import { MAX_KEY_BYTES } from '../../api/cluster-limits.js';
+import { MAX_KEY_BYTES } from '../../api/limits/cluster-limits.js';
 import { decodeCommand, isTxn, keysOf, lockName, writeTarget } from '../../storage/store/index.js';
 import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
 

@@ -9,7 +9,7 @@
  *   } while (await retry.again());
  */
 import type { Clock, NodeId } from '../../../raft/index.js';
-import type { Span } from '../../api/tracing.js';
+import type { Span } from '../../api/telemetry/tracing.js';
 import type { Deadline } from './deadline.js';
 import { ERROR_BACKOFF_MS, type Rpc, type RpcResult } from './rpc.js';
 import type { RpcMethod } from './typed-rpc.js';

@@ -9,7 +9,7 @@
  * id. Frames of an unknown kind are ignored.
  */
 import { Channel, type Clock, type NodeId, type Random, type Timer, type Transport } from '../../../raft/index.js';
-import type { Span, Tracer } from '../../api/tracing.js';
+import type { Span, Tracer } from '../../api/telemetry/tracing.js';
 import { unwrapRequest, wrapRequest } from './traced-call.js';
 import { Method, pack, type RpcMethod, unpack } from './typed-rpc.js';
 import { withTimeout } from './waiting.js';

@@ -4,7 +4,7 @@
  */
 import * as z from 'zod';
 import type { NodeId } from '../../../raft/index.js';
-import type { Span, Tracer } from '../../api/tracing.js';
+import type { Span, Tracer } from '../../api/telemetry/tracing.js';
 import { Method, pack, unpack } from './typed-rpc.js';
 
 const NAMES = new Map<number, string>(Object.entries(Method).map(([name, id]) => [id, name]));

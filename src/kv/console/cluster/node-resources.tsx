@@ -1,7 +1,7 @@
 /** The table of each node's version, CPU, memory, disk latency and clock offset. */
 import type { ComponentChildren } from 'preact';
 import type { NodeStats } from '../../api/admin/monitoring.js';
-import { type Concern, concernsOf, mixedVersions } from '../../api/node-concerns.js';
+import { type Concern, concernsOf, mixedVersions } from '../../api/telemetry/node-concerns.js';
 import type { NodeView, StatsView } from '../../client/index.js';
 import { byteText, durationText, percentText, sentence, UNKNOWN } from '../lib/format.js';
 import { useCluster } from '../lib/session.js';

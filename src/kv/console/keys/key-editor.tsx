@@ -1,7 +1,7 @@
 /** Creates or edits a key. Every write is conditional, so it cannot overwrite a change that the user has not seen. */
 import { useState } from 'preact/hooks';
-import { formatDuration, parseDuration } from '../../api/duration.js';
 import { collectionTypeOf } from '../../api/format/collection-codec.js';
+import { formatDuration, parseDuration } from '../../api/text/duration.js';
 import { hasCode } from '../../client/errors.js';
 import type { PutOptions } from '../../client/index.js';
 import { useAction } from '../lib/hooks.js';

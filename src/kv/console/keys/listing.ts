@@ -1,5 +1,5 @@
 /** Lists keys like a directory, with `/` as the separator. */
-import { boundBefore, prefixSuccessor } from '../../api/key-range.js';
+import { boundBefore, prefixSuccessor } from '../../api/data/key-range.js';
 import type { CallOptions, ListedKey, QuorateClient } from '../../client/index.js';
 
 export interface Entry {

@@ -1,5 +1,5 @@
 /** The slot map, live or at an earlier epoch. */
-import { EPOCHS_KEPT } from '../../api/cluster-limits.js';
+import { EPOCHS_KEPT } from '../../api/limits/cluster-limits.js';
 import type { PlanMoveView } from '../../client/index.js';
 import { useQuery } from '../lib/query.js';
 import { href, type Params } from '../lib/route.js';

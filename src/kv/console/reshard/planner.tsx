@@ -1,6 +1,11 @@
 /** Previews a reshard with a dry run, and starts it. */
 import { useState } from 'preact/hooks';
-import { MAX_CLUSTER_REPLICAS, MAX_CLUSTER_SHARDS, RESHARD_METHODS, SHARE_BY } from '../../api/cluster-limits.js';
+import {
+  MAX_CLUSTER_REPLICAS,
+  MAX_CLUSTER_SHARDS,
+  RESHARD_METHODS,
+  SHARE_BY,
+} from '../../api/limits/cluster-limits.js';
 import type { PlanView, ReshardOptions } from '../../client/index.js';
 import { byteText, countText, durationText, plural, sum } from '../lib/format.js';
 import { useAction } from '../lib/hooks.js';

@@ -1,8 +1,8 @@
 /** Keeps the positions of cursors in the memory of every node. See docs/design/redis.md. */
 import * as z from 'zod';
 import type { NodeId } from '../../../raft/index.js';
-import { FairSet } from '../../api/fair-set.js';
 import type { CursorStore } from '../../api/index.js';
+import { FairSet } from '../../api/limits/fair-set.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
 

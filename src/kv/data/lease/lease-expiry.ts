@@ -1,7 +1,7 @@
 /** Ends the overdue leases of the shards that this node leads, and deletes the keys of those that have ended. */
 import type { Replica, ReplicaHost, Timer } from '../../../raft/index.js';
-import { leaseTtlMs } from '../../api/leases.js';
-import { Reserved, subjectOf } from '../../api/reserved-keys.js';
+import { leaseTtlMs } from '../../api/data/leases.js';
+import { Reserved, subjectOf } from '../../api/data/reserved-keys.js';
 import type { LedShard, MaintenanceTask } from '../../cluster/replica/shard-maintenance.js';
 import { kvMachineOf, shardReplicas } from '../../cluster/replica/state-access.js';
 import { delay } from '../../cluster/rpc/waiting.js';

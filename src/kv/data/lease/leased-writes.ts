@@ -1,7 +1,6 @@
 /** Runs the writes that name a lease. Each becomes a transaction that also adds its key to the lease's members. */
 import { asBuffer } from '../../../raft/byte-reader.js';
 import type { Timer } from '../../../raft/index.js';
-import { MAX_NARROW_TXN_KEYS } from '../../api/cluster-limits.js';
 import { membersKey } from '../../api/format/lease-codec.js';
 import type {
   ApiError,
@@ -14,6 +13,7 @@ import type {
   TxnOutcome,
   TxnRequest,
 } from '../../api/index.js';
+import { MAX_NARROW_TXN_KEYS } from '../../api/limits/cluster-limits.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { lockName } from '../../storage/store/index.js';
 import { prune } from './members.js';

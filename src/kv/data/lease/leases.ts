@@ -1,8 +1,9 @@
 /** Grants, renews and ends leases. Any node can do so, through its router. See docs/design/leases.md. */
-import { MAX_NARROW_TXN_KEYS } from '../../api/cluster-limits.js';
+
+import { type GrantRequest, leaseIdOf, leaseNotFound, leaseTtlMs, newLeaseId } from '../../api/data/leases.js';
 import { decodeMembers, leaseKey, membersKey } from '../../api/format/lease-codec.js';
 import type { Compare, LeaseState, RequestContext, TxnOp } from '../../api/index.js';
-import { type GrantRequest, leaseIdOf, leaseNotFound, leaseTtlMs, newLeaseId } from '../../api/leases.js';
+import { MAX_NARROW_TXN_KEYS } from '../../api/limits/cluster-limits.js';
 import { type Failure, fail, ok, type Result } from '../../api/result.js';
 import { filterMembers, namesLease } from './members.js';
 import { StoreCalls, type StoreOptions, UNCONDITIONAL } from './store-calls.js';

@@ -1,7 +1,8 @@
 /** Acquires, releases and describes fair locks. See docs/design/leases.md. */
+
+import { leaseIdOf } from '../../api/data/leases.js';
 import { decodeQueue, FOREVER_MS, leaseKey, queueKey } from '../../api/format/lease-codec.js';
 import type { AcquireRequest, KvOutcome, LockState, LockTarget, RequestContext } from '../../api/index.js';
-import { leaseIdOf } from '../../api/leases.js';
 import { type Failure, fail, ok, type Result } from '../../api/result.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { delay } from '../../cluster/rpc/waiting.js';

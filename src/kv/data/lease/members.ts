@@ -2,10 +2,11 @@
  * Finds the members of a lease that are still in use. A write that overwrites or deletes a leased key does not tell the
  * lease, which may be on another shard, so its members are a superset of its keys.
  */
-import { OVER_BUDGET, UNLIMITED, workOf } from '../../api/allowance.js';
-import { MAX_LEASE_KEYS } from '../../api/cluster-limits.js';
+
 import { decodeMembers, decodeQueue, encodeMembers, membersKey, queueKey } from '../../api/format/lease-codec.js';
 import type { LeaseMember } from '../../api/index.js';
+import { OVER_BUDGET, UNLIMITED, workOf } from '../../api/limits/allowance.js';
+import { MAX_LEASE_KEYS } from '../../api/limits/cluster-limits.js';
 import { type Failure, ok, type Result } from '../../api/result.js';
 import { forEachLimited, type StoreCalls, UNCONDITIONAL } from './store-calls.js';
 

@@ -3,7 +3,7 @@
  * has an idempotency key.
  */
 import { SlotState, shardName } from '../../../shardctrl/index.js';
-import { isReserved } from '../../api/reserved-keys.js';
+import { isReserved } from '../../api/data/reserved-keys.js';
 import { notANumber } from '../../api/result.js';
 import type { ClusterClock } from '../../cluster/map/cluster-clock.js';
 import type { LeaderCache } from '../../cluster/map/leader-cache.js';

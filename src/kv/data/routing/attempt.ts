@@ -6,7 +6,7 @@
  * class draws that conclusion, on which the difference between 503 and 504 rests.
  */
 import type { GroupId, NodeId, Replica } from '../../../raft/index.js';
-import type { Span } from '../../api/tracing.js';
+import type { Span } from '../../api/telemetry/tracing.js';
 import type { KeyReadWaiter, KeyWriteWaiter, Rejection } from '../../cluster/replica/local-executor.js';
 import type { KvResult } from '../../storage/store/index.js';
 import type { Operation, WriteAttempt } from './operation.js';

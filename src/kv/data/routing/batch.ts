@@ -3,9 +3,9 @@
  * Operations on one key run one after another; all others start together and share messages and log entries.
  */
 import type { Clock } from '../../../raft/index.js';
-import { OVER_BUDGET, UNCOUNTED_BYTES, UNLIMITED } from '../../api/allowance.js';
 import { ERRORS } from '../../api/errors.js';
 import type { KvOutcome, KvRequest, KvService, RequestContext } from '../../api/index.js';
+import { OVER_BUDGET, UNCOUNTED_BYTES, UNLIMITED } from '../../api/limits/allowance.js';
 import type { LocalExecutor } from '../../cluster/replica/local-executor.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
 import { BATCH_READ_BYTES, Bundler } from './bundle.js';

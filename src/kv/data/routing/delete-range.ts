@@ -1,8 +1,8 @@
 /** Deletes the first keys of a range: lists them, then deletes them in a batch. */
 import type { Clock } from '../../../raft/index.js';
-import { MAX_BATCH_OPS } from '../../api/cluster-limits.js';
+import { LIST_KEYS } from '../../api/data/key-range.js';
 import type { DeleteRangeOutcome, KeyRange, KvRequest, KvService, RequestContext } from '../../api/index.js';
-import { LIST_KEYS } from '../../api/key-range.js';
+import { MAX_BATCH_OPS } from '../../api/limits/cluster-limits.js';
 
 const CANCELLED = { kind: 'failed', error: { code: 'unavailable', detail: 'the request was cancelled' } } as const;
 

@@ -5,7 +5,7 @@
 
 import type { ReplicaHost } from '../../../raft/index.js';
 import { slotOfKey } from '../../../shardctrl/index.js';
-import type { Span } from '../../api/tracing.js';
+import type { Span } from '../../api/telemetry/tracing.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import type { LocalExecutor } from '../../cluster/replica/local-executor.js';
 import { positionOf } from '../../cluster/replica/session-position.js';

@@ -13,7 +13,7 @@ import {
   subtractSlots,
   unionSlots,
 } from '../../../shardctrl/index.js';
-import { boundBefore } from '../../api/key-range.js';
+import { boundBefore } from '../../api/data/key-range.js';
 import type { ListItem, ListPage } from '../../storage/store/index.js';
 
 /** The keys of `slots`, as far as one shard's page has them. */

@@ -12,9 +12,9 @@ import {
   type SlotRanges,
   slotOfKey,
 } from '../../../shardctrl/index.js';
-import { OVER_BUDGET, type Reservation, UNLIMITED } from '../../api/allowance.js';
+import { prefixSuccessor } from '../../api/data/key-range.js';
 import type { ApiError, KeyRange, ListOutcome, ListRangeRequest, RequestContext } from '../../api/index.js';
-import { prefixSuccessor } from '../../api/key-range.js';
+import { OVER_BUDGET, type Reservation, UNLIMITED } from '../../api/limits/allowance.js';
 import { hasReached } from '../../cluster/replica/session-position.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { Retry, type RetryPolicy } from '../../cluster/rpc/retry.js';

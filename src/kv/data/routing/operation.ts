@@ -2,7 +2,6 @@
 
 import { type Clock, type GroupId, type NodeId, wallClockOffsetMs } from '../../../raft/index.js';
 import { shardName, slotOfKey } from '../../../shardctrl/index.js';
-import { MAX_STALENESS_MS } from '../../api/cluster-limits.js';
 import type {
   ApiError,
   Idempotency,
@@ -12,6 +11,7 @@ import type {
   RequestContext,
   TxnOutcome,
 } from '../../api/index.js';
+import { MAX_STALENESS_MS } from '../../api/limits/cluster-limits.js';
 import { MAX_REQUEST_AGE_MS } from '../../cluster/rpc/deadline.js';
 import { addsData, type TxnPart } from '../../storage/store/index.js';
 import type { Bundler } from './bundle.js';

@@ -1,8 +1,8 @@
 /** Reads one shard's page of a list from a local replica, for this node or a peer. */
 import * as z from 'zod';
 import { NO_SLOTS } from '../../../shardctrl/index.js';
+import { RESERVED_START } from '../../api/data/reserved-keys.js';
 import type { KeyRange } from '../../api/index.js';
-import { RESERVED_START } from '../../api/reserved-keys.js';
 import { TurnBudget } from '../../api/turn-budget.js';
 import { awaitRangeUnlock } from '../../cluster/replica/locked-reads.js';
 import { hasReached, positionOf } from '../../cluster/replica/session-position.js';

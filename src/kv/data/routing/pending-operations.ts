@@ -1,6 +1,6 @@
 /** Holds the router's operations from admission to their outcome. One timer drives all retries and timeouts. */
 import type { Clock, GroupId, NodeId, Timer } from '../../../raft/index.js';
-import { UNLIMITED } from '../../api/allowance.js';
+import { UNLIMITED } from '../../api/limits/allowance.js';
 import type { LeaderCache } from '../../cluster/map/leader-cache.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import { Admission } from './admission.js';

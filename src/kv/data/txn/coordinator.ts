@@ -3,7 +3,7 @@
  * two-phase commit. The router that sent it retries a result of `blocked`. See docs/design/transactions.md.
  */
 import type { Clock, Replica } from '../../../raft/index.js';
-import { inSpan, type Span } from '../../api/tracing.js';
+import { inSpan, type Span } from '../../api/telemetry/tracing.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import type { KeyWriteWaiter } from '../../cluster/replica/local-executor.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';

@@ -1,7 +1,7 @@
 /** Tells participants the outcome of a transaction, and tracks which decisions all of them have applied. */
 import type { GroupId } from '../../../raft/index.js';
 import { shardName } from '../../../shardctrl/index.js';
-import { inSpan, type Span } from '../../api/tracing.js';
+import { inSpan, type Span } from '../../api/telemetry/tracing.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import type { Decision, TxnId } from '../../storage/store/index.js';
 import type { Command } from './participant.js';

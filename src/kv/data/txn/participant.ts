@@ -1,6 +1,6 @@
 /** Proposes transaction commands on the shards that this node leads, in the order that their lock queues grant. */
 import type { Replica } from '../../../raft/index.js';
-import type { Span } from '../../api/tracing.js';
+import type { Span } from '../../api/telemetry/tracing.js';
 import type { LocalExecutor, Rejection } from '../../cluster/replica/local-executor.js';
 import type { LockQueues, LockRequest } from '../../cluster/replica/lock-queue.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';

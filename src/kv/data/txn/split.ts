@@ -1,7 +1,7 @@
 /** Divides a transaction among the shards that own its keys. */
 import type { GroupId } from '../../../raft/index.js';
 import { slotOfKey } from '../../../shardctrl/index.js';
-import type { Compare, TxnOp } from '../../api/keys.js';
+import type { Compare, TxnOp } from '../../api/data/keys.js';
 import type { TxnPart } from '../../storage/store/index.js';
 
 export interface ShardPart {

@@ -5,7 +5,7 @@
 
 import type { GroupId, Replica } from '../../../raft/index.js';
 import { type LogPosition, shardName } from '../../../shardctrl/index.js';
-import { inSpan, type Span } from '../../api/tracing.js';
+import { inSpan, type Span } from '../../api/telemetry/tracing.js';
 import {
   type Blocked,
   commitRevision,

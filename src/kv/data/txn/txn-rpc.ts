@@ -2,7 +2,7 @@
 import * as z from 'zod';
 import type { GroupId, Replica, ReplicaHost } from '../../../raft/index.js';
 import { CONTROLLER_GROUP, ShardUnavailable } from '../../../shardctrl/index.js';
-import type { Span } from '../../api/tracing.js';
+import type { Span } from '../../api/telemetry/tracing.js';
 import { defineLeaderMethod } from '../../cluster/map/leader-call.js';
 import type { ShardClient } from '../../cluster/replica/shard-client.js';
 import { shardMethods } from '../../cluster/replica/shard-methods.js';

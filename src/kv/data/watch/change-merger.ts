@@ -6,11 +6,11 @@
  */
 import type { GroupId } from '../../../raft/index.js';
 import type { LogPosition } from '../../../shardctrl/index.js';
-import type { Reservation } from '../../api/allowance.js';
 import type { ApiError, WatchFilter } from '../../api/index.js';
+import type { Reservation } from '../../api/limits/allowance.js';
 import { Signal } from '../../api/signal.js';
 import type { TurnBudget } from '../../api/turn-budget.js';
-import { type Cursor, endOfEntry, isAfter, type Position } from '../../api/watch-cursor.js';
+import { type Cursor, endOfEntry, isAfter, type Position } from '../../api/watch/watch-cursor.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import type { HistoryEvent } from '../../storage/store/index.js';
 import type { EventQueue } from './event-queue.js';

@@ -1,6 +1,7 @@
 /** Buffers a watcher's encoded events until its connection takes them. Producers pause while it is full. */
-import type { Reservation } from '../../api/allowance.js';
+
 import type { WatchEvent } from '../../api/index.js';
+import type { Reservation } from '../../api/limits/allowance.js';
 import { Signal } from '../../api/signal.js';
 import type { TurnBudget } from '../../api/turn-budget.js';
 

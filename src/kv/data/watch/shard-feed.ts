@@ -8,7 +8,7 @@
 import type { Clock, GroupId } from '../../../raft/index.js';
 import type { WatchFilter } from '../../api/index.js';
 import { type Failure, fail, ok, type Result } from '../../api/result.js';
-import { endOfEntry, type Position } from '../../api/watch-cursor.js';
+import { endOfEntry, type Position } from '../../api/watch/watch-cursor.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { decodeEvents, type HistoryEvent } from '../../storage/store/index.js';
 import { FilterIndex } from './filter.js';

@@ -2,10 +2,10 @@
 
 import type { Clock, GroupId } from '../../../raft/index.js';
 import { ALL_SLOTS, containsSlot, slotOfKey, subtractSlots } from '../../../shardctrl/index.js';
+import { rangeOf } from '../../api/data/key-range.js';
 import type { WatchFilter } from '../../api/index.js';
-import { rangeOf } from '../../api/key-range.js';
 import { type Failure, fail, ok, type Result } from '../../api/result.js';
-import { type Cursor, endOfEntry } from '../../api/watch-cursor.js';
+import { type Cursor, endOfEntry } from '../../api/watch/watch-cursor.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import type { Deadline } from '../../cluster/rpc/deadline.js';
 import { withTimeout } from '../../cluster/rpc/waiting.js';

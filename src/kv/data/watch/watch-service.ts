@@ -1,10 +1,11 @@
 /** Admits and tracks the watches that clients open on this node. See docs/design/watch.md. */
-import { type Allowance, UNLIMITED } from '../../api/allowance.js';
-import { FairSet } from '../../api/fair-set.js';
+
 import type { ApiError, RequestContext, WatchEvent, WatchRequest, WatchStream } from '../../api/index.js';
+import { type Allowance, UNLIMITED } from '../../api/limits/allowance.js';
+import { FairSet } from '../../api/limits/fair-set.js';
 import { fail, ok, type Result } from '../../api/result.js';
 import { TurnBudget } from '../../api/turn-budget.js';
-import { CursorCodec } from '../../api/watch-cursor.js';
+import { CursorCodec } from '../../api/watch/watch-cursor.js';
 import type { ControllerClient } from '../../cluster/map/controller-client.js';
 import { sharedRead } from '../../cluster/rpc/shared-read.js';
 import { ShardFeeds } from './shard-feed.js';

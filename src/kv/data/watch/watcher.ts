@@ -1,10 +1,10 @@
 /** One open watch: sends the initial state if requested, then `synced`, then changes and periodic progress. */
 import type { Timer } from '../../../raft/index.js';
-import { OVER_BUDGET, type Reservation, UNLIMITED } from '../../api/allowance.js';
+import { rangeOf } from '../../api/data/key-range.js';
 import type { ApiError, KeyRange, ListItem, RequestContext, WatchRequest, WatchStream } from '../../api/index.js';
-import { rangeOf } from '../../api/key-range.js';
+import { OVER_BUDGET, type Reservation, UNLIMITED } from '../../api/limits/allowance.js';
 import type { TurnBudget } from '../../api/turn-budget.js';
-import { type Cursor, type CursorCodec, UNSYNCED } from '../../api/watch-cursor.js';
+import { type Cursor, type CursorCodec, UNSYNCED } from '../../api/watch/watch-cursor.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { ChangeMerger, type KeyEvent } from './change-merger.js';
 import { EventQueue } from './event-queue.js';

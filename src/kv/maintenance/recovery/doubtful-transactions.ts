@@ -6,7 +6,7 @@
 import type { GroupId } from '../../../raft/index.js';
 import { includesSlots, shardName } from '../../../shardctrl/index.js';
 import type { RecoveryView } from '../../api/index.js';
-import { encodedKey } from '../../api/key-json.js';
+import { encodedKey } from '../../api/text/key-json.js';
 import type { CommittedTxn, KvCommand, WrittenPart } from '../../storage/store/index.js';
 import type { CommitEvidence } from './commit-evidence.js';
 import type { Ownership, Shard } from './ownership.js';

@@ -2,10 +2,10 @@
 
 import { DecodeError } from '../../../raft/byte-reader.js';
 import { type Restore, type ShardMap, SLOT_COUNT, shardName } from '../../../shardctrl/index.js';
-import { MAX_DURATION_MS } from '../../api/cluster-limits.js';
 import { decodeStoredItem, shiftExpiry, splitRecords } from '../../api/format/backup-page.js';
 import { idempotencyExpires } from '../../api/format/idempotency-codec.js';
 import { setRevision } from '../../api/format/record-codec.js';
+import { MAX_DURATION_MS } from '../../api/limits/cluster-limits.js';
 import { type Failure, fail } from '../../api/result.js';
 import type { DiskSpaceGuard } from '../../cluster/map/disk-space-guard.js';
 import type { ShardClient } from '../../cluster/replica/shard-client.js';

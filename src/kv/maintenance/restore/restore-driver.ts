@@ -13,7 +13,7 @@ import {
   type SlotRanges,
   type SlotResponse,
 } from '../../../shardctrl/index.js';
-import { MAX_STALENESS_MS } from '../../api/cluster-limits.js';
+import { MAX_STALENESS_MS } from '../../api/limits/cluster-limits.js';
 import type { ShardClient } from '../../cluster/replica/shard-client.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';

@@ -1,7 +1,7 @@
 /** Builds the API report of the most requested slots and keys. */
 import { type ShardMap, shardName, slotOfKey } from '../../../shardctrl/index.js';
 import type { HotView, SlotLoadView } from '../../api/index.js';
-import { encodedKey } from '../../api/key-json.js';
+import { encodedKey } from '../../api/text/key-json.js';
 import { roundedRate, roundedShare } from './balance-view.js';
 import { HALF_LIFE_S } from './load-meter.js';
 import type { ClusterLoad } from './load-service.js';

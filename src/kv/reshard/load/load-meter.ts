@@ -13,7 +13,7 @@
 
 import type { Clock, Random, Timer } from '../../../raft/index.js';
 import { LOAD_HALF_LIFE_MS, SLOT_COUNT, type SlotRanges } from '../../../shardctrl/index.js';
-import { isReserved } from '../../api/reserved-keys.js';
+import { isReserved } from '../../api/data/reserved-keys.js';
 import type { RequestCounter } from '../../cluster/replica/local-executor.js';
 import {
   type HeavyKeys,

@@ -4,7 +4,7 @@
  */
 import type { Clock } from '../../../raft/index.js';
 import { SLOT_COUNT, type SlotRanges } from '../../../shardctrl/index.js';
-import { RATE_WINDOW_S } from '../../api/cluster-limits.js';
+import { RATE_WINDOW_S } from '../../api/limits/cluster-limits.js';
 import { type HeavyKeys, type LoadRates, type SlotCounts, type SlotRate, slotRates, totalRate } from './load-rates.js';
 import { SpaceSaving } from './space-saving.js';
 

@@ -1,11 +1,11 @@
 /** Handles the routes for roles and tokens. They also work on an open node, so that tokens can be issued in advance. */
 import { type ControllerCommand, type ControllerResult, isExpiredToken, tokenId } from '../../../shardctrl/index.js';
-import { ANONYMOUS, type Principal } from '../../api/access.js';
-import { parseDuration } from '../../api/duration.js';
+import { ANONYMOUS, type Principal } from '../../api/auth/access.js';
+import { formatToken, TOKEN_BYTES } from '../../api/auth/token.js';
+import { expiryText, tokenView } from '../../api/auth/token-view.js';
 import type { AccessSnapshot, accessRoutes, Handlers, IdentityView, RoleView } from '../../api/index.js';
 import { type Failure, fail, ok, type Result } from '../../api/result.js';
-import { formatToken, TOKEN_BYTES } from '../../api/token.js';
-import { expiryText, tokenView } from '../../api/token-view.js';
+import { parseDuration } from '../../api/text/duration.js';
 import { announceChange, readAccess } from '../../auth/access-sync.js';
 import { hashToken } from '../../auth/authenticator.js';
 import { BUILT_IN_ROLES } from '../../auth/principal.js';

@@ -1,12 +1,12 @@
 /** Lists and ends the leases of all tokens. The records of leases are adjacent keys, in the order of their ids. */
 import type { leaseAdminRoutes } from '../../api/admin/leases.js';
-import { formatDuration } from '../../api/duration.js';
+import { LIST_KEYS, prefixSuccessor } from '../../api/data/key-range.js';
+import { LEASE_ID_DIGITS, leaseIdOf, leaseTtlMs } from '../../api/data/leases.js';
+import { subjectOf } from '../../api/data/reserved-keys.js';
 import { leaseKey } from '../../api/format/lease-codec.js';
 import type { Handlers, ListOutcome } from '../../api/index.js';
-import { LIST_KEYS, prefixSuccessor } from '../../api/key-range.js';
-import { LEASE_ID_DIGITS, leaseIdOf, leaseTtlMs } from '../../api/leases.js';
-import { subjectOf } from '../../api/reserved-keys.js';
 import { fail, ok } from '../../api/result.js';
+import { formatDuration } from '../../api/text/duration.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { background } from '../../data/lease/store-calls.js';
 import type { AdminContext } from './admin-context.js';

@@ -1,6 +1,7 @@
 /** Wraps every admin handler in a middleware, for checks that apply to all routes. */
-import type { Principal } from '../../api/access.js';
+
 import { ADMIN_ROUTE_NAMES } from '../../api/admin/routes.js';
+import type { Principal } from '../../api/auth/access.js';
 import type { AdminRouteName, AdminRoutes, AdminService, InputOf, Result } from '../../api/index.js';
 
 /** A call of any route. Comparing `name` narrows `input`; `ADMIN_ROUTES[name]` is the route's declaration. */

@@ -1,8 +1,8 @@
 /** Handles the routes for the cluster-wide settings, which the controller stores. */
 import type { ClusterSettings } from '../../../shardctrl/index.js';
-import { formatDuration, parseDuration } from '../../api/duration.js';
 import type { Handlers, SettingsView, settingsRoutes } from '../../api/index.js';
 import { ok } from '../../api/result.js';
+import { formatDuration, parseDuration } from '../../api/text/duration.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { type AdminContext, controllerTimeout, propose, rejectedCommand } from './admin-context.js';
 

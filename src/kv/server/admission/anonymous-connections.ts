@@ -5,7 +5,7 @@
 
 import type { Socket } from 'node:net';
 import { tcpSocketOf } from '../../../node-internals.js';
-import { MAX_JSON_BODY_BYTES } from '../../api/cluster-limits.js';
+import { MAX_JSON_BODY_BYTES } from '../../api/limits/cluster-limits.js';
 
 export const ANONYMOUS_LIMITS = {
   /** The oldest is closed for a new one. Rejecting the newest would let silent connections lock out real clients. */

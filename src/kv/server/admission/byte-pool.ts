@@ -6,7 +6,7 @@
  * only a part of what remains free. One client gets at most 3/4 of the pool, and one category 1/2. So there is always
  * room for the next client, and requests that wait for an unavailable shard leave room for the other shards.
  */
-import { type Reservation, type Size, UNCOUNTED_BYTES } from '../../api/allowance.js';
+import { type Reservation, type Size, UNCOUNTED_BYTES } from '../../api/limits/allowance.js';
 import type { Turns } from './turns.js';
 
 /** A transfer is stalled if it makes no progress for this long. It is ended only if its client needs the memory. */

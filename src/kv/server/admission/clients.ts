@@ -1,6 +1,6 @@
 /** Keeps each client's share of a node's memory and time, and enforces the limits of its roles. */
-import { ANONYMOUS, type Limits, type Principal } from '../../api/access.js';
-import type { Allowance, Reservation } from '../../api/allowance.js';
+import { ANONYMOUS, type Limits, type Principal } from '../../api/auth/access.js';
+import type { Allowance, Reservation } from '../../api/limits/allowance.js';
 import { BytePool, Claim, Share } from './byte-pool.js';
 import { TurnScheduler, Turns } from './turns.js';
 

@@ -8,7 +8,7 @@
 
 import type { Socket } from 'node:net';
 import { tcpSocketOf } from '../../../node-internals.js';
-import { FairSet } from '../../api/fair-set.js';
+import { FairSet } from '../../api/limits/fair-set.js';
 
 const ADMITTED_SHARE = 7 / 8;
 /**

@@ -6,11 +6,11 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import { createServer as createHttpsServer } from 'node:https';
 import type { Socket } from 'node:net';
 import { closeAfter } from '../../../node-internals.js';
-import type { AuthService, Caller } from '../../api/access.js';
-import { OVER_BUDGET, UNCOUNTED_BYTES } from '../../api/allowance.js';
+import type { AuthService, Caller } from '../../api/auth/access.js';
 import type { AdminService, ApiError, KvService } from '../../api/index.js';
-import type { ApiMetrics, RequestLog } from '../../api/request-observers.js';
-import type { Tracer } from '../../api/tracing.js';
+import { OVER_BUDGET, UNCOUNTED_BYTES } from '../../api/limits/allowance.js';
+import type { ApiMetrics, RequestLog } from '../../api/telemetry/request-observers.js';
+import type { Tracer } from '../../api/telemetry/tracing.js';
 import { type ClientGate, TOO_MANY_REQUESTS } from '../admission/client-gate.js';
 import type { ApiCertificate } from '../admission/tls-handshakes.js';
 import { auditRejections } from './admin/audit-rejection.js';

@@ -2,7 +2,7 @@
 
 import { asBuffer, DecodeError, wholeNumber } from '../../../raft/byte-reader.js';
 import { FIRST_LEVEL } from '../../../shardctrl/index.js';
-import type { Idempotency, TxnOp } from '../../api/keys.js';
+import type { Idempotency, TxnOp } from '../../api/data/keys.js';
 import {
   COMMAND_HEAD_BYTES,
   COMMAND_VERSION,

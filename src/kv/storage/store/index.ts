@@ -8,7 +8,7 @@ export type {
   PutCommand,
   WriteCommand,
   WriteResult,
-} from '../../api/keys.js';
+} from '../../api/data/keys.js';
 export type { BackupView } from './backup/backup-view.js';
 export {
   addsData,

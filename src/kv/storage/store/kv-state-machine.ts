@@ -25,8 +25,8 @@ import {
   type SlotTotals,
   slotOfKey,
 } from '../../../shardctrl/index.js';
+import { isReserved, type Reserved } from '../../api/data/reserved-keys.js';
 import { decodeCheckedRecord } from '../../api/format/record-codec.js';
-import { isReserved, type Reserved } from '../../api/reserved-keys.js';
 import { BackupView } from './backup/backup-view.js';
 import { timestampOf } from './command-codec.js';
 import { countWrites } from './commands/batch.js';

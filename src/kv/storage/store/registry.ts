@@ -1,6 +1,6 @@
 /** Lists every command that a shard's log can contain. Encoding, dispatch and the union types derive from this list. */
 
-import type { WriteCommand, WriteResult } from '../../api/keys.js';
+import type { WriteCommand, WriteResult } from '../../api/data/keys.js';
 import { attach } from './commands/attach.js';
 import { batch } from './commands/batch.js';
 import type { CommandDefinition } from './commands/definition.js';

@@ -1,7 +1,7 @@
 /** Measures the CPU and memory use of this process and the latency of its disk, over the last `RATE_WINDOW_S` seconds. */
 import type { Clock, DurationHistogram } from '../../../raft/index.js';
 import type { NodeStats } from '../../api/admin/monitoring.js';
-import { RATE_WINDOW_S } from '../../api/cluster-limits.js';
+import { RATE_WINDOW_S } from '../../api/limits/cluster-limits.js';
 import { durationAtRank } from './traffic.js';
 
 const SAMPLE_MS = 1_000;

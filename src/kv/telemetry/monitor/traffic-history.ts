@@ -3,8 +3,8 @@
  * different nodes line up. A peer's intervals stay after it fails, or past traffic would seem to have been lower.
  */
 import type { Clock, NodeId, Timer } from '../../../raft/index.js';
-import { STATS_KEPT_S } from '../../api/cluster-limits.js';
 import type { StatsView } from '../../api/index.js';
+import { STATS_KEPT_S } from '../../api/limits/cluster-limits.js';
 import { addTraffic, NO_TRAFFIC, ratesOf, type Traffic } from './traffic.js';
 
 export const INTERVAL_MS = 2_000;

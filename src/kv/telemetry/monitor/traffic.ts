@@ -2,7 +2,7 @@
 import * as z from 'zod';
 import { DURATION_BOUNDS_MS } from '../../../raft/index.js';
 import type { StatsView } from '../../api/index.js';
-import type { ApiOperation } from '../../api/request-observers.js';
+import type { ApiOperation } from '../../api/telemetry/request-observers.js';
 import type { RequestCounters } from './request-counters.js';
 
 const EMPTY = new Array<number>(DURATION_BOUNDS_MS.length + 1).fill(0);

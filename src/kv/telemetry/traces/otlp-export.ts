@@ -4,7 +4,7 @@ import { OTLPTraceExporter as JsonExporter } from '@opentelemetry/exporter-trace
 import { OTLPTraceExporter as ProtobufExporter } from '@opentelemetry/exporter-trace-otlp-proto';
 import { defaultResource, detectResources, envDetector, resourceFromAttributes } from '@opentelemetry/resources';
 import { BasicTracerProvider, BatchSpanProcessor, type SpanExporter } from '@opentelemetry/sdk-trace-node';
-import type { Tracer } from '../../api/tracing.js';
+import type { Tracer } from '../../api/telemetry/tracing.js';
 import type { NodeLogger } from '../logger.js';
 import { createOtelTracer } from './otel-tracer.js';
 

@@ -1,9 +1,9 @@
 /** Writes the keys of a backup that have a prefix to a live cluster, as ordinary puts. */
 
-import { MAX_EXPIRES_AT_MS } from '../../api/cluster-limits.js';
+import { isReserved } from '../../api/data/reserved-keys.js';
 import { decodeStoredItem } from '../../api/format/backup-page.js';
 import { decodeRecord } from '../../api/format/record-codec.js';
-import { isReserved } from '../../api/reserved-keys.js';
+import { MAX_EXPIRES_AT_MS } from '../../api/limits/cluster-limits.js';
 import type { QuorateClient } from '../../client/index.js';
 import { BulkWriter } from '../import/bulk-writer.js';
 import { isCheckpointKey } from '../mirror/checkpoint.js';

@@ -1,5 +1,5 @@
 /** Stores a stream of keys as ordinary writes, with bounded memory. */
-import { MAX_DURATION_MS } from '../../api/cluster-limits.js';
+import { MAX_DURATION_MS } from '../../api/limits/cluster-limits.js';
 import type { QuorateClient } from '../../client/index.js';
 
 /** A key with everything that can be carried to another cluster. Revisions and versions cannot. */

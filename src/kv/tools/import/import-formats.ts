@@ -2,10 +2,10 @@
 import { isUtf8 } from 'node:buffer';
 import { JSONParser } from '@streamparser/json';
 import * as z from 'zod';
-import { decodeText } from '../../api/base64.js';
-import { CONTENT_TYPE, MAX_EXPIRES_AT_MS, MAX_KEY_BYTES } from '../../api/cluster-limits.js';
-import { expiryTimeFault } from '../../api/expiry-time.js';
-import { keyFields, valueFields } from '../../api/ops.js';
+import { expiryTimeFault } from '../../api/data/expiry-time.js';
+import { keyFields, valueFields } from '../../api/data/ops.js';
+import { CONTENT_TYPE, MAX_EXPIRES_AT_MS, MAX_KEY_BYTES } from '../../api/limits/cluster-limits.js';
+import { decodeText } from '../../api/text/base64.js';
 import type { Item } from './bulk-writer.js';
 
 export interface InputItem extends Item {

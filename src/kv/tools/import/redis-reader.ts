@@ -3,9 +3,10 @@
  * scan, it first finds the types and sizes, so that it never requests a huge value. It then reads a few keys at a time,
  * with their types and expiries, between MULTI and EXEC. A script could do both at once, but many servers forbid scripts.
  */
-import { MAX_EXPIRES_AT_MS, MAX_KEY_BYTES } from '../../api/cluster-limits.js';
+
 import { COLLECTION_CONTENT_TYPES, encodedItemBytes, encodeItems } from '../../api/format/collection-codec.js';
-import { databasePrefix, REDIS_DATABASES } from '../../api/redis-keys.js';
+import { MAX_EXPIRES_AT_MS, MAX_KEY_BYTES } from '../../api/limits/cluster-limits.js';
+import { databasePrefix, REDIS_DATABASES } from '../../api/redis/redis-keys.js';
 import type { InputItem } from './import-formats.js';
 import { accepted, type RedisCommand, type RedisConnection, type RedisReply } from './redis-connection.js';
 import type { SkippedKeys } from './skipped-keys.js';

@@ -1,5 +1,5 @@
 /** The changes that a mirror applies in one transaction. */
-import { MAX_NARROW_TXN_KEYS } from '../../api/cluster-limits.js';
+import { MAX_NARROW_TXN_KEYS } from '../../api/limits/cluster-limits.js';
 import type { ClientClock } from '../../client/index.js';
 import type { Item } from '../import/bulk-writer.js';
 

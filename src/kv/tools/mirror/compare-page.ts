@@ -1,6 +1,7 @@
 /** One step of a mirror's full copy: compares the next keys of both clusters. */
-import { MAX_KEY_BYTES } from '../../api/cluster-limits.js';
-import { prefixSuccessor } from '../../api/key-range.js';
+
+import { prefixSuccessor } from '../../api/data/key-range.js';
+import { MAX_KEY_BYTES } from '../../api/limits/cluster-limits.js';
 import type { ClientClock, ListedKey, ListedPage, QuorateClient } from '../../client/index.js';
 import { type Change, ChangeSet, isLeased } from './change-set.js';
 import { isCheckpointKey } from './checkpoint.js';

@@ -1,7 +1,7 @@
 /** Reads a mirror's source: collects its changes while the destination is being written, and measures the lag. */
 
 import { Signal } from '../../api/signal.js';
-import { hasReached } from '../../api/watch-cursor.js';
+import { hasReached } from '../../api/watch/watch-cursor.js';
 import { sleep } from '../../client/abort.js';
 import { isTransient } from '../../client/errors.js';
 import type { ClientClock, QuorateClient, WatchEvent } from '../../client/index.js';

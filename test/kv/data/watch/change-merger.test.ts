@@ -1,10 +1,10 @@
 /** Runs a prefix watcher's merger and real feeds on scripted histories. */
 import { expect, it } from 'vitest';
-import { UNLIMITED } from '../../../../src/kv/api/allowance.js';
 import { ByteWriter } from '../../../../src/kv/api/format/byte-writer.js';
+import { UNLIMITED } from '../../../../src/kv/api/limits/allowance.js';
 import { ok } from '../../../../src/kv/api/result.js';
 import { TurnBudget } from '../../../../src/kv/api/turn-budget.js';
-import { endOfEntry } from '../../../../src/kv/api/watch-cursor.js';
+import { endOfEntry } from '../../../../src/kv/api/watch/watch-cursor.js';
 import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.js';
 import { delay } from '../../../../src/kv/cluster/rpc/waiting.js';
 import { ChangeMerger } from '../../../../src/kv/data/watch/change-merger.js';

@@ -3,7 +3,7 @@
 import { once } from 'node:events';
 import { Agent, type IncomingHttpHeaders, request } from 'node:http';
 import { type AddressInfo, connect, type Socket } from 'node:net';
-import { ANONYMOUS, type AuthService, type Limits } from '../../../../src/kv/api/access.js';
+import { ANONYMOUS, type AuthService, type Limits } from '../../../../src/kv/api/auth/access.js';
 import { ClientGate } from '../../../../src/kv/server/admission/client-gate.js';
 import { createHttpApi, type HttpApi, type HttpApiOptions } from '../../../../src/kv/server/http/http-api.js';
 import { TRUSTED_CALLER } from '../../../support/http-exchange.js';

@@ -2,8 +2,8 @@
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { ANONYMOUS, type Caller } from '../../../../src/kv/api/access.js';
-import type { Tracer } from '../../../../src/kv/api/tracing.js';
+import { ANONYMOUS, type Caller } from '../../../../src/kv/api/auth/access.js';
+import type { Tracer } from '../../../../src/kv/api/telemetry/tracing.js';
 import { ClientGate } from '../../../../src/kv/server/admission/client-gate.js';
 import { createRedisApi } from '../../../../src/kv/server/redis/redis-api.js';
 import { TRUSTED_CALLER } from '../../../support/http-exchange.js';

@@ -1,5 +1,5 @@
 import { expect, it, vi } from 'vitest';
-import { EVENTS_KEPT } from '../../../../src/kv/api/cluster-limits.js';
+import { EVENTS_KEPT } from '../../../../src/kv/api/limits/cluster-limits.js';
 import { EventLog, mergeEvents } from '../../../../src/kv/telemetry/monitor/event-log.js';
 import { SimClock, SimScheduler } from '../../../support/clock.js';
 

@@ -1,7 +1,8 @@
 /** Records with valid checksums that no request could have stored. */
-import { MAX_VALUE_BYTES } from '../../../../src/kv/api/cluster-limits.js';
+
 import { leaseKey, membersKey, queueKey } from '../../../../src/kv/api/format/lease-codec.js';
 import { encodeRemoval, type PageRecord } from '../../../../src/kv/api/format/page-codec.js';
+import { MAX_VALUE_BYTES } from '../../../../src/kv/api/limits/cluster-limits.js';
 import { idempotencyRecord, keyRecord } from './sample-backup.js';
 
 const LEASE = '1'.repeat(32);

@@ -1,5 +1,5 @@
 /** Delays the end of some overdue leases after the leader has found them. Otherwise hardly any renewal falls between. */
-import { Reserved } from '../../../../src/kv/api/reserved-keys.js';
+import { Reserved } from '../../../../src/kv/api/data/reserved-keys.js';
 import { shardReplicas } from '../../../../src/kv/cluster/replica/state-access.js';
 import { delay } from '../../../../src/kv/cluster/rpc/waiting.js';
 import { KvStateMachine } from '../../../../src/kv/storage/store/index.js';

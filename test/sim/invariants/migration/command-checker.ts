@@ -3,7 +3,7 @@
  * guards table (slot-model.ts) and the command invariants. Later replicas must return the same result for migration
  * steps. Reads are checked against the slot's state on the replica that serves them.
  */
-import { isReserved } from '../../../../src/kv/api/reserved-keys.js';
+import { isReserved } from '../../../../src/kv/api/data/reserved-keys.js';
 import {
   type KvCommand,
   type KvResult,

@@ -3,8 +3,8 @@
  * that replicas write, so they do not depend on the change history under test.
  */
 
-import { MAX_KEY_BYTES } from '../../../../src/kv/api/cluster-limits.js';
 import { decodeRecord, revisionOf } from '../../../../src/kv/api/format/record-codec.js';
+import { MAX_KEY_BYTES } from '../../../../src/kv/api/limits/cluster-limits.js';
 import { TAG_AT } from '../../../../src/kv/storage/store/format/command-fields.js';
 import { Table } from '../../../../src/kv/storage/store/format/key-layout.js';
 import { KvStateMachine } from '../../../../src/kv/storage/store/index.js';

@@ -1,6 +1,6 @@
 /** `quorate backup verify`: reads a whole backup and checks it, without a cluster. */
 import type { Argv } from 'yargs';
-import { tokenView } from '../../../api/token-view.js';
+import { tokenView } from '../../../api/auth/token-view.js';
 import type { BackupReader } from '../../../tools/backup/archive/backup-reader.js';
 import { openTarget } from '../../../tools/backup/archive/open-target.js';
 import { BackupError, NoBackupError, type Storage } from '../../../tools/backup/archive/target.js';

@@ -1,6 +1,6 @@
 /** `quorate events`: lists recent changes of peers, leaders and plans, and other events that the nodes logged. */
 import type { Argv } from 'yargs';
-import { EVENTS_KEPT } from '../../../api/cluster-limits.js';
+import { EVENTS_KEPT } from '../../../api/limits/cluster-limits.js';
 import type { EventView } from '../../../client/index.js';
 import { type GlobalOptions, valueOption } from '../../args/options.js';
 import { parseInteger } from '../../args/values.js';

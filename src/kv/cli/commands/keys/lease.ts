@@ -1,8 +1,8 @@
 /** `quorate lease`: creates, renews, shows, lists and revokes leases. */
 import { once } from 'node:events';
 import type { Argv } from 'yargs';
-import { formatDuration } from '../../../api/duration.js';
 import type { LeaseListView } from '../../../api/index.js';
+import { formatDuration } from '../../../api/text/duration.js';
 import type { LeaseGrant, QuorateClient } from '../../../client/index.js';
 import { booleanOption, type GlobalOptions, valueOption } from '../../args/options.js';
 import { parseDuration } from '../../args/values.js';

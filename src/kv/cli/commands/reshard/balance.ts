@@ -1,7 +1,7 @@
 /** `quorate balance`: moves slots off overloaded shards, or configures automatic balancing. */
 
 import type { Argv } from 'yargs';
-import { MAX_HOLD_S } from '../../../api/cluster-limits.js';
+import { MAX_HOLD_S } from '../../../api/limits/cluster-limits.js';
 import type { BalanceSettingsView, BalanceView, PlanView, QuorateClient } from '../../../client/index.js';
 import {
   booleanOption,

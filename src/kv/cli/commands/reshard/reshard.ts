@@ -1,7 +1,12 @@
 /** `quorate reshard`: changes the number of shards or replicas. */
 
 import type { Argv } from 'yargs';
-import { MAX_CLUSTER_REPLICAS, MAX_CLUSTER_SHARDS, RESHARD_METHODS, SHARE_BY } from '../../../api/cluster-limits.js';
+import {
+  MAX_CLUSTER_REPLICAS,
+  MAX_CLUSTER_SHARDS,
+  RESHARD_METHODS,
+  SHARE_BY,
+} from '../../../api/limits/cluster-limits.js';
 import {
   booleanOption,
   type GlobalOptions,

@@ -1,6 +1,6 @@
 /** `quorate export`: writes keys to stdout as JSON lines. */
 import type { Argv } from 'yargs';
-import { MAX_EXPIRES_AT_MS } from '../../../api/cluster-limits.js';
+import { MAX_EXPIRES_AT_MS } from '../../../api/limits/cluster-limits.js';
 import type { ListedKey, QuorateClient } from '../../../client/index.js';
 import { booleanOption, ENC_OPTION, type GlobalOptions } from '../../args/options.js';
 import { parseKey } from '../../args/values.js';

@@ -1,7 +1,7 @@
 /** `quorate import`: stores the keys of an export, of etcd or of a running Redis. */
 import { open } from 'node:fs/promises';
 import type { Argv } from 'yargs';
-import { VALUE_BYTES_DEFAULT } from '../../../api/cluster-limits.js';
+import { VALUE_BYTES_DEFAULT } from '../../../api/limits/cluster-limits.js';
 import type { QuorateClient } from '../../../client/index.js';
 import { BulkWriter } from '../../../tools/import/bulk-writer.js';
 import type { InputItem } from '../../../tools/import/import-formats.js';

@@ -1,8 +1,8 @@
 /** Handles the routes that report load and rebalance overloaded shards. */
 
 import { type BalanceStatus, type PlanLimits, shardName } from '../../../../shardctrl/index.js';
-import { RATE_WINDOW_S } from '../../../api/cluster-limits.js';
 import type { balanceRoutes, Handlers, PlanView } from '../../../api/index.js';
+import { RATE_WINDOW_S } from '../../../api/limits/cluster-limits.js';
 import { fail, ok, type Result } from '../../../api/result.js';
 import { balanceView, describeBalance } from '../../../reshard/load/balance-view.js';
 import { hotReport } from '../../../reshard/load/hot-view.js';

@@ -8,10 +8,10 @@ import {
   shardName,
   slotOfKey,
 } from '../../../../shardctrl/index.js';
-import { MAX_KEY_BYTES } from '../../../api/cluster-limits.js';
 import type { ClusterView, clusterRoutes, Handlers, MapView, RoutingView } from '../../../api/index.js';
-import { encodedKey } from '../../../api/key-json.js';
+import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.js';
 import { fail, ok, type Result } from '../../../api/result.js';
+import { encodedKey } from '../../../api/text/key-json.js';
 import { controllerMachineOf } from '../../../cluster/map/controller-service.js';
 import { Deadline } from '../../../cluster/rpc/deadline.js';
 import { type AdminContext, controllerTimeout, noMap } from '../admin-context.js';

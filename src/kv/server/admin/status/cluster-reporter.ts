@@ -21,8 +21,8 @@ import {
 } from '../../../../shardctrl/index.js';
 import { lastBackup } from '../../../api/admin/backup.js';
 import { balanceSummary } from '../../../api/admin/balance.js';
-import { RATE_WINDOW_S } from '../../../api/cluster-limits.js';
 import type { ClusterView, NodeView } from '../../../api/index.js';
+import { RATE_WINDOW_S } from '../../../api/limits/cluster-limits.js';
 import type { PlanShards } from '../../../cluster/map/controller-methods.js';
 import { kvMachineOf } from '../../../cluster/replica/state-access.js';
 import { defineMethod, Method } from '../../../cluster/rpc/typed-rpc.js';

@@ -10,8 +10,8 @@ import {
   SETTINGS_DEFAULT,
   type ShardMap,
 } from '../../../../shardctrl/index.js';
-import { formatDuration } from '../../../api/duration.js';
 import type { MissingReplicaView } from '../../../api/index.js';
+import { formatDuration } from '../../../api/text/duration.js';
 import type { MembersResponse, PlanShards } from '../../../cluster/map/controller-methods.js';
 import type { NodeLiveness } from '../../../cluster/peers/node-liveness.js';
 import type { AdminContext } from '../admin-context.js';

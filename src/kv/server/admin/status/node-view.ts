@@ -1,9 +1,9 @@
 /** Converts a node of the shard map to its API form, with its health as seen from this node. */
 import { groupLabel, isReplacing, type NodeEntry, type ShardMap } from '../../../../shardctrl/index.js';
-import { CERTIFICATE_DAYS, DAY_MS } from '../../../api/certificate-days.js';
-import { formatDuration } from '../../../api/duration.js';
+import { CERTIFICATE_DAYS, DAY_MS } from '../../../api/auth/certificate-days.js';
 import type { NodeView } from '../../../api/index.js';
-import { CLOCK_WARNING_MS } from '../../../api/node-concerns.js';
+import { CLOCK_WARNING_MS } from '../../../api/telemetry/node-concerns.js';
+import { formatDuration } from '../../../api/text/duration.js';
 import { describeProblem } from '../../../cluster/peers/node-health.js';
 import type { AdminContext } from '../admin-context.js';
 

@@ -1,6 +1,6 @@
 /** Audits admin requests that are rejected before a handler could audit them. */
 import type { ServerResponse } from 'node:http';
-import { type AuthService, type Caller, isAdminTarget } from '../../../api/access.js';
+import { type AuthService, type Caller, isAdminTarget } from '../../../api/auth/access.js';
 import { originForm } from '../server/query.js';
 import type { RejectionListener } from '../server/responder.js';
 

@@ -1,7 +1,8 @@
 /** Builds the endpoints that Express serves: one per admin route, plus the probes and the OpenAPI document. */
-import type { Caller, Permission, Principal } from '../../../api/access.js';
+
 import type { Route } from '../../../api/admin/route.js';
 import { ADMIN_ROUTE_NAMES, ADMIN_ROUTES, type AdminService } from '../../../api/admin/routes.js';
+import type { Caller, Permission, Principal } from '../../../api/auth/access.js';
 import type { Result } from '../../../api/result.js';
 import { Cancellation } from '../server/cancellation.js';
 import { flagParameter, type Query, timeoutParameter } from '../server/query.js';

@@ -10,11 +10,11 @@ import express, {
   type RequestHandler,
   type Response,
 } from 'express';
-import type { Caller, Permission } from '../../../api/access.js';
-import { OVER_BUDGET } from '../../../api/allowance.js';
+import type { Caller, Permission } from '../../../api/auth/access.js';
 import type { AdminService, KvService } from '../../../api/index.js';
-import type { ApiOperation } from '../../../api/request-observers.js';
+import { OVER_BUDGET } from '../../../api/limits/allowance.js';
 import { fail, ok } from '../../../api/result.js';
+import type { ApiOperation } from '../../../api/telemetry/request-observers.js';
 import { CONSOLE_PATHS, consoleResponse } from '../console-page.js';
 import { declaredLength, expectsContinue, readBody } from '../server/body-reader.js';
 import { claimOf, isClientGone } from '../server/connection.js';

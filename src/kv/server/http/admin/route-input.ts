@@ -2,7 +2,7 @@
 import * as z from 'zod';
 import type { Route } from '../../../api/admin/route.js';
 import { keyBytes } from '../../../api/admin/schemas.js';
-import { MAX_KEY_BYTES } from '../../../api/cluster-limits.js';
+import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.js';
 import { fail, ok, type Result } from '../../../api/result.js';
 import { keyParameter } from '../keys/key-text.js';
 import { validate } from '../server/json-input.js';

@@ -1,8 +1,8 @@
 /** Matches a request to a data route, validates and authorizes it, and runs it, independently of sockets. */
-import type { Caller } from '../../../api/access.js';
-import { UNCOUNTED_BYTES, workOf } from '../../../api/allowance.js';
-import { MAX_JSON_BODY_BYTES } from '../../../api/cluster-limits.js';
+import type { Caller } from '../../../api/auth/access.js';
 import type { KvService } from '../../../api/index.js';
+import { UNCOUNTED_BYTES, workOf } from '../../../api/limits/allowance.js';
+import { MAX_JSON_BODY_BYTES } from '../../../api/limits/cluster-limits.js';
 import { fail } from '../../../api/result.js';
 import { Cancellation } from '../server/cancellation.js';
 import { parseJson, validate } from '../server/json-input.js';

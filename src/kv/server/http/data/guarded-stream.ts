@@ -1,5 +1,5 @@
 /** Ends a streamed response when its caller loses access: by revocation, expiry or a change of a role. */
-import type { Caller, Requirement } from '../../../api/access.js';
+import type { Caller, Requirement } from '../../../api/auth/access.js';
 import type { ApiError } from '../../../api/index.js';
 import type { ResponseStream } from '../server/response.js';
 

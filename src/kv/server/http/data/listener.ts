@@ -4,9 +4,9 @@
  */
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import type { Caller } from '../../../api/access.js';
-import { OVER_BUDGET } from '../../../api/allowance.js';
+import type { Caller } from '../../../api/auth/access.js';
 import type { KvService } from '../../../api/index.js';
+import { OVER_BUDGET } from '../../../api/limits/allowance.js';
 import { fail } from '../../../api/result.js';
 import { declaredLength, expectsContinue, readBody } from '../server/body-reader.js';
 import { claimOf, isClientGone } from '../server/connection.js';

@@ -1,7 +1,7 @@
 /** Describes the data routes in the OpenAPI document. */
 import * as z from 'zod';
-import { MAX_KEY_CHARS } from '../../../api/cluster-limits.js';
-import { SESSION_TOKEN } from '../../../api/session-token.js';
+import { SESSION_TOKEN } from '../../../api/data/session-token.js';
+import { MAX_KEY_CHARS } from '../../../api/limits/cluster-limits.js';
 import { bytes, jsonBody, type Operation, parameters, problem, problems, timeout } from '../server/openapi-parts.js';
 import type { DataRoute } from './route.js';
 import { DATA_ROUTES } from './routes.js';

@@ -1,10 +1,11 @@
 /** Converts the operations of a batch or transaction to requests, and renders their outcomes as JSON results. */
-import { decodeText } from '../../../api/base64.js';
-import { MAX_KEY_BYTES } from '../../../api/cluster-limits.js';
-import { parseInt64 } from '../../../api/counter.js';
+
+import { parseInt64 } from '../../../api/data/counter.js';
 import { ERRORS } from '../../../api/errors.js';
 import type { BatchOp, Condition, KvOutcome, KvRequest, KvWrite, ReadMode } from '../../../api/index.js';
+import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.js';
 import { fail, ok, type Result } from '../../../api/result.js';
+import { decodeText } from '../../../api/text/base64.js';
 import { parseExpiry } from '../keys/expiry.js';
 import { withIdempotency } from '../keys/fingerprint.js';
 import { errorOf } from '../keys/key-response.js';

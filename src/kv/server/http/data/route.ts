@@ -1,6 +1,6 @@
 /** Defines what a data route declares. The routes are listed in routes.ts. */
 import type * as z from 'zod';
-import type { Caller, Requirement } from '../../../api/access.js';
+import type { Caller, Requirement } from '../../../api/auth/access.js';
 import type { ApiError, ErrorCode, KvService, RequestContext } from '../../../api/index.js';
 import type { Parsed, Query } from '../server/query.js';
 import type { RequestHeaders } from '../server/request-headers.js';

@@ -1,7 +1,7 @@
 /** Delays the start of a request until its client's share of memory or work has room for it. */
-import type { Requirement } from '../../../api/access.js';
-import { OVER_BUDGET, type Reservation, type Size } from '../../../api/allowance.js';
+import type { Requirement } from '../../../api/auth/access.js';
 import type { ApiError } from '../../../api/index.js';
+import { OVER_BUDGET, type Reservation, type Size } from '../../../api/limits/allowance.js';
 import type { RouteCall } from './route.js';
 
 const CANCELLED: ApiError = { code: 'unavailable', detail: 'the request was cancelled before it started' };

@@ -1,10 +1,10 @@
 /** The route `/v1/batch`: independent operations, each with its own result. */
 import * as z from 'zod';
-import { toRun } from '../../../api/access.js';
 import { boundedArray, component, named } from '../../../api/admin/schemas.js';
-import { MAX_BATCH_OPS } from '../../../api/cluster-limits.js';
+import { toRun } from '../../../api/auth/access.js';
+import { batchOpSchema, opResultSchema } from '../../../api/data/ops.js';
 import type { KvOutcome } from '../../../api/index.js';
-import { batchOpSchema, opResultSchema } from '../../../api/ops.js';
+import { MAX_BATCH_OPS } from '../../../api/limits/cluster-limits.js';
 import { fail, ok } from '../../../api/result.js';
 import { parseOps, renderResult } from '../data/ops.js';
 import { defineRoute } from '../data/route.js';

@@ -1,9 +1,10 @@
 /** Parses `ttl`, `expires_at` and `lease`, which mean the same in a query and in an operation of a batch or transaction. */
-import { MAX_DURATION_MS } from '../../../api/cluster-limits.js';
-import { DURATION_RULE, formatDuration, parseDuration } from '../../../api/duration.js';
-import { expiryTimeFault } from '../../../api/expiry-time.js';
-import type { Expiry, PutCommand } from '../../../api/keys.js';
+
+import { expiryTimeFault } from '../../../api/data/expiry-time.js';
+import type { Expiry, PutCommand } from '../../../api/data/keys.js';
+import { MAX_DURATION_MS } from '../../../api/limits/cluster-limits.js';
 import { fail, ok, type Result } from '../../../api/result.js';
+import { DURATION_RULE, formatDuration, parseDuration } from '../../../api/text/duration.js';
 import { parseInteger } from '../server/query.js';
 
 export type Lifetime = Expiry & Pick<PutCommand, 'lease'>;

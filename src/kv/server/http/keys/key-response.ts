@@ -1,7 +1,7 @@
 /** Renders the outcome of a request to `/v1/kv/{key}`. */
 
+import { leaseIdOf } from '../../../api/data/leases.js';
 import type { ApiError, KvOutcome } from '../../../api/index.js';
-import { leaseIdOf } from '../../../api/leases.js';
 import { notANumber } from '../../../api/result.js';
 import { matchesRevision } from '../server/request-headers.js';
 import { EMPTY_BODY, epochText, type HttpResponse, jsonResponse, problemResponse } from '../server/response.js';

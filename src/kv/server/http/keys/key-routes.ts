@@ -1,12 +1,12 @@
 /** The routes of `/v1/kv/{key}`. */
 import * as z from 'zod';
-import { toRead, toWrite } from '../../../api/access.js';
 import { component, integerIn } from '../../../api/admin/schemas.js';
-import { OVER_BUDGET, UNCOUNTED_BYTES, UNLIMITED } from '../../../api/allowance.js';
-import { CONTENT_TYPE, MAX_EXPIRES_AT_MS } from '../../../api/cluster-limits.js';
-import { INT64_PATTERN } from '../../../api/counter.js';
+import { toRead, toWrite } from '../../../api/auth/access.js';
+import { INT64_PATTERN } from '../../../api/data/counter.js';
+import { expiryFields, itemSchema, revision } from '../../../api/data/ops.js';
 import type { KvOutcome, KvRequest, KvService, KvWrite } from '../../../api/index.js';
-import { expiryFields, itemSchema, revision } from '../../../api/ops.js';
+import { OVER_BUDGET, UNCOUNTED_BYTES, UNLIMITED } from '../../../api/limits/allowance.js';
+import { CONTENT_TYPE, MAX_EXPIRES_AT_MS } from '../../../api/limits/cluster-limits.js';
 import { type DataRoute, defineRoute, KEY_PATH, type RouteCall } from '../data/route.js';
 import { bytes, enc, IDEMPOTENCY_HEADER, json, READ_QUERY, responseHeaders } from '../server/openapi-parts.js';
 import { withIdempotency } from './fingerprint.js';

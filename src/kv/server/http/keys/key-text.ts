@@ -1,10 +1,10 @@
 /** Decodes keys from URLs (percent-encoded or base64url) and renders keys and values as JSON. */
 import { isUtf8 } from 'node:buffer';
-import { decodeBase64 } from '../../../api/base64.js';
-import { MAX_KEY_BYTES } from '../../../api/cluster-limits.js';
+import { leaseIdOf } from '../../../api/data/leases.js';
 import type { ListedItem } from '../../../api/index.js';
-import { leaseIdOf } from '../../../api/leases.js';
+import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.js';
 import { fail } from '../../../api/result.js';
+import { decodeBase64 } from '../../../api/text/base64.js';
 import { decodePercent } from '../server/percent.js';
 import type { Query } from '../server/query.js';
 import type { Rejection } from '../server/response.js';

@@ -1,7 +1,7 @@
 /** Parses list requests (`GET /v1/kv`). The listed range is the intersection of `prefix`, `start` and `end`. */
 
+import { prefixSuccessor } from '../../../api/data/key-range.js';
 import type { KeyRange, ListRangeRequest } from '../../../api/index.js';
-import { prefixSuccessor } from '../../../api/key-range.js';
 import { fail } from '../../../api/result.js';
 import type { RequestHead } from '../data/route.js';
 import {

@@ -1,8 +1,8 @@
 /** Renders a list page as JSON. A page ends early at 4 MiB, so only a missing `cursor` marks the end of the list. */
 
+import { boundBefore } from '../../../api/data/key-range.js';
 import { ByteWriter } from '../../../api/format/byte-writer.js';
 import type { ListedItem, ListOutcome } from '../../../api/index.js';
-import { boundBefore } from '../../../api/key-range.js';
 import { type HttpResponse, jsonResponse, problemResponse } from '../server/response.js';
 import { expiryMember, keyMembers, recordMembers } from './key-text.js';
 import { encodeCursor } from './list-cursor.js';

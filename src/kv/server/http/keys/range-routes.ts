@@ -1,10 +1,10 @@
 /** The routes of `/v1/kv`, which list and delete ranges of keys. */
 import * as z from 'zod';
-import { toRead, toWrite } from '../../../api/access.js';
 import { component, integerIn, named } from '../../../api/admin/schemas.js';
-import { MAX_BATCH_OPS } from '../../../api/cluster-limits.js';
+import { toRead, toWrite } from '../../../api/auth/access.js';
+import { itemSchema } from '../../../api/data/ops.js';
 import type { ListOutcome } from '../../../api/index.js';
-import { itemSchema } from '../../../api/ops.js';
+import { MAX_BATCH_OPS } from '../../../api/limits/cluster-limits.js';
 import { fail } from '../../../api/result.js';
 import { type DataRoute, defineRoute } from '../data/route.js';
 import { enc, json, READ_QUERY } from '../server/openapi-parts.js';

@@ -1,7 +1,8 @@
 /** Parses the URL and headers of requests to `/v1/kv/{key}`. */
-import { MAX_DURATION_MS, MAX_KEY_BYTES } from '../../../api/cluster-limits.js';
-import { parseInt64 } from '../../../api/counter.js';
+
+import { parseInt64 } from '../../../api/data/counter.js';
 import type { Condition, GetRequest, KvWrite, ReadMode } from '../../../api/index.js';
+import { MAX_DURATION_MS, MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.js';
 import { fail, ok } from '../../../api/result.js';
 import { KEY_PREFIX, type RequestHead } from '../data/route.js';
 import { leaseParameter } from '../leases/lease-request.js';

@@ -1,8 +1,11 @@
 /** The route `/v1/txn`: comparisons and two branches of operations, applied atomically across shards. */
 import * as z from 'zod';
-import { type Requirement, toRead, toRun } from '../../../api/access.js';
 import { boundedArray, component, named } from '../../../api/admin/schemas.js';
-import { UNLIMITED } from '../../../api/allowance.js';
+import { type Requirement, toRead, toRun } from '../../../api/auth/access.js';
+import { isReadOnly } from '../../../api/data/keys.js';
+import { keyFields, opResultSchema, opSchema, revisionInput, valueFields } from '../../../api/data/ops.js';
+import type { Compare, KvRequest, Op, TxnOutcome, TxnRequest } from '../../../api/index.js';
+import { UNLIMITED } from '../../../api/limits/allowance.js';
 import {
   MAX_NARROW_TXN_KEYS,
   MAX_TXN_JSON_VALUES,
@@ -10,10 +13,7 @@ import {
   MAX_TXN_LIST_LENGTH,
   MAX_TXN_RESULT_BYTES,
   txnRecordedBytesMax,
-} from '../../../api/cluster-limits.js';
-import type { Compare, KvRequest, Op, TxnOutcome, TxnRequest } from '../../../api/index.js';
-import { keyFields, opResultSchema, opSchema, revisionInput, valueFields } from '../../../api/ops.js';
-import { isReadOnly } from '../../../api/read-only.js';
+} from '../../../api/limits/cluster-limits.js';
 import { fail, ok, type Result } from '../../../api/result.js';
 import { parseKey, parseOps, parseValue, renderResult } from '../data/ops.js';
 import { defineRoute } from '../data/route.js';

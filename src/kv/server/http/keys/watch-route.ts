@@ -1,10 +1,10 @@
 /** `GET /v1/watch`: streams the changes of a key or prefix as server-sent events (HTML Standard, section 9.2). */
 
 import * as z from 'zod';
-import { toRead } from '../../../api/access.js';
-import { MAX_KEY_BYTES } from '../../../api/cluster-limits.js';
+import { toRead } from '../../../api/auth/access.js';
+import { rangeOf } from '../../../api/data/key-range.js';
 import type { WatchEvent, WatchFilter, WatchRequest } from '../../../api/index.js';
-import { rangeOf } from '../../../api/key-range.js';
+import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.js';
 import { fail, ok } from '../../../api/result.js';
 import { defineRoute } from '../data/route.js';
 import { enc, json } from '../server/openapi-parts.js';

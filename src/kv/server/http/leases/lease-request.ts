@@ -1,6 +1,7 @@
 /** What the routes that name a lease have in common. */
+
+import { LEASE_ID_TEXT, leaseName, leaseNotFound } from '../../../api/data/leases.js';
 import type { KvService } from '../../../api/index.js';
-import { LEASE_ID_TEXT, leaseName, leaseNotFound } from '../../../api/leases.js';
 import { type Failure, fail, ok, type Result } from '../../../api/result.js';
 import type { RequestHead, RouteCall } from '../data/route.js';
 import { type Parsed, textParameter } from '../server/query.js';

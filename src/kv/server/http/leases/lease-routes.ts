@@ -2,10 +2,10 @@
 import { isUtf8 } from 'node:buffer';
 import * as z from 'zod';
 import { component, keyEncoding } from '../../../api/admin/schemas.js';
-import { MAX_DURATION_MS, MAX_KEY_BYTES, MIN_LEASE_TTL_MS } from '../../../api/cluster-limits.js';
-import { DURATION_PATTERN, DURATION_RULE, formatDuration, parseDuration } from '../../../api/duration.js';
-import { leaseIdOf, leaseTtlMs } from '../../../api/leases.js';
+import { leaseIdOf, leaseTtlMs } from '../../../api/data/leases.js';
+import { MAX_DURATION_MS, MAX_KEY_BYTES, MIN_LEASE_TTL_MS } from '../../../api/limits/cluster-limits.js';
 import { fail, ok, type Result } from '../../../api/result.js';
+import { DURATION_PATTERN, DURATION_RULE, formatDuration, parseDuration } from '../../../api/text/duration.js';
 import { defineRoute, LEASE_PATH, LEASE_PREFIX, type RequestHead } from '../data/route.js';
 import { keyParameter } from '../keys/key-text.js';
 import { enc, json } from '../server/openapi-parts.js';

@@ -1,10 +1,10 @@
 /** The routes of `/v1/locks/{name}`. */
 import * as z from 'zod';
-import { toRead, toWrite } from '../../../api/access.js';
 import { component } from '../../../api/admin/schemas.js';
-import { MAX_LOCK_HOLDER_BYTES, MAX_LOCK_WAIT_MS } from '../../../api/cluster-limits.js';
+import { toRead, toWrite } from '../../../api/auth/access.js';
+import { revision } from '../../../api/data/ops.js';
 import type { LockTarget } from '../../../api/index.js';
-import { revision } from '../../../api/ops.js';
+import { MAX_LOCK_HOLDER_BYTES, MAX_LOCK_WAIT_MS } from '../../../api/limits/cluster-limits.js';
 import { fail, ok } from '../../../api/result.js';
 import { defineRoute, LOCK_PATH, LOCK_PREFIX, type RequestHead } from '../data/route.js';
 import { parsePathKey } from '../keys/request.js';

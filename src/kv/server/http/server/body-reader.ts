@@ -5,8 +5,8 @@
  * A body completes as soon as `Content-Length` bytes have arrived, one event loop iteration before the `end` event.
  */
 import type { IncomingMessage } from 'node:http';
-import { UNCOUNTED_BYTES } from '../../../api/allowance.js';
-import { MAX_BATCH_OPS } from '../../../api/cluster-limits.js';
+import { UNCOUNTED_BYTES } from '../../../api/limits/allowance.js';
+import { MAX_BATCH_OPS } from '../../../api/limits/cluster-limits.js';
 import type { Claim, PoolReservation } from '../../admission/byte-pool.js';
 import { EMPTY_BODY } from './response.js';
 

@@ -1,5 +1,5 @@
 /** Tells the work of a request that nobody needs it any more: its client has gone, or has lost its access. */
-import type { Caller, Requirement } from '../../../api/access.js';
+import type { Caller, Requirement } from '../../../api/auth/access.js';
 import type { ApiError } from '../../../api/index.js';
 
 export class Cancellation {

@@ -1,7 +1,7 @@
 /** Responds to malformed, oversized and timed-out HTTP messages with a problem document, then closes the connection. */
 import type { IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
-import { MAX_KEY_BYTES } from '../../../api/cluster-limits.js';
+import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.js';
 import { connectionOf } from './connection.js';
 import {
   type HttpResponse,

@@ -13,7 +13,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { closeAfter, type HttpParser, takeHttpParser } from '../../../../node-internals.js';
-import { UNCOUNTED_BYTES } from '../../../api/allowance.js';
+import { UNCOUNTED_BYTES } from '../../../api/limits/allowance.js';
 import { Claim, type PoolReservation, STALLED_MS } from '../../admission/byte-pool.js';
 import { type Client, RequestClaim } from '../../admission/clients.js';
 import { IDLE_MS } from '../../admission/connection-limit.js';

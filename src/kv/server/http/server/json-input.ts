@@ -1,8 +1,8 @@
 /** Parses JSON request bodies and validates input against schemas, with errors that name the field. */
 import * as z from 'zod';
-import { MAX_JSON_VALUES } from '../../../api/cluster-limits.js';
 import type { ErrorCode } from '../../../api/errors.js';
-import { exceededJsonLimit } from '../../../api/json-shape.js';
+import { MAX_JSON_VALUES } from '../../../api/limits/cluster-limits.js';
+import { exceededJsonLimit } from '../../../api/limits/json-shape.js';
 import { fail, ok, type Result } from '../../../api/result.js';
 
 /** Error messages are truncated, because they quote input such as the names of unknown fields. */

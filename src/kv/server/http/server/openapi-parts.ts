@@ -1,10 +1,10 @@
 /** Builders for the parameters and responses of the OpenAPI document. */
 import * as z from 'zod';
 import { binary, named } from '../../../api/admin/schemas.js';
-import { IDEMPOTENCY_KEY } from '../../../api/cluster-limits.js';
-import { DURATION_PATTERN } from '../../../api/duration.js';
+import { problemSchema } from '../../../api/data/ops.js';
 import { ERRORS, type ErrorCode } from '../../../api/errors.js';
-import { problemSchema } from '../../../api/ops.js';
+import { IDEMPOTENCY_KEY } from '../../../api/limits/cluster-limits.js';
+import { DURATION_PATTERN } from '../../../api/text/duration.js';
 import { jsonSchema } from './openapi-schemas.js';
 
 /** An OpenAPI operation object, with its place in the document. */

@@ -2,9 +2,9 @@
  * Parses query strings. Unknown and repeated parameters are rejected: ignoring a misspelled `tll=5s` would store a key
  * that never expires.
  */
-import { REQUEST_TIMEOUT_MS } from '../../../api/cluster-limits.js';
-import { DURATION_RULE, parseDuration } from '../../../api/duration.js';
+import { REQUEST_TIMEOUT_MS } from '../../../api/limits/cluster-limits.js';
 import { fail } from '../../../api/result.js';
+import { DURATION_RULE, parseDuration } from '../../../api/text/duration.js';
 import { decodePercent } from './percent.js';
 import type { Rejection } from './response.js';
 

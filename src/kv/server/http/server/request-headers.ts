@@ -1,7 +1,7 @@
 /** Parses request headers: conditions, idempotency key, content type, cluster and request id. */
 
-import { CONTENT_TYPE, IDEMPOTENCY_KEY } from '../../../api/cluster-limits.js';
-import type { Condition } from '../../../api/keys.js';
+import type { Condition } from '../../../api/data/keys.js';
+import { CONTENT_TYPE, IDEMPOTENCY_KEY } from '../../../api/limits/cluster-limits.js';
 import { type ApiError, fail } from '../../../api/result.js';
 import type { Parsed } from './query.js';
 import type { Rejection } from './response.js';

@@ -6,10 +6,10 @@
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { keepsAlive } from '../../../../node-internals.js';
-import { UNCOUNTED_BYTES } from '../../../api/allowance.js';
+import { withoutTokens } from '../../../api/auth/token.js';
 import type { ErrorCode } from '../../../api/errors.js';
-import type { ApiMetrics, ApiOperation, RequestLog } from '../../../api/request-observers.js';
-import { withoutTokens } from '../../../api/token.js';
+import { UNCOUNTED_BYTES } from '../../../api/limits/allowance.js';
+import type { ApiMetrics, ApiOperation, RequestLog } from '../../../api/telemetry/request-observers.js';
 import { declaredLength, expectsContinue } from './body-reader.js';
 import { claimOf } from './connection.js';
 import type { CorsPolicy } from './cors.js';

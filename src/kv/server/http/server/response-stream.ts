@@ -1,6 +1,6 @@
 /** Writes large and streamed response bodies at the pace of the client, and accounts for what it has not read. */
 import type { ServerResponse } from 'node:http';
-import type { Reservation } from '../../../api/allowance.js';
+import type { Reservation } from '../../../api/limits/allowance.js';
 import { BYTES_PER_MS, type Claim, STALLED_MS } from '../../admission/byte-pool.js';
 import { connectionOf, isClientGone } from './connection.js';
 import type { ResponseStream } from './response.js';

@@ -1,7 +1,8 @@
 /** Parses the arguments of commands, with Valkey's error texts. All functions throw `CommandError`. */
-import { MAX_EXPIRES_AT_MS } from '../../../api/cluster-limits.js';
-import { isInt64, parseInt64 } from '../../../api/counter.js';
-import { REDIS_DATABASES } from '../../../api/redis-keys.js';
+
+import { isInt64, parseInt64 } from '../../../api/data/counter.js';
+import { MAX_EXPIRES_AT_MS } from '../../../api/limits/cluster-limits.js';
+import { REDIS_DATABASES } from '../../../api/redis/redis-keys.js';
 import type { Deadline } from '../keyspace/workspace.js';
 import { type Bytes, CommandError } from '../protocol/reply.js';
 import type { Args } from './definition.js';

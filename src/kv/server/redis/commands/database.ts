@@ -1,11 +1,11 @@
 /** The commands on a whole database. They work on the part of it that the token may use, and are not atomic. */
 import { createHash } from 'node:crypto';
-import { type Access, toWrite } from '../../../api/access.js';
-import { OVER_BUDGET, UNLIMITED, workOf } from '../../../api/allowance.js';
-import { MAX_BATCH_OPS } from '../../../api/cluster-limits.js';
+import { type Access, toWrite } from '../../../api/auth/access.js';
 import { collectionTypeOf } from '../../../api/format/collection-codec.js';
 import type { ApiError, KvRequest, ListedItem } from '../../../api/index.js';
-import { databasePrefix } from '../../../api/redis-keys.js';
+import { OVER_BUDGET, UNLIMITED, workOf } from '../../../api/limits/allowance.js';
+import { MAX_BATCH_OPS } from '../../../api/limits/cluster-limits.js';
+import { databasePrefix } from '../../../api/redis/redis-keys.js';
 import { grantedPrefixes, prefixRange } from '../keyspace/grants.js';
 import { KeyWalk } from '../keyspace/key-walk.js';
 import { Glob } from '../protocol/glob.js';

@@ -1,5 +1,5 @@
 /** What an entry of the command table consists of, and what it may use. */
-import type { Caller, Requirement } from '../../../api/access.js';
+import type { Caller, Requirement } from '../../../api/auth/access.js';
 import type { Idempotency, KvOutcome, KvRequest, KvService, RequestContext } from '../../../api/index.js';
 import type { Snapshot, Workspace } from '../keyspace/workspace.js';
 import type { Bytes, Protocol, Reply } from '../protocol/reply.js';

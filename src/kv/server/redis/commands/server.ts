@@ -1,5 +1,5 @@
 /** The commands that describe the server. Libraries call them when they connect. */
-import { REDIS_DATABASES } from '../../../api/redis-keys.js';
+import { REDIS_DATABASES } from '../../../api/redis/redis-keys.js';
 import { Glob } from '../protocol/glob.js';
 import { type Bytes, CommandError, OK, type Reply, replyOf } from '../protocol/reply.js';
 import { keyword, syntaxError } from './arguments.js';

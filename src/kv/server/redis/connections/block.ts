@@ -1,6 +1,6 @@
 /** Collects commands into a step: a single one, or those between MULTI and EXEC. */
-import type { Requirement } from '../../../api/access.js';
-import { MAX_TXN_KEYS } from '../../../api/cluster-limits.js';
+import type { Requirement } from '../../../api/auth/access.js';
+import { MAX_TXN_KEYS } from '../../../api/limits/cluster-limits.js';
 import { databaseNumber, databaseWideError } from '../commands/arguments.js';
 import { type Args, type Command, keysOf } from '../commands/definition.js';
 import { nameOf, TOO_MANY_KEYS } from '../keyspace/workspace.js';

@@ -5,13 +5,13 @@
  * because many clients send a whole pipeline before they read.
  */
 import type { Socket } from 'node:net';
-import type { Caller } from '../../../api/access.js';
-import { OVER_BUDGET, UNCOUNTED_BYTES } from '../../../api/allowance.js';
-import { MAX_NARROW_TXN_KEYS, REQUEST_TIMEOUT_MS } from '../../../api/cluster-limits.js';
+import type { Caller } from '../../../api/auth/access.js';
 import { ERRORS } from '../../../api/errors.js';
 import type { ApiError } from '../../../api/index.js';
-import type { ApiMetrics, RequestLog } from '../../../api/request-observers.js';
-import type { Tracer } from '../../../api/tracing.js';
+import { OVER_BUDGET, UNCOUNTED_BYTES } from '../../../api/limits/allowance.js';
+import { MAX_NARROW_TXN_KEYS, REQUEST_TIMEOUT_MS } from '../../../api/limits/cluster-limits.js';
+import type { ApiMetrics, RequestLog } from '../../../api/telemetry/request-observers.js';
+import type { Tracer } from '../../../api/telemetry/tracing.js';
 import { BYTES_PER_MS, Claim, type PoolReservation, STALLED_MS } from '../../admission/byte-pool.js';
 import { type ClientGate, TOO_MANY_REQUESTS } from '../../admission/client-gate.js';
 import { type Client, RequestClaim } from '../../admission/clients.js';

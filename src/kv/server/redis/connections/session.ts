@@ -3,9 +3,9 @@
  * steps are submitted together, so that a pipeline needs few commits.
  */
 
-import type { AuthService, Caller, Requirement } from '../../../api/access.js';
-import { MAX_TXN_KEYS } from '../../../api/cluster-limits.js';
+import type { AuthService, Caller, Requirement } from '../../../api/auth/access.js';
 import type { RequestContext } from '../../../api/index.js';
+import { MAX_TXN_KEYS } from '../../../api/limits/cluster-limits.js';
 import { arityError, keyword } from '../commands/arguments.js';
 import type { Args, Command, NodeServices, Session } from '../commands/definition.js';
 import { findCommand } from '../commands/table.js';

@@ -1,8 +1,8 @@
 /** Relates channels to keys, so that a token's grants apply to them. See docs/design/redis.md. */
-import { type Principal, toWrite } from '../../../api/access.js';
-import { MAX_KEY_BYTES } from '../../../api/cluster-limits.js';
+import { type Principal, toWrite } from '../../../api/auth/access.js';
 import type { Message } from '../../../api/index.js';
-import { databasePrefix, REDIS_DATABASES, REDIS_PREFIX } from '../../../api/redis-keys.js';
+import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.js';
+import { databasePrefix, REDIS_DATABASES, REDIS_PREFIX } from '../../../api/redis/redis-keys.js';
 import { type Bytes, CommandError, toBuffer } from '../protocol/reply.js';
 import { prefixRange } from './grants.js';
 

@@ -1,7 +1,7 @@
 /** Finds the part of the key space that a token may use. */
-import type { Access, Principal } from '../../../api/access.js';
+import type { Access, Principal } from '../../../api/auth/access.js';
+import { rangeOf } from '../../../api/data/key-range.js';
 import type { KeyRange } from '../../../api/index.js';
-import { rangeOf } from '../../../api/key-range.js';
 import { type Bytes, toBuffer } from '../protocol/reply.js';
 
 export const prefixRange = (prefix: Bytes): KeyRange => rangeOf({ kind: 'prefix', bytes: toBuffer(prefix) });

@@ -1,7 +1,8 @@
 /** Reads the names with some prefixes in order, a page at a time. */
-import { MAX_KEY_BYTES } from '../../../api/cluster-limits.js';
+
+import { LIST_KEYS } from '../../../api/data/key-range.js';
 import type { KeyRange, KvService, ListedItem, RequestContext } from '../../../api/index.js';
-import { LIST_KEYS } from '../../../api/key-range.js';
+import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.js';
 import { type Bytes, CommandError, errorReply, toBuffer } from '../protocol/reply.js';
 import { prefixRange } from './grants.js';
 

@@ -2,14 +2,20 @@
  * What commands run against: a snapshot of some keys, and a buffer of writes on top of it. It does no I/O, so it also
  * works in the thread that runs scripts. See docs/design/redis.md.
  */
-import { MAX_DURATION_MS, MAX_KEY_BYTES, MAX_TXN_KEYS, MAX_TXN_RESULT_BYTES } from '../../../api/cluster-limits.js';
+
 import {
   COLLECTION_CONTENT_TYPES,
   type CollectionType,
   collectionTypeOf,
 } from '../../../api/format/collection-codec.js';
 import type { Expiry, Message } from '../../../api/index.js';
-import { databasePrefix } from '../../../api/redis-keys.js';
+import {
+  MAX_DURATION_MS,
+  MAX_KEY_BYTES,
+  MAX_TXN_KEYS,
+  MAX_TXN_RESULT_BYTES,
+} from '../../../api/limits/cluster-limits.js';
+import { databasePrefix } from '../../../api/redis/redis-keys.js';
 import { type Bytes, CommandError, type ErrorReply } from '../protocol/reply.js';
 import { Collection } from './collection.js';
 

@@ -1,5 +1,5 @@
 /** Parses a connection's input into requests: arrays of bulk strings, or inline commands as typed into telnet. */
-import { MAX_VALUE_BYTES } from '../../../api/cluster-limits.js';
+import { MAX_VALUE_BYTES } from '../../../api/limits/cluster-limits.js';
 import { type Bytes, ELEMENT_BYTES, type ErrorReply } from './reply.js';
 
 export interface ParserLimits {

@@ -1,7 +1,8 @@
 /** Turns a watch into keyspace notifications. The subscribers of one client share it. */
-import type { Allowance } from '../../../api/allowance.js';
+
 import { collectionTypeOf } from '../../../api/format/collection-codec.js';
 import type { ApiError, KvService, Message, WatchEvent, WatchStream } from '../../../api/index.js';
+import type { Allowance } from '../../../api/limits/allowance.js';
 import { runInTurn } from '../commands/definition.js';
 import { notificationsOf } from '../keyspace/channels.js';
 import { type Bytes, toBuffer } from '../protocol/reply.js';

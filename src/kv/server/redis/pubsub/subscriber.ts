@@ -1,8 +1,8 @@
 /** The subscriptions of one connection. */
-import { type Caller, toRead } from '../../../api/access.js';
-import { OVER_BUDGET, type Reservation } from '../../../api/allowance.js';
+import { type Caller, toRead } from '../../../api/auth/access.js';
 import type { Message } from '../../../api/index.js';
-import { REDIS_PREFIX } from '../../../api/redis-keys.js';
+import { OVER_BUDGET, type Reservation } from '../../../api/limits/allowance.js';
+import { REDIS_PREFIX } from '../../../api/redis/redis-keys.js';
 import {
   type Args,
   runInTurn,

@@ -3,7 +3,7 @@
  * real limit. So a script that never ends delays short ones only briefly. See docs/design/redis.md.
  */
 
-import { REQUEST_TIMEOUT_MS } from '../../../api/cluster-limits.js';
+import { REQUEST_TIMEOUT_MS } from '../../../api/limits/cluster-limits.js';
 import { type Snapshot, stepBytesMax, Workspace } from '../keyspace/workspace.js';
 import { type ErrorReply, errorReply } from '../protocol/reply.js';
 import {

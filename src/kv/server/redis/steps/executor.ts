@@ -1,6 +1,7 @@
 /** Decides how the steps of a node's connections run: directly, or in which group. See docs/design/redis.md. */
-import { UNCOUNTED_BYTES } from '../../../api/allowance.js';
+
 import type { KvOutcome, KvService } from '../../../api/index.js';
+import { UNCOUNTED_BYTES } from '../../../api/limits/allowance.js';
 import type { Result } from '../../../api/result.js';
 import type { DirectCall } from '../commands/definition.js';
 import { findCommand } from '../commands/table.js';

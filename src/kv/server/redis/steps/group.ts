@@ -2,11 +2,11 @@
  * Runs the steps of one or more connections in one commit: reads a snapshot, runs the steps against it, commits if
  * what they read is unchanged, and otherwise starts again. See docs/design/redis.md.
  */
-import { type Caller, toRead, toWrite } from '../../../api/access.js';
-import { type Allowance, type Reservation, UNCOUNTED_BYTES } from '../../../api/allowance.js';
-import { MAX_TXN_KEYS, REQUEST_TIMEOUT_MS } from '../../../api/cluster-limits.js';
+import { type Caller, toRead, toWrite } from '../../../api/auth/access.js';
 import type { ApiError, Idempotency, KeyReservation, RequestContext } from '../../../api/index.js';
-import type { Span } from '../../../api/tracing.js';
+import { type Allowance, type Reservation, UNCOUNTED_BYTES } from '../../../api/limits/allowance.js';
+import { MAX_TXN_KEYS, REQUEST_TIMEOUT_MS } from '../../../api/limits/cluster-limits.js';
+import type { Span } from '../../../api/telemetry/tracing.js';
 import { runInTurn } from '../commands/definition.js';
 import { subjectOf } from '../keyspace/channels.js';
 import { type Snapshot, tooManyBytes } from '../keyspace/workspace.js';

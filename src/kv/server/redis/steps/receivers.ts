@@ -1,7 +1,7 @@
 /** A script needs the result of PUBLISH while it runs, but its messages are sent only after the commit. */
-import type { Principal } from '../../../api/access.js';
-import { MAX_KEY_BYTES } from '../../../api/cluster-limits.js';
+import type { Principal } from '../../../api/auth/access.js';
 import type { Message, MessageBus } from '../../../api/index.js';
+import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.js';
 import { confine } from '../keyspace/channels.js';
 import { audienceOf, type Snapshot } from '../keyspace/workspace.js';
 import type { Bytes } from '../protocol/reply.js';

@@ -1,5 +1,5 @@
 /** Runs atomic steps against a snapshot. Everything here is plain data, so that it can pass to another thread. */
-import type { Access } from '../../../api/access.js';
+import type { Access } from '../../../api/auth/access.js';
 import type { Message } from '../../../api/index.js';
 import { keyword } from '../commands/arguments.js';
 import { type Args, type Command, keysOf } from '../commands/definition.js';

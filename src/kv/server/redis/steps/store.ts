@@ -1,14 +1,5 @@
 /** The requests to the key-value service by which steps are read and committed. */
 
-import {
-  OVER_BUDGET,
-  type Reservation,
-  type Size,
-  UNCOUNTED_BYTES,
-  UNLIMITED,
-  workOf,
-} from '../../../api/allowance.js';
-import { MAX_NARROW_TXN_KEYS, MAX_TXN_RESULT_BYTES, REQUEST_TIMEOUT_MS } from '../../../api/cluster-limits.js';
 import { FINGERPRINT_BYTES } from '../../../api/format/idempotency-codec.js';
 import type {
   Compare,
@@ -21,6 +12,15 @@ import type {
   RequestContext,
   TxnOutcome,
 } from '../../../api/index.js';
+import {
+  OVER_BUDGET,
+  type Reservation,
+  type Size,
+  UNCOUNTED_BYTES,
+  UNLIMITED,
+  workOf,
+} from '../../../api/limits/allowance.js';
+import { MAX_NARROW_TXN_KEYS, MAX_TXN_RESULT_BYTES, REQUEST_TIMEOUT_MS } from '../../../api/limits/cluster-limits.js';
 import { type Failure, ok, type Result } from '../../../api/result.js';
 import type { Snapshot, Stored, Write } from '../keyspace/workspace.js';
 import { type Bytes, toBuffer } from '../protocol/reply.js';

@@ -2,8 +2,8 @@
 
 import { asBuffer } from '../../../../raft/byte-reader.js';
 import { slotOfKey } from '../../../../shardctrl/index.js';
+import type { WriteCommand } from '../../../api/data/keys.js';
 import { decodeCheckedRecord, encodeRecord } from '../../../api/format/record-codec.js';
-import type { WriteCommand } from '../../../api/keys.js';
 import { applyWrite } from '../commands/apply-write.js';
 import type { KeyAccess } from '../commands/write.js';
 import { keysOfOp, lockName } from '../format/txn-keys.js';

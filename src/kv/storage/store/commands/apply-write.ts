@@ -1,5 +1,5 @@
 /** Evaluates any kind of write against a key, so that transactions run the same code as single writes. */
-import type { WriteCommand, WriteResult } from '../../../api/keys.js';
+import type { WriteCommand, WriteResult } from '../../../api/data/keys.js';
 import { attach } from './attach.js';
 import { deleteKey } from './delete.js';
 import { incr } from './incr.js';

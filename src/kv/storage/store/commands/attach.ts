@@ -3,11 +3,11 @@
  * keys, which fails as a whole if the lease has ended. A key that names a lease is therefore always among its members.
  */
 import { asBuffer } from '../../../../raft/byte-reader.js';
-import { MAX_LEASE_KEYS } from '../../../api/cluster-limits.js';
+import type { AttachCommand, LeaseMember } from '../../../api/data/keys.js';
+import { leaseIdOf, leaseNotFound } from '../../../api/data/leases.js';
+import { subjectOf } from '../../../api/data/reserved-keys.js';
 import { decodeMembers, encodeMembers } from '../../../api/format/lease-codec.js';
-import type { AttachCommand, LeaseMember } from '../../../api/keys.js';
-import { leaseIdOf, leaseNotFound } from '../../../api/leases.js';
-import { subjectOf } from '../../../api/reserved-keys.js';
+import { MAX_LEASE_KEYS } from '../../../api/limits/cluster-limits.js';
 import { lockName } from '../format/txn-keys.js';
 import { defineWrite } from './write.js';
 

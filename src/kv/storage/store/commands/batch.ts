@@ -4,9 +4,9 @@
  *   body := (length:u32 write)+    -- each write is a complete command, whose timestamp is ignored
  */
 import { DecodeError } from '../../../../raft/byte-reader.js';
-import { MAX_BATCH_OPS } from '../../../api/cluster-limits.js';
+import type { WriteCommand } from '../../../api/data/keys.js';
 import { decodeParts, encodeParts } from '../../../api/format/parts.js';
-import type { WriteCommand } from '../../../api/keys.js';
+import { MAX_BATCH_OPS } from '../../../api/limits/cluster-limits.js';
 import { COMMAND_HEAD_BYTES, COMMAND_VERSION, TAG_AT } from '../format/command-fields.js';
 import { recordKey } from '../format/key-layout.js';
 import { loadInSteps } from '../state/row-queries.js';

@@ -1,5 +1,5 @@
 /** The `delete` command: removes a key. */
-import type { DeleteCommand, WriteResult } from '../../../api/keys.js';
+import type { DeleteCommand, WriteResult } from '../../../api/data/keys.js';
 import { defineWrite } from './write.js';
 
 const MISSING: WriteResult = { kind: 'missing' };

@@ -3,6 +3,7 @@
  * so it survives leader changes and migrates with the slot.
  */
 import { asBuffer } from '../../../../raft/byte-reader.js';
+import type { WriteResult } from '../../../api/data/keys.js';
 import {
   encodeIdempotency,
   idempotencyExpires,
@@ -10,7 +11,6 @@ import {
   recordedResult,
   sameFingerprint,
 } from '../../../api/format/idempotency-codec.js';
-import type { WriteResult } from '../../../api/keys.js';
 import { idempotencyRowKeyOf } from '../format/key-layout.js';
 import { idempotencySubject } from '../state/change-table.js';
 import {

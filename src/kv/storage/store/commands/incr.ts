@@ -1,8 +1,8 @@
 /** The `incr` command: adds to a counter. A missing key counts as 0; an existing one keeps its type, expiry and lease. */
 
 import { DecodeError } from '../../../../raft/byte-reader.js';
-import { isInt64, parseInt64 } from '../../../api/counter.js';
-import type { IncrCommand } from '../../../api/keys.js';
+import { isInt64, parseInt64 } from '../../../api/data/counter.js';
+import type { IncrCommand } from '../../../api/data/keys.js';
 import { defineWrite, expiryTime } from './write.js';
 
 /** One more than the longest counter, so that a large value is rejected without decoding all of it. */

@@ -3,9 +3,9 @@
  * assigns the revision, tracks the change for a running migration and appends it to the history.
  */
 
+import type { KvRecord } from '../../../api/data/keys.js';
+import { isReserved } from '../../../api/data/reserved-keys.js';
 import { decodeCheckedRecord, encodeRecord, leaseOf, revisionOf, versionOf } from '../../../api/format/record-codec.js';
-import type { KvRecord } from '../../../api/keys.js';
-import { isReserved } from '../../../api/reserved-keys.js';
 import { recordKey } from '../format/key-layout.js';
 import { keySubject } from '../state/change-table.js';
 import { isDue, putRecord, readRecord, removeRecord } from '../state/record-table.js';

@@ -13,11 +13,11 @@ import {
 } from '../../../../raft/index.js';
 import { isLastPage } from '../../../../raft/sorted-rows.js';
 import { normalizeSlots, SLOT_COUNT, type SlotRange, type SlotRanges } from '../../../../shardctrl/index.js';
+import { boundBefore } from '../../../api/data/key-range.js';
+import type { ListItem } from '../../../api/data/keys.js';
+import { RESERVED_START } from '../../../api/data/reserved-keys.js';
 import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
 import { decodeRecord, headFault, slotOf, valueFault } from '../../../api/format/record-codec.js';
-import { boundBefore } from '../../../api/key-range.js';
-import type { ListItem } from '../../../api/keys.js';
-import { RESERVED_START } from '../../../api/reserved-keys.js';
 import { keyAfter, keyOfRecord, recordKey, Table } from '../format/key-layout.js';
 import { lockName } from '../format/txn-keys.js';
 import type { ListPage, ListRequest } from '../format/types.js';

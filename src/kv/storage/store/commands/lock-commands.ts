@@ -7,11 +7,11 @@
  *   release  := is_lock:u8
  */
 import { ByteReader, DecodeError } from '../../../../raft/byte-reader.js';
-import { MAX_LOCK_QUEUE_BYTES } from '../../../api/cluster-limits.js';
+import type { AcquireCommand, ReleaseKeyCommand, WithdrawCommand, WriteResult } from '../../../api/data/keys.js';
+import { leaseIdOf } from '../../../api/data/leases.js';
 import { ByteWriter } from '../../../api/format/byte-writer.js';
 import { decodeQueue, encodeQueue, FOREVER_MS, queueKey, type Waiter } from '../../../api/format/lease-codec.js';
-import type { AcquireCommand, ReleaseKeyCommand, WithdrawCommand, WriteResult } from '../../../api/keys.js';
-import { leaseIdOf } from '../../../api/leases.js';
+import { MAX_LOCK_QUEUE_BYTES } from '../../../api/limits/cluster-limits.js';
 import { defineWrite, type KeyAccess } from './write.js';
 
 const JSON_TYPE = 'application/json';

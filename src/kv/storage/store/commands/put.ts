@@ -1,5 +1,5 @@
 /** The `put` command: stores a value, replacing the key's content type and, unless told to keep it, its expiry or lease. */
-import type { PutCommand } from '../../../api/keys.js';
+import type { PutCommand } from '../../../api/data/keys.js';
 import { defineWrite, expiryTime } from './write.js';
 
 export const put = defineWrite<PutCommand>({

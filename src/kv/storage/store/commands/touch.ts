@@ -1,5 +1,5 @@
 /** The `touch` command: replaces or removes a key's expiry and keeps its value. It takes a new revision. */
-import type { TouchCommand } from '../../../api/keys.js';
+import type { TouchCommand } from '../../../api/data/keys.js';
 import { defineWrite, expiryTime } from './write.js';
 
 export const touch = defineWrite<TouchCommand>({

@@ -3,7 +3,7 @@
  * Ownership is checked at apply time because a slot can freeze between the proposal of a write and its commit.
  */
 import { FIRST_LEVEL, slotOfKey } from '../../../../shardctrl/index.js';
-import type { Condition, Expiry, WriteCommand, WriteResult } from '../../../api/keys.js';
+import type { Condition, Expiry, WriteCommand, WriteResult } from '../../../api/data/keys.js';
 import { recordKey } from '../format/key-layout.js';
 import { keysOfOp } from '../format/txn-keys.js';
 import { type Blocked, LOCKED, type NotServing } from '../format/types.js';

@@ -12,9 +12,9 @@
 
 import { ByteReader, DecodeError } from '../../../../raft/byte-reader.js';
 import type { LogPosition, SlotRanges } from '../../../../shardctrl/index.js';
+import type { KvRecord } from '../../../api/data/keys.js';
 import { ByteWriter } from '../../../api/format/byte-writer.js';
 import { decodeRecord, encodeRecord, slotOf } from '../../../api/format/record-codec.js';
-import type { KvRecord } from '../../../api/keys.js';
 import { readKey, readPosition, readSlots, writePosition, writeSlots } from './command-fields.js';
 import { readId, readManifest, writeId, writeManifest } from './txn-codec.js';
 import type { CommittedTxn } from './txn-types.js';

@@ -27,8 +27,8 @@
  *   idempotency_key := ascii
  */
 import { slotOfKey } from '../../../../shardctrl/index.js';
+import { reservedKindOf } from '../../../api/data/reserved-keys.js';
 import { idempotencyId } from '../../../api/format/idempotency-codec.js';
-import { reservedKindOf } from '../../../api/reserved-keys.js';
 
 export const LAYOUT_VERSION = 2;
 

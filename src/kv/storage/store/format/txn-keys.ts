@@ -2,8 +2,8 @@
 
 import { asBuffer } from '../../../../raft/byte-reader.js';
 import { slotOfKey } from '../../../../shardctrl/index.js';
+import type { Compare, TxnOp, TxnRequest } from '../../../api/data/keys.js';
 import { queueKey } from '../../../api/format/lease-codec.js';
-import type { Compare, TxnOp, TxnRequest } from '../../../api/keys.js';
 
 export interface LockKey {
   readonly key: Buffer;

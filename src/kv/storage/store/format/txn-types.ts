@@ -2,8 +2,8 @@
 
 import type { GroupId } from '../../../../raft/index.js';
 import type { LogPosition } from '../../../../shardctrl/index.js';
+import type { KvRecord, TxnRequest, WriteResult } from '../../../api/data/keys.js';
 import type { ErrorCode } from '../../../api/errors.js';
-import type { KvRecord, TxnRequest, WriteResult } from '../../../api/keys.js';
 
 /** A transaction, or the part of one that concerns one shard. Only the home's part has the idempotency key. */
 export interface TxnPart extends TxnRequest {

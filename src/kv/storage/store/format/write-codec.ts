@@ -13,6 +13,8 @@
  */
 
 import { DecodeError, wholeNumber } from '../../../../raft/byte-reader.js';
+import type { Condition, Expiry, Idempotency, KeyWrite } from '../../../api/data/keys.js';
+import { isStoredKeyLength } from '../../../api/data/reserved-keys.js';
 import {
   contentTypeCode,
   contentTypeOfCode,
@@ -21,8 +23,6 @@ import {
 } from '../../../api/format/content-type.js';
 import { FINGERPRINT_BYTES, isIdempotencyKey } from '../../../api/format/idempotency-codec.js';
 import { checkKeyLength } from '../../../api/format/page-codec.js';
-import type { Condition, Expiry, Idempotency, KeyWrite } from '../../../api/keys.js';
-import { isStoredKeyLength } from '../../../api/reserved-keys.js';
 import { COMMAND_HEAD_BYTES } from './command-fields.js';
 
 const FLAGS_AT = COMMAND_HEAD_BYTES;

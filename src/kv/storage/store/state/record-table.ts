@@ -2,6 +2,8 @@
  * Reads, writes and removes records and idempotency records, keeping the slot index, expiry index, slot totals and
  * idempotency filter consistent with them. A parameter `old` is the row currently stored.
  */
+
+import { reservedKindOf } from '../../../api/data/reserved-keys.js';
 import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
 import {
   hashIdempotency,
@@ -10,7 +12,6 @@ import {
   idempotencyFault,
 } from '../../../api/format/idempotency-codec.js';
 import { expiresOf, hashRecord, headFault, revisionOf } from '../../../api/format/record-codec.js';
-import { reservedKindOf } from '../../../api/reserved-keys.js';
 import {
   encodeKeyExpiry,
   idempotencyRowKeyOf,

@@ -8,10 +8,10 @@
 import { asBuffer } from '../../../../raft/byte-reader.js';
 import { type Fork, type StateEngine, type StateRows, UnsupportedFormatError } from '../../../../raft/index.js';
 import { FIRST_LEVEL, SlotState, slotOfKey } from '../../../../shardctrl/index.js';
+import { Reserved } from '../../../api/data/reserved-keys.js';
 import { crc32cOf } from '../../../api/format/checksum.js';
 import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
 import { digestText } from '../../../api/format/digest.js';
-import { Reserved } from '../../../api/reserved-keys.js';
 import { keyOfRecord, LAYOUT_VERSION, META_KEY, Table, tableStart } from '../format/key-layout.js';
 import type { NotServing } from '../format/types.js';
 import { ChangeTable } from './change-table.js';

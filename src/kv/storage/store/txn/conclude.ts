@@ -1,8 +1,8 @@
 /** Combines the evaluations of a transaction's parts into its result. */
 import type { GroupId } from '../../../../raft/index.js';
 import { type LogPosition, shardName } from '../../../../shardctrl/index.js';
-import { MAX_TXN_RESULT_BYTES, txnRecordedBytesMax } from '../../../api/cluster-limits.js';
-import type { TxnOp, TxnRequest } from '../../../api/keys.js';
+import type { TxnOp, TxnRequest } from '../../../api/data/keys.js';
+import { MAX_TXN_RESULT_BYTES, txnRecordedBytesMax } from '../../../api/limits/cluster-limits.js';
 import type { Committed, Evaluation, Invalid, StepResult } from '../format/txn-types.js';
 
 /** A part with its evaluation. Results are matched by identity, so it must hold the transaction's own operations. */

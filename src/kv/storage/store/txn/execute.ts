@@ -4,8 +4,8 @@
  */
 import type { RowPins } from '../../../../raft/index.js';
 import { slotOfKey } from '../../../../shardctrl/index.js';
-import { MAX_NARROW_TXN_KEYS, MAX_TXN_RESULT_BYTES, MAX_TXN_STORED_BYTES } from '../../../api/cluster-limits.js';
-import type { Compare, TxnOp } from '../../../api/keys.js';
+import type { Compare, TxnOp } from '../../../api/data/keys.js';
+import { MAX_NARROW_TXN_KEYS, MAX_TXN_RESULT_BYTES, MAX_TXN_STORED_BYTES } from '../../../api/limits/cluster-limits.js';
 import { applyWrite } from '../commands/apply-write.js';
 import { type Conflict, IdempotencyHandle, idempotencyRows } from '../commands/idempotency.js';
 import { KeyHandle } from '../commands/key-handle.js';

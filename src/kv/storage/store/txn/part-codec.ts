@@ -8,9 +8,9 @@
  */
 
 import { ByteReader, DecodeError } from '../../../../raft/byte-reader.js';
+import type { Compare, TxnOp } from '../../../api/data/keys.js';
 import { ByteWriter } from '../../../api/format/byte-writer.js';
 import { FINGERPRINT_BYTES } from '../../../api/format/idempotency-codec.js';
-import type { Compare, TxnOp } from '../../../api/keys.js';
 import { WRITES } from '../commands/apply-write.js';
 import {
   COMMAND_HEAD_BYTES,

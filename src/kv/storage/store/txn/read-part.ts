@@ -1,7 +1,7 @@
 /** Evaluates a shard's part of a read-only transaction on the applied state, without a log entry. */
 
-import { MAX_TXN_STORED_BYTES } from '../../../api/cluster-limits.js';
 import { expiresOf } from '../../../api/format/record-codec.js';
+import { MAX_TXN_STORED_BYTES } from '../../../api/limits/cluster-limits.js';
 import { recordKey } from '../format/key-layout.js';
 import type { LockKey } from '../format/txn-keys.js';
 import type { Evaluation, Invalid, TxnPart } from '../format/txn-types.js';

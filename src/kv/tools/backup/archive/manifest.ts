@@ -5,7 +5,7 @@ import { countSlots, isNormalized, normalizeSlots, SLOT_COUNT } from '../../../.
 import { MAX_REVISION } from '../../../api/admin/restore.js';
 import { accessSnapshot } from '../../../api/admin/roles-and-tokens.js';
 import { boundedArray, type Infer, shardId } from '../../../api/admin/schemas.js';
-import { exceededJsonLimit } from '../../../api/json-shape.js';
+import { exceededJsonLimit } from '../../../api/limits/json-shape.js';
 import { CIPHER, Cipher, sha256 } from './cipher.js';
 import { BackupError, MAX_FILE_BYTES } from './target.js';
 

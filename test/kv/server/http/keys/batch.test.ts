@@ -1,8 +1,8 @@
 /** Parsing and rendering of batches, increments, touches and prefix deletes. */
 import { createHash } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { opResultSchema } from '../../../../../src/kv/api/data/ops.js';
 import type { ErrorCode, KvOutcome } from '../../../../../src/kv/api/index.js';
-import { opResultSchema } from '../../../../../src/kv/api/ops.js';
 import { ApiFixture } from '../api-fixture.js';
 
 let api: ApiFixture;

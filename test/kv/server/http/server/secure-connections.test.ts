@@ -4,7 +4,7 @@ import { connect, type Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { connect as connectTls } from 'node:tls';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { MAX_JSON_BODY_BYTES } from '../../../../../src/kv/api/cluster-limits.js';
+import { MAX_JSON_BODY_BYTES } from '../../../../../src/kv/api/limits/cluster-limits.js';
 import { fail } from '../../../../../src/kv/api/result.js';
 import { QuorateClient, type QuorateClientOptions } from '../../../../../src/kv/client/index.js';
 import { ANONYMOUS_LIMITS } from '../../../../../src/kv/server/admission/anonymous-connections.js';

@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { MAX_BATCH_OPS } from '../../../../../src/kv/api/cluster-limits.js';
+import { MAX_BATCH_OPS } from '../../../../../src/kv/api/limits/cluster-limits.js';
 import { decodeCommand, encodeCommand, joinWrites, setTimestamp } from '../../../../../src/kv/storage/store/index.js';
 import { del, EVERYTHING, idempotencyOf, put } from '../support/commands.js';
 import { A } from '../support/few-slots.js';

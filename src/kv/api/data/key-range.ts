@@ -1,6 +1,7 @@
 /** Converts keys and prefixes to ranges, and describes the cheapest way to list one. */
+
+import type { WatchFilter } from '../watch/watch.js';
 import type { KeyRange } from './keys.js';
-import type { WatchFilter } from './watch.js';
 
 /** Returns the smallest byte string above all that start with `prefix`, or null if it is all 0xff. */
 export function prefixSuccessor(prefix: Buffer): Buffer | null {

@@ -5,8 +5,8 @@
  *   cursor := cluster "-" checksum "." newest_shard ("." shard "-" index ["-" skip])*
  */
 import { crc32c } from '@node-rs/crc32';
+import type { WatchFilter } from '../index.js';
 import { cursorPrefixOf } from './cursor-cluster.js';
-import type { WatchFilter } from './index.js';
 
 const FORMAT = 1;
 const RADIX = 36;

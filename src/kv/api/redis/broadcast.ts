@@ -1,5 +1,5 @@
 /** What nodes pass to each other in memory, without a log. See docs/design/redis.md. */
-import type { Result } from './result.js';
+import type { Result } from '../result.js';
 
 /** Positions of iterations, for protocols whose cursors are too short to contain one. */
 export interface CursorStore {

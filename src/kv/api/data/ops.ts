@@ -1,10 +1,10 @@
 /** The JSON form of operations and their results in batches and transactions. The schemas also serve OpenAPI. */
 import * as z from 'zod';
-import { component, type Infer, keyEncoding, named } from './admin/schemas.js';
-import { CONTENT_TYPE, IDEMPOTENCY_KEY, MAX_EXPIRES_AT_MS, MAX_KEY_CHARS } from './cluster-limits.js';
+import { component, type Infer, keyEncoding, named } from '../admin/schemas.js';
+import { ERRORS } from '../errors.js';
+import { CONTENT_TYPE, IDEMPOTENCY_KEY, MAX_EXPIRES_AT_MS, MAX_KEY_CHARS } from '../limits/cluster-limits.js';
+import { DURATION_PATTERN, DURATION_RULE } from '../text/duration.js';
 import { INT64_PATTERN } from './counter.js';
-import { DURATION_PATTERN, DURATION_RULE } from './duration.js';
-import { ERRORS } from './errors.js';
 import { LEASE_ID_TEXT } from './leases.js';
 
 const encoding = keyEncoding.optional().describe('Default: utf8');

@@ -1,6 +1,6 @@
 /** Watch requests and their events. See docs/design/watch.md. */
-import type { ListedItem } from './keys.js';
-import type { ApiError } from './result.js';
+import type { ListedItem } from '../data/keys.js';
+import type { ApiError } from '../result.js';
 
 export interface WatchFilter {
   readonly kind: 'key' | 'prefix';

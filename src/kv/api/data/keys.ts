@@ -1,7 +1,7 @@
 /** Requests that read, write and list keys, and their outcomes. */
-import type { Allowance } from './allowance.js';
-import type { ApiError } from './result.js';
-import type { Span } from './tracing.js';
+import type { Allowance } from '../limits/allowance.js';
+import type { ApiError } from '../result.js';
+import type { Span } from '../telemetry/tracing.js';
 
 /** The precondition of a write, from `If-Match` or `If-None-Match` (RFC 9110 section 13). */
 export type Condition =
@@ -279,3 +279,7 @@ export interface KeyReservation {
   readonly hasWaited: boolean;
   release(): void;
 }
+
+/** True if neither branch writes. Such a transaction is a snapshot read, and its idempotency key is ignored. */
+export const isReadOnly = ({ success, failure }: TxnRequest): boolean =>
+  success.every(({ kind }) => kind === 'get') && failure.every(({ kind }) => kind === 'get');

@@ -1,5 +1,5 @@
 /** Describes a stored or exported token without its hash. */
-import type { AccessSnapshot, TokenView } from './admin/roles-and-tokens.js';
+import type { AccessSnapshot, TokenView } from '../admin/roles-and-tokens.js';
 import { idOfHash } from './token.js';
 
 export const expiryText = (unixMs: number | null): string | null =>

@@ -5,8 +5,9 @@
  *   id   := ttl_ms:12 random:20    -- hexadecimal digits
  *   name := id scope               -- the owner's idempotency scope, which is empty without a token
  */
+
+import type { ApiError, Result } from '../result.js';
 import type { RequestContext } from './keys.js';
-import type { ApiError, Result } from './result.js';
 
 const TTL_DIGITS = 12;
 export const LEASE_ID_DIGITS = 32;

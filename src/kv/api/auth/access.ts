@@ -1,6 +1,6 @@
 /** What routes require of their callers, and the access control that a node offers to its HTTP layer. */
-import type { KeyRange } from './keys.js';
-import type { ApiError, Failure } from './result.js';
+import type { KeyRange } from '../data/keys.js';
+import type { ApiError, Failure } from '../result.js';
 
 /**
  * `authenticated` is any valid token, `keys` one with at least one grant, and `writes` one that may write some key.
