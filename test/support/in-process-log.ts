@@ -16,9 +16,10 @@ type LogStep = 'write' | 'sync' | 'retry';
 interface InProcessLogOptions extends SegmentedLogOptions {
   readonly files: LogFiles;
   readonly schedule: (step: LogStep, run: () => void) => void;
+  /** Bytes copied out of old segments per step. Default 256 KiB. */
+  readonly maintenanceBytes?: number | undefined;
 }
 
-/** Bytes copied out of old segments per step. */
 const MAINTENANCE_BYTES = 256 * 1024;
 
 /** Throws as `SegmentedLog.open` does. */
@@ -29,6 +30,7 @@ export function openInProcessLog(options: InProcessLogOptions): LogStorage {
 class InProcessLogStorage implements LogStorage {
   readonly #log: SegmentedLog;
   readonly #schedule: InProcessLogOptions['schedule'];
+  readonly #maintenanceBytes: number;
   readonly #batcher: WriteBatcher;
   #recovered: Map<GroupId, RecoveredGroup>;
   /** Waiters of the batches being written. */
@@ -45,10 +47,11 @@ class InProcessLogStorage implements LogStorage {
 
   readonly fresh: boolean;
 
-  constructor({ log, recovered, fresh }: OpenedLog, { schedule }: InProcessLogOptions) {
+  constructor({ log, recovered, fresh }: OpenedLog, { schedule, maintenanceBytes }: InProcessLogOptions) {
     this.#log = log;
     this.fresh = fresh;
     this.#schedule = schedule;
+    this.#maintenanceBytes = maintenanceBytes ?? MAINTENANCE_BYTES;
     this.#batcher = new WriteBatcher(recovered);
     this.#recovered = new Map(recovered.map((stored) => [stored.group, toRecovered(stored)]));
     // Reclaim obsolete segments right after recovery, as the worker does.
@@ -181,7 +184,7 @@ class InProcessLogStorage implements LogStorage {
       this.#shrinkRequested = false;
       this.#log.shrink();
     }
-    if (this.#log.maintain(MAINTENANCE_BYTES) || !this.#batcher.empty) {
+    if (this.#log.maintain(this.#maintenanceBytes) || !this.#batcher.empty) {
       this.#schedule('write', () => this.#run(() => this.#next()));
       return;
     }

@@ -83,7 +83,7 @@ export class SimLog implements LogStorage {
       files: disk.view(),
       segmentBytes: options.segmentBytes ?? SEGMENT_BYTES,
       zeroAheadBytes: random.next() < 0.5 ? 0 : 8 * 1024,
-      ...(options.maintenanceBytes === undefined ? {} : { maintenanceBytes: options.maintenanceBytes }),
+      maintenanceBytes: options.maintenanceBytes,
       salt: Buffer.from(Array.from({ length: 8 }, () => Math.floor(random.next() * 256))),
       schedule: (step, run) => {
         const unlessCrashed = (): void => {
