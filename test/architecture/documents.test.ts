@@ -1,4 +1,4 @@
-/** Checks that code and documentation refer only to files that are in the repository. */
+/** Checks that code and documentation refer only to files, headings and names that exist. */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, it } from 'vitest';
@@ -6,33 +6,66 @@ import { expect, it } from 'vitest';
 const ROOT = join(import.meta.dirname, '../..');
 const files = [
   ...readdirSync(ROOT),
-  ...['src', 'test', 'deploy', 'docs'].flatMap((top) =>
+  ...['src', 'test', 'deploy', 'docs', 'examples'].flatMap((top) =>
     readdirSync(join(ROOT, top), { recursive: true }).map((name) => `${top}/${name}`),
   ),
 ];
+const read = (file: string): string => readFileSync(join(ROOT, file), 'utf8');
+const exists = (...path: string[]): boolean => existsSync(join(ROOT, ...path));
+const words = new Set(files.filter((file) => /\.tsx?$/.test(file)).flatMap((file) => read(file).match(/\w+/g)));
 
-it.each([
-  { what: 'document that code cites', within: /\.(tsx?|pml|yaml)$/, pattern: /[\w/-]+\.md\b/g, relative: false },
-  { what: 'link target', within: /\.md$/, pattern: /(?<=\]\()[\w./-]+(?=[#)])/g, relative: true },
-  {
-    what: 'path that a document names',
-    within: /\.md$/,
-    pattern: /(?<=`)(src|test|deploy)\/[\w./-]+(?=`)/g,
-    relative: false,
-  },
-])('has every $what', ({ within, pattern, relative }) => {
+it.each<[what: string, within: RegExp, pattern: RegExp, isValid: (name: string, file: string) => boolean]>([
+  ['document that code cites', /\.(tsx?|pml|yaml|go|py|sh|service|timer)$/, /[\w/-]+\.md\b/g, (path) => exists(path)],
+  ['link target', /\.md$/, /(?<=\]\()[\w./-]+(?=[#)])/g, (path, file) => exists(dirname(file), path)],
+  ['full path that a page names', /\.md$/, /(?<=`)(src|test|deploy|docs)\/[\w./-]+(?=`)/g, (path) => exists(path)],
+  [
+    'source file that a page names by the end of its path',
+    /\.md$/,
+    /(?<=`)\w[\w./-]*\.tsx?(?=`)/g,
+    (path) => files.some((file) => `/${file}`.endsWith(`/${path}`)),
+  ],
+  [
+    'mixed-case identifier that a design page names',
+    /^docs\/(design\/|architecture|glossary)/,
+    /(?<=`(\w+\.)?)[A-Za-z][a-z]+[A-Z]\w*/g,
+    (name) => words.has(name) || name === 'AsyncLocalStorage',
+  ],
+  [
+    'heading that a link points to',
+    /\.md$/,
+    /(?<=\]\()([\w./-]+\.md)?#[^)]+/g,
+    (link, file) => {
+      const [path, anchor] = link.split('#');
+      return anchorsOf(path ? join(dirname(file), path) : file).includes(anchor!);
+    },
+  ],
+])('has every %s', (_what, within, pattern, isValid) => {
   const references = files
     .filter((file) => within.test(file))
-    .flatMap((file) => (readFileSync(join(ROOT, file), 'utf8').match(pattern) ?? []).map((path) => ({ file, path })));
+    .flatMap((file) => (read(file).match(pattern) ?? []).map((name) => ({ file, name })));
   expect(references).not.toEqual([]);
-  expect(references.filter(({ file, path }) => !existsSync(join(ROOT, relative ? dirname(file) : '', path)))).toEqual(
-    [],
+  expect(references.filter(({ file, name }) => !isValid(name, file))).toEqual([]);
+});
+
+const pages = files.filter((file) => /^docs\/.*\.md$/.test(file) && file !== 'docs/README.md');
+
+it('has every path in the first column of a table headed "Path in `folder`"', () => {
+  const tables = pages.flatMap((page) => [...read(page).matchAll(/^\| \w+ in `([\w/]+)` .*\n((?:\|.*\n)+)/gm)]);
+  const paths = tables.flatMap(([, folder, rows]) =>
+    (rows!.match(/(?<=^\|[^|\n]*`)(?!src\/)[\w./-]+(?=`)/gm) ?? []).map((path) => join(folder!, path)),
   );
+  expect(paths).not.toEqual([]);
+  expect(paths.filter((path) => !exists(path))).toEqual([]);
+});
+
+it('lists every page in the index', () => {
+  const index = read('docs/README.md');
+  expect(pages.filter((page) => !index.includes(`](${page.replace('docs/', '')})`))).toEqual([]);
 });
 
 /** Returns the anchors that GitHub gives a document's headings. */
 function anchorsOf(file: string): string[] {
-  const prose = readFileSync(join(ROOT, file), 'utf8').replaceAll(/^```.*?^```/gms, '');
+  const prose = read(file).replaceAll(/^```.*?^```/gms, '');
   return (prose.match(/(?<=^#+ ).*/gm) ?? []).map((heading) =>
     heading
       .toLowerCase()
@@ -40,19 +73,3 @@ function anchorsOf(file: string): string[] {
       .replaceAll(' ', '-'),
   );
 }
-
-it('has every heading that a link points to', () => {
-  const links = files
-    .filter((file) => file.endsWith('.md'))
-    .flatMap((file) =>
-      [...readFileSync(join(ROOT, file), 'utf8').matchAll(/\]\(([\w./-]+\.md)?#([^)]+)\)/g)].map(
-        ([, path, anchor]) => ({
-          file,
-          target: path === undefined ? file : join(dirname(file), path),
-          anchor: anchor!,
-        }),
-      ),
-    );
-  expect(links).not.toEqual([]);
-  expect(links.filter(({ target, anchor }) => !anchorsOf(target).includes(anchor))).toEqual([]);
-});
