@@ -22,7 +22,7 @@ export class AccessCache {
   readonly #options: AccessCacheOptions;
   #table: AccessTable | null = null;
   #roles = new Map<string, Role>();
-  /** By hash. A principal is built on first use. */
+  /** The tokens by their hash. A token's principal is built on first use. */
   #tokens = new Map<string, { readonly token: StoredToken; principal?: Principal }>();
   /** When the last successful read began. */
   #confirmed = { monotonicMs: Number.NEGATIVE_INFINITY, wallMs: Number.NEGATIVE_INFINITY };
@@ -40,7 +40,7 @@ export class AccessCache {
     return Math.max(clock.monotonicMs() - this.#confirmed.monotonicMs, clock.wallMs() - this.#confirmed.wallMs);
   }
 
-  /** Checks neither the token's expiry nor the age of the cache. */
+  /** Looks up a token by its hash. The caller must check the token's expiry and the age of the cache. */
   find(hash: string): Principal | undefined {
     const entry = this.#tokens.get(hash);
     if (entry === undefined) return undefined;

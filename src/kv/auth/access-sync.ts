@@ -29,7 +29,7 @@ export async function readAccess(
   return controller.access(known, timeoutMs);
 }
 
-/** Makes a change take effect on healthy nodes before it is acknowledged. The others find it by polling. */
+/** Makes healthy nodes refresh their caches, before a change is acknowledged. Other nodes find it by polling. */
 export async function announceChange({ maps, liveness, rpc }: Cluster, timeoutMs: number): Promise<void> {
   const nodes = maps.map?.nodes.filter(({ id }) => id === rpc.self || liveness.isHealthy(id)) ?? [];
   const waitMs = Math.min(timeoutMs, ANNOUNCE_TIMEOUT_MS);

@@ -17,24 +17,27 @@ import type { ApiError } from '../api/result.js';
  */
 const WINDOW_MS = 10_000;
 const MAX_RECORDS_PER_SOURCE = 100;
-/** For one admin path and method, or for all other paths together. */
+/** A source's limit for each admin path and method. All other paths share one such limit. */
 const MAX_RECORDS_PER_PATH = 10;
-/** Addresses, unlike tokens, are unlimited. Beyond `repeated` records, only the first one of a source is logged. */
+/**
+ * Limits for all sources without a valid token together, because an attacker can use any number of addresses. After
+ * `repeated` records in a window, only the first record of each source is logged, up to a total of `first`.
+ */
 const MAX_RECORDS_WITHOUT_TOKEN = { repeated: 1_000, first: 2_000 };
 const MAX_PATH_CHARS = 256;
 
 export type AuditSink = (level: 'info' | 'warn', text: string, fields: object) => void;
 export type DenialReason = keyof AuditLog['denials'];
 
-/** Without a valid token, only the id of the one that was sent is known. */
+/** The sender of a request. If its token is invalid, at most the token's id is known. */
 type Subject = Principal | { readonly id: string | null; readonly name: null };
 
 export class AuditLog {
-  /** Includes the denials that were not logged. */
+  /** Counts denials by reason, including those that the limits kept out of the log. */
   readonly denials = { missing_token: 0, invalid_token: 0, expired_token: 0, permission: 0, unverifiable: 0 };
   readonly #clock: Clock;
   readonly #sink: AuditSink;
-  /** The records of this window, by source and by source and path. */
+  /** The number of records logged in this window, for each source and for each pair of source and path. */
   readonly #logged = new Map<string, number>();
   #loggedWithoutToken = 0;
   #suppressed = 0;
@@ -64,7 +67,7 @@ export class AuditLog {
 
   /** Counts a record against the limits. Returns false if it must be suppressed. */
   #admit(subject: Subject, origin: RequestOrigin, reason: string): boolean {
-    // Not the id of an invalid token, which a client can vary by inventing tokens.
+    // Invalid tokens are counted by address. Otherwise a client could evade the limits by inventing tokens.
     const sender = hasToken(subject) ? (subject.id ?? subject.name) : origin.address;
     const isAdmin = isAdminTarget(origin.target);
     const source = `${sender} ${reason} ${isAdmin}`;

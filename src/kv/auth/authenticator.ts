@@ -11,7 +11,7 @@ import type { AuditLog } from './audit-log.js';
 import { RequestCaller, type Unverified, type Verifier } from './request-caller.js';
 
 const POLL_MS = 500;
-/** How long a request waits for the controller if the cache cannot decide. */
+/** How long a request waits for the controller if its token is not in the cache, or the cache is too old. */
 const LOOKUP_TIMEOUT_MS = 2_000;
 const BEARER = /^Bearer +(\S+)$/i;
 
@@ -67,7 +67,7 @@ export class Authenticator implements AuthService {
   }
 
   #poll(): void {
-    // Streams do not wait for the read: tokens also expire while the controller is unreachable.
+    // Recheck open streams without awaiting the refresh: tokens also expire while the controller is unreachable.
     for (const recheck of this.rechecks) recheck();
     void this.#options.cache.refresh();
     this.#timer = this.#options.clock.after(POLL_MS, () => this.#poll());
@@ -85,8 +85,9 @@ export class Authenticator implements AuthService {
   identify(authorization: string | undefined, origin: RequestOrigin): RequestCaller {
     const { settings } = this.#options;
     const token = BEARER.exec(authorization ?? '')?.[1];
-    // An open node scopes idempotency keys too. While authentication is being enabled node by node, a write and its
-    // retry may reach one node of each kind. It ignores other credentials, such as changing ones meant for a proxy.
+    // Idempotency keys are scoped by token even on a node without authentication: while authentication is enabled node
+    // by node, a write and its retry may reach one node of each kind. Such a node ignores credentials that Quorate did
+    // not generate, because those may be meant for a proxy and change between retries.
     if (token === undefined || (settings === undefined && !isGeneratedToken(token))) {
       return new RequestCaller(this, origin, () => (settings === undefined ? ANONYMOUS : 'missing_token'), null, '');
     }

@@ -11,7 +11,7 @@ export const BUILT_IN_ROLES = new Map<string, readonly Grant[]>([
 const rangeOfGrant = ({ prefix, prefix_encoding }: Grant): KeyRange =>
   rangeOf({ kind: 'prefix', bytes: Buffer.from(prefix, prefix_encoding) });
 
-/** A range must lie within a single grant. */
+/** True if the key, or the whole range, lies within one grant's range. Adjacent grants are not combined. */
 function contains({ start, end }: KeyRange, keys: Buffer | KeyRange): boolean {
   if (Buffer.isBuffer(keys)) return keys.compare(start) >= 0 && (end === null || keys.compare(end) < 0);
   return keys.start.compare(start) >= 0 && (end === null || (keys.end !== null && keys.end.compare(end) <= 0));
@@ -26,7 +26,7 @@ function outermost(ranges: readonly KeyRange[]): KeyRange[] {
   return kept;
 }
 
-/** A binary search: a batch checks a thousand keys, and a token can have thousands of grants. */
+/** Tests sorted ranges by binary search: a batch checks a thousand keys, and a token can have thousands of grants. */
 function anyContains(ranges: readonly KeyRange[], keys: Buffer | KeyRange): boolean {
   const start = Buffer.isBuffer(keys) ? keys : keys.start;
   let [low, high] = [0, ranges.length];

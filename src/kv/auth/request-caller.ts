@@ -17,7 +17,7 @@ export type Verifier = () => Principal | Unverified;
 
 interface Shared {
   readonly audit: AuditLog;
-  /** Called periodically and after changes. One entry per open stream. */
+  /** One permission check per open stream. All are run periodically, and when roles or tokens change. */
   readonly rechecks: Set<() => void>;
 }
 

@@ -15,7 +15,7 @@ const RELOAD_MS = 1_000;
 const ROOT = createPrincipal({ id: null, name: 'root', roles: ['admin'], expiresMs: null });
 const MONITOR = createPrincipal({ id: null, name: 'monitor', roles: ['monitor'], expiresMs: null });
 
-/** Errors never quote the content. */
+/** Returns the hashes of a token file's tokens. Errors never quote a line, because it may be a secret. */
 function parseHashes(text: string): string[] {
   return text.split('\n').flatMap((raw, i) => {
     const line = raw.trim();
@@ -26,7 +26,7 @@ function parseHashes(text: string): string[] {
   });
 }
 
-/** Returns a function that tells whether the file currently has a token. */
+/** Loads a token file and keeps reloading it. Returns a function that tests whether it contains a token's hash. */
 function followFile(setting: string, path: string, clock: Clock, event: EventSink): (hash: string) => boolean {
   const load = (): string[] | Error => {
     try {

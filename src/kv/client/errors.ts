@@ -73,7 +73,7 @@ export const clientError = (code: ErrorCode, detail: string): QuorateError =>
 export const hasCode = (error: unknown, code: ErrorCode): boolean =>
   error instanceof QuorateError && error.code === code;
 
-/** True if the cluster or the way to it failed, as opposed to the request being wrong. */
+/** True if the cluster or the network failed, as opposed to the request being wrong. */
 export const isTransient = (error: unknown): boolean =>
   error instanceof QuorateError &&
   (error.retryable || ERRORS[error.code].retryable || ERRORS[error.code].status >= 500);

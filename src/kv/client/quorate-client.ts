@@ -262,7 +262,7 @@ export class QuorateClient extends KeyClient {
     return this.#context.identity.id;
   }
 
-  /** Covers everything that this client has written or read. Null before the first response. */
+  /** A session token that covers everything this client has written or read. Null before the first response. */
   get sessionToken(): string | null {
     return this.#context.session.token;
   }

@@ -73,7 +73,7 @@ export type NewExpiry = Duration | Date | ExpiryOptions;
 export interface IncrOptions extends ExpiryOptions, IdempotentOptions {}
 
 export interface ValueOptions extends ExpiryOptions {
-  /** Deletes the key when this lease ends. Excludes any other expiry. */
+  /** Deletes the key when this lease ends. Cannot be combined with another expiry. */
   readonly lease?: LeaseInput | undefined;
   /** Default `application/octet-stream`. */
   readonly contentType?: string | undefined;

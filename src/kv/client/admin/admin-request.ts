@@ -34,7 +34,7 @@ export function encodeAdminRequest(operation: AdminOperation, input: object): Ca
   if (upload instanceof Uint8Array) {
     fields.delete('upload');
     const headers = { 'Content-Type': BINARY_TYPE };
-    // Each further attempt would repeat the work of a cluster that is merely slow.
+    // Long-running, because resending an upload after a short timeout would add work to an already slow cluster.
     return { method, path, query: query(), headers, body: upload, safety, longRunning: true };
   }
   if (method === 'DELETE' && fields.size === 0) return { method, path, query: [], headers: {}, safety: 'repeatable' };

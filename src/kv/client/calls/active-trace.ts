@@ -6,7 +6,7 @@ export interface ActiveTrace {
   readonly headers: { readonly traceparent: string; readonly tracestate?: string };
 }
 
-/** Does not use the application's propagator, which may write another format or add baggage. */
+/** Builds W3C trace headers itself, because the application's propagator may use another format or add baggage. */
 export function activeTrace(): ActiveTrace | undefined {
   const span = trace.getSpanContext(context.active());
   if (span === undefined || !isSpanContextValid(span)) return undefined;

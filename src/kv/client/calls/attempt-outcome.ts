@@ -31,7 +31,7 @@ const ENDINGS = {
   wrongCluster: { maybeApplied: false, retry: 'deadline' },
   /** A redirect or a 4xx status from something other than a node. */
   foreignRejection: { maybeApplied: false, retry: 'each address' },
-  /** A 2xx status from something other than a node, which may have replaced the response of one. */
+  /** A 2xx status without a node's headers. A proxy may have forwarded the request and replaced the response. */
   foreignSuccess: { maybeApplied: true, retry: 'each address' },
 } satisfies Record<string, Consequences>;
 
@@ -118,7 +118,7 @@ export function classifyAttempt(attempt: Attempt): FailedAttempt | null {
   if (attempt.kind === 'misdirected') {
     const { status, cluster } = attempt;
     const detail = `${base} belongs to another cluster, ${cluster}`;
-    // That cluster can have served the request if it named none, or if a proxy removed the header.
+    // The other cluster may have executed the request if X-Quorate-Cluster was not set, or a proxy removed it.
     const ending = status === 421 || status === 401 || status === 403 ? 'wrongCluster' : 'undecided';
     return ended(ending, { code: 'wrong_cluster', status: 421, detail, retryable: true });
   }

@@ -142,7 +142,7 @@ export class ClusterIdentity {
       });
   }
 
-  /** Resolves to the cluster at most of the endpoints, unless the client's own responds at any known address. */
+  /** Resolves to the id that most endpoints report, or undefined if the client's cluster still responds anywhere. */
   async #findSuccessor(): Promise<string | undefined> {
     const { clock, directory, endpoints, closed } = this.#options;
     const [sinceMs, responses] = [clock.monotonicMs(), this.#responses];
@@ -187,10 +187,11 @@ export class ClusterIdentity {
     return id;
   }
 
-  /** Resolves to the cluster at an address, or to undefined if no node says so. Sends no token. */
+  /** Resolves to the cluster id that the address reports, or undefined if there is none. Sends no bearer token. */
   async #probe(base: string, timeoutMs: number, signal?: AbortSignal): Promise<string | undefined> {
     const { send, directory } = this.#options;
-    // Another cluster then closes the connection, so that the next probe can reach another node behind a load balancer.
+    // With this header, a node of another cluster closes the connection. Behind a load balancer, the next probe can
+    // then reach a different node.
     const headers: Record<string, string> = this.#id === null ? {} : { 'X-Quorate-Cluster': this.#id };
     const response = await send({ method: 'GET', url: `${base}/livez`, headers, timeoutMs, signal }).catch(() => null);
     const id = response?.headers['x-quorate-cluster'];

@@ -29,7 +29,7 @@ const MAX_VALUE_BYTES = 8 * 1024;
 /** With this many calls in flight and no shard map, further calls wait for the map. */
 const MAX_UNMAPPED_CALLS = 8;
 const MAP_WAIT_MS = 250;
-/** A call with a shorter timeout cannot afford to wait. */
+/** Calls with a shorter timeout are sent at once, because waiting for a batch could use up their time. */
 const MIN_TIMEOUT_MS = 500;
 /** How long to send single requests after a node has rejected a batch, as it does during an upgrade. */
 const SUSPEND_MS = 10_000;
@@ -49,7 +49,7 @@ interface Queue {
   timer: ClientTimer | null;
 }
 
-/** The calls that each operation of a request serves, by key. */
+/** The calls of one HTTP request, by key. Several reads of a key share one operation. */
 type Request = Map<string, Waiting[]>;
 
 /**
@@ -102,7 +102,7 @@ export class Coalescer {
     this.#clock = clock;
   }
 
-  /** Never rejects. */
+  /** Sends one attempt of the call, in a batch if possible. Never rejects: a failure is part of the result. */
   attempt(call: Call, plan: AttemptPlan): Promise<Attempt> {
     const sinceMs = this.#clock.monotonicMs();
     const eligible =
@@ -121,7 +121,8 @@ export class Coalescer {
 
   #enqueue(waiting: Waiting, shard = 'unknown'): void {
     const { cluster, nominalMs, trace } = waiting.plan;
-    // Reads do not wait for the disk. One request has one timeout, one sampling decision and one parent span.
+    // Calls share a queue only if they can share a request, which has one timeout, sampling decision and parent span.
+    // Reads are kept apart from writes, so that they do not wait for a disk sync.
     const parent = trace?.isSampled ? trace.headers.traceparent : trace?.isSampled;
     const name = `${cluster} ${shard} ${waiting.call.safety} ${nominalMs} ${parent}`;
     const queue = this.#queues.get(name) ?? { name, waiting: [], inFlight: 0, roundTripMs: 0, timer: null };
@@ -165,7 +166,8 @@ export class Coalescer {
     queue.timer = null;
     const requests = requestsFor(queue.waiting.filter((waiting) => this.#isWanted(waiting)));
     const isBusy = (requests[0]?.size ?? 0) >= BUSY_CALLS;
-    // A few repeated keys are not worth a request. They lead the next batch, so none is deferred twice.
+    // Repeated writes of a key need an extra request. Under load, a small extra request is not sent: its calls go to
+    // the front of the next batch, so that none is deferred twice.
     const defers = isBusy && requests.at(-1)!.size < BUSY_CALLS;
     queue.waiting = defers ? [...requests.pop()!.values()].flat() : [];
     if (defers) this.#linger(queue);
@@ -183,7 +185,7 @@ export class Coalescer {
     else if (queue.inFlight === 0 && this.#queues.get(queue.name) === queue) this.#queues.delete(queue.name);
   }
 
-  /** Ends an attempt that was aborted or timed out while it waited, for example during a process pause. */
+  /** Returns false, and fails the attempt, if it was aborted or timed out in the queue, as in a process pause. */
   #isWanted(waiting: Waiting): boolean {
     if (!waiting.plan.signal?.aborted && this.#remainingMs(waiting) > 0) return true;
     waiting.resolve({ kind: 'failure', base: 'the cluster', error: new NotSent('timed out before it was sent') });

@@ -19,7 +19,7 @@ function targetOf(call: Call, nominalMs: number): string {
   return `${call.path}?${[...(call.query ?? []), ...timeout].join('&')}`;
 }
 
-/** A client that makes a few calls and ends is spared the request for the nodes. */
+/** `needsWitnesses` applies from this age of the client on, which saves short-lived programs a request. */
 const SHORT_LIVED_MS = 1_000;
 
 interface DispatcherOptions {
@@ -29,7 +29,10 @@ interface DispatcherOptions {
   readonly identity: ClusterIdentity;
   readonly session: Session;
   readonly token: string | undefined;
-  /** Learn the nodes without routing to them. If the only endpoint is taken over, they show that the cluster still exists. */
+  /**
+   * Fetch the node list even without direct routing. If another cluster takes over the only endpoint, probing the other
+   * nodes shows whether the original cluster still exists.
+   */
   readonly needsWitnesses: boolean;
 }
 
@@ -45,7 +48,7 @@ export class Dispatcher {
     this.#credentials = options.token === undefined ? {} : { Authorization: `Bearer ${options.token}` };
   }
 
-  /** Never rejects. */
+  /** Sends one attempt of the call. Never rejects: a failure is part of the result. */
   async attempt(call: Call, plan: AttemptPlan): Promise<Attempt> {
     const attempt = await this.#exchange(call, targetOf(call, plan.nominalMs), plan);
     const { clock, directory, identity, needsWitnesses } = this.#options;
@@ -85,7 +88,7 @@ export class Dispatcher {
       return { kind: 'response', base, response };
     } catch (error) {
       const wasSilent = clock.monotonicMs() - sentMs >= SILENCE_MS && !(error instanceof TlsFailure);
-      // A node that holds a long poll is not silent until the wait has passed.
+      // The wait of a long poll is expected, so only the time after it counts as the node being unresponsive.
       if (signal?.aborted) directory.recordAbort(base, slot, Math.min(sentMs + waitMs, clock.monotonicMs()));
       else directory.recordFailure(base, slot, wasSilent ? 'suspect' : 'unreachable');
       return { kind: 'failure', base, error };

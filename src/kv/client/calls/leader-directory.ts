@@ -10,7 +10,7 @@ const PENALTY_MS = { first: 250, max: 10_000 } as const;
 /** Leaders change without a new epoch, so the cache also expires by age. */
 const REFRESH_AFTER_MS = 15_000;
 const REFRESH_GAP_MS = 500;
-/** A node that has kept callers waiting this long without any response is a suspect, whoever ended the wait. */
+/** A node becomes a suspect after this long without a response, whether the request failed or was aborted. */
 export const SILENCE_MS = 100;
 
 interface CachedMap {
@@ -81,8 +81,9 @@ export class LeaderDirectory {
   }
 
   /**
-   * Where the cluster can show that it still exists: the endpoints and the discovered nodes. Without direct routing,
-   * those count only if an endpoint is a node itself. Otherwise it is a load balancer, which may be repointed on purpose.
+   * The addresses to probe for whether the cluster still exists: endpoints and discovered nodes. Without direct
+   * routing, discovered nodes are included only if an endpoint is itself a node. Otherwise the endpoints are load
+   * balancers, which an operator may have pointed at another cluster on purpose.
    */
   get addresses(): readonly string[] {
     const nodes = [...(this.#map?.nodes.values() ?? [])];
@@ -184,7 +185,7 @@ export class LeaderDirectory {
     return due;
   }
 
-  /** Keeps the count of failures, because a node can respond to probes and still fail to serve requests. */
+  /** Makes a suspect usable again. Keeps its failure count: a node can answer probes and still fail requests. */
   clearSuspicion(base: string): void {
     const penalty = this.#penalties.get(base);
     if (penalty?.isSuspect) this.#penalties.set(base, { ...penalty, untilMs: 0, isSuspect: false });
@@ -227,7 +228,7 @@ export class LeaderDirectory {
       for (const [first, last] of parsed.ok ? parsed.slots : []) owners.fill(index, first, last + 1);
       if (shard.leader !== null) this.#leaders.set(shard.id, shard.leader);
     });
-    // An endpoint with HTTP may be a local proxy that adds TLS. A view can only upgrade the scheme.
+    // Use HTTPS if the nodes have TLS, even if the endpoint (perhaps a local proxy) does not. Never downgrade.
     const scheme = view.tls ? 'https://' : this.#scheme;
     const nodes = new Map(view.nodes.map((node) => [node.id, `${scheme}${node.http}`] as const));
     this.#map = {

@@ -49,7 +49,7 @@ const MAX_SUSPEND_MS = 60_000;
 /** Accumulated over all attempts of one call. */
 interface CallState {
   readonly deadlineMs: number;
-  /** At the start of the call. */
+  /** The result of `wallOffsetMs` at the start of the call, for detecting a host suspend. */
   readonly wallOffsetMs: number;
   /** Base time limit of one attempt. */
   readonly attemptMs: number;
@@ -83,7 +83,7 @@ const REPLAYED_ERRORS: ReadonlySet<ErrorCode> = new Set<ErrorCode>(['key_not_fou
 /** Wall time minus monotonic time. Grows when the host is suspended. */
 const wallOffsetMs = (clock: ClientClock): number => clock.wallMs() - clock.monotonicMs();
 
-/** A session token of the former cluster is invalid in its successor. */
+/** Removes the session token from a call that moves to another cluster, where that token would be invalid. */
 function withoutSession(call: Call): Call {
   const { 'X-Quorate-Session': _, ...headers } = call.headers ?? {};
   return { ...call, headers };
@@ -171,7 +171,7 @@ export class RetryingCaller {
         }
       }
       const delayMs = this.#retryDelay(call, state, attempt, failure);
-      // An attempt can succeed as soon as the client has moved.
+      // The backoff ends early if the client switches to another cluster, where the next attempt can succeed.
       await this.#wait(delayMs, signal, state.moved);
       this.#checkDeadline(call, state);
       if (state.moved.aborted) call = this.#carryOver(call, state);
@@ -204,7 +204,8 @@ export class RetryingCaller {
 
   /** Returns the call to send to the cluster that the client has moved to. Throws if it must not be sent there. */
   #carryOver(call: Call, state: CallState): Call {
-    // The idempotency record, if there is one, stayed in the former cluster, but a backup may contain the write.
+    // A write with an unknown outcome could apply twice: the new cluster may have been restored from a backup that
+    // contains the write, but not its idempotency record.
     if (state.uncertain !== null || call.bound) throw this.#finalError(call, state, clusterReplaced().problem);
     state.moved = this.#ports.identity.moved;
     state.lastServerError = null;
@@ -246,7 +247,7 @@ export class RetryingCaller {
     let { problem } = failure;
     if (attempt.kind === 'misdirected') {
       state.foreign = (state.foreign ?? new Set<string>()).add(attempt.base);
-      // If the cluster may still be at another address, a call that runs out of time has met an ordinary outage.
+      // While the client's cluster may still be at another address, report an outage instead of `wrong_cluster`.
       if (!identity.isReplaced && state.foreign.size < directory.size) problem = { ...problem, code: 'unavailable' };
       else state.lastServerError = problem;
     }
@@ -280,7 +281,7 @@ export class RetryingCaller {
     ) {
       throw this.#finalError(call, state, problem);
     }
-    // The rate limit of a proxy says nothing about the other addresses.
+    // Ignore a proxy's Retry-After while other addresses are untried, because its rate limit does not cover them.
     const hasAlternative =
       attempt.kind === 'response' && !isFromNode(attempt.response) && state.attempts < directory.size;
     return this.#backoff(call, state, problem, hasAlternative ? 0 : failure.retryAfterMs);

@@ -12,7 +12,7 @@ interface ReaderOptions {
   readonly connection: AbortController;
   /** Returns how long to wait for the next chunk. */
   readonly silenceMs: () => number;
-  /** With 0, a chunk is read only when the consumer waits for it. */
+  /** How many bytes to buffer ahead of the consumer. With 0, a chunk is read only when the consumer waits for it. */
   readonly aheadBytes: number;
 }
 

@@ -25,7 +25,7 @@ export interface LeaseInfo extends LeaseGrant {
 export interface LockInfo {
   /** The holder's description of itself. Null if there is none. */
   readonly holder: string | null;
-  /** Null between two holders. */
+  /** The holder's fencing token. Null while the lock passes from one holder to the next. */
   readonly token: bigint | null;
   readonly waiters: number;
 }
@@ -54,7 +54,7 @@ export interface Acquire extends LockCall {
   readonly sequence: number | undefined;
   /** How long the node waits for the lock. */
   readonly waitMs: number;
-  /** Stay in the queue after that. */
+  /** Whether the lease stays in the lock's queue after `waitMs` has passed. */
   readonly keepPlace: boolean;
 }
 
@@ -68,7 +68,7 @@ function lockTarget(name: Buffer, ...query: string[]): Pick<Call, 'path' | 'quer
   return { path: `/v1/locks/${path}`, query: base64url ? ['enc=b64url', ...query] : query, slot: slotOfKey(name) };
 }
 
-/** Takes checked arguments. */
+/** Sends lease and lock requests. Callers must have validated the arguments. */
 export class LeaseCalls {
   readonly #caller: ClientContext['caller'];
 

@@ -17,7 +17,7 @@ export interface LeaseOptions extends TtlOptions, CallOptions {}
 export interface Lease extends LeaseGrant, AsyncDisposable {
   /** Aborts with `LeaseLost` when the lease has ended or may have, and with an `AbortError` when it is revoked. */
   readonly signal: AbortSignal;
-  /** Checks the clocks, so it turns false before `signal` aborts if the process was paused. */
+  /** Whether the lease is valid. Reads the clocks, so after a process pause it is false before `signal` aborts. */
   readonly held: boolean;
   /** Ends the lease and deletes its keys. Never rejects: if the cluster is unavailable, the lease expires instead. */
   revoke(): Promise<void>;
@@ -53,7 +53,7 @@ export type LossError = (why: string, options: ErrorOptions) => Error;
 export class KeptLease implements Lease {
   readonly id: string;
   readonly ttlMs: number;
-  /** How many users the lease had before this one; see `resume`. */
+  /** How many earlier lock acquisitions have used this lease; see `resume`. */
   reuses = 0;
   readonly #context: ClientContext;
   readonly #moved: AbortSignal;
@@ -61,7 +61,7 @@ export class KeptLease implements Lease {
   readonly #lossError: LossError;
   readonly #ended = new AbortController();
   readonly signal: AbortSignal = this.#ended.signal;
-  /** When the last successful call was first sent. Its response may have arrived after the lease had expired. */
+  /** When the last successful grant or renewal was sent. Counting from its response would overestimate the TTL. */
   #renewed: Instant;
   #expiry: ClientTimer | undefined;
   #renewalError: unknown;
@@ -123,7 +123,7 @@ export class KeptLease implements Lease {
     return !this.#isRetired && !this.#moved.aborted && this.#msUntil(REUSABLE_FOR) > 0;
   }
 
-  /** Rules out further users. Call it if a request that names the lease may still take effect. */
+  /** Prevents reuse for another lock. Call it if a request that names the lease may still take effect. */
   readonly retire = (): void => {
     this.#isRetired = true;
   };
@@ -133,7 +133,7 @@ export class KeptLease implements Lease {
     return Object.assign(new KeptLease(this.#context, this, this.#renewed, lossError), { reuses: this.reuses + 1 });
   }
 
-  /** For a call that is repeated once per renewal. */
+  /** Options for a call that runs once per renewal interval, and must end before the next one. */
   get periodicOptions(): CallOptions {
     return { timeoutMs: Math.min(this.#context.timeoutMs, RENEWAL_TIMEOUT * this.ttlMs), signal: this.signal };
   }

@@ -8,18 +8,18 @@ import { KeptLease, type LossError } from './lease.js';
 import { LeaseCalls } from './lease-calls.js';
 
 const MAX_IDLE = 256;
-/** A lease remembers every lock that it has held. Each acquisition rewrites that list, and its end visits them all. */
+/** Limits the reuse of a lease. Its record lists every lock it has held, which slows acquiring and revoking. */
 const MAX_USES = 64;
 
 interface IdleLease {
   readonly lease: KeptLease;
-  /** Of its last lock. */
+  /** The slot of the last lock that the lease was used for. */
   readonly slot: number;
 }
 
 export class LockLeases {
   readonly #context: ClientContext;
-  /** Nothing renews these, so they keep no process alive, and expire unless they are used again. */
+  /** Idle leases are not renewed, so they do not keep the process alive, and expire unless they are reused. */
   #idle: IdleLease[] = [];
   #returnedMs = Number.NEGATIVE_INFINITY;
 

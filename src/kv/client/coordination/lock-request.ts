@@ -30,7 +30,7 @@ export interface LockOptions extends TtlOptions {
   readonly holder?: string | undefined;
   /** How long to wait for a lock that is taken, up to 24 days. Default: without limit. */
   readonly waitMs?: number | undefined;
-  /** Called when the lock is taken and this lease has its place in the queue. A new lease has a new place. */
+  /** Called on joining the queue of a taken lock, and again if the lease ends and a new one has to queue. */
   readonly onQueued?: ((lease: string) => void) | undefined;
   /** Cancels the acquisition. Has no effect once the lock is held. */
   readonly signal?: AbortSignal | undefined;
@@ -84,7 +84,7 @@ export class LockRequest {
     }
   }
 
-  /** Only the first attempt reports an unavailable cluster. A request that may be in the queue outlasts outages. */
+  /** Waits for the lock. An outage fails only the first attempt; once the lease may be queued, it keeps retrying. */
   async acquire(): Promise<HeldLock> {
     const { clock, closed } = this.#context;
     const { waitMs, signal } = this.#options;
@@ -112,7 +112,7 @@ export class LockRequest {
     const reused = this.#leases.reuse(this.#key, this.#ttlMs, this.#lossError);
     this.#lease = reused;
     const lock = await this.#attempt(keepPlace, signal);
-    // The end of a lease while it was idle must not make a free lock seem taken.
+    // A reused lease may have ended while it was idle. Try again with a new lease, because the lock may be free.
     return lock === null && reused?.signal.aborted ? this.#attempt(keepPlace, signal) : lock;
   }
 
@@ -166,7 +166,7 @@ export class LockRequest {
 
   async #liveLease(signal: AbortSignal | undefined): Promise<KeptLease> {
     if (this.#lease?.signal.aborted === false) return this.#lease;
-    // A lease that the client has given up can still exist, and would hold up its successor until it expires.
+    // An abandoned lease can still be in the lock's queue. Revoke it, or the new lease would wait behind it.
     void this.#lease?.discard();
     this.#lease = await this.#leases.grant(this.#key, this.#ttlMs, this.#lossError, signal);
     return this.#lease;

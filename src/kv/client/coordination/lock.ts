@@ -16,7 +16,7 @@ export interface Lock extends AsyncDisposable {
   readonly token: bigint;
   /** Aborts with `LockLost` when the lock is lost, and with an `AbortError` when it is released. */
   readonly signal: AbortSignal;
-  /** Checks the clocks, so it turns false before `signal` aborts if the process was paused. */
+  /** Whether the lock is still held. Reads the clocks, so after a process pause it is false before `signal` aborts. */
   readonly held: boolean;
   /** Releases the lock. Never rejects: if the cluster is unavailable, the lock expires instead. */
   release(): Promise<void>;

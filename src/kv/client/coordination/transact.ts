@@ -51,7 +51,7 @@ const MAX_BACKOFF_DOUBLINGS = 4;
 
 interface KeyUse {
   readonly key: Buffer;
-  /** In order, from the last one that does not depend on the key's state. */
+  /** The buffered writes in order. A write that replaces the key entirely discards the earlier ones. */
   writes: readonly Operation[];
   reading?: Promise<GetResult | null>;
   /** Set once the read has completed. `moved` aborts when the client leaves the cluster that responded. */
@@ -143,8 +143,9 @@ class Attempt {
       }
       writes = await this.#mergedWrites();
     } catch (error) {
-      // A failed read is no consequence of what was read before. An unknown outcome is that of a write which the
-      // function made directly, and which a retry could apply twice.
+      // The function may have thrown because its reads were inconsistent, so they are validated, and it runs again if
+      // they were. Two errors skip that: a failed read, which earlier reads cannot have caused, and the unknown outcome
+      // of a write that the function made outside the transaction, which another run could apply twice.
       if (this.#readErrors.has(error) || error instanceof OutcomeUnknown) throw error;
       this.#options.signal?.throwIfAborted();
       if (await this.#commit([])) throw error;
@@ -157,7 +158,7 @@ class Attempt {
     if (this.#hasEnded) throw new TypeError('the transaction has ended; await every call within its function');
     const name = key.toString('latin1');
     const use = this.#uses.get(name) ?? { key: Buffer.from(key), writes: [] };
-    // The server would reject the commit too, but then the reads that led here could not be validated.
+    // Fail before the limit is exceeded: the server would also reject the commit that only validates the reads.
     if (!this.#uses.has(name) && this.#uses.size === MAX_TXN_KEYS) {
       throw clientError('invalid_body', `a transaction can use at most ${MAX_TXN_KEYS} keys`);
     }
@@ -198,7 +199,7 @@ class Attempt {
     }
   }
 
-  /** A transaction can write each key only once. */
+  /** Merges each key's buffered writes into one, because a transaction can write a key only once. */
   #mergedWrites(): Promise<Operation[]> {
     const written = [...this.#uses.values()].filter(({ writes }) => writes.length > 0);
     const merge = async (use: KeyUse): Promise<Operation> =>
@@ -209,7 +210,7 @@ class Attempt {
   /** Applies the writes if all reads still hold, and resolves to whether they did. */
   async #commit(writes: readonly Operation[]): Promise<boolean> {
     const reads = [...this.#uses.values()].flatMap(({ key, seen }) => (seen === undefined ? [] : { key, ...seen }));
-    // A single read is the state at one instant already.
+    // A single read without writes is consistent by itself, and needs no validation.
     if (writes.length === 0 && reads.length <= 1) return true;
     // Revisions mean nothing in another cluster.
     const hasMoved = (): boolean => reads.some(({ moved }) => moved.aborted);
@@ -220,7 +221,7 @@ class Attempt {
       const txn = { compare, success: writes.map(operationJson) };
       return (await sendTxn(this.#context, txn, this.#options, slotOfKey(anchor!))).succeeded;
     } catch (error) {
-      // The caller cannot send this commit again, and would apply the writes twice by running the function again.
+      // Omit the idempotency key: the caller cannot resend this commit, and another run could apply the writes twice.
       if (error instanceof OutcomeUnknown) throw new OutcomeUnknown(error.detail, null);
       if (hasMoved() && hasCode(error, 'wrong_cluster')) return false;
       throw error;

@@ -118,7 +118,8 @@ export class Transaction<Then extends Results = [], Else extends Results = []> {
 
   /** Requires that the lock is still held at commit. This is safe even if the holder was paused. */
   ifHeld(lock: { readonly key: KeyInput; readonly value: string; readonly token?: bigint }): this {
-    // After a lock was broken, a delayed request can acquire it again for the same lease, and so with the same value.
+    // The value alone is not enough: after the lock's key was deleted, a delayed request can acquire the lock again for
+    // the same lease, which stores the same value.
     if (lock.token !== undefined) this.#require(lock.key, { revision: `${lock.token}` });
     return this.ifValue(lock.key, lock.value);
   }

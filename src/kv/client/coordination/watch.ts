@@ -43,7 +43,10 @@ const WATCH_OPTIONS: OptionTypes<WatchOptions> = {
   progress: BOOLEAN,
   ...CALL_OPTIONS,
 };
-/** A node sends progress every 5 s. An initial state gets longer, because a new connection has to start it over. */
+/**
+ * Reconnect after this long without data; a node sends progress every 5 s. The limit is higher while the initial keys
+ * are being sent, because a new connection would have to send them all again.
+ */
 const MAX_SILENCE_MS = { initial: 15_000, synced: 8_000 } as const;
 /**
  * An initial state cannot be resumed, and proxies close a connection that is not read for a while. The client therefore
@@ -176,7 +179,7 @@ export class Watch {
         this.#cursor = '';
         this.#sendsState = true;
       }
-      // A wrong endpoint must not look like a watch without changes.
+      // Errors before the first event are not retried, or a wrong endpoint would look like a watch without changes.
       else if (!this.#everConnected || !isTransient(error)) throw error;
     } finally {
       connection.abort();

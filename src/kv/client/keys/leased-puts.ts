@@ -17,7 +17,7 @@ import type { CallOptions, PutResult } from '../types.js';
 import { type Operation, operationJson } from './operations.js';
 
 const GROUP_BYTES = 512 * 1024;
-/** A transaction ends at the earliest deadline of its puts, which may cost the others this share of their timeout. */
+/** Joined puts share their earliest deadline. A put joins only if it loses at most this share of its time. */
 const DEADLINE_SPREAD = 0.1;
 /** Until the shards are known, puts go singly, because one unavailable shard would fail a whole transaction. */
 const MAX_UNMAPPED_IN_FLIGHT = 8;
@@ -25,7 +25,7 @@ const MAX_UNMAPPED_IN_FLIGHT = 8;
 interface Put {
   readonly operation: Operation;
   readonly slot: number;
-  /** The same for puts that may share a transaction if they are in one shard. */
+  /** The lease, timeout and trace. Puts of the same kind and shard may share a transaction. */
   readonly kind: string;
   readonly timeoutMs: number;
   readonly deadlineMs: number;
@@ -57,7 +57,7 @@ export class LeasedPuts {
   put(operation: Operation, options: CallOptions, sendAlone: Put['sendAlone']): Promise<PutResult> {
     const { timeoutMs = this.#context.timeoutMs, signal } = options;
     const trace = activeTrace();
-    // With equal timeouts, the puts that one waits for end before its deadline.
+    // Only puts with equal timeouts queue together, so the puts ahead of this one end before its deadline.
     const kind = `${operation.lease} ${checkTimeout(timeoutMs)} ${trace?.isSampled && trace.headers.traceparent}`;
     const slot = slotOfKey(operation.key);
     const queue = this.#queueOf(kind, slot);
@@ -117,7 +117,7 @@ export class LeasedPuts {
         await this.#send(group.slice(0, group.length >> 1));
         return this.#send(group.slice(group.length >> 1));
       }
-      // The caller cannot repeat the request that the idempotency key belongs to.
+      // Omit the idempotency key: it belongs to a request that the caller cannot repeat.
       for (const { reject } of group)
         reject(error instanceof OutcomeUnknown ? new OutcomeUnknown(error.detail, null) : error);
     }

@@ -76,7 +76,7 @@ function expiryOptionsOf(expiry: NewExpiry): ExpiryOptions {
   throw new TypeError('touch: expected ttl, ttlMs or expiresAt');
 }
 
-/** Each checks its arguments. */
+/** Builders of operations, which validate their arguments. */
 export const operations = {
   get: (key: KeyInput): Operation => ({ op: 'get', key: checkedKey(key) }),
   delete: (key: KeyInput): Operation => ({ op: 'delete', key: checkedKey(key) }),

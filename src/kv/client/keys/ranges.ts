@@ -98,7 +98,7 @@ export async function* fetchPages(
     yield items;
     if (limit === 0) return;
     cursor = page.cursor ?? undefined;
-    // The rest of another cluster's keys would give a list that neither cluster ever had.
+    // Continuing in another cluster would combine pages into a list that neither cluster ever had.
     if (cursor !== undefined && moved.aborted) throw clusterReplaced();
   } while (cursor !== undefined);
 }

@@ -16,7 +16,7 @@ export function createPlatform(ca: string | undefined): Platform {
       onConnect();
       return {};
     },
-    // Nor does it reveal why a connection failed.
+    // fetch does not reveal why a connection failed.
     explainTlsError: () => null,
     // Safari's streams are not async iterable.
     async *chunksOf(body) {

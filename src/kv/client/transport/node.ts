@@ -40,14 +40,14 @@ export function createPlatform(ca: string | undefined): Platform {
   const pooled = { httpAgent: new HttpAgent(pool), httpsAgent: new HttpsAgent({ ...pool, ...trust }) };
   // Streams stay open, so they would exhaust the pool.
   const unpooled = { httpAgent: new HttpAgent(), httpsAgent: new HttpsAgent(trust) };
-  // So would long polls, but a waiter repeats them and can reuse its connection.
+  // Long polls would exhaust the pool too. They get keep-alive agents, because a lock waiter repeats its poll.
   const reuse = { keepAlive: true };
   const polling = { httpAgent: new HttpAgent(reuse), httpsAgent: new HttpsAgent({ ...reuse, ...trust }) };
   return {
     defaults: {
       adapter: 'http',
       headers: { Accept: '*/*', 'Accept-Encoding': 'identity', 'User-Agent': 'quorate-client' },
-      // A proxy may compress regardless, and its bytes must not pass for a value.
+      // A proxy may compress despite Accept-Encoding, and compressed bytes must not be returned as the value.
       decompress: true,
       maxRedirects: 0,
       // Ignore HTTP_PROXY.

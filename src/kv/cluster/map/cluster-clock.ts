@@ -12,19 +12,19 @@ import { type Clock, type NodeId, wallClockOffsetMs } from '../../../raft/index.
 const SAMPLE_TTL_MS = 10_000;
 /** Samples with a longer round trip are too imprecise. */
 const MAX_ROUND_TRIP_MS = 1_000;
-/** Smaller differences are left alone, or the errors of the samples would add up to a drift. */
+/** Smaller differences from the peers are not corrected, or sampling errors would add up to a drift. */
 const TOLERANCE_MS = 100;
-/** One of the local clocks has jumped if their difference changes by this much between two readings. */
+/** If wall time minus monotonic time changes by this much between two readings, one of the clocks has jumped. */
 const JUMP_MS = 500;
 /** How long nodes with different estimates wait for the remaining nodes, which may break the tie. */
 const TIE_WAIT_MS = 3_000;
-/** A leader's copy may run ahead between two samples. A timestamp further ahead shows that this copy is behind. */
+/** How far a logged timestamp may be ahead of this copy through ordinary drift. Beyond that, the copy is advanced. */
 const MAX_LEAD_MS = 2_000;
 /** The saved offset and the offset to Unix time follow only changes above this size. */
 const OFFSET_STEP_MS = 250;
 /** How long most wall clocks must contradict the Unix time before it follows them. */
 const UNIX_HOLD_MS = 30_000;
-/** An expired key must be deleted within this time. */
+/** A key counts as overdue if it has not been deleted this long after its expiry. */
 const EXPIRY_GRACE_MS = 1_000;
 
 /** A node's clocks, as sent in heartbeats. */
@@ -38,9 +38,9 @@ export const clockReportSchema = z.object({
 
 export type ClockReport = z.infer<typeof clockReportSchema>;
 
-/** A peer's clocks as bases, that is, minus the local monotonic clock. */
+/** A peer's clock readings minus the local monotonic time. In this form they stay valid as time passes. */
 interface Sample {
-  /** Bounds of its cluster time, which it read at some point of the round trip (Cristian 1989). */
+  /** Bounds of the peer's cluster time, which it read at an unknown point of the round trip (Cristian 1989). */
   readonly lowMs: number;
   readonly highMs: number;
   readonly wallMs: number;
@@ -152,7 +152,7 @@ export class ClusterClock {
     return confirmed.length * 2 > this.#options.nodeCount() || lowMs <= this.#baseMs + this.#uncertaintyMs + JUMP_MS;
   }
 
-  /** Moves this copy to the median. With an even number, it takes the lower one: that can only lengthen TTLs. */
+  /** Moves this copy to the samples' median. Of two middle values it takes the lower, which only lengthens TTLs. */
   #follow(samples: readonly Sample[], countsSelf: boolean): void {
     const own = countsSelf ? [this.#baseMs] : [];
     const lowMs = lowerMedian([...own, ...samples.map((sample) => sample.lowMs)]);
@@ -165,7 +165,10 @@ export class ClusterClock {
     this.#raiseFloor(this.#baseMs < beforeMs - MAX_LEAD_MS ? this.#options.highestMs() : 0);
   }
 
-  /** A shard's clock never goes back, so its keys would not expire until a lagging cluster time had caught up. */
+  /**
+   * Advances this copy if it is far behind a timestamp that a replica has stored. A shard's clock never goes back, so
+   * it would stand still, and no key would expire, until the cluster time had caught up.
+   */
   #raiseFloor(timestampMs: number): void {
     this.#floorMs = Math.max(this.#floorMs, timestampMs);
     const floorBaseMs = this.#floorMs - this.#clock.monotonicMs();
@@ -200,7 +203,7 @@ export class ClusterClock {
     for (const node of nodes) {
       const sample = this.#samples.get(node);
       if (sample === undefined || sample.receivedMs <= sinceMs) continue;
-      // A peer with an earlier estimate may yet pull this copy back.
+      // A peer whose unconfirmed estimate is earlier does not count, because it may yet move this copy back.
       if (!this.#hasTime || sample.hasTime || sample.highMs + JUMP_MS >= this.#baseMs) sampled++;
     }
     if (sampled * 2 <= count) return false;
@@ -209,7 +212,7 @@ export class ClusterClock {
     return this.#hasTime && this.isSyncedAmong(nodes, count);
   }
 
-  /** Settles on a time when there is none to adopt, as after a restart of the whole cluster. */
+  /** Chooses a time from the nodes' estimates if no peer's time can be adopted, as after a full cluster restart. */
   #chooseEstimate(count: number): void {
     const now = this.#clock.monotonicMs();
     const samples = [...this.#samples.values()];
@@ -273,7 +276,7 @@ export class ClusterClock {
     return Math.floor(this.#clock.monotonicMs() + this.#baseMs);
   }
 
-  /** Returns the latest time that an unconfirmed copy may stand for, as when a jump was a suspend. */
+  /** Returns an upper bound on the cluster time, assuming that any unconfirmed clock jump was a host suspend. */
   latestMs(): number {
     return this.nowMs() + this.#uncertaintyMs;
   }
@@ -296,7 +299,7 @@ export class ClusterClock {
     return this.#clock.monotonicMs() + lowerMedian([this.#baseMs, ...peers]);
   }
 
-  /** Converts cluster time to Unix time when added to it. Exactly 0 unless clocks were set or time was lost. */
+  /** Unix time minus cluster time. Exactly 0 unless wall clocks were set or the cluster time missed an interval. */
   get unixOffsetMs(): number {
     return this.#unixOffsetMs ?? 0;
   }

@@ -29,7 +29,7 @@ export interface MapResponse {
   readonly map: ShardMap;
   /** Ids of shards that were permanently removed. */
   readonly retired: readonly number[];
-  /** The tombstones of those that had a change history. */
+  /** The tombstones of the retired shards that had a change history. */
   readonly histories: readonly Tombstone[];
 }
 

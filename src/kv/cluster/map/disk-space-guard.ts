@@ -11,13 +11,13 @@ export interface DiskSpaceGuardOptions {
   readonly clock: Clock;
   readonly maps: ShardMapCache;
   readonly event: EventSink;
-  /** The state of this node's disk. Called for every write. */
+  /** True if this node's disk is nearly full. Called for every write, so it must be cheap. */
   readonly nearlyFull: () => boolean;
-  /** The state from the peer's last heartbeat; false if there was none. */
+  /** True if the peer's last heartbeat reported a nearly full disk. */
   readonly peerNearlyFull: (node: NodeId) => boolean;
-  /** True while this node lives on the space and memory that it keeps for elections and deletions. */
+  /** True while this node is using the reserve of space and memory that it keeps for elections and deletions. */
   readonly isStarved: () => boolean;
-  /** True once little of that space is left. */
+  /** True once that reserve is nearly used up. */
   readonly isExhausted: () => boolean;
   /** True if the node is degraded because its disk is full. */
   readonly isOutOfSpace: (node: NodeId) => boolean;
@@ -62,7 +62,8 @@ export class DiskSpaceGuard {
     let full = 0;
     for (const node of members) if (this.isNearlyFull(node)) full++;
     if (full === 0) return true;
-    // A nearly full member can stand in for one that is down, but one that has run out of space cannot.
+    // A nearly full member still appends entries, so it can complete a majority while another member is down. A member
+    // that is out of space cannot, so in that case unreachable members count as full too.
     if (members.some(isOutOfSpace)) full = members.filter((node) => this.isNearlyFull(node) || !responds(node)).length;
     return 2 * (members.length - full) > members.length;
   }
@@ -72,7 +73,7 @@ export class DiskSpaceGuard {
     return !this.#options.isExhausted();
   }
 
-  /** True if this node, as the shard's leader, may append new data. It learns of its own full disk before its peers'. */
+  /** True if this leader may append new data: its own disk and those of a majority of the shard have space. */
   mayAppend(shard: GroupId): boolean {
     return !this.#options.isStarved() && this.acceptsWrites(shard);
   }

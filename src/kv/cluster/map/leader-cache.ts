@@ -33,7 +33,7 @@ export class LeaderCache {
 
   /** Records that `node` responded as the leader or was named in a redirect. */
   hint(group: GroupId, node: NodeId): void {
-    // Otherwise an outdated hint would take effect when the local replica loses its leader.
+    // Ignore hints while the local replica has a leader. They would be outdated by the time it loses that leader.
     if (this.#localView(group) === null) this.#hints.set(group, { node, atMs: this.#options.clock.monotonicMs() });
   }
 

@@ -1,8 +1,8 @@
-/** The range of feature levels that concerns one node. See docs/design/upgrades.md. */
+/** The lowest and highest feature level at which this node can run. See docs/design/upgrades.md. */
 import * as z from 'zod';
 import { defineMethod, Method } from '../rpc/typed-rpc.js';
 
-/** Returns the incarnation of the node, once its data directory requires the level. */
+/** Makes a node durably raise the minimum level of its data directory. The response is the node's incarnation. */
 export const raiseMinLevelMethod = defineMethod(Method.RaiseMinLevel, z.object({ level: z.int().min(1) }), z.string());
 
 export class NodeLevels {

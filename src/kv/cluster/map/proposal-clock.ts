@@ -9,7 +9,7 @@ import type { ClusterClock } from './cluster-clock.js';
 
 /** The most that a forward jump may take from the ten-minute lifetime of an idempotency record. */
 const MAX_JUMP_MS = 60_000;
-/** A shard's leader reads the time ten times a second. After a longer gap, another node may have led the group. */
+/** A leader calls `next` ten times a second, so after a longer gap another node may have led the group meanwhile. */
 const MAX_GAP_MS = 1_000;
 
 export class ProposalClock {
@@ -49,7 +49,10 @@ export class ProposalClock {
     return expires || this.#cluster.latestMs() - this.next(appliedMs) > MAX_JUMP_MS;
   }
 
-  /** Returns false if not synced. A write that was admitted thus gets a current timestamp even if a sample expires. */
+  /**
+   * Aligns the timestamps with the cluster time, or returns false if that is not synced. `mustDefer` aligns them too,
+   * so that a write which it lets pass gets a current timestamp even if the sync is lost before `next` is called.
+   */
   #followCluster(): boolean {
     if (!this.isSynced) return false;
     this.#issuedAtMs = this.#cluster.monotonicMs();

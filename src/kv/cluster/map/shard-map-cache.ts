@@ -30,7 +30,7 @@ const NO_NODES: readonly NodeId[] = [];
 export class ShardMapCache {
   #map: ShardMap | null = null;
   #owner = new Int32Array(SLOT_COUNT);
-  /** The slots whose owner comes from a hint. Ranges, because requests are waiting while a hint is applied. */
+  /** The slots whose owner comes from a hint. Kept as ranges for speed: requests wait while a hint is applied. */
   #hinted = NO_SLOTS;
   #shards = new Map<GroupId, ShardEntry>();
   #members = new Map<GroupId, readonly NodeId[]>();
@@ -68,7 +68,7 @@ export class ShardMapCache {
     return activeLevel(this.#map);
   }
 
-  /** Before the first map, the error for a request that needs one. Else null. */
+  /** The error for a request that needs the shard map while this node has none. Null once it has a map. */
   get noMapError(): ApiError | null {
     return this.#map === null ? { code: 'unavailable', detail: 'this node has no shard map yet' } : null;
   }
@@ -82,7 +82,7 @@ export class ShardMapCache {
     return { code: 'unavailable', detail: `cannot use ${feature} yet: 'quorate upgrade finalize' has not completed` };
   }
 
-  /** While a restore is loading, the error for a request that found its slots closed and need not wait. Else null. */
+  /** The error for a request whose slot is closed by a restore, which is too slow to wait for. Otherwise null. */
   get restoreError(): ApiError | null {
     if (this.#map?.restore?.phase !== 'loading') return null;
     return { code: 'unavailable', detail: 'the cluster is closed while a backup is being restored' };

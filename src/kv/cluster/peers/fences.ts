@@ -9,9 +9,9 @@ import type { ShardMap } from '../../../shardctrl/index.js';
 
 export type FenceKind = 'removed' | 'replaced';
 
-/** Part of the peer protocol: the rejected node recognizes it. The replaced incarnations follow. */
+/** Starts the reason for a rejection, followed by the replaced incarnations. Peers parse it, so it must not change. */
 const REPLACED = 'this data_dir was replaced by a new incarnation of the node; replaced: ';
-/** As many as fit into a rejection. */
+/** The number of incarnations that fit into the size limit of a rejection's reason. */
 const INCARNATIONS_PER_REJECTION = 24;
 
 export class Fences {
@@ -39,7 +39,7 @@ export class Fences {
     this.#addReplaced(replaced);
   }
 
-  /** Returns false if the reason is not one of `rejectionOf`. */
+  /** Fences the incarnations that a peer's rejection lists. Returns false if `rejectionOf` did not produce it. */
   learnFromRejection(reason: string): boolean {
     const list = reason.split(REPLACED)[1];
     if (list !== undefined) this.#addReplaced(list.split(' '));

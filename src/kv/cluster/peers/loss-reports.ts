@@ -9,7 +9,7 @@ import { type CorruptReplica, isIdTaken, type UnfitReplica } from '../../../shar
 import type { ShardMapCache } from '../map/shard-map-cache.js';
 import type { SpaceShortage } from './space-shortage.js';
 
-/** A rejected node dials again at least once a second. */
+/** How long a claim is reported. A running claimant renews it, because it reconnects at least once a second. */
 const CLAIM_TTL_MS = 5_000;
 const MAX_CLAIMS = 32;
 const MAX_REASON_CHARS = 200;
@@ -42,7 +42,7 @@ export class LossReports {
     this.#options = options;
   }
 
-  /** Records a claim. Only a node that presents the cluster id has discarded the controller that it bootstrapped. */
+  /** Records a claim if the node has the cluster id, which it saves only after deleting its own controller replica. */
   observeHandshake({ node, incarnation, clusterId }: Identity): void {
     const { maps, clock } = this.#options;
     if (clusterId === null || !isIdTaken(maps.map, { id: node, incarnation })) return;

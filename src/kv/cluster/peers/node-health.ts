@@ -18,14 +18,14 @@ const STALLED_LOG = 3;
 const STALLED_STATE = 5;
 /** A disk is slow if two syncs take longer than one unit each, and are at most this far apart. */
 const SLOW_WINDOW = 5;
-/** A replica lags once it needs `LAGGING` to apply what it knows to be committed, and until it needs `CURRENT`. */
+/** A replica lags once applying a committed entry takes `LAGGING` units, and until it takes at most `CURRENT`. */
 const LAGGING = 4;
 const CURRENT = 2;
 /** How long a replica may be without a leader that another member knows. */
 const LEADERLESS = 3;
-/** An older heartbeat is no evidence of a leader, or the survivor of a lost majority would be blamed. */
+/** Older heartbeats do not prove that a group has a leader: their senders may have failed since. */
 const EVIDENCE_MS = 2_000;
-/** Peers need this long to respond after this process was paused. */
+/** How long a majority must be unreachable to count as cut off. Gives peers time to respond after a process pause. */
 const CUT_OFF_MS = 3 * POLL_MS;
 const MAX_NAMED_GROUPS = 5;
 
@@ -170,7 +170,7 @@ export class NodeHealth {
     this.#findMinorities();
     this.#publish(this.#findProblems());
     this.shortage.advance(POLL_MS);
-    // Leaders stop and resume accepting data when they learn of this.
+    // Announce a change of disk space at once, because leaders decide by it whether to accept new data.
     if (this.#wasNearlyFull !== this.#options.nearlyFull()) {
       this.#wasNearlyFull = !this.#wasNearlyFull;
       this.#sendHeartbeats();
@@ -211,7 +211,7 @@ export class NodeHealth {
     return 2 * members.filter((node) => this.#options.liveness.responds(node)).length > members.length;
   }
 
-  /** A group that has no leader at all, for lack of a majority or under overload, is no fault of this node. */
+  /** True if another member reports a leader. If none does, the missing leader is not a problem of this node. */
   #isLedElsewhere(group: GroupId): boolean {
     const { maps, liveness } = this.#options;
     const knowsLeader = (node: NodeId): boolean =>
@@ -253,7 +253,8 @@ export class NodeHealth {
     const { self, host, maps } = this.#options;
     const replica = host.get(group);
     if (replica?.failure !== null) return 'replica_failed';
-    // Otherwise the replica would count as resuming if it is stale when readiness is first requested.
+    // Called for its side effect of recording that the replica has caught up. Otherwise a replica that is stale again
+    // at the first readiness check would still count as resuming.
     this.isResuming(replica);
     const nowMs = this.#nowMs;
     // A learner is expected to be behind.

@@ -255,7 +255,7 @@ export class NodeLiveness {
     return this.#options.clock.monotonicMs() - responseMs < SUSPECT_AFTER_MS;
   }
 
-  /** True for this node, and for a peer that responds directly or through a relay. All do just after the start. */
+  /** True for this node and for peers that respond, even through a relay. Just after startup, true for all peers. */
   responds(node: NodeId): boolean {
     const { rpc, clock } = this.#options;
     if (node === rpc.self || this.#reaches(node) || this.relaysTo(node).length > 0) return true;

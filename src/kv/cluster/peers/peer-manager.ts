@@ -186,7 +186,7 @@ export class PeerManager {
     this.#options.transport.setPeers(new Map([...this.#peers()].filter(([node]) => !this.#outdated.has(node))));
   }
 
-  /** A new member raises its minimum level on its first map. Until then, it can be restarted with an older build. */
+  /** Disconnects a member whose build is too old, as when a new node is downgraded before it gets its first map. */
   #checkLevel({ node: { id }, supportedLevel }: Heartbeat): void {
     const { maps, event } = this.#options;
     const level = targetLevel(maps.map);
@@ -241,7 +241,10 @@ export class PeerManager {
     };
   }
 
-  /** An initial member that has missed the creation of the cluster may be needed for the controller's majority. */
+  /**
+   * Returns the members' incarnations while any node lacks the cluster id. An initial member that missed the creation
+   * of the cluster needs them before it can vote, and the controller's majority may depend on its vote.
+   */
   #incarnationsToReport(): Heartbeat['incarnations'] {
     const { maps, liveness } = this.#options;
     const isNew = (peer: NodeId): boolean => liveness.lastHeartbeat(peer)?.clusterId === null;
@@ -307,7 +310,8 @@ export class PeerManager {
     this.decommission.trackRemovedPeers(map);
     const others = map.nodes.filter(({ id }) => id !== self.id);
     const peers = new Map(others.map(({ id, peer, incarnation }) => [id, { address: peer, incarnation }]));
-    // Saved peers without a cluster id would let a wiped node use the controller replica that it is about to delete.
+    // A wiped node must not save peers before it has the cluster id. After a restart, `InitialMembers` would take them
+    // as permission to vote with the controller replica that the node was about to delete.
     if (this.#clusterId !== null) this.#persist(() => store.savePeers(peers));
     this.#updateTransport();
     // Nodes without a controller replica would otherwise learn the new epoch only from the next regular heartbeat.

@@ -6,13 +6,13 @@ import type { GroupId, Replica, ReplicaHost, ReplicaId } from '../../../raft/ind
 import { CONTROLLER_GROUP, groupOf, type UnfitReplica } from '../../../shardctrl/index.js';
 import type { ShardMapCache } from '../map/shard-map-cache.js';
 
-/** Compaction gets this long to make room. */
+/** A shortage must last this long before replicas are reported, so that compaction can free space first. */
 const SHORT_FOR_MS = 3_000;
-/** Long enough for a heartbeat and the controller's next round. */
+/** How long a replica stays reported: enough for a heartbeat and the controller's next round. */
 const REPORT_MS = 2_500;
 /** How often to measure the replicas' files while the disk is nearly full. */
 const MEASURE_MS = 10_000;
-/** Less garbage is not worth a rebuild. */
+/** A replica with less garbage than this is not worth rebuilding. */
 const MIN_GARBAGE_BYTES = 8 * 1024 * 1024;
 
 interface SpaceShortageOptions {
@@ -25,7 +25,7 @@ interface SpaceShortageOptions {
 }
 
 export class SpaceShortage {
-  /** In the order in which they should be given up. */
+  /** The replicas that do not fit on the disk, in the order in which they should be removed. */
   unfit: readonly UnfitReplica[] = [];
   readonly #options: SpaceShortageOptions;
   #shortMs = 0;
@@ -56,7 +56,7 @@ export class SpaceShortage {
     else if (this.#shortMs > 0 && !this.#isAnyBehind()) this.#shortMs = 0;
     this.#reportMs -= periodMs;
     const behind = isShort && this.#shortMs >= SHORT_FOR_MS ? this.#findUnfit() : [];
-    // Finding no replica that is behind must not withdraw the report of one that cannot be compacted.
+    // An empty result must not clear `unfit` early, because `#findUncompactable` may have set it.
     if (behind.length > 0) {
       this.unfit = behind;
       this.#reportMs = REPORT_MS;

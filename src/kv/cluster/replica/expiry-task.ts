@@ -6,7 +6,7 @@ import type { MaintenanceTask } from './shard-maintenance.js';
 /** Small, because other requests wait while a command is applied. */
 const RECORDS_PER_COMMAND = 128;
 const MAX_RECORDS_PER_BATCH = 16 * RECORDS_PER_COMMAND;
-/** A write can create an expiring key and an idempotency record. */
+/** Expiry must keep up with writes, each of which can create an expiring key and an idempotency record. */
 const RECORDS_PER_WRITE = 2;
 
 /** Rebuilds a replica's idempotency filter. Until the first rebuild has ended, each keyed write costs a lookup. */
@@ -26,7 +26,8 @@ export const expiryTask: MaintenanceTask = {
       const nowMs = shard.nowMs();
       if (!machine.mayBeDue(nowMs)) return;
       await replica.settled();
-      // An entry can hold many writes, and a write whose condition fails takes no revision.
+      // Estimates the writes since the last batch. Both counts can be too low: an entry can contain many writes, and a
+      // write whose condition fails gets no revision.
       const writes = Math.max(replica.applied - lastApplied, machine.revision - lastRevision);
       [lastApplied, lastRevision] = [replica.applied, machine.revision];
       const limit = Math.min(MAX_RECORDS_PER_BATCH, Math.max(RECORDS_PER_COMMAND, RECORDS_PER_WRITE * writes));

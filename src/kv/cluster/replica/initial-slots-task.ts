@@ -16,7 +16,8 @@ export function initialSlotsTask(maps: ShardMapCache, controller: ControllerClie
   async function fetchInitialSlots({ id, machine }: LedShard): Promise<SlotRanges | null> {
     const entry = maps.shard(id);
     if (entry === undefined) return null;
-    // Unclaimed slots would still be in the current map. This saves a controller request per shard on every start.
+    // If the shard has all slots that the current map gives it, nothing is left to claim. Checking that first saves a
+    // controller request per shard on every start.
     if (intersectSlots(entry.slots, machine.slotsInState(SlotState.None)).length === 0) return [];
     const first = await controller.map(FIRST_EPOCH, MAP_TIMEOUT_MS);
     if (first === null || first === 'missing') return null;
@@ -30,7 +31,7 @@ export function initialSlotsTask(maps: ShardMapCache, controller: ControllerClie
     async run(shard) {
       const { id, machine } = shard;
       const slots = unclaimed.get(id) ?? (await fetchInitialSlots(shard));
-      // A shard that serves slots must accept every command of the active level.
+      // Wait for `levelTask`: once the shard serves slots, it must accept every command of the active feature level.
       if (slots === null || machine.level < maps.level) return;
       const slot = slots[0]?.[0];
       const neverOwned =

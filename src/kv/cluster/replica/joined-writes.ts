@@ -15,7 +15,7 @@ export type WriteRejection = ProposalRejection | 'clock_unsynced';
 export interface AdmittedWrite {
   /** Never modified, because an earlier attempt may have put it in the log. */
   readonly command: Buffer;
-  /** An estimate of the record that it replaces. */
+  /** The estimated size of the stored record that the write replaces. */
   readonly storedBytes: number;
   readonly waiter: Omit<ProposalWaiter, 'rejected'> & { rejected(reason: WriteRejection): void };
 }
@@ -38,7 +38,7 @@ function countFitting(writes: readonly AdmittedWrite[], maxCount: number): numbe
   return count < 0 ? writes.length : count;
 }
 
-/** Completes each waiter once. */
+/** Proposes the writes in order, in one entry if they fit. Completes each write's waiter exactly once. */
 export function proposeJoined(proposer: StepProposer, replica: Replica, admitted: readonly AdmittedWrite[]): void {
   const sinceWallMs = proposer.clock.wallMs();
 
@@ -47,10 +47,11 @@ export function proposeJoined(proposer: StepProposer, replica: Replica, admitted
     const commands = writes.slice(0, count).map(({ command }) => command);
     proposer.append(replica, count === 1 ? Buffer.from(commands[0]!) : joinWrites(commands), {
       applied(result: KvResult, index) {
-        // Anything else is the result of a single write, or the refusal of an entry that cannot be decoded.
+        // A result other than `batched` belongs to a single write, or rejects a whole entry as undecodable.
         const results = result.kind === 'batched' ? result.results : commands.map(() => result);
         for (const [i, own] of results.entries()) writes[i]!.waiter.applied(own, index);
-        // An entry that has ended early shows that the estimate is too low, and how many records do fit.
+        // The state machine ends a batch early if its records are larger than estimated. The number of results then
+        // shows how many writes fit into the next entry.
         const nextMaxCount = results.length < count ? Math.max(1, results.length) : 2 * maxCount;
         if (results.length < writes.length) proceed(writes.slice(results.length), nextMaxCount);
       },

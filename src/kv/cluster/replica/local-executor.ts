@@ -33,7 +33,7 @@ import { hasReached } from './session-position.js';
 import { kvMachineOf, readStateSync } from './state-access.js';
 import type { WriteBarriers } from './write-barriers.js';
 
-/** Bounds the retries that pile up behind a stalled disk. */
+/** Limit on the reads that wait for the disk. Without it, retries would pile up while the disk is stalled. */
 const MAX_LOADING_READS = 65_536;
 
 /** Why a request was not executed. A rejected write was certainly not applied. */
@@ -164,7 +164,8 @@ export class LocalExecutor {
     const rejection = this.#check(replica, command);
     if (rejection !== null) return waiter.rejected(rejection);
     const traced = waiter.span === undefined ? waiter : withCommitSpan(waiter.span, replica, waiter);
-    // The leader converts, because it has just checked its clock. The node that received the request may have none yet.
+    // An absolute expiry is converted from Unix time to cluster time here, because the leader has just checked that its
+    // clock is synced. The clock of the node that received the request may not be.
     const entry = hasExpiryTime(command)
       ? toClusterTime(command, this.#options.proposalClockOf(replica.group).unixOffsetMs)
       : command;
@@ -181,7 +182,8 @@ export class LocalExecutor {
     const { diskGuard, proposalClockOf } = this.#options;
     if (!replica.isLeader) return 'not_leader';
     const machine = kvMachineOf(replica);
-    // The router has checked the cluster's level, so this leader has yet to apply `set_level`.
+    // The router only sends commands of the cluster's feature level, so this shard is about to reach that level.
+    // `not_leader` makes the router retry.
     if (levelOf(command) > machine.level) return 'not_leader';
     if (addsData(command) && !diskGuard.mayAppend(replica.group)) return 'disk_full';
     return proposalClockOf(replica.group).mustDefer(command, machine.clockMs) ? 'clock_unsynced' : null;

@@ -24,17 +24,17 @@ const LONG_WAIT_MS = 3 * LOCK_WAIT_MS;
  * single writes, which go first, could displace a wide one again and again.
  */
 const MAX_WAITING_KEYS = 4_096;
-/** Limit on the proposals in flight that return values. Each is small, but may produce megabytes. */
+/** Limit on the proposals in flight that read values. Their entries are small, but a result can take megabytes. */
 const MAX_READING = 32;
 
 export interface LockRequest {
   readonly keys: readonly LockKey[];
-  /** The lowest goes first. A transaction keeps its value across retries, so it cannot starve. 0 for a single write. */
+  /** Orders the queue, lowest first; 0 for a single write. Retries keep it, so a transaction cannot starve. */
   readonly startedMs: number;
   /** The proposal locks its keys. */
   readonly takesLocks: boolean;
   readonly readsValues?: boolean;
-  /** Must propose synchronously. If the request takes locks or reads values, `settled` must follow. */
+  /** Must propose synchronously. If it takes locks or reads values, call `LockQueue.settled` after the result. */
   proceed(): void;
   giveUp(): void;
 }
@@ -53,7 +53,7 @@ interface Drain {
 const isWide = ({ keys }: LockRequest): boolean => keys.length > MAX_NARROW_TXN_KEYS;
 
 export class LockQueue {
-  /** Requests pass the brake before they enter the queue. */
+  /** Delays writes to migrating slots. Requests wait there before they enter this queue. */
   readonly brake: WriteBrake;
   readonly #clock: Clock;
   readonly #txns: TxnView;
@@ -92,7 +92,7 @@ export class LockQueue {
     for (let excess = this.#excess(request); excess !== undefined; excess = this.#excess(request)) this.#evict(excess);
   }
 
-  /** Returns the youngest waiter that is as wide or narrow as `like`, if those have too many keys. */
+  /** If the waiters of the same class as `like` (wide or narrow) exceed the key limit, returns their youngest. */
   #excess(like: LockRequest): Waiting | undefined {
     const alike = this.#waiting.filter(({ request }) => isWide(request) === isWide(like));
     const keys = alike.reduce((sum, { request }) => sum + request.keys.length, 0);

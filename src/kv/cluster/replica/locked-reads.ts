@@ -21,7 +21,10 @@ export async function awaitUnlock(clock: Clock, txns: TxnView, holder: Prepared)
   return withTimeout(clock, unlocked, LOCK_WAIT_MS, false).finally(unsubscribe);
 }
 
-/** Waits for the locks in a range. If a key stays locked, resolves to the bound before the first, and its holder. */
+/**
+ * Waits for the locks in a key range, and resolves to null once they are released. If keys stay locked, resolves to the
+ * bound at which a scan must stop to exclude them, and to the transaction that locks the first of them.
+ */
 export async function awaitRangeUnlock(
   clock: Clock,
   txns: TxnView,

@@ -19,7 +19,7 @@ interface PinnedViewsOptions<T> {
   readonly clock: Clock;
   readonly host: ReplicaHost;
   readonly maxViews: number;
-  /** A lease is not renewed after this time. */
+  /** The longest time for which a view can be renewed, counted from when it was pinned. */
   readonly lifetimeMs: number;
   readonly open: (machine: KvStateMachine) => Promise<T>;
 }
@@ -36,7 +36,7 @@ interface Lease<T> {
 export class PinnedViews<T extends View> {
   readonly #options: PinnedViewsOptions<T>;
   readonly #leases = new Map<string, Lease<T>>();
-  /** The views whose readers make no progress, longest first. */
+  /** The ids of views whose readers make no progress, starting with the one that stalled first. */
   readonly #stalled = new Set<string>();
 
   constructor(options: PinnedViewsOptions<T>) {
@@ -49,7 +49,7 @@ export class PinnedViews<T extends View> {
    */
   async pin(id: string, replica: Replica): Promise<T | null> {
     const { clock, host, maxViews, lifetimeMs, open } = this.#options;
-    // Otherwise clients that do not read could keep everybody else from getting a view.
+    // At the limit, evict a stalled view. Otherwise clients that stop reading could occupy all views.
     const [stalled] = this.#stalled;
     if (this.#leases.size >= maxViews && stalled !== undefined) this.release(stalled);
     if (this.#leases.size >= maxViews || this.#leases.has(id)) return null;
@@ -64,7 +64,7 @@ export class PinnedViews<T extends View> {
       return null;
     }
     lease.view = view;
-    // A replica that has stopped writing to this engine also counts as settled.
+    // `settled` also resolves if the replica has stopped writing to this engine, so the view may be too old.
     if (view !== null && view.index >= applied) return view;
     this.release(id);
     return null;
@@ -114,5 +114,5 @@ export class PinnedViews<T extends View> {
   }
 }
 
-/** Closing fails only if the engine is closed already. */
+/** Ignores errors, because closing a view fails only if its engine is closed already. */
 const close = (view: View | null): void => void view?.close().catch(() => undefined);

@@ -89,7 +89,7 @@ export class ReplicaReconciler {
     const { host, maps, keepsRetired, canCreate } = this.#options;
     for (const group of maps.retired) {
       if (group === CONTROLLER_GROUP || !host.has(group) || host.failed(group)?.diverged) continue;
-      // A replica that the map assigns takes precedence over old history.
+      // A retired shard is kept for its readers, unless the node is at its replica limit and the map needs changes.
       if (keepsRetired(group) && (canCreate() || !this.#needsChanges())) this.#scheduleRetry();
       else this.#remove(group);
     }
@@ -101,7 +101,7 @@ export class ReplicaReconciler {
     this.#inBackground(host.remove(group).then(() => (host.has(group) ? this.#scheduleRetry() : this.check())));
   }
 
-  /** Not awaited: on a full disk the work blocks until there is space, which a later removal may be needed to free. */
+  /** Runs work without awaiting it. On a full disk it blocks, and must not delay a removal that would free space. */
   #inBackground(work: Promise<void>): void {
     work.catch((error: unknown) => {
       if (this.#closed) return;

@@ -13,7 +13,10 @@ export function hasReached(replica: Replica, index: number | null): boolean {
   return replica.stalenessMs() <= MAX_STALENESS_MS;
 }
 
-/** Encodes a vector without the retired shards. In their place, its epoch keeps out nodes that still route to them. */
+/**
+ * Encodes a vector without its retired shards, so that session tokens do not grow forever. The vector gets the current
+ * epoch instead: a node with an older map, which may still route to those shards, then reads linearizably.
+ */
 export function encodePruned(vector: SessionVector, maps: ShardMapCache): string {
   for (const shard of vector.indexes.keys()) {
     if (maps.shard(shard) !== undefined || !maps.retired.includes(shard)) continue;
@@ -30,7 +33,7 @@ export function encodePositions(positions: readonly LogPosition[], maps: ShardMa
   return encodePruned(vector, maps);
 }
 
-/** All responses between two apply rounds share one vector. */
+/** Caches each replica's encoded position, which is the same for all responses between two apply rounds. */
 const latest = new WeakMap<Replica, { readonly applied: number; readonly epoch: number; readonly encoded: string }>();
 
 /** Returns the encoded vector that covers the replica's applied state. */

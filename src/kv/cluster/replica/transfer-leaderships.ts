@@ -8,9 +8,9 @@ import type { NodeLiveness } from '../peers/node-liveness.js';
 import { delay } from '../rpc/waiting.js';
 
 const POLL_MS = 10;
-/** A problem that all members share, such as slow storage, reaches this node in their heartbeats within this time. */
+/** A degraded node waits this long before it transfers, so that heartbeats can show if its peers are degraded too. */
 const SETTLE_MS = 1_000;
-/** A transfer that fails blocks writes for an election timeout. */
+/** The interval between transfers of one group. Long, because a failed one blocks writes for an election timeout. */
 const RETRY_MS = 5_000;
 
 interface TransferOptions {
@@ -60,7 +60,10 @@ export function transferWhileDegraded(options: TransferOptions): void {
   });
 }
 
-/** Until a successor is elected, peers keep forwarding to this node, and only it can reject their writes safely. */
+/**
+ * True while the replica has pending proposals or knows no leader. Until a successor is elected, peers still forward
+ * writes here. A running node rejects them, so they can be retried; after its exit their outcome would be unknown.
+ */
 function hasPendingWork(replica: Replica | undefined): boolean {
   if (replica === undefined || replica.failure !== null) return false;
   return replica.pendingProposals > 0 || replica.leaderNode === null;

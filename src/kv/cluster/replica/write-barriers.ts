@@ -15,9 +15,9 @@ import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
 
 /** Further barriers are ignored, because every write is compared with all of them. */
 const MAX_BARRIERS = 512;
-/** This many writes are released early. */
+/** Once this many writes are waiting, all are released early, which bounds their memory. */
 const MAX_WAITING = 8_192;
-/** The time for which a reservation may wait for others and then last. */
+/** Limit on a key reservation's whole life, including its wait for earlier reservations. */
 export const MAX_RESERVATION_MS = 3_000;
 
 /** Tests a key in the form of `LockKey.name`. */
@@ -36,13 +36,13 @@ interface Barrier {
 }
 
 interface Waiting {
-  /** Only those that existed on arrival, so that a stream of readers cannot starve a write. */
+  /** The barriers that existed when the write arrived. Later ones do not count, so readers cannot starve it. */
   readonly barriers: Set<Barrier>;
   readonly sinceWallMs: number;
   readonly resume: (isFresh: boolean) => void;
 }
 
-/** Leases are renewed under reserved keys, and must not end because of a read. */
+/** Excludes the reserved keys that store leases: delaying a renewal for a read could let the lease expire. */
 const isUserKey: KeyMatcher = (name) => name.length <= MAX_KEY_BYTES;
 
 /** Returns the keys of an encoded write or transaction, and its idempotency key. */
@@ -68,8 +68,9 @@ export class WriteBarriers {
   }
 
   /**
-   * Starts a barrier. If the reader has one of this scope, changes its keys, but never extends it. One that would end
-   * within `roundMs`, in the middle of the next read, is replaced, which lets its writes go now.
+   * Starts a barrier. If the reader already has a barrier of this scope, only its keys change, so that writes are not
+   * delayed for longer. But if that barrier would expire within `roundMs`, its writes would invalidate the next read.
+   * They are then released now, and a new barrier starts.
    */
   set(reader: string, scope: BarrierScope, keys: KeyMatcher, durationMs: number, roundMs: number): void {
     const id = `${reader} ${scope}`;
@@ -135,7 +136,7 @@ export class WriteBarriers {
     const isReserved =
       idempotencyKey !== undefined && this.#barriers.get(`${idempotencyKey} writes`)?.isReservation === true;
     const release = isReserved ? () => this.release(idempotencyKey) : null;
-    // The reservations behind its own are waiting for it.
+    // A write with a reservation ignores other reservations. They are waiting for it, so that would deadlock.
     const applies = ({ scope, matches, isReservation }: Barrier): boolean =>
       !(isReserved && isReservation) && (scope !== 'transactions' || isTxn(command)) && names.some(matches);
     if (!this.#wait(applies, (isFresh) => resume(isFresh, release))) resume(true, release);

@@ -6,9 +6,9 @@ import type { Clock, Timer } from '../../../raft/index.js';
 import { containsSlot, type MoveId, type SlotRanges } from '../../../shardctrl/index.js';
 import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
 
-/** A limit ends unless it is renewed, because the move's driver may be gone. */
+/** A write delay expires unless it is renewed within this time, because the move's driver may have crashed. */
 const LEASE_MS = 3_000;
-/** This many writes are released early. */
+/** Once this many writes are waiting, all are released early, which bounds their memory. */
 const MAX_DELAYED = 4_096;
 
 interface Limit {
@@ -40,7 +40,7 @@ export class WriteBrake {
     }
   }
 
-  /** 0 if a write to the slot may proceed, as is the case for one that is being released. */
+  /** Returns the delay in ms for a write to the slot. 0 during a release, so that no write is delayed twice. */
   delayOf(slot: number): number {
     if (this.#limits.size === 0 || this.#isReleasing) return 0;
     for (const { slots, delayMs } of this.#limits.values()) if (containsSlot(slots, slot)) return delayMs;

@@ -22,7 +22,7 @@ export class Deadline {
     this.#isCancelled = isCancelled;
   }
 
-  /** Never negative. */
+  /** The time until the deadline, or 0 once it has passed. */
   get remainingMs(): number {
     return Math.max(0, this.#atMs - this.#clock.monotonicMs());
   }

@@ -14,7 +14,7 @@ import type { Deadline } from './deadline.js';
 import { ERROR_BACKOFF_MS, type Rpc, type RpcResult } from './rpc.js';
 import type { RpcMethod } from './typed-rpc.js';
 
-/** A growing delay adds at most this share to the duration of a call. */
+/** A growing delay is this share of the time spent so far, so it lengthens a call by at most that share. */
 const DELAY_SHARE = 0.1;
 
 export interface RetryPolicy {
@@ -58,7 +58,7 @@ export class Retry {
     return this.#attempt;
   }
 
-  /** Returns the node whose turn it is. Suspects are skipped only at first, because they may have recovered. */
+  /** Picks a node round-robin. The first pass skips suspects; later passes try them, as they may have recovered. */
   pick(nodes: readonly NodeId[]): NodeId | undefined {
     const rotated = nodes.map((_, i) => nodes[(this.#attempt + i) % nodes.length]!);
     return (this.#attempt <= nodes.length ? this.#options.rpc.suspectsLast(rotated) : rotated)[0];
@@ -75,7 +75,7 @@ export class Retry {
     const timeoutMs = waitMs + this.#deadline.limit(this.#policy.attemptMs(this.#timeouts));
     const startMs = clock.monotonicMs();
     const result = await rpc.request(to, method, build(timeoutMs), timeoutMs, this.#span);
-    // Timers count from the start of the current event loop iteration, and so can fire early.
+    // Counts as a timeout from 90% on: timers start with the event loop iteration, and so can fire early.
     this.#hasTimedOut ||= clock.monotonicMs() - startMs >= 0.9 * timeoutMs;
     this.#hasErrorReply ||= result.kind === 'error';
     return result;

@@ -21,7 +21,7 @@ const SWEEP_MS = 50;
 /** Larger replies (values, list pages) use their own lane, so that they cannot delay write replies on a slow link. */
 const SMALL_REPLY_BYTES = 16_384;
 const LaneId = { Calls: 0, LargeReplies: 1, LargeControl: 2 } as const;
-/** Forwarded requests can fill the lanes. That must not keep a token from being revoked, or the map from being read. */
+/** Kept apart from forwarded requests, whose backlog must not delay revoking a token or reading the map. */
 const CONTROL_METHODS: ReadonlySet<number> = new Set([Method.Controller, Method.AccessChanged]);
 /** Limit on the replies queued for one disconnected peer, and on all requests queued during startup. */
 const MAX_QUEUED_BYTES = 8 * 1024 * 1024;
@@ -81,7 +81,7 @@ export class Rpc {
   readonly #handlers = new Map<number, Handler>();
   readonly #typedHandlers = new Map<Method, TypedHandler[]>();
   readonly #calls = new Map<number, PendingCall>();
-  /** Each direction has its own connection, so a request can arrive while the return connection is down. */
+  /** Replies to disconnected peers. Each direction has its own connection, so their requests can still arrive. */
   readonly #queuedReplies = new Map<NodeId, { readonly frames: Buffer[]; bytes: number }>();
   readonly #connected = new Set<NodeId>();
   readonly #suspects = new Set<NodeId>();
@@ -143,14 +143,14 @@ export class Rpc {
     const result = await new Promise<CallResult>((done) =>
       this.call(to, method.id, pack(request), timeoutMs, done, span),
     );
-    // A node with a stalled disk or a saturated link still responds to heartbeats, so they must not clear it.
+    // A node with a stalled disk or a saturated link still answers heartbeats, so those do not clear a suspect.
     if (method.id !== Method.Hello) this.#suspects[result.kind === 'reply' ? 'delete' : 'add'](to);
     if (result.kind !== 'reply') return result;
     const parsed = method.response.safeParse(unpack(result.body));
     return parsed.success ? { kind: 'reply', value: parsed.data } : { kind: 'error', message: 'invalid response' };
   }
 
-  /** Moves the suspects, the peers whose latest typed request got no reply, to the end. */
+  /** Sorts suspects to the end. A suspect is a peer that did not reply to the latest typed request. */
   suspectsLast(nodes: readonly NodeId[]): NodeId[] {
     return nodes.toSorted((a, b) => Number(this.#suspects.has(a)) - Number(this.#suspects.has(b)));
   }
@@ -300,7 +300,7 @@ export class Rpc {
     return `handler failed: ${error instanceof Error ? error.message : String(error)}`.slice(0, MAX_ERROR_CHARS);
   }
 
-  /** Heartbeats are dropped instead: they carry the time and are repeated anyway. */
+  /** Queues a request until its handler exists. Drops heartbeats, whose clock samples would be outdated by then. */
   #queueEarly(request: EarlyRequest): void {
     const { method, body } = request;
     if (method === Method.Hello || this.#earlyBytes + body.length > MAX_QUEUED_BYTES) return;
@@ -351,7 +351,7 @@ export class Rpc {
 
 /** Returns undefined for a frame that bypasses the lanes. */
 function laneOf(frame: Buffer): number | undefined {
-  // Queueing would distort clock samples and failure detection.
+  // Heartbeats skip the queue, because waiting would distort their clock samples and failure detection.
   if (frame[2] === Method.Hello) return undefined;
   const isLarge = frame.length > SMALL_REPLY_BYTES;
   if (CONTROL_METHODS.has(frame[2]!)) return isLarge ? LaneId.LargeControl : undefined;

@@ -1,4 +1,4 @@
-/** Lets any number of callers share reads that run one at a time, so that clients cannot multiply their load. */
+/** Lets concurrent callers share one expensive read, so that its load does not grow with the number of clients. */
 import type { Clock } from '../../../raft/index.js';
 import { delay } from './waiting.js';
 

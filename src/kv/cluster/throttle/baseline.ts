@@ -3,9 +3,9 @@ import { LatencyHistogram } from './latency-histogram.js';
 
 const MIN_LATENCY_MS = 1 / 8;
 const MAX_LATENCY_MS = 8_192;
-/** As many as one probe yields. */
+/** The number of ticks without background work that one probe yields. */
 const TICKS_PER_SAMPLE = 3;
-/** A minute at rest. */
+/** The samples of one minute without background work. */
 const MAX_SAMPLES = 80;
 const MAX_SAMPLE_AGE_MS = 600_000;
 const RECENT_SAMPLES = 8;
@@ -50,7 +50,8 @@ export class Baseline {
       recent.map((sample) => sample.p99Ms),
       1 / 4,
     );
-    // On many machines the p99 is set by stalls that occur in only a few seconds of a minute, which that misses.
+    // The quartile misses stalls that occur in only a few seconds of a minute, which set the p99 on many machines.
+    // So also compute the p99 over all samples that were taken under a comparable load.
     const limitMs =
       OTHER_LOAD_FACTOR *
       tailOf(

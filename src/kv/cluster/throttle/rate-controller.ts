@@ -26,15 +26,15 @@ const SLOW_BUDGET = 0.006;
  * a slow request, and keep the rate at its minimum.
  */
 const BLAME_AT_1_MIB = 0.02;
-/** However low the rate, one page can delay this many. */
+/** This many slow requests per tick can be blamed on work at any rate, because a single page can delay them. */
 const MIN_BLAMED_REQUESTS = 2;
-/** Allows for the error of the baseline. */
+/** Lowers the latency target a little, because the baseline is only an estimate. */
 const MARGIN = 0.9;
-/** Smaller latencies are dominated by the network and the client, which a node cannot observe. */
+/** The lowest latency target. Below it, the network and the client dominate, which a node cannot observe. */
 const MIN_TARGET_MS = 2;
 /** Above this utilization of the event loop, requests wait in socket buffers, where their latency is not measured. */
 const SATURATED = 0.9;
-/** If clients alone keep the event loop about that busy, work may add this much. Less work would not relieve them. */
+/** The utilization that work may add if clients alone saturate the event loop. Less work would not relieve them. */
 const MIN_SPARE_UTILIZATION = 0.15;
 /** The relative growth of the rate in a tick without slow requests. */
 const GAIN = 0.03;
@@ -43,13 +43,13 @@ const MAX_DECREASE = 2.5;
 /** Until an excess of slow requests has been made up for, the rate grows more slowly. */
 const OVERDRAWN_SPEED = 1 / 3;
 const MAX_OVERDRAFT_TICKS = 120;
-/** With fewer elevated requests than this, the target is far away and that caution is not needed. */
+/** `OVERDRAWN_SPEED` does not apply while less than this share of requests takes over half of the target. */
 const CALM_SHARE = 0.01;
 /** The rate does not grow beyond this multiple of the work done, since nothing shows that it would be harmless. */
 const MAX_HEADROOM = 1.5;
 /** Nothing is known about the effect of a new job, so it starts at a rate that even a busy host tolerates. */
 const INITIAL_RATE = 512 * 1024;
-/** From there, the rate grows this much faster until the share of elevated requests reaches the limit. */
+/** A new job's rate grows this much faster, until the share of requests given below takes over half of the target. */
 const STARTUP_SPEED = 4;
 const STARTUP_ELEVATED_SHARE = 0.03;
 /** A rate that has gone unused for this long is forgotten, because the next job and the load may be different. */
@@ -73,7 +73,7 @@ export const throttleReportSchema = z.object({
   /** The sender's client requests in the last second, and how many of them missed its target, by tick. */
   requests: z.number().min(0),
   slow: z.array(z.number().min(0)).max(WINDOW_TICKS),
-  /** Those that took more than half of the target. */
+  /** The number of requests that took more than half of the target. */
   elevated: z.number().min(0),
   /** The recent ticks in which the sender did background work. */
   worked: z.array(z.int()).max(64),
@@ -87,7 +87,7 @@ interface RateControllerOptions {
   readonly clusterMs: () => number;
   /** Total time that the event loop has been busy. */
   readonly busyMs: () => number;
-  /** A cutover is not charged, but the node is not at rest either. */
+  /** True during a cutover. It is not paced, but latencies measured meanwhile must not enter the baseline. */
   readonly isCuttingOver: () => boolean;
 }
 
@@ -110,7 +110,7 @@ const utilizationBetween = (from: Tick, to: Tick): number =>
   (to.busyAtStartMs - from.busyAtStartMs) / Math.max(1, to.startedMs - from.startedMs);
 
 export class RateController {
-  /** Above the setting, to make up for probes. */
+  /** The lowest rate between probes. It exceeds the configured minimum, because work pauses during probes. */
   readonly minRate: number;
   /** True while all nodes pause their work to measure the latency at rest. */
   isProbing = false;
@@ -127,7 +127,7 @@ export class RateController {
   #hasClients = false;
   #isStartingUp = true;
   #unusedTicks = 0;
-  /** Of the event loop, with clients and without background work. Null until observed. */
+  /** The event loop's utilization with clients and without background work. Null until observed. */
   #restUtilization: number | null = null;
   #rate: number;
   #timer: Timer | null = null;
@@ -245,7 +245,7 @@ export class RateController {
     const isSaturated = utilization > Math.max(SATURATED, (this.#restUtilization ?? 0) + MIN_SPARE_UTILIZATION);
     const error = isSaturated ? -MAX_DECREASE : 1 - slowShare / SLOW_BUDGET;
     this.#overdraftTicks = Math.min(MAX_OVERDRAFT_TICKS, Math.max(0, this.#overdraftTicks - error));
-    // Requests that are slow even at the minimum are not the work's doing, and there is nothing to make up for.
+    // Requests that are slow even at the minimum rate have another cause, and must not slow the rate's growth.
     if (this.#rate <= this.minRate) this.#overdraftTicks = 0;
     const peakRate = this.#peakRate();
     // A trickle of work does not explain slow requests, and must not lower the rate for the next job.
@@ -267,7 +267,7 @@ export class RateController {
   #startUp(error: number, elevatedShare: number): boolean {
     // Twice the budget, since a single slow request may be chance.
     if (error < -1) {
-      // Reports are late by about the time in which the rate has doubled.
+      // Halve the rate, because it has about doubled since the requests that the peers' reports describe.
       this.#scaleRate(1 / 2);
       this.#isStartingUp = false;
       return true;

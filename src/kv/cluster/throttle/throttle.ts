@@ -4,11 +4,11 @@ import { FairQueue, type Waiter } from './fair-queue.js';
 import type { RateController } from './rate-controller.js';
 import { costOf, type Priority, stepOf, WORK_KINDS, type WorkKind } from './work.js';
 
-/** Unused time that may be made up, because timers fire late. More would allow bursts. */
+/** Work may catch up on this much unused time, because timers fire late. More would allow bursts. */
 const CREDIT_MS = 5;
-/** Bounds how long work that did not wait holds back other work. */
+/** The longest time by which work that cannot wait (see `charge`) delays paced work. */
 const MAX_DEBT_MS = 1_000;
-/** Bounded, because slots whose driver is gone can stay frozen for a long time. */
+/** How long work pauses for a cutover. Bounded, because slots can stay frozen for long if their driver has crashed. */
 const MAX_CUTOVER_YIELD_MS = 100;
 const POLL_MS = 10;
 /** A waiting job's priority can change, so it is checked at least this often. */
@@ -24,7 +24,7 @@ export interface JobOptions {
   readonly group?: GroupId;
   /** A limit for this job alone, which applies even without clients, and to fast plans. */
   readonly maxBytesPerS?: number | null;
-  /** What this job needs in order to finish at all. It gets that even if clients suffer, and during probes. */
+  /** The rate without which the job would never finish. It applies even above the latency target and during probes. */
   readonly minRowsPerS?: number;
 }
 
@@ -49,9 +49,9 @@ export class Throttle implements SnapshotThrottle {
   readonly #queue = new FairQueue();
   /** The monotonic time at which all work is paid for at the current rate. */
   #paidMs = Number.NEGATIVE_INFINITY;
-  /** The same for paced work alone, at the minimum rate. Work received from peers therefore cannot starve it. */
+  /** Like `#paidMs`, for paced work alone at the minimum rate, so that work received from peers cannot starve it. */
   #guaranteedMs = Number.NEGATIVE_INFINITY;
-  /** The same for urgent work alone, at its rate. */
+  /** Like `#paidMs`, for urgent work alone at `URGENT_RATE`. */
   #urgentMs = Number.NEGATIVE_INFINITY;
   #cutoverSinceMs: number | null = null;
   #checkedMs = 0;
@@ -171,7 +171,7 @@ export class Throttle implements SnapshotThrottle {
     const after = (clockMs: number, rate: number): number =>
       Math.min(Math.max(clockMs, nowMs - CREDIT_MS), nowMs) + (1_000 * cost) / rate;
     this.#pay(cost, nowMs);
-    // Turns that a job gets by its own right must not use up the minimum of the others.
+    // A turn granted for a job's priority or own minimum rate does not count against the minimum that all jobs share.
     if (isSharedTurn) this.#guaranteedMs = after(this.#guaranteedMs, minRate);
     if (priority === 'urgent') this.#urgentMs = after(this.#urgentMs, URGENT_RATE);
   }

@@ -34,7 +34,8 @@ export class WorkPriorities {
     if (kind === 'restore') return 'urgent';
     const plan = kind === 'backup' || kind === 'verify' ? null : this.#fastWork();
     if (plan !== null && this.#belongsTo(plan, kind, group)) return 'fast';
-    // A group of five that has lost a member still has enough voters for Raft to call its snapshot a mere move.
+    // Raft does not label a new member's snapshot `repair` while enough voters remain, as in a group of five that has
+    // lost one. Rebuilding that member is urgent too.
     const isRebuild = kind === 'snapshot' && group !== undefined && lacksMembers(group);
     return kind === 'repair' || isRebuild || shortOfSpace() ? 'urgent' : 'normal';
   }
