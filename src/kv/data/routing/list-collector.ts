@@ -1,0 +1,222 @@
+/** Collects the shard pages of one list: decides which shards to read and how much of each, and keeps the responses. */
+import type { GroupId, NodeId } from '../../../raft/index.js';
+import {
+  ALL_SLOTS,
+  countSlots,
+  intersectSlots,
+  SLOT_COUNT,
+  type SlotRanges,
+  slotOfKey,
+} from '../../../shardctrl/index.js';
+import { prefixSuccessor } from '../../api/data/key-range.js';
+import type { KeyRange, ListRangeRequest, RequestContext } from '../../api/index.js';
+import { UNLIMITED } from '../../api/limits/allowance.js';
+import { hasReached } from '../../cluster/replica/session-position.js';
+import type { Deadline } from '../../cluster/rpc/deadline.js';
+import type { Retry } from '../../cluster/rpc/retry.js';
+import type { ListItem } from '../../storage/store/index.js';
+import { readShard } from '../snapshot/replica-reads.js';
+import type { Sample } from '../snapshot/snapshot-read.js';
+import type { SnapshotOptions } from '../snapshot/snapshot-service.js';
+import { ListCoverage, type MergedPage } from './list-coverage.js';
+import { type ListMemory, PAGE_BYTES, READ_BYTES } from './list-memory.js';
+import type { ListObstacles } from './list-obstacles.js';
+import { sessionIndexOf, stalenessBound } from './operation.js';
+import { listMethod, type PageRequest, type PageResponse, rangeUpTo } from './page-reader.js';
+
+/** The lower bound on a shard's share of a page. It keeps pages useful when a hash tag puts all keys in one shard. */
+const MIN_SHARE = { items: 16, bytes: 64 * 1024 } as const;
+/** A list requests up to this multiple of its limit from all shards together. */
+const ITEM_OVERFETCH = 16;
+/** A count has a higher limit than any list, but requests no more items than the largest list. */
+const MAX_READ_ITEMS = ITEM_OVERFETCH * 1_001;
+
+/** What stays the same through all rounds of a list. */
+export interface ListCall {
+  readonly options: SnapshotOptions;
+  readonly request: ListRangeRequest;
+  readonly context: RequestContext;
+  readonly deadline: Deadline;
+  readonly retry: Retry;
+  readonly isAtomic: boolean;
+}
+
+/** Where a shard page was read, and why it ends where it does. */
+interface Source extends Pick<Sample, 'shard' | 'node' | 'index'>, Pick<PageResponse, 'isSettled' | 'lock'> {
+  /** The shard has more keys, but only its `likelyShare` was requested. */
+  readonly isCutShort: boolean;
+}
+
+type TimedItem = ListItem & { readonly expiresInMs: number | null };
+export type Coverage = ListCoverage<TimedItem, Source>;
+
+export class ListCollector {
+  readonly #call: ListCall;
+  readonly #memory: ListMemory;
+  readonly #obstacles: ListObstacles;
+  readonly #slots: SlotRanges;
+  #coverage: Coverage | null = null;
+  /** Shards are read only for their `likelyShare`, until that has proved too little. */
+  #isEstimating = true;
+  /** Where a key that stayed locked ends the page. Later rounds stop there, instead of waiting for the lock again. */
+  #stopAt: Buffer | null = null;
+  #skippedBytes = 0;
+
+  constructor(call: ListCall, memory: ListMemory, obstacles: ListObstacles) {
+    this.#call = call;
+    this.#memory = memory;
+    this.#obstacles = obstacles;
+    this.#slots = slotsOfRange(call.request);
+  }
+
+  /** The pages so far. Null at first and after `dropAll`: memory must then be reserved before the next `collect`. */
+  get coverage(): Coverage | null {
+    return this.#coverage;
+  }
+
+  get missingSlots(): SlotRanges {
+    return this.#coverage?.missing ?? this.#slots;
+  }
+
+  /** The size of what the shards have read for this list but not returned. */
+  get skippedBytes(): number {
+    return this.#skippedBytes;
+  }
+
+  /** Makes one attempt to read each shard that owns missing slots. */
+  async collect(isFirstRound: boolean): Promise<void> {
+    const { options, request, deadline, isAtomic } = this.#call;
+    const { map } = options.maps;
+    this.#coverage ??= new ListCoverage(this.#slots, request.reverse);
+    this.#obstacles.failedShards = [];
+    if (map === null || deadline.remainingMs === 0) return;
+    const shardCount = Math.min(map.shards.length, countSlots(this.#slots));
+    const share = shardShare(request, this.#stopAt, shardCount);
+    const isEstimated = this.#isEstimating && shardCount > 1;
+    // Pages of several shards pass a read barrier when they are confirmed, so the first round tries without one.
+    const freshness = shardCount > 1 && isFirstRound ? 'lagging' : 'current';
+    const { missing } = this.#coverage;
+    const hinted = options.maps.hintedOwners(missing);
+    const owners = map.shards.filter(({ id, slots }) => hinted.has(id) || intersectSlots(slots, missing).length > 0);
+    await Promise.all(
+      owners.map(async ({ id: shard, slots }) => {
+        const limit = isEstimated ? Math.min(share.limit, likelyShare(request.limit, slots)) : share.limit;
+        const page = await this.#read(shard, { ...share, limit }, isAtomic ? freshness : undefined);
+        if (page?.isBusy) this.#obstacles.hadBusyReplica = true;
+        if (page === null || page.isBusy) return void this.#obstacles.failedShards.push(shard);
+        const isCutShort = limit < share.limit && page.items.length === limit && page.next !== null;
+        this.#onPage(shard, page, isCutShort);
+      }),
+    );
+  }
+
+  dropAll(): void {
+    this.#coverage = null;
+  }
+
+  /** If the merged page is short only because of `likelyShare`, drops the pages that it cut short and returns true. */
+  dropUnderestimates(coverage: Coverage, { items, next }: MergedPage): boolean {
+    if (!this.#isEstimating || next === null || items.length === this.#call.request.limit) return false;
+    const cut = coverage.parts.filter(({ source }) => source.isCutShort);
+    if (!cut.some((part) => part.next?.equals(next))) return false;
+    for (const part of cut) coverage.remove(part);
+    this.#isEstimating = false;
+    return true;
+  }
+
+  /** If the merged page ends at a lock that is worth waiting for, drops the pages that end there and returns true. */
+  dropContended(coverage: Coverage, { next }: MergedPage): boolean {
+    if (next === null) return false;
+    const contended = coverage.parts.filter((part) => part.source.lock === 'contended' && part.next?.equals(next));
+    for (const part of contended) coverage.remove(part);
+    return contended.length > 0;
+  }
+
+  /** Makes later rounds stop before the first locked key that a shard has reported. */
+  stopAtFirstLock(coverage: Coverage): void {
+    for (const { source, next } of coverage.parts) {
+      if (source.lock !== undefined && coverage.isBefore(next!, this.#stopAt)) this.#stopAt = next;
+    }
+  }
+
+  #read(shard: GroupId, range: PageRequest['request'], atomic: PageRequest['atomic']) {
+    const { options, request, context } = this.#call;
+    const { client } = context.allowance ?? UNLIMITED;
+    const maxStalenessMs = stalenessBound(request);
+    const sessionIndex = sessionIndexOf(request, context, shard) ?? undefined;
+    return readShard(
+      options,
+      this.#call,
+      listMethod,
+      { shard, client, request: range, maxStalenessMs, sessionIndex, atomic },
+      (replica) => maxStalenessMs !== null || hasReached(replica, sessionIndex ?? null),
+    );
+  }
+
+  #onPage(shard: GroupId, page: PageResponse & { readonly node: NodeId }, isCutShort: boolean): void {
+    const { request, context, deadline, isAtomic } = this.#call;
+    const { node, index, isSettled, next } = page;
+    context.session?.observe(page.position);
+    // For the first half of its timeout, an atomic list waits for a lock instead of returning a page that ends there.
+    const waitsForLock = isAtomic && page.lock === 'contended' && deadline.remainingMs > context.timeoutMs / 2;
+    const lock = waitsForLock ? 'contended' : page.lock && 'stuck';
+    // A page that ends where it begins would not advance the client's cursor, so its slots stay missing.
+    const origin = request.reverse ? request.end : request.start;
+    if (!waitsForLock && origin !== null && next?.equals(origin)) this.#obstacles.lockedShard ??= shard;
+    else this.#keep(page, { shard, node, index, isSettled, lock, isCutShort });
+  }
+
+  /** Keeps the page if there is memory for it. Otherwise drops all pages, and the list starts over with more memory. */
+  #keep(page: PageResponse, source: Source): void {
+    const { options, request } = this.#call;
+    const coverage = this.#coverage;
+    if (coverage === null) return;
+    this.#skippedBytes += page.skippedBytes ?? 0;
+    // TTLs are computed on arrival. After a wait for slower shards, a key renewed meanwhile would seem to have expired.
+    const items = withTimeLeft(page.items, options.clusterClock.nowMs());
+    coverage.add({ served: page.served, items, next: page.next ?? this.#stopAt }, source);
+    // A shard returns its first value even if that exceeds its share, so the total can exceed what was requested.
+    if (coverage.bytes > READ_BYTES) coverage.prune(request.limit, PAGE_BYTES);
+    if (!this.#memory.tryFit(coverage.bytes)) this.dropAll();
+  }
+}
+
+/** Returns the slots that can have keys of the range: just one if all its keys begin with the same hash tag. */
+function slotsOfRange({ start, end }: KeyRange): SlotRanges {
+  const open = start.indexOf('{');
+  const close = open < 0 ? -1 : start.indexOf('}', open);
+  if (close <= open + 1 || end === null) return ALL_SLOTS;
+  const tagged = start.subarray(0, close + 1);
+  return end.compare(prefixSuccessor(tagged)!) <= 0 ? [[slotOfKey(tagged), slotOfKey(tagged)]] : ALL_SLOTS;
+}
+
+/**
+ * Returns the most that one shard is asked for. Merging full pages from a thousand shards would block this node long
+ * enough to trigger elections.
+ */
+function shardShare(request: ListRangeRequest, stopAt: Buffer | null, shardCount: number): PageRequest['request'] {
+  const { limit, keysOnly, reverse } = request;
+  const share = (total: number, min: number): number => Math.max(min, Math.ceil(total / shardCount));
+  return {
+    ...rangeUpTo(request, stopAt),
+    limit: Math.min(limit + 1, share(Math.min(MAX_READ_ITEMS, ITEM_OVERFETCH * (limit + 1)), MIN_SHARE.items)),
+    maxBytes: Math.min(PAGE_BYTES, share(READ_BYTES, MIN_SHARE.bytes)),
+    keysOnly,
+    reverse,
+  };
+}
+
+/** Estimates how many of `keys` consecutive keys hash to `slots`. It is too low once in several hundred times. */
+function likelyShare(keys: number, slots: SlotRanges): number {
+  const share = countSlots(slots) / SLOT_COUNT;
+  // The mean of the binomial distribution plus three standard deviations, and 3 more to allow for its skew.
+  return Math.ceil(keys * share + 3 * Math.sqrt(keys * share * (1 - share))) + 3;
+}
+
+function withTimeLeft(items: readonly ListItem[], nowMs: number): TimedItem[] {
+  // Copying the fields with a spread would take several times as long.
+  return items.map(({ key, value, contentType, revision, version, expiresMs, lease }) => {
+    const expiresInMs = expiresMs === 0 ? null : Math.max(1, expiresMs - nowMs);
+    return { key, value, contentType, revision, version, expiresMs, lease, expiresInMs };
+  });
+}
