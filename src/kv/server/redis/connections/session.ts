@@ -28,7 +28,7 @@ import { type Outlet, Subscriber } from '../pubsub/subscriber.js';
 import type { ScriptCache } from '../scripts/script-cache.js';
 import { SessionScripts } from '../scripts/session-scripts.js';
 import type { Executor } from '../steps/executor.js';
-import { MAX_GROUP_BYTES, type Requester } from '../steps/group.js';
+import { MAX_SHARED_BYTES, type Requester } from '../steps/jobs.js';
 import type { Step, StepResult } from '../steps/step.js';
 import { contextOf } from '../steps/store.js';
 import { Block, type Call, callOf, requirementsOf, stepOf } from './block.js';
@@ -135,7 +135,7 @@ export class ClientSession implements Session {
   /** False until `advance` has made room. */
   get acceptsRequests(): boolean {
     const { length } = this.#pending;
-    return length < MAX_PIPELINE && this.#pendingBytes < MAX_GROUP_BYTES && !this.#pending[length - 1]?.calls;
+    return length < MAX_PIPELINE && this.#pendingBytes < MAX_SHARED_BYTES && !this.#pending[length - 1]?.calls;
   }
 
   /** Adds a request to the pipeline. */
@@ -237,7 +237,8 @@ export class ClientSession implements Session {
       if (step === undefined) continue;
       names += step.names.length;
       bytes += step.bytes;
-      if (steps.length > 0 && (steps.length === this.#window || names > MAX_TXN_KEYS || bytes > MAX_GROUP_BYTES)) break;
+      if (steps.length > 0 && (steps.length === this.#window || names > MAX_TXN_KEYS || bytes > MAX_SHARED_BYTES))
+        break;
       steps.push(step);
     }
     return steps;

@@ -2,7 +2,7 @@
 import type { MessageBus } from '../../../api/index.js';
 import { confine } from '../keyspace/channels.js';
 import { errorReply, type Reply } from '../protocol/reply.js';
-import type { Requester } from '../steps/group.js';
+import type { Requester } from '../steps/jobs.js';
 import type { StepResult } from '../steps/step.js';
 
 /** Returns the results with the number of receivers as the reply of each PUBLISH, except in scripts. */

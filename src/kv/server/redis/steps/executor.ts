@@ -1,37 +1,39 @@
-/** Decides how the steps of a node's connections run: directly, or in which group. See docs/design/redis.md. */
+/**
+ * Decides how the steps of a node's connections run. A single command with a counterpart in the store becomes a direct
+ * call. A slow script runs alone. Any other job starts a shared commit, or queues behind a running one that writes one
+ * of its keys, because the two would make each other fail. See docs/design/redis.md.
+ */
 
 import type { KvOutcome, KvService } from '../../../api/index.js';
-import { UNCOUNTED_BYTES } from '../../../api/limits/allowance.js';
-import type { Result } from '../../../api/result.js';
+import { type Allowance, UNCOUNTED_BYTES } from '../../../api/limits/allowance.js';
 import type { DirectCall } from '../commands/definition.js';
 import { findCommand } from '../commands/table.js';
 import { errorReply, type Reply, replyOf, toBuffer } from '../protocol/reply.js';
-import { failedResult, Group, type GroupServices, type Job, type Requester } from './group.js';
-import { HotKeys } from './hot-keys.js';
-import { mayBeSlow, type Step, type StepResult } from './step.js';
+import { HotKeys } from './contention.js';
+import { type Job, JobQueue, type Requester } from './jobs.js';
+import { SharedCommit, type SharedCommitServices } from './shared-commit.js';
+import { mayBeSlow, plainResult, type Step, type StepResult } from './step.js';
 import { bytesFound, contextOf, Store } from './store.js';
 
-export interface ExecutorOptions extends Pick<GroupServices, 'scripts' | 'valueBytes' | 'monotonicMs'> {
+interface ExecutorOptions extends Pick<SharedCommitServices, 'scripts' | 'valueBytes' | 'monotonicMs'> {
   readonly kv: KvService;
   /** See `Store`. */
   readonly uniqueId: string;
 }
 
+const isKnownSlow = (step: Step): boolean => step.isSlow;
+
 export class Executor {
   readonly commits = { applied: 0, conflict: 0 };
   readonly store: Store;
-  readonly #services: GroupServices;
-  /** The latest running group for each entry of `#linesOf`. */
-  readonly #running = new Map<string, Group>();
+  readonly #services: SharedCommitServices;
+  /** For each id from `#queueIdsOf`, the queue of the latest shared commit that is running with it. */
+  readonly #queues = new Map<string, JobQueue>();
 
   constructor({ kv, uniqueId, ...services }: ExecutorOptions) {
     this.store = new Store(kv, uniqueId);
-    this.#services = {
-      ...services,
-      store: this.store,
-      commits: this.commits,
-      hotKeys: new HotKeys(services.monotonicMs),
-    };
+    const hotKeys = new HotKeys(services.monotonicMs);
+    this.#services = { ...services, store: this.store, commits: this.commits, hotKeys };
   }
 
   /**
@@ -39,31 +41,31 @@ export class Executor {
    * Together they must have at most `MAX_TXN_KEYS` names.
    */
   run(steps: readonly Step[], requester: Requester): Promise<readonly StepResult[]> {
-    return new Promise((resolve, reject) => this.#submit({ steps, requester, wasAlone: false, resolve, reject }));
+    return new Promise((resolve, reject) => this.#submit({ steps, requester, mayRunDirectly: true, resolve, reject }));
   }
 
   #submit(job: Job): void {
-    if (this.#runsAlone(job)) return;
-    const lines = this.#linesOf(job);
-    const group = this.#running.get(lines.find((line) => this.#running.has(line)) ?? '');
-    if (group === undefined) this.#start([job]);
-    else group.waiting.push(job);
+    if (this.#tryStartSlow(job, isKnownSlow) || this.#tryStartDirect(job)) return;
+    const queueIds = this.#queueIdsOf(job);
+    const busyId = queueIds.find((id) => this.#queues.has(id));
+    if (busyId === undefined) this.#startCommit([job], queueIds);
+    else this.#queues.get(busyId)!.waiting.push(job);
   }
 
-  /**
-   * Starts the job and returns true, if it is a direct call or a slow script.
-   * @param followsSlow if one script in a line was slow, others may be, and each would hold up the rest of the line
-   */
-  #runsAlone(job: Job, followsSlow = false): boolean {
-    const slow = job.steps.findIndex((step) => step.isSlow || (followsSlow && mayBeSlow(step)));
-    if (slow >= 0) job.steps = job.steps.slice(0, Math.max(1, slow));
-    if (slow === 0) this.#start([{ ...job, wasAlone: true }], []);
-    if (slow === 0 || job.steps.length > 1 || job.wasAlone) return slow === 0;
-    job.wasAlone = true;
-    return this.#runsDirectly(job);
+  /** If the job's first step is slow, runs it alone and returns true. If a later one is, ends the job before it. */
+  #tryStartSlow(job: Job, isSlow: (step: Step) => boolean): boolean {
+    const slowAt = job.steps.findIndex(isSlow);
+    if (slowAt > 0) job.steps = job.steps.slice(0, slowAt);
+    if (slowAt !== 0) return false;
+    // Without queue ids, no other job waits for it.
+    this.#startCommit([{ ...job, steps: job.steps.slice(0, 1), mayRunDirectly: false }], []);
+    return true;
   }
 
-  #runsDirectly(job: Job): boolean {
+  /** If the job is one command that needs no snapshot, sends it to the store and returns true. */
+  #tryStartDirect(job: Job): boolean {
+    if (job.steps.length > 1 || !job.mayRunDirectly) return false;
+    job.mayRunDirectly = false;
     const step = job.steps[0]!;
     if (step.watched !== null || step.failure !== null) return false;
     const { store, valueBytes } = this.#services;
@@ -72,50 +74,59 @@ export class Executor {
     try {
       call = findCommand(args).direct?.(args, { nowMs: store.kv.unixMs(), valueBytes });
     } catch (error) {
-      job.resolve([failedResult(step, replyOf(error))]);
+      job.resolve([plainResult(step, replyOf(error))]);
       return true;
     }
     if (!call) return false;
     store.run(call.request, step, contextOf(job.requester)).then((result) => {
-      const reply = directReply(call, result, job.requester);
+      const reply = result.ok ? directReply(call, result.value, job.requester.allowance) : errorReply(result.error);
       if (reply === undefined) this.#submit(job);
-      else job.resolve([{ reply, database: step.database, accesses: null }]);
+      else job.resolve([plainResult(step, reply)]);
     }, job.reject);
     return true;
   }
 
   /**
-   * Steps that write the same key would make each other's commits fail, so they wait in a line and then share a commit.
-   * They must have the same token and the same shards, or one could be failed by the grants or the outage of another.
+   * Returns an id for each key of a job that writes. Jobs with a common id may share a commit, so the id includes the
+   * token and all shards of the job. Otherwise one job could fail because of another's grants or unavailable shard.
    */
-  #linesOf({ steps, requester }: Job): string[] {
+  #queueIdsOf({ steps, requester }: Job): string[] {
     if (steps.every(({ isReadOnly }) => isReadOnly)) return [];
     const names = steps.flatMap((step) => step.names);
     const shards = [...new Set(names.map((name) => this.store.kv.shardOf(toBuffer(name))))].sort();
     return names.map((name) => `${requester.caller.idempotencyScope}${shards} ${name}`);
   }
 
-  #start(jobs: Job[], lines = jobs.flatMap((job) => this.#linesOf(job))): void {
-    const group = new Group(this.#services, jobs);
-    for (const line of lines) this.#running.set(line, group);
-    void group.run().then(() => {
-      for (const line of lines) if (this.#running.get(line) === group) this.#running.delete(line);
-      // They do not wait in another line, because a job with several busy keys might never leave those.
-      const next = group.waiting.filter((job) => !this.#runsAlone(job, group.hadSlowStep));
-      if (next.length > 0) this.#start(next);
+  #startCommit(jobs: Job[], queueIds: readonly string[]): void {
+    const queue = new JobQueue(jobs);
+    const commit = new SharedCommit(this.#services, queue);
+    for (const id of queueIds) this.#queues.set(id, queue);
+    void commit.run().then(() => {
+      for (const id of queueIds) if (this.#queues.get(id) === queue) this.#queues.delete(id);
+      // If one script in a queue was slow, others may be too, and each would delay all the jobs behind it.
+      this.#startWaiting(queue.waiting, commit.hadSlowStep ? mayBeSlow : isKnownSlow);
     });
+  }
+
+  /** Starts the jobs that a commit has left. They join no other queue, or a job with several busy keys could starve. */
+  #startWaiting(waiting: readonly Job[], isSlow: (step: Step) => boolean): void {
+    const jobs = waiting.filter((job) => !this.#tryStartSlow(job, isSlow) && !this.#tryStartDirect(job));
+    const queueIds = jobs.flatMap((job) => this.#queueIdsOf(job));
+    if (jobs.length > 0) this.#startCommit(jobs, queueIds);
   }
 }
 
-/** Returns undefined if the step must run in a group. A group waits for memory, should a value not fit. */
-function directReply(call: DirectCall, result: Result<readonly KvOutcome[]>, requester: Requester): Reply | undefined {
-  if (!result.ok) return errorReply(result.error);
-  const bytes = bytesFound(result.value);
-  if (result.value.length === 0) return undefined;
-  if (bytes <= UNCOUNTED_BYTES) return call.reply(result.value);
-  const reservation = requester.allowance.reservation('redis');
-  reservation.record(bytes);
-  const reply = reservation.trySet(bytes) ? call.reply(result.value) : undefined;
-  if (reply === undefined) reservation.set(0);
+/**
+ * Returns the reply to a direct call, or undefined if the command has changed nothing and must run in a shared commit:
+ * either the outcomes do not determine the reply, or the values do not fit in memory, which only a commit waits for.
+ */
+function directReply(call: DirectCall, outcomes: readonly KvOutcome[], allowance: Allowance): Reply | undefined {
+  if (outcomes.length === 0) return undefined;
+  const bytes = bytesFound(outcomes);
+  if (bytes <= UNCOUNTED_BYTES) return call.reply(outcomes);
+  const memory = allowance.reservation('redis');
+  memory.record(bytes);
+  const reply = memory.trySet(bytes) ? call.reply(outcomes) : undefined;
+  if (reply === undefined) memory.set(0);
   return reply;
 }

@@ -1,10 +1,11 @@
 /** A script needs the result of PUBLISH while it runs, but its messages are sent only after the commit. */
-import type { Principal } from '../../../api/auth/access.js';
+
 import type { Message, MessageBus } from '../../../api/index.js';
 import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.js';
 import { confine } from '../keyspace/channels.js';
 import { audienceOf, type Snapshot } from '../keyspace/workspace.js';
 import type { Bytes } from '../protocol/reply.js';
+import type { Requester } from './jobs.js';
 import type { CompletedRun } from './step.js';
 
 /** Returns a probe for each channel that a script has published on, or null if all have been counted already. */
@@ -24,12 +25,9 @@ export function probesOf({ results }: CompletedRun, known: Snapshot['receivers']
 export async function countReceivers(
   bus: MessageBus,
   probes: ReadonlyMap<Bytes, Message>,
-  client: string,
-  publisher: Principal | null,
+  { caller, allowance }: Requester,
 ): Promise<Map<Bytes, number>> {
-  const counts = await bus.publish(
-    [...probes.values()].map((probe) => confine(probe, publisher)),
-    client,
-  );
+  const messages = [...probes.values()].map((probe) => confine(probe, caller.principal));
+  const counts = await bus.publish(messages, allowance.client);
   return new Map([...probes.keys()].map((name, i) => [name, counts.ok ? counts.value[i]! : 0]));
 }

@@ -59,8 +59,9 @@ export interface Step {
   failure: ErrorReply | null;
 }
 
-/** True if it has a script that has never been fast. */
-export const mayBeSlow = ({ scripts }: Step): boolean => scripts.some((use) => isScriptUse(use) && !use.script.wasFast);
+/** True if the step is known to be slow, or has a script that has never been fast. */
+export const mayBeSlow = ({ isSlow, scripts }: Step): boolean =>
+  isSlow || scripts.some((use) => isScriptUse(use) && !use.script.wasFast);
 
 export interface StepResult {
   readonly reply: Reply;
@@ -71,6 +72,9 @@ export interface StepResult {
   /** To be sent once the step has taken effect. `replyAt` is the position of the PUBLISH, or null in a script. */
   readonly published?: readonly { readonly message: Message; readonly replyAt: number | null }[];
 }
+
+/** Returns the result of a step that has run no script and has not changed the database number. */
+export const plainResult = ({ database }: Step, reply: Reply): StepResult => ({ reply, database, accesses: null });
 
 interface RunBase {
   /** The names whose state in the snapshot was used, including the missing ones. */
@@ -125,9 +129,9 @@ function call(db: Workspace, command: Command, args: Args): Reply {
 
 function* runStep(db: Workspace, step: Step): Generator<ScriptCall, StepResult, Reply> {
   const { database, calls, watched, failure } = step;
-  if (failure !== null) return { reply: failure, database, accesses: null };
+  if (failure !== null) return plainResult(step, failure);
   if (watched !== null && [...watched].filter(([name, revision]) => db.revisionOf(name) !== revision).length > 0)
-    return { reply: NULL_ARRAY, database, accesses: null };
+    return plainResult(step, NULL_ARRAY);
   db.database = database;
   const accesses = step.hasScript ? new Map<Bytes, Access>() : null;
   const callFromScript = (command: Command, args: Args): Reply => {

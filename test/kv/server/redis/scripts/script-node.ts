@@ -36,7 +36,7 @@ export class ScriptNode {
     this.pool = new ScriptPool({ createThread, valueBytes: 1_048_576, monotonicMs, random: Math.random });
   }
 
-  /** Returns a function that runs a command in rounds, as a group does. */
+  /** Returns a function that runs a command in rounds, as a shared commit does. */
   connect(token = 'a'): (...args: string[]) => Promise<Reply> {
     const scripts = new SessionScripts(this.#cache, () => token);
     return async (...args) => {

@@ -1,0 +1,91 @@
+/**
+ * Reserves keys that several writers compete for. Otherwise the node that leads a key would win every race for it,
+ * because its rounds are the shortest, and steps on other nodes would starve. See docs/design/redis.md.
+ */
+import type { Idempotency, RequestContext } from '../../../api/index.js';
+import { type Bytes, toBuffer } from '../protocol/reply.js';
+import { mayBeSlow, type Step } from './step.js';
+import type { Store } from './store.js';
+
+const HOT_MS = 1_000;
+const MAX_HOT_KEYS = 4_096;
+/** Keys are normally released after the commit, and otherwise after this many times the duration of the last round. */
+const RESERVED_FOR = { rounds: 3, minMs: 100, maxMs: 2_000 } as const;
+/** After this many conflicts, the cause may be transactions that other shards coordinate, so those are delayed too. */
+const CONFLICTS_BEFORE_ALL_SHARDS = 3;
+
+/** The keys on which this node has recently met other writers. The next step reserves them instead of failing first. */
+export class HotKeys {
+  readonly #monotonicMs: () => number;
+  /** The monotonic time until which each key counts as hot, earliest first. */
+  readonly #untilMs = new Map<Bytes, number>();
+
+  constructor(monotonicMs: () => number) {
+    this.#monotonicMs = monotonicMs;
+  }
+
+  add(names: readonly Bytes[]): void {
+    const untilMs = this.#monotonicMs() + HOT_MS;
+    for (const name of names) {
+      this.#untilMs.delete(name);
+      this.#untilMs.set(name, untilMs);
+    }
+  }
+
+  includesAny(names: readonly Bytes[]): boolean {
+    const nowMs = this.#monotonicMs();
+    for (const [name, untilMs] of this.#untilMs) {
+      if (untilMs > nowMs && this.#untilMs.size <= MAX_HOT_KEYS) break;
+      this.#untilMs.delete(name);
+    }
+    return names.some((name) => this.#untilMs.has(name));
+  }
+}
+
+/** The conflicts of one shared commit, and the keys that it has reserved to avoid another. */
+export class Contention {
+  readonly #store: Store;
+  readonly #hotKeys: HotKeys;
+  #conflicts = 0;
+  #reserved: { readonly idempotency: Idempotency; readonly release: () => void } | null = null;
+  /** The duration of the last round that tried to commit. */
+  roundMs = 0;
+
+  constructor(store: Store, hotKeys: HotKeys) {
+    this.#store = store;
+    this.#hotKeys = hotKeys;
+  }
+
+  shouldReserve(names: readonly Bytes[], steps: readonly Step[]): boolean {
+    if (this.#reserved !== null || !this.#hotKeys.includesAny(names)) return false;
+    if (steps.every(({ isReadOnly }) => isReadOnly)) return false;
+    // A slow script may never end, so it may delay other writers only after it has run to its end and lost a race.
+    return this.#conflicts > 0 || !steps.every(mayBeSlow);
+  }
+
+  async reserve(names: readonly Bytes[], context: RequestContext): Promise<void> {
+    const { rounds, minMs, maxMs } = RESERVED_FOR;
+    const idempotency = this.#store.nextIdempotency();
+    const durationMs = Math.min(maxMs, Math.max(minMs, rounds * this.roundMs));
+    const isOnAllShards = this.#conflicts >= CONFLICTS_BEFORE_ALL_SHARDS;
+    const request = { keys: names.map(toBuffer), idempotencyKey: idempotency.key, durationMs, isOnAllShards };
+    const { hasWaited, release } = await this.#store.kv.reserve(request, context);
+    this.#reserved = { idempotency, release };
+    if (hasWaited) this.#hotKeys.add(names);
+  }
+
+  /** Returns the idempotency key for the commit. Leaders recognize by it the write that the keys are reserved for. */
+  idempotency(): Idempotency {
+    return this.#reserved?.idempotency ?? this.#store.nextIdempotency();
+  }
+
+  onConflict(names: readonly Bytes[]): void {
+    this.#conflicts++;
+    this.#hotKeys.add(names);
+  }
+
+  release(): void {
+    this.#reserved?.release();
+    this.#reserved = null;
+  }
+}

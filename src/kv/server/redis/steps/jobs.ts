@@ -1,0 +1,85 @@
+/** The work that connections submit to the executor, and the choice of the jobs that share a commit. */
+import type { Caller } from '../../../api/auth/access.js';
+import type { Allowance } from '../../../api/limits/allowance.js';
+import type { Span } from '../../../api/telemetry/tracing.js';
+import type { ServeContext } from '../commands/definition.js';
+import type { Bytes } from '../protocol/reply.js';
+import type { Step, StepResult } from './step.js';
+
+/** Steps share a commit up to this total size of their arguments. */
+export const MAX_SHARED_BYTES = 1_048_576;
+
+/** The connection that waits for a job. */
+export interface Requester extends Pick<ServeContext, 'inTurn'> {
+  readonly caller: Caller;
+  readonly allowance: Allowance;
+  readonly span: Span | undefined;
+  readonly isCancelled: () => boolean;
+}
+
+/** Consecutive steps of one connection. */
+export interface Job {
+  /** The executor may drop steps from the end. The connection then submits those again. */
+  steps: readonly Step[];
+  readonly requester: Requester;
+  /** False once the first step has been offered to `Command.direct`, or is known to be a slow script. */
+  mayRunDirectly: boolean;
+  /** Receives the results of at least the first step. */
+  readonly resolve: (results: readonly StepResult[]) => void;
+  readonly reject: (error: unknown) => void;
+}
+
+/** The jobs of one shared commit: the active ones take part in it, and the waiting ones may join it or run after it. */
+export class JobQueue {
+  readonly waiting: Job[];
+  readonly active: Job[] = [];
+  /** The steps of the active jobs, in order. */
+  steps: readonly Step[] = [];
+  /** The key names of all jobs that were admitted, and the size of their arguments. `truncate` reduces neither. */
+  readonly names = new Set<Bytes>();
+  bytes = 0;
+  #wasTruncated = false;
+
+  constructor(waiting: Job[]) {
+    this.waiting = waiting;
+  }
+
+  readonly isCancelled = (): boolean => this.active.every(({ requester }) => requester.isCancelled());
+
+  /** Activates waiting jobs in order, up to `maxNames` and `MAX_SHARED_BYTES` in total. The first job always fits. */
+  admit(maxNames: number): void {
+    while (this.waiting.length > 0 && !this.#wasTruncated) {
+      const { steps } = this.waiting[0]!;
+      const newNames = new Set(steps.flatMap((step) => step.names.filter((name) => !this.names.has(name))));
+      const bytes = steps.reduce((sum, step) => sum + step.bytes, this.bytes);
+      if (this.active.length > 0 && (this.names.size + newNames.size > maxNames || bytes > MAX_SHARED_BYTES)) break;
+      for (const name of newNames) this.names.add(name);
+      this.bytes = bytes;
+      this.active.push(this.waiting.shift()!);
+    }
+    this.steps = this.active.flatMap(({ steps }) => steps);
+  }
+
+  /** Keeps only the first `count` steps, and admits no more. Jobs that have none of those steps wait again. */
+  truncate(count: number): void {
+    let kept = 0;
+    for (let left = count; left > 0; kept++) {
+      const job = this.active[kept]!;
+      job.steps = job.steps.slice(0, left);
+      left -= job.steps.length;
+    }
+    this.waiting.unshift(...this.active.splice(kept));
+    this.steps = this.steps.slice(0, count);
+    this.#wasTruncated = true;
+  }
+
+  /** Passes the results of the first steps to their jobs. Afterwards no job is active. */
+  resolve(results: readonly StepResult[]): void {
+    if (results.length < this.steps.length) this.truncate(results.length);
+    let at = 0;
+    for (const { steps, resolve } of this.active.splice(0)) {
+      resolve(results.slice(at, at + steps.length));
+      at += steps.length;
+    }
+  }
+}

@@ -1,0 +1,257 @@
+/**
+ * Runs the steps of one or more connections in one commit, with optimistic concurrency. A round reads a snapshot, runs
+ * the steps against it, and commits their writes if nothing that they read has changed. A round that cannot finish
+ * changes what the next one does: it reads other keys, has fewer steps, or skips failed ones. See docs/design/redis.md.
+ */
+import { type Caller, toRead, toWrite } from '../../../api/auth/access.js';
+import type { ApiError, RequestContext } from '../../../api/index.js';
+import { type Reservation, UNCOUNTED_BYTES } from '../../../api/limits/allowance.js';
+import { MAX_TXN_KEYS, REQUEST_TIMEOUT_MS } from '../../../api/limits/cluster-limits.js';
+import { runInTurn } from '../commands/definition.js';
+import { subjectOf } from '../keyspace/channels.js';
+import { type Snapshot, tooManyBytes } from '../keyspace/workspace.js';
+import { type Bytes, type ErrorReply, errorReply, toBuffer } from '../protocol/reply.js';
+import { Contention, type HotKeys } from './contention.js';
+import type { JobQueue, Requester } from './jobs.js';
+import { countReceivers, probesOf } from './receivers.js';
+import type { CompletedRun, Run, ScriptRunner, Step, StoppedRun } from './step.js';
+import { plainResult, runSteps } from './step.js';
+import { bytesFound, contextOf, type Store, storedOf, typicalBytes, waitForRoom } from './store.js';
+
+/** A commit gets at least this long, even past the deadline, because a timeout would leave its outcome unknown. */
+const MIN_COMMIT_MS = 3_000;
+/** A value that was read exists as a buffer, as a string, and perhaps decoded or in another thread. */
+const COPIES = 3;
+const TIMED_OUT = `the command could not be completed within ${REQUEST_TIMEOUT_MS} ms; its keys kept changing`;
+
+export interface SharedCommitServices {
+  readonly store: Store;
+  readonly scripts: ScriptRunner;
+  readonly hotKeys: HotKeys;
+  readonly valueBytes: number;
+  readonly monotonicMs: () => number;
+  /** Counts the commits by their result. */
+  readonly commits: { applied: number; conflict: number };
+}
+
+/** A snapshot, and the size of its values. */
+type Read = { readonly snapshot: Snapshot; readonly bytes: number };
+
+export class SharedCommit {
+  /** True once a script has been stopped for being slow. */
+  hadSlowStep = false;
+  readonly #services: SharedCommitServices;
+  readonly #jobs: JobQueue;
+  /** All jobs have the same token, so the first job's connection stands for all of them in grants and limits. */
+  readonly #requester: Requester;
+  readonly #contention: Contention;
+  readonly #memory: Reservation;
+  #deadlineMs: number;
+  /** The keys of the next snapshot. */
+  #namesToRead: readonly Bytes[] = [];
+  /** The most memory that a round has needed. */
+  #neededBytes = 0;
+  /** The time that steps see. It is fixed until a commit, or a script that derives keys from it would always miss some. */
+  #nowMs: number | null = null;
+  #receivers: Snapshot['receivers'];
+
+  constructor(services: SharedCommitServices, jobs: JobQueue) {
+    jobs.admit(MAX_TXN_KEYS);
+    this.#services = services;
+    this.#jobs = jobs;
+    this.#requester = jobs.active[0]!.requester;
+    this.#contention = new Contention(services.store, services.hotKeys);
+    this.#memory = this.#requester.allowance.reservation('redis');
+    this.#deadlineMs = services.monotonicMs() + REQUEST_TIMEOUT_MS;
+    // A first run on an empty snapshot shows which keys commands read. For scripts that extra run is too costly.
+    if (jobs.steps.some(({ hasScript }) => hasScript)) this.#namesToRead = [...jobs.names];
+  }
+
+  /** Resolves once each job is settled, or is waiting in the queue again. */
+  async run(): Promise<void> {
+    const jobs = this.#jobs;
+    try {
+      while (jobs.active.length > 0) {
+        const isOver = this.#services.monotonicMs() >= this.#deadlineMs || jobs.isCancelled();
+        if (jobs.steps.every(hasFailed)) jobs.resolve(jobs.steps.map((step) => plainResult(step, step.failure)));
+        else if (isOver) this.#onError({ code: 'unavailable', detail: TIMED_OUT });
+        else await this.#runRound();
+      }
+    } catch (error) {
+      for (const { reject } of jobs.active) reject(error);
+    } finally {
+      this.#contention.release();
+    }
+  }
+
+  async #runRound(): Promise<void> {
+    const { monotonicMs } = this.#services;
+    if (this.#contention.shouldReserve(this.#namesToRead, this.#jobs.steps)) {
+      await this.#contention.reserve(this.#namesToRead, this.#context());
+      // Jobs that have arrived during the wait join, unless they would add keys, which would not be reserved.
+      this.#jobs.admit(this.#jobs.names.size);
+    }
+    const startMs = monotonicMs();
+    const read = await this.#read();
+    if (read === null) return;
+    const run = await this.#evaluate(read);
+    if (run === null || !this.#tryFit(COPIES * read.bytes + run.costBytes)) return;
+    if (run.writes.length === 0) return this.#jobs.resolve(run.results);
+    await this.#commit(read.snapshot, run);
+    this.#contention.roundMs = monotonicMs() - startMs;
+  }
+
+  /** Reads the snapshot once there is memory for it. Returns null if another round is needed. */
+  async #read(): Promise<Read | null> {
+    const { store, valueBytes } = this.#services;
+    const names = this.#namesToRead;
+    const memory = this.#memory;
+    const expected = (): number => Math.max(this.#neededBytes, typicalBytes(memory, names.length));
+    const failure = memory.trySet(expected()) ? null : await waitForRoom(memory, expected, this.#context());
+    if (failure === null && names.length === 0)
+      return { snapshot: { keys: new Map(), nowMs: store.kv.unixMs(), valueBytes }, bytes: 0 };
+    const result = failure ?? (await store.read(names, this.#context()));
+    if (!result.ok) {
+      this.#onError(result.error);
+      return null;
+    }
+    const bytes = bytesFound(result.value);
+    if (!this.#tryFit(COPIES * bytes)) return null;
+    this.#nowMs ??= store.kv.unixMs();
+    const keys = new Map(names.map((name, i) => [name, storedOf(result.value[i]!)]));
+    return { snapshot: { keys, nowMs: this.#nowMs, valueBytes }, bytes };
+  }
+
+  /** Accounts for what the round has read or produced. If it does not fit, the next round waits for that much first. */
+  #tryFit(bytes: number): boolean {
+    this.#neededBytes = Math.max(this.#neededBytes, bytes);
+    if (this.#namesToRead.length > 0) this.#memory.record(this.#neededBytes);
+    return this.#memory.trySet(this.#neededBytes);
+  }
+
+  /** Computes the steps' replies and writes. Returns null if another round is needed. */
+  async #evaluate(read: Read): Promise<CompletedRun | null> {
+    const run = this.#accept(await this.#runSteps(read));
+    const probes = run && probesOf(run, this.#receivers);
+    if (probes === null) return run;
+    // A script has published on a channel whose subscribers were not counted, and was told that there are none.
+    this.#receivers = await countReceivers(this.#services.store.kv.messages, probes, this.#requester);
+    const hasReceivers = [...this.#receivers.values()].some((count) => count > 0);
+    return hasReceivers ? this.#accept(await this.#runSteps(read)) : run;
+  }
+
+  /** Runs scripts in their thread, large commands in the client's turn on the event loop, and small ones at once. */
+  #runSteps({ snapshot, bytes }: Read): Run | Promise<Run> {
+    const { steps, isCancelled } = this.#jobs;
+    const { client } = this.#requester.allowance;
+    if (steps.some((step) => step.hasScript && !hasFailed(step)))
+      return this.#services.scripts.run({ ...snapshot, receivers: this.#receivers }, steps, client, isCancelled);
+    if (bytes + this.#jobs.bytes <= UNCOUNTED_BYTES) return runSteps(snapshot, steps);
+    return runInTurn(this.#requester, () => runSteps(snapshot, steps));
+  }
+
+  /** Returns the run if it had all its keys, and kept within the limits and grants. Otherwise prepares the next round. */
+  #accept(run: Run): CompletedRun | null {
+    const { caller } = this.#requester;
+    // A key that the token may not read is never loaded. It counts as absent, and the step that uses it is denied.
+    const unreadable = new Set(run.missing.filter((name) => !caller.principal?.allows(toRead(toBuffer(name)))));
+    if (run.missing.length > unreadable.size) {
+      this.#namesToRead = run.reads.filter((name) => !unreadable.has(name));
+    } else if (run.kind === 'stopped') {
+      this.#onStopped(run);
+    } else if (!failDeniedSteps(caller, this.#jobs.steps, run)) {
+      if (unreadable.size === 0) return run;
+      this.#onError({ code: 'permission_denied', detail: "the token's access has changed" });
+    }
+    return null;
+  }
+
+  #onStopped({ index, error }: StoppedRun): void {
+    const step = this.#jobs.steps[index]!;
+    if (error === null) {
+      step.isSlow = true;
+      this.hadSlowStep = true;
+    }
+    // Only the first step has certainly exceeded a limit on its own. A later one, or a slow one, is submitted again.
+    if (error !== null && index === 0) step.failure = error;
+    else this.#truncate(index);
+  }
+
+  async #commit(snapshot: Snapshot, run: CompletedRun): Promise<void> {
+    const { store, commits } = this.#services;
+    const result = await store.commit(snapshot, run, this.#contention.idempotency(), this.#context(MIN_COMMIT_MS));
+    this.#contention.release();
+    this.#nowMs = null;
+    if (!result.ok) {
+      // A run can end before the last step, and the error must not reach steps that were not in the commit.
+      this.#truncate(run.results.length);
+      this.#onError(result.error);
+    } else if (result.value) {
+      commits.applied++;
+      this.#jobs.resolve(run.results);
+    } else {
+      commits.conflict++;
+      this.#contention.onConflict(run.reads);
+      this.#namesToRead = run.reads;
+    }
+  }
+
+  /** Retries with fewer steps if that may avoid the error. Otherwise fails the steps that it concerns. */
+  #onError(error: ApiError): void {
+    const { steps, active } = this.#jobs;
+    const live = steps.filter((step) => !hasFailed(step));
+    const isTooLarge = error.code === 'value_too_large';
+    // Half of the steps may be small enough, and a full shard still serves reads and deletions.
+    if ((isTooLarge || error.reason === 'disk_full') && live.length > 1)
+      return this.#truncate(steps.indexOf(live[live.length >> 1]!));
+    // Return the step to the executor. As a direct call, DEL for example does not have to read the values.
+    if (isTooLarge && steps.length === 1 && active[0]!.mayRunDirectly) return this.#truncate(0);
+    this.#fail(this.#affectedBy(error, live), isTooLarge ? tooManyBytes(this.#services.valueBytes) : errorReply(error));
+  }
+
+  /** Returns the steps with a key on the error's shard, or else all. After an unknown outcome, none may run again. */
+  #affectedBy({ code, shard }: ApiError, steps: Step[]): Step[] {
+    if (code === 'outcome_unknown') return steps;
+    const isOnShard = (name: Bytes): boolean => `s${this.#services.store.kv.shardOf(toBuffer(name))}` === shard;
+    const onShard = steps.filter(({ names }) => names.some(isOnShard));
+    return onShard.length > 0 ? onShard : steps;
+  }
+
+  /** Fails some steps. The others start over with a new timeout, which the failed ones may have used up. */
+  #fail(steps: readonly Step[], failure: ErrorReply): void {
+    for (const step of steps) step.failure = failure;
+    this.#namesToRead = [];
+    this.#neededBytes = 0;
+    this.#deadlineMs = this.#services.monotonicMs() + REQUEST_TIMEOUT_MS;
+  }
+
+  /** Continues with the first `count` steps only. The next round finds out again which keys they read. */
+  #truncate(count: number): void {
+    if (count === this.#jobs.steps.length) return;
+    this.#jobs.truncate(count);
+    this.#namesToRead = [];
+  }
+
+  #context(minMs = 1): RequestContext {
+    const timeoutMs = Math.max(minMs, Math.ceil(this.#deadlineMs - this.#services.monotonicMs()));
+    return contextOf({ ...this.#requester, isCancelled: this.#jobs.isCancelled }, timeoutMs);
+  }
+}
+
+const hasFailed = ({ failure }: Step): boolean => failure !== null;
+
+/** Fails the steps whose scripts or messages have exceeded the token's grants. Returns true if there were any. */
+function failDeniedSteps(caller: Caller, steps: readonly Step[], { results }: CompletedRun): boolean {
+  let hasDenied = false;
+  for (const [i, { accesses, published }] of results.entries()) {
+    // A later script may act differently without the denied step's writes, so it is checked in the next round.
+    if (hasDenied && accesses !== null) continue;
+    const denial =
+      (accesses && caller.check([...accesses].map(([name, access]) => ({ access, keys: toBuffer(name) })))) ??
+      (published && caller.check(published.map(({ message }) => toWrite(toBuffer(subjectOf(message))))));
+    if (!denial) continue;
+    steps[i]!.failure = errorReply(denial.error);
+    hasDenied = true;
+  }
+  return hasDenied;
+}
