@@ -69,7 +69,7 @@ export class SimConnection {
       },
       holdPushes() {},
       push: (reply) => this.messages.push(decode(reply)) > 0,
-      openBudget: () => {
+      openAccount: () => {
         const { name, limits } = this.#session.caller.principal!;
         const allowance = { ...UNLIMITED, client: name, maxWatches: limits.watches ?? UNLIMITED.maxWatches };
         return { allowance, inTurn: (work) => work(), release() {} };

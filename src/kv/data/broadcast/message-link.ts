@@ -106,7 +106,7 @@ export class MessageLink {
     this.#isRunning = true;
     // A silent node is called even without messages. Otherwise the next publisher would have to wait to find out.
     for (let isSilent = false; !this.#isClosed && (this.#queues.size > 0 || isSilent); ) {
-      const kind = await this.#call(this.#nextBatch());
+      const kind = await this.#call(this.#nextEntries());
       isSilent = kind === 'lost' && peers().includes(this.#node);
       if (kind !== 'reply') await delay(clock, RETRY_MS);
       // A call to this node does not return to the event loop.
@@ -116,11 +116,11 @@ export class MessageLink {
     this.#isLagging = this.#isClosed;
   }
 
-  async #call(batch: readonly Entry[]) {
+  async #call(entries: readonly Entry[]) {
     const { clock, rpc, nextCall } = this.#options;
     const timer = clock.after(WAIT_MS, () => this.#stopWaiting());
     // A string would be converted to UTF-8, which is slow for binary data and doubles its size.
-    const messages = batch.map(({ message }) => ({ ...message, payload: Buffer.from(message.payload, 'latin1') }));
+    const messages = entries.map(({ message }) => ({ ...message, payload: Buffer.from(message.payload, 'latin1') }));
     const result = await rpc.request(
       this.#node,
       publishMethod,
@@ -130,32 +130,32 @@ export class MessageLink {
     timer.cancel();
     if (result.kind === 'reply') {
       this.#isLagging = this.#isClosed;
-      this.#remove(batch.slice(0, result.value.length), result.value);
+      this.#remove(entries.slice(0, result.value.length), result.value);
     } else {
       this.#stopWaiting();
       // Messages that may have arrived are never sent again.
-      if (result.kind !== 'unsent') this.#remove(batch, null);
+      if (result.kind !== 'unsent') this.#remove(entries, null);
     }
     return result.kind;
   }
 
   /** Takes an equal share from each client, and at least one message from the first. */
-  #nextBatch(): Entry[] {
+  #nextEntries(): Entry[] {
     const oldestMs = this.#options.clock.monotonicMs() - BACKLOG.ms;
     for (const queue of [...this.#queues.values()]) {
       const current = queue.findIndex(({ queuedMs, done }) => queuedMs > oldestMs || done !== null);
       this.#remove(queue.slice(0, current < 0 ? undefined : current), null);
     }
-    const batch: Entry[] = [];
+    const entries: Entry[] = [];
     let bytes = 0;
     for (const queue of this.#queues.values()) {
       const end = Math.min(CALL_BYTES, bytes + CALL_BYTES / this.#queues.size);
       for (let at = 0; at < queue.length && bytes < end; at++) {
-        batch.push(queue[at]!);
+        entries.push(queue[at]!);
         bytes += queue[at]!.bytes;
       }
     }
-    return batch;
+    return entries;
   }
 
   /**

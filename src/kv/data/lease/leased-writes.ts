@@ -21,7 +21,7 @@ import { StoreCalls, type StoreOptions, UNCONDITIONAL } from './store-calls.js';
 
 /** The share of its timeout for which a put waits for its turn. The rest is for its transaction. */
 const TURN_SHARE = 3 / 4;
-const GROUP_BYTES = 1024 * 1024;
+const BYTES_PER_TXN = 1024 * 1024;
 const NO_TURN: ApiError = {
   code: 'overloaded',
   detail: 'too many writes are waiting to attach keys to this lease; attach many keys with one transaction',
@@ -129,36 +129,36 @@ export class LeasedWrites {
   }
 
   async #drain(queueName: string, queue: Set<QueuedPut>): Promise<void> {
-    while (queue.size > 0) await this.#putAll(takeGroup(queue)).catch(this.#options.failed);
+    while (queue.size > 0) await this.#putAll(takePuts(queue)).catch(this.#options.failed);
     this.#queues.delete(queueName);
   }
 
-  async #putAll(group: readonly QueuedPut[], mayPrune = true): Promise<void> {
+  async #putAll(puts: readonly QueuedPut[], mayPrune = true): Promise<void> {
     const { clock, failed } = this.#options;
-    const { put: first, context } = group[0]!;
-    const timeoutMs = Math.min(...group.map(({ deadlineMs }) => deadlineMs)) - clock.monotonicMs();
+    const { put: first, context } = puts[0]!;
+    const timeoutMs = Math.min(...puts.map(({ deadlineMs }) => deadlineMs)) - clock.monotonicMs();
     const observe = (position: string): void => {
-      for (const each of group) each.context.session?.observe(position);
+      for (const each of puts) each.context.session?.observe(position);
     };
     const calls = new StoreCalls(this.#options, {
       ...context,
       timeoutMs: Math.max(1, Math.floor(timeoutMs)),
       session: { observe, requiredIndex: () => null, token: () => null },
-      isCancelled: () => group.every((each) => each.context.isCancelled?.()),
+      isCancelled: () => puts.every((each) => each.context.isCancelled?.()),
     });
-    const success = group.map(({ put }) => ({ ...put, idempotency: null }));
+    const success = puts.map(({ put }) => ({ ...put, idempotency: null }));
     const txn = { compare: [], success, failure: [], idempotency: first.idempotency };
     const outcome = await this.#transact(calls, txn, mayPrune).catch((error: unknown): TxnOutcome => {
       failed(error);
       return { kind: 'failed', error: { code: 'internal', detail: 'the write failed; see the log of this node' } };
     });
-    if (isFull(outcome) && group.length > 1) {
+    if (isFull(outcome) && puts.length > 1) {
       // Some of the keys may still fit.
-      const half = group.length >> 1;
-      await this.#putAll(group.slice(0, half), false);
-      return this.#putAll(group.slice(half), false);
+      const half = puts.length >> 1;
+      await this.#putAll(puts.slice(0, half), false);
+      return this.#putAll(puts.slice(half), false);
     }
-    for (const [i, { done }] of group.entries()) done(outcome.kind === 'failed' ? outcome : outcome.results[i]!);
+    for (const [i, { done }] of puts.entries()) done(outcome.kind === 'failed' ? outcome : outcome.results[i]!);
   }
 }
 
@@ -166,18 +166,18 @@ export class LeasedWrites {
  * Removes the first puts that can share a transaction. One with an idempotency key runs alone, because a transaction
  * records only one such key.
  */
-function takeGroup(queue: Set<QueuedPut>): QueuedPut[] {
-  const group = new Map<string, QueuedPut>();
+function takePuts(queue: Set<QueuedPut>): QueuedPut[] {
+  const puts = new Map<string, QueuedPut>();
   let bytes = 0;
   for (const queued of queue) {
     const { key, value, idempotency } = queued.put;
     const name = lockName(key);
     bytes += value.length;
-    if (group.size > 0 && (idempotency !== null || group.has(name) || bytes > GROUP_BYTES)) break;
-    group.set(name, queued);
+    if (puts.size > 0 && (idempotency !== null || puts.has(name) || bytes > BYTES_PER_TXN)) break;
+    puts.set(name, queued);
     queue.delete(queued);
     queued.timer.cancel();
-    if (idempotency !== null || group.size === MAX_NARROW_TXN_KEYS) break;
+    if (idempotency !== null || puts.size === MAX_NARROW_TXN_KEYS) break;
   }
-  return [...group.values()];
+  return [...puts.values()];
 }

@@ -12,7 +12,7 @@ import { StoreCalls, type StoreOptions, UNCONDITIONAL } from './store-calls.js';
 const TAKE_OVER_MS = 1_000;
 /** A shard with very few slots may not be hit. Its leases are then stored elsewhere, which is only slower. */
 const MAX_ID_DRAWS = 1_024;
-const GROUP_KEYS = MAX_NARROW_TXN_KEYS / 2;
+const CHUNK_KEYS = MAX_NARROW_TXN_KEYS / 2;
 const EMPTY = {
   ...UNCONDITIONAL,
   kind: 'put',
@@ -121,14 +121,14 @@ export class Leases {
     const limitsStoredBytes = success.length > MAX_NARROW_TXN_KEYS;
     const outcome = await calls.transact({ success, limitsStoredBytes }, { isRepeatable: true });
     if (outcome.kind !== 'failed') return ok(null);
-    return outcome.error.code === 'value_too_large' ? inGroups(calls, success) : { ok: false, error: outcome.error };
+    return outcome.error.code === 'value_too_large' ? inChunks(calls, success) : { ok: false, error: outcome.error };
   }
 }
 
 /** For keys with more data than a shard can load at once without stalling. A repeat finds the deleted ones missing. */
-async function inGroups(calls: StoreCalls, ops: readonly TxnOp[]): Promise<Result<null>> {
-  for (let i = 0; i < ops.length; i += GROUP_KEYS) {
-    const outcome = await calls.transact({ success: ops.slice(i, i + GROUP_KEYS) }, { isRepeatable: true });
+async function inChunks(calls: StoreCalls, ops: readonly TxnOp[]): Promise<Result<null>> {
+  for (let i = 0; i < ops.length; i += CHUNK_KEYS) {
+    const outcome = await calls.transact({ success: ops.slice(i, i + CHUNK_KEYS) }, { isRepeatable: true });
     if (outcome.kind === 'failed') return { ok: false, error: outcome.error };
   }
   return ok(null);

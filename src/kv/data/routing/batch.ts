@@ -44,14 +44,14 @@ const isUnsettled = (outcome: KvOutcome): boolean =>
 
 /** Returns the positions of the requests, grouped by key. */
 function positionsByKey(requests: readonly KvRequest[]): number[][] {
-  const groups = new Map<string, number[]>();
+  const chains = new Map<string, number[]>();
   for (const [position, { key }] of requests.entries()) {
     const name = key.toString('latin1');
-    const group = groups.get(name);
-    if (group === undefined) groups.set(name, [position]);
-    else group.push(position);
+    const chain = chains.get(name);
+    if (chain === undefined) chains.set(name, [position]);
+    else chain.push(position);
   }
-  return [...groups.values()];
+  return [...chains.values()];
 }
 
 /** Resolves to one outcome per request, within the timeout of `context`. */

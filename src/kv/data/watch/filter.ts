@@ -13,7 +13,7 @@ function followsMarker({ kind, bytes }: WatchFilter, event: Marker): boolean {
 }
 
 /** The watchers that have equal filters. */
-interface FilterGroup<T> {
+interface FilterBucket<T> {
   readonly filter: WatchFilter;
   readonly watchers: Set<T>;
 }
@@ -21,54 +21,54 @@ interface FilterGroup<T> {
 /** Matches events to watchers with one lookup per distinct filter length, however many watchers there are. */
 export class FilterIndex<T extends { readonly filter: WatchFilter }> {
   /** By kind and bytes. */
-  readonly #groups = new Map<string, FilterGroup<T>>();
-  /** The number of prefix groups of each length. */
+  readonly #buckets = new Map<string, FilterBucket<T>>();
+  /** The number of prefix buckets of each length. */
   readonly #prefixLengths = new Map<number, number>();
 
   get isEmpty(): boolean {
-    return this.#groups.size === 0;
+    return this.#buckets.size === 0;
   }
 
   add(watcher: T): void {
     const { filter } = watcher;
     const name = nameOf(filter);
-    const group = this.#groups.get(name) ?? { filter, watchers: new Set<T>() };
-    if (group.watchers.size === 0) this.#count(filter, 1);
-    group.watchers.add(watcher);
-    this.#groups.set(name, group);
+    const bucket = this.#buckets.get(name) ?? { filter, watchers: new Set<T>() };
+    if (bucket.watchers.size === 0) this.#count(filter, 1);
+    bucket.watchers.add(watcher);
+    this.#buckets.set(name, bucket);
   }
 
   delete(watcher: T): void {
     const name = nameOf(watcher.filter);
-    const watchers = this.#groups.get(name)?.watchers;
+    const watchers = this.#buckets.get(name)?.watchers;
     if (!watchers?.delete(watcher) || watchers.size > 0) return;
-    this.#groups.delete(name);
+    this.#buckets.delete(name);
     this.#count(watcher.filter, -1);
   }
 
   /** Returns the items that concern each watcher, if any do. Watchers with equal filters share one array. */
   distribute<Item extends { readonly event: HistoryEvent }>(items: readonly Item[]): Map<T, readonly Item[]> {
-    const byGroup = new Map<FilterGroup<T>, Item[]>();
+    const byBucket = new Map<FilterBucket<T>, Item[]>();
     for (const item of items) {
-      for (const group of this.#groupsOf(item.event)) {
-        const own = byGroup.get(group);
-        if (own === undefined) byGroup.set(group, [item]);
+      for (const bucket of this.#bucketsOf(item.event)) {
+        const own = byBucket.get(bucket);
+        if (own === undefined) byBucket.set(bucket, [item]);
         else own.push(item);
       }
     }
     const byWatcher = new Map<T, readonly Item[]>();
-    for (const [{ watchers }, own] of byGroup) for (const watcher of watchers) byWatcher.set(watcher, own);
+    for (const [{ watchers }, own] of byBucket) for (const watcher of watchers) byWatcher.set(watcher, own);
     return byWatcher;
   }
 
-  #groupsOf(event: HistoryEvent): FilterGroup<T>[] {
-    if (!('key' in event)) return [...this.#groups.values()].filter(({ filter }) => followsMarker(filter, event));
+  #bucketsOf(event: HistoryEvent): FilterBucket<T>[] {
+    if (!('key' in event)) return [...this.#buckets.values()].filter(({ filter }) => followsMarker(filter, event));
     const text = event.key.toString('latin1');
-    const groups = [this.#groups.get(`key ${text}`)];
+    const buckets = [this.#buckets.get(`key ${text}`)];
     for (const length of this.#prefixLengths.keys()) {
-      if (length <= text.length) groups.push(this.#groups.get(`prefix ${text.slice(0, length)}`));
+      if (length <= text.length) buckets.push(this.#buckets.get(`prefix ${text.slice(0, length)}`));
     }
-    return groups.filter((group) => group !== undefined);
+    return buckets.filter((bucket) => bucket !== undefined);
   }
 
   #count({ kind, bytes }: WatchFilter, change: number): void {

@@ -37,7 +37,7 @@ const fieldOf = (db: Workspace, [, key, field]: Args): Bytes | undefined =>
 
 const reading =
   (type: CollectionType) =>
-  (name: string, arity: number, read: (items: Items, args: Args) => Reply): Omit<Command, 'group'> => ({
+  (name: string, arity: number, read: (items: Items, args: Args) => Reply): Omit<Command, 'family'> => ({
     name,
     arity,
     access: 'read',
@@ -45,7 +45,7 @@ const reading =
   });
 const [readingHash, readingSet] = [reading('hash'), reading('set')];
 
-const removing = (name: string, type: CollectionType): Omit<Command, 'group'> => ({
+const removing = (name: string, type: CollectionType): Omit<Command, 'family'> => ({
   name,
   arity: -3,
   access: 'readwrite',
@@ -58,7 +58,7 @@ const removing = (name: string, type: CollectionType): Omit<Command, 'group'> =>
 });
 
 /** The first call returns everything, as Valkey's does for a small collection: each call would read the whole value. */
-const scanning = (name: string, type: CollectionType): Omit<Command, 'group'> => ({
+const scanning = (name: string, type: CollectionType): Omit<Command, 'family'> => ({
   name,
   arity: -3,
   access: 'read',

@@ -56,7 +56,7 @@ const confirming =
     return OK;
   };
 
-const CLIENT_SUBCOMMANDS: readonly Omit<Command, 'group'>[] = [
+const CLIENT_SUBCOMMANDS: readonly Omit<Command, 'family'>[] = [
   { name: 'client|id', arity: 2, serve: (session) => session.id },
   { name: 'client|getname', arity: 2, serve: (session) => session.name },
   {

@@ -7,7 +7,8 @@ import type { Bytes, Protocol, Reply } from '../protocol/reply.js';
 /** A command's name and its arguments, as sent. */
 export type Args = readonly Bytes[];
 
-export type CommandGroup =
+/** What COMMAND DOCS reports as `group`. */
+export type CommandFamily =
   | 'connection'
   | 'server'
   | 'string'
@@ -107,7 +108,7 @@ export interface Session {
 export interface Command {
   /** In lower case. A subcommand is `client|id`. */
   readonly name: string;
-  readonly group: CommandGroup;
+  readonly family: CommandFamily;
   /** The number of arguments with the name. Negative for a minimum. */
   readonly arity: number;
   readonly keys?: KeyPositions;
@@ -142,7 +143,7 @@ export function keysOf({ keys }: Command, args: Args): Args {
   return found;
 }
 
-/** Gives commands their group, and their key if that is the first argument. */
-export function defineCommands(group: CommandGroup, commands: readonly Omit<Command, 'group'>[]): Command[] {
-  return commands.map((command) => ({ group, ...(command.access && { keys: ONE_KEY }), ...command }));
+/** Gives commands their family, and their key if that is the first argument. */
+export function defineCommands(family: CommandFamily, commands: readonly Omit<Command, 'family'>[]): Command[] {
+  return commands.map((command) => ({ family, ...(command.access && { keys: ONE_KEY }), ...command }));
 }

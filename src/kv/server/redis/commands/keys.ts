@@ -11,7 +11,7 @@ const DIRECT_DELETE: DirectCall = {
   reply: (outcomes) => outcomes.filter(({ kind }) => kind === 'deleted').length,
 };
 
-const deleting = (name: string): Omit<Command, 'group'> => ({
+const deleting = (name: string): Omit<Command, 'family'> => ({
   name,
   arity: -2,
   keys: ALL_KEYS,
@@ -42,7 +42,7 @@ function expireOptions(args: Args): Set<string> {
   return options;
 }
 
-const expiring = (name: string, unit: TimeUnit): Omit<Command, 'group'> => ({
+const expiring = (name: string, unit: TimeUnit): Omit<Command, 'family'> => ({
   name,
   arity: -3,
   access: 'readwrite',
@@ -64,7 +64,7 @@ const expiring = (name: string, unit: TimeUnit): Omit<Command, 'group'> => ({
   },
 });
 
-const reportingExpiry = (name: string, unit: TimeUnit): Omit<Command, 'group'> => ({
+const reportingExpiry = (name: string, unit: TimeUnit): Omit<Command, 'family'> => ({
   name,
   arity: 2,
   access: 'read',

@@ -3,7 +3,7 @@ import { checkChannel } from '../keyspace/channels.js';
 import { CommandError } from '../protocol/reply.js';
 import { type Command, defineCommands, type TopicKind } from './definition.js';
 
-const subscribing = (prefix: string, kind: TopicKind): Omit<Command, 'group'>[] => [
+const subscribing = (prefix: string, kind: TopicKind): Omit<Command, 'family'>[] => [
   {
     name: `${prefix}subscribe`,
     arity: -2,

@@ -122,7 +122,7 @@ function document(name: string, commands: readonly Command[]): Reply[] {
   const command = commands.find((entry) => entry.name === name) ?? subcommands[0];
   if (command === undefined) return [];
   const summary = `See https://valkey.io/commands/${name.replace('|', '-')}`;
-  const fields: Reply[] = ['summary', summary, 'group', command.group];
+  const fields: Reply[] = ['summary', summary, 'group', command.family];
   if (SYNTAX.has(name)) fields.push('arguments', argumentDocs(name));
   if (subcommands.length > 0)
     fields.push('subcommands', { map: subcommands.flatMap((entry) => document(entry.name, commands)) });
@@ -155,7 +155,7 @@ function getKeys(table: Table, args: Args): Reply {
 }
 
 /** The error for an unknown subcommand refers to this one. */
-const helping = (table: Table, container: string): Omit<Command, 'group'> => ({
+const helping = (table: Table, container: string): Omit<Command, 'family'> => ({
   name: `${container}|help`,
   arity: 2,
   serve: () =>

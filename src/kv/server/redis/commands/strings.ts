@@ -92,7 +92,7 @@ function assigning(
   arity: number,
   parse: (args: Args, nowMs: number) => Assignment,
   replyTo = (isSet: boolean): Reply => (isSet ? OK : null),
-): Omit<Command, 'group'> {
+): Omit<Command, 'family'> {
   return {
     name,
     arity,
@@ -127,7 +127,7 @@ function assigning(
   };
 }
 
-function incrementing(name: string, arity: number, amount: (args: Args) => bigint): Omit<Command, 'group'> {
+function incrementing(name: string, arity: number, amount: (args: Args) => bigint): Omit<Command, 'family'> {
   return {
     name,
     arity,

@@ -4,7 +4,7 @@ import type { Reply } from '../protocol/reply.js';
 const EXPIRY = 'EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds';
 const SCAN = 'cursor [MATCH pattern] [COUNT count]';
 
-/** `[]` is optional, `<>` a group, `|` a choice and `...` a repetition. Commands without arguments are left out. */
+/** `[]` is optional, `<>` is required, `|` a choice and `...` a repetition. Commands without arguments are left out. */
 const COMMANDS_BY_SYNTAX: Readonly<Record<string, string>> = {
   key: 'get getdel incr decr strlen type ttl pttl expiretime pexpiretime persist hgetall hlen hkeys hvals smembers scard',
   'key...': 'mget del unlink exists watch',
@@ -85,8 +85,8 @@ function fieldsOf(text: string): Reply[] {
 /** Returns a command's arguments in the format of https://valkey.io/topics/command-arguments. */
 export function argumentDocs(name: string): Reply[] {
   const items = (SYNTAX.get(name) ?? '').matchAll(/(?:\[(.*?)\]|<(.*?)>|([\w-]+))(\.\.\.)?/g);
-  return [...items].map(([, optional, group, word, multiple]) => {
+  return [...items].map(([, optional, required, word, multiple]) => {
     const flags = Object.entries({ optional, multiple }).flatMap(([status, isSet]) => (isSet ? [{ status }] : []));
-    return { map: [...fieldsOf(optional ?? group ?? word!), 'flags', { set: flags }] };
+    return { map: [...fieldsOf(optional ?? required ?? word!), 'flags', { set: flags }] };
   });
 }

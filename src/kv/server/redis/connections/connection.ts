@@ -34,7 +34,7 @@ import {
   type Request,
   RequestParser,
 } from '../protocol/request-parser.js';
-import type { Budget } from '../pubsub/feed.js';
+import type { ClientAccount } from '../pubsub/feed.js';
 import type { Call } from './block.js';
 import { ClientSession, type Peer, requestBytesMax, type SessionServices } from './session.js';
 
@@ -62,7 +62,8 @@ export const TOO_MANY_CLIENTS: ErrorReply = { error: 'ERR max number of clients 
 export const REDIS_OPERATIONS = ['redisRead', 'redisWrite', 'redisAtomic', 'redisOther'] as const;
 
 function operationOf(command: Command | null): (typeof REDIS_OPERATIONS)[number] {
-  if (command?.name === 'exec' || (command?.group === 'scripting' && command.serve === undefined)) return 'redisAtomic';
+  if (command?.name === 'exec' || (command?.family === 'scripting' && command.serve === undefined))
+    return 'redisAtomic';
   if (command?.access === undefined) return 'redisOther';
   return command.access === 'read' ? 'redisRead' : 'redisWrite';
 }
@@ -155,7 +156,7 @@ export class Connection implements Peer {
   }
 
   admit({ command, names }: Call): void {
-    if (command.group === 'connection' || command.group === 'server' || command.control !== undefined) return;
+    if (command.family === 'connection' || command.family === 'server' || command.control !== undefined) return;
     const { clients } = this.#services.gate;
     if (!this.#client.tryCount()) {
       clients.rateLimited++;
@@ -214,7 +215,7 @@ export class Connection implements Peer {
     return this.#outputBytes + (socket.writableNeedDrain ? socket.writableLength : 0) + (this.#heldPushes?.length ?? 0);
   }
 
-  openBudget(): Budget {
+  openAccount(): ClientAccount {
     const client = this.#client;
     const allowance = new RequestClaim(client);
     return { allowance, inTurn: (work) => client.turns.run(work), release: () => allowance.release() };

@@ -92,7 +92,7 @@ export function checkValueBytes(bytes: number, valueBytes: number, type: Collect
   if (bytes > valueBytes) throw new CommandError(`ERR ${type} exceeds maximum allowed size (${valueBytes} bytes)`);
 }
 
-interface Slot {
+interface KeyState {
   /** Undefined until a command has read the key, and if it was overwritten first. */
   stored: Stored | null | undefined;
   /** A stored collection is decoded on first use. */
@@ -125,7 +125,7 @@ export class Workspace {
   costBytesMax: number;
   readonly #snapshot: Snapshot['keys'];
   readonly #receivers: Snapshot['receivers'];
-  readonly #slots = new Map<Bytes, Slot>();
+  readonly #states = new Map<Bytes, KeyState>();
   #writtenBytes = 0;
 
   constructor({ keys, nowMs, valueBytes, receivers }: Snapshot) {
@@ -157,11 +157,11 @@ export class Workspace {
    * @throws CommandError if the key has another type
    */
   collection(key: Bytes, type: CollectionType): Collection {
-    const slot = this.#read(key);
-    if (slot.value === null) return new Collection(type);
-    if (collectionTypeOf(slot.contentType) !== type) throw new CommandError(WRONG_TYPE);
-    if (typeof slot.value === 'string') slot.value = Collection.decode(slot.value, type);
-    return slot.value;
+    const state = this.#read(key);
+    if (state.value === null) return new Collection(type);
+    if (collectionTypeOf(state.contentType) !== type) throw new CommandError(WRONG_TYPE);
+    if (typeof state.value === 'string') state.value = Collection.decode(state.value, type);
+    return state.value;
   }
 
   /** Returns null if the key is absent or never expires. */
@@ -172,23 +172,23 @@ export class Workspace {
   /** Replaces a key without reading it. A deadline in the past deletes it. */
   set(key: Bytes, value: Bytes, deadline: Deadline | null): void {
     checkValueBytes(value.length, this.valueBytes);
-    const slot = this.#slot(nameOf(this.database, key));
-    this.#write(slot, value, STRING_CONTENT_TYPE);
-    this.#expire(slot, deadline);
+    const state = this.#stateOf(nameOf(this.database, key));
+    this.#write(state, value, STRING_CONTENT_TYPE);
+    this.#expire(state, deadline);
   }
 
   /** Changes a key's value, and keeps its expiry or lease. An empty collection deletes it. */
   update(key: Bytes, value: Value): void {
-    const slot = this.#read(key);
+    const state = this.#read(key);
     if (typeof value !== 'string') {
-      this.#write(slot, value.items.size === 0 ? null : value, COLLECTION_CONTENT_TYPES[value.type]);
+      this.#write(state, value.items.size === 0 ? null : value, COLLECTION_CONTENT_TYPES[value.type]);
       return;
     }
     checkValueBytes(value.length, this.valueBytes);
     // Copying is much faster than encoding a reply.
     this.charge(value.length / 16);
-    const isString = slot.value !== null && collectionTypeOf(slot.contentType) === null;
-    this.#write(slot, value, isString ? slot.contentType : STRING_CONTENT_TYPE);
+    const isString = state.value !== null && collectionTypeOf(state.contentType) === null;
+    this.#write(state, value, isString ? state.contentType : STRING_CONTENT_TYPE);
   }
 
   /** The key must exist. A deadline in the past deletes it. */
@@ -198,16 +198,16 @@ export class Workspace {
 
   /** Returns false if the key is absent. */
   delete(key: Bytes): boolean {
-    const slot = this.#read(key);
-    if (slot.value === null) return false;
-    this.#write(slot, null, '');
+    const state = this.#read(key);
+    if (state.value === null) return false;
+    this.#write(state, null, '');
     return true;
   }
 
   /** `from` must exist and differ from `to`. */
   rename(from: Bytes, to: Bytes): void {
     const { value, contentType, deadline } = this.#read(from);
-    const target = this.#slot(nameOf(this.database, to));
+    const target = this.#stateOf(nameOf(this.database, to));
     this.delete(from);
     this.#write(target, value, contentType);
     target.deadline = deadline;
@@ -224,8 +224,8 @@ export class Workspace {
 
   /** Returns the key's revision, which is 0 if it is absent, or null if it has been written here. */
   revisionOf(name: Bytes): number | null {
-    const slot = this.#load(name);
-    return slot.hasNewValue || slot.hasNewDeadline ? null : (slot.stored?.revision ?? 0);
+    const state = this.#load(name);
+    return state.hasNewValue || state.hasNewDeadline ? null : (state.stored?.revision ?? 0);
   }
 
   /** Counts work, preferably before it is done. */
@@ -240,14 +240,14 @@ export class Workspace {
   /** Returns the names on whose stored state the results depend. */
   reads(): Bytes[] {
     const names: Bytes[] = [];
-    for (const [name, { stored }] of this.#slots) if (stored !== undefined) names.push(name);
+    for (const [name, { stored }] of this.#states) if (stored !== undefined) names.push(name);
     return names;
   }
 
   /** Returns at most one write for each key. */
   writes(): Write[] {
     const writes: Write[] = [];
-    for (const [name, { stored, value, contentType, deadline, hasNewValue, hasNewDeadline }] of this.#slots) {
+    for (const [name, { stored, value, contentType, deadline, hasNewValue, hasNewDeadline }] of this.#states) {
       if (!hasNewValue && !hasNewDeadline) continue;
       if (value === null) {
         if (stored !== null) writes.push({ kind: 'delete', name });
@@ -268,28 +268,28 @@ export class Workspace {
     return writes;
   }
 
-  #read(key: Bytes): Slot {
+  #read(key: Bytes): KeyState {
     return this.#load(nameOf(this.database, key));
   }
 
-  #load(name: Bytes): Slot {
-    const slot = this.#slot(name);
-    if (slot.stored !== undefined || slot.hasNewValue) return slot;
+  #load(name: Bytes): KeyState {
+    const state = this.#stateOf(name);
+    if (state.stored !== undefined || state.hasNewValue) return state;
     const stored = this.#snapshot.get(name);
     if (stored === undefined) this.missing.add(name);
-    slot.stored = stored ?? null;
-    if (!stored) return slot;
-    slot.value = stored.value;
-    slot.contentType = stored.contentType;
-    slot.deadline = stored.expiresAtMs === null ? null : { atMs: stored.expiresAtMs, isRelative: false };
-    return slot;
+    state.stored = stored ?? null;
+    if (!stored) return state;
+    state.value = stored.value;
+    state.contentType = stored.contentType;
+    state.deadline = stored.expiresAtMs === null ? null : { atMs: stored.expiresAtMs, isRelative: false };
+    return state;
   }
 
-  #slot(name: Bytes): Slot {
-    let slot = this.#slots.get(name);
-    if (slot !== undefined) return slot;
-    if (this.#slots.size === MAX_TXN_KEYS) this.#fail(TOO_MANY_KEYS);
-    slot = {
+  #stateOf(name: Bytes): KeyState {
+    let state = this.#states.get(name);
+    if (state !== undefined) return state;
+    if (this.#states.size === MAX_TXN_KEYS) this.#fail(TOO_MANY_KEYS);
+    state = {
       stored: undefined,
       value: null,
       contentType: '',
@@ -298,25 +298,25 @@ export class Workspace {
       hasNewDeadline: false,
       writtenBytes: 0,
     };
-    this.#slots.set(name, slot);
-    return slot;
+    this.#states.set(name, state);
+    return state;
   }
 
-  #write(slot: Slot, value: Value | null, contentType: string): void {
+  #write(state: KeyState, value: Value | null, contentType: string): void {
     const bytes = value === null ? 0 : bytesOf(value);
-    this.#writtenBytes += bytes - slot.writtenBytes;
+    this.#writtenBytes += bytes - state.writtenBytes;
     if (this.#writtenBytes > stepBytesMax(this.valueBytes)) this.#fail(tooManyBytes(this.valueBytes));
-    slot.writtenBytes = bytes;
-    slot.value = value;
-    slot.contentType = contentType;
-    slot.hasNewValue = true;
-    if (value === null) this.#expire(slot, null);
+    state.writtenBytes = bytes;
+    state.value = value;
+    state.contentType = contentType;
+    state.hasNewValue = true;
+    if (value === null) this.#expire(state, null);
   }
 
-  #expire(slot: Slot, deadline: Deadline | null): void {
-    if (deadline !== null && deadline.atMs <= this.nowMs) return this.#write(slot, null, '');
-    slot.deadline = deadline;
-    slot.hasNewDeadline = true;
+  #expire(state: KeyState, deadline: Deadline | null): void {
+    if (deadline !== null && deadline.atMs <= this.nowMs) return this.#write(state, null, '');
+    state.deadline = deadline;
+    state.hasNewDeadline = true;
   }
 
   #fail(failure: ErrorReply): never {

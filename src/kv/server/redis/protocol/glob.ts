@@ -4,7 +4,7 @@ import { type Bytes, CommandError } from './reply.js';
 /** Matching takes up to the product of the lengths of pattern and subject. */
 const MAX_PATTERN_BYTES = 1_024;
 
-/** Tokens other than bytes. All are numbers, because matching is several times slower with mixed types. */
+/** Symbols other than bytes. All are numbers, because matching is several times slower with mixed types. */
 const STAR = -1;
 const ANY = -2;
 const END = -3;
@@ -15,7 +15,7 @@ export class Glob {
   readonly prefix: Bytes;
   /** The most steps that matching takes per byte of the subject. 0 if a subject with the prefix needs no further look. */
   readonly complexity: number;
-  readonly #tokens: number[] = [];
+  readonly #symbols: number[] = [];
   /** For each class, a table of the bytes that match. */
   readonly #classes: Uint8Array[] = [];
 
@@ -23,17 +23,17 @@ export class Glob {
   constructor(pattern: Bytes) {
     if (pattern.length > MAX_PATTERN_BYTES)
       throw new CommandError(`ERR pattern too long: the limit is ${MAX_PATTERN_BYTES} bytes`);
-    const tokens = this.#tokens;
+    const symbols = this.#symbols;
     for (let at = 0; at < pattern.length; at++) {
       const char = pattern[at]!;
       if (char === '[') at = this.#addClass(pattern, at + 1);
-      else if (char === '*' || char === '?') tokens.push(char === '*' ? STAR : ANY);
-      else tokens.push(pattern.charCodeAt(char === '\\' && at + 1 < pattern.length ? ++at : at));
+      else if (char === '*' || char === '?') symbols.push(char === '*' ? STAR : ANY);
+      else symbols.push(pattern.charCodeAt(char === '\\' && at + 1 < pattern.length ? ++at : at));
     }
-    const wildcard = tokens.findIndex((token) => token < 0 || token >= FIRST_CLASS);
-    this.prefix = String.fromCharCode(...tokens.slice(0, wildcard < 0 ? undefined : wildcard));
-    this.complexity = tokens.length - this.prefix.length - Number(tokens.at(-1) === STAR);
-    tokens.push(END);
+    const wildcard = symbols.findIndex((symbol) => symbol < 0 || symbol >= FIRST_CLASS);
+    this.prefix = String.fromCharCode(...symbols.slice(0, wildcard < 0 ? undefined : wildcard));
+    this.complexity = symbols.length - this.prefix.length - Number(symbols.at(-1) === STAR);
+    symbols.push(END);
   }
 
   /** Returns the position of the closing bracket. As in Valkey, the end of the pattern closes a class too. */
@@ -48,31 +48,31 @@ export class Glob {
       const last = pattern.charCodeAt(at);
       table.fill(Number(!isNegated), Math.min(first, last), Math.max(first, last) + 1);
     }
-    this.#tokens.push(FIRST_CLASS + this.#classes.length);
+    this.#symbols.push(FIRST_CLASS + this.#classes.length);
     this.#classes.push(table);
     return at;
   }
 
   /** Only the last `*` is ever tried again, so the time is never exponential. */
   matches(subject: Bytes): boolean {
-    const tokens = this.#tokens;
+    const symbols = this.#symbols;
     // As in Valkey, not even `**` matches the empty string.
-    if (subject === '' && tokens[0] === STAR) return tokens[1] === END;
+    if (subject === '' && symbols[0] === STAR) return symbols[1] === END;
     const classes = this.#classes;
     let next = 0;
     let afterStar = -1;
     let starEnd = 0;
     for (let at = 0; at < subject.length; ) {
-      const token = tokens[next]!;
+      const symbol = symbols[next]!;
       const byte = subject.charCodeAt(at);
-      if (token === STAR) {
+      if (symbol === STAR) {
         afterStar = ++next;
         starEnd = at;
-        if (tokens[next] === END) return true;
+        if (symbols[next] === END) return true;
       } else if (
-        token === byte ||
-        token === ANY ||
-        (token >= FIRST_CLASS && classes[token - FIRST_CLASS]![byte] === 1)
+        symbol === byte ||
+        symbol === ANY ||
+        (symbol >= FIRST_CLASS && classes[symbol - FIRST_CLASS]![byte] === 1)
       ) {
         next++;
         at++;
@@ -83,7 +83,7 @@ export class Glob {
         at = ++starEnd;
       }
     }
-    while (tokens[next] === STAR) next++;
-    return tokens[next] === END;
+    while (symbols[next] === STAR) next++;
+    return symbols[next] === END;
   }
 }

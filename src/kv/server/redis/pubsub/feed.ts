@@ -9,7 +9,7 @@ import { type Bytes, toBuffer } from '../protocol/reply.js';
 import { contextOf } from '../steps/store.js';
 
 /** A part of a client's share of the node that outlasts a command. */
-export interface Budget {
+export interface ClientAccount {
   readonly allowance: Allowance;
   /** Runs synchronous work within the client's share of the event loop. */
   readonly inTurn: (work: () => void) => void;
@@ -20,7 +20,7 @@ export interface FeedOptions {
   readonly kv: KvService;
   readonly prefix: Bytes;
   /** The feed releases it. */
-  readonly budget: Budget;
+  readonly account: ClientAccount;
   readonly notify: (message: Message, subject: Buffer) => void;
   /** Called if the watch ends by itself, after it was established. */
   readonly onLost: () => void;
@@ -51,15 +51,15 @@ export class Feed {
   close(): void {
     this.#isClosed = true;
     this.#stream?.close();
-    this.#options.budget.release();
+    this.#options.account.release();
   }
 
   async #start(): Promise<ApiError | null> {
-    const { kv, prefix, budget } = this.#options;
+    const { kv, prefix, account } = this.#options;
     const isCancelled = (): boolean => this.#isClosed;
     const result = await kv.watch(
       { filter: { kind: 'prefix', bytes: toBuffer(prefix) }, cursor: null, initial: false, encode },
-      contextOf({ allowance: budget.allowance, isCancelled }),
+      contextOf({ allowance: account.allowance, isCancelled }),
     );
     if (!result.ok) return result.error;
     this.#stream = result.value;
@@ -69,11 +69,11 @@ export class Feed {
   }
 
   async #run(stream: WatchStream): Promise<void> {
-    const { budget, onLost } = this.#options;
+    const { account, onLost } = this.#options;
     for (let text = await stream.next(); text !== null && !this.#isClosed; text = await stream.next()) {
       const lines = text.split('\n').slice(0, -1);
       // The client's turn runs as many as its time allows. The watch pauses until the last has run.
-      await Promise.all(lines.map((line) => runInTurn(budget, () => this.#notify(line))));
+      await Promise.all(lines.map((line) => runInTurn(account, () => this.#notify(line))));
     }
     if (!this.#isClosed) onLost();
   }

@@ -4,7 +4,7 @@ import type { TopicKind } from '../commands/definition.js';
 import { subjectOf } from '../keyspace/channels.js';
 import { type Bytes, toBuffer } from '../protocol/reply.js';
 import { Audience, type Listener, type Topic } from './audience.js';
-import { type Budget, Feed } from './feed.js';
+import { type ClientAccount, Feed } from './feed.js';
 
 export interface Member extends Listener {
   /** Ends its subscriptions and its connection. */
@@ -57,9 +57,9 @@ export class Hub {
   }
 
   /** Starts a watch of the prefix, unless the client has one. */
-  useFeed(client: string, prefix: Bytes, member: Member, openBudget: () => Budget): FeedUse {
+  useFeed(client: string, prefix: Bytes, member: Member, openAccount: () => ClientAccount): FeedUse {
     const key = `${client} ${prefix}`;
-    const shared = this.#feeds.get(key) ?? this.#startFeed(client, prefix, openBudget());
+    const shared = this.#feeds.get(key) ?? this.#startFeed(client, prefix, openAccount());
     this.#feeds.set(key, shared);
     shared.users++;
     return {
@@ -75,7 +75,7 @@ export class Hub {
     };
   }
 
-  #startFeed(client: string, prefix: Bytes, budget: Budget): SharedFeed {
+  #startFeed(client: string, prefix: Bytes, account: ClientAccount): SharedFeed {
     const members = new Set<Member>();
     const notify = (message: Message, subject: Buffer): void => {
       this.counts.notifications += this.#audiences.get(client)?.deliver(message, subject, members) ?? 0;
@@ -85,7 +85,7 @@ export class Hub {
       this.#feeds.delete(`${client} ${prefix}`);
       for (const member of members) member.disconnect();
     };
-    return { feed: new Feed({ kv: this.#kv, prefix, budget, notify, onLost }), members, users: 0 };
+    return { feed: new Feed({ kv: this.#kv, prefix, account, notify, onLost }), members, users: 0 };
   }
 
   #deliver(message: Message): number {

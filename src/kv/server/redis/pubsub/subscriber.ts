@@ -15,7 +15,7 @@ import { checkChannel, subjectOf } from '../keyspace/channels.js';
 import { grantedPrefixes, prefixRange } from '../keyspace/grants.js';
 import { type Bytes, CommandError, errorReply, type Reply, toBuffer } from '../protocol/reply.js';
 import { type Topic, wantsNotifications } from './audience.js';
-import type { Budget } from './feed.js';
+import type { ClientAccount } from './feed.js';
 import type { FeedUse, Hub, Member } from './hub.js';
 
 const MAX_SUBSCRIPTION_BYTES = 16 * 1_048_576;
@@ -25,14 +25,14 @@ const COMMAND_PREFIX = { channel: '', pattern: 'p' } as const;
 export interface Outlet {
   /** Sends a message. Returns false if the connection is closing, perhaps because it has too many unread ones. */
   push(reply: Reply): boolean;
-  openBudget(): Budget;
+  openAccount(): ClientAccount;
   /** Closes the connection after the replies so far. */
   end(): void;
 }
 
 /** What a connection has only while it has subscriptions. */
 interface Membership {
-  readonly budget: Budget;
+  readonly account: ClientAccount;
   readonly memory: Reservation;
   /** With the grants that it had at the latest subscription. */
   caller: Caller;
@@ -145,15 +145,15 @@ export class Subscriber implements Subscriptions, Member {
     const requirements = readable.map((prefix) => toRead(prefixRange(prefix)));
     const access = { caller, stopChecking: caller.keepChecking(requirements, () => this.disconnect()) };
     if (this.#membership !== null) return Object.assign(this.#membership, access);
-    const budget = this.#outlet.openBudget();
-    this.#membership = { ...access, budget, memory: budget.allowance.reservation('redis subscriptions'), feed: null };
+    const account = this.#outlet.openAccount();
+    this.#membership = { ...access, account, memory: account.allowance.reservation('redis subscriptions'), feed: null };
     return this.#membership;
   }
 
   /** A connection has one watch for all its subscriptions, so that overlapping ones cannot repeat an event. */
   async #follow(membership: Membership, prefix: Bytes): Promise<void> {
     if (membership.feed?.prefix === prefix) return;
-    const feed = this.#hub.useFeed(membership.budget.allowance.client, prefix, this, () => this.#outlet.openBudget());
+    const feed = this.#hub.useFeed(membership.account.allowance.client, prefix, this, () => this.#outlet.openAccount());
     const error = await feed.started;
     if (error !== null || this.#membership !== membership) {
       feed.release();
@@ -166,12 +166,12 @@ export class Subscriber implements Subscriptions, Member {
   }
 
   /** Adds all subscriptions or none. */
-  #addAll(kind: TopicKind, names: Args, { budget, memory }: Membership): Reply {
+  #addAll(kind: TopicKind, names: Args, { account, memory }: Membership): Reply {
     const topics = this.#topics[kind];
     const added: Topic[] = [];
     try {
       const sequence = names.map((name): Reply => {
-        if (!topics.has(name)) added.push(this.#add(budget.allowance.client, kind, name));
+        if (!topics.has(name)) added.push(this.#add(account.allowance.client, kind, name));
         if (this.#bytes > MAX_SUBSCRIPTION_BYTES) {
           const limit = `the limit for their memory is ${MAX_SUBSCRIPTION_BYTES} bytes per connection`;
           throw new CommandError(`ERR too many subscriptions: ${limit}`);
@@ -196,7 +196,7 @@ export class Subscriber implements Subscriptions, Member {
   }
 
   #remove(topic: Topic): void {
-    this.#hub.delete(this.#membership!.budget.allowance.client, topic, this);
+    this.#hub.delete(this.#membership!.account.allowance.client, topic, this);
     this.#topics[topic.kind].delete(topic.name);
     this.#unconfirmed.delete(topic);
     this.#bytes -= topic.bytes;
@@ -212,7 +212,7 @@ export class Subscriber implements Subscriptions, Member {
     membership.feed = null;
     if (this.count > 0) return;
     membership.stopChecking();
-    membership.budget.release();
+    membership.account.release();
     this.#membership = null;
   }
 }

@@ -5,7 +5,7 @@
  * with a letter that says what for: see `LuaSession`.
  */
 
-/** The source is compiled for each batch of scripts, so it is kept short. */
+/** The source is compiled for each request to the worker, so it is kept short. */
 export const compact = (source: TemplateStringsArray): string => source.raw[0]!.replace(/^ *(--.*\n)?/gm, '');
 
 export const RUNTIME = compact`
@@ -57,7 +57,7 @@ lazy(env, '')
 env.redis = readonly(api)
 env.server = env.redis
 
--- A reply is a sequence of tokens. Each is a type, a number and a colon, and a string follows its length.
+-- A reply is a sequence of elements. Each is a type, a number and a colon, and a string follows its length.
 local out, count, room
 local function put(kind, number, text)
   count, room = count + 1, room - 32 - #text

@@ -2,7 +2,7 @@
 import type { Bytes } from '../protocol/reply.js';
 import { REPLACED_GLOBALS } from './lua-library.js';
 
-const TOKEN = new RegExp(
+const LEXEME = new RegExp(
   [
     /(?:--)?\[(=*)\[.*?\]\1\]/,
     /--[^\r\n]*/,
@@ -22,7 +22,7 @@ const BEFORE_DECLARATION = ['local', 'for', ',', ';', '{'];
 /** A name or a parenthesis with its suffixes so far, such as `a.b(c)[d]`. */
 interface Expression {
   readonly start: number;
-  /** The token before it. */
+  /** The lexeme before it. */
   readonly before: string;
   /** Its names, as far as it has no other parts. */
   path: string;
@@ -39,13 +39,13 @@ class Rewriter {
   #previous = '';
   #previousAt = 0;
 
-  add(token: string, at: number): void {
-    if (/^[A-Za-z_]/.test(token) && !KEYWORD.test(token)) this.#addName(token, at);
-    else if (/^[([{]$/.test(token)) this.#addOpening(token, at);
-    else if (/^[)\]}]$/.test(token)) this.#addClosing(at);
-    else if (!/^([.:]$|["'[])/.test(token)) this.#endExpression(token);
-    if (this.#previous === '_G' && (token === '.' || token === '[')) this.needed.add('_G');
-    this.#previous = token;
+  add(lexeme: string, at: number): void {
+    if (/^[A-Za-z_]/.test(lexeme) && !KEYWORD.test(lexeme)) this.#addName(lexeme, at);
+    else if (/^[([{]$/.test(lexeme)) this.#addOpening(lexeme, at);
+    else if (/^[)\]}]$/.test(lexeme)) this.#addClosing(at);
+    else if (!/^([.:]$|["'[])/.test(lexeme)) this.#endExpression(lexeme);
+    if (this.#previous === '_G' && (lexeme === '.' || lexeme === '[')) this.needed.add('_G');
+    this.#previous = lexeme;
     this.#previousAt = at;
   }
 
@@ -64,8 +64,8 @@ class Rewriter {
     this.insertions.push([expression.start, ' __methods('], [this.#previousAt, ')']);
   }
 
-  #addOpening(token: string, at: number): void {
-    if (token === '(') this.#expression ??= { start: at, before: this.#previous, path: '' };
+  #addOpening(lexeme: string, at: number): void {
+    if (lexeme === '(') this.#expression ??= { start: at, before: this.#previous, path: '' };
     this.#open.push(this.#expression);
     this.#expression = null;
   }
@@ -80,12 +80,12 @@ class Rewriter {
     expression.path = '';
   }
 
-  #endExpression(token: string): void {
+  #endExpression(lexeme: string): void {
     const { path = '', before = '', start = 0 } = this.#expression ?? {};
     // It is called often, and differs only if it gets a base.
-    if (token === ',' && this.#open.at(-1)?.path === 'tonumber') this.needed.add('tonumber');
+    if (lexeme === ',' && this.#open.at(-1)?.path === 'tonumber') this.needed.add('tonumber');
     // Assigning to a global is an error, also if a local variable stands in for it.
-    if (token === '=' && REPLACED_GLOBALS.has(path) && !this.#seen.has(path) && !BEFORE_DECLARATION.includes(before))
+    if (lexeme === '=' && REPLACED_GLOBALS.has(path) && !this.#seen.has(path) && !BEFORE_DECLARATION.includes(before))
       this.insertions.push([start, '_G.']);
     this.#expression = null;
   }
@@ -94,7 +94,7 @@ class Rewriter {
 /** Declares the replaced globals as local variables, which it takes from the real ARGV. */
 export function prepareSource(source: Bytes): Bytes {
   const rewriter = new Rewriter();
-  for (const { 0: token, index } of source.matchAll(TOKEN)) if (!token.startsWith('--')) rewriter.add(token, index);
+  for (const { 0: lexeme, index } of source.matchAll(LEXEME)) if (!lexeme.startsWith('--')) rewriter.add(lexeme, index);
   const names = [...rewriter.needed];
   let prepared = `local ${names}=${names.map((name) => `ARGV.${name}`)};`;
   let copied = 0;

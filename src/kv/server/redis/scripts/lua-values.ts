@@ -51,26 +51,26 @@ export function formatInteger(request: string): Bytes {
 const untilNul = (text: Bytes): Bytes => text.split('\0', 1)[0]!;
 
 /**
- * Decodes the tokens in which the runtime passes a script's result.
+ * Decodes the text in which the runtime passes a script's result.
  * @param protocol as the script has set it
  */
-export function decodeResult(tokens: Bytes, protocol: Protocol): Reply {
+export function decodeResult(encoded: Bytes, protocol: Protocol): Reply {
   let at = 0;
   const elements = (): Reply[] => {
     const found: Reply[] = [];
-    while (tokens[at] !== '.') found.push(next());
+    while (encoded[at] !== '.') found.push(next());
     at += 2;
     return found;
   };
   const text = (length: string): Bytes => {
     at += Number(length);
-    return tokens.slice(at - Number(length), at);
+    return encoded.slice(at - Number(length), at);
   };
   const next = (): Reply => {
-    const type = tokens[at];
-    const end = tokens.indexOf(':', at + 1);
+    const type = encoded[at];
+    const end = encoded.indexOf(':', at + 1);
     if (end < 0) throw new Error('the result of a script is cut short');
-    const number = tokens.slice(at + 1, end);
+    const number = encoded.slice(at + 1, end);
     at = end + 1;
     switch (type) {
       case '$':

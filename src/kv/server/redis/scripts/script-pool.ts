@@ -17,12 +17,12 @@ import {
 } from '../steps/step.js';
 import type { ScriptJob } from './lua-session.js';
 import type { ScriptThread } from './script-thread.js';
-import type { BatchResult, ScriptWorkerData } from './script-worker.js';
+import type { ScriptWorkerData, WorkerResponse } from './script-worker.js';
 
 export const MAX_SCRIPT_MS = 1_000;
 /** A step that needs more processor time is slow. */
 const FAST_MS = 10;
-/** In the fast thread, the steps of a batch begin for this long. */
+/** In the fast thread, the steps of a request begin for this long. */
 const WINDOW_MS = 5;
 /**
  * The fast thread's timeout is elapsed time, and interrupting a short script wastes its engine. So it is extended by a
@@ -33,7 +33,7 @@ const SLACK = { factor: 4, minMs: 3, maxMs: 400, halfLifeMs: 1_000 } as const;
 export const MAX_WAIT_MS = 4_000;
 const MIB = 1_048_576;
 const FAST_ENGINES: ScriptWorkerData = { memoryBytes: 8 * MIB, enginesMax: 8 };
-const BATCH = { jobsMax: 64, bytesMax: 262_144 } as const;
+const PER_REQUEST = { jobsMax: 64, bytesMax: 262_144 } as const;
 
 const stopError = (reason: string): ErrorReply => ({ error: `ERR script stopped: ${reason}; nothing was applied` });
 const stopErrors = (memoryBytes: number) => ({
@@ -65,7 +65,7 @@ export interface ScriptPoolOptions {
 
 interface Queue {
   jobs: Waiting[];
-  /** The last batch had scripts that have been fast. */
+  /** The last request had scripts that have been fast. */
   tookKnown: boolean;
   otherTurns: number;
 }
@@ -151,7 +151,7 @@ export class ScriptPool implements ScriptRunner {
     // A client that is added again comes last in this iteration, after those that have arrived meanwhile.
     for (const [client, queue] of tier.queues) {
       for (const other of tier.queues.values()) other.jobs = other.jobs.filter((job) => !this.#ends(tier, job));
-      const left = queue.jobs.length === 0 ? [] : await this.#runBatch(tier, this.#takeBatch(tier, queue));
+      const left = queue.jobs.length === 0 ? [] : await this.#runJobs(tier, this.#takeJobs(tier, queue));
       queue.jobs.unshift(...left);
       tier.queues.delete(client);
       if (queue.jobs.length > 0) tier.queues.set(client, queue);
@@ -180,51 +180,51 @@ export class ScriptPool implements ScriptRunner {
   }
 
   /**
-   * Scripts that have been fast take turns with the others, and share no batch with them. Of those, the oldest and the
+   * Scripts that have been fast take turns with the others, and share no request with them. Of those, the oldest and the
    * newest go first in turn, so that a new script does not wait for a whole burst of endless ones.
    */
-  #takeBatch(tier: Tier, queue: Queue): Waiting[] {
+  #takeJobs(tier: Tier, queue: Queue): Waiting[] {
     const known = tier.isSlow ? [] : queue.jobs.filter(isKnownFast);
     const others = tier.isSlow ? [...queue.jobs] : queue.jobs.filter((waiting) => !isKnownFast(waiting));
     queue.tookKnown = known.length > 0 && (others.length === 0 || !queue.tookKnown);
     if (!queue.tookKnown && queue.otherTurns++ % 2 === 1) others.reverse();
-    const candidates = (queue.tookKnown ? known : others).slice(0, tier.isSlow ? 1 : BATCH.jobsMax);
+    const candidates = (queue.tookKnown ? known : others).slice(0, tier.isSlow ? 1 : PER_REQUEST.jobsMax);
     let bytes = 0;
-    const batch = candidates.filter((waiting, i) => {
+    const taken = candidates.filter((waiting, i) => {
       bytes += waiting.bytes;
-      return i === 0 || (bytes <= BATCH.bytesMax && waiting.uses[0]!.token === candidates[0]!.uses[0]!.token);
+      return i === 0 || (bytes <= PER_REQUEST.bytesMax && waiting.uses[0]!.token === candidates[0]!.uses[0]!.token);
     });
-    queue.jobs = queue.jobs.filter((waiting) => !batch.includes(waiting));
-    return batch;
+    queue.jobs = queue.jobs.filter((waiting) => !taken.includes(waiting));
+    return taken;
   }
 
   /** Returns the jobs that must run again. */
-  async #runBatch(tier: Tier, batch: Waiting[]): Promise<Waiting[]> {
-    const { retries, uses } = batch[0]!;
+  async #runJobs(tier: Tier, taken: Waiting[]): Promise<Waiting[]> {
+    const { retries, uses } = taken[0]!;
     // An endless script uses up the slack too, so one that has never been fast gets less.
-    const slackMs = this.#slackMs() / (isKnownFast(batch[0]!) ? 1 : SLACK.factor);
+    const slackMs = this.#slackMs() / (isKnownFast(taken[0]!) ? 1 : SLACK.factor);
     const fastTimeoutMs = Math.ceil((WINDOW_MS + FAST_MS) * 2 ** retries + slackMs);
     const result = await tier.thread.run({
       token: uses[0]!.token,
-      jobs: batch.map(({ job }) => job),
+      jobs: taken.map(({ job }) => job),
       windowMs: WINDOW_MS + slackMs / 2,
       timeoutMs: tier.isSlow ? MAX_SCRIPT_MS : Math.min(MAX_SCRIPT_MS, fastTimeoutMs),
     });
     if (result === null) {
-      for (const waiting of batch) this.#stop(tier, waiting, stoppedAt(waiting, 0), 'crash');
+      for (const waiting of taken) this.#stop(tier, waiting, stoppedAt(waiting, 0), 'crash');
       return [];
     }
-    for (const run of result.runs) this.#finish(batch.shift()!, run, !tier.isSlow || result.stepMs < FAST_MS, result);
+    for (const run of result.runs) this.#finish(taken.shift()!, run, !tier.isSlow || result.stepMs < FAST_MS, result);
     if (!tier.isSlow && (result.stop === null || result.stepMs < FAST_MS)) {
       const ms = Math.min(SLACK.maxMs, Math.max(this.#slackMs(), SLACK.factor * result.waitedMs));
       this.#slack = { ms, atMs: this.#options.monotonicMs() };
     }
-    if (result.stop === null) return batch;
+    if (result.stop === null) return taken;
     const { cause, run } = result.stop;
     // On a busy machine, the time may have passed while the thread was not running.
-    if (cause === 'time' && !tier.isSlow && result.stepMs < FAST_MS) batch[0]!.retries++;
-    else this.#stop(tier, batch.shift()!, run, cause);
-    return batch;
+    if (cause === 'time' && !tier.isSlow && result.stepMs < FAST_MS) taken[0]!.retries++;
+    else this.#stop(tier, taken.shift()!, run, cause);
+    return taken;
   }
 
   #slackMs(): number {
@@ -232,7 +232,7 @@ export class ScriptPool implements ScriptRunner {
     return Math.max(SLACK.minMs, ms * 2 ** ((atMs - this.#options.monotonicMs()) / SLACK.halfLifeMs));
   }
 
-  #finish(waiting: Waiting, run: Run, isFast: boolean, { invalid }: BatchResult): void {
+  #finish(waiting: Waiting, run: Run, isFast: boolean, { invalid }: WorkerResponse): void {
     const steps = run.kind === 'completed' ? waiting.job.steps.slice(0, run.results.length) : [];
     for (const use of steps.flatMap(usesOf)) {
       use.wasSlow = !isFast;

@@ -1,12 +1,12 @@
 /** A worker thread for scripts, which starts on first use and ends when it is idle or does not respond. */
 import { Worker } from 'node:worker_threads';
-import type { Batch, BatchResult, ScriptWorkerData } from './script-worker.js';
+import type { ScriptWorkerData, WorkerRequest, WorkerResponse } from './script-worker.js';
 
 /** Starting takes far longer than a script, which an application that takes a lock now and then would notice. */
 const IDLE_MS = 600_000;
 /** The worker interrupts a script itself. This much later, the thread is terminated. */
 const GRACE_MS = 3_000;
-/** The same for the first batch. Compiling the engine takes seconds on a busy machine, and would only begin again. */
+/** The same for the first request. Compiling the engine takes seconds on a busy machine, and would only begin again. */
 const START_GRACE_MS = 30_000;
 /** A last resort: the limits of a step keep the heap far smaller. The engines' memory is not part of it. */
 const WORKER_LIMITS = { maxYoungGenerationSizeMb: 4, maxOldGenerationSizeMb: 256 };
@@ -18,7 +18,7 @@ export class ScriptThread {
   readonly #ending = new Set<Promise<unknown>>();
   #worker: Worker | null = null;
   #timer: NodeJS.Timeout | undefined;
-  #resolve: ((result: BatchResult | null) => void) | null = null;
+  #resolve: ((result: WorkerResponse | null) => void) | null = null;
 
   constructor(url: URL, data: ScriptWorkerData, onError: (error: Error) => void) {
     this.#url = url;
@@ -27,21 +27,21 @@ export class ScriptThread {
   }
 
   /** Resolves to null if the thread was lost. Must not be called again before that. */
-  run(batch: Batch): Promise<BatchResult | null> {
+  run(request: WorkerRequest): Promise<WorkerResponse | null> {
     return new Promise((resolve) => {
       this.#resolve = resolve;
       try {
         const graceMs = this.#worker === null ? START_GRACE_MS : GRACE_MS;
         this.#worker ??= this.#start();
-        this.#worker.postMessage(batch);
-        this.#endAfter(batch.timeoutMs + graceMs);
+        this.#worker.postMessage(request);
+        this.#endAfter(request.timeoutMs + graceMs);
       } catch (error) {
         this.#fail(error as Error);
       }
     });
   }
 
-  /** Ends the thread. The next batch starts another. */
+  /** Ends the thread. The next request starts another. */
   async end(): Promise<void> {
     clearTimeout(this.#timer);
     const ending = this.#worker?.terminate().finally(() => this.#ending.delete(ending!));
@@ -62,7 +62,7 @@ export class ScriptThread {
     worker.stderr.resume();
     const fail = (error: Error): void => void (worker === this.#worker && this.#fail(error));
     worker.on('error', fail).on('messageerror', fail);
-    return worker.on('message', (result: BatchResult) => {
+    return worker.on('message', (result: WorkerResponse) => {
       if (worker !== this.#worker) return;
       this.#endAfter(IDLE_MS);
       this.#settle(result);
@@ -74,7 +74,7 @@ export class ScriptThread {
     void this.end();
   }
 
-  #settle(result: BatchResult | null): void {
+  #settle(result: WorkerResponse | null): void {
     this.#resolve?.(result);
     this.#resolve = null;
   }

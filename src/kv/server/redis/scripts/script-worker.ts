@@ -1,4 +1,4 @@
-/** The thread that runs scripts. Each message is a batch of jobs, and gets one answer. See docs/design/redis.md. */
+/** The thread that runs scripts. Each request has one or more jobs, and gets one response. See docs/design/redis.md. */
 import { readFileSync } from 'node:fs';
 import { setImmediate } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
@@ -13,21 +13,21 @@ import { LuaSession, type ScriptJob } from './lua-session.js';
 export interface ScriptWorkerData {
   /** The memory of an engine, from 8 MiB to below 1 GiB. */
   readonly memoryBytes: number;
-  /** How many tokens keep their engine between batches. */
+  /** How many tokens keep their engine between requests. */
   readonly enginesMax: number;
 }
 
-export interface Batch {
+export interface WorkerRequest {
   /** All jobs have this token. */
   readonly token: string;
   readonly jobs: readonly ScriptJob[];
   /** Steps begin only for this long. */
   readonly windowMs: number;
-  /** When a step that is still running is interrupted, from the start of the batch. */
+  /** When a step that is still running is interrupted, from the start of the request. */
   readonly timeoutMs: number;
 }
 
-export interface BatchResult {
+export interface WorkerResponse {
   /** Those of the first jobs. */
   readonly runs: readonly Run[];
   /** The SHA-1 of the scripts that do not compile. */
@@ -99,7 +99,7 @@ function causeOf(error: unknown): 'time' | 'memory' | 'stack' {
   return /OOM|not enough memory|allocation failed/.test(String(error)) ? 'memory' : 'stack';
 }
 
-async function runBatch({ token, jobs, windowMs, timeoutMs }: Batch): Promise<BatchResult> {
+async function runJobs({ token, jobs, windowMs, timeoutMs }: WorkerRequest): Promise<WorkerResponse> {
   const engine = engines.get(token) ?? (await createEngine());
   engines.delete(token);
   const [startMs, startThreadMs] = [performance.now(), threadMs()];
@@ -110,7 +110,7 @@ async function runBatch({ token, jobs, windowMs, timeoutMs }: Batch): Promise<Ba
     return elapsedMs < windowMs;
   });
   hostError = undefined;
-  let stop: BatchResult['stop'] = null;
+  let stop: WorkerResponse['stop'] = null;
   try {
     // With a closure, the session's callback would keep a dropped engine alive.
     context.work = runRuntime.bind(null, engine);
@@ -135,9 +135,9 @@ session = new LuaSession([], () => true);
 context.firstEngine = await createEngine();
 runRuntime(context.firstEngine);
 
-parentPort!.on('message', async (batch: Batch) => {
-  const result = await runBatch(batch);
-  if (!engines.has(batch.token)) droppedBytes += memoryBytes;
+parentPort!.on('message', async (request: WorkerRequest) => {
+  const result = await runJobs(request);
+  if (!engines.has(request.token)) droppedBytes += memoryBytes;
   if (droppedBytes > MAX_DROPPED_BYTES) {
     // The engine is reachable until this task has ended.
     await setImmediate();

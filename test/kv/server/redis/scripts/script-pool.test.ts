@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { Workspace } from '../../../../../src/kv/server/redis/keyspace/workspace.js';
 import { MAX_SCRIPT_MS, MAX_WAIT_MS } from '../../../../../src/kv/server/redis/scripts/script-pool.js';
-import type { Batch, BatchResult } from '../../../../../src/kv/server/redis/scripts/script-worker.js';
+import type { WorkerRequest, WorkerResponse } from '../../../../../src/kv/server/redis/scripts/script-worker.js';
 import { type Run, stoppedRun } from '../../../../../src/kv/server/redis/steps/step.js';
 import { ScriptNode } from './script-node.js';
 
@@ -11,7 +11,7 @@ let share: number;
 let node: ScriptNode;
 
 /** A script takes as many milliseconds as its argument says, and returns the timeout of its thread. */
-async function run({ jobs, timeoutMs }: Batch): Promise<BatchResult> {
+async function run({ jobs, timeoutMs }: WorkerRequest): Promise<WorkerResponse> {
   const { snapshot, steps } = jobs[0]!;
   const neededMs = Number(steps[0]!.calls[0]![3]);
   const elapsedMs = Math.min(neededMs / share, timeoutMs);
