@@ -215,12 +215,6 @@ export class AttemptHandler implements AttemptOwner {
   }
 
   #fail(operation: Operation, code: 'conflict' | 'internal' | 'outcome_unknown', detail: string): void {
-    operation.fail({
-      code,
-      detail,
-      shard: shardName(operation.shard),
-      slot: operation.slot,
-      epoch: this.#options.maps.epoch,
-    });
+    operation.failOnShard(this.#options.maps.epoch, { code, detail });
   }
 }

@@ -185,6 +185,11 @@ export class Operation {
     this.finish({ kind: 'failed', error });
   }
 
+  /** Like `fail`, but adds where the operation was routed. */
+  failOnShard(epoch: number, error: ApiError): void {
+    this.fail({ ...error, shard: shardName(this.shard), slot: this.slot, epoch });
+  }
+
   /** Fails the operation at its deadline. `unhealthy` describes the shard's unhealthy members. */
   expire(epoch: number, unhealthy: string): void {
     const { timeoutMs } = this.context;
@@ -212,14 +217,7 @@ export class Operation {
     }
     const shard = shardName(this.shard);
     const detail = `this node does not lead ${shard} (slot ${this.slot}), and the request forbids forwarding`;
-    this.fail({
-      code: 'wrong_shard',
-      detail,
-      shard,
-      slot: this.slot,
-      epoch,
-      ...(leader === null ? {} : { leader }),
-    });
+    this.failOnShard(epoch, { code: 'wrong_shard', detail, ...(leader === null ? {} : { leader }) });
   }
 
   /** Fails with an error that the shard did not record, and that thus says nothing about other attempts. */
@@ -237,7 +235,7 @@ export class Operation {
   #outcomeUnknown(epoch: number, cause: string): void {
     const shard = shardName(this.shard);
     const detail = `the write was sent to shard ${shard}, but ${cause}: ${UNKNOWN_OUTCOME}`;
-    this.fail({ code: 'outcome_unknown', detail, shard, slot: this.slot, epoch });
+    this.failOnShard(epoch, { code: 'outcome_unknown', detail });
   }
 }
 

@@ -17,7 +17,7 @@ import { type CommitServices, isBlocked, type Locking, type Transaction, TwoPhas
 /** Limit on the transactions across shards that this node coordinates at once. */
 const MAX_RUNNING = 4_096;
 
-interface CoordinatorOptions extends CommitServices {
+export interface CoordinatorOptions extends CommitServices {
   readonly clock: Clock;
   readonly maps: ShardMapCache;
   readonly failed: (error: unknown) => void;

@@ -2,26 +2,17 @@
  * Completes the transactions that a crash, a leader change or a lost message left unfinished. As their home, a shard
  * aborts those without a coordinator and delivers its decisions. As a participant, it asks the home about old locks.
  */
-import type { Clock } from '../../../raft/index.js';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import type { LedShard, MaintenanceTask } from '../../cluster/replica/shard-maintenance.js';
 import type { Prepared, TxnId } from '../../storage/store/index.js';
-import { type Finisher, finishCommand } from './finisher.js';
-import type { Participant } from './participant.js';
-import type { RemoteShards } from './txn-rpc.js';
+import type { CoordinatorOptions } from './coordinator.js';
+import { finishCommand } from './finisher.js';
 
 /** How long a participant holds a lock before it asks the home for the outcome, and between further requests. */
 const RESOLVE_AFTER_MS = 1_000;
 
-interface RecoveryOptions {
-  readonly clock: Clock;
-  readonly maps: ShardMapCache;
-  readonly participant: Participant;
-  readonly remote: RemoteShards;
-  readonly finisher: Finisher;
+interface RecoveryOptions extends CoordinatorOptions {
   /** True while this node coordinates the transaction. */
   readonly isRunning: (id: TxnId) => boolean;
-  readonly failed: (error: unknown) => void;
 }
 
 export class RecoveryTask implements MaintenanceTask {

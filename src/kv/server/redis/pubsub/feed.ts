@@ -3,16 +3,14 @@
 import { collectionTypeOf } from '../../../api/format/collection-codec.js';
 import type { ApiError, KvService, Message, WatchEvent, WatchStream } from '../../../api/index.js';
 import type { Allowance } from '../../../api/limits/allowance.js';
-import { runInTurn } from '../commands/definition.js';
+import { runInTurn, type ServeContext } from '../commands/definition.js';
 import { notificationsOf } from '../keyspace/channels.js';
 import { type Bytes, toBuffer } from '../protocol/reply.js';
 import { contextOf } from '../steps/store.js';
 
 /** A part of a client's share of the node that outlasts a command. */
-export interface ClientAccount {
+export interface ClientAccount extends Pick<ServeContext, 'inTurn'> {
   readonly allowance: Allowance;
-  /** Runs synchronous work within the client's share of the event loop. */
-  readonly inTurn: (work: () => void) => void;
   release(): void;
 }
 

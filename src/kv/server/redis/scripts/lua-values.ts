@@ -1,5 +1,6 @@
 /** Converts between replies and Lua's values, as Valkey does. */
 import type { ReplyValue } from 'lua-redis-wasm';
+import { untilNul } from '../commands/arguments.js';
 import { type Bytes, type Protocol, type Reply, toBuffer } from '../protocol/reply.js';
 
 const RADIXES: Record<string, { radix: number; prefix: string }> = {
@@ -47,8 +48,6 @@ export function formatInteger(request: string): Bytes {
   const padded = flags.includes('-') ? text.padEnd(Number(width)) : text.padStart(Number(width));
   return kind === 'X' ? padded.toUpperCase() : padded;
 }
-
-const untilNul = (text: Bytes): Bytes => text.split('\0', 1)[0]!;
 
 /**
  * Decodes the text in which the runtime passes a script's result.
