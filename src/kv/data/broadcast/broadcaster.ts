@@ -5,7 +5,7 @@ import { ok, type Result } from '../../api/result.js';
 import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';
 import { MessageLink, type MessageLinkOptions, publishMethod } from './message-link.js';
 
-/** A message can have thousands of receivers. After this long, the rest of a call is left for the next. */
+/** A message can have thousands of receivers. Delivery stops after this long, and the sender sends the rest again. */
 const DELIVERY_MS = 4;
 
 interface BroadcasterOptions extends Pick<MessageLinkOptions, 'clock' | 'rpc' | 'peers'> {

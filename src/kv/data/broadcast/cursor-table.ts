@@ -6,7 +6,7 @@ import { FairSet } from '../../api/limits/fair-set.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
 
-/** A position is at most a key, so they take 2 MiB with typical keys, and 10 MiB with the longest. */
+/** A position is about one key, so a full table takes 2 MiB with typical keys, and 10 MiB with the longest. */
 export const MAX_CURSORS = 8_192;
 const TIMEOUT_MS = 2_000;
 

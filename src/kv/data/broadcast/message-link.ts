@@ -11,7 +11,7 @@ import { bytes as binary } from '../routing/page-reader.js';
 const WAIT_MS = 1_000;
 const TIMEOUT_MS = 3_000;
 const RETRY_MS = 50;
-/** What is kept for a node that publishers do not wait for. It may only be pausing, or about to connect. */
+/** Limits the messages that are queued for an unresponsive node, which may only be paused or about to connect. */
 export const BACKLOG = { bytes: 8 * 1_048_576, ms: 5_000 } as const;
 const CALL_BYTES = 256 * 1024;
 /** The memory of a queued message besides its content. */
@@ -21,7 +21,7 @@ const MESSAGE_BYTES = 256;
 export const publishMethod = defineMethod(
   Method.Publish,
   z.object({
-    /** The sender of a relayed call is the relay. */
+    /** The publishing node. The sender of the RPC does not tell, because the call may have been relayed. */
     origin: z.string(),
     process: z.number(),
     sequence: z.number(),
@@ -65,7 +65,7 @@ export class MessageLink {
   readonly #queues = new Map<string, Entry[]>();
   #bytes = 0;
   #isRunning = false;
-  /** Publishers do not wait. */
+  /** True while the node is unresponsive. Messages are still queued for it, but their publishers do not wait. */
   #isLagging = false;
   #isClosed = false;
 
@@ -104,12 +104,12 @@ export class MessageLink {
   async #run(): Promise<void> {
     const { clock, rpc, peers } = this.#options;
     this.#isRunning = true;
-    // A silent node is called even without messages. Otherwise the next publisher would have to wait to find out.
+    // Keep calling an unresponsive node even without messages, or the next publisher would wait for it again.
     for (let isSilent = false; !this.#isClosed && (this.#queues.size > 0 || isSilent); ) {
       const kind = await this.#call(this.#nextEntries());
       isSilent = kind === 'lost' && peers().includes(this.#node);
       if (kind !== 'reply') await delay(clock, RETRY_MS);
-      // A call to this node does not return to the event loop.
+      // A local call completes without returning to the event loop, so yield between two of them.
       else if (this.#node === rpc.self && this.#queues.size > 0) await new Promise<void>((next) => clock.soon(next));
     }
     this.#isRunning = false;

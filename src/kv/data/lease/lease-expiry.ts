@@ -10,11 +10,11 @@ import type { Leases } from './leases.js';
 import { Outages } from './outages.js';
 import { background, forEachLimited, StoreCalls, type StoreOptions } from './store-calls.js';
 
-/** A replica's state is normally at most two heartbeats old. */
+/** A replica's state is normally at most two heartbeats old. Beyond this many, the shard counts as unavailable. */
 const OUTAGE_HEARTBEATS = 5;
 const LEASES_PER_PASS = 4_096;
 const CONCURRENCY = 64;
-/** The deletions that this node runs beside the passes, each right after it has ended the lease. */
+/** A lease's keys are deleted right after it ends, unless this many deletions are running. Then a later pass does. */
 const MAX_FIRST_ATTEMPTS = 256;
 const EXPIRE_TIMEOUT_MS = 1_000;
 const DELETE_TIMEOUT_MS = 5_000;
@@ -28,7 +28,7 @@ interface LeaseExpiryOptions extends StoreOptions {
 }
 
 export class LeaseExpiry {
-  /** Separate, so that keys on an unavailable shard do not delay the end of other leases. */
+  /** Ending leases and deleting their keys are separate tasks, so that keys on an unavailable shard delay no expiry. */
   readonly tasks: readonly MaintenanceTask[] = [
     this.#task(Reserved.Lease, (shard, due) => this.#expire(shard, due)),
     this.#task(Reserved.Members, (_, { key }) => this.#deleteKeys(subjectOf(key).toString())),
@@ -71,7 +71,7 @@ export class LeaseExpiry {
         await forEachLimited(records, CONCURRENCY, async (due) => {
           if (shard.isCurrent() && (await handle(shard, due))) hasProgressed = true;
         });
-        // The next pass would read the same records again.
+        // Back off if nothing was handled, because the next pass would read the same records again.
         if (!hasProgressed) await delay(this.#options.clock, (RETRY_MS * records.length) / LEASES_PER_PASS);
       },
     };

@@ -35,7 +35,7 @@ interface QueuedPut {
   readonly context: RequestContext;
   readonly done: Done;
   readonly deadlineMs: number;
-  /** Ends its wait. */
+  /** Fails the put if it stays in the queue for too long. */
   readonly timer: Timer;
 }
 
@@ -98,7 +98,7 @@ export class LeasedWrites {
     }
   }
 
-  /** Returns false if one more refusal is final: a lease had nothing to prune, or could never hold the keys. */
+  /** Prunes the transaction's leases. Returns false if a full one had nothing to prune: the next try is the last. */
   async #makeRoom(calls: StoreCalls, { success, failure }: TxnRequest): Promise<boolean | ApiError> {
     let hasRoom = true;
     for (const [lease, { length }] of [...membersByLease(success), ...membersByLease(failure)]) {
@@ -115,7 +115,7 @@ export class LeasedWrites {
    */
   execute(put: LeasedPut, context: RequestContext, done: Done): void {
     const { clock, shardOf } = this.#options;
-    // By shard, so that one which is down holds up no others.
+    // Each shard has its own queue, so that an unavailable shard does not delay puts to the others.
     const queueName = `${put.lease} ${shardOf(put.key)} ${context.noForward}`;
     const queue = this.#queues.get(queueName) ?? new Set();
     const turn = new Deadline(clock, TURN_SHARE * context.timeoutMs, context.isCancelled);

@@ -10,7 +10,7 @@ import { StoreCalls, type StoreOptions, UNCONDITIONAL } from './store-calls.js';
 
 /** How long the node that has ended a lease has to delete its keys, before the leader of the lease's shard tries too. */
 const TAKE_OVER_MS = 1_000;
-/** A shard with very few slots may not be hit. Its leases are then stored elsewhere, which is only slower. */
+/** Ids are drawn until one hashes to the wanted shard. After this many, any shard will do, which is only slower. */
 const MAX_ID_DRAWS = 1_024;
 const CHUNK_KEYS = MAX_NARROW_TXN_KEYS / 2;
 const EMPTY = {
@@ -42,7 +42,7 @@ export class Leases {
     // Without the idempotency key, a delayed attempt could bring back the lease after it has been revoked.
     const outcome = await calls.transact({ success, idempotency: calls.newIdempotency() });
     if (outcome.kind !== 'failed') return ok(id);
-    // Nobody learns the id, so a lease that was granted after all only expires.
+    // Report a definite failure: the client never learns the id, so a lease that was granted after all expires unused.
     if (outcome.error.code === 'outcome_unknown') return fail('unavailable', 'the lease was not granted in time');
     return { ok: false, error: outcome.error };
   }
@@ -72,7 +72,7 @@ export class Leases {
       namesLease(calls, key, lease),
     );
     if (!used.ok) return used;
-    // Read last: if the lease is still live, none of its keys was missing because it had ended.
+    // Read the lease last. If it is still live, its end cannot have deleted any of the keys that were read above.
     const head = await calls.get(leaseKey(lease));
     if (!head.ok) return head;
     if (head.value === null) return notFound(lease);
@@ -98,8 +98,9 @@ export class Leases {
   }
 
   /**
-   * Ends a lease unless it has been renewed since it had `revision`. Resolves to true if so. Only the leader of the
-   * lease's shard may decide that, so the request is not forwarded to a successor, which owes the holder its own grace.
+   * Ends a lease unless it has been renewed since it had `revision`, and resolves to true if it has ended it. The
+   * request is not forwarded: a new leader must decide for itself, and give the holder time to renew after the
+   * election.
    */
   async expire(lease: string, revision: number, calls: StoreCalls): Promise<boolean> {
     const compare: Compare[] = [{ key: leaseKey(lease), revision }];
@@ -125,7 +126,7 @@ export class Leases {
   }
 }
 
-/** For keys with more data than a shard can load at once without stalling. A repeat finds the deleted ones missing. */
+/** Deletes keys in several transactions, if their values are too large for one. Safe to repeat after a failure. */
 async function inChunks(calls: StoreCalls, ops: readonly TxnOp[]): Promise<Result<null>> {
   for (let i = 0; i < ops.length; i += CHUNK_KEYS) {
     const outcome = await calls.transact({ success: ops.slice(i, i + CHUNK_KEYS) }, { isRepeatable: true });
@@ -134,7 +135,7 @@ async function inChunks(calls: StoreCalls, ops: readonly TxnOp[]): Promise<Resul
   return ok(null);
 }
 
-/** After these, renewals and attachments fail, so the members are final. Both records are in one slot. */
+/** The operations that end a lease, both in one slot. Later renewals and attachments fail, so its members are final. */
 const endingOps = (lease: string): TxnOp[] => [
   { ...UNCONDITIONAL, kind: 'delete', key: leaseKey(lease) },
   { ...UNCONDITIONAL, kind: 'touch', key: membersKey(lease), ttlMs: TAKE_OVER_MS },

@@ -107,11 +107,14 @@ export class LockWaits {
     }
   }
 
-  /** An event may be older than a request, and show an earlier grant to the same lease. Only a later read can tell. */
+  /**
+   * Reads the lock, and ends the waits that have got it or left its queue. Watch events cannot decide that, because an
+   * event may be older than a request and show an earlier grant to the same lease.
+   */
   async #check({ name, waits }: AwaitedLock, readsQueue: boolean): Promise<void> {
     const earlier = [...waits];
     const calls = new StoreCalls(this.#options, background(TIMEOUT_MS));
-    // Read first, because a waiter moves from the queue to the key.
+    // Read the queue before the key. In the other order, a waiter that gets the lock in between would be in neither.
     const queue = readsQueue ? await calls.get(queueKey(name)) : null;
     const holder = await calls.get(name);
     if (!holder.ok) return;
@@ -121,7 +124,8 @@ export class LockWaits {
       else if (queued?.has(lease) === false) end('gone');
     }
     if (holder.value !== null) return;
-    // The key has expired or was deleted like any other, which grants nothing. No place has the time 0, so this does.
+    // The lock's key has expired or was deleted by a plain write, which does not hand the lock over. A withdrawal does,
+    // and with `untilMs` 0 it removes no waiter.
     const grant = { ...UNCONDITIONAL, kind: 'withdraw', key: name, lease: earlier[0]!.lease, untilMs: 0 } as const;
     await calls.execute(grant, { isRepeatable: true });
   }

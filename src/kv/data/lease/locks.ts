@@ -116,14 +116,14 @@ export class Locks {
       return interrupted(name, 'the wait was interrupted');
     }
     if (keepsPlace) return held(name);
-    // Only the log can tell whether a grant came before the end of the wait.
+    // The lock may have been granted just as the wait ended. The withdrawal goes through the log, and reports that.
     const last = await withdraw(context);
     if (last.kind === 'failed') return interrupted(name, last.error.detail);
     const fencingToken = fencingTokenOf(last);
     return fencingToken === null ? held(name) : ok(fencingToken);
   }
 
-  /** Reports the end of the lease instead of `failure`, since that is then its cause. */
+  /** Returns `failure`, or `lease_not_found` if the lease has ended, which is then the real cause. */
   async #unlessEnded(lease: string, failure: Failure, context: RequestContext): Promise<Failure> {
     const head = await new StoreCalls(this.#options, context).get(leaseKey(lease));
     return head.ok && head.value === null ? notFound(lease) : failure;

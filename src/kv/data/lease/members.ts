@@ -10,7 +10,7 @@ import { MAX_LEASE_KEYS } from '../../api/limits/cluster-limits.js';
 import { type Failure, ok, type Result } from '../../api/result.js';
 import { forEachLimited, type StoreCalls, UNCONDITIONAL } from './store-calls.js';
 
-/** Each read holds a whole value, although only its lease is needed. */
+/** Kept low because each read returns a whole value, although only the key's lease is needed. */
 const CONCURRENT_READS = 16;
 
 export async function namesLease(calls: StoreCalls, key: Buffer, lease: string): Promise<Result<boolean>> {

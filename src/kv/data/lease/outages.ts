@@ -6,7 +6,7 @@
 import type { Replica } from '../../../raft/index.js';
 import { containsSlot, type SlotRanges, subtractSlots } from '../../../shardctrl/index.js';
 
-/** Only outages this close to a deadline count, or a lease with a long TTL would outlive it by as long. */
+/** Outages earlier than this before a lease's expiry are ignored, or old ones would extend a lease with a long TTL. */
 const MAX_WINDOW_MS = 10_000;
 /** After an outage, the holder gets as long again to find a working node, but at most this. */
 const RECONNECT_MS = 3_000;
@@ -19,7 +19,7 @@ export class Outages {
   #outages: { fromMs: number; readonly toMs: number }[] = [];
   /** The latest time at which the shard is known to have been working. */
   #workingMs = Number.NEGATIVE_INFINITY;
-  /** The end of the log at some time, until it has been applied. A stalled disk does not stop heartbeats. */
+  /** A log index that awaits being applied, and since when. It reveals a stalled disk, which heartbeats would not. */
   #pending = { index: 0, sinceMs: 0 };
   #served: SlotRanges = [];
   #arrivals: { readonly slots: SlotRanges; readonly atMs: number }[] = [];
@@ -49,7 +49,7 @@ export class Outages {
   /** True if the holder of an overdue lease has had its chance to renew it. */
   mayEnd(nowMs: number, { slot, ttlMs, overdueMs }: { slot: number; ttlMs: number; overdueMs: number }): boolean {
     if (nowMs - this.#workingMs > this.#minMs) return false;
-    // This replica cannot know for how long a slot was frozen before it arrived.
+    // A slot that has just migrated here was frozen for an unknown time, so its leases get time to be renewed.
     if (this.#arrivals.some(({ slots, atMs }) => nowMs - atMs < RECONNECT_MS && containsSlot(slots, slot)))
       return false;
     const startMs = nowMs - overdueMs - Math.min(ttlMs, MAX_WINDOW_MS);

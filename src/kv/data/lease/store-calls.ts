@@ -17,7 +17,7 @@ export type Found = Extract<KvOutcome, { kind: 'found' }>;
 
 export interface StoreOptions {
   readonly clock: Clock;
-  /** Without the handling of leases. */
+  /** The router's own methods, which do not attach keys to leases. */
   readonly kv: Pick<KvService, 'execute' | 'transact'>;
   readonly shardOf: KvService['shardOf'];
   readonly randomBytes: (length: number) => Buffer;

@@ -28,7 +28,7 @@ const BLOCKED = notAttempted('an earlier operation on this key did not complete'
 const TIMED_OUT = notAttempted('earlier operations on this key used up the timeout');
 const CANCELLED = notAttempted('the request was cancelled');
 const NO_MEMORY: KvOutcome = { kind: 'failed', error: OVER_BUDGET };
-/** Values are held once more as text, and again as the response. */
+/** A value that was read is in memory three times: as a buffer, as text, and in the response. */
 const RESERVATION_FACTOR = 3;
 const OVERFLOW: KvOutcome = {
   kind: 'failed',
@@ -63,11 +63,11 @@ export async function runBatch(
   const deadlineMs = clock.monotonicMs() + context.timeoutMs;
   const outcomes = requests.map(() => BLOCKED);
   const batch: SharedBatch = { bundler: new Bundler(rpc, executor, context.span), overflow: null };
-  // By shard, so that batches that wait for an unavailable one hold up no others.
+  // Batches queue for memory by their first key's shard, so that those for an unavailable shard delay no others.
   const values = (context.allowance ?? UNLIMITED).reservation(
     `batch values ${requests[0] && shardOf(requests[0].key)}`,
   );
-  // Without a reservation, many batches of large values would each get a part of theirs, and none would get all.
+  // Reserve memory in advance. Otherwise concurrent batches of large values could each run out of it halfway.
   const reservedBytes = requests.some(({ kind }) => kind === 'get')
     ? RESERVATION_FACTOR * (values.recentBytes ?? 0)
     : 0;
@@ -95,7 +95,7 @@ export async function runBatch(
     const finish = (outcome: KvOutcome): void => {
       outcomes[position] = withinLimit(outcome);
       if (i + 1 === positions.length || isUnsettled(outcomes[position])) done();
-      // Not from within the predecessor's completion, which runs while its replica applies entries.
+      // Start the next operation in a microtask, because this callback can run while a replica is applying entries.
       else void Promise.resolve().then(() => runInOrder(positions, i + 1, done));
     };
     const request = requests[position]!;

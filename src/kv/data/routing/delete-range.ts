@@ -28,7 +28,7 @@ export async function deleteRange(
   const count = outcomes.filter(({ kind }) => kind === 'deleted').length;
   const failures = outcomes.filter((outcome) => outcome.kind === 'failed');
   const unknown = failures.find(({ error }) => error.code === 'outcome_unknown');
-  // Every other error promises that nothing was applied.
+  // Any error but `outcome_unknown` promises that nothing was applied, so it is reported only if nothing was deleted.
   const failure = unknown ?? (count === 0 ? failures[0] : undefined);
   return failure ?? { kind: 'deleted', count, more: next !== null || failures.length > 0 };
 }

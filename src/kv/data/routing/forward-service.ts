@@ -45,7 +45,8 @@ function write(options: ForwardServiceOptions, body: Buffer, reply: Reply, span:
   const request = decodeWriteRequest(body);
   if (request === null) return reply(new Error('invalid request'));
   const { host, maps, executor } = options;
-  // If all nodes were paused, this one is still the leader, but its next timestamp expires the idempotency records.
+  // After a long pause of all nodes, this one may still lead, and the request may be an old duplicate. Reject it,
+  // because the next timestamp can expire the idempotency record that would detect that.
   if (host.maxMessageAgeMs() > MAX_REQUEST_AGE_MS) return reply(encodeRejection('not_leader', null));
   const { shard, slot } = request;
   const replica = host.get(shard);

@@ -194,7 +194,7 @@ export class Operation {
   expire(epoch: number, unhealthy: string): void {
     const { timeoutMs } = this.context;
     if (this.#mayHaveWritten) return this.#outcomeUnknown(epoch, `no response arrived within ${timeoutMs} ms`);
-    // A read of a locked key is nearly always in flight, because it waits at the replica.
+    // A read of a locked key waits at the replica, so an attempt in flight does not mean that the shard is unreachable.
     const isSilent = this.inFlight && this.waitReason.kind !== 'locked';
     const reason: WaitReason = isSilent ? { kind: 'unreachable', shard: this.shard } : this.waitReason;
     this.fail({ slot: this.slot, epoch, ...timeoutError(reason, this.slot, timeoutMs, unhealthy) });
@@ -220,7 +220,7 @@ export class Operation {
     this.failOnShard(epoch, { code: 'wrong_shard', detail, ...(leader === null ? {} : { leader }) });
   }
 
-  /** Fails with an error that the shard did not record, and that thus says nothing about other attempts. */
+  /** Fails with a rejection of one attempt. If another attempt may have been applied, the outcome is unknown. */
   reject(epoch: number, error: ApiError): void {
     if (this.#mayHaveWritten) this.#outcomeUnknown(epoch, `only a retry got a response (${error.code})`);
     else this.fail(error);

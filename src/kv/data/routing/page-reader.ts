@@ -139,7 +139,8 @@ export class PageReader {
     const replica = host.get(list.shard);
     if (replica === undefined || replica.failure !== null) return null;
     const { request, atomic, maxStalenessMs: staleMs } = list;
-    // Taken before the barrier, so that every renewal of such a key is in the page or still in the leader's log.
+    // Keys that expired by this time may be omitted. It is read before the barrier, so that any timely renewal of such
+    // a key is either in the page or still in the leader's log.
     const overdueMs = staleMs === null ? clusterClock.overdueMs() : 0;
     const isRecentEnough = atomic === 'lagging' ? isFresh(replica) : hasReached(replica, list.sessionIndex ?? null);
     const needsBarrier = staleMs === null ? !isRecentEnough : replica.stalenessMs() > staleMs;
@@ -158,7 +159,7 @@ export class PageReader {
         this.#reads.run(list.client, new Deadline(clock, list.timeoutMs / 2), async (waited) => {
           hadTurn = true;
           const tooOld = waited && staleMs !== null && !replica.isLeader && replica.stalenessMs() > staleMs;
-          // The state of a failed or replaced machine can be that of an incomplete round.
+          // A state machine that has failed or was replaced may have applied only part of a round of entries.
           if (tooOld || replica.failure !== null || replica.machine !== machine) return null;
           // The page ends before a key that stays locked.
           const page = await host.disk.track('state', machine.listPage({ ...request, ...rangeUpTo(request, locked) }));

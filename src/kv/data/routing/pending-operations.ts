@@ -121,7 +121,7 @@ export class PendingOperations {
 
   /** Parks the operation until `wake` or its next retry. Polling covers events on other nodes, such as an unfreeze. */
   wait(operation: Operation, reason: WaitReason): void {
-    // Space does not return within a request's deadline. A leader that alone is full is replaced, so that is retried.
+    // Fail at once if the shard is full: space is not freed that soon. If only its leader is full, wait for a new one.
     const mayBeFull = reason.kind === 'disk_full' || (reason.kind === 'no_leader' && operation.addsData);
     if (mayBeFull && operation.maybeApplied === 0 && this.#options.isFull(reason.shard))
       return operation.failForSpace(this.#options.maps.epoch, reason.shard);

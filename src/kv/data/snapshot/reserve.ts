@@ -15,7 +15,7 @@ export async function reserve(
 ): Promise<KeyReservation> {
   const deadline = new Deadline(clock, Math.min(context.timeoutMs / 2, MAX_RESERVATION_MS), context.isCancelled);
   const shards = [...new Set(keys.map((key) => maps.ownerOf(slotOfKey(key))))];
-  // Any shard can be the home of a transaction on these keys.
+  // A transaction can be delayed only by its coordinator, which may be the leader of any shard.
   const homes = isOnAllShards ? (maps.map?.shards.map(({ id }) => id) ?? []) : shards;
   // Every writer queues on the nodes in the same order, so no two wait for each other.
   const nodes = [...new Set(homes.flatMap((shard) => leaders.leaderOf(shard) ?? []))].sort();

@@ -13,7 +13,7 @@ import type { SnapshotService } from './snapshot-service.js';
 
 /** A read sets a write barrier after this many failed rounds. The first may only have found a follower behind. */
 const ROUNDS_BEFORE_BARRIER = 3;
-/** Or after this long. Slow rounds are unlikely to get through by chance, and would use up the read's time. */
+/** A read also delays writes after this long. Slow rounds seldom succeed by chance, and would use up its timeout. */
 const MS_BEFORE_BARRIER = 150;
 /** A barrier ends with its read, or after `rounds` times the duration of the last round, within these bounds. */
 const BARRIER = { rounds: 3, minMs: 100, maxMs: 2_000 } as const;
@@ -81,7 +81,7 @@ export class SnapshotRead {
     if (conflicts.some((conflict) => SHARD_CONFLICTS.includes(conflict))) this.#shardConflicts++;
     const { willSetBarrier } = this;
     this.#failedRounds++;
-    // An expiry costs just one more round.
+    // Expired keys need only one more confirmation, so they are no reason to delay writes.
     const hasOnlyExpired = conflicts.length > 0 && conflicts.every((conflict) => conflict === 'expired');
     if (willSetBarrier && !hasOnlyExpired && !this.#deadline.isExpired()) {
       const neededMs = Math.max(BARRIER.minMs, BARRIER.rounds * (clock.monotonicMs() - this.#roundStartMs));
@@ -94,7 +94,7 @@ export class SnapshotRead {
         durationMs: TXN_DRAIN_MS + durationMs,
         roundMs,
       });
-      // A read that is still waiting for locks would keep single writes waiting for as long.
+      // If the only conflicts are locks, let single writes continue: they would be delayed as long as the locks last.
       if (conflicts.some((conflict) => conflict !== 'locked'))
         await this.#setBarrier(this.#needsShardBarrier ? 'shards' : 'writes', selection, shards, {
           drainMs: roundMs,

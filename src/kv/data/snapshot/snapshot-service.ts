@@ -15,7 +15,7 @@ import { type Conflict, matcherOf, snapshotMethods, type Verdict } from './snaps
 /** A replica stops recording its changes when its last read has ended at least this long ago. */
 const IDLE_MS = 5_000;
 const DRAIN_POLL_MS = 1;
-/** A replica that is further behind would probably be read in vain. */
+/** A replica that lags by more than this passes a read barrier first, or its read would probably not be confirmed. */
 const FRESH_MS = 1_000;
 /** A transaction that waits its turn on other shards can keep its locks for about this long. */
 const CONTENDED_MS = 3_000;
@@ -42,7 +42,7 @@ function hasLocks({ txns }: KvStateMachine, matches: KeyMatcher): boolean {
 }
 
 export class SnapshotService {
-  /** Counts the reads that this node has completed, by what it took. */
+  /** Counts this node's completed reads: those that took one round, several rounds, or had to delay writes. */
   readonly reads = { list: { direct: 0, repeated: 0, held: 0 }, txn: { direct: 0, repeated: 0, held: 0 } };
   readonly conflicts: Record<Conflict, number> = { written: 0, locked: 0, expired: 0, moved: 0, forgotten: 0 };
   readonly options: SnapshotOptions;

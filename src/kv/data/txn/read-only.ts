@@ -76,7 +76,7 @@ interface Reading {
   readonly deadline: Deadline;
   readonly retry: Retry;
   readonly snapshot: SnapshotRead;
-  /** The result has no key whose time had come when the request arrived. 0 while the cluster time is not synced. */
+  /** The cluster time at arrival, or 0 if it is not synced. The result must have no key that had expired by then. */
   readonly expiredByMs: number;
   /** The reads of an earlier round whose confirmation found nothing but expired keys. */
   unchanged: readonly Read[] | null;
@@ -112,7 +112,7 @@ export class ReadOnlyTransactions {
         if (Array.isArray(result)) return this.#conclude(reading, result);
         if (result.error.code === 'value_too_large') return { kind: 'failed', error: result.error };
         if (maps.restoreError !== null) return { kind: 'failed', error: maps.restoreError };
-        // The deadline cuts the last round short, so that its shards only seem to be unavailable.
+        // Keep the earlier error if the deadline cut this round short, because its shards then only seem unavailable.
         if (error === undefined || !deadline.isExpired()) error = result.error;
         hasTime = await (result.retry === undefined
           ? snapshot.awaitShards()
@@ -154,7 +154,8 @@ export class ReadOnlyTransactions {
     if (overdue !== undefined) return { error: overdueError(overdue.shard, '') };
     if (isAlone) return reads;
 
-    // If nothing was written since the earlier round either, no expiry can be out of order with a write.
+    // If the last confirmation found only expired keys, confirm from that round's indexes and ignore expiry. With no
+    // write since then, no expiry can appear out of order with a write.
     const { unchanged } = reading;
     reading.unchanged = null;
     const verdicts = await snapshot.confirm(
@@ -197,7 +198,7 @@ export class ReadOnlyTransactions {
     const results = result.results.map((step) => {
       if (step.kind !== 'found' || step.expiresInMs === null) return step;
       const expiresMs = clocksMs.get(step.shard)! + step.expiresInMs;
-      // The clock of an idle shard stands still.
+      // A shard's clock advances only with its log, so an idle shard would overstate the time left.
       const expiresInMs = Math.max(1, Math.min(step.expiresInMs, expiresMs - clusterClock.nowMs()));
       return { ...step, expiresInMs, expiresAtMs: expiresMs + clusterClock.unixOffsetMs };
     });
@@ -235,8 +236,8 @@ export class ReadOnlyTransactions {
     const slot = keys.find((key) => !machine.serves(key.slot))?.slot;
     if (slot !== undefined)
       return { kind: 'not_serving', slot, isImporting: machine.stateOf(slot) === SlotState.Importing };
-    // A single key is read like a GET, before the transaction that has locked it since the barrier. Among several keys,
-    // another may already show a write that followed that transaction.
+    // A lock taken since the read barrier does not block a single key: like a GET, the read is ordered before that
+    // transaction. With several keys that is unsafe, because another key may already show a write that followed it.
     const isGet = isAlone && keys.length === 1;
     if (!isGet && keys.some(({ name }) => machine.txns.locks.has(name))) return { kind: 'locked' };
     this.#recordReads(keys);

@@ -30,7 +30,7 @@ interface ChangeMergerOptions {
   readonly turnBudget: TurnBudget;
   readonly filter: WatchFilter;
   readonly queue: Pick<EventQueue, 'isFull' | 'hasWaitingProducers' | 'waitForSpace'>;
-  /** For the page that waits for the client. */
+  /** Accounts for a page that is kept while the client is slow to read. */
   readonly memory: Reservation;
   /** Called when `cursor` has just passed the event. */
   readonly emit: (event: KeyEvent) => void;

@@ -14,7 +14,7 @@ import { type HistoryPage, type Sample, type ViewPage, watchMethods } from './wa
 
 /** An attempt asks each replica in turn. */
 const RETRY: RetryPolicy = { delayMs: 50, attemptMs: (timeouts) => Math.min(1_000 * (timeouts + 1), 4_000) };
-/** Each watch retries its start on its own, whereas all watches share the later reads. */
+/** Starts back off further than reads: each watch retries its own start, whereas all watches share the later reads. */
 const START_RETRY: RetryPolicy = { ...RETRY, maxDelayMs: 500 };
 const VIEW_TIMEOUT_MS = 10_000;
 /** One request retains a shard's history for all watchers of this node. */
@@ -141,7 +141,7 @@ export class HistoryClient {
     return result.kind === 'reply' ? result.value : null;
   }
 
-  /** Extends the leases of the samples' views. Those of a stalled watcher may give way to new ones. */
+  /** Keeps the samples' views from timing out. A replica may evict the views of a stalled watcher to pin new ones. */
   renew(samples: Iterable<ShardSample>, isStalled: boolean): void {
     const { rpc } = this.#options;
     for (const { node, view } of samples) {

@@ -12,9 +12,9 @@ export interface RetentionSettings {
 
 /** The limits while disk space is short. Connected watchers that keep up continue; other cursors expire. */
 const LOW_ON_SPACE: RetentionSettings = { retentionMs: 10_000, historyBytes: 8 * 1024 * 1024 };
-/** Trimming starts at this multiple of a limit, so that it runs in batches. */
+/** Trimming starts at this multiple of a limit, so that it removes many events at a time. */
 const SLACK = 1.02;
-/** Outlasts several renewals. */
+/** How long one request suspends a shard's age limit. A slow watcher repeats it several times within this period. */
 const RETAIN_MS = 30_000;
 
 interface RetentionOptions {

@@ -195,7 +195,7 @@ export class ShardFeed {
       if (!page.ok) return page;
       const { events, through, more, stalenessMs } = page.value;
       this.#confirmedMs = clock.monotonicMs() - stalenessMs;
-      // Catching up would never end, because a page serves only the readers within its range.
+      // Such a page would serve no reader, so the readers that are behind would wait forever.
       if (through < after) throw new Error('invariant: a history page ends before its start');
       return ok({ changes: withPositions(decodeEvents(events)), through, more, pageBytes: events.length });
     } catch (error) {

@@ -1,6 +1,6 @@
 /**
- * Keeps what a slow watcher of an initial state needs: the views that it has not read yet, and the history that follows
- * them. Without the history, it would start over after each initial state that takes longer than the retention.
+ * While a watcher sends its initial state, keeps its unread views pinned and the history after them from expiring.
+ * Otherwise a watcher whose initial state takes longer than the retention would start over forever.
  */
 import type { Clock, GroupId, Timer } from '../../../raft/index.js';
 import type { HistoryClient, ShardSample } from './history-client.js';

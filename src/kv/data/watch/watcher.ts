@@ -17,7 +17,7 @@ const PROGRESS_MS = 5_000;
 const PROGRESS_RETRY_MS = 500;
 /** The memory for reading one shard. */
 const READER_BYTES = 1_024;
-/** More than a pinned view takes, so that one client cannot reach a node's limit on views. */
+/** The charge for a pinned view. It exceeds the real size, so that one client cannot use up a node's views. */
 const VIEW_BYTES = 64 * 1024;
 /** A page of the initial state holds at least one value, which is copied twice on its way to the queue. */
 const pageBytesFor = (valueBytes = 0): number => 3 * (valueBytes + 64 * 1024);
@@ -91,7 +91,7 @@ export class Watcher implements WatchStream {
     const reserve = (reservation: Reservation, bytes: number): Promise<boolean> =>
       reservation.reserve(bytes, deadline.remainingMs / 2);
     if (!hasInitialState) return reserve(readers, shards * READER_BYTES);
-    // Once the stream has begun, it waits for each page's memory indefinitely. Refuse it now if that line is too slow.
+    // An open stream waits for each page's memory without a timeout. Try now, while the watch can still be rejected.
     if (!(await reserve(page, pageBytesFor(valueBytes)))) return false;
     page.set(0);
     return (await reserve(readers, shards * READER_BYTES)) && reserve(views, shards * VIEW_BYTES);

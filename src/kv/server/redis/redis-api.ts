@@ -39,7 +39,7 @@ export interface RedisApi {
 /** The build puts it beside this module. */
 const SCRIPT_WORKER = new URL('./script-worker.js', import.meta.url);
 const TLS_REQUIRED = '-ERR this node requires TLS; use rediss:// instead of redis://\r\n';
-/** Finds the peers that have vanished, since an idle connection is never closed. */
+/** Idle connections have no timeout, so TCP keep-alive is needed to detect clients that have vanished. */
 const KEEP_ALIVE_MS = 60_000;
 const SOCKET_OPTIONS = { allowHalfOpen: true, noDelay: true, keepAlive: true, keepAliveInitialDelay: KEEP_ALIVE_MS };
 
@@ -62,7 +62,7 @@ export function createRedisApi({ certificate, ...options }: RedisApiOptions): Re
     scriptCache: new ScriptCache(),
     hub: new Hub(kv),
     monotonicMs,
-    // The metric is exported from the start, without a series for each command that is never used.
+    // One entry makes the metric exist from the start. Other commands get their series on first use.
     commandCounts: new Map([['get', 0]]),
     status: () => ({ connections: connections.size, uptimeMs: monotonicMs() - startMs }),
   };

@@ -70,7 +70,7 @@ const CLIENT_SUBCOMMANDS: readonly Omit<Command, 'family'>[] = [
   {
     name: 'client|setinfo',
     arity: 4,
-    // Only CLIENT LIST and CLIENT INFO would show the value.
+    // The value is not stored, because only CLIENT LIST and CLIENT INFO would show it.
     serve: confirming((_session, [, , attribute, value]) => {
       if (!['lib-name', 'lib-ver'].includes(keyword(attribute!)))
         throw new CommandError(`ERR Unrecognized option '${untilNul(attribute!)}'`);

@@ -13,14 +13,14 @@ import { type Bytes, CommandError, ELEMENT_BYTES, errorReply, OK, type Reply, re
 import { keyword, scanCursor, scanOptions, syntaxError } from './arguments.js';
 import { type Args, defineCommands, runInTurn, type ServeContext, type Session } from './definition.js';
 
-/** As for a count over HTTP. With smaller pages, most of what each shard returns would be read again. */
+/** The page size of a count over HTTP. With smaller pages, most of what each shard returns would be read again. */
 const PAGE_KEYS = 10_000;
 const MAX_KEYS_REPLY_BYTES = 16 * 1_048_576;
-/** One call of SCAN ends after the page that passes either. */
+/** One call of SCAN ends after the page that reaches one of these limits. */
 const MAX_PER_SCAN = { keys: 100_000, replyBytes: 1_048_576 } as const;
-/** Every call costs a read of all shards, so a long iteration takes this share of the keys so far, if COUNT is less. */
+/** Each call of SCAN reads all shards. To need fewer calls, COUNT is raised to this share of the keys seen so far. */
 const SCAN_GROWTH = { share: 1 / 8, keysMax: 1_000 } as const;
-/** The steps of matching between two looks at the client's time. They take about a millisecond. */
+/** Pattern matching can yield to other clients after this many steps, which take about a millisecond. */
 const SLICE_STEPS = 250_000;
 
 /** A list returns an expired key, with the least possible TTL, until its deletion has committed. */
@@ -75,7 +75,7 @@ class Matches {
   }
 }
 
-/** Is below 2^53, because some clients keep a cursor in a double, and is never 0. */
+/** Hashes a scan's state to a cursor: below 2^53, since some clients keep it in a double, and never 0, the end. */
 const cursorOf = (state: string): number =>
   Number(createHash('sha256').update(state).digest().readBigUInt64BE() >> 11n) || 1;
 
@@ -181,7 +181,7 @@ async function deleteKeys(session: Session, walk: KeyWalk, context: ServeContext
 async function flush(session: Session, args: Args, context: ServeContext): Promise<Reply> {
   if (args.length > 2 || !['sync', 'async'].includes(keyword(args[1] ?? 'sync'))) throw syntaxError();
   const walk = walkOf(session, 'readwrite', '');
-  // OK would tell a token that may delete nothing that its cache is empty.
+  // Deny a token that may delete nothing here. OK would make its client believe that the database is empty.
   if (walk.position === null) session.check([toWrite(prefixRange(databasePrefix(session.database)))]);
   try {
     await deleteKeys(session, walk, context);

@@ -27,7 +27,7 @@ export type KeyPositions =
 const ONE_KEY: KeyPositions = { first: 1, last: 1, step: 1 };
 export const ALL_KEYS: KeyPositions = { first: 1, last: -1, step: 1 };
 
-/** A command as operations of the store, which need no snapshot and never conflict. */
+/** A command expressed as plain requests to the store, which need no snapshot and never conflict. */
 export interface DirectCall {
   /** Called for each distinct key of the command. */
   readonly request: (key: Buffer, idempotency: Idempotency | null) => KvRequest;
@@ -69,7 +69,7 @@ export type TopicKind = 'channel' | 'pattern';
 export interface Subscriptions {
   /** Adds all or none. Rejects with `CommandError`. */
   subscribe(kind: TopicKind, names: Args, context: ServeContext): Promise<Reply>;
-  /** Without names, ends all of the kind. */
+  /** Without names, ends all subscriptions of that kind. */
   unsubscribe(kind: TopicKind, names: Args): Reply;
 }
 

@@ -23,6 +23,6 @@ export const SCRIPT_COMMANDS = defineCommands('scripting', [
       return OK;
     },
   },
-  // No script keeps a node busy, and each ends at the time limit.
+  // There is nothing to kill: scripts run in their own threads, and each is stopped at the time limit.
   { name: 'script|kill', arity: 2, serve: () => ({ error: 'NOTBUSY No scripts in execution right now.' }) },
 ]);

@@ -64,7 +64,7 @@ function configGet({ node }: Session, args: Args): Reply {
   return { map: [...found.values()].flat() };
 }
 
-/** Libraries turn notifications on before they subscribe. They are always on, so that no token can end another's. */
+/** Libraries enable notifications before they subscribe. They are always on, or one token could disable another's. */
 function configSet(_session: Session, args: Args): Reply {
   if (args.length % 2 === 1) throw syntaxError();
   for (let at = 2; at < args.length; at += 2) {
@@ -154,7 +154,7 @@ function getKeys(table: Table, args: Args): Reply {
   return keysOf(command, args);
 }
 
-/** The error for an unknown subcommand refers to this one. */
+/** Defines a command's HELP subcommand, to which the error for an unknown subcommand refers. */
 const helping = (table: Table, container: string): Omit<Command, 'family'> => ({
   name: `${container}|help`,
   arity: 2,

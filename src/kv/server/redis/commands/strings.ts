@@ -142,7 +142,7 @@ function incrementing(name: string, arity: number, amount: (args: Args) => bigin
       const by = amount(args);
       return {
         request: (key, idempotency) => ({ kind: 'incr', key, by, ttlMs: 0, condition: CONDITIONS.none, idempotency }),
-        // The store does not tell a hash, a text and an overflow apart.
+        // The store rejects a hash, a non-number and an overflow alike, so `run` must determine the error.
         reply: ([outcome]) => (outcome!.kind === 'incremented' ? BigInt(outcome!.value) : undefined),
       };
     },

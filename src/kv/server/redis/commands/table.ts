@@ -43,7 +43,7 @@ export function findCommand(args: Args): Command {
   return command;
 }
 
-/** Libraries probe for commands and look for Valkey's words in the error, so the limit only follows them. */
+/** Libraries detect a missing command by Valkey's error text, so Quorate's explanation comes after that text. */
 function unknownCommand(name: string, args: Args, isContainer: boolean): CommandError {
   const limit = UNSUPPORTED.get(name);
   const [command, subcommand] = args.slice(0, 2).map((arg) => untilNul(arg.slice(0, QUOTED_BYTES)));

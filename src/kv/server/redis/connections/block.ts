@@ -12,7 +12,7 @@ import { isScriptUse, type Step } from '../steps/step.js';
 export interface Call {
   readonly command: Command;
   readonly args: Args;
-  /** Those of its keys, each once. */
+  /** The distinct keys of the command, with their database's prefix. */
   readonly names: readonly Bytes[];
   readonly bytes: number;
   readonly script: Step['scripts'][number];
@@ -56,7 +56,7 @@ export function stepOf(database: number, calls: readonly Call[], watched: Step['
 export class Block {
   /** Empty once it is aborted. */
   calls: Call[] = [];
-  /** That of the next command. */
+  /** The database for the next queued command, which a queued SELECT changes. */
   database: number;
   bytes = 0;
   isAborted = false;
@@ -82,7 +82,7 @@ export class Block {
     try {
       if (command.name === 'select') this.database = databaseNumber(args[1]!);
     } catch (error) {
-      // EXEC reports it.
+      // An invalid SELECT gets its error when EXEC runs it. `replyOf` rethrows anything but a `CommandError`.
       replyOf(error);
     }
   }

@@ -46,7 +46,7 @@ const INPUT_COPIES = 3;
 const SLICE_BYTES = 65_536;
 /** The typical cost of a command after it has been parsed. */
 const COMMAND_MS = 0.015;
-/** How many requests are parsed between two looks at the client's time. */
+/** While parsing, the elapsed time is checked once per this many requests. */
 const REQUESTS_PER_CHECK = 64;
 /** Closing with unread input makes the kernel drop the last replies, so input is discarded for this long first. */
 const LINGER_MS = 1_000;
@@ -54,7 +54,7 @@ const LINGER_MS = 1_000;
 const MAX_UNREAD_BYTES = 32 * 1_048_576;
 /** How long a subscriber may read nothing while its messages exceed the client's memory. */
 const MAX_UNREAD_MS = 250;
-/** The words of an HTTP request. A web page can send one to any port, and its body would be run as commands. */
+/** Commands that reveal an HTTP request. A web page can send one to any port, and its body would run as commands. */
 const HTTP_WORDS = new Set(['post', 'host:']);
 
 export const TOO_MANY_CLIENTS: ErrorReply = { error: 'ERR max number of clients reached', code: 'overloaded' };
@@ -147,7 +147,7 @@ export class Connection implements Peer {
     if (caller.principal === null || this.#socket.destroyed) return;
     this.#parser.limits = parserLimits(requestBytesMax(valueBytes));
     this.#assign(gate.clients.of(caller.principal, this.address, false));
-    // A connection can outlast its token by days, and would keep its place and its subscriptions.
+    // Close the connection when its token ends. It could otherwise stay open, and subscribed, for days.
     this.#stopChecking = caller.keepChecking(['authenticated'], () => this.end());
   }
 
@@ -162,7 +162,7 @@ export class Connection implements Peer {
       clients.rateLimited++;
       throw new CommandError(errorReply(TOO_MANY_REQUESTS));
     }
-    // As for a transaction over HTTP.
+    // A command with many keys counts as several requests, as a transaction over HTTP does.
     if (names.length > MAX_NARROW_TXN_KEYS) this.#client.count(Math.floor(names.length / MAX_NARROW_TXN_KEYS));
   }
 
@@ -178,7 +178,7 @@ export class Connection implements Peer {
 
   push(reply: Reply): boolean {
     if (this.#isEnding || !this.#socket.writable) return false;
-    // The pool counts no reservation for more than a quarter of its size.
+    // The pool charges one reservation at most a quarter of its size, so output beyond that would go unaccounted.
     const bytesMax = Math.min(MAX_UNREAD_BYTES, this.#client.pool.limitBytes / 4);
     if (this.#unsentBytes > bytesMax) return this.#closeAsSlow();
     const bytes = encodeReply(reply, this.#session.protocol);
@@ -310,13 +310,13 @@ export class Connection implements Peer {
     return false;
   }
 
-  /** Accounts for the input, and reads on if that is all parsed. Returns false if it waits for memory first. */
+  /** Reserves memory for the input, and resumes the socket if all of it is parsed. Returns false if it must wait. */
   #holdInput(): boolean {
     const [parser, session, socket] = [this.#parser, this.#session, this.#socket];
     const { claim, reservation } = this.#inputMemory;
     const unparsedBytes = parser.isDrained ? 0 : socket.isPaused() ? PAUSED_BYTES : UNCOUNTED_BYTES / 2;
     const bytes = (): number => INPUT_COPIES * (parser.pendingBytes + session.bytes) + unparsedBytes;
-    // Closing the connection would not free a running command, and would make its client send it again.
+    // No eviction while commands run: closing would not free their memory, and the client would send them again.
     claim.evict = session.hasPending ? null : this.#evict;
     claim.blockedSinceMs = session.hasPending || !parser.isDrained ? Number.POSITIVE_INFINITY : performance.now();
     if (reservation.trySet(bytes())) {
@@ -326,7 +326,7 @@ export class Connection implements Peer {
     socket.pause();
     const receivedBytes = parser.receivedBytes + session.bytes;
     if (session.hasPending) {
-      // What has arrived in full is in memory anyway, and running it is the fastest way to free that.
+      // Complete commands are in memory already, and running them is the fastest way to free it.
       reservation.set(receivedBytes + unparsedBytes);
       return true;
     }
@@ -338,7 +338,7 @@ export class Connection implements Peer {
       reservation.set(bytes());
       this.#advance();
     };
-    // A waiter's memory is not counted, so only one that has little may wait.
+    // While a connection waits for memory, the input that it has is not counted. So it may wait only with little input.
     if (receivedBytes > PAUSED_BYTES) onResult(false);
     else reservation.whenReserved(bytes, REQUEST_TIMEOUT_MS / 2, onResult);
     return false;

@@ -34,12 +34,12 @@ import { contextOf } from '../steps/store.js';
 import { Block, type Call, callOf, requirementsOf, stepOf } from './block.js';
 
 const MAX_PIPELINE = 1_000;
-/** How long the rights and limits of a token are used before it is looked up again. `Caller.check` always does that. */
+/** How long a connection caches its token's grants and limits. `Caller.check` always uses the current grants. */
 const IDENTITY_MS = 500;
 const QUEUED: Reply = { status: 'QUEUED' };
-/** In RESP2 a client could not tell other replies from messages. */
+/** The commands allowed while subscribed in RESP2, where a client could not tell other replies from messages. */
 const WHILE_SUBSCRIBED = /^(p?(un)?subscribe|ping|quit|reset)$/;
-/** A block can hold 100,000 commands such as COMMAND, whose replies the limits of a step do not cover. */
+/** Limits the replies of a block's `serve` commands, such as COMMAND, which the limits of a step do not cover. */
 const MAX_SERVED_BYTES = 1_048_576;
 const REPLIES_TOO_LARGE: Reply = {
   error: `ERR replies too large: the limit for commands without keys in one transaction is ${MAX_SERVED_BYTES} bytes`,
@@ -83,7 +83,7 @@ interface Pending {
   readonly bytes: number;
   readonly reply?: Reply;
   readonly step?: Step;
-  /** Set if it may change the session, so that later requests must wait for it. */
+  /** Set if the request may change the session. No further request is accepted until it has been answered. */
   readonly calls?: readonly Call[];
 }
 
@@ -323,7 +323,7 @@ export class ClientSession implements Session {
     if (names.length === 0) return;
     if (this.#watched.size + names.length > MAX_TXN_KEYS) throw new CommandError(TOO_MANY_KEYS);
     const result = await this.node.executor.store.revisions(names, context);
-    // A client that has pipelined its block does not see the error in time. No key has this revision, so EXEC fails.
+    // After an error, watch the impossible revision -1, so that an EXEC that is already in the pipeline fails.
     for (const [i, name] of names.entries()) this.#watched.set(name, result.ok ? result.value[i]! : -1);
     if (result.ok) return;
     const isTooLarge = result.error.code === 'value_too_large';

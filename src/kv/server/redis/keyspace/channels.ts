@@ -21,14 +21,14 @@ export function checkChannel(channel: Bytes): void {
 export const isNotificationChannel = (channel: Bytes): boolean => NOTIFICATION.test(channel);
 
 /**
- * Returns the name that a message counts as. One that looks like a notification counts as the key that it is about, so
- * that only a token which could cause it can forge it.
+ * Returns the key whose grants apply to a message: normally the channel's name as a key. On a notification channel it
+ * is the key that the message is about, so that only a token that could cause a notification can forge it.
  */
 export function subjectOf({ database, channel, payload }: Message): Bytes {
   const match = NOTIFICATION.exec(channel);
   if (match === null) return databasePrefix(database) + channel;
   const named = Number(match[2]);
-  // Subscribers may read any database into a malformed number.
+  // A subscriber might parse a malformed number as any database, so require access to all of them.
   if (!(named < REDIS_DATABASES)) return REDIS_PREFIX;
   const key = match[1] === 'space' ? channel.slice(match[0].length) : payload.slice(0, MAX_KEY_BYTES);
   return databasePrefix(named) + key;

@@ -93,7 +93,7 @@ export function checkValueBytes(bytes: number, valueBytes: number, type: Collect
 }
 
 interface KeyState {
-  /** Undefined until a command has read the key, and if it was overwritten first. */
+  /** The key in the snapshot. Undefined if no command has read it there, so that the commit need not compare it. */
   stored: Stored | null | undefined;
   /** A stored collection is decoded on first use. */
   value: Value | null;
@@ -120,7 +120,7 @@ export class Workspace {
   readonly messages: Message[] = [];
   /** Set once a limit on all commands together is exceeded. A script cannot catch that. */
   failure: ErrorReply | null = null;
-  /** The work of the commands so far, as the size of replies that would take as long. */
+  /** The work of the commands so far. The unit is the work of encoding one byte of a reply. */
   costBytes = 0;
   costBytesMax: number;
   readonly #snapshot: Snapshot['keys'];
@@ -230,7 +230,7 @@ export class Workspace {
 
   /** Counts work, preferably before it is done. */
   charge(bytes: number): void {
-    // The remainder is passed to scripts, whose engine accepts only integers.
+    // Rounded, because what is left of the limit is passed to the Lua engine, which accepts only integers.
     this.costBytes += Math.ceil(bytes);
     if (this.costBytes <= this.costBytesMax) return;
     const limit = `the limit for the replies and work of one atomic step is ${this.costBytesMax} bytes`;

@@ -13,7 +13,7 @@ const FIRST_CLASS = 256;
 export class Glob {
   /** What every match begins with. */
   readonly prefix: Bytes;
-  /** The most steps that matching takes per byte of the subject. 0 if a subject with the prefix needs no further look. */
+  /** The most steps that matching takes per byte of the subject. 0 for a literal, with or without a final `*`. */
   readonly complexity: number;
   readonly #symbols: number[] = [];
   /** For each class, a table of the bytes that match. */

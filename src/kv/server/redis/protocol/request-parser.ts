@@ -5,7 +5,7 @@ import { type Bytes, ELEMENT_BYTES, type ErrorReply } from './reply.js';
 export interface ParserLimits {
   /** A larger request is rejected, and the rest of it is discarded. Each argument counts `ELEMENT_BYTES` more. */
   readonly requestBytes: number;
-  /** Beyond these two, a request is malformed. */
+  /** A request that exceeds `arguments` or `argumentBytes` is a protocol error. */
   readonly arguments: number;
   readonly argumentBytes: number;
 }
@@ -29,7 +29,7 @@ export class ProtocolError extends Error {
 /** The command and its arguments, or why it was discarded. */
 export type Request = Bytes[] | ErrorReply;
 
-/** Beyond this size, Valkey rejects a string too, and errors have its text instead of naming Quorate's limit. */
+/** Valkey's own limit on a string. Above it, errors use Valkey's text instead of naming Quorate's lower limit. */
 export const MAX_VALKEY_BULK_BYTES = 512 * 1_048_576;
 const MAX_LINE_BYTES = 65_536;
 const EMPTY: Buffer = Buffer.alloc(0);

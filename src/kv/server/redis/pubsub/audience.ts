@@ -7,7 +7,7 @@ import { type Bytes, CommandError } from '../protocol/reply.js';
 
 /** Bounds the steps that a client's patterns take for each byte of a message's channel. */
 const MAX_COMPLEXITY = 8_192;
-/** Valkey sends no notifications by default, so a program that subscribes to `*` does not expect any. */
+/** The patterns that get keyspace notifications. `*` gets none, because Valkey sends none by default. */
 const NOTIFICATION_PATTERN = /^__|__key/;
 
 export const wantsNotifications = (kind: TopicKind, name: Bytes): boolean =>
@@ -103,7 +103,7 @@ export class Audience {
       if (feed !== undefined && !topic.wantsNotifications) continue;
       let isMatch: boolean | undefined;
       for (const listener of topic.listeners) {
-        // Grants come first, so that a token's patterns cost nothing on the channels of others.
+        // Check grants before matching, so that a token's patterns cost nothing on channels that it may not read.
         if (feed?.has(listener) === false || !listener.mayReceive(message, subject)) continue;
         isMatch ??= topic.glob?.matches(message.channel) ?? true;
         if (!isMatch) break;

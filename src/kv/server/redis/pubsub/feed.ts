@@ -8,7 +8,7 @@ import { notificationsOf } from '../keyspace/channels.js';
 import { type Bytes, toBuffer } from '../protocol/reply.js';
 import { contextOf } from '../steps/store.js';
 
-/** A part of a client's share of the node that outlasts a command. */
+/** Charges memory and time to a client for something that outlasts a command: subscriptions, or their watch. */
 export interface ClientAccount extends Pick<ServeContext, 'inTurn'> {
   readonly allowance: Allowance;
   release(): void;
@@ -70,7 +70,7 @@ export class Feed {
     const { account, onLost } = this.#options;
     for (let text = await stream.next(); text !== null && !this.#isClosed; text = await stream.next()) {
       const lines = text.split('\n').slice(0, -1);
-      // The client's turn runs as many as its time allows. The watch pauses until the last has run.
+      // Deliver within the client's share of the event loop, and read no further events until all are delivered.
       await Promise.all(lines.map((line) => runInTurn(account, () => this.#notify(line))));
     }
     if (!this.#isClosed) onLost();

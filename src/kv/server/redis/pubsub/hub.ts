@@ -23,7 +23,7 @@ export interface FeedUse {
 interface SharedFeed {
   readonly feed: Feed;
   readonly members: Set<Member>;
-  /** Includes those that wait for the start. */
+  /** The number of `FeedUse`s, including those that are not in `members` yet because the watch is starting. */
   users: number;
 }
 
@@ -80,7 +80,7 @@ export class Hub {
     const notify = (message: Message, subject: Buffer): void => {
       this.counts.notifications += this.#audiences.get(client)?.deliver(message, subject, members) ?? 0;
     };
-    // A client learns of a gap only by losing its connection, after which libraries subscribe again.
+    // The protocol cannot report missed events, so disconnect the subscribers. Libraries then subscribe again.
     const onLost = (): void => {
       this.#feeds.delete(`${client} ${prefix}`);
       for (const member of members) member.disconnect();

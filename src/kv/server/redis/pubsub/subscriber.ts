@@ -34,7 +34,7 @@ export interface Outlet {
 interface Membership {
   readonly account: ClientAccount;
   readonly memory: Reservation;
-  /** With the grants that it had at the latest subscription. */
+  /** The caller, with its grants as of the latest SUBSCRIBE or PSUBSCRIBE. */
   caller: Caller;
   stopChecking: () => void;
   feed: FeedUse | null;
@@ -53,7 +53,7 @@ export class Subscriber implements Subscriptions, Member {
   readonly #session: Pick<Session, 'caller' | 'database' | 'check'>;
   readonly #outlet: Outlet;
   readonly #topics = { channel: new Map<Bytes, Topic>(), pattern: new Map<Bytes, Topic>() };
-  /** Those whose reply has not been sent. A message must not overtake it. */
+  /** New subscriptions whose reply has not been sent. They get no messages yet, which would overtake the reply. */
   readonly #unconfirmed = new Set<Topic>();
   #membership: Membership | null = null;
   #bytes = 0;
@@ -120,7 +120,7 @@ export class Subscriber implements Subscriptions, Member {
     const { caller } = this.#membership!;
     const requirement = toRead(subject);
     if (!caller.principal!.allows(requirement)) return false;
-    // The periodic check serves idle subscribers. This one lets nothing through in between.
+    // `keepChecking` notices lost access only periodically. Check each message too, so that none leaks meanwhile.
     if (caller.check([requirement]) === null) return true;
     this.disconnect();
     return false;
@@ -132,7 +132,7 @@ export class Subscriber implements Subscriptions, Member {
     return this.#outlet.push({ push });
   }
 
-  /** The messages of an event's channel are about any key of its database, so a part of that is enough. */
+  /** A `__keyevent@` channel needs access to only some keys of its database, because `mayReceive` filters by key. */
   #checkAccess(channel: Bytes, readable: readonly Bytes[]): void {
     checkChannel(channel);
     const subject = subjectOf({ database: this.#session.database, channel, payload: '' });

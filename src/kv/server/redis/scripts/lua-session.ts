@@ -1,4 +1,4 @@
-/** Runs groups of steps during one run of the Lua runtime, and serves the calls that the runtime makes. */
+/** Runs the jobs of one worker request in one run of the Lua runtime, and serves the runtime's calls to the host. */
 import { createHash } from 'node:crypto';
 import type { ReplyValue } from 'lua-redis-wasm';
 import { databaseWideError, keyword } from '../commands/arguments.js';
@@ -66,11 +66,11 @@ function commandInScript(args: Args, isReadOnly: boolean): Command {
 }
 
 export class LuaSession {
-  /** Those of the first jobs. */
+  /** The runs of the jobs that have finished, in order. */
   readonly runs: Run[] = [];
   /** The SHA-1 of the scripts that do not compile. */
   readonly invalid: string[] = [];
-  /** As the current script has set it. */
+  /** The protocol that the current script has chosen with `redis.setresp`. */
   protocol: Protocol = 2;
   readonly #jobs: readonly ScriptJob[];
   readonly #mayBegin: () => boolean;
@@ -107,7 +107,7 @@ export class LuaSession {
     const db = this.#db;
     if (db.failure !== null) return db.failure;
     try {
-      // The time limit bounds the sum of a script's calls, so each has the limit on work to itself.
+      // The limit on work applies to each call separately, because the time limit already bounds the whole script.
       db.costBytes = this.#costBytes;
       db.charge(buffers.reduce((sum, { length }) => sum + ELEMENT_BYTES + length, 0));
       const args = buffers.map((buffer) => buffer.toString('latin1'));
@@ -117,7 +117,7 @@ export class LuaSession {
       }
       const [costBefore, messagesBefore] = [db.costBytes, db.messages.length];
       const reply = this.#current.call(commandInScript(args, this.#current.use.isReadOnly), args);
-      // Only messages add up, since they are kept.
+      // Published messages stay in memory until the commit, so their cost does carry over to later calls.
       if (db.messages.length > messagesBefore) this.#costBytes += db.costBytes - costBefore;
       db.charge(replyBytes(reply));
       return reply;
@@ -131,7 +131,7 @@ export class LuaSession {
     this.#db.costBytes = this.#costBytes;
     if (outcome === 's') {
       this.invalid.push(sha);
-      // It was sent earlier in the same pipeline, and Valkey would not have stored it.
+      // The source was cached earlier in this pipeline, before it was compiled. Valkey would not have cached it.
       if (keyword(this.#current.args[0]!).startsWith('evalsha')) return { error: NO_SCRIPT };
       return { error: `ERR Error compiling script (new function): ${text}` };
     }

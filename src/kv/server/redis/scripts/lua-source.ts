@@ -24,7 +24,7 @@ interface Expression {
   readonly start: number;
   /** The lexeme before it. */
   readonly before: string;
-  /** Its names, as far as it has no other parts. */
+  /** The dotted name so far, such as `redis.call`. A call or an index resets it. */
   path: string;
 }
 
@@ -33,7 +33,7 @@ class Rewriter {
   readonly needed = new Set(['ARGV']);
   readonly insertions: [at: number, text: string][] = [];
   readonly #seen = new Set<string>();
-  /** What each open bracket continues. */
+  /** For each open bracket, the expression that continues after it closes. */
   readonly #open: (Expression | null)[] = [];
   #expression: Expression | null = null;
   #previous = '';
@@ -58,7 +58,7 @@ class Rewriter {
       return;
     }
     expression.path = `${expression.path.slice(0, 16)}.${name}`;
-    // The methods of strings cannot be replaced.
+    // String methods cannot be replaced, so `s:format(…)` becomes `__methods(s):format(…)`.
     if (name !== 'format' || this.#previous !== ':' || expression.before === 'function') return;
     this.needed.add('__methods');
     this.insertions.push([expression.start, ' __methods('], [this.#previousAt, ')']);
@@ -74,7 +74,7 @@ class Rewriter {
     const expression = this.#open.pop() ?? null;
     this.#expression = expression?.before === 'function' ? null : expression;
     if (expression === null) return;
-    // A tail call would drop the script's frame, and with it the line for an error.
+    // Parentheses keep `return redis.call(…)` from being a tail call, whose errors would lack the script's line number.
     if (expression.before === 'return' && /^(redis|server)\.\w+$/.test(expression.path))
       this.insertions.push([expression.start, '('], [at + 1, ')']);
     expression.path = '';
@@ -82,7 +82,7 @@ class Rewriter {
 
   #endExpression(lexeme: string): void {
     const { path = '', before = '', start = 0 } = this.#expression ?? {};
-    // It is called often, and differs only if it gets a base.
+    // `tonumber` is called often and differs from Valkey's only when given a base, so it is replaced only then.
     if (lexeme === ',' && this.#open.at(-1)?.path === 'tonumber') this.needed.add('tonumber');
     // Assigning to a global is an error, also if a local variable stands in for it.
     if (lexeme === '=' && REPLACED_GLOBALS.has(path) && !this.#seen.has(path) && !BEFORE_DECLARATION.includes(before))

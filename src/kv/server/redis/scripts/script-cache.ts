@@ -1,4 +1,4 @@
-/** The scripts that a node has seen, apart for each token. */
+/** Caches the scripts that a node has seen, separately for each access token. */
 import { createHash } from 'node:crypto';
 import type { Bytes } from '../protocol/reply.js';
 import type { Script } from '../steps/step.js';
@@ -41,7 +41,7 @@ export class ScriptCache {
     }
     const bytes = ENTRY_BYTES + source.length;
     while (scripts.bytes > 0 && scripts.bytes + bytes > MAX_TOKEN_CACHE_BYTES) this.#evict(token);
-    // The token that has the most loses a script, so a flood does not displace those of modest tokens.
+    // Evict from the token that uses the most space, so that one token's flood cannot displace the others' scripts.
     while (this.#bytes > 0 && this.#bytes + bytes > MAX_CACHE_BYTES) this.#evict(this.#largest());
     const script = { sha, source, isInvalid: false, wasFast: false, wasSlow: false };
     scripts[origin].set(sha, script);

@@ -22,14 +22,14 @@ import type { ScriptWorkerData, WorkerResponse } from './script-worker.js';
 export const MAX_SCRIPT_MS = 1_000;
 /** A step that needs more processor time is slow. */
 const FAST_MS = 10;
-/** In the fast thread, the steps of a request begin for this long. */
+/** The fast thread starts steps for this long after a request arrives. The remaining steps are sent again. */
 const WINDOW_MS = 5;
 /**
  * The fast thread's timeout is elapsed time, and interrupting a short script wastes its engine. So it is extended by a
  * multiple of the time that the thread has recently waited for a processor.
  */
 const SLACK = { factor: 4, minMs: 3, maxMs: 400, halfLifeMs: 1_000 } as const;
-/** Together with the limit, it must be well below the timeout of a command. */
+/** The longest wait for the slow thread. With a script's time limit, it must stay well below a command's timeout. */
 export const MAX_WAIT_MS = 4_000;
 const MIB = 1_048_576;
 const FAST_ENGINES: ScriptWorkerData = { memoryBytes: 8 * MIB, enginesMax: 8 };
@@ -52,7 +52,7 @@ interface Waiting {
   readonly sinceMs: number;
   readonly isCancelled: () => boolean;
   readonly resolve: (run: Run) => void;
-  /** How often it was interrupted without having had its time. */
+  /** How often the job timed out in the fast thread before it had used `FAST_MS` of processor time. */
   retries: number;
 }
 
@@ -65,7 +65,7 @@ export interface ScriptPoolOptions {
 
 interface Queue {
   jobs: Waiting[];
-  /** The last request had scripts that have been fast. */
+  /** The client's last turn went to scripts that are known to be fast. */
   tookKnown: boolean;
   otherTurns: number;
 }
@@ -85,7 +85,7 @@ const isKnownFast = ({ uses }: Waiting): boolean => uses.every(({ script }) => s
 const stoppedAt = ({ job }: Waiting, index: number): StoppedRun => stoppedRun(new Workspace(job.snapshot), index);
 
 export class ScriptPool implements ScriptRunner {
-  /** Counts the scripts that got an error for a limit. */
+  /** Counts the scripts that were stopped with an error, by reason. */
   readonly stops: Record<StopReason, number> = { time: 0, memory: 0, stack: 0, crash: 0, busy: 0 };
   readonly #options: ScriptPoolOptions;
   readonly #errors: Record<StopReason, ErrorReply>;
@@ -148,7 +148,7 @@ export class ScriptPool implements ScriptRunner {
 
   async #drain(tier: Tier): Promise<void> {
     tier.isRunning = true;
-    // A client that is added again comes last in this iteration, after those that have arrived meanwhile.
+    // Round robin: a client with more jobs is inserted into the map again, so this loop reaches it after the others.
     for (const [client, queue] of tier.queues) {
       for (const other of tier.queues.values()) other.jobs = other.jobs.filter((job) => !this.#ends(tier, job));
       const left = queue.jobs.length === 0 ? [] : await this.#runJobs(tier, this.#takeJobs(tier, queue));
@@ -180,8 +180,8 @@ export class ScriptPool implements ScriptRunner {
   }
 
   /**
-   * Scripts that have been fast take turns with the others, and share no request with them. Of those, the oldest and the
-   * newest go first in turn, so that a new script does not wait for a whole burst of endless ones.
+   * Removes the jobs for the next request from a client's queue. Turns alternate between scripts known to be fast and
+   * the rest. The rest are taken from each end in turn, so that a new script need not wait for a burst of endless ones.
    */
   #takeJobs(tier: Tier, queue: Queue): Waiting[] {
     const known = tier.isSlow ? [] : queue.jobs.filter(isKnownFast);
@@ -245,7 +245,7 @@ export class ScriptPool implements ScriptRunner {
   /** Whatever has stopped a script in the fast thread, it gets another run in the slow one. */
   #stop(tier: Tier, waiting: Waiting, run: Run, reason: StopReason): void {
     if (run.kind !== 'stopped') throw new Error('invariant: an interrupted run has no results');
-    // A key that was missing from the snapshot may be what it was waiting for.
+    // A script may loop only because a key was missing from its snapshot, so such a run does not mark it as slow.
     if (run.missing.length === 0) {
       const uses = usesOf(waiting.job.steps[run.index]!);
       for (const use of uses) use.wasSlow = true;

@@ -2,11 +2,11 @@
 import { Worker } from 'node:worker_threads';
 import type { ScriptWorkerData, WorkerRequest, WorkerResponse } from './script-worker.js';
 
-/** Starting takes far longer than a script, which an application that takes a lock now and then would notice. */
+/** An idle thread is kept this long, because starting one takes far longer than running a script. */
 const IDLE_MS = 600_000;
-/** The worker interrupts a script itself. This much later, the thread is terminated. */
+/** The worker enforces a request's timeout itself. If it has not responded this much later, it is terminated. */
 const GRACE_MS = 3_000;
-/** The same for the first request. Compiling the engine takes seconds on a busy machine, and would only begin again. */
+/** The grace for a new thread. Compiling the engine can take seconds, and a replacement would have to start over. */
 const START_GRACE_MS = 30_000;
 /** A last resort: the limits of a step keep the heap far smaller. The engines' memory is not part of it. */
 const WORKER_LIMITS = { maxYoungGenerationSizeMb: 4, maxOldGenerationSizeMb: 256 };
@@ -26,7 +26,7 @@ export class ScriptThread {
     this.#onError = onError;
   }
 
-  /** Resolves to null if the thread was lost. Must not be called again before that. */
+  /** Resolves to null if the thread was lost. Only one call may be pending at a time. */
   run(request: WorkerRequest): Promise<WorkerResponse | null> {
     return new Promise((resolve) => {
       this.#resolve = resolve;
@@ -52,7 +52,8 @@ export class ScriptThread {
   }
 
   #start(): Worker {
-    // An embedding process may have flags that break a worker. The engine prints a line when it runs out of memory.
+    // The parent's flags are not inherited, because those of an embedding process may break a worker. Standard error is
+    // discarded, because the engine prints a line there when a script runs out of memory.
     const worker = new Worker(this.#url, {
       workerData: this.#data,
       execArgv: [],

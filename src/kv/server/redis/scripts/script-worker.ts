@@ -21,32 +21,32 @@ export interface WorkerRequest {
   /** All jobs have this token. */
   readonly token: string;
   readonly jobs: readonly ScriptJob[];
-  /** Steps begin only for this long. */
+  /** No further step is started once the request has run for this long. */
   readonly windowMs: number;
   /** When a step that is still running is interrupted, from the start of the request. */
   readonly timeoutMs: number;
 }
 
 export interface WorkerResponse {
-  /** Those of the first jobs. */
+  /** The runs of the jobs that have finished, in order. Later jobs have none. */
   readonly runs: readonly Run[];
   /** The SHA-1 of the scripts that do not compile. */
   readonly invalid: readonly string[];
   /** Set if the next job was interrupted. The error of its run is null, unless it had exceeded another limit. */
   readonly stop: { readonly cause: 'time' | 'memory' | 'stack'; readonly run: Run } | null;
-  /** The processor time of the last step, or less. */
+  /** A lower bound on the processor time of the last step. */
   readonly stepMs: number;
   /** For how long the thread was waiting for a processor. */
   readonly waitedMs: number;
 }
 
-/** V8 would leave the memory of several dropped engines uncollected. */
+/** Garbage is collected once dropped engines hold this much memory. V8 by itself would let several pile up. */
 const MAX_DROPPED_BYTES = 16_777_216;
 /** The engine's own limit, which `pcall` can evade. It is set beyond what fits in any time limit. */
 const MAX_INSTRUCTIONS = 2 ** 31 - 1;
 const RUNTIME_BYTES = Buffer.from(RUNTIME);
 
-/** As an argument, the runtime is not hashed, and gets a name that tells its lines from a script's. */
+/** The runtime is passed as an argument, so that the engine does not hash it and errors can name it `runtime`. */
 const runRuntime = (engine: LuaEngine): ReplyValue =>
   engine.evalWithArgs('return loadstring(KEYS[1], "=runtime")()', [RUNTIME_BYTES]);
 
@@ -129,8 +129,8 @@ async function runJobs({ token, jobs, windowMs, timeoutMs }: WorkerRequest): Pro
   return { runs: session.runs, invalid: session.invalid, stop, stepMs: usedMs - stepStartMs, waitedMs };
 }
 
-// Code is compiled on first use, which would count as the time of the first script. V8 shares it with later engines for
-// as long as this one exists.
+// Warm up: V8 compiles the engine's code on first use, which would make the first script seem slow. Later engines share
+// the compiled code only while this one exists, so it is kept.
 session = new LuaSession([], () => true);
 context.firstEngine = await createEngine();
 runRuntime(context.firstEngine);

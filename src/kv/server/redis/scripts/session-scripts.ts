@@ -84,11 +84,11 @@ export class SessionScripts {
 
   #expectsSlow(script: Script): boolean {
     const followsSlow = this.#last === null ? false : this.#last.wasSlow;
-    // In a pipeline, a wrong guess would apply to all the scripts that follow.
+    // The previous script of the pipeline has not run yet. A wrong guess would send all that follow to the slow thread.
     if (followsSlow === null) return false;
-    // It may be slow for some arguments, which must not affect other connections.
+    // A fast script may be slow for some arguments. Only the connection that has just seen that expects it again.
     if (script.wasFast) return followsSlow && this.#last!.script === script;
-    // A connection could otherwise take time from short scripts with a new endless one each time.
+    // After a slow script, expect another. Otherwise a series of different endless scripts would block the fast thread.
     return followsSlow || script.wasSlow;
   }
 

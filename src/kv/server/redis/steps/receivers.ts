@@ -1,4 +1,4 @@
-/** A script needs the result of PUBLISH while it runs, but its messages are sent only after the commit. */
+/** Counts subscribers in advance: a script needs the result of PUBLISH, but messages are sent only after the commit. */
 
 import type { Message, MessageBus } from '../../../api/index.js';
 import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.js';

@@ -14,7 +14,7 @@ const RUN_COST_BYTES = 1_048_576;
 export interface Script {
   readonly sha: string;
   readonly source: Bytes;
-  /** It does not compile, and counts as absent. */
+  /** The source does not compile, so EVALSHA and SCRIPT EXISTS treat the script as unknown. */
   isInvalid: boolean;
   /** Whether any run has been fast, and whether any has been slow. */
   wasFast: boolean;
@@ -29,10 +29,10 @@ export interface ScriptUse {
   /** Null if the script is only compiled. */
   readonly keyCount: number | null;
   readonly isReadOnly: boolean;
-  /** The memory that it holds besides the command's arguments. */
+  /** The size of the cached source that EVALSHA keeps alive, or 0 if that is already counted. */
   readonly bytes: number;
   readonly isExpectedSlow: boolean;
-  /** Null until it has run. */
+  /** Null until this use of the script has run. */
   wasSlow: boolean | null;
 }
 
@@ -43,9 +43,9 @@ export const isScriptUse = (use: ScriptUse | ErrorReply | undefined): use is Scr
 export interface Step {
   readonly database: number;
   readonly calls: readonly Args[];
-  /** For each of the calls that is a script: its script, or else its reply. */
+  /** Parallel to `calls`: a call's script, the error from looking that up, or undefined for other commands. */
   readonly scripts: readonly (ScriptUse | ErrorReply | undefined)[];
-  /** Null unless it is a block. The block does not run if one of these names has another revision. */
+  /** The revisions that WATCH saw; the step does not run if one has changed. Null unless the step is a MULTI block. */
   readonly watched: ReadonlyMap<Bytes, number> | null;
   /** The names of the keys that it watches or has as arguments. A script may use others too. */
   readonly names: readonly Bytes[];
@@ -53,7 +53,7 @@ export interface Step {
   readonly bytes: number;
   readonly isReadOnly: boolean;
   readonly hasScript: boolean;
-  /** Its script needs more time than may be taken while other steps wait. */
+  /** A script of the step is too slow to make other steps wait, so the step runs alone in the slow thread. */
   isSlow: boolean;
   /** Once set, it is the step's reply, and the step does not run. */
   failure: ErrorReply | null;
@@ -65,9 +65,9 @@ export const mayBeSlow = ({ isSlow, scripts }: Step): boolean =>
 
 export interface StepResult {
   readonly reply: Reply;
-  /** As SELECT has left it. */
+  /** The selected database after the step. */
   readonly database: number;
-  /** What its scripts have done, by name. That is checked against the token's grants before anything takes effect. */
+  /** The keys that its scripts have used. They are checked against the token's grants before the commit. */
   readonly accesses: ReadonlyMap<Bytes, Access> | null;
   /** To be sent once the step has taken effect. `replyAt` is the position of the PUBLISH, or null in a script. */
   readonly published?: readonly { readonly message: Message; readonly replyAt: number | null }[];
@@ -95,7 +95,7 @@ export interface CompletedRun extends RunBase {
 export interface StoppedRun extends RunBase {
   readonly kind: 'stopped';
   readonly index: number;
-  /** Null if its script was stopped only for the sake of other steps. It is run again with `isSlow`. */
+  /** Null if a script has only exceeded the limits of the fast thread. The step is then run again with `isSlow`. */
   readonly error: ErrorReply | null;
 }
 
@@ -111,7 +111,7 @@ export interface ScriptRunner {
 export interface ScriptCall {
   readonly use: ScriptUse;
   readonly args: Args;
-  /** Among the calls of its step. */
+  /** The index in `Step.calls`. */
   readonly position: number;
   /** Runs a command for the script, and throws `CommandError` if that fails. */
   readonly call: (command: Command, args: Args) => Reply;
@@ -122,7 +122,8 @@ function call(db: Workspace, command: Command, args: Args): Reply {
   try {
     return command.run!(db, args);
   } finally {
-    // The command may have ended early on a key that only seems absent. Its other keys would each take another round.
+    // A key that the snapshot lacks seems absent, which can end the command before it reads its other keys. Read those
+    // too, or discovering each would take another round.
     if (db.missing.size > missingBefore) for (const key of keysOf(command, args)) db.exists(key);
   }
 }

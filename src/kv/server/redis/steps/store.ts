@@ -27,7 +27,7 @@ import { type Bytes, toBuffer } from '../protocol/reply.js';
 import type { Step } from './step.js';
 
 const UNCONDITIONAL: Condition = { kind: 'none' };
-/** A generated key is never used for another request, so there is nothing to tell apart. */
+/** A fingerprint detects the reuse of an idempotency key. Generated keys are never reused, so theirs is constant. */
 const FINGERPRINT = new Uint8Array(FINGERPRINT_BYTES);
 const NO_ROOM: Failure = { ok: false, error: OVER_BUDGET };
 
@@ -59,7 +59,7 @@ export function storedOf(outcome: KvOutcome): Stored | null {
 export const bytesFound = (outcomes: readonly KvOutcome[]): number =>
   outcomes.reduce((sum, outcome) => sum + (outcome.kind === 'found' ? outcome.value.length : 0), 0);
 
-/** Returns the memory to reserve for a read. Each read of a single key is small enough to be counted afterwards. */
+/** Returns the memory to reserve for a read: what recent reads needed, or else the maximum if it has several keys. */
 export const typicalBytes = (reservation: Reservation, keys: number): number =>
   keys === 0 ? 0 : (reservation.recentBytes ?? (keys > 1 ? MAX_TXN_RESULT_BYTES : 0));
 
@@ -83,12 +83,12 @@ export class Store {
     this.#prefix = uniqueId;
   }
 
-  /** Every write has a key of its own, so that the router can repeat it after a failover. */
+  /** Returns a new idempotency key. Every write has one, so that the router can repeat it after a failover. */
   nextIdempotency(): Idempotency {
     return { key: this.#prefix + (this.#writes++).toString(36), fingerprint: FINGERPRINT };
   }
 
-  /** Returns the state of at least one key at one instant. None of them had expired when the read began. */
+  /** Reads one or more keys at one instant. A key that had expired when the read began is reported as missing. */
   async read(names: readonly Bytes[], context: RequestContext): Promise<Result<readonly KvOutcome[]>> {
     const gets = names.map(getOf);
     if (gets.length === 1) {
@@ -111,7 +111,7 @@ export class Store {
     return ok(result.value.map((outcome) => (outcome.kind === 'found' ? outcome.revision : 0)));
   }
 
-  /** Runs one request for each name of the step, atomically. A value that is not a number gives no outcome. */
+  /** Runs one request per key of the step, atomically. Returns no outcomes if an increment finds a non-number. */
   run(
     build: (key: Buffer, idempotency: Idempotency | null) => KvRequest,
     { names, bytes, isReadOnly }: Step,
