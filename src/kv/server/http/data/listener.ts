@@ -9,7 +9,7 @@ import type { KvService } from '../../../api/index.js';
 import { OVER_BUDGET } from '../../../api/limits/allowance.js';
 import { fail } from '../../../api/result.js';
 import { declaredLength, expectsContinue, readBody } from '../server/body-reader.js';
-import { claimOf, isClientGone } from '../server/connection.js';
+import { claimOf, connectionOf, isClientGone } from '../server/connection.js';
 import { requestIdOf } from '../server/request-headers.js';
 import { spanOf } from '../server/request-span.js';
 import type { Call, Responder } from '../server/responder.js';
@@ -75,7 +75,10 @@ export class DataListener {
     let responded = false;
     const { socket } = call.req;
     const { timeout = 0 } = socket;
-    if (call.longPoll) socket.setTimeout(0);
+    if (call.longPoll) {
+      socket.setTimeout(0);
+      connectionOf(socket)!.beginLongWait();
+    }
     const respond = (response: HttpResponse): void => {
       if (responded) throw new Error('invariant: a request got two responses');
       responded = true;

@@ -12,7 +12,7 @@
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
-import { closeAfter, type HttpParser, takeHttpParser } from '../../../../node-internals.js';
+import { closeAfter, type HttpParser, isConnected, takeHttpParser } from '../../../../node-internals.js';
 import { UNCOUNTED_BYTES } from '../../../api/limits/allowance.js';
 import { Claim, type PoolReservation, STALLED_MS } from '../../admission/byte-pool.js';
 import { type Client, RequestClaim } from '../../admission/clients.js';
@@ -45,9 +45,9 @@ export const connectionOf = (socket: Socket): Connection | undefined => connecti
 /** Returns the claim of the request, which must be the latest one of its connection. */
 export const claimOf = (req: IncomingMessage): RequestClaim => connections.get(req.socket)!.claim;
 
-/** True if the request's connection is closed, or has been half-closed for longer than the grace period. */
+/** True if the request's connection is closed or its grace period is over. A paused socket does not report a reset. */
 export const isClientGone = ({ socket }: IncomingMessage): boolean =>
-  socket.destroyed || connections.get(socket)!.hasGraceExpired;
+  socket.destroyed || connections.get(socket)!.hasGraceExpired || (socket.isPaused() && !isConnected(socket));
 
 export class Connection {
   /** The memory of the latest request. Until `assign`, it is charged to the client that last used this connection. */
@@ -56,7 +56,6 @@ export class Connection {
   longHead: Buffer | undefined;
   /** True once the latest request has outlasted `HALF_CLOSE_GRACE_MS`. */
   hasGraceExpired = false;
-  onGraceExpired: (() => void) | undefined;
   readonly #socket: Socket;
   readonly #parser: HttpParser;
   readonly #slicer = new RequestSlicer();
@@ -67,6 +66,8 @@ export class Connection {
   #backlog: Buffer | null = null;
   /** The memory of the backlog or of an incomplete head, which belong to no request yet. */
   #inputMemory: PoolReservation | null = null;
+  /** Set if the latest request is a long wait. */
+  #endLongWait: (() => void) | null = null;
   #isStopped = false;
   #wasAuthenticated = false;
 
@@ -113,8 +114,20 @@ export class Connection {
     this.#slicer.bodyBytes = declaredLength(req) ?? 0;
     this.#headBytes = 0;
     this.longHead = undefined;
+    this.hasGraceExpired = false;
+    this.#endLongWait = null;
     if (this.#socket.readableEnded) this.#startGrace();
     return true;
+  }
+
+  /**
+   * Call if the latest request can outlast a request timeout, as lock waits and watches do. While pipelined input keeps
+   * the socket paused, a disconnect is invisible. Such a request then gets only the grace period, or a client that has
+   * long gone could acquire a lock. `end` is called when the grace period is over.
+   */
+  beginLongWait(end = (): void => {}): void {
+    this.#endLongWait = end;
+    if (this.#socket.isPaused()) this.#startGrace();
   }
 
   /** Call after authentication. Charges the latest request, and the input that follows it, to `client`. */
@@ -158,6 +171,7 @@ export class Connection {
     } else {
       this.#socket.pause().unshift(chunk);
       if (this.#awaitsResponse) this.#chargeInput(BACKLOG_BYTES);
+      if (this.#endLongWait !== null) this.#startGrace();
     }
   }
 
@@ -227,12 +241,12 @@ export class Connection {
   #startGrace(): void {
     const response = this.pendingResponse;
     if (response === null) return;
-    this.hasGraceExpired = false;
     const timer = setTimeout(() => {
+      if (!this.#socket.readableEnded && !this.#socket.isPaused()) return;
       this.hasGraceExpired = true;
       // The requests that are pipelined behind a cancelled one must not start.
       closeAfter(response);
-      this.onGraceExpired?.();
+      this.#endLongWait?.();
     }, HALF_CLOSE_GRACE_MS).unref();
     response.once('close', () => clearTimeout(timer));
   }

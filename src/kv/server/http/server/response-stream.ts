@@ -51,7 +51,7 @@ export class BodyWriter {
     res.setTimeout(STALLED_MS, () => (stream.isClosed?.() ? res.destroy() : res.setTimeout(STALLED_MS)));
     res.flushHeaders();
     if (isClientGone(res.req)) stream.close();
-    else connectionOf(res.req.socket)!.onGraceExpired = () => stream.close();
+    else connectionOf(res.req.socket)!.beginLongWait(() => stream.close());
     try {
       while (!res.destroyed && (await this.#writeNext(stream)));
     } finally {

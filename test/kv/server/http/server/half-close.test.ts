@@ -1,8 +1,9 @@
 /** Tests how a pending request learns that its client has gone, on real sockets. */
 
 import { once } from 'node:events';
-import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { ok } from '../../../../../src/kv/api/result.js';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import type { RequestContext } from '../../../../../src/kv/api/index.js';
+import { fail, ok } from '../../../../../src/kv/api/result.js';
 import { HALF_CLOSE_GRACE_MS } from '../../../../../src/kv/server/http/server/connection.js';
 import { ApiFixture } from '../api-fixture.js';
 
@@ -74,4 +75,42 @@ it('closes an idle stream whose client closes', async () => {
   await client.until((text) => text.endsWith('\r\n\r\n'));
   client.socket.destroy();
   await eventually(() => close.mock.calls.length > 0);
+});
+
+describe('behind so much pipelined input that the socket is paused', () => {
+  async function pipeline(first: string) {
+    const { socket } = await api.socket();
+    socket.write(`${first}PUT /v1/kv/b HTTP/1.1\r\nHost: x\r\nContent-Length: 200000\r\n\r\n${'v'.repeat(200_000)}`);
+    await eventually(() => api.connections[0]?.isPaused());
+    return socket;
+  }
+
+  it('ends the lock wait of a client that closes, and drops its pipeline', async () => {
+    let wasCancelled = false;
+    const wait = async (...args: unknown[]) => {
+      await eventually((args.at(-1) as RequestContext).isCancelled!);
+      wasCancelled = true;
+      return fail('unavailable', 'cancelled');
+    };
+    api.kv.leases = new Proxy(api.kv.leases, { get: () => wait });
+    (await pipeline(`POST /v1/locks/x?lease=${'a'.repeat(32)}&wait=1h HTTP/1.1\r\nHost: x\r\n\r\n`)).destroy();
+    await eventually(() => wasCancelled && api.connections[0]!.destroyed);
+    expect(api.kv.requests).toEqual([]);
+  });
+
+  it('ends a stream', async () => {
+    const close = vi.fn();
+    Object.assign(api.kv, { watch: async () => ok({ next: () => new Promise(() => {}), close }) });
+    await pipeline(get('/v1/watch'));
+    await eventually(() => close.mock.calls.length > 0);
+  });
+
+  it('cancels an ordinary request only if its client resets', async () => {
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+    const socket = await pipeline(get('/v1/kv/a'));
+    vi.advanceTimersByTime(2 * HALF_CLOSE_GRACE_MS);
+    expect(isCancelled()).toBe(false);
+    socket.resetAndDestroy();
+    await eventually(isCancelled);
+  });
 });
