@@ -24,7 +24,7 @@ const flags = readFlags(
     },
   },
   {
-    full: { type: 'boolean', default: false, describe: 'run everything' },
+    full: { type: 'boolean', nargs: 0, default: false, describe: 'run everything' },
     parts: valued(`run only these: ${ALL_PARTS.join(',')}`, someOf('', ALL_PARTS).coerce),
     shard: jobShare('run only share I of N of the rotating files, the slow tier and the mutants'),
     list: { type: 'boolean', default: false, describe: 'print the commands instead of running them' },

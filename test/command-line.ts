@@ -77,11 +77,11 @@ export const share = (describe: string) =>
     return Number(text);
   });
 
-/** Share I of N, for dividing work among parallel jobs. */
+/** Share I of N, for dividing work among parallel jobs. N is limited so that no share is empty. */
 export const jobShare = (describe: string) =>
   valued(describe, (text) => {
     const [index = 0, count = 0] = /^\d+\/\d+$/.test(text) ? text.split('/').map(Number) : [];
-    if (index < 1 || index > count) throw new Error(`${text} is not I/N with I from 1 to N`);
+    if (index < 1 || index > count || count > 64) throw new Error(`${text} is not I/N with 1 <= I <= N <= 64`);
     return { index, count };
   });
 
