@@ -2,9 +2,12 @@
  * Background load that records a history for the linearizability checker. `safe` clients use the TypeScript client,
  * with retries and idempotency keys; `plain` clients send each request once, as curl does.
  */
+
+import { setTimeout as sleep } from 'node:timers/promises';
 import { OutcomeUnknown, QuorateClient, QuorateError } from '../../../src/kv/client/index.js';
 import { type Answer, HistoryRecorder, type OperationKind } from '../../checker/history.js';
 import { codeOf, jsonOf, keyPath, NoResponseError, type RawResponse, rawRequest } from './raw-http.js';
+import { until } from './until.js';
 
 export interface LoadOptions {
   readonly endpoints: readonly string[];
@@ -16,8 +19,6 @@ export interface LoadOptions {
   /** Fractions of all operations that are puts and deletes. */
   readonly puts?: number;
   readonly deletes?: number;
-  /** Scales down the writes of safe clients, each of which leaves an idempotency record. Default: 1. */
-  readonly safeWrites?: number;
   /** Default: a new recorder. */
   readonly history?: HistoryRecorder;
 }
@@ -30,15 +31,12 @@ export interface Failure {
   /** The API or socket error code. */
   readonly code: string;
   readonly detail: string;
-  /** Time since the load started. */
-  readonly atMs: number;
 }
 
 type Completion = { readonly response: Answer } | { readonly failed: string } | { readonly unknown: string };
 
 const SAFE_TIMEOUT_MS = 20_000;
 const FILLERS = 32;
-const sleep = (delayMs: number): Promise<void> => new Promise((done) => setTimeout(done, delayMs));
 
 export const newHistory = (): HistoryRecorder => new HistoryRecorder(() => performance.now());
 
@@ -47,12 +45,10 @@ export class Load {
   readonly failures: Failure[] = [];
   readonly #options: LoadOptions;
   readonly #clients: readonly QuorateClient[];
-  readonly #beganMs = performance.now();
   #running: Promise<unknown> = Promise.resolve();
   #stopped = false;
   #acknowledged = 0;
   #number = 0;
-  #slowest = { tookMs: 0, what: 'nothing' };
 
   private constructor(options: LoadOptions) {
     this.#options = options;
@@ -77,11 +73,15 @@ export class Load {
     return this.#acknowledged;
   }
 
-  /** Describes the slowest operation since the previous call. */
-  takeSlowest(): string {
-    const slowest = this.#slowest;
-    this.#slowest = { tookMs: 0, what: 'nothing' };
-    return `${Math.round(slowest.tookMs)} ms: ${slowest.what}`;
+  /** Resolves once `count` further writes have been acknowledged. */
+  async progress(count = 100): Promise<void> {
+    const target = this.#acknowledged + count;
+    await until(`${count} writes`, 60_000, async () => this.#acknowledged >= target);
+  }
+
+  /** Returns the failures whose summary, such as `plain put ECONNRESET`, does not match `allowed`. */
+  failuresExcept(allowed: RegExp): Failure[] {
+    return this.failures.filter(({ kind, operation, code }) => !allowed.test(`${kind} ${operation} ${code}`));
   }
 
   /** Resolves when all in-flight operations have completed. */
@@ -92,11 +92,10 @@ export class Load {
   }
 
   async #loop(name: string, client: QuorateClient | null): Promise<void> {
-    const { keys, pauseMs = 10, puts = 0.6, deletes = 0.05, safeWrites = 1 } = this.#options;
-    const share = client === null ? 1 : safeWrites;
+    const { keys, pauseMs = 10, puts = 0.6, deletes = 0.05 } = this.#options;
     while (!this.#stopped) {
       const key = keys[Math.floor(Math.random() * keys.length)]!;
-      const draw = Math.random() / share;
+      const draw = Math.random();
       const kind = draw < puts ? 'put' : draw < puts + deletes ? 'delete' : 'get';
       await this.#operation(name, client, kind, key);
       await sleep(pauseMs * (0.5 + Math.random()));
@@ -106,13 +105,7 @@ export class Load {
   async #operation(name: string, client: QuorateClient | null, kind: 'put' | 'get' | 'delete', key: string) {
     const value = `${name}:${this.#number++}`;
     const id = this.history.invoke({ client: name, kind, key, ...(kind === 'put' ? { value } : {}) });
-    const sentMs = performance.now();
     const ended = client === null ? await this.#plain(kind, key, value) : await this.#safe(client, kind, key, value);
-    const tookMs = performance.now() - sentMs;
-    if (tookMs > this.#slowest.tookMs) {
-      const how = 'response' in ended ? ended.response.kind : 'failed' in ended ? ended.failed : ended.unknown;
-      this.#slowest = { tookMs, what: `${name} ${kind} ${key}: ${how}` };
-    }
     if ('response' in ended) {
       this.history.ok(id, ended.response);
       if (kind !== 'get') this.#acknowledged++;
@@ -150,7 +143,7 @@ export class Load {
   }
 
   #recordFailure(kind: Failure['kind'], operation: OperationKind, key: string, code: string, detail: string): void {
-    this.failures.push({ kind, operation, key, code, detail, atMs: performance.now() - this.#beganMs });
+    this.failures.push({ kind, operation, key, code, detail });
   }
 }
 

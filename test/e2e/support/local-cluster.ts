@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { stringify } from 'yaml';
 import { ALLOCATOR_VARIABLES, NODE_FLAGS } from '../../../src/kv/cli/node/runtime-flags.js';
-import type { ClusterView, MapView } from '../../../src/kv/client/index.js';
+import { type ClientOptions, type ClusterView, type MapView, QuorateClient } from '../../../src/kv/client/index.js';
 import type { LocalSecurity } from '../../../src/kv/config/tls/cert-directory.js';
 import { freePorts } from './ports.js';
 import { PROGRAM } from './program.js';
@@ -141,6 +141,7 @@ export class LocalCluster {
   readonly #nodes: LocalNode[];
   readonly dir: string;
   readonly #options: LocalClusterOptions;
+  readonly #clients: QuorateClient[] = [];
 
   private constructor(dir: string, nodes: readonly LocalNode[], options: LocalClusterOptions) {
     this.dir = dir;
@@ -214,6 +215,13 @@ export class LocalCluster {
   /** The client options `ca` and `token` (an admin's) if the cluster is secure. */
   get access(): Partial<Access> {
     return this.#options.secure ? accessIn(this.dir) : {};
+  }
+
+  /** Returns a new client, by default an admin's for all nodes. It is closed with the cluster. */
+  connect(options: Partial<ClientOptions> = {}): QuorateClient {
+    const client = new QuorateClient({ endpoints: this.endpoints, ...this.access, ...options });
+    this.#clients.push(client);
+    return client;
   }
 
   /** The environment in which the CLI reaches this cluster. */
@@ -335,6 +343,7 @@ export class LocalCluster {
   }
 
   async close(): Promise<void> {
+    for (const client of this.#clients) client.close();
     await Promise.all(this.nodes.map((node) => this.kill(node)));
     rmSync(this.dir, { recursive: true, force: true });
   }

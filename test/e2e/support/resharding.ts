@@ -1,47 +1,16 @@
 /** Starts and follows plans on a real cluster, and audits the shard maps that they produce. */
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import {
-  type MapView,
-  type PlanAction,
-  type PlanView,
-  QuorateClient,
-  QuorateError,
-} from '../../../src/kv/client/index.js';
+import type { MapView, PlanView } from '../../../src/kv/client/index.js';
 import { SLOT_COUNT } from '../../../src/shardctrl/index.js';
 import { slotsOf } from './keys.js';
 import { type LocalCluster, until } from './local-cluster.js';
 
 const STEP_MS = 60_000;
 
-/** Runs a call with a temporary client for all running nodes. */
-async function withClient(
-  cluster: LocalCluster,
-  call: (client: QuorateClient) => Promise<PlanView>,
-): Promise<PlanView> {
-  const client = new QuorateClient({ endpoints: cluster.running.map((node) => node.http) });
-  try {
-    return await call(client);
-  } finally {
-    client.close();
-  }
-}
-
-export const startReshard = (cluster: LocalCluster, shards: number, method?: 'auto' | 'copy'): Promise<PlanView> =>
-  withClient(cluster, (client) => client.reshard({ shards, method }));
-
-/** `slots`: `0-99,200`; `to`: `s2`. */
-export const startMove = (cluster: LocalCluster, slots: string, to: string): Promise<PlanView> =>
-  withClient(cluster, (client) => client.move({ slots, to }));
-
-/** Pauses, resumes or cancels a plan. Returns null if it has already finished. */
-export async function controlPlan(cluster: LocalCluster, id: string, action: PlanAction): Promise<PlanView | null> {
-  try {
-    return await withClient(cluster, (client) => client.planAction(id, action));
-  } catch (error) {
-    if (error instanceof QuorateError && error.code === 'conflict') return null;
-    throw error;
-  }
+export async function startReshard(cluster: LocalCluster, shards: number, method?: 'auto' | 'copy'): Promise<PlanView> {
+  const client = cluster.connect();
+  return client.reshard({ shards, method }).finally(() => client.close());
 }
 
 async function planOf(cluster: LocalCluster, id: string): Promise<PlanView | null> {
@@ -138,7 +107,7 @@ export const enginesIn = (dataDir: string): readonly string[] =>
   readdirSync(join(dataDir, 'state')).filter((name) => name.startsWith('g'));
 
 /** Lists the shard replicas found on disk, as in `n1/s3`. */
-export function shardsOnDisk(cluster: LocalCluster): readonly string[] {
+function shardsOnDisk(cluster: LocalCluster): readonly string[] {
   const found = new Set<string>();
   for (const node of cluster.nodes) {
     for (const name of enginesIn(node.dataDir)) {
@@ -148,3 +117,13 @@ export function shardsOnDisk(cluster: LocalCluster): readonly string[] {
   }
   return [...found].sort();
 }
+
+/** Waits until every node has the files of exactly the shards in `map`. */
+export async function untilRetiredShardsDeleted(cluster: LocalCluster, map: MapView): Promise<void> {
+  const expected = String(cluster.nodes.flatMap((node) => map.shards.map(({ id }) => `${node.id}/${id}`)).sort());
+  await until(`only ${expected} on disk`, STEP_MS, async () => String(shardsOnDisk(cluster)) === expected);
+}
+
+/** Sums the key counts in the cluster status. Returns NaN if a shard has not reported. */
+export const keyCount = async (cluster: LocalCluster): Promise<number> =>
+  (await cluster.clusterView()).shards.reduce((sum, { keys }) => sum + (keys ?? Number.NaN), 0);

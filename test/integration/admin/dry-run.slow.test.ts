@@ -214,6 +214,7 @@ describe('a reshard by bytes', () => {
     for (const held of totals(cluster, 'bytes')) expect(Math.abs(held - total / 3)).toBeLessThanOrEqual(largest);
     expect(totals(cluster, 'bytes')).toEqual(done.balance!.map(({ bytes_after }) => bytes_after));
     for (const tag of TAGS) expect(await cluster.value('n3', `{${tag}}0`)).not.toBeNull();
+    expect((await dryRun(cluster, { shards: 3, by: 'bytes' })).moves).toEqual([]);
   });
 
   it('is rejected unless unresponsive shards are excluded', async () => {

@@ -63,15 +63,16 @@ it('moves slots off a shard with nearly full disks', async () => {
 const line = async (cluster: SimCluster, id: string) =>
   unwrap(await cluster.settle(cluster.node(id).admin.cluster({}, 2_000))).balance;
 
-it('reports a hot hash tag that no move can fix', async () => {
+it.each([false, true])('reports a hot hash tag that no move can fix (auto: %s)', async (auto) => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
   const [tag] = tagsOf(cluster, 1, 1);
-  unwrap(await cluster.settle(cluster.node('n1').admin.setBalance({ hold_s: 15 }, 3_000)));
+  unwrap(await cluster.settle(cluster.node('n1').admin.setBalance({ auto, hold_s: 15 }, 3_000)));
   await sendLoad(cluster, [`${tag}1`, `${tag}2`], 60, 30);
   const report = await balance(cluster, 'n2');
   expect(report.state).toBe('stuck');
   expect(report.detail).toContain(`slot ${slotOfKey(Buffer.from(tag!))} alone is 100 % of the load`);
-  for (const id of ['n1', 'n2', 'n3']) expect(await line(cluster, id)).toMatchObject({ state: 'stuck', auto: false });
+  for (const id of ['n1', 'n2', 'n3']) expect(await line(cluster, id)).toMatchObject({ state: 'stuck', auto });
+  expect(cluster.controller().history()).toEqual([]);
 });
 
 it('runs automatically once enabled, also after a controller failover', async () => {

@@ -1,0 +1,22 @@
+/** Starts a real cluster for one test, and runs the built CLI against a cluster. */
+import { expect, onTestFinished } from 'vitest';
+import { type CliResult, runCli } from '../../kv/cli/run-cli.js';
+import { LocalCluster, type LocalClusterOptions } from './local-cluster.js';
+
+/** Starts a cluster that is closed when the current test ends. */
+export async function clusterForTest(options: LocalClusterOptions = {}): Promise<LocalCluster> {
+  const cluster = await LocalCluster.start(options);
+  onTestFinished(() => cluster.close());
+  return cluster;
+}
+
+/** Runs a command as an admin. `env` overrides the cluster's variables. */
+export const runOn = (cluster: LocalCluster, args: readonly string[], env = {}): Promise<CliResult> =>
+  runCli(args, { env: { ...cluster.environment, ...env } });
+
+/** Like `runOn`, but expects the command to succeed and returns its standard output. */
+export async function outputOf(...call: Parameters<typeof runOn>): Promise<string> {
+  const { exit, out, err } = await runOn(...call);
+  expect(exit, out + err).toBe(0);
+  return out;
+}
