@@ -52,6 +52,9 @@ it('replaces each of three wiped nodes in turn under its name', () =>
       rmSync(node.dataDir, { recursive: true });
       cluster.startNode(node);
       await untilNotReady(node, new RegExp(`quorate nodes replace ${node.id}`));
+      // The node has no data, so it must not report a key as missing.
+      for (const query of ['', '&consistency=stale'])
+        expect((await rawRequest(node.http, `/v1/kv/${COLD_KEYS[0]}?timeout=300ms${query}`)).status).toBe(503);
       expect(await quorate('nodes', 'replace', node.id)).toContain('healthy');
       expect(load.acknowledged).toBeGreaterThan(before);
     }

@@ -15,33 +15,17 @@ export function slotsOf(text: string): ReadonlySet<number> {
 }
 
 /** The first `count` of `prefix0`, `prefix1`, … in these slots (`0-99,200`). */
-export const keysInSlots = (slots: string, prefix: string, count: number): string[] =>
-  namesIn(slotsOf(slots), count, (i) => `${prefix}${i}`);
-
-/** The first `count` of `prefix0`, `prefix1`, … that the shard owns now. */
-export const keysOfShard = (cluster: LocalCluster, shard: string, prefix: string, count: number): Promise<string[]> =>
-  ownedNames(cluster, shard, count, (i) => `${prefix}${i}`);
-
-/** The first `count` hash tags `{prefix0}`, `{prefix1}`, … whose slots the shard owns now. */
-export const tagsOfShard = (cluster: LocalCluster, shard: string, prefix: string, count: number): Promise<string[]> =>
-  ownedNames(cluster, shard, count, (i) => `{${prefix}${i}}`);
-
-async function ownedNames(
-  cluster: LocalCluster,
-  shard: string,
-  count: number,
-  nameOf: (i: number) => string,
-): Promise<string[]> {
-  const owned = (await cluster.map()).shards.find((each) => each.id === shard);
-  if (owned === undefined) throw new Error(`no shard ${shard}`);
-  return namesIn(slotsOf(owned.slots), count, nameOf);
+export function keysInSlots(slots: string, prefix: string, count: number): string[] {
+  const wanted = slotsOf(slots);
+  const keys: string[] = [];
+  for (let i = 0; keys.length < count; i++) {
+    if (wanted.has(slotOfKey(Buffer.from(`${prefix}${i}`)))) keys.push(`${prefix}${i}`);
+  }
+  return keys;
 }
 
-function namesIn(slots: ReadonlySet<number>, count: number, nameOf: (i: number) => string): string[] {
-  const names: string[] = [];
-  for (let i = 0; names.length < count; i++) {
-    const name = nameOf(i);
-    if (slots.has(slotOfKey(Buffer.from(name)))) names.push(name);
-  }
-  return names;
+/** The first of `prefix0`, `prefix1`, … that the shard owns now. */
+export async function keyOfShard(cluster: LocalCluster, shard: string, prefix: string): Promise<string> {
+  const { slots } = (await cluster.map()).shards.find(({ id }) => id === shard)!;
+  return keysInSlots(slots, prefix, 1)[0]!;
 }

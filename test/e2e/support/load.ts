@@ -234,13 +234,3 @@ export async function writeEach(
     client.close();
   }
 }
-
-/** Counts failures by client kind, operation and code, as in `plain put ECONNRESET: 3`. */
-export function countFailures(failures: readonly Failure[]): Readonly<Record<string, number>> {
-  const counts: Record<string, number> = {};
-  for (const { kind, operation, code } of failures) {
-    const name = `${kind} ${operation} ${code}`;
-    counts[name] = (counts[name] ?? 0) + 1;
-  }
-  return counts;
-}

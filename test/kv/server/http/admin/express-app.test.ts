@@ -84,7 +84,15 @@ describe('probes', () => {
 
 describe('routing', () => {
   it('unknown paths are 404 as JSON', async () => {
-    for (const path of ['/ui/x', '/v1', '/v1/nope', '/v1/admin', '/index.html', '/v1/cluster/map/x', '/__proto__']) {
+    for (const path of [
+      '/ui/x',
+      '/v1',
+      '/v1/cluster/',
+      '/v1/admin',
+      '/index.html',
+      '/v1/cluster/map/x',
+      '/__proto__',
+    ]) {
       await expectCode('GET', path, 404, 'not_found');
     }
   });
