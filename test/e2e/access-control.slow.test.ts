@@ -98,7 +98,7 @@ it('audits an admin request that is rejected before it reaches its handler', asy
   const headers = { Authorization: `Bearer ${cluster.access.token}` };
   await rawRequest(cluster.endpoints[0]!, '/v1/admin/roles/broken', { method: 'PUT', headers, body: '{' });
   await expect
-    .poll(() => cluster.logOf(cluster.nodes[0]!))
+    .poll(() => cluster.logOf(cluster.nodes[0]!), { timeout: 10_000 })
     .toMatch(/"audit":true.*"root".*"path":"\/v1\/admin\/roles\/broken","status":400/);
 });
 

@@ -19,14 +19,11 @@ import {
 } from './support/attacks.js';
 import { LocalCluster, until } from './support/local-cluster.js';
 import { rawRequest } from './support/raw-http.js';
-import { logMeasurement } from './support/report.js';
 
 const MIB = 1_048_576;
-const MEMORY_MIB = Number(process.env['QUORATE_E2E_MEMORY_MIB'] ?? 512);
+const MEMORY_MIB = 512;
 /** Counted from when all of the attacker's connections are open. */
-const ATTACK_MS = Number(process.env['QUORATE_E2E_ATTACK_MS'] ?? 1_000);
-/** One attacked node reaches the same limits as three, for a third of the TLS handshakes. */
-const ATTACKED_NODES = Number(process.env['QUORATE_E2E_ATTACKED_NODES'] ?? 1);
+const ATTACK_MS = 1_000;
 /** One attack of each kind. The others take several minutes more, and run with `QUORATE_E2E_ATTACKS=all`. */
 const MAIN_ATTACKS: readonly AttackName[] = [
   'initial states that are not read',
@@ -81,8 +78,8 @@ function watchOnce(endpoint: string): Promise<number | undefined> {
   });
 }
 
-/** Sends every kind of request without retries, until `isDone`. Returns the failures and the longest wait. */
-async function useCluster(isDone: () => boolean): Promise<{ failures: string[]; rounds: number; slowestMs: number }> {
+/** Sends every kind of request without retries, until `isDone`. Returns the failures. */
+async function useCluster(isDone: () => boolean): Promise<string[]> {
   const headers = { Authorization: `Bearer ${victim}` };
   const send = (method: string, path: string, body?: string | Buffer) => async (endpoint: string) =>
     (await rawRequest(endpoint, path, { method, headers, ...(body && { body }) })).status;
@@ -100,22 +97,19 @@ async function useCluster(isDone: () => boolean): Promise<{ failures: string[]; 
     watch: watchOnce,
     probe: async (endpoint: string) => (await rawRequest(endpoint, '/livez', { anonymous: true })).status,
   };
-  const result = { failures: [] as string[], rounds: 0, slowestMs: 0 };
+  const failures: string[] = [];
   const use = async (endpoint: string): Promise<void> => {
     do {
       for (const [name, request] of Object.entries(requests)) {
-        const startMs = performance.now();
         const status = await request(endpoint).catch(String);
-        if (status !== 200 && status !== 201) result.failures.push(`${name}: ${status}`);
-        result.slowestMs = Math.max(result.slowestMs, Math.round(performance.now() - startMs));
+        if (status !== 200 && status !== 201) failures.push(`${name}: ${status}`);
       }
-      result.rounds++;
       // This client is a light one. Without a pause, it would add an overload of its own.
       await sleep(100);
     } while (!isDone());
   };
   await Promise.all(cluster.endpoints.map(use));
-  return result;
+  return failures;
 }
 
 async function metricOf(name: string): Promise<string[]> {
@@ -139,9 +133,8 @@ it.each(NAMES)('withstands %s', async (name) => {
   const { cluster_id: clusterId } = await cluster.clusterView();
   const order: AttackOrder = {
     name,
-    endpoints: cluster.nodes
-      .slice(0, ATTACKED_NODES)
-      .map((node) => ('isRedis' in ATTACKS[name] ? node.redis! : node.http)),
+    // One attacked node reaches the same limits as three, for a third of the TLS handshakes.
+    endpoint: 'isRedis' in ATTACKS[name] ? cluster.nodes[0]!.redis! : cluster.nodes[0]!.http,
     ca: cluster.access.ca!,
     token,
     clusterId,
@@ -161,24 +154,21 @@ it.each(NAMES)('withstands %s', async (name) => {
       const headers = { Authorization: `Bearer ${token}` };
       await until(
         'the revocation',
-        2_500,
+        30_000,
         async () => (await rawRequest(endpoint, '/v1/kv/big/x', { headers })).status === 401,
       );
     }
     isDone = true;
-    return { report, ...(await using) };
+    return { report, failures: await using };
   });
 
-  const { report, failures, ...service } = value;
+  const { report, failures } = value;
   const peakMib = [...peaks.values()].map(({ ownBytes }) => Math.round(ownBytes / MIB));
-  const median = (times: number[]) => `${times.length} in ${times.sort((a, b) => a - b)[times.length >> 1]} ms`;
-  const responses = Object.entries(report).map(([status, times]) => `${status}: ${median(times)}`);
-  logMeasurement(name, { peakMib, ...service, responses });
   expect.soft(failures).toEqual([]);
   expect.soft(Math.max(...peakMib)).toBeLessThan(1.25 * MEMORY_MIB);
   expect.soft(await metricOf('quorate_raft_term')).toEqual(terms);
   // Overload is refused with 429, instead of timing out.
-  expect.soft(Object.keys(report).filter((status) => status >= '500')).toEqual([]);
+  expect.soft(report.filter((status) => status >= '500')).toEqual([]);
 
   attacker.kill('SIGKILL');
   await until('the memory to be released', 15_000, async () => sumOf(await metricOf('quorate_inflight_bytes')) === 0);

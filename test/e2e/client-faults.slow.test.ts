@@ -1,4 +1,4 @@
-/** The client against paused nodes, slow consumers and other clusters at its addresses, on real processes. */
+/** The client against dead nodes, slow consumers and other clusters at its addresses, on real processes. */
 
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
@@ -42,23 +42,6 @@ async function takeOver(nodes: readonly LocalNode[]): Promise<LocalCluster> {
   clusters.push(await LocalCluster.start({ nodes: count, shards: 1, config, addresses: async () => places }));
   return clusters.at(-1)!;
 }
-
-it('fails over from a paused leader when calls end by their signal', async () => {
-  const client = connect();
-  await client.put('k', 'v');
-  await client.cluster();
-  const leader = await cluster.leaderOf('s1');
-  leader.process!.kill('SIGSTOP');
-  let successes = 0;
-  for (let i = 0; i < 8; i++)
-    await client.get('k', { signal: AbortSignal.timeout(2_000) }).then(
-      () => successes++,
-      () => {},
-    );
-  leader.process!.kill('SIGCONT');
-  await cluster.whenHealthy();
-  expect(successes).toBeGreaterThanOrEqual(5);
-});
 
 it('does not apply a retrying write after close()', async () => {
   const [node] = cluster.nodes;

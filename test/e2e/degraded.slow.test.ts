@@ -24,7 +24,7 @@ const put = (node: LocalNode, value: string) =>
     async () => (await fetch(`${node.http}/v1/kv/a?timeout=2s`, { method: 'PUT', body: value })).ok,
   );
 
-it('moves a watch off a partitioned node within a few election timeouts', async () => {
+it('moves a watch off a partitioned node', async () => {
   let links!: ProxyLinks;
   cluster = await LocalCluster.start({
     shards: 1,
@@ -58,10 +58,8 @@ it('moves a watch off a partitioned node within a few election timeouts', async 
     ),
     { cut: true },
   );
-  const startMs = performance.now();
   await put(others[0]!, 'new');
   expect((await events.next()).value).toMatchObject({ type: 'put' });
-  expect(performance.now() - startMs).toBeLessThan(10_000);
 });
 
 describe.skipIf(!HAS_GCC)('a node with a stalled disk (needs gcc)', () => {

@@ -9,7 +9,6 @@ import { type ExitStatus, nodeEnvironment } from './support/local-cluster.js';
 import { DEV_OFFSETS, freePortWith } from './support/ports.js';
 import { PROGRAM } from './support/program.js';
 import { rawRequest } from './support/raw-http.js';
-import { logMeasurement } from './support/report.js';
 import { until } from './support/until.js';
 
 const READY_MS = 45_000;
@@ -103,10 +102,8 @@ describe('quorate dev', () => {
   it('prints its endpoints, keeps its data and stops all nodes on SIGTERM and SIGINT', async () => {
     const data = newDirectory();
     const port = await freePortWith(DEV_OFFSETS);
-    const startMs = performance.now();
     const first = startDev(data, port);
     const endpoints = await whenReady(first);
-    const firstMs = Math.round(performance.now() - startMs);
     expect(endpoints).toEqual([0, 1, 2].map((i) => `http://127.0.0.1:${port + i}`));
     expect(first.out()).toMatch(/^web console: http:\/\/127\.0\.0\.1:\d+\/ui\/$/m);
     expect(first.out().match(/^curl .*$/gm)).toHaveLength(3);
@@ -115,10 +112,8 @@ describe('quorate dev', () => {
     expect(nodes).toHaveLength(3);
     expect(await stop(first, nodes, 'SIGTERM')).toEqual({ code: 0, signal: null });
 
-    const againMs = performance.now();
     const second = startDev(data, port);
     await whenReady(second);
-    logMeasurement('dev ready', { first_ms: firstMs, againMs: Math.round(performance.now() - againMs) });
     for (const [i, base] of endpoints.entries())
       expect(await get(base, `dev${(i + 1) % 3}`)).toBe(`200 value ${(i + 1) % 3}`);
     expect(await stop(second, nodesOf(second), 'SIGINT')).toEqual({ code: 0, signal: null });

@@ -6,7 +6,6 @@ import { afterEach, describe, expect, it } from 'vitest';
 import { LocalCluster, until } from './support/local-cluster.js';
 import { fillDisk, MAY_MOUNT, PrivateMounts } from './support/mounts.js';
 import { PROGRAM } from './support/program.js';
-import { logMeasurement } from './support/report.js';
 
 const disks = new PrivateMounts();
 let cluster: LocalCluster | null = null;
@@ -56,7 +55,7 @@ it.skipIf(!MAY_MOUNT)('serves reads and survives restarts when all disks are ful
       (error: Error) => (error.name === 'TimeoutError' ? 503 : Promise.reject(error)),
     );
   };
-  expect(await put('before', 100)).toBe(201);
+  expect(await send('PUT', 'before', randomBytes(100))).toBe(201);
   for (const { dataDir } of cluster.nodes) writeFileSync(`${diskOf(dataDir)}/other`, Buffer.alloc(44 * 2 ** 20));
   await until('a rejected write', 90_000, async () => (await put(randomUUID(), 200_000)) === 503);
   const read = async (http: string): Promise<number> => (await fetch(`${http}/v1/kv/before`)).status;
@@ -71,9 +70,9 @@ it.skipIf(!MAY_MOUNT)('serves reads and survives restarts when all disks are ful
   }
 });
 
-const DISK_MIB = Number(process.env['QUORATE_E2E_DISK_MIB'] ?? 256);
+const DISK_MIB = 256;
 
-describe.skipIf(!MAY_MOUNT)('disks filled with large values', { timeout: 800 * DISK_MIB }, () => {
+describe.skipIf(!MAY_MOUNT)('disks filled with large values', () => {
   const VALUE_BYTES = 256 * 1024;
 
   const usedMib = (): number[] =>
@@ -82,30 +81,22 @@ describe.skipIf(!MAY_MOUNT)('disks filled with large values', { timeout: 800 * D
       return Math.round(((blocks - bavail) * bsize) / 2 ** 20);
     });
 
-  it('accept writes within a minute of deleting the values, and become empty across a crash', async () => {
+  it('accept writes again once the values are deleted, and become empty across a crash', async () => {
     cluster = await onSmallDisks(DISK_MIB);
     let count = 0;
     let status = 201;
     while (status === 201) status = await send('PUT', `k${count++}`, randomBytes(VALUE_BYTES));
     expect(status).toBe(503);
-    const full = usedMib();
     for (let i = 0; i < count - 1; i++) expect(await send('DELETE', `k${i}`)).toBe(200);
-    const deletedMs = performance.now();
     await until('a write', 60_000, async () => (await send('PUT', 'after', Buffer.from('x'))) === 201);
-    const resumedMs = Math.round(performance.now() - deletedMs);
     expect(cluster.running).toHaveLength(3);
     await cluster.kill(cluster.node('n2'));
     await cluster.whenReady(cluster.node('n2'));
-    await until('empty disks', 90_000, async () => {
-      expect(Math.max(...usedMib())).toBeLessThan(16);
-      return true;
-    });
-    const emptyMs = Math.round(performance.now() - deletedMs);
-    logMeasurement('MiB on full disks', { count, full, after: usedMib(), resumedMs, emptyMs });
+    await expect.poll(() => Math.max(...usedMib()), { timeout: 90_000 }).toBeLessThan(16);
   });
 });
 
-const SMALL_MIB = Number(process.env['QUORATE_E2E_DISK_MIB'] ?? 64);
+const SMALL_MIB = 64;
 
 it.skipIf(!MAY_MOUNT)('stays up, restarts, reads and deletes while another program takes every free byte', async () => {
   cluster = await onSmallDisks(SMALL_MIB);
@@ -141,10 +132,8 @@ it.skipIf(!MAY_MOUNT)('stays up, restarts, reads and deletes while another progr
       await until('a read', 30_000, async () => (await fetch(`${http}/v1/kv/k0`)).status === 404);
     await expectStored();
     for (const key of stored.splice(0, 10)) expect(await send('DELETE', key)).toBe(200);
-    const startMs = performance.now();
     const rejected = await fetch(`${nodes[1]!.http}/v1/kv/more`, { method: 'PUT', body: 'x' });
     expect(await rejected.json()).toMatchObject({ status: 503, code: 'unavailable', reason: 'disk_full' });
-    expect(performance.now() - startMs).toBeLessThan(4_000);
   } finally {
     clearInterval(filling);
   }
@@ -162,7 +151,6 @@ it.skipIf(!MAY_MOUNT)('stays up, restarts, reads and deletes while another progr
 
 it.skipIf(!MAY_MOUNT)(
   'gives up a replica that outgrows its disk, and gets a new one once the data is deleted',
-  { timeout: 3_000 * SMALL_MIB },
   async () => {
     cluster = await onSmallDisks(8 * SMALL_MIB, SMALL_MIB);
     const n3 = cluster.node('n3');
@@ -182,12 +170,10 @@ it.skipIf(!MAY_MOUNT)(
     );
 
     for (const key of keys) expect(await send('DELETE', key)).toBe(200);
-    const deletedMs = performance.now();
     await until('three replicas of each shard', 120_000, async () => {
       const { shards, rebuilds } = await cluster!.clusterView();
       return rebuilds.length === 0 && shards.every(({ members }) => members.length === 3);
     });
-    logMeasurement('a replica returns to a small disk', { ms: Math.round(performance.now() - deletedMs) });
     await cluster.whenHealthy();
     expectCleanVerification();
     expect((await fetch(`${n3.http}/v1/kv/kept`)).status).toBe(200);

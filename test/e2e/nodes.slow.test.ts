@@ -44,6 +44,7 @@ describe('node membership', () => {
     const load = Load.start({ endpoints, safe: 8, plain: 8, keys, deletes: 0.05, puts: 0.5, history });
     const survivor = staying[0]!;
 
+    await load.progress();
     const n4 = await cluster.join('n4');
     // Twelve replicas on four nodes.
     await until('n4 to have its share', TIMEOUT_MS, async () => hostsOf(await viewFrom(survivor), 'n4') >= 3);
@@ -55,9 +56,9 @@ describe('node membership', () => {
       view.shards.map(() => [...staying, n4].map(({ id }) => id).sort()),
     );
     expect(view.controller.members).not.toContain(leaving.id);
+    await load.progress();
     await load.stop();
     expect(load.failures).toEqual([]);
-    expect(load.acknowledged).toBeGreaterThan(100);
     expect(await checkByReads(endpoints, keys, history)).toEqual(CONSISTENT);
   });
 

@@ -9,7 +9,6 @@ import { keysNamed } from './support/keys.js';
 import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
 import { noise } from './support/noise.js';
 import { PROGRAM } from './support/program.js';
-import { logMeasurement } from './support/report.js';
 import { startReshard, waitForPlan } from './support/resharding.js';
 
 const KEYS = keysNamed('moved/', 400);
@@ -67,7 +66,6 @@ describe('space reclamation', () => {
     await until('all replicas to have it on disk', 15_000, async () =>
       cluster.nodes.every((node) => holds(node) > 0.9 * WRITTEN),
     );
-    const before = cluster.nodes.map(holds);
     const plan = await waitForPlan(cluster, (await startReshard(cluster, 2)).id);
     expect(plan.state).toBe('done');
     const moved = plan.moves.reduce((sum, { bytes }) => sum + (bytes ?? 0), 0);
@@ -78,7 +76,6 @@ describe('space reclamation', () => {
       expect(stateBytes(node, 1)).toBeLessThan(WRITTEN - moved + 0.1 * WRITTEN);
       expect(stateBytes(node, 2)).toBeLessThan(moved + 0.1 * WRITTEN);
     }
-    logMeasurement('bytes of s1 on disk', { before, after: cluster.nodes.map(holds), moved });
     await inParallel(async (i) => {
       const found = await client.get(KEYS[i]!);
       expect(found?.value.equals(valueFor(i))).toBe(true);

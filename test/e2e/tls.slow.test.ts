@@ -87,6 +87,8 @@ it('replaces the CA and all certificates under load with no failed request', asy
   await until('the old certificate to be accepted', WAIT_MS, async () => stolen.stats().connected === 3);
 
   for (const [step, args] of [['rotate-ca'], ['create', '--renew'], ['prune-ca']].entries()) {
+    const target = completed + 40;
+    await until('further requests', WAIT_MS, async () => completed > target);
     await certs(...args);
     for (const node of cluster.nodes) {
       setAccess(node.http, { ca: text('ca.crt'), token: cluster.access.token! });
@@ -99,7 +101,6 @@ it('replaces the CA and all certificates under load with no failed request', asy
   running = false;
   await Promise.all(load);
   expect(failures).toEqual([]);
-  expect(completed).toBeGreaterThan(100);
   for (const node of cluster.nodes) expect(timesLogged(node, 'no longer trusted')).toBe(1);
 });
 

@@ -38,12 +38,16 @@ test('imports an export into another cluster', async () => {
 });
 
 test('carries the time of expiry with --absolute-expiry', async () => {
-  const expiresAt = Date.now() + 3_600_000;
+  const startMs = Date.now();
+  const expiresAt = startMs + 3_600_000;
+  // Converting between a time and a TTL is off by at most the duration of the requests, plus the error of cluster time.
+  const expectNear = (actualMs: number, expectedMs: number) =>
+    expect(Math.abs(actualMs - expectedMs)).toBeLessThan(Date.now() - startMs + 250);
   await source.put('dated', 'v', { expiresAt });
   const line = JSON.parse((await quorate(primary, 'export dated --absolute-expiry')).out);
-  expect(line.expires_at).toBeCloseTo(expiresAt, -3.5);
+  expectNear(line.expires_at, expiresAt);
   await quorate(standby, 'import', JSON.stringify({ ...line, expires_at: expiresAt - 600_000 }));
-  expect((await destination.get('dated'))?.expiresInMs).toBeCloseTo(expiresAt - 600_000 - Date.now(), -3.5);
+  expectNear((await destination.get('dated'))!.expiresInMs! + Date.now(), expiresAt - 600_000);
   await Promise.all([source, destination].map((client) => client.delete('dated')));
 });
 

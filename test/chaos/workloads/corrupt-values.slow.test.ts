@@ -30,12 +30,15 @@ afterAll(() => void server.close());
 describe('a corrupt value', () => {
   it.each([REGISTER, APPEND, COUNTER])('is reported by $name without crashing a client', async (workload) => {
     const { port } = server.address() as AddressInfo;
+    const enough = new AbortController();
+    let reads = 0;
+    server.on('request', ({ method }) => method === 'GET' && ++reads === 100 && enough.abort());
     const run = workload.start({
       endpoints: [`http://127.0.0.1:${port}`],
       prefix: 'x/',
       random: new SimRandom('1'),
       now: () => performance.now(),
-      signal: AbortSignal.timeout(500),
+      signal: enough.signal,
     });
     try {
       await run.prepare();

@@ -3,7 +3,6 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 import { type Resp, RespClient } from '../../support/resp-client.js';
 import { LocalCluster, type LocalNode, until } from '../support/local-cluster.js';
-import { logMeasurement } from '../support/report.js';
 import { startReshard, waitForPlan } from '../support/resharding.js';
 
 const SCRIPT = "local n = (redis.call('GET', KEYS[1]) or 0) + 1; redis.call('SET', KEYS[1], n); return n";
@@ -64,7 +63,6 @@ async function startIncrements() {
       await stop();
       const { sums, ...others } = counts;
       const result = { ...others, acknowledged: sums.length, final: Number(await callOnce('GET', KEY)) };
-      logMeasurement('increments through a script', result);
       expect(new Set(sums).size, 'every increment returns another sum').toBe(sums.length);
       return result;
     },

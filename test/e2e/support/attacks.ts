@@ -191,9 +191,9 @@ export type AttackName = keyof typeof ATTACKS;
 
 export interface AttackOrder extends Target {
   readonly name: AttackName;
-  readonly endpoints: readonly string[];
+  readonly endpoint: string;
   readonly ca: string;
 }
 
-/** How long the responses to the attacker took, in milliseconds, by status. */
-export type AttackReport = Record<string, number[]>;
+/** The distinct statuses of the responses that the attacker has read. */
+export type AttackReport = readonly string[];

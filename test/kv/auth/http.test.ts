@@ -47,7 +47,7 @@ it('disconnects a watcher that does not read once its token is revoked', { tags:
   socket.socket
     .pause()
     .write(`GET /v1/watch?prefix=app/ HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer ${token}\r\n\r\n`);
-  await vi.waitFor(() => expect(api.connections[0]!.writableLength).toBeGreaterThan(0));
+  await vi.waitFor(() => expect(api.connections[0]!.writableLength).toBeGreaterThan(0), 20_000);
   await api.revoke(token);
   await once(api.connections[0]!, 'close');
   expect(api.gate.clients.pools.data.bytes).toBe(0);
@@ -60,8 +60,11 @@ it('does not start a write whose token was revoked while it waited for room', as
     api.call('PUT', '/v1/kv/app/k', { body: Buffer.alloc(1_048_576), headers: { Authorization: `Bearer ${token}` } });
   api.kv.held = [];
   const replies = Array.from({ length: 7 }, put);
-  await vi.waitFor(() => expect(api.connections.filter(({ bytesRead }) => bytesRead > 1_048_576)).toHaveLength(7));
-  await vi.waitFor(() => expect(api.kv.held).toHaveLength(5));
+  await vi.waitFor(
+    () => expect(api.connections.filter(({ bytesRead }) => bytesRead > 1_048_576)).toHaveLength(7),
+    20_000,
+  );
+  await vi.waitFor(() => expect(api.kv.held).toHaveLength(5), 20_000);
   await api.revoke(token);
   for (const respond of api.kv.held) respond();
   expect((await Promise.all(replies)).filter(({ status }) => status === 401)).toHaveLength(2);

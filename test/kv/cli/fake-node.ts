@@ -92,7 +92,7 @@ export async function runAgainst(
 ) {
   const fake = await fakeNode((request) => reply(request, fake.requests.length - 1));
   try {
-    const result = await runner([...args, '--endpoints', fake.url, '--timeout', '1s']);
+    const result = await runner([...args, '--endpoints', fake.url]);
     return { ...result, requests: fake.requests, rows: result.out.split('\n').map((line) => line.split(/ {2,}/)) };
   } finally {
     await fake.close();

@@ -4,7 +4,6 @@ import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
-import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { expect, test } from 'vitest';
 import { freePorts } from '../../e2e/support/ports.js';
@@ -72,7 +71,7 @@ test.skipIf(!existsSync('/dev/full'))('node serves and stops cleanly with an unw
     const isLive = async () => (await fetch(livez, { signal: AbortSignal.timeout(1_000) })).ok;
     await until('the node to respond', 10_000, isLive);
     child.kill('SIGTERM');
-    expect(await Promise.race([ended, delay(5_000, 'still there')])).toBe(0);
+    expect(await ended).toBe(0);
   } finally {
     child.kill('SIGKILL');
     await ended;

@@ -132,7 +132,7 @@ it('sends other calls while more locks are waiting than the pool has connections
   const client = connect([server], { coalesce: false });
   for (let i = 0; i < 260; i++) client.lock('l').catch(() => {});
   await expect.poll(() => polls, { timeout: 20_000 }).toBeGreaterThanOrEqual(256);
-  expect(await outcomeOf(client.put('k', 'v', { timeoutMs: 2_000 }))).toBe('stored');
+  expect(await outcomeOf(client.put('k', 'v'))).toBe('stored');
 });
 
 describe('close()', () => {
@@ -153,7 +153,7 @@ describe('close()', () => {
       timeoutMs: 300_000,
     });
     const retrying = client.get('k');
-    await expect.poll(() => received).toBe(1);
+    await expect.poll(() => received, { timeout: 20_000 }).toBe(1);
     const queued = Array.from({ length: 20 }, (_, i) => client.put(`k${i}`, 'v'));
     client.close();
     const later = [client.put('k', 'v'), client.cluster(), client.lock('k'), client.watch({ key: 'k' }).next()];

@@ -19,7 +19,7 @@ it('reopens while descriptors are lacking, but not after another error', async (
 it('stops retrying when it is closed', async () => {
   const open = vi.fn(() => Promise.reject(EXHAUSTED));
   const supervisor = new Supervisor(failed(EXHAUSTED), open, clock, log);
-  await vi.waitFor(() => expect(open).toHaveBeenCalled());
+  await vi.waitFor(() => expect(open).toHaveBeenCalled(), 20_000);
   await supervisor.close();
   await expect(supervisor.closed).resolves.toBeUndefined();
 });
@@ -28,7 +28,7 @@ it('closes a node that was still opening', async () => {
   const next = nodeThat(new Promise(() => {}));
   const opening = vi.fn<(resolve: (node: typeof next) => void) => void>();
   const supervisor = new Supervisor(failed(EXHAUSTED), () => new Promise<typeof next>(opening), clock, log);
-  await vi.waitFor(() => expect(opening).toHaveBeenCalled());
+  await vi.waitFor(() => expect(opening).toHaveBeenCalled(), 20_000);
   const closing = supervisor.close();
   opening.mock.calls[0]![0](next);
   await closing;

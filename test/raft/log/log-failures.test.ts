@@ -148,7 +148,7 @@ describe('a failing disk', () => {
     disk.limitTo(disk.usedBytes());
     const settled: number[] = [];
     const big = append(log, 1, 20_000).then(() => settled.push(1));
-    await vi.waitFor(() => expect(log.full).toBe(true));
+    await vi.waitFor(() => expect(log.full).toBe(true), 20_000);
     const small = append(log, 2).then(() => settled.push(2));
     expect(settled).toEqual([]);
     disk.limitTo(Number.POSITIVE_INFINITY);
@@ -172,7 +172,7 @@ describe('a failing disk', () => {
     await append(log, 1);
     disk.limitTo(disk.usedBytes() + 700);
     void append(log, 2, 20_000);
-    await vi.waitFor(() => expect(log.full).toBe(true));
+    await vi.waitFor(() => expect(log.full).toBe(true), 20_000);
     disk.crash();
     disk.limitTo(Number.POSITIVE_INFINITY);
     const found = open(disk).recovered().get(1);
@@ -186,7 +186,7 @@ describe('a failing disk', () => {
     await create(log);
     disk.limitTo(disk.usedBytes());
     const outcome = expect(append(log, 1, 20_000)).rejects.toMatchObject({ name: 'LogClosed' });
-    await vi.waitFor(() => expect(log.full).toBe(true));
+    await vi.waitFor(() => expect(log.full).toBe(true), 20_000);
     await log.close();
     await outcome;
     expect(open(disk).recovered().get(1)?.entries).toEqual([]);

@@ -121,7 +121,7 @@ describe('LogStorage disk use', () => {
     for (let written = 0; written < 1600; written += 100) await write(1, ++last, 100 * KIB);
     const compactable = last;
     const waiting = [write(1, ++last, 1000 * KIB)];
-    await vi.waitFor(() => expect(log.full).toBe(true));
+    await vi.waitFor(() => expect(log.full).toBe(true), 20_000);
     // More data than fits in the ring, or on the disk even after the compaction.
     const others = Array.from({ length: 6 }, (_, group) => group + 2);
     waiting.push(...others.map(create));

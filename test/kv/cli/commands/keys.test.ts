@@ -24,7 +24,7 @@ async function runAgainst(
   runner = runInProcess,
 ) {
   node = await fakeNode(typeof reply === 'function' ? reply : () => reply);
-  const result = await runner(['--timeout', '1s', ...args], {
+  const result = await runner(args, {
     env: { QUORATE_ENDPOINTS: node.url },
     stdin,
   });
@@ -150,7 +150,7 @@ describe('put', () => {
   });
 
   test('exits with 3 on an unknown outcome', { tags: 'slow' }, async () => {
-    const { exit, err, requests } = await runAgainst(null, ['put', 'k', 'v']);
+    const { exit, err, requests } = await runAgainst(null, ['put', 'k', 'v', '--timeout=1s']);
     expect(exit).toBe(3);
     expect(err).toMatch(/^quorate: outcome unknown: [^\n]*; check the result before retrying\n$/);
     // All attempts use one idempotency key.
@@ -158,7 +158,12 @@ describe('put', () => {
   });
 
   test('exits with 1 and a hint when the write was not applied', { tags: 'slow' }, async () => {
-    const { exit, err } = await runAgainst(problem(503, 'no_leader', 'shard s1 has no leader'), ['put', 'k', 'v']);
+    const { exit, err } = await runAgainst(problem(503, 'no_leader', 'shard s1 has no leader'), [
+      'put',
+      'k',
+      'v',
+      '--timeout=1s',
+    ]);
     expect(exit).toBe(1);
     expect(err).toBe("quorate: shard s1 has no leader; nothing was changed; retry, or see 'quorate status'\n");
   });

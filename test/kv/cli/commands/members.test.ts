@@ -116,7 +116,7 @@ describe('nodes add', () => {
   test('exits with 1 and a hint for an unreachable node', { tags: 'slow' }, async () => {
     const { exit, out, err } = await runAgainst(
       () => problem(503, 'unavailable', 'no response from 127.0.0.1:7103'),
-      args,
+      [...args, '--timeout=1s'],
     );
     expect([exit, out, err]).toEqual([
       1,
@@ -183,11 +183,14 @@ describe('nodes drain', () => {
 
   test('detects the removal when the drained node is the only endpoint', { tags: 'slow' }, async () => {
     const responses = [view(5, 'draining', ['s1']), view(6, 'draining')];
-    const { exit, out, err } = await runAgainst((request, index) => {
-      if (request.method === 'DELETE') return leaving(request, index);
-      const now = responses.shift();
-      return now === undefined ? problem(503, 'unavailable', 'n3 has left', { retryable: true }) : json(200, now);
-    }, args);
+    const { exit, out, err } = await runAgainst(
+      (request, index) => {
+        if (request.method === 'DELETE') return leaving(request, index);
+        const now = responses.shift();
+        return now === undefined ? problem(503, 'unavailable', 'n3 has left', { retryable: true }) : json(200, now);
+      },
+      [...args, '--timeout=1s'],
+    );
     expect([exit, out, err]).toEqual([0, 'n3 removed from the cluster; its process can be stopped\n', '']);
   });
 

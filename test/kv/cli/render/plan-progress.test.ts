@@ -52,7 +52,7 @@ async function drawn(moves: (step: number) => PlanMoveView[]): Promise<Terminal>
     const plan: PlanView = { id: 'p1', state: 'running', created: '2026-12-23T00:00:00Z', moves: moves(step) };
     progress.show(plan);
     const { length } = terminal.text;
-    await vi.waitUntil(() => terminal.text.length > length);
+    await vi.waitUntil(() => terminal.text.length > length, 20_000);
   }
   progress.end();
   return terminal;

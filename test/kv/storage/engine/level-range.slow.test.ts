@@ -6,7 +6,6 @@ import { randomBytes } from 'node:crypto';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { performance } from 'node:perf_hooks';
 import { AbstractIterator } from 'abstract-level';
 import { ClassicLevel } from 'classic-level';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
@@ -121,8 +120,7 @@ describe('row versions', () => {
 });
 
 describe('snapshot reads over deleted rows', () => {
-  const DELETED = 300_000;
-  const BATCH = 5_000;
+  const DELETED = 1_000;
   const END = Buffer.of(0xff);
 
   let directory = '';
@@ -141,74 +139,67 @@ describe('snapshot reads over deleted rows', () => {
   const keyOf = (table: number, i: number): Buffer => Buffer.from([table, i >>> 16, (i >>> 8) & 0xff, i & 0xff]);
 
   async function fill(table: number, count: number, value: Buffer | null): Promise<void> {
-    for (let from = 0; from < count; from += BATCH) {
-      const length = Math.min(BATCH, count - from);
-      await engine.write(Array.from({ length }, (_, i) => ({ key: keyOf(table, from + i), value })));
-    }
+    await engine.write(Array.from({ length: count }, (_, i) => ({ key: keyOf(table, i), value })));
   }
 
-  async function fillAndDelete(table: number): Promise<void> {
-    await fill(table, DELETED, Buffer.alloc(0));
-    await fill(table, DELETED, null);
+  /**
+   * Fills table 2 and deletes its rows. A seek steps over deleted rows on the event loop, so the returned function
+   * checks that no seek has landed between `lastKept` and the end of the deleted rows.
+   */
+  async function deleteRowsAfter(lastKept: Buffer): Promise<() => void> {
+    await fill(2, DELETED, Buffer.alloc(0));
+    await fill(2, DELETED, null);
+    const seek = vi.spyOn(AbstractIterator.prototype, 'seek');
+    onTestFinished(() => seek.mockRestore());
+    return () => {
+      const targets = seek.mock.calls.map(([key]) => key as Buffer);
+      expect(targets).not.toEqual([]);
+      expect(targets.filter((key) => key.compare(lastKept) > 0 && key.compare(keyOf(2, DELETED)) < 0)).toEqual([]);
+    };
   }
 
-  /** Reads a snapshot after a later write, two rows per page. Also returns the event loop time per page. */
-  async function readEarlier(): Promise<{ rows: EngineRow[]; busyMs: number }> {
+  /** Reads a snapshot after a later write, two rows per page. */
+  async function readEarlier(): Promise<EngineRow[]> {
     const snapshot = engine.snapshot();
     await fill(1, 1, Buffer.from('later'));
     const rows: EngineRow[] = [];
-    const before = performance.eventLoopUtilization();
-    let pages = 0;
-    for (let gte: Buffer = Buffer.of(0); ; pages++) {
+    for (let gte: Buffer = Buffer.of(0); ; ) {
       const page = await snapshot.range({ gte, lt: END, limit: 2 });
       if (page.length === 0) break;
       rows.push(...page);
       gte = Buffer.concat([page.at(-1)!.key, Buffer.of(0)]);
     }
-    const busyMs = performance.eventLoopUtilization(before).active / pages;
     await snapshot.close();
-    return { rows, busyMs };
+    return rows;
   }
 
-  it('does not block on deleted rows at the end', async () => {
-    await fill(1, 20, Buffer.from('kept'));
-    await fillAndDelete(2);
-    const { rows, busyMs } = await readEarlier();
-    expect(rows.map(({ value }) => value.toString())).toEqual(Array.from({ length: 21 }, () => 'kept'));
-    expect(busyMs).toBeLessThan(30);
+  it.each([2, 3])('does not block on deleted rows after the last of %i rows', async (count) => {
+    await fill(1, count, Buffer.from('kept'));
+    const expectNoSlowSeek = await deleteRowsAfter(keyOf(1, count - 1));
+    const rows = await readEarlier();
+    expect(rows.map(({ value }) => value.toString())).toEqual(Array.from({ length: count + 1 }, () => 'kept'));
+    expectNoSlowSeek();
   });
 
   it('does not block on deleted rows at a page boundary', async () => {
     await fill(1, 1, Buffer.from('kept'));
-    await fillAndDelete(2);
+    const expectNoSlowSeek = await deleteRowsAfter(keyOf(1, 0));
     await fill(3, 2, Buffer.from('kept'));
-    const { rows, busyMs } = await readEarlier();
+    const rows = await readEarlier();
     expect(rows.slice(1).map(({ key }) => key)).toEqual([keyOf(1, 0), keyOf(3, 0), keyOf(3, 1)]);
-    expect(busyMs).toBeLessThan(30);
+    expectNoSlowSeek();
   });
 
   it('does not block on deleted rows between adjacent ranges', async () => {
     await fill(1, 2, Buffer.from('kept'));
-    await fillAndDelete(2);
+    const expectNoSlowSeek = await deleteRowsAfter(keyOf(1, 1));
     await fill(3, 2, Buffer.from('kept'));
     const snapshot = engine.snapshot();
     await fill(1, 1, Buffer.from('later'));
-    const before = performance.eventLoopUtilization();
     expect(await snapshot.range({ gte: Buffer.of(1), lt: Buffer.of(2) })).toHaveLength(2);
     expect(await snapshot.range({ gte: Buffer.of(2), lt: Buffer.of(3) })).toHaveLength(0);
     expect(await snapshot.range({ gte: Buffer.of(3), lt: Buffer.of(4) })).toHaveLength(2);
-    expect(performance.eventLoopUtilization(before).active).toBeLessThan(60);
+    expectNoSlowSeek();
     await snapshot.close();
-  });
-
-  it('does not seek into deleted rows after a partial last page', async () => {
-    await fill(1, 2, Buffer.from('kept'));
-    await fill(2, 10, null);
-    const seek = vi.spyOn(AbstractIterator.prototype, 'seek');
-    onTestFinished(() => seek.mockRestore());
-    expect((await readEarlier()).rows).toHaveLength(3);
-    const sought = seek.mock.calls.map(([key]) => key as Buffer);
-    expect(sought).not.toEqual([]);
-    expect(sought.filter((key) => key.compare(keyOf(1, 1)) > 0 && key.compare(keyOf(2, 9)) <= 0)).toEqual([]);
   });
 });

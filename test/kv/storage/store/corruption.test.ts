@@ -7,9 +7,6 @@ import type { ViewableRows } from '../../../../src/raft/index.js';
 import { del, EVERYTHING, idempotencyOf, put } from './support/commands.js';
 import { Machine } from './support/machine.js';
 
-/** These tests are CPU-bound. */
-const LONG_TIMEOUT = { timeout: 120_000 };
-
 const NOT_ROWS: ViewableRows = {
   get: () => undefined,
   peek: () => undefined,
@@ -54,7 +51,6 @@ describe('a corrupt row', () => {
   });
 
   it('fails a list and an export, and a write if the header is affected', {
-    ...LONG_TIMEOUT,
     tags: 'slow',
   }, async () => {
     const shard = await filled();
@@ -88,7 +84,7 @@ describe('a corrupt row', () => {
     }
   });
 
-  it('prevents opening if it holds metadata', { ...LONG_TIMEOUT, tags: 'slow' }, async () => {
+  it('prevents opening if it holds metadata', { tags: 'slow' }, async () => {
     const shard = await filled();
     for (const table of [0x01, 0x02, 0x04, 0x05, 0x15]) {
       for await (const flip of flips(shard, table, 11)) {

@@ -8,9 +8,6 @@ import { Machine } from './support/machine.js';
 import { exportAll, importPages } from './support/moves.js';
 import { KEYS, type Step, step, TwoShards } from './support/two-shards.js';
 
-/** These tests are CPU-bound. */
-const LONG_TIMEOUT = { timeout: 120_000 };
-
 async function play(steps: readonly Step[]): Promise<{ moves: number; installs: number }> {
   const world = new TwoShards();
   await world.start();
@@ -41,7 +38,7 @@ async function play(steps: readonly Step[]): Promise<{ moves: number; installs: 
 }
 
 describe('two shards with migration steps in random order', () => {
-  it('keep one owner per slot, exactly-once writes and increasing revisions', LONG_TIMEOUT, async () => {
+  it('keep one owner per slot, exactly-once writes and increasing revisions', async () => {
     let installs = 0;
     let moves = 0;
     await fc.assert(
@@ -78,7 +75,7 @@ async function history(steps: readonly Step[]): Promise<{ readonly command: KvCo
 }
 
 describe('replicas', () => {
-  it('have equal state regardless of apply rounds and restarts', LONG_TIMEOUT, async () => {
+  it('have equal state regardless of apply rounds and restarts', async () => {
     await fc.assert(
       fc.asyncProperty(
         fc.array(step, { minLength: 20, maxLength: 80, size: 'max' }),
@@ -136,7 +133,7 @@ describe('replicas', () => {
 });
 
 describe('the digest', () => {
-  it('depends only on contents and adds up over disjoint slots', LONG_TIMEOUT, async () => {
+  it('depends only on contents and adds up over disjoint slots', async () => {
     await fc.assert(
       fc.asyncProperty(fc.array(step, { minLength: 5, maxLength: 60, size: 'max' }), async (steps) => {
         const world = new TwoShards();

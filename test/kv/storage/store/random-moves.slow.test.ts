@@ -7,8 +7,6 @@ const STEPS = 500;
 const STEPS_PER_CHECK = 100;
 /** Shrinking a seed does not simplify the run. */
 const RUNS = { seed: 20261223, numRuns: 10, endOnFailure: true };
-/** This test is CPU-bound. */
-const LONG_TIMEOUT = { timeout: 240_000 };
 
 const seeds = fc.integer({ min: 1, max: 2 ** 31 - 1 });
 
@@ -24,7 +22,7 @@ async function run(seed: number): Promise<Counts> {
 }
 
 describe('three shards that move slots back and forth while clients write', () => {
-  it('match the client model, keep replicas equal and leave no data behind', LONG_TIMEOUT, async () => {
+  it('match the client model, keep replicas equal and leave no data behind', async () => {
     const total: Counts = { given: 0, aborted: 0, expired: 0 };
     await fc.assert(
       fc.asyncProperty(seeds, async (seed) => {

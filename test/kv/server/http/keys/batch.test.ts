@@ -93,6 +93,7 @@ it.each([
 
 it('limits the operations and the body, and rejects headers that belong to an operation', async () => {
   expect((await batch([])).json()).toEqual({ results: [] });
+  expect((await api.call('POST', '/v1/batch', { body: 'x'.repeat(100_000) })).json()['code']).toBe('invalid_body');
   expect((await batch(Array(1_001).fill(0))).json()['detail']).toBe('ops: must have at most 1000 elements');
   expect((await batch(['x'.repeat(4 * 1_048_576)])).status).toBe(413);
   expect((await batch([PUT], { 'Idempotency-Key': 'i' })).json()['detail']).toContain('set idempotency_key');

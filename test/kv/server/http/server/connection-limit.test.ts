@@ -1,5 +1,6 @@
 /** Tests which connections and requests an overloaded server gives up. */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { eventually } from '../../../../support/eventually.js';
 import { ApiFixture, authByToken, parseRaw, type RawSocket } from '../api-fixture.js';
 
 const GET = 'GET /v1/kv/a HTTP/1.1\r\nHost: x\r\n\r\n';
@@ -66,7 +67,7 @@ it('replaces a connection whose client left during a long request', async () => 
   const [first] = await connect(7, GET);
   api.kv.held = null;
   first!.socket.destroy();
-  await vi.waitFor(() => expect(api.connections[0]!.readableEnded).toBe(true));
+  await eventually(() => api.connections[0]!.readableEnded);
   vi.advanceTimersByTime(2_000);
   expect(await status()).toBe(404);
 });

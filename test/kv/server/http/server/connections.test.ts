@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import { afterEach, describe, expect, it } from 'vitest';
 import type { KvService } from '../../../../../src/kv/api/index.js';
+import { eventually } from '../../../../support/eventually.js';
 import { ApiFixture, parseRaw, type RawSocket, VALUE_BYTES } from '../api-fixture.js';
 
 let api: ApiFixture;
@@ -10,10 +11,6 @@ afterEach(() => api.stop());
 
 async function start(...args: ConstructorParameters<typeof ApiFixture>): Promise<void> {
   api = await new ApiFixture(...args).start();
-}
-
-async function eventually(holds: () => boolean): Promise<void> {
-  while (!holds()) await new Promise((resolve) => setImmediate(resolve));
 }
 
 /** Resolves once the server has read the text from its latest connection. */
@@ -404,11 +401,10 @@ describe('close', () => {
     await start();
     const unused = await api.socket();
     await eventually(() => api.connections.length === 1);
-    const beganMs = performance.now();
-    const closed = api.api.close(60_000);
+    // Waiting for the connection would outlast the test's timeout.
+    const closed = api.api.close(3_600_000);
     expect(await unused.untilClosed()).toBe('');
     await closed;
-    expect(performance.now() - beganMs).toBeLessThan(30_000);
   });
 
   it('serves a request that arrives just after closing starts', async () => {

@@ -1,6 +1,7 @@
 /** Tests how requests use the byte budget and the limits of roles. The budget's own rules are in admission/. */
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { STALLED_MS } from '../../../../../src/kv/server/admission/byte-pool.js';
+import { eventually } from '../../../../support/eventually.js';
 import { ApiFixture, authByToken, parseRaw, type RawSocket, VALUE_BYTES } from '../api-fixture.js';
 
 const MIB = 1_048_576;
@@ -22,10 +23,6 @@ const pool = () => api.gate.clients.pools.data;
 const as = (token: string) => ({ Authorization: token });
 const upload = (key: string, token = 'a', chunked = false) =>
   api.call('PUT', `/v1/kv/${key}`, { body: VALUE, chunked, headers: as(token) });
-
-async function eventually(reservations: () => boolean): Promise<void> {
-  while (!reservations()) await new Promise(setImmediate);
-}
 
 /** Advances the time until the response has arrived. */
 async function afterWaiting<T>(response: Promise<T>): Promise<T> {

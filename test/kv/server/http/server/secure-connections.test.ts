@@ -9,6 +9,7 @@ import { fail } from '../../../../../src/kv/api/result.js';
 import { QuorateClient, type QuorateClientOptions } from '../../../../../src/kv/client/index.js';
 import { ANONYMOUS_LIMITS } from '../../../../../src/kv/server/admission/anonymous-connections.js';
 import { credentialsOf, newAuthority } from '../../../../support/certificates.js';
+import { eventually } from '../../../../support/eventually.js';
 import { TRUSTED_CALLER } from '../../../../support/http-exchange.js';
 import { ApiFixture } from '../api-fixture.js';
 
@@ -109,8 +110,8 @@ it('closes a connection that is reset as its handshake ends', async () => {
   // The server's socket is not read before the client's last handshake message, its request and its reset have arrived.
   const socket = connectTls({ socket: tcp, host: '127.0.0.1', ca }).on('error', () => {});
   socket.once('secureConnect', () => socket.write(get(TOKEN), () => tcp.resetAndDestroy()));
-  await vi.waitFor(() => expect(api.connections).toHaveLength(1));
-  await vi.waitFor(() => expect(closed()).toEqual([true]));
+  await eventually(() => closed().includes(true));
+  expect(closed()).toEqual([true]);
 });
 
 it('delivers the last response although more requests were pipelined behind it', async () => {
@@ -118,7 +119,7 @@ it('delivers the last response although more requests were pipelined behind it',
   api.kv.scripted = { kind: 'found', value, contentType: '', revision: 1, version: 1, expiresInMs: null, shard: 's1' };
   const socket = await open(true);
   socket.pause().write(get(`${TOKEN}Connection: close\r\n`) + get(TOKEN).repeat(5_000));
-  await vi.waitFor(() => expect(api.connections[0]!.destroyed || api.connections[0]!.bytesRead > 250_000).toBe(true));
+  await eventually(() => api.connections[0]!.destroyed || api.connections[0]!.bytesRead > 250_000);
   expect(await text(socket)).toMatch(/\r\nv{260000}$/);
 });
 

@@ -9,7 +9,6 @@ import { del, EVERYTHING, idempotencyOf, put } from '../support/commands.js';
 import { Machine } from '../support/machine.js';
 import { exportAll, exportSince, freeze, importPages, install } from '../support/moves.js';
 
-const BUSY = { timeout: 120_000 };
 const SLOT = slotOfKey(Buffer.from('{a}'));
 const SLOTS: SlotRanges = [[SLOT, SLOT]];
 const MANY = 3_000;
@@ -45,7 +44,7 @@ async function forget(shard: Machine, limit = 256): Promise<number[]> {
   return pieces;
 }
 
-describe('large change tables', BUSY, () => {
+describe('large change tables', () => {
   it.each<[string, readonly KvCommand[]]>([
     ['undone', [{ kind: 'unfreeze', move: 7, slots: SLOTS }]],
     [

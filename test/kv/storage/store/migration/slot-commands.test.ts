@@ -9,9 +9,6 @@ import { del, EVERYTHING, idempotencyOf, put, SWEPT_MS } from '../support/comman
 import { Machine } from '../support/machine.js';
 import { exportAll, exportSince, freeze, importPages, install, keysIn, moveSlots } from '../support/moves.js';
 
-/** These tests are CPU-bound. */
-const LONG_TIMEOUT = { timeout: 120_000 };
-
 const SLOTS: SlotRanges = [
   [0, 4_000],
   [9_000, 9_100],
@@ -303,7 +300,7 @@ describe('a cancelled move', () => {
 });
 
 describe('pages', () => {
-  it('produce the same slots when reordered or duplicated', { ...LONG_TIMEOUT, tags: 'slow' }, async () => {
+  it('produce the same slots when reordered or duplicated', { tags: 'slow' }, async () => {
     const from = await source();
     const first = (await exportAll(from, SLOTS)).flat();
     await from.run(del(KEYS[3]!));
