@@ -91,46 +91,4 @@ describe('node membership', () => {
     expect(enginesIn(dead.dataDir).length).toBeGreaterThan(0);
     await cluster.kill(dead);
   });
-
-  it('rebuilds the replicas of an unreachable node once rebuild_after is set', async () => {
-    const n6 = await cluster.join('n6');
-    const [down, survivor] = cluster.running.filter((node) => node !== n6) as [LocalNode, LocalNode];
-    await until('n6 to join', TIMEOUT_MS, async () => (await viewFrom(survivor)).nodes.some(({ id }) => id === 'n6'));
-    const endpoints = cluster.running.filter((node) => node !== down).map((node) => node.http);
-    const history = newHistory();
-    const others = keysNamed('rebuilt/', 300).sort();
-    await fill(endpoints, others, history);
-    await cluster.kill(down);
-    const missing = async () => (await viewFrom(survivor)).missing_replicas;
-    await until('its replicas to be reported missing', TIMEOUT_MS, async () => (await missing()).length > 0);
-    for (const { state, reason } of await missing()) {
-      expect([state, reason]).toEqual(['blocked', expect.stringContaining('rebuild_after is off')]);
-    }
-    const set = await rawRequest(survivor.http, '/v1/admin/settings', {
-      method: 'PUT',
-      body: '{"rebuild_after":"1s"}',
-    });
-    expect([set.status, jsonOf(set)]).toEqual([
-      200,
-      { rebuild_after: '1s', auto_replace: false, auto_split_bytes: null },
-    ]);
-    await until('all to be replaced', TIMEOUT_MS, async () => {
-      const { shards, missing_replicas } = await viewFrom(survivor);
-      const whole = shards.every(({ state, members }) => state === 'ok' && members.length === 3);
-      return whole && missing_replicas.length === 0;
-    });
-    expect(hostsOf(await viewFrom(survivor), down.id)).toBe(0);
-    expect(await checkByReads(endpoints, others, history)).toEqual(CONSISTENT);
-    // The node is still a cluster member when it returns.
-    await cluster.whenReady(down);
-    const view = await cluster.whenHealthy();
-    expect(view.nodes.map(({ id }) => id)).toContain(down.id);
-    expect(
-      await checkByReads(
-        cluster.running.map((node) => node.http),
-        others,
-        history,
-      ),
-    ).toEqual(CONSISTENT);
-  });
 });

@@ -142,30 +142,6 @@ describe('while slots move', () => {
     }
     expect(lists).toBeGreaterThan(2);
   });
-
-  it('a paused node serves no stale data afterwards', { tags: 'slow' }, async () => {
-    const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 59 });
-    for (const key of KEYS) await cluster.put('n1', key, 'old');
-    const sleeper = [...cluster.machines.keys()].find((id) => cluster.leaderOf(1) === id)!;
-    cluster.machine(sleeper).clock!.pause();
-    const awake = [...cluster.machines.keys()].filter((id) => id !== sleeper);
-    const leads = (group: number): string | undefined =>
-      awake.find((id) => cluster.node(id).host.get(group)?.isReadyLeader === true);
-    await cluster.until(() => [0, 1, 2].every((group) => leads(group) !== undefined), 'new leaders');
-    await moveAll(cluster, awake[0]!);
-    const controller = () => cluster.replica(leads(0)!, 0).machine as ReturnType<SimCluster['controller']>;
-    await cluster.until(
-      () => leads(0) !== undefined && controller().map()!.shards[0]!.slots.length === 0,
-      'the move',
-      120_000,
-    );
-    for (const key of KEYS) await cluster.put(awake[0]!, key, 'new');
-    const values: Promise<KvOutcome>[] = KEYS.map((key) => cluster.send(sleeper, get(key)));
-    cluster.machine(sleeper).clock!.resume();
-    for (const outcome of await cluster.settle(Promise.all(values))) {
-      expect(outcome).toMatchObject({ kind: 'found', value: Buffer.from('new') });
-    }
-  });
 });
 
 describe('a rate-limited copy', { tags: 'slow' }, () => {

@@ -1,19 +1,19 @@
 /** Runs the dev supervisor as a child process with fake nodes. */
-import { type ChildProcess, spawn } from 'node:child_process';
-import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { existsSync, readFileSync, rmSync } from 'node:fs';
 import { createServer, type Server } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
 import { afterAll, afterEach, beforeAll, beforeEach, expect } from 'vitest';
+import { Child } from '../../../support/child.js';
+import { temporaryDirectory } from '../../../support/temporary-directory.js';
 import { cleanEnvironment } from '../run-cli.js';
 
 const here = (name: string): string => fileURLToPath(new URL(name, import.meta.url));
 const HARNESS = join(tmpdir(), `quorate-dev-harness-${process.pid}.mjs`);
 const NODE_PROGRAM = [process.execPath, here('fake-dev-node.mjs')];
 
-let scratch: string;
 export let data: string;
 const started: Dev[] = [];
 const servers: Server[] = [];
@@ -36,14 +36,12 @@ export function useDevDirectory(): void {
   afterAll(() => rmSync(HARNESS, { force: true }));
 
   beforeEach(() => {
-    scratch = mkdtempSync(join(tmpdir(), 'quorate-dev-'));
-    data = join(scratch, 'cluster');
+    data = join(temporaryDirectory(), 'cluster');
   });
 
   afterEach(async () => {
     for (const dev of started.splice(0)) await dev.end();
     for (const server of servers.splice(0)) await new Promise((resolve) => server.close(resolve));
-    rmSync(scratch, { recursive: true, force: true });
   });
 }
 
@@ -86,40 +84,20 @@ export const alive = (pid: number): boolean => {
   }
 };
 
-export class Dev {
-  out = '';
-  err = '';
-  readonly child: ChildProcess;
-  readonly #exited: Promise<number | null>;
-
+export class Dev extends Child {
   constructor(options: object, env: Record<string, string> = {}) {
     const flags = JSON.stringify({ data, ...options });
-    this.child = spawn(process.execPath, [HARNESS, flags, ...NODE_PROGRAM], {
-      env: cleanEnvironment(env),
-    });
-    this.child.stdout?.on('data', (chunk: Buffer) => {
-      this.out += chunk;
-    });
-    this.child.stderr?.on('data', (chunk: Buffer) => {
-      this.err += chunk;
-    });
-    this.#exited = new Promise((resolve) => this.child.once('close', (code) => resolve(code)));
+    super(process.execPath, [HARNESS, flags, ...NODE_PROGRAM], { env: cleanEnvironment(env) });
     started.push(this);
   }
 
-  async ready(): Promise<void> {
-    await until(() => this.out.includes('Ctrl-C') || this.child.exitCode !== null);
-    expect(this.err).toBe(this.err.replace(/^quorate: .*$/m, ''));
-    expect(this.out).toContain('Ctrl-C');
-  }
-
-  exited(): Promise<number | null> {
-    return this.#exited;
-  }
-
-  async end(): Promise<number | null> {
-    if (this.child.exitCode === null && this.child.signalCode === null) this.child.kill('SIGTERM');
-    return this.#exited;
+  /** Resolves once the supervisor is ready. */
+  static async start(...args: ConstructorParameters<typeof Dev>): Promise<Dev> {
+    const dev = new Dev(...args);
+    await dev.prints('Ctrl-C');
+    expect(dev.err).not.toMatch(/^quorate: /m);
+    expect(dev.out).toContain('Ctrl-C');
+    return dev;
   }
 }
 

@@ -9,14 +9,12 @@ useDevDirectory();
 describe('dev', () => {
   test('reuses existing data and warns about ignored flags', async () => {
     const port = await freePorts(3);
-    const first = new Dev({ port, nodes: 2, shards: 1 });
-    await first.ready();
+    const first = await Dev.start({ port, nodes: 2, shards: 1 });
     const pair = 's1 has only two replicas: writes stop if either is down';
     expect(first.err).toContain(pair);
     await first.end();
     writeFileSync(inNode('n1', 'sentinel'), 'x');
-    const second = new Dev({ nodes: 3, shards: 5 });
-    await second.ready();
+    const second = await Dev.start({ nodes: 3, shards: 5 });
     expect(second.err).toContain('ignoring --nodes 3 (created with 2), --shards 5 (created with 1)');
     // The warning reflects the existing cluster, not the flags.
     expect(second.err).toContain(pair);
@@ -24,39 +22,34 @@ describe('dev', () => {
     expect(second.out).not.toContain('n3  http');
     expect(existsSync(inNode('n1', 'sentinel'))).toBe(true);
     await second.end();
-    const fresh = new Dev({ port, nodes: 2, fresh: true });
-    await fresh.ready();
+    await Dev.start({ port, nodes: 2, fresh: true });
     expect(existsSync(inNode('n1', 'sentinel'))).toBe(false);
   });
 
   test('validates topology flags only for a new cluster, before deleting data', async () => {
     const port = await freePorts(5);
     const rejected = new Dev({ port, nodes: 1 });
-    expect(await rejected.exited()).toBe(2);
+    expect(await rejected.exited).toBe(2);
     expect(existsSync(data)).toBe(false);
-    const first = new Dev({ port, nodes: 5, replicas: 5 });
-    await first.ready();
+    const first = await Dev.start({ port, nodes: 5, replicas: 5 });
     await first.end();
     writeFileSync(inNode('n1', 'sentinel'), 'x');
-    const same = new Dev({ replicas: 5 });
-    await same.ready();
+    const same = await Dev.start({ replicas: 5 });
     expect(same.err).not.toContain('ignoring');
     await same.end();
     // --nodes defaults to 3.
     const fresh = new Dev({ replicas: 5, fresh: true });
-    expect(await fresh.exited()).toBe(2);
+    expect(await fresh.exited).toBe(2);
     expect(fresh.err).toBe('quorate: --replicas: 5 exceeds the number of nodes (3)\n');
     expect(existsSync(inNode('n1', 'sentinel'))).toBe(true);
   });
 
   test('keeps peer ports when --port changes', async () => {
     const port = await freePorts(2);
-    const first = new Dev({ port, nodes: 2 });
-    await first.ready();
+    const first = await Dev.start({ port, nodes: 2 });
     await first.end();
     const other = await freePorts(2).then((free) => (free === port ? port + 2 : free));
-    const second = new Dev({ port: other });
-    await second.ready();
+    const second = await Dev.start({ port: other });
     expect(second.out).toContain(`http://127.0.0.1:${other}`);
     const config = readFileSync(join(data, 'n1', 'node.yaml'), 'utf8');
     expect(config).toContain(`peer: 127.0.0.1:${port + 100}`);
@@ -70,7 +63,7 @@ describe('dev', () => {
     writeFileSync(join(data, 'thesis.txt'), 'x');
     for (const fresh of [true, false]) {
       const dev = new Dev({ port, nodes: 2, fresh });
-      expect(await dev.exited()).toBe(1);
+      expect(await dev.exited).toBe(1);
       expect(dev.err).toMatch(/^quorate: [^\n]+\n$/);
       expect(existsSync(join(data, 'thesis.txt'))).toBe(true);
     }
@@ -81,7 +74,7 @@ describe('dev', () => {
     for (const taken of [port + 1, port + 102, port + 202]) {
       const holder = await occupy(taken);
       const dev = new Dev({ port });
-      expect(await dev.exited()).toBe(1);
+      expect(await dev.exited).toBe(1);
       expect(dev.err).toBe(`quorate: port ${taken} is already in use; free it or use a different --port\n`);
       await new Promise((resolve) => holder.close(resolve));
     }
@@ -90,10 +83,9 @@ describe('dev', () => {
 
   test('locks the data directory', async () => {
     const port = await freePorts(2);
-    const first = new Dev({ port, nodes: 2 });
-    await first.ready();
+    await Dev.start({ port, nodes: 2 });
     const second = new Dev({ port: port + 200, nodes: 2 });
-    expect(await second.exited()).toBe(1);
+    expect(await second.exited).toBe(1);
     expect(second.err).toMatch(
       /^quorate: .* is in use by quorate dev \(pid \d+\); stop it or use a different --data\n$/,
     );
@@ -101,16 +93,14 @@ describe('dev', () => {
 
   test('restarts a crashed node unless --no-restart is given', async () => {
     const port = await freePorts(2);
-    const dev = new Dev({ port, nodes: 2 });
-    await dev.ready();
+    const dev = await Dev.start({ port, nodes: 2 });
     process.kill(pidsOf('n2')[0] ?? 0, 'SIGKILL');
     await until(() => pidsOf('n2').length === 2);
     expect(dev.err).toMatch(/^n2 exited \(SIGKILL\); restarting in 0\.5s; log: \S+node\.log$/m);
     expect(pidsOf('n1')).toHaveLength(1);
     await dev.end();
 
-    const still = new Dev({ restart: false });
-    await still.ready();
+    const still = await Dev.start({ restart: false });
     process.kill(pidsOf('n2')[2] ?? 0, 'SIGKILL');
     await until(() => still.err.includes('n2 exited (SIGKILL); not restarting (--no-restart)'));
     expect(await still.end()).toBe(0);
@@ -119,31 +109,27 @@ describe('dev', () => {
 
   test('exits with 1 and the last log line if a node cannot start', async () => {
     const port = await freePorts(2);
-    const dev = new Dev({ port, nodes: 2 });
-    await dev.ready();
+    const dev = await Dev.start({ port, nodes: 2 });
     await dev.end();
     writeFileSync(inNode('n1', 'crash'), '');
     const broken = new Dev({});
-    expect(await broken.exited()).toBe(1);
+    expect(await broken.exited).toBe(1);
     expect(broken.err).toMatch(/quorate: n1 failed to start: the disk is made of cheese; see \S+n1\/node\.log\n$/);
     expect(pidsOf('n2').filter(alive)).toEqual([]);
   });
 
   test('stops nodes when the supervisor is killed, and can start again', async () => {
     const port = await freePorts(2);
-    const dev = new Dev({ port, nodes: 2 });
-    await dev.ready();
+    const dev = await Dev.start({ port, nodes: 2 });
     const pids = ['n1', 'n2'].flatMap(pidsOf);
-    dev.child.kill('SIGKILL');
+    dev.process.kill('SIGKILL');
     await until(() => pids.every((pid) => !alive(pid)));
-    const next = new Dev({});
-    await next.ready();
+    await Dev.start({});
   });
 
   test('kills a node that ignores SIGTERM', async () => {
     const port = await freePorts(2);
-    const dev = new Dev({ port, nodes: 2 });
-    await dev.ready();
+    const dev = await Dev.start({ port, nodes: 2 });
     writeFileSync(inNode('n1', 'ignore-sigterm'), '');
     const [pid] = pidsOf('n1');
     expect(await dev.end()).toBe(0);
@@ -153,20 +139,17 @@ describe('dev', () => {
   test('passes on QUORATE_* variables except per-node ones', async () => {
     const port = await freePorts(2);
     const env = { QUORATE_ID: 'x', QUORATE_LISTEN_HTTP: '127.0.0.1:1', QUORATE_LOG_LEVEL: 'debug' };
-    const dev = new Dev({ port, nodes: 2 }, env);
-    await dev.ready();
+    await Dev.start({ port, nodes: 2 }, env);
     const names = readFileSync(inNode('n1', 'environment'), 'utf8').trim().split('\n');
     expect(names).toEqual(['QUORATE_DEV_CHILD=1', 'QUORATE_LOG_LEVEL=debug']);
   });
 
   test('replaces a stale lock whose PID was reused', async () => {
     const port = await freePorts(2);
-    const first = new Dev({ port, nodes: 2 });
-    await first.ready();
+    const first = await Dev.start({ port, nodes: 2 });
     await first.end();
     // A live PID with the wrong start time.
     writeFileSync(join(data, 'dev.pid'), `${process.pid} 1\n`);
-    const second = new Dev({});
-    await second.ready();
+    await Dev.start({});
   });
 });

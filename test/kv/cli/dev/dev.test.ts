@@ -10,8 +10,7 @@ useDevDirectory();
 describe('dev', () => {
   test('starts the nodes, prints endpoints and stops on SIGTERM', async () => {
     const port = await freePorts(3);
-    const dev = new Dev({ port });
-    await dev.ready();
+    const dev = await Dev.start({ port });
     for (let i = 0; i < 3; i++) expect(dev.out).toContain(`n${i + 1}  http://127.0.0.1:${port + i}`);
     expect(dev.err).not.toContain('two replicas');
     const curls = dev.out.split('\n').filter((line) => line.startsWith('curl '));
