@@ -2,50 +2,23 @@
  * Runs the harness as a child process, including short runs on real clusters. The recovery limit is relaxed because the
  * machine may be loaded.
  */
-import { type ChildProcess, spawn } from 'node:child_process';
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, describe, expect, it, onTestFinished } from 'vitest';
+import { afterAll, describe, expect, it } from 'vitest';
 import { readHistory } from '../checker/history-file.js';
-import { LocalCluster } from '../e2e/support/local-cluster.js';
+import { clusterForTest } from '../e2e/support/test-cluster.js';
+import { Child } from '../support/child.js';
+import { temporaryDirectory } from '../support/temporary-directory.js';
 import { EXIT } from './exit-codes.js';
 
 const PROGRAM = join(import.meta.dirname, 'main.ts');
-const out = mkdtempSync(join(tmpdir(), 'quorate-chaos-test-'));
-const children = new Set<ChildProcess>();
-afterAll(() => {
-  // Children remain only after a failed test. Their nodes exit with them.
-  for (const child of children) child.kill('SIGKILL');
-  rmSync(out, { recursive: true, force: true });
-});
+const out = temporaryDirectory(afterAll);
 
-interface ProcessResult {
-  readonly code: number | null;
-  readonly stdout: string;
-  readonly stderr: string;
-}
+const startChaos = (args: readonly string[]) => new Child(process.execPath, ['--import', 'tsx', PROGRAM, ...args]);
 
-/** `during` receives the accumulated stdout after each chunk. */
-function chaos(
-  args: readonly string[],
-  during: (stdout: string, kill: (signal: NodeJS.Signals) => void) => void = () => undefined,
-): Promise<ProcessResult> {
-  const child = spawn(process.execPath, ['--import', 'tsx', PROGRAM, ...args], { stdio: ['ignore', 'pipe', 'pipe'] });
-  children.add(child);
-  child.once('close', () => children.delete(child));
-  let [stdout, stderr] = ['', ''];
-  child.stdout.on('data', (chunk: Buffer) => {
-    stdout += chunk.toString();
-    during(stdout, (signal) => child.kill(signal));
-  });
-  child.stderr.on('data', (chunk: Buffer) => {
-    stderr += chunk.toString();
-  });
-  return new Promise((resolve, reject) => {
-    child.once('error', reject);
-    child.once('close', (code) => resolve({ code, stdout, stderr }));
-  });
+async function chaos(args: readonly string[]) {
+  const child = startChaos(args);
+  return { code: await child.exited, stdout: child.out, stderr: child.err };
 }
 
 describe('npm run chaos', () => {
@@ -65,8 +38,7 @@ describe('npm run chaos', () => {
   });
 
   it('tests a secure cluster, given its CA and a token', async () => {
-    const cluster = await LocalCluster.start({ secure: true });
-    onTestFinished(() => cluster.close());
+    const cluster = await clusterForTest({ secure: true });
     const certs = join(cluster.dir, 'certs');
     const args = [
       `--endpoints=${cluster.endpoints}`,
@@ -123,26 +95,11 @@ describe('npm run chaos', () => {
   });
 
   it('reports and leaves no processes after SIGINT', async () => {
-    const requested = [
-      '--time',
-      '5m',
-      '--nemesis',
-      'stop:one',
-      '--workload',
-      'bank',
-      '--seed',
-      '4',
-      '--network',
-      'proxy',
-    ];
-    let signaled = false;
-    const { code, stdout } = await chaos([...requested, '--limit', '60s', '--out', out], (printed, kill) => {
-      if (signaled || !printed.includes('SIGSTOP')) return;
-      signaled = true;
-      kill('SIGINT');
-    });
-    expect(code).toBe(EXIT.interrupted);
-    expect(stdout).toContain('INTERRUPTED: no failures so far');
+    const requested = ['--time=5m', '--nemesis=stop:one', '--workload=bank', '--seed=4', '--network=proxy'];
+    const child = startChaos([...requested, '--limit', '60s', '--out', out]);
+    await child.prints('SIGSTOP');
+    expect(await child.end('SIGINT')).toBe(EXIT.interrupted);
+    expect(child.out).toContain('INTERRUPTED: no failures so far');
     const mine = readdirSync('/proc')
       .filter((pid) => /^\d+$/.test(pid))
       .filter((pid) => parentOf(pid) === 1 && commandOf(pid).includes('dist/kv/cli/main.js node'));

@@ -1,20 +1,19 @@
 /** Roles, tokens, token files and the audit log on real nodes, managed through the command line. */
 import { spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
-import { QuorateClient } from '../../src/kv/client/index.js';
 import { runCli } from '../kv/cli/run-cli.js';
+import { temporaryDirectory } from '../support/temporary-directory.js';
 import { LocalCluster, nodeEnvironment } from './support/local-cluster.js';
 import { PROGRAM } from './support/program.js';
 import { rawRequest } from './support/raw-http.js';
 
 const MONITOR = 'the-static-monitor-token';
-const dir = mkdtempSync(join(tmpdir(), 'quorate-access-'));
+const dir = temporaryDirectory(afterAll);
 let cluster: LocalCluster;
 
 beforeAll(async () => {
@@ -22,10 +21,7 @@ beforeAll(async () => {
   const environment = { QUORATE_AUTH_MONITOR_TOKEN_FILE: join(dir, 'monitor.token'), QUORATE_LOG_LEVEL: 'error' };
   cluster = await LocalCluster.start({ secure: true, launch: () => ({ environment }) });
 });
-afterAll(async () => {
-  await cluster?.close();
-  rmSync(dir, { recursive: true });
-});
+afterAll(() => cluster?.close());
 
 function quorate(line: string, token = cluster.access.token) {
   const connection = { QUORATE_ENDPOINTS: `${cluster.endpoints}`, QUORATE_CA: join(cluster.dir, 'certs/ca.crt') };
@@ -50,13 +46,12 @@ it('issues, uses and revokes a token, and audits that without revealing a secret
     stderr: expect.stringContaining('may not write'),
   });
 
-  const client = new QuorateClient({ endpoints: cluster.endpoints, ...cluster.access, token });
+  const client = cluster.connect({ token });
   await client.put('app/k', 'hunter2');
   const events = client.watch({ prefix: 'app/' });
   expect((await events.next()).value).toMatchObject({ type: 'synced' });
   expect(quorate(`tokens revoke ${id}`).status).toBe(0);
   await expect(events.next()).rejects.toMatchObject({ code: 'unauthenticated' });
-  client.close();
 
   expect((await get('/v1/kv/app/k', MONITOR)).status).toBe(403);
   const metrics = String((await get('/metrics', MONITOR)).body);

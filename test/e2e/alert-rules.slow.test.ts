@@ -1,8 +1,8 @@
 /** Evaluates every alert rule on synthetic series, and checks its runbook. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, it, onTestFinished } from 'vitest';
+import { expect, it } from 'vitest';
+import { temporaryDirectory } from '../support/temporary-directory.js';
 import { HAS_PROMETHEUS, promtool, RULES, RULES_FILE, readRepositoryFile } from './support/prometheus.js';
 
 /** Values are a number, or `start+increase` per minute. */
@@ -98,8 +98,7 @@ function ruleTest(alert: string, fires: boolean): object {
 
 it.skipIf(!HAS_PROMETHEUS)('fires each alert on its failure, and not otherwise', () => {
   expect(Object.keys(INPUTS)).toEqual(RULES.map(({ alert }) => alert));
-  const dir = mkdtempSync(join(tmpdir(), 'quorate-rules-'));
-  onTestFinished(() => rmSync(dir, { recursive: true }));
+  const dir = temporaryDirectory();
   const tests = RULES.flatMap(({ alert }) => [ruleTest(alert, false), ruleTest(alert, true)]);
   writeFileSync(
     join(dir, 'tests.json'),

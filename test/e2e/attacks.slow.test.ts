@@ -6,7 +6,7 @@ import { Agent, get } from 'node:https';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
-import { QuorateClient } from '../../src/kv/client/index.js';
+import type { QuorateClient } from '../../src/kv/client/index.js';
 import { pidOf, watchMemory } from '../bench/support/process-usage.js';
 import { OK, RespClient } from '../support/resp-client.js';
 import {
@@ -42,7 +42,7 @@ let victim: string;
 
 beforeAll(async () => {
   cluster = await LocalCluster.start({ secure: true, redis: true, config: { memory: `${MEMORY_MIB}MiB` } });
-  admin = new QuorateClient({ endpoints: cluster.endpoints, ...cluster.access });
+  admin = cluster.connect();
   await admin.putRole(
     'big',
     ['big/', 'redis/0/big/'].map((prefix) => ({ prefix, access: 'readwrite' as const })),
@@ -58,10 +58,7 @@ beforeAll(async () => {
   expect(await redis.call('SADD', 'big/set', ...members)).toBe(BIG_SET_MEMBERS);
   redis.close();
 });
-afterAll(async () => {
-  admin?.close();
-  await cluster?.close();
-});
+afterAll(() => cluster?.close());
 
 /** Resolves to the status of a watch on a new connection, once its initial state has arrived. */
 function watchOnce(endpoint: string): Promise<number | undefined> {

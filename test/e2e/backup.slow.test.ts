@@ -6,29 +6,19 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
-import { QuorateClient } from '../../src/kv/client/index.js';
 import { cleanEnvironment, runCli } from '../kv/cli/run-cli.js';
 import { keysNamed } from './support/keys.js';
-import { LocalCluster } from './support/local-cluster.js';
+import type { LocalCluster } from './support/local-cluster.js';
 import { PROGRAM } from './support/program.js';
 import { rawRequest } from './support/raw-http.js';
 import { untilMidway, waitForPlan } from './support/resharding.js';
+import { clusterForTest } from './support/test-cluster.js';
 
 const ACCOUNTS = keysNamed('account/', 23);
 /** More than a page per shard. */
 const COLD_KEYS = keysNamed('cold/', 32);
 const COLD_VALUE = 'v'.repeat(200_000);
 const WRITERS = 4;
-
-async function startCluster(nodes: number, shards: number) {
-  const cluster = await LocalCluster.start({ nodes, shards });
-  const client = new QuorateClient({ endpoints: cluster.endpoints });
-  onTestFinished(() => {
-    client.close();
-    return cluster.close();
-  });
-  return { cluster, client };
-}
 
 /** Sends each request to the next node, once `before` has resolved. Returns the balancer's URL. */
 async function balance({ endpoints }: LocalCluster, before: (path: string) => unknown): Promise<string> {
@@ -96,14 +86,15 @@ async function quorate(endpoint: string, ...args: string[]) {
   return JSON.parse(out);
 }
 
-async function valuesUnder(client: QuorateClient, prefix: string): Promise<string[]> {
+async function valuesUnder(cluster: LocalCluster, prefix: string): Promise<string[]> {
   const values: string[] = [];
-  for await (const { value } of client.list({ prefix })) values.push(String(value));
+  for await (const { value } of cluster.connect().list({ prefix })) values.push(String(value));
   return values;
 }
 
 it('keeps the total and every acknowledged write, and fails no request', async () => {
-  const { cluster, client } = await startCluster(3, 4);
+  const cluster = await clusterForTest({ nodes: 3, shards: 4 });
+  const client = cluster.connect();
   for (const key of COLD_KEYS) await client.put(key, COLD_VALUE);
   const writers = startWriters(cluster);
   const parent = join(cluster.dir, 'backups');
@@ -129,14 +120,14 @@ it('keeps the total and every acknowledged write, and fails no request', async (
   const lastSuccess = /^quorate_backup_last_success_timestamp_seconds\S* (.*)$/m.exec(metrics)?.[1];
   expect(Number(lastSuccess)).toBe(Date.parse(backup.created) / 1000);
 
-  const restored = await startCluster(2, 3);
-  await quorate(restored.cluster.endpoints[0]!, 'restore', backup.location);
-  const balances = (await valuesUnder(restored.client, 'account/')).map(Number);
+  const restored = await clusterForTest({ nodes: 2, shards: 3 });
+  await quorate(restored.endpoints[0]!, 'restore', backup.location);
+  const balances = (await valuesUnder(restored, 'account/')).map(Number);
   expect(balances.some((amount) => amount !== 0)).toBe(true);
   expect(balances.reduce((sum, amount) => sum + amount)).toBe(0);
-  expect(await valuesUnder(restored.client, 'cold/')).toEqual(COLD_KEYS.map(() => COLD_VALUE));
+  expect(await valuesUnder(restored, 'cold/')).toEqual(COLD_KEYS.map(() => COLD_VALUE));
   for (let writer = 0; writer < WRITERS; writer++) {
-    const sequence = (await valuesUnder(restored.client, `writer${writer}/`)).map(Number).sort((a, b) => a - b);
+    const sequence = (await valuesUnder(restored, `writer${writer}/`)).map(Number).sort((a, b) => a - b);
     expect(sequence).toEqual([...sequence.keys()]);
     expect(sequence.length).toBeGreaterThanOrEqual(acknowledged[writer]!);
   }

@@ -1,7 +1,7 @@
 /** A node that was down catches up over a slow link while clients keep writing. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { QuorateClient } from '../../src/kv/client/index.js';
+import type { QuorateClient } from '../../src/kv/client/index.js';
 import { runCli } from '../kv/cli/run-cli.js';
 import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
 import { noise } from './support/noise.js';
@@ -31,10 +31,9 @@ beforeAll(async () => {
       return ids.map((id, i) => ({ http: at(i), peer: at(3 + i), advertisedPeer: at(id === 'n3' ? 6 : 3 + i) }));
     },
   });
-  client = new QuorateClient({ endpoints: cluster.endpoints.slice(0, 2), timeoutMs: 30_000 });
+  client = cluster.connect({ endpoints: cluster.endpoints.slice(0, 2), timeoutMs: 30_000 });
 });
 afterAll(async () => {
-  client.close();
   await cluster.close();
   await link?.close();
 });

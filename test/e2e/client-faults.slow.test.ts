@@ -1,14 +1,12 @@
 /** The client against dead nodes, slow consumers and other clusters at its addresses, on real processes. */
 
-import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { promisify } from 'node:util';
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
 import { QuorateClient } from '../../src/kv/client/index.js';
 import { LocalCluster, type LocalNode } from './support/local-cluster.js';
 import { freePorts } from './support/ports.js';
-import { PROGRAM } from './support/program.js';
+import { outputOf } from './support/test-cluster.js';
 
 const config = { raft: { heartbeat_ms: 50, election_timeout_ms: 500 }, watch: { retention_ms: 1_000 } };
 const clusters: LocalCluster[] = [];
@@ -28,9 +26,6 @@ function connect(endpoints = cluster.endpoints): QuorateClient {
   clients.push(new QuorateClient({ endpoints }));
   return clients.at(-1)!;
 }
-
-const quorate = ({ environment }: LocalCluster, ...args: string[]) =>
-  promisify(execFile)(process.execPath, [PROGRAM, ...args], { env: environment });
 
 /** Kills the nodes, and starts a new cluster at their HTTP addresses. */
 async function takeOver(nodes: readonly LocalNode[]): Promise<LocalCluster> {
@@ -84,7 +79,7 @@ it('gives a slow consumer its whole initial state, and then the changes', async 
 it('follows its endpoints to a restored cluster, with its watches and elections', async () => {
   const backup = join(cluster.dir, 'backup');
   await connect().put('restored', 'v');
-  await quorate(cluster, 'backup', 'create', backup);
+  await outputOf(cluster, ['backup', 'create', backup]);
   const [holder, client] = [connect(), connect()];
   await holder.election('e').campaign('old');
   const watch = client.watch({ key: 'restored', initial: true });
@@ -92,7 +87,7 @@ it('follows its endpoints to a restored cluster, with its watches and elections'
   holder.close();
 
   // The watch is not read until the restore is done, and the candidate would write to the empty cluster.
-  await quorate(await takeOver(cluster.nodes), 'restore', backup);
+  await outputOf(await takeOver(cluster.nodes), ['restore', backup]);
   for (const type of ['reset', 'put', 'synced']) expect((await watch.next()).value).toMatchObject({ type });
   await client.election('e').campaign('new');
   expect(await connect().election('e').leader()).toBe('new');

@@ -1,13 +1,12 @@
 /** TTLs and backups on real processes whose clocks are wrong. */
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { describe, expect, it, onTestFinished } from 'vitest';
-import { QuorateClient } from '../../src/kv/client/index.js';
+import { describe, expect, it } from 'vitest';
+import type { QuorateClient } from '../../src/kv/client/index.js';
 import { FakeClocks, findFaketime } from '../chaos/testbed/fake-clocks.js';
-import { runCli } from '../kv/cli/run-cli.js';
-import { LocalCluster, type LocalClusterOptions, until } from './support/local-cluster.js';
+import { temporaryDirectory } from '../support/temporary-directory.js';
+import { type LocalClusterOptions, until } from './support/local-cluster.js';
 import { rawRequest } from './support/raw-http.js';
+import { clusterForTest, outputOf } from './support/test-cluster.js';
 
 const FAKETIME = findFaketime();
 if (FAKETIME === null) console.warn('skipping the tests of wrong clocks: libfaketime is not installed');
@@ -16,25 +15,11 @@ const TTL_MS = 5_000;
 const IDS = ['n1', 'n2', 'n3'];
 
 async function start(options: LocalClusterOptions) {
-  const cluster = await LocalCluster.start(options);
-  const client = new QuorateClient({ endpoints: cluster.endpoints });
-  onTestFinished(async () => {
-    client.close();
-    await cluster.close();
-  });
-  const run = async (...args: string[]): Promise<string> => {
-    const { exit, out, err } = await runCli(args, { env: cluster.environment as Record<string, string> });
-    expect(exit, err).toBe(0);
-    return out;
-  };
-  return { cluster, client, run };
+  const cluster = await clusterForTest(options);
+  return { cluster, client: cluster.connect(), run: (...args: string[]) => outputOf(cluster, args) };
 }
 
-function fakeClocks(): FakeClocks {
-  const dir = mkdtempSync(join(tmpdir(), 'quorate-clocks-'));
-  onTestFinished(() => rmSync(dir, { recursive: true }));
-  return new FakeClocks(FAKETIME!, dir);
-}
+const fakeClocks = () => new FakeClocks(FAKETIME!, temporaryDirectory());
 
 /** Writes a key, runs `meanwhile`, and checks that the key expires, but not early. */
 async function expectExpiry(client: QuorateClient, meanwhile: () => void): Promise<void> {

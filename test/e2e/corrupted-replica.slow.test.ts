@@ -2,7 +2,7 @@
 import { closeSync, openSync, readdirSync, readFileSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { QuorateClient, type VerifyView } from '../../src/kv/client/index.js';
+import type { QuorateClient, VerifyView } from '../../src/kv/client/index.js';
 import { runCli } from '../kv/cli/run-cli.js';
 import { keysNamed } from './support/keys.js';
 import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
@@ -16,12 +16,9 @@ let cluster: LocalCluster;
 let client: QuorateClient;
 beforeAll(async () => {
   cluster = await LocalCluster.start({ nodes: 3, shards: 1 });
-  client = new QuorateClient({ endpoints: cluster.endpoints, timeoutMs: 30_000 });
+  client = cluster.connect({ timeoutMs: 30_000 });
 });
-afterAll(async () => {
-  client.close();
-  await cluster.close();
-});
+afterAll(() => cluster.close());
 
 const valueFor = (i: number): Buffer => noise(i, VALUE_BYTES);
 

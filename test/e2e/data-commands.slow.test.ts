@@ -1,12 +1,12 @@
 /** The CLI's commands for counters, sessions, transactions, watches, leases and locks, against a real cluster. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, onTestFinished, test } from 'vitest';
 import { runInProcess } from '../kv/cli/fake-node.js';
 import { runCli } from '../kv/cli/run-cli.js';
+import { temporaryDirectory } from '../support/temporary-directory.js';
 import { startCluster } from './support/embedded.js';
 import { PROGRAM } from './support/program.js';
 
@@ -49,8 +49,7 @@ test.each([
 });
 
 test('keeps a session in a file', async () => {
-  const directory = mkdtempSync(join(tmpdir(), 'quorate-session-'));
-  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const directory = temporaryDirectory();
   const file = join(directory, 'token');
   await quorate(`put s v --session ${file}`);
   expect(readFileSync(file, 'utf8')).not.toBe('');

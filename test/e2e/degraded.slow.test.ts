@@ -4,7 +4,6 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
-import { QuorateClient } from '../../src/kv/client/index.js';
 import { bothWays } from '../chaos/network/links.js';
 import { ProxyLinks } from '../chaos/network/proxy-links.js';
 import { runCli } from '../kv/cli/run-cli.js';
@@ -43,8 +42,7 @@ it('moves a watch off a partitioned node', async () => {
     },
   });
   onTestFinished(() => cluster.close().then(() => links.close()));
-  const client = new QuorateClient({ endpoints: cluster.endpoints });
-  onTestFinished(() => client.close());
+  const client = cluster.connect();
   const events = client.watch({ key: 'a', progress: true });
   expect((await events.next()).value).toMatchObject({ type: 'synced' });
   const hasWatcher = async ({ http }: LocalNode) =>

@@ -1,15 +1,14 @@
 /** Uses `quorate/embedded` as an application does: from the build, in a process that must exit by itself. */
 import { execFile } from 'node:child_process';
-import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { expect, it, onTestFinished } from 'vitest';
+import { expect, it } from 'vitest';
+import { temporaryDirectory } from '../support/temporary-directory.js';
 
 /** Runs a script and expects it to print nothing and to leave no files. */
 async function run(body: string): Promise<void> {
-  const TMPDIR = mkdtempSync(join(tmpdir(), 'quorate-app-'));
-  onTestFinished(() => rmSync(TMPDIR, { recursive: true }));
+  const TMPDIR = temporaryDirectory();
   const script = `
     import assert from 'node:assert/strict';
     import { Redis } from 'ioredis';

@@ -1,11 +1,10 @@
 /** Real nodes with full disks reject writes, keep serving reads, and recover when data is removed. */
-import { spawnSync } from 'node:child_process';
 import { randomBytes, randomUUID } from 'node:crypto';
 import { rmSync, statfsSync, statSync, writeFileSync } from 'node:fs';
 import { afterEach, describe, expect, it } from 'vitest';
 import { LocalCluster, until } from './support/local-cluster.js';
 import { fillDisk, MAY_MOUNT, PrivateMounts } from './support/mounts.js';
-import { PROGRAM } from './support/program.js';
+import { outputOf } from './support/test-cluster.js';
 
 const disks = new PrivateMounts();
 let cluster: LocalCluster | null = null;
@@ -31,13 +30,7 @@ async function send(method: string, key: string, body: Buffer | null = null): Pr
   return response.status;
 }
 
-function expectCleanVerification(): void {
-  const { status, stdout, stderr } = spawnSync(process.execPath, [PROGRAM, 'verify', '--watch', '--mib-per-s=200'], {
-    env: cluster!.environment,
-    encoding: 'utf8',
-  });
-  expect(status, stdout + stderr).toBe(0);
-}
+const expectCleanVerification = () => outputOf(cluster!, ['verify', '--watch', '--mib-per-s=200']);
 
 it.skipIf(!MAY_MOUNT)('serves reads and survives restarts when all disks are full', async () => {
   cluster = await onSmallDisks(64);
@@ -143,7 +136,7 @@ it.skipIf(!MAY_MOUNT)('stays up, restarts, reads and deletes while another progr
   await until('a write', 30_000, async () => (await write('after')) === 201);
   await cluster.whenHealthy();
   await expectStored();
-  expectCleanVerification();
+  await expectCleanVerification();
   expect(nodes.map(({ process }) => process?.pid)).toEqual(pids);
   for (const { dataDir } of nodes)
     await until('the reserve', 10_000, async () => statSync(`${diskOf(dataDir)}/reserve/space`).blocks >= 8192);
@@ -175,7 +168,7 @@ it.skipIf(!MAY_MOUNT)(
       return rebuilds.length === 0 && shards.every(({ members }) => members.length === 3);
     });
     await cluster.whenHealthy();
-    expectCleanVerification();
+    await expectCleanVerification();
     expect((await fetch(`${n3.http}/v1/kv/kept`)).status).toBe(200);
     expect(n3.process?.pid).toBe(pid);
   },

@@ -1,9 +1,8 @@
 /** `quorate import --from`, from a real Valkey into an embedded cluster. */
 import { execFile, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, beforeEach, expect, onTestFinished, test, vi } from 'vitest';
@@ -14,6 +13,7 @@ import { RedisReader } from '../../src/kv/tools/import/redis-reader.js';
 import { SkippedKeys } from '../../src/kv/tools/import/skipped-keys.js';
 import { runCli } from '../kv/cli/run-cli.js';
 import { RespClient } from '../support/resp-client.js';
+import { temporaryDirectory } from '../support/temporary-directory.js';
 import { hasValkey, NEEDS_VALKEY, startValkey, type Valkey } from '../support/valkey.js';
 import { startCluster } from './support/embedded.js';
 import { freePorts } from './support/ports.js';
@@ -21,7 +21,7 @@ import { freePorts } from './support/ports.js';
 const VALUE_BYTES = 65_536;
 const BINARY = '\0\xff\r\n,:';
 const HAS_VALKEY = hasValkey();
-const directory = mkdtempSync(join(tmpdir(), 'quorate-import-'));
+const directory = temporaryDirectory(afterAll);
 const file = (name: string): string => join(directory, name);
 
 let valkey: Valkey;
@@ -50,7 +50,6 @@ beforeEach(async ({ skip }) => {
 afterAll(async () => {
   for (const client of [source, destination]) client?.close();
   await Promise.all([valkey?.close(), cluster?.close()]);
-  rmSync(directory, { recursive: true });
 });
 
 /** Runs commands whose arguments are separated by spaces, and expects no error. */

@@ -2,10 +2,11 @@
 import { execFile } from 'node:child_process';
 import { readFileSync, rmSync } from 'node:fs';
 import { promisify } from 'node:util';
-import { expect, it, onTestFinished } from 'vitest';
-import { QuorateClient } from '../../src/kv/client/index.js';
-import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
+import { expect, it } from 'vitest';
+import type { QuorateClient } from '../../src/kv/client/index.js';
+import { type LocalCluster, type LocalNode, until } from './support/local-cluster.js';
 import { PROGRAM } from './support/program.js';
+import { clusterForTest } from './support/test-cluster.js';
 
 const RUNBOOK = readFileSync(new URL('../../docs/runbooks/lost-majority.md', import.meta.url), 'utf8');
 const COMMANDS = [...RUNBOOK.matchAll(/```sh(.*?)```/gs)].flatMap(([, block]) => block!.trim().split(/\n\s*/));
@@ -31,13 +32,8 @@ async function followRunbook(cluster: LocalCluster): Promise<void> {
 }
 
 it('ends with three healthy nodes and all that the survivor had applied', async () => {
-  const cluster = await LocalCluster.start({ secure: true });
-  onTestFinished(() => cluster.close());
-  const clientAt = (id: string): QuorateClient => {
-    const client = new QuorateClient({ endpoints: [cluster.node(id).http], direct: false, ...cluster.access });
-    onTestFinished(() => client.close());
-    return client;
-  };
+  const cluster = await clusterForTest({ secure: true });
+  const clientAt = (id: string) => cluster.connect({ endpoints: [cluster.node(id).http], direct: false });
   const valuesAt = (client: QuorateClient) =>
     Promise.all(KEYS.map(async (key) => String((await client.get(key))?.value)));
   const survivor = clientAt('n1');
@@ -66,8 +62,7 @@ it('ends with three healthy nodes and all that the survivor had applied', async 
 });
 
 it('keeps lost nodes stopped when they restart before the survivor', async () => {
-  const cluster = await LocalCluster.start();
-  onTestFinished(() => cluster.close());
+  const cluster = await clusterForTest();
   const [survivor, ...lost] = cluster.nodes as [LocalNode, ...LocalNode[]];
   const expectFenced = async (node: LocalNode): Promise<void> => {
     const readiness = async () => (await fetch(`${node.http}/readyz?verbose`)).text();

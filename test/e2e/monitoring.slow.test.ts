@@ -1,13 +1,10 @@
 /** A real Prometheus scrapes a secure cluster and evaluates the shipped alert rules and dashboard. */
-import { execFile } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { QuorateClient } from '../../src/kv/client/index.js';
+import type { QuorateClient } from '../../src/kv/client/index.js';
 import { RespClient } from '../support/resp-client.js';
 import { LocalCluster, until } from './support/local-cluster.js';
-import { PROGRAM } from './support/program.js';
 import {
   HAS_PROMETHEUS,
   type Prometheus,
@@ -17,6 +14,7 @@ import {
   startPrometheus,
 } from './support/prometheus.js';
 import { rawRequest } from './support/raw-http.js';
+import { outputOf } from './support/test-cluster.js';
 
 const POLLING = { timeout: 30_000, interval: 500 };
 
@@ -25,16 +23,12 @@ let client: QuorateClient;
 
 beforeAll(async () => {
   cluster = await LocalCluster.start({ secure: true, redis: true });
-  client = new QuorateClient({ endpoints: cluster.endpoints, ...cluster.access });
+  client = cluster.connect();
 });
 
-afterAll(async () => {
-  client.close();
-  await cluster.close();
-});
+afterAll(() => cluster.close());
 
-const quorate = async (...args: string[]) =>
-  (await promisify(execFile)(process.execPath, [PROGRAM, ...args], { env: cluster.environment })).stdout;
+const quorate = (...args: string[]) => outputOf(cluster, args);
 
 /** The controller's leader exports every metric. */
 const scrape = async () => String((await rawRequest((await cluster.leaderOf('controller')).http, '/metrics')).body);

@@ -1,10 +1,10 @@
 /** What the commands do with the data directories and backups of version 0.2.0. */
-import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, it, onTestFinished } from 'vitest';
+import { expect, it } from 'vitest';
 import { runCli } from '../kv/cli/run-cli.js';
-import { LocalCluster } from './support/local-cluster.js';
+import { temporaryDirectory } from '../support/temporary-directory.js';
+import { clusterForTest, outputOf } from './support/test-cluster.js';
 
 const FIXTURES = join(import.meta.dirname, '../fixtures/backup-0.2.0');
 
@@ -12,8 +12,7 @@ it.each([
   ['node', ['--id=n1', '--join=127.0.0.1:1', '--data-dir'], 'node.json', { format: 2, id: 'n1', cluster_id: 'c' }],
   ['dev', ['--data'], 'quorate-dev.json', { format: 1, nodes: 3, shards: 2, replicas: 3, port: 7001 }],
 ])('quorate %s refuses its directory without touching it', async (command, flags, file, contents) => {
-  const directory = mkdtempSync(join(tmpdir(), 'quorate-older-'));
-  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const directory = temporaryDirectory();
   writeFileSync(join(directory, file), JSON.stringify(contents));
   // The modification time also reveals a file that was created and deleted again.
   const snapshot = () => [statSync(directory).mtimeMs, readdirSync(directory), readFileSync(join(directory, file))];
@@ -24,13 +23,8 @@ it.each([
 });
 
 it('verifies and restores its backups', async () => {
-  const cluster = await LocalCluster.start({ nodes: 2, shards: 2 });
-  onTestFinished(() => cluster.close());
-  const quorate = async (...args: string[]): Promise<string> => {
-    const { exit, out, err } = await runCli([...args, '--endpoints', cluster.endpoints.join()]);
-    expect(exit, out + err).toBe(0);
-    return out;
-  };
+  const cluster = await clusterForTest({ nodes: 2, shards: 2 });
+  const quorate = (...args: string[]) => outputOf(cluster, args);
   const encrypted = [join(FIXTURES, 'encrypted'), '--key-file', join(FIXTURES, 'key')];
   expect(await quorate('backup', 'verify', ...encrypted)).toContain('11 keys');
   expect(await quorate('restore', join(FIXTURES, 'plain'))).toContain('restored 11 keys');

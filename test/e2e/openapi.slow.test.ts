@@ -2,7 +2,7 @@
 import { execFile, spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { LocalCluster } from './support/local-cluster.js';
+import { clusterForTest } from './support/test-cluster.js';
 
 const EXECUTABLE = process.env['E2E_SCHEMATHESIS'] ?? 'schemathesis';
 const MISSING = spawnSync(EXECUTABLE, ['--version']).status !== 0;
@@ -31,8 +31,7 @@ const ARGUMENTS = [
 ];
 
 it.skipIf(MISSING)('returns no server error and nothing that the document omits', { timeout: 600_000 }, async () => {
-  const cluster = await LocalCluster.start({ nodes: 3, shards: 2 });
-  onTestFinished(() => cluster.close());
+  const cluster = await clusterForTest({ nodes: 3, shards: 2 });
   const hooks = join(import.meta.dirname, 'support/schemathesis_hooks.py');
   const { cluster_id: clusterId, nodes } = await cluster.map();
   const env = {

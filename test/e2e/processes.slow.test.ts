@@ -1,22 +1,19 @@
 /** Checks that signals reach the nodes through npm, and that a plain `quorate node` tunes its runtime. */
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { nodeEnvironment } from './support/local-cluster.js';
+import { Child } from '../support/child.js';
+import { temporaryDirectory } from '../support/temporary-directory.js';
 import { DEV_OFFSETS, freePorts, freePortWith } from './support/ports.js';
 import { PROGRAM } from './support/program.js';
 import { until } from './support/until.js';
 
 let directory: string;
 beforeEach(() => {
-  directory = mkdtempSync(join(tmpdir(), 'quorate-processes-'));
+  directory = temporaryDirectory();
 });
 afterEach(() => {
   for (const pid of processes()) process.kill(pid, 'SIGKILL');
-  rmSync(directory, { recursive: true, force: true });
 });
 
 /** The processes whose command line names the test's directory. */
@@ -31,14 +28,6 @@ const processes = (): number[] =>
       }
     });
 
-async function start(command: string, args: readonly string[], cwd: string, readyText: string) {
-  const child = spawn(command, args, { cwd, env: nodeEnvironment() });
-  let output = '';
-  for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk) => (output += chunk));
-  await until(readyText, 60_000, async () => output.includes(readyText) || Promise.reject(new Error(output)));
-  return { child, output: () => output };
-}
-
 it.each(['npm start --', 'npx --no quorate dev'])('stops all nodes on SIGTERM to %s', async (line) => {
   mkdirSync(join(directory, 'node_modules/.bin'), { recursive: true });
   symlinkSync(PROGRAM, join(directory, 'node_modules/.bin/quorate'));
@@ -46,12 +35,13 @@ it.each(['npm start --', 'npx --no quorate dev'])('stops all nodes on SIGTERM to
   const port = await freePortWith(DEV_OFFSETS);
   const flags = ['--data', join(directory, 'data'), '--port', String(port)];
   const cwd = command === 'npx' ? directory : join(import.meta.dirname, '../..');
-  const { child } = await start(command, [...args, ...flags], cwd, 'Ctrl-C');
+  const child = new Child(command, [...args, ...flags], { cwd });
+  await child.prints('Ctrl-C');
   expect(processes().length).toBeGreaterThan(3);
   for (const id of ['n1', 'n2', 'n3']) {
     expect(readFileSync(join(directory, 'data', id, 'node.log'), 'utf8')).not.toMatch(/cluster id changed|_broken/);
   }
-  child.kill('SIGTERM');
+  child.process.kill('SIGTERM');
   await until('all processes to exit', 20_000, async () => processes().length === 0);
 });
 
@@ -63,11 +53,12 @@ it('tunes the runtime of `quorate node` without a second process', async () => {
   const [http, peer] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`);
   const flags = ['--id=n1', `--data-dir=${directory}/data`, `--listen-http=${http}`, `--listen-peer=${peer}`];
   const args = ['--require', probe, PROGRAM, 'node', ...flags, '--join=127.0.0.1:1'];
-  const { child, output } = await start(process.execPath, args, directory, 'listening');
-  expect(processes()).toEqual([child.pid]);
-  expect(readdirSync(`/proc/${child.pid}/task`).length).toBeGreaterThan(32);
-  child.kill('SIGTERM');
-  expect(await once(child, 'close')).toEqual([0, null]);
-  expect(new Set(output().match(/^tag \d+/gm)).size).toBe(2);
-  expect(output()).not.toMatch(/unrecognized|illegal|warning:/i);
+  const child = new Child(process.execPath, args, { cwd: directory });
+  await child.prints('listening');
+  expect(processes()).toEqual([child.process.pid]);
+  expect(readdirSync(`/proc/${child.process.pid}/task`).length).toBeGreaterThan(32);
+  expect(await child.end()).toBe(0);
+  const output = child.out + child.err;
+  expect(new Set(output.match(/^tag \d+/gm)).size).toBe(2);
+  expect(output).not.toMatch(/unrecognized|illegal|warning:/i);
 });

@@ -1,15 +1,13 @@
 /** Runs the shell commands of the README's tour against `quorate dev`, and checks the output that the README shows. */
-import { execFile, spawn, spawnSync } from 'node:child_process';
-import { once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { execFile, spawnSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
 import { promisify } from 'node:util';
 import { expect, it, onTestFinished } from 'vitest';
+import { Child } from '../support/child.js';
+import { temporaryDirectory } from '../support/temporary-directory.js';
 import { nodeEnvironment } from './support/local-cluster.js';
 import { DEV_OFFSETS, freePortWith } from './support/ports.js';
 import { PROGRAM } from './support/program.js';
-import { until } from './support/until.js';
 
 const OUTPUT_MARKER = '# => ';
 
@@ -32,20 +30,11 @@ it('the README tour works as written', async ({ skip }) => {
   const steps = tourSteps();
   expect(steps.map(({ command }) => command)).toContainEqual(expect.stringContaining('quorate reshard'));
 
-  const cwd = mkdtempSync(join(tmpdir(), 'quorate-tour-'));
+  const cwd = temporaryDirectory();
   const port = await freePortWith(DEV_OFFSETS);
-  const dev = spawn(process.execPath, [PROGRAM, 'dev', '--port', String(port)], { cwd, env: nodeEnvironment() });
-  const exited = once(dev, 'close');
-  onTestFinished(async () => {
-    dev.kill();
-    await exited;
-    rmSync(cwd, { recursive: true });
-  });
-  let devOutput = '';
-  dev.stdout.on('data', (chunk) => {
-    devOutput += chunk;
-  });
-  await until('dev to be ready', 45_000, async () => devOutput.includes('Ctrl-C'));
+  const dev = new Child(process.execPath, [PROGRAM, 'dev', '--port', String(port)], { cwd });
+  onTestFinished(async () => void (await dev.end()));
+  await dev.prints('Ctrl-C');
 
   const script = [
     'set -eo pipefail',

@@ -2,13 +2,13 @@
 import { existsSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { runCli } from '../kv/cli/run-cli.js';
 import { CONSISTENT, checkByReads } from './support/consistency.js';
 import { keysNamed } from './support/keys.js';
 import { fill, Load, newHistory } from './support/load.js';
 import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
 import { rawRequest } from './support/raw-http.js';
 import { enginesIn } from './support/resharding.js';
+import { outputOf } from './support/test-cluster.js';
 
 const HOT_KEYS = keysNamed('hot/', 300);
 /** Written once, so they survive only by being copied to each new disk. */
@@ -22,11 +22,7 @@ beforeAll(async () => {
 });
 afterAll(() => cluster.close());
 
-async function quorate(...args: readonly string[]): Promise<string> {
-  const { exit, out, err } = await runCli([...args, '--endpoints', cluster.endpoints.join()]);
-  expect(exit, err).toBe(0);
-  return out;
-}
+const quorate = (...args: string[]) => outputOf(cluster, args);
 
 const untilNotReady = (node: LocalNode, cause: RegExp) =>
   until(`${node.id} to report ${cause}`, 30_000, async () => {

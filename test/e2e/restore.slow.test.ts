@@ -1,8 +1,7 @@
 /** Backs up, verifies and restores with the built program, from an open cluster into a secure one of another shape. */
 import { cpSync, readdirSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
-import { QuorateClient } from '../../src/kv/client/index.js';
+import { afterAll, beforeAll, expect, it } from 'vitest';
 import { LocalCluster } from './support/local-cluster.js';
 import { hasSeaweed, startSeaweed } from './support/seaweed.js';
 import { outputOf, runOn } from './support/test-cluster.js';
@@ -25,12 +24,11 @@ function keyFlags(name: string): string[] {
 beforeAll(async () => {
   source = await LocalCluster.start({ nodes: 2, shards: 2, replicas: 2 });
   destination = await LocalCluster.start({ nodes: 3, shards: 3, secure: true });
-  const client = new QuorateClient({ endpoints: source.endpoints });
+  const client = source.connect();
   await Promise.all(Array.from({ length: 500 }, (_, i) => client.put(`users/${i}`, `user ${i}`)));
   await client.put(Buffer.of(0xff), Buffer.alloc(1024 * 1024, 0xfe), { contentType: 'image/x-test' });
   await client.putRole('app', [{ prefix: 'users/', access: 'readwrite' }]);
   appToken = (await client.createToken({ name: 'app', roles: ['app'] })).token;
-  client.close();
   backup = join(source.dir, 'backup');
   key = keyFlags('right');
   await outputOf(source, ['backup', 'create', backup, ...key]);
@@ -71,8 +69,7 @@ it('changes nothing in a cluster that has keys', async () => {
 });
 
 it('shows an abandoned restore in the status, and aborts it', async () => {
-  const client = new QuorateClient({ endpoints: destination.endpoints, ...destination.access });
-  onTestFinished(() => client.close());
+  const client = destination.connect();
   await client.request('PUT /v1/admin/restore', {
     after: null,
     backup: '0'.repeat(16),
@@ -105,8 +102,7 @@ it("undoes a mistaken delete with the application's token", async () => {
 
 it('does not revive a revoked token, and adds no role with --no-access', async () => {
   const { tokens } = JSON.parse(await outputOf(source, ['backup', 'verify', backup, ...key, '-o', 'json'])).access;
-  const client = new QuorateClient({ endpoints: destination.endpoints, ...destination.access });
-  onTestFinished(() => client.close());
+  const client = destination.connect();
   await client.revokeToken(tokens[0].id);
   await client.deleteRole('app');
   async function restore(...flags: string[]) {

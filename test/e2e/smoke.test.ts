@@ -3,12 +3,11 @@ import { expect, it, onTestFinished } from 'vitest';
 import { CONSISTENT, checkByReads } from './support/consistency.js';
 import { keysNamed } from './support/keys.js';
 import { fill, Load, newHistory } from './support/load.js';
-import { LocalCluster } from './support/local-cluster.js';
 import { auditMaps, NO_DEFECTS, startReshard, waitForPlan } from './support/resharding.js';
+import { clusterForTest } from './support/test-cluster.js';
 
 it('keeps every acknowledged write through a reshard and a leader kill', async () => {
-  const cluster = await LocalCluster.start({ nodes: 3, shards: 2 });
-  onTestFinished(() => cluster.close());
+  const cluster = await clusterForTest({ nodes: 3, shards: 2 });
   const keys = keysNamed('smoke/', 300);
   const history = newHistory();
   await fill(cluster.endpoints, keys, history);

@@ -1,15 +1,13 @@
 /** Checks that migrated, overwritten, expired and deleted data stops using disk space. */
-import { execFile } from 'node:child_process';
 import { type Dirent, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { QuorateClient } from '../../src/kv/client/index.js';
+import type { QuorateClient } from '../../src/kv/client/index.js';
 import { keysNamed } from './support/keys.js';
 import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
 import { noise } from './support/noise.js';
-import { PROGRAM } from './support/program.js';
 import { startReshard, waitForPlan } from './support/resharding.js';
+import { outputOf } from './support/test-cluster.js';
 
 const KEYS = keysNamed('moved/', 400);
 const VALUE_BYTES = 20_000;
@@ -20,12 +18,9 @@ let cluster: LocalCluster;
 let client: QuorateClient;
 beforeAll(async () => {
   cluster = await LocalCluster.start({ nodes: 3, shards: 1 });
-  client = new QuorateClient({ endpoints: cluster.endpoints, timeoutMs: 30_000 });
+  client = cluster.connect({ timeoutMs: 30_000 });
 });
-afterAll(async () => {
-  client.close();
-  await cluster.close();
-});
+afterAll(() => cluster.close());
 
 function bytesBelow(directory: string): number {
   const sizeOf = (entry: Dirent): number => {
@@ -44,10 +39,7 @@ function stateBytes(node: LocalNode, group: number): number {
   return engines.reduce((sum, name) => sum + bytesBelow(join(state, name)), 0);
 }
 
-async function quorate(...command: readonly string[]): Promise<string> {
-  const args = [PROGRAM, ...command, '--endpoints', cluster.endpoints.join()];
-  return (await promisify(execFile)(process.execPath, args)).stdout;
-}
+const quorate = (...args: string[]) => outputOf(cluster, args);
 
 const valueFor = (i: number): Buffer => noise(i, VALUE_BYTES);
 

@@ -13,6 +13,7 @@ import { runCli } from '../kv/cli/run-cli.js';
 import { systemClock, systemRandom } from '../raft/transport/system-clock.js';
 import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
 import { rawRequest, setAccess } from './support/raw-http.js';
+import { outputOf } from './support/test-cluster.js';
 
 const WAIT_MS = 30_000;
 
@@ -23,11 +24,7 @@ const file = (name: string): string => join(cluster.dir, 'certs', name);
 const text = (name: string): string => readFileSync(file(name), 'utf8');
 const timesLogged = (node: LocalNode, line: string): number => cluster.logOf(node).split(line).length - 1;
 
-async function quorate(...args: string[]): Promise<string> {
-  const { exit, out, err } = await runCli(args, { env: cluster.environment });
-  expect(exit, err).toBe(0);
-  return out;
-}
+const quorate = (...args: string[]) => outputOf(cluster, args);
 const certs = (...args: string[]) => quorate('certs', ...args, '--dir', file(''));
 
 /** The certificate that a new connection to the API sees. */

@@ -1,10 +1,9 @@
 /** Traces from an application, through the client and real nodes, to an OTLP receiver. */
 
-import { expect, onTestFinished, test } from 'vitest';
-import { QuorateClient } from '../../src/kv/client/index.js';
+import { expect, test } from 'vitest';
 import { startCollector } from '../support/otlp-collector.js';
 import { traceApplication } from '../support/traced-application.js';
-import { LocalCluster } from './support/local-cluster.js';
+import { clusterForTest } from './support/test-cluster.js';
 
 interface ResourceSpans {
   resource: { attributes: { key: string; value: { stringValue: string } }[] };
@@ -24,14 +23,12 @@ test('one trace spans two nodes, and is exported at shutdown', async () => {
     OTEL_TRACES_SAMPLER: 'parentbased_always_off',
     OTEL_BSP_SCHEDULE_DELAY: '600000',
   };
-  const cluster = await LocalCluster.start({ config: { log: { level: 'debug' } }, launch: () => ({ environment }) });
-  onTestFinished(() => cluster.close());
+  const cluster = await clusterForTest({ config: { log: { level: 'debug' } }, launch: () => ({ environment }) });
   // The hash tags `b` and `a` belong to s1 and s2.
   const keys = ['{b}secret', '{a}secret'] as const;
   const leader = await cluster.leaderOf('s1');
   const entry = cluster.nodes.find((node) => node !== leader)!;
-  const client = new QuorateClient({ endpoints: [entry.http], direct: false });
-  onTestFinished(() => client.close());
+  const client = cluster.connect({ endpoints: [entry.http], direct: false });
   for (const key of keys) await client.put(key, 'untraced');
 
   const application = traceApplication();

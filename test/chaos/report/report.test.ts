@@ -1,8 +1,8 @@
 /** Renders the terminal summary, the timeline and the JSON of made-up runs. */
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, it, onTestFinished } from 'vitest';
+import { expect, it } from 'vitest';
+import { temporaryDirectory } from '../../support/temporary-directory.js';
 import type { FaultSpan } from '../journal.js';
 import { writeFiles } from './files.js';
 import type { RunRecord } from './run-record.js';
@@ -31,8 +31,7 @@ function render(upMs: number, journal: Partial<RunRecord['journal']> = {}, check
     ...{ samples, checks, workloads: [], findings: [], planned: [], skipped: [] },
     journal: { faults: [KILL], leaders: [], epochs: [], notes: [], crashes: [], stalls: [], ...journal },
   };
-  const out = mkdtempSync(join(tmpdir(), 'quorate-report-'));
-  onTestFinished(() => rmSync(out, { recursive: true }));
+  const out = temporaryDirectory();
   const terminal = renderSummary(record, writeFiles(out, record, []));
   const html = readFileSync(join(out, 'timeline.html'), 'utf8').replaceAll(/&(gt|#62);/g, '>');
   return { terminal, html, json: JSON.parse(readFileSync(join(out, 'events.json'), 'utf8')) };

@@ -1,16 +1,15 @@
 /** Runs the shell commands of the backup unit and the production guide that choose among the folders of a backup target. */
 import { execFileSync } from 'node:child_process';
-import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, utimesSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterEach, beforeEach, expect, it } from 'vitest';
+import { beforeEach, expect, it } from 'vitest';
+import { temporaryDirectory } from '../../support/temporary-directory.js';
 import { ROOT } from '../support/project.js';
 
 let target: string;
 beforeEach(() => {
-  target = mkdtempSync(join(tmpdir(), 'quorate-backups-'));
+  target = temporaryDirectory();
 });
-afterEach(() => rmSync(target, { recursive: true }));
 
 const lineOf = (file: string, pattern: RegExp): string => readFileSync(join(ROOT, file), 'utf8').match(pattern)![0];
 const addBackup = (name: string) =>

@@ -5,7 +5,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { stringify } from 'yaml';
 import { ALLOCATOR_VARIABLES, NODE_FLAGS } from '../../../src/kv/cli/node/runtime-flags.js';
-import { type ClientOptions, type ClusterView, type MapView, QuorateClient } from '../../../src/kv/client/index.js';
+import {
+  type ClusterView,
+  type MapView,
+  QuorateClient,
+  type QuorateClientOptions,
+} from '../../../src/kv/client/index.js';
 import type { LocalSecurity } from '../../../src/kv/config/tls/cert-directory.js';
 import { freePorts } from './ports.js';
 import { PROGRAM } from './program.js';
@@ -218,7 +223,7 @@ export class LocalCluster {
   }
 
   /** Returns a new client, by default an admin's for all nodes. It is closed with the cluster. */
-  connect(options: Partial<ClientOptions> = {}): QuorateClient {
+  connect(options: Partial<QuorateClientOptions> = {}): QuorateClient {
     const client = new QuorateClient({ endpoints: this.endpoints, ...this.access, ...options });
     this.#clients.push(client);
     return client;

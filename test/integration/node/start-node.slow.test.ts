@@ -1,8 +1,7 @@
 /** Runs real nodes, with disks and sockets, inside the test process. */
 import { once } from 'node:events';
-import { mkdirSync, mkdtempSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
-import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { pino } from 'pino';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
@@ -15,6 +14,7 @@ import * as raft from '../../../src/raft/index.js';
 import { freePorts } from '../../e2e/support/ports.js';
 import { workerUrl } from '../../raft/log/bundled-worker.js';
 import { get, put } from '../../support/sim-cluster.js';
+import { temporaryDirectory } from '../../support/temporary-directory.js';
 
 let root: string;
 let ports: number[];
@@ -22,7 +22,7 @@ let logs: string[];
 const running: RunningNode[] = [];
 
 beforeEach(async () => {
-  root = mkdtempSync(join(tmpdir(), 'quorate-start-'));
+  root = temporaryDirectory();
   ports = await freePorts(4);
   logs = [];
   // The default worker script exists only in the build.
@@ -33,7 +33,6 @@ beforeEach(async () => {
 afterEach(async () => {
   await Promise.all(running.splice(0).map((node) => node.close()));
   vi.restoreAllMocks();
-  rmSync(root, { recursive: true });
 });
 
 const dataDir = (n: number): string => join(root, `n${n}`);

@@ -1,16 +1,15 @@
 /** Loading and reloading the root token file. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
 import { hashToken } from '../../../src/kv/auth/authenticator.js';
 import { loadAuthSettings } from '../../../src/kv/auth/token-files.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
+import { temporaryDirectory } from '../../support/temporary-directory.js';
 
 const [OLD, NEW] = ['old-secret-0123456789', 'new-secret-0123456789'];
-const dir = mkdtempSync(join(tmpdir(), 'quorate-tokens-'));
+const dir = temporaryDirectory(afterAll);
 const file = join(dir, 'root.token');
-afterAll(() => rmSync(dir, { recursive: true }));
 
 function load(content: string, rootTokenFile = file) {
   writeFileSync(file, content);

@@ -1,14 +1,12 @@
 /** Behaviour that needs a real process: help, closed or full output streams, and startup failures. */
-import { spawn } from 'node:child_process';
-import { existsSync, mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { text } from 'node:stream/consumers';
+import { existsSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { expect, test } from 'vitest';
 import { freePorts } from '../../e2e/support/ports.js';
 import { PROGRAM } from '../../e2e/support/program.js';
 import { until } from '../../e2e/support/until.js';
+import { Child } from '../../support/child.js';
+import { temporaryDirectory } from '../../support/temporary-directory.js';
 import { fakeNode, json } from './fake-node.js';
 import { cleanEnvironment, runCli } from './run-cli.js';
 
@@ -46,79 +44,51 @@ test('prints help, version and completions to stdout', async () => {
 });
 
 test.skipIf(!existsSync('/dev/full'))('exits with 1 when stdout cannot be written', async () => {
-  const child = spawn('sh', ['-c', 'exec "$0" "$@" > /dev/full', process.execPath, PROGRAM, 'config', 'print'], {
+  const child = new Child('sh', ['-c', 'exec "$0" "$@" > /dev/full', process.execPath, PROGRAM, 'config', 'print'], {
     env: cleanEnvironment({ QUORATE_ID: 'n1', QUORATE_DATA_DIR: '/d' }),
-    stdio: ['ignore', 'ignore', 'pipe'],
   });
-  const err = text(child.stderr);
-  expect(await new Promise((resolve) => child.once('close', resolve))).toBe(1);
-  expect(await err).toMatch(/^quorate: cannot write to stdout: ENOSPC[^\n]*\n$/);
+  expect(await child.exited).toBe(1);
+  expect(child.err).toMatch(/^quorate: cannot write to stdout: ENOSPC[^\n]*\n$/);
 });
 
 test.skipIf(!existsSync('/dev/full'))('node serves and stops cleanly with an unwritable log', async () => {
   const [http, peer] = await freePorts(2);
-  const directory = mkdtempSync(join(tmpdir(), 'quorate-full-'));
+  const directory = temporaryDirectory();
   const listen = ['--listen-http', `127.0.0.1:${http}`, '--listen-peer', `127.0.0.1:${peer}`];
   const bootstrap = ['--bootstrap-nodes', `n1=127.0.0.1:${peer},n2=127.0.0.1:1`];
   const node = [PROGRAM, 'node', '--id', 'n1', '--data-dir', directory, ...listen, ...bootstrap];
-  const child = spawn('sh', ['-c', 'exec "$0" "$@" > /dev/full 2>&1', process.execPath, ...node], {
-    env: cleanEnvironment(),
-    stdio: 'ignore',
-  });
-  const ended = new Promise((resolve) => child.once('close', resolve));
-  try {
-    const livez = `http://127.0.0.1:${http}/livez`;
-    const isLive = async () => (await fetch(livez, { signal: AbortSignal.timeout(1_000) })).ok;
-    await until('the node to respond', 10_000, isLive);
-    child.kill('SIGTERM');
-    expect(await ended).toBe(0);
-  } finally {
-    child.kill('SIGKILL');
-    await ended;
-    rmSync(directory, { recursive: true });
-  }
+  const child = new Child('sh', ['-c', 'exec "$0" "$@" > /dev/full 2>&1', process.execPath, ...node]);
+  await until('the node to respond', 30_000, async () => (await fetch(`http://127.0.0.1:${http}/livez`)).ok);
+  expect(await child.end()).toBe(0);
 });
 
 test.skipIf(!existsSync('/proc/self')).each([
   ['dev', ['--data', '/proc/quorate/x']],
   ['node', ['--id', 'n1', '--data-dir', '/proc/quorate/x', '--bootstrap-nodes', 'n1=h:1,n2=h:2']],
 ])('%s exits with 1 when the data directory cannot be created', async (command, flags) => {
-  const child = spawn(process.execPath, [PROGRAM, command, ...flags], {
-    env: cleanEnvironment(),
-    stdio: ['ignore', 'ignore', 'pipe'],
-    timeout: 10_000,
-    killSignal: 'SIGKILL',
-  });
-  const err = text(child.stderr);
-  expect(await new Promise((resolve) => child.once('close', resolve))).toBe(1);
-  expect(await err).toMatch(/^quorate: cannot create directory \/proc\/quorate: .*\n$/);
+  const child = new Child(process.execPath, [PROGRAM, command, ...flags]);
+  expect(await child.exited).toBe(1);
+  expect(child.err).toMatch(/^quorate: cannot create directory \/proc\/quorate: .*\n$/);
 });
 
 test('node exits after a startup failure despite an open IPC channel', async () => {
   // A file where the directory should be.
   const settings = ['--id', 'n1', '--data-dir', fileURLToPath(import.meta.url), '--bootstrap-nodes', 'n1=h:1,n2=h:2'];
-  const child = spawn(process.execPath, [PROGRAM, 'node', ...settings], {
+  const child = new Child(process.execPath, [PROGRAM, 'node', ...settings], {
     env: cleanEnvironment({ QUORATE_DEV_CHILD: '1' }),
     stdio: ['ignore', 'ignore', 'pipe', 'ipc'],
   });
-  let err = '';
-  child.stderr?.on('data', (chunk: Buffer) => {
-    err += chunk;
-  });
-  expect(await new Promise((resolve) => child.once('close', resolve))).toBe(1);
-  expect(err).toMatch(/^quorate: [^\n]+\n$/);
+  expect(await child.exited).toBe(1);
+  expect(child.err).toMatch(/^quorate: [^\n]+\n$/);
 });
 
 test('reshard exits with 1 if stdout closes before the plan starts', async () => {
   const rest = { moves: [], warnings: [], shares: {}, new_shards: [], retired_shards: [] };
   const plan = { id: 'p1', state: 'planned', created: '2026-01-01T00:00:00Z', ...rest };
   const node = await fakeNode(() => json(200, plan));
-  const child = spawn(process.execPath, [PROGRAM, 'reshard', '--shards', '4', '--endpoints', node.url], {
-    env: cleanEnvironment(),
-    stdio: ['ignore', 'pipe', 'ignore'],
-  });
-  child.stdout.destroy();
-  const exit = await new Promise((resolve) => child.once('exit', resolve));
+  const child = new Child(process.execPath, [PROGRAM, 'reshard', '--shards', '4', '--endpoints', node.url]);
+  child.process.stdout!.destroy();
+  const exit = await child.exited;
   const started = node.requests.some(
     ({ method, body }) => method === 'POST' && JSON.parse(String(body)).dry_run === false,
   );
@@ -132,12 +102,9 @@ test.each([
 ])('verify status keeps its exit code if stdout closes: %s', async (result, code) => {
   const rest = { started: '2026-01-01T00:00:00Z', shards: [], plan: null };
   const node = await fakeNode(() => json(200, { id: 'v1', state: 'done', result, ...rest }));
-  const child = spawn(process.execPath, [PROGRAM, 'verify', 'status', 'v1', '--endpoints', node.url], {
-    env: cleanEnvironment(),
-    stdio: ['ignore', 'pipe', 'ignore'],
-  });
-  child.stdout.destroy();
-  const exit = await new Promise((resolve) => child.once('exit', resolve));
+  const child = new Child(process.execPath, [PROGRAM, 'verify', 'status', 'v1', '--endpoints', node.url]);
+  child.process.stdout!.destroy();
+  const exit = await child.exited;
   await node.close();
   expect(exit).toBe(code);
 });

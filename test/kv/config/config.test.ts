@@ -1,6 +1,5 @@
 /** Loading node configuration: precedence, defaults and error messages. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, describe, expect, test } from 'vitest';
 import {
@@ -15,9 +14,9 @@ import {
   MAX_REPLICAS,
   MAX_SHARDS,
 } from '../../../src/shardctrl/index.js';
+import { temporaryDirectory } from '../../support/temporary-directory.js';
 
-const directory = mkdtempSync(join(tmpdir(), 'quorate-config-'));
-afterAll(() => rmSync(directory, { recursive: true }));
+const directory = temporaryDirectory(afterAll);
 
 let files = 0;
 function fileOf(text: string): string {

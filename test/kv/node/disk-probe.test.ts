@@ -1,18 +1,15 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { expect, it, onTestFinished, vi } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import { DiskProbe } from '../../../src/kv/node/disk-probe.js';
 import type { LogStorage, ReplicaHost } from '../../../src/raft/index.js';
 import { DiskMonitor } from '../../../src/raft/runtime/disk-monitor.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
+import { temporaryDirectory } from '../../support/temporary-directory.js';
 
 it.each([
   ['syncs a file repeatedly while the log is idle', false, 2],
   ['syncs it only once while a log write is waiting, because more could hide a stall', true, 1],
 ])('%s', async (_, isWaiting, syncs) => {
-  const dir = mkdtempSync(join(tmpdir(), 'quorate-probe-'));
-  onTestFinished(() => rmSync(dir, { recursive: true }));
+  const dir = temporaryDirectory();
   const scheduler = new SimScheduler();
   const disk = new DiskMonitor({ full: false }, { full: false });
   if (isWaiting) disk.track('log', new Promise(() => undefined));

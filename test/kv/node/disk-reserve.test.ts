@@ -1,20 +1,19 @@
-import { existsSync, mkdtempSync, readdirSync, rmSync, statSync, truncateSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { existsSync, readdirSync, statSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { DiskReserve } from '../../../src/kv/node/disk-reserve.js';
+import { temporaryDirectory } from '../../support/temporary-directory.js';
 
 const MIB = 1024 * 1024;
 const ROOMY = { totalBytes: 256 * MIB, freeBytes: 200 * MIB };
 
 let dataDir = '';
 beforeEach(() => {
-  dataDir = mkdtempSync(join(tmpdir(), 'quorate-reserve-'));
+  dataDir = temporaryDirectory();
   vi.useFakeTimers({ toFake: ['performance'] });
 });
 afterEach(() => {
   vi.useRealTimers();
-  rmSync(dataDir, { recursive: true });
 });
 
 const file = (): string => join(dataDir, 'reserve', 'space');

@@ -1,7 +1,5 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { expect, it, vi } from 'vitest';
+import { temporaryDirectory } from '../../support/temporary-directory.js';
 
 const disk = vi.hoisted(() => ({ errorCode: null as string | null }));
 
@@ -18,23 +16,19 @@ it('tolerates ENOSPC and EDQUOT, but not EIO, when saving peers', async () => {
   // Test files share a module cache, which may hold this module without the mock.
   vi.resetModules();
   const { openIdentity, savePeersUnlessDiskFull } = await import('../../../src/kv/node/identity.js');
-  const directory = mkdtempSync(join(tmpdir(), 'quorate-identity-'));
-  try {
-    const identity = openIdentity(directory, 'n1');
-    const peers = new Map([['n2', { address: 'h2:7101', incarnation: null }]]);
-    const warnings: unknown[] = [];
-    const save = () => savePeersUnlessDiskFull(directory, identity, peers, (error) => warnings.push(String(error)));
-    for (const code of ['ENOSPC', 'EDQUOT']) {
-      disk.errorCode = code;
-      expect(save()).toBe(identity);
-    }
-    expect(warnings).toEqual(['Error: ENOSPC', 'Error: EDQUOT']);
-    disk.errorCode = 'EIO';
-    expect(save).toThrow('EIO');
-    disk.errorCode = null;
-    expect(save().peers).toEqual(peers);
-    expect(openIdentity(directory, 'n1').peers).toEqual(peers);
-  } finally {
-    rmSync(directory, { recursive: true });
+  const directory = temporaryDirectory();
+  const identity = openIdentity(directory, 'n1');
+  const peers = new Map([['n2', { address: 'h2:7101', incarnation: null }]]);
+  const warnings: unknown[] = [];
+  const save = () => savePeersUnlessDiskFull(directory, identity, peers, (error) => warnings.push(String(error)));
+  for (const code of ['ENOSPC', 'EDQUOT']) {
+    disk.errorCode = code;
+    expect(save()).toBe(identity);
   }
+  expect(warnings).toEqual(['Error: ENOSPC', 'Error: EDQUOT']);
+  disk.errorCode = 'EIO';
+  expect(save).toThrow('EIO');
+  disk.errorCode = null;
+  expect(save().peers).toEqual(peers);
+  expect(openIdentity(directory, 'n1').peers).toEqual(peers);
 });

@@ -1,16 +1,15 @@
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it } from 'vitest';
 import { hasLog, openIdentity, saveIdentity, savePeers } from '../../../src/kv/node/identity.js';
 import type { PeerAddress } from '../../../src/raft/index.js';
+import { temporaryDirectory } from '../../support/temporary-directory.js';
 
 describe('node.json', () => {
   let directory: string;
   beforeEach(() => {
-    directory = mkdtempSync(join(tmpdir(), 'quorate-identity-'));
+    directory = temporaryDirectory();
   });
-  afterEach(() => rmSync(directory, { recursive: true }));
 
   it('keeps the identity from the first start', () => {
     const data = join(directory, 'not', 'there', 'yet');

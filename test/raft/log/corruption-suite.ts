@@ -2,10 +2,9 @@
  * Truncates, flips and tears log files. Recovery must return the written data, an exact prefix of it, or a corrupt
  * group; never wrong entries or a silent loss of synced data.
  */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { describe, expect, it, onTestFinished } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { index, term } from '../../../src/raft/index.js';
 import type { LogFiles } from '../../../src/raft/log/index.js';
 import { NodeLogFiles } from '../../../src/raft/log/node-log-files.js';
@@ -13,6 +12,7 @@ import { scanSegment } from '../../../src/raft/log/segments/segment-scan.js';
 import { entry, hard, snapshotAt } from '../../contract/log-storage.contract.js';
 import { SimDisk } from '../../support/disk.js';
 import { SimRandom } from '../../support/random.js';
+import { temporaryDirectory } from '../../support/temporary-directory.js';
 import { corruptOf, DrivenLog, differences, type LogImage, type LogOp } from './log-model.js';
 
 export const ONE_SEGMENT = { segmentBytes: 1024 * 1024, zeroAheadBytes: 256 };
@@ -55,8 +55,7 @@ export const inMemory: DiskFactory = (files) => {
 };
 
 export const onRealFiles: DiskFactory = (files) => {
-  const directory = mkdtempSync(join(tmpdir(), 'quorate-log-corruption-'));
-  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const directory = temporaryDirectory();
   for (const [name, bytes] of files) writeFileSync(join(directory, name), bytes);
   return new NodeLogFiles(directory);
 };

@@ -1,12 +1,12 @@
 /** A log that has lost its synced end is corrupt, even though what remains looks like a complete log. */
-import { cpSync, mkdtempSync, rmSync, truncateSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { cpSync, rmSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { LogCorruptError } from '../../../src/raft/log/index.js';
 import { NodeLogFiles } from '../../../src/raft/log/node-log-files.js';
 import { SimDisk } from '../../support/disk.js';
 import { SimRandom } from '../../support/random.js';
+import { temporaryDirectory } from '../../support/temporary-directory.js';
 import { append, create, ONE_SEGMENT } from './corruption-suite.js';
 import { corruptOf, DrivenLog, differences } from './log-model.js';
 
@@ -93,13 +93,10 @@ describe('while the log is open', () => {
     ['deleted', (file: string) => rmSync(file)],
     ['replaced', replace],
   ])('no write is acknowledged once its segment is %s', (how, damage) => {
-    const directory = mkdtempSync(join(tmpdir(), 'quorate-end-mark-'));
+    const directory = temporaryDirectory();
     const files = new NodeLogFiles(directory);
     const driven = new DrivenLog(files, ONE_SEGMENT);
-    onTestFinished(() => {
-      driven.log.abandon();
-      rmSync(directory, { recursive: true });
-    });
+    onTestFinished(() => driven.log.abandon());
     driven.durably(create(1));
     files.checkSegments();
     damage(join(directory, FIRST));

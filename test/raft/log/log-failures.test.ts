@@ -1,11 +1,10 @@
 /** Tests the log under I/O errors, full disks, lock contention and process kills. */
 import { spawn } from 'node:child_process';
-import { mkdtemp, readdir, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { readdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { type LogStorage, openLogStorage } from '../../../src/raft/index.js';
 import { entry, snapshotAt } from '../../contract/log-storage.contract.js';
 import { SimDisk } from '../../support/disk.js';
@@ -13,6 +12,7 @@ import { openInProcessLog } from '../../support/in-process-log.js';
 import { ProcessGone } from '../../support/process-gone.js';
 import { SimRandom } from '../../support/random.js';
 import { SimLog } from '../../support/sim-log.js';
+import { temporaryDirectory } from '../../support/temporary-directory.js';
 import { systemClock } from '../transport/system-clock.js';
 import { workerUrl } from './bundled-worker.js';
 
@@ -196,11 +196,9 @@ describe('a failing disk', () => {
 describe('a log in a directory', { tags: 'slow' }, () => {
   let directory: string;
 
-  beforeEach(async () => {
-    directory = await mkdtemp(join(tmpdir(), 'quorate-log-'));
+  beforeEach(() => {
+    directory = temporaryDirectory();
   });
-
-  afterEach(() => rm(directory, { recursive: true }));
 
   it('locks the directory until it is closed', async () => {
     const log = await openLogStorage({ directory, workerUrl });

@@ -1,25 +1,22 @@
 /** Tests that the log worker reclaims space under load and on a full disk, in real time. */
-import { mkdtemp, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { index, LogFullError, type LogStorage, openLogStorage, term } from '../../../src/raft/index.js';
 import { entry, snapshotAt } from '../../contract/log-storage.contract.js';
 import { SimRandom } from '../../support/random.js';
+import { temporaryDirectory } from '../../support/temporary-directory.js';
 import { bundleWorker } from './bundled-worker.js';
 
 describe('LogStorage disk use', () => {
   let directory: string;
   let log: LogStorage;
 
-  beforeEach(async () => {
-    directory = await mkdtemp(join(tmpdir(), 'quorate-log-space-'));
+  beforeEach(() => {
+    directory = temporaryDirectory();
   });
 
-  afterEach(async () => {
-    await log.close();
-    await rm(directory, { recursive: true });
-  });
+  afterEach(() => log.close());
 
   const KIB = 1024;
   const GROUPS = 24;

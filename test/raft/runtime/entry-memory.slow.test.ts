@@ -1,8 +1,6 @@
 /** Tests the memory retained by log entries, with the real transport and log. */
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { beforeEach, expect, it, vi } from 'vitest';
 import { systemClock, systemRandom } from '../../../src/kv/node/system-ports.js';
 import {
   type GroupId,
@@ -15,6 +13,7 @@ import {
 } from '../../../src/raft/index.js';
 import { collectGarbage } from '../../support/collect-garbage.js';
 import { SimEngines } from '../../support/engine/sim-engine.js';
+import { temporaryDirectory } from '../../support/temporary-directory.js';
 import { workerUrl } from '../log/bundled-worker.js';
 import { ChainMachine } from './chain-machine.js';
 import { SETTINGS } from './world.js';
@@ -22,10 +21,9 @@ import { SETTINGS } from './world.js';
 const BUSY = { timeout: 60_000, interval: 20 };
 
 let directory = '';
-beforeEach(async () => {
-  directory = await mkdtemp(join(tmpdir(), 'entries-'));
+beforeEach(() => {
+  directory = temporaryDirectory();
 });
-afterEach(() => rm(directory, { recursive: true }));
 
 async function open(self: string, engines = new SimEngines()) {
   const transport = await openTcpTransport({

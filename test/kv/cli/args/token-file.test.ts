@@ -1,12 +1,11 @@
 /** `--token-file` takes the same files as a node. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
 import { connectionOptions } from '../../../../src/kv/cli/args/connection.js';
+import { temporaryDirectory } from '../../../support/temporary-directory.js';
 
-const root = mkdtempSync(join(tmpdir(), 'quorate-token-'));
-afterAll(() => rmSync(root, { recursive: true }));
+const root = temporaryDirectory(afterAll);
 
 const file = join(root, 'root.token');
 const HASH = `sha256:${'0'.repeat(64)}`;

@@ -1,18 +1,17 @@
 /** `backup list`, and what the commands that read a backup say about a folder of backups. */
-import { mkdirSync, mkdtempSync, rmSync, symlinkSync, truncateSync, utimesSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, rmSync, symlinkSync, truncateSync, utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterEach, beforeEach, expect, test } from 'vitest';
+import { beforeEach, expect, test } from 'vitest';
 import { DirectoryTarget } from '../../../../src/kv/tools/backup/archive/directory-target.js';
+import { temporaryDirectory } from '../../../support/temporary-directory.js';
 import { keyRecords, writeBackup } from '../../tools/backup/sample-backup.js';
 import { runAgainst, runInProcess } from '../fake-node.js';
 
 const SECRET = 's'.repeat(32);
 let dir: string;
 beforeEach(() => {
-  dir = mkdtempSync(join(tmpdir(), 'quorate-backups-'));
+  dir = temporaryDirectory();
 });
-afterEach(() => rmSync(dir, { recursive: true }));
 
 /** Returns the path of its first data file. Its manifest is dated 2020-01-01. */
 async function backup(name: string, secret: string | null = null): Promise<string> {

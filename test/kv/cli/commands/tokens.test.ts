@@ -1,13 +1,12 @@
 /** `quorate tokens`. */
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, test } from 'vitest';
+import { temporaryDirectory } from '../../../support/temporary-directory.js';
 import { json, runAgainst } from '../fake-node.js';
 
 test('replaces an existing token file only with --overwrite', async () => {
-  const directory = mkdtempSync(join(tmpdir(), 'quorate-tokens-'));
-  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const directory = temporaryDirectory();
   const file = join(directory, 'web.token');
   writeFileSync(file, 'old\n');
   const args = ['tokens', 'create', 'web', '--roles', 'app', '--file', file];

@@ -1,19 +1,18 @@
 /** The files behind `quorate certs`. */
 import { execFileSync, spawnSync } from 'node:child_process';
 import { chmodSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { beforeEach, expect, it } from 'vitest';
 import { CertDirectory, ensureTokenFile, secureLocalCluster } from '../../../../src/kv/config/tls/cert-directory.js';
 import { parseCertificates } from '../../../../src/raft/index.js';
+import { temporaryDirectory } from '../../../support/temporary-directory.js';
 
 let root: string;
 let certs: CertDirectory;
 beforeEach(async () => {
-  root = mkdtempSync(join(tmpdir(), 'quorate-certs-'));
+  root = temporaryDirectory();
   certs = new CertDirectory(root);
   await certs.ensure(['n1'], { hosts: ['{id}.example', 'fd00::1'] });
-  return () => rmSync(root, { recursive: true });
 });
 
 const actions = async (...args: Parameters<CertDirectory['ensure']>) =>

@@ -1,14 +1,13 @@
 /** Loading and reloading a node's TLS files. */
-import { mkdtempSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdtempSync, renameSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, it, vi } from 'vitest';
 import { CredentialStore } from '../../../../src/kv/config/tls/credential-store.js';
 import { issueAuthority } from '../../../../src/kv/config/tls/issue.js';
 import { credentialsOf, newAuthority } from '../../../support/certificates.js';
+import { temporaryDirectory } from '../../../support/temporary-directory.js';
 
-const root = mkdtempSync(join(tmpdir(), 'quorate-tls-'));
-afterAll(() => rmSync(root, { recursive: true }));
+const root = temporaryDirectory(afterAll);
 const path = (name: string): string => join(root, 'data', name);
 const paths = { cert_file: path('cert'), key_file: path('key'), ca_file: path('ca') };
 

@@ -1,13 +1,13 @@
 /** Tests that the engine finds its garbage without being told, and leaves live data alone. */
 import { randomBytes } from 'node:crypto';
-import fs, { mkdtemp, readdir, rm, statfs } from 'node:fs/promises';
+import fs, { readdir, statfs } from 'node:fs/promises';
 import { syncBuiltinESMExports } from 'node:module';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { ClassicLevel } from 'classic-level';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
 import type { StateEngine } from '../../../../src/raft/index.js';
+import { temporaryDirectory } from '../../../support/temporary-directory.js';
 
 const MIB = 1024 * 1024;
 const ROWS_PER_MIB = 16;
@@ -17,14 +17,13 @@ let directory: string;
 let engine: StateEngine;
 const open = async (): Promise<StateEngine> => (await openLevelEngines({ directory })).open('shard');
 beforeEach(async () => {
-  directory = await mkdtemp(join(tmpdir(), 'garbage-'));
+  directory = temporaryDirectory();
   engine = await open();
 });
 afterEach(async () => {
   vi.restoreAllMocks();
   syncBuiltinESMExports();
   await engine.close();
-  await rm(directory, { recursive: true });
 });
 
 /** Includes bytes that LevelDB escapes, or fails to, when it lists its tables. */

@@ -1,11 +1,11 @@
 /** Checkpoints of a real LevelDB that is in use. */
 import { randomBytes } from 'node:crypto';
 import * as fs from 'node:fs/promises';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
 import type { EngineSnapshot, StateEngine, StateEngines } from '../../../../src/raft/index.js';
+import { temporaryDirectory } from '../../../support/temporary-directory.js';
 
 // Test files share modules, so the engine may already be loaded without the mock.
 vi.hoisted(() => vi.resetModules());
@@ -43,7 +43,7 @@ async function sourceFile(suffix: string): Promise<string> {
 }
 
 beforeEach(async () => {
-  directory = await fs.mkdtemp(join(tmpdir(), 'quorate-checkpoint-'));
+  directory = temporaryDirectory();
   engines = await openLevelEngines({ directory, writeBufferBytes: 64 * 1024 });
   source = await engines.open('source');
   await write(source, 1);
@@ -53,7 +53,6 @@ beforeEach(async () => {
 afterEach(async () => {
   vi.resetAllMocks();
   await source.close();
-  await fs.rm(directory, { recursive: true });
 });
 
 it.each([true, false])('creates an independent engine (hard links: %s)', async (links) => {

@@ -1,22 +1,21 @@
 /** Tests that a flush succeeds while LevelDB is delaying writes or busy with compaction, and reads of keys only. */
-import { mkdtemp, readdir, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { ClassicLevel } from 'classic-level';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
 import type { StateEngine } from '../../../../src/raft/index.js';
+import { temporaryDirectory } from '../../../support/temporary-directory.js';
 
 let directory = '';
 let engine: StateEngine;
 beforeEach(async () => {
-  directory = await mkdtemp(join(tmpdir(), 'flushes-'));
+  directory = temporaryDirectory();
   engine = await (await openLevelEngines({ directory })).open('shard');
 });
 afterEach(async () => {
   vi.restoreAllMocks();
   await engine.close();
-  await rm(directory, { recursive: true, force: true });
 });
 
 const logs = async (): Promise<string[]> =>

@@ -1,17 +1,16 @@
 /** Tests how engines use memory: the budget for memtables, and the compression estimate. */
 import { randomBytes } from 'node:crypto';
-import { mkdtemp, readdir, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { openLevelEngines, writeBufferBytesFor } from '../../../../src/kv/storage/engine/index.js';
+import { temporaryDirectory } from '../../../support/temporary-directory.js';
 
 const MIB = 1024 * 1024;
 const GIB = 1024 * MIB;
 
 async function open() {
-  const directory = await mkdtemp(join(tmpdir(), 'level-memory-'));
-  onTestFinished(() => rm(directory, { recursive: true, force: true }));
+  const directory = temporaryDirectory();
   const engines = await openLevelEngines({ directory, writeBufferBytes: 32 * MIB, memtableBytes: () => 4 * MIB });
   const filled = async (name: string, rows: number, value: () => Buffer = () => randomBytes(1_024)) => {
     const engine = await engines.open(name);

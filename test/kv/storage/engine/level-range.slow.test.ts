@@ -3,35 +3,28 @@
  * deleted rows must not block the event loop.
  */
 import { randomBytes } from 'node:crypto';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { AbstractIterator } from 'abstract-level';
 import { ClassicLevel } from 'classic-level';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
 import type { EngineRow, StateEngine } from '../../../../src/raft/index.js';
+import { temporaryDirectory } from '../../../support/temporary-directory.js';
 
 describe('row versions', () => {
   const KEY = Buffer.from('k');
   const MIB = 1024 * 1024;
 
-  let directory = '';
   let engine: StateEngine;
   let level: ClassicLevel<Uint8Array, Buffer>;
   beforeEach(async () => {
-    directory = await mkdtemp(join(tmpdir(), 'versions-'));
-    engine = await (await openLevelEngines({ directory })).open('shard');
+    engine = await (await openLevelEngines({ directory: temporaryDirectory() })).open('shard');
     const get = vi.spyOn(ClassicLevel.prototype, 'getSync');
     await engine.write([{ key: KEY, value: Buffer.from('first') }]);
     engine.get(KEY);
     level = get.mock.contexts[0] as typeof level;
     vi.restoreAllMocks();
   });
-  afterEach(async () => {
-    await engine.close();
-    await rm(directory, { recursive: true, force: true });
-  });
+  afterEach(() => engine.close());
 
   /** Writes a table that overlaps all others. */
   async function writeEnds(): Promise<void> {
@@ -123,18 +116,13 @@ describe('snapshot reads over deleted rows', () => {
   const DELETED = 1_000;
   const END = Buffer.of(0xff);
 
-  let directory = '';
   let engine: StateEngine;
   beforeEach(async () => {
-    directory = await mkdtemp(join(tmpdir(), 'deleted-'));
-    engine = await (await openLevelEngines({ directory })).open('shard');
+    engine = await (await openLevelEngines({ directory: temporaryDirectory() })).open('shard');
     await engine.write([{ key: Buffer.of(0), value: Buffer.from('kept') }]);
     await engine.flush();
   });
-  afterEach(async () => {
-    await engine.close();
-    await rm(directory, { recursive: true, force: true });
-  });
+  afterEach(() => engine.close());
 
   const keyOf = (table: number, i: number): Buffer => Buffer.from([table, i >>> 16, (i >>> 8) & 0xff, i & 0xff]);
 

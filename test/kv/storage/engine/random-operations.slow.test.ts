@@ -3,13 +3,11 @@
  * unrepeatable. Set `ENGINE_SECONDS=600` for a longer run.
  */
 import { randomBytes } from 'node:crypto';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { afterEach, expect, it } from 'vitest';
+import { expect, it } from 'vitest';
 import { openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
 import type { EngineOp, EngineRow, EngineSnapshot, StateEngine } from '../../../../src/raft/index.js';
 import { SimRandom } from '../../../support/random.js';
+import { temporaryDirectory } from '../../../support/temporary-directory.js';
 
 const SECONDS = Number(process.env['ENGINE_SECONDS'] ?? 5);
 const KEYS = 300;
@@ -21,9 +19,6 @@ const ALL = { gte: Buffer.from('k'), lt: Buffer.from('l') };
 
 /** The version that each row has. */
 type Model = Map<string, number>;
-
-let directory = '';
-afterEach(() => rm(directory, { recursive: true, force: true }));
 
 const versionOf = (value: Buffer | undefined): number | undefined => value?.readUInt32LE(0);
 const versions = (rows: readonly EngineRow[]) => rows.map(({ key, value }) => [key.toString(), versionOf(value)]);
@@ -111,7 +106,7 @@ class Run {
 }
 
 it('matches the model under concurrent reads and compactions', { timeout: SECONDS * 1_000 + 60_000 }, async () => {
-  directory = await mkdtemp(join(tmpdir(), 'engine-'));
+  const directory = temporaryDirectory();
   const engines = await openLevelEngines({ directory });
   const run = new Run(await engines.open('shard'));
   for (const untilMs = performance.now() + SECONDS * 1_000; performance.now() < untilMs; ) await run.step();

@@ -1,28 +1,22 @@
 /** Tests that space reclamation needs little extra disk space and does not stall writes. */
 import { randomBytes } from 'node:crypto';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ClassicLevel } from 'classic-level';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
 import type { StateEngine } from '../../../../src/raft/index.js';
+import { temporaryDirectory } from '../../../support/temporary-directory.js';
 
 const MIB = 1024 * 1024;
 const ROWS = 1_536;
 const VALUE_BYTES = MIB / 16;
 
-let directory = '';
-afterEach(async () => {
-  vi.restoreAllMocks();
-  await rm(directory, { recursive: true, force: true });
-});
+afterEach(() => vi.restoreAllMocks());
 
 const keyOf = (row: number): Buffer => Buffer.from(`k${String(row).padStart(5, '0')}`);
 
 it('needs little extra space while compacting', async () => {
-  directory = await mkdtemp(join(tmpdir(), 'reclaim-'));
+  const directory = temporaryDirectory();
   const engine = await (await openLevelEngines({ directory })).open('shard');
   // Write out of order, as clients do.
   for (let i = 0; i < ROWS; i++) await engine.write([{ key: keyOf((i * 7) % ROWS), value: randomBytes(VALUE_BYTES) }]);
@@ -46,7 +40,7 @@ it('needs little extra space while compacting', async () => {
 });
 
 it('compacts nothing while a snapshot is open', async () => {
-  directory = await mkdtemp(join(tmpdir(), 'reclaim-'));
+  const directory = temporaryDirectory();
   const engine = await (await openLevelEngines({ directory })).open('shard');
   for (let i = 0; i < 256; i++) await engine.write([{ key: keyOf(i), value: randomBytes(VALUE_BYTES) }]);
   await engine.flush();
@@ -68,7 +62,7 @@ describe('with a compaction backlog', () => {
     { level: 0, tables: '4' },
     { level: 1, tables: '17' },
   ])('pauses while level $level has $tables tables', async ({ level, tables }) => {
-    directory = await mkdtemp(join(tmpdir(), 'reclaim-'));
+    const directory = temporaryDirectory();
     const engine = await (await openLevelEngines({ directory })).open('shard');
     // Enough for several compaction ranges.
     for (let i = 0; i < 800; i++) {
@@ -117,7 +111,7 @@ describe('closing a long-lived snapshot', () => {
   }
 
   it('frees the tables it pinned without further writes', async () => {
-    directory = await mkdtemp(join(tmpdir(), 'earlier-'));
+    const directory = temporaryDirectory();
     const engine = await (await openLevelEngines({ directory, writeBufferBytes: 512 * 1024 })).open('shard');
     await writeAll(engine);
     const view = engine.snapshot();

@@ -1,9 +1,8 @@
 /** The backup format: round trips, and detection of every kind of change to the files. */
-import { mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readdirSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
-import { describe, expect, it, onTestFinished } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { BackupReader } from '../../../../src/kv/tools/backup/archive/backup-reader.js';
 import { BackupWriter } from '../../../../src/kv/tools/backup/archive/backup-writer.js';
 import { Cipher } from '../../../../src/kv/tools/backup/archive/cipher.js';
@@ -11,6 +10,7 @@ import { readKeyFile } from '../../../../src/kv/tools/backup/archive/key-file.js
 import { decodeManifest, encodeManifest, MANIFEST_FILE } from '../../../../src/kv/tools/backup/archive/manifest.js';
 import { openTarget } from '../../../../src/kv/tools/backup/archive/open-target.js';
 import type { Target } from '../../../../src/kv/tools/backup/archive/target.js';
+import { temporaryDirectory } from '../../../support/temporary-directory.js';
 import { MemoryTarget } from './memory-target.js';
 import { keyRecords, writeBackup } from './sample-backup.js';
 
@@ -26,12 +26,6 @@ async function sample(secret: Buffer | null) {
 }
 
 const flipped = (bytes: Buffer, at: number) => Buffer.from(bytes).fill(bytes[at]! ^ (1 << (at % 8)), at, at + 1);
-
-function temporaryDirectory(): string {
-  const directory = mkdtempSync(join(tmpdir(), 'quorate-archive-'));
-  onTestFinished(() => rmSync(directory, { recursive: true }));
-  return directory;
-}
 
 describe.each([
   ['a plain backup', null],

@@ -1,17 +1,17 @@
 /** Backups whose author recomputed the checksums. */
 import { execFileSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, renameSync, rmSync, symlinkSync, truncateSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, renameSync, symlinkSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import fc from 'fast-check';
-import { expect, it, onTestFinished } from 'vitest';
+import { expect, it } from 'vitest';
 import { joinRecords } from '../../../../src/kv/api/format/backup-page.js';
 import { BackupReader } from '../../../../src/kv/tools/backup/archive/backup-reader.js';
 import { sha256 } from '../../../../src/kv/tools/backup/archive/cipher.js';
 import { MANIFEST_FILE } from '../../../../src/kv/tools/backup/archive/manifest.js';
 import { openTarget } from '../../../../src/kv/tools/backup/archive/open-target.js';
 import { BackupError, MAX_FILE_BYTES, type Target } from '../../../../src/kv/tools/backup/archive/target.js';
+import { temporaryDirectory } from '../../../support/temporary-directory.js';
 import { FORGED_RECORDS } from './forged-records.js';
 import { MemoryTarget } from './memory-target.js';
 import { keyRecord, keyRecords, writeBackup } from './sample-backup.js';
@@ -146,8 +146,7 @@ it.each([
   ['a directory', (path: string) => mkdirSync(path), 'not a regular file'],
   ['a huge file', createSparse, 'larger than'],
 ])('rejects %s in place of a data file or the manifest', async (_, create, problem) => {
-  const directory = mkdtempSync(join(tmpdir(), 'quorate-forged-'));
-  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const directory = temporaryDirectory();
   const target = await openTarget(directory);
   const { files } = await writeBackup(target, keyRecords(1));
   for (const name of [files[0]!.name, MANIFEST_FILE]) {

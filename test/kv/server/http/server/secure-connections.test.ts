@@ -105,6 +105,8 @@ describe('anonymous connections', () => {
 });
 
 it('closes a connection that is reset as its handshake ends', async () => {
+  // Otherwise a timeout would close the connection too.
+  vi.useFakeTimers({ toFake: ['setTimeout'] });
   api.kv.held = [];
   const tcp = connect(api.port, '127.0.0.1').on('error', () => {});
   // The server's socket is not read before the client's last handshake message, its request and its reset have arrived.
