@@ -3,6 +3,7 @@
  * partitions nodes itself, and time advances only while it waits.
  */
 
+import type { ListRequest } from '../../src/kv/api/index.js';
 import type { AuthSettings } from '../../src/kv/auth/authenticator.js';
 import type { ApiError, ClusterNode, KvOutcome, KvRequest, RequestContext, Result } from '../../src/kv/node/index.js';
 import type { KvStateMachine } from '../../src/kv/storage/store/index.js';
@@ -298,6 +299,18 @@ export const get = (key: string): KvRequest => ({
   key: Buffer.from(key),
   consistency: 'linearizable',
   maxStalenessMs: null,
+});
+
+/** A linearizable list of the first 1,000 keys, unless `more` says otherwise. */
+export const listRequest = (more: Partial<ListRequest> = {}): ListRequest => ({
+  kind: 'list',
+  start: Buffer.alloc(0),
+  end: null,
+  limit: 1_000,
+  keysOnly: false,
+  consistency: 'linearizable',
+  maxStalenessMs: null,
+  ...more,
 });
 
 export function errorOf(outcome: KvOutcome | Result<unknown>): ApiError {

@@ -1,7 +1,7 @@
 /** Tests plan control, cluster status and readiness on a simulated cluster. */
 import { describe, expect, it } from 'vitest';
 import type { PlanAction } from '../../../src/kv/api/index.js';
-import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { errorOf, listRequest, SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 const move = (slots: string, to: string, dry_run = false) => ({ slots, to, dry_run });
 
@@ -157,18 +157,7 @@ describe('without a controller quorum', () => {
       expect(errorOf(await within(admin.map({ epoch: 99 }, 1_000))).code).toBe('unavailable');
       expect(unwrap(await within(admin.map({ wait_epoch: 99 }, 1_000))).epoch).toBe(1);
       const list = within(
-        cluster.node(id).kv.list(
-          {
-            kind: 'list',
-            start: Buffer.alloc(0),
-            end: null,
-            limit: 10,
-            keysOnly: false,
-            consistency: 'linearizable',
-            maxStalenessMs: null,
-          },
-          { timeoutMs: 1_000, noForward: false, requestId: 'test' },
-        ),
+        cluster.node(id).kv.list(listRequest({ limit: 10 }), { timeoutMs: 1_000, noForward: false, requestId: 'test' }),
       );
       expect(await list).toMatchObject({
         kind: 'failed',

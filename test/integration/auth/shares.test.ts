@@ -8,19 +8,11 @@ import type { ClusterNode } from '../../../src/kv/node/cluster-node.js';
 import { BytePool, Claim, Share } from '../../../src/kv/server/admission/byte-pool.js';
 import { Clients, RequestClaim } from '../../../src/kv/server/admission/clients.js';
 import { TurnScheduler } from '../../../src/kv/server/admission/turns.js';
-import { SimCluster } from '../../support/sim-cluster.js';
+import { listRequest, SimCluster } from '../../support/sim-cluster.js';
 import { APP_GRANTS, secureCluster } from './secure-cluster.js';
 
 const KIB = 1_024;
-const ALL_KEYS = {
-  kind: 'list',
-  start: Buffer.alloc(0),
-  end: null,
-  limit: 1_000,
-  keysOnly: false,
-  consistency: 'linearizable',
-  maxStalenessMs: null,
-} as const;
+const ALL_KEYS = listRequest();
 
 const contextOf = (allowance: Partial<Allowance>) => ({
   timeoutMs: 8_000,

@@ -6,8 +6,8 @@ import { Finisher } from '../../../src/kv/data/txn/finisher.js';
 import { backupOf, Destination } from '../../sim/restore/destination.js';
 import { collectBackup } from '../../support/collect-backup.js';
 import { dropMessages } from '../../support/transport/raft-frames.js';
+import { reshard } from '../scenarios/helpers.js';
 import { afterFirst, keyOn } from '../txn/helpers.js';
-import { reshard } from '../watch/test-watch.js';
 import { LeaseCluster } from './lease-cluster.js';
 
 /** Returns a lease of s1 with a key on each shard. */

@@ -1,19 +1,10 @@
 /** Sustained overload and automatic balancing on a simulated cluster. */
 
 import { expect, it } from 'vitest';
-import { containsSlot, slotOfKey } from '../../../src/shardctrl/index.js';
+import { slotOfKey } from '../../../src/shardctrl/index.js';
 import { get, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { keysOfShard } from '../scenarios/helpers.js';
 import { balance, sendLoad, tagsOf } from './helpers.js';
-
-/** Keys in `count` slots of the shard. */
-function keysOf(cluster: SimCluster, shard: number, count: number): string[] {
-  const { slots } = cluster.node('n1').maps.shard(shard)!;
-  const keys: string[] = [];
-  for (let i = 0; keys.length < count; i++) {
-    if (containsSlot(slots, slotOfKey(Buffer.from(`key${i}`)))) keys.push(`key${i}`);
-  }
-  return keys;
-}
 
 it('does not move slots to a shard with full disks', async () => {
   const cluster = await SimCluster.healthy({ nodes: 9, shards: 3, seed: 1 });
@@ -25,7 +16,7 @@ it('does not move slots to a shard with full disks', async () => {
   const full = shards[counts.indexOf(Math.min(...counts))]!;
   const at = shards.find(({ id }) => id !== full.id)!.members[0]!.node;
   unwrap(await cluster.settle(cluster.node(at).admin.setBalance({ auto: true, hold_s: 1 }, 3_000)));
-  const keys = shards.map(({ id }) => keysOf(cluster, id, 8));
+  const keys = shards.map(({ id }) => keysOfShard(cluster, id, 'key', 8));
   const filled = full.members.map(({ node }) => cluster.machine(node));
   for (const { disk } of filled) disk.limitTo(disk.usedBytes());
   while (!filled.every(({ log }) => log!.full)) {
@@ -49,7 +40,7 @@ it('moves slots off a shard with nearly full disks', async () => {
   const full = cluster.node('n1').maps.map!.shards[0]!;
   unwrap(await cluster.settle(cluster.node('n1').admin.setBalance({ auto: true, hold_s: 1 }, 3_000)));
   for (const { node } of full.members) cluster.machine(node).disk.nearlyFull = true;
-  const keys = keysOf(cluster, full.id, 8);
+  const keys = keysOfShard(cluster, full.id, 'key', 8);
   for (let i = 0; i < 5_000; i++) {
     void cluster.send('n1', get(keys[i % keys.length]!));
     await cluster.scheduler.runFor(5);

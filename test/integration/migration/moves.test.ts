@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import type { KvOutcome, ListOutcome } from '../../../src/kv/node/index.js';
 import { containsSlot, SlotState, slotOfKey } from '../../../src/shardctrl/index.js';
-import { get, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { get, listRequest, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 const KEYS = Array.from({ length: 40 }, (_, i) => `key-${i}`);
 
@@ -121,18 +121,11 @@ describe('while slots move', () => {
       const node = cluster.node([...cluster.machines.keys()][lists++ % 4]!);
       for (let start: Buffer | null = Buffer.alloc(0); start !== null; ) {
         const page: ListOutcome = await cluster.settle(
-          node.kv.list(
-            {
-              kind: 'list',
-              start,
-              end: null,
-              limit: 7,
-              keysOnly: lists % 2 === 0,
-              consistency: 'linearizable',
-              maxStalenessMs: null,
-            },
-            { timeoutMs: 8_000, noForward: false, requestId: 'test' },
-          ),
+          node.kv.list(listRequest({ start, limit: 7, keysOnly: lists % 2 === 0 }), {
+            timeoutMs: 8_000,
+            noForward: false,
+            requestId: 'test',
+          }),
         );
         if (page.kind === 'failed') throw new Error(JSON.stringify(page.error));
         listed.push(...page.items.map(({ key }) => String(key)));

@@ -1,18 +1,8 @@
 /** A failing shard or disk must not affect the rest of the cluster. */
 import { describe, expect, it } from 'vitest';
 import type { KvOutcome } from '../../../src/kv/node/index.js';
-import { slotOfKey } from '../../../src/shardctrl/index.js';
 import { errorOf, get, put, SimCluster } from '../../support/sim-cluster.js';
-
-/** The first keys that the shard owns. */
-function keysOf(cluster: SimCluster, shard: number, count: number): string[] {
-  const { maps } = cluster.nodes[0]!;
-  const keys: string[] = [];
-  for (let i = 0; keys.length < count; i++) {
-    if (maps.ownerOf(slotOfKey(Buffer.from(`key-${i}`))) === shard) keys.push(`key-${i}`);
-  }
-  return keys;
-}
+import { keysOfShard } from '../scenarios/helpers.js';
 
 /** Writes and reads each key in turn and returns the highest latency in ms. */
 async function maxLatencyMs(cluster: SimCluster, id: string, keys: readonly string[]): Promise<number> {
@@ -34,8 +24,8 @@ const FLOOD = 10_000;
 describe('a failing shard', () => {
   it('does not starve other shards when flooded without a quorum', async () => {
     const cluster = await SimCluster.healthy({ nodes: 6, shards: 2, seed: 44 });
-    const [dead] = keysOf(cluster, 2, 1);
-    const keys = keysOf(cluster, 1, 40);
+    const [dead] = keysOfShard(cluster, 2, 'key-', 1);
+    const keys = keysOfShard(cluster, 1, 'key-', 40);
     const baselineMs = await maxLatencyMs(cluster, 'n1', keys);
     for (const { node } of cluster.node('n1').maps.map!.shards[1]!.members) cluster.kill(node);
     await cluster.until(() => cluster.leaderOf(0) !== null && cluster.leaderOf(1) !== null, 'leaders of the others');
@@ -51,8 +41,8 @@ describe('a failing shard', () => {
 
   it('sheds load on a hot key without slowing other shards', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed: 45, raft: { maxUncommittedBytes: 20_000 } });
-    const [hot] = keysOf(cluster, 1, 1);
-    const keys = keysOf(cluster, 2, 40);
+    const [hot] = keysOfShard(cluster, 1, 'key-', 1);
+    const keys = keysOfShard(cluster, 2, 'key-', 40);
     const baselineMs = await maxLatencyMs(cluster, 'n2', keys);
     const kinds = new Map<string, number>();
     let sent = 0;
@@ -90,7 +80,7 @@ describe('a failing shard', () => {
 describe('a node with a slow disk', () => {
   it('transfers its leaderships, which restores write latency', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed: 37 });
-    const keys = keysOf(cluster, 1, 20);
+    const keys = keysOfShard(cluster, 1, 'key-', 20);
     const baselineMs = await maxLatencyMs(cluster, 'n1', keys);
     const slow = cluster.leaderOf(1)!;
     const fast = ['n1', 'n2', 'n3'].find((id) => id !== slow)!;
@@ -112,7 +102,7 @@ describe('full disks', () => {
 
   it('on all nodes reject writes but allow reads until space is freed', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed: 36 });
-    const keys = keysOf(cluster, 1, 20);
+    const keys = keysOfShard(cluster, 1, 'key-', 20);
     await maxLatencyMs(cluster, 'n1', keys);
     for (const id of ['n1', 'n2', 'n3']) fill(cluster, id);
     const leader = cluster.leaderOf(1)!;
@@ -137,7 +127,7 @@ describe('full disks', () => {
 
   it('on the leader only cause a leader change', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed: 361 });
-    const keys = keysOf(cluster, 1, 20);
+    const keys = keysOfShard(cluster, 1, 'key-', 20);
     const baselineMs = await maxLatencyMs(cluster, 'n1', keys);
     const leader = cluster.leaderOf(1)!;
     fill(cluster, leader);

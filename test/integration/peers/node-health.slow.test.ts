@@ -3,7 +3,8 @@ import { describe, expect, it, vi } from 'vitest';
 import type { KvRequest } from '../../../src/kv/api/index.js';
 import type { SimEngine } from '../../support/engine/sim-engine-handle.js';
 import { get, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { call, rejection, reshard, TestWatch } from '../watch/test-watch.js';
+import { reshard } from '../scenarios/helpers.js';
+import { call, rejection, TestWatch } from '../watch/test-watch.js';
 
 const NODES = ['n1', 'n2', 'n3'];
 const FOREVER_MS = 1e9;

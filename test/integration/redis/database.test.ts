@@ -3,7 +3,7 @@ import { MAX_CURSORS } from '../../../src/kv/data/broadcast/cursor-table.js';
 import { OK } from '../../support/resp-client.js';
 import { SimCluster } from '../../support/sim-cluster.js';
 import { type SimConnection, SimRedis } from '../../support/sim-redis.js';
-import { reshard } from '../watch/test-watch.js';
+import { reshard } from '../scenarios/helpers.js';
 
 async function start() {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });

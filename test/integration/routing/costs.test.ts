@@ -4,7 +4,8 @@ import type { BatchOp } from '../../../src/kv/api/index.js';
 import { Table } from '../../../src/kv/storage/store/format/key-layout.js';
 import { KvStateMachine } from '../../../src/kv/storage/store/index.js';
 import { SimEngine } from '../../support/engine/sim-engine-handle.js';
-import { put, SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { put, SimCluster } from '../../support/sim-cluster.js';
+import { reshard } from '../scenarios/helpers.js';
 import { keysOf, list } from '../snapshot/helpers.js';
 import { batch } from './http-calls.js';
 
@@ -71,11 +72,6 @@ describe('the first attempt of a write with an idempotency key', () => {
     'a split': (cluster: SimCluster) => reshard(cluster, 4),
     'a merge': (cluster: SimCluster) => reshard(cluster, 1),
   };
-
-  async function reshard(cluster: SimCluster, shards: number): Promise<void> {
-    unwrap(await cluster.settle(cluster.node('n1').admin.reshard({ shards, dry_run: false }, 8_000)));
-    await cluster.untilPlanEnds();
-  }
 
   it.each(Object.entries(changes))('stays so after %s, and retries are still recognized', async (_, change) => {
     const cluster = await quietCluster(2);

@@ -2,22 +2,11 @@
 import { describe, expect, it, vi } from 'vitest';
 import type { ListOutcome, ListRangeRequest } from '../../../src/kv/node/index.js';
 import { KvStateMachine, type ListPage } from '../../../src/kv/storage/store/index.js';
-import { put, SimCluster, slowDown, unwrap } from '../../support/sim-cluster.js';
+import { listRequest, put, SimCluster, slowDown, unwrap } from '../../support/sim-cluster.js';
 import { dropMessages } from '../../support/transport/raft-frames.js';
 
 const MIB = 1024 * 1024;
 const PAGE_BYTES = 4 * MIB;
-
-const request = (more: Partial<ListRangeRequest> = {}): ListRangeRequest => ({
-  kind: 'list',
-  start: Buffer.alloc(0),
-  end: null,
-  limit: 1_000,
-  keysOnly: false,
-  consistency: 'linearizable',
-  maxStalenessMs: null,
-  ...more,
-});
 
 function list(cluster: SimCluster, id: string, query: ListRangeRequest, timeoutMs = 8_000): Promise<ListOutcome> {
   return cluster.settle(cluster.node(id).kv.list(query, { timeoutMs, noForward: false, requestId: 'test' }));
@@ -39,7 +28,7 @@ describe('a list', () => {
     const listed: string[] = [];
     let pages = 0;
     for (let start: Buffer | null = Buffer.alloc(0); start !== null; pages++) {
-      const { items, next }: Awaited<ReturnType<typeof page>> = await page(cluster, 'n4', request({ start }));
+      const { items, next }: Awaited<ReturnType<typeof page>> = await page(cluster, 'n4', listRequest({ start }));
       const bytes = items.reduce((sum, item) => sum + item.value.length, 0);
       expect(bytes).toBeLessThanOrEqual(PAGE_BYTES);
       expect(items.length).toBeGreaterThan(0);
@@ -61,7 +50,7 @@ describe('a list', () => {
     const keys = Array.from({ length: 1_200 }, (_, i) => `key-${String(i).padStart(4, '0')}`);
     await cluster.settle(Promise.all(keys.map((key) => cluster.send('n1', put(key, 'v')))));
     const read = vi.spyOn(KvStateMachine.prototype, 'listPage');
-    const { items } = await page(cluster, 'n1', request());
+    const { items } = await page(cluster, 'n1', listRequest());
     expect(items.map(({ key }) => String(key))).toEqual(keys.slice(0, 1_000));
     const query = read.mock.calls.map(([{ limit, maxBytes }]) => ({ limit, maxBytes }));
     read.mockRestore();
@@ -73,7 +62,7 @@ describe('a list', () => {
     await cluster.settle(Promise.all(tagged.map((key) => cluster.send('n1', put(key, 'v')))));
     const listed: string[] = [];
     for (let start: Buffer | null = Buffer.from('{'); start !== null; ) {
-      const more: Awaited<ReturnType<typeof page>> = await page(cluster, 'n1', request({ start }));
+      const more: Awaited<ReturnType<typeof page>> = await page(cluster, 'n1', listRequest({ start }));
       listed.push(...more.items.map(({ key }) => String(key)));
       start = more.next;
     }
@@ -99,14 +88,14 @@ describe('a list', () => {
       cluster.network.setFaults({ delayMinMs: 0.1, delayMaxMs: 1 });
       await cluster.scheduler.runFor(5_000);
       expect(cluster.nodes.map(({ maps }) => maps.shard(3)!.slots)).toEqual([[], [], [], []]);
-      for (const id of ['n1', 'n4']) expect((await page(cluster, id, request())).items).toHaveLength(keys.length);
+      for (const id of ['n1', 'n4']) expect((await page(cluster, id, listRequest())).items).toHaveLength(keys.length);
     },
   );
 
   it('omits values if only keys are requested', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
     for (let i = 0; i < 12; i++) await cluster.put('n1', `k${i}`, 'x'.repeat(MIB - 1));
-    const { items, next } = await page(cluster, 'n2', request({ keysOnly: true }));
+    const { items, next } = await page(cluster, 'n2', listRequest({ keysOnly: true }));
     expect([items.length, next]).toEqual([12, null]);
     expect(items.every((item) => item.value.length === 0)).toBe(true);
   });
@@ -114,7 +103,7 @@ describe('a list', () => {
   it('includes start, excludes end and resumes at the next key', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
     for (const key of ['a', 'b', 'c', 'd', 'e']) await cluster.put('n1', key, key);
-    const query = request({ start: Buffer.from('b'), end: Buffer.from('e'), limit: 2 });
+    const query = listRequest({ start: Buffer.from('b'), end: Buffer.from('e'), limit: 2 });
     const first = await page(cluster, 'n3', query);
     expect([first.items.map(({ key }) => String(key)), String(first.next)]).toEqual([['b', 'c'], 'd']);
     const second = await page(cluster, 'n1', { ...query, start: first.next! });
@@ -124,7 +113,7 @@ describe('a list', () => {
   it('falls back to the leader if no replica is fresh enough', async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
     await cluster.put('n1', 'k', 'v');
-    const query = request({ consistency: 'stale', maxStalenessMs: 1 });
+    const query = listRequest({ consistency: 'stale', maxStalenessMs: 1 });
     for (const id of cluster.machines.keys()) expect((await page(cluster, id, query)).items).toHaveLength(1);
   });
 
@@ -133,11 +122,11 @@ describe('a list', () => {
     await cluster.put('n1', 'k', 'v');
     const follower = ['n1', 'n2', 'n3'].find((id) => id !== cluster.leaderOf(1))!;
     cluster.kill(cluster.leaderOf(1)!);
-    expect((await page(cluster, follower, request())).items).toHaveLength(1);
+    expect((await page(cluster, follower, listRequest())).items).toHaveLength(1);
     for (const id of cluster.machines.keys())
       if (id !== follower && cluster.machine(id).node !== null) cluster.kill(id);
     await cluster.scheduler.runFor(3_000);
-    expect(await list(cluster, follower, request())).toMatchObject({
+    expect(await list(cluster, follower, listRequest())).toMatchObject({
       kind: 'failed',
       error: { code: 'no_leader', shard: 's1' },
     });
@@ -147,7 +136,7 @@ describe('a list', () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 3 });
     for (const id of ['n2', 'n3']) cluster.kill(id);
     await cluster.scheduler.runFor(10_000);
-    expect(await list(cluster, 'n1', request())).toMatchObject({
+    expect(await list(cluster, 'n1', listRequest())).toMatchObject({
       kind: 'failed',
       error: { code: 'no_leader', detail: 'no leader for s1, s2, s3', shard: 's1' },
     });
@@ -159,11 +148,11 @@ describe('a list', () => {
     // Forwarding a write caches the leader.
     await cluster.put(outside, 'k', 'v');
     for (const id of cluster.machines.keys()) if (id !== outside) cluster.kill(id);
-    expect(await list(cluster, outside, request(), 2_000)).toMatchObject({
+    expect(await list(cluster, outside, listRequest(), 2_000)).toMatchObject({
       kind: 'failed',
       error: { code: 'unavailable', detail: 's1 did not respond within 2000 ms', shard: 's1' },
     });
-    expect(await list(cluster, outside, request())).toMatchObject({
+    expect(await list(cluster, outside, listRequest())).toMatchObject({
       kind: 'failed',
       error: { code: 'no_leader', detail: 'no leader for s1', shard: 's1' },
     });
@@ -186,7 +175,7 @@ it('completes many lists on time under overload', { tags: 'slow' }, async () => 
   await cluster.untilHealthy();
   for (let i = 0; i < 30; i++) await cluster.execute('n1', put(`k${i}`, 'x'.repeat(128 * 1024)));
   readMs = 30;
-  const query = request({ limit: 100 });
+  const query = listRequest({ limit: 100 });
   const context = { timeoutMs: 8_000, noForward: false, requestId: 'test' };
   const { kv } = cluster.node('n1');
   const beganMs = cluster.scheduler.nowMs;
@@ -208,7 +197,7 @@ it('extends the attempt timeout of a list on slow disks', { tags: 'slow' }, asyn
   await cluster.untilHealthy();
   await cluster.execute('n1', put('k', 'v'));
   readMs = 3_000;
-  const query = request({ limit: 10 });
+  const query = listRequest({ limit: 10 });
   const context = { timeoutMs: 60_000, noForward: false, requestId: 'test' };
   const listed = await cluster.settle(cluster.node('n1').kv.list(query, context), 100_000);
   expect(listed).toMatchObject({ kind: 'page', items: [{ value: Buffer.from('v') }] });
@@ -217,7 +206,7 @@ it('extends the attempt timeout of a list on slow disks', { tags: 'slow' }, asyn
 it('backs off while every replica fails with an exception', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
   const read = vi.spyOn(KvStateMachine.prototype, 'listPage').mockRejectedValue(new TypeError('boom'));
-  const outcome = await list(cluster, 'n1', request(), 2_000);
+  const outcome = await list(cluster, 'n1', listRequest(), 2_000);
   const attempts = read.mock.calls.length;
   read.mockRestore();
   expect(outcome).toMatchObject({ kind: 'failed', error: { code: 'unavailable' } });

@@ -42,6 +42,16 @@ export function ownersOf(map: ShardMap): readonly number[] {
 
 export const ownerOf = (map: ShardMap, key: string): number => ownersOf(map)[slotOfKey(Buffer.from(key))]!;
 
+/** The first `count` of `prefix0`, `prefix1`, … that the shard owns. */
+export function keysOfShard(cluster: SimCluster, shard: number, prefix: string, count: number): string[] {
+  const { maps } = cluster.nodes[0]!;
+  const keys: string[] = [];
+  for (let i = 0; keys.length < count; i++) {
+    if (maps.ownerOf(slotOfKey(Buffer.from(`${prefix}${i}`))) === shard) keys.push(`${prefix}${i}`);
+  }
+  return keys;
+}
+
 export function slotCounts(owners: readonly number[]): ReadonlyMap<number, number> {
   const shares = new Map<number, number>();
   for (const owner of owners) shares.set(owner, (shares.get(owner) ?? 0) + 1);

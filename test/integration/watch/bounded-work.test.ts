@@ -7,7 +7,8 @@ import { Rpc } from '../../../src/kv/cluster/rpc/rpc.js';
 import { Method } from '../../../src/kv/cluster/rpc/typed-rpc.js';
 import { handleApi } from '../../support/http-exchange.js';
 import { put, SimCluster } from '../../support/sim-cluster.js';
-import { reshard, TestWatch } from './test-watch.js';
+import { reshard } from '../scenarios/helpers.js';
+import { TestWatch } from './test-watch.js';
 
 let cluster: SimCluster;
 beforeEach(async () => {

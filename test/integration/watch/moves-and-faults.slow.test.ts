@@ -1,7 +1,8 @@
 /** Watches across slot moves, retired shards, snapshots, lagging replicas and outages. */
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { SimCluster } from '../../support/sim-cluster.js';
-import { moveKey, ownerOf, rejection, reshard, TestWatch } from './test-watch.js';
+import { reshard } from '../scenarios/helpers.js';
+import { moveKey, ownerOf, rejection, TestWatch } from './test-watch.js';
 
 let cluster: SimCluster;
 afterEach(() => {

@@ -100,8 +100,3 @@ export async function moveKey(cluster: SimCluster, key: string, to: number): Pro
   unwrap(await cluster.settle(cluster.node('n1').admin.move(request, 8_000)));
   await cluster.untilPlanEnds();
 }
-
-export async function reshard(cluster: SimCluster, shards: number): Promise<void> {
-  unwrap(await cluster.settle(cluster.node('n1').admin.reshard({ shards, dry_run: false }, 8_000)));
-  await cluster.untilPlanEnds();
-}
