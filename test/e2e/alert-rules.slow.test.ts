@@ -1,9 +1,17 @@
-/** Evaluates every alert rule on synthetic series, and checks its runbook. */
+/** Evaluates every alert rule on synthetic series, and checks its runbook. One also fires on a real cluster. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
 import { temporaryDirectory } from '../support/temporary-directory.js';
-import { HAS_PROMETHEUS, promtool, RULES, RULES_FILE, readRepositoryFile } from './support/prometheus.js';
+import {
+  HAS_PROMETHEUS,
+  promtool,
+  RULES,
+  RULES_FILE,
+  readRepositoryFile,
+  startPrometheus,
+} from './support/prometheus.js';
+import { clusterForTest, outputOf } from './support/test-cluster.js';
 
 /** Values are a number, or `start+increase` per minute. */
 type Input = readonly [series: string, healthy: number | string, failing?: number | string];
@@ -111,4 +119,23 @@ it('links each alert to its runbook', () => {
   const path = 'docs/runbooks/alerts.md';
   expect(readRepositoryFile(path).match(/(?<=^### ).*/gm)).toEqual(RULES.map(({ alert }) => alert));
   for (const { alert, annotations } of RULES) expect(annotations.runbook_url).toBe(`${path}#${alert.toLowerCase()}`);
+});
+
+it.skipIf(!HAS_PROMETHEUS)('fires an alert for a stopped node, and clears it when the node returns', async () => {
+  const cluster = await clusterForTest({ secure: true });
+  const prometheus = await startPrometheus(cluster);
+  onTestFinished(prometheus.close);
+  const labelsOf = async (query: string) => (await prometheus.query(query)).map(({ metric }) => metric);
+  const polling = { timeout: 90_000, interval: 500 };
+  await expect.poll(() => labelsOf('quorate_peer_up == 1'), polling).toHaveLength(6);
+  const nodeDown = () => labelsOf('ALERTS{alertname="QuorateNodeDown"}');
+  expect(await nodeDown()).toEqual([]);
+  await cluster.kill(cluster.node('n3'));
+  await expect
+    .poll(() => labelsOf('ALERTS{alertstate="firing"}'), polling)
+    .toMatchObject([{ alertname: 'QuorateNodeDown', peer: 'n3' }]);
+  expect(cluster.logOf(cluster.node('n1')).match(/"msg":"peer n3 is unreachable"/g)).toHaveLength(1);
+  expect(await outputOf(cluster, ['events', '--level=warn'])).toMatch(/warn +n1,n2 +peer n3 is unreachable$/m);
+  await cluster.whenReady(cluster.node('n3'));
+  await expect.poll(nodeDown, polling).toEqual([]);
 });

@@ -1,5 +1,4 @@
 /** A real Prometheus scrapes a secure cluster and evaluates the shipped alert rules and dashboard. */
-import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { QuorateClient } from '../../src/kv/client/index.js';
@@ -55,10 +54,7 @@ describe.skipIf(!HAS_PROMETHEUS)('Prometheus', () => {
   }
 
   beforeAll(async () => {
-    const { token } = await client.request('POST /v1/admin/tokens', { name: 'prometheus', roles: ['monitor'] });
-    writeFileSync(join(cluster.dir, 'monitor.token'), token);
-    writeFileSync(join(cluster.dir, 'ca.crt'), cluster.access.ca!);
-    prometheus = await startPrometheus(cluster.dir, cluster.endpoints);
+    prometheus = await startPrometheus(cluster);
     return prometheus.close;
   });
 
@@ -97,18 +93,5 @@ describe.skipIf(!HAS_PROMETHEUS)('Prometheus', () => {
     const selectors = RULES.flatMap(({ expr }) => expr.match(/\b(quorate_(?!mirror)\w+|up)(\{.*?\})?/g) ?? []);
     expect(queries.length).toBeGreaterThan(30);
     await expect.poll(() => withoutData([...queries, ...selectors]), POLLING).toEqual([]);
-  });
-
-  it('fires an alert for a stopped node, and clears it when the node returns', async () => {
-    const nodeDown = () => labelsOf('ALERTS{alertname="QuorateNodeDown"}');
-    expect(await nodeDown()).toEqual([]);
-    await cluster.kill(cluster.node('n3'));
-    await expect
-      .poll(() => labelsOf('ALERTS{alertstate="firing"}'), { ...POLLING, timeout: 60_000 })
-      .toMatchObject([{ alertname: 'QuorateNodeDown', peer: 'n3' }]);
-    expect(cluster.logOf(cluster.node('n1')).match(/"msg":"peer n3 is unreachable"/g)).toHaveLength(1);
-    expect(await quorate('events', '--level=warn')).toMatch(/warn +n1,n2 +peer n3 is unreachable$/m);
-    await cluster.whenReady(cluster.node('n3'));
-    await expect.poll(nodeDown, POLLING).toEqual([]);
   });
 });

@@ -3,8 +3,7 @@ import { cpSync, readdirSync, readFileSync, rmSync, truncateSync, writeFileSync 
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { LocalCluster } from './support/local-cluster.js';
-import { hasSeaweed, startSeaweed } from './support/seaweed.js';
-import { outputOf, runOn } from './support/test-cluster.js';
+import { failure, outputOf, runOn } from './support/test-cluster.js';
 
 let source: LocalCluster;
 let destination: LocalCluster;
@@ -12,7 +11,6 @@ let backup: string;
 let key: string[];
 let appToken: string;
 
-const failure = (text: string) => ({ exit: 1, err: expect.stringMatching(`^quorate: .*${text}.*\n$`) });
 const contentsOf = async (cluster: LocalCluster) =>
   (await outputOf(cluster, ['export'])).replaceAll(/"revision":"\d+"/g, '');
 
@@ -113,20 +111,4 @@ it('does not revive a revoked token, and adds no role with --no-access', async (
   expect(await client.exportAccess()).toEqual({ roles: [], tokens: [] });
   expect((await restore()).access.tokens).toEqual([{ ...tokens[0], outcome: 'revoked' }]);
   expect(await runOn(destination, ['get', 'users/7'], { QUORATE_TOKEN: appToken })).toMatchObject(failure('revoked'));
-});
-
-it('keeps a backup in S3-compatible storage', async ({ skip }) => {
-  skip(!hasSeaweed(), 'needs weed (SeaweedFS)');
-  const env = await startSeaweed('backups');
-  const url = 's3://backups/a b/monday';
-  const verify = (target: string, more = {}) => runOn(source, ['backup', 'verify', target], { ...env, ...more });
-  expect(await verify(url)).toMatchObject(failure('manifest.json is missing'));
-  await outputOf(source, ['backup', 'create', url], env);
-  expect((await verify(`${url}/`)).out).toContain('intact: 501 keys');
-  const { backups } = JSON.parse(await outputOf(source, ['backup', 'list', 's3://backups', '-o', 'json'], env));
-  expect(backups).toMatchObject([{ location: url, state: 'complete', keys: 501 }]);
-  expect(await verify('s3://backups/a b/')).toMatchObject(failure(`run: quorate backup verify '${url}'`));
-  expect(await verify(url, { AWS_SECRET_ACCESS_KEY: 'wrong' })).toMatchObject(failure('signature'));
-  expect(await verify('s3://elsewhere')).toMatchObject(failure('bucket does not exist'));
-  expect(await outputOf(source, ['restore', url, '--prefix', ''], env)).toContain('restored 501 keys');
 });

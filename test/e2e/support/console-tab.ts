@@ -6,6 +6,8 @@ export class ConsoleTab {
   readonly page: Page;
   /** Uncaught exceptions and logged errors, which include policy violations and failed requests. */
   readonly errors: string[] = [];
+  /** Matches the errors that a test provokes. Any other error fails the test. */
+  provoked: RegExp | null = null;
 
   private constructor(page: Page) {
     this.page = page;

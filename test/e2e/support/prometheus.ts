@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parse, stringify } from 'yaml';
+import type { LocalCluster } from './local-cluster.js';
 import { freePorts } from './ports.js';
 
 const ROOT = join(import.meta.dirname, '../../..');
@@ -40,8 +41,12 @@ export interface Prometheus {
   close(): Promise<void>;
 }
 
-/** Scrapes `endpoints` every second as configured in docs/operators/monitoring.md. Its files must be in `dir`. */
-export async function startPrometheus(dir: string, endpoints: readonly string[]): Promise<Prometheus> {
+/** Scrapes a secure cluster every second as configured in docs/operators/monitoring.md. */
+export async function startPrometheus(cluster: LocalCluster): Promise<Prometheus> {
+  const { dir, endpoints } = cluster;
+  const { token } = await cluster.connect().createToken({ name: 'prometheus', roles: ['monitor'] });
+  writeFileSync(join(dir, 'monitor.token'), token);
+  writeFileSync(join(dir, 'ca.crt'), cluster.access.ca!);
   const config = parse(/```yaml\n(.*?)```/s.exec(readRepositoryFile('docs/operators/monitoring.md'))![1]!);
   config.scrape_configs[0].static_configs[0].targets = endpoints.map((endpoint) => new URL(endpoint).host);
   const global = { scrape_interval: '1s', evaluation_interval: '1s' };

@@ -20,3 +20,6 @@ export async function outputOf(...call: Parameters<typeof runOn>): Promise<strin
   expect(exit, out + err).toBe(0);
   return out;
 }
+
+/** Matches the result of a command that failed with one line that contains the pattern `text`. */
+export const failure = (text: string) => ({ exit: 1, err: expect.stringMatching(`^quorate: .*${text}.*\n$`) });
