@@ -1,11 +1,11 @@
 /** The CLI's commands for counters, sessions, transactions, watches, leases and locks, against a real cluster. */
-import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, expect, onTestFinished, test } from 'vitest';
+import { afterAll, expect, test } from 'vitest';
 import { runInProcess } from '../kv/cli/fake-node.js';
 import { runCli } from '../kv/cli/run-cli.js';
+import { Child } from '../support/child.js';
 import { temporaryDirectory } from '../support/temporary-directory.js';
 import { startCluster } from './support/embedded.js';
 import { PROGRAM } from './support/program.js';
@@ -88,11 +88,8 @@ test('watch prints initial keys and resumes from a cursor', async () => {
   ]);
 });
 
-function start(line: string) {
-  const child = spawn(process.execPath, [PROGRAM, ...line.split(' ')], { env: { ...process.env, ...env } });
-  onTestFinished(() => void child.kill('SIGKILL'));
-  return child;
-}
+const start = (line: string) =>
+  new Child(process.execPath, [PROGRAM, ...line.split(' ')], { env: { ...process.env, ...env } }).process;
 
 test('a lease is shown with its keys, left out of an export, kept alive and revoked', async () => {
   const id = (await quorate('lease grant --ttl 1m')).out.trim();
@@ -103,7 +100,7 @@ test('a lease is shown with its keys, left out of an export, kept alive and revo
   expect((await quorate(`lease show ${id}`)).out).toMatch(/ttl 1m {2}expires in .* 1 key\nup\/a\n$/);
   expect(await quorate('export up/')).toMatchObject({ out: '', err: 'warning: skipped 1 key with a lease\n' });
   const keeper = start(`lease keep-alive ${id} --revoke`);
-  await once(keeper.stderr, 'data');
+  await once(keeper.stderr!, 'data');
   keeper.kill('SIGTERM');
   expect([await once(keeper, 'exit'), await client.get('up/a')]).toEqual([[0, null], null]);
   for (const line of ['lease renew', 'lease keep-alive', 'lease show', 'lease revoke', 'put up/a 1 --lease'])

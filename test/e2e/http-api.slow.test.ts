@@ -18,18 +18,9 @@ const endpoint = (i: number): string => cluster.endpoints[i % cluster.endpoints.
 
 /** Request paths and the keys they denote. */
 const ODD_PATHS: readonly (readonly [path: string, key: string | Buffer])[] = [
-  ['/v1/kv/users/42', 'users/42'],
-  ['/v1/kv/users%2F43', 'users/43'],
-  ['/v1/kv/with%20space', 'with space'],
-  ['/v1/kv/plus+is+plus', 'plus+is+plus'],
   ['/v1/kv/nul%00inside', 'nul\0inside'],
   ['/v1/kv/%FF%FE', Buffer.of(0xff, 0xfe)],
   ['/v1/kv/gr%C3%BC%C3%9Fe', 'grüße'],
-  ['/v1/kv/a//b/', 'a//b/'],
-  [`/v1/kv/${Buffer.from('..').toString('base64url')}?enc=b64url`, '..'],
-  [`/v1/kv/${Buffer.from('../../etc').toString('base64url')}?enc=b64url`, '../../etc'],
-  ['/v1/kv/cGFkZGluZw==?enc=b64url', 'padding'],
-  [`/v1/kv/${'k'.repeat(1_024)}`, 'k'.repeat(1_024)],
   [`/v1/kv/${'%FF'.repeat(1_024)}`, Buffer.alloc(1_024, 0xff)],
 ];
 

@@ -4,7 +4,7 @@ import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
 import type { MapView, QuorateClient } from '../../src/kv/client/index.js';
 import { CONSISTENT, checkByList, checkByReads, listedKeys } from './support/consistency.js';
 import { keysInSlots, keysNamed, slotsOf } from './support/keys.js';
-import { fill, Load, newHistory, writeEach } from './support/load.js';
+import { fill, Load, newHistory, runOnEach } from './support/load.js';
 import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
 import {
   auditMaps,
@@ -80,8 +80,8 @@ it.each([
   { when: "the source's leader is stopped", faults: { s2: stop, s1: null } },
 ])('resurrects no deleted key on a round trip of slots during which $when', async ({ when, faults }) => {
   const liveKeys = keysInSlots(SLOTS, `deleted/${when}/`, 24).sort();
-  await writeEach('put', cluster.endpoints, liveKeys, history);
-  const deleteSome = () => writeEach('delete', cluster.endpoints, liveKeys.splice(0, 6), history);
+  await runOnEach('put', client, liveKeys, history);
+  const deleteSome = () => runOnEach('delete', client, liveKeys.splice(0, 6), history);
   for (const [to, fault] of Object.entries(faults)) {
     const before = await cluster.map();
     const { id } = await client.move({ slots: SLOTS, to });

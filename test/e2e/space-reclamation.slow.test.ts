@@ -3,7 +3,7 @@ import { type Dirent, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { QuorateClient } from '../../src/kv/client/index.js';
-import { keysNamed } from './support/keys.js';
+import { forEachKey, keysNamed } from './support/keys.js';
 import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
 import { noise } from './support/noise.js';
 import { startReshard, waitForPlan } from './support/resharding.js';
@@ -43,13 +43,7 @@ const quorate = (...args: string[]) => outputOf(cluster, args);
 
 const valueFor = (i: number): Buffer => noise(i, VALUE_BYTES);
 
-async function inParallel(work: (i: number) => Promise<unknown>): Promise<void> {
-  const left = [...KEYS.keys()];
-  const worker = async (): Promise<void> => {
-    for (let i = left.pop(); i !== undefined; i = left.pop()) await work(i);
-  };
-  await Promise.all(Array.from({ length: 8 }, worker));
-}
+const inParallel = (work: (i: number) => Promise<unknown>) => forEachKey(KEYS, 8, (_, i) => work(i));
 
 describe('space reclamation', () => {
   it('has freed both sides of a split when `reshard cleanup --watch` returns', async () => {

@@ -3,6 +3,7 @@ import { QuorateClient } from '../../../src/kv/client/index.js';
 import type { HistoryRecorder, Operation } from '../../checker/history.js';
 import { checkLinearizable } from '../../checker/linearizability.js';
 import { registerModel } from '../../checker/register-model.js';
+import { runOnEach } from './load.js';
 
 export interface LastSeen {
   readonly revision: number;
@@ -11,38 +12,6 @@ export interface LastSeen {
 
 /** The final value of each key, or null if it does not exist. */
 export type FinalState = ReadonlyMap<string, LastSeen | null>;
-
-const READERS = 16;
-
-async function readAll(
-  endpoints: readonly string[],
-  keys: readonly string[],
-  history: HistoryRecorder,
-): Promise<FinalState> {
-  const client = new QuorateClient({ endpoints, timeoutMs: 20_000 });
-  const finals = new Map<string, LastSeen | null>();
-  const left = [...keys];
-  const reader = async (name: string): Promise<void> => {
-    for (let key = left.pop(); key !== undefined; key = left.pop()) {
-      const id = history.invoke({ client: name, kind: 'get', key });
-      const found = await client.get(key);
-      if (found === null) {
-        history.ok(id, { kind: 'missing' });
-        finals.set(key, null);
-      } else {
-        const seen = { revision: Number(found.revision), value: String(found.value) };
-        history.ok(id, { kind: 'found', ...seen, version: found.version });
-        finals.set(key, seen);
-      }
-    }
-  };
-  try {
-    await Promise.all(Array.from({ length: READERS }, (_, i) => reader(`final${i}`)));
-  } finally {
-    client.close();
-  }
-  return finals;
-}
 
 export async function listedKeys(client: QuorateClient, prefix: string): Promise<string[]> {
   const keys: string[] = [];
@@ -110,7 +79,10 @@ export async function checkByReads(
   keys: readonly string[],
   history: HistoryRecorder,
 ): Promise<Verdict> {
-  return check(history, await readAll(endpoints, keys, history));
+  const client = new QuorateClient({ endpoints, timeoutMs: 20_000 });
+  const answers = await runOnEach('get', client, keys, history).finally(() => client.close());
+  const seen = answers.map((each) => (each.kind === 'found' ? { revision: each.revision!, value: each.value } : null));
+  return check(history, new Map(keys.map((key, i) => [key, seen[i] ?? null])));
 }
 
 /** Like `checkByReads`, using one list for large key sets. Also returns the listed keys. */

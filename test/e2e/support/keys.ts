@@ -1,4 +1,4 @@
-/** Generates keys that belong to given slots or shards. */
+/** Generates keys that belong to given slots or shards, and works through them. */
 import { parseSlots, slotOfKey } from '../../../src/shardctrl/index.js';
 import type { LocalCluster } from './local-cluster.js';
 
@@ -28,4 +28,17 @@ export function keysInSlots(slots: string, prefix: string, count: number): strin
 export async function keyOfShard(cluster: LocalCluster, shard: string, prefix: string): Promise<string> {
   const { slots } = (await cluster.map()).shards.find(({ id }) => id === shard)!;
   return keysInSlots(slots, prefix, 1)[0]!;
+}
+
+/** Calls `work` for every key, with at most `workers` calls at a time. */
+export async function forEachKey(
+  keys: readonly string[],
+  workers: number,
+  work: (key: string, index: number, worker: number) => Promise<unknown>,
+): Promise<void> {
+  const left = keys.entries();
+  const run = async (worker: number): Promise<void> => {
+    for (const [index, key] of left) await work(key, index, worker);
+  };
+  await Promise.all(Array.from({ length: workers }, (_, worker) => run(worker)));
 }

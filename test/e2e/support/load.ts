@@ -6,6 +6,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { OutcomeUnknown, QuorateClient, QuorateError } from '../../../src/kv/client/index.js';
 import { type Answer, HistoryRecorder, type OperationKind } from '../../checker/history.js';
+import { forEachKey } from './keys.js';
 import { codeOf, jsonOf, keyPath, NoResponseError, type RawResponse, rawRequest } from './raw-http.js';
 import { until } from './until.js';
 
@@ -193,44 +194,27 @@ function parseResponse(kind: 'put' | 'get' | 'delete', response: RawResponse): A
 }
 
 /** Writes every key once, each with its own name as the value. */
-export async function fill(
-  endpoints: readonly string[],
-  keys: readonly string[],
-  history: HistoryRecorder,
-): Promise<void> {
-  const left = [...keys];
-  const writer = async (i: number): Promise<void> => {
-    for (let key = left.pop(); key !== undefined; key = left.pop()) {
-      const id = history.invoke({ client: `fill${i}`, kind: 'put', key, value: key });
-      const base = endpoints[left.length % endpoints.length]!;
-      const stored = parseResponse('put', await rawRequest(base, keyPath(key), { method: 'PUT', body: key }));
-      if (stored === null) throw new Error(`${key} could not be written`);
-      history.ok(id, stored);
-    }
-  };
-  await Promise.all(Array.from({ length: FILLERS }, (_, i) => writer(i)));
-}
+export const fill = (endpoints: readonly string[], keys: readonly string[], history: HistoryRecorder): Promise<void> =>
+  forEachKey(keys, FILLERS, async (key, i, worker) => {
+    const id = history.invoke({ client: `fill${worker}`, kind: 'put', key, value: key });
+    const base = endpoints[i % endpoints.length]!;
+    const stored = parseResponse('put', await rawRequest(base, keyPath(key), { method: 'PUT', body: key }));
+    if (stored === null) throw new Error(`${key} could not be written`);
+    history.ok(id, stored);
+  });
 
-/**
- * Puts (with the key as its value) or deletes every key once. Uses the retrying client, so nodes may fail meanwhile.
- */
-export async function writeEach(
-  kind: 'put' | 'delete',
-  endpoints: readonly string[],
+/** Runs the operation once on every key, through a retrying client. A put stores the key's name. */
+export async function runOnEach(
+  kind: 'put' | 'get' | 'delete',
+  client: QuorateClient,
   keys: readonly string[],
   history: HistoryRecorder,
-): Promise<void> {
-  const client = new QuorateClient({ endpoints, timeoutMs: SAFE_TIMEOUT_MS });
-  const left = [...keys];
-  const worker = async (name: string): Promise<void> => {
-    for (let key = left.pop(); key !== undefined; key = left.pop()) {
-      const id = history.invoke({ client: name, kind, key, ...(kind === 'put' ? { value: key } : {}) });
-      history.ok(id, await runWithClient(client, kind, key, key));
-    }
-  };
-  try {
-    await Promise.all(Array.from({ length: FILLERS }, (_, i) => worker(`${kind}${i}`)));
-  } finally {
-    client.close();
-  }
+): Promise<Answer[]> {
+  const answers: Answer[] = [];
+  await forEachKey(keys, FILLERS, async (key, i, worker) => {
+    const id = history.invoke({ client: `${kind}${worker}`, kind, key, ...(kind === 'put' ? { value: key } : {}) });
+    answers[i] = await runWithClient(client, kind, key, key);
+    history.ok(id, answers[i]);
+  });
+  return answers;
 }

@@ -1,11 +1,11 @@
 /** Runs the dev supervisor as a child process with fake nodes. */
 import { existsSync, readFileSync, rmSync } from 'node:fs';
-import { createServer, type Server } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
 import { afterAll, afterEach, beforeAll, beforeEach, expect } from 'vitest';
+import { freePortWith } from '../../../e2e/support/ports.js';
 import { Child } from '../../../support/child.js';
 import { temporaryDirectory } from '../../../support/temporary-directory.js';
 import { cleanEnvironment } from '../run-cli.js';
@@ -16,7 +16,6 @@ const NODE_PROGRAM = [process.execPath, here('fake-dev-node.mjs')];
 
 export let data: string;
 const started: Dev[] = [];
-const servers: Server[] = [];
 
 /** Gives each test a new `data` path, and stops its processes afterwards. */
 export function useDevDirectory(): void {
@@ -41,7 +40,6 @@ export function useDevDirectory(): void {
 
   afterEach(async () => {
     for (const dev of started.splice(0)) await dev.end();
-    for (const server of servers.splice(0)) await new Promise((resolve) => server.close(resolve));
   });
 }
 
@@ -50,30 +48,9 @@ export async function until(what: () => boolean): Promise<void> {
   while (!what()) await new Promise((resolve) => setTimeout(resolve, 20));
 }
 
-export function occupy(port: number): Promise<Server> {
-  return new Promise((resolve, reject) => {
-    const server = createServer();
-    servers.push(server);
-    server.once('error', reject);
-    server.listen(port, '127.0.0.1', () => resolve(server));
-  });
-}
-
 /** Finds `count` consecutive free HTTP ports with free peer and Redis ports, and returns the first. */
-export async function freePorts(count: number): Promise<number> {
-  for (let port = 21_000 + (process.pid % 200) * 50; ; port += 10) {
-    const held: Server[] = [];
-    try {
-      for (let i = 0; i < count; i++) for (const offset of [0, 100, 200]) held.push(await occupy(port + offset + i));
-      return port;
-    } catch {
-      // In use; try the next range.
-    } finally {
-      for (const server of held) await new Promise((resolve) => server.close(resolve));
-      servers.length = 0;
-    }
-  }
-}
+export const freePorts = (count: number): Promise<number> =>
+  freePortWith(Array.from({ length: count }, (_, i) => [i, 100 + i, 200 + i]).flat());
 
 export const alive = (pid: number): boolean => {
   try {

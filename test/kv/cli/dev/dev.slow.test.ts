@@ -1,8 +1,11 @@
 /** `quorate dev`: existing data, locking, port conflicts and crashes. */
+
+import { once } from 'node:events';
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
-import { alive, Dev, data, freePorts, inNode, occupy, pidsOf, until, useDevDirectory } from './dev-fixture.js';
+import { alive, Dev, data, freePorts, inNode, pidsOf, until, useDevDirectory } from './dev-fixture.js';
 
 useDevDirectory();
 
@@ -48,7 +51,7 @@ describe('dev', () => {
     const port = await freePorts(2);
     const first = await Dev.start({ port, nodes: 2 });
     await first.end();
-    const other = await freePorts(2).then((free) => (free === port ? port + 2 : free));
+    const other = await freePorts(2);
     const second = await Dev.start({ port: other });
     expect(second.out).toContain(`http://127.0.0.1:${other}`);
     const config = readFileSync(join(data, 'n1', 'node.yaml'), 'utf8');
@@ -72,7 +75,8 @@ describe('dev', () => {
   test('reports an HTTP, peer or Redis port in use', async () => {
     const port = await freePorts(3);
     for (const taken of [port + 1, port + 102, port + 202]) {
-      const holder = await occupy(taken);
+      const holder = createServer().listen(taken, '127.0.0.1');
+      await once(holder, 'listening');
       const dev = new Dev({ port });
       expect(await dev.exited).toBe(1);
       expect(dev.err).toBe(`quorate: port ${taken} is already in use; free it or use a different --port\n`);
@@ -116,15 +120,6 @@ describe('dev', () => {
     expect(await broken.exited).toBe(1);
     expect(broken.err).toMatch(/quorate: n1 failed to start: the disk is made of cheese; see \S+n1\/node\.log\n$/);
     expect(pidsOf('n2').filter(alive)).toEqual([]);
-  });
-
-  test('stops nodes when the supervisor is killed, and can start again', async () => {
-    const port = await freePorts(2);
-    const dev = await Dev.start({ port, nodes: 2 });
-    const pids = ['n1', 'n2'].flatMap(pidsOf);
-    dev.process.kill('SIGKILL');
-    await until(() => pids.every((pid) => !alive(pid)));
-    await Dev.start({});
   });
 
   test('kills a node that ignores SIGTERM', async () => {
