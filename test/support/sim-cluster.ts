@@ -3,9 +3,16 @@
  * partitions nodes itself, and time advances only while it waits.
  */
 
-import type { ListRequest } from '../../src/kv/api/index.js';
 import type { AuthSettings } from '../../src/kv/auth/authenticator.js';
-import type { ApiError, ClusterNode, KvOutcome, KvRequest, RequestContext, Result } from '../../src/kv/node/index.js';
+import type {
+  ApiError,
+  ClusterNode,
+  KvOutcome,
+  KvRequest,
+  ListRangeRequest,
+  RequestContext,
+  Result,
+} from '../../src/kv/node/index.js';
 import type { KvStateMachine } from '../../src/kv/storage/store/index.js';
 import { EventLog } from '../../src/kv/telemetry/monitor/event-log.js';
 import type { RaftSettings, Replica } from '../../src/raft/index.js';
@@ -302,7 +309,7 @@ export const get = (key: string): KvRequest => ({
 });
 
 /** A linearizable list of the first 1,000 keys, unless `more` says otherwise. */
-export const listRequest = (more: Partial<ListRequest> = {}): ListRequest => ({
+export const listRequest = (more: Partial<ListRangeRequest> = {}): ListRangeRequest => ({
   kind: 'list',
   start: Buffer.alloc(0),
   end: null,
