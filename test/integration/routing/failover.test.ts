@@ -12,7 +12,7 @@ it('accepts writes within 3 s of a leader kill, and typically within 1.5 s', { t
     const other = NODES.find((id) => id !== leader)!;
     const killedMs = cluster.scheduler.nowMs;
     cluster.kill(leader);
-    expect(await cluster.put(other, 'k', 'v', { token: `${round}` })).toMatchObject({ version: round + 1 });
+    expect(await cluster.put(other, 'k', 'v', { idempotencyKey: `${round}` })).toMatchObject({ version: round + 1 });
     gapsMs.push(cluster.scheduler.nowMs - killedMs);
     await cluster.start(leader);
     await cluster.untilHealthy();
