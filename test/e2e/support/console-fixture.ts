@@ -16,7 +16,7 @@ export function useConsole(): void {
   beforeAll(async () => {
     browser = await launchBrowser();
     cluster = await LocalCluster.start({ secure: true });
-    client = cluster.connect();
+    client = cluster.connect({ timeoutMs: 60_000 });
     await Promise.all(Array.from({ length: 1_000 }, (_, i) => client.put(`bulk/${i}`, 'x'.repeat(1_000))));
   });
   afterAll(() => Promise.all([browser?.close(), cluster?.close()]));
