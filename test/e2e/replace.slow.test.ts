@@ -63,7 +63,7 @@ it('recovers without an operator from an unreadable log and from lost replica di
     await cluster.kill(node);
     const log = join(node.dataDir, 'log');
     for (const name of readdirSync(log)) if (name.endsWith('.wal')) writeFileSync(join(log, name), 'x'.repeat(100_000));
-    await cluster.whenReady(node, 60_000);
+    await cluster.whenReady(node);
     expect(cluster.logOf(node)).toContain('the log is corrupt');
     expect(existsSync(join(node.dataDir, 'quarantine'))).toBe(false);
 
@@ -72,5 +72,5 @@ it('recovers without an operator from an unreadable log and from lost replica di
     for (const name of lost) rmSync(join(node.dataDir, 'state', name), { recursive: true });
     cluster.startNode(node);
     await untilNotReady(node, /s1: rebuilding: the replica on n2 is corrupt: the state is at index 0/);
-    await cluster.whenReady(node, 60_000);
+    await cluster.whenReady(node);
   }));

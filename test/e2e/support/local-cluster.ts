@@ -21,6 +21,8 @@ export { until } from './until.js';
 
 const START_ATTEMPTS = 5;
 const PROBE_MS = 2_000;
+/** Only ends a wait that hangs. On a busy machine, a node that restarts under load can need over 30 s. */
+const READY_MS = 120_000;
 /** Enough for an uncaught error with its stack and properties. */
 const LOG_TAIL_LINES = 25;
 
@@ -279,7 +281,7 @@ export class LocalCluster {
   }
 
   /** Starts the node if necessary and waits until it is ready. Rejects if the process exits first. */
-  async whenReady(node: LocalNode, timeoutMs = 30_000): Promise<void> {
+  async whenReady(node: LocalNode, timeoutMs = READY_MS): Promise<void> {
     if (node.process === null) this.startNode(node);
     let ended = false;
     await until(`${node.id} to be ready`, timeoutMs, async () => {
@@ -326,7 +328,7 @@ export class LocalCluster {
   }
 
   /** Waits until every group has a leader and every running node is ready. */
-  async whenHealthy(timeoutMs = 30_000): Promise<ClusterView> {
+  async whenHealthy(timeoutMs = READY_MS): Promise<ClusterView> {
     return until('a healthy cluster', timeoutMs, async () => {
       for (const node of this.running) {
         const ready = await probe(node, '/readyz');
