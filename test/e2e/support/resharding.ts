@@ -6,7 +6,8 @@ import { SLOT_COUNT } from '../../../src/shardctrl/index.js';
 import { slotsOf } from './keys.js';
 import { type LocalCluster, until } from './local-cluster.js';
 
-const STEP_MS = 60_000;
+/** Only ends a wait that hangs: on a busy machine, the throttle slows a plan down. */
+const STEP_MS = 180_000;
 
 export async function startReshard(cluster: LocalCluster, shards: number, method?: 'auto' | 'copy'): Promise<PlanView> {
   const client = cluster.connect();
