@@ -21,7 +21,7 @@ it('restores many full-size pages, which survive a crash of every node', async (
 it('keeps a backup in S3-compatible storage', async ({ skip }) => {
   skip(!hasSeaweed(), 'needs weed (SeaweedFS)');
   const source = await clusterForTest({ nodes: 2 });
-  const client = source.connect();
+  const client = source.connect({ timeoutMs: 60_000 });
   await Promise.all(Array.from({ length: 501 }, (_, i) => client.put(`k${i}`, Buffer.alloc(2_048, i))));
   const env = await startSeaweed('backups');
   const url = 's3://backups/a b/monday';

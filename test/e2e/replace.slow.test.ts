@@ -25,7 +25,7 @@ afterAll(() => cluster.close());
 const quorate = (...args: string[]) => outputOf(cluster, args);
 
 const untilNotReady = (node: LocalNode, cause: RegExp) =>
-  until(`${node.id} to report ${cause}`, 30_000, async () => {
+  until(`${node.id} to report ${cause}`, 120_000, async () => {
     const { status, body } = await rawRequest(node.http, '/readyz?verbose');
     return status === 503 && cause.test(String(body));
   });

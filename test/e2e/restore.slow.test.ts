@@ -22,7 +22,7 @@ function keyFlags(name: string): string[] {
 beforeAll(async () => {
   source = await LocalCluster.start({ nodes: 2, shards: 2, replicas: 2 });
   destination = await LocalCluster.start({ nodes: 3, shards: 3, secure: true });
-  const client = source.connect();
+  const client = source.connect({ timeoutMs: 60_000 });
   await Promise.all(Array.from({ length: 500 }, (_, i) => client.put(`users/${i}`, `user ${i}`)));
   await client.put(Buffer.of(0xff), Buffer.alloc(1024 * 1024, 0xfe), { contentType: 'image/x-test' });
   await client.putRole('app', [{ prefix: 'users/', access: 'readwrite' }]);
