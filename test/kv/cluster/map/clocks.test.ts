@@ -215,7 +215,9 @@ it('adopts the time of a peer after a suspend, but not from a response that pred
 });
 
 describe('ProposalClock', () => {
-  const writes = [{}, { ttlMs: 500 }, { token: 'once' }].map((more) => encodeCommand(put('k', 'v', more) as never, 0));
+  const writes = [{}, { ttlMs: 500 }, { idempotencyKey: 'once' }].map((more) =>
+    encodeCommand(put('k', 'v', more) as never, 0),
+  );
   const members = () => ['n1', 'n2', 'n3'];
 
   it.each([
