@@ -86,11 +86,11 @@ describe('npm run chaos', () => {
     );
     for (const name of names) {
       const operations = readHistory(readFileSync(join(out, `history-${name}.jsonl`), 'utf8'));
-      expect(operations.length, name).toBeGreaterThan(0);
+      expect(operations.length, name).toBeGreaterThan(20);
     }
     for (const name of multiKey) {
       const committed = readFileSync(join(out, `history-${name}.jsonl`), 'utf8').match(/"committed"/g);
-      expect(committed?.length, name).toBeGreaterThan(0);
+      expect(committed?.length, name).toBeGreaterThan(20);
     }
   });
 
