@@ -1,15 +1,20 @@
 /** Checks that a replica's idempotency filter never rules out a record that its engine has and that is still valid. */
-import { idempotencyExpires } from '../../../src/kv/api/format/idempotency-codec.js';
-import { idempotencyRowKeyOf, keyAfter } from '../../../src/kv/storage/store/format/key-layout.js';
+import {
+  idempotencyExpires,
+  idempotencyFault,
+  parseIdempotencyId,
+} from '../../../src/kv/api/format/idempotency-codec.js';
+import * as layout from '../../../src/kv/storage/store/format/key-layout.js';
 import { KvStateMachine } from '../../../src/kv/storage/store/index.js';
 import { IdempotencyFilter } from '../../../src/kv/storage/store/state/idempotency-filter.js';
-import { slotOfKey } from '../../../src/shardctrl/index.js';
+import { SLOT_COUNT, slotOfKey } from '../../../src/shardctrl/index.js';
 import type { SimEngine } from '../../support/engine/sim-engine-handle.js';
 import { spyOn, withSpies } from '../common/spy.js';
 
 export class NoFalseNegatives {
   readonly #rowsOf: (machine: KvStateMachine) => Pick<SimEngine, 'first'> | undefined;
   readonly #failed: (what: string) => void;
+  readonly #probed = new WeakSet<IdempotencyFilter>();
 
   constructor(
     rowsOf: (machine: KvStateMachine) => Pick<SimEngine, 'first'> | undefined,
@@ -43,15 +48,25 @@ export class NoFalseNegatives {
           function (this: IdempotencyFilter, key, idempotencyKey) {
             const isPossible = mayContain.call(this, key, idempotencyKey);
             if (!isPossible && applying !== null) self.#ruledOut(applying, key, idempotencyKey);
+            if (applying !== null && !self.#probed.has(this)) self.#probe(applying, this);
             return isPossible;
           },
       ),
     ]);
   }
 
+  /** Looks up a stored record when a filter is first used, since a retry rarely arrives before the filter is rebuilt. */
+  #probe(machine: KvStateMachine, filter: IdempotencyFilter): void {
+    this.#probed.add(filter);
+    const row = this.#rowsOf(machine)?.first(layout.idempotencyStart(0), layout.idempotencyStart(SLOT_COUNT));
+    if (row === undefined || idempotencyFault(layout.idOfIdempotencyRow(row.key), row.value) !== null) return;
+    const { key, idempotencyKey } = parseIdempotencyId(layout.idOfIdempotencyRow(row.key));
+    filter.mayContain(key, idempotencyKey);
+  }
+
   #ruledOut(machine: KvStateMachine, key: Uint8Array, idempotencyKey: string): void {
-    const rowKey = idempotencyRowKeyOf(key, idempotencyKey);
-    const row = this.#rowsOf(machine)?.first(rowKey, keyAfter(rowKey));
+    const rowKey = layout.idempotencyRowKeyOf(key, idempotencyKey);
+    const row = this.#rowsOf(machine)?.first(rowKey, layout.keyAfter(rowKey));
     if (row !== undefined && machine.serves(slotOfKey(key)) && idempotencyExpires(row.value) > machine.clockMs)
       this.#failed(`idempotency filter: the stored record ${idempotencyKey} of ${key} was ruled out`);
   }

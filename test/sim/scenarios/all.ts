@@ -29,6 +29,7 @@ import { startWithOldMap } from './membership/start-with-old-map.js';
 import { cancelledSlowCopy } from './migration/cancelled-slow-copy.js';
 import { emptyShardMerge } from './migration/empty-shard-merge.js';
 import { lateBalance } from './migration/late-balance.js';
+import { lateFork } from './migration/late-fork.js';
 import { leaderlessSource } from './migration/leaderless-source.js';
 import { outOfOrderBatches } from './migration/out-of-order-batches.js';
 import { resumedCopy } from './migration/resumed-copy.js';
@@ -87,6 +88,7 @@ export const SCENARIOS = {
   reElectedLeader,
   shardWithoutSlots,
   staleReadAtLaggingFollower,
+  lateFork,
 } satisfies Record<string, Scenario>;
 
 export type ScenarioName = keyof typeof SCENARIOS;

@@ -58,10 +58,12 @@ export class Promotions implements Invariant {
       if (!eligible.has(id)) return `${node} is a voter of ${groupName(group)} and was never a learner`;
       const promoted = state.replicas.find((other) => other.group === group && other.node === node);
       const expected = committedBefore(known.samples, confIndex);
-      if (promoted !== undefined && promoted.replica.lastIndex < expected)
+      // The replica may be down or not created yet. The leader then has the last index that it acknowledged.
+      const last = promoted?.replica.lastIndex ?? replica.status().progress.find((member) => member.id === id)!.match;
+      if (last < expected)
         return (
           `${node} became a voter of ${groupName(group)} at ${confIndex} with ` +
-          `a log up to ${promoted.replica.lastIndex}, expected ${expected}`
+          `a log up to ${last}, expected ${expected}`
         );
     }
     return null;

@@ -1,0 +1,26 @@
+/** A follower applies a split only after it has received the new shard as a snapshot. The fork must not reset it. */
+import { shardName } from '../../../../src/shardctrl/index.js';
+import { dropMessages } from '../../../support/transport/raft-frames.js';
+import { TIMEOUT_MS } from '../../cluster/admin-calls.js';
+import { healthyShards } from '../helpers/healthy-shards.js';
+import { mapOf } from '../helpers/membership.js';
+import { largestShard, splitOff } from '../helpers/small-reshards.js';
+import type { Scenario } from '../scenario.js';
+
+const LAG_MS = 8_000;
+
+export const lateFork: Scenario = {
+  randomLabel: 'late fork',
+  probability: 0.05,
+  async play(context, random) {
+    const { network, scheduler } = context;
+    const source = healthyShards(context, 3).find(({ id }) => shardName(id) === largestShard(mapOf(context)));
+    if (source === undefined) return;
+    const { node } = random.pick(source.followers);
+    const endMs = scheduler.nowMs + LAG_MS;
+    network.filterRaft((frame, _, to) => dropMessages(frame, source.id, () => to === node && scheduler.nowMs < endMs));
+    await splitOff(context, mapOf(context), 1, TIMEOUT_MS);
+    network.filterRaft(null);
+    await context.until(() => context.cluster.replicasAgree(), LAG_MS);
+  },
+};
