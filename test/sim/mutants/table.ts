@@ -10,7 +10,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'scope.shards.ready(id, timeoutMs, level)',
     replace: 'scope.shards.ready(id, timeoutMs)',
     faults: ['rolling_upgrade'],
-    seed: 8,
+    seed: 22,
   },
   {
     name: 'min-level-not-persisted',
@@ -19,7 +19,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'this.#save(level);',
     replace: '',
     faults: ['rolling_upgrade'],
-    seed: 8,
+    seed: 22,
   },
 
   // Elections and replication
@@ -100,8 +100,8 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'test/support/in-process-log.ts',
     find: 'this.#log.sync();',
     replace: 'try { this.#log.sync(); } catch {}',
-    faults: ['sync_failure', 'power_cut'],
-    seed: 1,
+    faults: ['sync_failure'],
+    seed: 2,
   },
   {
     name: 'corruption-taken-for-torn-tail',
@@ -119,7 +119,8 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'recover(files, readEndMark(endMark))',
     replace: 'recover(files, null)',
     faults: ['corruption'],
-    seed: 1,
+    seconds: 15,
+    seed: 5,
   },
   {
     name: 'compact-before-flush',
@@ -140,7 +141,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'snapshots',
     scenario: 'catchUpUnderWrites',
     seconds: 1,
-    seed: 2,
+    seed: 3,
   },
   {
     name: 'snapshot-not-flushed',
@@ -183,8 +184,9 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/raft/runtime/forker.ts',
     find: 'replica.conf.voters.length === 0 &&',
     replace: '',
-    faults: ['splits', 'quick_restart'],
-    seed: 1,
+    scenario: 'lateFork',
+    seconds: 1,
+    seed: 2,
   },
   {
     name: 'child-founded-empty',
@@ -211,8 +213,9 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/raft/core/leadership.ts',
     find: 'committedIndex(this.voters, this.outgoing)',
     replace: 'committedIndex(this.voters, [])',
-    faults: ['membership', 'joint_partition'],
-    seed: 1,
+    scenario: 'drainAcrossZones',
+    seconds: 1,
+    seed: 19,
   },
   {
     name: 'lagging-learner-promoted',
@@ -222,7 +225,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: 'false',
     scenario: 'slowLearner',
     seconds: 1,
-    seed: 1,
+    seed: 2,
   },
 
   // Reads
@@ -240,7 +243,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/raft/core/reads.ts',
     find: 'core.leading?.isQuorumWith(from) &&',
     replace: 'core.leading !== null &&',
-    seed: 2,
+    seed: 8,
   },
   {
     name: 'read-before-apply',
@@ -258,7 +261,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: 'note(this.#core.commit, asOfMs',
     scenario: 'staleReadAtLaggingFollower',
     seconds: 1,
-    seed: 1,
+    seed: 2,
   },
 
   // Idempotency
@@ -296,7 +299,9 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/kv/data/routing/bundle.ts',
     find: 'replies === null ? result :',
     replace: "replies === null ? { kind: 'unsent' } :",
-    seed: 7,
+    faults: ['loss', 'reset'],
+    seconds: 30,
+    seed: 12,
   },
   {
     name: 'batch-out-of-order',
@@ -341,8 +346,8 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: 'sessionIndex !== null ? this.#whenUnlocked',
     caughtBy: 'dependency cycle',
     faults: ['txn_messages'],
-    seconds: 30,
-    seed: 1,
+    seconds: 15,
+    seed: 23,
   },
   {
     name: 'waiter-gets-old-token',
@@ -351,7 +356,9 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'return ok(outcome);',
     replace: 'return ok(1);',
     caughtBy: 'the fencing token of',
-    seed: 2,
+    faults: ['slow_network'],
+    seconds: 30,
+    seed: 23,
   },
   {
     name: 'lost-lock-writes',
@@ -360,7 +367,9 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'if (lock.token !== undefined)',
     replace: 'return this; if (false)',
     caughtBy: 'written with fencing token',
-    seed: 2,
+    faults: ['slow_network'],
+    seconds: 30,
+    seed: 23,
   },
   {
     name: 'lock-grants-last-waiter',
@@ -369,7 +378,9 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'this.waiters.shift()',
     replace: 'this.waiters.pop()',
     caughtBy: 'granted out of order',
-    seed: 2,
+    faults: ['slow_network'],
+    seconds: 30,
+    seed: 23,
   },
   {
     name: 'lock-granted-while-held',
@@ -387,7 +398,9 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'key.lease === lease;',
     replace: 'isLock ? key.revision !== null : key.lease === lease;',
     caughtBy: 'with a live lease',
-    seed: 1,
+    faults: ['slow_network'],
+    seconds: 30,
+    seed: 23,
   },
   {
     name: 'lease-deletes-detached-key',
@@ -405,7 +418,9 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: '{ key: leaseKey(lease), revision }',
     replace: '{ key: leaseKey(lease), exists: true }',
     caughtBy: 'ms early',
-    seed: 1,
+    faults: ['slow_network'],
+    seconds: 30,
+    seed: 4,
   },
   {
     name: 'lease-keys-deleted-singly',
@@ -415,7 +430,9 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace:
       'let outcome; for (const op of success) if (outcome?.kind !== "failed") outcome = await calls.transact({ success: [op] });',
     caughtBy: 'vanished in part',
-    seed: 10,
+    faults: ['slow_network'],
+    seconds: 30,
+    seed: 4,
   },
   {
     name: 'ended-lease-renewed',
@@ -433,7 +450,9 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'if (!(await leases.expire(',
     replace: 'if (overdue.ttlMs === 1_000 || !(await leases.expire(',
     caughtBy: 'outlived their lease',
-    seed: 1,
+    faults: ['slow_network'],
+    seconds: 10,
+    seed: 4,
   },
 
   // Expiry
@@ -443,7 +462,8 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/kv/storage/store/kv-state-machine.ts',
     find: 'isDue(state.clockMs, row) && !state.txns.isLocked(key) && !isReserved(key) ? MISSING :',
     replace: '',
-    seed: 2,
+    faults: ['slot_moves', 'migration_traffic', 'slow_disk'],
+    seed: 10,
   },
   {
     name: 'held-row-misses-write',
@@ -468,7 +488,8 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/kv/storage/store/state/idempotency-filter.ts',
     find: 'if (!this.#isComplete) return true;',
     replace: '',
-    seed: 6,
+    faults: ['quick_restart'],
+    seed: 3,
   },
   {
     name: 'list-misses-buffered-writes',
@@ -500,8 +521,8 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/kv/storage/store/kv-state-machine.ts',
     find: 'Math.max(state.clockMs, timestampOf(asBuffer(entry.data)))',
     replace: 'timestampOf(asBuffer(entry.data))',
-    faults: ['wall_jump', 'leader_transfer', 'clock_rate'],
-    seed: 1,
+    faults: ['slot_moves', 'leader_transfer', 'clock_rate', 'slow_disk'],
+    seed: 28,
   },
 
   // Migration
@@ -511,8 +532,8 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/kv/storage/store/commands/write.ts',
     find: '!state.slots.control.serves(slot)',
     replace: 'false',
-    faults: ['slot_moves', 'migration_traffic'],
-    seed: 1,
+    faults: ['slot_moves', 'migration_traffic', 'slow_disk'],
+    seed: 10,
   },
   {
     name: 'dirty-keys-not-tracked',
@@ -530,7 +551,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'totals.digest !== command.digest',
     replace: 'false',
     faults: ['slot_moves', 'leader_transfer', 'torn_page'],
-    seed: 1,
+    seed: 2,
   },
   {
     name: 'revision-not-carried',
@@ -567,7 +588,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'if (isServing) await',
     replace: 'await',
     faults: ['slot_moves', 'leader_transfer', 'late_install'],
-    seed: 1,
+    seed: 4,
   },
 
   // Cleanup
@@ -577,6 +598,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/kv/storage/store/migration/row-sweeper.ts',
     find: 'unowned.hasRow(key)',
     replace: 'true',
+    seconds: 10,
     seed: 1,
   },
   {
@@ -651,7 +673,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: 'true',
     scenario: 'replicationFactor',
     seconds: 1,
-    seed: 2,
+    seed: 32,
   },
 
   // Watch
@@ -661,6 +683,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/kv/data/watch/change-merger.ts',
     find: '!this.#hasRead(freeze)',
     replace: 'false',
+    faults: ['slot_moves', 'migration_traffic', 'slow_network'],
     seed: 7,
   },
   {
@@ -669,7 +692,9 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/kv/data/watch/filter.ts',
     find: "kind === 'key' && containsSlot(event.slots, slotOfKey(bytes))",
     replace: 'false',
-    seed: 1,
+    faults: ['slot_moves'],
+    seconds: 15,
+    seed: 7,
   },
   {
     name: 'watch-repeats-events',
@@ -693,7 +718,9 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/kv/storage/store/commands/key-handle.ts',
     find: 'state.history.append(',
     replace: "if (kind !== 'expire') state.history.append(",
-    seed: 2,
+    faults: ['slow_network'],
+    seconds: 10,
+    seed: 4,
   },
 
   // Backup
@@ -713,7 +740,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: '() => []',
     faults: ['txn_messages'],
     seconds: 30,
-    seed: 1,
+    seed: 23,
   },
   {
     name: 'aborted-restore-kept',
@@ -794,7 +821,8 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: "if (outcome.kind === 'unknown') return outcome;",
     replace: "if (outcome.kind === 'unknown') return this.#abort(id).then(() => outcome);",
     faults: ['txn_messages'],
-    seed: 1,
+    seconds: 30,
+    seed: 23,
   },
   {
     name: 'unknown-decision-rejected',
@@ -803,7 +831,8 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: "if (outcome.kind === 'unknown') return outcome;",
     replace: "if (outcome.kind === 'unknown') return LEADERSHIP_LOST;",
     faults: ['txn_messages'],
-    seed: 16,
+    seconds: 15,
+    seed: 23,
   },
   {
     name: 'participant-presumes-abort',
@@ -812,7 +841,8 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: "if (outcome !== null && outcome.kind !== 'resolved') return;",
     replace: '',
     faults: ['txn_messages'],
-    seed: 11,
+    seconds: 30,
+    seed: 23,
   },
   {
     name: 'lost-finish-confirmed',
@@ -821,8 +851,8 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: "kind === 'ok' ?",
     replace: 'true ?',
     faults: ['txn_messages'],
-    seconds: 30,
-    seed: 1,
+    seconds: 15,
+    seed: 23,
   },
   {
     name: 'repeated-prepare-commits',
@@ -831,7 +861,8 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'commit?.prepareIndex === prepared.index',
     replace: 'commit !== null',
     faults: ['txn_messages'],
-    seed: 7,
+    seconds: 30,
+    seed: 23,
   },
   {
     name: 'pending-record-kept',
@@ -839,9 +870,9 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/kv/data/txn/recovery-task.ts',
     find: "proposals.push(participant.release(shard.replica, { kind: 'txn_resolve', id }));",
     replace: 'continue;',
-    faults: ['txn_messages'],
+    faults: ['txn_messages', 'txn_interruption', 'all_down'],
     seconds: 30,
-    seed: 1,
+    seed: 28,
   },
   {
     name: 'list-ignores-locks',
@@ -851,8 +882,8 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: 'list.sessionIndex !== undefined ? await awaitRangeUnlock',
     caughtBy: 'dependency cycle',
     faults: ['txn_messages'],
-    seconds: 30,
-    seed: 1,
+    seconds: 15,
+    seed: 23,
   },
   {
     name: 'session-omits-participants',
@@ -862,7 +893,8 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: 'latest([',
     caughtBy: 'a session read after',
     faults: ['txn_messages'],
-    seed: 14,
+    seconds: 30,
+    seed: 23,
   },
   {
     name: 'decision-forgotten-early',
@@ -871,7 +903,8 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'missing.length === 0',
     replace: 'true',
     faults: ['txn_messages'],
-    seed: 1,
+    seconds: 30,
+    seed: 23,
   },
   {
     name: 'auto-split-reshards-everything',
@@ -880,7 +913,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'id !== source.id',
     replace: 'false',
     faults: ['auto_balance'],
-    seed: 62,
+    seed: 14,
   },
   {
     name: 'keep-drops-expiry',
@@ -896,7 +929,9 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/kv/client/coordination/transact.ts',
     find: 'if (await this.#commit([])) throw error;',
     replace: 'throw error;',
-    seed: 8,
+    faults: ['slow_network'],
+    seconds: 30,
+    seed: 23,
   },
   {
     name: 'decision-never-forgotten',
@@ -904,8 +939,9 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/kv/data/txn/recovery-task.ts',
     find: 'delivered.length > 0',
     replace: 'false',
-    seconds: 10,
-    seed: 1,
+    faults: ['txn_messages'],
+    seconds: 15,
+    seed: 23,
   },
   {
     name: 'freeze-ignores-locks',
@@ -935,7 +971,9 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     // Spares the lists of the other workloads, whose checks would fail first.
     replace: "isAtomic && !request.start.includes('multi-key') ? await this.#confirm",
     caughtBy: 'dependency cycle',
-    seed: 2,
+    faults: ['txn_messages'],
+    seconds: 15,
+    seed: 23,
   },
   {
     name: 'read-only-not-confirmed',
@@ -944,7 +982,9 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'if (isAlone) return reads;',
     replace: 'return reads;',
     caughtBy: 'in a transaction, the balances',
-    seed: 4,
+    faults: ['slow_network'],
+    seconds: 30,
+    seed: 23,
   },
   {
     name: 'confirmation-ignores-locks',
@@ -953,7 +993,9 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: "hasLocks(machine, matches) ? 'locked' : null",
     replace: 'null',
     caughtBy: 'the balances',
-    seed: 1,
+    faults: ['slow_network'],
+    seconds: 30,
+    seed: 23,
   },
   {
     name: 'confirmation-ignores-writes',
@@ -962,6 +1004,8 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: "machine.recent.find('written', index, matches, slots)",
     replace: "machine.recent.find('written', index, () => false, slots)",
     caughtBy: 'the balances',
-    seed: 1,
+    faults: ['slow_network'],
+    seconds: 30,
+    seed: 23,
   },
 ];
