@@ -289,7 +289,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: 'true',
     faults: ['client_loss'],
     seconds: 20,
-    seed: 1,
+    seed: 2,
   },
 
   // Batches and session reads
@@ -452,7 +452,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'outlived their lease',
     faults: ['slow_network'],
     seconds: 10,
-    seed: 4,
+    seed: 2,
   },
 
   // Expiry
@@ -949,7 +949,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/kv/storage/store/state/txn-table.ts',
     find: 'keys.some(({ slot }) => containsSlot(slots, slot))',
     replace: 'false',
-    faults: ['slot_moves', 'txn_messages'],
+    faults: ['splits', 'txn_messages'],
     seed: 1,
   },
 
@@ -961,7 +961,9 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'isAtomic ? await this.#confirm(coverage, page) : []',
     replace: '[]',
     caughtBy: 'in a list, the balances',
-    seed: 1,
+    faults: ['slow_network'],
+    seconds: 30,
+    seed: 2,
   },
   {
     name: 'list-not-serializable',
@@ -973,7 +975,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'dependency cycle',
     faults: ['txn_messages'],
     seconds: 15,
-    seed: 23,
+    seed: 1,
   },
   {
     name: 'read-only-not-confirmed',
