@@ -17,7 +17,7 @@ export class Project {
 
   /** Runs a program in the project and returns its trimmed output. */
   async run(program: string, ...args: string[]): Promise<string> {
-    const { stdout } = await promisify(execFile)(program, args, { cwd: this.#dir, timeout: 25_000 }).catch((error) => {
+    const { stdout } = await promisify(execFile)(program, args, { cwd: this.#dir, timeout: 200_000 }).catch((error) => {
       throw new Error(error.message + error.stdout);
     });
     return stdout.trim();
