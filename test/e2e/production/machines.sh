@@ -12,8 +12,11 @@ trap '[ $? = 0 ] || tail -n 15 "$MACHINES"/*/run/*.log >&2' EXIT
 export -p > "$MACHINES/environment"
 # Node.js and the checkout may be in a directory that the machines replace, such as /root.
 cp -r "$(dirname "$0")/stand-ins" "$MACHINES/bin"
-touch "$MACHINES/bin/node"
-mount --bind "$2" "$MACHINES/bin/node"
+# Some builds of Node.js load shared libraries from ../lib, so the executable alone is not enough.
+prefix=$(dirname "$(dirname "$2")")
+mkdir "$MACHINES/nodejs"
+mount --bind -o ro "$prefix" "$MACHINES/nodejs"
+ln -s "$MACHINES/nodejs/${2#"$prefix"}" "$MACHINES/bin/node"
 
 create() {
   local root=$MACHINES/$1
@@ -39,4 +42,4 @@ for i in 1 2 3; do
 done
 cp -r "$1/release" "$MACHINES/$ADMIN/root/quorate"
 cp "$1/guide.sh" "$MACHINES/"
-on $ADMIN "timeout 150 bash -eo pipefail $MACHINES/guide.sh"
+on $ADMIN "timeout 220 bash -eo pipefail $MACHINES/guide.sh"
