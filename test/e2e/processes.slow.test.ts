@@ -59,6 +59,7 @@ it('tunes the runtime of `quorate node` without a second process', async () => {
   expect(readdirSync(`/proc/${child.process.pid}/task`).length).toBeGreaterThan(32);
   expect(await child.end()).toBe(0);
   const output = child.out + child.err;
-  expect(new Set(output.match(/^tag \d+/gm)).size).toBe(2);
+  // Where Node.js has `execve`, the program also restarts with the flags that V8 reads only at startup.
+  expect(new Set(output.match(/^tag \d+/gm)).size).toBe('execve' in process ? 3 : 2);
   expect(output).not.toMatch(/unrecognized|illegal|warning:/i);
 });
