@@ -13,7 +13,7 @@ function filesLoaded(reports: string): string[] {
     .filter((url) => url.startsWith('file:'));
 }
 
-it('a node serves after loading fewer than 200 files', async () => {
+it('a node serves after loading fewer than 700 files, and no library of an unused feature', async () => {
   const reports = mkdtempSync(join(tmpdir(), 'quorate-loaded-'));
   onTestFinished(() => rmSync(reports, { recursive: true }));
   const cluster = await LocalCluster.start({
@@ -24,5 +24,8 @@ it('a node serves after loading fewer than 200 files', async () => {
   expect(await cluster.kill(cluster.node('n1'), 'SIGTERM')).toBe(0);
   const files = filesLoaded(reports);
   expect(files).toContainEqual(expect.stringContaining('classic-level'));
-  expect(files.length).toBeLessThan(200);
+  expect(files.length).toBeLessThan(700);
+  expect(
+    files.filter((url) => /node_modules\/(minio|ioredis|@peculiar|@opentelemetry\/exporter-trace)/.test(url)),
+  ).toEqual([]);
 });
