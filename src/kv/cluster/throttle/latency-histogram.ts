@@ -10,7 +10,7 @@ const BUCKETS_PER_DOUBLING = 8;
 const LOWEST_MS = 0.01;
 
 const bucketOf = (latencyMs: number): number =>
-  Math.floor(BUCKETS_PER_DOUBLING * Math.log2(Math.max(latencyMs, LOWEST_MS))) + 1;
+  Math.ceil(BUCKETS_PER_DOUBLING * Math.log2(Math.max(latencyMs, LOWEST_MS)));
 const upperBoundMs = (bucket: number): number => 2 ** (bucket / BUCKETS_PER_DOUBLING);
 
 export const latencyCountsSchema = z.object({ maxMs: z.number(), buckets: z.array(z.tuple([z.int(), z.int()])) });
