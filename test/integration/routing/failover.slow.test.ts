@@ -4,7 +4,7 @@ import { errorOf, get, put, SimCluster } from '../../support/sim-cluster.js';
 
 const NODES = ['n1', 'n2', 'n3'];
 
-it('accepts writes within 3 s of a leader kill, and typically within 1.5 s', { tags: 'slow' }, async () => {
+it('accepts writes within 3 s of a leader kill, and typically within 1.5 s', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
   const gapsMs: number[] = [];
   for (let round = 0; round < 9; round++) {
@@ -21,7 +21,7 @@ it('accepts writes within 3 s of a leader kill, and typically within 1.5 s', { t
   expect(gapsMs.sort((a, b) => a - b)[4]).toBeLessThan(1_500);
 });
 
-it.each(NODES)('serves only stale reads, and only for 10 s, if %s is left alone', { tags: 'slow' }, async (id) => {
+it.each(NODES)('serves only stale reads, and only for 10 s, if %s is left alone', async (id) => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
   const { scheduler } = cluster;
   const briefly = { timeoutMs: 500 };
