@@ -94,6 +94,7 @@ export class Connection implements Peer {
   readonly address: string | undefined;
   readonly #socket: Socket;
   readonly #services: ConnectionServices;
+  readonly #nowMs: () => number;
   readonly #parser = new RequestParser();
   readonly #session: ClientSession;
   #client!: Client;
@@ -120,6 +121,7 @@ export class Connection implements Peer {
     this.address = socket.remoteAddress;
     this.#socket = socket;
     this.#services = services;
+    this.#nowMs = services.monotonicMs;
     this.#assign(services.gate.clients.of(null, this.address, false));
     this.#session = new ClientSession(services, this);
     socket.on('data', (chunk: Buffer) => this.#onData(chunk));
@@ -169,7 +171,7 @@ export class Connection implements Peer {
   reply(reply: Reply, command: Command | null, arrivedMs: number): void {
     const { metrics, commandCounts } = this.#services;
     const code = isError(reply) ? (reply.code ?? 'invalid_argument') : undefined;
-    metrics.recordRequest(operationOf(command), code ? ERRORS[code].status : 200, performance.now() - arrivedMs);
+    metrics.recordRequest(operationOf(command), code ? ERRORS[code].status : 200, this.#nowMs() - arrivedMs);
     if (command !== null) commandCounts.set(command.name, (commandCounts.get(command.name) ?? 0) + 1);
     this.#lastCommand = command ?? this.#lastCommand;
     this.#lastError = code ?? this.#lastError;
@@ -199,7 +201,7 @@ export class Connection implements Peer {
   readonly #flushPushes = (): void => {
     this.#hasNewPushes = false;
     this.#flush();
-    const blockedMs = performance.now() - this.#outputMemory.claim.blockedSinceMs;
+    const blockedMs = this.#nowMs() - this.#outputMemory.claim.blockedSinceMs;
     if (this.#isBlocked && blockedMs > MAX_UNREAD_MS && this.#socket.writable) this.#closeAsSlow();
   };
 
@@ -257,7 +259,7 @@ export class Connection implements Peer {
     if (this.#isBusy || this.#isBlocked) return;
     const { turns } = this.#client;
     this.#isBusy = true;
-    if (turns.tryBegin(performance.now())) this.#work();
+    if (turns.tryBegin(this.#nowMs())) this.#work();
     else turns.wait(this.#work);
   }
 
@@ -267,14 +269,14 @@ export class Connection implements Peer {
     const session = this.#session;
     const { turns } = this.#client;
     if (socket.destroyed) return;
-    const startMs = performance.now();
+    const startMs = this.#nowMs();
     const count = this.#parse(startMs);
     if (socket.destroyed) return;
     const isWaiting = !this.#holdInput();
     // Read this first. Commands can be answered at once, but the connection stays busy until `#advance` has ended.
     const hasCommands = session.hasPending;
     if (!isWaiting && hasCommands) this.#advance();
-    turns.spend(performance.now() - startMs + count * COMMAND_MS);
+    turns.spend(this.#nowMs() - startMs + count * COMMAND_MS);
     if (isWaiting || hasCommands) return;
     this.#isBusy = false;
     if (this.#isEnding || (socket.readableEnded && this.#parser.isDrained)) this.#close();
@@ -287,7 +289,7 @@ export class Connection implements Peer {
     let count = 0;
     try {
       while (!this.#isEnding && session.acceptsRequests) {
-        if (++count % REQUESTS_PER_CHECK === 0 && performance.now() - nowMs > 1) break;
+        if (++count % REQUESTS_PER_CHECK === 0 && this.#nowMs() - nowMs > 1) break;
         const request = this.#parser.next();
         if (request === null) break;
         if (isHttp(request)) this.#socket.destroy();
@@ -318,7 +320,7 @@ export class Connection implements Peer {
     const bytes = (): number => INPUT_COPIES * (parser.pendingBytes + session.bytes) + unparsedBytes;
     // No eviction while commands run: closing would not free their memory, and the client would send them again.
     claim.evict = session.hasPending ? null : this.#evict;
-    claim.blockedSinceMs = session.hasPending || !parser.isDrained ? Number.POSITIVE_INFINITY : performance.now();
+    claim.blockedSinceMs = session.hasPending || !parser.isDrained ? Number.POSITIVE_INFINITY : this.#nowMs();
     if (reservation.trySet(bytes())) {
       if (parser.isDrained && socket.isPaused()) socket.resume();
       return true;
@@ -333,7 +335,7 @@ export class Connection implements Peer {
     const onResult = (isGranted: boolean): void => {
       if (isGranted) return this.#work();
       if (socket.destroyed) return;
-      if (parser.discard()) session.accept(errorReply(OVER_BUDGET), performance.now());
+      if (parser.discard()) session.accept(errorReply(OVER_BUDGET), this.#nowMs());
       session.abortBlock();
       reservation.set(bytes());
       this.#advance();
@@ -391,7 +393,7 @@ export class Connection implements Peer {
     if (sentBytes > UNCOUNTED_BYTES) this.#client.turns.spend(sentBytes / BYTES_PER_MS);
     const bytes = this.#unsentBytes;
     if (bytes === 0) claim.blockedSinceMs = Number.POSITIVE_INFINITY;
-    else if (sentBytes > 0 || !Number.isFinite(claim.blockedSinceMs)) claim.blockedSinceMs = performance.now();
+    else if (sentBytes > 0 || !Number.isFinite(claim.blockedSinceMs)) claim.blockedSinceMs = this.#nowMs();
     this.#isBlocked = !reservation.trySet(bytes);
     if (this.#isBlocked) reservation.set(bytes);
     else if (this.#hasWork) this.#wake();
