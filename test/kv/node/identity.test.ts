@@ -89,7 +89,7 @@ describe('node.json', () => {
   });
 
   it.each([
-    ['a level that this build lacks', '{"format":3,"min_level":2,"new_field":1}', 'needs a build with feature level 2'],
+    ['a level that this build lacks', '{"format":3,"min_level":9,"new_field":1}', 'needs a build with feature level 9'],
     ['a newer format', '{"format":4}', 'needs a newer version'],
     ['the format of 0.1.0', '{"format":1,"id":"n9","cluster_id":null}', /backup create.*quorate restore/],
     ['the format of 0.2.0', '{"format":2,"id":"n1","cluster_id":"c"}', /backup create.*quorate restore/],
