@@ -85,6 +85,7 @@ export class SimConnection {
   async send(...commands: Command[]): Promise<Resp[]> {
     const session = this.#session;
     const left = commands.map((command) => (typeof command === 'string' ? command.split(' ') : command.map(String)));
+    session.beginPipeline();
     while (left.length > 0 || session.hasPending) {
       while (left.length > 0 && session.acceptsRequests) session.accept(left.shift()!, this.#cluster.scheduler.nowMs);
       const { caller } = session;

@@ -31,6 +31,8 @@ export interface KvService {
   unixMs(): number;
   /** Returns the shard to charge for an upload to `key`, or null unless there are several shards. */
   shardOf(key: Buffer): number | null;
+  /** Returns the shards of which this node has been unable to reach a majority for several seconds. */
+  unreachableShards(): number[];
   /** Begins a request with its `X-Quorate-Session` header, if any. */
   openSession(sessionToken: string | undefined): Result<Session>;
   /** Calls `done` exactly once, possibly synchronously. A callback avoids a promise on the hot path. */

@@ -110,6 +110,8 @@ export class KeyServices {
       clusterId: () => maps.map?.clusterId ?? setup.clusterId,
       unixMs: () => clusterClock.unixMs(),
       shardOf,
+      unreachableShards: () =>
+        (maps.map?.shards ?? []).map(({ id }) => id).filter((id) => leaders.lacksMajority(id, maps.replicasOf(id))),
       openSession: (sessionToken) => openSession(maps, sessionToken),
       execute,
       batch: (requests, context) => runBatch({ clock, rpc, executor, router: { execute }, shardOf }, requests, context),

@@ -95,7 +95,7 @@ export async function listenClients(options: ClientListenerOptions): Promise<Cli
   if (config.listen.redis !== undefined) {
     const { createRedisApi, REDIS_OPERATIONS } = await import('../server/redis/redis-api.js');
     for (const operation of REDIS_OPERATIONS) metrics.declare(operation);
-    const redisApi = createRedisApi({ ...shared, valueBytes, version: readVersion() });
+    const redisApi = createRedisApi({ ...shared, clock: systemClock, valueBytes, version: readVersion() });
     redis = `redis${secure}://${await listen(redisApi.server, await resolve(config.listen.redis), log)}`;
     apis.push(redisApi);
     telemetry.register(redisMetrics({ ...redisApi.statistics, broadcasts: node.broadcaster.counts }));

@@ -251,7 +251,7 @@ it('redsync excludes the workers on other nodes', { timeout: 300_000 }, async ({
   skip(spawnSync('go', ['version']).status !== 0, 'needs Go');
   const program = join(cluster.dir, 'redsync');
   const env = { ...process.env, CGO_ENABLED: '0' };
-  await run('go', ['build', '-buildvcs=false', '-o', program], { cwd: join(import.meta.dirname, 'redsync'), env });
+  await run('go', ['build', '-buildvcs=false', '-o', program], { cwd: join(import.meta.dirname, 'go/redsync'), env });
   const urls = NODES.map((node) => urlOf(node));
   expect((await run(program, urls, { env: { SSL_CERT_FILE: caFile }, timeout: TIMEOUT_MS })).stdout).toBe('30\n');
 });

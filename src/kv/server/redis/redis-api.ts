@@ -15,7 +15,10 @@ import { Executor } from './steps/executor.js';
 export { REDIS_OPERATIONS } from './connections/connection.js';
 
 export interface RedisApiOptions
-  extends Pick<ConnectionServices, 'auth' | 'gate' | 'log' | 'metrics' | 'tracer' | 'valueBytes' | 'version'> {
+  extends Pick<
+    ConnectionServices,
+    'auth' | 'clock' | 'gate' | 'log' | 'metrics' | 'tracer' | 'valueBytes' | 'version'
+  > {
   readonly kv: KvService;
   /** Enables TLS. */
   readonly certificate: ApiCertificate | undefined;
@@ -32,7 +35,7 @@ export interface RedisApi {
   };
   /** Applies to later connections. */
   setCertificate(certificate: ApiCertificate): void;
-  /** Stops accepting connections, and closes each after the commands that have begun, or else after `graceMs`. */
+  /** Stops accepting connections, and closes each after its current pipeline, or else after `graceMs`. */
   close(graceMs: number): Promise<void>;
 }
 
@@ -41,6 +44,8 @@ const SCRIPT_WORKER = new URL('./script-worker.js', import.meta.url);
 const TLS_REQUIRED = '-ERR this node requires TLS; use rediss:// instead of redis://\r\n';
 /** Idle connections have no timeout, so TCP keep-alive is needed to detect clients that have vanished. */
 const KEEP_ALIVE_MS = 60_000;
+/** At shutdown, a connection that never pauses starts no more commands after this share of the grace period. */
+const DRAIN_SHARE = 0.4;
 const SOCKET_OPTIONS = { allowHalfOpen: true, noDelay: true, keepAlive: true, keepAliveInitialDelay: KEEP_ALIVE_MS };
 
 export function createRedisApi({ certificate, ...options }: RedisApiOptions): RedisApi {
@@ -98,8 +103,12 @@ export function createRedisApi({ certificate, ...options }: RedisApiOptions): Re
         for (const socket of sockets) socket.destroy();
       }, graceMs);
       const closed = new Promise((resolve) => server.close(resolve));
-      for (const connection of connections.values()) connection.end();
+      const drainTimer = setTimeout(() => {
+        for (const connection of connections.values()) connection.end();
+      }, DRAIN_SHARE * graceMs);
+      for (const connection of connections.values()) connection.drain();
       await closed;
+      clearTimeout(drainTimer);
       clearTimeout(timer);
       await scripts.close();
     },

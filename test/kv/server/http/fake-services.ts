@@ -71,6 +71,7 @@ export class FakeKv implements KvService {
       this.#receive = receive;
     },
   };
+  unreachableShards = (): number[] => [];
   unixMs = Date.now;
   reserve: KvService['reserve'] = async () => ({ hasWaited: false, release() {} });
 

@@ -1,9 +1,11 @@
 /** The listener on real sockets, in front of a fake store: hostile input, budgets and shutdown. */
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
-import { expect, it, onTestFinished, vi } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { ANONYMOUS, type Caller } from '../../../../src/kv/api/auth/access.js';
 import type { Tracer } from '../../../../src/kv/api/telemetry/tracing.js';
+import { systemClock } from '../../../../src/kv/node/system-ports.js';
+import { PoolReservation } from '../../../../src/kv/server/admission/byte-pool.js';
 import { ClientGate } from '../../../../src/kv/server/admission/client-gate.js';
 import { createRedisApi } from '../../../../src/kv/server/redis/redis-api.js';
 import { TRUSTED_CALLER } from '../../../support/http-exchange.js';
@@ -37,6 +39,7 @@ async function start({ inflightBytes = 64 * MIB, tracer = undefined as Tracer | 
     kv,
     gate,
     tracer,
+    clock: systemClock,
     auth: { authenticate: identify, identify },
     certificate: undefined,
     log: { isLevelEnabled: () => false, debug: log, info: log, error: log },
@@ -167,6 +170,110 @@ it("applies a role's rate limit to the commands on keys", async () => {
     ['client', 'id'],
   ]);
   expect(replies).toEqual([0, 1, 0, error(/^TRYAGAIN .*requests_per_second/), 1]);
+});
+
+describe('after a rejection', { tags: 'slow' }, () => {
+  const commands = (text: string) => text.split('; ').map((command) => command.split(' '));
+  const TRY_AGAIN = error(/^TRYAGAIN busy$/);
+  const NOT_APPLIED = error(/^ERR not applied: busy$/);
+
+  /** The store rejects its first request. */
+  async function startRejecting(code: 'overloaded' | 'no_leader' | 'unavailable' | 'slot_moving' = 'overloaded') {
+    const { kv, connect } = await start();
+    const execute = vi.spyOn(kv, 'execute');
+    execute.mockImplementationOnce((_request, _context, done) =>
+      done({ kind: 'failed', error: { code, detail: 'busy' } }),
+    );
+    return { client: await connect(), execute };
+  }
+
+  it.each([
+    ['overloaded', 'set b 1', NOT_APPLIED],
+    ['no_leader', 'publish c m', NOT_APPLIED],
+    ['unavailable', 'select 1', NOT_APPLIED],
+    ['slot_moving', 'multi; set b 1; exec', NOT_APPLIED],
+    ['no_leader', 'get b; ping', TRY_AGAIN],
+  ] as const)('invites a retry for %s only if "%s" may be repeated', async (code, rest, expected) => {
+    const { client } = await startRejecting(code);
+    expect((await client.pipeline(commands(`set a 1; client id; ${rest}`)))[0]).toEqual(expected);
+  });
+
+  it('waits for the next packet of the pipeline', async () => {
+    const { client, execute } = await startRejecting();
+    const first = client.call('set', 'a', 1);
+    await until(() => execute.mock.calls.length > 0);
+    expect(await Promise.all([first, client.call('set', 'b', 1)])).toEqual([NOT_APPLIED, OK]);
+  });
+
+  it('invites no retry while a command is incomplete', async () => {
+    const { client } = await startRejecting();
+    client.write('set a 1\r\n*3\r\n');
+    expect(await client.next()).toEqual(NOT_APPLIED);
+  });
+
+  it('replies to a client that has closed its sending side', async () => {
+    const { client } = await startRejecting();
+    client.socket.end('set a 1\r\n');
+    expect(await client.next()).toEqual(TRY_AGAIN);
+    await client.closed;
+  });
+
+  it('keeps the state that later commands rely on, beyond the rate limit', async () => {
+    const { kv, connect } = await start();
+    const client = await connect('limited');
+    const replies = await client.pipeline(
+      commands('del a; client id; del a; unwatch; multi; del a; select 1; exec; watch a; multi; ping; exec'),
+    );
+    expect([replies[3], replies[7], replies[11]]).toEqual([OK, error(/^EXECABORT/), { '*': '-1' }]);
+    await vi.waitUntil(async () => (await client.call('del', 'a')) === 0, 20_000);
+    expect(String(kv.requests.at(-1)!.request.key)).toBe('redis/1/a');
+  });
+
+  it('runs no block behind a WATCH that was discarded', async () => {
+    const client = await (await start()).connect();
+    const replies = await client.pipeline([['watch', 'a', 'x'.repeat(5 * MIB)], ...commands('multi; set a 1; exec')]);
+    expect(replies.at(-1)).toEqual({ '*': '-1' });
+  });
+
+  it('discards no SELECT for lack of memory', async () => {
+    const { connect } = await start();
+    const client = await connect();
+    const trySet = vi.spyOn(PoolReservation.prototype, 'trySet').mockReturnValueOnce(false);
+    const wait = vi
+      .spyOn(PoolReservation.prototype, 'whenReserved')
+      .mockImplementationOnce((_size, _ms, done) => done(false));
+    onTestFinished(() => {
+      for (const spy of [trySet, wait]) spy.mockRestore();
+    });
+    client.write('*2\r\n$6\r\nselect\r\n');
+    await until(() => wait.mock.calls.length > 0);
+    client.write('$1\r\n1\r\n');
+    expect(await client.next()).toEqual(OK);
+  });
+});
+
+it('answers the rest of a pipeline before it shuts down', async () => {
+  const { kv, api, connect } = await start();
+  const client = await connect();
+  const held: (() => void)[] = [];
+  kv.held = held;
+  const replies = client.pipeline([
+    ['set', 'a', 1],
+    ['client', 'id'],
+    ['set', 'b', 1],
+  ]);
+  await until(() => held.length > 0);
+  const closed = api.close(20_000);
+  kv.held = null;
+  held[0]!();
+  expect(await replies).toEqual([OK, 1, OK]);
+  await closed;
+});
+
+it('reports a bug in building a reply', async () => {
+  const { kv, connect } = await start();
+  kv.scripted = { kind: 'found' } as never;
+  expect(await (await connect()).call('get', 'k')).toEqual(error(/^ERR internal error/));
 });
 
 it('counts towards the limit on connections, where the largest client gives way', async () => {

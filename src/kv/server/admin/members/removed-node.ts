@@ -40,6 +40,7 @@ export function rejectWhenRemoved({ kv, admin }: Services, self: NodeId, removal
       unixMs: () => kv.unixMs(),
       reserve: (request, context) => kv.reserve(request, context),
       shardOf: (key) => kv.shardOf(key),
+      unreachableShards: () => kv.unreachableShards(),
       openSession: (token) => kv.openSession(token),
       execute: (request, context, done) =>
         removal.reason === null ? kv.execute(request, context, done) : done(failed(removal.reason)),

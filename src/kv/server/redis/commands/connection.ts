@@ -62,6 +62,7 @@ const CLIENT_SUBCOMMANDS: readonly Omit<Command, 'family'>[] = [
   {
     name: 'client|setname',
     arity: 3,
+    isUnconditional: true,
     serve: confirming((session, [, , name]) => {
       checkPrintable(name!, 'Client names');
       session.name = name || null;
@@ -116,6 +117,11 @@ export const CONNECTION_COMMANDS = defineCommands('connection', [
   {
     name: 'select',
     arity: 2,
+    isUnconditional: true,
+    control: confirming((session, [, database]) => {
+      session.database = databaseNumber(database!);
+    }),
+    // For blocks and scripts.
     run: confirming((db, [, database]) => {
       db.database = databaseNumber(database!);
     }),
@@ -124,9 +130,21 @@ export const CONNECTION_COMMANDS = defineCommands('connection', [
 ]);
 
 export const BLOCK_COMMANDS = defineCommands('transactions', [
-  { name: 'multi', arity: 1, inBlock: 'rejected', control: confirming((session) => session.beginBlock()) },
+  {
+    name: 'multi',
+    arity: 1,
+    isUnconditional: true,
+    inBlock: 'rejected',
+    control: confirming((session) => session.beginBlock()),
+  },
   { name: 'exec', arity: 1, inBlock: 'runs', control: (session) => session.endBlock('exec') },
-  { name: 'discard', arity: 1, inBlock: 'runs', control: (session) => session.endBlock('discard') },
+  {
+    name: 'discard',
+    arity: 1,
+    isUnconditional: true,
+    inBlock: 'runs',
+    control: (session) => session.endBlock('discard'),
+  },
   {
     name: 'watch',
     arity: -2,
@@ -138,5 +156,5 @@ export const BLOCK_COMMANDS = defineCommands('transactions', [
       return OK;
     },
   },
-  { name: 'unwatch', arity: 1, serve: confirming((session) => session.unwatch()) },
+  { name: 'unwatch', arity: 1, isUnconditional: true, serve: confirming((session) => session.unwatch()) },
 ]);

@@ -145,6 +145,10 @@ async function deleteAll(session: Session, keys: readonly Listed[], context: Ser
     const outcomes = await session.node.kv.batch(left, { ...context, isRepeatable: true });
     const errors = outcomes.flatMap((outcome) => (outcome.kind === 'failed' ? [outcome.error] : []));
     if (errors.length === left.length) return errors[0]!;
+    // Deletions on an unreachable shard have waited for the whole timeout, and would only do so again.
+    const unreachable = session.node.kv.unreachableShards().map((shard) => `s${shard}`);
+    const outage = errors.find(({ shard = '' }) => unreachable.includes(shard));
+    if (outage !== undefined) return outage;
     left = left.flatMap((request, i): KvRequest[] => {
       const outcome = outcomes[i]!;
       if (outcome.kind === 'failed') return [request];

@@ -116,6 +116,11 @@ export interface Command {
   readonly access?: 'read' | 'readwrite';
   /** May be sent before AUTH. */
   readonly allowsAnonymous?: true;
+  /**
+   * Only changes the connection's state, on which the commands behind it rely. It is therefore exempt from rate limits,
+   * and from verifying the token again, which can fail during an outage.
+   */
+  readonly isUnconditional?: true;
   /** Works on a whole database, so it cannot be part of an atomic step. */
   readonly isDatabaseWide?: true;
   /** What happens to it between MULTI and EXEC. Default: it is queued. */
@@ -126,7 +131,7 @@ export interface Command {
   direct?(args: Args, snapshot: Omit<Snapshot, 'keys'>): DirectCall | null;
   /** Runs after the connection's earlier commands, and before its later ones. In a block, it runs after the commit. */
   serve?(session: Session, args: Args, context: ServeContext): Reply | Promise<Reply>;
-  /** Runs on arrival, so that a pipeline of blocks needs no commit for each. See `Session.endBlock` for undefined. */
+  /** Runs on arrival unless it is queued, so it waits for no commit. See `Session.endBlock` for undefined. */
   control?(session: Session, args: Args): Reply | undefined;
 }
 

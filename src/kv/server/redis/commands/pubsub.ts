@@ -12,6 +12,7 @@ const subscribing = (prefix: string, kind: TopicKind): Omit<Command, 'family'>[]
   {
     name: `${prefix}unsubscribe`,
     arity: -1,
+    isUnconditional: true,
     serve: (session, args) => session.subscriber.unsubscribe(kind, args.slice(1)),
   },
 ];

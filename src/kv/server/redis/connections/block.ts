@@ -60,6 +60,8 @@ export class Block {
   database: number;
   bytes = 0;
   isAborted = false;
+  /** True if a command was rejected for a fault of its own, and not because of an outage or overload. */
+  isInvalid = false;
   readonly #names: Set<Bytes>;
 
   constructor(database: number, watched: Iterable<Bytes>) {
@@ -73,18 +75,18 @@ export class Block {
     if (command.inBlock === 'rejected')
       throw new CommandError(`ERR Command '${command.name}' not allowed inside a transaction`);
     if (command.isDatabaseWide) throw databaseWideError(command.name);
-    if (this.isAborted) return;
-    for (const name of call.names) this.#names.add(name);
-    if (this.#names.size > MAX_TXN_KEYS) throw new CommandError(TOO_MANY_KEYS);
-    this.bytes += call.bytes;
-    if (this.bytes > bytesMax) throw new CommandError(`ERR transaction too large: the limit is ${bytesMax} bytes`);
-    this.calls.push(call);
     try {
       if (command.name === 'select') this.database = databaseNumber(args[1]!);
     } catch (error) {
       // An invalid SELECT gets its error when EXEC runs it. `replyOf` rethrows anything but a `CommandError`.
       replyOf(error);
     }
+    if (this.isAborted) return;
+    for (const name of call.names) this.#names.add(name);
+    if (this.#names.size > MAX_TXN_KEYS) throw new CommandError(TOO_MANY_KEYS);
+    this.bytes += call.bytes;
+    if (this.bytes > bytesMax) throw new CommandError(`ERR transaction too large: the limit is ${bytesMax} bytes`);
+    this.calls.push(call);
   }
 
   abort(): void {

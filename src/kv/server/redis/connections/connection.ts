@@ -36,10 +36,15 @@ import {
 } from '../protocol/request-parser.js';
 import type { ClientAccount } from '../pubsub/feed.js';
 import type { Call } from './block.js';
+import { PIPELINE_GAP_MS, RetryGuard, type RetryGuardOptions } from './retry-guard.js';
 import { ClientSession, type Peer, requestBytesMax, type SessionServices } from './session.js';
 
 /** What a paused socket may have read already. */
 const PAUSED_BYTES = 160 * 1024;
+/** A paused socket stops reading at about this size, and more of the pipeline may then be waiting at the client. */
+const BACKLOG_BYTES = 16_384;
+/** A smaller request is not discarded for lack of memory. It may be a SELECT or MULTI, on which later commands rely. */
+const MIN_DISCARDED_BYTES = 4_096;
 /** A request exists as text, as a buffer and as a log entry. */
 const INPUT_COPIES = 3;
 /** Output is written in slices, so that progress shows, and a long reply is not copied all at once. */
@@ -69,6 +74,7 @@ function operationOf(command: Command | null): (typeof REDIS_OPERATIONS)[number]
 }
 
 export interface ConnectionServices extends SessionServices {
+  readonly clock: RetryGuardOptions['clock'];
   readonly gate: ClientGate;
   readonly log: RequestLog;
   readonly metrics: ApiMetrics;
@@ -97,6 +103,7 @@ export class Connection implements Peer {
   readonly #nowMs: () => number;
   readonly #parser = new RequestParser();
   readonly #session: ClientSession;
+  readonly #retryGuard: RetryGuard;
   #client!: Client;
   #inputMemory!: Buffered;
   #outputMemory!: Buffered;
@@ -112,6 +119,12 @@ export class Connection implements Peer {
   #isBlocked = false;
   /** Nothing more is parsed. */
   #isEnding = false;
+  /** It ends as soon as all input has been answered. */
+  #isDraining = false;
+  /** True if the client has had to wait with sending the current pipeline. */
+  #hadBacklog = false;
+  /** Input from this monotonic time on begins a new pipeline. */
+  #pipelineEndMs = 0;
   #stopChecking: (() => void) | null = null;
   #lastCommand: Command | null = null;
   #lastError: ApiError['code'] | undefined;
@@ -124,6 +137,13 @@ export class Connection implements Peer {
     this.#nowMs = services.monotonicMs;
     this.#assign(services.gate.clients.of(null, this.address, false));
     this.#session = new ClientSession(services, this);
+    this.#retryGuard = new RetryGuard({
+      clock: services.clock,
+      nowMs: this.#nowMs,
+      isIdle: () => this.#isIdle,
+      queue: (bytes) => this.#queue(bytes),
+      flush: () => this.#flush(),
+    });
     socket.on('data', (chunk: Buffer) => this.#onData(chunk));
     // A client may half-close after sending its commands (`nc -N`) and still expect the replies.
     socket.on('end', () => this.#wake());
@@ -175,7 +195,7 @@ export class Connection implements Peer {
     if (command !== null) commandCounts.set(command.name, (commandCounts.get(command.name) ?? 0) + 1);
     this.#lastCommand = command ?? this.#lastCommand;
     this.#lastError = code ?? this.#lastError;
-    this.#queue(encodeReply(reply, this.#session.protocol));
+    this.#retryGuard.send(encodeReply(reply, this.#session.protocol), reply, command);
   }
 
   push(reply: Reply): boolean {
@@ -213,8 +233,9 @@ export class Connection implements Peer {
 
   get #unsentBytes(): number {
     const socket = this.#socket;
+    const heldBytes = this.#retryGuard.bytes + (this.#heldPushes?.length ?? 0);
     // Below the socket's high-water mark, no event would report that its buffer has emptied.
-    return this.#outputBytes + (socket.writableNeedDrain ? socket.writableLength : 0) + (this.#heldPushes?.length ?? 0);
+    return this.#outputBytes + (socket.writableNeedDrain ? socket.writableLength : 0) + heldBytes;
   }
 
   openAccount(): ClientAccount {
@@ -226,6 +247,17 @@ export class Connection implements Peer {
   end(): void {
     this.#isEnding = true;
     this.#wake();
+  }
+
+  /** Ends the connection between two pipelines. Some clients resend all of a pipeline that was only partly answered. */
+  drain(): void {
+    this.#isDraining = true;
+    this.#wake();
+  }
+
+  /** True if all input so far has been answered. */
+  get #isIdle(): boolean {
+    return !this.#session.hasPending && this.#parser.isIdle && this.#socket.readableLength === 0;
   }
 
   #assign(client: Client): void {
@@ -251,7 +283,14 @@ export class Connection implements Peer {
     }
     // Receiving and decrypting take time too, even for input that is discarded.
     if (chunk.length > SLICE_BYTES / 8) this.#client.turns.spend(chunk.length / BYTES_PER_MS);
+    const nowMs = this.#nowMs();
+    if (nowMs >= this.#pipelineEndMs) {
+      this.#session.beginPipeline();
+      this.#hadBacklog = false;
+    }
+    this.#pipelineEndMs = Number.POSITIVE_INFINITY;
     this.#parser.push(chunk);
+    this.#retryGuard.onInput(nowMs);
     this.#wake();
   }
 
@@ -279,9 +318,18 @@ export class Connection implements Peer {
     turns.spend(this.#nowMs() - startMs + count * COMMAND_MS);
     if (isWaiting || hasCommands) return;
     this.#isBusy = false;
-    if (this.#isEnding || (socket.readableEnded && this.#parser.isDrained)) this.#close();
+    this.#notePipelineEnd();
+    const isDrained = this.#isDraining && this.#nowMs() >= this.#pipelineEndMs;
+    if (this.#isEnding || isDrained || (socket.readableEnded && this.#parser.isDrained)) this.#close();
     else if (!this.#parser.isDrained) this.#wake();
   };
+
+  /** A pipeline ends once all input has been answered, unless flow control may have kept a part of it at the client. */
+  #notePipelineEnd(): void {
+    this.#hadBacklog ||= this.#socket.readableLength >= BACKLOG_BYTES;
+    if (this.#isIdle && this.#pipelineEndMs === Number.POSITIVE_INFINITY)
+      this.#pipelineEndMs = this.#hadBacklog ? this.#nowMs() + PIPELINE_GAP_MS : 0;
+  }
 
   /** Returns the number of requests. */
   #parse(nowMs: number): number {
@@ -335,7 +383,8 @@ export class Connection implements Peer {
     const onResult = (isGranted: boolean): void => {
       if (isGranted) return this.#work();
       if (socket.destroyed) return;
-      if (parser.discard()) session.accept(errorReply(OVER_BUDGET), this.#nowMs());
+      const discarded = parser.pendingBytes < MIN_DISCARDED_BYTES ? null : parser.discard(errorReply(OVER_BUDGET));
+      if (discarded !== null) session.accept(discarded, this.#nowMs());
       session.abortBlock();
       reservation.set(bytes());
       this.#advance();
@@ -362,6 +411,7 @@ export class Connection implements Peer {
         span?.rename(this.#lastCommand?.name.toUpperCase().replace('|', ' ') ?? 'REDIS');
         span?.end({ 'error.type': this.#lastError });
         this.#isBusy = false;
+        this.#notePipelineEnd();
         this.#flush();
       });
   }
@@ -402,14 +452,14 @@ export class Connection implements Peer {
   get #hasWork(): boolean {
     const socket = this.#socket;
     if (this.#session.hasPending || !this.#parser.isDrained || this.#inputMemory.reservation.bytes > 0) return true;
-    return this.#isEnding || socket.readableEnded || socket.isPaused();
+    return this.#isEnding || this.#isDraining || socket.readableEnded || socket.isPaused();
   }
 
   #close(): void {
     const socket = this.#socket;
     this.#isEnding = true;
     // `#flush` comes back here once the socket has taken everything.
-    if (this.#outputBytes > 0 || !socket.writable) return;
+    if (this.#outputBytes + this.#retryGuard.bytes > 0 || !socket.writable) return;
     socket.resume().end(() => setTimeout(() => socket.destroy(), LINGER_MS).unref());
   }
 

@@ -14,7 +14,12 @@ import {
   type Bytes,
   CommandError,
   ELEMENT_BYTES,
+  type ErrorReply,
   errorReply,
+  isError,
+  isTransient,
+  isTryAgain,
+  NULL_ARRAY,
   OK,
   type Protocol,
   type Reply,
@@ -32,6 +37,7 @@ import { MAX_SHARED_BYTES, type Requester } from '../steps/jobs.js';
 import type { Step, StepResult } from '../steps/step.js';
 import { contextOf } from '../steps/store.js';
 import { Block, type Call, callOf, requirementsOf, stepOf } from './block.js';
+import { WaitBudget } from './wait-budget.js';
 
 const MAX_PIPELINE = 1_000;
 /** How long a connection caches its token's grants and limits. `Caller.check` always uses the current grants. */
@@ -85,6 +91,8 @@ interface Pending {
   readonly step?: Step;
   /** Set if the request may change the session. No further request is accepted until it has been answered. */
   readonly calls?: readonly Call[];
+  /** For a block with `calls`: the database after its SELECTs. */
+  readonly database?: number;
 }
 
 const changesSession = ({ command }: Call): boolean => command.serve !== undefined || command.name === 'select';
@@ -99,10 +107,13 @@ export class ClientSession implements Session {
   readonly subscriber: Subscriber;
   readonly scripts: SessionScripts;
   readonly #peer: Peer;
+  readonly #budget: WaitBudget;
   #authorization: string | undefined;
   #identifiedMs = 0;
   #block: Block | null = null;
   #watched = new Map<Bytes, number>();
+  /** Set after a failed WATCH. The block that it was to guard may be in the pipeline already, and must not run. */
+  #hasFailedWatch = false;
   #pending: Pending[] = [];
   #pendingBytes = 0;
   /** How many steps to submit at once. It shrinks when the executor takes only a part, as it does for large values. */
@@ -114,6 +125,7 @@ export class ClientSession implements Session {
     this.id = peer.id;
     this.node = node;
     this.#peer = peer;
+    this.#budget = new WaitBudget(node.kv, node.monotonicMs);
     this.subscriber = new Subscriber(node.hub, this, peer);
     this.scripts = new SessionScripts(node.scriptCache, () => this.caller.idempotencyScope);
     this.#identify(undefined);
@@ -138,6 +150,11 @@ export class ClientSession implements Session {
     return length < MAX_PIPELINE && this.#pendingBytes < MAX_SHARED_BYTES && !this.#pending[length - 1]?.calls;
   }
 
+  /** Call when the next request has not waited for earlier ones. It then has the whole timeout. */
+  beginPipeline(): void {
+    this.#budget.reset();
+  }
+
   /** Adds a request to the pipeline. */
   accept(request: Request, nowMs: number): void {
     this.#arrivedMs = nowMs;
@@ -152,22 +169,28 @@ export class ClientSession implements Session {
         throw new CommandError({ error: NO_AUTH, code: 'unauthenticated' });
       this.#accept(callOf(command, request, this.#block?.database ?? this.database, this.scripts));
     } catch (error) {
-      const reply = replyOf(error);
-      const isExec =
-        (this.#block !== null || command === null) && Array.isArray(request) && keyword(request[0]!) === 'exec';
-      this.abortBlock();
-      if (isExec) this.#block = null;
-      if (isExec) this.unwatch();
-      const because = reply.error.replace(/^ERR /, '');
-      this.#push(command, 0, {
-        reply: isExec ? { error: `EXECABORT Transaction discarded because of: ${because}` } : reply,
-      });
+      this.#push(command, 0, { reply: this.#reject(request, command, replyOf(error)) });
     }
+  }
+
+  /** Applies a rejection to the block or the watch that it concerns, and returns the reply. */
+  #reject(request: Request, command: Command | null, reply: ErrorReply): ErrorReply {
+    const block = this.#block;
+    const name = keyword((Array.isArray(request) ? request[0] : request.name) ?? '');
+    const isMalformed = Array.isArray(request) && command === null;
+    if (name === 'watch' && block === null && !isMalformed && this.isAuthenticated) this.#hasFailedWatch = true;
+    this.abortBlock();
+    if (block !== null && !isTransient(reply)) block.isInvalid = true;
+    if (name !== 'exec' || (block === null && !isMalformed)) return reply;
+    if (block?.isInvalid === false) this.database = block.database;
+    this.#block = null;
+    this.unwatch();
+    return { error: `EXECABORT Transaction discarded because of: ${reply.error.replace(/^ERR /, '')}` };
   }
 
   #accept(call: Call): void {
     const { command, args, bytes } = call;
-    if (!command.allowsAnonymous) {
+    if (!command.allowsAnonymous && !command.isUnconditional) {
       this.check(requirementsOf(call));
       this.#peer.admit(call);
     }
@@ -188,34 +211,38 @@ export class ClientSession implements Session {
     } else if (command.serve !== undefined) {
       this.#push(command, bytes, { calls: [call] });
     } else {
-      const step = stepOf(this.database, [call], null);
-      this.#push(command, bytes, changesSession(call) ? { step, calls: [call] } : { step });
+      this.#push(command, bytes, { step: stepOf(this.database, [call], null) });
     }
   }
 
-  #push(command: Command | null, bytes: number, work: Pick<Pending, 'reply' | 'step' | 'calls'>): void {
+  #push(command: Command | null, bytes: number, work: Pick<Pending, 'reply' | 'step' | 'calls' | 'database'>): void {
     this.#pending.push({ command, arrivedMs: this.#arrivedMs, bytes, ...work });
     this.#pendingBytes += bytes;
   }
 
-  /** Answers at least the first pending request. Must not be called again before it has settled. */
+  /** Answers the first pending requests, or fails a later one. Must not be called again before it has settled. */
   async advance(requester: Requester): Promise<void> {
     if (this.#isAdvancing) throw new Error('invariant: the commands of a connection are submitted twice');
     this.#isAdvancing = true;
     const steps = this.#nextSteps();
-    let results = steps.length === 0 ? [] : await this.node.executor.run(steps, requester);
+    const run = (timeoutMs: number) => this.node.executor.run(steps, requester, timeoutMs);
+    let results = steps.length === 0 ? [] : await this.#budget.runSteps(steps, run);
     if (results.some(({ published }) => published !== undefined)) {
       // As in Valkey, a connection gets its own message after the reply to the command that has published it.
       this.#peer.holdPushes(true);
       results = await publish(this.node.kv.messages, results, requester);
     }
-    this.#window = results.length < steps.length ? results.length : Math.min(MAX_PIPELINE, 2 * this.#window);
+    if (results.length === steps.length) this.#window = Math.min(MAX_PIPELINE, 2 * this.#window);
+    // An outage also ends a batch early, but says nothing about how many steps fit.
+    else if (!steps.some(({ failure }) => isTryAgain(failure))) this.#window = Math.max(1, results.length);
     let [answered, next] = [0, 0];
-    for (const { command, arrivedMs, bytes, reply, step, calls } of this.#pending) {
+    for (const { command, arrivedMs, bytes, reply, step, calls, database } of this.#pending) {
       if (step !== undefined && next === results.length) break;
       // The replies so far must not wait for a command that may take long.
       if (step === undefined && calls !== undefined && answered > 0) break;
       const result = step && results[next++]!;
+      // The commands behind a block rely on its SELECT, so that takes effect even if an outage fails the block.
+      if (database !== undefined) this.database = isTransient(result!.reply) ? database : result!.database;
       // Messages must not follow the reply that ends their subscription.
       if (calls !== undefined) this.#peer.holdPushes(false);
       const ready =
@@ -246,11 +273,10 @@ export class ClientSession implements Session {
 
   /** Returns the reply to a command, or to a block, that may change the session. */
   async #serve(calls: readonly Call[], result: StepResult | undefined, requester: Requester): Promise<Reply> {
-    const nextIdempotency = () => this.node.executor.store.nextIdempotency();
-    const context = { ...contextOf(requester), inTurn: requester.inTurn, nextIdempotency };
-    const serve = async ({ command, args }: Call): Promise<Reply> => command.serve!(this, args, context);
-    if (result === undefined) return serve(calls[0]!).catch(replyOf);
-    this.database = result.database;
+    if (result === undefined) return this.#serveCall(calls[0]!, requester);
+    // Like SELECT, CLIENT SETNAME must not depend on the shards of a block's keys.
+    if (isTransient(result.reply))
+      for (const call of calls) if (call.command.name === 'client|setname') await this.#serveCall(call, requester);
     if (!Array.isArray(result.reply)) return result.reply;
     const replies: Reply[] = [];
     let next = 0;
@@ -260,11 +286,21 @@ export class ClientSession implements Session {
         replies.push(result.reply[next++]);
         continue;
       }
-      const reply = servedBytes > MAX_SERVED_BYTES ? REPLIES_TOO_LARGE : await serve(call).catch(replyOf);
+      const reply = servedBytes > MAX_SERVED_BYTES ? REPLIES_TOO_LARGE : await this.#serveCall(call, requester);
       servedBytes += replyBytes(reply);
       replies.push(reply);
     }
     return replies;
+  }
+
+  async #serveCall(call: Call, requester: Requester): Promise<Reply> {
+    const { command, args } = call;
+    const nextIdempotency = () => this.node.executor.store.nextIdempotency();
+    const serve = async (timeoutMs: number): Promise<Reply> =>
+      command.serve!(this, args, { ...contextOf(requester, timeoutMs), inTurn: requester.inTurn, nextIdempotency });
+    const reply = await this.#budget.serve(call, (timeoutMs) => serve(timeoutMs).catch(replyOf));
+    if (command.name === 'watch' && isError(reply)) this.#hasFailedWatch = true;
+    return reply;
   }
 
   async authenticate(token: Bytes): Promise<void> {
@@ -278,7 +314,11 @@ export class ClientSession implements Session {
         error: 'WRONGPASS invalid username-password pair or user is disabled.',
         code: error.code,
       });
-    if (error !== undefined) throw new CommandError(errorReply(error));
+    if (error !== undefined) {
+      // The token cannot be verified now. The commands that were meant for it must not run with the previous token.
+      if (authorization !== this.#authorization) this.#identify(undefined);
+      throw new CommandError(errorReply(error));
+    }
     this.#identify(authorization);
     this.#peer.onAuthenticated();
   }
@@ -298,21 +338,24 @@ export class ClientSession implements Session {
   }
 
   endBlock(action: 'exec' | 'discard'): Reply | undefined {
-    const [block, watched] = [this.#block, this.#watched];
+    const [block, watched, hasFailedWatch] = [this.#block, this.#watched, this.#hasFailedWatch];
     if (block === null) throw new CommandError(`ERR ${action.toUpperCase()} without MULTI`);
     // A block may have been open for long, and the token may have lost a grant since its commands were queued.
     if (action === 'exec') this.check(block.calls.flatMap(requirementsOf));
     this.#block = null;
     this.unwatch();
     if (action === 'discard') return OK;
+    // Valkey would have run the block, so the commands behind it rely on its SELECT.
+    if ((block.isAborted || hasFailedWatch) && !block.isInvalid) this.database = block.database;
     if (block.isAborted) return { error: 'EXECABORT Transaction discarded because of previous errors.' };
-    const { calls, bytes } = block;
+    if (hasFailedWatch) return NULL_ARRAY;
+    const { calls, bytes, database } = block;
     const step = stepOf(
       this.database,
       calls.filter(({ command }) => command.serve === undefined),
       watched,
     );
-    this.#push(findCommand(['exec']), bytes, calls.some(changesSession) ? { step, calls } : { step });
+    this.#push(findCommand(['exec']), bytes, calls.some(changesSession) ? { step, calls, database } : { step });
     return undefined;
   }
 
@@ -323,15 +366,16 @@ export class ClientSession implements Session {
     if (names.length === 0) return;
     if (this.#watched.size + names.length > MAX_TXN_KEYS) throw new CommandError(TOO_MANY_KEYS);
     const result = await this.node.executor.store.revisions(names, context);
-    // After an error, watch the impossible revision -1, so that an EXEC that is already in the pipeline fails.
-    for (const [i, name] of names.entries()) this.#watched.set(name, result.ok ? result.value[i]! : -1);
-    if (result.ok) return;
-    const isTooLarge = result.error.code === 'value_too_large';
-    throw new CommandError(isTooLarge ? tooManyBytes(this.node.valueBytes) : errorReply(result.error));
+    if (!result.ok) {
+      const isTooLarge = result.error.code === 'value_too_large';
+      throw new CommandError(isTooLarge ? tooManyBytes(this.node.valueBytes) : errorReply(result.error));
+    }
+    for (const [i, name] of names.entries()) this.#watched.set(name, result.value[i]!);
   }
 
   unwatch(): void {
     this.#watched = new Map();
+    this.#hasFailedWatch = false;
   }
 
   reset(): void {

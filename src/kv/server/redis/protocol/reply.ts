@@ -72,6 +72,15 @@ const ERROR_CLASSES: Partial<Record<ApiError['code'], string>> = {
   unavailable: 'TRYAGAIN',
 };
 
+/** True for an error that an outage or overload has caused, rather than the command. */
+export const isTransient = (reply: Reply): reply is ErrorReply =>
+  isError(reply) &&
+  reply.code !== undefined &&
+  (reply.code === 'outcome_unknown' || ERROR_CLASSES[reply.code] === 'TRYAGAIN');
+
+/** False for an error that a script has made up, which has no code. */
+export const isTryAgain = (reply: Reply): boolean => isTransient(reply) && reply.error.startsWith('TRYAGAIN');
+
 export function errorReply({ code, detail, reason, shard }: ApiError): ErrorReply {
   if (code === 'outcome_unknown') {
     const source = shard === undefined ? 'the cluster' : `shard ${shard}`;

@@ -26,8 +26,8 @@ export class ProtocolError extends Error {
   }
 }
 
-/** The command and its arguments, or why it was discarded. */
-export type Request = Bytes[] | ErrorReply;
+/** The command and its arguments, or why it was discarded and the command's name, if that had arrived. */
+export type Request = Bytes[] | (ErrorReply & { readonly name?: Bytes | undefined });
 
 /** Valkey's own limit on a string. Above it, errors use Valkey's text instead of naming Quorate's lower limit. */
 export const MAX_VALKEY_BULK_BYTES = 512 * 1_048_576;
@@ -53,6 +53,11 @@ export class RequestParser {
     return this.#at === this.#input.length;
   }
 
+  /** True if all input has been consumed, and it ended with a complete request. */
+  get isIdle(): boolean {
+    return this.isDrained && this.#missingArgs === 0 && this.#partial === '';
+  }
+
   /** The size of the incomplete request, including the announced size of its current argument. */
   get pendingBytes(): number {
     return this.#missingBytes > 0 ? this.#requestBytes : this.#requestBytes + this.#partial.length;
@@ -69,13 +74,14 @@ export class RequestParser {
     this.#at = 0;
   }
 
-  /** Drops the incomplete request, and what is still to come of it. Returns false if it is not an array. */
-  discard(): boolean {
-    if (this.#missingArgs === 0 || this.#args === null) return false;
+  /** Drops the incomplete request, and what is still to come of it. Returns null if it is not an array. */
+  discard(reason: ErrorReply): Request | null {
+    if (this.#missingArgs === 0 || this.#args === null) return null;
+    const [name] = this.#args;
     this.#args = null;
     this.#requestBytes = 0;
     if (this.#missingBytes > 0) this.#partial = '';
-    return true;
+    return { ...reason, name };
   }
 
   /**
@@ -131,8 +137,10 @@ export class RequestParser {
     if (this.#args === null) return null;
     this.#requestBytes += length + ELEMENT_BYTES;
     if (this.#requestBytes <= requestBytes) return null;
-    this.discard();
-    return { error: `ERR command too large: the limit is ${requestBytes} bytes`, code: 'value_too_large' };
+    return this.discard({
+      error: `ERR command too large: the limit is ${requestBytes} bytes`,
+      code: 'value_too_large',
+    });
   }
 
   #beyondLimit(what: string, limit: string): ProtocolError {

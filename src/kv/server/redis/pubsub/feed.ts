@@ -17,6 +17,8 @@ export interface ClientAccount extends Pick<ServeContext, 'inTurn'> {
 export interface FeedOptions {
   readonly kv: KvService;
   readonly prefix: Bytes;
+  /** For establishing the watch. */
+  readonly timeoutMs: number;
   /** The feed releases it. */
   readonly account: ClientAccount;
   readonly notify: (message: Message, subject: Buffer) => void;
@@ -53,11 +55,11 @@ export class Feed {
   }
 
   async #start(): Promise<ApiError | null> {
-    const { kv, prefix, account } = this.#options;
+    const { kv, prefix, account, timeoutMs } = this.#options;
     const isCancelled = (): boolean => this.#isClosed;
     const result = await kv.watch(
       { filter: { kind: 'prefix', bytes: toBuffer(prefix) }, cursor: null, initial: false, encode },
-      contextOf({ allowance: account.allowance, isCancelled }),
+      contextOf({ allowance: account.allowance, isCancelled }, timeoutMs),
     );
     if (!result.ok) return result.error;
     this.#stream = result.value;

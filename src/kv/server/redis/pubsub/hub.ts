@@ -57,9 +57,9 @@ export class Hub {
   }
 
   /** Starts a watch of the prefix, unless the client has one. */
-  useFeed(client: string, prefix: Bytes, member: Member, openAccount: () => ClientAccount): FeedUse {
+  useFeed(client: string, prefix: Bytes, member: Member, timeoutMs: number, openAccount: () => ClientAccount): FeedUse {
     const key = `${client} ${prefix}`;
-    const shared = this.#feeds.get(key) ?? this.#startFeed(client, prefix, openAccount());
+    const shared = this.#feeds.get(key) ?? this.#startFeed(client, prefix, timeoutMs, openAccount());
     this.#feeds.set(key, shared);
     shared.users++;
     return {
@@ -75,7 +75,7 @@ export class Hub {
     };
   }
 
-  #startFeed(client: string, prefix: Bytes, account: ClientAccount): SharedFeed {
+  #startFeed(client: string, prefix: Bytes, timeoutMs: number, account: ClientAccount): SharedFeed {
     const members = new Set<Member>();
     const notify = (message: Message, subject: Buffer): void => {
       this.counts.notifications += this.#audiences.get(client)?.deliver(message, subject, members) ?? 0;
@@ -85,7 +85,7 @@ export class Hub {
       this.#feeds.delete(`${client} ${prefix}`);
       for (const member of members) member.disconnect();
     };
-    return { feed: new Feed({ kv: this.#kv, prefix, account, notify, onLost }), members, users: 0 };
+    return { feed: new Feed({ kv: this.#kv, prefix, timeoutMs, account, notify, onLost }), members, users: 0 };
   }
 
   #deliver(message: Message): number {

@@ -76,7 +76,8 @@ export class Subscriber implements Subscriptions, Member {
     this.#session.check((readable.length > 0 ? readable : [REDIS_PREFIX]).map((prefix) => toRead(prefixRange(prefix))));
     const membership = this.#join(caller, readable);
     try {
-      if (names.some((name) => wantsNotifications(kind, name))) await this.#follow(membership, commonPrefix(readable));
+      if (names.some((name) => wantsNotifications(kind, name)))
+        await this.#follow(membership, commonPrefix(readable), context.timeoutMs);
       return await runInTurn(context, () => {
         if (this.#membership !== membership || context.isCancelled?.())
           throw new CommandError('ERR the connection was closed');
@@ -151,9 +152,10 @@ export class Subscriber implements Subscriptions, Member {
   }
 
   /** A connection has one watch for all its subscriptions, so that overlapping ones cannot repeat an event. */
-  async #follow(membership: Membership, prefix: Bytes): Promise<void> {
+  async #follow(membership: Membership, prefix: Bytes, timeoutMs: number): Promise<void> {
     if (membership.feed?.prefix === prefix) return;
-    const feed = this.#hub.useFeed(membership.account.allowance.client, prefix, this, () => this.#outlet.openAccount());
+    const { client } = membership.account.allowance;
+    const feed = this.#hub.useFeed(client, prefix, this, timeoutMs, () => this.#outlet.openAccount());
     const error = await feed.started;
     if (error !== null || this.#membership !== membership) {
       feed.release();

@@ -56,6 +56,10 @@ export class Contention {
     this.#hotKeys = hotKeys;
   }
 
+  get hasConflicted(): boolean {
+    return this.#conflicts > 0;
+  }
+
   shouldReserve(names: readonly Bytes[], steps: readonly Step[]): boolean {
     if (this.#reserved !== null || !this.#hotKeys.includesAny(names)) return false;
     if (steps.every(({ isReadOnly }) => isReadOnly)) return false;

@@ -6,11 +6,12 @@
 
 import type { KvOutcome, KvService } from '../../../api/index.js';
 import { type Allowance, UNCOUNTED_BYTES } from '../../../api/limits/allowance.js';
+import { REQUEST_TIMEOUT_MS } from '../../../api/limits/cluster-limits.js';
 import type { DirectCall } from '../commands/definition.js';
 import { findCommand } from '../commands/table.js';
 import { errorReply, type Reply, replyOf, toBuffer } from '../protocol/reply.js';
 import { HotKeys } from './contention.js';
-import { type Job, JobQueue, type Requester } from './jobs.js';
+import { DEADLINE_SLACK_MS, type Job, JobQueue, namesOf, type Requester } from './jobs.js';
 import { SharedCommit, type SharedCommitServices } from './shared-commit.js';
 import { mayBeSlow, plainResult, type Step, type StepResult } from './step.js';
 import { bytesFound, contextOf, Store } from './store.js';
@@ -31,24 +32,34 @@ export class Executor {
   readonly #queues = new Map<string, JobQueue>();
 
   constructor({ kv, uniqueId, ...services }: ExecutorOptions) {
-    this.store = new Store(kv, uniqueId);
+    this.store = new Store(kv, uniqueId, services.monotonicMs);
     const hotKeys = new HotKeys(services.monotonicMs);
     this.#services = { ...services, store: this.store, commits: this.commits, hotKeys };
   }
 
   /**
-   * Runs a connection's steps in order. Resolves to the results of at least the first; the others have had no effect.
-   * Together they must have at most `MAX_TXN_KEYS` names.
+   * Runs a connection's steps in order, and resolves to the results of the first ones. The others must be submitted
+   * again. There may be no results if a later step has been given a `failure`.
+   * @param steps together they must have at most `MAX_TXN_KEYS` names
    */
-  run(steps: readonly Step[], requester: Requester): Promise<readonly StepResult[]> {
-    return new Promise((resolve, reject) => this.#submit({ steps, requester, mayRunDirectly: true, resolve, reject }));
+  run(steps: readonly Step[], requester: Requester, timeoutMs: number): Promise<readonly StepResult[]> {
+    const deadlineMs = this.#services.monotonicMs() + timeoutMs;
+    return new Promise((resolve, reject) =>
+      this.#submit({ steps, requester, deadlineMs, mayRunDirectly: true, resolve, reject }),
+    );
+  }
+
+  #leftMs({ deadlineMs }: Job): number {
+    return Math.ceil(deadlineMs - this.#services.monotonicMs());
   }
 
   #submit(job: Job): void {
     if (this.#tryStartSlow(job, isKnownSlow) || this.#tryStartDirect(job)) return;
     const queueIds = this.#queueIdsOf(job);
     const busyId = queueIds.find((id) => this.#queues.has(id));
-    if (busyId === undefined) this.#startCommit([job], queueIds);
+    // A running commit can take the whole timeout, so a job that has less time cannot wait for it.
+    if (busyId === undefined || this.#leftMs(job) < REQUEST_TIMEOUT_MS - DEADLINE_SLACK_MS)
+      this.#startCommit([job], queueIds);
     else this.#queues.get(busyId)!.waiting.push(job);
   }
 
@@ -67,7 +78,8 @@ export class Executor {
     if (job.steps.length > 1 || !job.mayRunDirectly) return false;
     job.mayRunDirectly = false;
     const step = job.steps[0]!;
-    if (step.watched !== null || step.failure !== null) return false;
+    const timeoutMs = this.#leftMs(job);
+    if (step.watched !== null || step.failure !== null || timeoutMs <= 0) return false;
     const { store, valueBytes } = this.#services;
     const args = step.calls[0]!;
     let call: DirectCall | null | undefined;
@@ -78,11 +90,14 @@ export class Executor {
       return true;
     }
     if (!call) return false;
-    store.run(call.request, step, contextOf(job.requester)).then((result) => {
-      const reply = result.ok ? directReply(call, result.value, job.requester.allowance) : errorReply(result.error);
-      if (reply === undefined) this.#submit(job);
-      else job.resolve([plainResult(step, reply)]);
-    }, job.reject);
+    store
+      .run(call.request, step, contextOf(job.requester, timeoutMs))
+      .then((result) => {
+        const reply = result.ok ? directReply(call, result.value, job.requester.allowance) : errorReply(result.error);
+        if (reply === undefined) this.#submit(job);
+        else job.resolve([plainResult(step, reply)]);
+      })
+      .catch(job.reject);
     return true;
   }
 
@@ -90,9 +105,10 @@ export class Executor {
    * Returns an id for each key of a job that writes. Jobs with a common id may share a commit, so the id includes the
    * token and all shards of the job. Otherwise one job could fail because of another's grants or unavailable shard.
    */
-  #queueIdsOf({ steps, requester }: Job): string[] {
+  #queueIdsOf(job: Job): string[] {
+    const { steps, requester } = job;
     if (steps.every(({ isReadOnly }) => isReadOnly)) return [];
-    const names = steps.flatMap((step) => step.names);
+    const names = namesOf(job);
     const shards = [...new Set(names.map((name) => this.store.kv.shardOf(toBuffer(name))))].sort();
     return names.map((name) => `${requester.caller.idempotencyScope}${shards} ${name}`);
   }

@@ -4,10 +4,14 @@ import type { Allowance } from '../../../api/limits/allowance.js';
 import type { Span } from '../../../api/telemetry/tracing.js';
 import type { ServeContext } from '../commands/definition.js';
 import type { Bytes } from '../protocol/reply.js';
-import type { Step, StepResult } from './step.js';
+import { hasFailed, plainResult, type Step, type StepResult } from './step.js';
 
 /** Steps share a commit up to this total size of their arguments. */
 export const MAX_SHARED_BYTES = 1_048_576;
+/** What a healthy shard is given to respond, even if an outage elsewhere has used up the timeout. */
+export const MIN_ATTEMPT_MS = 1_000;
+/** A deadline this close counts as reached. The time left is too short for another attempt. */
+export const DEADLINE_SLACK_MS = 200;
 
 /** The connection that waits for a job. */
 export interface Requester extends Pick<ServeContext, 'inTurn'> {
@@ -24,10 +28,15 @@ export interface Job {
   readonly requester: Requester;
   /** False once the first step has been offered to `Command.direct`, or is known to be a slow script. */
   mayRunDirectly: boolean;
-  /** Receives the results of at least the first step. */
+  /** Monotonic time. It includes the wait in a queue. */
+  deadlineMs: number;
+  /** See `Executor.run`. */
   readonly resolve: (results: readonly StepResult[]) => void;
   readonly reject: (error: unknown) => void;
 }
+
+/** Returns the names of the steps that have not failed. The others' keys may be on an unavailable shard. */
+export const namesOf = ({ steps }: Job): Bytes[] => steps.flatMap((step) => (hasFailed(step) ? [] : step.names));
 
 /** The jobs of one shared commit: the active ones take part in it, and the waiting ones may join it or run after it. */
 export class JobQueue {
@@ -46,11 +55,16 @@ export class JobQueue {
 
   readonly isCancelled = (): boolean => this.active.every(({ requester }) => requester.isCancelled());
 
+  /** The earliest deadline of the active jobs. */
+  get deadlineMs(): number {
+    return this.active.reduce((earliest, job) => Math.min(earliest, job.deadlineMs), Number.POSITIVE_INFINITY);
+  }
+
   /** Activates waiting jobs in order, up to `maxNames` and `MAX_SHARED_BYTES` in total. The first job always fits. */
   admit(maxNames: number): void {
     while (this.waiting.length > 0 && !this.#wasTruncated) {
       const { steps } = this.waiting[0]!;
-      const newNames = new Set(steps.flatMap((step) => step.names.filter((name) => !this.names.has(name))));
+      const newNames = new Set(namesOf(this.waiting[0]!).filter((name) => !this.names.has(name)));
       const bytes = steps.reduce((sum, step) => sum + step.bytes, this.bytes);
       if (this.active.length > 0 && (this.names.size + newNames.size > maxNames || bytes > MAX_SHARED_BYTES)) break;
       for (const name of newNames) this.names.add(name);
@@ -71,6 +85,21 @@ export class JobQueue {
     this.waiting.unshift(...this.active.splice(kept));
     this.steps = this.steps.slice(0, count);
     this.#wasTruncated = true;
+  }
+
+  /**
+   * Ends the commit after an error. Jobs in which it has failed a step return to their connections, which decide how
+   * long the remaining steps may take. The other jobs wait again.
+   */
+  abort(failed: ReadonlySet<Step>): void {
+    const unaffected: Job[] = [];
+    for (const job of this.active.splice(0)) {
+      const { steps } = job;
+      const liveAt = steps.findIndex((step) => !hasFailed(step));
+      if (!steps.some((step) => failed.has(step))) unaffected.push(job);
+      else job.resolve((liveAt < 0 ? steps : steps.slice(0, liveAt)).map((step) => plainResult(step, step.failure)));
+    }
+    this.waiting.unshift(...unaffected);
   }
 
   /** Passes the results of the first steps to their jobs. Afterwards no job is active. */

@@ -7,22 +7,30 @@ import { type Caller, toRead, toWrite } from '../../../api/auth/access.js';
 import type { ApiError, RequestContext } from '../../../api/index.js';
 import { type Reservation, UNCOUNTED_BYTES } from '../../../api/limits/allowance.js';
 import { MAX_TXN_KEYS, REQUEST_TIMEOUT_MS } from '../../../api/limits/cluster-limits.js';
+import { keyword } from '../commands/arguments.js';
 import { runInTurn } from '../commands/definition.js';
 import { subjectOf } from '../keyspace/channels.js';
 import { type Snapshot, tooManyBytes } from '../keyspace/workspace.js';
-import { type Bytes, type ErrorReply, errorReply, toBuffer } from '../protocol/reply.js';
+import { type Bytes, errorReply, toBuffer } from '../protocol/reply.js';
 import { Contention, type HotKeys } from './contention.js';
-import type { JobQueue, Requester } from './jobs.js';
+import { DEADLINE_SLACK_MS, type JobQueue, MIN_ATTEMPT_MS, type Requester } from './jobs.js';
 import { countReceivers, probesOf } from './receivers.js';
 import type { CompletedRun, Run, ScriptRunner, Step, StoppedRun } from './step.js';
-import { plainResult, runSteps } from './step.js';
-import { bytesFound, contextOf, type Store, storedOf, typicalBytes, waitForRoom } from './store.js';
+import { hasFailed, plainResult, runSteps, usesKeys } from './step.js';
+import {
+  bytesFound,
+  contextOf,
+  isOnShard,
+  type Store,
+  storedOf,
+  typicalBytes,
+  unreachableError,
+  waitForRoom,
+} from './store.js';
 
-/** A commit gets at least this long, even past the deadline, because a timeout would leave its outcome unknown. */
-const MIN_COMMIT_MS = 3_000;
 /** A value that was read exists as a buffer, as a string, and perhaps decoded or in another thread. */
 const COPIES = 3;
-const TIMED_OUT = `the command could not be completed within ${REQUEST_TIMEOUT_MS} ms; its keys kept changing`;
+const TIMED_OUT = `the command could not be completed within ${REQUEST_TIMEOUT_MS} ms`;
 
 export interface SharedCommitServices {
   readonly store: Store;
@@ -46,7 +54,6 @@ export class SharedCommit {
   readonly #requester: Requester;
   readonly #contention: Contention;
   readonly #memory: Reservation;
-  #deadlineMs: number;
   /** The keys of the next snapshot. */
   #namesToRead: readonly Bytes[] = [];
   /** The most memory that a round has needed. */
@@ -62,9 +69,11 @@ export class SharedCommit {
     this.#requester = jobs.active[0]!.requester;
     this.#contention = new Contention(services.store, services.hotKeys);
     this.#memory = this.#requester.allowance.reservation('redis');
-    this.#deadlineMs = services.monotonicMs() + REQUEST_TIMEOUT_MS;
     // A first run on an empty snapshot shows which keys commands read. For scripts that extra run is too costly.
     if (jobs.steps.some(({ hasScript }) => hasScript)) this.#namesToRead = [...jobs.names];
+    // A commit that times out leaves the outcome of all its steps unknown, whereas a read fails only those on its shard.
+    // So steps that only write wait for an unreachable shard by reading one of its keys.
+    else if (jobs.steps.length > 1) this.#namesToRead = this.#unreachable().map(({ name }) => name);
   }
 
   /** Resolves once each job is settled, or is waiting in the queue again. */
@@ -72,9 +81,8 @@ export class SharedCommit {
     const jobs = this.#jobs;
     try {
       while (jobs.active.length > 0) {
-        const isOver = this.#services.monotonicMs() >= this.#deadlineMs || jobs.isCancelled();
         if (jobs.steps.every(hasFailed)) jobs.resolve(jobs.steps.map((step) => plainResult(step, step.failure)));
-        else if (isOver) this.#onError({ code: 'unavailable', detail: TIMED_OUT });
+        else if (this.#isOver(DEADLINE_SLACK_MS)) this.#onError(this.#timeoutError());
         else await this.#runRound();
       }
     } catch (error) {
@@ -82,6 +90,28 @@ export class SharedCommit {
     } finally {
       this.#contention.release();
     }
+  }
+
+  readonly #isOver = (slackMs = 0): boolean =>
+    this.#services.monotonicMs() + slackMs >= this.#jobs.deadlineMs || this.#jobs.isCancelled();
+
+  /** Returns the unreachable shards that the jobs need, each with the name of one key. */
+  #unreachable(): { shard: number; name: Bytes }[] {
+    const { kv } = this.#services.store;
+    return kv.unreachableShards().flatMap((shard) => {
+      const name = [...this.#jobs.names].find((each) => isOnShard(kv, [each], shard));
+      return name === undefined ? [] : { shard, name };
+    });
+  }
+
+  /** Explains a deadline that has passed between two rounds, or in the queue. */
+  #timeoutError(): ApiError {
+    const [unreachable] = this.#unreachable();
+    if (unreachable !== undefined) return unreachableError(unreachable.shard);
+    return {
+      code: 'unavailable',
+      detail: this.#contention.hasConflicted ? `${TIMED_OUT}; its keys kept changing` : TIMED_OUT,
+    };
   }
 
   async #runRound(): Promise<void> {
@@ -96,7 +126,7 @@ export class SharedCommit {
     if (read === null) return;
     const run = await this.#evaluate(read);
     if (run === null || !this.#tryFit(COPIES * read.bytes + run.costBytes)) return;
-    if (run.writes.length === 0) return this.#jobs.resolve(run.results);
+    if (run.writes.length === 0) return this.#resolve(run);
     await this.#commit(read.snapshot, run);
     this.#contention.roundMs = monotonicMs() - startMs;
   }
@@ -142,10 +172,10 @@ export class SharedCommit {
 
   /** Runs scripts in their thread, large commands in the client's turn on the event loop, and small ones at once. */
   #runSteps({ snapshot, bytes }: Read): Run | Promise<Run> {
-    const { steps, isCancelled } = this.#jobs;
+    const { steps } = this.#jobs;
     const { client } = this.#requester.allowance;
     if (steps.some((step) => step.hasScript && !hasFailed(step)))
-      return this.#services.scripts.run({ ...snapshot, receivers: this.#receivers }, steps, client, isCancelled);
+      return this.#services.scripts.run({ ...snapshot, receivers: this.#receivers }, steps, client, this.#isOver);
     if (bytes + this.#jobs.bytes <= UNCOUNTED_BYTES) return runSteps(snapshot, steps);
     return runInTurn(this.#requester, () => runSteps(snapshot, steps));
   }
@@ -179,7 +209,9 @@ export class SharedCommit {
 
   async #commit(snapshot: Snapshot, run: CompletedRun): Promise<void> {
     const { store, commits } = this.#services;
-    const result = await store.commit(snapshot, run, this.#contention.idempotency(), this.#context(MIN_COMMIT_MS));
+    // A timeout leaves the outcome unknown. So if the shards have just responded to a read, the commit may end late.
+    const context = this.#context(run.reads.length > 0 ? MIN_ATTEMPT_MS : 1);
+    const result = await store.commit(snapshot, run, this.#contention.idempotency(), context);
     this.#contention.release();
     this.#nowMs = null;
     if (!result.ok) {
@@ -188,12 +220,19 @@ export class SharedCommit {
       this.#onError(result.error);
     } else if (result.value) {
       commits.applied++;
-      this.#jobs.resolve(run.results);
+      this.#resolve(run);
     } else {
       commits.conflict++;
       this.#contention.onConflict(run.reads);
       this.#namesToRead = run.reads;
     }
+  }
+
+  #resolve({ results }: CompletedRun): void {
+    this.#jobs.resolve(results);
+    // The waiting jobs need the same shards, which have just responded. A queue that is merely long must not fail them.
+    const deadlineMs = this.#services.monotonicMs() + REQUEST_TIMEOUT_MS;
+    for (const job of this.#jobs.waiting) job.deadlineMs = deadlineMs;
   }
 
   /** Retries with fewer steps if that may avoid the error. Otherwise fails the steps that it concerns. */
@@ -206,23 +245,25 @@ export class SharedCommit {
       return this.#truncate(steps.indexOf(live[live.length >> 1]!));
     // Return the step to the executor. As a direct call, DEL for example does not have to read the values.
     if (isTooLarge && steps.length === 1 && active[0]!.mayRunDirectly) return this.#truncate(0);
-    this.#fail(this.#affectedBy(error, live), isTooLarge ? tooManyBytes(this.#services.valueBytes) : errorReply(error));
+    const failure = isTooLarge ? tooManyBytes(this.#services.valueBytes) : errorReply(error);
+    // After an unknown outcome, no step of the commit may run again, whatever its shard and its deadline.
+    const affected = error.code === 'outcome_unknown' ? live.filter(mayHaveEffect) : this.#affectedBy(error, live);
+    for (const step of affected) step.failure = failure;
+    this.#jobs.abort(new Set(affected));
   }
 
-  /** Returns the steps with a key on the error's shard, or else all. After an unknown outcome, none may run again. */
-  #affectedBy({ code, shard }: ApiError, steps: Step[]): Step[] {
-    if (code === 'outcome_unknown') return steps;
-    const isOnShard = (name: Bytes): boolean => `s${this.#services.store.kv.shardOf(toBuffer(name))}` === shard;
-    const onShard = steps.filter(({ names }) => names.some(isOnShard));
-    return onShard.length > 0 ? onShard : steps;
-  }
-
-  /** Fails some steps. The others start over with a new timeout, which the failed ones may have used up. */
-  #fail(steps: readonly Step[], failure: ErrorReply): void {
-    for (const step of steps) step.failure = failure;
-    this.#namesToRead = [];
-    this.#neededBytes = 0;
-    this.#deadlineMs = this.#services.monotonicMs() + REQUEST_TIMEOUT_MS;
+  /** Returns the steps to fail, at least one, after an error that has applied nothing. */
+  #affectedBy({ shard }: ApiError, live: Step[]): Step[] {
+    const { store, monotonicMs } = this.#services;
+    const dueMs = monotonicMs() + DEADLINE_SLACK_MS;
+    const due = new Set(this.#jobs.active.flatMap(({ steps, deadlineMs }) => (deadlineMs <= dueMs ? steps : [])));
+    const criteria = [
+      // The timeout of one job does not concern those that have arrived later.
+      (step: Step) => due.has(step),
+      usesKeys,
+      ({ names }: Step) => shard !== undefined && isOnShard(store.kv, names, Number(shard.slice(1))),
+    ];
+    return criteria.reduce((steps, matches) => (steps.some(matches) ? steps.filter(matches) : steps), live);
   }
 
   /** Continues with the first `count` steps only. The next round finds out again which keys they read. */
@@ -233,12 +274,13 @@ export class SharedCommit {
   }
 
   #context(minMs = 1): RequestContext {
-    const timeoutMs = Math.max(minMs, Math.ceil(this.#deadlineMs - this.#services.monotonicMs()));
+    const timeoutMs = Math.max(minMs, Math.ceil(this.#jobs.deadlineMs - this.#services.monotonicMs()));
     return contextOf({ ...this.#requester, isCancelled: this.#jobs.isCancelled }, timeoutMs);
   }
 }
 
-const hasFailed = ({ failure }: Step): boolean => failure !== null;
+const mayHaveEffect = (step: Step): boolean =>
+  usesKeys(step) || step.calls.some(([name]) => keyword(name!) === 'publish');
 
 /** Fails the steps whose scripts or messages have exceeded the token's grants. Returns true if there were any. */
 function failDeniedSteps(caller: Caller, steps: readonly Step[], { results }: CompletedRun): boolean {

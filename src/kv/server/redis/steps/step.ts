@@ -59,6 +59,11 @@ export interface Step {
   failure: ErrorReply | null;
 }
 
+export const hasFailed = ({ failure }: Step): boolean => failure !== null;
+
+/** False for a step such as PING, which no outage can affect. */
+export const usesKeys = ({ names, hasScript }: Step): boolean => names.length > 0 || hasScript;
+
 /** True if the step is known to be slow, or has a script that has never been fast. */
 export const mayBeSlow = ({ isSlow, scripts }: Step): boolean =>
   isSlow || scripts.some((use) => isScriptUse(use) && !use.script.wasFast);

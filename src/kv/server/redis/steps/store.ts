@@ -2,6 +2,7 @@
 
 import { FINGERPRINT_BYTES } from '../../../api/format/idempotency-codec.js';
 import type {
+  ApiError,
   Compare,
   Condition,
   Idempotency,
@@ -35,6 +36,16 @@ export const contextOf = (
   { allowance, span, isCancelled }: Pick<RequestContext, 'allowance' | 'span' | 'isCancelled'>,
   timeoutMs = REQUEST_TIMEOUT_MS,
 ): RequestContext => ({ timeoutMs, noForward: false, requestId: '', allowance, span, isCancelled });
+
+/** True if one of the names belongs to the shard. */
+export const isOnShard = (kv: KvService, names: readonly Bytes[], shard: number): boolean =>
+  names.some((name) => (kv.shardOf(toBuffer(name)) ?? shard) === shard);
+
+export const unreachableError = (shard: number): ApiError => ({
+  code: 'no_leader',
+  detail: `shard s${shard} has no leader: a majority of its members is unreachable`,
+  shard: `s${shard}`,
+});
 
 const getOf = (name: Bytes): KvRequest => ({
   kind: 'get',
@@ -75,10 +86,12 @@ export async function waitForRoom(
 export class Store {
   readonly kv: KvService;
   readonly #prefix: string;
+  readonly #monotonicMs: () => number;
   #writes = 0;
 
   /** @param uniqueId visible ASCII that no other process of the cluster has had, and that no client can guess */
-  constructor(kv: KvService, uniqueId: string) {
+  constructor(kv: KvService, uniqueId: string, monotonicMs: () => number) {
+    this.#monotonicMs = monotonicMs;
     this.kv = kv;
     this.#prefix = uniqueId;
   }
@@ -90,6 +103,7 @@ export class Store {
 
   /** Reads one or more keys at one instant. A key that had expired when the read began is reported as missing. */
   async read(names: readonly Bytes[], context: RequestContext): Promise<Result<readonly KvOutcome[]>> {
+    const startMs = this.#monotonicMs();
     const gets = names.map(getOf);
     if (gets.length === 1) {
       const nowMs = this.kv.unixMs();
@@ -98,14 +112,15 @@ export class Store {
       // A get returns an expired key until its deletion has committed, whereas a transaction waits for that.
       if (found?.kind !== 'found' || (found.expiresAtMs ?? Number.POSITIVE_INFINITY) > nowMs) return result;
     }
-    return resultsOf(await this.#transact([], gets, null, context));
+    return resultsOf(await this.#transact([], gets, null, this.#remaining(context, startMs)));
   }
 
   /** Like `read`, but returns only each key's revision, or 0 if it is absent. */
   async revisions(names: readonly Bytes[], context: RequestContext): Promise<Result<number[]>> {
     const reservation = (context.allowance ?? UNLIMITED).reservation('redis');
+    const startMs = this.#monotonicMs();
     const failure = await waitForRoom(reservation, () => typicalBytes(reservation, names.length), context);
-    const result = failure ?? (await this.read(names, context));
+    const result = failure ?? (await this.read(names, this.#remaining(context, startMs)));
     if (!result.ok) return result;
     reservation.record(bytesFound(result.value));
     return ok(result.value.map((outcome) => (outcome.kind === 'found' ? outcome.revision : 0)));
@@ -118,7 +133,7 @@ export class Store {
     context: RequestContext,
   ): Promise<Result<readonly KvOutcome[]>> {
     const idempotency = isReadOnly ? null : this.nextIdempotency();
-    return this.#inTurn(names, bytes, context, () => {
+    return this.#inTurn(names, bytes, context, (context) => {
       if (names.length === 1) return this.#execute(build(toBuffer(names[0]!), idempotency), context);
       const requests = names.map((name) => build(toBuffer(name), null));
       return this.#transact([], requests, idempotency, context).then(resultsOf);
@@ -135,7 +150,7 @@ export class Store {
     const compare = reads.map((name) => ({ key: toBuffer(name), revision: keys.get(name)?.revision ?? 0 }));
     const names = [...new Set([...writes.map(({ name }) => name), ...reads])];
     const bytes = writes.reduce((sum, write) => sum + (write.kind === 'put' ? write.value.length : 0), 0);
-    return this.#inTurn(names, bytes, context, async () => {
+    return this.#inTurn(names, bytes, context, async (context) => {
       if (names.length > 1) {
         const requests = writes.map((write) => requestOf(write, UNCONDITIONAL, null));
         const outcome = await this.#transact(compare, requests, idempotency, context);
@@ -154,14 +169,20 @@ export class Store {
     names: readonly Bytes[],
     bytes: number,
     context: RequestContext,
-    write: () => Promise<Result<T>>,
+    write: (context: RequestContext) => Promise<Result<T>>,
   ): Promise<Result<T>> {
     const work = workOf(names.length, bytes);
-    if (work <= UNCOUNTED_BYTES) return write();
+    if (work <= UNCOUNTED_BYTES) return write(context);
+    const startMs = this.#monotonicMs();
     const reservation = (context.allowance ?? UNLIMITED).work(`shard ${this.kv.shardOf(toBuffer(names[0]!))}`);
     return waitForRoom(reservation, work, context)
-      .then((failure) => failure ?? write())
+      .then((failure) => failure ?? write(this.#remaining(context, startMs)))
       .finally(() => reservation.set(0));
+  }
+
+  /** Returns the context without the time that has passed since `startMs`. */
+  #remaining(context: RequestContext, startMs: number): RequestContext {
+    return { ...context, timeoutMs: Math.max(1, Math.ceil(context.timeoutMs - (this.#monotonicMs() - startMs))) };
   }
 
   #execute(request: KvRequest, context: RequestContext): Promise<Result<readonly KvOutcome[]>> {

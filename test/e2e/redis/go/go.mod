@@ -1,4 +1,4 @@
-module quorate/redsync
+module quorate/clients
 
 go 1.26.0
 

@@ -1,0 +1,119 @@
+/** Pipelines through a node that is cut off from its peers for longer than a command waits. */
+import { execFile, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { promisify } from 'node:util';
+import { afterAll, afterEach, beforeAll, expect, it, onTestFinished } from 'vitest';
+import { bothWays } from '../../chaos/network/links.js';
+import { ProxyLinks } from '../../chaos/network/proxy-links.js';
+import { SimRandom } from '../../support/random.js';
+import { OK, RespClient } from '../../support/resp-client.js';
+import { LocalCluster } from '../support/local-cluster.js';
+import { freePorts } from '../support/ports.js';
+
+const run = promisify(execFile);
+const CUT_MS = 9_000;
+/** The documented 8 s, and time to produce the replies on a busy machine. A second timeout would make it 16 s. */
+const LIMIT_MS = 11_000;
+const NOT_APPLIED = /^(TRYAGAIN|ERR not applied:) /;
+const FAILED = { '-': expect.stringMatching(/^(TRYAGAIN|ERR not applied:|ERR outcome unknown:) /) };
+
+let cluster: LocalCluster;
+let links: ProxyLinks;
+/** A key of database 0 on each of the four shards, in the order of the shards. */
+let keys: string[];
+
+beforeAll(async () => {
+  cluster = await LocalCluster.start({
+    redis: true,
+    shards: 4,
+    addresses: async (ids) => {
+      const ports = await freePorts(9);
+      const hosts = ids.map((_, i) => ({ peerPort: ports[3 + i]!, proxyPort: ports[6 + i]! }));
+      await links?.close();
+      links = await ProxyLinks.open(hosts, new SimRandom(1));
+      for (const [i, id] of ids.entries()) links.attach(id, i);
+      const at = (i: number): string => `127.0.0.1:${ports[i]}`;
+      return ids.map((_, i) => ({ http: at(i), peer: at(3 + i), advertisedPeer: at(6 + i) }));
+    },
+  });
+  const byShard = new Map<string | null, string>();
+  for (let i = 0; byShard.size < 4; i++) {
+    const response = await fetch(`${cluster.endpoints[0]}/v1/kv/redis/0/k${i}`, { method: 'PUT', body: '0' });
+    expect(response.ok).toBe(true);
+    byShard.set(response.headers.get('X-Quorate-Shard'), `k${i}`);
+  }
+  keys = [...byShard].sort().map(([, key]) => key);
+});
+afterEach(async () => {
+  await links.heal();
+  await cluster.whenHealthy();
+});
+afterAll(async () => {
+  await cluster?.close();
+  await links?.close();
+});
+
+async function connect(node = 0): Promise<RespClient> {
+  const client = await RespClient.connect(cluster.nodes[node]!.redis!);
+  onTestFinished(() => client.close());
+  return client;
+}
+
+const cutOff = () => links.set(bothWays(['n1'], ['n2', 'n3']), { cut: true });
+const healLater = () => sleep(CUT_MS).then(() => links.heal());
+const send = (client: RespClient, text: string) =>
+  client.pipeline(text.split('; ').map((command) => command.split(' ')));
+
+it('flushes the selected database, although a command before SELECT has failed', async () => {
+  const [plain, block, other] = [await connect(), await connect(), await connect(1)];
+  await other.call('SET', 'kept', 'v');
+  await cutOff();
+  const [replies] = await Promise.all([
+    send(plain, 'SET x 1; SELECT 1; FLUSHDB'),
+    send(block, 'MULTI; SELECT 1; SET y 1; EXEC; FLUSHDB'),
+    healLater(),
+  ]);
+  expect(await other.call('GET', 'kept')).toBe('v');
+  expect(replies.slice(0, 2)).toEqual([FAILED, OK]);
+  await cluster.whenHealthy();
+  for (const client of [plain, block]) expect(await client.call('FLUSHDB')).toEqual(OK);
+  expect(await other.call('GET', 'kept')).toBe('v');
+});
+
+it('lets go-redis apply no command of a pipeline twice', async ({ skip }) => {
+  skip(spawnSync('go', ['version']).status !== 0, 'needs Go');
+  const program = join(cluster.dir, 'pipeline');
+  const env = { ...process.env, CGO_ENABLED: '0' };
+  await run('go', ['build', '-buildvcs=false', '-o', program], { cwd: join(import.meta.dirname, 'go/pipeline'), env });
+  const counters = keys.slice(0, 2);
+  const running = run(program, [cluster.nodes[0]!.redis!, ...counters], { timeout: 60_000 });
+  await once(running.child.stdout!, 'data');
+  await cutOff();
+  running.child.stdin!.end();
+  const [{ stdout }] = await Promise.all([running, healLater()]);
+  const sums = stdout
+    .trim()
+    .split('\n')
+    .slice(1)
+    .map((line) => (NOT_APPLIED.test(line) ? '0' : line));
+  expect(sums.join()).toMatch(/^[01],[01]$/);
+  expect(await (await connect(1)).call('MGET', ...counters)).toEqual(sums);
+});
+
+it('fails every command of a pipeline within one timeout', async () => {
+  const pipelines = [
+    keys.map((key) => ['GET', key]),
+    Array.from({ length: 10_000 }, (_, i) => ['INCR', `n${i}`]),
+    keys.flatMap((key) => [['MGET', key, 'other'], ['WATCH', key], ['DBSIZE']]),
+    keys.map((key) => ['EVAL', "return redis.call('INCR', KEYS[1])", '1', key]),
+  ];
+  const clients = await Promise.all(pipelines.map(() => connect()));
+  await cutOff();
+  const all = Promise.all(pipelines.map((commands, i) => clients[i]!.pipeline(commands)));
+  const replies = await Promise.race([all, sleep(LIMIT_MS, null, { ref: false })]);
+  expect(replies, 'replies within the limit').not.toBeNull();
+  expect(replies![0]).toEqual(keys.map(() => ({ '-': expect.stringMatching(/^TRYAGAIN /) })));
+  for (const reply of replies!.flat()) expect(reply).toEqual(FAILED);
+});
