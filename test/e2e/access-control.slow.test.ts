@@ -5,6 +5,8 @@ import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { connect } from 'node:tls';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 import { runCli } from '../kv/cli/run-cli.js';
 import { temporaryDirectory } from '../support/temporary-directory.js';
@@ -31,6 +33,25 @@ function quorate(line: string, token = cluster.access.token) {
 
 const get = (path: string, token: string) =>
   rawRequest(cluster.endpoints[0]!, path, { headers: { Authorization: `Bearer ${token}` } });
+
+it.each([
+  ['GET /v1/kv/k', 'Origin: https://other.example', 403],
+  ['GET /livez', 'Origin: null', 403],
+  ['GET /v1/kv/k', 'Origin: https://localhost', 401],
+  ['GET /v1/cluster', 'Sec-Fetch-Site: cross-site', 403],
+  ['PUT /v1/kv/k', 'Origin: https://other.example\r\nAuthorization: Bearer guess', 403],
+  ['OPTIONS /v1/kv/k', 'Origin: https://other.example\r\nAccess-Control-Request-Method: PUT', 403],
+])('closes the connection after %s with %j and no valid token', async (line, headers, status) => {
+  const { hostname: host, port } = new URL(cluster.endpoints[0]!);
+  const socket = connect({ host, port: Number(port), ca: cluster.access.ca });
+  socket.write(
+    `${line} HTTP/1.1\r\nHost: localhost\r\n${headers}\r\n\r\nGET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n`,
+  );
+  expect((await text(socket)).match(/HTTP\/1.1 \d+|Connection: close/g)).toEqual([
+    `HTTP/1.1 ${status}`,
+    'Connection: close',
+  ]);
+});
 
 it('issues, uses and revokes a token, and audits that without revealing a secret', async () => {
   expect(quorate('roles put app --readwrite app/,').status).toBe(2);

@@ -127,7 +127,7 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
     if (coding !== undefined && coding.toLowerCase() !== 'chunked') {
       // Node.js decodes only `chunked`.
       const detail = `Transfer-Encoding: ${coding} is not supported; use chunked`;
-      rejectUnread(req, res, { code: 'invalid_argument', detail });
+      rejectUnauthenticated(req, res, { code: 'invalid_argument', detail });
       return;
     }
     const target = originForm(req.url ?? '');
@@ -136,16 +136,15 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
     }
     const denial = guard.check(req.headers, target);
     if (denial !== null) {
-      rejectUnread(req, res, { code: 'permission_denied', detail: denial });
+      rejectUnauthenticated(req, res, { code: 'permission_denied', detail: denial });
       return;
     }
     if (req.method === 'OPTIONS' && responder.sendPreflight(req, res, kv.epoch())) return;
     // This precedes authentication: a token of another cluster is unknown here, and 401 would not be retried.
     const misdirected = checkCluster(headerText(req.headers, 'x-quorate-cluster'), kv.clusterId());
     if (misdirected !== null) {
-      // Behind a TCP load balancer, only a new connection can reach another node.
-      closeAfter(res);
-      rejectUnread(req, res, misdirected);
+      // Closing also helps the client: behind a TCP load balancer, only a new connection can reach another node.
+      rejectUnauthenticated(req, res, misdirected);
       return;
     }
     const origin = { address: req.socket.remoteAddress, method: req.method ?? '', target };
@@ -159,7 +158,7 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
     const overload = admit(req, res, caller, resource === undefined, isProbe);
     if (overload !== null && !isProbe) {
       // A small body is discarded rather than its connection closed, or every retry would cost a TLS handshake.
-      rejectUnread(req, res, overload, config.valueBytes);
+      responder.sendBeforeBody(invalidCall(req, res), problemResponse(overload, kv.epoch()), config.valueBytes);
       return;
     }
     if (resource !== undefined) {
@@ -197,8 +196,10 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
   const rejectRequest = (req: IncomingMessage, res: ServerResponse, detail: string): void => {
     responder.sendAndClose(invalidCall(req, res), problemResponse({ code: 'invalid_argument', detail }, kv.epoch()));
   };
-  const rejectUnread = (req: IncomingMessage, res: ServerResponse, error: ApiError, keepBytes = 0): void => {
-    responder.sendBeforeBody(invalidCall(req, res), problemResponse(error, kv.epoch()), keepBytes);
+  /** Rejects a request before its token is checked. Only a valid token may keep a connection open. */
+  const rejectUnauthenticated = (req: IncomingMessage, res: ServerResponse, error: ApiError): void => {
+    closeAfter(res);
+    responder.sendBeforeBody(invalidCall(req, res), problemResponse(error, kv.epoch()), 0);
   };
 
   server.on(https ? 'secureConnection' : 'connection', (socket: Socket) => {
