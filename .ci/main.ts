@@ -5,7 +5,7 @@ import { resolve } from 'node:path';
 import { jobShare, readFlags, someOf, valued } from '../test/command-line.js';
 import { commitNumber } from '../test/commit.js';
 import { type Outcome, outcomeOfTests } from './outcome.js';
-import { fixedFiles, gateFiles, ROTATING_SHARES, shareOf, testFiles } from './selection.js';
+import { ENGINE, fixedFiles, gateFiles, ROTATING_SHARES, shareOf, testFiles } from './selection.js';
 
 const GATE_PARTS = ['static', 'fast', 'sim', 'node24'] as const;
 const ALL_PARTS = [...GATE_PARTS, 'slow', 'model', 'mutants'] as const;
@@ -43,8 +43,12 @@ const ENV = {
   ...process.env,
   PATH: `${TOOLS}/bin:${process.env['PATH']}`,
   E2E_PYTHON: `${TOOLS}/python/bin/python`,
+  // A node then fails to start instead of falling back to the published build.
+  QUORATE_LEVELDB: 'patched',
   ...(flags.full && { QUORATE_E2E_ATTACKS: 'all' }),
 };
+
+const PUBLISHED_LEVELDB = { QUORATE_LEVELDB: 'published' };
 
 function stepsOf(part: Part): Step[] {
   const { full, shard } = flags;
@@ -56,7 +60,16 @@ function stepsOf(part: Part): Step[] {
         { name: 'workflows', command: ['sh', '-c', 'actionlint .github/workflows/*.yml'] },
       ];
     case 'fast':
-      return [{ name: part, command: ['npm', 'test', '--'], testFiles: [] }];
+      // As after `npm install` without a compiler. The other parts use the patched LevelDB.
+      return [
+        { name: part, command: ['npm', 'test', '--'], testFiles: [], env: PUBLISHED_LEVELDB },
+        {
+          name: 'slow engine tests',
+          command: ['npx', 'vitest', 'run', '--tags-filter=slow'],
+          testFiles: ENGINE,
+          env: PUBLISHED_LEVELDB,
+        },
+      ];
     case 'sim':
       return [{ name: part, command: ['npm', 'run', 'sim', '--', '--seeds', full ? '48' : '4'] }];
     case 'node24': {
@@ -101,8 +114,9 @@ function run({ name, command: [program, ...args], testFiles, env }: Step): Outco
 }
 
 const INSTALL: Step = { name: 'tools', command: ['.ci/install-tools', TOOLS] };
+const BUILD_LEVELDB: Step = { name: 'leveldb', command: ['npm', 'run', 'build:leveldb'] };
 
-/** Runs the steps and prints a summary. Continues after a failure, unless the tools are missing. Returns the exit code. */
+/** Runs the steps and prints a summary. Continues after a failure, unless it is in the set-up. Returns the exit code. */
 function runAll(steps: readonly Step[]): number {
   const durations: string[] = [];
   const failures: string[] = [];
@@ -114,7 +128,7 @@ function runAll(steps: readonly Step[]): number {
     durations.push(`${((performance.now() - startedMs) / 1000).toFixed(0).padStart(5)} s  ${step.name}`);
     passed += outcome.passed;
     failures.push(...outcome.failures.map((failure) => `FAILED ${step.name}: ${failure}`));
-    if (step === INSTALL && failures.length > 0) break;
+    if ([INSTALL, BUILD_LEVELDB].includes(step) && failures.length > 0) break;
   }
   console.log(['\n=== summary', ...durations, ...failures, `${passed} passed, ${failures.length} failed`].join('\n'));
   return failures.length === 0 ? 0 : 1;
@@ -122,7 +136,8 @@ function runAll(steps: readonly Step[]): number {
 
 const parts = flags.parts ?? (flags.full ? ALL_PARTS : GATE_PARTS);
 const needsTools = parts.some((part) => !['fast', 'sim', 'mutants'].includes(part));
-const steps = [...(needsTools ? [INSTALL] : []), ...parts.flatMap(stepsOf)];
+const needsLevelDb = parts.some((part) => ['node24', 'slow', 'mutants'].includes(part));
+const steps = [...(needsTools ? [INSTALL] : []), ...(needsLevelDb ? [BUILD_LEVELDB] : []), ...parts.flatMap(stepsOf)];
 
 if (flags.list) {
   for (const { name, command, testFiles = [] } of steps) {

@@ -7,6 +7,7 @@ const MAIN_PATHS = [
   'test/e2e/access-control.',
   'test/e2e/backup.',
   'test/e2e/console.',
+  'test/e2e/damaged-tables.',
   'test/e2e/data-commands.',
   'test/e2e/embedded.',
   'test/e2e/failover.',
@@ -25,6 +26,7 @@ const MAIN_PATHS = [
   'test/e2e/transfer.',
   'test/e2e/watch.',
   'test/kv/cli/main.',
+  'test/kv/storage/damaged-tables.',
 ];
 
 /** Tests of sockets and TLS, whose behaviour differs between versions of Node.js. */
@@ -39,6 +41,9 @@ const SOCKETS = [
   'test/node-internals.',
   'test/raft/transport/',
 ];
+
+/** Tests of the storage engine, which run on both builds of LevelDB. */
+export const ENGINE = ['test/contract/state-engine.', 'test/kv/storage/engine/'];
 
 /** The other test files are divided into this many shares, and the commit selects one. */
 export const ROTATING_SHARES = 12;
@@ -63,7 +68,7 @@ export const shareOf = (files: readonly string[], { index, count }: Share): stri
 
 /** Returns the files that run for every commit. Throws if an entry above matches no file, as after a rename. */
 export function fixedFiles(files: readonly string[]): string[] {
-  return [...MAIN_PATHS, ...SOCKETS].flatMap((start) => {
+  return [...MAIN_PATHS, ...SOCKETS, ...ENGINE].flatMap((start) => {
     const matches = files.filter((file) => file.startsWith(start));
     if (matches.length === 0) throw new Error(`.ci/selection.ts: no test file starts with ${start}`);
     return matches;

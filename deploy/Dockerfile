@@ -1,14 +1,15 @@
 # Based on Debian because the LevelDB binding has no prebuilt binary for musl on arm64.
-FROM node:24-bookworm-slim AS build
+# The first stage needs the full image's C++ compiler for the patched LevelDB.
+FROM node:24-bookworm AS build
 WORKDIR /app
 COPY package.json package-lock.json .npmrc tsconfig.json tsconfig.build.json ./
 RUN npm ci --ignore-scripts
 COPY deploy deploy
 COPY src src
-RUN npm run build && npm prune --omit=dev --ignore-scripts
+RUN npm run build && npm run build:leveldb && npm prune --omit=dev --ignore-scripts
 
 FROM node:24-bookworm-slim
-ENV NODE_ENV=production MALLOC_ARENA_MAX=2 QUORATE_CONFIG=/etc/quorate/node.yaml
+ENV NODE_ENV=production MALLOC_ARENA_MAX=2 QUORATE_CONFIG=/etc/quorate/node.yaml QUORATE_LEVELDB=patched
 WORKDIR /app
 # `npm audit` needs the lock file.
 COPY --from=build --chown=root:root /app/package.json /app/package-lock.json ./

@@ -31,8 +31,34 @@ jobs:
     needs: version
     uses: ./.github/workflows/audit.yml
 
+  # A binary loads only on systems that are at least as new as the one that built it. AlmaLinux 8 has the oldest glibc
+  # and libstdc++ that Node.js supports.
+  leveldb:
+    needs: version
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    container: almalinux:8
+    timeout-minutes: 20
+    steps:
+      - run: dnf install -y gcc-c++ git patch
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 24
+          package-manager-cache: false
+      - run: npm ci && npm run build:leveldb
+      - run: QUORATE_LEVELDB=patched npx vitest run test/kv/storage/engine test/contract/state-engine
+      - uses: actions/upload-artifact@v4
+        with:
+          name: leveldb-${{ matrix.runner }}
+          path: dist/leveldb/prebuilds
+
   publish:
-    needs: [check, audit]
+    needs: [check, audit, leveldb]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:
@@ -49,6 +75,12 @@ jobs:
       # npm 12 leaves the shrinkwrap out of a package.
       - run: npm install --global npm@11
       - run: npm ci --ignore-scripts
+      - uses: actions/download-artifact@v5
+        with:
+          pattern: leveldb-*
+          path: dist/leveldb/prebuilds
+          merge-multiple: true
+      # Finds those binaries up to date, and packs them.
       - run: npm run release
       - name: Build the image
         run: |

@@ -4,7 +4,7 @@
  */
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import root from '../../package.json' with { type: 'json' };
@@ -61,7 +61,9 @@ const sbomOf = (directory: string): Sbom =>
 
 /** Adds and marks the packages that are bundled into `dist/`. To npm, most of them are development tools. */
 function withBundled(sbom: Sbom): Sbom {
-  const bundled = ['dist/kv/lib', 'dist/kv/client', 'dist/console'].flatMap(bundledPackages);
+  const bundled = ['dist/kv/lib', 'dist/kv/client', 'dist/console', 'dist/leveldb']
+    .filter((path) => existsSync(join(ROOT, path)))
+    .flatMap(bundledPackages);
   const properties = [{ name: 'cdx:npm:package:bundled', value: 'true' }];
   const installedOnly = sbom.components.filter((component) => !bundled.includes(component['bom-ref']));
   const marked = sbomOf(ROOT)

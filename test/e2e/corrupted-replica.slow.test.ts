@@ -3,6 +3,7 @@ import { closeSync, openSync, readdirSync, readFileSync, writeSync } from 'node:
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { QuorateClient, VerifyView } from '../../src/kv/client/index.js';
+import { levelBuild } from '../../src/kv/storage/engine/index.js';
 import { runCli } from '../kv/cli/run-cli.js';
 import { keysNamed } from './support/keys.js';
 import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
@@ -78,9 +79,12 @@ describe('a corrupted value on a follower', () => {
     expect(found.exit).toBe(1);
     const view = JSON.parse(found.out) as VerifyView;
     expect(view.result).toBe('differences');
-    expect(view.shards[0]!.differences).toMatchObject([
-      { kind: 'rotten', nodes: [victim.id], key: place.key, detail: 'checksum of the value does not match' },
-    ]);
+    // The patched LevelDB rejects the whole block, before the row's own checksum is examined.
+    const difference = {
+      published: { kind: 'rotten', key: place.key, detail: 'checksum of the value does not match' },
+      patched: { kind: 'unreadable', detail: expect.stringContaining('block checksum mismatch') },
+    }[levelBuild().name];
+    expect(view.shards[0]!.differences).toMatchObject([{ ...difference, nodes: [victim.id] }]);
     expect(found.err).toContain("run 'quorate verify --repair'");
 
     const again = await quorate('verify', '--repair');

@@ -1,11 +1,12 @@
 /** Packs Quorate and uses it from a project that has only its runtime dependencies. */
 
-import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { cpSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { parse } from 'yaml';
 import root from '../../package.json' with { type: 'json' };
 import { RespClient } from '../support/resp-client.js';
+import { needsPatchedLevelDb } from '../support/table-damage.js';
 import { LocalCluster } from './support/local-cluster.js';
 import { Project, ROOT } from './support/project.js';
 import { rawRequest } from './support/raw-http.js';
@@ -72,6 +73,55 @@ test.each(['quorate', 'quorate-client'])('runs a secure embedded cluster with th
   expect(await project.run(process.execPath, 'app.mjs')).toBe('true v');
   const flags = '--noEmit --strict --module node16 --target es2022 app.mts';
   expect(await project.run(join(ROOT, 'node_modules/.bin/tsc'), ...flags.split(' '))).toBe('');
+});
+
+test.for(['before', 'after'])(
+  'embeds the patched LevelDB without affecting a `level` imported %s it',
+  async (order, context) => {
+    needsPatchedLevelDb(context);
+    // The application shares the installed copy of `level` with Quorate.
+    const level = `await import('${join(ROOT, 'node_modules/level/index.js')}')`;
+    const app = `
+    import { createRequire } from 'node:module';
+    ${order === 'before' ? level : ''};
+    const { client, close } = await (await import('quorate/embedded')).startCluster({ nodes: 2 });
+    const db = new (${level}).Level('own');
+    await db.put('k', 'v');
+    const { cache } = createRequire(import.meta.url);
+    const binding = Object.values(cache).find(({ id }) => id.endsWith('classic-level/binding.js')).exports;
+    const binary = Object.values(cache).find(({ id, exports }) => id.endsWith('.node') && exports === binding);
+    console.log((await client.cluster()).nodes[0].leveldb, binary.id);
+    await close();`;
+    writeFileSync(project.path('level.mjs'), app);
+    expect(await project.run(process.execPath, 'level.mjs')).toMatch(
+      /^patched .*node_modules\/classic-level\/prebuilds/,
+    );
+  },
+);
+
+test('falls back to the published LevelDB if the patched one does not load, and says so', async (context) => {
+  needsPatchedLevelDb(context);
+  const copy = project.path('unloadable');
+  cpSync(join(DIST, '..'), copy, { recursive: true });
+  const binaries = join(copy, `dist/leveldb/prebuilds/${process.platform}-${process.arch}`);
+  for (const name of readdirSync(binaries)) writeFileSync(join(binaries, name), 'for another system');
+  const environment = { QUORATE_DEV_CHILD: '0', QUORATE_LEVELDB: '' };
+  const launch = (id: string) => ({ main: id === 'n2' ? join(copy, 'dist/kv/cli/main.js') : MAIN, environment });
+  const cluster = await LocalCluster.start({ nodes: 2, shards: 1, launch });
+  onTestFinished(() => cluster.close());
+  const [patched, published] = [cluster.node('n1'), cluster.node('n2')];
+  expect(await quorate('status', `--endpoints=${patched.http}`)).toContain('published LevelDB binding on n2 does');
+  expect((await cluster.clusterView()).nodes.map(({ leveldb }) => leveldb)).toEqual(['patched', 'published']);
+  expect(`${(await rawRequest(patched.http, '/metrics')).body}`).toMatch(/^quorate_leveldb_patched\S* 1$/m);
+  expect(`${(await rawRequest(published.http, '/metrics')).body}`).toMatch(/^quorate_leveldb_patched\S* 0$/m);
+  await cluster.kill(published, 'SIGTERM');
+  expect(cluster.logOf(published)).toMatch(/does not load on this system.*using the published LevelDB/);
+  expect(cluster.logOf(patched)).not.toContain('published');
+
+  environment.QUORATE_LEVELDB = 'patched';
+  cluster.startNode(published);
+  expect((await cluster.whenExited(published)).code).toBe(1);
+  expect(cluster.logOf(published)).toContain('QUORATE_LEVELDB is set to patched, but');
 });
 
 test('can load every part that is imported on demand, such as trace export and S3', async () => {

@@ -147,7 +147,16 @@ export async function openNodeContext(
 
   clusterClock.start();
   const addressBook = createAddressBook(setup, maps);
-  const liveness = new NodeLiveness({ clock, clusterClock, rpc, rateController, failed, certificateExpiresMs });
+  const { levelDb } = setup;
+  const liveness = new NodeLiveness({
+    clock,
+    clusterClock,
+    rpc,
+    rateController,
+    failed,
+    certificateExpiresMs,
+    levelDb,
+  });
   const isStarved = (): boolean => log.starved || engines.full === true;
   const health: NodeHealth = new NodeHealth({
     self,

@@ -18,6 +18,7 @@ import type { Tracer } from '../api/telemetry/tracing.js';
 import type { AuditSink } from '../auth/audit-log.js';
 import type { AuthSettings } from '../auth/authenticator.js';
 import type { FenceKind } from '../cluster/peers/fences.js';
+import type { LevelDbReport } from '../cluster/peers/node-liveness.js';
 import type { MembershipStore } from '../cluster/peers/peer-manager.js';
 import type { ThrottleSettings } from '../cluster/throttle/rate-controller.js';
 import type { Budget } from '../config/resources/budget.js';
@@ -80,6 +81,8 @@ export interface NodeSetup {
   readonly raft: RaftSettings;
   /** How long the disk may stall before the node fails. Default: forever, as with 0. */
   readonly stallTimeoutMs?: number;
+  /** Absent if the engines are not LevelDB, as in the simulator. */
+  readonly levelDb?: LevelDbReport;
   /** Default: requests need no token. */
   readonly auth?: AuthSettings | undefined;
   /** Limits the number of replicas. Default: no limit. */

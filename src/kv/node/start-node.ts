@@ -18,7 +18,7 @@ import { Usage } from '../config/resources/usage.js';
 import { readVersion } from '../config/resources/version.js';
 import { CredentialStore } from '../config/tls/credential-store.js';
 import { uncoveredAddresses } from '../config/tls/uncovered-addresses.js';
-import { openLevelEngines, writeBufferBytesFor } from '../storage/engine/index.js';
+import { levelBuild, openLevelEngines, writeBufferBytesFor } from '../storage/engine/index.js';
 import { createStdoutLogger, type NodeLogger, withInfoLevel } from '../telemetry/logger.js';
 import { memoryMetrics } from '../telemetry/metrics/memory.js';
 import { nodeMetrics } from '../telemetry/metrics/node.js';
@@ -52,6 +52,8 @@ export interface StartNodeOptions {
   readonly http?: boolean;
   /** How many nodes share the descriptors and memory of this process. Default: 1. */
   readonly nodesInProcess?: number;
+  /** Set for `quorate dev` and embedded clusters, which do not warn about the published build of LevelDB. */
+  readonly isDevelopment?: boolean;
 }
 
 export interface RunningNode {
@@ -71,6 +73,7 @@ export interface RunningNode {
 /** Resolves when the node is listening, which may be before it is ready. Releases everything if startup fails. */
 export async function startNode(config: NodeConfig, options: StartNodeOptions = {}): Promise<RunningNode> {
   const log = options.logger ?? createStdoutLogger(config.id, config.log.level);
+  const { name: leveldb } = levelBuild();
   // Outlives a reopening of the node, at which the files may be invalid.
   const tls = config.tls && (await CredentialStore.open(config.id, config.tls));
   const reserve = new DiskReserve(config.dataDir);
@@ -82,7 +85,7 @@ export async function startNode(config: NodeConfig, options: StartNodeOptions = 
         if (isDiskFull(error)) reserve.release();
         throw error;
       });
-    log.info({ http: node.http, redis: node.redis ?? undefined, peer: config.listen.peer }, 'node started');
+    log.info({ http: node.http, redis: node.redis ?? undefined, peer: config.listen.peer, leveldb }, 'node started');
     return { ...node, closed: lifecycle.closed, close: () => lifecycle.stop() };
   };
   const supervisor = new Supervisor(await openOnceItFits(open, config.dataDir, log), open, systemClock, log);
@@ -144,6 +147,9 @@ async function openNode(
   lifecycle.onStop(() => wal.close());
   wal.onFailure(fatal);
   if (identity.clusterId === null) checkNewNodeFits(config, budget);
+  const { name: build, reason } = levelBuild();
+  const levelDb = { build, warns: build === 'published' && !options.isDevelopment };
+  if (levelDb.warns) log.warn({ reason }, 'using the published LevelDB binding, which does not verify block checksums');
   const engines = await openEngines(config, memory, reserve);
   // Closed after the transport, so that peers are not left connected to a node that no longer responds.
   const telemetry = startTelemetry(config.id, log);
@@ -172,7 +178,7 @@ async function openNode(
   });
   const raft = raftSettingsOf(config, memory, budget);
   const node = await ClusterNode.start(
-    { ...setupOf(config, identity, raft, budget), fences, auth, filterBytes: memory.filterBytes },
+    { ...setupOf(config, identity, raft, budget), fences, auth, levelDb, filterBytes: memory.filterBytes },
     {
       clock,
       random: systemRandom,
@@ -257,7 +263,7 @@ async function openNode(
   const { host, maps } = node;
   const usage = new Usage({ self: config.id, budget, host, maps, connections: clients?.connections ?? null, event });
   maps.onChange(() => usage.update());
-  telemetry.register(processMetrics(clock, budget, usage));
+  telemetry.register(processMetrics(clock, budget, usage, build === 'patched'));
   telemetry.register(memoryMetrics(node, memory, () => engines.compressionRatio()));
   const monitor = setInterval(() => {
     usage.update();

@@ -80,9 +80,11 @@ export interface ExitStatus {
   readonly signal: NodeJS.Signals | null;
 }
 
-/** The current environment without variables that would configure the nodes. */
+/** The current environment without variables that would configure the nodes, except for the build of LevelDB. */
 export function nodeEnvironment(): NodeJS.ProcessEnv {
-  return Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(QUORATE_|NODE_OPTIONS$)/.test(name)));
+  return Object.fromEntries(
+    Object.entries(process.env).filter(([name]) => !/^(QUORATE_(?!LEVELDB$)|NODE_OPTIONS$)/.test(name)),
+  );
 }
 
 async function freeAddresses(ids: readonly string[]): Promise<NodeAddresses[]> {

@@ -21,7 +21,7 @@ export interface RunOptions {
 export function cleanEnvironment(extra: NodeJS.ProcessEnv = {}): NodeJS.ProcessEnv {
   const env: NodeJS.ProcessEnv = {};
   for (const [name, value] of Object.entries(process.env)) {
-    if (!/^(QUORATE_|NO_COLOR$|FORCE_COLOR$|CI$|NODE_OPTIONS$|VITEST)/.test(name)) env[name] = value;
+    if (!/^(QUORATE_(?!LEVELDB$)|NO_COLOR$|FORCE_COLOR$|CI$|NODE_OPTIONS$|VITEST)/.test(name)) env[name] = value;
   }
   return { ...env, ...extra };
 }

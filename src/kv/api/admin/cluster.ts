@@ -8,6 +8,8 @@ import type { Routes } from './route.js';
 import { component, type Infer, integerIn, keyBytes, keyEncoding, slotRanges, strings, timestamp } from './schemas.js';
 import { upgrade } from './upgrade.js';
 
+export const levelDbBuild = z.enum(['patched', 'published']);
+
 const nodeFields = { id: z.string(), http: z.string(), peer: z.string(), labels: z.record(z.string(), z.string()) };
 
 export const problemCause = z.enum([
@@ -31,6 +33,7 @@ export const node = component('Node', {
   problems: z.array(problem).optional().describe('Why the node is degraded, if it is'),
   since: timestamp,
   certificate_expires: timestamp.optional().describe("With TLS, when the first of the node's certificates expires"),
+  leveldb: levelDbBuild.optional().describe('The build of LevelDB, if known. Only `patched` verifies every read'),
 });
 
 const member = component('Member', {
@@ -75,6 +78,7 @@ const cluster = component('Cluster', {
   rate_window_s: z.int().describe("The shards' rates are averages over this many seconds"),
   certificate_warnings: strings.optional().describe('Certificates that expire within 30 days, if any'),
   clock_warnings: strings.optional().describe("Clocks that are over a second away from the cluster's time, if any"),
+  storage_warnings: strings.optional().describe('Present if production nodes use the published build of LevelDB'),
   full_shards: strings.optional().describe('Shards that reject writes for lack of disk space, if any'),
   controller: z.object({ leader: z.string().nullable(), term: z.int().nullable(), members: strings }),
   balance: balanceSummary.nullable().describe("The controller's last balance check; null if unavailable"),

@@ -56,7 +56,7 @@ async function checkDisk({ id, dataDir, disk: { stallTimeoutMs } }: NodeConfig):
 async function start(config: NodeConfig): ReturnType<typeof startNode> {
   await checkDisk(config);
   makeDirectory(config.dataDir, DATA_DIR_MODE);
-  return startNode(config);
+  return startNode(config, { isDevelopment: process.env[DEV_CHILD_VARIABLE] === '1' });
 }
 
 /** Exits with 0 after a graceful shutdown, or 1 after a startup failure or fatal error. A stalled disk kills it. */

@@ -6,7 +6,7 @@
 import * as z from 'zod';
 import type { Clock, GroupId, NodeId, Timer } from '../../../raft/index.js';
 import { type NodeEntry, nodeEntrySchema } from '../../../shardctrl/index.js';
-import { type ProblemCause, problemCause } from '../../api/admin/cluster.js';
+import { levelDbBuild, type ProblemCause, problemCause } from '../../api/admin/cluster.js';
 import { type CapacityReport, capacityReportSchema } from '../../config/resources/cluster-capacity.js';
 import { type ClockReport, type ClusterClock, clockReportSchema } from '../map/cluster-clock.js';
 import type { Rpc } from '../rpc/rpc.js';
@@ -27,6 +27,10 @@ export interface Problem {
   /** Null if all of the node's replicas are affected. */
   readonly groups: readonly GroupId[] | null;
 }
+
+/** The build of LevelDB that a node uses, and whether `status` should warn about it. */
+const levelDbReportSchema = z.object({ build: levelDbBuild, warns: z.boolean() });
+export type LevelDbReport = z.infer<typeof levelDbReportSchema>;
 
 /** Sent as both request and response. The property names are part of the peer protocol. */
 export interface Heartbeat {
@@ -62,6 +66,8 @@ export interface Heartbeat {
   readonly throttle?: ThrottleReport | undefined;
   /** Sent only with TLS. */
   readonly certificateExpiresMs?: number | undefined;
+  /** Not sent by release 0.3.0. */
+  readonly levelDb?: LevelDbReport | undefined;
 }
 
 export type LocalStatus = Omit<Heartbeat, 'clocks' | 'reaches'>;
@@ -87,6 +93,7 @@ const heartbeatSchema: z.ZodType<Heartbeat> = z.object({
   losses: lossReportSchema.optional(),
   throttle: throttleReportSchema.optional(),
   certificateExpiresMs: z.number().optional(),
+  levelDb: levelDbReportSchema.optional(),
 });
 
 const NO_NODES: readonly NodeId[] = [];
@@ -109,6 +116,7 @@ interface NodeLivenessOptions {
   readonly rpc: Rpc;
   readonly rateController?: Pick<RateController, 'report' | 'onReport'>;
   readonly certificateExpiresMs?: (() => number | undefined) | undefined;
+  readonly levelDb?: LevelDbReport | undefined;
   readonly failed: (error: unknown) => void;
 }
 
@@ -184,10 +192,11 @@ export class NodeLiveness {
   }
 
   #localHeartbeat(): Heartbeat {
-    const { certificateExpiresMs } = this;
+    const { certificateExpiresMs, levelDb } = this;
     return {
       ...this.#delegate.localStatus(),
       ...(certificateExpiresMs !== undefined && { certificateExpiresMs }),
+      ...(levelDb && { levelDb }),
       clocks: this.#options.clusterClock.report(),
       throttle: this.#options.rateController?.report(),
       reaches: [...this.#lastResponseMs.keys()].filter((node) => this.#reaches(node)),
@@ -220,6 +229,10 @@ export class NodeLiveness {
 
   lastHeartbeat(node: NodeId): Heartbeat | null {
     return this.#records.get(node)?.heartbeat ?? null;
+  }
+
+  get levelDb(): LevelDbReport | undefined {
+    return this.#options.levelDb;
   }
 
   /** The wall time at which a certificate of this node expires. */

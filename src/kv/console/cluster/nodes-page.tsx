@@ -59,6 +59,7 @@ function NodeDetail({ node }: { node: NodeView }) {
     'Last change of state': <Time at={node.since} />,
     'Peer address': <code>{node.peer}</code>,
     'Certificate expires': node.certificate_expires && <Time at={node.certificate_expires} />,
+    LevelDB: node.leveldb,
     Controller: controller.leader === node.id ? 'leader' : membership,
     Labels:
       Object.entries(node.labels)

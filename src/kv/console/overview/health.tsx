@@ -36,7 +36,11 @@ export function Health() {
           )}
         </div>
       </div>
-      {[...(cluster.certificate_warnings ?? []), ...(cluster.clock_warnings ?? [])].map((warning) => (
+      {[
+        ...(cluster.certificate_warnings ?? []),
+        ...(cluster.clock_warnings ?? []),
+        ...(cluster.storage_warnings ?? []),
+      ].map((warning) => (
         <Notice key={warning} tone="warning">
           {sentence(warning)}
         </Notice>

@@ -64,7 +64,8 @@ export class NodeSet {
       if (this.#running.has(id)) return;
       // The default logger has a flush timer that would outlive the node.
       const logger = pino({ level: config.log.level, base: { node: id } }, process.stdout);
-      this.#running.set(id, await startNode(config, { logger, nodesInProcess: this.#configs.length }));
+      const options = { logger, nodesInProcess: this.#configs.length, isDevelopment: true };
+      this.#running.set(id, await startNode(config, options));
     });
   }
 

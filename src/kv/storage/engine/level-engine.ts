@@ -9,7 +9,6 @@
 import { readdir, rm, stat, statfs, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Level } from 'level';
 import type {
   EngineOp,
   EngineRange,
@@ -22,6 +21,7 @@ import type {
 import type { TableFile } from './compression-ratio.js';
 import { EngineCorruptError, mapCorruption } from './errors.js';
 import { BatchPool, type Db, liveTables } from './level-binding.js';
+import { levelBuild } from './level-build.js';
 import { writeCheckpoint } from './level-checkpoint.js';
 import { LevelView, readRange, SENTINEL_KEY } from './level-range.js';
 import type { WriteBuffers } from './level-write-buffers.js';
@@ -125,6 +125,7 @@ export class LevelEngine implements Omit<StateEngine, 'sizeBytes'> {
     options: LevelEngineOptions,
     shared: SharedParts,
   ): Promise<LevelEngine> {
+    const { Level } = levelBuild();
     const db = new Level<Uint8Array, Buffer>(directory, {
       keyEncoding: 'buffer',
       valueEncoding: 'buffer',

@@ -10,7 +10,7 @@ import { counter, gauge, histogram, type Metric, type Series } from './metric.js
 const PROBE_INTERVAL_MS = 100;
 
 /** Probes the event loop for as long as `clock` runs timers. */
-export function processMetrics(clock: Clock, budget: Budget, usage: Usage): Metric[] {
+export function processMetrics(clock: Clock, budget: Budget, usage: Usage, isLevelDbPatched: boolean): Metric[] {
   const delays = new DurationHistogram();
   probeEventLoop(clock, delays);
   const build: Series = [{ version: readVersion(), nodejs_version: process.versions.node }, 1];
@@ -19,6 +19,7 @@ export function processMetrics(clock: Clock, budget: Budget, usage: Usage): Metr
   const busySeconds = () => performance.eventLoopUtilization().active / 1_000;
   return [
     gauge('quorate_build_info', 'Always 1', () => [build]),
+    gauge('quorate_leveldb_patched', '1 if LevelDB verifies block checksums', () => Number(isLevelDbPatched)),
     gauge('quorate_budget_used', 'Replicas and client connections of this node', () => ofBudget('used')),
     gauge('quorate_budget_limit', 'Limits on replicas and client connections', () => ofBudget('limit')),
     counter('quorate_event_loop_busy_seconds_total', 'Time that the event loop was not idle', busySeconds),

@@ -3,11 +3,11 @@ import { randomBytes } from 'node:crypto';
 import fs, { readdir, statfs } from 'node:fs/promises';
 import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
-import { ClassicLevel } from 'classic-level';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
 import type { StateEngine } from '../../../../src/raft/index.js';
 import { temporaryDirectory } from '../../../support/temporary-directory.js';
+import { ClassicLevel } from './level-class.js';
 
 const MIB = 1024 * 1024;
 const ROWS_PER_MIB = 16;

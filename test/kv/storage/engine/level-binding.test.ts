@@ -4,10 +4,10 @@ import { mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { basename, dirname, join } from 'node:path';
-import { Level } from 'level';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
 import { BatchPool, type Db, liveTables, openIterator } from '../../../../src/kv/storage/engine/level-binding.js';
+import { ClassicLevel } from './level-class.js';
 import { corruptBlock } from './level-image.js';
 
 const KEY = Buffer.from('k');
@@ -17,7 +17,7 @@ let directory: string;
 let db: Db;
 beforeEach(async () => {
   directory = join(mkdtempSync(join(tmpdir(), 'level-binding-')), 'shard');
-  db = new Level<Uint8Array, Buffer>(directory, { keyEncoding: 'buffer', valueEncoding: 'buffer' }) as Db;
+  db = new ClassicLevel<Uint8Array, Buffer>(directory, { keyEncoding: 'buffer', valueEncoding: 'buffer' }) as Db;
   await db.open();
 });
 afterEach(async () => {

@@ -1,11 +1,11 @@
 /** Tests that a flush succeeds while LevelDB is delaying writes or busy with compaction, and reads of keys only. */
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import { ClassicLevel } from 'classic-level';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
 import type { StateEngine } from '../../../../src/raft/index.js';
 import { temporaryDirectory } from '../../../support/temporary-directory.js';
+import { ClassicLevel } from './level-class.js';
 
 let directory = '';
 let engine: StateEngine;

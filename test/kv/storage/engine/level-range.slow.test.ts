@@ -4,11 +4,11 @@
  */
 import { randomBytes } from 'node:crypto';
 import { AbstractIterator } from 'abstract-level';
-import { ClassicLevel } from 'classic-level';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
 import type { EngineRow, StateEngine } from '../../../../src/raft/index.js';
 import { temporaryDirectory } from '../../../support/temporary-directory.js';
+import { ClassicLevel } from './level-class.js';
 
 describe('row versions', () => {
   const KEY = Buffer.from('k');

@@ -1,11 +1,11 @@
 /** Tests that space reclamation needs little extra disk space and does not stall writes. */
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ClassicLevel } from 'classic-level';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
 import type { StateEngine } from '../../../../src/raft/index.js';
 import { temporaryDirectory } from '../../../support/temporary-directory.js';
+import { ClassicLevel } from './level-class.js';
 
 const MIB = 1024 * 1024;
 const ROWS = 1_536;

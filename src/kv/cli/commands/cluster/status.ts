@@ -80,8 +80,8 @@ async function render(colors: Colors, status: NodeStatus): Promise<string> {
     healthy ? colors.green(view.health) : colors.yellow(view.health),
     ...missingReplicaLines(view.missing_replicas).map((line) => colors.yellow(line)),
     ...balanceLines(colors, view),
-    ...[...(view.certificate_warnings ?? []), ...(view.clock_warnings ?? [])].map((line) =>
-      colors.yellow(`warning: ${line}`),
+    ...[...(view.certificate_warnings ?? []), ...(view.clock_warnings ?? []), ...(view.storage_warnings ?? [])].map(
+      (line) => colors.yellow(`warning: ${line}`),
     ),
     ...(view.upgrade === undefined ? [] : [colors.yellow(view.upgrade.detail)]),
     `cluster ${view.cluster_id}  epoch ${view.epoch}  controller ${controller.leader ?? 'has no leader'}` +

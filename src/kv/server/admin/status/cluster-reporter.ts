@@ -32,7 +32,7 @@ import { balanceLine, roundedRate } from '../../../reshard/load/balance-view.js'
 import type { AdminContext } from '../admin-context.js';
 import { restoreView } from '../restore-handlers.js';
 import { anyDown, missingReplicas } from './missing-replicas.js';
-import { certificateWarnings, clockWarnings, nodeView } from './node-view.js';
+import { certificateWarnings, clockWarnings, nodeView, storageWarnings } from './node-view.js';
 import { upgradeView } from './upgrade-view.js';
 
 const replicaSchema = z.object({
@@ -179,6 +179,7 @@ export class ClusterReporter {
     const upgrade = upgradeView(this.#context, map, plan !== null);
     const expiring = certificateWarnings(nodes, clock.wallMs());
     const wrongClocks = clockWarnings(nodes, this.#context);
+    const unpatched = storageWarnings(nodes, this.#context);
     const full = map.shards.filter(({ id }) => !diskSpace.acceptsWrites(id)).map(({ id }) => shardName(id));
     const diverged = divergedReplicas(reports);
     return {
@@ -191,6 +192,7 @@ export class ClusterReporter {
       ...(expiring.length > 0 && { certificate_warnings: expiring }),
       ...(diverged.length > 0 && { diverged_replicas: diverged }),
       ...(wrongClocks.length > 0 && { clock_warnings: wrongClocks }),
+      ...(unpatched.length > 0 && { storage_warnings: unpatched }),
       ...(full.length > 0 && { full_shards: full }),
       controller: { leader, term: leading?.term ?? null, members: this.#context.controllerNodes() },
       balance: leading?.balance ?? null,

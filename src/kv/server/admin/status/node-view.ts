@@ -18,7 +18,7 @@ export function nodeView(node: NodeEntry, map: ShardMap, { self, liveness, healt
     detail: describeProblem(problem),
   }));
   const ownState = map.draining.includes(id) ? 'draining' : problems.length > 0 ? 'degraded' : 'healthy';
-  const expiresMs = (id === self ? liveness : liveness.lastHeartbeat(id))?.certificateExpiresMs;
+  const { certificateExpiresMs: expiresMs, levelDb } = (id === self ? liveness : liveness.lastHeartbeat(id)) ?? {};
   return {
     id,
     http,
@@ -28,6 +28,7 @@ export function nodeView(node: NodeEntry, map: ShardMap, { self, liveness, healt
     ...(problems.length > 0 && { problems }),
     since: new Date(liveness.stateSinceMs(id)).toISOString(),
     ...(expiresMs !== undefined && { certificate_expires: new Date(expiresMs).toISOString() }),
+    ...(levelDb && { leveldb: levelDb.build }),
   };
 }
 
@@ -45,4 +46,15 @@ export function clockWarnings(nodes: readonly NodeView[], { clusterClock, self }
     const offset = formatDuration(Math.round(Math.abs(errorMs) / 1_000) * 1_000);
     return `the clock of ${id} is ${offset} ${errorMs > 0 ? 'ahead of' : 'behind'} the cluster's time; correct it`;
   });
+}
+
+export function storageWarnings(nodes: readonly NodeView[], { liveness, self }: AdminContext): string[] {
+  const ids = nodes.flatMap(({ id }) =>
+    (id === self ? liveness : liveness.lastHeartbeat(id))?.levelDb?.warns ? id : [],
+  );
+  if (ids.length === 0) return [];
+  return [
+    `the published LevelDB binding on ${ids.join(', ')} does not verify block checksums; ` +
+      "use the container image or run 'npm run build:leveldb'",
+  ];
 }
