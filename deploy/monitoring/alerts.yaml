@@ -215,6 +215,20 @@ groups:
         annotations:
           summary: "No backup has completed for over a day."
           runbook_url: docs/runbooks/alerts.md#quoratebackupoverdue
+      - alert: QuorateVerificationDifferences
+        expr: max by (job, namespace) (quorate_verification_shards{result="differences"}) > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "Verification has found corrupt or different replicas in {{ $value }} of the shards."
+          runbook_url: docs/runbooks/alerts.md#quorateverificationdifferences
+      - alert: QuorateVerificationOverdue
+        expr: time() - max by (job, namespace) (quorate_verification_oldest_timestamp_seconds and quorate_verification_overdue == 1)
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "A shard has not been verified for {{ $value | humanizeDuration }}."
+          runbook_url: docs/runbooks/alerts.md#quorateverificationoverdue
       - alert: QuorateMirrorLagging
         expr: quorate_mirror_lag_seconds > 300
         for: 5m

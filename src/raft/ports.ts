@@ -266,6 +266,11 @@ export interface StateEngine {
    * @param pace awaited before each part of the work
    */
   reclaim(minGarbageShare: number, pace?: ThrottledJob['pace']): Promise<ReclaimOutcome>;
+  /**
+   * Verifies the checksums of the engine's files, bypassing its caches. Rejects with code `ENGINE_CORRUPT` if one fails.
+   * @param afterRead awaited after each part of the work; false ends the check
+   */
+  checkFiles?(afterRead: (work: Work) => Promise<boolean>): Promise<void>;
   /** Approximate size on disk. */
   sizeBytes(): Promise<number>;
   close(): Promise<void>;

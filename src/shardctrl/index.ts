@@ -26,6 +26,7 @@ export * from './model/shard-port.js';
 export * from './model/slot-ranges.js';
 export * from './model/slot-stats.js';
 export * from './model/slots.js';
+export * from './model/verification.js';
 export * from './planner/draft-forecast.js';
 export * from './planner/plan-draft.js';
 export * from './planner/plan-forecast.js';

@@ -88,6 +88,14 @@ const INPUTS: Record<string, Input[]> = {
   QuorateAccessDenials: [['quorate_auth_denials_total', '0+1', '0+100']],
   // The test's clock starts at 0.
   QuorateBackupOverdue: [['quorate_backup_last_success_timestamp_seconds', -DAY_S, -2 * DAY_S]],
+  QuorateVerificationDifferences: [
+    ['quorate_verification_shards{result="differences"}', 0, 1],
+    ['quorate_verification_shards{result="pending"}', 3],
+  ],
+  QuorateVerificationOverdue: [
+    ['quorate_verification_overdue', 0, 1],
+    ['quorate_verification_oldest_timestamp_seconds', -3 * DAY_S],
+  ],
   QuorateMirrorLagging: [['quorate_mirror_lag_seconds', 2, 600]],
   QuorateRestoreUnfinished: [['quorate_restore_in_progress', 0, 1]],
 };

@@ -29,6 +29,7 @@ import { DiskUse } from '../maintenance/compaction/disk-use.js';
 import { recover } from '../maintenance/recovery/coordinator.js';
 import { serveRecovery } from '../maintenance/recovery/survivor.js';
 import { serveRestores } from '../maintenance/restore/restore-driver.js';
+import { startVerifyDriver } from '../maintenance/verify/verify-driver.js';
 import { VerifyService } from '../maintenance/verify/verify-service.js';
 import { Cleaner } from '../reshard/cleanup/cleaner.js';
 import { BalanceService } from '../reshard/load/balance-service.js';
@@ -106,7 +107,8 @@ export class ClusterNode {
     this.#keys = new KeyServices(context, setup, this.#watches.service, ports.secretBytes);
     const { meter, router, transactions, coordination } = this.#keys;
     const keyTasks = [transactions.recovery, ...coordination.expiry.tasks];
-    this.#shards = new ShardServices(context, this.#watches, () => router.wake(), keyTasks);
+    const blocksWork = (shard: GroupId) => this.#compactor.needsSnapshotsClosed(shard);
+    this.#shards = new ShardServices(context, this.#watches, () => router.wake(), keyTasks, blocksWork);
     const shards = this.#shards.port;
     this.#cleaner = new Cleaner({ ...context, shortOfSpace: ports.shortOfSpace });
     this.#compactor = new Compactor({
@@ -114,6 +116,7 @@ export class ClusterNode {
       log: ports.log,
       raft: setup.raft,
       shortOfSpace: ports.shortOfSpace,
+      onRequested: () => this.#shards.yieldScheduledScan(),
       onPinned: (group) => {
         if (diskGuard.isNearlyFull(self)) this.#shards.releaseSnapshots(group);
       },
@@ -172,7 +175,16 @@ export class ClusterNode {
       supportedLevel: context.levels.supported,
       initialMembers: this.#peers.initialMembers,
       prepareSplit: (spec) => prepareAutoSplit(adminContext, spec),
-      startRestoreDriver: serveRestores(context),
+      drivers: [
+        serveRestores(context),
+        (options) =>
+          startVerifyDriver({
+            ...options,
+            verifier: this.#verifier,
+            isDown,
+            nowMs: () => (proposalClock.isSynced ? clusterClock.nowMs() : null),
+          }),
+      ],
       proposalClock,
       shards,
       loads,

@@ -72,8 +72,8 @@ interface ControllerLeaderTasksOptions {
   readonly initialMembers: Pick<InitialMembers, 'incarnations'>;
   readonly duplicates: Pick<DuplicateNodeDetector, 'isDuplicated'>;
   readonly losses: LossReports;
-  /** Returns a function that stops the driver. */
-  readonly startRestoreDriver: (options: DriverOptions) => () => void;
+  /** Each starts a further driver, and returns a function that stops it. */
+  readonly drivers: readonly ((options: DriverOptions) => () => void)[];
   readonly tracer: Tracer | undefined;
   readonly pauses: DurationHistogram;
   readonly throttle: Pick<Throttle, 'isLimiting'>;
@@ -228,7 +228,7 @@ export class ControllerLeaderTasks {
       hasClients: () => throttle.isLimiting,
     });
     this.#plans.start();
-    for (const start of [startUpgradeDriver, this.#options.startRestoreDriver]) {
+    for (const start of [startUpgradeDriver, ...this.#options.drivers]) {
       this.#driverStops.push(start({ clock, shards, controller, event }));
     }
     const healthy = (node: NodeId): boolean => node === self.id || liveness.isReachable(node);

@@ -28,12 +28,16 @@ export class ShardServices {
   readonly #scans: ScanService;
   readonly #maintenance: ShardMaintenance;
 
-  /** @param onSlotsChanged wakes requests that are waiting for a slot */
+  /**
+   * @param onSlotsChanged wakes requests that are waiting for a slot
+   * @param blocksWork whether an open snapshot of the shard's engine would block other work
+   */
   constructor(
     context: NodeContext,
     watches: WatchServices,
     onSlotsChanged: () => void,
     keyTasks: readonly MaintenanceTask[],
+    blocksWork: (shard: GroupId) => boolean,
   ) {
     const { self, clock, host, rpc, maps, controller, shardClient, diskGuard, proposalClockOf, failed } = context;
     const shards = new LocalShards({ clock, host, proposalClockOf, onSlotsChanged });
@@ -51,7 +55,7 @@ export class ShardServices {
       ...keyTasks,
     ];
     this.#maintenance = new ShardMaintenance({ clock, host, proposalClockOf, tasks, failed });
-    this.#scans = new ScanService(context);
+    this.#scans = new ScanService({ ...context, blocksWork });
     this.#backups = new BackupSource({ ...context, shards });
     this.releaseSnapshots = (shard) => {
       this.#backups.views.releaseAll(shard);
@@ -73,6 +77,11 @@ export class ShardServices {
   /** True while a backup holds a view of the local replica. */
   isInBackup(shard: GroupId): boolean {
     return this.#backups.views.isPinned(shard);
+  }
+
+  /** Stops a scheduled verification's scan if it blocks other work. */
+  yieldScheduledScan(): void {
+    this.#scans.yieldIfBlocking();
   }
 
   start(): void {

@@ -28,6 +28,8 @@ export interface ClusterSettings {
   readonly autoReplace: boolean;
   /** Split a shard whose keys and values exceed this size. Null means never. */
   readonly autoSplitBytes: number | null;
+  /** Absent until it is first changed, which needs feature level 2. Read it with `verifyIntervalMs`. */
+  readonly verifyEveryMs?: number | null;
 }
 
 /** Rebuilding is off by default, because a down node usually returns with its data. */
@@ -40,3 +42,8 @@ export const SETTINGS_DEFAULT: ClusterSettings = {
 
 /** A shorter delay would treat process pauses as lost nodes. */
 export const MIN_REBUILD_AFTER_MS = 1_000;
+
+export const MIN_VERIFY_EVERY_MS = 10_000;
+
+/** How often each shard is verified, or null if scheduled verification is off. The default is 24 hours. */
+export const verifyIntervalMs = ({ verifyEveryMs = 86_400_000 }: ClusterSettings): number | null => verifyEveryMs;

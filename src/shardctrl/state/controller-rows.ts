@@ -14,6 +14,7 @@
  *          | 'K' id                       a token's hash, roles and expiry
  *          | 'X' prefix                   the revoked tokens whose ids have this prefix (revocations.ts)
  *          | 'U'                          the newest completed backup, if any
+ *          | 'Y' shard:u48                the shard's last verification (feature level 2)
  *          | 'S'                          cluster settings, if ever changed
  *   value := version:u8 crc32c:u32 json   integers are big-endian; the checksum covers the JSON
  *
@@ -42,6 +43,7 @@ export const RowKind = {
   Token: 0x4b,
   Revocations: 0x58,
   LastBackup: 0x55,
+  Verification: 0x59,
   Settings: 0x53,
   SlotStats: 0x46,
 } as const;

@@ -20,6 +20,7 @@ import type { PlanId, PlanState, PlanSummary, SlotBatch, StoredReceipt, Tombston
 import type { ClusterSettings } from '../model/settings.js';
 import type { ShardMap } from '../model/shard-map.js';
 import type { SlotStatsSnapshot } from '../model/slot-stats.js';
+import type { VerificationRecord } from '../model/verification.js';
 import { type PlanThroughput, splitCostOf, THROUGHPUT_DEFAULT, throughputOf } from '../planner/plan-forecast.js';
 import type { AuditedReceipt, LaterPlan } from '../planner/receipt-audit.js';
 import { decodeControllerCommand } from './command-codec.js';
@@ -65,7 +66,9 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
     if (!decoded.ok) throw new UnsupportedFormatError(`log entry ${entry.index} (${decoded.detail})`);
     const state = this.#opened;
     const timestampMs = Math.max(decoded.timestampMs, state.clockMs);
+    const { map } = state;
     const result = applyCommand(state, decoded.command, { index: entry.index, timestampMs, unixMs: decoded.unixMs });
+    if (state.map !== map) state.verifications.follow(state.requireMap(), timestampMs);
     state.advanceClock(timestampMs);
     state.sweep();
     this.#changed = true;
@@ -217,6 +220,11 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
 
   lastBackup(): LastBackup | null {
     return this.#opened.lastBackup;
+  }
+
+  /** Undefined if the shard is not in the map, and below feature level 2. */
+  verification(shard: GroupId): VerificationRecord | undefined {
+    return this.#opened.verifications.get(shard);
   }
 
   settings(): ClusterSettings {

@@ -34,9 +34,11 @@ import { type ClusterSettings, SETTINGS_DEFAULT } from '../model/settings.js';
 import type { ShardEntry, ShardMap } from '../model/shard-map.js';
 import type { MoveId } from '../model/shard-port.js';
 import type { SlotStatsSnapshot } from '../model/slot-stats.js';
+import type { VerificationRecord } from '../model/verification.js';
 import { AccessState } from './access-state.js';
 import { DigestedRows, decodeRow, RowKind, rowKey } from './controller-rows.js';
 import type { RevocationRow } from './revocations.js';
+import { VerificationRecords } from './verification-records.js';
 
 /** Receipts or summaries deleted per command, to bound the time one apply blocks the event loop. */
 const SWEEP_BATCH = 256;
@@ -65,6 +67,7 @@ const storesFullMap = (epoch: number): boolean => epoch === 1 || epoch % FULL_MA
 
 export class ControllerState {
   readonly access: AccessState;
+  readonly verifications: VerificationRecords;
   readonly #rows: DigestedRows;
   #meta: Meta | null = null;
   #map: ShardMap | null = null;
@@ -81,6 +84,7 @@ export class ControllerState {
   private constructor(rows: StateRows) {
     this.#rows = new DigestedRows(rows);
     this.access = new AccessState(this.#rows);
+    this.verifications = new VerificationRecords(this.#rows);
   }
 
   /** Rejects if a row is corrupt or has an unknown format. */
@@ -145,6 +149,9 @@ export class ControllerState {
         break;
       case RowKind.LastBackup:
         this.#lastBackup = value as LastBackup;
+        break;
+      case RowKind.Verification:
+        this.verifications.load(value as VerificationRecord);
         break;
       case RowKind.Settings:
         this.#settings = value as ClusterSettings;

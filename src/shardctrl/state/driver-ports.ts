@@ -5,6 +5,7 @@ import type { MemberChange } from '../model/member-change.js';
 import type { PlanState, SlotBatch, Tombstone } from '../model/plan.js';
 import type { ClusterSettings } from '../model/settings.js';
 import type { ShardMap } from '../model/shard-map.js';
+import type { VerificationRecord } from '../model/verification.js';
 import type { ControllerCommand } from './commands/registry.js';
 import type { ControllerResult } from './commands/result.js';
 
@@ -20,6 +21,7 @@ export interface ControllerView {
   changes(): readonly MemberChange[];
   tombstones(): ReadonlyMap<GroupId, Tombstone>;
   settings(): ClusterSettings;
+  verification(shard: GroupId): VerificationRecord | undefined;
 }
 
 /** Driver commands are idempotent, so any outcome other than `applied` can be retried. */

@@ -224,21 +224,46 @@ describe('cluster settings', () => {
   it('are the same on every node and survive failover and a full restart', async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 1 });
     const shown = async (id: string) => unwrap(await cluster.settle(cluster.node(id).admin.settings({}, 8_000)));
-    expect(await shown('n4')).toEqual({ rebuild_after: null, auto_replace: false, auto_split_bytes: null });
+    expect(await shown('n4')).toEqual({
+      rebuild_after: null,
+      auto_replace: false,
+      auto_split_bytes: null,
+      verify_every: '24h',
+    });
     const set = await cluster.settle(cluster.node('n4').admin.changeSettings({ rebuild_after: '90s' }, 8_000));
-    expect(unwrap(set)).toEqual({ rebuild_after: '90s', auto_replace: false, auto_split_bytes: null });
+    expect(unwrap(set)).toEqual({
+      rebuild_after: '90s',
+      auto_replace: false,
+      auto_split_bytes: null,
+      verify_every: '24h',
+    });
     const leader = cluster.leaderOf(0)!;
     cluster.kill(leader);
     await cluster.until(() => cluster.leaderOf(0) !== null, 'another leader');
     for (const id of ['n1', 'n2', 'n3', 'n4'])
       if (id !== leader)
-        expect(await shown(id)).toEqual({ rebuild_after: '90s', auto_replace: false, auto_split_bytes: null });
+        expect(await shown(id)).toEqual({
+          rebuild_after: '90s',
+          auto_replace: false,
+          auto_split_bytes: null,
+          verify_every: '24h',
+        });
     for (const id of ['n1', 'n2', 'n3', 'n4']) if (id !== leader) cluster.kill(id, 'power-cut');
     for (const id of ['n1', 'n2', 'n3', 'n4']) await cluster.start(id);
     await cluster.untilHealthy();
-    expect(await shown('n2')).toEqual({ rebuild_after: '90s', auto_replace: false, auto_split_bytes: null });
+    expect(await shown('n2')).toEqual({
+      rebuild_after: '90s',
+      auto_replace: false,
+      auto_split_bytes: null,
+      verify_every: '24h',
+    });
     unwrap(await cluster.settle(cluster.node('n1').admin.changeSettings({ rebuild_after: '3600s' }, 8_000)));
-    expect(await shown('n3')).toEqual({ rebuild_after: '1h', auto_replace: false, auto_split_bytes: null });
+    expect(await shown('n3')).toEqual({
+      rebuild_after: '1h',
+      auto_replace: false,
+      auto_split_bytes: null,
+      verify_every: '24h',
+    });
   });
 
   it('reject invalid values, and time out without a controller quorum', async () => {

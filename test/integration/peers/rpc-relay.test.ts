@@ -38,7 +38,12 @@ describe.each(links)('a node whose link to a leader is broken %s', (_, breakLink
     const { cluster, entry } = await broken(0);
     const { admin } = cluster.node(entry);
     const changed = await cluster.settle(admin.changeSettings({ rebuild_after: '600s' }, 5_000));
-    expect(unwrap(changed)).toEqual({ rebuild_after: '10m', auto_replace: false, auto_split_bytes: null });
+    expect(unwrap(changed)).toEqual({
+      rebuild_after: '10m',
+      auto_replace: false,
+      auto_split_bytes: null,
+      verify_every: '24h',
+    });
   });
 
   it('reads and lists without delay', { tags: 'slow' }, async () => {

@@ -354,6 +354,7 @@ export class MemberWorld {
       runningPlan: () => null,
       batches: () => [],
       changes: () => changes,
+      verification: () => undefined,
       tombstones: () => new Map(),
       settings: () => settings,
     };

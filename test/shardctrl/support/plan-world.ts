@@ -178,6 +178,7 @@ export class PlanWorld {
       map: () => map,
       runningPlan: () => plan,
       batches: () => batches,
+      verification: () => undefined,
       tombstones: () => kept,
       changes: () => [],
       settings: () => SETTINGS_DEFAULT,

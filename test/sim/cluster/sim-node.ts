@@ -510,6 +510,8 @@ export class SimNode extends SimMachine {
     if (/wrong_incarnation/.test(text)) return this.#options.anyWiped();
     // The requester checks the result (see final-verification.ts).
     if (text === 'verification finished') return true;
+    // verification-results.ts checks these results.
+    if (text.startsWith('scheduled verification found differences')) return true;
     // A removal on a full disk was interrupted. cluster-view.ts checks that it is repeated.
     if (/^replica is damaged and was not started: the state is at index 0,/.test(text))
       if (this.#durable.at(-1)!.isRemovingOnFullDisk(fields['group'] as GroupId)) return true;

@@ -70,6 +70,7 @@ export const FAULTS = [
   'splits',
   'txn_messages',
   'txn_interruption',
+  'scheduled_verify',
 ] as const;
 export type Fault = (typeof FAULTS)[number];
 
@@ -144,6 +145,7 @@ const INDEPENDENT_FAULTS: ReadonlyMap<Fault, number> = new Map([
   ['txn_messages', 0.6],
   ['txn_interruption', 0.35],
   ['address_takeover', 0.4],
+  ['scheduled_verify', 0.25],
 ]);
 
 /** Faults that would heal a joint partition, or react to the same membership change. */

@@ -317,6 +317,7 @@ export class Nemesis {
     if (faults.has('late_sync')) this.#repeat(LATE_SYNC_INTERVAL_MS, () => this.#lateSync.begin());
     if (faults.has('membership')) this.#repeat(MEMBERSHIP_INTERVAL_MS, () => this.#membership.begin());
     if (faults.has('verify')) this.#repeat(VERIFY_INTERVAL_MS, () => this.#verification.begin());
+    if (faults.has('scheduled_verify')) this.#repeat(VERIFY_INTERVAL_MS, () => this.#verification.changeSchedule());
     if (faults.has('engine_failure'))
       this.#repeat(ENGINE_FAILURE_INTERVAL_MS, () => this.#anyNode().failEngine(this.#random));
     if (faults.has('address_change')) this.#repeat(ADDRESS_CHANGE_INTERVAL_MS, () => this.#relocate());
@@ -346,10 +347,10 @@ export class Nemesis {
     return this.#calls.none && (!this.#usesAutomation || this.#disableAutomation.finished);
   }
 
-  /** True if this run may have enabled automatic balancing or rebuilding that must be switched off at the end. */
+  /** True if this run may have enabled automatic work that must be switched off at the end. */
   get #usesAutomation(): boolean {
     const { faults } = this.#options;
-    return faults.has('auto_balance') || faults.has('membership_disk_loss');
+    return faults.has('auto_balance') || faults.has('membership_disk_loss') || faults.has('scheduled_verify');
   }
 
   /** The network has a single Raft filter, so TimeoutNow is only dropped if no other fault needs it. */

@@ -15,6 +15,7 @@ import { MonotonicEpochs } from '../invariants/controller/monotonic-epochs.js';
 import { ProposedOnce } from '../invariants/controller/proposed-once.js';
 import { SettingsKept } from '../invariants/controller/settings-kept.js';
 import { SlotsCovered } from '../invariants/controller/slots-covered.js';
+import { VerificationResults } from '../invariants/controller/verification-results.js';
 import { withCoreListeners } from '../invariants/core-listener.js';
 import { AppliedIsDurable } from '../invariants/durability/applied-is-durable.js';
 import { CompactedIsDurable } from '../invariants/durability/compacted-is-durable.js';
@@ -233,6 +234,10 @@ export class Invariants {
       new ExpiredKeys(rowsOf, failed),
       new NoFalseNegatives(rowsOf, failed),
       new SettingsKept(failed),
+      new VerificationResults(
+        () => this.cluster.nodes.flatMap(({ id, diskFault }) => (diskFault === 'none' ? [] : id)),
+        failed,
+      ),
       new ForwardedOutcome(failed),
       new ReplyRoute(failed),
       new MoveLimits(failed),

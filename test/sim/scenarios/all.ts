@@ -3,6 +3,7 @@
  */
 
 import { RECOVERY_TIMEOUT_MS } from '../cluster/run-context.js';
+import { coldCorruption } from './disk/cold-corruption.js';
 import { crashDuringSegmentRoll } from './disk/crash-during-segment-roll.js';
 import { logSpaceReclaimed } from './disk/log-space-reclaimed.js';
 import { nearlyFullDisks } from './disk/nearly-full-disks.js';
@@ -89,6 +90,8 @@ export const SCENARIOS = {
   shardWithoutSlots,
   staleReadAtLaggingFollower,
   lateFork,
+  // This one leaves a disk marked as corrupt, which most scenarios do not accept.
+  coldCorruption,
 } satisfies Record<string, Scenario>;
 
 export type ScenarioName = keyof typeof SCENARIOS;

@@ -7,6 +7,7 @@ import { restore } from './restore.js';
 import type { Routes } from './route.js';
 import { component, type Infer, integerIn, keyBytes, keyEncoding, slotRanges, strings, timestamp } from './schemas.js';
 import { upgrade } from './upgrade.js';
+import { verificationStatus } from './verification.js';
 
 export const levelDbBuild = z.enum(['patched', 'published']);
 
@@ -86,6 +87,9 @@ const cluster = component('Cluster', {
     .nullable()
     .optional()
     .describe('Null if there is none; absent if the controller has no leader'),
+  verification: verificationStatus
+    .optional()
+    .describe('Absent below feature level 2, or if no member of the controller responds'),
   upgrade: upgrade.optional().describe('Present while an upgrade is not finalized'),
   restore: restore.optional().describe('Present while a restore keeps the cluster closed'),
   missing_replicas: z.array(missingReplica).describe('Replicas on nodes that are down'),

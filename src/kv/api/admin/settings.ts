@@ -1,19 +1,21 @@
 /** Routes that read and change the cluster-wide settings. */
 import * as z from 'zod';
-import { MAX_DURATION_MS, MIN_REBUILD_AFTER_MS } from '../limits/cluster-limits.js';
+import { MAX_DURATION_MS, MIN_REBUILD_AFTER_MS, MIN_VERIFY_EVERY_MS } from '../limits/cluster-limits.js';
 import { DURATION_PATTERN, parseDuration } from '../text/duration.js';
 import type { Routes } from './route.js';
 import { component, type Infer } from './schemas.js';
 
-function isRebuildDelay(text: string): boolean {
-  const durationMs = parseDuration(text);
-  return durationMs !== null && durationMs >= MIN_REBUILD_AFTER_MS && durationMs <= MAX_DURATION_MS;
-}
+const lastsAtLeast =
+  (minMs: number) =>
+  (text: string): boolean => {
+    const durationMs = parseDuration(text);
+    return durationMs !== null && durationMs >= minMs && durationMs <= MAX_DURATION_MS;
+  };
 
 const settings = component('Settings', {
   rebuild_after: z
     .string()
-    .refine(isRebuildDelay, 'must be null, or a duration like "10m", from 1s to 36500d')
+    .refine(lastsAtLeast(MIN_REBUILD_AFTER_MS), 'must be null, or a duration like "10m", from 1s to 36500d')
     .meta({ pattern: DURATION_PATTERN.source })
     .nullable()
     .describe('How long a node must be down before its replicas are rebuilt elsewhere; null disables rebuilds'),
@@ -23,6 +25,13 @@ const settings = component('Settings', {
     .min(1_024)
     .nullable()
     .describe('Split a shard whose data exceeds this size; null never does'),
+  verify_every: z
+    .string()
+    .refine(lastsAtLeast(MIN_VERIFY_EVERY_MS), 'must be null, or a duration like "24h", from 10s to 36500d')
+    .meta({ pattern: DURATION_PATTERN.source })
+    .nullable()
+    .optional()
+    .describe('How often each shard is verified; null disables the schedule. Absent below feature level 2'),
 });
 
 export const settingsRoutes = {
@@ -42,7 +51,10 @@ export const settingsRoutes = {
     body: z
       .strictObject(settings.shape)
       .partial()
-      .refine((body) => Object.keys(body).length > 0, 'rebuild_after, auto_replace, auto_split_bytes: set at least one')
+      .refine(
+        (body) => Object.keys(body).length > 0,
+        'rebuild_after, auto_replace, auto_split_bytes, verify_every: set at least one',
+      )
       .meta({ minProperties: 1 }),
     response: settings,
   },

@@ -105,6 +105,25 @@ const verifications = component('Verifications', {
   silent: strings.describe('Nodes that did not respond'),
 });
 
+const shardResult = z.enum(['clean', 'differences', 'incomplete', 'pending']);
+
+export const verificationStatus = component('VerificationStatus', {
+  every: z.string().nullable().describe('The setting verify_every'),
+  result: shardResult.describe('The worst result of any shard; pending: a shard has not been verified yet'),
+  ended: timestamp.nullable().describe('When the latest verification of a shard ended'),
+  age_s: z.int().nullable().describe('Seconds since `ended`'),
+  oldest: timestamp.describe('Every shard has been fully compared, or added to the schedule, since this time'),
+  overdue: z.boolean().describe('A shard is late by a whole interval, and by at least an hour'),
+  shards: z.object({ clean: z.int(), differences: z.int(), incomplete: z.int(), pending: z.int() }),
+  problems: z
+    .array(z.object({ shard: z.string(), result: shardResult, detail: z.string() }))
+    .describe('Up to 20 shards with differences or an incomplete result, in that order'),
+  last_rebuild: z
+    .object({ shard: z.string(), node: z.string(), started: timestamp })
+    .nullable()
+    .describe('The latest rebuild that a verification has started'),
+});
+
 /** A detail can also hold key bytes or an idempotency key, even where `key` is null. */
 const WITHHELD = { key: null, key_encoding: null, detail: 'details need the admin role' };
 
@@ -156,6 +175,7 @@ export const verificationRoutes = {
   },
 } as const satisfies Routes;
 
+export type VerificationStatus = Infer<typeof verificationStatus>;
 export type VerifyRequest = Infer<typeof request>;
 export type VerifyDifference = Infer<typeof difference>;
 export type VerifyReplicaView = Infer<typeof replica>;

@@ -63,6 +63,7 @@ export const MIN_LIMIT_PERCENT = 10;
 export const MAX_LIMIT_PERCENT = 1_000;
 export const MAX_HOLD_S = 86_400;
 export const MIN_REBUILD_AFTER_MS = 1_000;
+export const MIN_VERIFY_EVERY_MS = 10_000;
 
 /** How long a node keeps its statistics, and how many events it keeps. */
 export const STATS_KEPT_S = 300;

@@ -18,3 +18,6 @@ export function formatDuration(durationMs: number): string {
   const [unit, unitMs] = Object.entries(UNIT_MS).find(([, ms]) => durationMs > 0 && durationMs % ms === 0) ?? ['ms', 1];
   return `${durationMs / unitMs}${unit}`;
 }
+
+/** Like `formatDuration`, but writes one day as `24h`, as is usual for a schedule. */
+export const formatInterval = (durationMs: number): string => formatDuration(durationMs).replace(/^1d$/, '24h');

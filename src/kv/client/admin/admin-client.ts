@@ -382,6 +382,7 @@ export class AdminClient {
    * Changes the cluster-wide settings. They are in effect when the call resolves.
    * @param options.rebuildAfter a duration of at least `1s`, or null to disable rebuilding
    * @param options.autoReplace whether to replace nodes that restart with an empty data directory
+   * @param options.verifyEvery a duration of at least `10s`, or null to disable scheduled verification
    * @throws QuorateError `invalid_body` for an invalid duration
    * @example await client.changeSettings({ rebuildAfter: '10m' });
    */
@@ -389,10 +390,17 @@ export class AdminClient {
     rebuildAfter,
     autoReplace,
     autoSplitBytes,
+    verifyEvery,
     ...options
   }: SettingsOptions): Promise<SettingsView> {
     checkType('rebuildAfter', rebuildAfter ?? null, ['string', 'null'], "; write a duration such as '10m'");
-    const body = { rebuild_after: rebuildAfter, auto_replace: autoReplace, auto_split_bytes: autoSplitBytes };
+    checkType('verifyEvery', verifyEvery ?? null, ['string', 'null'], "; write a duration such as '24h'");
+    const body = {
+      rebuild_after: rebuildAfter,
+      auto_replace: autoReplace,
+      auto_split_bytes: autoSplitBytes,
+      verify_every: verifyEvery,
+    };
     return this.#admin('PUT /v1/admin/settings', body, options, 'rebuild_after');
   }
 

@@ -77,6 +77,8 @@ export interface SettingsOptions extends CallOptions {
   readonly autoReplace?: boolean | undefined;
   /** Split a shard whose data exceeds this size, at least 1,024. Null disables automatic splits. */
   readonly autoSplitBytes?: number | null | undefined;
+  /** How often each shard is verified, such as `24h`, at least `10s`. Null disables scheduled verification. */
+  readonly verifyEvery?: string | null | undefined;
 }
 
 export interface VerifyOptions extends CallOptions {

@@ -1,11 +1,12 @@
 /** Orders waiting work by start-time fair queueing (Goyal et al., 1996) among kinds, then by arrival. */
-import { type Priority, WORK_KINDS, type WorkKind } from './work.js';
+import type { Priority, WorkKind } from './work.js';
 
 /** Larger work is paid for in several turns, so that it does not hold up the rest. */
 const MAX_TURN_COST = 256 * 1024;
 
 export interface Waiter {
   readonly kind: WorkKind;
+  readonly share: number;
   /** The earliest monotonic time that the job's own limit allows. */
   readonly dueMs: number;
   /** The monotonic time at which the job's own minimum rate ends the wait. Infinite if it has none. */
@@ -40,7 +41,7 @@ export class FairQueue {
     const waiter = candidates.reduce((best, other) => (this.#startOf(other) < this.#startOf(best) ? other : best));
     const cost = Math.min(waiter.unpaidCost, MAX_TURN_COST);
     this.#virtualTime = this.#startOf(waiter);
-    this.#finishes.set(waiter.kind, this.#virtualTime + cost / WORK_KINDS[waiter.kind].share);
+    this.#finishes.set(waiter.kind, this.#virtualTime + cost / waiter.share);
     waiter.unpaidCost -= cost;
     if (waiter.unpaidCost === 0) this.release(waiter);
     return { waiter, cost };

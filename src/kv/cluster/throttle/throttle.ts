@@ -26,6 +26,8 @@ export interface JobOptions {
   readonly maxBytesPerS?: number | null;
   /** The rate without which the job would never finish. It applies even above the latency target and during probes. */
   readonly minRowsPerS?: number;
+  /** Overrides the share of the job's kind. */
+  readonly share?: number;
 }
 
 interface ThrottleOptions {
@@ -67,7 +69,10 @@ export class Throttle implements SnapshotThrottle {
     return Number.isFinite(this.#options.controller.rate);
   }
 
-  start(kind: WorkKind, { group, maxBytesPerS, minRowsPerS = 0 }: JobOptions = {}): ThrottledJob {
+  start(
+    kind: WorkKind,
+    { group, maxBytesPerS, minRowsPerS = 0, share = WORK_KINDS[kind].share }: JobOptions = {},
+  ): ThrottledJob {
     const { clock, controller, priorityOf } = this.#options;
     const limit = maxBytesPerS ?? Number.POSITIVE_INFINITY;
     const priority = (): Priority => (this.isLimiting ? priorityOf(kind, group) : 'normal');
@@ -93,7 +98,7 @@ export class Throttle implements SnapshotThrottle {
             this.#count(kind, work, clock.monotonicMs() - startedMs);
             resolve();
           };
-          const waiter = { kind, dueMs, latestMs, priority, resume, unpaidCost: costOf(kind, work) };
+          const waiter = { kind, share, dueMs, latestMs, priority, resume, unpaidCost: costOf(kind, work) };
           waiters.add(waiter);
           this.#queue.add(waiter);
           this.#dispatchSoon();

@@ -2,6 +2,7 @@
 import { sentence } from '../lib/format.js';
 import { useCluster } from '../lib/session.js';
 import { Icon } from '../ui/icon.js';
+import { Time } from '../ui/indicators.js';
 import { Notice } from '../ui/states.js';
 import { conditionOf } from './condition.js';
 
@@ -10,7 +11,11 @@ const ALL_CLEAR = /^[^;]* healthy nodes$/;
 
 export function Health() {
   const { cluster } = useCluster();
-  const isFailing = conditionOf(cluster) === 'unavailable' || cluster.diverged_replicas !== undefined;
+  const { verification } = cluster;
+  const isFailing =
+    conditionOf(cluster) === 'unavailable' ||
+    cluster.diverged_replicas !== undefined ||
+    verification?.result === 'differences';
   const tone = isFailing ? 'error' : ALL_CLEAR.test(cluster.health) ? 'good' : 'warning';
   const [headline = '', ...details] = cluster.health.split('; ');
   const missing = new Set(cluster.missing_replicas.map(({ node, reason }) => `Replicas on ${node}: ${reason}`));
@@ -45,6 +50,11 @@ export function Health() {
           {sentence(warning)}
         </Notice>
       ))}
+      {verification?.overdue && (
+        <Notice tone="warning">
+          Verification is overdue: a shard's data was last checked <Time at={verification.oldest} />.
+        </Notice>
+      )}
       {cluster.upgrade && (
         <Notice tone="info">
           An upgrade is not finalized. Run <code>quorate upgrade status</code> for details.

@@ -94,6 +94,32 @@ function Totals() {
       >
         {backup ? <Time at={backup.created} /> : backup === null ? 'Never' : UNKNOWN}
       </Tile>
+      <LastVerification />
     </dl>
+  );
+}
+
+function LastVerification() {
+  const { verification, upgrade } = useCluster().cluster;
+  const label = 'Last verification';
+  if (verification === undefined) {
+    return (
+      <Tile label={label} note={upgrade ? 'Starts after the upgrade' : 'Not reported'}>
+        {UNKNOWN}
+      </Tile>
+    );
+  }
+  const { every, result, ended, shards } = verification;
+  const some = plural(shards[result], 'shard');
+  const outcome = {
+    clean: 'Clean',
+    differences: `Differences in ${some}`,
+    incomplete: `${some} incomplete`,
+    pending: `${some} pending`,
+  }[result];
+  return (
+    <Tile label={label} note={`${outcome} · ${every === null ? 'schedule off' : `every ${every}`}`}>
+      {ended === null ? 'Not yet' : <Time at={ended} />}
+    </Tile>
   );
 }

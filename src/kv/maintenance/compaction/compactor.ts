@@ -69,6 +69,8 @@ interface CompactorOptions {
   readonly shortOfSpace: () => boolean;
   /** Called when an open engine snapshot retains the group's garbage. */
   readonly onPinned: (group: GroupId) => void;
+  /** Called when a compaction has been requested, before it begins. */
+  readonly onRequested: () => void;
   readonly failed: (error: unknown) => void;
 }
 
@@ -110,6 +112,15 @@ export class Compactor {
     this.#timer?.cancel();
   }
 
+  /** True if work waits for the shard's snapshots to close: a requested compaction, cleanup, or reopening on a full disk. */
+  needsSnapshotsClosed(shard: GroupId): boolean {
+    const replica = this.#options.host.get(shard);
+    if (replica?.failure !== null) return false;
+    return (
+      this.#requested.has(shard) || kvMachineOf(replica).unowned.phase === 'compacting' || replica.engine.full === true
+    );
+  }
+
   /** Queues a full compaction. Replicas that are already queued are not compacted twice. */
   #request(group: GroupId | 'all'): void {
     if (!this.#running) this.#skipped.clear();
@@ -117,6 +128,7 @@ export class Compactor {
     const { host } = this.#options;
     for (const each of group === 'all' ? [...host.groups(), ...host.unopenedGroups()] : [group])
       this.#requested.add(each);
+    this.#options.onRequested();
   }
 
   async #status(): Promise<NodeCompactionView> {

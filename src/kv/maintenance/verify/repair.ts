@@ -11,13 +11,18 @@ const PROPOSE_TIMEOUT_MS = 10_000;
 interface RepairOptions extends Pick<MajorityView, 'map' | 'shards'> {
   readonly controller: Pick<ControllerClient, 'propose'>;
   readonly leaderOf: (shard: GroupId) => NodeId | null;
+  /**
+   * Rebuild only a replica that contradicts its own checksums or digests. One that merely differs from the others may
+   * be the one that is right, so discarding it is left to an operator.
+   */
+  readonly corruptOnly: boolean;
 }
 
 const failed = (reason: string): VerifyRepair => ({ state: 'failed', reason });
 
 /** `map` is the one under which the reports were collected. Nothing is rebuilt if the members have changed since. */
 export async function repairShard(
-  { map, shards, controller, leaderOf }: RepairOptions,
+  { map, shards, controller, leaderOf, corruptOnly }: RepairOptions,
   shard: GroupId,
   reports: readonly NodeReport[],
 ): Promise<VerifyRepair> {
@@ -25,9 +30,11 @@ export async function repairShard(
   const majority = agreeingMajority(reports, members.length);
   if (majority === null) return failed('no majority of intact replicas agrees');
   const outliers = reports.map(({ node }) => node).filter((node) => !majority.includes(node));
+  const corrupt = reports.filter(({ value }) => value.findingCount > 0).map(({ node }) => node);
   // The leader goes first, because a new replica is copied from it.
-  const node = outliers.find((outlier) => outlier === leaderOf(shard)) ?? outliers[0];
+  const node = outliers.find((outlier) => outlier === leaderOf(shard)) ?? corrupt[0] ?? outliers[0];
   if (node === undefined) return failed('no replica differs from the majority');
+  if (corruptOnly && !corrupt.includes(node)) return failed(`the replica on ${node} is not provably corrupt`);
   const reason = await checkSurvivors({ map, shards, healthy: (other) => majority.includes(other) }, shard, node);
   if (reason !== null) return failed(reason);
   const seen = members.map(({ replica }) => replica);

@@ -19,6 +19,11 @@ import type {
 } from '../../storage/store/index.js';
 import type { PrepareRequest, ScanResponse } from './scan-schemas.js';
 
+/** Checking files is sequential and parses no rows, so its rate limit is this many times that of the row scan. */
+const FILE_RATE_FACTOR = 8;
+/** A scheduled scan leaves nearly all of the throttle's rate to work for which someone waits, such as a backup. */
+const SCHEDULED_SHARE = 1 / 8;
+
 interface ScanJobOptions {
   readonly clock: Clock;
   readonly host: Pick<ReplicaHost, 'get' | 'failed'>;
@@ -46,14 +51,19 @@ interface OpenSnapshot {
 
 export class ScanJob {
   readonly #options: ScanJobOptions;
-  readonly #job: ThrottledJob;
+  readonly #rowJob: ThrottledJob;
+  readonly #fileJob: ThrottledJob;
   #state: State = { kind: 'released' };
   #snapshot: OpenSnapshot | null = null;
   #pages = 0;
 
   constructor(options: ScanJobOptions) {
     this.#options = options;
-    this.#job = options.throttle.start('verify', { maxBytesPerS: options.request.bytesPerS });
+    const { bytesPerS, scheduled } = options.request;
+    const start = (maxBytesPerS: number) =>
+      options.throttle.start('verify', { maxBytesPerS, ...(scheduled && { share: SCHEDULED_SHARE }) });
+    this.#rowJob = start(bytesPerS);
+    this.#fileJob = start(FILE_RATE_FACTOR * bytesPerS);
     this.#awaitCheckpoint();
   }
 
@@ -63,6 +73,10 @@ export class ScanJob {
 
   get shard(): number {
     return this.#options.request.shard;
+  }
+
+  get isScheduled(): boolean {
+    return this.#options.request.scheduled;
   }
 
   /** Registers with the current state machine. Must be repeated if a Raft snapshot replaces it. */
@@ -91,11 +105,14 @@ export class ScanJob {
       return;
     }
     const { keys, bytes } = checkpoint.expected;
-    this.#snapshot = { checkpoint, replica, machine, openedMs: this.#options.clock.monotonicMs(), keys, bytes };
+    const snapshot = { checkpoint, replica, machine, openedMs: this.#options.clock.monotonicMs(), keys, bytes };
+    this.#snapshot = snapshot;
     this.#state = { kind: 'reading' };
-    const { records, gone } = this.#options.request;
+    const { records, gone, scheduled } = this.#options.request;
+    const checkFiles = () => replica.engine.checkFiles?.((work) => this.#afterPage(snapshot, work, this.#fileJob));
+    const request = { records, gone, ...(records && { checkFiles, filesFirst: scheduled }) };
     const done = (report: CheckpointReport): State => ({ kind: 'read', keys, bytes, report });
-    this.#runScan(this.#snapshot, (afterPage) => checkpoint.read({ records, gone }, afterPage), done);
+    this.#runScan(snapshot, (afterPage) => checkpoint.read(request, afterPage), done);
   }
 
   /** `scan` resolves to null if it was aborted, in which case the state is already set. */
@@ -116,10 +133,10 @@ export class ScanJob {
     );
   }
 
-  async #afterPage(snapshot: OpenSnapshot, page: Work): Promise<boolean> {
+  async #afterPage(snapshot: OpenSnapshot, page: Work, job = this.#rowJob): Promise<boolean> {
     const { request } = this.#options;
     this.#pages++;
-    await this.#job.pace(page);
+    await job.pace(page);
     if (this.#snapshot !== snapshot) return false;
     if (!this.#isExpired(snapshot)) return true;
     const seconds = Math.round(request.giveUpMs / 1_000);

@@ -1,12 +1,19 @@
-/** Serves verification scans, one at a time per node. Releases a scan whose coordinator has stopped polling. */
+/**
+ * Serves verification scans, one at a time per node. Releases a scan whose coordinator has stopped polling, and a
+ * scheduled scan that would delay a requested verification or a compaction.
+ */
 
-import type { Clock, ReplicaHost, Timer } from '../../../raft/index.js';
+import type { Clock, GroupId, ReplicaHost, Timer } from '../../../raft/index.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
 import type { Throttle } from '../../cluster/throttle/throttle.js';
 import { ScanJob } from './scan-job.js';
 import { type PrepareRequest, type ScanRequest, type ScanResponse, scanMethod } from './scan-schemas.js';
 
 const IDLE_TIMEOUT_MS = 30_000;
+/** A scheduled scan that is idle for this long has lost its coordinator, and yields to the next controller leader. */
+const ABANDONED_AFTER_MS = 7_000;
+/** How long scheduled scans are rejected after other work. It bridges the gap between the shards of a requested run. */
+const YIELD_MS = 3_000;
 const SWEEP_INTERVAL_MS = 1_000;
 
 interface ScanServiceOptions {
@@ -14,6 +21,8 @@ interface ScanServiceOptions {
   readonly host: Pick<ReplicaHost, 'get' | 'failed'>;
   readonly rpc: Rpc;
   readonly throttle: Throttle;
+  /** True if an open snapshot of the shard's engine would block other work. */
+  readonly blocksWork: (shard: GroupId) => boolean;
 }
 
 const UNKNOWN: ScanResponse = { kind: 'unknown' };
@@ -22,6 +31,7 @@ export class ScanService {
   readonly #options: ScanServiceOptions;
   #job: ScanJob | null = null;
   #lastRequestMs = 0;
+  #yieldUntilMs = Number.NEGATIVE_INFINITY;
   #sweeper: Timer | null = null;
 
   constructor(options: ScanServiceOptions) {
@@ -44,16 +54,24 @@ export class ScanService {
       case 'list':
         return job.list(request.slots);
       case 'release':
-        this.#release();
+        if (job.isScheduled) this.#release();
+        else this.#yield();
         return UNKNOWN;
     }
   }
 
   #prepare(request: PrepareRequest): ScanResponse {
+    const { clock, host, throttle, blocksWork } = this.#options;
+    const nowMs = clock.monotonicMs();
+    if (request.scheduled && (nowMs < this.#yieldUntilMs || blocksWork(request.shard))) {
+      return { kind: 'busy', by: 'a requested verification or a compaction' };
+    }
+    if (this.#job?.isScheduled && (!request.scheduled || nowMs - this.#lastRequestMs >= ABANDONED_AFTER_MS)) {
+      this.#release();
+    }
     const job = this.#job;
     if (job !== null && job.checkpointId !== request.token) return { kind: 'busy', by: job.checkpointId };
-    const { clock, host, throttle } = this.#options;
-    this.#lastRequestMs = clock.monotonicMs();
+    this.#lastRequestMs = nowMs;
     this.#job = job ?? new ScanJob({ clock, host, throttle, request });
     this.#sweeper ??= clock.after(SWEEP_INTERVAL_MS, () => this.#sweep());
     const status = this.#job.status(null);
@@ -62,6 +80,7 @@ export class ScanService {
 
   #sweep(): void {
     this.#sweeper = null;
+    this.yieldIfBlocking();
     if (this.#job === null) return;
     const { clock } = this.#options;
     this.#job.closeSnapshotIfExpired();
@@ -69,9 +88,20 @@ export class ScanService {
     else this.#sweeper = clock.after(SWEEP_INTERVAL_MS, () => this.#sweep());
   }
 
+  /** Releases a scheduled scan whose snapshot blocks other work. */
+  yieldIfBlocking(): void {
+    if (this.#job?.isScheduled && this.#options.blocksWork(this.#job.shard)) this.#yield();
+  }
+
   /** Aborts the shard's scan, whose snapshot would prevent compaction from freeing space. */
   abortForReclaim(shard: number): void {
     if (this.#job?.shard === shard) this.#job.abort('aborted to reclaim the space of deleted data; verify again');
+  }
+
+  /** Releases the scan and rejects scheduled ones for a while, which tells their coordinator to try again later. */
+  #yield(): void {
+    this.#release();
+    this.#yieldUntilMs = this.#options.clock.monotonicMs() + YIELD_MS;
   }
 
   #release(): void {

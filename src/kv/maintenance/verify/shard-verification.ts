@@ -45,6 +45,8 @@ export interface ShardTask {
   readonly gone: SlotRanges;
   readonly bytesPerS: number;
   readonly giveUpMs: number;
+  /** A scheduled verification is cancelled if a member is busy, and does not look for the keys that differ. */
+  readonly scheduled?: boolean;
 }
 
 export interface ShardVerificationOptions {
@@ -113,6 +115,10 @@ export class ShardVerification {
     return this.#members.flatMap(({ node, report }) => (report === null ? [] : [{ node, value: report }]));
   }
 
+  get cancelled(): boolean {
+    return this.#cancelled;
+  }
+
   cancel(): void {
     this.#cancelled = true;
   }
@@ -163,7 +169,7 @@ export class ShardVerification {
   }
 
   async #prepare(member: Member): Promise<void> {
-    const { shard, checkpointId, records, gone, bytesPerS, giveUpMs } = this.task;
+    const { shard, checkpointId, records, gone, bytesPerS, giveUpMs, scheduled = false } = this.task;
     const response = await this.#send(member.node, {
       op: 'prepare',
       token: checkpointId,
@@ -172,6 +178,7 @@ export class ShardVerification {
       gone,
       bytesPerS,
       giveUpMs,
+      scheduled,
     });
     this.#recordResponse(member, response);
     if (response?.kind === 'ready') {
@@ -242,6 +249,7 @@ export class ShardVerification {
     member.lastResponse = serialized;
     switch (response?.kind) {
       case 'busy':
+        if (this.task.scheduled) this.cancel();
         member.detail = `${member.node} is busy with another verification: ${response.by}`;
         break;
       case 'waiting':
@@ -299,7 +307,7 @@ export class ShardVerification {
     found = [...found, ...bySlot];
     if (blocks.length > MAX_INSPECTED_BLOCKS) found.push(this.#moreBlocks(blocks.length));
     this.#differences = found;
-    if (!this.task.records) return;
+    if (!this.task.records || this.task.scheduled) return;
     const suspect = reports.reduce((all, { value }) => unionSlots(all, value.odd), slots);
     this.#differences = [...found, ...(await this.#compareKeys(firstSlots(suspect, MAX_LISTED_SLOTS)))];
   }

@@ -1,6 +1,7 @@
 /**
  * One verification run: checks a plan's receipts if requested, then the shards. Shards with no node in common run in
- * parallel. The controller carries out any repair, so a run's state is kept only in the coordinating node's memory.
+ * parallel. The controller carries out any repair and stores each shard's result. The rest of a run's state is kept
+ * only in the coordinating node's memory.
  */
 
 import type { GroupId, NodeId } from '../../../raft/index.js';
@@ -8,12 +9,14 @@ import type { ShardMap } from '../../../shardctrl/index.js';
 import type { VerifyRepair, VerifyRequest, VerifySummary, VerifyView } from '../../api/index.js';
 import type { NodeReport } from './compare-replicas.js';
 import { type AuditedPlan, PlanVerification, type PlanVerificationOptions } from './plan-verification.js';
+import { type ShardResult, shardResult } from './shard-result.js';
 import { type ShardTask, ShardVerification, type ShardVerificationOptions } from './shard-verification.js';
 
 const MIB = 1024 * 1024;
 
 interface VerifyRunOptions extends ShardVerificationOptions, PlanVerificationOptions {
   readonly repair: (shard: GroupId, reports: readonly NodeReport[]) => Promise<VerifyRepair>;
+  readonly record: (result: ShardResult) => Promise<void>;
 }
 
 interface VerifySpec {
@@ -57,6 +60,7 @@ export class VerifyRun {
     try {
       await this.#execute();
       if (this.#spec.request.repair === true) await this.#repair();
+      if (!this.finished) await Promise.all(this.#results().map(this.#options.record));
       if (this.#state === 'running') this.#state = 'done';
     } catch (error) {
       this.#state = 'failed';
@@ -83,6 +87,15 @@ export class VerifyRun {
       if (this.finished || shard.differences.length === 0) continue;
       this.#repairs.set(shard, await this.#options.repair(shard.task.shard, shard.reports));
     }
+  }
+
+  /** The results that are conclusive. A scan that was incomplete, perhaps by the request's own limits, shows nothing. */
+  #results(): ShardResult[] {
+    return this.#shards.flatMap((shard) => {
+      const entry = this.#spec.map.shards.find(({ id }) => id === shard.task.shard)!;
+      const result = shardResult(entry, shard, this.#repairs.get(shard));
+      return result.difference !== null || (shard.task.records && shard.complete) ? [result] : [];
+    });
   }
 
   /** Verifying a plan involves every shard, to check that each slot has exactly one owner. */

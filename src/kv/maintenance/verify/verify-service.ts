@@ -5,8 +5,15 @@
 
 import * as z from 'zod';
 import type { Clock, EventSink, GroupId, NodeId, Random } from '../../../raft/index.js';
-import { parseShardName, type ShardMap, type ShardPort } from '../../../shardctrl/index.js';
-import type { Result, VerifyRequest, VerifyRunsView, VerifySummary, VerifyView } from '../../api/index.js';
+import { LEVEL_2, parseShardName, type ShardEntry, type ShardMap, type ShardPort } from '../../../shardctrl/index.js';
+import type {
+  Result,
+  VerifyRepair,
+  VerifyRequest,
+  VerifyRunsView,
+  VerifySummary,
+  VerifyView,
+} from '../../api/index.js';
 import { fail } from '../../api/result.js';
 import type { ControllerClient } from '../../cluster/map/controller-client.js';
 import { noShard } from '../../cluster/map/no-shard.js';
@@ -18,11 +25,16 @@ import { defineMethod, Method, type RequestOf } from '../../cluster/rpc/typed-rp
 import type { AuditedPlan } from './plan-verification.js';
 import { repairShard } from './repair.js';
 import { type ScanRequest, type ScanResponse, scanMethod } from './scan-schemas.js';
+import type { ShardResult } from './shard-result.js';
+import { ShardVerification, type ShardVerificationOptions } from './shard-verification.js';
 import { VerifyRun } from './verify-run.js';
 
 const MAX_RETAINED_RUNS = 20;
 const LIST_TIMEOUT_MS = 1_000;
 const CHECKPOINT_ATTEMPT_MS = 3_000;
+const RECORD_TIMEOUT_MS = 5_000;
+/** The rate suffices for about 1 TiB a day. The throttle lowers it if clients would notice. */
+const SCHEDULED_TASK = { scheduled: true, records: true, gone: [], bytesPerS: 16 * 1024 * 1024, giveUpMs: 86_400_000 };
 /** The coordinator's node id, followed by a random suffix. */
 const RUN_ID = /^(.+)-([0-9a-z]{8})$/;
 
@@ -102,17 +114,43 @@ export class VerifyService {
     const shards = shardsToScan(request, map);
     if (!shards.ok) return shards;
     const spec = { id: this.#newId(), request, map, shards: shards.value, plan: plan?.value ?? null };
-    const { clock, controller, shards: port, isDown, leaderOf } = this.#options;
+    const { controller, shards: port } = this.#options;
     const run = new VerifyRun(spec, {
-      clock,
+      ...this.#shardOptions,
       controller,
-      isDown,
-      repair: (shard, reports) => repairShard({ map, shards: port, controller, leaderOf }, shard, reports),
-      send: (node, scan, limitMs) => this.#sendScan(node, scan, limitMs),
-      proposeCheckpoint: (shard, checkpointId, limitMs) => this.#proposeCheckpoint(shard, checkpointId, limitMs),
+      repair: (shard, reports) => repairShard({ ...this.#options, map, corruptOnly: false }, shard, reports),
+      record: (result) => this.#record(result),
       leftoverReplicas: (shard, members, limitMs) => port.leftoverReplicas(shard, members, limitMs),
     });
     return { ok: true, value: run };
+  }
+
+  get #shardOptions(): ShardVerificationOptions {
+    const { clock, isDown } = this.#options;
+    return {
+      clock,
+      isDown,
+      send: (node, scan, limitMs) => this.#sendScan(node, scan, limitMs),
+      proposeCheckpoint: (shard, checkpointId, limitMs) => this.#proposeCheckpoint(shard, checkpointId, limitMs),
+    };
+  }
+
+  /** A run does not fail if the controller is unavailable: its requester still sees the result. */
+  async #record(result: ShardResult): Promise<void> {
+    const { maps, controller } = this.#options;
+    if (maps.level >= LEVEL_2) await controller.propose(result, RECORD_TIMEOUT_MS);
+  }
+
+  /** Creates the scheduled verification of a shard. It is not a run, so it is not listed and conflicts with none. */
+  createScheduled({ id, members }: ShardEntry): ShardVerification {
+    const nodes = members.map(({ node }) => node);
+    const task = { ...SCHEDULED_TASK, shard: id, nodes, checkpointId: `${this.#newId()}/s${id}` };
+    return new ShardVerification(task, this.#shardOptions);
+  }
+
+  /** Starts rebuilding a replica that the verification has proved corrupt. `map` is the one at its start. */
+  rebuildCorrupt(map: ShardMap, { task, reports }: ShardVerification): Promise<VerifyRepair> {
+    return repairShard({ ...this.#options, map, corruptOnly: true }, task.shard, reports);
   }
 
   #newId(): string {

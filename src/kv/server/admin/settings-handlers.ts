@@ -1,8 +1,14 @@
 /** Handles the routes for the cluster-wide settings, which the controller stores. */
-import type { ClusterSettings } from '../../../shardctrl/index.js';
+import {
+  activeLevel,
+  type ClusterSettings,
+  LEVEL_2,
+  type ShardMap,
+  verifyIntervalMs,
+} from '../../../shardctrl/index.js';
 import type { Handlers, SettingsView, settingsRoutes } from '../../api/index.js';
 import { ok } from '../../api/result.js';
-import { formatDuration, parseDuration } from '../../api/text/duration.js';
+import { formatDuration, formatInterval, parseDuration } from '../../api/text/duration.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { type AdminContext, controllerTimeout, propose, rejectedCommand } from './admin-context.js';
 
@@ -11,11 +17,16 @@ export function settingsHandlers(context: AdminContext): Handlers<typeof setting
     async settings(_, timeoutMs) {
       const response = await context.controller.members(timeoutMs);
       if (response === null) return controllerTimeout(context, 'unavailable');
-      return ok(settingsView(response.settings));
+      return ok(settingsView(response.settings, response.map));
     },
 
     async changeSettings(
-      { rebuild_after: rebuildAfter, auto_replace: autoReplace, auto_split_bytes: autoSplitBytes },
+      {
+        rebuild_after: rebuildAfter,
+        auto_replace: autoReplace,
+        auto_split_bytes: autoSplitBytes,
+        verify_every: verifyEvery,
+      },
       timeoutMs,
     ) {
       const deadline = new Deadline(context.clock, timeoutMs);
@@ -27,8 +38,9 @@ export function settingsHandlers(context: AdminContext): Handlers<typeof setting
         }),
         ...(autoReplace !== undefined && { autoReplace }),
         ...(autoSplitBytes !== undefined && { autoSplitBytes }),
+        ...(verifyEvery !== undefined && { verifyEveryMs: verifyEvery === null ? null : parseDuration(verifyEvery) }),
       };
-      const after = ok(settingsView({ ...before.settings, ...change }));
+      const after = ok(settingsView({ ...before.settings, ...change }, before.map));
       if (Object.keys(change).length === 0) return after;
       const command = { kind: 'change_settings', ...change } as const;
       const applied = await propose(context, command, deadline.remainingMs, '/v1/admin/settings');
@@ -39,8 +51,13 @@ export function settingsHandlers(context: AdminContext): Handlers<typeof setting
   };
 }
 
-const settingsView = ({ rebuildAfterMs, autoReplace, autoSplitBytes }: ClusterSettings): SettingsView => ({
-  rebuild_after: rebuildAfterMs === null ? null : formatDuration(rebuildAfterMs),
-  auto_replace: autoReplace,
-  auto_split_bytes: autoSplitBytes,
-});
+function settingsView(settings: ClusterSettings, map: ShardMap): SettingsView {
+  const { rebuildAfterMs, autoReplace, autoSplitBytes } = settings;
+  const everyMs = verifyIntervalMs(settings);
+  return {
+    rebuild_after: rebuildAfterMs === null ? null : formatDuration(rebuildAfterMs),
+    auto_replace: autoReplace,
+    auto_split_bytes: autoSplitBytes,
+    ...(activeLevel(map) >= LEVEL_2 && { verify_every: everyMs === null ? null : formatInterval(everyMs) }),
+  };
+}

@@ -16,11 +16,13 @@ import {
   type ReclaimOutcome,
   type StateEngine,
   type ThrottledJob,
+  type Work,
 } from '../../../raft/index.js';
 import { rangeWith } from '../../../raft/sorted-rows.js';
 import type { TableFile } from './compression-ratio.js';
 import { LevelEngine } from './level-engine.js';
 import type { LevelReader } from './level-reader.js';
+import { checkLiveTables } from './live-table-check.js';
 import { MemoryRows } from './memory-rows.js';
 import { SerialQueue } from './serial-queue.js';
 
@@ -200,6 +202,10 @@ export class FullDiskEngine implements StateEngine {
 
   reclaim(minGarbageShare: number, pace?: ThrottledJob['pace']): Promise<ReclaimOutcome> {
     return this.#unlessFull((level) => level.reclaim(minGarbageShare, pace), 'disk_full');
+  }
+
+  checkFiles(afterRead: (work: Work) => Promise<boolean>): Promise<void> {
+    return checkLiveTables(this.#files.name, () => this.tables(), afterRead);
   }
 
   tables(): TableFile[] {

@@ -9,8 +9,10 @@ import {
   rebuildsOf,
 } from '../../../shardctrl/index.js';
 import { problemCause } from '../../api/admin/cluster.js';
+import type { VerificationStatus } from '../../api/index.js';
 import { controllerMachineOf } from '../../cluster/map/controller-service.js';
 import { lastBackupOf } from '../../maintenance/backup/last-backup.js';
+import { verificationStatusOf } from '../../maintenance/verify/schedule.js';
 import { progressOf } from '../monitor/plan-observer.js';
 import { gauge, histogram, type Metric, type Reading, type Series } from './metric.js';
 import type { MetricSources } from './sources.js';
@@ -59,7 +61,30 @@ export const clusterMetrics = (
     if (last === undefined) return null;
     return last === null ? 0 : Date.parse(last.created) / 1000;
   }),
+  ...verificationMetrics({ clusterClock, host }),
 ];
+
+function verificationMetrics({ clusterClock, host }: Pick<MetricSources, 'clusterClock' | 'host'>): Metric[] {
+  // A member that is cut off from the leader reports nothing, because its old results would raise false alerts.
+  const ofStatus = (read: (status: VerificationStatus) => Reading<number>) => () => {
+    const status = host.get(CONTROLLER_GROUP)?.leaderNode ? verificationStatusOf(host, clusterClock) : undefined;
+    return status === undefined ? null : read(status);
+  };
+  const time = (field: 'ended' | 'oldest') =>
+    ofStatus((status) => (status[field] ? Date.parse(status[field]) / 1_000 : 0));
+  const results = ofStatus(({ shards }) => Object.entries(shards).map(([result, count]) => [{ result }, count]));
+  const overdue = ofStatus((status) => Number(status.overdue));
+  return [
+    gauge('quorate_verification_shards', 'Shards by the result of their last verification', results),
+    gauge('quorate_verification_last_timestamp_seconds', 'Unix time of the latest result, or 0', time('ended')),
+    gauge(
+      'quorate_verification_oldest_timestamp_seconds',
+      'Unix time since which a shard is unverified',
+      time('oldest'),
+    ),
+    gauge('quorate_verification_overdue', '1 if the verification of a shard is overdue', overdue),
+  ];
+}
 
 export function planMetrics({ host, monitor }: MetricSources): Metric[] {
   // Only the leader reports, because another member's copy can be arbitrarily old.

@@ -1,9 +1,15 @@
 /** Commands that create the cluster, register nodes and change cluster-wide settings. */
 
 import * as z from 'zod';
-import { FIRST_LEVEL, targetLevel } from '../../model/feature-level.js';
+import { FIRST_LEVEL, LEVEL_2, targetLevel } from '../../model/feature-level.js';
 import { MAX_SHARDS } from '../../model/limits.js';
-import { MAX_HOLD_S, MAX_LIMIT_PERCENT, MIN_LIMIT_PERCENT, MIN_REBUILD_AFTER_MS } from '../../model/settings.js';
+import {
+  MAX_HOLD_S,
+  MAX_LIMIT_PERCENT,
+  MIN_LIMIT_PERCENT,
+  MIN_REBUILD_AFTER_MS,
+  MIN_VERIFY_EVERY_MS,
+} from '../../model/settings.js';
 import {
   compareNodeIds,
   controllerMembers,
@@ -134,14 +140,17 @@ export const changeSettings = defineCommand(
     rebuildAfterMs: z.int().min(MIN_REBUILD_AFTER_MS).nullable().optional(),
     autoReplace: z.boolean().optional(),
     autoSplitBytes: z.int().min(1).nullable().optional(),
+    verifyEveryMs: z.int().min(MIN_VERIFY_EVERY_MS).nullable().optional(),
   },
-  (state, { rebuildAfterMs, autoReplace, autoSplitBytes }) => {
+  (state, { rebuildAfterMs, autoReplace, autoSplitBytes, verifyEveryMs }) => {
     if (rebuildAfterMs !== undefined && state.settings.rebuildAfterMs !== rebuildAfterMs)
       state.putSettings({ ...state.settings, rebuildAfterMs });
     if (autoReplace !== undefined) state.putSettings({ ...state.settings, autoReplace });
     if (autoSplitBytes !== undefined) state.putSettings({ ...state.settings, autoSplitBytes });
+    if (verifyEveryMs !== undefined) state.putSettings({ ...state.settings, verifyEveryMs });
     return { kind: 'ok' };
   },
+  { level: ({ verifyEveryMs }) => (verifyEveryMs === undefined ? FIRST_LEVEL : LEVEL_2) },
 );
 
 /** Updates the balance settings. Null fields keep their value. */

@@ -19,6 +19,7 @@ import * as replacement from './replacement.js';
 import * as restore from './restore.js';
 import type { ControllerResult } from './result.js';
 import * as upgrade from './upgrade.js';
+import * as verification from './verification.js';
 
 const COMMANDS = Object.values({
   ...access,
@@ -32,6 +33,7 @@ const COMMANDS = Object.values({
   ...replacement,
   ...restore,
   ...upgrade,
+  ...verification,
 });
 const BY_KIND = new Map(COMMANDS.map((command) => [command.kind, command]));
 

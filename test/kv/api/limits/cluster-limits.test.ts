@@ -8,6 +8,7 @@ import {
   MAX_WEIGHT,
   MIN_LIMIT_PERCENT,
   MIN_REBUILD_AFTER_MS,
+  MIN_VERIFY_EVERY_MS,
   MIN_WEIGHT,
   SHARE_BY,
 } from '../../../../src/shardctrl/index.js';
@@ -19,6 +20,7 @@ it('matches the limits that the controller enforces', () => {
     MAX_LIMIT_PERCENT,
     MIN_LIMIT_PERCENT,
     MIN_REBUILD_AFTER_MS,
+    MIN_VERIFY_EVERY_MS,
     SHARE_BY,
     MAX_WEIGHT,
     MIN_WEIGHT,

@@ -58,6 +58,14 @@ export class ConcurrentVerification {
       scheduler.after(random.between(0, WRITES_WITHIN_MS), () => write([[0, SLOT_COUNT - 1]]));
   }
 
+  /** The `scheduled_verify` fault: sets the shortest interval, or sometimes switches the schedule off. */
+  changeSchedule(): void {
+    const { random, nodes, trace } = this.#options;
+    const [node, every] = [random.pick(nodes), random.chance(0.85) ? '10s' : null];
+    trace.add('nemesis', `request to ${node.id}: verify every ${every}`);
+    this.#request(node, async (admin) => void (await admin.changeSettings({ verify_every: every }, TIMEOUT_MS)));
+  }
+
   #request(node: SimNode, call: (admin: AdminService) => Promise<void>): void {
     const admin = node.node?.admin;
     if (admin !== undefined) node.clock?.run(() => void call(admin));

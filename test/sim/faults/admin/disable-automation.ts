@@ -1,6 +1,6 @@
 /**
- * Switches automatic plans and rebuilding off in the recovery phase, so that the cluster becomes quiescent. An
- * earlier request that enables them may still be in flight, so this repeats until all of those have timed out.
+ * Switches automatic plans, rebuilding and verification off in the recovery phase, so that the cluster becomes quiescent.
+ * An earlier request that enables them may still be in flight, so this repeats until all of those have timed out.
  */
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimRandom } from '../../../support/random.js';
@@ -51,7 +51,10 @@ export class DisableAutomation {
     const sentMs = scheduler.nowMs;
     const send = async (): Promise<void> => {
       const balance = await admin.setBalance({ auto: false }, TIMEOUT_MS);
-      const rebuilds = await admin.changeSettings({ rebuild_after: null, auto_split_bytes: null }, TIMEOUT_MS);
+      const rebuilds = await admin.changeSettings(
+        { rebuild_after: null, auto_split_bytes: null, verify_every: null },
+        TIMEOUT_MS,
+      );
       if (!balance.ok || !rebuilds.ok || sentMs < this.#begunMs + IN_FLIGHT_MS || this.#finished) return;
       this.#finished = true;
       trace.add('nemesis', 'automatic balancing and rebuilding disabled');

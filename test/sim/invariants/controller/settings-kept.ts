@@ -47,12 +47,13 @@ function checkChange(before: Settings, after: Settings, entry: Entry): string | 
 
 function changed(before: Settings, command: CheckedCommand): Settings {
   if (command.kind === 'change_settings') {
-    const { rebuildAfterMs = before.rebuildAfterMs, autoReplace, autoSplitBytes } = command;
+    const { rebuildAfterMs = before.rebuildAfterMs, autoReplace, autoSplitBytes, verifyEveryMs } = command;
     return {
       ...before,
       rebuildAfterMs,
       ...(autoReplace !== undefined && { autoReplace }),
       ...(autoSplitBytes !== undefined && { autoSplitBytes }),
+      ...(verifyEveryMs !== undefined && { verifyEveryMs }),
     };
   }
   if (command.kind !== 'balance_settings') return before;

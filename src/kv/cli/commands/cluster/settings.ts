@@ -12,24 +12,25 @@ import { withClient } from '../with-client.js';
 const REBUILD_AFTER = 'rebuild-after';
 const AUTO_REPLACE = 'auto-replace';
 const AUTO_SPLIT = 'auto-split';
+const VERIFY_EVERY = 'verify-every';
 const OFF = 'off';
-const USAGE = `${REBUILD_AFTER}=DURATION|${OFF}, ${AUTO_SPLIT}=SIZE|${OFF} or ${AUTO_REPLACE}=on|${OFF}`;
+const USAGE = `${REBUILD_AFTER}=DURATION|${OFF}, ${VERIFY_EVERY}=DURATION|${OFF}, ${AUTO_SPLIT}=SIZE|${OFF} or ${AUTO_REPLACE}=on|${OFF}`;
 
 function parseChange(text: string): SettingsOptions {
   const [, name, value] = /^([^=]*)=(.*)$/s.exec(text) ?? [];
   if (name === AUTO_REPLACE && (value === 'on' || value === OFF)) return { autoReplace: value === 'on' };
   if (name === AUTO_SPLIT) return { autoSplitBytes: value === OFF ? null : parseByteSize(AUTO_SPLIT, value!) };
-  if (name !== REBUILD_AFTER || value === undefined) {
+  if ((name !== REBUILD_AFTER && name !== VERIFY_EVERY) || value === undefined) {
     throw new UsageError(`settings: must be ${USAGE}, not ${JSON.stringify(text)}`);
   }
-  if (value === OFF) return { rebuildAfter: null };
-  parseDuration(REBUILD_AFTER, value);
-  return { rebuildAfter: value };
+  if (value !== OFF) parseDuration(name, value);
+  const duration = value === OFF ? null : value;
+  return name === VERIFY_EVERY ? { verifyEvery: duration } : { rebuildAfter: duration };
 }
 
 function render(
   colors: Colors,
-  { rebuild_after, auto_replace, auto_split_bytes: splitBytes }: SettingsView,
+  { rebuild_after, auto_replace, auto_split_bytes: splitBytes, verify_every: every }: SettingsView,
 ): Promise<string> {
   const columns = ['SETTING', 'VALUE', 'DESCRIPTION'].map((title) => ({ title }));
   const meaning =
@@ -43,6 +44,13 @@ function render(
     splitBytes
       ? [AUTO_SPLIT, byteText(splitBytes), 'a larger shard is split in two']
       : [AUTO_SPLIT, OFF, 'shards are not split automatically'],
+    every === undefined
+      ? [VERIFY_EVERY, '-', 'scheduled verification starts once the upgrade is finalized']
+      : [
+          VERIFY_EVERY,
+          every ?? OFF,
+          every ? `each shard is verified every ${every}` : 'shards are verified only on request',
+        ],
   ]);
 }
 
@@ -54,6 +62,7 @@ export const settingsCommand = (yargs: Argv<GlobalOptions>) =>
       command
         .positional('change', { type: 'string', describe: USAGE })
         .example('$0 settings rebuild-after=10m', 'Rebuild replicas after 10 minutes of downtime')
+        .example('$0 settings verify-every=7d', 'Verify each shard once a week')
         .example('$0 settings auto-split=8GiB', 'Split shards that grow beyond 8 GiB'),
     async (args) => {
       const change = args.change === undefined ? null : parseChange(args.change);

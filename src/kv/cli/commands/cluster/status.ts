@@ -6,7 +6,7 @@ import { parseInteger } from '../../args/values.js';
 import { CliError, UsageError } from '../../common/errors.js';
 import { type Colors, print, printAndFail } from '../../common/output.js';
 import { missingReplicaLines } from '../../render/cluster.js';
-import { byteText, countText, hasWeights } from '../../render/format.js';
+import { byteText, countText, durationText, hasWeights, plural } from '../../render/format.js';
 import { renderHot } from '../../render/hot.js';
 import { type Column, renderTable } from '../../render/table.js';
 import { withClient } from '../with-client.js';
@@ -69,8 +69,31 @@ function balanceLines(colors: Colors, { balance }: ClusterView): string[] {
   return [colors.yellow(`${balance.detail}${suffix}`)];
 }
 
-const isRedundant = ({ shards, nodes }: ClusterView): boolean =>
-  shards.every(({ state }) => state === 'ok') && nodes.every(({ state }) => state === 'healthy');
+/** Reports the last verification. The health line names the shards with differences. */
+function verificationLines(colors: Colors, { verification, upgrade }: ClusterView): string[] {
+  if (verification === undefined) return upgrade ? ['scheduled verification starts once the upgrade is finalized'] : [];
+  const { every, result, age_s: ageS, oldest, overdue, shards, problems, last_rebuild: rebuild } = verification;
+  const counts = Object.entries(shards).flatMap(([name, count]) =>
+    count === 0 ? [] : `${plural(count, 'shard')} ${name === 'differences' ? 'with differences' : name}`,
+  );
+  const age = ageS !== null && (ageS < 60 ? `${ageS}s` : durationText(1_000 * ageS));
+  const last = age ? `last verification ${age} ago: ${counts.join(', ')}` : 'no verification yet';
+  const line = `${last} (${every === null ? 'schedule off' : `every ${every}`})`;
+  const incomplete = problems.find((problem) => problem.result === 'incomplete');
+  return [
+    result === 'differences' ? colors.red(line) : line,
+    ...(incomplete ? [colors.yellow(`verification of ${incomplete.shard} was incomplete: ${incomplete.detail}`)] : []),
+    ...(overdue
+      ? [colors.yellow(`warning: verification is overdue: a shard has not been verified since ${oldest}`)]
+      : []),
+    ...(rebuild ? [`last rebuild by verification ${rebuild.started}: ${rebuild.shard} on ${rebuild.node}`] : []),
+  ];
+}
+
+const isRedundant = ({ shards, nodes, verification }: ClusterView): boolean =>
+  verification?.result !== 'differences' &&
+  shards.every(({ state }) => state === 'ok') &&
+  nodes.every(({ state }) => state === 'healthy');
 
 async function render(colors: Colors, status: NodeStatus): Promise<string> {
   const { view } = status;
@@ -87,6 +110,7 @@ async function render(colors: Colors, status: NodeStatus): Promise<string> {
     `cluster ${view.cluster_id}  epoch ${view.epoch}  controller ${controller.leader ?? 'has no leader'}` +
       ` (term ${countText(controller.term)}, members ${controller.members.join(', ')})`,
     ...(view.last_backup ? [`last backup ${view.last_backup.created}`] : []),
+    ...verificationLines(colors, view),
     '',
     await renderShards(colors, view),
     '',

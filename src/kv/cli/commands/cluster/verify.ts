@@ -72,7 +72,7 @@ const status = (yargs: Argv<GlobalOptions>) =>
 const list = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'list',
-    'List recent verifications',
+    "List recent verifications (see 'quorate status' for scheduled ones)",
     (command) => command,
     async (args) => {
       const view = await withClient(args, (client) => client.verifications());

@@ -21,13 +21,15 @@ import {
 } from '../../../../shardctrl/index.js';
 import { lastBackup } from '../../../api/admin/backup.js';
 import { balanceSummary } from '../../../api/admin/balance.js';
-import type { ClusterView, NodeView } from '../../../api/index.js';
+import { verificationStatus } from '../../../api/admin/verification.js';
+import type { ClusterView, NodeView, VerificationStatus } from '../../../api/index.js';
 import { RATE_WINDOW_S } from '../../../api/limits/cluster-limits.js';
 import type { PlanShards } from '../../../cluster/map/controller-methods.js';
 import { kvMachineOf } from '../../../cluster/replica/state-access.js';
 import { defineMethod, Method } from '../../../cluster/rpc/typed-rpc.js';
 import { delay } from '../../../cluster/rpc/waiting.js';
 import { lastBackupOf } from '../../../maintenance/backup/last-backup.js';
+import { verificationStatusOf } from '../../../maintenance/verify/schedule.js';
 import { balanceLine, roundedRate } from '../../../reshard/load/balance-view.js';
 import type { AdminContext } from '../admin-context.js';
 import { restoreView } from '../restore-handlers.js';
@@ -56,6 +58,8 @@ const replicaSchema = z.object({
   balance: balanceSummary.nullable(),
   /** Set only by controller replicas, after the first backup. */
   last_backup: lastBackup.optional(),
+  /** Set only by controller replicas. */
+  verification: (verificationStatus as z.ZodType<VerificationStatus>).optional(),
 });
 type ReplicaReport = z.infer<typeof replicaSchema>;
 const reportSchema: z.ZodType<NodeReport> = z.array(replicaSchema);
@@ -89,15 +93,17 @@ export class ClusterReporter {
   }
 
   #localReport(): NodeReport {
-    const { host } = this.#context;
+    const { host, clusterClock } = this.#context;
     const hosted = host.groups().flatMap((group) => {
       const replica = host.get(group);
       return replica === undefined ? [] : [{ ...reportOf(group, replica), ...this.#loadOf(group, replica) }];
     });
     const backup = lastBackupOf(host);
+    const verification = verificationStatusOf(host, clusterClock);
     return [...hosted, ...host.unopenedGroups().map(unopenedReport)].map((report) => ({
       ...report,
       ...(report.group === CONTROLLER_GROUP && backup && { last_backup: backup }),
+      ...(report.group === CONTROLLER_GROUP && verification && { verification }),
       unsupported: host.failed(report.group)?.unsupported === true,
       ...(host.failed(report.group)?.diverged && { diverged: host.failed(report.group)!.reason }),
     }));
@@ -182,10 +188,11 @@ export class ClusterReporter {
     const unpatched = storageWarnings(nodes, this.#context);
     const full = map.shards.filter(({ id }) => !diskSpace.acceptsWrites(id)).map(({ id }) => shardName(id));
     const diverged = divergedReplicas(reports);
+    const verification = newestVerification(reports);
     return {
       cluster_id: map.clusterId,
       epoch: map.epoch,
-      health: healthOf(map, shards, full, this.#nodeStates(map, nodes), leader, diverged),
+      health: healthOf(map, shards, full, this.#nodeStates(map, nodes), leader, diverged, verification),
       nodes,
       shards,
       rate_window_s: RATE_WINDOW_S,
@@ -197,6 +204,7 @@ export class ClusterReporter {
       controller: { leader, term: leading?.term ?? null, members: this.#context.controllerNodes() },
       balance: leading?.balance ?? null,
       ...(leading && { last_backup: leading.last_backup ?? null }),
+      ...(verification && { verification }),
       ...(upgrade.state === 'finalized' ? {} : { upgrade }),
       ...(isRestoring(map) && { restore: restoreView(map.restore!) }),
       missing_replicas: missing ? missingReplicas(map, await pendingMembers, plan, this.#context) : [],
@@ -259,6 +267,13 @@ const divergedReplicas = (reports: ReadonlyMap<NodeId, NodeReport>): DivergedRep
   [...reports].flatMap(([node, replicas]) =>
     replicas.flatMap(({ group, diverged: cause }) => (cause ? { group: groupLabel(group), node, cause } : [])),
   );
+
+/** Uses the most advanced controller replica, so that a difference stays visible while there is no leader. */
+const newestVerification = (reports: ReadonlyMap<NodeId, NodeReport>): VerificationStatus | undefined =>
+  [...reports.values()]
+    .flat()
+    .filter(({ verification }) => verification !== undefined)
+    .sort((a, b) => b.applied - a.applied)[0]?.verification;
 
 /** Returns the report of the controller leader with the highest term. */
 function controllerLeader(reports: ReadonlyMap<NodeId, NodeReport>): (ReplicaReport & { node: NodeId }) | undefined {
@@ -333,6 +348,7 @@ function healthOf(
   nodes: ReadonlyMap<NodeId, string>,
   controllerLeader: NodeId | null,
   diverged: DivergedReplicas,
+  verification: VerificationStatus | undefined,
 ): string {
   const inState = (state: string): string[] => shards.filter((shard) => shard.state === state).map(({ id }) => id);
   const leaderless = inState('no_leader');
@@ -348,6 +364,8 @@ function healthOf(
   if (isRecovering(map)) parts.push("'quorate recover' has not finished: run it again if it was interrupted");
   add(leaderless, 'has no leader and cannot serve', 'have no leader and cannot serve');
   add(fullShards, 'rejects writes other than deletions', 'reject writes other than deletions');
+  for (const { shard, result, detail } of verification?.problems ?? [])
+    if (result === 'differences') parts.push(`verification found differences in ${shard} (${detail})`);
   add(inState('degraded'), 'is degraded but still serving', 'are degraded but still serving');
   if (controllerLeader === null) {
     const served = leaderless.length === 0 && !isRestoring(map) ? 'keys are served, ' : '';

@@ -31,6 +31,13 @@ export interface CheckpointRequest {
   readonly records: boolean;
   /** Slots that must have no rows on this shard, except those that are marked for deletion. */
   readonly gone: SlotRanges;
+  /** Verifies the engine's files; see `StateEngine.checkFiles`. */
+  readonly checkFiles?: () => Promise<void> | undefined;
+  /**
+   * Whether to verify the files before the rows, so that LevelDB never parses a corrupt block. Otherwise the rows come
+   * first, because their findings name the affected keys.
+   */
+  readonly filesFirst?: boolean;
 }
 
 /** One replica's scan result. Its property names are serialized between nodes. */
@@ -92,8 +99,10 @@ export class Checkpoint {
     const stateHash = await hashMemoryState(this.#memory, afterPage);
     if (stateHash === null) return null;
     try {
+      if (request.filesFirst) await request.checkFiles?.();
       const odd = await this.#check(request, findings, afterPage);
       if (odd === null) return null;
+      if (!request.filesFirst && findings.count === 0) await request.checkFiles?.();
       const blocks = Array.from({ length: BLOCKS }, (_, block) => totalsOf(this.#totals, [slotsOfBlock(block)]));
       return this.#report(stateHash, findings, blocks, odd);
     } catch (error) {

@@ -183,7 +183,8 @@ it.each<[request: string, valid: object, invalid: Record<string, unknown[]>]>([
 
 it.each<[string, RegExp]>([
   ['POST /v1/admin/nodes', /^peer: is missing$/],
-  ['PUT /v1/admin/settings {}', /rebuild_after, auto_replace, auto_split_bytes: set at least one$/],
+  ['PUT /v1/admin/settings {}', /rebuild_after, auto_replace, auto_split_bytes, verify_every: set at least one$/],
+  ['PUT /v1/admin/settings {"verify_every":"9s"}', /verify_every.* from 10s/],
   ['PUT /v1/admin/settings {"auto_split_bytes":10}', /auto_split_bytes/],
   ['PUT /v1/admin/balance', /name at least one$/],
   [`POST ${MEMBERS} {}`, /^add, remove: name at least one node/],
