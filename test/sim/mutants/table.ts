@@ -923,7 +923,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: 'index !== null ? null',
     faults: ['scheduled_verify', 'kill', 'partition'],
     caughtBy: 'verification results',
-    seed: 1,
+    seed: 182,
   },
   {
     name: 'cold-corruption-kept',
@@ -934,7 +934,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     scenario: 'coldCorruption',
     seconds: 1,
     caughtBy: 'cold corruption',
-    seed: 1,
+    seed: 2,
   },
   {
     name: 'keep-drops-expiry',
