@@ -15,7 +15,7 @@ it('does not mistake a slow scan of index rows for a stall', async () => {
     await shard.run(put(`session:${i}:`.padEnd(100, 'x'), 'value', { ttlMs: 86_400_000 }));
   const scheduler = new SimScheduler();
   const clock = new SimClock(scheduler);
-  const replica = { machine: shard.machine, applied: 2_000 } as unknown as Replica;
+  const replica = { engine: {}, machine: shard.machine, applied: 2_000 } as unknown as Replica;
   const host = { get: () => replica, failed: () => undefined };
   let job: ScanJob | null = null;
   const task = {
