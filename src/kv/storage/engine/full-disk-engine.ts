@@ -20,6 +20,7 @@ import {
 } from '../../../raft/index.js';
 import { rangeWith } from '../../../raft/sorted-rows.js';
 import type { TableFile } from './compression-ratio.js';
+import { EngineCorruptError } from './errors.js';
 import { LevelEngine } from './level-engine.js';
 import type { LevelReader } from './level-reader.js';
 import { checkLiveTables } from './live-table-check.js';
@@ -58,6 +59,8 @@ export class FullDiskEngine implements StateEngine {
   /** Settles once the writes that were passed to LevelDB have succeeded or are queued for the buffer. */
   #directWrites: Promise<unknown> = Promise.resolve();
   #queuedWrites = 0;
+  /** The final operations of the last write that LevelDB confirmed, and of the write that failed after it. */
+  #finalOps: EngineOp[] = [];
   /** Calls in flight and open snapshots, which need the present `#base`. */
   #users = 0;
   /** Set while the database is being reopened. Calls wait for it. */
@@ -76,7 +79,7 @@ export class FullDiskEngine implements StateEngine {
   }
 
   get full(): boolean {
-    return this.#buffer !== null;
+    return this.#buffer !== null && this.#failure === null;
   }
 
   get bufferedBytes(): number {
@@ -148,7 +151,7 @@ export class FullDiskEngine implements StateEngine {
     if (this.#closing !== null) return Promise.reject(this.#closedError());
     const level = this.#level;
     if (level === null || this.#queuedWrites > 0) return this.#writeLater(ops, this.#directWrites);
-    const written = level.write(ops);
+    const written = this.#writeTo(level, ops);
     const result = written.catch((error: unknown) => {
       if (!isDiskFull(error)) throw error;
       this.#startBuffering();
@@ -156,6 +159,21 @@ export class FullDiskEngine implements StateEngine {
     });
     this.#directWrites = written.catch(() => undefined);
     return result;
+  }
+
+  #writeTo(level: LevelEngine, ops: readonly EngineOp[]): Promise<void> {
+    const written = level.write(ops);
+    const last = ops.at(-1);
+    if (last === undefined) return written;
+    const copy = { key: Buffer.from(last.key), value: last.value && Buffer.from(last.value) };
+    written.then(
+      () => {
+        this.#finalOps = [copy];
+      },
+      // LevelDB never receives the writes behind the first that fails.
+      () => this.#finalOps.length === 1 && this.#finalOps.push(copy),
+    );
+    return written;
   }
 
   /** Keeps the order: a new write is queued only after the `earlier` ones, which LevelDB may still reject. */
@@ -170,7 +188,7 @@ export class FullDiskEngine implements StateEngine {
       while (this.#reopening !== null) await this.#reopening;
       if (this.#failure !== null) throw this.#failure;
       if (this.#buffer === null) {
-        const isWritten = await this.#unlessFull((level) => level.write(ops).then(() => true), false);
+        const isWritten = await this.#unlessFull((level) => this.#writeTo(level, ops).then(() => true), false);
         if (isWritten) return;
       } else if (this.#buffer.bytes === 0 || this.#files.mayBuffer()) {
         // The first write never waits, so that its caller can notice `full` and give up.
@@ -228,7 +246,9 @@ export class FullDiskEngine implements StateEngine {
   }
 
   async #needingSpace(work: (level: LevelEngine) => Promise<void>): Promise<void> {
-    if (!(await this.#unlessFull((level) => work(level).then(() => true), false))) throw this.#fullError();
+    if (!(await this.#unlessFull((level) => work(level).then(() => true), false))) {
+      throw this.#failure ?? this.#fullError();
+    }
   }
 
   /** Returns `ifFull` if the disk is full, or turns out to be. */
@@ -298,7 +318,7 @@ export class FullDiskEngine implements StateEngine {
     const level = this.#base;
     if (!(level instanceof LevelEngine)) return;
     try {
-      await level.write(buffer.sorted());
+      await this.#writeTo(level, buffer.sorted());
       this.#buffer = null;
     } catch (error) {
       if (!isDiskFull(error)) throw error;
@@ -311,7 +331,21 @@ export class FullDiskEngine implements StateEngine {
     if (!(base instanceof LevelEngine)) return;
     this.#base = null;
     await base.close();
-    this.#base = await this.#files.read();
+    const reader = await this.#files.read();
+    this.#checkNoWriteLost(reader);
+    this.#base = reader;
+  }
+
+  /**
+   * A damaged LevelDB log is truncated like a torn one. After a restart the Raft log replays what is missing, but a running
+   * replica would continue without those rows. Its writes end with the applied index, so the final operation reveals
+   * the loss. The write that failed may or may not have reached the log.
+   */
+  #checkNoWriteLost(reader: LevelReader): void {
+    if (this.#finalOps.length === 0) return;
+    const stored = this.#finalOps.find(({ key, value }) => (value ? reader.get(key)?.equals(value) : !reader.get(key)));
+    if (stored === undefined) throw new EngineCorruptError(this.#files.name, 'its log has lost confirmed writes');
+    this.#finalOps = [stored];
   }
 
   #fullError(): Error {

@@ -2,12 +2,13 @@
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, describe, expect, it } from 'vitest';
-import { openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
+import { afterEach, describe, expect, it, onTestFinished } from 'vitest';
+import { EngineCorruptError, openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
 import { type EngineSnapshot, isDiskFull, type StateEngine } from '../../../../src/raft/index.js';
 import { fillDisk, MAY_MOUNT, PrivateMounts } from '../../../e2e/support/mounts.js';
 import { until } from '../../../e2e/support/until.js';
-import { Lehmer } from './level-image.js';
+import { overwrite } from '../../../support/table-damage.js';
+import { Lehmer, logsOf, readImage } from './level-image.js';
 
 type Model = Map<string, Buffer>;
 
@@ -120,4 +121,30 @@ describe.skipIf(!MAY_MOUNT).each(['blocks', 'inodes'])('without free %s', (resou
     await expectModel();
     await engine.close();
   });
+});
+
+it.skipIf(!MAY_MOUNT)('reports corruption if reopening loses writes to a damaged log', async () => {
+  root = mkdtempSync(join(tmpdir(), 'quorate-full-'));
+  mounts.mount(root, 'size=16m');
+  const directory = mounts.pathOf(root);
+  const engine = await (await openLevelEngines({ directory })).open('e');
+  onTestFinished(() => engine.close());
+  const value = Buffer.alloc(1_000, 'v');
+  let count = 0;
+  const write = () => engine.write([{ key: Buffer.from(keyOf(count++)), value }]);
+  while (count < 10) await write();
+  overwrite(join(directory, 'e', logsOf(readImage(join(directory, 'e')))[0]!), 2_500, Buffer.from('damage'));
+  fillDisk(join(directory, 'ballast'));
+  while (!engine.full) await write();
+  rmSync(join(directory, 'ballast'));
+
+  const outcome = await until('the reopening', 30_000, () =>
+    engine.getMany([Buffer.from(keyOf(5))]).then(
+      (values) => !engine.full && values,
+      (error: unknown) => error,
+    ),
+  );
+  expect(outcome).toBeInstanceOf(EngineCorruptError);
+  expect(engine.full).toBe(false);
+  await expect(engine.flush()).rejects.toThrow(EngineCorruptError);
 });
