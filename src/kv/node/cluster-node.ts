@@ -100,7 +100,7 @@ export class ClusterNode {
 
     installRpcRelay({ host, rpc, liveness });
     transferWhileDegraded(context);
-    serveController({ clock, host, rpc, proposalClock, capacity });
+    serveController({ clock, host, rpc, clusterClock, proposalClock, capacity });
     this.auth = createAuthenticator(context, setup, hooks, () => this.#peers.decommission.reason !== null);
     serveRecovery({ ...context, self: setup.self, clusterId: setup.clusterId });
     this.#watches = new WatchServices(context, setup);

@@ -54,8 +54,10 @@ export class KeyServices {
     });
     this.cacheReads = executor.cacheReads;
     this.idempotencyChecks = context.idempotencyChecks;
-    this.transactions = new Transactions(context, executor);
-    serveForwarded({ host, rpc, maps, executor });
+    this.transactions = new Transactions(context, executor, (replica, part) =>
+      this.coordination.expiry.releaseEndedLocks(replica, part),
+    );
+    serveForwarded({ host, rpc, maps, clusterClock, executor });
     this.router = new Router({
       self,
       clock,

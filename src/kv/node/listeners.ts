@@ -85,6 +85,7 @@ export async function listenClients(options: ClientListenerOptions): Promise<Cli
   const httpApi = createHttpApi({
     ...shared,
     admin: node.admin,
+    maxMessageAgeMs: () => node.host.maxMessageAgeMs(),
     config: { valueBytes, cors, hosts: allowedHosts(config, httpAddress.host) },
     prometheus: telemetry.prometheus,
   });

@@ -181,7 +181,13 @@ export async function openNodeContext(
     isDegraded: (node, group) => health.problemOf(node, group) !== undefined,
     needsRelay: (node) => liveness.relaysTo(node).length > 0,
   });
-  const controller = new ControllerClient({ clock, rpc, leaders, members: controllerNodes });
+  const controller = new ControllerClient({
+    clock,
+    rpc,
+    leaders,
+    deadlines: clusterClock.deadlines,
+    members: controllerNodes,
+  });
   const diskGuard: DiskSpaceGuard = new DiskSpaceGuard({
     self,
     clock,

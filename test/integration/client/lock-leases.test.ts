@@ -102,3 +102,13 @@ test('lets an idle lease expire, and renews one that is used again', { tags: 'sl
     expect([tap.sent, await other.inspectLease(idle)]).toEqual([[], null]);
   }),
 );
+
+test('releases with the token, or without it if the node does not know that parameter', () =>
+  simulate(async ({ cluster, tap, client }) => {
+    const lock = await client.lock('l');
+    tap.intercept = (request) => cluster.http.send({ ...request, url: request.url.replace('token=', 'unknown=') });
+    await lock.release();
+    const releases = tap.sent.filter(({ method, url }) => method === 'DELETE' && url.includes('/locks/'));
+    expect(releases.map(({ url }) => new URL(url).searchParams.get('token'))).toEqual([`${lock.token}`, null]);
+    expect(await client.get('l')).toBeNull();
+  }));

@@ -62,7 +62,7 @@ it('costs the nodes as many operations per handover with 10 waiters as with 150'
     // The cheapest one includes no periodic poll.
     costs.push(Math.min(...handovers));
   }
-  expect(costs).toEqual([4, 4]);
+  expect(costs).toEqual([6, 6]);
 });
 
 it('fails after the wait, and keeps the place only if asked to', async () => {
@@ -158,4 +158,19 @@ it('refuses waiters beyond the size of its queue', { tags: 'slow' }, async () =>
     statuses.push(await cluster.status(acquire(await cluster.grant(), '&keep_place=true'), { body }));
   }
   expect(statuses.slice(-2)).toEqual([409, 429]);
+});
+
+it('releases only the acquisition that a token names, and replays a release with an idempotency key', async () => {
+  const cluster = await LeaseCluster.start();
+  const { leases, grants } = await queue(cluster, 1);
+  const [holder, waiter] = leases.map(release);
+  const { token } = await grants[0]!;
+  for (const line of [`${waiter}&token=${token}`, `${holder}&token=0`, `${holder}&token=${'9'.repeat(30)}`])
+    expect(await cluster.call(line)).toMatchObject({ code: 'lock_not_found' });
+  for (const bad of ['', '-1', '1.5']) expect(await cluster.status(`${holder}&token=${bad}`)).toBe(400);
+  expect(await cluster.call(DESCRIBE)).toMatchObject({ token, waiters: 1 });
+  const headers = { 'idempotency-key': 'once' };
+  for (const node of ['n1', 'n2'])
+    expect(await cluster.call(`${holder}&token=${token}`, { node, headers })).toMatchObject({ released: true });
+  expect(await cluster.call(waiter!, { headers })).toMatchObject({ code: 'conflict' });
 });

@@ -78,6 +78,8 @@ export interface AcquireCommand extends KeyWrite {
   readonly sequence: number;
   readonly ttlMs: number;
   readonly keepsPlace: boolean;
+  /** Gives the request its own entry even if another of the lease ends at the same time. Needs feature level 2. */
+  readonly hasOwnEntry?: boolean;
 }
 
 export interface WithdrawCommand extends KeyWrite {
@@ -185,6 +187,8 @@ export interface RequestContext {
   isCancelled?: (() => boolean) | undefined;
   /** The write does no harm if it is applied twice, so it may be retried without an idempotency key. */
   readonly isRepeatable?: boolean;
+  /** The write cannot undo a later one, so a leader may still propose it after the timeout. */
+  readonly mayApplyLate?: boolean;
 }
 
 export type KvWrite = WriteCommand & { readonly key: Buffer };

@@ -7,7 +7,7 @@
  */
 
 import type { ApiError, Result } from '../result.js';
-import type { RequestContext } from './keys.js';
+import type { Idempotency, RequestContext } from './keys.js';
 
 const TTL_DIGITS = 12;
 export const LEASE_ID_DIGITS = 32;
@@ -65,6 +65,12 @@ export interface AcquireRequest extends LockTarget {
   readonly keepsPlace: boolean;
 }
 
+export interface ReleaseRequest extends LockTarget {
+  /** The fencing token of the acquisition to release. Null releases any, and also leaves the queue. */
+  readonly token: number | null;
+  readonly idempotency: Idempotency | null;
+}
+
 export interface LockState {
   /** Null between a deletion of the lock's key and the next grant. */
   readonly holder: { readonly description: string | null; readonly token: number } | null;
@@ -73,7 +79,7 @@ export interface LockState {
 
 type Call<Input, Output> = (input: Input, context: RequestContext) => Promise<Result<Output>>;
 
-/** Leases are given by name. Every call is safe to repeat. See docs/design/leases.md. */
+/** Leases are given by name. See docs/design/leases.md. */
 export interface LeaseService {
   /** Returns the id. */
   readonly grant: Call<GrantRequest, string>;
@@ -84,6 +90,6 @@ export interface LeaseService {
   /** Returns the fencing token. */
   readonly acquire: Call<AcquireRequest, number>;
   /** Returns true if the lease held the lock, and false if it was waiting. */
-  readonly release: Call<LockTarget, boolean>;
+  readonly release: Call<ReleaseRequest, boolean>;
   readonly describeLock: Call<Buffer, LockState>;
 }

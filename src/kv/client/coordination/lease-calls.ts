@@ -58,6 +58,11 @@ export interface Acquire extends LockCall {
   readonly keepPlace: boolean;
 }
 
+interface Release extends LockCall {
+  /** The fencing token of the acquisition. */
+  readonly token: bigint;
+}
+
 const grantOf = (id: string): LeaseGrant => ({ id, ttlMs: leaseTtlMs(id) });
 
 const orNullOn = <T>(code: ErrorCode, result: Promise<T>): Promise<T | null> =>
@@ -71,9 +76,11 @@ function lockTarget(name: Buffer, ...query: string[]): Pick<Call, 'path' | 'quer
 /** Sends lease and lock requests. Callers must have validated the arguments. */
 export class LeaseCalls {
   readonly #caller: ClientContext['caller'];
+  readonly #newId: ClientContext['newId'];
 
-  constructor({ caller }: ClientContext) {
+  constructor({ caller, newId }: ClientContext) {
     this.#caller = caller;
+    this.#newId = newId;
   }
 
   /**
@@ -134,9 +141,17 @@ export class LeaseCalls {
    * Returns false if the lease did not hold the lock.
    * @throws OutcomeUnknown also if a retry finds that, because an earlier attempt may have released it
    */
-  async release({ name, lease, onUncertain }: LockCall, options: CallOptions): Promise<boolean> {
-    const call: Call = { method: 'DELETE', ...lockTarget(name, `lease=${lease}`), safety: 'repeatable', onUncertain };
-    const released = this.#caller.call(call, options, (response) => readView<{ released: boolean }>(response).released);
+  async release({ name, lease, token, onUncertain }: Release, options: CallOptions): Promise<boolean> {
+    const send = (...query: string[]): Promise<boolean> => {
+      const target = lockTarget(name, `lease=${lease}`, ...query);
+      const headers = { 'Idempotency-Key': this.#newId() };
+      const call: Call = { method: 'DELETE', ...target, headers, safety: 'repeatable', onUncertain };
+      return this.#caller.call(call, options, (response) => readView<{ released: boolean }>(response).released);
+    };
+    // A node of 0.3.0 rejects the token. Omitting it is safe, because `onUncertain` prevents the reuse of the lease.
+    const released = send(`token=${token}`).catch((error: unknown) =>
+      hasCode(error, 'invalid_argument') ? send() : Promise.reject(error),
+    );
     return (await orNullOn('lease_not_found', orNullOn('lock_not_found', released))) === true;
   }
 

@@ -94,7 +94,7 @@ export class HeldLock implements Lock {
     const lease = this.#lease;
     lease.stop(new DOMException(`lock ${this.key} was released`, 'AbortError'));
     const timeoutMs = Math.min(this.#context.timeoutMs, lease.ttlMs);
-    const request = { name: this.key, lease: lease.id, onUncertain: lease.retire };
+    const request = { name: this.key, lease: lease.id, token: this.token, onUncertain: lease.retire };
     // Revoking the lease alone would free the lock too, but would not tell whether it was still held.
     this.#released ??= new LeaseCalls(this.#context).release(request, { timeoutMs }).then(
       (wasHeld) => {

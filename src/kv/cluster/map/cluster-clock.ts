@@ -8,6 +8,7 @@
  */
 import * as z from 'zod';
 import { type Clock, type NodeId, wallClockOffsetMs } from '../../../raft/index.js';
+import { WriteDeadlines } from './write-deadlines.js';
 
 const SAMPLE_TTL_MS = 10_000;
 /** Samples with a longer round trip are too imprecise. */
@@ -68,6 +69,7 @@ const pulledInto = (value: number, low: number, high: number, tolerance: number)
   value < low - tolerance ? low : value > high + tolerance ? high : value;
 
 export class ClusterClock {
+  readonly deadlines = new WriteDeadlines(this);
   readonly #options: ClusterClockOptions;
   readonly #clock: Clock;
   readonly #samples = new Map<NodeId, Sample>();
@@ -131,6 +133,7 @@ export class ClusterClock {
 
   /** Records the report in a response that has just arrived. Do not pass unsolicited ones, whose delay is unknown. */
   addSample(node: NodeId, { wallMs, clusterMs, hasTime, floorMs }: ClockReport, roundTripMs: number): void {
+    this.deadlines.observe(node, clusterMs, roundTripMs);
     this.#detectJump();
     const now = this.#clock.monotonicMs();
     if (roundTripMs > MAX_ROUND_TRIP_MS || now - roundTripMs < this.#jumpedAtMs) return;

@@ -21,6 +21,7 @@ import {
   type ReceiptsResponse,
 } from './controller-methods.js';
 import { callLeader, type LeaderCallOptions, type LeaderMethod } from './leader-call.js';
+import type { WriteDeadlines } from './write-deadlines.js';
 
 const QUERY: RetryPolicy = { delayMs: 50, attemptMs: () => 2_000 };
 /** A proposal that times out cannot be retried, so its attempt gets all the time. */
@@ -34,6 +35,7 @@ export type ControllerOutcome =
   | { readonly kind: 'unknown' };
 
 export interface ControllerClientOptions extends LeaderCallOptions {
+  readonly deadlines: WriteDeadlines;
   /** The nodes that host a controller replica. */
   readonly members: () => readonly NodeId[];
 }
@@ -45,15 +47,30 @@ export class ControllerClient {
     this.#options = options;
   }
 
-  /** Proposes a command. It enters the controller's log at most once. */
+  /** Proposes a command. It enters the controller's log at most once, and not after the timeout. */
   async propose(command: ControllerCommand, timeoutMs: number): Promise<ControllerOutcome> {
-    const result = await this.#call(controllerMethods.propose, { op: 'propose', command }, timeoutMs, false);
-    return result.kind === 'ok' ? { kind: 'result', ...result.value } : { kind: result.kind };
+    const { clock, rpc, deadlines } = this.#options;
+    const startMs = clock.monotonicMs();
+    const deadline = new Deadline(clock, timeoutMs);
+    let leader = rpc.self;
+    const request = (_attemptMs: number, to: NodeId) => {
+      leader = to;
+      // A call to this node proposes at once.
+      const limit = to !== rpc.self && { deadlineMs: deadlines.forPeer(to, startMs + timeoutMs) };
+      return { op: 'propose', command, ...limit } as const;
+    };
+    do {
+      const result = await this.#call(controllerMethods.propose, request, deadline.remainingMs, false);
+      if (result.kind !== 'ok') return { kind: result.kind };
+      if (!('lateAtMs' in result.value)) return { kind: 'result', ...result.value };
+      deadlines.observe(leader, result.value.lateAtMs, clock.monotonicMs() - startMs);
+    } while (await deadline.wait(PROPOSAL.delayMs));
+    return { kind: 'unavailable' };
   }
 
   /** Returns the map of `epoch`, the latest map if `epoch` is null, or 'missing' if there is no such map. */
   async map(epoch: number | null, timeoutMs: number): Promise<MapResponse | 'missing' | null> {
-    const result = await this.#call(controllerMethods.map, { op: 'map', epoch }, timeoutMs, true);
+    const result = await this.#call(controllerMethods.map, () => ({ op: 'map', epoch }) as const, timeoutMs, true);
     return result.kind === 'ok' ? (result.value ?? 'missing') : null;
   }
 
@@ -115,13 +132,13 @@ export class ControllerClient {
     request: NoInfer<Request>,
     timeoutMs: number,
   ): Promise<T | null> {
-    const result = await this.#call(method, request, timeoutMs, true);
+    const result = await this.#call(method, () => request, timeoutMs, true);
     return result.kind === 'ok' ? result.value : null;
   }
 
   #call<Request, T>(
     method: LeaderMethod<Request, T>,
-    request: NoInfer<Request>,
+    request: (attemptMs: number, to: NodeId) => NoInfer<Request>,
     timeoutMs: number,
     idempotent: boolean,
   ) {
@@ -129,7 +146,7 @@ export class ControllerClient {
       group: CONTROLLER_GROUP,
       members: this.#options.members,
       method,
-      request: () => request,
+      request,
       idempotent,
       deadline: new Deadline(this.#options.clock, timeoutMs),
       policy: idempotent ? QUERY : PROPOSAL,

@@ -48,6 +48,10 @@ export interface PlanReport {
   readonly latest?: PlanId | undefined;
 }
 
+export interface LateResponse {
+  readonly lateAtMs: number;
+}
+
 export interface ProposeResponse {
   readonly result: ControllerResult;
   /** The plan that the command started or changed, if any. */
@@ -91,7 +95,12 @@ function method<Op extends string, Shape extends z.ZodRawShape, T>(op: Op, reque
 
 /** `z.custom` accepts anything: commands are validated when proposed, and the other values are replicated state. */
 export const controllerMethods = {
-  propose: method('propose', { command: z.custom<ControllerCommand>() }, z.custom<ProposeResponse>()),
+  /** From `deadlineMs` on, the leader responds with its cluster time instead of proposing (see write-deadlines.ts). */
+  propose: method(
+    'propose',
+    { command: z.custom<ControllerCommand>(), deadlineMs: z.number().optional() },
+    z.custom<ProposeResponse | LateResponse>(),
+  ),
   map: method('map', { epoch: z.number().nullable() }, mapResponse.nullable()),
   members: method('members', {}, z.custom<MembersResponse | null>()),
   plan: method('plan', { id: z.string().nullable(), brief: z.literal(false).default(false) }, z.custom<PlanReport>()),

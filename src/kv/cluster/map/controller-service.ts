@@ -17,8 +17,10 @@ import type { ClusterCapacity } from '../../config/resources/cluster-capacity.js
 import type { Rpc } from '../rpc/rpc.js';
 import { pack } from '../rpc/typed-rpc.js';
 import { propose, readBarrier } from '../rpc/waiting.js';
+import type { ClusterClock } from './cluster-clock.js';
 import {
   controllerMethods,
+  type LateResponse,
   type MapResponse,
   type PlanAudit,
   type PlanReport,
@@ -35,6 +37,7 @@ export interface ControllerServiceOptions {
   readonly host: Pick<ReplicaHost, 'get'>;
   readonly capacity: ClusterCapacity;
   readonly rpc: Rpc;
+  readonly clusterClock: ClusterClock;
   readonly proposalClock: ProposalClock;
 }
 
@@ -42,7 +45,9 @@ export interface ControllerServiceOptions {
 export const controllerMachineOf = (replica: Replica): ControllerStateMachine =>
   replica.machine as ControllerStateMachine;
 
-export function serveController({ clock, host, rpc, proposalClock, capacity }: ControllerServiceOptions): void {
+export function serveController(options: ControllerServiceOptions): void {
+  const { clock, host, rpc, clusterClock, proposalClock, capacity } = options;
+
   function serveQuery<Request, T>(
     method: LeaderMethod<Request, T>,
     read: (machine: ControllerStateMachine, request: Request) => NoInfer<T>,
@@ -79,10 +84,12 @@ export function serveController({ clock, host, rpc, proposalClock, capacity }: C
     machine.auditedReceipts(plan, first, limit),
   );
 
-  rpc.serve(controllerMethods.propose, async ({ command }): Promise<LeaderResponse<ProposeResponse>> => {
+  rpc.serve(controllerMethods.propose, async (request): Promise<LeaderResponse<ProposeResponse | LateResponse>> => {
+    const { command, deadlineMs = Number.POSITIVE_INFINITY } = request;
     const replica = host.get(CONTROLLER_GROUP);
     if (replica?.failure !== null) return redirect(null);
     if (!replica.isReadyLeader) return redirect(replica);
+    if (clusterClock.nowMs() >= deadlineMs) return { ok: true, value: { lateAtMs: clusterClock.nowMs() } };
     const missing = capacity.checkCommand(controllerMachineOf(replica), command);
     if (missing !== null) return { ok: true, value: { result: { kind: 'plan_impossible', missing }, report: null } };
     const outcome = await proposeToController(replica, proposalClock, command);

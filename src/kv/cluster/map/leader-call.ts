@@ -38,8 +38,8 @@ interface LeaderCall<Request, T> {
   /** The nodes to try in turn while the leader is unknown. */
   readonly members: () => readonly NodeId[];
   readonly method: LeaderMethod<Request, T>;
-  /** Builds the request for an attempt with the given timeout. */
-  readonly request: (attemptMs: number) => Request;
+  /** Builds the request for an attempt with the given timeout and receiver. */
+  readonly request: (attemptMs: number, to: NodeId) => Request;
   /** If false, the call ends with the first attempt whose outcome is unknown. */
   readonly idempotent: boolean;
   readonly deadline: Deadline;
@@ -66,7 +66,7 @@ export async function callLeader<Request, T>(
   do {
     const to = leaders.candidate(group) ?? retry.pick(call.members().filter((node) => node !== rpc.self));
     if (to === undefined) continue;
-    const result = await retry.request(to, call.method, call.request);
+    const result = await retry.request(to, call.method, (attemptMs) => call.request(attemptMs, to));
     const response = result.kind === 'reply' ? result.value : null;
     if (response?.ok) return { kind: 'ok', value: response.value };
     leaders.invalidate(group, to);

@@ -9,7 +9,7 @@ import { MAX_BATCH_OPS } from '../../api/limits/cluster-limits.js';
 import { joinWrites, type KvResult, MAX_BATCH_STORED_BYTES } from '../../storage/store/index.js';
 import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
 
-export type WriteRejection = ProposalRejection | 'clock_unsynced';
+export type WriteRejection = ProposalRejection | 'clock_unsynced' | 'late';
 
 /** A write that has passed the leader's checks. */
 export interface AdmittedWrite {
@@ -17,13 +17,15 @@ export interface AdmittedWrite {
   readonly command: Buffer;
   /** The estimated size of the stored record that the write replaces. */
   readonly storedBytes: number;
+  /** See `KeyWriteWaiter`. */
+  readonly deadlineMs?: number | undefined;
   readonly waiter: Omit<ProposalWaiter, 'rejected'> & { rejected(reason: WriteRejection): void };
 }
 
 export interface StepProposer {
   readonly clock: Pick<Clock, 'wallMs'>;
   /** Repeats the checks of a write that has waited. Returns null if it may still be proposed. */
-  recheck(replica: Replica, command: Buffer): WriteRejection | null;
+  recheck(replica: Replica, command: Buffer, deadlineMs: number | undefined): WriteRejection | null;
   /** Timestamps and proposes an entry. */
   append(replica: Replica, entry: Buffer, waiter: ProposalWaiter): void;
 }
@@ -69,8 +71,8 @@ export function proposeJoined(proposer: StepProposer, replica: Replica, admitted
 
   function proceed(rest: readonly AdmittedWrite[], maxCount: number): void {
     const isFresh = proposer.clock.wallMs() - sinceWallMs <= MAX_REQUEST_AGE_MS;
-    const writes = rest.filter(({ command, waiter }) => {
-      const rejection = isFresh ? proposer.recheck(replica, command) : 'not_leader';
+    const writes = rest.filter(({ command, deadlineMs, waiter }) => {
+      const rejection = isFresh ? proposer.recheck(replica, command, deadlineMs) : 'not_leader';
       if (rejection !== null) waiter.rejected(rejection);
       return rejection === null;
     });

@@ -42,6 +42,8 @@ export type Rejection = WriteRejection | 'no_replica' | 'too_stale' | 'locked';
 export interface KeyWriteWaiter extends ProposalWaiter {
   /** Set if the write is traced. */
   readonly span?: Span | undefined;
+  /** The monotonic time from which the write is rejected as `late` instead of proposed. */
+  readonly deadlineMs?: number | undefined;
   applied(result: KvResult): void;
   rejected(reason: Rejection): void;
 }
@@ -84,6 +86,7 @@ function afterResult(waiter: KeyWriteWaiter, action: () => void): KeyWriteWaiter
     };
   return {
     span: waiter.span,
+    deadlineMs: waiter.deadlineMs,
     applied: then(waiter.applied),
     rejected: then(waiter.rejected),
     unknown: then(waiter.unknown),
@@ -103,7 +106,7 @@ export class LocalExecutor {
     this.#options = options;
     this.#proposer = {
       clock: options.clock,
-      recheck: (replica, command) => this.#check(replica, command),
+      recheck: (replica, command, deadlineMs) => this.#check(replica, command, deadlineMs),
       append: (replica, entry, waiter) => this.#append(replica, entry, waiter),
     };
   }
@@ -157,11 +160,12 @@ export class LocalExecutor {
   }
 
   /**
-   * Checks disk space and the clock, then timestamps and proposes a command. Parameters are as for `write`.
+   * Checks the deadline, disk space and the clock, then timestamps and proposes a command. See also `write`.
    * @param slot given for a write that may share its entry with others
    */
   propose(replica: Replica, command: Buffer, buffer: 'owned' | 'shared', waiter: KeyWriteWaiter, slot?: number): void {
-    const rejection = this.#check(replica, command);
+    const { deadlineMs } = waiter;
+    const rejection = this.#check(replica, command, deadlineMs);
     if (rejection !== null) return waiter.rejected(rejection);
     const traced = waiter.span === undefined ? waiter : withCommitSpan(waiter.span, replica, waiter);
     // An absolute expiry is converted from Unix time to cluster time here, because the leader has just checked that its
@@ -172,15 +176,19 @@ export class LocalExecutor {
     if (this.#collected !== null && slot !== undefined && isKeyWrite(entry)) {
       const writes = this.#collected.get(replica) ?? [];
       const storedBytes = kvMachineOf(replica).averageBytes(slot);
-      if (writes.push({ command: entry, storedBytes, waiter: traced }) === 1) this.#collected.set(replica, writes);
+      if (writes.push({ command: entry, storedBytes, deadlineMs, waiter: traced }) === 1)
+        this.#collected.set(replica, writes);
     } else {
       this.#append(replica, entry === command && buffer === 'shared' ? Buffer.from(entry) : entry, traced);
     }
   }
 
-  #check(replica: Replica, command: Buffer): WriteRejection | null {
-    const { diskGuard, proposalClockOf } = this.#options;
+  #check(replica: Replica, command: Buffer, deadlineMs = Number.POSITIVE_INFINITY): WriteRejection | null {
+    const { clock, diskGuard, proposalClockOf } = this.#options;
     if (!replica.isLeader) return 'not_leader';
+    // A client that was told of its timeout may have sent further writes, which this one would undo. No check is needed
+    // after this one, because proposals keep their order.
+    if (clock.monotonicMs() >= deadlineMs) return 'late';
     const machine = kvMachineOf(replica);
     // The router only sends commands of the cluster's feature level, so this shard is about to reach that level.
     // `not_leader` makes the router retry.

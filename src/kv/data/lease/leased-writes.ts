@@ -17,7 +17,7 @@ import { MAX_NARROW_TXN_KEYS } from '../../api/limits/cluster-limits.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { lockName } from '../../storage/store/index.js';
 import { prune } from './members.js';
-import { StoreCalls, type StoreOptions, UNCONDITIONAL } from './store-calls.js';
+import { observingSession, StoreCalls, type StoreOptions, UNCONDITIONAL } from './store-calls.js';
 
 /** The share of its timeout for which a put waits for its turn. The rest is for its transaction. */
 const TURN_SHARE = 3 / 4;
@@ -143,7 +143,7 @@ export class LeasedWrites {
     const calls = new StoreCalls(this.#options, {
       ...context,
       timeoutMs: Math.max(1, Math.floor(timeoutMs)),
-      session: { observe, requiredIndex: () => null, token: () => null },
+      session: observingSession(observe),
       isCancelled: () => puts.every((each) => each.context.isCancelled?.()),
     });
     const success = puts.map(({ put }) => ({ ...put, idempotency: null }));

@@ -3,31 +3,30 @@
 import { type GrantRequest, leaseIdOf, leaseNotFound, leaseTtlMs, newLeaseId } from '../../api/data/leases.js';
 import { decodeMembers, leaseKey, membersKey } from '../../api/format/lease-codec.js';
 import type { Compare, LeaseState, RequestContext, TxnOp } from '../../api/index.js';
-import { MAX_NARROW_TXN_KEYS } from '../../api/limits/cluster-limits.js';
 import { type Failure, fail, ok, type Result } from '../../api/result.js';
+import { withTimeout } from '../../cluster/rpc/waiting.js';
+import type { EndedLeases } from './ended-leases.js';
 import { filterMembers, namesLease } from './members.js';
-import { StoreCalls, type StoreOptions, UNCONDITIONAL } from './store-calls.js';
+import { EMPTY_PUT, StoreCalls, type StoreOptions, UNCONDITIONAL } from './store-calls.js';
 
 /** How long the node that has ended a lease has to delete its keys, before the leader of the lease's shard tries too. */
 const TAKE_OVER_MS = 1_000;
 /** Ids are drawn until one hashes to the wanted shard. After this many, any shard will do, which is only slower. */
 const MAX_ID_DRAWS = 1_024;
-const CHUNK_KEYS = MAX_NARROW_TXN_KEYS / 2;
-const EMPTY = {
-  ...UNCONDITIONAL,
-  kind: 'put',
-  value: Buffer.alloc(0),
-  contentType: 'application/octet-stream',
-} as const;
+const RETRY_MS = 100;
 
 export const notFound = (lease: string): Failure => ({ ok: false, error: leaseNotFound(leaseIdOf(lease)) });
+
+interface LeasesOptions extends StoreOptions {
+  readonly endedLeases: EndedLeases;
+}
 
 export class Leases {
   /** Counts the leases that this node has ended, by cause. */
   readonly ended = { expired: 0, revoked: 0 };
-  readonly #options: StoreOptions;
+  readonly #options: LeasesOptions;
 
-  constructor(options: StoreOptions) {
+  constructor(options: LeasesOptions) {
     this.#options = options;
   }
 
@@ -36,8 +35,8 @@ export class Leases {
     const calls = new StoreCalls(this.#options, context);
     const id = this.#newId(request);
     const success = [
-      { ...EMPTY, key: leaseKey(id + scope), ttlMs },
-      { ...EMPTY, key: membersKey(id + scope), ttlMs: 0 },
+      { ...EMPTY_PUT, key: leaseKey(id + scope), ttlMs },
+      { ...EMPTY_PUT, key: membersKey(id + scope), ttlMs: 0 },
     ];
     // Without the idempotency key, a delayed attempt could bring back the lease after it has been revoked.
     const outcome = await calls.transact({ success, idempotency: calls.newIdempotency() });
@@ -91,10 +90,16 @@ export class Leases {
     if (outcome.kind === 'failed') return { ok: false, error: outcome.error };
     if (outcome.results.at(-1)!.kind === 'missing') return notFound(lease);
     if (outcome.succeeded) this.ended.revoked++;
-    const deleted = await this.deleteKeys(lease, calls);
-    if (deleted.ok) return deleted;
+    const { clock, endedLeases } = this.#options;
+    do {
+      if (await withTimeout(clock, endedLeases.cleanUp(lease, context), calls.deadline.remainingMs, false))
+        return ok(null);
+    } while (await calls.deadline.wait(RETRY_MS));
     // Every other error promises that the request had no effect.
-    return fail('outcome_unknown', `the lease has ended, and its keys will be deleted later: ${deleted.error.detail}`);
+    return fail(
+      'outcome_unknown',
+      'the lease has ended, and its keys will be deleted once all their shards are available',
+    );
   }
 
   /**
@@ -109,30 +114,6 @@ export class Leases {
     if (hasEnded) this.ended.expired++;
     return hasEnded;
   }
-
-  /** Deletes the keys of a lease that has ended, releases its locks and forgets it, all in one transaction. */
-  async deleteKeys(lease: string, calls: StoreCalls): Promise<Result<null>> {
-    const list = await calls.get(membersKey(lease));
-    if (!list.ok) return list;
-    if (list.value === null) return ok(null);
-    const success = decodeMembers(list.value.value).map(
-      (member): TxnOp => ({ ...UNCONDITIONAL, kind: 'release_key', lease, ...member }),
-    );
-    success.push({ ...UNCONDITIONAL, kind: 'delete', key: membersKey(lease) });
-    const limitsStoredBytes = success.length > MAX_NARROW_TXN_KEYS;
-    const outcome = await calls.transact({ success, limitsStoredBytes }, { isRepeatable: true });
-    if (outcome.kind !== 'failed') return ok(null);
-    return outcome.error.code === 'value_too_large' ? inChunks(calls, success) : { ok: false, error: outcome.error };
-  }
-}
-
-/** Deletes keys in several transactions, if their values are too large for one. Safe to repeat after a failure. */
-async function inChunks(calls: StoreCalls, ops: readonly TxnOp[]): Promise<Result<null>> {
-  for (let i = 0; i < ops.length; i += CHUNK_KEYS) {
-    const outcome = await calls.transact({ success: ops.slice(i, i + CHUNK_KEYS) }, { isRepeatable: true });
-    if (outcome.kind === 'failed') return { ok: false, error: outcome.error };
-  }
-  return ok(null);
 }
 
 /** The operations that end a lease, both in one slot. Later renewals and attachments fail, so its members are final. */

@@ -1,9 +1,12 @@
 /** Acquires, releases and describes fair locks. See docs/design/leases.md. */
 
-import { leaseIdOf } from '../../api/data/leases.js';
+import type { ReplicaHost } from '../../../raft/index.js';
+import { LEVEL_2 } from '../../../shardctrl/index.js';
+import { leaseIdOf, type ReleaseRequest } from '../../api/data/leases.js';
 import { decodeQueue, FOREVER_MS, leaseKey, queueKey } from '../../api/format/lease-codec.js';
-import type { AcquireRequest, KvOutcome, LockState, LockTarget, RequestContext } from '../../api/index.js';
+import type { AcquireRequest, KvOutcome, LockState, RequestContext } from '../../api/index.js';
 import { type Failure, fail, ok, type Result } from '../../api/result.js';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { delay } from '../../cluster/rpc/waiting.js';
 import type { LeasedWrites } from './leased-writes.js';
@@ -13,12 +16,20 @@ import { background, StoreCalls, UNCONDITIONAL } from './store-calls.js';
 
 /** How long a lease keeps its place for a repeated request after its client has gone. */
 const ABANDONED_MS = 5_000;
+/** Shorter pauses of the process also occur on a node that is only busy. */
+const MIN_PAUSE_MS = 500;
+/** No client is expected to give up on a release sooner than this. */
+const PROMPT_MS = 250;
 
 interface LocksOptions extends LockWaitsOptions {
+  readonly host: Pick<ReplicaHost, 'maxMessageAgeMs'>;
+  readonly maps: Pick<ShardMapCache, 'level'>;
   readonly writes: LeasedWrites;
   /** The cluster time. */
   readonly nowMs: () => number;
 }
+
+const MAYBE_LATE = fail('unavailable', 'this node was paused for longer than the timeout of the request; repeat it');
 
 const quoted = (name: Buffer): string => JSON.stringify(name.toString('utf8', 0, 100));
 
@@ -56,6 +67,39 @@ async function hasPlace(calls: StoreCalls, { name, lease, holder, sequence }: Ac
   return place?.untilMs === FOREVER_MS && place.holder === holder && (place.sequence ?? 0) === sequence;
 }
 
+/** @param revision if given, the release has no effect unless the lock's key has it */
+function sendRelease(calls: StoreCalls, request: ReleaseRequest, revision?: number): Promise<KvOutcome> {
+  const { name: key, lease } = request;
+  const condition = revision === undefined ? UNCONDITIONAL.condition : ({ kind: 'revision', revision } as const);
+  const idempotency = request.idempotency ?? calls.newIdempotency();
+  return calls.execute({ kind: 'release_key', key, lease, isLock: true, condition, idempotency });
+}
+
+/** Releases the acquisition with this fencing token, which is the revision of the lock's key. */
+async function releaseOnly(calls: StoreCalls, request: ReleaseRequest, token: number): Promise<KvOutcome> {
+  // With the token of another lease, the condition would hold, and the command would remove this lease from the queue.
+  // The owner of a revision never changes, so any replica that has the revision can tell.
+  const seen = await calls.peek(request.name);
+  const holder = seen?.revision === token ? ok(seen) : await calls.get(request.name);
+  if (!holder.ok) return { kind: 'failed', error: holder.error };
+  // No key has revision 0. The command is still sent, because a retry must get the result of the first request.
+  return sendRelease(calls, request, holder.value?.lease === request.lease ? token : 0);
+}
+
+/** Releases the lock or leaves its queue. */
+async function releaseAny(calls: StoreCalls, request: ReleaseRequest): Promise<KvOutcome> {
+  // The write's deadline does not protect a client that gives up before its timeout. So name the acquisition on the
+  // client's behalf, if this node has seen it.
+  const seen = request.idempotency === null ? await calls.peek(request.name) : null;
+  if (seen?.lease !== request.lease) return sendRelease(calls, request);
+  const outcome = await sendRelease(calls, request, seen.revision);
+  if (outcome.kind !== 'precondition_failed') return outcome;
+  // Either this node's replica was behind, or the lock has changed since. After a slow response, the change may be the
+  // client's next acquisition, and a client that has closed its connection is not noticed at once.
+  if (!calls.deadline.isExpired(Math.max(0, calls.context.timeoutMs - PROMPT_MS))) return sendRelease(calls, request);
+  return { kind: 'failed', error: { code: 'unavailable', detail: 'the lock changed while the release was delayed' } };
+}
+
 export class Locks {
   readonly waits: LockWaits;
   readonly #options: LocksOptions;
@@ -71,7 +115,16 @@ export class Locks {
     this.waits.close();
   }
 
+  /**
+   * True if the request may have waited in its socket for longer than its timeout. Its client may then have repeated it
+   * elsewhere and gone on, so that it would take or release the lock a second time.
+   */
+  #mayBeLate({ timeoutMs }: RequestContext): boolean {
+    return this.#options.host.maxMessageAgeMs() > Math.max(timeoutMs, MIN_PAUSE_MS);
+  }
+
   async acquire(request: AcquireRequest, context: RequestContext): Promise<Result<number>> {
+    if (this.#mayBeLate(context)) return MAYBE_LATE;
     const { name, lease, holder, sequence, waitMs, keepsPlace } = request;
     const calls = new StoreCalls(this.#options, context);
     if (keepsPlace && waitMs > 0 && (await hasPlace(calls, request))) return this.#wait(request, FOREVER_MS, context);
@@ -84,6 +137,7 @@ export class Locks {
       sequence,
       ttlMs: waitMs,
       keepsPlace,
+      hasOwnEntry: this.#options.maps.level >= LEVEL_2,
     } as const;
     // Without the idempotency key, a delayed attempt could take the lock again after its release.
     const idempotency = calls.newIdempotency();
@@ -103,7 +157,7 @@ export class Locks {
     const { name, lease, waitMs, keepsPlace } = request;
     const deadline = new Deadline(clock, waitMs, context.isCancelled);
     const outcome = this.#closed ? 'expired' : await this.waits.wait(name, lease, deadline);
-    if (typeof outcome === 'number') return ok(outcome);
+    if (typeof outcome === 'number') return this.#confirm(request, outcome, context);
     if (outcome === 'gone') return this.#unlessEnded(lease, held(name), context);
     const withdraw = (within: RequestContext): Promise<KvOutcome> =>
       new StoreCalls(this.#options, within).execute(
@@ -120,7 +174,17 @@ export class Locks {
     const last = await withdraw(context);
     if (last.kind === 'failed') return interrupted(name, last.error.detail);
     const fencingToken = fencingTokenOf(last);
-    return fencingToken === null ? held(name) : ok(fencingToken);
+    return fencingToken === null ? held(name) : this.#confirm(request, fencingToken, context);
+  }
+
+  /**
+   * Returns the token that a waiter was granted, if its lease is still live. The lock's shard grants without consulting
+   * the lease's shard, so the lease may have ended and not yet been removed from the queue.
+   */
+  async #confirm({ name, lease }: AcquireRequest, token: number, context: RequestContext): Promise<Result<number>> {
+    const head = await new StoreCalls(this.#options, context).get(leaseKey(lease));
+    if (!head.ok) return interrupted(name, head.error.detail);
+    return head.value === null ? notFound(lease) : ok(token);
   }
 
   /** Returns `failure`, or `lease_not_found` if the lease has ended, which is then the real cause. */
@@ -129,13 +193,18 @@ export class Locks {
     return head.ok && head.value === null ? notFound(lease) : failure;
   }
 
-  async release({ name, lease }: LockTarget, context: RequestContext): Promise<Result<boolean>> {
+  async release(request: ReleaseRequest, context: RequestContext): Promise<Result<boolean>> {
+    const { name, lease, token } = request;
+    if (token === null && this.#mayBeLate(context)) return MAYBE_LATE;
     const calls = new StoreCalls(this.#options, context);
-    const release = { ...UNCONDITIONAL, kind: 'release_key', key: name, lease, isLock: true } as const;
-    const outcome = await calls.execute({ ...release, idempotency: calls.newIdempotency() });
+    const outcome = await (token === null ? releaseAny(calls, request) : releaseOnly(calls, request, token));
     if (outcome.kind === 'failed') return { ok: false, error: outcome.error };
-    if (outcome.kind !== 'missing') return ok(outcome.kind === 'deleted');
-    const detail = `the lease "${leaseIdOf(lease)}" neither holds the lock ${quoted(name)} nor waits for it`;
+    if (outcome.kind === 'deleted' || outcome.kind === 'dequeued') return ok(outcome.kind === 'deleted');
+    const state =
+      token === null
+        ? `neither holds the lock ${quoted(name)} nor waits for it`
+        : `does not hold the lock ${quoted(name)} with the token ${token}`;
+    const detail = `the lease "${leaseIdOf(lease)}" ${state}`;
     return this.#unlessEnded(lease, fail('lock_not_found', detail), {
       ...context,
       timeoutMs: calls.deadline.limit(context.timeoutMs),

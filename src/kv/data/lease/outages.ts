@@ -46,6 +46,12 @@ export class Outages {
     this.#served = served;
   }
 
+  /** True if the shard, or one of its slots, may have been unavailable within the last `windowMs`. */
+  wasRecent(nowMs: number, windowMs: number): boolean {
+    const endMs = Math.max(this.#outages.at(-1)?.toMs ?? nowMs, this.#arrivals.at(-1)?.atMs ?? nowMs);
+    return nowMs - this.#workingMs > this.#minMs || nowMs - endMs < windowMs;
+  }
+
   /** True if the holder of an overdue lease has had its chance to renew it. */
   mayEnd(nowMs: number, { slot, ttlMs, overdueMs }: { slot: number; ttlMs: number; overdueMs: number }): boolean {
     if (nowMs - this.#workingMs > this.#minMs) return false;

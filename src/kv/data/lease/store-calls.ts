@@ -7,11 +7,14 @@ import type {
   KvRequest,
   KvService,
   RequestContext,
+  Session,
   TxnOutcome,
   TxnRequest,
 } from '../../api/index.js';
 import { ok, type Result } from '../../api/result.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
+
+const PEEK_MS = 20;
 
 export type Found = Extract<KvOutcome, { kind: 'found' }>;
 
@@ -24,8 +27,30 @@ export interface StoreOptions {
 }
 
 export const UNCONDITIONAL = { condition: { kind: 'none' }, idempotency: null } as const;
+export const EMPTY_PUT = {
+  ...UNCONDITIONAL,
+  kind: 'put',
+  value: Buffer.alloc(0),
+  contentType: 'application/octet-stream',
+} as const;
 
-export const background = (timeoutMs: number): RequestContext => ({ timeoutMs, noForward: false, requestId: 'lease' });
+/**
+ * The context of the work that no client has asked for. Each of its writes names what it ends, so it may be late. With
+ * a deadline, a deletion that takes longer than its timeout would be aborted every time.
+ */
+export const background = (timeoutMs: number): RequestContext => ({
+  timeoutMs,
+  noForward: false,
+  requestId: 'lease',
+  mayApplyLate: true,
+});
+
+/** A session for work that several requests share. It only reports the positions of the replicas. */
+export const observingSession = (observe: Session['observe']): Session => ({
+  observe,
+  requiredIndex: () => null,
+  token: () => null,
+});
 
 export class StoreCalls {
   readonly context: RequestContext;
@@ -64,6 +89,13 @@ export class StoreCalls {
     const outcome = await this.execute({ kind: 'get', key, consistency: 'linearizable', maxStalenessMs: null });
     if (outcome.kind === 'failed') return { ok: false, error: outcome.error };
     return ok(outcome.kind === 'found' ? outcome : null);
+  }
+
+  /** Reads from this node's replica, which may be behind. Returns null also if that gives no prompt result. */
+  async peek(key: Buffer): Promise<Found | null> {
+    const request = { kind: 'get', key, consistency: 'stale', maxStalenessMs: null } as const;
+    const outcome = await this.execute(request, { noForward: true, timeoutMs: this.deadline.limit(PEEK_MS) });
+    return outcome.kind === 'found' ? outcome : null;
   }
 }
 

@@ -31,7 +31,7 @@ import type { PendingOperations } from './pending-operations.js';
 const IDEMPOTENCY_CONFLICT = 'the Idempotency-Key was used for another request on this key within the last 10 minutes';
 
 /** Rejections that a timeout error reports. All others are reported as `no_leader`. */
-const WAIT_REASONS = ['overloaded', 'disk_full', 'clock_unsynced', 'too_stale', 'locked'] as const;
+const WAIT_REASONS = ['overloaded', 'disk_full', 'clock_unsynced', 'too_stale', 'locked', 'late'] as const;
 
 /** Rejections that come from the leader. Dropping it from the cache would resend pending writes while it is busy. */
 const LEADER_REJECTIONS: readonly Rejection[] = ['overloaded', 'disk_full', 'clock_unsynced', 'transferring', 'locked'];
@@ -94,6 +94,12 @@ export class AttemptHandler implements AttemptOwner {
   #onReply(attempt: Attempt, reply: ForwardReply): void {
     const { operation, shard, to } = attempt;
     if (reply.kind === 'unknown') return attempt.unknown();
+    if (reply.kind === 'late') {
+      // If the deadline was wrong because the leader's clock has moved, this corrects it for the retry.
+      const { clusterClock } = this.#options;
+      clusterClock.deadlines.observe(to, reply.nowMs, clusterClock.monotonicMs() - attempt.sentMs);
+      return attempt.rejected('late');
+    }
     if (reply.kind === 'result') operation.context.session?.observe(reply.position);
     if (reply.kind === 'rejected') {
       const redirect = this.#search.onRejection(shard, to, LEADER_REJECTIONS.includes(reply.reason), reply.leader);

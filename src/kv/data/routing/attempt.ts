@@ -59,6 +59,10 @@ export class Attempt implements KeyWriteWaiter, KeyReadWaiter, WriteAttempt {
     return this.operation.context.span;
   }
 
+  get deadlineMs(): number {
+    return this.operation.writeDeadlineMs;
+  }
+
   applied(result: KvResult): void {
     this.#settle(NOT_APPLIED.has(result.kind) ? 'not_applied' : 'maybe_applied');
     this.owner.onApplied(this, result);

@@ -1,17 +1,24 @@
 /**
  * Wire format of forwarded requests (RPC methods Write and Get).
  *
- *   write request := shard:u32le slot:u16le command            a store command; the leader sets its timestamp
+ *   write request := shard:u32le slot:u16le command            a store command, with the deadline as its timestamp
  *   get request   := shard:u32le flags:u8 staleness:u32le key  flags: 1 = stale read
  *                  | shard:u32le 2 index:f64le key             a session read
  *   reply         := 0 clock:f64le length:u16le vector result  the replica's position and the state machine's result
  *                  | 1 reason:u8 leader:utf8                   rejected, not applied; leader may be empty
  *                  | 2                                         outcome unknown
+ *                  | 3 now:f64le                               past its deadline at this cluster time, not applied
  */
 import type { GroupId, NodeId } from '../../../raft/index.js';
 import { SLOT_COUNT } from '../../../shardctrl/index.js';
 import type { Rejection } from '../../cluster/replica/local-executor.js';
-import { COMMAND_HEAD_BYTES } from '../../storage/store/index.js';
+import { COMMAND_HEAD_BYTES, TIMESTAMP_AT } from '../../storage/store/index.js';
+
+/**
+ * A write's deadline travels in the command's timestamp, which every leader overwrites, so a node of 0.3.0 ignores it.
+ * Such a node sends no deadline, but may send an old timestamp. Adding this number tells the two apart.
+ */
+const DEADLINE_MARK = 2 ** 52;
 
 /** Indexed by the reason code on the wire: append only. */
 export const REJECTIONS: readonly Rejection[] = [
@@ -29,21 +36,38 @@ export const REJECTIONS: readonly Rejection[] = [
 export type ForwardReply =
   | { readonly kind: 'result'; readonly clockMs: number; readonly position: string; readonly body: Buffer }
   | { readonly kind: 'rejected'; readonly reason: Rejection; readonly leader: NodeId | null }
+  | { readonly kind: 'late'; readonly nowMs: number }
   | { readonly kind: 'unknown' };
 
-export function encodeWriteRequest(shard: GroupId, slot: number, command: Buffer): Buffer {
+interface ForwardedWrite {
+  readonly shard: GroupId;
+  readonly slot: number;
+  readonly command: Buffer;
+  /** In the receiver's cluster time. Infinite if there is none. */
+  readonly deadlineMs: number;
+}
+
+export function encodeWriteRequest(
+  shard: GroupId,
+  slot: number,
+  command: Buffer,
+  deadlineMs = Number.POSITIVE_INFINITY,
+): Buffer {
   const bytes = Buffer.allocUnsafe(6 + command.length);
   bytes.writeUInt32LE(shard, 0);
   bytes.writeUInt16LE(slot, 4);
   command.copy(bytes, 6);
+  if (deadlineMs < DEADLINE_MARK) bytes.writeDoubleLE(DEADLINE_MARK + deadlineMs, 6 + TIMESTAMP_AT);
   return bytes;
 }
 
 /** Returns null if malformed. The command only needs space for its timestamp; it is validated when applied. */
-export function decodeWriteRequest(bytes: Buffer): { shard: GroupId; slot: number; command: Buffer } | null {
+export function decodeWriteRequest(bytes: Buffer): ForwardedWrite | null {
   if (bytes.length < 6 + COMMAND_HEAD_BYTES) return null;
   const slot = bytes.readUInt16LE(4);
-  return slot < SLOT_COUNT ? { shard: bytes.readUInt32LE(0), slot, command: bytes.subarray(6) } : null;
+  const markedMs = bytes.readDoubleLE(6 + TIMESTAMP_AT);
+  const deadlineMs = markedMs >= DEADLINE_MARK ? markedMs - DEADLINE_MARK : Number.POSITIVE_INFINITY;
+  return slot < SLOT_COUNT ? { shard: bytes.readUInt32LE(0), slot, command: bytes.subarray(6), deadlineMs } : null;
 }
 
 interface ForwardedGet {
@@ -95,6 +119,12 @@ export function encodeRejection(reason: Rejection, leader: NodeId | null): Buffe
   return Buffer.concat([Buffer.from([1, REJECTIONS.indexOf(reason)]), Buffer.from(leader ?? '')]);
 }
 
+export function encodeLateReply(nowMs: number): Buffer {
+  const bytes = Buffer.alloc(9, 3);
+  bytes.writeDoubleLE(nowMs, 1);
+  return bytes;
+}
+
 export const UNKNOWN_REPLY: Buffer = Buffer.from([2]);
 
 /** A malformed reply decodes as `unknown`, because the write may have been applied. */
@@ -104,6 +134,7 @@ export function decodeForwardReply(bytes: Buffer): ForwardReply {
     const position = bytes.toString('latin1', 11, resultAt);
     return { kind: 'result', clockMs: bytes.readDoubleLE(1), position, body: bytes.subarray(resultAt) };
   }
+  if (bytes[0] === 3 && bytes.length === 9) return { kind: 'late', nowMs: bytes.readDoubleLE(1) };
   const reason = bytes[0] === 1 ? REJECTIONS[bytes[1] ?? 255] : undefined;
   if (reason === undefined) return { kind: 'unknown' };
   const leader = bytes.toString('utf8', 2);

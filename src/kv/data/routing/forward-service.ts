@@ -6,6 +6,7 @@
 import type { ReplicaHost } from '../../../raft/index.js';
 import { slotOfKey } from '../../../shardctrl/index.js';
 import type { Span } from '../../api/telemetry/tracing.js';
+import type { ClusterClock } from '../../cluster/map/cluster-clock.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import type { LocalExecutor } from '../../cluster/replica/local-executor.js';
 import { positionOf } from '../../cluster/replica/session-position.js';
@@ -18,6 +19,7 @@ import { bundleHandler } from './bundle.js';
 import {
   decodeGetRequest,
   decodeWriteRequest,
+  encodeLateReply,
   encodeRejection,
   encodeResultReply,
   UNKNOWN_REPLY,
@@ -27,6 +29,7 @@ export interface ForwardServiceOptions {
   readonly host: ReplicaHost;
   readonly rpc: Rpc;
   readonly maps: ShardMapCache;
+  readonly clusterClock: ClusterClock;
   readonly executor: LocalExecutor;
 }
 
@@ -44,7 +47,7 @@ export function serveForwarded(options: ForwardServiceOptions): void {
 function write(options: ForwardServiceOptions, body: Buffer, reply: Reply, span: Span | undefined): void {
   const request = decodeWriteRequest(body);
   if (request === null) return reply(new Error('invalid request'));
-  const { host, maps, executor } = options;
+  const { host, maps, clusterClock, executor } = options;
   // After a long pause of all nodes, this one may still lead, and the request may be an old duplicate. Reject it,
   // because the next timestamp can expire the idempotency record that would detect that.
   if (host.maxMessageAgeMs() > MAX_REQUEST_AGE_MS) return reply(encodeRejection('not_leader', null));
@@ -56,11 +59,13 @@ function write(options: ForwardServiceOptions, body: Buffer, reply: Reply, span:
   const command = Buffer.from(request.command);
   executor.write(replica, slot, command, 'owned', {
     span,
+    deadlineMs: clusterClock.deadlines.fromPeer(request.deadlineMs),
     applied: (result) => {
       executor.recordWrite(slot, command, result);
       reply(encodeResultReply(machine.clockMs, encodeResult(result), positionOf(replica, maps)));
     },
-    rejected: (reason) => reply(encodeRejection(reason, replica.leaderNode)),
+    rejected: (reason) =>
+      reply(reason === 'late' ? encodeLateReply(clusterClock.nowMs()) : encodeRejection(reason, replica.leaderNode)),
     unknown: () => reply(UNKNOWN_REPLY),
   });
 }

@@ -45,6 +45,7 @@ export type WaitReason =
         | 'overloaded'
         | 'overdue'
         | 'locked'
+        | 'late'
         | 'disk_full'
         | 'clock_unsynced';
       readonly shard: GroupId;
@@ -126,6 +127,11 @@ export class Operation {
 
   get elapsedMs(): number {
     return this.#clock.monotonicMs() - (this.deadlineMs - this.context.timeoutMs);
+  }
+
+  /** The monotonic time from which no leader may propose the write. */
+  get writeDeadlineMs(): number {
+    return this.context.mayApplyLate ? Number.POSITIVE_INFINITY : this.deadlineMs;
   }
 
   get isWrite(): boolean {
@@ -263,6 +269,8 @@ function timeoutError(reason: WaitReason, slot: number, timeoutMs: number, unhea
     }
     case 'unreachable':
       return { code: 'unavailable', detail: `shard ${shard} did not respond within ${timeoutMs} ms${members}`, shard };
+    case 'late':
+      return { code: 'unavailable', detail: `shard ${shard} could not start the write within ${timeoutMs} ms`, shard };
     case 'too_stale': {
       const detail = `no reachable replica of shard ${shard} is within the maximum staleness${members}`;
       return { code: 'unavailable', detail, shard };

@@ -106,7 +106,7 @@ export class Router {
   }
 
   #attemptWrite(operation: Operation): void {
-    const { self, maps, leaders, executor } = this.#options;
+    const { self, maps, leaders, clusterClock, executor } = this.#options;
     const { shard } = operation;
     const error = maps.requireLevel(levelOf(operation.command!), operation.request.kind);
     if (error !== null) return this.#pending.finish(operation, { kind: 'failed', error });
@@ -122,7 +122,13 @@ export class Router {
     if (operation.context.noForward) return this.#redirectOrWait(operation);
     const to = this.#search.target(shard, operation.attempt);
     if (to === null) return this.#pending.wait(operation, { kind: 'no_leader', shard });
-    this.#forward(operation, to, Method.Write, encodeWriteRequest(shard, operation.slot, operation.command!));
+    const deadlineMs = clusterClock.deadlines.forPeer(to, operation.writeDeadlineMs);
+    this.#forward(
+      operation,
+      to,
+      Method.Write,
+      encodeWriteRequest(shard, operation.slot, operation.command!, deadlineMs),
+    );
   }
 
   #attemptRead(operation: Operation, request: GetRequest): void {

@@ -77,12 +77,12 @@ export class Coordinator {
       failed(error);
       waiter.unknown();
     };
-    inSpan(waiter.span?.child('txn'), (span) => this.#run(home, txn, span))
+    inSpan(waiter.span?.child('txn'), (span) => this.#run(home, txn, span, waiter.deadlineMs))
       .then(respond, onError)
       .catch(failed);
   }
 
-  async #run(home: Replica, txn: TxnPart, span: Span | undefined): Promise<Proposed> {
+  async #run(home: Replica, txn: TxnPart, span: Span | undefined, deadlineMs: number | undefined): Promise<Proposed> {
     const { clock, maps, participant } = this.#options;
     const machine = kvMachineOf(home);
     // The home's own state is more recent than the map, which may not show the anchor here yet.
@@ -93,8 +93,8 @@ export class Coordinator {
     const isTooOld = (): boolean => clock.wallMs() - arrivedMs > MAX_REQUEST_AGE_MS;
     const isLocal = parts.length === 1;
     const running = isLocal
-      ? participant.acquire(home, { kind: 'txn', part: txn, shard: home.group }, true, span)
-      : this.#runAcrossShards({ home, txn, parts, isTooOld, span });
+      ? participant.acquire(home, { kind: 'txn', part: txn, shard: home.group }, true, { span, deadlineMs })
+      : this.#runAcrossShards({ home, txn, parts, isTooOld, span, deadlineMs });
     if (!isLocal) this.#results.set(txn, running);
     const result = await running.finally(() => this.#results.delete(txn));
     if (isLocal) this.attempts.single[outcomeOf(result)]++;

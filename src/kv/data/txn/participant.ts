@@ -1,10 +1,16 @@
 /** Proposes transaction commands on the shards that this node leads, in the order that their lock queues grant. */
 import type { Replica } from '../../../raft/index.js';
-import type { Span } from '../../api/telemetry/tracing.js';
-import type { LocalExecutor, Rejection } from '../../cluster/replica/local-executor.js';
+import type { KeyWriteWaiter, LocalExecutor, Rejection } from '../../cluster/replica/local-executor.js';
 import type { LockQueues, LockRequest } from '../../cluster/replica/lock-queue.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';
-import { encodeCommand, type KvCommand, type KvResult, keysOf, LOCKED } from '../../storage/store/index.js';
+import {
+  encodeCommand,
+  type KvCommand,
+  type KvResult,
+  keysOf,
+  LOCKED,
+  type TxnPart,
+} from '../../storage/store/index.js';
 
 /** A shard takes no new locks while its unfinished transactions, which every replica holds in memory, exceed this. */
 const MAX_UNFINISHED_BYTES = 32 * 1024 * 1024;
@@ -17,13 +23,21 @@ export type Proposed =
   | { readonly kind: 'rejected'; readonly reason: Rejection }
   | { readonly kind: 'unknown' };
 
+/** What a proposal takes from the request that it serves. */
+type Origin = Pick<KeyWriteWaiter, 'span' | 'deadlineMs'>;
+
+/** Work that must precede the evaluation of a part. Returns null if there is none. */
+export type BeforePart = (replica: Replica, part: TxnPart) => Promise<void> | null;
+
 export class Participant {
   readonly #executor: LocalExecutor;
   readonly #queues: LockQueues;
+  readonly #beforePart: BeforePart;
 
-  constructor(executor: LocalExecutor, queues: LockQueues) {
+  constructor(executor: LocalExecutor, queues: LockQueues, beforePart: BeforePart) {
     this.#executor = executor;
     this.#queues = queues;
+    this.#beforePart = beforePart;
   }
 
   /** Proposes a command once its keys are unlocked. Returns `LOCKED` after a timeout, or at once without `mayWait`. */
@@ -31,18 +45,21 @@ export class Participant {
     replica: Replica,
     command: Command<'txn' | 'txn_begin' | 'txn_prepare'>,
     mayWait: boolean,
-    span?: Span,
+    origin: Origin = {},
   ): Promise<Proposed> {
+    const before = this.#beforePart(replica, command.part);
+    if (before !== null) await before;
+    if (!replica.isLeader) return { kind: 'rejected', reason: 'not_leader' };
     const { txns } = kvMachineOf(replica);
     // The coordinator repeats a prepare whose response was lost. In the queue, the repeat would wait for the locks that
     // the first one took, so it bypasses the queue and gets the same vote.
-    if ('id' in command && txns.prepared(command.id) !== undefined) return this.#propose(replica, command, span);
+    if ('id' in command && txns.prepared(command.id) !== undefined) return this.#propose(replica, command, origin);
     const takesLocks = command.kind !== 'txn';
     if (takesLocks && txns.bytes > MAX_UNFINISHED_BYTES) return { kind: 'rejected', reason: 'overloaded' };
     const queue = this.#queues.of(replica);
     const keys = keysOf(command.part);
     const propose = async (request: LockRequest): Promise<Proposed> => {
-      const result = await this.#propose(replica, command, span);
+      const result = await this.#propose(replica, command, origin);
       queue.settled(request);
       if (result.kind !== 'blocked' && result.kind !== 'rejected') this.#executor.recordKeys(keys);
       return result;
@@ -67,16 +84,17 @@ export class Participant {
   release(
     replica: Replica,
     command: Command<'txn_decide' | 'txn_resolve' | 'txn_finish'>,
-    span?: Span,
+    origin: Origin = {},
   ): Promise<Proposed> {
     const prepared = kvMachineOf(replica).txns.prepared(command.id);
-    return this.#queues.of(replica).release(prepared, this.#propose(replica, command, span));
+    return this.#queues.of(replica).release(prepared, this.#propose(replica, command, origin));
   }
 
-  #propose(replica: Replica, command: KvCommand, span: Span | undefined): Promise<Proposed> {
+  #propose(replica: Replica, command: KvCommand, { span, deadlineMs }: Origin): Promise<Proposed> {
     return new Promise((resolve) => {
       this.#executor.propose(replica, encodeCommand(command, 0), 'owned', {
         span,
+        deadlineMs,
         applied: resolve,
         rejected: (reason) => resolve({ kind: 'rejected', reason }),
         unknown: () => resolve({ kind: 'unknown' }),

@@ -8,7 +8,7 @@ import type { Rpc } from '../../cluster/rpc/rpc.js';
 import type { TxnId } from '../../storage/store/index.js';
 import { Coordinator } from './coordinator.js';
 import { Finisher } from './finisher.js';
-import { Participant } from './participant.js';
+import { type BeforePart, Participant } from './participant.js';
 import { RecoveryTask } from './recovery-task.js';
 import { RemoteShards, serveTxnCommands } from './txn-rpc.js';
 
@@ -29,8 +29,9 @@ export class Transactions {
   constructor(
     { clock, host, rpc, maps, shardClient, lockQueues, failed }: TransactionsOptions,
     executor: LocalExecutor,
+    beforePart: BeforePart,
   ) {
-    const participant = new Participant(executor, lockQueues);
+    const participant = new Participant(executor, lockQueues, beforePart);
     const remote = new RemoteShards(shardClient);
     const services = { clock, maps, participant, remote, finisher: new Finisher({ remote, maps, failed }), failed };
     const isRunning = (id: TxnId): boolean => this.coordinator.isRunning(id);

@@ -40,6 +40,8 @@ export interface Transaction {
   /** In ascending order of shard. */
   readonly parts: readonly ShardPart[];
   readonly span: Span | undefined;
+  /** The monotonic time from which the transaction is neither begun nor decided. */
+  readonly deadlineMs: number | undefined;
   /** True if the request may have outlived the idempotency record of a duplicate. */
   isTooOld(): boolean;
 }
@@ -71,14 +73,14 @@ export class TwoPhaseCommit {
 
   /** Creates the record. If the result is `begun`, call `complete` with its id. */
   async begin(): Promise<Proposed> {
-    const { home, txn, parts } = this.#transaction;
+    const { home, txn, parts, deadlineMs } = this.#transaction;
     const at = parts.findIndex(({ shard }) => shard === home.group);
     if (at < 0) throw new Error('invariant: the home of a transaction has none of its keys');
     // Ordered locking must not lock the home before a lower shard. The id is needed first, so begin without keys.
     const part = this.#isOrdered && at > 0 ? emptyPart(txn) : parts[at]!.part;
     const command = { kind: 'txn_begin', home: home.group, part } as const;
     const result = await this.#phase('begin', home.group, (span) =>
-      this.#services.participant.acquire(home, command, this.#isOrdered, span),
+      this.#services.participant.acquire(home, command, this.#isOrdered, { span, deadlineMs }),
     );
     if (result.kind === 'begun' && result.vote !== null) this.#votes.set(home.group, result.vote);
     return beforeDecision(result);
@@ -111,7 +113,7 @@ export class TwoPhaseCommit {
     const isHome = shard === home.group;
     const mayWait = this.#isOrdered;
     const result = await this.#phase('prepare', shard, (span) =>
-      isHome ? participant.acquire(home, command, mayWait, span) : remote.send(shard, command, mayWait, span),
+      isHome ? participant.acquire(home, command, mayWait, { span }) : remote.send(shard, command, mayWait, span),
     );
     if (result.kind === 'voted') this.#votes.set(shard, result);
     // A prepare that got no response may have been applied, so that shard is sent an abort as well.
@@ -121,7 +123,7 @@ export class TwoPhaseCommit {
 
   async #decide(id: TxnId): Promise<Proposed> {
     const { participant, finisher } = this.#services;
-    const { home, txn, parts } = this.#transaction;
+    const { home, txn, parts, deadlineMs } = this.#transaction;
     if (this.#votes.size !== parts.length) throw new Error('invariant: a transaction is decided without all votes');
     const voted = parts.map((part) => ({ ...part, vote: this.#votes.get(part.shard)! }));
     const others = voted.filter(({ shard }) => shard !== home.group);
@@ -134,7 +136,9 @@ export class TwoPhaseCommit {
     const decision = { succeeded: result.succeeded, revision: commitRevision(voted), participants, manifest };
     const recorded = txn.idempotency === null ? null : result;
     const command = { kind: 'txn_decide', id, decision, result: recorded } as const;
-    const outcome = await this.#phase('decide', home.group, (span) => participant.release(home, command, span));
+    const outcome = await this.#phase('decide', home.group, (span) =>
+      participant.release(home, command, { span, deadlineMs }),
+    );
     // The decision may still commit under the next leader. Aborting the participants now could apply the transaction on
     // the home alone, so they keep their locks until recovery has found the outcome in the home's log.
     if (outcome.kind === 'unknown') return outcome;
@@ -155,7 +159,7 @@ export class TwoPhaseCommit {
     for (const shard of this.#locked) finisher.abort(id, shard);
     const { home } = this.#transaction;
     const outcome = await this.#phase('abort', home.group, (span) =>
-      participant.release(home, { kind: 'txn_resolve', id }, span),
+      participant.release(home, { kind: 'txn_resolve', id }, { span }),
     );
     return outcome.kind === 'resolved' && outcome.wasPending;
   }

@@ -118,12 +118,12 @@ async function execute(
   const command = 'command' in decoded ? decoded.command : null;
   switch (command?.kind) {
     case 'txn_prepare':
-      return participant.acquire(replica, command, wait, span);
+      return participant.acquire(replica, command, wait, { span });
     case 'txn_finish':
-      return participant.release(replica, command, span);
+      return participant.release(replica, command, { span });
     case 'txn_resolve':
       // A participant asks about any old lock. Resolving would abort an attempt that is only waiting for other locks.
-      return isRunning(command.id) ? LOCKED : participant.release(replica, command, span);
+      return isRunning(command.id) ? LOCKED : participant.release(replica, command, { span });
     default:
       throw new Error('invalid transaction command');
   }

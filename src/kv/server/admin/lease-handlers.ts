@@ -37,7 +37,8 @@ export function leaseHandlers({ kv, clock }: AdminContext): Handlers<typeof leas
       if (page.kind === 'failed') return { ok: false, error: page.error };
       const [found] = page.items;
       if (found === undefined) return fail('not_found', `there is no lease ${id}`);
-      const ended = await kv.leases.revoke(nameOf(found.key), background(deadline.limit(timeoutMs)));
+      const context = { ...background(deadline.limit(timeoutMs)), mayApplyLate: false };
+      const ended = await kv.leases.revoke(nameOf(found.key), context);
       return ended.ok ? ok({ id, deleted: true }) : ended;
     },
   };

@@ -22,6 +22,7 @@ import { handleClientError, rawResponse, rejectConnect } from './server/client-e
 import { Connection, connectionOf } from './server/connection.js';
 import { Connections } from './server/connections.js';
 import { CorsPolicy } from './server/cors.js';
+import { PauseGuard } from './server/pause-guard.js';
 import { originForm } from './server/query.js';
 import { checkCluster, headerText, requestIdOf } from './server/request-headers.js';
 import { traceRequest } from './server/request-span.js';
@@ -40,6 +41,8 @@ export interface HttpApiOptions {
     /** Names allowed in `Host` besides IP addresses and `localhost`. Null allows all. */
     readonly hosts: readonly string[] | null;
   };
+  /** How long a request that is read now may have waited in its socket, as it does while the process is paused. */
+  readonly maxMessageAgeMs?: () => number;
   /** Enables TLS. */
   readonly certificate?: ApiCertificate | undefined;
   readonly log: RequestLog;
@@ -80,6 +83,10 @@ const SERVER_OPTIONS = {
 
 /** These paths are served even under overload, or a busy node would be restarted and lose its monitoring. */
 const PROBE = /^\/(?:livez|readyz|metrics)(?:\?|$)/;
+const ABANDONED: ApiError = {
+  code: 'unavailable',
+  detail: 'this node was paused, and the client has closed its side of the connection meanwhile',
+};
 const TLS_REQUIRED: ApiError = {
   code: 'invalid_argument',
   detail: 'this node requires TLS; use https:// instead of http://',
@@ -116,6 +123,7 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
   server.maxHeadersCount = 0;
   server.timeout = INACTIVITY_MS;
   const connections = new Connections(server);
+  const pauseGuard = new PauseGuard(options.maxMessageAgeMs ?? (() => 0));
 
   const route = (req: IncomingMessage, res: ServerResponse): void => {
     if (!connectionOf(req.socket)!.begin(req, res)) return;
@@ -149,8 +157,20 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
     }
     const origin = { address: req.socket.remoteAddress, method: req.method ?? '', target };
     const caller = options.auth.authenticate(req.headers.authorization, origin);
-    if (caller instanceof Promise) void caller.then((found) => req.destroyed || serve(req, res, target, found));
+    if (pauseGuard.isActive()) void serveAfterPause(req, res, target, caller);
+    else if (caller instanceof Promise) void caller.then((found) => req.destroyed || serve(req, res, target, found));
     else serve(req, res, target, caller);
+  };
+  const serveAfterPause = async (
+    req: IncomingMessage,
+    res: ServerResponse,
+    target: string,
+    caller: Caller | Promise<Caller>,
+  ): Promise<void> => {
+    const [found, isAbandoned] = await Promise.all([caller, pauseGuard.isAbandoned(req.socket)]);
+    if (req.destroyed) return;
+    if (isAbandoned && req.method !== 'GET') rejectUnauthenticated(req, res, ABANDONED);
+    else serve(req, res, target, found);
   };
   const serve = (req: IncomingMessage, res: ServerResponse, target: string, caller: Caller): void => {
     const resource = resourceOf(target);

@@ -29,7 +29,7 @@ export type { DueRecord, ExpireCommand } from './commands/expire.js';
 export { IDEMPOTENCY_TTL_MS } from './commands/idempotency.js';
 export { IDEMPOTENCY_SWEEP_MS } from './commands/idempotency-scans.js';
 export type { PinnedRecords } from './commands/list.js';
-export { COMMAND_HEAD_BYTES } from './format/command-fields.js';
+export { COMMAND_HEAD_BYTES, TIMESTAMP_AT } from './format/command-fields.js';
 export { decodeCommits, decodeEvents, type HistoryEvent } from './format/event-codec.js';
 export { keysOf, keysOfOp, type LockKey, lockKey, lockName } from './format/txn-keys.js';
 export type { Committed, CommittedTxn, Decision, TxnId, TxnPart, Vote, WrittenPart } from './format/txn-types.js';

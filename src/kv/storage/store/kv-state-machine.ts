@@ -448,7 +448,7 @@ export class KvStateMachine implements StateMachine {
     return this.#opened.due[kind]!.mayBeDue(nowMs);
   }
 
-  dueRecords(kind: Reserved, nowMs: number, limit: number): Promise<DueRecord[]> {
-    return dueRecords(this.#opened, kind, nowMs, limit);
+  dueRecords(kind: Reserved, nowMs: number, limit: number, after?: DueRecord): Promise<DueRecord[]> {
+    return dueRecords(this.#opened, kind, nowMs, limit, after);
   }
 }

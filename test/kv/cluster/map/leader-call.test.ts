@@ -8,6 +8,7 @@ import { shardMethods } from '../../../../src/kv/cluster/replica/shard-methods.j
 import type { CallResult } from '../../../../src/kv/cluster/rpc/rpc.js';
 import { pack } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
 import { SimClock, SimScheduler } from '../../../support/clock.js';
+import { newClusterClock } from '../../../support/cluster-clock.js';
 import { stubRpc } from '../rpc/stub-rpc.js';
 
 const ERROR: CallResult = { kind: 'error', message: 'handler failed: boom' };
@@ -31,13 +32,14 @@ function setup(respond: (to: string) => CallResult) {
     },
   };
   const options = { clock, rpc: stubRpc({ clock, call }), leaders, maps: new ShardMapCache(), members: () => [] };
+  const { deadlines } = newClusterClock(clock, 3);
   const settle = async (promise: Promise<unknown>) =>
     (await Promise.all([promise.catch(String), scheduler.runFor(5_000)]))[0];
   return {
     calls,
     query: (timeoutMs: number) =>
       settle(new ShardClient(options).call(1, shardMethods.ready, { kind: 'ready', shard: 1 }, timeoutMs)),
-    propose: () => settle(new ControllerClient(options).propose({ kind: 'reshard', shards: 2 }, 120)),
+    propose: () => settle(new ControllerClient({ ...options, deadlines }).propose({ kind: 'reshard', shards: 2 }, 120)),
   };
 }
 

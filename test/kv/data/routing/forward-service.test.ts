@@ -23,6 +23,7 @@ import { TxnTable } from '../../../../src/kv/storage/store/state/txn-table.js';
 import type { ProposalWaiter, ReadWaiter, ReplicaHost } from '../../../../src/raft/index.js';
 import { slotOfKey } from '../../../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from '../../../support/clock.js';
+import { newClusterClock } from '../../../support/cluster-clock.js';
 import { put } from '../../../support/sim-cluster.js';
 import { CountedRequests } from '../../reshard/load/counted-requests.js';
 
@@ -33,7 +34,13 @@ describe('the forwarding codec', () => {
     fc.assert(
       fc.property(fc.nat(2 ** 32 - 1), fc.nat(16_383), fc.option(fc.nat(10_000)), bytes, (shard, slot, ageMs, key) => {
         const command = Buffer.concat([Buffer.alloc(10), key]);
-        expect(decodeWriteRequest(encodeWriteRequest(shard, slot, command))).toEqual({ shard, slot, command });
+        expect(decodeWriteRequest(encodeWriteRequest(shard, slot, command))).toEqual({
+          shard,
+          slot,
+          command,
+          deadlineMs: Infinity,
+        });
+        expect(decodeWriteRequest(encodeWriteRequest(shard, slot, command, shard))?.deadlineMs).toBe(shard);
         const request = { shard, maxStalenessMs: ageMs, sessionIndex: null, key };
         expect(decodeGetRequest(encodeGetRequest(request))).toEqual(request);
         const inSession = { shard, maxStalenessMs: null, sessionIndex: shard * slot, key };
@@ -49,6 +56,13 @@ describe('the forwarding codec', () => {
       expect(decodeForwardReply(encodeRejection(reason, 'n2'))).toEqual({ kind: 'rejected', reason, leader: 'n2' });
       expect(decodeForwardReply(encodeRejection(reason, null))).toEqual({ kind: 'rejected', reason, leader: null });
     }
+  });
+
+  it('is compatible with nodes that know no deadline', () => {
+    const { command: sent } = decodeWriteRequest(encodeWriteRequest(1, 5, command(), Date.now()))!;
+    expect(decodeCommand(sent)).toMatchObject({ command: { kind: 'put' } });
+    const proposedBefore = encodeCommand(put('k', 'v') as never, Date.now());
+    expect(decodeWriteRequest(encodeWriteRequest(1, 5, proposedBefore))?.deadlineMs).toBe(Infinity);
   });
 
   it('never decodes a malformed reply as a rejection', () => {
@@ -99,6 +113,7 @@ function setup(replica: Record<string, unknown> = {}, synced = true) {
     } as unknown as ReplicaHost,
     rpc: { handle: (method: Method, handler: Handler) => handlers.set(method, handler) } as unknown as Rpc,
     maps: new ShardMapCache(),
+    clusterClock: newClusterClock(clock, 3),
     executor: new LocalExecutor({
       clock,
       lockQueues: new LockQueues(clock),

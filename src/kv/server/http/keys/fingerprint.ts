@@ -34,6 +34,9 @@ const expiryField = ({ ttlMs, expiresAtMs, keepsExpiry, lease }: Lifetime): numb
 /** @param body the validated body, whose fields are in the order of its schema */
 export const txnFingerprint = (body: object): Uint8Array => digest(JSON.stringify(['TXN', body]));
 
+export const releaseFingerprint = (lease: string, token: number | null): Uint8Array =>
+  digest(JSON.stringify(['RELEASE', lease, token]));
+
 function joined(text: string, bytes: Uint8Array): Buffer {
   const at = Buffer.byteLength(text);
   const all = Buffer.allocUnsafe(at + bytes.length);

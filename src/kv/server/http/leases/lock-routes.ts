@@ -7,9 +7,11 @@ import type { LockTarget } from '../../../api/index.js';
 import { MAX_LOCK_HOLDER_BYTES, MAX_LOCK_WAIT_MS } from '../../../api/limits/cluster-limits.js';
 import { fail, ok } from '../../../api/result.js';
 import { defineRoute, LOCK_PATH, LOCK_PREFIX, type RequestHead } from '../data/route.js';
+import { releaseFingerprint } from '../keys/fingerprint.js';
 import { parsePathKey } from '../keys/request.js';
-import { duration, enc, json } from '../server/openapi-parts.js';
-import { durationParameter, flagParameter, type Parsed } from '../server/query.js';
+import { duration, enc, IDEMPOTENCY_HEADER, json } from '../server/openapi-parts.js';
+import { durationParameter, flagParameter, type Parsed, textParameter } from '../server/query.js';
+import { parseIdempotencyKey } from '../server/request-headers.js';
 import { leaseParameter, rejectConditions, respondWith } from './lease-request.js';
 
 const token = revision.describe("The fencing token, which is the revision of the lock's key");
@@ -31,6 +33,15 @@ function parseTarget(head: RequestHead): Parsed<LockTarget> {
   if (!lease.ok) return lease;
   if (lease.value === undefined) return fail('invalid_argument', 'lease is missing; create one with POST /v1/leases');
   return rejectConditions(head.headers) ?? ok({ name: name.value, lease: lease.value });
+}
+
+function parseToken({ query }: RequestHead): Parsed<number | null> {
+  if (!query.has('token')) return ok(null);
+  const text = textParameter(query, 'token');
+  if (!text.ok) return text;
+  if (!revision.safeParse(text.value).success) return fail('invalid_argument', 'token must be a decimal fencing token');
+  // A larger number is a valid token that no lock has.
+  return ok(Math.min(Number(text.value), Number.MAX_SAFE_INTEGER));
 }
 
 const acquire = defineRoute({
@@ -77,10 +88,25 @@ const release = defineRoute({
   method: 'DELETE',
   path: LOCK_PATH,
   summary: 'Release a lock, or leave its queue',
-  query: { enc, lease: z.string() },
+  query: {
+    enc,
+    lease: z.string(),
+    token: revision.optional().describe('Release only the acquisition with this fencing token'),
+  },
+  headers: IDEMPOTENCY_HEADER,
   responses: () => ({ 200: json('The lease neither holds the lock nor waits for it any more', released) }),
-  errors: [...NAME_ERRORS, 'lease_not_found', 'lock_not_found', 'outcome_unknown'],
-  parse: parseTarget,
+  errors: [...NAME_ERRORS, 'lease_not_found', 'lock_not_found', 'conflict', 'outcome_unknown'],
+  parse(head) {
+    const target = parseTarget(head);
+    if (!target.ok) return target;
+    const token = parseToken(head);
+    if (!token.ok) return token;
+    const key = parseIdempotencyKey(head.headers, head.idempotencyScope);
+    if (!key.ok) return key;
+    const idempotency =
+      key.value === null ? null : { key: key.value, fingerprint: releaseFingerprint(target.value.lease, token.value) };
+    return ok({ ...target.value, token: token.value, idempotency });
+  },
   permission: ({ name }) => [toWrite(name)],
   run: async (kv, target, call) =>
     respondWith(kv, call, await kv.leases.release(target, call.context), (wasHeld) => ({ released: wasHeld })),

@@ -93,10 +93,20 @@ export interface DueRecord {
   readonly expiresMs: number;
 }
 
-/** Returns up to `limit` due and unlocked records of served slots. `kind` is that of reserved keys, or 0 for others. */
-export async function dueRecords(state: StoreState, kind: number, nowMs: number, limit: number): Promise<DueRecord[]> {
+/**
+ * Returns up to `limit` due and unlocked records of served slots.
+ * @param kind that of reserved keys, or 0 for others
+ * @param after the last record of an earlier call, to continue behind it
+ */
+export async function dueRecords(
+  state: StoreState,
+  kind: number,
+  nowMs: number,
+  limit: number,
+  after?: DueRecord,
+): Promise<DueRecord[]> {
   const records: DueRecord[] = [];
-  await scanDue(state, kind, nowMs, (row, value) => {
+  const take = (row: Buffer, value: Buffer): ScanAction => {
     const entry = decodeKeyExpiry(value);
     if (entry === null) throw new CorruptStateError('corrupt expiry index row');
     if (!state.slots.control.serves(entry.slot)) return 'skipped';
@@ -104,7 +114,14 @@ export async function dueRecords(state: StoreState, kind: number, nowMs: number,
     // A locked key cannot expire yet. It is still reported as taken, so that the next scan visits it again.
     if (!state.txns.isLocked(key)) records.push({ ...entry, key, expiresMs: timeOfExpiry(row) });
     return records.length < limit ? 'taken' : 'last';
-  });
+  };
+  if (after === undefined) {
+    await scanDue(state, kind, nowMs, take);
+  } else {
+    // This leaves the hint as it is, because the records before `after` may still be due.
+    const from = keyAfter(keyExpiryKey(after.expiresMs, after.key));
+    await scan(state, from, keyExpiryKey(nowMs + 1, undefined, kind), (row, value) => take(row, value) !== 'last');
+  }
   return records;
 }
 

@@ -2,7 +2,8 @@
  * The commands that change a lock. The holder is the key with the lock's name, and the waiters are one record in the
  * same slot. Each command ends by granting a free lock to the first waiter. See docs/design/leases.md.
  *
- *   acquire  := keeps_place:u8 sequence:u32le holder:utf8    -- the payloads; the wait is stored as the TTL
+ *   acquire  := place:u8 sequence:u32le holder:utf8    -- the payloads; the wait is stored as the TTL
+ *   place    := 0 | 1 (`keepsPlace`) | 2 (`hasOwnEntry`)
  *   withdraw := until_ms:f64
  *   release  := is_lock:u8
  */
@@ -84,22 +85,31 @@ export const acquire = defineWrite<AcquireCommand>({
   results: ['granted', 'held', 'queued', 'missing', 'refused'],
   addsData: true,
   takesTtl: true,
-  payload: ({ keepsPlace, sequence, holder }) =>
-    new ByteWriter().u8(Number(keepsPlace)).u32(sequence).raw(Buffer.from(holder)).done(),
+  payload: ({ keepsPlace, hasOwnEntry, sequence, holder }) =>
+    new ByteWriter()
+      .u8(keepsPlace ? 1 : hasOwnEntry ? 2 : 0)
+      .u32(sequence)
+      .raw(Buffer.from(holder))
+      .done(),
   build: (key, condition, idempotency, payload, ttlMs, _type, lease) => ({
     kind: 'acquire',
     key,
     lease: required(lease),
     keepsPlace: payload[0] === 1,
+    ...(payload[0] === 2 && { hasOwnEntry: true }),
     sequence: new ByteReader(payload.subarray(1)).u32('sequence'),
     holder: payload.toString('utf8', 5),
     ttlMs,
     condition,
     idempotency,
   }),
-  apply(key, { key: name, lease, holder, sequence, ttlMs, keepsPlace }) {
+  apply(key, { key: name, lease, holder, sequence, ttlMs, keepsPlace, hasOwnEntry }) {
     const change = new LockChange(key, name);
-    const untilMs = keepsPlace ? FOREVER_MS : Math.min(FOREVER_MS, key.clockMs + ttlMs);
+    let untilMs = keepsPlace ? FOREVER_MS : Math.min(FOREVER_MS, key.clockMs + ttlMs);
+    // A withdrawal names an entry by its time. A client that repeats a request with the rest of its wait can hit the
+    // same time, and would lose its place when the first request is withdrawn.
+    const taken = new Set(change.waiters.filter((waiter) => waiter.lease === lease).map((waiter) => waiter.untilMs));
+    while (hasOwnEntry && untilMs < FOREVER_MS && taken.has(untilMs)) untilMs++;
     const at = change.waiters.findIndex((waiter) => waiter.lease === lease);
     // The lease's earlier requests may still be waiting, and each removes its own entry when it ends. Only the latest
     // request decides whether the lease keeps its place after the wait.
