@@ -13,6 +13,7 @@ const MAIN_PATHS = [
   'test/e2e/failover.',
   'test/e2e/http-api.',
   'test/e2e/import-redis.',
+  'test/e2e/late-requests.',
   'test/e2e/lost-majority.',
   'test/e2e/monitoring.',
   'test/e2e/nodes.',

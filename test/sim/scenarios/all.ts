@@ -11,9 +11,11 @@ import { outgrownDisk } from './disk/outgrown-disk.js';
 import { stalledLeaderEngine } from './disk/stalled-leader-engine.js';
 import { truncatedBatch } from './disk/truncated-batch.js';
 import { verifiedWhileStalled } from './disk/verified-while-stalled.js';
+import { endedLeases } from './expiry/ended-leases.js';
 import { expiryOnFullDisks } from './expiry/expiry-on-full-disks.js';
 import { expiryWithStalledEngine } from './expiry/expiry-with-stalled-engine.js';
 import { wrongClocks } from './expiry/wrong-clocks.js';
+import { lateReleases, lateWrites } from './idempotency/late-requests.js';
 import { reElectedLeader } from './idempotency/re-elected-leader.js';
 import { repeatedWrites } from './idempotency/repeated-writes.js';
 import { suspendedClient } from './idempotency/suspended-client.js';
@@ -92,6 +94,9 @@ export const SCENARIOS = {
   lateFork,
   // This one leaves a disk marked as corrupt, which most scenarios do not accept.
   coldCorruption,
+  lateWrites,
+  lateReleases,
+  endedLeases,
 } satisfies Record<string, Scenario>;
 
 export type ScenarioName = keyof typeof SCENARIOS;
