@@ -88,7 +88,7 @@ function optionsOf(values: Values, drawSeed: () => string): ChaosOptions {
     timeMs: parseDuration('time', values.time, 1_000),
     ...nemesesOf(names, external),
     nemesisNames: names.includes('all') ? [] : names,
-    workloads: workloadsOf(parseList('workload', values.workload)),
+    workloads: workloadsOf(parseList('workload', values.workload), external),
     seed: seedOf(values.seed ?? drawSeed()),
     nodes,
     shards: parseInteger('shards', values.shards ?? '2', 1, 16),
@@ -177,8 +177,11 @@ const EXTERNAL_NEMESES = `${RESHARD}, ${MEMBERS} (or none)`;
 const unknownNemesis = (name: string): string =>
   `--nemesis ${name}: unknown name; choose from ${FAMILIES.join(', ')}, all and none (--list shows variants)`;
 
-function workloadsOf(names: readonly string[]): readonly Workload[] {
-  if (names.includes('all')) return WORKLOADS;
+function workloadsOf(names: readonly string[], external: boolean): readonly Workload[] {
+  const unsuitable = WORKLOADS.filter(({ needsTestbed }) => external && needsTestbed);
+  for (const { name } of unsuitable)
+    if (names.includes(name)) fail(`--workload ${name}: not available with --endpoints`);
+  if (names.includes('all')) return WORKLOADS.filter((workload) => !unsuitable.includes(workload));
   const known = WORKLOADS.map(({ name }) => name);
   const unknown = names.find((name) => !known.includes(name));
   if (unknown !== undefined) fail(`--workload ${unknown}: unknown name; choose from ${known.join(', ')} and all`);

@@ -137,7 +137,7 @@ class ChaosRun {
       members: this.#monitor.view?.nodes.map(({ id }) => id) ?? [],
     }));
     this.#probe = new AvailabilityProbe({ ...common, monitor: this.#monitor, random: random.fork('probe') });
-    const context = { ...common, signal: this.#clientsStop.signal };
+    const context = { ...common, testbed, limitMs: options.limitMs, signal: this.#clientsStop.signal };
     this.runs = options.workloads.map(({ name, start }) => ({
       name,
       run: start({ ...context, random: random.fork(name) }),

@@ -23,6 +23,8 @@ export interface Transaction {
   /** The state before the transaction's own writes. */
   readonly reads: readonly Access[];
   readonly writes: readonly Access[];
+  /** A committed transaction that must precede this one although they overlap in time, as in a pipeline. */
+  readonly follows?: Transaction | undefined;
 }
 
 interface Version {
@@ -54,6 +56,7 @@ export function checkSerializable(history: readonly Transaction[]): string | nul
     throw error;
   }
   addRealTimeOrder(graph, possible);
+  for (const txn of possible) addEdge(graph, txn.follows, txn, 'was sent before');
   return findCycle(graph);
 }
 

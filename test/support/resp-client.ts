@@ -41,7 +41,7 @@ export class RespClient {
   readonly #replies: Resp[] = [];
   readonly #readers: { resolve: (reply: Resp) => void; reject: (error: Error) => void }[] = [];
 
-  private constructor(socket: Socket) {
+  constructor(socket: Socket) {
     this.socket = socket;
     let input = '';
     socket.on('error', () => socket.destroy());

@@ -1,5 +1,6 @@
 /** Connections of the Redis protocol to a simulated cluster, without sockets. */
 import { UNLIMITED } from '../../src/kv/api/limits/allowance.js';
+import type { ClusterNode } from '../../src/kv/node/index.js';
 import { ClientSession, type SessionServices } from '../../src/kv/server/redis/connections/session.js';
 import { encodeReply, type Reply } from '../../src/kv/server/redis/protocol/reply.js';
 import { Hub } from '../../src/kv/server/redis/pubsub/hub.js';
@@ -12,6 +13,25 @@ import type { SimCluster } from './sim-cluster.js';
 type Command = string | readonly (string | number)[];
 
 const NO_SCRIPTS: ScriptRunner = { run: () => Promise.reject(new Error('no script runner')) };
+
+/** Creates what the connections to one process share. `uniqueId` is as for `Store`. */
+export function sessionServices(
+  { kv, auth }: ClusterNode,
+  monotonicMs: () => number,
+  uniqueId: string,
+  scripts = NO_SCRIPTS,
+): SessionServices {
+  const base = { kv, valueBytes: 1_048_576, monotonicMs };
+  return {
+    ...base,
+    auth,
+    hub: new Hub(kv),
+    version: 'test',
+    scriptCache: new ScriptCache(),
+    status: () => ({ connections: 0, uptimeMs: 0 }),
+    executor: new Executor({ ...base, scripts, uniqueId }),
+  };
+}
 
 export class SimRedis {
   readonly #cluster: SimCluster;
@@ -27,15 +47,9 @@ export class SimRedis {
   /** Returns what the connections to a node share. A restarted node has new ones. */
   listener(id: string): SessionServices {
     const node = this.#cluster.node(id);
-    const base = { kv: node.kv, valueBytes: 1_048_576, monotonicMs: () => this.#cluster.scheduler.nowMs };
     const services = this.#listeners.get(node) ?? {
-      ...base,
-      auth: node.auth,
-      hub: new Hub(node.kv),
-      version: 'test',
-      scriptCache: new ScriptCache(),
+      ...sessionServices(node, () => this.#cluster.scheduler.nowMs, `listener${this.#listeners.size}.`, this.#scripts),
       status: () => ({ connections: this.#connections, uptimeMs: 0 }),
-      executor: new Executor({ ...base, scripts: this.#scripts, uniqueId: `listener${this.#listeners.size}.` }),
     };
     this.#listeners.set(node, services);
     return services;

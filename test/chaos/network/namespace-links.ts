@@ -24,6 +24,7 @@ const NETWORK = '198.18.0';
 const HUB = 254;
 const HTTP_PORT = 7001;
 const PEER_PORT = 7101;
+const REDIS_PORT = 7201;
 const BLACKHOLE_MAC = '02:00:00:00:ff:ff';
 
 const namespaceOf = (number: number): string => `place${number}`;
@@ -90,6 +91,7 @@ export class NamespaceLinks implements Links {
     return this.#all.map((number) => ({
       http: `${ipOf(number)}:${HTTP_PORT}`,
       peer: `${ipOf(number)}:${PEER_PORT}`,
+      redis: `${ipOf(number)}:${REDIS_PORT}`,
     }));
   }
 

@@ -1,5 +1,5 @@
 /**
- * A fixed pool of hosts, each a pair of HTTP and peer addresses. New nodes reuse the hosts of removed ones, so client
+ * A fixed pool of hosts, each with HTTP, Redis and peer addresses. New nodes reuse the hosts of removed ones, so client
  * endpoints never change.
  */
 import type { NodeAddresses } from '../../e2e/support/local-cluster.js';

@@ -48,6 +48,8 @@ const REFILL_MS = 45_000;
 export class LocalTestbed implements Testbed {
   readonly disks: SmallDisks | null;
   readonly clocks: FakeClocks | null;
+  /** By node, the journal's time at which it last resumed from a pause. */
+  readonly resumedMs = new Map<string, number>();
   readonly #options: LocalTestbedOptions;
   readonly #clockDir: string;
   readonly #mutex = new Mutex();
@@ -111,17 +113,19 @@ export class LocalTestbed implements Testbed {
       this.#links = links;
       return links.hosts();
     }
-    const ports = await freePorts(count * 3);
+    const ports = await freePorts(count * 4);
     const places = Array.from({ length: count }, (_, i) => ({
-      http: ports[3 * i]!,
-      peerPort: ports[3 * i + 1]!,
-      proxyPort: ports[3 * i + 2]!,
+      http: ports[4 * i]!,
+      peerPort: ports[4 * i + 1]!,
+      proxyPort: ports[4 * i + 2]!,
+      redis: ports[4 * i + 3]!,
     }));
     this.#links = await ProxyLinks.open(places, this.#options.random.fork('links'));
-    return places.map(({ http, peerPort, proxyPort }) => ({
+    return places.map(({ http, peerPort, proxyPort, redis }) => ({
       http: `127.0.0.1:${http}`,
       peer: `127.0.0.1:${peerPort}`,
       advertisedPeer: `127.0.0.1:${proxyPort}`,
+      redis: `127.0.0.1:${redis}`,
     }));
   }
 
@@ -211,6 +215,7 @@ export class LocalTestbed implements Testbed {
   }
 
   resume(id: string): void {
+    this.resumedMs.set(id, this.#options.journal.now());
     this.#paused.delete(id);
     this.#node(id)?.process?.kill('SIGCONT');
   }

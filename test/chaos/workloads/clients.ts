@@ -7,7 +7,7 @@ import { RecordingClient } from './recording-client.js';
 import type { Finding, WorkloadContext } from './workload.js';
 
 /** Think time limits machine load and the checker's search space. */
-const THINK_MS = { min: 20, max: 80 } as const;
+export const THINK_MS = { min: 20, max: 80 } as const;
 const FINAL_ATTEMPTS = 3;
 
 export class Clients {

@@ -35,6 +35,8 @@ describe('a corrupt value', () => {
     server.on('request', ({ method }) => method === 'GET' && ++reads === 100 && enough.abort());
     const run = workload.start({
       endpoints: [`http://127.0.0.1:${port}`],
+      testbed: null,
+      limitMs: 10_000,
       prefix: 'x/',
       random: new SimRandom('1'),
       now: () => performance.now(),

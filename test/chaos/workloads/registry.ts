@@ -9,6 +9,7 @@ import { APPEND } from './append.js';
 import { clientWorkload } from './client-workload.js';
 import { COUNTER } from './counter.js';
 import { LIST } from './list.js';
+import { REDIS } from './redis.js';
 import { REGISTER } from './register.js';
 import type { Workload } from './workload.js';
 
@@ -22,4 +23,5 @@ export const WORKLOADS: readonly Workload[] = [
   clientWorkload('watch', 'watched writes; the events must equal the committed writes', watch),
   clientWorkload('locks', 'contended locks; one holder at a time, in order of arrival, with rising tokens', locks),
   clientWorkload('leases', 'leases that expire or are revoked; their keys must vanish together and not early', leases),
+  REDIS,
 ];

@@ -4,13 +4,18 @@
 import type { HistoryRecorder } from '../../checker/history.js';
 import type { SimRandom } from '../../support/random.js';
 import type { Call } from '../../workloads/workload.js';
+import type { LocalTestbed } from '../testbed/local-testbed.js';
 
 export interface WorkloadContext {
   readonly endpoints: readonly string[];
+  /** Null for an existing cluster. */
+  readonly testbed: LocalTestbed | null;
   /** Key prefix of this run, since the cluster may be shared. */
   readonly prefix: string;
   readonly random: SimRandom;
   readonly now: () => number;
+  /** The value of `--limit`, which is raised on slow machines. */
+  readonly limitMs: number;
   /** Stops new operations. */
   readonly signal: AbortSignal;
 }
@@ -43,5 +48,7 @@ export interface WorkloadRun {
 export interface Workload {
   readonly name: string;
   readonly description: string;
+  /** True if it cannot run on an existing cluster. */
+  readonly needsTestbed?: boolean;
   start(context: WorkloadContext): WorkloadRun;
 }

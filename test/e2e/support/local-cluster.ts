@@ -52,6 +52,8 @@ export interface NodeAddresses {
   readonly peer: string;
   /** The address that peers connect to. Default: `peer`. */
   readonly advertisedPeer?: string;
+  /** Opens a listener for the Redis protocol. */
+  readonly redis?: string;
 }
 
 export interface NodeLaunch {
@@ -106,7 +108,8 @@ function secureNodes(dir: string, ids: readonly string[], places: readonly NodeA
   return JSON.parse(output).config;
 }
 
-const urlOf = (address: string, { secure }: LocalClusterOptions): string => `${secure ? 'https' : 'http'}://${address}`;
+const urlOf = (address: string, { secure }: LocalClusterOptions, scheme = 'http'): string =>
+  `${scheme}${secure ? 's' : ''}://${address}`;
 const probe = (node: LocalNode, path: string) => rawRequest(node.http, path, { timeoutMs: PROBE_MS });
 
 async function prepareNodes(dir: string, options: LocalClusterOptions): Promise<LocalNode[]> {
@@ -121,7 +124,7 @@ async function prepareNodes(dir: string, options: LocalClusterOptions): Promise<
     mkdirSync(dataDir);
     const configFile = join(dir, `${id}.yaml`);
     const { http, peer } = places[i]!;
-    const redis = options.redis && `127.0.0.1:${redisPorts[i]}`;
+    const redis = options.redis ? `127.0.0.1:${redisPorts[i]}` : places[i]!.redis;
     const config = {
       id,
       data_dir: dataDir,
@@ -135,7 +138,7 @@ async function prepareNodes(dir: string, options: LocalClusterOptions): Promise<
     const node = {
       id,
       http: urlOf(http, options),
-      ...(redis && { redis: `redis${options.secure ? 's' : ''}://${redis}` }),
+      ...(redis && { redis: urlOf(redis, options, 'redis') }),
       configFile,
       dataDir,
       logFile: join(dir, `${id}.log`),
@@ -193,16 +196,17 @@ export class LocalCluster {
   }
 
   /** Like `join`, with explicit listen addresses and seed `peers`. */
-  joinAt(id: string, { http, peer, advertisedPeer = peer }: NodeAddresses, peers: readonly string[]): LocalNode {
+  joinAt(id: string, { http, peer, redis, advertisedPeer = peer }: NodeAddresses, peers: readonly string[]): LocalNode {
     const dataDir = join(this.dir, id);
     mkdirSync(dataDir);
     const configFile = join(this.dir, `${id}.yaml`);
     const advertise = { http, peer: advertisedPeer };
-    const config = { id, data_dir: dataDir, listen: { http, peer }, advertise, join: [...peers] };
+    const config = { id, data_dir: dataDir, listen: { http, peer, redis }, advertise, join: [...peers] };
     const security = this.#options.secure ? secureNodes(this.dir, [id], [{ http, peer }]) : {};
     writeFileSync(configFile, stringify({ ...config, ...security, ...this.#options.config }));
     const logFile = join(this.dir, `${id}.log`);
-    const node: LocalNode = { id, http: urlOf(http, this.#options), configFile, dataDir, logFile, process: null };
+    const urls = { http: urlOf(http, this.#options), ...(redis && { redis: urlOf(redis, this.#options, 'redis') }) };
+    const node: LocalNode = { id, ...urls, configFile, dataDir, logFile, process: null };
     this.#options.prepare?.(node);
     this.#nodes.push(node);
     this.startNode(node);

@@ -16,6 +16,7 @@ describe('Simulation', () => {
       expect(violation, `seed ${seed}`).toBeNull();
       expect(operations.ok).toBeGreaterThan(0);
     }
+    expect(results[0]!.operations.redisWrites).toBeGreaterThan(0);
     expect(results[4]).toEqual(results[0]);
     expect(results[1]!.digest).not.toBe(results[0]!.digest);
   });

@@ -38,6 +38,7 @@ import { NoUnsafeRetry } from '../invariants/idempotency/no-unsafe-retry.js';
 import { runFaultyRestore } from '../restore/faulty-restore.js';
 import { runScenarios } from '../scenarios/all.js';
 import { Backups } from '../workload/backups.js';
+import { RedisClients } from '../workload/redis-clients.js';
 import { Tokens } from '../workload/tokens.js';
 import { type SimWatcher, startWatchers } from '../workload/watchers.js';
 import { Workload, type WorkloadStats } from '../workload/workload.js';
@@ -82,6 +83,8 @@ const STALE_TOLERANCE_MS = 2_000;
 
 /** A disaster or a restore needs a cluster of its own, and costs about a third of a run. */
 const SECOND_CLUSTER_EVERY = 5;
+/** Seeds that are a multiple of this have Redis clients. */
+const REDIS_EVERY = 3;
 
 /** Polling interval of `#until`. */
 const POLL_MS = 25;
@@ -249,6 +252,7 @@ export class Simulation {
     );
     if (!(await this.#until(() => written, START_LIMIT_MS))) return this.#fail('initial writes timed out');
     workload.start();
+    if (this.#options.seed % REDIS_EVERY === 0) workload.startRedis(this.#redisClients());
     void tokens?.run();
     const readers = {
       scheduler: this.#scheduler,
@@ -314,6 +318,16 @@ export class Simulation {
     backups.check();
   }
 
+  #redisClients(): RedisClients {
+    return new RedisClients('any', {
+      scheduler: this.#scheduler,
+      cluster: this.#cluster,
+      random: this.#random.fork('redis'),
+      trace: this.#trace,
+      fail: (what) => this.#fail(what),
+    });
+  }
+
   #drawTokens(http: SimHttp): Tokens | null {
     const random = this.#random.fork('tokens');
     if (!random.chance(SECURE_PROBABILITY)) return null;
@@ -353,7 +367,7 @@ export class Simulation {
       this.#violation === null && !(await runFinalAdminOperation(run)) ? await checkGracefulStop(run) : null;
     if (this.#violation === null && stopped !== null) await checkLongOutage(run, stopped);
     if (this.#violation === null) await sendInvalidRequests(run);
-    await runScenarios({ ...run, http }, () => this.#violation === null, this.#options.scenario);
+    await runScenarios({ ...run, http, trace: this.#trace }, () => this.#violation === null, this.#options.scenario);
   }
 
   async #finalRequests(http: SimHttp): Promise<void> {

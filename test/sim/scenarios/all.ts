@@ -42,6 +42,7 @@ import { catchUpUnderWrites } from './raft/catch-up-under-writes.js';
 import { deposedLeaderHeartbeats } from './raft/deposed-leader-heartbeats.js';
 import { lostTimeoutNow } from './raft/lost-timeout-now.js';
 import { snapshotOverBacklog } from './raft/snapshot-over-backlog.js';
+import { pipelinesDuringOutage } from './routing/pipelines-during-outage.js';
 import { readsAtDeposedLeader } from './routing/reads-at-deposed-leader.js';
 import { readsThroughNonMember } from './routing/reads-through-non-member.js';
 import { removedLeaderHint } from './routing/removed-leader-hint.js';
@@ -92,6 +93,7 @@ export const SCENARIOS = {
   shardWithoutSlots,
   staleReadAtLaggingFollower,
   lateFork,
+  pipelinesDuringOutage,
   // This one leaves a disk marked as corrupt, which most scenarios do not accept.
   coldCorruption,
   lateWrites,

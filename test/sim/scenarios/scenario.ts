@@ -5,9 +5,11 @@
 import type { SimRandom } from '../../support/random.js';
 import type { SimHttp } from '../../support/sim-http.js';
 import type { RunContext } from '../cluster/run-context.js';
+import type { Trace } from '../common/trace.js';
 
 export interface ScenarioContext extends RunContext {
   readonly http: SimHttp;
+  readonly trace: Trace;
 }
 
 export interface Scenario {

@@ -13,6 +13,7 @@ import type { Trace } from '../common/trace.js';
 import { AcknowledgedRevisions } from './acknowledged-revisions.js';
 import { ClientWorkloads } from './client-workloads.js';
 import { Counters } from './counters.js';
+import type { RedisClients } from './redis-clients.js';
 
 export interface WorkloadOptions {
   readonly scheduler: SimScheduler;
@@ -42,6 +43,7 @@ export interface WorkloadStats {
   lists: number;
   stale: number;
   expired: number;
+  redisWrites: number;
 }
 
 /** Keys written once before the faults start. Every list must return each exactly once. */
@@ -90,7 +92,7 @@ const hostOf = (endpoint: string): string => new URL(endpoint).hostname;
 export class Workload {
   #listedKey = 0;
   #listedValue = 0;
-  readonly stats: WorkloadStats = { ok: 0, rejected: 0, unknown: 0, lists: 0, stale: 0, expired: 0 };
+  readonly stats: WorkloadStats = { ok: 0, rejected: 0, unknown: 0, lists: 0, stale: 0, expired: 0, redisWrites: 0 };
   readonly #options: WorkloadOptions;
   readonly #random: SimRandom;
   readonly #clients: QuorateClient[] = [];
@@ -174,6 +176,16 @@ export class Workload {
     watch('chaser', this.#raceReads());
     watch('transactions and locks', this.#runClientWorkloads());
     if (this.#bursts) watch('bursts', this.#burst());
+  }
+
+  /** Runs the Redis clients too, until `stop`. */
+  startRedis(clients: RedisClients): void {
+    this.#open++;
+    const onChecked = (): void => {
+      this.stats.redisWrites = clients.writes;
+      this.#open--;
+    };
+    clients.run(() => this.#running).then(onChecked, (error: Error) => this.#options.failed(`redis: ${error.stack}`));
   }
 
   async #runClientWorkloads(): Promise<void> {
