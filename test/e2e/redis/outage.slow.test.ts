@@ -1,15 +1,15 @@
-/** Pipelines through a node that is cut off from its peers for longer than a command waits. */
+/** Pipelines through a node that is cut off from its peers, or has lost a shard, for longer than a command waits. */
 import { execFile, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
-import { afterAll, afterEach, beforeAll, expect, it, onTestFinished } from 'vitest';
+import { afterAll, afterEach, beforeAll, expect, it, onTestFinished, type TestContext } from 'vitest';
 import { bothWays } from '../../chaos/network/links.js';
 import { ProxyLinks } from '../../chaos/network/proxy-links.js';
 import { SimRandom } from '../../support/random.js';
 import { OK, RespClient } from '../../support/resp-client.js';
-import { LocalCluster } from '../support/local-cluster.js';
+import { LocalCluster, until } from '../support/local-cluster.js';
 import { freePorts } from '../support/ports.js';
 
 const run = promisify(execFile);
@@ -21,8 +21,19 @@ const FAILED = { '-': expect.stringMatching(/^(TRYAGAIN|ERR not applied:|ERR out
 
 let cluster: LocalCluster;
 let links: ProxyLinks;
-/** A key of database 0 on each of the four shards, in the order of the shards. */
 let keys: string[];
+
+/** Returns a key of database 0 with the value 0 for each shard, in the order of the shards. */
+async function createCounters({ endpoints }: LocalCluster, shards: number): Promise<string[]> {
+  const byShard = new Map<string | null, string>();
+  for (let i = 0; i < 100 && byShard.size < shards; i++) {
+    const url = `${endpoints[0]}/v1/kv/redis/0/k${i}`;
+    expect((await fetch(url, { method: 'PUT', body: '0' })).ok).toBe(true);
+    byShard.set((await fetch(url)).headers.get('X-Quorate-Shard'), `k${i}`);
+  }
+  expect(byShard.size).toBe(shards);
+  return [...byShard].sort().map(([, key]) => key);
+}
 
 beforeAll(async () => {
   cluster = await LocalCluster.start({
@@ -38,13 +49,7 @@ beforeAll(async () => {
       return ids.map((_, i) => ({ http: at(i), peer: at(3 + i), advertisedPeer: at(6 + i) }));
     },
   });
-  const byShard = new Map<string | null, string>();
-  for (let i = 0; byShard.size < 4; i++) {
-    const response = await fetch(`${cluster.endpoints[0]}/v1/kv/redis/0/k${i}`, { method: 'PUT', body: '0' });
-    expect(response.ok).toBe(true);
-    byShard.set(response.headers.get('X-Quorate-Shard'), `k${i}`);
-  }
-  keys = [...byShard].sort().map(([, key]) => key);
+  keys = await createCounters(cluster, 4);
 });
 afterEach(async () => {
   await links.heal();
@@ -82,22 +87,37 @@ it('flushes the selected database, although a command before SELECT has failed',
   expect(await other.call('GET', 'kept')).toBe('v');
 });
 
-it('lets go-redis apply no command of a pipeline twice', async ({ skip }) => {
+/** Connects go-redis. The returned function increments the keys in one pipeline, and resolves to the replies. */
+async function connectGoRedis(url: string, counters: string[], { skip }: TestContext) {
   skip(spawnSync('go', ['version']).status !== 0, 'needs Go');
   const program = join(cluster.dir, 'pipeline');
   const env = { ...process.env, CGO_ENABLED: '0' };
   await run('go', ['build', '-buildvcs=false', '-o', program], { cwd: join(import.meta.dirname, 'go/pipeline'), env });
-  const counters = keys.slice(0, 2);
-  const running = run(program, [cluster.nodes[0]!.redis!, ...counters], { timeout: 60_000 });
+  const running = run(program, [url, ...counters], { timeout: 60_000 });
   await once(running.child.stdout!, 'data');
+  return async (): Promise<string[]> => {
+    running.child.stdin!.end();
+    return (await running).stdout.trim().split('\n').slice(1);
+  };
+}
+
+it('does not let go-redis repeat a command on a healthy shard', { timeout: 300_000 }, async (context) => {
+  const small = await LocalCluster.start({ redis: true, shards: 2, replicas: 2 });
+  onTestFinished(() => small.close());
+  const counters = await createCounters(small, 2);
+  const [first, second] = (await small.clusterView()).shards.map(({ members }) => members.map(({ node }) => node));
+  const increment = await connectGoRedis(small.node(second![0]!).redis!, counters, context);
+  await small.kill(small.node(first!.find((id) => !second!.includes(id))!));
+  await until('s1 to lose its leader', 30_000, async () => (await small.clusterView()).shards[0]!.leader === null);
+  expect(await increment()).toEqual([expect.stringMatching(/^ERR not applied: /), '1']);
+});
+
+it('lets go-redis apply no command twice when the node returns', { timeout: 300_000 }, async (context) => {
+  const counters = keys.slice(0, 2);
+  const increment = await connectGoRedis(cluster.nodes[0]!.redis!, counters, context);
   await cutOff();
-  running.child.stdin!.end();
-  const [{ stdout }] = await Promise.all([running, healLater()]);
-  const sums = stdout
-    .trim()
-    .split('\n')
-    .slice(1)
-    .map((line) => (NOT_APPLIED.test(line) ? '0' : line));
+  const [replies] = await Promise.all([increment(), healLater()]);
+  const sums = replies.map((reply) => (NOT_APPLIED.test(reply) ? '0' : reply));
   expect(sums.join()).toMatch(/^[01],[01]$/);
   expect(await (await connect(1)).call('MGET', ...counters)).toEqual(sums);
 });

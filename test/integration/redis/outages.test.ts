@@ -114,7 +114,7 @@ describe('the time limit', { tags: 'slow' }, () => {
     ['mget # other; unwatch', 20],
     ['multi; incr #; select 0; exec', 20],
     ['watch #; dbsize; scan 0; keys *; flushdb', 3],
-    ['subscribe __keyspace@0__:#', 3],
+    ['subscribe __keyspace@0__:#', 12],
   ])('holds for "%s" %d times on a node that is cut off', async (pipeline, count) => {
     const { cutOff, run } = await start();
     cutOff(200_000);
