@@ -267,7 +267,7 @@ export interface StateEngine {
    */
   reclaim(minGarbageShare: number, pace?: ThrottledJob['pace']): Promise<ReclaimOutcome>;
   /**
-   * Verifies the checksums of the engine's files, bypassing its caches. Rejects with code `ENGINE_CORRUPT` if one fails.
+   * Verifies the checksums of the engine's files, bypassing its caches. A mismatch rejects with `ENGINE_CORRUPT`.
    * @param afterRead awaited after each part of the work; false ends the check
    */
   checkFiles?(afterRead: (work: Work) => Promise<boolean>): Promise<void>;

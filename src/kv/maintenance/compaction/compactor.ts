@@ -112,7 +112,7 @@ export class Compactor {
     this.#timer?.cancel();
   }
 
-  /** True if work waits for the shard's snapshots to close: a requested compaction, cleanup, or reopening on a full disk. */
+  /** True if a requested compaction, a cleanup or the recovery from a full disk waits for the shard's snapshots. */
   needsSnapshotsClosed(shard: GroupId): boolean {
     const replica = this.#options.host.get(shard);
     if (replica?.failure !== null) return false;

@@ -83,7 +83,7 @@ const scanResponseSchema = z.discriminatedUnion('kind', [
   /** The checkpoint id was never prepared on this node, or has been released. */
   z.object({ kind: z.literal('unknown') }),
   z.object({ kind: z.literal('ready') }),
-  /** `by` is the checkpoint id of the scan that occupies the node, or names the work to which a scheduled scan yields. */
+  /** `by` is the checkpoint id of the scan that occupies the node, or names other work that has priority. */
   z.object({ kind: z.literal('busy'), by: z.string() }),
   z.object({ kind: z.literal('waiting'), applied: count }),
   /** `keys` and `bytes` are expected totals. `read` counts record bytes; `pages` also shows progress on other rows. */

@@ -97,7 +97,7 @@ class VerifyDriver {
     if (verification.cancelled) return;
     const repair = verification.differences.length > 0 ? await verifier.rebuildCorrupt(map, verification) : undefined;
     await this.#scope.propose(shardResult(shard, verification, repair));
-    // Only news about differences is logged. Routine results, or one line per shard of a down node, would flood the log.
+    // Only new and cleared differences are logged. With many shards, logging every result would flood the log.
     const { result, detail } = controller.state().verification(shard.id) ?? before;
     const fields = { shard: shardName(shard.id) };
     if (result === 'differences' && (detail !== before.detail || repair?.state === 'started')) {

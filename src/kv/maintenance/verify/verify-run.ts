@@ -89,7 +89,7 @@ export class VerifyRun {
     }
   }
 
-  /** The results that are conclusive. A scan that was incomplete, perhaps by the request's own limits, shows nothing. */
+  /** The results to record. Incomplete ones are left out, because the request's own limits may be their cause. */
   #results(): ShardResult[] {
     return this.#shards.flatMap((shard) => {
       const entry = this.#spec.map.shards.find(({ id }) => id === shard.task.shard)!;

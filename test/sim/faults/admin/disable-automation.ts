@@ -1,5 +1,5 @@
 /**
- * Switches automatic plans, rebuilding and verification off in the recovery phase, so that the cluster becomes quiescent.
+ * Switches automatic plans, rebuilding and verification off in the recovery phase, to make the cluster quiescent.
  * An earlier request that enables them may still be in flight, so this repeats until all of those have timed out.
  */
 import type { SimScheduler } from '../../../support/clock.js';

@@ -14,7 +14,9 @@ const AUTO_REPLACE = 'auto-replace';
 const AUTO_SPLIT = 'auto-split';
 const VERIFY_EVERY = 'verify-every';
 const OFF = 'off';
-const USAGE = `${REBUILD_AFTER}=DURATION|${OFF}, ${VERIFY_EVERY}=DURATION|${OFF}, ${AUTO_SPLIT}=SIZE|${OFF} or ${AUTO_REPLACE}=on|${OFF}`;
+const USAGE =
+  `${REBUILD_AFTER}=DURATION|${OFF}, ${VERIFY_EVERY}=DURATION|${OFF}, ` +
+  `${AUTO_SPLIT}=SIZE|${OFF} or ${AUTO_REPLACE}=on|${OFF}`;
 
 function parseChange(text: string): SettingsOptions {
   const [, name, value] = /^([^=]*)=(.*)$/s.exec(text) ?? [];
