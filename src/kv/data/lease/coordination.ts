@@ -51,8 +51,8 @@ export class Coordination {
   }
 
   /**
-   * Releases the locks of a lease before a response reports its end. The node that ended the lease does that too, but it
-   * may have crashed, and the client must not see the lease hold a lock afterwards.
+   * Releases the locks of a lease before a response reports its end. The node that ended the lease does that too, but
+   * it may have crashed, and the client must not see the lease hold a lock afterwards.
    * @param waitMs how long the request may take on top of its timeout
    */
   async #cleanUpIfEnded<T>(

@@ -23,7 +23,7 @@ const EXPIRE_TIMEOUT_MS = 1_000;
 const AFTER_OUTAGE_MS = 10_000;
 /** How long a transaction waits meanwhile for the lease of a lock that it compares. */
 const HOLDER_CHECK_MS = 500;
-/** The delay after a pass without progress, per record. A stuck lease costs a read, and an overdue one next to nothing. */
+/** The delay after a pass without progress, per record. A stuck lease costs a read, and an overdue one does not. */
 const BACKOFF_MS = { overdue: 1 / 8, stuck: 2 };
 const MAX_BACKOFF_MS = 1_500;
 
