@@ -1,4 +1,7 @@
 /** Requests that wait in a socket until their client has gone on, and leases that end during an outage. */
+import { once } from 'node:events';
+import { connect } from 'node:net';
+import { text } from 'node:stream/consumers';
 import { setTimeout } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { bothWays } from '../chaos/network/links.js';
@@ -33,6 +36,7 @@ describe('a late request undoes no later one', () => {
   beforeAll(async () => {
     cluster = await LocalCluster.start({
       shards: 1,
+      redis: true,
       async addresses(ids) {
         const ports = await freePorts(9);
         const hosts = ids.map((_, i) => ({ peerPort: ports[3 + i]!, proxyPort: ports[6 + i]! }));
@@ -125,6 +129,34 @@ describe('a late request undoes no later one', () => {
         end: () => Promise.all([signal('SIGCONT')(), ...responses]),
       },
     );
+  });
+
+  it('if it has waited behind hundreds of connections to a paused node, or is a Redis command', async () => {
+    const open = async (url: string, input: string) => {
+      const socket = connect(Number(new URL(url).port), '127.0.0.1');
+      await once(socket, 'connect');
+      socket.write(input);
+      return socket;
+    };
+    const http = (line: string) =>
+      open(follower.http, `${line} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n`);
+    const client = clientOf(leader);
+    const release = await LATE_WRITES.release(client, await newKey('s1'));
+    signal('SIGSTOP')();
+    const reads = await Promise.all(Array.from({ length: 300 }, () => http('GET /v1/limits')));
+    const sockets = [
+      await http(`${release.line}&timeout=500ms`),
+      (await open(follower.redis!, 'SET late 2\r\n')).end(),
+      await open(follower.redis!, 'SET patient 2\r\nQUIT\r\n'),
+    ];
+    await Promise.all([release.moveOn(), client.json('PUT /v1/kv/redis/0/late', 3), setTimeout(1_000)]).finally(
+      signal('SIGCONT'),
+    );
+    const [released, late, patient] = await Promise.all([...sockets, ...reads].map((socket) => text(socket)));
+    expect.soft(released).toMatch(/^HTTP\/1.1 503/);
+    expect.soft(late).toMatch(/^-ERR not applied/);
+    expect(patient).toBe('+OK\r\n+OK\r\n');
+    expect([await client.status(release.read), await client.json('GET /v1/kv/redis/0/late')]).toEqual([200, 3]);
   });
 
   it('if it names its acquisition, however late it reaches a node', () =>

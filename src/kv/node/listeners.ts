@@ -71,7 +71,8 @@ export interface ClientListeners {
 export async function listenClients(options: ClientListenerOptions): Promise<ClientListeners> {
   const { config, budget, node, telemetry, tracer, log, certificate, lifecycle } = options;
   const { valueBytes, inflightBytes } = config.limits;
-  const gate = new ClientGate(inflightBytes ?? budget.inflightBytes, config.tls !== null || config.auth !== null);
+  const isSecure = config.tls !== null || config.auth !== null;
+  const gate = new ClientGate(inflightBytes ?? budget.inflightBytes, isSecure, () => node.host.maxMessageAgeMs());
   telemetry.register(admissionMetrics(gate.clients));
   const { requests: metrics } = node.monitor;
   const shared = { kv: node.kv, auth: node.auth, gate, certificate, log, metrics, tracer };
@@ -85,7 +86,6 @@ export async function listenClients(options: ClientListenerOptions): Promise<Cli
   const httpApi = createHttpApi({
     ...shared,
     admin: node.admin,
-    maxMessageAgeMs: () => node.host.maxMessageAgeMs(),
     config: { valueBytes, cors, hosts: allowedHosts(config, httpAddress.host) },
     prometheus: telemetry.prometheus,
   });

@@ -185,6 +185,8 @@ export interface RequestContext {
   allowance?: Allowance | undefined;
   /** True once the client has gone or has lost its access. Work that waits or retries polls it, and then fails. */
   isCancelled?: (() => boolean) | undefined;
+  /** How long the request may have waited for a pause of this process, before its timeout began. */
+  pausedMs?: number;
   /** The write does no harm if it is applied twice, so it may be retried without an idempotency key. */
   readonly isRepeatable?: boolean;
   /** The write cannot undo a later one, so a leader may still propose it after the timeout. */

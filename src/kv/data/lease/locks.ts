@@ -1,6 +1,5 @@
 /** Acquires, releases and describes fair locks. See docs/design/leases.md. */
 
-import type { ReplicaHost } from '../../../raft/index.js';
 import { LEVEL_2 } from '../../../shardctrl/index.js';
 import { leaseIdOf, type ReleaseRequest } from '../../api/data/leases.js';
 import { decodeQueue, FOREVER_MS, leaseKey, queueKey } from '../../api/format/lease-codec.js';
@@ -16,19 +15,21 @@ import { background, StoreCalls, UNCONDITIONAL } from './store-calls.js';
 
 /** How long a lease keeps its place for a repeated request after its client has gone. */
 const ABANDONED_MS = 5_000;
-/** Shorter pauses of the process also occur on a node that is only busy. */
-const MIN_PAUSE_MS = 500;
 /** No client is expected to give up on a release sooner than this. */
 const PROMPT_MS = 250;
 
 interface LocksOptions extends LockWaitsOptions {
-  readonly host: Pick<ReplicaHost, 'maxMessageAgeMs'>;
   readonly maps: Pick<ShardMapCache, 'level'>;
   readonly writes: LeasedWrites;
   /** The cluster time. */
   readonly nowMs: () => number;
 }
 
+/**
+ * True if the request may have waited in its socket for longer than its timeout. Its client may then have repeated it
+ * elsewhere and gone on, so that it would take or release the lock a second time.
+ */
+const mayBeLate = ({ pausedMs = 0, timeoutMs }: RequestContext): boolean => pausedMs > timeoutMs;
 const MAYBE_LATE = fail('unavailable', 'this node was paused for longer than the timeout of the request; repeat it');
 
 const quoted = (name: Buffer): string => JSON.stringify(name.toString('utf8', 0, 100));
@@ -115,16 +116,8 @@ export class Locks {
     this.waits.close();
   }
 
-  /**
-   * True if the request may have waited in its socket for longer than its timeout. Its client may then have repeated it
-   * elsewhere and gone on, so that it would take or release the lock a second time.
-   */
-  #mayBeLate({ timeoutMs }: RequestContext): boolean {
-    return this.#options.host.maxMessageAgeMs() > Math.max(timeoutMs, MIN_PAUSE_MS);
-  }
-
   async acquire(request: AcquireRequest, context: RequestContext): Promise<Result<number>> {
-    if (this.#mayBeLate(context)) return MAYBE_LATE;
+    if (mayBeLate(context)) return MAYBE_LATE;
     const { name, lease, holder, sequence, waitMs, keepsPlace } = request;
     const calls = new StoreCalls(this.#options, context);
     if (keepsPlace && waitMs > 0 && (await hasPlace(calls, request))) return this.#wait(request, FOREVER_MS, context);
@@ -195,7 +188,7 @@ export class Locks {
 
   async release(request: ReleaseRequest, context: RequestContext): Promise<Result<boolean>> {
     const { name, lease, token } = request;
-    if (token === null && this.#mayBeLate(context)) return MAYBE_LATE;
+    if (token === null && mayBeLate(context)) return MAYBE_LATE;
     const calls = new StoreCalls(this.#options, context);
     const outcome = await (token === null ? releaseAny(calls, request) : releaseOnly(calls, request, token));
     if (outcome.kind === 'failed') return { ok: false, error: outcome.error };
@@ -203,7 +196,7 @@ export class Locks {
     const state =
       token === null
         ? `neither holds the lock ${quoted(name)} nor waits for it`
-        : `does not hold the lock ${quoted(name)} with the token ${token}`;
+        : `does not hold the lock ${quoted(name)} with that token`;
     const detail = `the lease "${leaseIdOf(lease)}" ${state}`;
     return this.#unlessEnded(lease, fail('lock_not_found', detail), {
       ...context,

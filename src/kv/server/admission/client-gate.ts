@@ -5,6 +5,7 @@ import type { ApiError } from '../../api/index.js';
 import { AnonymousConnections } from './anonymous-connections.js';
 import { type Client, Clients } from './clients.js';
 import { ConnectionLimit, type ConnectionProtocol, type RequestKind } from './connection-limit.js';
+import { PauseGuard } from './pause-guard.js';
 import { controlHandshakes } from './tls-handshakes.js';
 
 /** Charged for a TLS handshake, whose time is spent in native code. */
@@ -19,13 +20,16 @@ export class ClientGate {
   readonly clients: Clients;
   /** Unlimited until `setLimit` is called. */
   readonly connections = new ConnectionLimit();
+  readonly pauses: PauseGuard;
   readonly #anonymous: AnonymousConnections | null;
 
   /**
    * @param inflightBytes the memory that requests on keys may hold together
    * @param isSecure true with TLS or tokens. Connections then have `ANONYMOUS_LIMITS` until they are admitted.
+   * @param maxMessageAgeMs see `PauseGuard`
    */
-  constructor(inflightBytes: number, isSecure: boolean) {
+  constructor(inflightBytes: number, isSecure: boolean, maxMessageAgeMs = () => 0) {
+    this.pauses = new PauseGuard(maxMessageAgeMs);
     this.clients = new Clients(inflightBytes);
     this.#anonymous = isSecure ? new AnonymousConnections() : null;
   }
@@ -44,6 +48,7 @@ export class ClientGate {
       server.on('secureConnection', (socket) => connections.add(socket, protocol));
     }
     server.on('connection', (socket) => {
+      this.pauses.onAccept(socket);
       this.#anonymous?.add(socket);
       connections.add(socket, protocol);
     });

@@ -12,6 +12,7 @@ import { OVER_BUDGET, UNCOUNTED_BYTES } from '../../api/limits/allowance.js';
 import type { ApiMetrics, RequestLog } from '../../api/telemetry/request-observers.js';
 import type { Tracer } from '../../api/telemetry/tracing.js';
 import { type ClientGate, TOO_MANY_REQUESTS } from '../admission/client-gate.js';
+import { ABANDONED, isAbandoned } from '../admission/pause-guard.js';
 import type { ApiCertificate } from '../admission/tls-handshakes.js';
 import { auditRejections } from './admin/audit-rejection.js';
 import { createExpressApp } from './admin/express-app.js';
@@ -22,7 +23,6 @@ import { handleClientError, rawResponse, rejectConnect } from './server/client-e
 import { Connection, connectionOf } from './server/connection.js';
 import { Connections } from './server/connections.js';
 import { CorsPolicy } from './server/cors.js';
-import { PauseGuard } from './server/pause-guard.js';
 import { originForm } from './server/query.js';
 import { checkCluster, headerText, requestIdOf } from './server/request-headers.js';
 import { traceRequest } from './server/request-span.js';
@@ -41,8 +41,6 @@ export interface HttpApiOptions {
     /** Names allowed in `Host` besides IP addresses and `localhost`. Null allows all. */
     readonly hosts: readonly string[] | null;
   };
-  /** How long a request that is read now may have waited in its socket, as it does while the process is paused. */
-  readonly maxMessageAgeMs?: () => number;
   /** Enables TLS. */
   readonly certificate?: ApiCertificate | undefined;
   readonly log: RequestLog;
@@ -83,10 +81,6 @@ const SERVER_OPTIONS = {
 
 /** These paths are served even under overload, or a busy node would be restarted and lose its monitoring. */
 const PROBE = /^\/(?:livez|readyz|metrics)(?:\?|$)/;
-const ABANDONED: ApiError = {
-  code: 'unavailable',
-  detail: 'this node was paused, and the client has closed its side of the connection meanwhile',
-};
 const TLS_REQUIRED: ApiError = {
   code: 'invalid_argument',
   detail: 'this node requires TLS; use https:// instead of http://',
@@ -123,10 +117,10 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
   server.maxHeadersCount = 0;
   server.timeout = INACTIVITY_MS;
   const connections = new Connections(server);
-  const pauseGuard = new PauseGuard(options.maxMessageAgeMs ?? (() => 0));
 
   const route = (req: IncomingMessage, res: ServerResponse): void => {
-    if (!connectionOf(req.socket)!.begin(req, res)) return;
+    const connection = connectionOf(req.socket)!;
+    if (!connection.begin(req, res)) return;
     if (req.headers.host === undefined && req.httpVersion === '1.1') {
       rejectRequest(req, res, 'Host is missing');
       return;
@@ -157,7 +151,7 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
     }
     const origin = { address: req.socket.remoteAddress, method: req.method ?? '', target };
     const caller = options.auth.authenticate(req.headers.authorization, origin);
-    if (pauseGuard.isActive()) void serveAfterPause(req, res, target, caller);
+    if (connection.pausedMs > 0 && req.method !== 'GET') void serveAfterPause(req, res, target, caller);
     else if (caller instanceof Promise) void caller.then((found) => req.destroyed || serve(req, res, target, found));
     else serve(req, res, target, caller);
   };
@@ -167,9 +161,9 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
     target: string,
     caller: Caller | Promise<Caller>,
   ): Promise<void> => {
-    const [found, isAbandoned] = await Promise.all([caller, pauseGuard.isAbandoned(req.socket)]);
+    const [found, hasLeft] = await Promise.all([caller, isAbandoned(req.socket)]);
     if (req.destroyed) return;
-    if (isAbandoned && req.method !== 'GET') rejectUnauthenticated(req, res, ABANDONED);
+    if (hasLeft) rejectUnauthenticated(req, res, { code: 'unavailable', detail: ABANDONED });
     else serve(req, res, target, found);
   };
   const serve = (req: IncomingMessage, res: ServerResponse, target: string, caller: Caller): void => {
@@ -223,7 +217,7 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
   };
 
   server.on(https ? 'secureConnection' : 'connection', (socket: Socket) => {
-    new Connection(socket, clients.of(null, socket.remoteAddress, false));
+    new Connection(socket, clients.of(null, socket.remoteAddress, false), gate.pauses);
   });
   server.on('request', route);
   // The code that reads the body decides whether to send `100 Continue`.

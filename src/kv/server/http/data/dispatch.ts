@@ -95,6 +95,7 @@ export function accept(
     span: undefined,
     allowance: undefined,
     isCancelled: undefined,
+    pausedMs: 0,
   };
   const { idempotencyScope } = caller;
   const head = { target, query: query.value, headers, context, valueBytes, idempotencyScope };

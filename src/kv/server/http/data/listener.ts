@@ -36,6 +36,7 @@ export class DataListener {
     }
     request.head.context.span = spanOf(req);
     request.head.context.allowance = claimOf(req);
+    request.head.context.pausedMs = connectionOf(req.socket)!.pausedMs;
     const { name: operation, isLongPoll: longPoll = false } = request.route;
     const { context } = request.head;
     const call: Call = { req, res, operation, requestId: context.requestId, startMs, longPoll };

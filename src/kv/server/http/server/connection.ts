@@ -17,6 +17,7 @@ import { UNCOUNTED_BYTES } from '../../../api/limits/allowance.js';
 import { Claim, type PoolReservation, STALLED_MS } from '../../admission/byte-pool.js';
 import { type Client, RequestClaim } from '../../admission/clients.js';
 import { IDLE_MS } from '../../admission/connection-limit.js';
+import type { PauseGuard } from '../../admission/pause-guard.js';
 import { declaredLength } from './body-reader.js';
 import { RequestSlicer, SLICE_BYTES } from './request-slicer.js';
 
@@ -56,6 +57,9 @@ export class Connection {
   longHead: Buffer | undefined;
   /** True once the latest request has outlasted `HALF_CLOSE_GRACE_MS`. */
   hasGraceExpired = false;
+  /** The result of `PauseGuard.pausedMs` for the input that is being parsed. */
+  pausedMs = 0;
+  readonly #pauses: PauseGuard;
   readonly #socket: Socket;
   readonly #parser: HttpParser;
   readonly #slicer = new RequestSlicer();
@@ -72,7 +76,8 @@ export class Connection {
   #wasAuthenticated = false;
 
   /** Must be called right after the HTTP server has added its listeners to the socket. */
-  constructor(socket: Socket, client: Client) {
+  constructor(socket: Socket, client: Client, pauses: PauseGuard) {
+    this.#pauses = pauses;
     this.#socket = socket;
     this.claim = new RequestClaim(client);
     client.connections++;
@@ -162,6 +167,7 @@ export class Connection {
 
   #onData(chunk: Buffer): void {
     if (this.#backlog === null) {
+      this.pausedMs = this.#pauses.pausedMs(this.#socket);
       const nowMs = performance.now();
       const rest = this.claim.share.turns.tryBegin(nowMs) ? this.#parse(chunk, nowMs) : chunk;
       if (rest !== null) this.#postpone(rest);

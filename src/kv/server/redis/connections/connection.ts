@@ -16,6 +16,7 @@ import { BYTES_PER_MS, Claim, type PoolReservation, STALLED_MS } from '../../adm
 import { type ClientGate, TOO_MANY_REQUESTS } from '../../admission/client-gate.js';
 import { type Client, RequestClaim } from '../../admission/clients.js';
 import { IDLE_MS } from '../../admission/connection-limit.js';
+import { ABANDONED, isAbandoned } from '../../admission/pause-guard.js';
 import { keyword } from '../commands/arguments.js';
 import type { Command } from '../commands/definition.js';
 import {
@@ -287,10 +288,22 @@ export class Connection implements Peer {
     if (nowMs >= this.#pipelineEndMs) {
       this.#session.beginPipeline();
       this.#hadBacklog = false;
+      if (!this.#isBusy && this.#services.gate.pauses.pausedMs(this.#socket) > 0) void this.#endIfAbandoned();
     }
     this.#pipelineEndMs = Number.POSITIVE_INFINITY;
     this.#parser.push(chunk);
     this.#retryGuard.onInput(nowMs);
+    this.#wake();
+  }
+
+  /** Holds back a pipeline that has waited for a pause of the process, and runs it only if its client is still there. */
+  async #endIfAbandoned(): Promise<void> {
+    this.#isBusy = true;
+    if (await isAbandoned(this.#socket)) {
+      this.#session.accept({ error: `ERR not applied: ${ABANDONED}` }, this.#nowMs());
+      this.#isEnding = true;
+    }
+    this.#isBusy = false;
     this.#wake();
   }
 

@@ -388,6 +388,7 @@ describe('request context', () => {
     expect(api.kv.requests[0]!.context).toEqual({
       timeoutMs: 8_000,
       noForward: true,
+      pausedMs: 0,
       isCancelled: expect.any(Function),
       allowance: expect.objectContaining({ client: 'address 127.0.0.1' }),
       requestId: 'abc-1',
