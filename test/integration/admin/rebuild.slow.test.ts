@@ -91,11 +91,10 @@ describe('a node that stays down', () => {
           .some(({ rebuild }) => rebuild === true),
       'the first rebuild',
     );
-    const rebuilding = cluster
-      .controller()
-      .changes()
-      .map(({ group }) => group);
+    const before = cluster.controller().changes();
     const reported = (await missing(cluster, via)).filter(({ state }) => state === 'rebuilding');
+    // The next rebuild can begin while the status is being collected.
+    const rebuilding = [...before, ...cluster.controller().changes()].map(({ group }) => group);
     for (const { group, reason } of reported) {
       expect(rebuilding.map((id) => (id === 0 ? 'controller' : `s${id}`))).toContain(group);
       expect(reason).toMatch(/^it is being rebuilt on n\d$/);

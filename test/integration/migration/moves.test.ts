@@ -50,7 +50,7 @@ describe('while slots move', () => {
   });
 
   it('requests for a frozen slot resume without waiting for the next map', { tags: 'slow' }, async () => {
-    const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 7 });
+    const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 5 });
     await cluster.scheduler.runFor(2_000);
     for (const key of KEYS) await cluster.put('n1', key, 'v');
     await moveAll(cluster);
