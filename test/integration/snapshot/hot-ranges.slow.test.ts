@@ -33,6 +33,8 @@ const auditors = (cluster: SimCluster, accounts: readonly string[], prefix = 'k/
 
 it('serves overlapping readers and single writes, and does not delay other keys', async () => {
   const cluster = await setUp();
+  // The first write to a new cluster waits until its shard has logged the feature level and claimed its slots.
+  await cluster.put('n2', 'other', '0');
   const keys = times(9, (i) => keyOn(cluster, 1 + (i % 3), `k/${i}`));
   const writers = keepRunning(
     cluster,

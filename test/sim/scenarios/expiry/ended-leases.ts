@@ -1,5 +1,6 @@
 /** Ends a lease while one of its shards is unavailable. Random faults hit nodes, and so mostly all shards or none. */
 import { EndedLeases } from '../../../../src/kv/data/lease/ended-leases.js';
+import { countSlots } from '../../../../src/shardctrl/index.js';
 import { dropMessages } from '../../../support/transport/raft-frames.js';
 import { ENDED_LEASES } from '../../../workloads/ended-leases.js';
 import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
@@ -11,6 +12,8 @@ import type { Scenario } from '../scenario.js';
 
 /** Outlasts the election and a waiter's poll, so that the client's requests reach the shard before the cleanup. */
 const CLEANUP_DELAY_MS = 5_000;
+/** `near` is only a hint. With fewer slots, a lease that must stay available may be placed on the shard that fails. */
+const MIN_SLOTS = 256;
 
 export const endedLeases: Scenario = {
   randomLabel: 'ended leases',
@@ -32,7 +35,7 @@ export const endedLeases: Scenario = {
       const up = random.pick(shards);
       const down = random.pick(shards.filter((shard) => shard !== up));
       const [upKey, downKey] = [up, down].map((shard) => keysOf(shard, `ended/${random.int(0, 1e9)}`, 1)[0]);
-      if (upKey === undefined || downKey === undefined) continue;
+      if (upKey === undefined || downKey === undefined || countSlots(up.slots) < MIN_SLOTS) continue;
       const begin = async (): Promise<void> => {
         // A shard that fails before it has finished a transaction leaves that transaction's keys locked.
         await sleep(context, 500);
