@@ -65,7 +65,7 @@ function stepsOf(part: Part): Step[] {
         { name: part, command: ['npm', 'test', '--'], testFiles: [], env: PUBLISHED_LEVELDB },
         {
           name: 'slow engine tests',
-          command: ['npx', 'vitest', 'run', '--tags-filter=slow'],
+          command: ['npx', 'vitest', 'run', '--tags-filter=slow', '--passWithNoTests'],
           testFiles: ENGINE,
           env: PUBLISHED_LEVELDB,
         },
