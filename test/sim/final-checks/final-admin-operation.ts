@@ -2,7 +2,7 @@
  * Ends some runs with an admin operation that must complete. During the fault phase a stuck operation goes unnoticed,
  * because the next crash or map change restarts it.
  */
-import { formatSlots, normalizeSlots, type ShardMap, shardName } from '../../../src/shardctrl/index.js';
+import { countSlots, formatSlots, normalizeSlots, type ShardMap, shardName } from '../../../src/shardctrl/index.js';
 import type { SimRandom } from '../../support/random.js';
 import { submitAdmin, TIMEOUT_MS } from '../cluster/admin-calls.js';
 import { newestMap } from '../cluster/newest-map.js';
@@ -20,14 +20,26 @@ type Operation = (run: RunContext, map: ShardMap, random: SimRandom) => Promise<
 
 /** Returns false if this run draws no operation. */
 export async function runFinalAdminOperation(run: RunContext): Promise<boolean> {
-  const { cluster, fail, until } = run;
+  const { cluster, fail } = run;
   const map = newestMap(cluster.nodes)!;
   const random = run.random.fork('last order');
   const operation = drawOperation(run, map, random);
   if (operation === null) return false;
   await operation(run, map, random);
-  if (!(await until(() => cluster.isSettled(), RECOVERY_TIMEOUT_MS)))
-    fail(`final admin operation ${operation.name} did not complete: ${cluster.describe()}`);
+  if (!(await settles(run))) fail(`final admin operation ${operation.name} did not complete: ${cluster.describe()}`);
+  return true;
+}
+
+/**
+ * Waits until the cluster has settled. With small batches, a merge of all shards has a hundred batches or more, and on
+ * slow disks each takes a second. So the time limit restarts whenever the largest shard has gained slots.
+ */
+async function settles({ cluster, until }: RunContext): Promise<boolean> {
+  const mostSlots = (): number => Math.max(...newestMap(cluster.nodes)!.shards.map(({ slots }) => countSlots(slots)));
+  while (!cluster.isSettled()) {
+    const before = mostSlots();
+    if (!(await until(() => cluster.isSettled() || mostSlots() > before, RECOVERY_TIMEOUT_MS))) return false;
+  }
   return true;
 }
 
