@@ -1,6 +1,9 @@
 /**
  * Validates node configuration: single fields with zod, cross-field rules in `checkCombinations`. Every error is one
  * line that starts with the field name.
+ *
+ * `npm run build:chart` converts this schema to JSON Schema for the Helm chart. A `refine` cannot be converted, so its
+ * `meta` states the rule in JSON Schema. The chart's validate-config.yaml repeats the cross-field rules.
  */
 
 import * as z from 'zod';
@@ -23,9 +26,11 @@ const MAX_JOIN_ADDRESSES = 32;
 const shortText = z
   .string()
   .max(MAX_CLUSTER_TEXT_LENGTH, { error: `must have at most ${MAX_CLUSTER_TEXT_LENGTH} characters` });
-const address = shortText.refine((text) => parseAddress(text) !== null, {
-  error: 'must be host:port with a port from 1 to 65535',
-});
+const address = shortText
+  .refine((text) => parseAddress(text) !== null, {
+    error: 'must be host:port with a port from 1 to 65535',
+  })
+  .meta({ pattern: '^.+:[0-9]{1,5}$' });
 const nodeId = z.string().regex(NODE_ID, {
   error: 'must be 1 to 63 letters, digits, dots, dashes or underscores, beginning and ending with a letter or digit',
 });
@@ -47,6 +52,12 @@ const size = (min: string, max?: string) =>
     })
     .refine((value) => bytesOf(value)! >= bytesOf(min)!, { error: `must be at least ${min}` })
     .refine((value) => max === undefined || bytesOf(value)! <= bytesOf(max)!, { error: `must be at most ${max}` })
+    .meta({
+      type: ['number', 'string'],
+      minimum: 1,
+      pattern: '^[0-9]+([.][0-9]+)?([KMGT]i)?B?$',
+      'x-size': { min, max },
+    })
     .transform((value) => bytesOf(value)!);
 
 const origin = z
@@ -54,7 +65,8 @@ const origin = z
   .refine((text) => text === '*' || (URL.canParse(text) && new URL(text).origin === text), {
     error: 'must be an origin like https://console.example.com, without a path, or "*"',
   })
-  .refine((text) => text === '*' || !text.includes('*'), { error: 'must be an exact origin or "*"' });
+  .refine((text) => text === '*' || !text.includes('*'), { error: 'must be an exact origin or "*"' })
+  .meta({ pattern: '^([*]|[a-z]+://[^A-Z/*?#@ ]+)$' });
 
 const hostName = shortText.regex(/^(?:\*|[\w.-]+)$/, {
   error: 'must be a host name like kv.example.com, without a port, or "*"',
@@ -108,6 +120,7 @@ export const configSchema = z.strictObject({
     .strictObject({
       stall_timeout_ms: integer(0, 86_400_000)
         .refine((ms) => ms === 0 || ms >= 1_000, { error: 'must be 0 or at least 1000' })
+        .meta({ anyOf: [{ const: 0 }, { minimum: 1_000 }] })
         .default(20_000),
     })
     .prefault({}),

@@ -75,8 +75,9 @@ export const environmentName = (path: string): string => `QUORATE_${path.replace
 /** Without the leading dashes. */
 export const flagName = (path: string): string => path.replaceAll(/[._]/g, '-');
 
-/** `QUORATE_*` variables that are not node settings. */
-const OTHER_VARIABLES = new Set([
+/** The variables of the node's settings, followed by all other `QUORATE_*` variables. */
+export const KNOWN_VARIABLES: ReadonlySet<string> = new Set([
+  ...SETTINGS.map((setting) => environmentName(setting.path)),
   'QUORATE_ENDPOINTS',
   'QUORATE_CA',
   'QUORATE_CLUSTER_ID',
@@ -98,9 +99,8 @@ const SERVICE_LINK = /^QUORATE_(?:[A-Z0-9_]+_)?(?:SERVICE_HOST|SERVICE_PORT(?:_.
 
 /** Returns the first unrecognized `QUORATE_*` variable, which is probably a typo, or null. */
 export function unknownVariable(env: Readonly<Record<string, string | undefined>>): string | null {
-  const known = new Set(SETTINGS.map((setting) => environmentName(setting.path)));
   for (const name of Object.keys(env).sort()) {
-    if (!name.startsWith('QUORATE_') || known.has(name) || OTHER_VARIABLES.has(name)) continue;
+    if (!name.startsWith('QUORATE_') || KNOWN_VARIABLES.has(name)) continue;
     if (!SERVICE_LINK.test(name)) return name;
   }
   return null;
