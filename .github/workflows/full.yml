@@ -31,3 +31,27 @@ jobs:
     uses: ./.github/workflows/checks.yml
     with:
       arguments: --full --parts ${{ matrix.part }}
+
+  kubernetes:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 24
+      - uses: azure/setup-helm@v4
+      - uses: helm/kind-action@v1
+        with:
+          cluster_name: kind
+      - run: npm ci
+      - run: docker build -f deploy/Dockerfile -t quorate:test . && kind load docker-image quorate:test
+      - run: npm run test:kubernetes -- --image quorate:test
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: kubernetes-logs
+          path: .tmp/kubernetes-logs
+          include-hidden-files: true

@@ -1,0 +1,197 @@
+/** An installation of the chart in a namespace of its own, controlled through kubectl and Helm. */
+import { type ChildProcess, execFile, spawn } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { closeSync, mkdirSync, openSync } from 'node:fs';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { promisify } from 'node:util';
+import type { ClusterView } from '../../src/kv/client/index.js';
+import { until } from '../e2e/support/until.js';
+import type { Commands } from './writer.js';
+
+const CHART = join(import.meta.dirname, '../../deploy/helm');
+const WAIT_MS = 420_000;
+const TIMEOUT = `--timeout=${WAIT_MS}ms`;
+const POLL_MS = 2_000;
+
+interface Pod {
+  metadata: { name: string; uid: string; deletionTimestamp?: string };
+  status: { containerStatuses?: { ready: boolean; restartCount: number }[] };
+}
+
+const isReady = ({ metadata, status }: Pod): boolean =>
+  metadata.deletionTimestamp === undefined && status.containerStatuses?.[0]?.ready === true;
+
+export const podNames = (count: number): string[] => Array.from({ length: count }, (_, i) => `quorate-${i}`);
+
+export class Release {
+  readonly namespace = `quorate-test-${randomBytes(3).toString('hex')}`;
+  readonly #children: ChildProcess[] = [];
+  #writer: { input: NodeJS.WritableStream; replies: AsyncIterator<string> } | undefined;
+
+  /** Returns stdout. Rejects with stderr if the program fails. */
+  async #run(program: string, args: readonly string[], input?: object): Promise<string> {
+    const running = promisify(execFile)(program, ['--namespace', this.namespace, ...args], { timeout: 2 * WAIT_MS });
+    running.child.stdin!.end(JSON.stringify(input));
+    return (await running).stdout;
+  }
+
+  kubectl(...args: string[]): Promise<string> {
+    return this.#run('kubectl', args);
+  }
+
+  /** Runs the CLI against the Service. */
+  quorate(...args: string[]): Promise<string> {
+    return this.kubectl('exec', 'writer', '--', 'quorate', ...args);
+  }
+
+  async status(): Promise<ClusterView> {
+    return JSON.parse(await this.quorate('status', '--output=json'));
+  }
+
+  /** Installs the chart with its default security, and starts the writer's pod. `image` is `repository:tag`. */
+  async install(image: string, logDir: string): Promise<void> {
+    await this.kubectl('create', 'namespace', this.namespace);
+    await this.kubectl('label', 'namespace', this.namespace, 'pod-security.kubernetes.io/enforce=restricted');
+    void this.#saveLogs(logDir);
+    const colon = image.lastIndexOf(':');
+    await this.#run('helm', ['install', 'quorate', CHART, '--values=-', '--wait', TIMEOUT], {
+      image: { repository: image.slice(0, colon), tag: image.slice(colon + 1) },
+      // Five pods, the writer and a hook must fit on a host with two cores.
+      resources: { requests: { cpu: '200m', memory: '512Mi' } },
+    });
+    await this.#startWriter();
+  }
+
+  async upgrade(...flags: string[]): Promise<void> {
+    await this.#run('helm', ['upgrade', 'quorate', CHART, '--reuse-values', '--wait', TIMEOUT, ...flags]);
+  }
+
+  async pods(): Promise<Pod[]> {
+    const { items } = JSON.parse(await this.kubectl('get', 'pods', '--output=json')) as { items: Pod[] };
+    return items.filter(({ metadata }) => /^quorate-\d+$/.test(metadata.name));
+  }
+
+  async restart(): Promise<void> {
+    await this.kubectl('rollout', 'restart', 'statefulset/quorate');
+    await this.kubectl('rollout', 'status', 'statefulset/quorate', TIMEOUT);
+  }
+
+  /** Evicts a pod as soon as the disruption budget allows it, as `kubectl drain` does. */
+  async evict(name: string): Promise<void> {
+    const path = `/api/v1/namespaces/${this.namespace}/pods/${name}/eviction`;
+    const eviction = { apiVersion: 'policy/v1', kind: 'Eviction', metadata: { name } };
+    const send = () => this.#run('kubectl', ['create', '--raw', path, '--filename=-'], eviction);
+    await until(`the eviction of ${name}`, WAIT_MS, send, POLL_MS);
+  }
+
+  /** Waits until exactly `count` pods exist, and all are ready. */
+  async whenReady(count: number): Promise<void> {
+    const probe = () => this.pods().then((pods) => pods.length === count && pods.every(isReady));
+    await until(`${count} ready pods`, WAIT_MS, probe, POLL_MS);
+  }
+
+  /** Also waits until these pods are the cluster's only nodes, each has a replica, and all shards are complete. */
+  async whenHealthy(count: number): Promise<void> {
+    await this.whenReady(count);
+    const probe = async (): Promise<boolean> => {
+      const { nodes, shards, controller } = await this.status();
+      const members = shards.flatMap((shard) => shard.members);
+      const hosts = new Set([...members.map(({ node }) => node), ...controller.members]);
+      return (
+        nodes.length === count &&
+        nodes.every(({ state }) => state === 'healthy') &&
+        podNames(count).every((name) => hosts.has(name)) &&
+        shards.every((shard) => shard.members.length === 3) &&
+        members.every(({ role, state }) => state === 'ok' && role !== 'learner')
+      );
+    };
+    await until(`a healthy cluster of ${count} nodes`, WAIT_MS, probe, POLL_MS);
+  }
+
+  /** Sends a command to `writer.ts` and returns its result. */
+  async writer<C extends keyof Commands>(command: C): Promise<Awaited<ReturnType<Commands[C]>>> {
+    this.#writer!.input.write(`${command}\n`);
+    const { done, value } = await this.#writer!.replies.next();
+    if (done) throw new Error('the writer has exited');
+    return JSON.parse(value);
+  }
+
+  /** The writer runs inside the cluster because `kubectl port-forward` would bypass the Service's balancing. */
+  async #startWriter(): Promise<void> {
+    await this.kubectl('create', 'configmap', 'writer', `--from-file=writer.mts=${import.meta.dirname}/writer.ts`);
+    const { spec } = JSON.parse(await this.kubectl('get', 'pod', 'quorate-0', '--output=json'));
+    const [{ image, imagePullPolicy, securityContext }] = spec.containers;
+    const sources = [
+      { configMap: { name: 'writer' } },
+      { secret: { name: 'quorate-ca', items: [{ key: 'ca.crt', path: 'ca.crt' }] } },
+      { secret: { name: 'quorate-tokens' } },
+    ];
+    const container = {
+      name: 'writer',
+      image,
+      imagePullPolicy,
+      securityContext,
+      command: ['sleep', '86400'],
+      resources: { requests: { cpu: '200m' } },
+      env: [
+        { name: 'QUORATE_ENDPOINTS', value: `https://quorate.${this.namespace}.svc:7001` },
+        { name: 'QUORATE_CA', value: '/test/ca.crt' },
+        { name: 'QUORATE_TOKEN_FILE', value: '/test/root.token' },
+      ],
+      volumeMounts: [{ name: 'test', mountPath: '/test' }],
+    };
+    await this.#run('kubectl', ['create', '--filename=-'], {
+      apiVersion: 'v1',
+      kind: 'Pod',
+      metadata: { name: 'writer' },
+      spec: {
+        terminationGracePeriodSeconds: 0,
+        securityContext: spec.securityContext,
+        containers: [container],
+        volumes: [{ name: 'test', projected: { sources } }],
+      },
+    });
+    await this.kubectl('wait', '--for=condition=Ready', 'pod/writer', TIMEOUT);
+    const child = this.#spawn(['exec', '--stdin', 'writer', '--', 'node', '/test/writer.mts'], 'pipe');
+    this.#writer = { input: child.stdin!, replies: createInterface({ input: child.stdout! })[Symbol.asyncIterator]() };
+  }
+
+  /** Starts a kubectl that runs until `close`. */
+  #spawn(args: readonly string[], stdout: 'pipe' | number) {
+    const child = spawn('kubectl', ['--namespace', this.namespace, ...args], { stdio: ['pipe', stdout, 'inherit'] });
+    this.#children.push(child);
+    return child;
+  }
+
+  /** Follows the log of every container, because the kubelet deletes a pod's logs with the pod. */
+  async #saveLogs(dir: string): Promise<void> {
+    mkdirSync(dir, { recursive: true });
+    const format = '--output=jsonpath={.metadata.name} {.status.containerStatuses[0].containerID}{"\\n"}';
+    const followed = new Set<string>();
+    for await (const line of createInterface({
+      input: this.#spawn(['get', 'pods', '--watch', format], 'pipe').stdout!,
+    })) {
+      const [pod, container] = line.split(' ');
+      if (!container || followed.has(container)) continue;
+      followed.add(container);
+      const file = openSync(join(dir, `${pod}.log`), 'a');
+      this.#spawn(['logs', '--follow', pod!], file);
+      closeSync(file);
+    }
+  }
+
+  /** Uninstalls the chart, and returns how many milliseconds the pods took to stop. */
+  async uninstall(): Promise<number> {
+    const startMs = performance.now();
+    await this.#run('helm', ['uninstall', 'quorate']);
+    await this.whenReady(0);
+    return performance.now() - startMs;
+  }
+
+  /** Deletes the namespace with its volumes. */
+  async close(): Promise<void> {
+    for (const child of this.#children) child.kill();
+    await this.kubectl('delete', 'namespace', this.namespace, '--ignore-not-found', '--wait=false');
+  }
+}

@@ -1,0 +1,87 @@
+/** The operations that run while clients write, in order. Each step leaves a healthy cluster. */
+import assert from 'node:assert/strict';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { podNames, type Release } from './release.js';
+
+export interface Step {
+  /** Requests may fail in an unplanned step, but no acknowledged write may be lost. */
+  readonly unplanned?: true;
+  /** `size` is the number of pods before the step. */
+  run(release: Release, size: number): Promise<void>;
+}
+
+/** Changes only `replicaCount`, and checks that the pods that stay are not restarted. */
+const scaleTo = (count: number): Step => ({
+  async run(release, size) {
+    const staying = async () =>
+      (await release.pods())
+        .slice(0, Math.min(size, count))
+        .map(({ metadata, status }) => [metadata.uid, status.containerStatuses?.[0]?.restartCount]);
+    const before = await staying();
+    await release.upgrade(`--set=replicaCount=${count}`);
+    await release.whenHealthy(count);
+    assert.deepEqual(await staying(), before, 'scaling restarted a pod');
+  },
+});
+
+export const STEPS = {
+  /** Changes nothing. If this step fails, the machine is too busy for the others to mean anything. */
+  control: { run: () => sleep(10_000) },
+
+  restart: {
+    async run(release, size) {
+      await assert.rejects(release.upgrade('--set=config.log.levle=debug'), /levle/);
+      await release.restart();
+      await release.whenHealthy(size);
+    },
+  },
+
+  /** Only the disruption budget separates the evictions, as when the hosts are upgraded. */
+  evict: {
+    async run(release, size) {
+      for (const pod of podNames(size)) await release.evict(pod);
+      await release.whenHealthy(size);
+    },
+  },
+
+  'scale-to-5': scaleTo(5),
+  'scale-to-3': scaleTo(3),
+  /** quorate-3 returns on its old volume. */
+  'scale-to-4': scaleTo(4),
+
+  reshard: {
+    async run(release, size) {
+      await release.quorate('reshard', '--shards=4', '--watch');
+      await release.whenHealthy(size);
+      assert.equal((await release.status()).shards.length, 4);
+    },
+  },
+
+  'lose-volume': {
+    unplanned: true,
+    async run(release, size) {
+      await release.kubectl('delete', 'pvc', 'data-quorate-1', '--wait=false');
+      await release.kubectl('delete', 'pod', 'quorate-1', '--now');
+      await release.whenHealthy(size);
+    },
+  },
+
+  /** `kubectl scale` bypasses the drain, so a shard still counts on the last pod when another member must stop. */
+  'missing-pod': {
+    async run(release, size) {
+      assert.ok(size > 3, 'this step needs a spare pod; run scale-to-4 before it');
+      const missing = `quorate-${size - 1}`;
+      await release.kubectl('scale', 'statefulset/quorate', `--replicas=${size - 1}`);
+      await release.whenReady(size - 1);
+      const groups = (await release.status()).shards.map(({ members }) => members.map(({ node }) => node));
+      const needed = groups.find((members) => members.includes(missing))?.find((node) => node !== missing);
+      assert.ok(needed !== undefined, `no shard counts on ${missing}`);
+      await assert.rejects(release.quorate('nodes', 'ok-to-stop', needed), { code: 1 });
+      await release.evict(needed);
+      await release.whenReady(size - 1);
+      await release.restart();
+      await release.kubectl('scale', 'statefulset/quorate', `--replicas=${size}`);
+      await release.whenHealthy(size);
+    },
+  },
+} satisfies Record<string, Step>;
