@@ -39,6 +39,7 @@ export class SimMachine {
   auth: NodeSetup['auth'];
   budget: NodeSetup['budget'];
   stallTimeoutMs = 0;
+  defaultRebuildAfterMs: NodeSetup['defaultRebuildAfterMs'];
   tracer: NodePorts['tracer'];
   /** The event loop utilization that the node reports. */
   busyShare = 0;
@@ -97,6 +98,7 @@ export class SimMachine {
         auth: this.auth,
         budget: this.budget,
         stallTimeoutMs: this.stallTimeoutMs,
+        defaultRebuildAfterMs: this.defaultRebuildAfterMs,
         maxOperations: 10_000,
         maxWatchers: 1_000,
         throttle: { minRateBytes: 2 ** 20, latencyPercent: 200 },

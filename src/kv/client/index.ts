@@ -25,6 +25,7 @@ export type {
   MembersView,
   NewTokenView,
   NodeView,
+  OkToStopView,
   PlanMoveView,
   PlanView,
   ReceiptView,

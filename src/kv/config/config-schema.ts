@@ -39,6 +39,10 @@ const integer = (min: number, max: number) =>
     .int({ error: (issue) => (issue.code === 'invalid_type' ? undefined : 'must be an integer') })
     .min(min, { error: `must be at least ${min}` })
     .max(max, { error: `must be at most ${max}` });
+const delayOrNever = (maxMs: number) =>
+  integer(0, maxMs)
+    .refine((ms) => ms === 0 || ms >= 1_000, { error: 'must be 0 or at least 1000' })
+    .meta({ anyOf: [{ const: 0 }, { minimum: 1_000 }] });
 
 /** The final `B` is optional, which allows plain numbers and the `512Mi` of Kubernetes. */
 const bytesOf = (value: unknown): number | null =>
@@ -116,14 +120,9 @@ export const configSchema = z.strictObject({
       snapshot_log_bytes: size('64KiB', '1TiB').default(67_108_864),
     })
     .prefault({}),
-  disk: z
-    .strictObject({
-      stall_timeout_ms: integer(0, 86_400_000)
-        .refine((ms) => ms === 0 || ms >= 1_000, { error: 'must be 0 or at least 1000' })
-        .meta({ anyOf: [{ const: 0 }, { minimum: 1_000 }] })
-        .default(20_000),
-    })
-    .prefault({}),
+  disk: z.strictObject({ stall_timeout_ms: delayOrNever(86_400_000).default(20_000) }).prefault({}),
+  shutdown: z.strictObject({ grace_ms: integer(0, 86_400_000).default(60_000) }).prefault({}),
+  defaults: z.strictObject({ rebuild_after_ms: delayOrNever(604_800_000).optional() }).prefault({}),
   limits: z
     .strictObject({
       value_bytes: size('1B', '16MiB').default(VALUE_BYTES_DEFAULT),

@@ -63,6 +63,10 @@ export interface NodeConfig {
   };
   /** A timeout of 0 lets a node with a stalled disk run on. */
   readonly disk: { readonly stallTimeoutMs: number };
+  /** The time from SIGTERM until the node's supervisor kills it. */
+  readonly shutdown: { readonly graceMs: number };
+  /** For cluster-wide settings that no operator has set. Null means off, and undefined leaves the setting as it is. */
+  readonly defaults: { readonly rebuildAfterMs: number | null | undefined };
   /** `inflightBytes` is absent if it follows the memory. */
   readonly limits: {
     readonly valueBytes: number;
@@ -178,7 +182,7 @@ function membershipOf(checked: CheckedConfig): Pick<NodeConfig, 'bootstrap' | 'j
 function toNodeConfig(checked: CheckedConfig): NodeConfig {
   const { http = '127.0.0.1:7001', peer = '127.0.0.1:7101', redis } = checked.listen;
   const listen = { http, peer, ...(redis !== undefined && { redis }) };
-  const { raft, limits } = checked;
+  const { raft, limits, defaults } = checked;
   return {
     id: checked.id,
     dataDir: checked.data_dir,
@@ -194,6 +198,8 @@ function toNodeConfig(checked: CheckedConfig): NodeConfig {
       snapshotLogBytes: raft.snapshot_log_bytes,
     },
     disk: { stallTimeoutMs: checked.disk.stall_timeout_ms },
+    shutdown: { graceMs: checked.shutdown.grace_ms },
+    defaults: { rebuildAfterMs: defaults.rebuild_after_ms === 0 ? null : defaults.rebuild_after_ms },
     limits: { valueBytes: limits.value_bytes, inflightBytes: limits.inflight_bytes, watchers: limits.watchers },
     http: { allowedHosts: checked.http.allowed_hosts },
     auth: authOf(checked),

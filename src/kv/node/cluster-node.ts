@@ -15,6 +15,7 @@ import type { NodeHealth } from '../cluster/peers/node-health.js';
 import { PeerManager } from '../cluster/peers/peer-manager.js';
 import { installRpcRelay } from '../cluster/peers/rpc-relay.js';
 import { ReplicaReconciler } from '../cluster/replica/replica-reconciler.js';
+import { StopGuard } from '../cluster/replica/stop-guard.js';
 import { transferLeaderships, transferWhileDegraded } from '../cluster/replica/transfer-leaderships.js';
 import { delay } from '../cluster/rpc/waiting.js';
 import type { RateController } from '../cluster/throttle/rate-controller.js';
@@ -69,6 +70,7 @@ export class ClusterNode {
   readonly #peers: PeerManager;
   readonly #controllerTasks: ControllerLeaderTasks;
   readonly #verifier: VerifyService;
+  readonly #stopGuard: StopGuard;
 
   /** @throws if the node cannot safely start from the state on its disk */
   static async start(setup: NodeSetup, ports: NodePorts, hooks: NodeHooks): Promise<ClusterNode> {
@@ -110,6 +112,7 @@ export class ClusterNode {
     const blocksWork = (shard: GroupId) => this.#compactor.needsSnapshotsClosed(shard);
     this.#shards = new ShardServices(context, this.#watches, () => router.wake(), keyTasks, blocksWork);
     const shards = this.#shards.port;
+    this.#stopGuard = new StopGuard({ ...context, shards });
     this.#cleaner = new Cleaner({ ...context, shortOfSpace: ports.shortOfSpace });
     this.#compactor = new Compactor({
       ...context,
@@ -172,6 +175,7 @@ export class ClusterNode {
       ...context,
       self: setup.self,
       bootstrap: setup.bootstrap,
+      defaultRebuildAfterMs: setup.defaultRebuildAfterMs,
       supportedLevel: context.levels.supported,
       initialMembers: this.#peers.initialMembers,
       prepareSplit: (spec) => prepareAutoSplit(adminContext, spec),
@@ -215,6 +219,7 @@ export class ClusterNode {
       kv: this.#keys.kv,
       diskSpace: diskGuard,
       splitSpace,
+      stopGuard: this.#stopGuard,
       shards,
       registrar,
       readmission,
@@ -291,6 +296,11 @@ export class ClusterNode {
     return this.#keys.meter;
   }
 
+  /** Has the groups repaired whose majority depends on this node, for at most `limitMs`. A shutdown must follow. */
+  prepareStop(limitMs: number): Promise<void> {
+    return this.#stopGuard.prepare(limitMs).catch(this.#context.failed);
+  }
+
   /** Returns the reason to reject an incoming connection from the node, or null. */
   admit(peer: Identity): string | null {
     return this.#peers.admit(peer);
@@ -361,6 +371,7 @@ export class ClusterNode {
   #stopServices(): void {
     this.#watches.close();
     this.#verifier.close();
+    this.#stopGuard.close();
     this.monitor.close();
     this.#shards.close();
     this.#cleaner.close();

@@ -14,6 +14,7 @@ import type {
   Timer,
 } from '../../raft/index.js';
 import {
+  activeLevel,
   BalanceDriver,
   CONTROLLER_GROUP,
   type ControllerCommand,
@@ -22,7 +23,9 @@ import {
   type ControllerResult,
   type ControllerStateMachine,
   type DriverOptions,
+  followsDefaultRebuild,
   isRecovering,
+  LEVEL_2,
   type LoadPort,
   MemberDriver,
   type NodeEntry,
@@ -68,6 +71,7 @@ interface ControllerLeaderTasksOptions {
   readonly diskGuard: DiskSpaceGuard;
   readonly diskUse: DiskUse;
   readonly bootstrap: BootstrapSpec | null;
+  readonly defaultRebuildAfterMs: number | null | undefined;
   readonly supportedLevel: number;
   readonly initialMembers: Pick<InitialMembers, 'incarnations'>;
   readonly duplicates: Pick<DuplicateNodeDetector, 'isDuplicated'>;
@@ -153,6 +157,10 @@ export class ControllerLeaderTasks {
       if (current === undefined || current.incarnation !== known.incarnation || sameNode(current, known)) continue;
       await this.#propose(replica, { kind: 'register_node', node: current });
     }
+    const [settings, rebuildAfterMs] = [machine.settings(), this.#options.defaultRebuildAfterMs];
+    if (rebuildAfterMs === undefined || rebuildAfterMs === settings.rebuildAfterMs) return;
+    if (activeLevel(map) >= LEVEL_2 && followsDefaultRebuild(settings))
+      await this.#propose(replica, { kind: 'default_settings', rebuildAfterMs });
   }
 
   /** Ignores old heartbeats: another leader may have recorded newer addresses since. */
@@ -250,7 +258,10 @@ export class ControllerLeaderTasks {
         !this.#options.diskGuard.isNearlyFull(node) && this.#options.health.problemOf(node, group) === undefined,
       fits: (map, group, node) => this.#options.diskUse.fits(map, group, node),
       claimants: (node) => losses.claimants(node),
-      fullNodes: (map) => this.#options.capacity.fullNodes(map),
+      fullNodes: (map) => [
+        ...this.#options.capacity.fullNodes(map),
+        ...map.nodes.flatMap(({ id }) => (liveness.isStopping(id) ? id : [])),
+      ],
     });
     this.#members.start();
     this.#balance = new BalanceDriver({

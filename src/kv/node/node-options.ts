@@ -81,6 +81,8 @@ export interface NodeSetup {
   readonly raft: RaftSettings;
   /** How long the disk may stall before the node fails. Default: forever, as with 0. */
   readonly stallTimeoutMs?: number;
+  /** The cluster-wide `rebuildAfterMs` unless an operator has set it. Applied while this node leads the controller. */
+  readonly defaultRebuildAfterMs?: number | null | undefined;
   /** Absent if the engines are not LevelDB, as in the simulator. */
   readonly levelDb?: LevelDbReport;
   /** Default: requests need no token. */

@@ -66,6 +66,8 @@ export interface RunningNode {
   readonly admin: AdminService;
   /** Resolves after a graceful shutdown. Rejects as soon as a fatal error occurs; the node then shuts itself down. */
   readonly closed: Promise<void>;
+  /** Keeps serving until no majority depends on this node, for at most `limitMs`. Call `close` afterwards. */
+  prepareStop(limitMs: number): Promise<void>;
   /** Shuts down gracefully, or waits for the shutdown in progress. Settles once all resources are released. */
   close(): Promise<void>;
 }
@@ -99,6 +101,7 @@ export async function startNode(config: NodeConfig, options: StartNodeOptions = 
       return supervisor.current.admin;
     },
     closed: supervisor.closed,
+    prepareStop: (limitMs) => supervisor.current.prepareStop(limitMs),
     close: () => supervisor.close(),
   };
 }
@@ -273,7 +276,9 @@ async function openNode(
   lifecycle.onStop(() => clearInterval(monitor));
   // This runs first. After a fatal error, the node must not acknowledge anything more to its peers.
   lifecycle.onStop((graceful) => (graceful ? node.transferLeaderships() : transport.close()));
-  return { http: clients?.http ?? null, redis: clients?.redis ?? null, kv: node.kv, admin: node.admin };
+  // A fatal error stops the node's clock, so the wait would never end.
+  const prepareStop = (limitMs: number) => Promise.race([node.prepareStop(limitMs), lifecycle.closed.catch(() => {})]);
+  return { http: clients?.http ?? null, redis: clients?.redis ?? null, kv: node.kv, admin: node.admin, prepareStop };
 }
 
 function openEngines(
@@ -334,6 +339,7 @@ function setupOf(
     knownPeers: identity.peers,
     raft,
     stallTimeoutMs: config.disk.stallTimeoutMs,
+    defaultRebuildAfterMs: config.defaults.rebuildAfterMs,
     budget,
     maxOperations: MAX_OPERATIONS,
     inflightBytes: config.limits.inflightBytes ?? budget.inflightBytes,

@@ -34,7 +34,7 @@ export interface MemberDriverOptions extends DriverOptions {
   readonly downForMs: (node: NodeId) => number | null;
   /** True if the node has been healthy for long enough to be given leaderships. */
   readonly steady: (node: NodeId) => boolean;
-  /** Nodes without the resources for another replica. */
+  /** Nodes that take no further replica, because they lack the resources or are stopping. */
   readonly fullNodes: (map: ShardMap) => readonly NodeId[];
   /** Confirms with a quorum that this node is still the controller leader, so that its state is current. */
   readonly confirm: () => Promise<boolean>;

@@ -101,7 +101,11 @@ export const desiredSize = (group: GroupId, { replicas }: GroupMembers, nodes: n
   group === CONTROLLER_GROUP ? controllerSize(nodes) : Math.min(replicas, nodes);
 
 /** The best node for a new replica that replaces the one on `without`, if given. Null if no node is available. */
-export function placeReplica(view: RepairView, group: GroupMembers, without: NodeId | null): NodeId | null {
+export function placeReplica(
+  view: Omit<RepairView, 'busy' | 'noPlanRunning'>,
+  group: GroupMembers,
+  without: NodeId | null,
+): NodeId | null {
   const { map, healthy, backedOff, limits = NO_LIMITS } = view;
   const stay = map.nodes.filter((node) => node.id !== without && hasReplicaOn(group, node.id));
   const candidates = eligibleNodes(map, group).filter((node) => healthy(node.id) && backedOff?.has(node.id) !== true);

@@ -65,6 +65,8 @@ export interface Membership {
   readonly learners: readonly LearnerProgress[];
   /** Voters that do not respond to the leader, even if their nodes are up. */
   readonly silent: readonly ReplicaId[];
+  /** Voters that respond, but are far behind. Omitted if there are none, and by release 0.3.0. */
+  readonly behind?: readonly ReplicaId[] | undefined;
 }
 
 export interface LearnerProgress {

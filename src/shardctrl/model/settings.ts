@@ -23,6 +23,8 @@ export const AUTO_BALANCE_COOLDOWN_MS = 600_000;
 export interface ClusterSettings {
   /** How long a node must be down before its replicas are rebuilt elsewhere; null disables rebuilding. */
   readonly rebuildAfterMs: number | null;
+  /** Who set `rebuildAfterMs` last. Recorded from feature level 2 on. */
+  readonly rebuildAfterSource?: 'operator' | 'configuration';
   readonly balance: BalanceSettings;
   /** Replace a down node when a new incarnation claims its id. */
   readonly autoReplace: boolean;
@@ -39,6 +41,10 @@ export const SETTINGS_DEFAULT: ClusterSettings = {
   autoReplace: false,
   autoSplitBytes: null,
 };
+
+/** False once an operator has set `rebuildAfterMs`. Of a choice at level 1, only a value other than null is evidence. */
+export const followsDefaultRebuild = ({ rebuildAfterMs, rebuildAfterSource }: ClusterSettings): boolean =>
+  rebuildAfterSource === undefined ? rebuildAfterMs === null : rebuildAfterSource === 'configuration';
 
 /** A shorter delay would treat process pauses as lost nodes. */
 export const MIN_REBUILD_AFTER_MS = 1_000;

@@ -100,6 +100,7 @@ it('returns responses that match the schemas, without undeclared fields', async 
   cluster.kill('n3');
   await cluster.scheduler.runFor(15_000);
   expect((await call(admin.cluster, {})).missing_replicas).not.toEqual([]);
+  await call(admin.okToStop, { id: 'n2' });
   await call(admin.replaceNode, { id: 'n3' });
 
   // Parsing strips undeclared fields, so equality shows that there are none.

@@ -58,7 +58,8 @@ const STOP_LIMIT_MS = 30_000;
 const IO_ERROR = 'EIO: i/o error, fdatasync';
 
 /** Shuts down in the same order as `startNode`. */
-async function closeAll({ node, transport, log }: SimMachine): Promise<void> {
+async function closeAll({ node, transport, log }: SimMachine, repairMs: number): Promise<void> {
+  if (repairMs > 0) await node!.prepareStop(repairMs);
   await node!.transferLeaderships();
   await node!.close();
   await transport!.close();
@@ -547,8 +548,9 @@ export class SimNode extends SimMachine {
   /**
    * Stops the node gracefully: it transfers leaderships, completes requests and closes its files. Power may be cut
    * right afterwards, which must lose nothing.
+   * @param repairMs how long it may first wait for the repair of groups whose majority depends on it
    */
-  stop(ended: () => void): void {
+  stop(ended: () => void, repairMs = 0): void {
     const { clock } = this;
     if (clock === null || this.node === null || this.#stopping === clock) return;
     this.#stopping = clock;
@@ -562,13 +564,13 @@ export class SimNode extends SimMachine {
       if (leftMs >= 1) limit = scheduler.after(leftMs, poll);
       else failed(`${this.id} did not stop within ${STOP_LIMIT_MS} ms`);
     };
-    let limit = scheduler.after(STOP_LIMIT_MS, poll);
+    let limit = scheduler.after(repairMs + STOP_LIMIT_MS, poll);
     const finish = (): void => {
       limit.cancel();
       if (this.clock === clock) this.crash(random.fork(`stop-${this.#starts}`).chance(0.5) ? 'kill' : 'power-cut');
     };
     clock.run(() => {
-      closeAll(this).then(finish, (error: Error) => {
+      closeAll(this, repairMs).then(finish, (error: Error) => {
         limit.cancel();
         if (this.clock === clock && !(error instanceof ProcessGone)) this.#exitOnFatalError(error);
       });

@@ -29,6 +29,7 @@ import { pinnedLeader } from './membership/pinned-leader.js';
 import { replicationFactor } from './membership/replication-factor.js';
 import { slowLearner } from './membership/slow-learner.js';
 import { startWithOldMap } from './membership/start-with-old-map.js';
+import { stopOfRequiredNode } from './membership/stop-of-required-node.js';
 import { cancelledSlowCopy } from './migration/cancelled-slow-copy.js';
 import { emptyShardMerge } from './migration/empty-shard-merge.js';
 import { lateBalance } from './migration/late-balance.js';
@@ -86,6 +87,7 @@ export const SCENARIOS = {
   outgrownDisk,
   catchUpUnderWrites,
   wrongClocks,
+  stopOfRequiredNode,
   // These two leave the wall clocks far ahead, so no later scenario may restart a node.
   writeAfterSuspend,
   suspendedClient,

@@ -20,6 +20,12 @@ const replacement = component('Replacement', {
   epoch: z.int().describe('Cluster status from this epoch on reflects the replacement'),
 });
 
+const okToStop = component('OkToStop', {
+  id: z.string(),
+  ok: z.boolean().describe('True if every group of the node has a working majority without it'),
+  reasons: z.array(z.object({ group: z.string(), detail: z.string() })).describe('One per group at risk'),
+});
+
 const membersRequest = z
   .strictObject({ add: nodeIds.default([]), remove: nodeIds.default([]) })
   .superRefine((request, context) => {
@@ -58,6 +64,15 @@ export const memberRoutes = {
     response: node,
     status: 202,
     errors: { 404: 'The node does not exist or has already been removed' },
+  },
+  okToStop: {
+    method: 'GET',
+    path: '/v1/admin/nodes/{id}/ok-to-stop',
+    summary: 'Check whether every group keeps its majority if a node stops now',
+    permission: 'monitor',
+    params: z.object({ id: nodeId }),
+    response: okToStop,
+    errors: { 404: 'The node does not exist' },
   },
   replaceNode: {
     method: 'POST',
@@ -109,3 +124,4 @@ export type MembersRequest = Infer<typeof membersRequest>;
 export type MembersView = Infer<typeof members>;
 export type LeaderView = Infer<typeof leader>;
 export type ReplacementView = Infer<typeof replacement>;
+export type OkToStopView = Infer<typeof okToStop>;

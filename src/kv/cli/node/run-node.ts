@@ -18,6 +18,8 @@ import { killProcess, startWatchdog } from './watchdog.js';
 const ORPHAN_GRACE_MS = 4_000;
 /** A graceful shutdown takes up to this long apart from its disk operations. */
 const SHUTDOWN_MS = 8_000;
+/** The part of the grace period that a repair leaves for the shutdown, including its disk operations. */
+const RESERVED_MS = SHUTDOWN_MS + 2_000;
 /** Shell convention: 128 + signal number. */
 const SIGNAL_EXIT = { SIGINT: 130, SIGTERM: 143 } as const;
 
@@ -72,7 +74,11 @@ export async function runNode(config: NodeConfig): Promise<never> {
   const { stallTimeoutMs } = config.disk;
   if (stallTimeoutMs > 0) startWatchdog(config.id, stallTimeoutMs);
   const end = await Promise.race([
-    stopRequested,
+    stopRequested.then(async (reason) => {
+      const repairMs = config.shutdown.graceMs - RESERVED_MS;
+      if (reason.kind === 'signal' && repairMs > 0) await started.prepareStop(repairMs);
+      return reason;
+    }),
     started.closed.then(
       () => ({ kind: 'closed' as const }),
       (error: unknown) => ({ kind: 'failed' as const, error }),

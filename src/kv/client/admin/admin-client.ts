@@ -12,6 +12,7 @@ import type {
   MapView,
   MembersView,
   NodeView,
+  OkToStopView,
   PlanView,
   ReceiptsView,
   ReceiptView,
@@ -294,6 +295,16 @@ export class AdminClient {
    */
   async replaceNode(id: string, options: CallOptions = {}): Promise<ReplacementView> {
     return this.#admin('POST /v1/admin/nodes/{id}/replace', { id }, options, 'state', IDEMPOTENT);
+  }
+
+  /**
+   * Checks whether every group keeps its majority if a node stops now. Changes and reserves nothing.
+   * @param id node ID
+   * @throws QuorateError `not_found` if there is no such node
+   * @example const { ok, reasons } = await client.okToStop('n3');
+   */
+  async okToStop(id: string, options: CallOptions = {}): Promise<OkToStopView> {
+    return this.#admin('GET /v1/admin/nodes/{id}/ok-to-stop', { id }, options, 'reasons');
   }
 
   /**

@@ -68,6 +68,8 @@ export interface Heartbeat {
   readonly certificateExpiresMs?: number | undefined;
   /** Not sent by release 0.3.0. */
   readonly levelDb?: LevelDbReport | undefined;
+  /** Present once the sender has been asked to stop. It may serve for a while longer. Not sent by release 0.3.0. */
+  readonly stopping?: true | undefined;
 }
 
 export type LocalStatus = Omit<Heartbeat, 'clocks' | 'reaches'>;
@@ -94,6 +96,7 @@ const heartbeatSchema: z.ZodType<Heartbeat> = z.object({
   throttle: throttleReportSchema.optional(),
   certificateExpiresMs: z.number().optional(),
   levelDb: levelDbReportSchema.optional(),
+  stopping: z.literal(true).optional(),
 });
 
 const NO_NODES: readonly NodeId[] = [];
@@ -144,6 +147,7 @@ export class NodeLiveness {
   #downtimeMs = new Map<NodeId, number>();
   #delegate!: HeartbeatDelegate;
   #timer: Timer | null = null;
+  #isStopping = false;
   #closed = false;
 
   constructor(options: NodeLivenessOptions) {
@@ -180,15 +184,31 @@ export class NodeLiveness {
   }
 
   sendHeartbeat(peer: NodeId): void {
-    const { clock, rpc, failed } = this.#options;
+    this.probe(peer).catch(this.#options.failed);
+  }
+
+  /** Sends a heartbeat, and resolves to true if the peer responds to it. */
+  probe(peer: NodeId): Promise<boolean> {
+    const { clock, rpc } = this.#options;
     const sentMs = clock.monotonicMs();
     this.#inflight.set(peer, (this.#inflight.get(peer) ?? 0) + 1);
-    rpc.request(peer, heartbeatMethod, this.#localHeartbeat(), HEARTBEAT_INTERVAL_MS).then((result) => {
+    return rpc.request(peer, heartbeatMethod, this.#localHeartbeat(), HEARTBEAT_INTERVAL_MS).then((result) => {
       this.#inflight.set(peer, this.#inflight.get(peer)! - 1);
-      if (result.kind !== 'reply') return;
+      if (result.kind !== 'reply') return false;
       this.#lastResponseMs.set(peer, clock.monotonicMs());
       this.#receive(peer, result.value, clock.monotonicMs() - sentMs);
-    }, failed);
+      return true;
+    });
+  }
+
+  /** Makes all further heartbeats announce that this node is stopping. */
+  markStopping(): void {
+    this.#isStopping = true;
+  }
+
+  /** True from when the node is asked to stop until it has started again. */
+  isStopping(node: NodeId): boolean {
+    return node === this.#options.rpc.self ? this.#isStopping : this.lastHeartbeat(node)?.stopping === true;
   }
 
   #localHeartbeat(): Heartbeat {
@@ -197,6 +217,7 @@ export class NodeLiveness {
       ...this.#delegate.localStatus(),
       ...(certificateExpiresMs !== undefined && { certificateExpiresMs }),
       ...(levelDb && { levelDb }),
+      ...(this.#isStopping && { stopping: true }),
       clocks: this.#options.clusterClock.report(),
       throttle: this.#options.rateController?.report(),
       reaches: [...this.#lastResponseMs.keys()].filter((node) => this.#reaches(node)),

@@ -43,6 +43,7 @@ const membership = z.object({
   learners: z.array(learner),
   /** Voters that have not responded recently. */
   silent: z.array(count),
+  behind: z.array(count).optional(),
 });
 const stepResponse = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('begun') }),

@@ -41,7 +41,9 @@ async function readMembership(replica: Replica | undefined, clock: Clock): Promi
   const { conf, confIndex, confSettled: settled, id: leader } = replica;
   const learners = learnerProgress(replica);
   const silent = inactiveVoters(replica);
-  return { ok: true, value: { conf, confIndex, settled, leader, term: term(replica.term), learners, silent } };
+  const behind = laggingVoters(replica);
+  const value = { conf, confIndex, settled, leader, term: term(replica.term), learners, silent };
+  return { ok: true, value: behind.length === 0 ? value : { ...value, behind } };
 }
 
 function takeStep(replica: Replica | undefined, seenAt: Index, step: MemberStep): LeaderResponse<MemberStepResponse> {
@@ -67,6 +69,13 @@ function learnerProgress(replica: Replica): LearnerProgress[] {
 
 const inactiveVoters = (replica: Replica): ReplicaId[] =>
   replica.status().progress.flatMap(({ id, learner, recentActive }) => (learner || recentActive ? [] : [id]));
+
+/** Voters that respond, but would hold up commits if the majority needed them. */
+function laggingVoters(replica: Replica): ReplicaId[] {
+  const { conf, commit, progress } = replica.status();
+  const incomplete = progress.filter(({ match, recentActive }) => recentActive && match < commit).map(({ id }) => id);
+  return conf.voters.flatMap(({ id, node }) => (incomplete.includes(id) && !isCaughtUp(replica, node) ? id : []));
+}
 
 /** Writes are blocked during a leadership transfer, so the transferee must be able to take over quickly. */
 function isCaughtUp(replica: Replica, node: NodeId): boolean {

@@ -24,6 +24,7 @@ import type { NodeHealth } from '../../cluster/peers/node-health.js';
 import type { NodeLiveness } from '../../cluster/peers/node-liveness.js';
 import type { Readmission } from '../../cluster/peers/readmission.js';
 import type { ShardClient } from '../../cluster/replica/shard-client.js';
+import type { StopGuard } from '../../cluster/replica/stop-guard.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
 import type { Throttle } from '../../cluster/throttle/throttle.js';
 import type { ClusterCapacity } from '../../config/resources/cluster-capacity.js';
@@ -57,6 +58,7 @@ export interface AdminContext {
   readonly transport: Transport;
   readonly shards: ShardPort;
   readonly shardClient: ShardClient;
+  readonly stopGuard: StopGuard;
   readonly throttle: Throttle;
   readonly addressBook: AddressBook;
   readonly registrar: JoinRegistrar;

@@ -4,6 +4,7 @@ import * as z from 'zod';
 import { FIRST_LEVEL, LEVEL_2, targetLevel } from '../../model/feature-level.js';
 import { MAX_SHARDS } from '../../model/limits.js';
 import {
+  followsDefaultRebuild,
   MAX_HOLD_S,
   MAX_LIMIT_PERCENT,
   MIN_LIMIT_PERCENT,
@@ -145,12 +146,26 @@ export const changeSettings = defineCommand(
   (state, { rebuildAfterMs, autoReplace, autoSplitBytes, verifyEveryMs }) => {
     if (rebuildAfterMs !== undefined && state.settings.rebuildAfterMs !== rebuildAfterMs)
       state.putSettings({ ...state.settings, rebuildAfterMs });
+    if (rebuildAfterMs !== undefined && state.level >= LEVEL_2)
+      state.putSettings({ ...state.settings, rebuildAfterSource: 'operator' });
     if (autoReplace !== undefined) state.putSettings({ ...state.settings, autoReplace });
     if (autoSplitBytes !== undefined) state.putSettings({ ...state.settings, autoSplitBytes });
     if (verifyEveryMs !== undefined) state.putSettings({ ...state.settings, verifyEveryMs });
     return { kind: 'ok' };
   },
   { level: ({ verifyEveryMs }) => (verifyEveryMs === undefined ? FIRST_LEVEL : LEVEL_2) },
+);
+
+/** Applies the `defaults` of the controller leader's configuration, except where an operator has set a value. */
+export const defaultSettings = defineCommand(
+  'default_settings',
+  { rebuildAfterMs: z.int().min(MIN_REBUILD_AFTER_MS).nullable() },
+  (state, { rebuildAfterMs }) => {
+    if (followsDefaultRebuild(state.settings))
+      state.putSettings({ ...state.settings, rebuildAfterMs, rebuildAfterSource: 'configuration' });
+    return { kind: 'ok' };
+  },
+  { level: LEVEL_2 },
 );
 
 /** Updates the balance settings. Null fields keep their value. */

@@ -163,7 +163,9 @@ describe('SettingsKept', () => {
       expect.stringContaining('settings:'),
     ]);
     const allow = { kind: 'change_settings', rebuildAfterMs: null } as ControllerCommand;
-    expect(await violationsOf(allow, { rebuildAfterMs: null, balance })).toEqual([]);
-    expect(await violationsOf(allow, { rebuildAfterMs: null, balance: expected })).toHaveLength(1);
+    expect(await violationsOf(allow, { rebuildAfterMs: null, balance, rebuildAfterSource: 'operator' })).toEqual([]);
+    expect(
+      await violationsOf(allow, { rebuildAfterMs: null, balance: expected, rebuildAfterSource: 'operator' }),
+    ).toHaveLength(1);
   });
 });

@@ -51,11 +51,14 @@ function changed(before: Settings, command: CheckedCommand): Settings {
     return {
       ...before,
       rebuildAfterMs,
+      ...(command.rebuildAfterMs !== undefined && { rebuildAfterSource: 'operator' }),
       ...(autoReplace !== undefined && { autoReplace }),
       ...(autoSplitBytes !== undefined && { autoSplitBytes }),
       ...(verifyEveryMs !== undefined && { verifyEveryMs }),
     };
   }
+  if (command.kind === 'default_settings' && before.rebuildAfterSource !== 'operator')
+    return { ...before, rebuildAfterMs: command.rebuildAfterMs, rebuildAfterSource: 'configuration' };
   if (command.kind !== 'balance_settings') return before;
   const { auto, limit_percent, hold_s: holdSeconds } = before.balance;
   const balance = {

@@ -7,6 +7,7 @@ import { withClient } from '../with-client.js';
 import { loadNodeStatus, renderNodeStatus } from './node-status.js';
 import { nodesAddCommand } from './nodes-add.js';
 import { nodesDrainCommand } from './nodes-drain.js';
+import { nodesOkToStopCommand } from './nodes-ok-to-stop.js';
 import { nodesReplaceCommand } from './nodes-replace.js';
 
 const nodesListCommand = (yargs: Argv<GlobalOptions>) =>
@@ -26,8 +27,7 @@ const nodesListCommand = (yargs: Argv<GlobalOptions>) =>
 
 export const nodesCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command('nodes', 'List, add, drain and replace nodes', (command) =>
-    nodesReplaceCommand(nodesDrainCommand(nodesAddCommand(nodesListCommand(command)))).demandCommand(
-      1,
-      'missing subcommand: list, add, drain or replace',
-    ),
+    nodesOkToStopCommand(
+      nodesReplaceCommand(nodesDrainCommand(nodesAddCommand(nodesListCommand(command)))),
+    ).demandCommand(1, 'missing subcommand: list, add, drain, replace or ok-to-stop'),
   );

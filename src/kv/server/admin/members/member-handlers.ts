@@ -6,6 +6,7 @@
 import type { NodeId } from '../../../../raft/index.js';
 import {
   type ControllerCommand,
+  groupLabel,
   hasMajority,
   type MemberChange,
   type Membership,
@@ -76,6 +77,15 @@ export function memberHandlers(context: AdminContext): Handlers<typeof memberRou
         view = findNode(context, latest.map, id);
       }
       return view === null ? fail('not_found', `${id} has left the cluster`) : ok({ ...view, state: 'draining' });
+    },
+
+    async okToStop({ id }, timeoutMs) {
+      if (maps.map === null) return noMap(context);
+      const { view, risks } = await context.stopGuard.assess(id, maps.map, new Deadline(clock, timeoutMs));
+      const isKnown = view.map.gone.includes(id) || view.map.nodes.some((node) => node.id === id);
+      if (!isKnown) return rejectedCommand(context, { kind: 'unknown_node', node: id });
+      const reasons = risks.map(({ group, reason }) => ({ group: groupLabel(group), detail: reason }));
+      return ok({ id, ok: reasons.length === 0, reasons });
     },
 
     replaceNode: ({ id }, timeoutMs, _principal, isCancelled) =>

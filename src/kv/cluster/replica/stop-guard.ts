@@ -1,0 +1,198 @@
+/**
+ * Finds the groups whose majority depends on a node, and has them repaired before this node stops. See
+ * docs/design/stopping.md.
+ */
+import type { Clock, EventSink, GroupId, NodeId } from '../../../raft/index.js';
+import {
+  CONTROLLER_GROUP,
+  DRIVER_DEFAULTS,
+  groupName,
+  groupsOf,
+  hasMajority,
+  isFormed,
+  type MemberFault,
+  moveLimits,
+  NO_LIMITS,
+  nodesOf,
+  type ShardMap,
+  type ShardPort,
+  ShardUnavailable,
+  type StopView,
+  stopRepair,
+  stopRisk,
+  voterSets,
+} from '../../../shardctrl/index.js';
+import type { ProblemCause } from '../../api/admin/cluster.js';
+import type { ClusterCapacity } from '../../config/resources/cluster-capacity.js';
+import type { ControllerClient } from '../map/controller-client.js';
+import type { DiskSpaceGuard } from '../map/disk-space-guard.js';
+import type { ShardMapCache } from '../map/shard-map-cache.js';
+import type { NodeHealth } from '../peers/node-health.js';
+import type { NodeLiveness } from '../peers/node-liveness.js';
+import { Deadline } from '../rpc/deadline.js';
+import { withTimeout } from '../rpc/waiting.js';
+
+const POLL_MS = 100;
+const CALL_TIMEOUT_MS = 1_000;
+/** No replica moves for this long, because the other nodes may be about to get their signals too. */
+const SETTLE_MS = 2_000;
+/** How long a stop waits for groups without a leader. Enough for an election. */
+const LEADERLESS_MS = 3_000;
+const MAX_LOGGED_REASONS = 5;
+
+/** A member that is only slow still counts. */
+const FAULTS: Partial<Record<ProblemCause, MemberFault>> = {
+  disk_stalled: 'degraded',
+  disk_full: 'degraded',
+  replica_failed: 'degraded',
+  no_leader: 'catching up',
+  lagging: 'catching up',
+};
+
+interface StopGuardOptions {
+  readonly self: NodeId;
+  readonly clock: Clock;
+  readonly maps: ShardMapCache;
+  readonly controller: ControllerClient;
+  readonly shards: Pick<ShardPort, 'membership'>;
+  readonly liveness: NodeLiveness;
+  readonly health: NodeHealth;
+  readonly capacity: ClusterCapacity;
+  readonly diskGuard: DiskSpaceGuard;
+  readonly event: EventSink;
+}
+
+interface Assessment {
+  readonly view: StopView;
+  /** Empty if the node can stop. `isLeaderless` marks a group whose leader did not respond. */
+  readonly risks: readonly { readonly group: GroupId; readonly reason: string; readonly isLeaderless: boolean }[];
+}
+
+export class StopGuard {
+  readonly #options: StopGuardOptions;
+  #closed = false;
+
+  constructor(options: StopGuardOptions) {
+    this.#options = options;
+  }
+
+  /** Finds the groups that may have no majority without `node`. Uses `localMap` if the controller does not respond. */
+  async assess(node: NodeId, localMap: ShardMap, deadline: Deadline): Promise<Assessment> {
+    const { controller, shards } = this.#options;
+    const nodes = await this.#probeNodes(node, localMap, deadline);
+    // With fewer than two nodes left, no group keeps a majority. The controller is then probably shutting down too.
+    const remaining = localMap.nodes.filter(
+      ({ id }) => nodes.faultOf(id, CONTROLLER_GROUP) === null || nodes.acceptsReplicas(id),
+    );
+    const hasController = remaining.length >= 2 && hasMajority(nodesOf(localMap.controller), nodes.isRunning);
+    const latest = hasController ? await controller.members(deadline.limit(CALL_TIMEOUT_MS)) : null;
+    const { map, changes } = latest ?? { map: localMap, changes: [] };
+    const lagging = new Map<GroupId, readonly NodeId[]>();
+    const faultOf: StopView['faultOf'] = (id, group) =>
+      nodes.faultOf(id, group) ?? (lagging.get(group)?.includes(id) ? 'catching up' : null);
+    const view = { ...nodes, node, map, changes, faultOf };
+    const risks = groupsOf(map).map(async ([group, entry]) => {
+      try {
+        // Only the group's leader can tell how far the members' logs reach.
+        if (isFormed(entry) && voterSets(view, group).length > 0 && stopRisk(view, group) === null) {
+          const { conf, silent, behind = [] } = await shards.membership(group, deadline.limit(CALL_TIMEOUT_MS));
+          const late = [...conf.voters, ...conf.outgoing].filter(
+            ({ id }) => silent.includes(id) || behind.includes(id),
+          );
+          lagging.set(
+            group,
+            late.map((voter) => voter.node),
+          );
+        }
+      } catch (error) {
+        if (!(error instanceof ShardUnavailable)) throw error;
+        return {
+          group,
+          reason: `${groupName(group)} has no leader to confirm a majority without ${node}`,
+          isLeaderless: true,
+        };
+      }
+      const reason = stopRisk(view, group);
+      return reason === null ? [] : { group, reason, isLeaderless: false };
+    });
+    return { view, risks: (await Promise.all(risks)).flat() };
+  }
+
+  /**
+   * Exchanges a heartbeat with each peer, because one that has just exited appears healthy for a few seconds. Of two
+   * nodes that begin to stop together, at least one thus learns of the other.
+   */
+  async #probeNodes(stopping: NodeId, map: ShardMap, deadline: Deadline) {
+    const { self, clock, liveness, health, capacity, diskGuard } = this.#options;
+    const responded = new Set([self]);
+    const peers = map.nodes.filter(({ id }) => id !== self && liveness.isReachable(id));
+    const probes = peers.map(async ({ id }) => {
+      if (liveness.relaysTo(id).length > 0 || (await liveness.probe(id))) responded.add(id);
+    });
+    await withTimeout(clock, Promise.all(probes), deadline.limit(CALL_TIMEOUT_MS), []);
+    const full = capacity.fullNodes(map);
+    const isStopping = (id: NodeId): boolean => id === stopping || liveness.isStopping(id);
+    // One late heartbeat must not end a repair, unless its sender was about to exit.
+    const isRunning = (id: NodeId): boolean => responded.has(id) || (liveness.isReachable(id) && !isStopping(id));
+    return {
+      isRunning,
+      acceptsReplicas: (id: NodeId) =>
+        isRunning(id) && !isStopping(id) && !full.includes(id) && !diskGuard.isNearlyFull(id),
+      faultOf(id: NodeId, group: GroupId): MemberFault | null {
+        if (!responded.has(id)) return 'unreachable';
+        if (isStopping(id)) return 'stopping';
+        const problems = health.problemsOf(id).filter(({ groups }) => groups?.includes(group) ?? true);
+        return problems.flatMap(({ cause }) => FAULTS[cause] ?? [])[0] ?? null;
+      },
+    };
+  }
+
+  /**
+   * Announces that this node is stopping, and resolves when no majority depends on it. Logs a warning and resolves
+   * anyway if the remaining groups cannot be repaired, or after `limitMs`.
+   */
+  async prepare(limitMs: number): Promise<void> {
+    const { self, clock, maps, liveness, event } = this.#options;
+    const deadline = new Deadline(clock, limitMs, () => this.#closed);
+    const settling = new Deadline(clock, SETTLE_MS);
+    let election = new Deadline(clock, LEADERLESS_MS);
+    liveness.markStopping();
+    for (let round = 1; maps.map?.nodes.some(({ id }) => id === self); round++) {
+      const { view, risks } = await this.assess(self, maps.map, deadline);
+      if (risks.length === 0 || view.map.nodes.every(({ id }) => liveness.isStopping(id) && view.isRunning(id))) return;
+      const fields = { groups: risks.length, reasons: risks.slice(0, MAX_LOGGED_REASONS).map(({ reason }) => reason) };
+      const warn = (cause: string): void =>
+        event('warn', `stopping although a majority depends on ${self}: ${cause}`, { event: 'stop_unsafe', ...fields });
+      const repairable = risks.flatMap(({ group, isLeaderless }) =>
+        isLeaderless || stopRepair(view, group, NO_LIMITS) === null ? [] : group,
+      );
+      if (repairable.length > 0) election = new Deadline(clock, LEADERLESS_MS);
+      else if (election.isExpired() || !risks.some(({ isLeaderless }) => isLeaderless))
+        return warn('a repair needs a spare node and a working majority');
+      if (round === 1)
+        event('info', `${self} will stop once no majority depends on it`, { event: 'stop_delayed', ...fields });
+      if (settling.isExpired()) await this.#repairOne(view, repairable, deadline);
+      // An assessment with too little time would report healthy peers as unreachable.
+      if (!(await deadline.wait(POLL_MS, CALL_TIMEOUT_MS)))
+        return warn('the repair did not finish within shutdown.grace_ms');
+    }
+  }
+
+  /** Proposes at most one step. The next assessment shows whether it took effect. */
+  async #repairOne(view: StopView, groups: readonly GroupId[], deadline: Deadline): Promise<void> {
+    // Changes of other groups are less urgent and may be stalled, so they do not count against the limits.
+    const changes = view.changes.filter(({ group }) => groups.includes(group));
+    const limits = moveLimits(view.map, changes, DRIVER_DEFAULTS, 1);
+    for (const group of groups) {
+      const step = stopRepair(view, group, limits);
+      if (step === null || step === 'wait') continue;
+      const outcome = await this.#options.controller.propose(step, deadline.limit(CALL_TIMEOUT_MS));
+      // A step that the controller rejects must not hold up the other groups.
+      if (outcome.kind !== 'result' || outcome.result.kind !== 'plan_impossible') return;
+    }
+  }
+
+  close(): void {
+    this.#closed = true;
+  }
+}

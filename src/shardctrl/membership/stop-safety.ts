@@ -1,0 +1,81 @@
+/**
+ * Decides whether a group keeps its majority when a node stops and, if not, how to change that. A stopping node and
+ * `nodes ok-to-stop` share these pure functions. See docs/design/stopping.md.
+ */
+
+import type { GroupId, NodeId } from '../../raft/index.js';
+import { addedMembers, type MemberChange } from '../model/member-change.js';
+import { groupName, groupOf, hasMajority, isFormed, nodesOf, type ShardMap } from '../model/shard-map.js';
+import { eligibleNodes } from '../planner/placement.js';
+import type { ControllerCommand } from '../state/commands/registry.js';
+import { placeReplica } from './member-repair.js';
+import type { MoveLimits } from './move-limits.js';
+
+/** Why a member does not count towards a majority. Only one that is `catching up` recovers by itself. */
+export type MemberFault = 'unreachable' | 'stopping' | 'degraded' | 'catching up';
+
+export interface StopView {
+  /** The node that is to stop. */
+  readonly node: NodeId;
+  readonly map: ShardMap;
+  readonly changes: readonly MemberChange[];
+  /** Never null for the node that is to stop. */
+  readonly faultOf: (node: NodeId, group: GroupId) => MemberFault | null;
+  /** Includes nodes that are stopping, because they vote until they exit. */
+  readonly isRunning: (node: NodeId) => boolean;
+  readonly acceptsReplicas: (node: NodeId) => boolean;
+}
+
+/** The sets of voters that include the node. During a membership change, the group may be using any of them. */
+export function voterSets({ node, map, changes }: StopView, group: GroupId): (readonly NodeId[])[] {
+  const { target = [], abandoned = [] } = changes.find((change) => change.group === group) ?? {};
+  const sets = [groupOf(map, group)!.members, target, abandoned].map((members) => nodesOf({ members }));
+  return sets.filter((voters) => voters.includes(node));
+}
+
+/** Returns why the group has no majority without the node, or null if it has one. */
+export function stopRisk(view: StopView, group: GroupId): string | null {
+  const counts = (node: NodeId): boolean => view.faultOf(node, group) === null;
+  const voters = voterSets(view, group).find((set) => !hasMajority(set, counts));
+  if (voters === undefined) return null;
+  const faulty = voters.filter((node) => node !== view.node && !counts(node));
+  const causes = faulty.map((node) => `${node} is ${view.faultOf(node, group)}`).join(', ');
+  return `${groupName(group)} has no majority without ${view.node}: ${causes || `it has only ${voters.length} members`}`;
+}
+
+/**
+ * The next step for a group that has a `stopRisk`: a command for the controller, 'wait' if the step is in progress or
+ * has to wait for its turn, or null if the group cannot be repaired.
+ */
+export function stopRepair(view: StopView, group: GroupId, limits: MoveLimits): ControllerCommand | 'wait' | null {
+  const { map, isRunning, acceptsReplicas } = view;
+  const entry = groupOf(map, group)!;
+  const members = nodesOf(entry);
+  const stays = (node: NodeId): boolean => (view.faultOf(node, group) ?? 'catching up') === 'catching up';
+  const change = view.changes.find((each) => each.group === group);
+  if (!hasMajority(members, isRunning)) return null;
+  if (change === undefined && hasMajority(members, stays)) return 'wait';
+
+  const learners = change === undefined ? [] : nodesOf({ members: addedMembers(change) });
+  const isUsable = (node: NodeId): boolean => stays(node) || acceptsReplicas(node);
+  const spares = eligibleNodes(map, entry).filter(({ id }) => acceptsReplicas(id));
+  const available = members.filter(stays).length + learners.filter(isUsable).length + spares.length;
+  // This also ends the wait when the whole cluster is being stopped.
+  if (2 * available <= members.length || !hasMajority(nodesOf(map.controller), isRunning)) return null;
+
+  const cause = `${view.node} is stopping, and the majority depends on it`;
+  // A group has one change at a time, and the member driver would wait long for a learner that is gone.
+  if (change !== undefined)
+    return learners.every(isUsable) ? 'wait' : { kind: 'give_up_members', change: change.id, reason: cause };
+  // A planned shard follows the members of its source, and the member driver completes an in-place rebuild.
+  if (!isFormed(entry) || entry.rebuilds?.some(({ node, outOfSpace }) => !outOfSpace && isUsable(node))) return 'wait';
+
+  // A member that is still running is the more likely to return. In a group of two, the node itself is replaced.
+  const leaving =
+    members.find((node) => !isRunning(node)) ?? members.find((node) => node !== view.node && !stays(node));
+  const remove = members.length < entry.replicas ? [] : [leaving ?? view.node];
+  const to = placeReplica({ map, healthy: acceptsReplicas, limits }, entry, remove[0] ?? null);
+  if (to === null) return null;
+  const proposal = { group, add: [to], remove, cause, seen: entry.members.map(({ replica }) => replica) };
+  return stays(to) && limits.mayStart(proposal) ? { kind: 'change_members', ...proposal } : 'wait';
+}

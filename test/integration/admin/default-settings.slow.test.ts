@@ -1,0 +1,45 @@
+/** Tests how `defaults.rebuild_after_ms` of the nodes combines with an operator's `rebuild_after`. */
+import { expect, it } from 'vitest';
+import { FIRST_LEVEL, NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
+import { SimCluster, unwrap } from '../../support/sim-cluster.js';
+
+async function restartWith(cluster: SimCluster, defaultRebuildAfterMs: number | null): Promise<void> {
+  for (const id of cluster.machines.keys()) {
+    cluster.kill(id);
+    Object.assign(cluster.machine(id), { defaultRebuildAfterMs, supportedLevel: NEWEST_LEVEL });
+    await cluster.start(id);
+    await cluster.untilHealthy();
+  }
+}
+
+async function rebuildAfter(cluster: SimCluster): Promise<string | null> {
+  await cluster.scheduler.runFor(2_000);
+  return unwrap(await cluster.settle(cluster.node('n1').admin.settings({}, 8_000))).rebuild_after;
+}
+
+const choose = async (cluster: SimCluster, value: string | null) =>
+  unwrap(await cluster.settle(cluster.node('n1').admin.changeSettings({ rebuild_after: value }, 8_000)));
+
+it.each([null, '7m'])('follows the configuration until an operator chooses %s', async (chosen) => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
+  await restartWith(cluster, 300_000);
+  expect(await rebuildAfter(cluster)).toBe('5m');
+  await restartWith(cluster, null);
+  expect(await rebuildAfter(cluster)).toBeNull();
+  await choose(cluster, chosen);
+  await restartWith(cluster, 300_000);
+  expect(await rebuildAfter(cluster)).toBe(chosen);
+});
+
+it.each([
+  [null, '5m'],
+  ['7m', '7m'],
+])('turns %s into %s when an upgrade is finalized', async (before, after) => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, level: FIRST_LEVEL });
+  if (before !== null) await choose(cluster, before);
+  await restartWith(cluster, 300_000);
+  expect(await rebuildAfter(cluster)).toBe(before);
+  expect(cluster.controller().settings()).not.toHaveProperty('rebuildAfterSource');
+  unwrap(await cluster.settle(cluster.node('n1').admin.finalizeUpgrade({}, 8_000)));
+  expect(await rebuildAfter(cluster)).toBe(after);
+});
