@@ -27,8 +27,8 @@ x-node: &node
   # Lets `up --wait` and dependent services wait until the cluster has formed.
   healthcheck:
     test: [CMD, quorate, probe, --ready]
-  # Long enough for in-flight requests to finish.
-  stop_grace_period: 15s
+  # The default of shutdown.grace_ms. Change both together.
+  stop_grace_period: 60s
 
 services:
   # Creates the CA, the node certificates and the root token, unless they exist.

@@ -24,6 +24,12 @@ bootstrap:
   # Replace a pod that returns with an empty volume.
   autoReplace: true
 
+# Rebuilds the replicas of a pod that has been down for this long on other pods. 0 turns that off.
+# `quorate settings rebuild-after=…` takes precedence.
+rebuildAfterSeconds: 300
+# A pod stops within seconds, unless a majority depends on it. It then uses this time to have that repaired.
+terminationGracePeriodSeconds: 300
+
 # Further node settings, such as `log: { level: debug }`. See docs/operators/configuration.md.
 config: {}
 # Further variables of the nodes, such as OTEL_EXPORTER_OTLP_ENDPOINT.

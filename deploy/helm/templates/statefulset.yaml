@@ -2,6 +2,10 @@
 {{- $podHost := print "$(QUORATE_ID)." (include "quorate.podDomain" .) }}
 {{- $scheme := include "quorate.scheme" . | upper }}
 {{- $issuesCertificate := not (or .Values.insecure .Values.tls.nodeSecret) }}
+{{- /* `helm upgrade --reuse-values` from an older chart has neither value. */}}
+{{- $graceSeconds := .Values.terminationGracePeriodSeconds | default 300 }}
+{{- $rebuildSeconds := hasKey .Values "rebuildAfterSeconds" | ternary .Values.rebuildAfterSeconds 300 }}
+{{- $preStopSeconds := 5 }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -30,6 +34,7 @@ spec:
         {{- end }}
     spec:
       {{- include "quorate.pod" . | nindent 6 }}
+      terminationGracePeriodSeconds: {{ $graceSeconds }}
       priorityClassName: {{ .Values.priorityClassName | quote }}
       affinity: {{ toJson .Values.affinity }}
       topologySpreadConstraints:
@@ -73,6 +78,13 @@ spec:
             - { name: QUORATE_ADVERTISE_HTTP, value: "{{ $podHost }}:7001" }
             - { name: QUORATE_ADVERTISE_PEER, value: "{{ $podHost }}:7101" }
             - { name: QUORATE_LABELS, value: host=$(HOST_NAME) }
+            # Not in the ConfigMap: during an upgrade, pods of the previous version read it and reject unknown settings.
+            {{- if not (.Values.config).shutdown }}
+            - { name: QUORATE_SHUTDOWN_GRACE_MS, value: "{{ sub $graceSeconds $preStopSeconds | mul 1000 }}" }
+            {{- end }}
+            {{- if not (.Values.config).defaults }}
+            - { name: QUORATE_DEFAULTS_REBUILD_AFTER_MS, value: "{{ mul $rebuildSeconds 1000 }}" }
+            {{- end }}
             {{- include "quorate.clientEnv" (list . "localhost") | nindent 12 }}
             {{- with .Values.env }}
             {{- toYaml . | nindent 12 }}
@@ -101,7 +113,7 @@ spec:
             failureThreshold: 6
           lifecycle:
             # Keeps serving until the Service has stopped sending new connections.
-            preStop: { exec: { command: [sleep, "5"] } }
+            preStop: { exec: { command: [sleep, "{{ $preStopSeconds }}"] } }
           resources: {{ toJson .Values.resources }}
           volumeMounts:
             - { name: data, mountPath: /var/lib/quorate }

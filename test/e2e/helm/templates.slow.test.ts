@@ -47,6 +47,18 @@ test('restarts pods for a changed setting, but not for scaling', () => {
   expect(podOf({ config: { log: { level: 'debug' } } })).not.toEqual(pod);
 });
 
+test.each([
+  [{}, 300, '295000', '300000'],
+  [{ terminationGracePeriodSeconds: null, rebuildAfterSeconds: null }, 300, '295000', '300000'],
+  [{ terminationGracePeriodSeconds: 3600, rebuildAfterSeconds: 0 }, 3600, '3595000', '0'],
+])('tells the node its grace period and when to rebuild with %j', (values, graceSeconds, graceMs, rebuildMs) => {
+  const env = expect.arrayContaining([
+    { name: 'QUORATE_SHUTDOWN_GRACE_MS', value: graceMs },
+    { name: 'QUORATE_DEFAULTS_REBUILD_AFTER_MS', value: rebuildMs },
+  ]);
+  expect(podOf(values).spec).toMatchObject({ terminationGracePeriodSeconds: graceSeconds, containers: [{ env }] });
+});
+
 test('renders the same every time with existing Secrets, as GitOps tools need', () => {
   const values = { ...EXTRAS, tls: { caSecret: 'ca' }, auth: { tokenSecret: 'tokens' } };
   expect(render(values)).toEqual(render(values));
