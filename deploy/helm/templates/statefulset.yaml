@@ -107,12 +107,14 @@ spec:
             httpGet: { path: "/readyz?serving", port: api, scheme: {{ $scheme }} }
             periodSeconds: 2
             timeoutSeconds: 5
+            # The Service must drop an unready pod within http.unready_delay_ms.
+            failureThreshold: 2
           livenessProbe:
             httpGet: { path: /livez, port: api, scheme: {{ $scheme }} }
             timeoutSeconds: 10
             failureThreshold: 6
           lifecycle:
-            # Keeps serving until the Service has stopped sending new connections.
+            # An idle node exits at once on SIGTERM. Keep it until the Service has stopped sending new connections.
             preStop: { exec: { command: [sleep, "{{ $preStopSeconds }}"] } }
           resources: {{ toJson .Values.resources }}
           volumeMounts:

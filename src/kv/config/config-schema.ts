@@ -130,7 +130,12 @@ export const configSchema = z.strictObject({
       watchers: integer(0, 1_000_000).default(4_096),
     })
     .prefault({}),
-  http: z.strictObject({ allowed_hosts: z.array(hostName).prefault([]) }).prefault({}),
+  http: z
+    .strictObject({
+      allowed_hosts: z.array(hostName).prefault([]),
+      unready_delay_ms: integer(0, 300_000).default(8_000),
+    })
+    .prefault({}),
   auth: z
     .strictObject({
       root_token_file: tokenFile,

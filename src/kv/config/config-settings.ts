@@ -68,6 +68,7 @@ export const SETTINGS: readonly Setting[] = [
   { path: 'throttle.min_rate_bytes', kind: 'text', describe: 'Background work per second under any client load' },
   { path: 'throttle.latency_percent', kind: 'integer', describe: 'Allowed p99 during background work; 100 is at rest' },
   { path: 'http.allowed_hosts', kind: 'list', describe: 'Comma-separated names allowed in the Host header' },
+  { path: 'http.unready_delay_ms', kind: 'integer', describe: 'Time for a load balancer to notice an unready node' },
   { path: 'cors.origins', kind: 'list', describe: 'Comma-separated allowed CORS origins' },
   { path: 'log.level', kind: 'text', describe: 'Log level: fatal, error, warn, info, debug, trace or silent' },
 ];

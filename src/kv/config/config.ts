@@ -73,7 +73,7 @@ export interface NodeConfig {
     readonly inflightBytes: number | undefined;
     readonly watchers: number;
   };
-  readonly http: { readonly allowedHosts: readonly string[] };
+  readonly http: { readonly allowedHosts: readonly string[]; readonly unreadyDelayMs: number };
   /** Null if requests need no token. */
   readonly auth: AuthConfig | null;
   readonly watch: { readonly retentionMs: number; readonly historyBytes: number };
@@ -201,7 +201,7 @@ function toNodeConfig(checked: CheckedConfig): NodeConfig {
     shutdown: { graceMs: checked.shutdown.grace_ms },
     defaults: { rebuildAfterMs: defaults.rebuild_after_ms === 0 ? null : defaults.rebuild_after_ms },
     limits: { valueBytes: limits.value_bytes, inflightBytes: limits.inflight_bytes, watchers: limits.watchers },
-    http: { allowedHosts: checked.http.allowed_hosts },
+    http: { allowedHosts: checked.http.allowed_hosts, unreadyDelayMs: checked.http.unready_delay_ms },
     auth: authOf(checked),
     watch: { retentionMs: checked.watch.retention_ms, historyBytes: checked.watch.history_bytes },
     throttle: { minRateBytes: checked.throttle.min_rate_bytes, latencyPercent: checked.throttle.latency_percent },

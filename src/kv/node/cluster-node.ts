@@ -14,6 +14,7 @@ import type { ShardMapCache } from '../cluster/map/shard-map-cache.js';
 import type { NodeHealth } from '../cluster/peers/node-health.js';
 import { PeerManager } from '../cluster/peers/peer-manager.js';
 import { installRpcRelay } from '../cluster/peers/rpc-relay.js';
+import { ServiceState } from '../cluster/peers/service-state.js';
 import { ReplicaReconciler } from '../cluster/replica/replica-reconciler.js';
 import { StopGuard } from '../cluster/replica/stop-guard.js';
 import { transferLeaderships, transferWhileDegraded } from '../cluster/replica/transfer-leaderships.js';
@@ -58,6 +59,7 @@ export class ClusterNode {
   readonly admin: AdminService;
   readonly auth: Authenticator;
   readonly monitor: Monitor;
+  readonly service: ServiceState;
   readonly #context: NodeContext;
   readonly #setup: NodeSetup;
   readonly #watches: WatchServices;
@@ -103,7 +105,9 @@ export class ClusterNode {
     installRpcRelay({ host, rpc, liveness });
     transferWhileDegraded(context);
     serveController({ clock, host, rpc, clusterClock, proposalClock, capacity });
-    this.auth = createAuthenticator(context, setup, hooks, () => this.#peers.decommission.reason !== null);
+    const isRemoved = (): boolean => this.#peers.decommission.reason !== null;
+    this.service = new ServiceState({ ...context, isRemoved });
+    this.auth = createAuthenticator(context, setup, hooks, isRemoved);
     serveRecovery({ ...context, self: setup.self, clusterId: setup.clusterId });
     this.#watches = new WatchServices(context, setup);
     this.#keys = new KeyServices(context, setup, this.#watches.service, ports.secretBytes);
@@ -152,6 +156,7 @@ export class ClusterNode {
           this.#watches.service.close({ code: 'unavailable', detail });
         },
       },
+      servesClients: () => this.service.servesClients,
       store: hooks,
       fatal: hooks.fatal,
     });
@@ -195,6 +200,7 @@ export class ClusterNode {
       diskUse,
       duplicates,
       losses,
+      servesClients: (node) => (node === self ? this.service.servesClients : liveness.servesClients(node)),
       pauses: this.monitor.migrationPauses,
       tracer: ports.tracer,
     });
@@ -223,6 +229,7 @@ export class ClusterNode {
       shards,
       registrar,
       readmission,
+      service: this.service,
       meter,
       monitor: this.monitor,
       loads,

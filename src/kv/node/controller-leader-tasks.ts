@@ -75,6 +75,7 @@ interface ControllerLeaderTasksOptions {
   readonly supportedLevel: number;
   readonly initialMembers: Pick<InitialMembers, 'incarnations'>;
   readonly duplicates: Pick<DuplicateNodeDetector, 'isDuplicated'>;
+  readonly servesClients: (node: NodeId) => boolean;
   readonly losses: LossReports;
   /** Each starts a further driver, and returns a function that stops it. */
   readonly drivers: readonly ((options: DriverOptions) => () => void)[];
@@ -257,6 +258,7 @@ export class ControllerLeaderTasks {
       keepsUp: (node, group) =>
         !this.#options.diskGuard.isNearlyFull(node) && this.#options.health.problemOf(node, group) === undefined,
       fits: (map, group, node) => this.#options.diskUse.fits(map, group, node),
+      servesClients: this.#options.servesClients,
       claimants: (node) => losses.claimants(node),
       fullNodes: (map) => [
         ...this.#options.capacity.fullNodes(map),

@@ -10,6 +10,7 @@ import type { NodeConfig } from '../config/config.js';
 import type { Budget } from '../config/resources/budget.js';
 import { readVersion } from '../config/resources/version.js';
 import { ClientGate } from '../server/admission/client-gate.js';
+import { MAX_CLOSING_MS } from '../server/admission/connection-drain.js';
 import type { ApiCertificate } from '../server/admission/tls-handshakes.js';
 import { API_OPERATIONS } from '../server/http/data/routes.js';
 import { createHttpApi, type HttpApi } from '../server/http/http-api.js';
@@ -25,8 +26,6 @@ import { systemClock, systemRandom } from './system-ports.js';
 
 /** Beyond this queue, the kernel drops connection attempts, and clients repeat them only after 1, 3, 7 and 15 s. */
 const LISTEN_BACKLOG = 4_096;
-/** How long requests in flight may take during a graceful shutdown. */
-const SHUTDOWN_GRACE_MS = 5_000;
 
 export function listenPeers(
   config: NodeConfig,
@@ -65,6 +64,8 @@ export interface ClientListeners {
   readonly redis: string | null;
   readonly connections: ClientGate['connections'];
   setCertificate(certificate: ApiCertificate): void;
+  /** Turns the node unready for a shutdown. Resolves once no load balancer should send it new connections. */
+  leaveService(): Promise<void>;
 }
 
 /** Opens the listeners for clients, which `lifecycle` closes. */
@@ -77,7 +78,12 @@ export async function listenClients(options: ClientListenerOptions): Promise<Cli
   const { requests: metrics } = node.monitor;
   const shared = { kv: node.kv, auth: node.auth, gate, certificate, log, metrics, tracer };
   const apis: Pick<HttpApi, 'close' | 'setCertificate'>[] = [];
-  lifecycle.onStop((graceful) => Promise.all(apis.map((api) => api.close(graceful ? SHUTDOWN_GRACE_MS : 0))));
+  let isClosed = false;
+  lifecycle.onStop(() => {
+    isClosed = true;
+    gate.drain.endClosing();
+  });
+  lifecycle.onStop((graceful) => Promise.all(apis.map((api) => api.close(graceful ? MAX_CLOSING_MS : 0))));
   const secure = certificate === undefined ? '' : 's';
 
   const httpAddress = await resolve(config.listen.http);
@@ -104,7 +110,20 @@ export async function listenClients(options: ClientListenerOptions): Promise<Cli
   const setCertificate = (next: ApiCertificate): void => {
     for (const api of apis) api.setCertificate(next);
   };
-  return { http, redis, connections: gate.connections, setCertificate };
+  const updateDrain = (): void => gate.drain.update(node.service, config.http.unreadyDelayMs);
+  node.health.onPoll(() => isClosed || updateDrain());
+  const leaveService = async (): Promise<void> => {
+    node.service.isStopping = true;
+    updateDrain();
+    if (gate.drain.isClosing) return;
+    log.info({ delay_ms: config.http.unreadyDelayMs }, 'waiting for load balancers to notice that the node is unready');
+    // A fatal error ends the wait.
+    await Promise.race([
+      new Promise<void>((done) => gate.drain.onSweep(done)),
+      lifecycle.closed.catch(() => undefined),
+    ]);
+  };
+  return { http, redis, connections: gate.connections, setCertificate, leaveService };
 }
 
 async function resolve(text: string): Promise<{ host: string; port: number }> {

@@ -274,8 +274,9 @@ async function openNode(
     raft.snapshotLogBytes = Math.min(config.raft.snapshotLogBytes, logLimitBytes(sizes, memory.logBytes(host.size)));
   }, MONITOR_INTERVAL_MS);
   lifecycle.onStop(() => clearInterval(monitor));
-  // This runs first. After a fatal error, the node must not acknowledge anything more to its peers.
+  // These two run first. After a fatal error, the node must not acknowledge anything more to its peers.
   lifecycle.onStop((graceful) => (graceful ? node.transferLeaderships() : transport.close()));
+  lifecycle.onStop((graceful) => graceful && clients?.leaveService());
   // A fatal error stops the node's clock, so the wait would never end.
   const prepareStop = (limitMs: number) => Promise.race([node.prepareStop(limitMs), lifecycle.closed.catch(() => {})]);
   return { http: clients?.http ?? null, redis: clients?.redis ?? null, kv: node.kv, admin: node.admin, prepareStop };

@@ -29,6 +29,8 @@ export interface MemberDriverOptions extends DriverOptions {
   readonly corruptReplicas: (node: NodeId) => readonly CorruptReplica[];
   /** The incarnations that some member has recently rejected under this node's id. */
   readonly claimants: (node: NodeId) => readonly string[];
+  /** True if the node responds, and has not yet sent its clients to other nodes. */
+  readonly servesClients: (node: NodeId) => boolean;
   readonly healthy: (node: NodeId) => boolean;
   /** How long the node has been down, or null if it is not. */
   readonly downForMs: (node: NodeId) => number | null;

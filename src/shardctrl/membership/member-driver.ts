@@ -126,7 +126,8 @@ class MemberReconciler {
   async #repair(): Promise<void> {
     const map = this.#scope.controller.state().map();
     if (map === null) return;
-    for (const node of drainedNodes(map)) await this.#removeNode(map, node);
+    // A removed node cannot forward requests, so its clients must have left first. The node limits how long that takes.
+    for (const node of drainedNodes(map)) if (!this.#options.servesClients(node)) await this.#removeNode(map, node);
     await this.#replacer.advance(map);
     await this.#rebuilder.advance(this.#view());
     while (await this.#startNextChange());

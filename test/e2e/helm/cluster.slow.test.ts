@@ -84,11 +84,11 @@ describe('a release', () => {
     upgrade({ firstOrdinal: 1 });
   });
 
-  test('a pod without a majority stays in the Service', async () => {
+  test('a pod without peers leaves the Service, but is not restarted', async () => {
     await Promise.all([pod(1).kill(), pod(2).kill()]);
     await until('the pod to lose its leaders', WAIT_MS, async () => !(await pod(3).passes('startupProbe')));
     await expect(pod(3).exec(['probe', '--ready'])).rejects.toThrow('status 503');
-    expect(await pod(3).passes('readinessProbe')).toBe(true);
+    await until('the pod to turn unready', WAIT_MS, async () => !(await pod(3).passes('readinessProbe')));
     expect(await pod(3).passes('livenessProbe')).toBe(true);
   });
 

@@ -69,7 +69,7 @@ describe('valid configuration', () => {
         raft: { heartbeatMs: 100, electionTimeoutMs: 1000, snapshotLogBytes: 67_108_864 },
         limits: { valueBytes: 1_048_576, inflightBytes: 67_108_864, watchers: 4_096 },
         watch: { retentionMs: 600_000, historyBytes: 268_435_456 },
-        http: { allowedHosts: [] },
+        http: { allowedHosts: [], unreadyDelayMs: 8_000 },
         auth: null,
         cors: { origins: [] },
         log: { level: 'info' },

@@ -12,7 +12,7 @@ it.each([
 ])('chooses the allowed hosts for %s', (_name, bound, advertised, configured, expected) => {
   const config = {
     tls: null,
-    http: { allowedHosts: configured },
+    http: { allowedHosts: configured, unreadyDelayMs: 0 },
     listen: { http: 'box:7001', peer: 'box:7101' },
     advertise: { http: `${advertised}:7001`, peer: 'n1:7101' },
   };

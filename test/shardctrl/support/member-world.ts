@@ -324,6 +324,7 @@ export class MemberWorld {
       keepsUp: () => true,
       fits: async () => true,
       claimants: () => [],
+      servesClients: () => false,
       steady: (node) => this.#isReachable(node),
       confirm: () => this.#call(handle, 'confirm', 0, 500, () => handle.cutOff === null, false),
       settings: this.#settings,

@@ -200,6 +200,9 @@ export type MapView = Infer<typeof map>;
 export type RoutingView = Infer<typeof routing>;
 export type LocateView = Infer<typeof location>;
 
+/** Why a node sends its clients to other nodes. */
+export type OutOfService = 'stopping' | 'drained' | 'removed' | 'isolated';
+
 /** The body of `/readyz?verbose`. */
 export interface ReadinessView {
   readonly ready: boolean;

@@ -16,7 +16,7 @@ import { killProcess, startWatchdog } from './watchdog.js';
 
 /** Shutdown deadline when no supervisor is left to send SIGKILL. */
 const ORPHAN_GRACE_MS = 4_000;
-/** A graceful shutdown takes up to this long apart from its disk operations. */
+/** A graceful shutdown takes up to this long apart from its disk operations and `http.unready_delay_ms`. */
 const SHUTDOWN_MS = 8_000;
 /** The part of the grace period that a repair leaves for the shutdown, including its disk operations. */
 const RESERVED_MS = SHUTDOWN_MS + 2_000;
@@ -91,10 +91,13 @@ export async function runNode(config: NodeConfig): Promise<never> {
     process.exit(1);
   }
   if (stallTimeoutMs > 0) {
-    setTimeout(() => {
-      info(`quorate: node ${config.id} failed: the shutdown does not finish, probably because the disk has stalled`);
-      killProcess();
-    }, SHUTDOWN_MS + stallTimeoutMs);
+    setTimeout(
+      () => {
+        info(`quorate: node ${config.id} failed: the shutdown does not finish, probably because the disk has stalled`);
+        killProcess();
+      },
+      SHUTDOWN_MS + config.http.unreadyDelayMs + stallTimeoutMs,
+    );
   }
   if (end.kind === 'orphaned') setTimeout(() => process.exit(1), ORPHAN_GRACE_MS).unref();
   await started.close();

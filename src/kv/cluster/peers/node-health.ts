@@ -27,6 +27,8 @@ const LEADERLESS = 3;
 const EVIDENCE_MS = 2_000;
 /** How long a majority must be unreachable to count as cut off. Gives peers time to respond after a process pause. */
 const CUT_OFF_MS = 3 * POLL_MS;
+/** After a start, it takes up to this long until an unreachable group counts as cut off. */
+const STARTING_MS = 5_000;
 const MAX_NAMED_GROUPS = 5;
 
 const NO_PROBLEMS: readonly Problem[] = [];
@@ -160,6 +162,20 @@ export class NodeHealth {
   /** True if this node reaches no majority of the group, and knows no leader of it. */
   isCutOff(group: GroupId): boolean {
     return this.#nowMs - (this.#minoritySinceMs.get(group) ?? this.#nowMs) >= CUT_OFF_MS;
+  }
+
+  /**
+   * True if this node can serve no shard, and other nodes may do better. A node that reaches most nodes is never
+   * isolated, or the outage of a cluster's only shard would take every node out of service.
+   */
+  get isIsolated(): boolean {
+    const { self, maps, liveness } = this.#options;
+    if (maps.map === null) return false;
+    const { nodes, shards } = maps.map;
+    const reached = nodes.filter(({ id }) => id === self || (liveness.responds(id) && liveness.isReachable(id)));
+    if (2 * reached.length > nodes.length) return false;
+    const isStarting = this.#nowMs < STARTING_MS;
+    return !shards.some(({ id }) => this.#knowsLeader(id) || !(isStarting || this.isCutOff(id)));
   }
 
   #poll(): void {

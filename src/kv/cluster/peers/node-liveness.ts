@@ -56,6 +56,8 @@ export interface Heartbeat {
   readonly reaches: readonly NodeId[];
   /** True if the sender's disk is nearly full. A shard rejects new data if most of its members report this. */
   readonly nearlyFull: boolean;
+  /** See `ServiceState`. Omitted if false. */
+  readonly servesClients?: boolean | undefined;
   /** Omitted if there are none. */
   readonly problems?: readonly Problem[] | undefined;
   /** The sender's groups whose leader it does not know. Omitted if there are none. */
@@ -90,6 +92,7 @@ const heartbeatSchema: z.ZodType<Heartbeat> = z.object({
   reaches: z.array(z.string()),
   capacity: capacityReportSchema.optional(),
   nearlyFull: z.boolean(),
+  servesClients: z.boolean().optional(),
   problems: z.array(z.object({ cause: problemCause, groups: z.array(z.int()).nullable() })).optional(),
   leaderless: z.array(z.int()).optional(),
   losses: lossReportSchema.optional(),
@@ -332,6 +335,17 @@ export class NodeLiveness {
       .filter(({ node, state }) => node !== self && state !== 'healthy')
       .map(({ node, state }) => `${node} is ${state}`)
       .join(', ');
+  }
+
+  /**
+   * True if the peer has yet to send its clients away. A peer that has long not responded may never learn that it
+   * should, whereas a few late responses only show that it is busy.
+   */
+  servesClients(peer: NodeId): boolean {
+    const responseMs = this.#lastResponseMs.get(peer) ?? Number.NEGATIVE_INFINITY;
+    return (
+      this.#options.clock.monotonicMs() - responseMs < DOWN_AFTER_MS && this.lastHeartbeat(peer)?.servesClients === true
+    );
   }
 
   /** How long a healthy peer has been healthy. For this node, its uptime. */

@@ -67,6 +67,7 @@ interface PeerManagerOptions {
   readonly health: NodeHealth;
   /** Client requests in flight, which are drained and then closed if this node is removed. */
   readonly requests: { readonly active: () => number; readonly close: (reason: string) => void };
+  readonly servesClients: () => boolean;
   readonly levels: NodeLevels;
   readonly store: MembershipStore;
   readonly event: EventSink;
@@ -236,6 +237,7 @@ export class PeerManager {
       minLevel: this.#options.levels.min,
       capacity: this.#options.capacity.reportOf(self.id),
       nearlyFull: diskGuard.isNearlyFull(self.id),
+      ...(this.#options.servesClients() && { servesClients: true }),
       ...this.#options.health.report(),
       ...(losses === undefined ? {} : { losses }),
     };

@@ -4,6 +4,7 @@ import { Server as TlsServer } from 'node:tls';
 import type { ApiError } from '../../api/index.js';
 import { AnonymousConnections } from './anonymous-connections.js';
 import { type Client, Clients } from './clients.js';
+import { ConnectionDrain } from './connection-drain.js';
 import { ConnectionLimit, type ConnectionProtocol, type RequestKind } from './connection-limit.js';
 import { PauseGuard } from './pause-guard.js';
 import { controlHandshakes } from './tls-handshakes.js';
@@ -20,6 +21,7 @@ export class ClientGate {
   readonly clients: Clients;
   /** Unlimited until `setLimit` is called. */
   readonly connections = new ConnectionLimit();
+  readonly drain = new ConnectionDrain();
   readonly pauses: PauseGuard;
   readonly #anonymous: AnonymousConnections | null;
 
@@ -58,6 +60,7 @@ export class ClientGate {
   admit(socket: Socket, client: Client, kind: RequestKind): boolean {
     if (!this.connections.admit(socket, client.name, kind)) return false;
     this.#anonymous?.release(socket);
+    if (kind === 'data') this.drain.noteRequest(socket);
     return true;
   }
 }

@@ -81,6 +81,7 @@ const SERVER_OPTIONS = {
 
 /** These paths are served even under overload, or a busy node would be restarted and lose its monitoring. */
 const PROBE = /^\/(?:livez|readyz|metrics)(?:\?|$)/;
+const BALANCER_PROBE = /^\/readyz\?.*\bserving\b/;
 const TLS_REQUIRED: ApiError = {
   code: 'invalid_argument',
   detail: 'this node requires TLS; use https:// instead of http://',
@@ -94,8 +95,8 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
   const { kv, gate, config, certificate } = options;
   const cors = config.cors && new CorsPolicy(config.cors.origins);
   const guard = new BrowserGuard(cors, config.hosts, certificate !== undefined);
-  const { clients } = gate;
-  const responder = new Responder(options.log, options.metrics, cors, () => kv.clusterId());
+  const { clients, drain } = gate;
+  const responder = new Responder(options.log, options.metrics, cors, () => kv.clusterId(), drain);
   responder.onRejection = auditRejections(options.auth);
   const listener = new DataListener(kv, responder, config);
   const app = createExpressApp({ ...options, responder });
@@ -117,6 +118,7 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
   server.maxHeadersCount = 0;
   server.timeout = INACTIVITY_MS;
   const connections = new Connections(server);
+  drain.onSweep(() => connections.sweep());
 
   const route = (req: IncomingMessage, res: ServerResponse): void => {
     const connection = connectionOf(req.socket)!;
@@ -169,6 +171,7 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
   const serve = (req: IncomingMessage, res: ServerResponse, target: string, caller: Caller): void => {
     const resource = resourceOf(target);
     const isProbe = resource === undefined && PROBE.test(target);
+    if (isProbe && BALANCER_PROBE.test(target)) drain.noteHealthCheck();
     const overload = admit(req, res, caller, resource === undefined, isProbe);
     if (overload !== null && !isProbe) {
       // A small body is discarded rather than its connection closed, or every retry would cost a TLS handshake.
@@ -232,7 +235,7 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
     server,
     setCertificate: (next) => https?.setSecureContext(next),
     close: (graceMs = GRACE_MS) => {
-      responder.beginClosing();
+      drain.beginClosing();
       return connections.close(graceMs);
     },
   };

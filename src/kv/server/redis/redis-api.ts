@@ -44,8 +44,8 @@ const SCRIPT_WORKER = new URL('./script-worker.js', import.meta.url);
 const TLS_REQUIRED = '-ERR this node requires TLS; use rediss:// instead of redis://\r\n';
 /** Idle connections have no timeout, so TCP keep-alive is needed to detect clients that have vanished. */
 const KEEP_ALIVE_MS = 60_000;
-/** At shutdown, a connection that never pauses starts no more commands after this share of the grace period. */
-const DRAIN_SHARE = 0.4;
+/** At shutdown, no slow script starts after this share of the grace period, because its reply might come too late. */
+const SCRIPT_SHARE = 0.7;
 const SOCKET_OPTIONS = { allowHalfOpen: true, noDelay: true, keepAlive: true, keepAliveInitialDelay: KEEP_ALIVE_MS };
 
 export function createRedisApi({ certificate, ...options }: RedisApiOptions): RedisApi {
@@ -86,6 +86,9 @@ export function createRedisApi({ certificate, ...options }: RedisApiOptions): Re
     connections.set(socket, new Connection(++lastId, socket, services));
     socket.once('close', () => connections.delete(socket));
   });
+  gate.drain.onSweep(() => {
+    for (const connection of connections.values()) connection.drain();
+  });
 
   return {
     server,
@@ -98,17 +101,14 @@ export function createRedisApi({ certificate, ...options }: RedisApiOptions): Re
     },
     setCertificate: (next) => tls?.setSecureContext(next),
     async close(graceMs) {
-      scripts.stop();
       const timer = setTimeout(() => {
         for (const socket of sockets) socket.destroy();
       }, graceMs);
       const closed = new Promise((resolve) => server.close(resolve));
-      const drainTimer = setTimeout(() => {
-        for (const connection of connections.values()) connection.end();
-      }, DRAIN_SHARE * graceMs);
-      for (const connection of connections.values()) connection.drain();
+      const scriptTimer = setTimeout(() => scripts.stop(), SCRIPT_SHARE * graceMs);
+      gate.drain.beginClosing();
       await closed;
-      clearTimeout(drainTimer);
+      clearTimeout(scriptTimer);
       clearTimeout(timer);
       await scripts.close();
     },

@@ -270,6 +270,36 @@ it('answers the rest of a pipeline before it shuts down', async () => {
   await closed;
 });
 
+describe('a draining connection', { tags: 'slow' }, () => {
+  it('ends when its client pauses, but not within a transaction', async () => {
+    const { gate, connect } = await start();
+    const [client, other] = [await connect(), await connect()];
+    gate.drain.beginClosing(3_600_000);
+    expect(await client.call('multi')).toEqual(OK);
+    expect(await other.call('ping')).toEqual(PONG);
+    await other.closed;
+    expect(await client.pipeline([['ping'], ['exec']])).toEqual([{ '+': 'QUEUED' }, [PONG]]);
+    await client.closed;
+  });
+
+  it('is not reset while its client is still sending and has not read its replies', async () => {
+    const { api, connect } = await start();
+    const client = await connect();
+    const value = 'v'.repeat(MIB / 2);
+    await client.call('set', 'k', value);
+    client.socket.pause();
+    const reply = client.call('get', 'k');
+    const closed = api.close(20_000);
+    for (let i = 0; i < 25; i++) {
+      await new Promise((resolve) => setTimeout(resolve, 100));
+      client.write('ping\r\n');
+    }
+    client.socket.resume();
+    expect((await reply) === value).toBe(true);
+    await closed;
+  });
+});
+
 it('reports a bug in building a reply', async () => {
   const { kv, connect } = await start();
   kv.scripted = { kind: 'found' } as never;

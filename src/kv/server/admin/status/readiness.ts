@@ -14,8 +14,18 @@ export function readiness(context: AdminContext): ReadinessView {
   const { reason } = readmission;
   if (reason !== null) return { ready: false, checks: [{ name: 'cluster', ok: false, detail: reason }] };
   const detail = maps.map === null ? 'no shard map yet' : `epoch ${maps.epoch}`;
-  const checks = [{ name: 'map', ok: maps.map !== null, detail }, ...diskCheck(context), ...replicaChecks(context)];
+  const checks = [
+    { name: 'map', ok: maps.map !== null, detail },
+    ...serviceCheck(context),
+    ...diskCheck(context),
+    ...replicaChecks(context),
+  ];
   return { ready: checks.every((check) => check.ok), checks };
+}
+
+function serviceCheck({ self, service: { reason } }: AdminContext): ReadinessView['checks'] {
+  const cause = reason === 'isolated' ? ': it reaches no majority of the nodes or of any shard' : '';
+  return reason === null ? [] : [{ name: 'service', ok: false, detail: `${self} is ${reason}${cause}` }];
 }
 
 /**

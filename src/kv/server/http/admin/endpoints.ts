@@ -128,7 +128,7 @@ function serialize(value: object): Buffer {
 }
 
 /** The readiness checks of the node itself, not its replicas. If they pass, the node can forward requests. */
-const NODE_CHECKS = ['cluster', 'map', 'disk'];
+const NODE_CHECKS = ['cluster', 'map', 'service', 'disk'];
 
 function readinessResponse(admin: AdminService, query: Query, caller: Caller, epoch: number): HttpResponse {
   const verbose = flagParameter(query, 'verbose');

@@ -95,7 +95,7 @@ export class DataListener {
       this.#responder.logFailure(call, error);
       respond(internalError(this.#kv.epoch()));
     };
-    const isCancelled = (): boolean => isClientGone(call.req) || (call.longPoll === true && this.#responder.isClosing);
+    const isCancelled = (): boolean => isClientGone(call.req) || this.#responder.interrupts(call);
     try {
       dispatch(this.#kv, request, body, respond, isCancelled)?.catch(onError);
     } catch (error) {

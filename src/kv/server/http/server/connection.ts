@@ -103,6 +103,11 @@ export class Connection {
     return this.#latestResponse?.socket ? this.#latestResponse : null;
   }
 
+  /** True if the connection is open, and no part of a request or a response is in progress. */
+  get isIdle(): boolean {
+    return this.pendingResponse === null && this.#backlog === null && this.#headBytes === 0 && this.#socket.writable;
+  }
+
   get hasBacklog(): boolean {
     return this.#backlog !== null;
   }

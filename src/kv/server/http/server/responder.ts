@@ -10,6 +10,7 @@ import { withoutTokens } from '../../../api/auth/token.js';
 import type { ErrorCode } from '../../../api/errors.js';
 import { UNCOUNTED_BYTES } from '../../../api/limits/allowance.js';
 import type { ApiMetrics, ApiOperation, RequestLog } from '../../../api/telemetry/request-observers.js';
+import type { ConnectionDrain } from '../../admission/connection-drain.js';
 import { declaredLength, expectsContinue } from './body-reader.js';
 import { claimOf } from './connection.js';
 import type { CorsPolicy } from './cors.js';
@@ -24,6 +25,8 @@ import { BodyWriter } from './response-stream.js';
  */
 export const INACTIVITY_MS = 75_000;
 const KEEP_ALIVE = `timeout=${INACTIVITY_MS / 1_000}`;
+/** A closing node lets a long poll run for this long. Most requests for a lock succeed sooner, and must not fail. */
+const MIN_LONG_POLL_MS = 2_000;
 const SLOW_MS = 1_000;
 const SLOW_LOG_INTERVAL_MS = 60_000;
 /** Limits on discarding the body of a rejected request; see `sendAndLinger`. */
@@ -59,14 +62,24 @@ export class Responder {
   readonly #cors: CorsPolicy | null;
   readonly #clusterId: () => string | null;
   readonly #streams = new Set<ResponseStream>();
-  #closing = false;
+  readonly #drain: ConnectionDrain;
   #slowLoggedMs = Number.NEGATIVE_INFINITY;
 
-  constructor(log: RequestLog, metrics: ApiMetrics, cors: CorsPolicy | null, clusterId: () => string | null) {
+  constructor(
+    log: RequestLog,
+    metrics: ApiMetrics,
+    cors: CorsPolicy | null,
+    clusterId: () => string | null,
+    drain: ConnectionDrain,
+  ) {
     this.#log = log;
     this.#metrics = metrics;
     this.#cors = cors;
     this.#clusterId = clusterId;
+    this.#drain = drain;
+    drain.onSweep(() => {
+      for (const stream of this.#streams) stream.close();
+    });
   }
 
   /** Appends `X-Quorate-Cluster`, unless the node has not joined a cluster yet. */
@@ -75,14 +88,9 @@ export class Responder {
     if (clusterId !== null) headers.push('X-Quorate-Cluster', clusterId);
   }
 
-  get isClosing(): boolean {
-    return this.#closing;
-  }
-
-  /** Ends all streams and makes every further response close its connection. */
-  beginClosing(): void {
-    this.#closing = true;
-    for (const stream of this.#streams) stream.close();
+  /** True if the call is a long poll that must end, because the node is closing its connections. */
+  interrupts({ longPoll, startMs }: Call): boolean {
+    return longPoll === true && this.#drain.isClosing && performance.now() - startMs >= MIN_LONG_POLL_MS;
   }
 
   /** Responds to a CORS preflight. Returns false if `req` is not an allowed preflight. */
@@ -99,7 +107,7 @@ export class Responder {
   send(call: Call, response: HttpResponse): void {
     const { req, res } = call;
     const { body, stream } = response;
-    this.#writeHead(call, response, this.#closing || stream !== undefined);
+    this.#writeHead(call, response, this.#drain.isClosing || stream !== undefined);
     if (stream !== undefined) {
       this.#startStream(call, stream);
     } else if (body.length <= UNCOUNTED_BYTES || req.method === 'HEAD') {
@@ -159,7 +167,7 @@ export class Responder {
     const headers: string[] = [];
     this.nameCluster(headers);
     this.#cors?.decorate(call.req, headers);
-    addConnectionHeader(call.res, headers, this.#closing);
+    addConnectionHeader(call.res, headers, this.#drain.isClosing);
     for (let i = 0; i < headers.length; i += 2) call.res.setHeader(headers[i]!, headers[i + 1]!);
     claimOf(call.req).release();
     call.res.once('close', () => this.#account(call, call.res.statusCode));
@@ -179,7 +187,7 @@ export class Responder {
   }
 
   #startStream(call: Call, stream: ResponseStream): void {
-    if (this.#closing) stream.close();
+    if (this.#drain.isClosing) stream.close();
     this.#streams.add(stream);
     new BodyWriter(call.res, claimOf(call.req), call.operation)
       .pipe(stream)

@@ -15,6 +15,7 @@ import type { Tracer } from '../../../api/telemetry/tracing.js';
 import { BYTES_PER_MS, Claim, type PoolReservation, STALLED_MS } from '../../admission/byte-pool.js';
 import { type ClientGate, TOO_MANY_REQUESTS } from '../../admission/client-gate.js';
 import { type Client, RequestClaim } from '../../admission/clients.js';
+import { MAX_CLOSING_MS } from '../../admission/connection-drain.js';
 import { IDLE_MS } from '../../admission/connection-limit.js';
 import { ABANDONED, isAbandoned } from '../../admission/pause-guard.js';
 import { keyword } from '../commands/arguments.js';
@@ -56,6 +57,10 @@ const COMMAND_MS = 0.015;
 const REQUESTS_PER_CHECK = 64;
 /** Closing with unread input makes the kernel drop the last replies, so input is discarded for this long first. */
 const LINGER_MS = 1_000;
+/** A client that sends nothing for this long after a reply is unlikely to send a command in the next moment. */
+const CLIENT_PAUSE_MS = 35;
+/** A draining connection that is never between two pipelines starts no more commands after this long. */
+const MAX_DRAIN_MS = 1_900;
 /** Valkey's limit on a subscriber's unread output. */
 const MAX_UNREAD_BYTES = 32 * 1_048_576;
 /** How long a subscriber may read nothing while its messages exceed the client's memory. */
@@ -120,8 +125,8 @@ export class Connection implements Peer {
   #isBlocked = false;
   /** Nothing more is parsed. */
   #isEnding = false;
-  /** It ends as soon as all input has been answered. */
-  #isDraining = false;
+  /** Set by `drain`. */
+  #draining: { readonly sinceMs: number; needsPause: boolean; pauseTimer?: { cancel(): void } } | null = null;
   /** True if the client has had to wait with sending the current pipeline. */
   #hadBacklog = false;
   /** Input from this monotonic time on begins a new pipeline. */
@@ -250,10 +255,32 @@ export class Connection implements Peer {
     this.#wake();
   }
 
-  /** Ends the connection between two pipelines. Some clients resend all of a pipeline that was only partly answered. */
+  /**
+   * Ends the connection where that disturbs its client least. The protocol cannot announce the end, so a command that
+   * is on its way at that moment fails. Each call settles for less: first a pause of the client, then any point between
+   * two pipelines, and finally any point between two commands.
+   */
   drain(): void {
-    this.#isDraining = true;
-    this.#wake();
+    if (this.#draining === null) this.#draining = { sinceMs: this.#nowMs(), needsPause: true };
+    else this.#draining.needsPause = false;
+    if (this.#nowMs() - this.#draining.sinceMs >= MAX_DRAIN_MS) this.end();
+    else this.#wake();
+  }
+
+  /** Some clients resend all of a pipeline that was only partly answered, or the rest of a transaction without its start. */
+  get #isBetweenPipelines(): boolean {
+    return this.#nowMs() >= this.#pipelineEndMs && !this.#session.isInTransaction;
+  }
+
+  /** Call after a reply. */
+  #endIfClientPauses(): void {
+    if (this.#draining === null) return;
+    const { clock } = this.#services;
+    this.#draining.pauseTimer?.cancel();
+    // `soon` lets input that has already arrived be read first.
+    this.#draining.pauseTimer = clock.after(CLIENT_PAUSE_MS, () =>
+      clock.soon(() => this.#isBetweenPipelines && this.end()),
+    );
   }
 
   /** True if all input so far has been answered. */
@@ -332,7 +359,7 @@ export class Connection implements Peer {
     if (isWaiting || hasCommands) return;
     this.#isBusy = false;
     this.#notePipelineEnd();
-    const isDrained = this.#isDraining && this.#nowMs() >= this.#pipelineEndMs;
+    const isDrained = this.#draining?.needsPause === false && this.#isBetweenPipelines;
     if (this.#isEnding || isDrained || (socket.readableEnded && this.#parser.isDrained)) this.#close();
     else if (!this.#parser.isDrained) this.#wake();
   };
@@ -426,6 +453,7 @@ export class Connection implements Peer {
         this.#isBusy = false;
         this.#notePipelineEnd();
         this.#flush();
+        this.#endIfClientPauses();
       });
   }
 
@@ -465,15 +493,27 @@ export class Connection implements Peer {
   get #hasWork(): boolean {
     const socket = this.#socket;
     if (this.#session.hasPending || !this.#parser.isDrained || this.#inputMemory.reservation.bytes > 0) return true;
-    return this.#isEnding || this.#isDraining || socket.readableEnded || socket.isPaused();
+    return this.#isEnding || this.#draining !== null || socket.readableEnded || socket.isPaused();
   }
 
   #close(): void {
     const socket = this.#socket;
     this.#isEnding = true;
+    // Discard input from now on. A client that sends its whole pipeline before it reads would otherwise never read.
+    if (this.#draining !== null) socket.resume();
     // `#flush` comes back here once the socket has taken everything.
     if (this.#outputBytes + this.#retryGuard.bytes > 0 || !socket.writable) return;
-    socket.resume().end(() => setTimeout(() => socket.destroy(), LINGER_MS).unref());
+    socket.resume().end(() => this.#linger(this.#draining === null ? 0 : MAX_CLOSING_MS));
+  }
+
+  /** Destroys the socket after `LINGER_MS`, or up to `extraMs` later while the client is still sending. */
+  #linger(extraMs: number): void {
+    const socket = this.#socket;
+    const { bytesRead } = socket;
+    setTimeout(() => {
+      if (extraMs > 0 && socket.bytesRead > bytesRead) this.#linger(extraMs - LINGER_MS);
+      else socket.destroy();
+    }, LINGER_MS).unref();
   }
 
   /** The state of the session is unknown after a bug, so the connection cannot go on. */

@@ -140,6 +140,11 @@ export class ClientSession implements Session {
     return this.#pendingBytes + (this.#block?.bytes ?? 0) + this.#watched.size * 8 * ELEMENT_BYTES;
   }
 
+  /** True from WATCH or MULTI until the transaction ends. */
+  get isInTransaction(): boolean {
+    return this.#block !== null || this.#watched.size > 0;
+  }
+
   get hasPending(): boolean {
     return this.#pending.length > 0;
   }

@@ -482,7 +482,9 @@ describe('close', () => {
   });
 });
 
-it('lets a wait for a lock outlast the socket timeout, and cancels it when the server closes', async () => {
+it('lets a wait for a lock outlast the socket timeout, and cancels it when the server closes', {
+  tags: 'slow',
+}, async () => {
   await start();
   let isWaiting = false;
   const acquire: KvService['leases']['acquire'] = async (_, { isCancelled }) => {
@@ -496,4 +498,14 @@ it('lets a wait for a lock outlast the socket timeout, and cancels it when the s
   expect(api.connections.at(-1)!.timeout).toBe(0);
   await api.api.close();
   expect((await reply).status).toBe(504);
+});
+
+it('does not cancel a new request for a lock while the server closes', async () => {
+  await start();
+  const acquire: KvService['leases']['acquire'] = async (_, { isCancelled }) => {
+    void api.api.close();
+    return isCancelled!() ? { ok: false, error: { code: 'unavailable', detail: 'cancelled' } } : { ok: true, value: 1 };
+  };
+  api.kv.leases = { ...api.kv.leases, acquire };
+  expect((await api.call('POST', '/v1/locks/l?lease=1')).status).toBe(200);
 });

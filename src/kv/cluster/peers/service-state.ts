@@ -1,0 +1,34 @@
+/** Decides whether clients should use another node than this one. See docs/design/node.md, "Leaving service". */
+import type { NodeId } from '../../../raft/index.js';
+import { hasAnyReplica } from '../../../shardctrl/index.js';
+import type { OutOfService } from '../../api/admin/cluster.js';
+import type { ShardMapCache } from '../map/shard-map-cache.js';
+import type { NodeHealth } from './node-health.js';
+
+interface ServiceStateOptions {
+  readonly self: NodeId;
+  readonly maps: ShardMapCache;
+  readonly health: NodeHealth;
+  readonly isRemoved: () => boolean;
+}
+
+export class ServiceState {
+  isStopping = false;
+  /** True if the node listens for clients and has not sent them away. The controller removes a drained node only after that. */
+  servesClients = false;
+  readonly #options: ServiceStateOptions;
+
+  constructor(options: ServiceStateOptions) {
+    this.#options = options;
+  }
+
+  /** Null while the node is in service. */
+  get reason(): OutOfService | null {
+    const { self, maps, health, isRemoved } = this.#options;
+    if (isRemoved()) return 'removed';
+    if (health.isIsolated) return 'isolated';
+    if (this.isStopping) return 'stopping';
+    // Moving the replicas can take hours, during which an unready pod would block every eviction.
+    return maps.map?.draining.includes(self) && !hasAnyReplica(maps.map, self) ? 'drained' : null;
+  }
+}
