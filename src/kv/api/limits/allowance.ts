@@ -16,11 +16,13 @@ export interface Reservation {
   /** Returns false, and changes nothing, if the size does not fit. */
   trySet(bytes: number): boolean;
   /**
-   * Waits in line until the size fits. Resolves to false if the request has ended, or should fail with `OVER_BUDGET`.
+   * Waits in line until the size fits. Resolves to false if the request has ended, or should fail with `rejection`.
    * @param bytes may be a function, if the size can change during the wait
    * @param maxWaitMs a finite wait ends sooner if the line moves too slowly
    */
   reserve(bytes: Size, maxWaitMs: number): Promise<boolean>;
+  /** The error that names the limit at which `trySet` or `reserve` has last failed. */
+  readonly rejection: ApiError;
   /** What the client's recent requests in this category have turned out to need, or undefined if there were none. */
   readonly recentBytes: number | undefined;
   /** Updates `recentBytes`, which rises at once and halves with each smaller request. */
@@ -46,10 +48,23 @@ export interface Allowance {
   work(category: string): Reservation;
 }
 
+const overloaded = (cause: string): ApiError => ({ code: 'overloaded', detail: `${cause}; retry later` });
+
+/** The reasons for which a reservation can fail. */
+export const OVERLOADS = {
+  memory: overloaded(
+    "this client's requests and unread responses exhaust its share of the node (limits.inflight_bytes)",
+  ),
+  role: overloaded("this token's requests and unread responses exceed its role's inflight_bytes on this node"),
+  work: overloaded('the request waited too long for earlier large or multi-key writes to commit'),
+  turn: overloaded('the request waited too long for its turn on this busy node'),
+} as const;
+
 const FREE_RESERVATION: Reservation = {
   set() {},
   trySet: () => true,
   reserve: async () => true,
+  rejection: OVERLOADS.memory,
   recentBytes: undefined,
   record() {},
 };
@@ -66,9 +81,3 @@ export const UNLIMITED: Allowance = {
 
 /** Weighs what the replicas must do for a request. A full batch takes about as long as a value of 1.3 MiB. */
 export const workOf = (operations: number, bytes: number): number => 4_096 * operations + 3 * bytes;
-
-export const OVER_BUDGET: ApiError = {
-  code: 'overloaded',
-  detail:
-    "this client's requests and unread responses exhaust its share of the node (limits.inflight_bytes); retry later",
-};

@@ -5,7 +5,7 @@
 
 import { decodeMembers, decodeQueue, encodeMembers, membersKey, queueKey } from '../../api/format/lease-codec.js';
 import type { LeaseMember } from '../../api/index.js';
-import { OVER_BUDGET, UNLIMITED, workOf } from '../../api/limits/allowance.js';
+import { UNLIMITED, workOf } from '../../api/limits/allowance.js';
 import { MAX_LEASE_KEYS } from '../../api/limits/cluster-limits.js';
 import { type Failure, ok, type Result } from '../../api/result.js';
 import { forEachLimited, type StoreCalls, UNCONDITIONAL } from './store-calls.js';
@@ -39,7 +39,7 @@ export async function filterMembers(
   allowance.countOperations(members.length);
   const work = allowance.work('lease members');
   if (!(await work.reserve(workOf(members.length, 0), deadline.remainingMs / 2)))
-    return { ok: false, error: OVER_BUDGET };
+    return { ok: false, error: work.rejection };
   const passed = new Set<LeaseMember>();
   let failure = null as Failure | null;
   await forEachLimited(members, CONCURRENT_READS, async (member) => {

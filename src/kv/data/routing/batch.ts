@@ -5,7 +5,7 @@
 import type { Clock } from '../../../raft/index.js';
 import { ERRORS } from '../../api/errors.js';
 import type { KvOutcome, KvRequest, KvService, RequestContext } from '../../api/index.js';
-import { OVER_BUDGET, UNCOUNTED_BYTES, UNLIMITED } from '../../api/limits/allowance.js';
+import { UNCOUNTED_BYTES, UNLIMITED } from '../../api/limits/allowance.js';
 import type { LocalExecutor } from '../../cluster/replica/local-executor.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
 import { BATCH_READ_BYTES, Bundler } from './bundle.js';
@@ -27,7 +27,6 @@ const notAttempted = (cause: string): KvOutcome => ({
 const BLOCKED = notAttempted('an earlier operation on this key did not complete');
 const TIMED_OUT = notAttempted('earlier operations on this key used up the timeout');
 const CANCELLED = notAttempted('the request was cancelled');
-const NO_MEMORY: KvOutcome = { kind: 'failed', error: OVER_BUDGET };
 /** A value that was read is in memory three times: as a buffer, as text, and in the response. */
 const RESERVATION_FACTOR = 3;
 const OVERFLOW: KvOutcome = {
@@ -72,7 +71,7 @@ export async function runBatch(
     ? RESERVATION_FACTOR * (values.recentBytes ?? 0)
     : 0;
   if (reservedBytes > UNCOUNTED_BYTES && !(await values.reserve(reservedBytes, context.timeoutMs / 2))) {
-    return requests.map(() => NO_MEMORY);
+    return requests.map(() => ({ kind: 'failed', error: values.rejection }));
   }
   const first = { ...context, timeoutMs: Math.max(1, Math.ceil(deadlineMs - clock.monotonicMs())) };
   let readBytes = 0;
@@ -82,7 +81,7 @@ export async function runBatch(
     if (batch.overflow !== null) return batch.overflow;
     readBytes += outcome.value.length;
     if (readBytes > reservedBytes && !values.trySet(readBytes)) {
-      batch.overflow = NO_MEMORY;
+      batch.overflow = { kind: 'failed', error: values.rejection };
       return batch.overflow;
     }
     if (readBytes >= BATCH_READ_BYTES) batch.overflow = OVERFLOW;

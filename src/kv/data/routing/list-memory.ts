@@ -30,6 +30,11 @@ export class ListMemory {
     }, maxWaitMs);
   }
 
+  /** Why `reserve` has failed. */
+  get rejection(): Reservation['rejection'] {
+    return this.#reservation.rejection;
+  }
+
   /** Grows the reservation to the maximum if `bytes` exceed it. Returns false if that much memory is not free. */
   tryFit(bytes: number): boolean {
     if (Math.min(bytes, RESERVED_BYTES.max) <= this.#reservedBytes) return true;

@@ -5,7 +5,7 @@
  */
 
 import type { ListOutcome, ListRangeRequest, RequestContext } from '../../api/index.js';
-import { OVER_BUDGET, UNLIMITED } from '../../api/limits/allowance.js';
+import { UNLIMITED } from '../../api/limits/allowance.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { Retry, type RetryPolicy } from '../../cluster/rpc/retry.js';
 import type { ListItem } from '../../storage/store/index.js';
@@ -77,7 +77,8 @@ class Listing {
     let hasTime = true;
     while (hasTime) {
       if (collector.coverage === null) {
-        if (!(await this.#memory.reserve(deadline.remainingMs / 2))) return { kind: 'failed', error: OVER_BUDGET };
+        if (!(await this.#memory.reserve(deadline.remainingMs / 2)))
+          return { kind: 'failed', error: this.#memory.rejection };
         this.#hasDroppedExpired = false;
       }
       await collector.collect(this.#snapshot.isFirstRound);

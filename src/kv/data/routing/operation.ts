@@ -288,7 +288,11 @@ function timeoutError(reason: WaitReason, slot: number, timeoutMs: number, unhea
     case 'locked':
       return lockedError(reason.shard, timeoutMs);
     case 'overloaded':
-      return { code: 'overloaded', detail: `shard ${shard} has too many uncommitted writes`, shard };
+      return {
+        code: 'overloaded',
+        detail: `shard ${shard} has too many uncommitted writes, unfinished transactions or waiting reads`,
+        shard,
+      };
   }
 }
 

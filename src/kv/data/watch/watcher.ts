@@ -2,7 +2,7 @@
 import type { Timer } from '../../../raft/index.js';
 import { rangeOf } from '../../api/data/key-range.js';
 import type { ApiError, KeyRange, ListItem, RequestContext, WatchRequest, WatchStream } from '../../api/index.js';
-import { OVER_BUDGET, type Reservation, UNLIMITED } from '../../api/limits/allowance.js';
+import { type Reservation, UNLIMITED } from '../../api/limits/allowance.js';
 import type { TurnBudget } from '../../api/turn-budget.js';
 import { type Cursor, type CursorCodec, UNSYNCED } from '../../api/watch/watch-cursor.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
@@ -72,7 +72,8 @@ export class Watcher implements WatchStream {
       () => this.#queue.isEnded || isCancelled?.() === true,
     );
     const hasInitialState = cursor === UNSYNCED || (cursor === null && initial);
-    if (!(await this.#reserve(hasInitialState, deadline))) return OVER_BUDGET;
+    const rejection = await this.#reserve(hasInitialState, deadline);
+    if (rejection !== null) return rejection;
     const start =
       cursor === null || cursor === UNSYNCED
         ? await startNow(this.#options, filter, hasInitialState, deadline)
@@ -84,17 +85,18 @@ export class Watcher implements WatchStream {
     return null;
   }
 
-  async #reserve(hasInitialState: boolean, deadline: Deadline): Promise<boolean> {
+  /** Resolves to the reason if the memory does not become available. */
+  async #reserve(hasInitialState: boolean, deadline: Deadline): Promise<ApiError | null> {
     const { readers, views, page } = this.#memory;
     const { filter, valueBytes } = this.#request;
     const shards = filter.kind === 'key' ? 1 : this.#options.maps.map!.shards.length;
-    const reserve = (reservation: Reservation, bytes: number): Promise<boolean> =>
-      reservation.reserve(bytes, deadline.remainingMs / 2);
+    const reserve = async (reservation: Reservation, bytes: number): Promise<ApiError | null> =>
+      (await reservation.reserve(bytes, deadline.remainingMs / 2)) ? null : reservation.rejection;
     if (!hasInitialState) return reserve(readers, shards * READER_BYTES);
     // An open stream waits for each page's memory without a timeout. Try now, while the watch can still be rejected.
-    if (!(await reserve(page, pageBytesFor(valueBytes)))) return false;
+    if ((await reserve(page, pageBytesFor(valueBytes))) !== null) return page.rejection;
     page.set(0);
-    return (await reserve(readers, shards * READER_BYTES)) && reserve(views, shards * VIEW_BYTES);
+    return (await reserve(readers, shards * READER_BYTES)) ?? reserve(views, shards * VIEW_BYTES);
   }
 
   next(): Promise<string | null> {

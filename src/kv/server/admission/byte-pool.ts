@@ -6,7 +6,8 @@
  * only a part of what remains free. One client gets at most 3/4 of the pool, and one category 1/2. So there is always
  * room for the next client, and requests that wait for an unavailable shard leave room for the other shards.
  */
-import { type Reservation, type Size, UNCOUNTED_BYTES } from '../../api/limits/allowance.js';
+import type { ApiError } from '../../api/index.js';
+import { OVERLOADS, type Reservation, type Size, UNCOUNTED_BYTES } from '../../api/limits/allowance.js';
 import type { Turns } from './turns.js';
 
 /** A transfer is stalled if it makes no progress for this long. It is ended only if its client needs the memory. */
@@ -98,6 +99,7 @@ export class PoolReservation implements Reservation {
   bytes = 0;
   isClosed = false;
   isWaiting = false;
+  rejection = OVERLOADS.memory;
 
   constructor(claim: Claim, category: string) {
     this.claim = claim;
@@ -155,6 +157,7 @@ export class BytePool {
   /** Counts the reservations that were refused, and the requests that were ended to free memory. */
   readonly counts = { refused: 0, evicted: 0 };
   readonly #minQueueBytes: number;
+  readonly #rejection: ApiError;
   #bytes = 0;
   /** The shares that hold memory. */
   readonly #holding = new Set<Share>();
@@ -168,8 +171,12 @@ export class BytePool {
   #isServing = false;
   #sweeper: NodeJS.Timeout | null = null;
 
-  /** @param minQueueBytes however slow a queue is, waiters for this many bytes may stay in it */
-  constructor(limitBytes: number, minQueueBytes = limitBytes) {
+  /**
+   * @param minQueueBytes however slow a queue is, waiters for this many bytes may stay in it
+   * @param rejection the error for a reservation that does not fit
+   */
+  constructor(limitBytes: number, minQueueBytes = limitBytes, rejection = OVERLOADS.memory) {
+    this.#rejection = rejection;
     this.#minQueueBytes = minQueueBytes;
     this.limitBytes = limitBytes;
   }
@@ -221,8 +228,9 @@ export class BytePool {
     this.#serveSoon();
   }
 
-  /** Takes back a reservation that has been granted. */
+  /** Takes back a reservation that has been granted, but whose client's turn has come too late. */
   refuse(reservation: PoolReservation): void {
+    reservation.rejection = OVERLOADS.turn;
     this.counts.refused++;
     this.set(reservation, 0);
   }
@@ -244,6 +252,7 @@ export class BytePool {
       this.set(reservation, bytes);
       return true;
     }
+    reservation.rejection = share.bytes + extraBytes > share.limitBytes ? OVERLOADS.role : this.#rejection;
     share.shortages++;
     this.#short.add(share);
     this.#sweepSoon();

@@ -1,6 +1,6 @@
 /** Keeps each client's share of a node's memory and time, and enforces the limits of its roles. */
 import { ANONYMOUS, type Limits, type Principal } from '../../api/auth/access.js';
-import type { Allowance, Reservation } from '../../api/limits/allowance.js';
+import { type Allowance, OVERLOADS, type Reservation } from '../../api/limits/allowance.js';
 import { BytePool, Claim, Share } from './byte-pool.js';
 import { TurnScheduler, Turns } from './turns.js';
 
@@ -109,7 +109,7 @@ export class Clients {
 
   /** @param limitBytes the size of the data pool. The other two pools together add a third of that. */
   constructor(limitBytes: number) {
-    this.#work = new BytePool(MAX_WORK, 3 * MAX_WORK);
+    this.#work = new BytePool(MAX_WORK, 3 * MAX_WORK, OVERLOADS.work);
     this.pools = {
       data: new BytePool(limitBytes, Math.min(limitBytes, 48 * MIB)),
       admin: new BytePool(Math.max(MIB, limitBytes / 4)),

@@ -8,7 +8,7 @@ import type { Socket } from 'node:net';
 import { closeAfter } from '../../../node-internals.js';
 import type { AuthService, Caller } from '../../api/auth/access.js';
 import type { AdminService, ApiError, KvService } from '../../api/index.js';
-import { OVER_BUDGET, UNCOUNTED_BYTES } from '../../api/limits/allowance.js';
+import { UNCOUNTED_BYTES } from '../../api/limits/allowance.js';
 import type { ApiMetrics, RequestLog } from '../../api/telemetry/request-observers.js';
 import type { Tracer } from '../../api/telemetry/tracing.js';
 import { type ClientGate, TOO_MANY_REQUESTS } from '../admission/client-gate.js';
@@ -208,7 +208,9 @@ export function createHttpApi(options: HttpApiOptions): HttpApi {
       return TOO_MANY_REQUESTS;
     }
     const headerBytes = HEADER_PART_BYTES * rawHeaders.length;
-    return headerBytes <= UNCOUNTED_BYTES || claim.reservation('headers').trySet(headerBytes) ? null : OVER_BUDGET;
+    if (headerBytes <= UNCOUNTED_BYTES) return null;
+    const memory = claim.reservation('headers');
+    return memory.trySet(headerBytes) ? null : memory.rejection;
   };
   const rejectRequest = (req: IncomingMessage, res: ServerResponse, detail: string): void => {
     responder.sendAndClose(invalidCall(req, res), problemResponse({ code: 'invalid_argument', detail }, kv.epoch()));

@@ -1,6 +1,8 @@
 import fc from 'fast-check';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { ANONYMOUS } from '../../../../src/kv/api/auth/access.js';
 import { BytePool, Claim, Share, STALLED_MS } from '../../../../src/kv/server/admission/byte-pool.js';
+import { Clients, RequestClaim } from '../../../../src/kv/server/admission/clients.js';
 import { TurnScheduler, Turns } from '../../../../src/kv/server/admission/turns.js';
 
 const MIB = 1_048_576;
@@ -165,4 +167,23 @@ it('answers every request once and ends empty, in any order of events', () => {
       expect(shares.map(({ categories, claims }) => categories.size + claims.size)).toEqual([0, 0, 0]);
     }),
   );
+});
+
+it.each([
+  ['limits.inflight_bytes', 'reservation', {}],
+  ["its role's inflight_bytes", 'reservation', { inflight_bytes: 2 * MIB }],
+  ['writes to commit', 'work', { inflight_bytes: 2 * MIB }],
+] as const)('names the limit that a reservation has reached: %s', (text, kind, limits) => {
+  const claim = new RequestClaim(new Clients(64 * MIB).of({ ...ANONYMOUS, limits }, undefined, false));
+  const failed = Array.from({ length: 100 }, () => claim[kind]('category')).find((each) => !each.trySet(MIB));
+  expect(failed!.rejection.detail).toContain(text);
+});
+
+it('does not blame memory if a request has waited too long for its turn', async () => {
+  const share = newShare();
+  vi.spyOn(share.turns, 'run').mockImplementation((work) => void setTimeout(work, 1_000));
+  const reservation = new Claim(share).reservation('category');
+  const isGranted = reservation.reserve(MIB, 500);
+  await vi.advanceTimersByTimeAsync(1_000);
+  expect([await isGranted, reservation.rejection.detail]).toEqual([false, expect.stringContaining('its turn')]);
 });

@@ -12,7 +12,6 @@ import express, {
 } from 'express';
 import type { Caller, Permission } from '../../../api/auth/access.js';
 import type { AdminService, KvService } from '../../../api/index.js';
-import { OVER_BUDGET } from '../../../api/limits/allowance.js';
 import { fail, ok } from '../../../api/result.js';
 import type { ApiOperation } from '../../../api/telemetry/request-observers.js';
 import { CONSOLE_PATHS, consoleResponse } from '../console-page.js';
@@ -117,7 +116,6 @@ function callOf(res: Response, req: Request, operation: ApiOperation = 'invalid'
 function readInput({ upload, bodyLimits }: Endpoint, { kv, responder }: ExpressAppOptions): RequestHandler {
   const maxBytes = upload?.maxBytes ?? bodyLimits?.bytes ?? MAX_JSON_BYTES;
   const tooLarge = fail('invalid_body', `the body is larger than ${maxBytes} bytes`);
-  const overloaded = fail(OVER_BUDGET.code, OVER_BUDGET.detail);
   return (req, res, next) => {
     const declaredBytes = declaredLength(req);
     if (declaredBytes !== null && declaredBytes > maxBytes) {
@@ -142,7 +140,7 @@ function readInput({ upload, bodyLimits }: Endpoint, { kv, responder }: ExpressA
         req.body = parsed.value;
         next();
       } else if (result.kind !== 'aborted') {
-        const failure = result.kind === 'too_large' ? tooLarge : overloaded;
+        const failure = result.kind === 'too_large' ? tooLarge : fail(result.error.code, result.error.detail);
         responder.sendAndLinger(callOf(res, req), rejectionResponse(failure, kv.epoch()));
       }
     });

@@ -6,7 +6,6 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Caller } from '../../../api/auth/access.js';
 import type { KvService } from '../../../api/index.js';
-import { OVER_BUDGET } from '../../../api/limits/allowance.js';
 import { fail } from '../../../api/result.js';
 import { declaredLength, expectsContinue, readBody } from '../server/body-reader.js';
 import { claimOf, connectionOf, isClientGone } from '../server/connection.js';
@@ -66,8 +65,9 @@ export class DataListener {
         head.context.timeoutMs -= Math.floor(Math.min(result.waitedMs, options.maxWaitMs));
         this.#run(call, request, result.body);
       } else if (result.kind !== 'aborted') {
-        const rejections = { too_large: bodyTooLarge(request, maxBytes), overloaded: OVERLOADED, stalled: STALLED };
-        this.#responder.sendAndLinger(call, rejectionResponse(rejections[result.kind], this.#kv.epoch()));
+        const rejection =
+          result.kind === 'too_large' ? bodyTooLarge(request, maxBytes) : fail(result.error.code, result.error.detail);
+        this.#responder.sendAndLinger(call, rejectionResponse(rejection, this.#kv.epoch()));
       }
     });
   }
@@ -108,10 +108,3 @@ export class DataListener {
     if (!call.res.headersSent) this.#responder.send(call, internalError(this.#kv.epoch()));
   }
 }
-
-const OVERLOADED = fail(OVER_BUDGET.code, OVER_BUDGET.detail);
-
-const STALLED = fail(
-  'overloaded',
-  'upload aborted: request body stalled while limits.inflight_bytes was exhausted; retry',
-);

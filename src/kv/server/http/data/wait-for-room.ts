@@ -1,7 +1,7 @@
 /** Delays the start of a request until its client's share of memory or work has room for it. */
 import type { Requirement } from '../../../api/auth/access.js';
 import type { ApiError } from '../../../api/index.js';
-import { OVER_BUDGET, type Reservation, type Size } from '../../../api/limits/allowance.js';
+import type { Reservation, Size } from '../../../api/limits/allowance.js';
 import type { RouteCall } from './route.js';
 
 const CANCELLED: ApiError = { code: 'unavailable', detail: 'the request was cancelled before it started' };
@@ -17,7 +17,7 @@ export async function waitForRoom(
   requirements: readonly Requirement[],
 ): Promise<ApiError | null> {
   const startMs = performance.now();
-  if (!(await reservation.reserve(bytes, context.timeoutMs / 2))) return OVER_BUDGET;
+  if (!(await reservation.reserve(bytes, context.timeoutMs / 2))) return reservation.rejection;
   context.timeoutMs = Math.max(1, context.timeoutMs - Math.floor(performance.now() - startMs));
   return caller.check(requirements)?.error ?? (context.isCancelled?.() ? CANCELLED : null);
 }

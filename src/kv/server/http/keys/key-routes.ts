@@ -5,7 +5,7 @@ import { toRead, toWrite } from '../../../api/auth/access.js';
 import { INT64_PATTERN } from '../../../api/data/counter.js';
 import { expiryFields, itemSchema, revision } from '../../../api/data/ops.js';
 import type { KvOutcome, KvRequest, KvService, KvWrite } from '../../../api/index.js';
-import { OVER_BUDGET, UNCOUNTED_BYTES, UNLIMITED } from '../../../api/limits/allowance.js';
+import { UNCOUNTED_BYTES, UNLIMITED } from '../../../api/limits/allowance.js';
 import { CONTENT_TYPE, MAX_EXPIRES_AT_MS } from '../../../api/limits/cluster-limits.js';
 import { type DataRoute, defineRoute, KEY_PATH, type RouteCall } from '../data/route.js';
 import { bytes, enc, IDEMPOTENCY_HEADER, json, READ_QUERY, responseHeaders } from '../server/openapi-parts.js';
@@ -75,7 +75,7 @@ function read(kv: KvService, request: KvRequest, { context, respond }: RouteCall
     const leftMs = (): number => Math.max(1, Math.ceil(context.timeoutMs - (performance.now() - startMs)));
     void reservation.reserve(size, leftMs() / 2).then((hasMemory) => {
       if (hasMemory) kv.execute(request, { ...context, timeoutMs: leftMs() }, send);
-      else send({ kind: 'failed', error: OVER_BUDGET });
+      else send({ kind: 'failed', error: reservation.rejection });
     });
   });
 }

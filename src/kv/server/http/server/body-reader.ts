@@ -5,6 +5,7 @@
  * A body completes as soon as `Content-Length` bytes have arrived, one event loop iteration before the `end` event.
  */
 import type { IncomingMessage } from 'node:http';
+import type { ApiError } from '../../../api/index.js';
 import { UNCOUNTED_BYTES } from '../../../api/limits/allowance.js';
 import { MAX_BATCH_OPS } from '../../../api/limits/cluster-limits.js';
 import type { Claim, PoolReservation } from '../../admission/byte-pool.js';
@@ -20,12 +21,16 @@ const CHUNKED_BYTES = 1_048_576;
 const OPERATION_BYTES = 2_048;
 const OPERATION_CHARS = 22;
 
+const STALLED: ApiError = {
+  code: 'overloaded',
+  detail: 'upload aborted: request body stalled while other requests needed its memory; retry',
+};
+
 type BodyResult =
   | { readonly kind: 'whole'; readonly body: Buffer; readonly waitedMs: number }
   | { readonly kind: 'too_large' }
-  | { readonly kind: 'overloaded' }
-  /** Ended to free its memory for other requests. */
-  | { readonly kind: 'stalled' }
+  /** It got no memory, or was ended to free its memory for other requests. */
+  | { readonly kind: 'overloaded'; readonly error: ApiError }
   /** The client disconnected; no response can be sent. */
   | { readonly kind: 'aborted' };
 
@@ -204,6 +209,7 @@ class BodyReader {
     this.#chunks.length = 0;
     this.#options.claim.release();
     this.#req.resume();
-    this.#done({ kind });
+    if (kind === 'too_large' || kind === 'aborted') this.#done({ kind });
+    else this.#done({ kind: 'overloaded', error: kind === 'stalled' ? STALLED : this.#reservation!.rejection });
   }
 }

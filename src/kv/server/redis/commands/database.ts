@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { type Access, toWrite } from '../../../api/auth/access.js';
 import { collectionTypeOf } from '../../../api/format/collection-codec.js';
 import type { ApiError, KvRequest, ListedItem } from '../../../api/index.js';
-import { OVER_BUDGET, UNLIMITED, workOf } from '../../../api/limits/allowance.js';
+import { UNLIMITED, workOf } from '../../../api/limits/allowance.js';
 import { MAX_BATCH_OPS } from '../../../api/limits/cluster-limits.js';
 import { databasePrefix } from '../../../api/redis/redis-keys.js';
 import { grantedPrefixes, prefixRange } from '../keyspace/grants.js';
@@ -54,7 +54,7 @@ class Matches {
   async add(items: readonly ListedItem[]): Promise<void> {
     const pageBytes = items.reduce((sum, { key }) => sum + key.length + ELEMENT_BYTES, 0);
     // The keys exist once more when the reply is encoded.
-    if (!this.#memory.trySet(2 * (this.bytes + pageBytes))) throw new CommandError(errorReply(OVER_BUDGET));
+    if (!this.#memory.trySet(2 * (this.bytes + pageBytes))) throw new CommandError(errorReply(this.#memory.rejection));
     for (let at = 0; at < items.length && !this.#context.isCancelled?.(); )
       at = await runInTurn(this.#context, () => this.#addSlice(items, at));
   }
@@ -168,13 +168,13 @@ async function deleteKeys(session: Session, walk: KeyWalk, context: ServeContext
   while (walk.position !== null) {
     const listed = (await walk.next(PAGE_KEYS, context)).map(({ key, revision }) => ({ key, revision }));
     if (!memory.trySet(listed.reduce((sum, { key }) => sum + key.length + 4 * ELEMENT_BYTES, 0)))
-      throw new CommandError(errorReply(OVER_BUDGET));
+      throw new CommandError(errorReply(memory.rejection));
     while (listed.length > 0 && !context.isCancelled?.()) {
       const batch = listed.splice(0, MAX_BATCH_OPS);
       const hasRoom = await work.reserve(workOf(batch.length, 0), context.timeoutMs / 2);
       session.check(batch.map(({ key }) => toWrite(key)));
       allowance.countOperations(batch.length);
-      const error = hasRoom ? await deleteAll(session, batch, context) : OVER_BUDGET;
+      const error = hasRoom ? await deleteAll(session, batch, context) : work.rejection;
       work.set(0);
       if (error !== null) throw new CommandError(errorReply(error));
     }

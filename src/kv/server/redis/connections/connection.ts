@@ -8,7 +8,7 @@ import type { Socket } from 'node:net';
 import type { Caller } from '../../../api/auth/access.js';
 import { ERRORS } from '../../../api/errors.js';
 import type { ApiError } from '../../../api/index.js';
-import { OVER_BUDGET, UNCOUNTED_BYTES } from '../../../api/limits/allowance.js';
+import { UNCOUNTED_BYTES } from '../../../api/limits/allowance.js';
 import { MAX_NARROW_TXN_KEYS, REQUEST_TIMEOUT_MS } from '../../../api/limits/cluster-limits.js';
 import type { ApiMetrics, RequestLog } from '../../../api/telemetry/request-observers.js';
 import type { Tracer } from '../../../api/telemetry/tracing.js';
@@ -423,7 +423,8 @@ export class Connection implements Peer {
     const onResult = (isGranted: boolean): void => {
       if (isGranted) return this.#work();
       if (socket.destroyed) return;
-      const discarded = parser.pendingBytes < MIN_DISCARDED_BYTES ? null : parser.discard(errorReply(OVER_BUDGET));
+      const discarded =
+        parser.pendingBytes < MIN_DISCARDED_BYTES ? null : parser.discard(errorReply(reservation.rejection));
       if (discarded !== null) session.accept(discarded, this.#nowMs());
       session.abortBlock();
       reservation.set(bytes());

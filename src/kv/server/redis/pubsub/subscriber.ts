@@ -1,7 +1,7 @@
 /** The subscriptions of one connection. */
 import { type Caller, toRead } from '../../../api/auth/access.js';
 import type { Message } from '../../../api/index.js';
-import { OVER_BUDGET, type Reservation } from '../../../api/limits/allowance.js';
+import type { Reservation } from '../../../api/limits/allowance.js';
 import { REDIS_PREFIX } from '../../../api/redis/redis-keys.js';
 import {
   type Args,
@@ -180,7 +180,7 @@ export class Subscriber implements Subscriptions, Member {
         }
         return { push: [`${COMMAND_PREFIX[kind]}subscribe`, name, this.count] };
       });
-      if (!memory.trySet(this.#bytes)) throw new CommandError(errorReply(OVER_BUDGET));
+      if (!memory.trySet(this.#bytes)) throw new CommandError(errorReply(memory.rejection));
       return { sequence };
     } catch (error) {
       for (const topic of added) this.#remove(topic);

@@ -43,6 +43,7 @@ const stopErrors = (memoryBytes: number) => ({
   crash: stopError('its thread has failed'),
   busy: errorReply({ code: 'overloaded', detail: 'too many slow scripts are waiting on this node' }),
 });
+const STOPPING = errorReply({ code: 'unavailable', detail: 'the node is shutting down' });
 type StopReason = keyof ReturnType<typeof stopErrors>;
 
 interface Waiting {
@@ -163,7 +164,7 @@ export class ScriptPool implements ScriptRunner {
   #ends(tier: Tier, waiting: Waiting): boolean {
     const isUnwanted = this.#isClosed || (tier.isSlow && this.#isStopping) || waiting.isCancelled();
     if (isUnwanted) {
-      waiting.resolve({ ...stoppedAt(waiting, 0), error: this.#errors.busy });
+      waiting.resolve({ ...stoppedAt(waiting, 0), error: STOPPING });
       return true;
     }
     // Jobs in the fast thread wait long only while it starts, or on an overloaded machine.

@@ -13,14 +13,7 @@ import type {
   RequestContext,
   TxnOutcome,
 } from '../../../api/index.js';
-import {
-  OVER_BUDGET,
-  type Reservation,
-  type Size,
-  UNCOUNTED_BYTES,
-  UNLIMITED,
-  workOf,
-} from '../../../api/limits/allowance.js';
+import { type Reservation, type Size, UNCOUNTED_BYTES, UNLIMITED, workOf } from '../../../api/limits/allowance.js';
 import { MAX_NARROW_TXN_KEYS, MAX_TXN_RESULT_BYTES, REQUEST_TIMEOUT_MS } from '../../../api/limits/cluster-limits.js';
 import { type Failure, ok, type Result } from '../../../api/result.js';
 import type { Snapshot, Stored, Write } from '../keyspace/workspace.js';
@@ -30,7 +23,6 @@ import type { Step } from './step.js';
 const UNCONDITIONAL: Condition = { kind: 'none' };
 /** A fingerprint detects the reuse of an idempotency key. Generated keys are never reused, so theirs is constant. */
 const FINGERPRINT = new Uint8Array(FINGERPRINT_BYTES);
-const NO_ROOM: Failure = { ok: false, error: OVER_BUDGET };
 
 export const contextOf = (
   { allowance, span, isCancelled }: Pick<RequestContext, 'allowance' | 'span' | 'isCancelled'>,
@@ -80,7 +72,7 @@ export async function waitForRoom(
   bytes: Size,
   { timeoutMs }: RequestContext,
 ): Promise<Failure | null> {
-  return (await reservation.reserve(bytes, timeoutMs / 2)) ? null : NO_ROOM;
+  return (await reservation.reserve(bytes, timeoutMs / 2)) ? null : { ok: false, error: reservation.rejection };
 }
 
 export class Store {
