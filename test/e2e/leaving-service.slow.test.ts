@@ -139,3 +139,10 @@ it('an idle node does not wait for its load balancer', async () => {
   await client.call('set', 'k', 'v');
   expect(await cluster.kill(cluster.nodes[0]!, 'SIGTERM')).toBe(0);
 });
+
+it('a busy cluster that stops as a whole does not wait for its load balancer', async () => {
+  const config = { http: { unready_delay_ms: 300_000 }, shutdown: { grace_ms: 600_000 } };
+  const cluster = await clusterForTest({ nodes: 2, redis: true, config });
+  await startClients(cluster, await balancerForTest(cluster, LAG_MS)).progress();
+  expect(await Promise.all(cluster.nodes.map((node) => cluster.kill(node, 'SIGTERM')))).toEqual([0, 0]);
+});

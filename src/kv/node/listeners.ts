@@ -110,7 +110,8 @@ export async function listenClients(options: ClientListenerOptions): Promise<Cli
   const setCertificate = (next: ApiCertificate): void => {
     for (const api of apis) api.setCertificate(next);
   };
-  const updateDrain = (): void => gate.drain.update(node.service, config.http.unreadyDelayMs);
+  const updateDrain = (): void =>
+    gate.drain.update(node.service, node.service.isClusterStopping ? 0 : config.http.unreadyDelayMs);
   node.health.onPoll(() => isClosed || updateDrain());
   const leaveService = async (): Promise<void> => {
     node.service.isStopping = true;

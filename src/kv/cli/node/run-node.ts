@@ -75,7 +75,7 @@ export async function runNode(config: NodeConfig): Promise<never> {
   if (stallTimeoutMs > 0) startWatchdog(config.id, stallTimeoutMs);
   const end = await Promise.race([
     stopRequested.then(async (reason) => {
-      const repairMs = config.shutdown.graceMs - RESERVED_MS;
+      const repairMs = config.shutdown.graceMs - RESERVED_MS - config.http.unreadyDelayMs;
       if (reason.kind === 'signal' && repairMs > 0) await started.prepareStop(repairMs);
       return reason;
     }),

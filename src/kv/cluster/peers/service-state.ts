@@ -4,15 +4,18 @@ import { hasAnyReplica } from '../../../shardctrl/index.js';
 import type { OutOfService } from '../../api/admin/cluster.js';
 import type { ShardMapCache } from '../map/shard-map-cache.js';
 import type { NodeHealth } from './node-health.js';
+import type { NodeLiveness } from './node-liveness.js';
 
 interface ServiceStateOptions {
   readonly self: NodeId;
   readonly maps: ShardMapCache;
   readonly health: NodeHealth;
+  readonly liveness: NodeLiveness;
   readonly isRemoved: () => boolean;
 }
 
 export class ServiceState {
+  /** Set when the shutdown begins, which is after any repair that has delayed it. */
   isStopping = false;
   /** True if the node listens for clients and has not sent them away. The controller removes a drained node only after that. */
   servesClients = false;
@@ -20,6 +23,12 @@ export class ServiceState {
 
   constructor(options: ServiceStateOptions) {
     this.#options = options;
+  }
+
+  /** True if no node remains that clients could move to. */
+  get isClusterStopping(): boolean {
+    const { maps, liveness } = this.#options;
+    return this.isStopping && (maps.map?.nodes ?? []).every(({ id }) => liveness.isStopping(id) || liveness.isDown(id));
   }
 
   /** Null while the node is in service. */
