@@ -8,10 +8,9 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# The number of pods. Added pods join the cluster and receive replicas.
+# The number of pods. Added pods join the cluster and receive replicas. Pods are drained before they are deleted.
 replicaCount: 3
-# The ID of a removed node cannot be reused. To scale down, drain the pod with this ordinal, then raise this value and
-# lower replicaCount together.
+# The ordinal of the first pod. Only for installations whose first pods were removed permanently. Never lower it.
 firstOrdinal: 0
 
 # These shape a new cluster and must not be changed afterwards.

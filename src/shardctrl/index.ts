@@ -16,7 +16,7 @@ export * from './model/access.js';
 export * from './model/driver-settings.js';
 export * from './model/feature-level.js';
 export * from './model/limits.js';
-export { declareLost, isDeclaredLost } from './model/map-delta.js';
+export { declareLost, isDeclaredLost, withReusedId } from './model/map-delta.js';
 export * from './model/map-schema.js';
 export * from './model/member-change.js';
 export * from './model/plan.js';

@@ -20,8 +20,8 @@ const hostsOf = (view: ClusterView, id: string): number =>
 /** Queries a specific node, because a removed node no longer serves the status. */
 const viewFrom = async (node: LocalNode): Promise<ClusterView> => jsonOf(await rawRequest(node.http, '/v1/cluster'));
 
-const removeNode = async (by: LocalNode, id: string): Promise<void> => {
-  const response = await rawRequest(by.http, `/v1/admin/nodes/${id}`, { method: 'DELETE' });
+const removeNode = async (by: LocalNode, id: string, query = ''): Promise<void> => {
+  const response = await rawRequest(by.http, `/v1/admin/nodes/${id}${query}`, { method: 'DELETE' });
   expect([response.status, jsonOf<{ state: string }>(response).state]).toEqual([202, 'draining']);
   await until(`${id} to be removed`, TIMEOUT_MS, async () => {
     const view = await viewFrom(by);
@@ -67,7 +67,7 @@ describe('node membership', () => {
     await cluster.kill(dead);
     await cluster.join('n5');
     await until('n5 to join', TIMEOUT_MS, async () => (await viewFrom(survivor)).nodes.some(({ id }) => id === 'n5'));
-    await removeNode(survivor, dead.id);
+    await removeNode(survivor, dead.id, '?permanent=true');
     const view = await cluster.whenHealthy();
     for (const { members } of view.shards) {
       expect(members).toHaveLength(3);

@@ -4,6 +4,7 @@
  */
 
 import type { AuthSettings } from '../../src/kv/auth/authenticator.js';
+import { DrainedWhileDownError } from '../../src/kv/cluster/peers/decommission.js';
 import type {
   ApiError,
   ClusterNode,
@@ -38,6 +39,8 @@ const RAFT: RaftSettings = {
   maxUncommittedBytes: 16 * MIB,
   rowCacheBytes: 64 * 1024,
 };
+/** As in the node's supervisor. */
+const REOPEN_MS = 1_000;
 const WAIT_MS = 60_000;
 
 class Machine extends SimMachine {
@@ -137,7 +140,19 @@ export class SimCluster {
 
   /** Starts a node. Rejects with its startup error. */
   async start(id: string): Promise<ClusterNode> {
+    await this.settle(this.#boot(id)).catch((error: unknown) => {
+      this.kill(id);
+      throw error;
+    });
+    return this.node(id);
+  }
+
+  #boot(id: string): Promise<void> {
     const machine = this.machine(id);
+    if (machine.isDrained) {
+      this.wipe(id, 'log and states');
+      machine.reincarnate();
+    }
     const clock = new SimClock(this.scheduler);
     clock.jumpWall(machine.wallOffsetMs);
     const random = this.random.fork(`${id}-life-${++this.#starts}`);
@@ -145,7 +160,11 @@ export class SimCluster {
       if (level === 'error') this.errors.push(`${id}: ${text} ${JSON.stringify(fields)}`);
       if (level === 'warn') this.warnings.push(`${id}: ${text}`);
     });
-    const starting = machine.boot({
+    const reopen = (): void => {
+      this.kill(id);
+      void this.#boot(id);
+    };
+    return machine.boot({
       clock,
       log: new SimLog({ disk: machine.disk, clock, random: random.fork('log') }),
       random,
@@ -160,14 +179,13 @@ export class SimCluster {
         event: events.emit,
         recentEvents: events.recent,
         audit: (_, msg, fields) => this.audited.push({ msg, ...fields }),
-        fatal: (error) => this.errors.push(`${id} fatal: ${error.stack}`),
+        fatal: (error) => {
+          if (error instanceof DrainedWhileDownError)
+            this.scheduler.after(REOPEN_MS, () => machine.clock === clock && reopen());
+          else this.errors.push(`${id} fatal: ${error.stack}`);
+        },
       },
     });
-    await this.settle(starting).catch((error: unknown) => {
-      this.kill(id);
-      throw error;
-    });
-    return this.node(id);
   }
 
   /** Kills the process. Unsynced data survives in the page cache unless `kind` is a power cut. */

@@ -48,13 +48,18 @@ export const recoverAfterPowerCut = (disk: SimDisk, random: Random): ReadonlyMap
 export function recoverFrom(copy: DiskCopy, random: Random): ReadonlyMap<GroupId, RecoveredGroup> {
   const left = new SimDisk({ random, name: 'copy' });
   left.restore(copy);
+  return openIdleLog(left).recovered();
+}
+
+/** Opens the log, or creates it on an empty disk. It never writes afterwards. */
+export function openIdleLog(disk: SimDisk): LogStorage {
   return openInProcessLog({
-    files: left.view(),
+    files: disk.view(),
     segmentBytes: SEGMENT_BYTES,
     zeroAheadBytes: 0,
     salt: Buffer.alloc(8),
     schedule: () => {},
-  }).recovered();
+  });
 }
 
 export class SimLog implements LogStorage {

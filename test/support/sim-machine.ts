@@ -10,7 +10,7 @@ import type { SimDisk } from './disk.js';
 import { type CrashKind, SimEngines, type SimEnginesOptions } from './engine/sim-engine.js';
 import type { SimNetwork } from './network.js';
 import type { SimRandom } from './random.js';
-import type { SimLog } from './sim-log.js';
+import { openIdleLog, type SimLog } from './sim-log.js';
 import { SimTransport } from './transport/sim-transport.js';
 
 /** A node's initial peer address. */
@@ -165,6 +165,19 @@ export class SimMachine {
       soon: (run) => this.clock!.soon(run),
     };
     this.engines = new SimEngines({ ...options, clock });
+  }
+
+  /** True if the next start must discard the disk's contents and call `reincarnate`. */
+  get isDrained(): boolean {
+    return this.fences.get(this.incarnation) === 'drained';
+  }
+
+  /** Changes `node.json` and creates the log, as `openDataDir` does for a drained node. */
+  reincarnate(): void {
+    openIdleLog(this.disk);
+    const peers = this.clusterId === null ? [] : [...this.knownPeers];
+    this.incarnation = `${this.incarnation}-r`;
+    this.knownPeers = new Map(peers.map(([id, peer]) => [id, { ...peer, incarnation: null }]));
   }
 
   /** Loses `node.json`, which gives the node a new incarnation. */

@@ -75,11 +75,16 @@ terminationMessagePolicy: FallbackToLogsOnError
       - secret: { name: {{ include "quorate.tokenSecret" . }} }
 {{- end }}
 
-{{/* Configures the CLI. Takes a list of the root context and the host to connect to. */}}
+{{/* Configures the CLI. Takes a list of the root context and the hosts to connect to. */}}
 {{- define "quorate.clientEnv" -}}
-- { name: QUORATE_ENDPOINTS, value: "{{ include "quorate.scheme" (first .) }}://{{ last . }}:7001" }
+- { name: QUORATE_ENDPOINTS, value: "{{ range $i, $host := rest . }}{{ if $i }},{{ end }}{{ include "quorate.scheme" (first $) }}://{{ $host }}:7001{{ end }}" }
 {{- if not (first .).Values.insecure }}
 - { name: QUORATE_CA, value: /etc/quorate/access/ca.crt }
 - { name: QUORATE_TOKEN_FILE, value: /etc/quorate/access/root.token }
 {{- end }}
+{{- end }}
+
+{{/* Pod names, separated by spaces. Takes a list of the root context, the first ordinal and the number of pods. */}}
+{{- define "quorate.pods" -}}
+{{- range $i := until (int (last .)) }}{{ if $i }} {{ end }}{{ include "quorate.name" (first $) }}-{{ add (index $ 1) $i }}{{ end }}
 {{- end }}

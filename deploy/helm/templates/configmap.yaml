@@ -30,6 +30,8 @@ kind: ConfigMap
 metadata:
   {{- include "quorate.metadata" (list . "") | nindent 2 }}
 data:
+  # The hooks of the next upgrade or rollback read this to find the pods that it deletes.
+  pods: {{ include "quorate.pods" (list . $first .Values.replicaCount) }}
   node.yaml: |
     {{- mergeOverwrite (include "quorate.settings" . | fromYaml) .Values.config | toYaml | nindent 4 }}
     {{- if eq $first 0 }}

@@ -1,6 +1,6 @@
 {{- /* Rules that values.schema.json cannot express. Renders nothing. */}}
 {{- $end := add .Values.firstOrdinal .Values.replicaCount }}
-{{- if gt (int .Values.bootstrap.members) $end }}
+{{- if and .Release.IsInstall (gt (int .Values.bootstrap.members) $end) }}
   {{- fail "replicaCount: must be at least bootstrap.members" }}
 {{- end }}
 {{- if gt (int .Values.bootstrap.replicas) (int .Values.bootstrap.members) }}
@@ -13,7 +13,7 @@
   {{- fail "backup: set either target or claimName" }}
 {{- end }}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "quorate.name" .) }}
-  {{- if lt $end (add (dig "ordinals" "start" 0 .spec) .spec.replicas) }}
-    {{- fail "replicaCount: to scale down, drain the first pod and also raise firstOrdinal (see docs/operators/deployment.md)" }}
+  {{- if lt (int $.Values.firstOrdinal) (int (dig "ordinals" "start" 0 .spec)) }}
+    {{- fail "firstOrdinal: must not be lowered; keep the value of the installation (see docs/operators/deployment.md)" }}
   {{- end }}
 {{- end }}

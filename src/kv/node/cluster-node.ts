@@ -3,7 +3,7 @@
  * same code as production.
  */
 
-import type { GroupId, Identity, ReplicaHost } from '../../raft/index.js';
+import type { Admission, GroupId, Identity, ReplicaHost } from '../../raft/index.js';
 import { CONTROLLER_GROUP, isRecovering } from '../../shardctrl/index.js';
 import type { AdminService, KvService } from '../api/index.js';
 import type { Authenticator } from '../auth/authenticator.js';
@@ -229,6 +229,7 @@ export class ClusterNode {
       shards,
       registrar,
       readmission,
+      removedIds: this.#peers.removedIds,
       service: this.service,
       meter,
       monitor: this.monitor,
@@ -309,7 +310,7 @@ export class ClusterNode {
   }
 
   /** Returns the reason to reject an incoming connection from the node, or null. */
-  admit(peer: Identity): string | null {
+  admit(peer: Identity): Admission {
     return this.#peers.admit(peer);
   }
 

@@ -1,7 +1,7 @@
 /**
  * Opens a node's identity together with its write-ahead log. An incarnation stands for the votes and entries in its
  * log, so a member whose log is lost or unreadable continues as a new incarnation, which must be readmitted. What is
- * left of the old one is kept in `quarantine/<incarnation>/` until then.
+ * left of the old one is kept in `quarantine/<incarnation>/` until then. A drained node starts in the same way.
  */
 import { existsSync, mkdirSync, renameSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
@@ -10,6 +10,7 @@ import { diskSpace, type EventSink, LogCorruptError, type LogStorage, openLogSto
 import { incarnationOf } from '../../shardctrl/index.js';
 import type { ShardMapCache } from '../cluster/map/shard-map-cache.js';
 import type { NodeConfig } from '../config/config.js';
+import { loadFences } from './fence-files.js';
 import { hasLog, type Identity, newIncarnation, openIdentity, saveIdentity } from './identity.js';
 
 const QUARANTINE = 'quarantine';
@@ -37,19 +38,29 @@ export async function openDataDir(
   if (!isMember && config.bootstrap === null && config.join.length === 0) {
     throw new Error(`${dataDir} holds no cluster: set bootstrap to create one, or join to join one`);
   }
+  const isDrained = loadFences(dataDir, identity.incarnation).get(identity.incarnation) === 'drained';
   let reason = 'the log is lost';
   try {
     // Opening a missing log would create an empty one and hide the loss.
-    if (!isMember || hasLog(directory)) return { identity, wal: await openLog(dataDir) };
+    if (!isMember || hasLog(directory)) {
+      // A drained node opens its log too, because that fails if another process is using the directory.
+      const wal = await openLog(dataDir);
+      if (!isDrained) return { identity, wal };
+      await wal.close();
+    }
   } catch (error) {
     if (!isMember || !(error instanceof LogCorruptError)) throw error;
     reason = `the log is corrupt: ${error.message}`;
   }
-  event('error', `${reason}; starting as a new incarnation`, { quarantine: join(dataDir, QUARANTINE) });
-  return { identity: await reincarnate(dataDir, identity), wal: await openLog(dataDir) };
+  const text = `${isDrained ? 'this node was drained' : reason}; starting as a new incarnation`;
+  event(isDrained ? 'info' : 'error', text, { quarantine: join(dataDir, QUARANTINE) });
+  // The peers of a drained node may have become new incarnations since it left, and it must not reject those.
+  const addresses = [...identity.peers].map(([id, peer]) => [id, { ...peer, incarnation: null }] as const);
+  const old = isDrained ? { ...identity, peers: new Map(addresses) } : identity;
+  return { identity: await reincarnate(dataDir, old), wal: await openLog(dataDir) };
 }
 
-/** The new log is created last, so after a crash at any step the log is still unusable and the steps are repeated. */
+/** After a crash, the log is still unusable or the incarnation still fenced, so the next start repeats the steps. */
 async function reincarnate(dataDir: string, old: Identity): Promise<Identity> {
   const [directory, quarantine] = [join(dataDir, 'log'), join(dataDir, QUARANTINE, old.incarnation)];
   mkdirSync(quarantine, { recursive: true });

@@ -1,5 +1,5 @@
 /**
- * Stores each fence as an empty file in the data directory, named `removed-<incarnation>` or `replaced-<incarnation>`.
+ * Stores each fence as an empty file in the data directory, named `<kind>-<incarnation>`.
  * Unlike `node.json`, an empty file can still be created on a disk that has no free blocks.
  */
 import { readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
@@ -13,7 +13,7 @@ const FILES_KEPT = 256;
 /** Returns the fences by incarnation, oldest first. Deletes the oldest beyond the limit, except that of `own`. */
 export function loadFences(dataDir: string, own: string): Map<string, FenceKind> {
   const files = readdirSync(dataDir).flatMap((name) => {
-    const [, kind, incarnation] = /^(removed|replaced)-([\w-]+)$/.exec(name) ?? [];
+    const [, kind, incarnation] = /^(drained|removed|replaced)-([\w-]+)$/.exec(name) ?? [];
     if (incarnation === undefined) return [];
     const path = join(dataDir, name);
     return { path, kind: kind as FenceKind, incarnation, savedMs: statSync(path).mtimeMs };

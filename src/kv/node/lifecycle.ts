@@ -1,5 +1,6 @@
 /** Releases a node's resources exactly once: on request, after a fatal error, or when startup fails. */
 import { isDiskFull } from '../../raft/index.js';
+import { DrainedWhileDownError } from '../cluster/peers/decommission.js';
 import { isOutOfDescriptors } from '../config/resources/process-limits.js';
 import type { NodeLogger } from '../telemetry/logger.js';
 
@@ -49,7 +50,8 @@ export class Lifecycle {
   fail(error: Error): void {
     if (this.#failure !== null) return;
     this.#failure = error;
-    if (isOutOfDescriptors(error)) this.#log.error({ err: error }, 'out of file descriptors; reopening the node');
+    if (error instanceof DrainedWhileDownError) this.#log.info({}, `${error.message}; reopening the node`);
+    else if (isOutOfDescriptors(error)) this.#log.error({ err: error }, 'out of file descriptors; reopening the node');
     else if (isDiskFull(error)) this.#log.error({ err: error }, 'disk full; reopening the node');
     else this.#log.fatal({ err: error }, 'fatal error; stopping the node');
     this.#rejectClosed(error);

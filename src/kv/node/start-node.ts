@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { diskSpace, isDiskFull, isNearlyFull, isShortOfSpace, type RaftSettings } from '../../raft/index.js';
 import type { AdminService, KvService } from '../api/index.js';
 import { loadAuthSettings } from '../auth/token-files.js';
+import { DrainedWhileDownError } from '../cluster/peers/decommission.js';
 import { Fences } from '../cluster/peers/fences.js';
 import { logLimitBytes } from '../cluster/replica/log-memory.js';
 import { delay } from '../cluster/rpc/waiting.js';
@@ -116,6 +117,7 @@ async function openOnceItFits(
     try {
       return await open();
     } catch (error) {
+      if (error instanceof DrainedWhileDownError) continue;
       if (!isDiskFull(error) || !existsSync(join(dataDir, 'node.json'))) throw error;
       // The second attempt has the space of the reserve.
       if (attempt === 2) log.warn({ err: error }, 'waiting for disk space');

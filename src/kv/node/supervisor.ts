@@ -4,8 +4,10 @@
  * have stopped in the middle of an entry, so the node recovers from its disk as it does after a crash.
  *
  * The same applies to a full disk, in the few places that cannot wait for space, such as a failed sync of the log.
+ * A node that finds that it was drained while it was down is reopened too, which makes it a new incarnation.
  */
 import { type Clock, isDiskFull } from '../../raft/index.js';
+import { DrainedWhileDownError } from '../cluster/peers/decommission.js';
 import { delay } from '../cluster/rpc/waiting.js';
 import { isOutOfDescriptors } from '../config/resources/process-limits.js';
 import type { NodeLogger } from '../telemetry/logger.js';
@@ -23,7 +25,7 @@ interface Supervised {
 export class Supervisor<Node extends Supervised> {
   /** The running node or, while it is being reopened, the stopped one. */
   current: Node;
-  /** Resolves after `close`. Rejects if the node fails for another reason than a lack of descriptors or space. */
+  /** Resolves after `close`. Rejects if the node fails in a way that reopening does not resolve. */
   readonly closed: Promise<void>;
   readonly #open: () => Promise<Node>;
   readonly #clock: Clock;
@@ -52,7 +54,7 @@ export class Supervisor<Node extends Supervised> {
       try {
         return await this.current.closed;
       } catch (error) {
-        if (!isShortage(error)) throw error;
+        if (!isShortage(error) && !(error instanceof DrainedWhileDownError)) throw error;
         this.#reopening = this.#reopen();
       }
     } while (await this.#reopening);
@@ -68,6 +70,7 @@ export class Supervisor<Node extends Supervised> {
         this.current = await this.#open();
         return true;
       } catch (error) {
+        if (error instanceof DrainedWhileDownError) continue;
         if (!isShortage(error)) throw error;
         const text = isDiskFull(error) ? 'waiting for disk space' : 'waiting for file descriptors; raise ulimit -n';
         if (error.message !== logged) this.#log.warn({ err: error }, text);

@@ -50,6 +50,9 @@ export interface Rejection {
   readonly detail: string;
 }
 
+/** Whether a listener accepts a peer. Null accepts it, and a string is the detail of a `not_admitted` rejection. */
+export type Admission = Rejection | string | null;
+
 export interface HelloResponse extends Identity {
   readonly rejection: Rejection | null;
   /** The largest frame that the listener accepts. */
@@ -86,10 +89,11 @@ export function checkInbound(
   self: Identity,
   peer: Identity,
   expectedIncarnation: string | null,
-  admit: (peer: Identity) => string | null,
+  admit: (peer: Identity) => Admission,
 ): Rejection | null {
-  const detail = clusterIdsMatch(self.clusterId, peer.clusterId) ? admit(peer) : null;
-  return detail === null ? checkIdentity(self, peer, expectedIncarnation) : { name: 'not_admitted', detail };
+  const admission = clusterIdsMatch(self.clusterId, peer.clusterId) ? admit(peer) : null;
+  if (typeof admission === 'string') return { name: 'not_admitted', detail: admission };
+  return admission ?? checkIdentity(self, peer, expectedIncarnation);
 }
 
 /** The listener's cluster id, if it has rejected the dialler's incarnation. */

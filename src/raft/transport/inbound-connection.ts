@@ -6,6 +6,7 @@ import type { Socket } from 'node:net';
 import type { NodeId } from '../core/index.js';
 import type { Channel, Timer } from '../ports.js';
 import {
+  type Admission,
   checkInbound,
   checkTarget,
   clusterIdStillMatches,
@@ -35,7 +36,7 @@ export interface InboundOwner {
   /** Returns the incarnation expected of a peer, or null if unknown. */
   expectedIncarnation(node: NodeId): string | null;
   /** Returns an application-level reason to reject the peer, or null. */
-  admit(peer: Identity): string | null;
+  admit(peer: Identity): Admission;
   accepted(connection: InboundConnection): void;
   closed(connection: InboundConnection): void;
   deliver(from: NodeId, channel: Channel, frame: Buffer): void;

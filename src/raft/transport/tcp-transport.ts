@@ -6,7 +6,7 @@ import type { NodeId } from '../core/index.js';
 import type { Channel, Clock, DiscoveredNode, PeerAddress, PeerEvent, Random, Timer, Transport } from '../ports.js';
 import type { HostPort } from './address.js';
 import { Discovery } from './discovery.js';
-import type { Identity } from './handshake.js';
+import type { Admission, Identity } from './handshake.js';
 import { InboundConnection, type InboundOwner } from './inbound-connection.js';
 import {
   DEFAULT_LIMITS,
@@ -31,7 +31,7 @@ export interface TcpTransportOptions {
   /** Returns the current cluster id, or null before the node has joined. */
   readonly clusterId: () => string | null;
   /** Returns a reason to reject an inbound peer, such as its removal, or null. Precedes the incarnation check. */
-  readonly admit?: (peer: Identity) => string | null;
+  readonly admit?: (peer: Identity) => Admission;
   readonly onEvent?: (event: TransportEvent) => void;
   readonly clock: Clock;
   readonly random: Random;
@@ -210,7 +210,7 @@ class TcpTransportImpl implements TcpTransport, InboundOwner {
     return this.#peers.get(node)?.incarnation ?? null;
   }
 
-  admit(peer: Identity): string | null {
+  admit(peer: Identity): Admission {
     return this.#options.admit?.(peer) ?? null;
   }
 

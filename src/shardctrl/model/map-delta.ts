@@ -14,6 +14,7 @@ import {
   type NodeEntry,
   newShardEntry,
   type PlacedShard,
+  reusableId,
   type ShardMap,
   type ShardMember,
   type ShardWeight,
@@ -25,6 +26,8 @@ export const FULL_MAP_EVERY = 64;
 
 /** An older incarnation is still rejected, but is no longer told that it was replaced. */
 const REPLACED_KEPT = 64;
+/** If more drained ids than this have not returned, the removal of the oldest becomes permanent. */
+const MAX_REUSABLE_IDS = 256;
 
 export type MapDelta =
   | { readonly kind: 'owner'; readonly slots: SlotRanges; readonly from: GroupId; readonly to: GroupId }
@@ -49,7 +52,9 @@ export type MapDelta =
   | { readonly kind: 'readmitted'; readonly node: NodeId; readonly incarnation: string }
   /** Replaces the whole map, including its epoch. */
   | { readonly kind: 'recovered'; readonly map: ShardMap }
-  | { readonly kind: 'draining'; readonly node: NodeId }
+  | { readonly kind: 'draining'; readonly node: NodeId; readonly reusable?: true }
+  /** Makes the removal of a draining or removed node permanent. */
+  | { readonly kind: 'barred'; readonly node: NodeId }
   | { readonly kind: 'gone'; readonly node: NodeId }
   | { readonly kind: 'retired'; readonly shard: GroupId };
 
@@ -89,7 +94,8 @@ function changedFields(map: ShardMap, delta: MapDelta): Partial<ShardMap> {
       };
     case 'node': {
       const others = map.nodes.filter((node) => node.id !== delta.node.id);
-      return { nodes: [...others, delta.node].sort((a, b) => compareNodeIds(a.id, b.id)) };
+      const nodes = [...others, delta.node].sort((a, b) => compareNodeIds(a.id, b.id));
+      return { nodes, ...(map.gone.includes(delta.node.id) && withReusedId(map, delta.node.id)) };
     }
     case 'shards': {
       const added = delta.shards.map((shard) => newShardEntry(shard, NO_SLOTS));
@@ -134,15 +140,37 @@ function changedFields(map: ShardMap, delta: MapDelta): Partial<ShardMap> {
     case 'recovered':
       return delta.map;
     case 'draining':
-      return { draining: [...map.draining, delta.node], ...withoutReplacement(map, delta.node) };
+      return {
+        draining: [...map.draining, delta.node],
+        ...withoutReplacement(map, delta.node),
+        ...(delta.reusable ? withReusable(map, delta.node, 0) : withoutReusable(map, delta.node)),
+      };
+    case 'barred':
+      return withoutReusable(map, delta.node);
     case 'gone':
       return {
         nodes: map.nodes.filter((node) => node.id !== delta.node),
         draining: map.draining.filter((node) => node !== delta.node),
         gone: [...map.gone, delta.node],
+        ...(reusableId(map, delta.node) && withReusable(map, delta.node, map.epoch + 1)),
       };
   }
 }
+
+const withoutReusable = ({ reusable }: ShardMap, node: NodeId): Partial<ShardMap> =>
+  reusable === undefined ? {} : { reusable: reusable.filter(({ id }) => id !== node) };
+
+function withReusable(map: ShardMap, id: NodeId, removedEpoch: number): Partial<ShardMap> {
+  const { reusable: others = [] } = withoutReusable(map, id);
+  return { reusable: [...others, { id, incarnation: incarnationOf(map, id)!, removedEpoch }].slice(-MAX_REUSABLE_IDS) };
+}
+
+/** Once a new incarnation has the id, the drained incarnation is fenced like any other that was replaced. */
+export const withReusedId = (map: ShardMap, id: NodeId): Partial<ShardMap> => ({
+  ...withoutReusable(map, id),
+  gone: map.gone.filter((other) => other !== id),
+  replaced: [...(map.replaced ?? []), reusableId(map, id)!.incarnation].slice(-REPLACED_KEPT),
+});
 
 const withoutReplacement = (map: ShardMap, node: NodeId): Partial<ShardMap> =>
   isReplacing(map, node) ? { replacing: map.replacing?.filter((other) => other !== node) } : {};

@@ -44,6 +44,7 @@ export const shardMapSchema: z.ZodType<ShardMap> = z.object({
   controller: z.object(groupMembers),
   draining: z.array(z.string()),
   gone: z.array(z.string()),
+  reusable: z.array(z.object({ id: z.string(), incarnation: z.string(), removedEpoch: count })).optional(),
   replacing: z.array(z.string()).optional(),
   replaced: z.array(z.string()).optional(),
   recovery: z.object({ generation: count, fence: count.nullable() }).optional(),

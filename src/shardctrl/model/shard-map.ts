@@ -75,6 +75,12 @@ export interface NodeEntry {
   readonly incarnation: string;
 }
 
+/** A node that is or was drained without being barred from the cluster. */
+export interface ReusableId extends Pick<NodeEntry, 'id' | 'incarnation'> {
+  /** The first epoch without this incarnation. 0 while it is draining. */
+  readonly removedEpoch: number;
+}
+
 export interface ShardMap {
   readonly clusterId: string;
   readonly epoch: number;
@@ -84,8 +90,10 @@ export interface ShardMap {
   readonly controller: GroupMembers;
   /** Nodes whose replicas are being moved off before removal. */
   readonly draining: readonly NodeId[];
-  /** Removed nodes. Their ids are never reused. */
+  /** Removed nodes. An id stays here forever, unless it is also in `reusable`. */
   readonly gone: readonly NodeId[];
+  /** The draining and removed nodes whose ids a new incarnation may take. Absent below feature level 2. */
+  readonly reusable?: readonly ReusableId[] | undefined;
   /** Nodes whose replicas are being removed so that a new incarnation can take their id. Absent until first used. */
   readonly replacing?: readonly NodeId[] | undefined;
   /** The most recently replaced incarnations, which may never connect again. Absent until first used. */
@@ -160,8 +168,19 @@ export const incarnationOf = (map: ShardMap | null, node: NodeId): string | unde
 export const isIdTaken = (map: ShardMap | null, { id, incarnation }: Pick<NodeEntry, 'id' | 'incarnation'>): boolean =>
   (incarnationOf(map, id) ?? incarnation) !== incarnation;
 
-export const isNewIncarnation = ({ nodes, replaced = [] }: ShardMap, incarnation: string): boolean =>
-  !replaced.includes(incarnation) && nodes.every((node) => node.incarnation !== incarnation);
+export const isNewIncarnation = ({ nodes, replaced = [], reusable = [] }: ShardMap, incarnation: string): boolean =>
+  !replaced.includes(incarnation) && [...nodes, ...reusable].every((node) => node.incarnation !== incarnation);
+
+export const reusableId = (map: ShardMap | null, node: NodeId): ReusableId | undefined =>
+  map?.reusable?.find(({ id }) => id === node);
+
+/** True if the id belonged to a removed node, and this incarnation may join under it. */
+export const mayReuseId = (map: ShardMap | null, id: NodeId, incarnation: string): boolean =>
+  map?.gone.includes(id) === true && reusableId(map, id) !== undefined && isNewIncarnation(map, incarnation);
+
+/** True if the id belonged to a removed node, and this incarnation may never join under it. */
+export const isKeptOut = (map: ShardMap | null, id: NodeId, incarnation: string): boolean =>
+  map?.gone.includes(id) === true && !mayReuseId(map, id, incarnation);
 
 export const isReplacing = (map: ShardMap, node: NodeId): boolean => map.replacing?.includes(node) === true;
 

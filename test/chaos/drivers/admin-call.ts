@@ -39,7 +39,7 @@ export async function callAdmin<T>(endpoint: string, call: AdminCall): Promise<O
   const headers: Record<string, string> = body === undefined ? {} : { 'Content-Type': 'application/json' };
   const content = body === undefined ? {} : { body: JSON.stringify(body) };
   try {
-    const target = `${path}?timeout=${SERVER_TIMEOUT_MS}ms`;
+    const target = `${path}${path.includes('?') ? '&' : '?'}timeout=${SERVER_TIMEOUT_MS}ms`;
     return outcomeOf<T>(
       call,
       await rawRequest(endpoint, target, { method, headers, ...content, timeoutMs: REQUEST_TIMEOUT_MS }),

@@ -191,7 +191,8 @@ export class MembershipDriver {
 
   async #drain(id: string, random: SimRandom): Promise<void> {
     const { testbed, journal } = this.#options;
-    const call = { method: 'DELETE', path: `/v1/admin/nodes/${id}` } as const;
+    // A fault may restart the drained node, which must not make it join again.
+    const call = { method: 'DELETE', path: `/v1/admin/nodes/${id}?permanent=true` } as const;
     const outcome = await callRandomNode<{ state: string }>(this.#ports, random, call);
     if (outcome.kind === 'ok') {
       if (outcome.value.state !== 'draining')

@@ -8,8 +8,13 @@ const CHART = join(import.meta.dirname, '../../../deploy/helm');
 export type ProbeName = 'startupProbe' | 'readinessProbe' | 'livenessProbe';
 
 export interface Container extends Record<ProbeName, { httpGet: { path: string; port: string; scheme: string } }> {
+  command?: string[];
   args: string[];
-  env: { name: string; value?: string; valueFrom?: { fieldRef: { fieldPath: string } } }[];
+  env: {
+    name: string;
+    value?: string;
+    valueFrom?: { fieldRef?: { fieldPath: string }; configMapKeyRef?: { name: string; key: string } };
+  }[];
   ports: { name: string; containerPort: number }[];
   volumeMounts: { name: string; mountPath: string; subPath?: string }[];
 }

@@ -1,5 +1,5 @@
 /** A cluster whose nodes run with the Helm chart's rendered configuration. The tests build on each other. */
-import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
+import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeEach, describe, expect, test } from 'vitest';
@@ -21,6 +21,14 @@ function upgrade(values: object): void {
   manifests = [...manifests.filter(({ kind }) => kind === 'Secret'), ...render({ ...VALUES, ...values })];
 }
 
+/** Runs the hook that precedes a change to these values. It sees the ConfigMap of the current release. */
+function runHook(values: object, job = 'quorate-drain'): Promise<void> {
+  const { spec } = find(render({ ...VALUES, ...values }), 'Job', job).spec.template;
+  return new LocalPod(dir, manifests, job, spec).runCommand();
+}
+
+const status = async (): Promise<ClusterView> => JSON.parse(await pod(2).exec(['status', '-o', 'json']));
+
 /** Starts a pod at a new IP address, which DNS learns only after the node is running. */
 async function startPod(ordinal: number): Promise<void> {
   const { serviceName, template } = find(manifests, 'StatefulSet').spec;
@@ -33,7 +41,7 @@ async function startPod(ordinal: number): Promise<void> {
 }
 
 async function hasReplica({ name }: LocalPod): Promise<boolean> {
-  const { shards }: ClusterView = JSON.parse(await pod(2).exec(['status', '-o', 'json']));
+  const { shards } = await status();
   return shards.some(({ members }) => members.some(({ node, role }) => node === name && role !== 'learner'));
 }
 
@@ -56,9 +64,37 @@ describe('a release', () => {
   });
 
   test('a fourth pod joins and receives a replica', async () => {
+    upgrade({ replicaCount: 4 });
     await startPod(3);
     expect(await pod(3).exec(['get', 'greeting'])).toBe('hello');
     await until('a replica on the new pod', WAIT_MS, () => hasReplica(pod(3)), 1_000);
+  });
+
+  test('the hook drains the pods that a smaller release deletes, and can be repeated', async () => {
+    await runHook({ replicaCount: 5 });
+    upgrade({ replicaCount: 5 });
+    await startPod(4);
+    for (const job of ['quorate-drain', 'quorate-drain-rollback']) await runHook({ replicaCount: 3 }, job);
+    const isReported = async () => String((await status()).removed_running?.toSorted()) === 'quorate-3,quorate-4';
+    await until('status to report the drained pods', WAIT_MS, isReported, 1_000);
+    await Promise.all([pod(3).kill(), pod(4).kill()]);
+    // The last test starts this name on an empty volume.
+    rmSync(pod(4).claim, { recursive: true });
+    upgrade({ replicaCount: 4 });
+  });
+
+  test.each(['running', 'down'])('a pod that was %s during its drain returns on its old volume', async (state) => {
+    if (state === 'down') {
+      await pod(3).kill();
+      await until('the shards to have leaders', WAIT_MS, () => status().then(Boolean, () => false), 1_000);
+      await runHook({ replicaCount: 3 }, 'quorate-drain-rollback');
+    }
+    const incarnation = () => JSON.parse(readFileSync(join(pod(3).claim, 'node.json'), 'utf8')).incarnation;
+    const before = incarnation();
+    await startPod(3);
+    expect(incarnation()).not.toBe(before);
+    expect(await pod(3).exec(['get', 'greeting'])).toBe('hello');
+    await until('a replica on the pod', WAIT_MS, () => hasReplica(pod(3)), 1_000);
   });
 
   test('the backup job reaches the cluster through its Service', async () => {
@@ -75,10 +111,15 @@ describe('a release', () => {
     rmSync(pod(1).claim, { recursive: true });
     await startPod(1);
     expect(await hasReplica(pod(1))).toBe(true);
+    for (const { claim } of [pod(1), pod(2)]) {
+      const log = readFileSync(`${claim}.log`, 'utf8');
+      expect(log).toContain('if quorate-1 has lost its data, it is replaced automatically');
+      expect(log).not.toContain('enable auto-replace');
+    }
   });
 
   test('a drained pod leaves the Service', async () => {
-    await pod(2).exec(['nodes', 'drain', 'quorate-0']);
+    await runHook({ firstOrdinal: 1 });
     await until('the pod to fail its probe', WAIT_MS, async () => !(await pod(0).passes('readinessProbe')));
     await pod(0).kill();
     upgrade({ firstOrdinal: 1 });
@@ -90,6 +131,11 @@ describe('a release', () => {
     await expect(pod(3).exec(['probe', '--ready'])).rejects.toThrow('status 503');
     await until('the pod to turn unready', WAIT_MS, async () => !(await pod(3).passes('readinessProbe')));
     expect(await pod(3).passes('livenessProbe')).toBe(true);
+  });
+
+  test('without a majority, the hook fails only a change that deletes a pod', async () => {
+    await runHook({ firstOrdinal: 1, config: { log: { level: 'debug' } } });
+    await expect(runHook({ firstOrdinal: 2 })).rejects.toThrow('cannot drain quorate-1: ');
   });
 
   test('the cluster returns at new addresses, and grows again after scaling down', async () => {

@@ -65,6 +65,17 @@ export class LocalPod {
     unmount();
   }
 
+  /** Runs a container that has its own command to completion, with `quorate` as the only program on the PATH. */
+  async runCommand(): Promise<void> {
+    const [container] = this.#spec.containers;
+    this.#mount(container);
+    const { argv, env } = this.#command(container, []);
+    const script = `#!/bin/sh\nexec '${[process.execPath, ...argv].join("' '")}' "$@"\n`;
+    writeFileSync(join(this.#dir, 'quorate'), script, { mode: 0o755 });
+    const [program, ...args] = container.command!;
+    await promisify(execFile)(`/bin/${program}`, args, { env: { ...env, PATH: this.#dir } });
+  }
+
   async start(): Promise<void> {
     for (const container of this.#spec.initContainers ?? []) await this.run(container);
     const [container] = this.#spec.containers;
@@ -147,7 +158,9 @@ export class LocalPod {
     const env: NodeJS.ProcessEnv = { ...nodeEnvironment(), POD_IP: this.ip, DNS_RECORDS: this.#dnsRecords };
     const expand = (text: string) => this.#localize(text).replace(/\$\((\w+)\)/g, (all, name) => env[name] ?? all);
     for (const { name, value = '', valueFrom } of container.env) {
-      env[name] = valueFrom === undefined ? expand(value) : fields[valueFrom.fieldRef.fieldPath];
+      const { fieldRef, configMapKeyRef: ref } = valueFrom ?? {};
+      if (ref !== undefined) env[name] = find(this.#manifests, 'ConfigMap', ref.name).data[ref.key];
+      else env[name] = fieldRef === undefined ? expand(value) : fields[fieldRef.fieldPath];
     }
     return { argv: ['--require', join(import.meta.dirname, 'cluster-dns.cjs'), PROGRAM, ...args.map(expand)], env };
   }

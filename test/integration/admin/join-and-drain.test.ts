@@ -122,14 +122,14 @@ describe('a joining node', () => {
     expect(cluster.errors).toEqual([]);
   });
 
-  it('is rejected if its id is or was in use', { tags: 'slow' }, async () => {
+  it('is rejected if its id is in use or was removed permanently', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, replicas: 2 });
     cluster.kill('n3');
     cluster.wipe('n3', 'everything');
     await cluster.start('n3').catch(() => undefined);
     await cluster.scheduler.runFor(5_000);
     expect(mapOf(cluster).nodes.find((node) => node.id === 'n3')!.incarnation).toBe('i-n3');
-    unwrap(await cluster.settle(cluster.node('n1').admin.removeNode({ id: 'n3' }, 5_000)));
+    unwrap(await cluster.settle(cluster.node('n1').admin.removeNode({ id: 'n3', permanent: true }, 5_000)));
     await left(cluster, 'n3');
     await cluster.scheduler.runFor(5_000);
     expect(mapOf(cluster).nodes.map((node) => node.id)).toEqual(['n1', 'n2']);

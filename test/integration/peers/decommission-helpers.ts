@@ -6,8 +6,8 @@ import { errorOf, get, type SimCluster, unwrap } from '../../support/sim-cluster
 
 export const REMOVED = /was removed from this cluster and no longer serves requests/;
 
-export const drain = async (cluster: SimCluster, by: string, id: string): Promise<void> => {
-  unwrap(await cluster.settle(cluster.node(by).admin.removeNode({ id }, 8_000)));
+export const drain = async (cluster: SimCluster, by: string, id: string, permanent = false): Promise<void> => {
+  unwrap(await cluster.settle(cluster.node(by).admin.removeNode({ id, permanent }, 8_000)));
   await left(cluster, id);
 };
 

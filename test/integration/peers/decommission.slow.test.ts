@@ -4,7 +4,7 @@ import { fill, joined } from '../../support/membership.js';
 import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 import { drain, expectNothingServed, REMOVED, removalWarnings, untilDecommissioned } from './decommission-helpers.js';
 
-describe('a node removed while unreachable', () => {
+describe('a node removed permanently while unreachable', () => {
   const outages = {
     'a restart': (cluster: SimCluster, id: string) => cluster.kill(id),
     'a partition': (cluster: SimCluster, id: string) => cluster.isolate(id),
@@ -20,7 +20,7 @@ describe('a node removed while unreachable', () => {
       disconnect(cluster, gone);
       const held = cluster.machine(gone).node?.host.groups() ?? null;
       await cluster.scheduler.runFor(15_000);
-      await drain(cluster, member, gone);
+      await drain(cluster, member, gone, true);
       cluster.heal();
       if (held === null) await cluster.start(gone);
       await untilDecommissioned(cluster, gone);
@@ -55,7 +55,7 @@ describe('a node removed while unreachable', () => {
     const held = cluster.node(gone).host.groups();
     cluster.kill(gone);
     await cluster.scheduler.runFor(15_000);
-    await drain(cluster, 'n1', gone);
+    await drain(cluster, 'n1', gone, true);
     unwrap(await cluster.settle(cluster.node('n1').admin.reshard({ shards: 1, dry_run: false }, 8_000)));
     await cluster.untilPlanEnds();
     await cluster.start(gone);

@@ -48,7 +48,7 @@ describe('usage errors exit with 2 and one line', () => {
     [['reshard', 'pause', '--watch', ...NOWHERE], `quorate: unknown flag "--watch" of reshard pause${HELP}`],
     [['verify', 'status', '--watch', ...NOWHERE], `quorate: unknown flag "--watch" of verify status${HELP}`],
     [['move', '--to', 's2'], `quorate: Missing required argument: slots${HELP}`],
-    [['nodes'], `quorate: missing subcommand: list, add, drain, replace or ok-to-stop${HELP}`],
+    [['nodes'], `quorate: missing subcommand: list, add, drain, scale-down, replace or ok-to-stop${HELP}`],
     [['nodes', 'add'], `quorate: Not enough non-option arguments: got 0, need at least 1${HELP}`],
     [['nodes', 'add', 'n4'], `quorate: peer: must be host:port, not "n4"${HELP}`],
     [['nodes', 'drain', 'n4', 'n5'], `quorate: Unknown argument: n5${HELP}`],

@@ -4,6 +4,7 @@ import {
   type ControllerStateMachine,
   groupOf,
   groupsOf,
+  mayReuseId,
   rebuildsOf,
   type ShardMap,
 } from '../../../src/shardctrl/index.js';
@@ -38,9 +39,16 @@ export class ClusterView {
     return this.#watcher.replicas;
   }
 
-  /** Nodes removed from the cluster, according to the newest map. */
+  /** Nodes removed from the cluster, according to the newest map, except those that must now join again. */
   removedNodes(): readonly string[] {
-    return newestMap(this.nodes)?.gone ?? [];
+    const map = newestMap(this.nodes);
+    return map?.gone.filter((id) => !this.#isReturning(map, this.node(id))) ?? [];
+  }
+
+  /** True for a new incarnation of a drained node, if it has the address of a member. */
+  #isReturning(map: ShardMap, { id, incarnation, knownPeers }: SimNode): boolean {
+    const isKnown = (peer: string): boolean => knownPeers.get(peer)?.address === this.node(peer).address;
+    return mayReuseId(map, id, incarnation) && map.nodes.some((peer) => isKnown(peer.id));
   }
 
   mustServe(node: SimNode, gone: readonly string[] = this.removedNodes()): boolean {

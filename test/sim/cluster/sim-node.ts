@@ -1,5 +1,6 @@
 /** A machine of the simulator. Adds disk and process faults, and reports any error that no fault explains. */
 
+import { DrainedWhileDownError } from '../../../src/kv/cluster/peers/decommission.js';
 import type { NodeSetup } from '../../../src/kv/node/index.js';
 import type { JournalSize } from '../../../src/kv/storage/store/index.js';
 import type { GroupId, RaftSettings } from '../../../src/raft/index.js';
@@ -203,6 +204,7 @@ export class SimNode extends SimMachine {
   async #start(settings: Partial<RaftSettings>): Promise<void> {
     const { id, scheduler, random, trace, raft, journal, clockRate, bootstrap, initialMembers, joins } = this.#options;
     if (this.up) return;
+    if (this.isDrained) this.#discardData();
     const number = ++this.#starts;
     this.#syncFails = false;
     const stream = random.fork(`life-${number}`);
@@ -225,7 +227,8 @@ export class SimNode extends SimMachine {
     if (log === null) return;
     const alive = (): boolean => this.clock === clock;
     const fatal = (error: Error): void => {
-      if (alive()) this.#exitOnFatalError(error);
+      if (error instanceof DrainedWhileDownError) scheduler.after(0, () => alive() && this.#reopen());
+      else if (alive()) this.#exitOnFatalError(error);
     };
     log.onFailure(fatal);
     await this.boot({
@@ -259,6 +262,18 @@ export class SimNode extends SimMachine {
       },
     }).catch((error: Error) => alive() && this.#onStartError(error));
     this.#options.changed();
+  }
+
+  #discardData(): void {
+    this.#durable.push(new DurableLog());
+    this.#installDisk(`disk ${this.#durable.length}`);
+    this.reincarnate();
+    this.#options.trace.add(this.id, `was drained and becomes ${this.incarnation}`);
+  }
+
+  #reopen(): void {
+    this.crash('kill');
+    this.start();
   }
 
   /** Schedules a mid-step crash of the current or next process. null cancels it. */
@@ -393,7 +408,7 @@ export class SimNode extends SimMachine {
     this.loseIdentity();
   }
 
-  /** Stays true after a replacement. */
+  /** True if the node has lost or, after a drain, discarded a disk. Stays true after a replacement. */
   get wasWiped(): boolean {
     return this.#durable.length > 1;
   }

@@ -724,6 +724,18 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     seed: 13,
   },
   {
+    name: 'drained-incarnation-returns',
+    property: 'a drained id returns only as a new incarnation',
+    file: 'src/shardctrl/model/shard-map.ts',
+    find: '[...nodes, ...reusable].every(',
+    replace: 'nodes.every(',
+    caughtBy: 'as its old incarnation',
+    faults: [],
+    scenario: 'reusedId',
+    seconds: 2,
+    seed: 2,
+  },
+  {
     name: 'early-readmission',
     property: 'a wiped node is admitted only after its old replica ids are removed',
     file: 'src/shardctrl/model/shard-map.ts',

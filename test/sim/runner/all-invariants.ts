@@ -44,6 +44,7 @@ import { NoReplicaResurrection } from '../invariants/membership/no-replica-resur
 import { OneChangeAtATime } from '../invariants/membership/one-change-at-a-time.js';
 import { OutdatedReplicas } from '../invariants/membership/outdated-replicas.js';
 import { Promotions } from '../invariants/membership/promotions.js';
+import { RemovalIsFinal } from '../invariants/membership/removal-is-final.js';
 import { RemovedBeforeDeleted } from '../invariants/membership/removed-before-deleted.js';
 import { ReplicaIds } from '../invariants/membership/replica-ids.js';
 import { ReplyRoute } from '../invariants/membership/reply-route.js';
@@ -163,6 +164,7 @@ export class Invariants {
       this.#fullDisk,
       this.rejections,
       new ConfChangeProgress(),
+      new RemovalIsFinal(() => newestMap(this.cluster.nodes)),
       new RemovedBeforeDeleted({
         isFull: (id) => this.cluster.node(id).full,
         hostOf: (id) => this.cluster.node(id).node?.host,

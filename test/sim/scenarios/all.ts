@@ -27,6 +27,7 @@ import { lateLearner } from './membership/late-learner.js';
 import { leaderRemovalWithMemberDown } from './membership/leader-removal-with-member-down.js';
 import { pinnedLeader } from './membership/pinned-leader.js';
 import { replicationFactor } from './membership/replication-factor.js';
+import { reusedId } from './membership/reused-id.js';
 import { slowLearner } from './membership/slow-learner.js';
 import { startWithOldMap } from './membership/start-with-old-map.js';
 import { stopOfRequiredNode } from './membership/stop-of-required-node.js';
@@ -86,6 +87,7 @@ export const SCENARIOS = {
   stalledLeaderEngine,
   outgrownDisk,
   catchUpUnderWrites,
+  reusedId,
   wrongClocks,
   stopOfRequiredNode,
   // These two leave the wall clocks far ahead, so no later scenario may restart a node.

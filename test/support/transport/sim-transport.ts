@@ -21,7 +21,7 @@ import {
   idTakenIn,
   type Rejection,
 } from '../../../src/raft/transport/handshake.js';
-import { DEFAULT_LIMITS, type Identity, MalformedFrame } from '../../../src/raft/transport/index.js';
+import { type Admission, DEFAULT_LIMITS, type Identity, MalformedFrame } from '../../../src/raft/transport/index.js';
 import type { SimClock } from '../clock.js';
 import type { SimNetwork } from '../network.js';
 import { SimConnection } from './sim-connection.js';
@@ -32,7 +32,7 @@ export interface SimTransportOptions {
   readonly address: string;
   readonly incarnation: string;
   readonly clusterId: () => string | null;
-  readonly admit?: (peer: Identity) => string | null;
+  readonly admit?: (peer: Identity) => Admission;
   readonly clock: SimClock;
 }
 

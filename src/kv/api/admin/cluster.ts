@@ -80,6 +80,7 @@ const cluster = component('Cluster', {
   certificate_warnings: strings.optional().describe('Certificates that expire within 30 days, if any'),
   clock_warnings: strings.optional().describe("Clocks that are over a second away from the cluster's time, if any"),
   storage_warnings: strings.optional().describe('Present if production nodes use the published build of LevelDB'),
+  removed_running: strings.optional().describe('Removed nodes whose processes are still running, if any'),
   full_shards: strings.optional().describe('Shards that reject writes for lack of disk space, if any'),
   controller: z.object({ leader: z.string().nullable(), term: z.int().nullable(), members: strings }),
   balance: balanceSummary.nullable().describe("The controller's last balance check; null if unavailable"),

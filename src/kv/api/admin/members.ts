@@ -58,9 +58,12 @@ export const memberRoutes = {
   removeNode: {
     method: 'DELETE',
     path: '/v1/admin/nodes/{id}',
-    summary: 'Drain a node, then remove it permanently (idempotent)',
+    summary: 'Drain a node, then remove it (idempotent)',
     permission: 'admin',
     params: z.object({ id: nodeId }),
+    query: z.object({
+      permanent: z.boolean().optional().describe('Never let this id join again. Also applies to a node that has left.'),
+    }),
     response: node,
     status: 202,
     errors: { 404: 'The node does not exist or has already been removed' },

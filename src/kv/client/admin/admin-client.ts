@@ -278,13 +278,16 @@ export class AdminClient {
   }
 
   /**
-   * Starts draining a node. Once it has no replicas, it is removed permanently and disappears from `cluster()`.
+   * Starts draining a node. Once it has no replicas, it is removed and disappears from `cluster()`. Starting it
+   * again makes it join as a new, empty node.
    * @param id node ID
+   * @param options.permanent never let this ID join again; takes effect even if the node has already been removed
    * @throws QuorateError `not_found` if unknown or already removed, `plan_impossible` if too few nodes remain
    * @example await client.removeNode('n3');
    */
-  async removeNode(id: string, options: CallOptions = {}): Promise<NodeView> {
-    return this.#admin('DELETE /v1/admin/nodes/{id}', { id }, options, 'state');
+  async removeNode(id: string, options: CallOptions & { readonly permanent?: boolean } = {}): Promise<NodeView> {
+    const { permanent, ...call } = options;
+    return this.#admin('DELETE /v1/admin/nodes/{id}', { id, ...(permanent && { permanent }) }, call, 'state');
   }
 
   /**

@@ -30,6 +30,7 @@ export function encodeAdminRequest(operation: AdminOperation, input: object): Ca
   const query = (): string[] => [...fields].map(([name, value]) => `${name}=${encode(value)}`);
   if (method === 'GET') return { method, path, query: query(), headers: {}, safety: 'read' };
   const safety = method === 'POST' ? 'once' : 'repeatable';
+  if (method === 'DELETE') return { method, path, query: query(), headers: {}, safety };
   const upload = fields.get('upload');
   if (upload instanceof Uint8Array) {
     fields.delete('upload');
@@ -37,7 +38,6 @@ export function encodeAdminRequest(operation: AdminOperation, input: object): Ca
     // Long-running, because resending an upload after a short timeout would add work to an already slow cluster.
     return { method, path, query: query(), headers, body: upload, safety, longRunning: true };
   }
-  if (method === 'DELETE' && fields.size === 0) return { method, path, query: [], headers: {}, safety: 'repeatable' };
   // A dry run changes nothing, but it queries every shard.
   const dryRun = fields.get('dry_run') === true;
   return {

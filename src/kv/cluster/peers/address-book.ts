@@ -4,6 +4,7 @@
  * nodes report.
  */
 import type { DiscoveredNode, NodeId, PeerAddress } from '../../../raft/index.js';
+import { isKeptOut } from '../../../shardctrl/index.js';
 import type { ShardMapCache } from '../map/shard-map-cache.js';
 
 export interface NodeAddress {
@@ -114,7 +115,7 @@ export class AddressBook {
     if ((this.peers().get(node)?.incarnation ?? incarnation) !== incarnation) return;
     const { map } = this.#options.maps;
     if (map === null || map.nodes.some(({ id }) => id === node)) this.updateAddress(node, address);
-    else if (clusterId !== null && this.admit(node) === null) this.invite(node, { address, incarnation });
+    else if (clusterId !== null && !isKeptOut(map, node, incarnation)) this.invite(node, { address, incarnation });
   }
 
   addDiscovered(node: NodeId, address: string): void {
@@ -139,11 +140,5 @@ export class AddressBook {
 
   uninvite(node: NodeId): void {
     if (this.#invited.delete(node)) this.#notify();
-  }
-
-  /** Returns the reason to reject connections from the node, or null. */
-  admit(node: NodeId): string | null {
-    if (this.#options.maps.map?.gone.includes(node) !== true) return null;
-    return `${node} was removed from this cluster; a joining node needs a new id and an empty data_dir`;
   }
 }

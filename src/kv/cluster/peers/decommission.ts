@@ -1,5 +1,5 @@
 /**
- * Handles the permanent removal of a node, on the removed node and on its peers. Both sides stay connected for a grace
+ * Handles the removal of a node, on the removed node and on its peers. Both sides stay connected for a grace
  * period so that forwarded requests can complete.
  *
  * The removed node then rejects every request. It does not exit, because a supervisor would restart it, and it keeps
@@ -9,9 +9,21 @@ import type { Clock, EventSink, NodeId, PeerAddress, ReplicaHost, Timer } from '
 import { CONTROLLER_GROUP, type NodeEntry, type ShardMap, shardName } from '../../../shardctrl/index.js';
 import { delay } from '../rpc/waiting.js';
 import type { FenceKind } from './fences.js';
+import { ANNOUNCE_INTERVAL_MS } from './removed-ids.js';
 
 const GRACE_PERIOD_MS = 2_000;
 const DRAIN_POLL_MS = 20;
+
+const WAY_BACK: Record<FenceKind, string> = {
+  drained: 'a restart discards its data and joins the cluster again',
+  removed: 'to reuse this machine, start a node with a new id and an empty data_dir',
+  replaced: 'to reuse this machine, start a node with an empty data_dir',
+};
+
+/** Stops a node that was drained before its process started. Reopening it creates a new incarnation, which joins. */
+export class DrainedWhileDownError extends Error {
+  override readonly name = 'DrainedWhileDownError';
+}
 
 interface DecommissionOptions {
   readonly self: NodeId;
@@ -23,6 +35,8 @@ interface DecommissionOptions {
   readonly onDisconnect: (reason: string) => void;
   /** Called when a removed peer's grace period ends. */
   readonly onGraceEnded: () => void;
+  /** Shows the former peers that this removed node is still running, so that the cluster's status can report it. */
+  readonly announce: () => void;
   readonly failed: (error: unknown) => void;
 }
 
@@ -32,6 +46,7 @@ export class Decommission {
   #previousNodes: readonly NodeEntry[] = [];
   #reason: string | null = null;
   #disconnected = false;
+  #announcement: Timer | null = null;
 
   constructor(options: DecommissionOptions) {
     this.#options = options;
@@ -55,13 +70,19 @@ export class Decommission {
       held.length === 0
         ? 'It holds no replica and can be stopped'
         : `Its replicas of ${held.join(', ')} stay on disk until its data_dir is deleted`;
-    const [how, id] = kind === 'removed' ? ['removed from', 'a new id and '] : ['replaced in', ''];
-    this.#reason =
-      `${self} was ${how} this cluster and no longer serves requests. ${files}; ` +
-      `to reuse this machine, start a node with ${id}an empty data_dir`;
+    const how = kind === 'replaced' ? 'replaced in' : 'removed from';
+    this.#reason = `${self} was ${how} this cluster and no longer serves requests. ${files}; ${WAY_BACK[kind]}`;
     event('warn', this.#reason, {});
     // A replaced node may still form a majority with other lost nodes, so its requests must not complete.
-    this.#disconnect(this.#reason, kind === 'removed' ? GRACE_PERIOD_MS : 0).catch(failed);
+    this.#disconnect(this.#reason, kind === 'replaced' ? 0 : GRACE_PERIOD_MS).catch(failed);
+    if (kind !== 'replaced') this.#scheduleAnnouncement();
+  }
+
+  #scheduleAnnouncement(): void {
+    this.#announcement = this.#options.clock.after(ANNOUNCE_INTERVAL_MS, () => {
+      this.#options.announce();
+      this.#scheduleAnnouncement();
+    });
   }
 
   async #disconnect(reason: string, graceMs: number): Promise<void> {
@@ -95,6 +116,7 @@ export class Decommission {
   }
 
   close(): void {
+    this.#announcement?.cancel();
     for (const { timer } of this.#removedPeers.values()) timer.cancel();
     this.#removedPeers.clear();
   }

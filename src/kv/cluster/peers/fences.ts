@@ -7,7 +7,8 @@
  */
 import type { ShardMap } from '../../../shardctrl/index.js';
 
-export type FenceKind = 'removed' | 'replaced';
+/** `drained` is like `removed`, except that the node's next start discards its data and joins as a new incarnation. */
+export type FenceKind = 'drained' | 'removed' | 'replaced';
 
 /** Starts the reason for a rejection, followed by the replaced incarnations. Peers parse it, so it must not change. */
 const REPLACED = 'this data_dir was replaced by a new incarnation of the node; replaced: ';

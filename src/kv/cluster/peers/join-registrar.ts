@@ -1,4 +1,4 @@
-/** Registers joining nodes with the controller, which rejects an id that is in use or was removed. */
+/** Registers joining nodes with the controller, which rejects an id that is in use or was removed permanently. */
 import type { EventSink, NodeId } from '../../../raft/index.js';
 import type { ControllerClient } from '../map/controller-client.js';
 import type { Heartbeat } from './node-liveness.js';

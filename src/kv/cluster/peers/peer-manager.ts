@@ -4,6 +4,7 @@
  */
 
 import type {
+  Admission,
   Clock,
   EventSink,
   Identity,
@@ -13,7 +14,17 @@ import type {
   ReplicaHost,
   Transport,
 } from '../../../raft/index.js';
-import { CONTROLLER_GROUP, isIdTaken, type NodeEntry, type ShardMap, targetLevel } from '../../../shardctrl/index.js';
+import {
+  CONTROLLER_GROUP,
+  incarnationOf,
+  isIdTaken,
+  isKeptOut,
+  mayReuseId,
+  type NodeEntry,
+  reusableId,
+  type ShardMap,
+  targetLevel,
+} from '../../../shardctrl/index.js';
 import type { ClusterCapacity } from '../../config/resources/cluster-capacity.js';
 import type { ControllerClient } from '../map/controller-client.js';
 import type { DiskSpaceGuard } from '../map/disk-space-guard.js';
@@ -23,7 +34,7 @@ import type { NodeLevels } from '../map/node-levels.js';
 import type { ShardMapCache } from '../map/shard-map-cache.js';
 import type { AddressBook, NodeAddress } from './address-book.js';
 import { findControllerNodes } from './controller-nodes.js';
-import { Decommission } from './decommission.js';
+import { Decommission, DrainedWhileDownError } from './decommission.js';
 import { DuplicateNodeDetector } from './duplicate-node-detector.js';
 import { type FenceKind, Fences } from './fences.js';
 import { InitialMembers } from './initial-members.js';
@@ -32,7 +43,11 @@ import { LossReports } from './loss-reports.js';
 import type { NodeHealth } from './node-health.js';
 import type { Heartbeat, LocalStatus, NodeLiveness } from './node-liveness.js';
 import { Readmission, replaceHint } from './readmission.js';
+import { drainedEpochIn, ID_IS_FREE, RemovedIds } from './removed-ids.js';
 import { SeedDiscovery } from './seed-discovery.js';
+
+/** The time within which a new map reaches a node that is in contact with the controller's leader. */
+const MAP_DELAY_MS = 2_000;
 
 /** Persists what a node must know about its cluster after a restart. Each write must be durable on return. */
 export interface MembershipStore {
@@ -81,6 +96,7 @@ export class PeerManager {
   readonly registrar: JoinRegistrar;
   readonly losses: LossReports;
   readonly readmission: Readmission;
+  readonly removedIds: RemovedIds;
   readonly initialMembers: InitialMembers;
   readonly #options: PeerManagerOptions;
   readonly #fences: Fences;
@@ -89,6 +105,8 @@ export class PeerManager {
   readonly #outdated = new Set<NodeId>();
   readonly #startedMs: number;
   #clusterId: string | null;
+  /** The cluster's epoch when this process first heard from a peer with a current map. */
+  #firstContactEpoch: number | null = null;
 
   constructor(options: PeerManagerOptions) {
     const { self, clock, transport, host, maps, leaders, controller, addressBook, liveness, event, failed } = options;
@@ -121,6 +139,7 @@ export class PeerManager {
       saveClusterId: (clusterId) => this.#saveClusterId(clusterId),
       fatal: options.fatal,
     });
+    this.removedIds = new RemovedIds(clock, maps);
     this.decommission = new Decommission({
       self: self.id,
       clock,
@@ -130,6 +149,9 @@ export class PeerManager {
       activeRequests: requests.active,
       onDisconnect: (reason) => this.#disconnect(reason),
       onGraceEnded: () => this.#updateTransport(),
+      announce: () => {
+        for (const { address } of addressBook.peers().values()) transport.discover(address).catch(failed);
+      },
     });
     this.#discovery = new SeedDiscovery({
       self: self.id,
@@ -163,12 +185,12 @@ export class PeerManager {
   }
 
   /** Returns the reason to reject an incoming connection from the node, or null. */
-  admit(peer: Identity): string | null {
+  admit(peer: Identity): Admission {
     const { node, incarnation } = peer;
     const rejection = this.#fences.rejectionOf(incarnation);
     if (rejection !== null) return rejection;
     this.losses.observeHandshake(peer);
-    return this.decommission.isInGracePeriod(node) ? null : this.#options.addressBook.admit(node);
+    return this.removedIds.admit(peer, this.decommission.isInGracePeriod(node));
   }
 
   close(): void {
@@ -207,10 +229,32 @@ export class PeerManager {
     return kind !== undefined;
   }
 
-  #onRemoved(): void {
+  /** @param drainedEpoch the first epoch without this node, or undefined if its id was removed permanently */
+  #onRemoved(drainedEpoch: number | undefined): void {
+    if (this.decommission.reason !== null) return;
+    if (drainedEpoch !== undefined) return this.#onDrained(drainedEpoch);
     // A node without a cluster id has no data, and may have reached the wrong cluster by a mistake in its settings.
     if (this.#clusterId !== null) this.#fences.add(this.#options.self.incarnation, 'removed');
     this.decommission.markSelfRemoved('removed');
+  }
+
+  /** Starting a drained node asks for its return. A process that ran during the drain stays out, or no drain would last. */
+  #onDrained(epoch: number): void {
+    const { self, fatal } = this.#options;
+    this.#fences.add(self.incarnation, 'drained');
+    this.decommission.markSelfRemoved('drained');
+    const wasMember = this.#firstContactEpoch !== null && this.#firstContactEpoch < epoch;
+    if (!wasMember) fatal(new DrainedWhileDownError(`${self.id} was drained while it was down`));
+  }
+
+  /**
+   * An initial member has no `join` setting, and asks to join once it has the cluster id. A node with replicas never
+   * asks: the cluster remembers a limited number of incarnations, and could take a very old data directory for new.
+   */
+  get #asksToJoin(): boolean {
+    const { self, host, maps } = this.#options;
+    if (incarnationOf(maps.map, self.id) !== undefined || host.size > 0) return false;
+    return this.#discovery.isJoining || this.#clusterId !== null;
   }
 
   #disconnect(reason: string): void {
@@ -229,7 +273,7 @@ export class PeerManager {
       epoch: maps.epoch,
       controllerLeader: leaders.leaderOf(CONTROLLER_GROUP),
       controllers: controllerAddresses(maps.map),
-      joins: this.#discovery.isJoining,
+      joins: this.#asksToJoin,
       initialVoters: initialVoters(),
       ...(incarnations === undefined ? {} : { incarnations }),
       startedMs: this.#startedMs,
@@ -279,6 +323,7 @@ export class PeerManager {
     addressBook.learnControllers(controllers, epoch);
     if (this.duplicates.observe(node.id, startedMs)) addressBook.updateAddress(node.id, node.peer);
     if (joins && addressBook.isInvited(node.id)) this.registrar.register(heartbeat);
+    this.#firstContactEpoch ??= this.#hasCurrentMap(heartbeat) ? epoch : null;
     const needsHint = host.get(CONTROLLER_GROUP) === undefined || epoch > maps.epoch;
     if (needsHint && controllerLeader !== null && controllerLeader !== self.id) {
       leaders.hint(CONTROLLER_GROUP, controllerLeader);
@@ -286,16 +331,28 @@ export class PeerManager {
     mapWatcher.observeEpoch(epoch);
   }
 
+  /** True if the sender's map includes every change from before this process started. */
+  #hasCurrentMap({ node, controllerLeader, epoch }: Heartbeat): boolean {
+    if (controllerLeader === null || epoch === 0) return false;
+    const { self, liveness } = this.#options;
+    return (
+      controllerLeader === node.id || controllerLeader === self.id || liveness.healthyForMs(node.id) > MAP_DELAY_MS
+    );
+  }
+
   #onPeerEvent(peer: NodeId, event: PeerEvent): void {
     if (event.kind === 'up') this.#options.liveness.sendHeartbeat(peer);
     if (event.kind !== 'rejected') return;
-    // Removal is committed and permanent, so one peer's rejection is enough.
+    // The removal of an incarnation is committed and final, so one peer's rejection is enough.
     if (event.reason.startsWith('not_admitted')) {
       if (this.#fences.learnFromRejection(event.reason)) this.#stopIfFenced();
-      else this.#onRemoved();
+      else this.#onRemoved(drainedEpochIn(event.reason));
       return;
     }
-    if (event.idTakenIn !== undefined) this.readmission.start(event.idTakenIn);
+    const isIdFree = event.reason.endsWith(ID_IS_FREE);
+    if (event.idTakenIn !== undefined) this.readmission.start(event.idTakenIn, isIdFree);
+    // Both are normal steps in the return of a drained node.
+    if (isIdFree || this.decommission.isInGracePeriod(peer)) return;
     const wiped = /^wrong_incarnation: (\S+)/.exec(event.reason)?.[1];
     const hint = wiped === undefined ? '' : `; ${replaceHint(wiped)}`;
     this.#options.event('error', `peer ${peer} refused: ${event.reason}${hint}`, { peer });
@@ -306,9 +363,10 @@ export class PeerManager {
     this.#persist(() => this.#options.levels.raiseMin(targetLevel(map)));
     this.#fences.learnFromMap(map);
     if (this.#stopIfFenced()) return;
-    if (isIdTaken(map, self)) this.readmission.start(map.clusterId);
+    const isIdFree = mayReuseId(map, self.id, self.incarnation);
+    if (isIdFree || isIdTaken(map, self)) this.readmission.start(map.clusterId, isIdFree);
     else if (this.#clusterId === null) this.#saveClusterId(map.clusterId);
-    if (map.gone.includes(self.id)) return this.#onRemoved();
+    if (isKeptOut(map, self.id, self.incarnation)) return this.#onRemoved(reusableId(map, self.id)?.removedEpoch);
     this.decommission.trackRemovedPeers(map);
     const others = map.nodes.filter(({ id }) => id !== self.id);
     const peers = new Map(others.map(({ id, peer, incarnation }) => [id, { address: peer, incarnation }]));

@@ -21,12 +21,14 @@ interface ReadmissionOptions {
   readonly fatal: (error: Error) => void;
 }
 
+/** Holds for either value of the setting, which only the controller's members can read. */
 export const replaceHint = (node: NodeId): string =>
-  `if ${node} has lost its data, run 'quorate nodes replace ${node}' or enable auto-replace`;
+  `if ${node} has lost its data, it is replaced automatically; with auto-replace off, run 'quorate nodes replace ${node}'`;
 
 export class Readmission {
   readonly #options: ReadmissionOptions;
   #started = false;
+  #isIdFree = false;
   #closed = false;
 
   constructor(options: ReadmissionOptions) {
@@ -36,12 +38,16 @@ export class Readmission {
   /** Why the cluster rejects this node, or null. */
   get reason(): string | null {
     const { self, maps } = this.#options;
-    if (!this.#started || incarnationOf(maps.map, self.id) === self.incarnation) return null;
+    if (!this.#started || this.#isIdFree || incarnationOf(maps.map, self.id) === self.incarnation) return null;
     return `the cluster expects another incarnation of ${self.id}; ${replaceHint(self.id)}`;
   }
 
-  /** Idempotent. A node that already has a cluster id keeps its replicas, since the peer's map may be outdated. */
-  start(clusterId: string): void {
+  /**
+   * Idempotent. A node that already has a cluster id keeps its replicas, since the peer's map may be outdated.
+   * @param isIdFree true if the other incarnation was drained, so that this node joins without a replacement
+   */
+  start(clusterId: string, isIdFree = false): void {
+    this.#isIdFree = isIdFree;
     if (this.#started) return;
     this.#started = true;
     if (!this.#options.hasClusterId()) this.#adopt(clusterId).catch(this.#options.fatal);

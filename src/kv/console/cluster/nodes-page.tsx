@@ -87,8 +87,7 @@ function Drain({ node: { id, state } }: { node: NodeView }) {
       onConfirm={() => client.removeNode(id).then(refresh)}
     >
       <p>
-        Its replicas move to other nodes. Then {id} is <b>permanently removed</b> from the cluster. A restart needs no
-        drain.
+        Its replicas move to other nodes. Then {id} is <b>removed</b> from the cluster. A restart needs no drain.
       </p>
     </ConfirmButton>
   );

@@ -7,6 +7,7 @@ export function conditionOf(cluster: ClusterView): 'healthy' | 'degraded' | 'una
   if (restore || full_shards || shards.some(({ state }) => state === 'no_leader')) return 'unavailable';
   const degraded =
     controller.leader === null ||
+    cluster.removed_running !== undefined ||
     cluster.verification?.result === 'differences' ||
     shards.some(({ state }) => state === 'degraded') ||
     nodes.some(({ state, problems }) => problems || (state !== 'healthy' && state !== 'draining'));

@@ -7,7 +7,9 @@ import {
   groupOf,
   isDeclaredLost,
   isFormed,
+  mayReuseId,
   type ShardMap,
+  withReusedId,
 } from '../../../shardctrl/index.js';
 import { Obstacle } from './obstacle.js';
 import type { NodeReport, ReplicaReport } from './recovery-methods.js';
@@ -47,7 +49,8 @@ export async function takeSurvey(
     if (reports.length === 0) throw new Obstacle('unavailable', `${self} cannot report its replicas`);
     next = membersOf(reports).filter((node) => !responses.has(node) && !declared.includes(node));
   }
-  const { map, retired, clusterId } = newestOf(reports);
+  const { retired, clusterId } = newestOf(reports);
+  const map = newestMapOf(reports);
   // The CLI chooses its hint by this code: a node without data does not know the cluster's feature level.
   if (clusterId === null) throw new Obstacle('upgrade_required', `${self} has no data`, { isFinal: true });
   const earlier = (map?.nodes ?? []).filter(isDeclaredLost).map(({ id }) => id);
@@ -69,6 +72,15 @@ export async function takeSurvey(
 const newestOf = (reports: readonly NodeReport[]): NodeReport =>
   reports.reduce((a, b) => ((b.map?.epoch ?? 0) > (a.map?.epoch ?? 0) ? b : a));
 
+/** The newest surviving map may predate the return of a drained node, which may now hold the only copy of a shard. */
+function newestMapOf(reports: readonly NodeReport[]): ShardMap | null {
+  let { map } = newestOf(reports);
+  for (const { id, incarnation } of reports.flatMap(({ node, peers }) => [node, ...peers])) {
+    if (map !== null && mayReuseId(map, id, incarnation)) map = { ...map, ...withReusedId(map, id) };
+  }
+  return map;
+}
+
 function replicasOf(reports: readonly NodeReport[]): ReplicaReport[] {
   const { retired } = newestOf(reports);
   return reports.flatMap(({ replicas }) => replicas).filter(({ group }) => !retired.includes(group));
@@ -76,7 +88,7 @@ function replicasOf(reports: readonly NodeReport[]): ReplicaReport[] {
 
 /** Even the newest map may be outdated, so every node counts that any survivor knows of. */
 function membersOf(reports: readonly NodeReport[]): NodeId[] {
-  const gone = newestOf(reports).map?.gone ?? [];
+  const gone = newestMapOf(reports)?.gone ?? [];
   const known = reports.flatMap(({ node, peers, reaches }) => [node.id, ...peers.map(({ id }) => id), ...reaches]);
   const voters = replicasOf(reports).flatMap(({ conf }) => conf.voters.map(({ node }) => node));
   return [...new Set([...known, ...voters])].filter((node) => !gone.includes(node)).sort(compareNodeIds);

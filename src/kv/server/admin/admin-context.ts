@@ -23,6 +23,7 @@ import type { LossReports } from '../../cluster/peers/loss-reports.js';
 import type { NodeHealth } from '../../cluster/peers/node-health.js';
 import type { NodeLiveness } from '../../cluster/peers/node-liveness.js';
 import type { Readmission } from '../../cluster/peers/readmission.js';
+import type { RemovedIds } from '../../cluster/peers/removed-ids.js';
 import type { ServiceState } from '../../cluster/peers/service-state.js';
 import type { ShardClient } from '../../cluster/replica/shard-client.js';
 import type { StopGuard } from '../../cluster/replica/stop-guard.js';
@@ -64,6 +65,7 @@ export interface AdminContext {
   readonly addressBook: AddressBook;
   readonly registrar: JoinRegistrar;
   readonly readmission: Readmission;
+  readonly removedIds: RemovedIds;
   readonly service: ServiceState;
   readonly meter: LoadMeter;
   readonly monitor: Monitor;

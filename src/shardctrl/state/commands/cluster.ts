@@ -15,8 +15,10 @@ import {
   compareNodeIds,
   controllerMembers,
   type GroupMembers,
+  isKeptOut,
   type NodeEntry,
   newShardEntry,
+  reusableId,
   type ShardMap,
   sameNode,
 } from '../../model/shard-map.js';
@@ -98,7 +100,8 @@ function evenSlots(ids: readonly number[]): Map<number, SlotRanges> {
 
 /**
  * Adds a node or updates its addresses and labels. A known id with a different incarnation is rejected: it means a
- * wiped disk or a reused id, and such a node must not vote.
+ * wiped disk or an id used twice, and such a node must not vote. The id of a drained node can be reused, because no
+ * group lists it any more.
  */
 export const registerNode = defineCommand(
   'register_node',
@@ -106,11 +109,11 @@ export const registerNode = defineCommand(
   (state, command) => {
     const map = state.requireMap();
     const { node } = command;
-    if (map.gone.includes(node.id)) {
-      return {
-        kind: 'rejected',
-        reason: `${node.id} was permanently removed from this cluster; join under a new name`,
-      };
+    if (isKeptOut(map, node.id, node.incarnation)) {
+      const reason = reusableId(map, node.id)
+        ? `incarnation ${node.incarnation} of ${node.id} was removed from this cluster`
+        : `${node.id} was permanently removed from this cluster; join under a new name`;
+      return { kind: 'rejected', reason };
     }
     const known = map.nodes.find((other) => other.id === node.id);
     if (known !== undefined && known.incarnation !== node.incarnation) {

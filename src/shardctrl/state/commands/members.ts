@@ -2,6 +2,7 @@
 
 import * as z from 'zod';
 import type { GroupId, NodeId, ReplicaId } from '../../../raft/index.js';
+import { FIRST_LEVEL, LEVEL_2 } from '../../model/feature-level.js';
 import { MAX_REPLICAS, MIN_REPLICAS } from '../../model/limits.js';
 import { pendingResizes, type ShardResize } from '../../model/plan.js';
 import {
@@ -17,6 +18,7 @@ import {
   ledBy,
   nodesOf,
   preferredLeaderCounts,
+  reusableId,
   type ShardMap,
   type ShardMember,
 } from '../../model/shard-map.js';
@@ -215,17 +217,25 @@ function changeOf(state: ControllerState, id: number) {
   return null;
 }
 
-/** Stops placement on the node. The member driver then moves its replicas off. */
-export const drainNode = defineCommand('drain_node', { node: field.name }, (state, command) => {
-  const map = state.requireMap();
-  const { node } = command;
-  if (map.gone.includes(node) || map.draining.includes(node)) return { kind: 'ok' };
-  if (!map.nodes.some((entry) => entry.id === node)) return { kind: 'unknown_node', node };
-  const missing = checkDrain(map, node);
-  if (missing !== null) return { kind: 'plan_impossible', missing };
-  state.changeMap({ kind: 'draining', node });
-  return { kind: 'ok' };
-});
+/**
+ * Stops placement on the node. The member driver then moves its replicas off. `permanent` bars the id from joining
+ * again, also if the node has already left. Below feature level 2, every drain is permanent.
+ */
+export const drainNode = defineCommand(
+  'drain_node',
+  { node: field.name, permanent: z.literal(true).optional() },
+  (state, { node, permanent }) => {
+    const map = state.requireMap();
+    if (permanent && reusableId(map, node) !== undefined) state.changeMap({ kind: 'barred', node });
+    if (map.gone.includes(node) || map.draining.includes(node)) return { kind: 'ok' };
+    if (!map.nodes.some((entry) => entry.id === node)) return { kind: 'unknown_node', node };
+    const missing = checkDrain(map, node);
+    if (missing !== null) return { kind: 'plan_impossible', missing };
+    state.changeMap({ kind: 'draining', node, ...(state.level >= LEVEL_2 && !permanent && { reusable: true }) });
+    return { kind: 'ok' };
+  },
+  { level: ({ permanent }) => (permanent ? LEVEL_2 : FIRST_LEVEL) },
+);
 
 /** Completes a drain, once no group or membership change refers to the node. */
 export const removeNode = defineCommand('remove_node', { node: field.name }, (state, command) => {

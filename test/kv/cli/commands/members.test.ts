@@ -143,6 +143,26 @@ describe('nodes replace', () => {
   });
 });
 
+describe('nodes scale-down', () => {
+  const healthy = { ...view(5, 'healthy'), shards: [] };
+  test.each([
+    ['an upgrade that is not finalized', 'n3', 1, healthy, 'quorate upgrade finalize'],
+    ['too few nodes', 'n2,n3', 2, healthy, 's1 has 2 replicas'],
+    ['a remaining node that is down', 'n2', 2, { ...view(5, 'down'), shards: [] }, 's1 has 2 replicas'],
+    ['no controller leader', 'n3', 2, { ...healthy, controller: { leader: null }, health: 'no leader' }, 'no leader'],
+  ])('drains nothing with %s', async (_, ids, level, cluster, reason) => {
+    const bodies: Record<string, object> = {
+      'GET /v1/cluster': cluster,
+      'GET /v1/cluster/map': { epoch: 5, shards: [{ id: 's1', members: ['n1', 'n2'] }] },
+      'GET /v1/admin/upgrade': { level, newest_level: 2 },
+    };
+    const respond = (request: RecordedRequest) => json(200, bodies[summarize([request])[0]!]);
+    const { exit, err, requests } = await runAgainst(respond, ['nodes', 'scale-down', ids]);
+    expect([exit, err]).toEqual([1, expect.stringContaining(reason)]);
+    expect(requests.map(({ method }) => method)).not.toContain('DELETE');
+  });
+});
+
 describe('nodes drain', () => {
   const args = ['nodes', 'drain', 'n3'];
   const draining = json(202, node('n3', 'draining'));
@@ -192,6 +212,14 @@ describe('nodes drain', () => {
       [...args, '--timeout=1s'],
     );
     expect([exit, out, err]).toEqual([0, 'n3 removed from the cluster; its process can be stopped\n', '']);
+  });
+
+  test('--permanent also bars a node that has left, but reports an unknown one', async () => {
+    const permanent = [...args, '--permanent', '--no-wait'];
+    const { exit, requests } = await runAgainst(() => gone, permanent);
+    expect([exit, requests.length]).toEqual([0, 1]);
+    expect(summarize(requests)[0]).toContain('permanent=true');
+    expect((await runAgainst(() => problem(404, 'not_found', 'there is no node n3'), permanent)).exit).toBe(1);
   });
 
   test('reports the state gone in JSON', async () => {

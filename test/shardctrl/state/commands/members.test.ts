@@ -101,3 +101,36 @@ it('rejects draining an empty node that another drain needs', async () => {
   // That would leave two nodes for three replicas.
   expect(controller.apply({ kind: 'drain_node', node: empty }).kind).toBe('plan_impossible');
 });
+
+describe('the id of a drained node', () => {
+  const register = (controller: MemoryController, id: string, incarnation: string) =>
+    controller.apply({ kind: 'register_node', node: { ...nodeOf(id), incarnation }, supportedLevel: 2 }).kind;
+
+  /** Adds and removes each of the ids, as the incarnations i0, i1 and so on. */
+  async function afterDrains(ids: readonly string[]): Promise<MemoryController> {
+    const controller = await MemoryController.cluster(3, 1);
+    const incarnations = controller.map.nodes.map(({ incarnation }) => incarnation);
+    controller.apply({ kind: 'raise_level', level: 2, incarnations });
+    controller.apply({ kind: 'activate_level', level: 2 });
+    for (const [i, node] of ids.entries()) {
+      expect(register(controller, node, `i${i}`)).toBe('registered');
+      controller.apply({ kind: 'drain_node', node });
+      controller.apply({ kind: 'remove_node', node });
+    }
+    return controller;
+  }
+
+  it('is not taken by a late registration of an earlier incarnation', async () => {
+    const controller = await afterDrains(['n4', 'n4']);
+    const results = ['i0', 'i1', 'i2'].map((incarnation) => register(controller, 'n4', incarnation));
+    expect(results).toEqual(['rejected', 'rejected', 'registered']);
+    expect(controller.apply({ kind: 'remove_node', node: 'n4' }).kind).toBe('nothing');
+  });
+
+  it('leaves a bounded record', async () => {
+    const { map } = await afterDrains(Array(100).fill('n4'));
+    expect([map.gone.length, map.reusable?.length, map.replaced?.length]).toEqual([1, 1, 64]);
+    const controller = await afterDrains(Array.from({ length: 257 }, (_, i) => `x${i}`));
+    expect(['x0', 'x1'].map((id) => register(controller, id, 'new'))).toEqual(['rejected', 'registered']);
+  });
+});

@@ -1,6 +1,7 @@
 /**
  * The `membership` fault: joins nodes, changes shard members and drains nodes. In some seeds a node stays down long
- * enough for its replicas to be rebuilt elsewhere, and returns during or after the rebuild.
+ * enough for its replicas to be rebuilt elsewhere, and returns during or after the rebuild. A drained node
+ * joins again as a new incarnation when it is restarted.
  *
  * With `membership_disk_loss`, every configuration must survive the permanent loss of one node. Members are then only
  * removed together with a replacement, and only the damaged node is drained, since draining another could leave the
@@ -43,13 +44,15 @@ const LONG_OUTAGE_MS = [13_000, 35_000] as const;
 /** Too short for the node to be declared down. */
 const SHORT_OUTAGE_MS = [2_000, 7_000] as const;
 const REBUILD_AFTER_MS: readonly (number | null)[] = [1_000, 1_000, 1_000, 4_000, null];
-/** Per run, since each drain removes a node permanently. */
+/** Per run, since a drained node may never return. */
 const MAX_DRAINS = 2;
 /** Probability that an action is a drain. */
 const DRAIN_PROBABILITY = 0.2;
 /** The same in runs that keep draining until too few nodes remain and the request must be rejected. */
 const EXHAUSTIVE_DRAIN_PROBABILITY = 0.6;
 const LEARNER_DRAIN_PROBABILITY = 0.4;
+/** Probability that a drained node is restarted before an action. */
+const RETURN_PROBABILITY = 0.5;
 /** Share of runs that remove and re-add a member while it is paused. */
 const RE_ADD_PROBABILITY = 0.3;
 const RE_ADD_INTERVAL_MS = 500;
@@ -61,6 +64,7 @@ export class MembershipNemesis {
   readonly #rebuilds: SimRandom | null;
   readonly #drainsExhaustively: boolean;
   readonly #learnerDrains: SimRandom;
+  readonly #returns: SimRandom;
   /** Set if this run drains two nodes at once. Neither may then receive the other's replicas. */
   readonly #pairs: SimRandom | null;
   /** null if this run re-adds no members. */
@@ -79,6 +83,7 @@ export class MembershipNemesis {
     this.#rebuilds = rebuilds.chance(0.5) ? rebuilds : null;
     this.#drainsExhaustively = options.random.fork('to the last').chance(0.4);
     this.#learnerDrains = options.random.fork('turns');
+    this.#returns = options.random.fork('returns');
     const pairs = options.random.fork('pairs');
     this.#pairs = pairs.chance(0.4) ? pairs : null;
     const reAdds = options.random.fork('comebacks');
@@ -86,6 +91,11 @@ export class MembershipNemesis {
   }
 
   begin(): void {
+    for (const node of this.#options.nodes) {
+      if (!node.isDrained || !node.up || !this.#returns.chance(RETURN_PROBABILITY)) continue;
+      node.crash('kill');
+      this.#options.restart(node);
+    }
     if (this.#reAdds?.chance(0.5) && this.#reAddMember(this.#reAdds)) return;
     if (this.#rebuilds !== null) this.#rebuild(this.#rebuilds);
     const late = this.#options.nodes.find((node) => !node.started);
@@ -177,7 +187,9 @@ export class MembershipNemesis {
       const others = newestMap(this.#options.nodes)?.nodes.filter((node) => node.id !== id) ?? [];
       if (others.length > 0) this.#drainNode(this.#pairs.pick(others).id);
     };
-    this.#request(`drain ${id}`, (admin) => admin.removeNode({ id }, TIMEOUT_MS), done);
+    // A damaged node is exempt from most checks, which its next incarnation must not be.
+    const permanent = this.#options.losesData;
+    this.#request(`drain ${id}`, (admin) => admin.removeNode({ id, permanent }, TIMEOUT_MS), done);
   }
 
   /** Called when a shard releases slots. If it has none left, races a membership change against its retirement. */

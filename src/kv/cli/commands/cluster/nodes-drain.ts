@@ -1,7 +1,7 @@
 /** `quorate nodes drain`: moves all replicas off a node and waits until it is removed. */
 import type { Argv } from 'yargs';
 import type { ClusterView, QuorateClient } from '../../../client/index.js';
-import { type GlobalOptions, WAIT_OPTION } from '../../args/options.js';
+import { booleanOption, type GlobalOptions, WAIT_OPTION } from '../../args/options.js';
 import { withHints } from '../../common/errors.js';
 import { print } from '../../common/output.js';
 import { poll } from '../../common/poll.js';
@@ -54,7 +54,7 @@ async function stallText(client: QuorateClient, id: string, remaining: readonly 
  * Confirms the removal with the controller by repeating the idempotent request. Absence from a node's map proves
  * nothing: that map may predate the join.
  */
-async function isRemoved(client: QuorateClient, id: string): Promise<boolean> {
+export async function isRemoved(client: QuorateClient, id: string): Promise<boolean> {
   try {
     await client.removeNode(id);
     return false;
@@ -65,7 +65,7 @@ async function isRemoved(client: QuorateClient, id: string): Promise<boolean> {
   }
 }
 
-async function waitUntilRemoved(client: QuorateClient, id: string): Promise<void> {
+export async function waitUntilRemoved(client: QuorateClient, id: string): Promise<void> {
   const before = await client.cluster();
   const total = remainingOn(id, before).length;
   const line = await progressLine(total);
@@ -83,7 +83,9 @@ async function waitUntilRemoved(client: QuorateClient, id: string): Promise<void
           removed = await isRemoved(client, id);
           if (!removed) throw error;
         }
-        removed ||= !newest.nodes.some((node) => node.id === id) && (await isRemoved(client, id));
+        // A node that restarts right after its removal joins again. Repeating the request then starts another drain.
+        const state = newest.nodes.find((node) => node.id === id)?.state;
+        removed ||= (state === undefined || state === 'healthy') && (await isRemoved(client, id));
         return newest;
       },
       isDone: () => removed,
@@ -99,19 +101,34 @@ async function waitUntilRemoved(client: QuorateClient, id: string): Promise<void
   }
 }
 
+async function startDrain(
+  client: QuorateClient,
+  id: string,
+  permanent: boolean,
+): Promise<{ id: string; state: string }> {
+  try {
+    return await client.removeNode(id, { permanent });
+  } catch (error) {
+    // For a node that has already left, the request bars the id and then responds with 404.
+    if (permanent && String(error).includes(`${id} has left the cluster`)) return { id, state: 'gone' };
+    throw error;
+  }
+}
+
 export const nodesDrainCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'drain <id>',
-    'Move all replicas off a node and remove it permanently',
+    'Move all replicas off a node and remove it',
     (command) =>
       command
         .positional('id', { type: 'string', demandOption: true, describe: 'Node ID, e.g. n3' })
+        .option('permanent', booleanOption('Never let this ID join again'))
         .option('wait', WAIT_OPTION)
         .example('$0 nodes drain n3', 'Decommission n3'),
     async (args) => {
-      const { id, wait } = args;
+      const { id, wait, permanent } = args;
       const node = await withClient(args, async (client) => {
-        const draining = await withHints(HINTS, () => client.removeNode(id));
+        const draining = await withHints(HINTS, () => startDrain(client, id, permanent));
         if (wait) await waitUntilRemoved(client, id);
         return wait ? { ...draining, state: 'gone' } : draining;
       });

@@ -9,6 +9,7 @@ import { nodesAddCommand } from './nodes-add.js';
 import { nodesDrainCommand } from './nodes-drain.js';
 import { nodesOkToStopCommand } from './nodes-ok-to-stop.js';
 import { nodesReplaceCommand } from './nodes-replace.js';
+import { nodesScaleDownCommand } from './nodes-scale-down.js';
 
 const nodesListCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
@@ -28,6 +29,6 @@ const nodesListCommand = (yargs: Argv<GlobalOptions>) =>
 export const nodesCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command('nodes', 'List, add, drain and replace nodes', (command) =>
     nodesOkToStopCommand(
-      nodesReplaceCommand(nodesDrainCommand(nodesAddCommand(nodesListCommand(command)))),
-    ).demandCommand(1, 'missing subcommand: list, add, drain, replace or ok-to-stop'),
+      nodesReplaceCommand(nodesScaleDownCommand(nodesDrainCommand(nodesAddCommand(nodesListCommand(command))))),
+    ).demandCommand(1, 'missing subcommand: list, add, drain, scale-down, replace or ok-to-stop'),
   );

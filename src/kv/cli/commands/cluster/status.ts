@@ -98,7 +98,7 @@ const isRedundant = ({ shards, nodes, verification }: ClusterView): boolean =>
 async function render(colors: Colors, status: NodeStatus): Promise<string> {
   const { view } = status;
   const { controller } = view;
-  const healthy = outage(view) === null && isRedundant(view);
+  const healthy = outage(view) === null && isRedundant(view) && view.removed_running === undefined;
   return [
     healthy ? colors.green(view.health) : colors.yellow(view.health),
     ...missingReplicaLines(view.missing_replicas).map((line) => colors.yellow(line)),

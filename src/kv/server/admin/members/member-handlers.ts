@@ -8,9 +8,11 @@ import {
   type ControllerCommand,
   groupLabel,
   hasMajority,
+  isKeptOut,
   type MemberChange,
   type Membership,
   parseShardName,
+  reusableId,
   type ShardEntry,
   type ShardMap,
   ShardUnavailable,
@@ -52,7 +54,8 @@ export function memberHandlers(context: AdminContext): Handlers<typeof memberRou
         );
       }
       const { node, incarnation } = found;
-      if (maps.map.gone.includes(node)) {
+      if (isKeptOut(maps.map, node, incarnation)) {
+        if (reusableId(maps.map, node)) return fail('conflict', `${node} was drained: restart it to let it join again`);
         return fail('conflict', `${node} was permanently removed from this cluster: give the new node another id`);
       }
       const known = maps.map.nodes.find(({ id }) => id === node);
@@ -64,10 +67,11 @@ export function memberHandlers(context: AdminContext): Handlers<typeof memberRou
       return waitForJoin(context, node, peer, deadline);
     },
 
-    async removeNode({ id }, timeoutMs, _principal, isCancelled) {
+    async removeNode({ id, permanent }, timeoutMs, _principal, isCancelled) {
       const before = findNode(context, maps.map, id);
       const deadline = new Deadline(clock, timeoutMs, isCancelled);
-      const rejection = await proposeChange(context, { kind: 'drain_node', node: id }, deadline);
+      const command: ControllerCommand = { kind: 'drain_node', node: id, ...(permanent && { permanent }) };
+      const rejection = await proposeChange(context, command, deadline);
       if (rejection !== null) return rejection;
       let view = findNode(context, maps.map, id) ?? before;
       if (view === null) {

@@ -18,7 +18,9 @@ export function rejectWhenRemoved({ kv, admin }: Services, self: NodeId, removal
   const middleware: AdminMiddleware = async (call, next) => {
     if (removal.reason === null) return next();
     // A client may be polling this very node for the end of its drain; respond as any other node would.
-    if (call.name === 'removeNode' && call.input.id === self) return fail('not_found', `${self} has left the cluster`);
+    // A permanent removal needs the controller, so this node cannot confirm it.
+    if (call.name === 'removeNode' && call.input.id === self && !call.input.permanent)
+      return fail('not_found', `${self} has left the cluster`);
     return fail('unavailable', removal.reason);
   };
   const failed = (detail: string) => ({ kind: 'failed', error: { code: 'unavailable', detail } }) as const;

@@ -15,6 +15,7 @@ import {
   isRecovering,
   isRestoring,
   rebuildsOf,
+  reusableId,
   type ShardEntry,
   type ShardMap,
   shardName,
@@ -189,10 +190,14 @@ export class ClusterReporter {
     const full = map.shards.filter(({ id }) => !diskSpace.acceptsWrites(id)).map(({ id }) => shardName(id));
     const diverged = divergedReplicas(reports);
     const verification = newestVerification(reports);
+    const members = await pendingMembers;
+    const removed = this.#context.removedIds.running();
+    const states = this.#nodeStates(map, nodes, members?.settings.autoReplace === true);
+    const health = healthOf(map, shards, full, states, leader, diverged, verification);
     return {
       cluster_id: map.clusterId,
       epoch: map.epoch,
-      health: healthOf(map, shards, full, this.#nodeStates(map, nodes), leader, diverged, verification),
+      health: [...removed.map((id) => stillRunning(map, id)), health].join('; '),
       nodes,
       shards,
       rate_window_s: RATE_WINDOW_S,
@@ -200,6 +205,7 @@ export class ClusterReporter {
       ...(diverged.length > 0 && { diverged_replicas: diverged }),
       ...(wrongClocks.length > 0 && { clock_warnings: wrongClocks }),
       ...(unpatched.length > 0 && { storage_warnings: unpatched }),
+      ...(removed.length > 0 && { removed_running: removed }),
       ...(full.length > 0 && { full_shards: full }),
       controller: { leader, term: leading?.term ?? null, members: this.#context.controllerNodes() },
       balance: leading?.balance ?? null,
@@ -207,18 +213,19 @@ export class ClusterReporter {
       ...(verification && { verification }),
       ...(upgrade.state === 'finalized' ? {} : { upgrade }),
       ...(isRestoring(map) && { restore: restoreView(map.restore!) }),
-      missing_replicas: missing ? missingReplicas(map, await pendingMembers, plan, this.#context) : [],
+      missing_replicas: missing ? missingReplicas(map, members, plan, this.#context) : [],
       rebuilds: rebuildsOf(map).map(({ group, node, cause }) => ({ group: groupLabel(group), node, cause })),
     };
   }
 
-  #nodeStates(map: ShardMap, nodes: readonly NodeView[]): ReadonlyMap<NodeId, string> {
+  #nodeStates(map: ShardMap, nodes: readonly NodeView[], autoReplace: boolean): ReadonlyMap<NodeId, string> {
     const { self, liveness, diskSpace, losses } = this.#context;
     return new Map(
       nodes.map(({ id, state, problems }) => {
         if (state === 'replacing') return [id, 'being replaced'];
         if (state === 'down' && losses.claimants(id).some((claimant) => isNewIncarnation(map, claimant))) {
-          return [id, `running without its data: run 'quorate nodes replace ${id}'`];
+          const next = autoReplace ? 'waiting for its automatic replacement' : `run 'quorate nodes replace ${id}'`;
+          return [id, `running without its data: ${next}`];
         }
         const summary = state === 'down' ? 'down, last seen degraded' : 'degraded';
         if (problems) return [id, `${summary}: ${problems.map(({ detail }) => detail).join(', ')}`];
@@ -260,6 +267,10 @@ export class ClusterReporter {
     };
   }
 }
+
+/** Such a node is never ready. On Kubernetes, its pod uses up the disruption budget. */
+const stillRunning = (map: ShardMap, id: NodeId): string =>
+  `${id} was removed but is still running: stop it${reusableId(map, id) ? ', or restart it to join again' : ''}`;
 
 type DivergedReplicas = NonNullable<ClusterView['diverged_replicas']>;
 

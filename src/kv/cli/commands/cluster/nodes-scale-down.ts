@@ -1,0 +1,51 @@
+/** `quorate nodes scale-down`: drains several nodes in a way that is safe to repeat. The Helm chart's hooks run it. */
+import type { Argv } from 'yargs';
+import { LEVEL_2 } from '../../../../shardctrl/model/feature-level.js';
+import type { QuorateClient } from '../../../client/index.js';
+import type { GlobalOptions } from '../../args/options.js';
+import { CliError } from '../../common/errors.js';
+import { print } from '../../common/output.js';
+import { plural } from '../../render/format.js';
+import { withClient } from '../with-client.js';
+import { isRemoved, waitUntilRemoved } from './nodes-drain.js';
+
+/** Returns why not all drains could finish, or null. A drain cannot be cancelled, so this precedes the first one. */
+async function findObstacle(client: QuorateClient, ids: readonly string[]): Promise<string | null> {
+  const view = await client.cluster();
+  if (!view.nodes.some(({ id }) => ids.includes(id))) return null;
+  if (view.controller.leader === null || view.shards.some(({ state }) => state === 'no_leader')) return view.health;
+  const [map, { level }] = await Promise.all([client.map(), client.upgradeStatus()]);
+  if (level < LEVEL_2)
+    return "their IDs could never be used again; upgrade all nodes and run 'quorate upgrade finalize' first";
+  const left = view.nodes.filter(
+    ({ id, state }) => !ids.includes(id) && !['down', 'draining', 'replacing'].includes(state),
+  );
+  const shard = map.shards.find(({ members }) => members.length > left.length);
+  if (shard === undefined) return null;
+  return `${shard.id} has ${shard.members.length} replicas, and only ${plural(left.length, 'running node')} would be left`;
+}
+
+export const nodesScaleDownCommand = (yargs: Argv<GlobalOptions>) =>
+  yargs.command(
+    'scale-down <ids>',
+    'Drain several nodes, skipping those that have left',
+    (command) =>
+      command
+        .positional('ids', { type: 'string', demandOption: true, describe: 'Comma-separated node IDs' })
+        .example('$0 nodes scale-down n4,n5', 'Go from five nodes to three'),
+    async (args) => {
+      const ids = args.ids.split(',');
+      await withClient(args, async (client) => {
+        const obstacle = await findObstacle(client, ids);
+        if (obstacle !== null) throw new CliError(`cannot drain ${ids.join(', ')}: ${obstacle}`);
+        // `isRemoved` starts a drain. All start together, so that no replica moves to a node that leaves next. The
+        // check repeats, because a node that restarts while others are draining joins again.
+        for (let isDone = false; !isDone; ) {
+          const removed = await Promise.all(ids.map((id) => isRemoved(client, id)));
+          for (const id of ids.filter((_, i) => !removed[i])) await waitUntilRemoved(client, id);
+          isDone = !removed.includes(false);
+        }
+      });
+      await print(args.output, { removed: ids }, (colors) => `${colors.green(ids.join(', '))} can be stopped`);
+    },
+  );
