@@ -133,6 +133,8 @@ export class SimNetwork {
   #rpcDelays: RpcDelay[] = [];
   #filter: RaftFilter | null = null;
   #faults: NetworkFaults = NO_NETWORK_FAULTS;
+  /** By node, the latency that its interface adds in each direction. */
+  readonly interfaceDelayMs = new Map<NodeId, number>();
   readonly stats: NetworkStats = { delivered: 0, lost: 0, duplicated: 0, reordered: 0, resets: 0 };
 
   constructor(scheduler: SimScheduler, random: SimRandom) {
@@ -332,9 +334,10 @@ export class SimNetwork {
     return this.delayOfMs(this.#direction(a, b));
   }
 
-  delayOfMs({ random, share }: Readonly<Direction>): number {
+  delayOfMs({ from, to, random, share }: Readonly<Direction>): number {
     const { delayMinMs, delayMaxMs } = this.#faults;
-    return (delayMinMs + share * (delayMaxMs - delayMinMs)) * (0.5 + random.next());
+    const addedMs = (this.interfaceDelayMs.get(from) ?? 0) + (this.interfaceDelayMs.get(to) ?? 0);
+    return addedMs + (delayMinMs + share * (delayMaxMs - delayMinMs)) * (0.5 + random.next());
   }
 
   /** Returns a random stream for a node's back-off jitter. */

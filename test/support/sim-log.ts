@@ -16,6 +16,7 @@ import type {
   RecoveredGroup,
   Term,
 } from '../../src/raft/index.js';
+import { DurationHistogram } from '../../src/raft/index.js';
 import { type DiskCopy, SimDisk } from './disk.js';
 import { DurableLog } from './durable-log.js';
 import { openInProcessLog } from './in-process-log.js';
@@ -63,6 +64,7 @@ export function openIdleLog(disk: SimDisk): LogStorage {
 }
 
 export class SimLog implements LogStorage {
+  readonly syncDurations = new DurationHistogram();
   readonly #log: LogStorage;
   /** True while the process that opened the log is running. */
   readonly #alive: () => boolean;
@@ -72,6 +74,8 @@ export class SimLog implements LogStorage {
   #latencyMaxMs: number;
   /** Delay between log steps, such as those that copy an old segment. */
   stepDelayMs = 0;
+  /** Added to the latency of every sync. */
+  addedSyncMs = 0;
   /** Loses the entries retained for followers, as on a disk that is short of space. They then need snapshots. */
   losesRetained = false;
 
@@ -97,7 +101,14 @@ export class SimLog implements LogStorage {
         if (step === 'retry') this.#durable.full();
         if (step === 'write' && this.stepDelayMs > 0) clock.after(this.stepDelayMs, unlessCrashed);
         else if (step === 'write') clock.soon(unlessCrashed);
-        else clock.after(step === 'retry' ? RETRY_FULL_MS : this.#draw(random), unlessCrashed);
+        else if (step === 'retry') clock.after(RETRY_FULL_MS, unlessCrashed);
+        else {
+          const latencyMs = this.#draw(random) + this.addedSyncMs;
+          clock.after(latencyMs, () => {
+            this.syncDurations.record(latencyMs);
+            unlessCrashed();
+          });
+        }
       },
     });
   }

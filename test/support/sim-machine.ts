@@ -40,9 +40,12 @@ export class SimMachine {
   budget: NodeSetup['budget'];
   stallTimeoutMs = 0;
   defaultRebuildAfterMs: NodeSetup['defaultRebuildAfterMs'];
+  slowMarginMs = 25;
   tracer: NodePorts['tracer'];
   /** The event loop utilization that the node reports. */
   busyShare = 0;
+  /** The CPU time that the process reports. Only a test advances it. */
+  cpuMs = 0;
 
   // As in `node.json`.
   minLevel = FIRST_LEVEL;
@@ -99,6 +102,7 @@ export class SimMachine {
         budget: this.budget,
         stallTimeoutMs: this.stallTimeoutMs,
         defaultRebuildAfterMs: this.defaultRebuildAfterMs,
+        slowMarginMs: this.slowMarginMs,
         maxOperations: 10_000,
         maxWatchers: 1_000,
         throttle: { minRateBytes: 2 ** 20, latencyPercent: 200 },
@@ -115,6 +119,8 @@ export class SimMachine {
         engines: this.engines.forCurrentProcess(),
         tracer: this.tracer,
         busyMs: () => busyShare * clock.monotonicMs(),
+        cpuMs: () => this.cpuMs,
+        syncDurations: [log.syncDurations],
         diskSpace: () => this.disk.space(),
         nearlyFull: () => this.disk.nearlyFull,
         shortOfSpace: () => this.disk.nearlyFull,

@@ -117,6 +117,7 @@ export const configSchema = z.strictObject({
     .strictObject({
       heartbeat_ms: integer(5, 60_000).default(100),
       election_timeout_ms: integer(20, 600_000).default(1000),
+      slow_margin_ms: integer(5, 600_000).default(25),
       snapshot_log_bytes: size('64KiB', '1TiB').default(67_108_864),
     })
     .prefault({}),

@@ -49,6 +49,7 @@ export const SETTINGS: readonly Setting[] = [
   { path: 'memory', kind: 'text', describe: "Memory to plan for, e.g. 512MiB (default: the container's limit)" },
   { path: 'raft.heartbeat_ms', kind: 'integer', describe: 'Heartbeat interval' },
   { path: 'raft.election_timeout_ms', kind: 'integer', describe: 'Election timeout' },
+  { path: 'raft.slow_margin_ms', kind: 'integer', describe: 'Extra delay that does not make a node slow' },
   { path: 'raft.snapshot_log_bytes', kind: 'text', describe: 'Log retained for a lagging replica' },
   {
     path: 'disk.stall_timeout_ms',

@@ -59,6 +59,7 @@ export interface NodeConfig {
   readonly raft: {
     readonly heartbeatMs: number;
     readonly electionTimeoutMs: number;
+    readonly slowMarginMs: number;
     readonly snapshotLogBytes: number;
   };
   /** A timeout of 0 lets a node with a stalled disk run on. */
@@ -195,6 +196,7 @@ function toNodeConfig(checked: CheckedConfig): NodeConfig {
     raft: {
       heartbeatMs: raft.heartbeat_ms,
       electionTimeoutMs: raft.election_timeout_ms,
+      slowMarginMs: raft.slow_margin_ms,
       snapshotLogBytes: raft.snapshot_log_bytes,
     },
     disk: { stallTimeoutMs: checked.disk.stall_timeout_ms },

@@ -83,10 +83,12 @@ export interface NodeContext {
  */
 export async function openNodeContext(
   setup: NodeSetup,
-  { clock, random, log, transport, engines, busyMs, nearlyFull, shortOfSpace, certificateExpiresMs, tracer }: NodePorts,
+  ports: NodePorts,
   { event, fatal, saveMinLevel, saveClockOffset, beforeResume }: NodeHooks,
   onReplicaChange: (group: GroupId) => void,
 ): Promise<NodeContext> {
+  const { clock, random, log, transport, engines, busyMs, nearlyFull, shortOfSpace, tracer } = ports;
+  const { cpuMs, syncDurations, certificateExpiresMs } = ports;
   const self = setup.self.id;
   const failed = (error: unknown): void =>
     event('error', 'a background task failed', { error: error instanceof Error ? error.stack : String(error) });
@@ -168,6 +170,9 @@ export async function openNodeContext(
     maps,
     liveness,
     electionTimeoutMs: setup.raft.electionTimeoutMs,
+    slowMarginMs: setup.slowMarginMs,
+    cpuMs,
+    syncDurations,
     stallTimeoutMs: setup.stallTimeoutMs ?? 0,
     event,
     fatal,
@@ -178,7 +183,7 @@ export async function openNodeContext(
     clock,
     host,
     isUnreachable: (node) => !liveness.isReachable(node),
-    isDegraded: (node, group) => health.problemOf(node, group) !== undefined,
+    degradation: (node, group) => health.degradation(node, group),
     needsRelay: (node) => liveness.relaysTo(node).length > 0,
   });
   const controller = new ControllerClient({

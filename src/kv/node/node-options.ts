@@ -3,6 +3,7 @@
 import type {
   Clock,
   DiskSpace,
+  DurationHistogram,
   EventSink,
   LogStorage,
   NodeId,
@@ -37,6 +38,10 @@ export interface NodePorts {
   readonly engines: StateEngines;
   /** Total time that the event loop has been busy. */
   readonly busyMs: () => number;
+  /** Total CPU time of the process. */
+  readonly cpuMs: () => number;
+  /** Of the log's syncs, and of those that test an idle disk. */
+  readonly syncDurations: readonly DurationHistogram[];
   /** Absent for a node without a process of its own, as in the simulator. */
   readonly resourceUse?: () => ResourceUse;
   readonly diskSpace: () => DiskSpace;
@@ -79,6 +84,8 @@ export interface NodeSetup {
   /** All that was passed to `NodeHooks.saveFence`, oldest first. */
   readonly fences: ReadonlyMap<string, FenceKind>;
   readonly raft: RaftSettings;
+  /** The setting `raft.slow_margin_ms`. */
+  readonly slowMarginMs: number;
   /** How long the disk may stall before the node fails. Default: forever, as with 0. */
   readonly stallTimeoutMs?: number;
   /** The cluster-wide `rebuildAfterMs` unless an operator has set it. Applied while this node leads the controller. */

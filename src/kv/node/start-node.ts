@@ -174,12 +174,13 @@ async function openNode(
 
   const disk = new DiskProbe(config.dataDir, logDirectory, clock);
   lifecycle.onStop(() => disk.close());
+  const syncDurations = [disk.syncDurations, ...(wal.syncDurations ? [wal.syncDurations] : [])];
   const resources = new ResourceMeter(clock, {
     version: readVersion(),
     cpuMs,
     busyMs: systemBusyMs,
     memory: () => memoryUse(budget.resources),
-    syncDurations: [disk.syncDurations, ...(wal.syncDurations ? [wal.syncDurations] : [])],
+    syncDurations,
   });
   const raft = raftSettingsOf(config, memory, budget);
   const node = await ClusterNode.start(
@@ -192,6 +193,8 @@ async function openNode(
       transport,
       engines,
       busyMs: systemBusyMs,
+      cpuMs,
+      syncDurations,
       resourceUse: () => resources.read(),
       diskSpace: () => disk.space,
       nearlyFull: () => reserve.isSpent || isNearlyFull(disk.space),
@@ -341,6 +344,7 @@ function setupOf(
     join: config.join,
     knownPeers: identity.peers,
     raft,
+    slowMarginMs: config.raft.slowMarginMs,
     stallTimeoutMs: config.disk.stallTimeoutMs,
     defaultRebuildAfterMs: config.defaults.rebuildAfterMs,
     budget,

@@ -418,8 +418,12 @@ export class ReplicaHost {
 
   #armTick(): void {
     const { clock, settings } = this.#options;
-    this.#tick = clock.after(settings.heartbeatMs / TICKS_PER_HEARTBEAT, () => {
+    const tickMs = settings.heartbeatMs / TICKS_PER_HEARTBEAT;
+    const dueMs = clock.monotonicMs() + tickMs;
+    this.#tick = clock.after(tickMs, () => {
       if (this.#closed) return;
+      this.stats.delays.ticks++;
+      this.stats.delays.tickLateMs += Math.max(0, clock.monotonicMs() - dueMs);
       this.#shared.pauseDetector.tick();
       for (const replica of this.#replicas.values()) replica.tick(this.#shared.pauseDetector.isHeartbeatTick);
       this.#armTick();

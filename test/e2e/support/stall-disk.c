@@ -1,4 +1,5 @@
 // Preloaded into a node. While the file $STALL_FILE exists, calls hang on the paths that contain its text.
+// With $STALL_MS, they are delayed by that long instead.
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <fcntl.h>
@@ -17,7 +18,9 @@ static int is_stalled(const char *path) {
 }
 
 static void stall_path(const char *path) {
-  while (is_stalled(path)) usleep(20000);
+  const char *delay_ms = getenv("STALL_MS");
+  if (delay_ms == NULL) while (is_stalled(path)) usleep(20000);
+  else if (is_stalled(path)) usleep(1000 * atoi(delay_ms));
 }
 
 static void stall_fd(int fd) {

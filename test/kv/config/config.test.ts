@@ -66,7 +66,7 @@ describe('valid configuration', () => {
           autoReplace: false,
         },
         join: [],
-        raft: { heartbeatMs: 100, electionTimeoutMs: 1000, snapshotLogBytes: 67_108_864 },
+        raft: { heartbeatMs: 100, electionTimeoutMs: 1000, slowMarginMs: 25, snapshotLogBytes: 67_108_864 },
         limits: { valueBytes: 1_048_576, inflightBytes: 67_108_864, watchers: 4_096 },
         watch: { retentionMs: 600_000, historyBytes: 268_435_456 },
         http: { allowedHosts: [], unreadyDelayMs: 8_000 },

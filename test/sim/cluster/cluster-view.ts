@@ -127,7 +127,12 @@ export class ClusterView {
 
   /** True if the cluster is healthy and has no plan, membership change or cleanup pending. */
   isSettled(): boolean {
-    return this.healthy() && this.isControllerIdle() && this.leftovers().length === 0;
+    return this.healthy() && this.isControllerIdle() && this.leftovers().length === 0 && this.slowNodes().length === 0;
+  }
+
+  /** The nodes that report being slower than their peers, and therefore keep no leadership. */
+  slowNodes(): string[] {
+    return this.nodes.flatMap(({ id, node }) => (node?.health.slowness.report.slow ? id : []));
   }
 
   /** True if the replicas of each group have the same applied index. */

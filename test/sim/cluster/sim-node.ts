@@ -125,6 +125,8 @@ export class SimNode extends SimMachine {
     super(options.id, options.network);
     this.#options = options;
     this.labels = options.labels;
+    // The disks of `slow_disk` differ for the whole run. Scenarios must be able to put a leader on any of them.
+    this.slowMarginMs = 120;
     this.#installDisk('disk');
     const busy = options.random.fork('busy');
     this.busyShare = busy.chance(0.7) ? 0 : busy.between(0.3, 0.9);

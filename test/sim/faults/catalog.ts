@@ -71,6 +71,7 @@ export const FAULTS = [
   'txn_messages',
   'txn_interruption',
   'scheduled_verify',
+  'slow_member',
 ] as const;
 export type Fault = (typeof FAULTS)[number];
 
@@ -146,6 +147,7 @@ const INDEPENDENT_FAULTS: ReadonlyMap<Fault, number> = new Map([
   ['txn_interruption', 0.35],
   ['address_takeover', 0.4],
   ['scheduled_verify', 0.25],
+  ['slow_member', 0.25],
 ]);
 
 /** Faults that would heal a joint partition, or react to the same membership change. */
@@ -164,6 +166,7 @@ const DISTURBS_JOINT_PARTITION: readonly Fault[] = [
 /** A controller outage needs shard leaders that stay in place and connected. */
 const DISTURBS_CONTROLLER_OUTAGE: readonly Fault[] = [
   ...DISTURBS_SNAPSHOT_RACE,
+  'slow_member',
   'leader_isolation',
   'deposed_leader_read',
   'engine_failure',

@@ -43,6 +43,7 @@ import { IsolatedCandidate } from './raft/isolated-candidate.js';
 import { LeaderIsolation } from './raft/leader-isolation.js';
 import { MessageDrop } from './raft/message-drop.js';
 import { floodWithReads } from './raft/read-flood.js';
+import { SlowMember } from './raft/slow-member.js';
 import { SnapshotRace } from './raft/snapshot-race.js';
 import { InterruptedCommit } from './txn/interrupted-commit.js';
 
@@ -112,6 +113,7 @@ const TXN_INTERRUPTION_INTERVAL_MS = 3_000;
 const ISOLATED_CANDIDATE_INTERVAL_MS = 8_000;
 const DEPOSED_READ_INTERVAL_MS = 5_000;
 const MESSAGE_DROP_INTERVAL_MS = 6_000;
+const SLOW_MEMBER_INTERVAL_MS = 8_000;
 const BALANCE_INTERVAL_MS = 3_000;
 const HOT_READ_INTERVAL_MS = 1_000;
 
@@ -144,6 +146,7 @@ export class Nemesis {
   readonly #pausesMs: readonly number[];
   readonly #ranges: readonly string[];
   readonly #leaderIsolation: LeaderIsolation;
+  readonly #slowMember: SlowMember;
   readonly #triggered: TriggeredFaults;
   readonly #interruptedChange: InterruptedChange;
   readonly #interruptedSplit: InterruptedSplit;
@@ -267,6 +270,7 @@ export class Nemesis {
       powerCut: (node) => this.#crash([node], 'power-cut'),
     });
     this.#snapshotRace = new SnapshotRace({ ...options, random: random.fork('snapshot race') });
+    this.#slowMember = new SlowMember({ ...options, random: random.fork('slow member') });
     this.#planControl = new PlanControl({ ...options, random: random.fork('operator') });
     this.#membership = new MembershipNemesis({
       ...options,
@@ -280,7 +284,7 @@ export class Nemesis {
       calls: this.#calls,
       pausesMs: [null, ...this.#pausesMs],
       losesData: losesData(options.faults),
-      slowDisks: options.faults.has('slow_disk'),
+      slowDisks: options.faults.has('slow_disk') || options.faults.has('slow_member'),
     });
     this.#autoBalance = new AutoBalance({ ...options, random: random.fork('auto balance'), calls: this.#calls });
     this.#isolatedCandidate = new IsolatedCandidate({ ...options, random: random.fork('stillborn') });
@@ -335,6 +339,7 @@ export class Nemesis {
     if (faults.has('splits')) this.#repeat(SPLIT_INTERVAL_MS, () => this.#randomReshards.splitOrMerge());
     if (faults.has('txn_interruption'))
       this.#repeat(TXN_INTERRUPTION_INTERVAL_MS, () => this.#interruptedCommit.begin());
+    if (faults.has('slow_member')) this.#repeat(SLOW_MEMBER_INTERVAL_MS, () => this.#slowMember.begin(this.#anyNode()));
     if (faults.has('auto_balance')) {
       this.#repeat(BALANCE_INTERVAL_MS, () => this.#autoBalance.begin());
       this.#repeat(HOT_READ_INTERVAL_MS, () => this.#autoBalance.readHotKeys());
@@ -658,6 +663,7 @@ export class Nemesis {
     this.#membership.end();
     this.#snapshotRace.end();
     this.#midStep.end();
+    this.#slowMember.end();
     this.#disks.end();
     this.#randomReshards.end();
     if (this.#options.faults.has('plan_control')) this.#planControl.recover();

@@ -206,6 +206,22 @@ export const REGRESSIONS: readonly TestedMutant[] = [
 
   // Nodes
   {
+    name: 'slow-after-one-sample',
+    property: 'one long delay does not make a node slow',
+    file: 'src/kv/cluster/peers/slow-node-detector.ts',
+    find: 'toBecomeSlow: 6',
+    replace: 'toBecomeSlow: 1',
+    test: ['test/integration/peers/slow-nodes.slow.test.ts', 'after occasional long delays'],
+  },
+  {
+    name: 'load-moves-leaders',
+    property: 'a delay that comes with leading does not keep moving the leadership',
+    file: 'src/kv/cluster/peers/slow-node-detector.ts',
+    find: 'hasMovedHere ? { resource, delayMs } : known',
+    replace: 'known',
+    test: ['test/integration/peers/slow-nodes.slow.test.ts', 'after one attempt if any leader'],
+  },
+  {
     name: 'downtime-outlasts-return',
     property: "a heartbeat ends a peer's downtime at once",
     file: 'src/kv/cluster/peers/node-liveness.ts',

@@ -43,6 +43,7 @@ import { shardWithoutSlots } from './migration/shard-without-slots.js';
 import { catchUpUnderWrites } from './raft/catch-up-under-writes.js';
 import { deposedLeaderHeartbeats } from './raft/deposed-leader-heartbeats.js';
 import { lostTimeoutNow } from './raft/lost-timeout-now.js';
+import { slowEverywhere, slowLeader } from './raft/slow-members.js';
 import { snapshotOverBacklog } from './raft/snapshot-over-backlog.js';
 import { pipelinesDuringOutage } from './routing/pipelines-during-outage.js';
 import { readsAtDeposedLeader } from './routing/reads-at-deposed-leader.js';
@@ -88,6 +89,8 @@ export const SCENARIOS = {
   outgrownDisk,
   catchUpUnderWrites,
   reusedId,
+  slowLeader,
+  slowEverywhere,
   wrongClocks,
   stopOfRequiredNode,
   // These two leave the wall clocks far ahead, so no later scenario may restart a node.

@@ -33,6 +33,8 @@ const MAX_UNFLUSHED_BYTES = 4 * 1024 * 1024;
 export class SimEngines implements StateEngines {
   readonly #disks = new Map<string, SimEngineDisk>();
   readonly #handles = new Map<string, SimEngine>();
+  /** Added to the latency of every operation; requires `clock`. */
+  addedDelayMs = 0;
   readonly #options: SimEnginesOptions;
   /** The engine name of every `reclaim` call. */
   readonly reclaimed: string[] = [];
@@ -240,7 +242,7 @@ export class SimEngines implements StateEngines {
   #later(operation: SimEngineOperation, run: () => void): void {
     const { clock, delayMs } = this.#options;
     if (clock === undefined) queueMicrotask(run);
-    else clock.after(delayMs?.(operation) ?? 0, run);
+    else clock.after((delayMs?.(operation) ?? 0) + this.addedDelayMs, run);
   }
 }
 

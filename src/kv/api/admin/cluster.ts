@@ -20,6 +20,7 @@ export const problemCause = z.enum([
   'replica_failed',
   'no_leader',
   'lagging',
+  'slow',
 ]);
 
 const problem = component('NodeProblem', {

@@ -14,8 +14,8 @@ export interface LeaderCacheOptions {
   readonly isUnreachable: (node: NodeId) => boolean;
   /** True if the node can be reached only through the relay. */
   readonly needsRelay: (node: NodeId) => boolean;
-  /** True if the node's replica of the group has a problem; see node-health.ts. */
-  readonly isDegraded: (node: NodeId, group: GroupId) => boolean;
+  /** 0 if the node's replica of the group has no problem, and higher for worse ones; see node-health.ts. */
+  readonly degradation: (node: NodeId, group: GroupId) => number;
 }
 
 interface Hint {
@@ -81,12 +81,13 @@ export class LeaderCache {
     return leaderNode === null ? replica.leaderAgeMs() <= STALE_MS : !this.#options.needsRelay(leaderNode);
   }
 
-  /** True if a read should go to the leader first, because the local replica is degraded and the leader's is not. */
+  /** True if a read should go to the leader first, because the local replica is more degraded than the leader's. */
   prefersLeader(group: GroupId): boolean {
-    const { self, isDegraded, isUnreachable } = this.#options;
-    if (!isDegraded(self, group)) return false;
+    const { self, degradation, isUnreachable } = this.#options;
+    const own = degradation(self, group);
+    if (own === 0) return false;
     const leader = this.leaderOf(group);
-    return leader !== null && !isDegraded(leader, group) && !isUnreachable(leader);
+    return leader !== null && degradation(leader, group) < own && !isUnreachable(leader);
   }
 
   /** True if at least half of the group's replicas are unreachable, and no local replica has a leader. */

@@ -8,7 +8,9 @@ import type { Clock, EventSink, GroupId, NodeId, Replica, ReplicaHost, Timer } f
 import { groupLabel, groupsOf } from '../../../shardctrl/index.js';
 import type { ProblemCause } from '../../api/admin/cluster.js';
 import type { ShardMapCache } from '../map/shard-map-cache.js';
+import { type DelaySources, delayMeter, type Resource } from './delay-meter.js';
 import type { Heartbeat, NodeLiveness, Problem } from './node-liveness.js';
+import { type DelayReport, SlowNodeDetector, type Slowness } from './slow-node-detector.js';
 import { SpaceShortage } from './space-shortage.js';
 
 const POLL_MS = 250;
@@ -33,7 +35,7 @@ const MAX_NAMED_GROUPS = 5;
 
 const NO_PROBLEMS: readonly Problem[] = [];
 
-const DESCRIPTIONS: Readonly<Record<ProblemCause, string>> = {
+const DESCRIPTIONS: Readonly<Record<Problem['cause'], string>> = {
   disk_stalled: 'disk stalled (reads or writes do not complete)',
   disk_slow: 'disk slow (log syncs take a second or more)',
   disk_full: 'disk full (the log or the state cannot grow)',
@@ -49,7 +51,24 @@ export function describeProblem({ cause, groups }: Problem): string {
   return `${DESCRIPTIONS[cause]} (${groups.slice(0, MAX_NAMED_GROUPS).map(groupLabel).join(', ')}${more})`;
 }
 
-interface NodeHealthOptions {
+const DELAYS: Readonly<Record<Resource, string>> = {
+  cpu: 'waiting for the CPU',
+  disk: 'a disk sync',
+  network: 'a network round trip',
+  apply: 'applying entries',
+};
+
+const describeSlowness = ({ resource, delayMs, peerMs }: Slowness): string =>
+  `slower than its peers (${DELAYS[resource]} takes ${Math.round(delayMs)} ms instead of ${Math.round(peerMs)} ms)`;
+
+type ReportedProblem = Pick<Problem, 'groups'> & { readonly cause: ProblemCause; readonly detail: string };
+
+export const withDetail = (problem: Problem): ReportedProblem => ({ ...problem, detail: describeProblem(problem) });
+
+/** Ranks the members of a group as leaders and for reads. Lower is better. */
+export const Severity = { None: 0, OtherReplicas: 1, Slow: 2, Impaired: 3 } as const;
+
+interface NodeHealthOptions extends Pick<DelaySources, 'cpuMs' | 'syncDurations'> {
   readonly self: NodeId;
   readonly clock: Clock;
   /** True while the log or an engine cannot get the disk space that it needs. */
@@ -61,6 +80,7 @@ interface NodeHealthOptions {
   readonly maps: ShardMapCache;
   readonly liveness: NodeLiveness;
   readonly electionTimeoutMs: number;
+  readonly slowMarginMs: number;
   /** How long the disk may stall before `fatal` is called. 0 means forever. */
   readonly stallTimeoutMs: number;
   readonly event: EventSink;
@@ -82,6 +102,7 @@ export class DiskStalledError extends Error {
 
 export class NodeHealth {
   readonly shortage: SpaceShortage;
+  readonly slowness: SlowNodeDetector;
   readonly #options: NodeHealthOptions;
   readonly #unitMs: number;
   readonly #listeners: (() => void)[] = [];
@@ -94,6 +115,7 @@ export class NodeHealth {
   #minoritySinceMs = new Map<GroupId, number>();
   #slowSync = { startedMs: -1, seenMs: Number.NEGATIVE_INFINITY, isRepeated: false };
   #problems = NO_PROBLEMS;
+  #loggedCauses = '';
   #leaderless: readonly GroupId[] = [];
   #wasNearlyFull = false;
   #nowMs = 0;
@@ -103,8 +125,23 @@ export class NodeHealth {
     this.#options = options;
     const isLagging = (replica: Replica): boolean => this.#progress.get(replica)?.isLagging === true;
     this.shortage = new SpaceShortage({ ...options, isLagging });
+    this.slowness = this.#createDetector();
     this.#unitMs = Math.max(MIN_UNIT_MS, options.electionTimeoutMs);
     for (const group of options.host.groups()) this.#resuming.add(options.host.get(group)!);
+  }
+
+  #createDetector(): SlowNodeDetector {
+    const { self, clock, host, maps, liveness, slowMarginMs } = this.#options;
+    const lateMsOf = (peer: NodeId): number => this.#delaysOf(peer)?.typicalMs.cpu ?? 0;
+    const links = () => liveness.roundTripsMs().map(([peer, roundTripMs]) => ({ roundTripMs, lateMs: lateMsOf(peer) }));
+    const options = {
+      marginMs: slowMarginMs,
+      measure: delayMeter({ ...this.#options, stats: host.stats, links }),
+      groups: () => host.groups().map((group) => maps.membersOf(group).filter((node) => node !== self)),
+      reportOf: (peer: NodeId) => this.#delaysOf(peer),
+      isLeader: () => host.groups().some((group) => host.get(group)!.isLeader),
+    };
+    return new SlowNodeDetector(options, clock.monotonicMs());
   }
 
   start(): void {
@@ -124,9 +161,9 @@ export class NodeHealth {
   }
 
   /** This node's part of a heartbeat. */
-  report(): Pick<Heartbeat, 'problems' | 'leaderless'> {
-    const [problems, leaderless] = [this.#problems, this.#leaderless];
-    return { ...(problems.length > 0 && { problems }), ...(leaderless.length > 0 && { leaderless }) };
+  report(): Pick<Heartbeat, 'problems' | 'leaderless' | 'delays'> {
+    const [problems, leaderless, delays] = [this.#problems, this.#leaderless, this.slowness.report];
+    return { delays, ...(problems.length > 0 && { problems }), ...(leaderless.length > 0 && { leaderless }) };
   }
 
   /** The node's problems. Empty if it has none, or if its heartbeats do not arrive. */
@@ -142,10 +179,29 @@ export class NodeHealth {
     return this.problemsOf(node).find(({ groups }) => groups === null || groups.includes(group));
   }
 
-  /** 0 if the node has no problem, 1 if only its other replicas have one, and 2 if its replica of the group has. */
+  /** The node's problems as operators see them. Unlike `problemsOf`, includes being slow, which costs no redundancy. */
+  reportedProblemsOf(node: NodeId): ReportedProblem[] {
+    const problems = this.problemsOf(node).map(withDetail);
+    const slow = this.#delaysOf(node)?.slow;
+    return slow ? [...problems, { cause: 'slow', groups: null, detail: describeSlowness(slow) }] : problems;
+  }
+
+  /** The `Severity` of the node's problems for its replica of the group. */
   severity(node: NodeId, group: GroupId): number {
-    if (this.problemsOf(node).length === 0) return 0;
-    return this.problemOf(node, group) === undefined ? 1 : 2;
+    if (this.problemOf(node, group) !== undefined) return Severity.Impaired;
+    if (this.#delaysOf(node)?.slow) return Severity.Slow;
+    return this.problemsOf(node).length === 0 ? Severity.None : Severity.OtherReplicas;
+  }
+
+  /** As `severity`, but 0 if only the node's other replicas have problems, which does not affect reads. */
+  degradation(node: NodeId, group: GroupId): number {
+    return Math.max(0, this.severity(node, group) - Severity.OtherReplicas);
+  }
+
+  #delaysOf(node: NodeId): DelayReport | undefined {
+    const { self, liveness } = this.#options;
+    if (node === self) return this.slowness.report;
+    return liveness.isHealthy(node) ? liveness.lastHeartbeat(node)?.delays : undefined;
   }
 
   /** How long the node has had no problem. Infinity if it never had one. */
@@ -184,7 +240,9 @@ export class NodeHealth {
     host.disk.advance(POLL_MS);
     this.#findLeaderless();
     this.#findMinorities();
-    this.#publish(this.#findProblems());
+    this.slowness.poll(this.#options.clock.monotonicMs());
+    this.#problems = this.#findProblems();
+    this.#publish();
     this.shortage.advance(POLL_MS);
     // Announce a change of disk space at once, because leaders decide by it whether to accept new data.
     if (this.#wasNearlyFull !== this.#options.nearlyFull()) {
@@ -192,7 +250,7 @@ export class NodeHealth {
       this.#sendHeartbeats();
     }
     for (const { id } of maps.map?.nodes ?? []) {
-      if (this.problemsOf(id).length > 0) this.#degradedAtMs.set(id, this.#nowMs);
+      if (this.reportedProblemsOf(id).length > 0) this.#degradedAtMs.set(id, this.#nowMs);
     }
     for (const listener of this.#listeners) listener();
     const waitMs = Math.max(host.disk.waitMs('log'), host.disk.waitMs('state'));
@@ -238,7 +296,7 @@ export class NodeHealth {
   #findProblems(): Problem[] {
     const { host, maps } = this.#options;
     const disk = this.#diskCause();
-    const byCause = new Map<ProblemCause, GroupId[]>();
+    const byCause = new Map<Problem['cause'], GroupId[]>();
     for (const group of [...host.groups(), ...host.unopenedGroups()]) {
       const cause = maps.isActive(group) ? this.#replicaCause(group) : null;
       // A disk problem already explains why the replicas are behind.
@@ -250,7 +308,7 @@ export class NodeHealth {
     return disk === null ? ofReplicas : [{ cause: disk, groups: null }, ...ofReplicas];
   }
 
-  #diskCause(): ProblemCause | null {
+  #diskCause(): Problem['cause'] | null {
     const { host, outOfSpace } = this.#options;
     const unitMs = this.#unitMs;
     const logMs = host.disk.waitMs('log');
@@ -265,7 +323,7 @@ export class NodeHealth {
     return isRecent && this.#slowSync.isRepeated ? 'disk_slow' : null;
   }
 
-  #replicaCause(group: GroupId): ProblemCause | null {
+  #replicaCause(group: GroupId): Problem['cause'] | null {
     const { self, host, maps } = this.#options;
     const replica = host.get(group);
     if (replica?.failure !== null) return 'replica_failed';
@@ -305,16 +363,15 @@ export class NodeHealth {
     progress.markedMs = this.#nowMs;
   }
 
-  #publish(problems: readonly Problem[]): void {
+  #publish(): void {
     const { self, event } = this.#options;
-    const causesOf = (list: readonly Problem[]): string => list.map(({ cause }) => cause).join(', ');
-    const cause = causesOf(problems);
-    const hasChanged = cause !== causesOf(this.#problems);
-    this.#problems = problems;
-    if (!hasChanged) return;
+    const problems = this.reportedProblemsOf(self);
+    const cause = problems.map((problem) => problem.cause).join(', ');
+    if (cause === this.#loggedCauses) return;
+    this.#loggedCauses = cause;
     if (problems.length === 0) event('info', `node ${self} is no longer degraded`, { event: 'node_recovered' });
     else {
-      const message = `node ${self} is degraded: ${problems.map(describeProblem).join(', ')}`;
+      const message = `node ${self} is degraded: ${problems.map(({ detail }) => detail).join(', ')}`;
       event('warn', message, { event: 'node_degraded', cause });
     }
     // A script that has seen this node's readiness change may ask another node for the status at once.

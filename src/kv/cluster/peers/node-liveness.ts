@@ -14,6 +14,7 @@ import { defineMethod, Method } from '../rpc/typed-rpc.js';
 import { type RateController, type ThrottleReport, throttleReportSchema } from '../throttle/rate-controller.js';
 import type { NodeAddress } from './address-book.js';
 import { type LossReport, lossReportSchema } from './loss-reports.js';
+import { type DelayReport, delayReportSchema } from './slow-node-detector.js';
 
 const HEARTBEAT_INTERVAL_MS = 1_000;
 const SUSPECT_AFTER_MS = 3_000;
@@ -23,7 +24,8 @@ const MAX_DOWNTIME_PER_TICK_MS = 2 * HEARTBEAT_INTERVAL_MS;
 
 /** A reason why a node is degraded; see node-health.ts. */
 export interface Problem {
-  readonly cause: ProblemCause;
+  /** Release 0.3.0 rejects a heartbeat with a cause that it does not know, so `slow` is sent in `delays`. */
+  readonly cause: Exclude<ProblemCause, 'slow'>;
   /** Null if all of the node's replicas are affected. */
   readonly groups: readonly GroupId[] | null;
 }
@@ -62,6 +64,8 @@ export interface Heartbeat {
   readonly problems?: readonly Problem[] | undefined;
   /** The sender's groups whose leader it does not know. Omitted if there are none. */
   readonly leaderless?: readonly GroupId[] | undefined;
+  /** Not sent by release 0.3.0. */
+  readonly delays?: DelayReport | undefined;
   readonly capacity?: CapacityReport | undefined;
   /** Omitted if there is nothing to report. */
   readonly losses?: LossReport | undefined;
@@ -93,8 +97,11 @@ const heartbeatSchema: z.ZodType<Heartbeat> = z.object({
   capacity: capacityReportSchema.optional(),
   nearlyFull: z.boolean(),
   servesClients: z.boolean().optional(),
-  problems: z.array(z.object({ cause: problemCause, groups: z.array(z.int()).nullable() })).optional(),
+  problems: z
+    .array(z.object({ cause: problemCause.exclude(['slow']), groups: z.array(z.int()).nullable() }))
+    .optional(),
   leaderless: z.array(z.int()).optional(),
+  delays: delayReportSchema.optional(),
   losses: lossReportSchema.optional(),
   throttle: throttleReportSchema.optional(),
   certificateExpiresMs: z.number().optional(),
@@ -140,6 +147,7 @@ export class NodeLiveness {
   readonly #records = new Map<NodeId, PeerRecord>();
   /** Monotonic. */
   readonly #lastResponseMs = new Map<NodeId, number>();
+  readonly #roundTripMs = new Map<NodeId, number>();
   /** Number of unanswered heartbeats per peer. */
   readonly #inflight = new Map<NodeId, number>();
   readonly #startedWallMs: number;
@@ -197,6 +205,7 @@ export class NodeLiveness {
     this.#inflight.set(peer, (this.#inflight.get(peer) ?? 0) + 1);
     return rpc.request(peer, heartbeatMethod, this.#localHeartbeat(), HEARTBEAT_INTERVAL_MS).then((result) => {
       this.#inflight.set(peer, this.#inflight.get(peer)! - 1);
+      if (result.kind !== 'unsent') this.#roundTripMs.set(peer, clock.monotonicMs() - sentMs);
       if (result.kind !== 'reply') return false;
       this.#lastResponseMs.set(peer, clock.monotonicMs());
       this.#receive(peer, result.value, clock.monotonicMs() - sentMs);
@@ -253,6 +262,11 @@ export class NodeLiveness {
 
   lastHeartbeat(node: NodeId): Heartbeat | null {
     return this.#records.get(node)?.heartbeat ?? null;
+  }
+
+  /** For each healthy peer, how long the last heartbeat took to get a response or to time out. */
+  roundTripsMs(): [NodeId, number][] {
+    return [...this.#roundTripMs].filter(([peer]) => this.isHealthy(peer));
   }
 
   get levelDb(): LevelDbReport | undefined {

@@ -3,7 +3,7 @@
  * unknown outcome, and while the node is degraded.
  */
 import { type Clock, NO_REPLICA, type NodeId, type Replica, type ReplicaHost } from '../../../raft/index.js';
-import type { NodeHealth } from '../peers/node-health.js';
+import { type NodeHealth, Severity } from '../peers/node-health.js';
 import type { NodeLiveness } from '../peers/node-liveness.js';
 import { delay } from '../rpc/waiting.js';
 
@@ -48,13 +48,17 @@ export function transferWhileDegraded(options: TransferOptions): void {
   let degradedMs: number | null = null;
   health.onPoll(() => {
     const nowMs = clock.monotonicMs();
-    degradedMs = health.problemsOf(self).length === 0 ? null : (degradedMs ?? nowMs);
+    degradedMs = health.reportedProblemsOf(self).length === 0 ? null : (degradedMs ?? nowMs);
     if (degradedMs === null || nowMs - degradedMs < SETTLE_MS) return;
     for (const group of host.groups()) {
       const replica = host.get(group)!;
       if (!replica.isLeader || nowMs - (triedMs.get(replica) ?? Number.NEGATIVE_INFINITY) < RETRY_MS) continue;
       const own = health.severity(self, group);
-      const to = pickTransferee(options, replica, (node, isCurrent) => isCurrent && health.severity(node, group) < own);
+      // A peer that is not reported as slow may still be almost as slow as this node, so compare their delays.
+      const isOnlySlow = own === Severity.Slow || health.problemOf(self, group)?.cause === 'disk_slow';
+      const isBetter = (node: NodeId): boolean =>
+        health.severity(node, group) < own && (!isOnlySlow || health.slowness.isSlowerThan(node));
+      const to = pickTransferee(options, replica, (node, isCurrent) => isCurrent && isBetter(node));
       if (to !== null && replica.transferLeader(to).ok) triedMs.set(replica, nowMs);
     }
   });

@@ -173,8 +173,8 @@ export class HistoryClient {
     const former = maps.retiredHistory(shard)?.members.map(({ node }) => node);
     const nodes = former?.filter((node) => !maps.map?.gone.includes(node)) ?? maps.replicasOf(shard);
     const peers = rpc.suspectsLast(nodes.filter((node) => node !== rpc.self));
-    const isDegraded = (node: NodeId): number => Number(health.problemOf(node, shard) !== undefined);
-    return (nodes.includes(rpc.self) ? [rpc.self, ...peers] : peers).sort((a, b) => isDegraded(a) - isDegraded(b));
+    const degradation = (node: NodeId): number => health.degradation(node, shard);
+    return (nodes.includes(rpc.self) ? [rpc.self, ...peers] : peers).sort((a, b) => degradation(a) - degradation(b));
   }
 }
 

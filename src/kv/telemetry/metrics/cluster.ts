@@ -11,6 +11,7 @@ import {
 import { problemCause } from '../../api/admin/cluster.js';
 import type { VerificationStatus } from '../../api/index.js';
 import { controllerMachineOf } from '../../cluster/map/controller-service.js';
+import { RESOURCES } from '../../cluster/peers/delay-meter.js';
 import { lastBackupOf } from '../../maintenance/backup/last-backup.js';
 import { verificationStatusOf } from '../../maintenance/verify/schedule.js';
 import { progressOf } from '../monitor/plan-observer.js';
@@ -25,9 +26,12 @@ export const clusterMetrics = (
 ): Metric[] => [
   gauge('quorate_ready', '1 if the node passes its readiness checks', () => Number(admin.readiness().ready)),
   gauge('quorate_degraded', '1 if the node is degraded for this cause', () => {
-    const causes = health.problemsOf(self).map(({ cause }) => cause);
+    const causes = health.reportedProblemsOf(self).map(({ cause }) => cause);
     return problemCause.options.map((cause): Series => [{ cause }, Number(causes.includes(cause))]);
   }),
+  gauge('quorate_resource_delay_seconds', 'How long the node has recently had to wait for this resource', () =>
+    RESOURCES.map((resource): Series => [{ resource }, (health.slowness.report.typicalMs[resource] ?? 0) / 1_000]),
+  ),
   gauge('quorate_peer_up', "1 if the peer's last heartbeat is less than 3 s old", () =>
     monitor.health.peers().map(({ peer, up }): Series => [{ peer }, Number(up)]),
   ),

@@ -14,6 +14,8 @@ import { type TermHistory, withEntry } from './term-history.js';
 /** The most entries in one round. An expensive entry counts as several (see `StateMachine.weigh`). */
 const ROUND_ENTRIES = 1024;
 const ROUND_BYTES = 4 * 1024 * 1024;
+/** In the statistics, a round counts as one step per this many entries, so that catching up does not look slow. */
+const STEP_ENTRIES = 64;
 /** Heap that an entry takes until it is applied, besides its payload. */
 const ENTRY_OBJECT_BYTES = 200;
 const BACKLOG_BYTES = { min: 1024 * 1024, max: 8 * 1024 * 1024 };
@@ -26,6 +28,8 @@ export class Applier {
   /** The state whose machine is preparing for the next entry. A snapshot may replace it meanwhile. */
   #preparing: OpenState | null = null;
   #prefetchedIndex = 0;
+  /** When the next entry began to wait for the engine. */
+  #blockedMs: number | null = null;
   /** As of the last applied entry. */
   #terms: TermHistory;
 
@@ -87,6 +91,7 @@ export class Applier {
   /** Drops queued entries that a snapshot supersedes. */
   clear(): void {
     this.#queue.clear();
+    this.#blockedMs = null;
   }
 
   /** Replaces the active state and returns the previous one. */
@@ -110,6 +115,7 @@ export class Applier {
     if (this.#queue.empty || this.#isWaiting) return true;
     const { rows } = this.#state;
     if (rows.saturated) {
+      this.#blockedMs ??= this.#context.environment.clock.monotonicMs();
       rows.onDrained(this.#context.schedule);
       return false;
     }
@@ -148,6 +154,7 @@ export class Applier {
     const work = state.machine.prepare?.(entry) ?? null;
     if (work === null) return true;
     this.#preparing = state;
+    this.#blockedMs = this.#context.environment.clock.monotonicMs();
     work.then(
       () => {
         if (this.#preparing === state) this.#preparing = null;
@@ -165,6 +172,8 @@ export class Applier {
   #applyRound(entries: readonly Entry[], from: number): number {
     const { core, environment } = this.#context;
     const startMs = environment.clock.monotonicMs();
+    environment.stats.delays.applyWaitMs += startMs - (this.#blockedMs ?? startMs);
+    this.#blockedMs = null;
     const { rows, machine } = this.#state;
     const results: unknown[] = [];
     // Results can be far larger than their entries, so a replica that is catching up must not collect them.
@@ -188,6 +197,7 @@ export class Applier {
     core.applied(last.index);
     rows.endRound({ index: last.index, term: last.term, conf: core.conf, terms: this.#terms });
     environment.stats.applies.record(environment.clock.monotonicMs() - startMs);
+    environment.stats.delays.applySteps += Math.ceil((to - from) / STEP_ENTRIES);
     for (let i = from; i < to; i++) {
       const entry = entries[i]!;
       this.#proposals.committed(entry.index, entry.term, results[i - from]);

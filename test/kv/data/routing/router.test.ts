@@ -133,7 +133,7 @@ class Fixture {
       clock: this.clock,
       host,
       isUnreachable: () => false,
-      isDegraded: () => false,
+      degradation: () => 0,
       needsRelay: () => false,
     });
     const proposalClock = new ProposalClock(this.clusterClock, () => this.voters);

@@ -4,7 +4,7 @@ import { CERTIFICATE_DAYS, DAY_MS } from '../../../api/auth/certificate-days.js'
 import type { NodeView } from '../../../api/index.js';
 import { CLOCK_WARNING_MS } from '../../../api/telemetry/node-concerns.js';
 import { formatDuration } from '../../../api/text/duration.js';
-import { describeProblem } from '../../../cluster/peers/node-health.js';
+import { withDetail } from '../../../cluster/peers/node-health.js';
 import type { AdminContext } from '../admin-context.js';
 
 export function nodeView(node: NodeEntry, map: ShardMap, { self, liveness, health }: AdminContext): NodeView {
@@ -12,10 +12,11 @@ export function nodeView(node: NodeEntry, map: ShardMap, { self, liveness, healt
   const contact = isReplacing(map, id) ? 'replacing' : id === self ? 'healthy' : liveness.state(id);
   // A stall ends with the node's exit, and a restart will not help. It must not come to look like an ordinary outage.
   const stall = liveness.lastHeartbeat(id)?.problems?.filter(({ cause }) => cause === 'disk_stalled') ?? [];
-  const problems = (contact === 'down' || contact === 'suspect' ? stall : health.problemsOf(id)).map((problem) => ({
+  const isSilent = contact === 'down' || contact === 'suspect';
+  const problems = (isSilent ? stall.map(withDetail) : health.reportedProblemsOf(id)).map((problem) => ({
     cause: problem.cause,
     ...(problem.groups !== null && { groups: problem.groups.map(groupLabel) }),
-    detail: describeProblem(problem),
+    detail: problem.detail,
   }));
   const ownState = map.draining.includes(id) ? 'draining' : problems.length > 0 ? 'degraded' : 'healthy';
   const { certificateExpiresMs: expiresMs, levelDb } = (id === self ? liveness : liveness.lastHeartbeat(id)) ?? {};

@@ -1,0 +1,36 @@
+/** Slows one node at a time, for long enough that it gives up its leaderships amid the other faults. */
+import { RESOURCES } from '../../../../src/kv/cluster/peers/delay-meter.js';
+import type { SimNetwork } from '../../../support/network.js';
+import type { SimRandom } from '../../../support/random.js';
+import { slowMachine } from '../../../support/slow-machine.js';
+import type { SimNode } from '../../cluster/sim-node.js';
+import type { Trace } from '../../common/trace.js';
+
+interface SlowMemberOptions {
+  readonly network: SimNetwork;
+  readonly random: SimRandom;
+  readonly trace: Trace;
+}
+
+export class SlowMember {
+  readonly #options: SlowMemberOptions;
+  #undo: (() => void) | null = null;
+
+  constructor(options: SlowMemberOptions) {
+    this.#options = options;
+  }
+
+  begin(node: SimNode): void {
+    const { network, random, trace } = this.#options;
+    if (this.#undo !== null || !node.up) return;
+    const [resource, delayMs] = [random.pick(RESOURCES), random.int(150, 400)];
+    trace.add('nemesis', `slowing ${node.id}: ${resource}, ${delayMs} ms`);
+    this.#undo = slowMachine(network, node, resource, delayMs);
+    network.scheduler.after(random.between(5_000, 20_000), () => this.end());
+  }
+
+  end(): void {
+    this.#undo?.();
+    this.#undo = null;
+  }
+}
