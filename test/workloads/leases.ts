@@ -19,6 +19,8 @@ const CHECK_AHEAD_MS = 150;
 const POLL_MS = 400;
 /** Bounds the lists that race with the end of a lease. */
 const RACING_LISTS = 6;
+/** A client whose only node was removed waits out every list, which would outlast the time allowed for recovery. */
+const MAX_RACE_MS = 15_000;
 
 /** Resolves to false if there is no such lease. */
 const isFound = (request: Promise<unknown>): Promise<boolean> =>
@@ -112,7 +114,8 @@ class TrackedLease {
 
   /** Lists without a pause, to fall between two deletions if they are not atomic. */
   async race(): Promise<void> {
-    for (let i = 0; i < RACING_LISTS && !this.isGone; i++) await this.list();
+    const endMs = this.#env.now() + MAX_RACE_MS;
+    for (let i = 0; i < RACING_LISTS && !this.isGone && this.#env.now() < endMs; i++) await this.list();
   }
 
   /** Returns how many of the attached keys one page shows. */

@@ -34,6 +34,11 @@ test.each([
   expect(() => render(values)).toThrow(message);
 });
 
+test('lets an upgrade go below the number of initial members', () => {
+  const values = { replicaCount: 3, bootstrap: { members: 5 } };
+  expect(helm(['template', 'quorate', '--is-upgrade'], values)).toContain('pods: quorate-0 quorate-1 quorate-2\n');
+});
+
 test('serves the Redis protocol unless it is turned off', () => {
   const mentions = (values: object) => render(values).filter((each) => JSON.stringify(each).includes('7201'));
   expect(mentions({}).map(({ kind }) => kind)).toEqual(['ConfigMap', 'Service', 'Service', 'StatefulSet']);

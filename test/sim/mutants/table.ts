@@ -733,7 +733,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     faults: [],
     scenario: 'reusedId',
     seconds: 2,
-    seed: 2,
+    seed: 38,
   },
   {
     name: 'early-readmission',

@@ -10,6 +10,8 @@ import type { Scenario } from '../scenario.js';
 const MAX_ABSENCE_MS = 5_000;
 /** About the time that a node needs to join. */
 const MAX_LIFETIME_MS = 1_500;
+/** Longer than the controller waits for further nodes to join. */
+const QUIET_MS = 5_000;
 
 export const reusedId: Scenario = {
   randomLabel: 'reused id',
@@ -40,6 +42,10 @@ export const reusedId: Scenario = {
     node.start();
     const hasReturned = (): boolean => (incarnationOf(mapOf(context), id) ?? incarnation) !== incarnation;
     if (!(await until(hasReturned, RECOVERY_TIMEOUT_MS))) return fail(`${id} did not return: ${cluster.describe()}`);
-    await awaitSettled(context, `${id} returned`);
+    // Replicas now move to the node, with pauses in between. Later scenarios rely on members that stay in place.
+    for (let epoch = 0; epoch < mapOf(context).epoch && (await awaitSettled(context, `${id} returned`)); ) {
+      epoch = mapOf(context).epoch;
+      await until(() => mapOf(context).epoch > epoch, QUIET_MS);
+    }
   },
 };
