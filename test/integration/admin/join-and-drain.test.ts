@@ -27,9 +27,10 @@ describe('a joining node', () => {
     await expectAll(cluster, 'n4');
     unwrap(await cluster.settle(cluster.node('n1').admin.removeNode({ id: 'n4' }, 5_000)));
     await left(cluster, 'n4');
-    await expectSettled(cluster);
     await cluster.until(() => cluster.node('n4').host.groups().length === 0, 'n4 to have removed its replicas');
     await cluster.until(() => !cluster.node('n4').admin.readiness().ready, 'n4 to know that it has left');
+    cluster.kill('n4');
+    await expectSettled(cluster);
     await expectAll(cluster, 'n1');
     expect(cluster.errors).toEqual([]);
   });

@@ -6,6 +6,7 @@ import { ControllerClient } from '../../../src/kv/cluster/map/controller-client.
 import { propose } from '../../../src/kv/cluster/rpc/waiting.js';
 import { type ControllerCommand, encodeControllerCommand } from '../../../src/shardctrl/index.js';
 import type { SimCluster } from '../../support/sim-cluster.js';
+import { untilDecommissioned } from '../peers/decommission-helpers.js';
 import { APP_GRANTS, CACHE_MS, secureCluster } from './secure-cluster.js';
 
 const UNKNOWN = formatToken(Buffer.alloc(32));
@@ -105,7 +106,7 @@ it('bounds the controller reads that unknown tokens cause', { tags: 'slow' }, as
 it('calls no token invalid on a node that was removed', { tags: 'slow' }, async () => {
   const { cluster, asRoot, statusAt } = await secureCluster({ nodes: 4 });
   await asRoot('DELETE /v1/admin/nodes/n4');
-  await cluster.until(() => !cluster.node('n4').admin.readiness().ready, 'n4 to leave', 120_000);
+  await untilDecommissioned(cluster, 'n4');
   expect(await statusAt('n4', UNKNOWN)).toBe(503);
 });
 
