@@ -175,6 +175,10 @@ export interface Transport {
   onPeer(listener: (peer: NodeId, event: PeerEvent) => void): void;
   /** Sets the nodes to stay connected to, and disconnects the rest. */
   setPeers(peers: ReadonlyMap<NodeId, PeerAddress>): void;
+  /** The IP address at which a peer is connected, if its address has a host name. Absent in a network without DNS. */
+  ipOf?(peer: NodeId): string | undefined;
+  /** Offers an IP address for a peer whose host name does not lead to it. It is used only if the peer responds there. */
+  suggestIp?(peer: NodeId, ip: string): void;
   /** Identifies the node at `host:port` without becoming its peer. Null if no compatible node responds in time. */
   discover(address: string): Promise<DiscoveredNode | null>;
   close(): Promise<void>;

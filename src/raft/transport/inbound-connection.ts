@@ -47,6 +47,7 @@ export class InboundConnection {
   readonly #owner: InboundOwner;
   readonly #socket: Socket;
   readonly remote: string;
+  readonly ip: string;
   readonly #reader = new HandshakeReader();
   readonly #parser: FrameParser;
   readonly #certificate: PeerCertificate;
@@ -64,6 +65,8 @@ export class InboundConnection {
     this.#owner = owner;
     this.#socket = socket;
     this.remote = remoteName(socket);
+    // A listener on `::` sees IPv4 addresses in their IPv6 form.
+    this.ip = socket.remoteAddress?.replace(/^::ffff:/, '') ?? '';
     this.#certificate = new PeerCertificate(context, socket);
     this.#own = context.identity();
     this.#parser = new FrameParser(context.limits.frameBytes, (channel, frame) => {

@@ -9,9 +9,9 @@
  * TLS checks certificates only in its handshake, so a change of credentials needs a new connection. The link renews it
  * without losing frames: it half-closes, waits until all bytes are acknowledged and redials, queueing frames meanwhile.
  */
-import type { Socket } from 'node:net';
+import { isIP, type Socket } from 'node:net';
 import type { NodeId } from '../core/index.js';
-import { Channel, type PeerAddress, type PeerEvent, type Timer } from '../ports.js';
+import { Channel, type DiscoveredNode, type PeerAddress, type PeerEvent, type Timer } from '../ports.js';
 import { parseAddress } from './address.js';
 import {
   checkIdentity,
@@ -37,6 +37,8 @@ import { dial } from './tcp-sockets.js';
 const STABLE_AFTER_MS = 1000;
 /** A dial older than this is restarted when the peer connects to us. */
 const STALE_DIAL_MS = 200;
+/** Acknowledgements come once per tick, so a healthy connection can miss one tick but not two. */
+const SILENT_TICKS = 2;
 const ACK_BYTES = 8;
 
 interface CloseCause {
@@ -79,6 +81,10 @@ export class PeerLink {
   #ackTail: Buffer = Buffer.alloc(0);
   #ackedAtTickBytes = 0;
   #stalledTicks = 0;
+  /** True if the peer has connected to us since its last acknowledgement, as it does after a restart. */
+  #mayHaveRestarted = false;
+  /** The IP addresses that `tryIp` is probing. */
+  readonly #probing = new Set<string>();
   /** Whether a flush is scheduled after the current callback, or after the current event loop iteration. */
   #dueNow = false;
   #dueSoon = false;
@@ -104,6 +110,17 @@ export class PeerLink {
     return this.#queue.bytes;
   }
 
+  /** The IP address at which the peer is connected, if its address has a host name. */
+  get ip(): string | undefined {
+    return this.isUp && this.#namedPort !== null ? this.#socket?.remoteAddress : undefined;
+  }
+
+  /** The port of the peer's address, or null unless that address has a host name. */
+  get #namedPort(): number | null {
+    const to = parseAddress(this.#address.address);
+    return to === null || isIP(to.host) !== 0 ? null : to.port;
+  }
+
   /** Updates the peer's address and incarnation, reconnecting if necessary. */
   update(address: PeerAddress): void {
     const moved = address.address !== this.#address.address;
@@ -120,6 +137,7 @@ export class PeerLink {
 
   /** Skips the backoff, because an inbound connection shows that the peer is up. */
   peerDialled(): void {
+    this.#mayHaveRestarted = true;
     this.#backoffMs = this.#context.limits.backoffMinMs;
     const stale = this.#phase === 'dialling' && this.#context.clock.monotonicMs() - this.#sinceMs > STALE_DIAL_MS;
     if (stale && !this.#renewing) this.#abandon();
@@ -134,7 +152,34 @@ export class PeerLink {
 
   // ---- Connecting
 
-  dial(): void {
+  /**
+   * Connects to `ip` if the peer responds there before its host name leads to it. DNS caches keep a missing or old
+   * record for a while after a pod has started. The IP address may belong to a NAT gateway or a proxy, so it is probed
+   * on a separate connection, whose failure neither delays the regular dial nor says anything about the peer.
+   */
+  async tryIp(ip: string, probe: (address: string) => Promise<DiscoveredNode | null>): Promise<void> {
+    if (!this.#needsIp(ip) || this.#namedPort === null || this.#probing.has(ip) || isIP(ip) === 0) return;
+    const { address } = this.#address;
+    this.#probing.add(ip);
+    const found = await probe(`${isIP(ip) === 6 ? `[${ip}]` : ip}:${this.#namedPort}`);
+    this.#probing.delete(ip);
+    if (found?.node !== this.#peer || found.incarnation !== (this.#address.incarnation ?? found.incarnation)) return;
+    if (address !== this.#address.address || !this.#needsIp(ip)) return;
+    this.#end(this.#socket, { reason: `peer moved to ${ip}` });
+    // A listener may have closed the link, and a stable connection is redialled by name at once.
+    if (this.#phase === 'closed') return;
+    this.#abandon();
+    this.dial(ip);
+  }
+
+  /** A connection to a machine that has vanished still counts as up, but is no longer acknowledged. */
+  #needsIp(ip: string): boolean {
+    if (this.isUp && !(this.#mayHaveRestarted && this.#stalledTicks >= SILENT_TICKS)) return false;
+    return this.#phase !== 'closed' && this.#socket?.remoteAddress !== ip;
+  }
+
+  /** @param ip replaces the host of the peer's address for this attempt */
+  dial(ip?: string): void {
     const { clock, limits, counters, tls } = this.#context;
     this.#timer?.cancel();
     const to = parseAddress(this.#address.address);
@@ -148,7 +193,7 @@ export class PeerLink {
     counters.dials++;
     this.#phase = 'dialling';
     this.#sinceMs = clock.monotonicMs();
-    const { socket, ready } = dial(to, tls, this.#wrongAddresses);
+    const { socket, ready } = dial({ ...to, host: ip ?? to.host }, tls, this.#wrongAddresses);
     this.#socket = socket;
     this.#dialledWith = tls;
     this.#outdatedMs = 0;
@@ -374,6 +419,7 @@ export class PeerLink {
       throw new MalformedFrame(`${acked} bytes acknowledged of ${this.#sentBytes}`);
     }
     this.#ackedBytes = acked;
+    this.#mayHaveRestarted = false;
     this.#flush();
   }
 

@@ -167,15 +167,30 @@ class TcpTransportImpl implements TcpTransport, InboundOwner {
         const created = new PeerLink(this.#context, node, address);
         this.#links.set(node, created);
         created.dial();
+        this.#trySourceIp(node);
       }
     }
     // Emit last, because listeners may call `setPeers` again.
     for (const node of lost) this.#context.emit(node, { kind: 'lost' });
   }
 
-  async discover(address: string): Promise<DiscoveredNode | null> {
+  ipOf(peer: NodeId): string | undefined {
+    return this.#links.get(peer)?.ip;
+  }
+
+  suggestIp(peer: NodeId, ip: string): void {
+    // The address is only a guess, so whatever else responds there is not reported.
+    void this.#links.get(peer)?.tryIp(ip, (address) => this.discover(address, { ...this.#context, report: () => {} }));
+  }
+
+  #trySourceIp(peer: NodeId): void {
+    const inbound = this.#inbound.get(peer);
+    if (inbound !== undefined) this.suggestIp(peer, inbound.ip);
+  }
+
+  async discover(address: string, context = this.#context): Promise<DiscoveredNode | null> {
     if (this.#closing !== null) return null;
-    const discovery = new Discovery(this.#context, address);
+    const discovery = new Discovery(context, address);
     this.#discoveries.add(discovery);
     const found = await discovery.result;
     this.#discoveries.delete(discovery);
@@ -201,6 +216,7 @@ class TcpTransportImpl implements TcpTransport, InboundOwner {
       this.#armTick();
       for (const link of [...this.#links.values()]) link.tick();
       for (const inbound of [...this.#inbound.values()]) inbound.tick();
+      for (const node of this.#inbound.keys()) this.#trySourceIp(node);
     });
   }
 
@@ -221,6 +237,7 @@ class TcpTransportImpl implements TcpTransport, InboundOwner {
     // Reconnecting is routine when a new node learns its cluster id.
     before?.close(before.peer?.clusterId === null ? null : 'peer reconnected');
     this.#links.get(node)?.peerDialled();
+    this.#trySourceIp(node);
     this.#listener!.keep(connection.remote);
     const unknown = [...this.#inbound].filter(([id]) => !this.#peers.has(id));
     // Not reported: the sender chooses the node name, which would defeat the log's rate limit.

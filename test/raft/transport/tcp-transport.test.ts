@@ -418,6 +418,41 @@ describe('TCP transport', () => {
     }
   });
 
+  it.each(['nothing', 'another node'])('keeps to the name of a peer whose source address has %s', async (other) => {
+    const n1 = await open('n1');
+    const { port } = (await openAt('n2', '127.0.0.2', 0, 'c1')).address;
+    if (other === 'another node') await openAt('n2', '127.0.0.1', port, 'c2');
+    const lookup = mockDns(['127.0.0.2'], 50);
+    try {
+      const events = eventsOf(n1);
+      await client(n1).sendHello('n2', 'n1');
+      n1.setPeers(new Map([['n2', { address: `n2.test:${port}`, incarnation: null }]]));
+      await until(() => events.length > 0);
+      expect([events, reasons(), n1.ipOf!('n2')]).toEqual([['n2 up'], [], '127.0.0.2']);
+    } finally {
+      lookup.restore();
+    }
+  });
+
+  it('leaves a silent connection for a peer that has restarted at another IP address', { tags: 'slow' }, async () => {
+    const n1 = await open('n1', { stallMs: 60_000 });
+    const vanished = await server('raw');
+    const port = Number(vanished.address.split(':')[1]);
+    const lookup = mockDns(['127.0.0.1']);
+    try {
+      n1.setPeers(new Map([['raw', { address: `raw.test:${port}`, incarnation: null }]]));
+      await until(() => n1.send('raw', Channel.Rpc, Buffer.of(1)));
+      await openAt('raw', '127.0.0.2', port, 'c1');
+      await client(n1).sendHello('raw', 'n1');
+      await until(() => {
+        n1.suggestIp!('raw', '127.0.0.2');
+        return n1.ipOf!('raw') === '127.0.0.2';
+      });
+    } finally {
+      lookup.restore();
+    }
+  });
+
   it('closes discovery connections on close', async () => {
     const raw = await server('raw', Buffer.alloc(0));
     const a = await open('n1');

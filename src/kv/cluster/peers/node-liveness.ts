@@ -56,6 +56,8 @@ export interface Heartbeat {
   readonly minLevel: number;
   /** Nodes that responded to the sender recently, to which it can relay requests. */
   readonly reaches: readonly NodeId[];
+  /** Where the sender is connected to nodes with a host name that the receiver does not reach. Omitted if empty. */
+  readonly ips?: Readonly<Record<NodeId, string>> | undefined;
   /** True if the sender's disk is nearly full. A shard rejects new data if most of its members report this. */
   readonly nearlyFull: boolean;
   /** See `ServiceState`. Omitted if false. */
@@ -94,6 +96,7 @@ const heartbeatSchema: z.ZodType<Heartbeat> = z.object({
   supportedLevel: z.int().min(1),
   minLevel: z.int().min(1),
   reaches: z.array(z.string()),
+  ips: z.record(z.string(), z.string()).optional(),
   capacity: capacityReportSchema.optional(),
   nearlyFull: z.boolean(),
   servesClients: z.boolean().optional(),
@@ -135,7 +138,7 @@ interface NodeLivenessOptions {
 
 /** Supplies outgoing heartbeats and consumes incoming ones. */
 interface HeartbeatDelegate {
-  readonly localStatus: () => LocalStatus;
+  readonly localStatus: (to: NodeId) => LocalStatus;
   readonly peers: () => readonly NodeId[];
   readonly onHeartbeat: (heartbeat: Heartbeat) => void;
   /** Called instead of `onHeartbeat` if the sender is not a peer. */
@@ -172,7 +175,7 @@ export class NodeLiveness {
     this.#delegate = delegate;
     this.#options.rpc.serve(heartbeatMethod, (heartbeat, from) => {
       this.#receive(from, heartbeat, null);
-      return this.#localHeartbeat();
+      return this.#localHeartbeat(from);
     });
     this.#tick();
   }
@@ -203,7 +206,7 @@ export class NodeLiveness {
     const { clock, rpc } = this.#options;
     const sentMs = clock.monotonicMs();
     this.#inflight.set(peer, (this.#inflight.get(peer) ?? 0) + 1);
-    return rpc.request(peer, heartbeatMethod, this.#localHeartbeat(), HEARTBEAT_INTERVAL_MS).then((result) => {
+    return rpc.request(peer, heartbeatMethod, this.#localHeartbeat(peer), HEARTBEAT_INTERVAL_MS).then((result) => {
       this.#inflight.set(peer, this.#inflight.get(peer)! - 1);
       if (result.kind !== 'unsent') this.#roundTripMs.set(peer, clock.monotonicMs() - sentMs);
       if (result.kind !== 'reply') return false;
@@ -223,10 +226,10 @@ export class NodeLiveness {
     return node === this.#options.rpc.self ? this.#isStopping : this.lastHeartbeat(node)?.stopping === true;
   }
 
-  #localHeartbeat(): Heartbeat {
+  #localHeartbeat(to: NodeId): Heartbeat {
     const { certificateExpiresMs, levelDb } = this;
     return {
-      ...this.#delegate.localStatus(),
+      ...this.#delegate.localStatus(to),
       ...(certificateExpiresMs !== undefined && { certificateExpiresMs }),
       ...(levelDb && { levelDb }),
       ...(this.#isStopping && { stopping: true }),

@@ -176,7 +176,7 @@ export class PeerManager {
     this.#stopIfFenced();
     this.#discovery.start();
     liveness.start({
-      localStatus: () => this.#localStatus(),
+      localStatus: (to) => ({ ...this.#localStatus(), ...this.#ipsFor(to) }),
       peers: () => [...this.#peers().keys()],
       onHeartbeat: (heartbeat) => this.#onHeartbeat(heartbeat),
       onUnknownNode: (heartbeat) => this.#onUnknownNode(heartbeat),
@@ -299,6 +299,17 @@ export class PeerManager {
     return Object.fromEntries(maps.map.nodes.map(({ id, incarnation }) => [id, incarnation]));
   }
 
+  /** Two pods that start at about the same time can both lack the other's DNS record, so that neither can connect. */
+  #ipsFor(receiver: NodeId): Pick<Heartbeat, 'ips'> {
+    const { maps, liveness, transport } = this.#options;
+    const reached = liveness.lastHeartbeat(receiver)?.reaches;
+    const ips = (maps.map?.nodes ?? []).flatMap(({ id }) => {
+      const ip = id !== receiver && reached?.includes(id) === false ? transport.ipOf?.(id) : undefined;
+      return ip === undefined ? [] : [[id, ip] as const];
+    });
+    return ips.length === 0 ? {} : { ips: Object.fromEntries(ips) };
+  }
+
   #onUnknownNode(heartbeat: Heartbeat): void {
     const { node, clusterId, controllers, epoch, joins } = heartbeat;
     const { self, maps, mapWatcher, addressBook } = this.#options;
@@ -322,6 +333,7 @@ export class PeerManager {
     const { self, host, maps, mapWatcher, leaders, addressBook } = this.#options;
     addressBook.learnControllers(controllers, epoch);
     if (this.duplicates.observe(node.id, startedMs)) addressBook.updateAddress(node.id, node.peer);
+    for (const [peer, ip] of Object.entries(heartbeat.ips ?? {})) this.#options.transport.suggestIp?.(peer, ip);
     if (joins && addressBook.isInvited(node.id)) this.registrar.register(heartbeat);
     this.#firstContactEpoch ??= this.#hasCurrentMap(heartbeat) ? epoch : null;
     const needsHint = host.get(CONTROLLER_GROUP) === undefined || epoch > maps.epoch;
