@@ -102,7 +102,7 @@ export class ClusterNode {
     const initialVoters = () =>
       (host.get(CONTROLLER_GROUP)?.conf.voters ?? bootstrapVoters(setup)).map(({ node }) => node);
 
-    installRpcRelay({ host, rpc, liveness });
+    installRpcRelay({ clock, host, rpc, liveness });
     transferWhileDegraded(context);
     serveController({ clock, host, rpc, clusterClock, proposalClock, capacity });
     const isRemoved = (): boolean => this.#peers.decommission.reason !== null;

@@ -78,7 +78,10 @@ export class LeaderCache {
     const { id, conf, leaderNode, snapshotIncoming } = replica;
     // A replica that is joining would hold the read until it has caught up, and one that is leaving gets no response.
     if (snapshotIncoming || !conf.voters.some((voter) => voter.id === id)) return false;
-    return leaderNode === null ? replica.leaderAgeMs() <= STALE_MS : !this.#options.needsRelay(leaderNode);
+    const { needsRelay } = this.#options;
+    if (leaderNode !== null) return !needsRelay(leaderNode);
+    // If the replica has lost only its link to the leader, no election will follow.
+    return replica.leaderAgeMs() <= STALE_MS && !conf.voters.some(({ node }) => needsRelay(node));
   }
 
   /** True if a read should go to the leader first, because the local replica is more degraded than the leader's. */

@@ -329,6 +329,16 @@ export class NodeLiveness {
   /** Peers that can relay requests to `node`. Empty if it is reachable directly, or not at all. */
   relaysTo(node: NodeId): readonly NodeId[] {
     if (node === this.#options.rpc.self || this.#reaches(node)) return NO_NODES;
+    return this.peersReaching(node);
+  }
+
+  /** Treats the direct link as broken until the node responds to a heartbeat again. */
+  markLinkBroken(node: NodeId): void {
+    this.#lastResponseMs.delete(node);
+  }
+
+  /** The reachable peers that report a direct link to `node`. */
+  peersReaching(node: NodeId): readonly NodeId[] {
     return [...this.#records].flatMap(([by, { heartbeat }]) =>
       this.#reaches(by) && heartbeat.reaches.includes(node) ? by : [],
     );

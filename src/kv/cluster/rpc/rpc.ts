@@ -7,9 +7,13 @@
  *
  * The session is random per process, so that a late reply to a previous process cannot match a new call with the same
  * id. Frames of an unknown kind are ignored.
+ *
+ * A call that is stuck on a broken link is resent through the relay, as the body of a `Resend` request.
  */
+import * as z from 'zod';
 import { Channel, type Clock, type NodeId, type Random, type Timer, type Transport } from '../../../raft/index.js';
 import type { Span, Tracer } from '../../api/telemetry/tracing.js';
+import { RecentCalls, type Reply } from './recent-calls.js';
 import { unwrapRequest, wrapRequest } from './traced-call.js';
 import { Method, pack, type RpcMethod, unpack } from './typed-rpc.js';
 import { withTimeout } from './waiting.js';
@@ -27,6 +31,22 @@ const CONTROL_METHODS: ReadonlySet<number> = new Set([Method.Controller, Method.
 const MAX_QUEUED_BYTES = 8 * 1024 * 1024;
 const MAX_ERROR_CHARS = 500;
 const METHODS: ReadonlySet<number> = new Set(Object.values(Method));
+/** These test or bypass one particular link, so they are never resent over another. */
+const LINK_METHODS: ReadonlySet<number> = new Set([Method.Hello, Method.Ping, Method.Relay, Method.Resend]);
+/** These can run twice, so their replies, which can be large, are not remembered. */
+const READS: readonly Method[] = [Method.Get, Method.GetBundle, Method.List, Method.ReadPart, Method.Watch];
+const UNRECORDED_METHODS: ReadonlySet<number> = new Set([...LINK_METHODS, ...READS]);
+/** These normally get a reply at once. Other methods include long polls, whose silence says nothing about the link. */
+const PROMPT_METHODS: ReadonlySet<number> = new Set([Method.Hello, Method.Write, Method.Get, Method.Txn]);
+/** A peer has stalled if it owes a prompt reply and sends none for this many sweeps. A local pause adds no sweeps. */
+const STALL_SWEEPS = 8;
+
+/** The body of a `Resend` request. `session` is the receiver's: its successor cannot tell whether the call has run. */
+const resendSchema = z.object({
+  caller: z.string(),
+  session: z.int(),
+  frame: z.custom<Buffer>((frame) => Buffer.isBuffer(frame) && frame.length >= HEADER_BYTES),
+});
 
 /** Delay before retrying after an error reply. Errors return at once and tend to recur. */
 export const ERROR_BACKOFF_MS = 500;
@@ -46,8 +66,7 @@ export type RpcResult<T> = { readonly kind: 'reply'; readonly value: T } | CallF
 /** Sends a call through a third node. Returns null if the direct link should be used. */
 type Relay = (to: NodeId, method: Method, body: Uint8Array, timeoutMs: number) => Promise<CallResult> | null;
 
-/** Completes a request. An `Error` is sent as an error reply. */
-export type Reply = (response: Uint8Array | Error) => void;
+export type { Reply };
 export type Handler = (from: NodeId, body: Buffer, reply: Reply, span?: Span) => void;
 
 interface TypedHandler<Request = unknown, Response = unknown> {
@@ -66,6 +85,12 @@ interface EarlyRequest {
 interface PendingCall {
   readonly to: NodeId;
   readonly deadlineMs: number;
+  readonly method: Method;
+  /** The peer's session when the call was sent, if known. */
+  readonly session: number | undefined;
+  /** Null if the call cannot be resent. */
+  frame: Buffer | null;
+  isResending: boolean;
   done: Done;
 }
 
@@ -84,6 +109,12 @@ export class Rpc {
   /** Replies to disconnected peers. Each direction has its own connection, so their requests can still arrive. */
   readonly #queuedReplies = new Map<NodeId, { readonly frames: Buffer[]; bytes: number }>();
   readonly #connected = new Set<NodeId>();
+  readonly #recent = new RecentCalls();
+  /** The session in the latest heartbeat of each connected peer. */
+  readonly #sessions = new Map<NodeId, number>();
+  /** For each peer that owes a prompt reply, the number of sweeps since its last reply. */
+  #silentSweeps = new Map<NodeId, number>();
+  #onStall: (peer: NodeId) => void = NOOP;
   readonly #suspects = new Set<NodeId>();
   /** Requests that arrived before their handler was registered: peers connect while a node still reads its disk. */
   #early: EarlyRequest[] = [];
@@ -102,6 +133,7 @@ export class Rpc {
     this.#onError = onError;
     this.#tracer = tracer;
     this.handle(Method.Traced, (from, body, reply) => this.#dispatchTraced(from, body, reply));
+    this.handle(Method.Resend, (from, body, reply) => this.#dispatchResent(from, body, reply));
     transport.onFrame(Channel.Rpc, (from, frame) => this.#onFrame(from, frame));
     transport.onPeer((peer, event) => {
       if (event.kind === 'up') {
@@ -183,8 +215,30 @@ export class Rpc {
     return new Promise((resolve) => this.#call(to, method, body, timeoutMs, resolve));
   }
 
-  setRelay(relay: Relay): void {
+  /** @param onStall called repeatedly while a peer's replies on the direct link are overdue */
+  setRelay(relay: Relay, onStall: (peer: NodeId) => void): void {
     this.#relay = relay;
+    this.#onStall = onStall;
+  }
+
+  /**
+   * Sends the calls that await the peer's reply again, through the relay. Each still runs at most once. A failed resend
+   * says nothing about the first copy, so the call then keeps waiting for that.
+   */
+  resendCallsTo(peer: NodeId): void {
+    for (const [id, call] of [...this.#calls]) {
+      const { to, session, frame } = call;
+      const timeoutMs = call.deadlineMs - this.#clock.monotonicMs();
+      if (to !== peer || frame === null || call.isResending || timeoutMs <= 0) continue;
+      const relayed = this.#relay(to, Method.Resend, pack({ caller: this.self, session, frame }), timeoutMs);
+      call.isResending = relayed !== null;
+      void relayed?.then((result) => {
+        call.isResending = false;
+        if (result.kind === 'error') call.frame = null;
+        const isFinal = result.kind === 'reply' || !this.#connected.has(peer);
+        if (isFinal && this.#calls.delete(id)) call.done(result.kind === 'reply' ? result : LOST);
+      });
+    }
   }
 
   close(): void {
@@ -208,11 +262,15 @@ export class Rpc {
   #call(to: NodeId, method: Method, body: Uint8Array, timeoutMs: number, done: Done): void {
     const id = this.#nextId;
     this.#nextId = (this.#nextId + 1) >>> 0;
-    if (this.#closed || !this.#send(to, encodeFrame(Kind.Request, method, this.#session, id, body))) {
+    const request = encodeFrame(Kind.Request, method, this.#session, id, body);
+    if (this.#closed || !this.#send(to, request)) {
       this.#clock.soon(() => done(UNSENT));
       return;
     }
-    this.#calls.set(id, { to, deadlineMs: this.#clock.monotonicMs() + timeoutMs, done });
+    const deadlineMs = this.#clock.monotonicMs() + timeoutMs;
+    const session = this.#sessions.get(to);
+    const frame = session === undefined || LINK_METHODS.has(method) ? null : request;
+    this.#calls.set(id, { to, deadlineMs, method, session, frame, isResending: false, done });
     this.#sweeper ??= this.#clock.after(SWEEP_MS, () => this.#sweep());
   }
 
@@ -228,18 +286,36 @@ export class Rpc {
     const id = frame.readUInt32LE(7);
     const body = frame.subarray(HEADER_BYTES);
     if (kind === Kind.Request) {
-      return this.#dispatch(from, method, body, (response) => {
+      if (method === Method.Hello && this.#connected.has(from)) this.#sessions.set(from, session);
+      const reply: Reply = (response) => {
         if (!this.#closed) this.#reply(from, encodeResponse(method, session, id, response));
-      });
+      };
+      const history = this.#recent.historyOf(from, session, id);
+      const once = history === undefined || UNRECORDED_METHODS.has(method) ? reply : history.begin(id, false, reply);
+      if (once !== null) this.#dispatch(from, method, body, once);
+      return;
     }
     if (kind !== Kind.Reply && kind !== Kind.Error) return;
     const call = this.#calls.get(id);
     if (session !== this.#session || call?.to !== from) return;
     this.#calls.delete(id);
+    if (this.#silentSweeps.has(from)) this.#silentSweeps.set(from, 0);
     const { done } = call;
     // The Map's discarded hash tables reference the call until a major GC; do not let them retain the whole request.
     call.done = NOOP;
+    call.frame = null;
     done(kind === Kind.Reply ? { kind: 'reply', body } : { kind: 'error', message: body.toString() });
+  }
+
+  #dispatchResent(relay: NodeId, envelope: Buffer, reply: Reply): void {
+    const parsed = resendSchema.safeParse(unpack(envelope));
+    if (!parsed.success) return reply(new Error('invalid request'));
+    const { caller, session, frame } = parsed.data;
+    const history = this.#recent.historyOf(caller, frame.readUInt32LE(3));
+    if (session !== this.#session || history === undefined) return reply(new Error('the call went to another process'));
+    const method = frame[2]!;
+    const once = UNRECORDED_METHODS.has(method) ? reply : history.begin(frame.readUInt32LE(7), true, reply);
+    if (once !== null) this.#dispatch(relay, method, frame.subarray(HEADER_BYTES), once);
   }
 
   #dispatchTraced(from: NodeId, envelope: Buffer, reply: Reply): void {
@@ -332,18 +408,24 @@ export class Rpc {
   #sweep(): void {
     this.#sweeper = null;
     const now = this.#clock.monotonicMs();
+    const before = this.#silentSweeps;
+    this.#silentSweeps = new Map();
     for (const [id, call] of this.#calls) {
+      if (PROMPT_METHODS.has(call.method)) this.#silentSweeps.set(call.to, (before.get(call.to) ?? 0) + 1);
       if (call.deadlineMs > now) continue;
       this.#calls.delete(id);
       call.done(LOST);
     }
-    if (this.#calls.size > 0 && !this.#closed) this.#sweeper = this.#clock.after(SWEEP_MS, () => this.#sweep());
+    for (const [peer, sweeps] of this.#silentSweeps) if (sweeps % STALL_SWEEPS === 0) this.#onStall(peer);
+    this.#recent.expire(now);
+    // A callback that has made a call has also started the timer.
+    if (this.#calls.size > 0 && !this.#closed) this.#sweeper ??= this.#clock.after(SWEEP_MS, () => this.#sweep());
   }
 
   #failCallsTo(peer: NodeId): void {
     // Iterate over a copy: a retry issued from `done` must not fail with the old connection.
     for (const [id, call] of [...this.#calls]) {
-      if (call.to !== peer || !this.#calls.delete(id)) continue;
+      if (call.to !== peer || call.isResending || !this.#calls.delete(id)) continue;
       call.done(LOST);
     }
   }
@@ -351,8 +433,8 @@ export class Rpc {
 
 /** Returns undefined for a frame that bypasses the lanes. */
 function laneOf(frame: Buffer): number | undefined {
-  // Heartbeats skip the queue, because waiting would distort their clock samples and failure detection.
-  if (frame[2] === Method.Hello) return undefined;
+  // Heartbeats and pings skip the queue, because waiting would distort clock samples and failure detection.
+  if (frame[2] === Method.Hello || frame[2] === Method.Ping) return undefined;
   const isLarge = frame.length > SMALL_REPLY_BYTES;
   if (CONTROL_METHODS.has(frame[2]!)) return isLarge ? LaneId.LargeControl : undefined;
   return frame[1] === Kind.Reply && isLarge ? LaneId.LargeReplies : LaneId.Calls;

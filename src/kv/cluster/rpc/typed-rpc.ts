@@ -46,6 +46,8 @@ export const Method = {
   SaveCursor: 80,
   FindCursor: 81,
   Publish: 82,
+  Ping: 83,
+  Resend: 84,
 } as const;
 export type Method = (typeof Method)[keyof typeof Method];
 

@@ -73,7 +73,7 @@ function setup(seed = 1) {
     await scheduler.runFor(1_000);
     return promise;
   };
-  return { ...peers, scheduler, settle };
+  return { ...peers, clock, scheduler, settle };
 }
 
 function replyTo(request: Buffer, kind = 1): Buffer {
@@ -210,6 +210,70 @@ describe('a raw call', () => {
   });
 });
 
+describe('a call that is resent through a relay', () => {
+  /** The link between a and c is broken. The test delivers a's direct request by hand. */
+  async function stuckCall() {
+    const scheduler = new SimScheduler();
+    const clock = new SimClock(scheduler);
+    let isCut = false;
+    const runs: Reply[] = [];
+    const start = (self: NodeId, seed: number): Peer => {
+      const peer = new Peer(self, clock, seed, (to, frame) => {
+        if (!isCut || self === 'b' || to === 'b') clock.soon(() => peers[to as 'a'].receive(self, frame));
+      });
+      peer.rpc.handle(Method.Write, (_from, _body, reply) => runs.push(reply));
+      return peer;
+    };
+    const peers = { a: start('a', 1), b: start('b', 2), c: start('c', 3) };
+    const { a, b } = peers;
+    a.event('c', UP);
+    const heartbeat = a.call('c', Method.Hello);
+    peers.c.call('a', Method.Hello);
+    await scheduler.runFor(1_000);
+    a.results.length = 0;
+    isCut = true;
+    const request = a.call('c', Method.Write);
+    a.rpc.setRelay(
+      (...call) => b.rpc.callDirect(...call),
+      () => {},
+    );
+    const steps = {
+      deliver: () => peers.c.receive('a', request),
+      resend: () => a.rpc.resendCallsTo('c'),
+      finish: () => runs[0]!(Buffer.from('done')),
+      disconnect: () => a.event('c', { kind: 'lost' }),
+      restart: () => {
+        peers.c = start('c', 4);
+        peers.c.receive('a', heartbeat);
+      },
+      forget: () => {
+        peers.c.rpc.handle(Method.Txn, (_from, _body, reply) => reply(Buffer.alloc(5 * 1024 * 1024)));
+        for (const id of [100, 101]) peers.c.receive('a', Buffer.from(request).fill(Method.Txn, 2, 3).fill(id, 7, 8));
+      },
+    };
+    return { scheduler, steps, runs, results: a.results };
+  }
+
+  it.each([
+    ['resend finish deliver', 'done'],
+    ['resend deliver finish', 'done'],
+    ['deliver resend finish', 'done'],
+    ['deliver finish resend', 'done'],
+    ['resend disconnect finish', 'done'],
+    ['resend finish forget deliver', 'done'],
+    ['deliver finish forget resend', 'lost'],
+    ['deliver finish restart resend', 'lost'],
+  ])('runs once in the order: %s', async (order, result) => {
+    const { scheduler, steps, runs, results } = await stuckCall();
+    for (const step of order.split(' ')) {
+      steps[step as keyof typeof steps]();
+      await scheduler.runFor(1);
+    }
+    await scheduler.runFor(1_000);
+    expect([runs.length, results]).toEqual([1, [result]]);
+  });
+});
+
 describe('a typed request', () => {
   const double = defineMethod(Method.Load, z.object({ op: z.literal('double'), n: z.number() }), z.number());
   const caller = defineMethod(Method.Load, z.object({ op: z.literal('caller') }), z.string());
@@ -221,8 +285,13 @@ describe('a typed request', () => {
   ] as const)('to %s', (_, to) => {
     function setupWithRelay() {
       const nodes = setup();
-      const liveness = { relaysTo: (node: NodeId) => (node === 'c' ? ['b'] : []) };
-      for (const { rpc } of [nodes.a, nodes.b]) installRpcRelay({ rpc, liveness, host: { maxMessageAgeMs: () => 0 } });
+      const liveness = {
+        relaysTo: (node: NodeId) => (node === 'c' ? ['b'] : []),
+        peersReaching: () => [],
+        markLinkBroken: () => {},
+      };
+      for (const { rpc } of [nodes.a, nodes.b])
+        installRpcRelay({ clock: nodes.clock, rpc, liveness, host: { maxMessageAgeMs: () => 0 } });
       const request = () => nodes.settle(nodes.a.rpc.request(to, double, { op: 'double', n: 2 }, 300));
       return { server: nodes[to], request };
     }

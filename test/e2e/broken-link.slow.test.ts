@@ -1,0 +1,40 @@
+/** The link between two real nodes silently drops everything, while plain clients use both. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { expect, it, onTestFinished } from 'vitest';
+import { bothWays } from '../chaos/network/links.js';
+import { ProxyLinks } from '../chaos/network/proxy-links.js';
+import { SimRandom } from '../support/random.js';
+import { startPlainLoad } from './support/plain-load.js';
+import { freePorts } from './support/ports.js';
+import { clusterForTest } from './support/test-cluster.js';
+
+/** Longer than a request's timeout, and than it takes the nodes to close the connection. */
+const CUT_MS = 12_000;
+/** Leaves time for a busy machine. The simulated test of the same name has the exact bound. */
+const MAX_STALL_MS = 4_000;
+
+it.each([
+  ['both ways', bothWays(['n1'], ['n2'])],
+  ['one way', [{ from: 'n1', to: 'n2' }]],
+])('fails no request when a link is cut %s', async (_, directions) => {
+  const ports = await freePorts(9);
+  const hosts = [0, 1, 2].map((i) => ({ proxyPort: ports[i]!, peerPort: ports[3 + i]! }));
+  const links = await ProxyLinks.open(hosts, new SimRandom(1));
+  onTestFinished(() => links.close());
+  const at = (i: number) => `127.0.0.1:${ports[i]}`;
+  for (const i of hosts.keys()) links.attach(`n${i + 1}`, i);
+  const cluster = await clusterForTest({
+    shards: 3,
+    redis: true,
+    addresses: async (ids) => ids.map((_, i) => ({ advertisedPeer: at(i), peer: at(3 + i), http: at(6 + i) })),
+  });
+  const load = await startPlainLoad(['n1', 'n2', 'n1', 'n2'].map((id) => cluster.node(id)));
+  await links.set(directions, { cut: true });
+  await sleep(CUT_MS);
+  await links.heal();
+  await cluster.whenHealthy();
+  const { failures, longestMs } = await load.stop();
+  console.log(longestMs);
+  expect(failures).toEqual([]);
+  expect(longestMs).toBeLessThan(MAX_STALL_MS);
+});

@@ -1,0 +1,40 @@
+/** Keeps sending HTTP and Redis requests of every kind to the given nodes, without retries. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { onTestFinished } from 'vitest';
+import { RespClient } from '../../support/resp-client.js';
+import { type PlainConnection, plainRequests } from '../../workloads/plain-requests.js';
+import type { LocalNode } from './local-cluster.js';
+import { rawRequest } from './raw-http.js';
+
+const PAUSE_MS = 250;
+
+export async function startPlainLoad(nodes: readonly LocalNode[]) {
+  const result = { failures: [] as string[], longestMs: 0 };
+  const loops: Promise<unknown>[] = [];
+  let isStopped = false;
+  const loop = async (send: (n: number) => Promise<unknown>) => {
+    for (let n = 1; !isStopped; n++) {
+      const startMs = performance.now();
+      await send(n);
+      result.longestMs = Math.max(result.longestMs, performance.now() - startMs);
+      await sleep(PAUSE_MS);
+    }
+  };
+  for (const [i, node] of nodes.entries()) {
+    const redis = await RespClient.connect(node.redis!);
+    onTestFinished(() => redis.close());
+    const connection: PlainConnection = {
+      http: (method, path, body) => rawRequest(node.http, path, { method, body }),
+      redis: (...command) => redis.call(...command),
+    };
+    for (const [name, send] of Object.entries(await plainRequests(connection, `p${i}`)))
+      loops.push(loop(send).catch((error) => result.failures.push(`${name} on ${node.id}: ${error}`)));
+  }
+  return {
+    async stop() {
+      isStopped = true;
+      await Promise.all(loops);
+      return result;
+    },
+  };
+}
