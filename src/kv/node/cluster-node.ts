@@ -160,7 +160,7 @@ export class ClusterNode {
       store: hooks,
       fatal: hooks.fatal,
     });
-    const { duplicates, registrar, decommission, losses, readmission } = this.#peers;
+    const { registrar, decommission, losses, readmission } = this.#peers;
     this.monitor = new Monitor({
       ...context,
       log: ports.log,
@@ -198,7 +198,6 @@ export class ClusterNode {
       shards,
       loads,
       diskUse,
-      duplicates,
       losses,
       servesClients: (node) => (node === self ? this.service.servesClients : liveness.servesClients(node)),
       pauses: this.monitor.migrationPauses,

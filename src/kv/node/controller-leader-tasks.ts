@@ -39,7 +39,6 @@ import type { Tracer } from '../api/telemetry/tracing.js';
 import { controllerMachineOf, proposeToController } from '../cluster/map/controller-service.js';
 import type { DiskSpaceGuard } from '../cluster/map/disk-space-guard.js';
 import type { ProposalClock } from '../cluster/map/proposal-clock.js';
-import type { DuplicateNodeDetector } from '../cluster/peers/duplicate-node-detector.js';
 import type { InitialMembers } from '../cluster/peers/initial-members.js';
 import type { LossReports } from '../cluster/peers/loss-reports.js';
 import type { NodeHealth } from '../cluster/peers/node-health.js';
@@ -74,7 +73,6 @@ interface ControllerLeaderTasksOptions {
   readonly defaultRebuildAfterMs: number | null | undefined;
   readonly supportedLevel: number;
   readonly initialMembers: Pick<InitialMembers, 'incarnations'>;
-  readonly duplicates: Pick<DuplicateNodeDetector, 'isDuplicated'>;
   readonly servesClients: (node: NodeId) => boolean;
   readonly losses: LossReports;
   /** Each starts a further driver, and returns a function that stops it. */
@@ -153,7 +151,6 @@ export class ControllerLeaderTasks {
       return;
     }
     for (const known of map.nodes) {
-      if (this.#options.duplicates.isDuplicated(known.id)) continue;
       const current = this.#currentEntry(known.id);
       if (current === undefined || current.incarnation !== known.incarnation || sameNode(current, known)) continue;
       await this.#propose(replica, { kind: 'register_node', node: current });

@@ -31,7 +31,7 @@ export function listenPeers(
   config: NodeConfig,
   { handshakes, unknownPeers, rpcQueueBytes }: Budget,
   log: NodeLogger,
-  identity: Pick<TcpTransportOptions, 'incarnation' | 'clusterId' | 'admit' | 'tls'>,
+  identity: Pick<TcpTransportOptions, 'incarnation' | 'clusterId' | 'admit' | 'tls' | 'ownAddresses' | 'onDuplicate'>,
 ): ReturnType<typeof openTcpTransport> {
   const limiter = new LogRateLimiter(() => systemClock.monotonicMs());
   return openTcpTransport({

@@ -29,6 +29,7 @@ import { EventLog } from '../telemetry/monitor/event-log.js';
 import { ResourceMeter } from '../telemetry/monitor/resource-meter.js';
 import { startTelemetry } from '../telemetry/telemetry.js';
 import { startTracing } from '../telemetry/traces/start-tracing.js';
+import { keepAddressSaved, loadAddress } from './address-file.js';
 import { ClusterNode } from './cluster-node.js';
 import { deleteQuarantineOnceAdmitted, openDataDir } from './data-dir.js';
 import { DiskProbe } from './disk-probe.js';
@@ -168,6 +169,11 @@ async function openNode(
     incarnation: identity.incarnation,
     clusterId: () => identity.clusterId,
     tls: tls?.current.peer,
+    ownAddresses: [
+      config.advertise.peer,
+      loadAddress(config.dataDir) ?? config.bootstrap?.nodes[config.id] ?? [],
+    ].flat(),
+    onDuplicate: fatal,
     admit: (peer) => (admitter === null ? savedFences.rejectionOf(peer.incarnation) : admitter.admit(peer)),
   });
   lifecycle.onStop(() => transport.close());
@@ -246,6 +252,7 @@ async function openNode(
   );
   lifecycle.onStop((graceful) => (graceful ? node.close() : node.abort()));
   telemetry.register(nodeMetrics(config.id, node, wal));
+  keepAddressSaved(config.dataDir, identity, node.maps);
   deleteQuarantineOnceAdmitted(config.dataDir, identity, node.maps, event);
 
   const listening = { config, budget, node, telemetry, log, lifecycle };

@@ -43,6 +43,11 @@ export class Discovery {
     this.#dial();
   }
 
+  /** True until the host has accepted the TCP connection, which it does even if its process is busy. */
+  get isConnecting(): boolean {
+    return this.#socket?.connecting === true;
+  }
+
   cancel(): void {
     this.#end(null);
   }

@@ -42,6 +42,8 @@ export const REJECTIONS = [
   'wrong_node',
   'unknown_version',
   'not_admitted',
+  // Release 0.3.0 takes this code for a malformed response, and also redials.
+  'duplicate',
 ] as const;
 type RejectionName = (typeof REJECTIONS)[number];
 

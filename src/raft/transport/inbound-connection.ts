@@ -19,7 +19,7 @@ import {
   PROTOCOL_VERSION,
   type Rejection,
 } from './handshake.js';
-import { type LinkContext, TICK_MS, type TransportEvent } from './link-context.js';
+import { type LinkContext, SILENT_TICKS, TICK_MS, type TransportEvent } from './link-context.js';
 import { MalformedFrame } from './malformed-frame.js';
 import { PeerCertificate } from './peer-tls.js';
 import { remoteName } from './tcp-sockets.js';
@@ -37,6 +37,8 @@ export interface InboundOwner {
   expectedIncarnation(node: NodeId): string | null;
   /** Returns an application-level reason to reject the peer, or null. */
   admit(peer: Identity): Admission;
+  /** Returns the open connection from the node, if any. */
+  connectionFrom(node: NodeId): InboundConnection | undefined;
   accepted(connection: InboundConnection): void;
   closed(connection: InboundConnection): void;
   deliver(from: NodeId, channel: Channel, frame: Buffer): void;
@@ -59,6 +61,7 @@ export class InboundConnection {
   #deadline: Timer;
   #receivedBytes = 0;
   #ackedBytes = 0;
+  #ticksSinceFrame = Number.POSITIVE_INFINITY;
 
   constructor(context: LinkContext, owner: InboundOwner, socket: Socket) {
     this.#context = context;
@@ -109,6 +112,7 @@ export class InboundConnection {
 
   /** Acknowledges the bytes received so far, and rechecks the certificate. */
   tick(): void {
+    this.#ticksSinceFrame++;
     this.#untrustedMs = this.#certificate.isTrusted ? 0 : this.#untrustedMs + TICK_MS;
     if (this.#untrustedMs >= this.#context.limits.untrustedMs) this.close('its certificate is no longer trusted');
     if (this.#phase === 'open' && this.#checkCluster()) this.#acknowledge();
@@ -155,12 +159,31 @@ export class InboundConnection {
       this.#respondAndClose(null);
       return;
     }
+    const current = this.#owner.connectionFrom(hello.node);
+    if (current?.isInUseBy(hello)) {
+      // If the other end has been closed without our noticing, its host responds to this with a reset.
+      current.#sendCount();
+      this.#reject(hello.node, {
+        name: 'duplicate',
+        detail: `${hello.node} is still connected from ${current.remote}`,
+      });
+      return;
+    }
     this.#deadline.cancel();
     this.#peer = { clusterId: hello.clusterId, node: hello.node, incarnation: hello.incarnation };
     this.#phase = 'open';
     this.#socket.write(this.#encodeResponse(null));
     this.#owner.accepted(this);
     if (handshake.rest.length > 0) this.#onFrames(handshake.rest);
+  }
+
+  /**
+   * A process closes its connection before it opens the next. If this one is still in use, a hello with the same
+   * identity may thus come from a copy of the peer's data directory, which must not displace it.
+   */
+  isInUseBy({ incarnation, clusterId }: Identity): boolean {
+    const isSame = incarnation === this.#peer!.incarnation && clusterId === this.#peer!.clusterId;
+    return isSame && this.#ticksSinceFrame <= SILENT_TICKS && !this.#socket.readableEnded;
   }
 
   #checkPeer(peer: Identity): Rejection | null {
@@ -185,6 +208,7 @@ export class InboundConnection {
 
   #onFrames(chunk: Buffer): void {
     if (this.#phase !== 'open' || !this.#checkCluster()) return;
+    this.#ticksSinceFrame = 0;
     this.#parser.push(chunk);
     this.#receivedBytes += chunk.length;
     if (this.#receivedBytes - this.#ackedBytes >= ACK_EVERY_BYTES) this.#acknowledge();

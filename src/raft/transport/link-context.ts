@@ -34,6 +34,8 @@ export interface TransportLimits {
 
 /** The interval at which connections are checked. */
 export const TICK_MS = 1000;
+/** Heartbeats and acknowledgements come once per tick, so a healthy connection can miss one tick but not two. */
+export const SILENT_TICKS = 2;
 const MIB = 1024 * 1024;
 
 export const DEFAULT_LIMITS: TransportLimits = {
@@ -85,6 +87,8 @@ export interface LinkContext {
   tls: PeerTls | undefined;
   readonly counters: { writes: number; dials: number };
   readonly writer: SocketWriter;
+  /** The peers that have never accepted this process, and currently reject it as a duplicate. */
+  readonly contestedBy: Set<NodeId>;
   /** This node's current identity. The cluster id is set when it joins. */
   identity(): Identity;
   emit(peer: NodeId, event: PeerEvent): void;

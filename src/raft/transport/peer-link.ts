@@ -27,7 +27,7 @@ import {
   PROTOCOL_VERSION,
   type Rejection,
 } from './handshake.js';
-import { type LinkContext, TICK_MS } from './link-context.js';
+import { type LinkContext, SILENT_TICKS, TICK_MS } from './link-context.js';
 import { MalformedFrame } from './malformed-frame.js';
 import { PeerCertificate, type PeerTls, tlsProblem } from './peer-tls.js';
 import { SendQueue } from './send-queue.js';
@@ -37,8 +37,12 @@ import { dial } from './tcp-sockets.js';
 const STABLE_AFTER_MS = 1000;
 /** A dial older than this is restarted when the peer connects to us. */
 const STALE_DIAL_MS = 200;
-/** Acknowledgements come once per tick, so a healthy connection can miss one tick but not two. */
-const SILENT_TICKS = 2;
+/**
+ * A peer also rejects a node as a duplicate while its previous connection has been silent for less than 3 s, as after a
+ * quick move. This many rejections in a row, at this backoff, take longer than that.
+ */
+const MAX_DUPLICATE_REJECTIONS = 25;
+const MAX_DUPLICATE_BACKOFF_MS = 320;
 const ACK_BYTES = 8;
 
 interface CloseCause {
@@ -46,6 +50,7 @@ interface CloseCause {
   readonly rejection?: Rejection;
   readonly idTakenIn?: string | undefined;
   readonly gone?: boolean;
+  readonly isDuplicate?: boolean;
 }
 
 export class PeerLink {
@@ -83,6 +88,8 @@ export class PeerLink {
   #stalledTicks = 0;
   /** True if the peer has connected to us since its last acknowledgement, as it does after a restart. */
   #mayHaveRestarted = false;
+  #wasAccepted = false;
+  #duplicateRejections = 0;
   /** The IP addresses that `tryIp` is probing. */
   readonly #probing = new Set<string>();
   /** Whether a flush is scheduled after the current callback, or after the current event loop iteration. */
@@ -104,6 +111,11 @@ export class PeerLink {
 
   get isUp(): boolean {
     return this.#phase === 'up' || this.#renewing;
+  }
+
+  /** True if the peer keeps hearing from another process with this node's identity. */
+  get prefersAnotherProcess(): boolean {
+    return this.#duplicateRejections >= MAX_DUPLICATE_REJECTIONS;
   }
 
   get queuedBytes(): number {
@@ -146,6 +158,7 @@ export class PeerLink {
 
   close(): void {
     this.#abandon();
+    this.#recordOutcome(false);
     this.#phase = 'closed';
     this.#queue.clear();
   }
@@ -252,6 +265,7 @@ export class PeerLink {
       return;
     }
     const rejection = response.rejection ?? checkIdentity(this.#own, response, this.#address.incarnation);
+    if (rejection?.name === 'duplicate') return this.#end(socket, { reason: rejection.detail, isDuplicate: true });
     if (rejection !== null) {
       this.#reject(socket, rejection, idTakenIn(response));
       return;
@@ -266,6 +280,8 @@ export class PeerLink {
     this.#timer?.cancel();
     this.#timer = null;
     this.#phase = 'up';
+    this.#wasAccepted = true;
+    this.#recordOutcome(false);
     this.#sinceMs = this.#context.clock.monotonicMs();
     this.#backoffMs = this.#context.limits.backoffMinMs;
     this.#sentBytes = 0;
@@ -279,6 +295,13 @@ export class PeerLink {
       this.#renewing = false;
       this.#flush();
     } else this.#context.emit(this.#peer, { kind: 'up', incarnation: remote.incarnation });
+  }
+
+  /** Records whether the latest dial was rejected as a duplicate. */
+  #recordOutcome(isDuplicate: boolean): void {
+    this.#duplicateRejections = isDuplicate ? this.#duplicateRejections + 1 : 0;
+    this.#context.contestedBy[isDuplicate && !this.#wasAccepted ? 'add' : 'delete'](this.#peer);
+    if (isDuplicate) this.#backoffMs = Math.min(this.#backoffMs, MAX_DUPLICATE_BACKOFF_MS);
   }
 
   #renewIfOutdated(): void {
@@ -308,6 +331,7 @@ export class PeerLink {
     const wasProvisional = this.#own.clusterId === null && this.#remote?.clusterId === null;
     const stable = wasUp && this.#context.clock.monotonicMs() - this.#sinceMs >= STABLE_AFTER_MS;
     this.#abandon();
+    this.#recordOutcome(cause.isDuplicate === true);
     // Includes running out of addresses: the name may resolve differently by now.
     if (cause.rejection === undefined) this.#wrongAddresses.clear();
     if (wasUp && !wasProvisional) this.#report('outbound_broken', cause.reason);

@@ -22,6 +22,13 @@ import { parsePeerTls, type TransportTls } from './peer-tls.js';
 import { type Listener, listen } from './tcp-sockets.js';
 import { CHANNELS } from './wire-frame.js';
 
+/** How long a start waits for a connection to one of `ownAddresses`, and for the response. The host may be gone. */
+const OWN_CONNECT_MS = 300;
+const OWN_RESPONSE_MS = 1_500;
+
+const duplicateError = (self: NodeId, where: string): Error =>
+  new Error(`another process is already running as ${self} ${where}: a copy of a data_dir cannot run beside it`);
+
 export interface TcpTransportOptions {
   readonly self: NodeId;
   /** Port 0 picks a free port; see `TcpTransport.address`. */
@@ -32,6 +39,10 @@ export interface TcpTransportOptions {
   readonly clusterId: () => string | null;
   /** Returns a reason to reject an inbound peer, such as its removal, or null. Precedes the incarnation check. */
   readonly admit?: (peer: Identity) => Admission;
+  /** Where another process of this node would listen. The transport does not open if one responds. */
+  readonly ownAddresses?: readonly string[];
+  /** Called if peers use another process of this node instead. This process must then stop. */
+  readonly onDuplicate?: (error: Error) => void;
   readonly onEvent?: (event: TransportEvent) => void;
   readonly clock: Clock;
   readonly random: Random;
@@ -47,7 +58,7 @@ export interface TcpTransport extends Transport {
   setTls(tls: TransportTls): void;
 }
 
-/** Starts the transport. Rejects with the system error, such as `EADDRINUSE`, if it cannot listen. */
+/** Starts the transport. Rejects if the node is already running, or with a system error such as `EADDRINUSE`. */
 export async function openTcpTransport(options: TcpTransportOptions): Promise<TcpTransport> {
   const limits = { ...DEFAULT_LIMITS, ...options.limits };
   if (limits.snapshotWindowBytes < 256 * 1024) throw new Error('invariant: snapshotWindowBytes is below 256 KiB');
@@ -86,6 +97,7 @@ class TcpTransportImpl implements TcpTransport, InboundOwner {
       tls: options.tls && parsePeerTls(options.tls),
       counters: { writes: 0, dials: 0 },
       writer: new SocketWriter(limits.socketBytes),
+      contestedBy: new Set(),
       identity: () => ({ clusterId: clusterId(), node: self, incarnation }),
       emit: (peer, event) => {
         for (const listener of this.#listeners) listener(peer, event);
@@ -96,6 +108,7 @@ class TcpTransportImpl implements TcpTransport, InboundOwner {
 
   async open(): Promise<void> {
     const { limits, tls, report } = this.#context;
+    await Promise.all([...new Set(this.#options.ownAddresses)].map((address) => this.#checkNotRunningAt(address)));
     this.#listener = await listen(
       this.#options.listen,
       tls,
@@ -106,6 +119,34 @@ class TcpTransportImpl implements TcpTransport, InboundOwner {
       report,
     );
     this.#armTick();
+  }
+
+  /** This process does not listen yet, so a response under its name comes from another. */
+  async #checkNotRunningAt(address: string): Promise<void> {
+    const { clock, clusterId } = this.#options;
+    if (clusterId() === null) return;
+    const probe = new Discovery(this.#quietContext, address);
+    const timers = [
+      clock.after(OWN_CONNECT_MS, () => clock.soon(() => probe.isConnecting && probe.cancel())),
+      clock.after(OWN_RESPONSE_MS, () => probe.cancel()),
+    ];
+    const found = await probe.result;
+    for (const timer of timers) timer.cancel();
+    // The incarnation may differ: a copy that was made during writes can have a corrupt log, and then takes a new one.
+    if (found?.node === this.self && found.clusterId === clusterId()) throw duplicateError(this.self, `at ${address}`);
+  }
+
+  /** A running node stays while any peer accepts it, in case a copy was first to reach a peer that has restarted. */
+  #checkNotDuplicate(): void {
+    for (const [peer, link] of this.#links) {
+      if (link.prefersAnotherProcess && (this.#context.contestedBy.has(peer) || this.stats().connected === 0))
+        this.#options.onDuplicate?.(duplicateError(this.self, `and is connected to ${peer}`));
+    }
+  }
+
+  /** For probes of an address that is only a guess. Whatever else responds there is not worth a report. */
+  get #quietContext(): LinkContext {
+    return { ...this.#context, report: () => {} };
   }
 
   get address(): HostPort {
@@ -130,6 +171,8 @@ class TcpTransportImpl implements TcpTransport, InboundOwner {
   // ---- Transport
 
   send(to: NodeId, channel: Channel, frame: Uint8Array, lane?: number): boolean {
+    // This process may be a copy. A peer that has just restarted cannot tell, and would count its votes.
+    if (this.#context.contestedBy.size > 0) return false;
     const link = this.#links.get(to);
     return link?.send(channel, frame, lane) ?? false;
   }
@@ -179,8 +222,7 @@ class TcpTransportImpl implements TcpTransport, InboundOwner {
   }
 
   suggestIp(peer: NodeId, ip: string): void {
-    // The address is only a guess, so whatever else responds there is not reported.
-    void this.#links.get(peer)?.tryIp(ip, (address) => this.discover(address, { ...this.#context, report: () => {} }));
+    void this.#links.get(peer)?.tryIp(ip, (address) => this.discover(address, this.#quietContext));
   }
 
   #trySourceIp(peer: NodeId): void {
@@ -214,6 +256,7 @@ class TcpTransportImpl implements TcpTransport, InboundOwner {
   #armTick(): void {
     this.#tickTimer = this.#context.clock.after(TICK_MS, () => {
       this.#armTick();
+      this.#checkNotDuplicate();
       for (const link of [...this.#links.values()]) link.tick();
       for (const inbound of [...this.#inbound.values()]) inbound.tick();
       for (const node of this.#inbound.keys()) this.#trySourceIp(node);
@@ -228,6 +271,10 @@ class TcpTransportImpl implements TcpTransport, InboundOwner {
 
   admit(peer: Identity): Admission {
     return this.#options.admit?.(peer) ?? null;
+  }
+
+  connectionFrom(node: NodeId): InboundConnection | undefined {
+    return this.#inbound.get(node);
   }
 
   accepted(connection: InboundConnection): void {

@@ -438,11 +438,11 @@ describe('TCP transport', () => {
     const n1 = await open('n1', { stallMs: 60_000 });
     const vanished = await server('raw');
     const port = Number(vanished.address.split(':')[1]);
+    await openAt('raw', '127.0.0.2', port, 'c1');
     const lookup = mockDns(['127.0.0.1']);
     try {
       n1.setPeers(new Map([['raw', { address: `raw.test:${port}`, incarnation: null }]]));
       await until(() => n1.send('raw', Channel.Rpc, Buffer.of(1)));
-      await openAt('raw', '127.0.0.2', port, 'c1');
       await client(n1).sendHello('raw', 'n1');
       await until(() => {
         n1.suggestIp!('raw', '127.0.0.2');
@@ -451,6 +451,25 @@ describe('TCP transport', () => {
     } finally {
       lookup.restore();
     }
+  });
+
+  it('keeps a connection that is in use, and silences a second process with the same identity', async () => {
+    const [n1, , original] = [await open('n1'), await open('n2'), await open('n3')];
+    const peers = (...ids: string[]) =>
+      new Map(ids.map((id) => [id, { address: world.address(id), incarnation: null }]));
+    const send = (from: Transport, to: string) => from.send(to, Channel.Rpc, Buffer.of(1));
+    let received = 0;
+    n1.onFrame(Channel.Rpc, () => received++);
+    const events = eventsOf(original);
+    original.setPeers(peers('n1'));
+    await until(() => send(original, 'n1') && received > 0);
+    const copy = await openAt('n3', '127.0.0.1', 0, 'c1');
+    copy.setPeers(peers('n1', 'n2'));
+    const rejections = () => reasons().filter((reason) => reason.includes('duplicate: n3 is still connected'));
+    await until(() => send(original, 'n1') && rejections().length > 1 && copy.stats().connected === 1);
+    expect([send(copy, 'n2'), events]).toEqual([false, ['n1 up']]);
+    await original.close();
+    await until(() => send(copy, 'n1') && send(copy, 'n2'));
   });
 
   it('closes discovery connections on close', async () => {

@@ -49,7 +49,7 @@ export interface Heartbeat {
   readonly initialVoters: readonly NodeId[];
   /** The members' incarnations, as far as the sender has fixed them. Sent only while a node lacks the cluster id. */
   readonly incarnations?: Readonly<Record<NodeId, string>> | undefined;
-  /** The sender's process start time on its own clock. */
+  /** The sender's process start time on its own clock. Release 0.3.0 requires it. */
   readonly startedMs: number;
   /** The highest feature level of the sender's build, and the minimum level of its data directory. */
   readonly supportedLevel: number;

@@ -35,7 +35,6 @@ import type { ShardMapCache } from '../map/shard-map-cache.js';
 import type { AddressBook, NodeAddress } from './address-book.js';
 import { findControllerNodes } from './controller-nodes.js';
 import { Decommission, DrainedWhileDownError } from './decommission.js';
-import { DuplicateNodeDetector } from './duplicate-node-detector.js';
 import { type FenceKind, Fences } from './fences.js';
 import { InitialMembers } from './initial-members.js';
 import { JoinRegistrar } from './join-registrar.js';
@@ -92,7 +91,6 @@ interface PeerManagerOptions {
 
 export class PeerManager {
   readonly decommission: Decommission;
-  readonly duplicates: DuplicateNodeDetector;
   readonly registrar: JoinRegistrar;
   readonly losses: LossReports;
   readonly readmission: Readmission;
@@ -126,7 +124,6 @@ export class PeerManager {
       liveness,
       event,
     });
-    this.duplicates = new DuplicateNodeDetector(clock, event);
     this.registrar = new JoinRegistrar({ controller, event, failed });
     const reportFrom = (peer: NodeId) => (liveness.isHealthy(peer) ? liveness.lastHeartbeat(peer)?.losses : undefined);
     this.losses = new LossReports({ self: self.id, clock, host, maps, shortage: options.health.shortage, reportFrom });
@@ -329,10 +326,10 @@ export class PeerManager {
   #onHeartbeat(heartbeat: Heartbeat): void {
     this.#checkLevel(heartbeat);
     this.initialMembers.onHeartbeat(heartbeat);
-    const { node, controllers, controllerLeader, epoch, joins, startedMs } = heartbeat;
+    const { node, controllers, controllerLeader, epoch, joins } = heartbeat;
     const { self, host, maps, mapWatcher, leaders, addressBook } = this.#options;
     addressBook.learnControllers(controllers, epoch);
-    if (this.duplicates.observe(node.id, startedMs)) addressBook.updateAddress(node.id, node.peer);
+    addressBook.updateAddress(node.id, node.peer);
     for (const [peer, ip] of Object.entries(heartbeat.ips ?? {})) this.#options.transport.suggestIp?.(peer, ip);
     if (joins && addressBook.isInvited(node.id)) this.registrar.register(heartbeat);
     this.#firstContactEpoch ??= this.#hasCurrentMap(heartbeat) ? epoch : null;
