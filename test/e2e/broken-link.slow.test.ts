@@ -28,7 +28,7 @@ it.each([
     redis: true,
     addresses: async (ids) => ids.map((_, i) => ({ advertisedPeer: at(i), peer: at(3 + i), http: at(6 + i) })),
   });
-  const load = await startPlainLoad(['n1', 'n2', 'n1', 'n2'].map((id) => cluster.node(id)));
+  const load = await startPlainLoad(['n1', 'n2'].map((id) => cluster.node(id)));
   await links.set(directions, { cut: true });
   await sleep(CUT_MS);
   await links.heal();

@@ -464,6 +464,11 @@ export class Replica {
     this.#firstCampaign.start();
   }
 
+  /** Reports a broken link to a node that others still reach. If it leads, no election will end the wait of reads. */
+  linkBroken(node: NodeId): void {
+    if ((this.leaderNode ?? node) === node) this.#reads.rejectAll();
+  }
+
   /** Reports that a node's process has exited. If it was the leader, an election starts without the usual timeout. */
   nodeGone(node: NodeId): void {
     if (this.leaderNode !== node) return;

@@ -48,7 +48,7 @@ const relayMethod = defineMethod(Method.Relay, requestSchema, responseSchema);
 
 interface RpcRelayOptions {
   readonly clock: Clock;
-  readonly host: Pick<ReplicaHost, 'maxMessageAgeMs'>;
+  readonly host: Pick<ReplicaHost, 'maxMessageAgeMs' | 'groups' | 'get'>;
   readonly rpc: Rpc;
   readonly liveness: Pick<NodeLiveness, 'relaysTo' | 'peersReaching' | 'markLinkBroken'>;
 }
@@ -85,7 +85,10 @@ export function installRpcRelay({ clock, host, rpc, liveness }: RpcRelayOptions)
   const onStall = async (peer: NodeId): Promise<void> => {
     if (liveness.relaysTo(peer).length === 0 && !testing.has(peer)) {
       testing.add(peer);
-      if (await isBroken(peer)) liveness.markLinkBroken(peer);
+      if (await isBroken(peer)) {
+        liveness.markLinkBroken(peer);
+        for (const group of host.groups()) host.get(group)?.linkBroken(peer);
+      }
       testing.delete(peer);
     }
     if (liveness.relaysTo(peer).length > 0 && host.maxMessageAgeMs() <= MAX_REQUEST_AGE_MS) rpc.resendCallsTo(peer);

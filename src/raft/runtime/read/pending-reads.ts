@@ -12,7 +12,7 @@ export interface ReadWaiter {
    * `rejected` is then called.
    */
   ready(): void;
-  /** The replica is stopping or has too many pending reads. Try another replica. */
+  /** The replica is stopping, is cut off from its leader or has too many pending reads. Try another replica. */
   rejected(): void;
 }
 
@@ -114,6 +114,11 @@ export class PendingReads {
   /** Rejects all reads. No more may be added. */
   abandonAll(): void {
     this.#abandoned = true;
+    this.rejectAll();
+  }
+
+  /** Must not be called by a waiter. */
+  rejectAll(): void {
     const all = [...this.#queued];
     for (const { waiters } of this.#requested) for (const waiter of waiters) all.push(waiter);
     for (const { waiters } of this.#confirmed) for (const waiter of waiters) all.push(waiter);

@@ -291,7 +291,12 @@ describe('a typed request', () => {
         markLinkBroken: () => {},
       };
       for (const { rpc } of [nodes.a, nodes.b])
-        installRpcRelay({ clock: nodes.clock, rpc, liveness, host: { maxMessageAgeMs: () => 0 } });
+        installRpcRelay({
+          clock: nodes.clock,
+          rpc,
+          liveness,
+          host: { maxMessageAgeMs: () => 0, groups: () => [], get: () => undefined },
+        });
       const request = () => nodes.settle(nodes.a.rpc.request(to, double, { op: 'double', n: 2 }, 300));
       return { server: nodes[to], request };
     }
