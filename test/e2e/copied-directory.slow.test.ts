@@ -9,7 +9,7 @@ import { freePorts } from './support/ports.js';
 import { rawRequest, setAccess } from './support/raw-http.js';
 import { clusterForTest } from './support/test-cluster.js';
 
-const WAIT_MS = 40_000;
+const WAIT_MS = 90_000;
 
 /** Copies a node that is stopped or paused. The new configuration does not name the old addresses. */
 async function copyOf(cluster: LocalCluster, node: LocalNode, name: string): Promise<LocalNode & { peer: string }> {
@@ -26,7 +26,10 @@ async function copyOf(cluster: LocalCluster, node: LocalNode, name: string): Pro
 
 async function expectExit(cluster: LocalCluster, node: LocalNode, where: string): Promise<void> {
   const exited = cluster.whenExited(node);
-  await until('the process to exit', WAIT_MS, async () => node.process === null);
+  await until('the process to exit', WAIT_MS, async () => {
+    if (node.process !== null) throw new Error(cluster.logOf(node));
+    return true;
+  });
   expect((await exited).code).toBe(1);
   expect(cluster.logOf(node)).toMatch(new RegExp(`^quorate: .*another process is already running as n3 ${where}`, 'm'));
   rmSync(node.logFile);

@@ -22,9 +22,8 @@ import { parsePeerTls, type TransportTls } from './peer-tls.js';
 import { type Listener, listen } from './tcp-sockets.js';
 import { CHANNELS } from './wire-frame.js';
 
-/** How long a start waits for a connection to one of `ownAddresses`, and for the response. The host may be gone. */
+/** How long a start waits for a connection to one of `ownAddresses`, whose host may be gone. */
 const OWN_CONNECT_MS = 300;
-const OWN_RESPONSE_MS = 1_500;
 
 const duplicateError = (self: NodeId, where: string): Error =>
   new Error(`another process is already running as ${self} ${where}: a copy of a data_dir cannot run beside it`);
@@ -126,12 +125,9 @@ class TcpTransportImpl implements TcpTransport, InboundOwner {
     const { clock, clusterId } = this.#options;
     if (clusterId() === null) return;
     const probe = new Discovery(this.#quietContext, address);
-    const timers = [
-      clock.after(OWN_CONNECT_MS, () => clock.soon(() => probe.isConnecting && probe.cancel())),
-      clock.after(OWN_RESPONSE_MS, () => probe.cancel()),
-    ];
+    const timer = clock.after(OWN_CONNECT_MS, () => clock.soon(() => probe.isConnecting && probe.cancel()));
     const found = await probe.result;
-    for (const timer of timers) timer.cancel();
+    timer.cancel();
     // The incarnation may differ: a copy that was made during writes can have a corrupt log, and then takes a new one.
     if (found?.node === this.self && found.clusterId === clusterId()) throw duplicateError(this.self, `at ${address}`);
   }

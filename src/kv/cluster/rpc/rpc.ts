@@ -114,6 +114,8 @@ export class Rpc {
   readonly #sessions = new Map<NodeId, number>();
   /** For each peer that owes a prompt reply, the number of sweeps since its last reply. */
   #silentSweeps = new Map<NodeId, number>();
+  /** The peers whose latest direct reply to a `Get` was large. */
+  readonly #sendsLargeValues = new Set<NodeId>();
   #onStall: (peer: NodeId) => void = NOOP;
   readonly #suspects = new Set<NodeId>();
   /** Requests that arrived before their handler was registered: peers connect while a node still reads its disk. */
@@ -230,6 +232,8 @@ export class Rpc {
       const { to, session, frame } = call;
       const timeoutMs = call.deadlineMs - this.#clock.monotonicMs();
       if (to !== peer || frame === null || call.isResending || timeoutMs <= 0) continue;
+      // A large value delays pings on a slow link. The router repeats such reads itself, with a timeout that adapts.
+      if (call.method === Method.Get && this.#sendsLargeValues.has(peer)) continue;
       const relayed = this.#relay(to, Method.Resend, pack({ caller: this.self, session, frame }), timeoutMs);
       call.isResending = relayed !== null;
       void relayed?.then((result) => {
@@ -296,6 +300,8 @@ export class Rpc {
       return;
     }
     if (kind !== Kind.Reply && kind !== Kind.Error) return;
+    if (method === Method.Get && this.#connected.has(from))
+      this.#sendsLargeValues[body.length > SMALL_REPLY_BYTES ? 'add' : 'delete'](from);
     const call = this.#calls.get(id);
     if (session !== this.#session || call?.to !== from) return;
     this.#calls.delete(id);
