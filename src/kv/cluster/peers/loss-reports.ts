@@ -45,6 +45,8 @@ export class LossReports {
   /** Records a claim if the node has the cluster id, which it saves only after deleting its own controller replica. */
   observeHandshake({ node, incarnation, clusterId }: Identity): void {
     const { maps, clock } = this.#options;
+    // A damaged copy of this node's directory is probing for the original, and is about to exit.
+    if (node === this.#options.self) return;
     if (clusterId === null || !isIdTaken(maps.map, { id: node, incarnation })) return;
     const others = this.#claims.filter((claim) => claim.incarnation !== incarnation);
     this.#claims = [...others, { node, incarnation, expiresMs: clock.monotonicMs() + CLAIM_TTL_MS }].slice(-MAX_CLAIMS);
