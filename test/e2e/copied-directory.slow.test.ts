@@ -68,9 +68,7 @@ it('accepts a node that has moved, and ends its old process if that returns', as
     const { ca, token } = cluster.access;
     const node = Object.assign(moved, { http: moved.http.replace('http', 'https') });
     setAccess(node.http, { ca, token });
-    const t = Date.now();
     await cluster.whenReady(node, WAIT_MS);
-    console.log(name, Date.now() - t);
     await until('the new address', WAIT_MS, async () => (await cluster.clusterView()).nodes[2]!.peer === node.peer);
     return node;
   };

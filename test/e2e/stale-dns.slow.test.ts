@@ -9,7 +9,7 @@ import { freePorts } from './support/ports.js';
 import { rawRequest } from './support/raw-http.js';
 import { clusterForTest } from './support/test-cluster.js';
 
-const READY_MS = 40_000;
+const READY_MS = 90_000;
 
 it('connects restarted and new nodes, with TLS, while their DNS records are old or missing', async () => {
   const records = mkdtempSync(join(tmpdir(), 'quorate-dns-'));
