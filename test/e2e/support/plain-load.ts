@@ -9,14 +9,12 @@ import { rawRequest } from './raw-http.js';
 const PAUSE_MS = 250;
 
 export async function startPlainLoad(nodes: readonly LocalNode[]) {
-  const result = { failures: [] as string[], longestMs: 0 };
+  const result = { failures: [] as string[] };
   const loops: Promise<unknown>[] = [];
   let isStopped = false;
   const loop = async (send: (n: number) => Promise<unknown>) => {
     for (let n = 1; !isStopped; n++) {
-      const startMs = performance.now();
       await send(n);
-      result.longestMs = Math.max(result.longestMs, performance.now() - startMs);
       await sleep(PAUSE_MS);
     }
   };

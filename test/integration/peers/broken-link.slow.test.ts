@@ -53,7 +53,6 @@ it.each([
     cluster.heal();
     await cluster.scheduler.runFor(4_000);
   });
-  console.log(JSON.stringify(longestMs));
   expect(Object.entries(longestMs).filter(([, ms]) => ms > 2_000)).toEqual([]);
 });
 
