@@ -4,7 +4,7 @@
  */
 
 import type { GroupId, NodeId } from '../../raft/index.js';
-import { addedMembers, type MemberChange } from '../model/member-change.js';
+import type { MemberChange } from '../model/member-change.js';
 import { groupName, groupOf, hasMajority, isFormed, nodesOf, type ShardMap } from '../model/shard-map.js';
 import { eligibleNodes } from '../planner/placement.js';
 import type { ControllerCommand } from '../state/commands/registry.js';
@@ -18,6 +18,7 @@ export interface StopView {
   /** The node that is to stop. */
   readonly node: NodeId;
   readonly map: ShardMap;
+  /** Empty if the controller did not respond. The map still shows the learners of changes in flight. */
   readonly changes: readonly MemberChange[];
   /** Never null for the node that is to stop. */
   readonly faultOf: (node: NodeId, group: GroupId) => MemberFault | null;
@@ -56,7 +57,7 @@ export function stopRepair(view: StopView, group: GroupId, limits: MoveLimits): 
   if (!hasMajority(members, isRunning)) return null;
   if (change === undefined && hasMajority(members, stays)) return 'wait';
 
-  const learners = change === undefined ? [] : nodesOf({ members: addedMembers(change) });
+  const learners = nodesOf({ members: entry.joining });
   const isUsable = (node: NodeId): boolean => stays(node) || acceptsReplicas(node);
   const spares = eligibleNodes(map, entry).filter(({ id }) => acceptsReplicas(id));
   const available = members.filter(stays).length + learners.filter(isUsable).length + spares.length;
@@ -65,8 +66,9 @@ export function stopRepair(view: StopView, group: GroupId, limits: MoveLimits): 
 
   const cause = `${view.node} is stopping, and the majority depends on it`;
   // A group has one change at a time, and the member driver would wait long for a learner that is gone.
-  if (change !== undefined)
-    return learners.every(isUsable) ? 'wait' : { kind: 'give_up_members', change: change.id, reason: cause };
+  if (change?.givenUp === null && !learners.every(isUsable))
+    return { kind: 'give_up_members', change: change.id, reason: cause };
+  if (change !== undefined || learners.length > 0) return 'wait';
   // A planned shard follows the members of its source, and the member driver completes an in-place rebuild.
   if (!isFormed(entry) || entry.rebuilds?.some(({ node, outOfSpace }) => !outOfSpace && isUsable(node))) return 'wait';
 

@@ -1,5 +1,6 @@
 /** Tests the repair before a stop, and `ok-to-stop`. */
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { ControllerClient } from '../../../src/kv/cluster/map/controller-client.js';
 import { MessageType } from '../../../src/raft/index.js';
 import { FIRST_LEVEL } from '../../../src/shardctrl/index.js';
 import { expectAll, expectSettled, fill, mapOf, membersOf } from '../../support/membership.js';
@@ -135,6 +136,35 @@ describe('a node on which a majority depends', () => {
     await cluster.start('n2');
     await expectSettled(cluster);
     expect(membersOf(cluster, 1)).toEqual(['n1', 'n2', 'n4']);
+  });
+
+  it('keeps waiting for a repair while the controller does not respond', async () => {
+    const cluster = await filled({ nodes: 4, shards: 1 });
+    await stop(cluster, 'n3');
+    cluster.network.filterRaft((frame, _, to) => (to === 'n4' ? null : frame));
+    const stopping = signal(cluster, 'n2');
+    await cluster.until(() => cluster.controller().changes().length === 2, 'both repairs to start');
+    const members = vi.spyOn(ControllerClient.prototype, 'members').mockResolvedValue(null);
+    onTestFinished(() => members.mockRestore());
+    await cluster.scheduler.runFor(2_000);
+    members.mockRestore();
+    cluster.network.filterRaft(null);
+    await expectServes(cluster, () => cluster.settle(stopping));
+  });
+
+  it('waits for a member that is being rebuilt', async () => {
+    const cluster = await filled({ nodes: 3, shards: 1 });
+    await stop(cluster, 'n3');
+    cluster.wipe('n3', 'everything');
+    cluster.network.filterRaft((frame, _, to) => (to === 'n3' ? null : frame));
+    await cluster.start('n3');
+    unwrap(await cluster.settle(cluster.node('n1').admin.replaceNode({ id: 'n3' }, 8_000)));
+    await cluster.until(() => mapOf(cluster).shards[0]!.joining.length > 0, 'the rebuild to start');
+    expect((await check(cluster, 'n2')).ok).toBe(false);
+    // The rejected handshakes of the new incarnation are logged as errors.
+    cluster.errors.length = 0;
+    cluster.scheduler.after(3_000, () => cluster.network.filterRaft(null));
+    await expectServes(cluster, () => stop(cluster, 'n2'));
   });
 
   it('waits for a member that is far behind, and does not replace it', async () => {
