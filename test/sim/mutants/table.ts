@@ -200,6 +200,17 @@ export const MUTANTS: readonly SimulatedMutant[] = [
 
   // Membership
   {
+    name: 'stop-not-announced',
+    property: 'two nodes that stop together do not count on each other',
+    file: 'src/kv/cluster/replica/stop-guard.ts',
+    find: 'liveness.markStopping();',
+    replace: '',
+    caughtBy: 'has no majority',
+    scenario: 'stopOfRequiredNode',
+    seconds: 2,
+    seed: 15,
+  },
+  {
     name: 'unlimited-moves',
     property: 'a node sends and receives a limited number of replicas at a time',
     file: 'src/shardctrl/membership/move-limits.ts',
