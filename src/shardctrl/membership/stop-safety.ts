@@ -5,7 +5,15 @@
 
 import type { GroupId, NodeId } from '../../raft/index.js';
 import type { MemberChange } from '../model/member-change.js';
-import { groupName, groupOf, hasMajority, isFormed, nodesOf, type ShardMap } from '../model/shard-map.js';
+import {
+  CONTROLLER_GROUP,
+  groupName,
+  groupOf,
+  hasMajority,
+  isFormed,
+  nodesOf,
+  type ShardMap,
+} from '../model/shard-map.js';
 import { eligibleNodes } from '../planner/placement.js';
 import type { ControllerCommand } from '../state/commands/registry.js';
 import { placeReplica } from './member-repair.js';
@@ -61,10 +69,17 @@ export function stopRepair(view: StopView, group: GroupId, limits: MoveLimits): 
   const isUsable = (node: NodeId): boolean => stays(node) || acceptsReplicas(node);
   const spares = eligibleNodes(map, entry).filter(({ id }) => acceptsReplicas(id));
   const available = members.filter(stays).length + learners.filter(isUsable).length + spares.length;
-  // This also ends the wait when the whole cluster is being stopped.
-  if (2 * available <= members.length || !hasMajority(nodesOf(map.controller), isRunning)) return null;
-
   const cause = `${view.node} is stopping, and the majority depends on it`;
+  const seen = entry.members.map(({ replica }) => replica);
+  if (!hasMajority(nodesOf(map.controller), isRunning)) return null;
+  if (2 * available <= members.length) {
+    // Too few nodes stay, as when the whole cluster is being stopped. Only a controller of five has another way out: its
+    // size is not the operator's choice, so it can drop the members that are gone. It grows again when they return.
+    if (group !== CONTROLLER_GROUP || !hasMajority(members.filter(isRunning), stays)) return null;
+    const gone = members.filter((node) => !isRunning(node));
+    return change === undefined ? { kind: 'change_members', group, add: [], remove: gone, cause, seen } : 'wait';
+  }
+
   // A group has one change at a time, and the member driver would wait long for a learner that is gone.
   if (change?.givenUp === null && !learners.every(isUsable))
     return { kind: 'give_up_members', change: change.id, reason: cause };
@@ -78,6 +93,6 @@ export function stopRepair(view: StopView, group: GroupId, limits: MoveLimits): 
   const remove = members.length < entry.replicas ? [] : [leaving ?? view.node];
   const to = placeReplica({ map, healthy: acceptsReplicas, limits }, entry, remove[0] ?? null);
   if (to === null) return null;
-  const proposal = { group, add: [to], remove, cause, seen: entry.members.map(({ replica }) => replica) };
+  const proposal = { group, add: [to], remove, cause, seen };
   return stays(to) && limits.mayStart(proposal) ? { kind: 'change_members', ...proposal } : 'wait';
 }

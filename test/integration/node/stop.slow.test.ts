@@ -91,6 +91,17 @@ describe('a node on which a majority depends', () => {
     await expectServes(cluster, () => stop(cluster, 'n2', 'n3'));
   });
 
+  it('shrinks a controller of five that has lost two members, until they return', async () => {
+    const cluster = await filled({ nodes: 5, shards: 5 });
+    expect(mapOf(cluster).controller.members).toHaveLength(5);
+    await expectServes(cluster, async () => {
+      await stop(cluster, 'n4', 'n5');
+      await stop(cluster, 'n2');
+    });
+    for (const id of ['n2', 'n4', 'n5']) await cluster.start(id);
+    await cluster.until(() => mapOf(cluster).controller.members.length === 5, 'the controller to grow again');
+  });
+
   it('aborts a move to a node that is gone', async () => {
     const cluster = await filled({ nodes: 6, shards: 1 });
     const change = { id: 's1', add: ['n6'], remove: ['n3'] };
