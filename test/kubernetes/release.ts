@@ -67,6 +67,11 @@ export class Release {
     await this.#run('helm', ['upgrade', 'quorate', CHART, '--reuse-values', '--wait', TIMEOUT, ...flags]);
   }
 
+  /** Returns to the previous revision. */
+  async rollback(): Promise<void> {
+    await this.#run('helm', ['rollback', 'quorate', '--wait', TIMEOUT]);
+  }
+
   async pods(): Promise<Pod[]> {
     const { items } = JSON.parse(await this.kubectl('get', 'pods', '--output=json')) as { items: Pod[] };
     return items.filter(({ metadata }) => /^quorate-\d+$/.test(metadata.name));

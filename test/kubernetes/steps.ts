@@ -49,6 +49,16 @@ export const STEPS = {
   /** quorate-3 returns on its old volume. */
   'scale-to-4': scaleTo(4),
 
+  /** Undoes the previous step and repeats it. This time, quorate-3 returns on an empty volume. */
+  rollback: {
+    async run(release) {
+      await release.rollback();
+      await release.whenHealthy(3);
+      await release.kubectl('delete', 'pvc', 'data-quorate-3');
+      await scaleTo(4).run(release, 3);
+    },
+  },
+
   reshard: {
     async run(release, size) {
       await release.quorate('reshard', '--shards=4', '--watch');
