@@ -23,6 +23,8 @@ import { PauseTimer } from './pause-timer.js';
 
 /** The purge poll interval, as a fraction of the time already waited. */
 const PURGE_POLL_FRACTION = 1 / 4;
+/** Each poll waits a few seconds for the members' forks. */
+const MAX_FORK_POLLS = 10;
 /** After a fork, the nodes count as calm once the latest `calmProbes` took at most `factor` times the quickest. */
 const SETTLE = { intervalMs: 50, probesMin: 10, calmProbes: 4, factor: 2.5 } as const;
 
@@ -98,10 +100,24 @@ export class BatchRun {
   /** Returns null once the new shard has committed an entry. The source keeps serving meanwhile. */
   async #waitForChild(child: ChildShard): Promise<Abort | null> {
     const { from } = this.#batch;
-    const forks = await this.#scope.shards.splitStep('fork', from, child);
-    if (forks.every((hasStarted) => hasStarted === false))
+    if (await this.#haveAllForksFailed(child))
       return abort(`no node could take a checkpoint of ${shardName(from)}; see their logs, or use the method "copy"`);
     return (await this.#context.waitForDestination()) ?? this.#settle();
+  }
+
+  /**
+   * If some forks have failed and none has succeeded, the outcome depends on the members that are late, so they are asked
+   * again. Otherwise the driver would wait out its whole timeout for a shard that can never get a leader.
+   */
+  async #haveAllForksFailed(child: ChildShard): Promise<boolean> {
+    const scope = this.#scope;
+    for (let attempt = 1; attempt <= MAX_FORK_POLLS && !scope.isPlanEnding(this.#batch.plan); attempt++) {
+      const forks = await scope.shards.splitStep('fork', this.#batch.from, child);
+      if (forks.includes(true) || !forks.includes(false)) return false;
+      if (!forks.includes(null)) return true;
+      await scope.sleep(scope.backoffMs(attempt));
+    }
+    return false;
   }
 
   /**

@@ -65,6 +65,20 @@ it('keeps no request waiting for forks that fail on all nodes, and leaves nothin
   await cluster.until(() => cluster.nodes.every(({ host }) => host.size === 2), 'the blank replicas to be removed');
 });
 
+it('retries soon if all forks have failed, and the last one fails late', { tags: 'slow' }, async () => {
+  cluster = await oneShard();
+  const error = new Error('EMFILE');
+  vi.spyOn(SimEngines.prototype, 'checkpoint')
+    .mockRejectedValueOnce(error)
+    .mockRejectedValueOnce(error)
+    .mockImplementationOnce(() => new Promise((_, reject) => cluster.scheduler.after(5_000, () => reject(error))));
+  await startSplit(cluster);
+  const startMs = cluster.scheduler.nowMs;
+  await cluster.untilPlanEnds();
+  expect(shardIds()).toEqual([1, 3]);
+  expect(cluster.scheduler.nowMs - startMs).toBeLessThan(20_000);
+});
+
 it('retries with a new shard, which keeps the weight, and which watches follow', async () => {
   cluster = await oneShard();
   const watches = [await TestWatch.open(cluster, 'n2', 'key=a'), await TestWatch.open(cluster, 'n2', 'prefix=a')];
