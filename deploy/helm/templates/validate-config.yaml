@@ -61,6 +61,15 @@ The node's rules for its settings that values.schema.json cannot express. Render
   {{- end }}
 {{- end }}
 
+{{- /* The kubelet kills a pod when its grace period ends, whatever the node has planned. */}}
+{{- $graceMs := .Values.terminationGracePeriodSeconds | default 300 | mul 1000 }}
+{{- if ge (dig "shutdown" "grace_ms" 0 $config | int64) $graceMs }}
+  {{- fail "config.shutdown.grace_ms: must be less than terminationGracePeriodSeconds; raise that value instead" }}
+{{- end }}
+{{- if ge (dig "http" "unready_delay_ms" 0 $config | int64) $graceMs }}
+  {{- fail "config.http.unready_delay_ms: must be less than terminationGracePeriodSeconds" }}
+{{- end }}
+
 {{- range .Values.env }}
   {{- if and (hasPrefix "QUORATE_" .name) (not (has .name $node.variables)) }}
     {{- fail (printf "env: %s is not a variable of Quorate" .name) }}
