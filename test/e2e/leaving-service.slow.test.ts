@@ -132,10 +132,10 @@ it('an isolated node turns unready, closes its connections, still serves operato
   });
 });
 
-it('an idle node does not wait for its load balancer', async () => {
+it('a node without a load balancer does not wait for one', async () => {
   // The delay would outlast the test's timeout.
   const cluster = await clusterForTest({ nodes: 2, redis: true, config: { http: { unready_delay_ms: 300_000 } } });
-  const client = await RespClient.connect((await balancerForTest(cluster, LAG_MS)).redis);
+  const client = await RespClient.connect(cluster.nodes[0]!.redis!);
   await client.call('set', 'k', 'v');
   expect(await cluster.kill(cluster.nodes[0]!, 'SIGTERM')).toBe(0);
 });

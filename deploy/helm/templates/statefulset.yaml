@@ -114,7 +114,7 @@ spec:
             timeoutSeconds: 10
             failureThreshold: 6
           lifecycle:
-            # An idle node exits at once on SIGTERM. Keep it until the Service has stopped sending new connections.
+            # Keeps serving until the Service has stopped sending new connections.
             preStop: { exec: { command: [sleep, "{{ $preStopSeconds }}"] } }
           resources: {{ toJson .Values.resources }}
           volumeMounts:

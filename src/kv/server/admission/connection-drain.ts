@@ -7,8 +7,6 @@ import type { OutOfService } from '../../api/admin/cluster.js';
 
 /** A load balancer checks a node's health at least this often. */
 const MAX_CHECK_INTERVAL_MS = 60_000;
-/** A node is idle once no client has sent a request for this long. */
-const IDLE_MS = 3_000;
 /**
  * The interval between sweeps, which is how long a silent connection stays open. Closing is safest right after a
  * response, so a node that has waited for its load balancer also waits longer for the next request.
@@ -73,9 +71,9 @@ export class ConnectionDrain {
       this.endClosing();
     } else {
       this.#unreadyMs ??= nowMs;
-      const isInUse = this.#requestMs >= Math.min(this.#unreadyMs, nowMs - IDLE_MS);
-      // An isolated or removed node cannot forward requests while it waits, and an idle node should stop quickly.
-      const waits = isBalanced && (reason === 'drained' || (reason === 'stopping' && isInUse));
+      // An isolated or removed node cannot forward requests while it waits. An idle node does wait, because the load
+      // balancer may send it the next connection.
+      const waits = isBalanced && (reason === 'drained' || reason === 'stopping');
       if (!waits) this.beginClosing();
       else if (nowMs - this.#unreadyMs >= delayMs) this.beginClosing(SWEEP_MS.patient);
       else if (!node.isStopping) this.endClosing();

@@ -9,7 +9,7 @@ afterEach(() => void vi.useRealTimers());
 // The last two numbers are when closing begins, and when the clients count as gone.
 it.each<[OutOfService, string, number | null, number | null]>([
   ['stopping', 'balanced and busy', 8_000, 13_250],
-  ['stopping', 'balanced', 0, 750],
+  ['stopping', 'balanced', 8_000, 9_750],
   ['stopping', 'busy', 0, 5_250],
   ['drained', 'balanced', 8_000, 9_750],
   ['drained', 'busy', 0, 5_250],
