@@ -134,9 +134,10 @@ describe('dev', () => {
   test('passes on QUORATE_* variables except per-node ones', async () => {
     const port = await freePorts(2);
     const env = { QUORATE_ID: 'x', QUORATE_LISTEN_HTTP: '127.0.0.1:1', QUORATE_LOG_LEVEL: 'debug' };
-    await Dev.start({ port, nodes: 2 }, env);
+    // CI sets QUORATE_LEVELDB for all tests, so the test gives it a known value.
+    await Dev.start({ port, nodes: 2 }, { ...env, QUORATE_LEVELDB: 'published' });
     const names = readFileSync(inNode('n1', 'environment'), 'utf8').trim().split('\n');
-    expect(names).toEqual(['QUORATE_DEV_CHILD=1', 'QUORATE_LOG_LEVEL=debug']);
+    expect(names).toEqual(['QUORATE_DEV_CHILD=1', 'QUORATE_LEVELDB=published', 'QUORATE_LOG_LEVEL=debug']);
   });
 
   test('replaces a stale lock whose PID was reused', async () => {
