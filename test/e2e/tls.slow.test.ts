@@ -120,7 +120,7 @@ async function openPeer(holder: string, self = holder) {
 it('lets a node join, and rejects its certificate once it is removed', async () => {
   cluster = await LocalCluster.start({ secure: true });
   await cluster.whenReady(await cluster.join('n4'));
-  await quorate('nodes', 'drain', 'n4');
+  await quorate('nodes', 'drain', 'n4', '--permanent');
   await until('n4 to be removed', WAIT_MS, async () => (await cluster.map()).nodes.length === 3);
   const seed = (await cluster.map()).nodes[0]!.peer;
   const removed = await openPeer('n4');
