@@ -110,6 +110,26 @@ it('rejects the old disk once the id has returned on another', async () => {
   expect(incarnationOf(mapOf(cluster), 'n4')).toBe('i-n4-again');
 });
 
+it('reports a process that runs on the disk of an incarnation before the drained one', async () => {
+  const cluster = await fourNodes();
+  cluster.kill('n4');
+  const old = { ...cluster.machine('n4') };
+  await drain(cluster, 'n2', 'n4');
+  await restart(cluster, 'n4', 'empty');
+  await expectReturn(cluster, 'n4');
+  cluster.kill('n4');
+  await drain(cluster, 'n2', 'n4');
+  Object.assign(cluster.machine('n4'), old);
+  await cluster.start('n4');
+  await cluster.scheduler.runFor(30_000);
+  expect((await viewOf(cluster)).health).toMatch(/^n4 was removed but is still running: .* on an empty data_dir/);
+  cluster.kill('n4');
+  cluster.wipe('n4', 'everything');
+  cluster.machine('n4').incarnation = 'i-n4-third';
+  await cluster.start('n4');
+  await expectReturn(cluster, 'n4');
+});
+
 it.each(['connected', 'partitioned'])('keeps out and reports a process that ran %s during its drain', async (how) => {
   const cluster = await fourNodes();
   if (how === 'partitioned') cluster.isolate('n4');

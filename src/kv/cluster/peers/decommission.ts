@@ -75,7 +75,7 @@ export class Decommission {
     event('warn', this.#reason, {});
     // A replaced node may still form a majority with other lost nodes, so its requests must not complete.
     this.#disconnect(this.#reason, kind === 'replaced' ? 0 : GRACE_PERIOD_MS).catch(failed);
-    if (kind !== 'replaced') this.#scheduleAnnouncement();
+    this.#scheduleAnnouncement();
   }
 
   #scheduleAnnouncement(): void {

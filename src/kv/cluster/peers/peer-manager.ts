@@ -185,7 +185,10 @@ export class PeerManager {
   admit(peer: Identity): Admission {
     const { node, incarnation } = peer;
     const rejection = this.#fences.rejectionOf(incarnation);
-    if (rejection !== null) return rejection;
+    if (rejection !== null) {
+      this.removedIds.recordRejection(peer);
+      return rejection;
+    }
     this.losses.observeHandshake(peer);
     return this.removedIds.admit(peer, this.decommission.isInGracePeriod(node));
   }

@@ -22,8 +22,8 @@ export const drainedEpochIn = (reason: string): number | undefined => Number(rea
 export class RemovedIds {
   readonly #clock: Clock;
   readonly #maps: ShardMapCache;
-  /** When each removed node was last rejected. Monotonic. Holds only ids that a map has listed as removed. */
-  readonly #rejectedMs = new Map<NodeId, number>();
+  /** The latest rejection of each removed node, in monotonic time. Holds only ids that a map has listed as removed. */
+  readonly #rejections = new Map<NodeId, { readonly atMs: number; readonly incarnation: string }>();
 
   constructor(clock: Clock, maps: ShardMapCache) {
     this.#clock = clock;
@@ -40,15 +40,31 @@ export class RemovedIds {
       return clusterId === null || isInGracePeriod ? { name: 'wrong_incarnation', detail: ID_IS_FREE } : null;
     }
     if (isInGracePeriod) return null;
-    this.#rejectedMs.set(node, this.#clock.monotonicMs());
+    this.recordRejection({ node, incarnation });
     const drained = reusableId(map, node);
     if (drained?.incarnation === incarnation) return DRAINED + drained.removedEpoch;
     return `${node} was removed from this cluster; a joining node needs a new id and an empty data_dir`;
   }
 
+  /** Notes that a process is running under the id. Does nothing unless the id belongs to a removed node. */
+  recordRejection({ node, incarnation }: Pick<Identity, 'node' | 'incarnation'>): void {
+    if (this.#maps.map?.gone.includes(node))
+      this.#rejections.set(node, { atMs: this.#clock.monotonicMs(), incarnation });
+  }
+
+  /** Tells the operator what to do about a node that `running` has returned. */
+  describeRunning(node: NodeId): string {
+    const text = `${node} was removed but is still running: stop it`;
+    const drained = reusableId(this.#maps.map, node);
+    if (drained === undefined) return text;
+    // Only the drained incarnation discards its data by itself. An earlier one counts as replaced, and keeps its files.
+    const isEarlier = drained.incarnation !== this.#rejections.get(node)?.incarnation;
+    return `${text}, or restart it${isEarlier ? ' on an empty data_dir' : ''} to join again`;
+  }
+
   /** The removed nodes whose processes are still running. */
   running(): readonly NodeId[] {
     const sinceMs = this.#clock.monotonicMs() - RUNNING_TTL_MS;
-    return this.#maps.map?.gone.filter((node) => (this.#rejectedMs.get(node) ?? sinceMs) > sinceMs) ?? [];
+    return this.#maps.map?.gone.filter((node) => (this.#rejections.get(node)?.atMs ?? sinceMs) > sinceMs) ?? [];
   }
 }

@@ -15,7 +15,6 @@ import {
   isRecovering,
   isRestoring,
   rebuildsOf,
-  reusableId,
   type ShardEntry,
   type ShardMap,
   shardName,
@@ -197,7 +196,7 @@ export class ClusterReporter {
     return {
       cluster_id: map.clusterId,
       epoch: map.epoch,
-      health: [...removed.map((id) => stillRunning(map, id)), health].join('; '),
+      health: [...removed.map((id) => this.#context.removedIds.describeRunning(id)), health].join('; '),
       nodes,
       shards,
       rate_window_s: RATE_WINDOW_S,
@@ -269,9 +268,6 @@ export class ClusterReporter {
 }
 
 /** Such a node is never ready. On Kubernetes, its pod uses up the disruption budget. */
-const stillRunning = (map: ShardMap, id: NodeId): string =>
-  `${id} was removed but is still running: stop it${reusableId(map, id) ? ', or restart it to join again' : ''}`;
-
 type DivergedReplicas = NonNullable<ClusterView['diverged_replicas']>;
 
 const divergedReplicas = (reports: ReadonlyMap<NodeId, NodeReport>): DivergedReplicas =>
