@@ -51,10 +51,10 @@ async function stallText(client: QuorateClient, id: string, remaining: readonly 
 }
 
 /**
- * Confirms the removal with the controller by repeating the idempotent request. Absence from a node's map proves
- * nothing: that map may predate the join.
+ * Starts a drain unless one is in progress, and returns true if the node has already been removed. Only this idempotent
+ * request confirms a removal. Absence from a node's map proves nothing: that map may predate the join.
  */
-export async function isRemoved(client: QuorateClient, id: string): Promise<boolean> {
+export async function requestRemoval(client: QuorateClient, id: string): Promise<boolean> {
   try {
     await client.removeNode(id);
     return false;
@@ -80,12 +80,12 @@ export async function waitUntilRemoved(client: QuorateClient, id: string): Promi
           if (view.epoch >= newest.epoch) newest = view;
         } catch (error) {
           // The only endpoint may be the removed node, which no longer serves the cluster view.
-          removed = await isRemoved(client, id);
+          removed = await requestRemoval(client, id);
           if (!removed) throw error;
         }
         // A node that restarts right after its removal joins again. Repeating the request then starts another drain.
         const state = newest.nodes.find((node) => node.id === id)?.state;
-        removed ||= (state === undefined || state === 'healthy') && (await isRemoved(client, id));
+        removed ||= (state === undefined || state === 'healthy') && (await requestRemoval(client, id));
         return newest;
       },
       isDone: () => removed,

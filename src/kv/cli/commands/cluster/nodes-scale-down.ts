@@ -7,7 +7,7 @@ import { CliError } from '../../common/errors.js';
 import { print } from '../../common/output.js';
 import { plural } from '../../render/format.js';
 import { withClient } from '../with-client.js';
-import { isRemoved, waitUntilRemoved } from './nodes-drain.js';
+import { requestRemoval, waitUntilRemoved } from './nodes-drain.js';
 
 /** Returns why not all drains could finish, or null. A drain cannot be cancelled, so this precedes the first one. */
 async function findObstacle(client: QuorateClient, ids: readonly string[]): Promise<string | null> {
@@ -38,10 +38,10 @@ export const nodesScaleDownCommand = (yargs: Argv<GlobalOptions>) =>
       await withClient(args, async (client) => {
         const obstacle = await findObstacle(client, ids);
         if (obstacle !== null) throw new CliError(`cannot drain ${ids.join(', ')}: ${obstacle}`);
-        // `isRemoved` starts a drain. All start together, so that no replica moves to a node that leaves next. The
+        // All drains start together, so that no replica moves to a node that leaves next. The
         // check repeats, because a node that restarts while others are draining joins again.
         for (let isDone = false; !isDone; ) {
-          const removed = await Promise.all(ids.map((id) => isRemoved(client, id)));
+          const removed = await Promise.all(ids.map((id) => requestRemoval(client, id)));
           for (const id of ids.filter((_, i) => !removed[i])) await waitUntilRemoved(client, id);
           isDone = !removed.includes(false);
         }
