@@ -60,6 +60,7 @@ export class ClusterNode {
   readonly auth: Authenticator;
   readonly monitor: Monitor;
   readonly service: ServiceState;
+  readonly stopGuard: StopGuard;
   readonly #context: NodeContext;
   readonly #setup: NodeSetup;
   readonly #watches: WatchServices;
@@ -72,7 +73,6 @@ export class ClusterNode {
   readonly #peers: PeerManager;
   readonly #controllerTasks: ControllerLeaderTasks;
   readonly #verifier: VerifyService;
-  readonly #stopGuard: StopGuard;
 
   /** @throws if the node cannot safely start from the state on its disk */
   static async start(setup: NodeSetup, ports: NodePorts, hooks: NodeHooks): Promise<ClusterNode> {
@@ -116,7 +116,7 @@ export class ClusterNode {
     const blocksWork = (shard: GroupId) => this.#compactor.needsSnapshotsClosed(shard);
     this.#shards = new ShardServices(context, this.#watches, () => router.wake(), keyTasks, blocksWork);
     const shards = this.#shards.port;
-    this.#stopGuard = new StopGuard({ ...context, shards });
+    this.stopGuard = new StopGuard({ ...context, shards });
     this.#cleaner = new Cleaner({ ...context, shortOfSpace: ports.shortOfSpace });
     this.#compactor = new Compactor({
       ...context,
@@ -224,7 +224,7 @@ export class ClusterNode {
       kv: this.#keys.kv,
       diskSpace: diskGuard,
       splitSpace,
-      stopGuard: this.#stopGuard,
+      stopGuard: this.stopGuard,
       shards,
       registrar,
       readmission,
@@ -305,7 +305,7 @@ export class ClusterNode {
 
   /** Has the groups repaired whose majority depends on this node, for at most `limitMs`. A shutdown must follow. */
   prepareStop(limitMs: number): Promise<void> {
-    return this.#stopGuard.prepare(limitMs).catch(this.#context.failed);
+    return this.stopGuard.prepare(limitMs).catch(this.#context.failed);
   }
 
   /** Returns the reason to reject an incoming connection from the node, or null. */
@@ -378,7 +378,7 @@ export class ClusterNode {
   #stopServices(): void {
     this.#watches.close();
     this.#verifier.close();
-    this.#stopGuard.close();
+    this.stopGuard.close();
     this.monitor.close();
     this.#shards.close();
     this.#cleaner.close();

@@ -19,8 +19,11 @@ import type { ControllerCommand } from '../state/commands/registry.js';
 import { placeReplica } from './member-repair.js';
 import type { MoveLimits } from './move-limits.js';
 
-/** Why a member does not count towards a majority. Only one that is `catching up` recovers by itself. */
-export type MemberFault = 'unreachable' | 'stopping' | 'degraded' | 'catching up';
+/** Why a member does not count towards a majority. */
+export type MemberFault = 'unreachable' | 'stopping' | 'degraded' | 'catching up' | 'not in contact with the leader';
+
+/** A member that has just restarted passes through these, so they are no reason to replace it. */
+const TRANSIENT_FAULTS: readonly MemberFault[] = ['not in contact with the leader', 'catching up'];
 
 export interface StopView {
   /** The node that is to stop. */
@@ -60,7 +63,7 @@ export function stopRepair(view: StopView, group: GroupId, limits: MoveLimits): 
   const { map, isRunning, acceptsReplicas } = view;
   const entry = groupOf(map, group)!;
   const members = nodesOf(entry);
-  const stays = (node: NodeId): boolean => (view.faultOf(node, group) ?? 'catching up') === 'catching up';
+  const stays = (node: NodeId): boolean => [null, ...TRANSIENT_FAULTS].includes(view.faultOf(node, group));
   const change = view.changes.find((each) => each.group === group);
   if (!hasMajority(members, isRunning)) return null;
   if (change === undefined && hasMajority(members, stays)) return 'wait';

@@ -178,6 +178,16 @@ describe('a node on which a majority depends', () => {
     await expectServes(cluster, () => stop(cluster, 'n2'));
   });
 
+  it('tells a member that does not reach the leader from one that is catching up', async () => {
+    const cluster = await filled({ nodes: 3, shards: 1 });
+    const leader = cluster.leaderOf(1)!;
+    const [cutOff, other] = ['n1', 'n2', 'n3'].filter((id) => id !== leader) as [string, string];
+    cluster.isolate(cutOff, [leader]);
+    await cluster.scheduler.runFor(4_000);
+    const detail = `s1 has no majority without ${other}: ${cutOff} is not in contact with the leader`;
+    expect((await check(cluster, other, other)).reasons).toContainEqual({ group: 's1', detail });
+  });
+
   it('waits for a member that is far behind, and does not replace it', async () => {
     const cluster = await filled({ nodes: 4, shards: 1 });
     cluster.network.filterRaft((frame, _, to) =>
@@ -186,8 +196,14 @@ describe('a node on which a majority depends', () => {
     for (let i = 0; i < 1_100; i++) await cluster.put('n1', 'key', 'v');
     const reasons = [{ group: 's1', detail: 's1 has no majority without n2: n3 is catching up' }];
     expect(await check(cluster, 'n2', 'n4')).toEqual({ id: 'n2', ok: false, reasons });
-    cluster.scheduler.after(6_000, () => cluster.network.filterRaft(null));
+    const { stopGuard } = cluster.node('n2');
+    const dependentGroups = [stopGuard.dependentGroups];
+    cluster.scheduler.after(6_000, () => {
+      dependentGroups.push(stopGuard.dependentGroups);
+      cluster.network.filterRaft(null);
+    });
     await expectServes(cluster, async () => expect(await stop(cluster, 'n2')).toBeGreaterThan(6_000));
+    expect([...dependentGroups, stopGuard.dependentGroups]).toEqual([0, 1, 0]);
     expect(membersOf(cluster, 1)).toEqual(['n1', 'n2', 'n3']);
   });
 });

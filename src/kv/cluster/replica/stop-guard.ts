@@ -45,7 +45,7 @@ const FAULTS: Partial<Record<ProblemCause, MemberFault>> = {
   disk_stalled: 'degraded',
   disk_full: 'degraded',
   replica_failed: 'degraded',
-  no_leader: 'catching up',
+  no_leader: 'not in contact with the leader',
   lagging: 'catching up',
 };
 
@@ -69,6 +69,8 @@ interface Assessment {
 }
 
 export class StopGuard {
+  /** The number of groups whose majority depends on this node, once it has been asked to stop. Otherwise 0. */
+  dependentGroups = 0;
   readonly #options: StopGuardOptions;
   #closed = false;
 
@@ -87,22 +89,21 @@ export class StopGuard {
     const hasController = remaining.length >= 2 && hasMajority(nodesOf(localMap.controller), nodes.isRunning);
     const latest = hasController ? await controller.members(deadline.limit(CALL_TIMEOUT_MS)) : null;
     const { map, changes } = latest ?? { map: localMap, changes: [] };
-    const lagging = new Map<GroupId, readonly NodeId[]>();
+    const reportedByLeader = new Map<GroupId, Map<NodeId, MemberFault>>();
     const faultOf: StopView['faultOf'] = (id, group) =>
-      nodes.faultOf(id, group) ?? (lagging.get(group)?.includes(id) ? 'catching up' : null);
+      nodes.faultOf(id, group) ?? reportedByLeader.get(group)?.get(id) ?? null;
     const view = { ...nodes, node, map, changes, faultOf };
     const risks = groupsOf(map).map(async ([group, entry]) => {
       try {
         // Only the group's leader can tell how far the members' logs reach.
         if (isFormed(entry) && voterSets(view, group).length > 0 && stopRisk(view, group) === null) {
           const { conf, silent, behind = [] } = await shards.membership(group, deadline.limit(CALL_TIMEOUT_MS));
-          const late = [...conf.voters, ...conf.outgoing].filter(
-            ({ id }) => silent.includes(id) || behind.includes(id),
-          );
-          lagging.set(
-            group,
-            late.map((voter) => voter.node),
-          );
+          const faults = new Map<NodeId, MemberFault>();
+          for (const voter of [...conf.voters, ...conf.outgoing]) {
+            if (silent.includes(voter.id)) faults.set(voter.node, 'not in contact with the leader');
+            else if (behind.includes(voter.id)) faults.set(voter.node, 'catching up');
+          }
+          reportedByLeader.set(group, faults);
         }
       } catch (error) {
         if (!(error instanceof ShardUnavailable)) throw error;
@@ -159,6 +160,7 @@ export class StopGuard {
     liveness.markStopping();
     for (let round = 1; maps.map?.nodes.some(({ id }) => id === self); round++) {
       const { view, risks } = await this.assess(self, maps.map, deadline);
+      this.dependentGroups = risks.length;
       if (risks.length === 0 || view.map.nodes.every(({ id }) => liveness.isStopping(id) && view.isRunning(id))) return;
       const fields = { groups: risks.length, reasons: risks.slice(0, MAX_LOGGED_REASONS).map(({ reason }) => reason) };
       const warn = (cause: string): void =>

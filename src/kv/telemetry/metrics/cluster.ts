@@ -22,9 +22,14 @@ const PLAN_STATES: readonly PlanState['status'][] = ['running', 'paused', 'done'
 
 export const clusterMetrics = (
   self: NodeId,
-  { admin, clusterClock, health, host, maps, monitor }: MetricSources,
+  { admin, clusterClock, health, host, maps, monitor, stopGuard }: MetricSources,
 ): Metric[] => [
   gauge('quorate_ready', '1 if the node passes its readiness checks', () => Number(admin.readiness().ready)),
+  gauge(
+    'quorate_stop_dependent_groups',
+    'Groups whose majority depends on this stopping node',
+    () => stopGuard.dependentGroups,
+  ),
   gauge('quorate_degraded', '1 if the node is degraded for this cause', () => {
     const causes = health.reportedProblemsOf(self).map(({ cause }) => cause);
     return problemCause.options.map((cause): Series => [{ cause }, Number(causes.includes(cause))]);

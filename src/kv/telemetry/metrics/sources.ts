@@ -7,6 +7,7 @@ import type { ClusterClock } from '../../cluster/map/cluster-clock.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import type { NodeHealth } from '../../cluster/peers/node-health.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';
+import type { StopGuard } from '../../cluster/replica/stop-guard.js';
 import type { RateController } from '../../cluster/throttle/rate-controller.js';
 import type { Throttle } from '../../cluster/throttle/throttle.js';
 import type { Coordination } from '../../data/lease/coordination.js';
@@ -30,6 +31,7 @@ export interface MetricSources {
   readonly maps: ShardMapCache;
   readonly monitor: Monitor;
   readonly router: Router;
+  readonly stopGuard: StopGuard;
   readonly throttle: Throttle;
   readonly rateController: RateController;
   readonly load: LoadMeter;
