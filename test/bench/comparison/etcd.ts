@@ -1,5 +1,5 @@
 /** Runs a local three-node etcd. */
-import { spawn, spawnSync } from 'node:child_process';
+import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -8,6 +8,7 @@ import { freePorts } from '../../e2e/support/ports.js';
 import { until } from '../../e2e/support/until.js';
 
 const NODES = 3;
+const WAIT_MS = 600_000;
 
 /** Everything else has its default, including an fsync before each acknowledgement. */
 const SETTINGS = [
@@ -33,43 +34,104 @@ export function checkEtcd(program: string): Etcd {
   );
 }
 
-/** Runs `work` on a new cluster, on the same file system as Quorate's. */
-export async function withEtcd<T>(
-  { program }: Etcd,
-  work: (endpoints: string[], pids: number[]) => Promise<T>,
-): Promise<T> {
-  const dir = mkdtempSync(join(tmpdir(), 'quorate-etcd-'));
-  const urls = (await freePorts(3 * NODES)).map((port) => `http://127.0.0.1:${port}`);
-  const [grpc, http, peers] = [urls.splice(0, NODES), urls.splice(0, NODES), urls];
-  const children = peers.map((peer, i) => {
+/** Members are addressed by their index, from 0. */
+export class EtcdCluster {
+  /** The URLs for gRPC. */
+  readonly endpoints: readonly string[];
+  readonly #http: readonly string[];
+  readonly #peers: readonly string[];
+  readonly #program: string;
+  readonly #dir: string;
+  readonly #running = new Map<number, ChildProcess>();
+
+  constructor(program: string, dir: string, ports: readonly number[]) {
+    const urls = ports.map((port) => `http://127.0.0.1:${port}`);
+    this.endpoints = urls.splice(0, NODES);
+    this.#http = urls.splice(0, NODES);
+    this.#peers = urls;
+    this.#program = program;
+    this.#dir = dir;
+  }
+
+  /** @throws if a member is not running */
+  get pids(): number[] {
+    if (this.#running.size < NODES) throw new Error('a member of etcd has exited');
+    return this.endpoints.map((_, member) => this.#running.get(member)!.pid!);
+  }
+
+  dataDir(member: number): string {
+    return join(this.#dir, `e${member}`);
+  }
+
+  /** Starts a member, and waits until it serves linearizable reads. */
+  async start(member: number, clusterState: 'new' | 'existing'): Promise<void> {
     const args = [
-      `--name=e${i}`,
-      `--initial-cluster=${peers.map((url, j) => `e${j}=${url}`)}`,
-      `--data-dir=${join(dir, `e${i}`)}`,
-      `--listen-peer-urls=${peer}`,
-      `--initial-advertise-peer-urls=${peer}`,
-      `--listen-client-urls=${grpc[i]}`,
-      `--advertise-client-urls=${grpc[i]}`,
+      `--name=e${member}`,
+      `--initial-cluster=${this.#peers.map((url, i) => `e${i}=${url}`)}`,
+      `--initial-cluster-state=${clusterState}`,
+      `--data-dir=${this.dataDir(member)}`,
+      `--listen-peer-urls=${this.#peers[member]}`,
+      `--initial-advertise-peer-urls=${this.#peers[member]}`,
+      `--listen-client-urls=${this.endpoints[member]}`,
+      `--advertise-client-urls=${this.endpoints[member]}`,
       // etcd recommends that gRPC does not share its port with HTTP.
-      `--listen-client-http-urls=${http[i]}`,
+      `--listen-client-http-urls=${this.#http[member]}`,
     ];
-    return spawn(program, [...args, ...SETTINGS], { stdio: ['ignore', 'ignore', 'inherit'] });
-  });
-  const exits = children.map((child) => once(child, 'exit'));
-  const kill = (): void => {
-    for (const child of children) child.kill('SIGKILL');
-  };
+    const child = spawn(this.#program, [...args, ...SETTINGS], { stdio: ['ignore', 'ignore', 'inherit'] });
+    this.#running.set(member, child);
+    child.once('exit', () => this.#running.delete(member));
+    const hasExited = (): boolean => !this.#running.has(member);
+    await until('a healthy etcd', WAIT_MS, async () => hasExited() || (await fetch(`${this.#http[member]}/health`)).ok);
+    if (hasExited()) throw new Error(`member ${member} of etcd has exited`);
+  }
+
+  async stop(member: number, signal: NodeJS.Signals = 'SIGKILL'): Promise<void> {
+    const child = this.#running.get(member);
+    if (child?.kill(signal)) await once(child, 'exit');
+  }
+
+  /** Kills a member, deletes its data, and registers a new member at its address. Does not start it. */
+  async wipe(member: number): Promise<void> {
+    const { header } = await this.#call<{ header: { member_id: string } }>(member, 'maintenance/status', {});
+    await this.stop(member);
+    rmSync(this.dataDir(member), { recursive: true });
+    // etcd rejects membership changes until the remaining members have been connected for five seconds.
+    const change = (verb: string, body: object) =>
+      until(
+        `etcd to ${verb} a member`,
+        60_000,
+        () => this.#call((member + 1) % NODES, `cluster/member/${verb}`, body),
+        500,
+      );
+    await until('a leader of etcd', 60_000, () => this.#call((member + 1) % NODES, 'kv/range', { key: btoa('none') }));
+    await change('remove', { ID: header.member_id });
+    await change('add', { peerURLs: [this.#peers[member]] });
+  }
+
+  async countKeys(): Promise<number> {
+    const all = { key: btoa('\0'), range_end: btoa('\0'), count_only: true };
+    return Number((await this.#call<{ count: string }>(0, 'kv/range', all)).count);
+  }
+
+  async #call<T>(member: number, method: string, body: object): Promise<T> {
+    const response = await fetch(`${this.#http[member]}/v3/${method}`, { method: 'POST', body: JSON.stringify(body) });
+    if (!response.ok) throw new Error(`${method}: ${await response.text()}`);
+    return (await response.json()) as T;
+  }
+}
+
+/** Runs `work` on a new cluster, on the same file system as Quorate's. */
+export async function withEtcd<T>({ program }: Etcd, work: (cluster: EtcdCluster) => Promise<T>): Promise<T> {
+  const dir = mkdtempSync(join(tmpdir(), 'quorate-etcd-'));
+  const cluster = new EtcdCluster(program, dir, await freePorts(3 * NODES));
+  const kill = () => Promise.all(cluster.endpoints.map((_, member) => cluster.stop(member)));
   process.once('exit', kill);
   try {
-    for (const url of http) await until('a healthy etcd', 30_000, async () => (await fetch(`${url}/health`)).ok);
-    return await work(
-      grpc,
-      children.map(({ pid }) => pid!),
-    );
+    await Promise.all(cluster.endpoints.map((_, member) => cluster.start(member, 'new')));
+    return await work(cluster);
   } finally {
     process.off('exit', kill);
-    kill();
-    await Promise.all(exits);
+    await kill();
     rmSync(dir, { recursive: true, force: true });
   }
 }

@@ -42,7 +42,7 @@ export const buildGenerator = (): boolean =>
   0;
 
 /** Writes the keys, and returns a function that runs jobs on them. */
-async function goGenerator(
+export async function goGenerator(
   system: string,
   endpoints: readonly string[],
   keys: number,
@@ -73,7 +73,7 @@ async function nodeGenerator(endpoints: readonly string[], keys: number): Promis
 export const etcdLauncher =
   (etcd: Etcd): Launcher =>
   (keys, work) =>
-    withEtcd(etcd, async (endpoints, pids) =>
+    withEtcd(etcd, async ({ endpoints, pids }) =>
       work({ name: 'etcd', pids, run: await goGenerator('etcd', endpoints, keys) }),
     );
 

@@ -1,9 +1,10 @@
 /** Starts clusters for benchmarks, and waits for them without disturbing the measurement. */
 import { readdirSync, statSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type ClusterView, QuorateClient } from '../../../src/kv/client/index.js';
-import { LocalCluster, type LocalClusterOptions, type LocalNode } from '../../e2e/support/local-cluster.js';
+import { LocalCluster, type LocalClusterOptions, type LocalNode, until } from '../../e2e/support/local-cluster.js';
 import { stopwatch } from './output.js';
 
 const WAIT_MS = 3_600_000;
@@ -55,18 +56,43 @@ export async function waitFor(what: string, probe: () => Promise<boolean>): Prom
   }
 }
 
-/** The size of a node's files. Tables that a split has hard-linked count once. */
-export function diskBytes({ dataDir }: LocalNode): number {
+/** Waits until all nodes are ready and healthy, and every shard has its three voters. */
+export async function whenRecovered(cluster: LocalCluster, client: QuorateClient): Promise<void> {
+  for (const node of cluster.nodes) {
+    // `whenReady` would start a crashed node again.
+    assertRunning(cluster);
+    await cluster.whenReady(node, WAIT_MS);
+  }
+  await waitFor('all replicas', async () => {
+    assertRunning(cluster);
+    const view = await client.cluster();
+    return isFullyReplicated(view) && view.nodes.every(({ state }) => state === 'healthy');
+  });
+  await client.listPage({ limit: 1 });
+}
+
+/** Kills a node, deletes its data, and lets it return under its ID. Does not start it. */
+export async function wipe(cluster: LocalCluster, client: QuorateClient, node: LocalNode): Promise<void> {
+  await cluster.kill(node);
+  await rm(node.dataDir, { recursive: true });
+  await until(`${node.id} to be replaceable`, 60_000, () => client.replaceNode(node.id), 500);
+}
+
+/** The size of a node's files. */
+export const diskBytes = ({ dataDir }: LocalNode): number => fileBytes(dataDir);
+
+/** The size of the files below `dir` whose paths end with `suffix`. Tables that a split has hard-linked count once. */
+export function fileBytes(dir: string, suffix = ''): number {
   const sizes = new Map<number, number>();
   const visit = (path: string): void => {
     try {
       const stats = statSync(path);
       if (stats.isDirectory()) for (const name of readdirSync(path)) visit(join(path, name));
-      else sizes.set(stats.ino, stats.size);
+      else if (path.endsWith(suffix)) sizes.set(stats.ino, stats.size);
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error;
     }
   };
-  visit(dataDir);
+  visit(dir);
   return [...sizes.values()].reduce((sum, bytes) => sum + bytes, 0);
 }

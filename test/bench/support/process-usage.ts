@@ -1,4 +1,4 @@
-/** Reads process CPU and memory usage from /proc (Linux only). */
+/** Reads process CPU, memory and I/O usage from /proc (Linux only). */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { LocalNode } from '../../e2e/support/local-cluster.js';
@@ -45,6 +45,16 @@ export async function whenIdle(pids: readonly number[], limitMs: number): Promis
   for (let waitedMs = 0; waitedMs < limitMs; waitedMs += IDLE_WINDOW_MS) {
     if (Math.max(...(await cpuShares(pids, IDLE_WINDOW_MS))) < IDLE_SHARE) return;
   }
+}
+
+/**
+ * Returns the I/O since the process started. Reads count whether or not they hit the operating system's cache, and
+ * include sockets but not mapped files. Writes count only if they go to a disk.
+ */
+export function ioOf(pid: number): { readonly readBytes: number; readonly writtenBytes: number } {
+  const io = readFileSync(`/proc/${pid}/io`, 'utf8');
+  const bytes = (field: string): number => Number(new RegExp(`^${field}: (\\d+)$`, 'm').exec(io)?.[1]);
+  return { readBytes: bytes('rchar'), writtenBytes: bytes('write_bytes') };
 }
 
 function statusOf(pid: number): (field: string) => number {

@@ -8,6 +8,7 @@ const VALUE_BYTES = 100;
 /** Far larger than a storage block, so that values do not compress. */
 const POOL = randomBytes(3 << 20).toString('base64');
 const BATCH_OPS = 1_000;
+const BATCH_VALUE_BYTES = 512 * 1024;
 const BATCH_WRITERS = 6;
 const OVERLOADED = 429;
 
@@ -23,18 +24,24 @@ const randomBelow = (limit: number): number => Math.floor(Math.random() * limit)
 const keyAt = (index: number): string => `k${String(index).padStart(15, '0')}`;
 export const randomKey = (keys: number): string => keyAt(randomBelow(keys));
 
-export function randomValue(): string {
-  const start = randomBelow(POOL.length - VALUE_BYTES);
-  return POOL.slice(start, start + VALUE_BYTES);
+export function randomValue(bytes = VALUE_BYTES): string {
+  const start = randomBelow(POOL.length - bytes);
+  return POOL.slice(start, start + bytes);
 }
 
-const put = (key: string): Buffer => httpRequest(`PUT /v1/kv/${key}`, randomValue());
+const put = (key: string, valueBytes?: number): Buffer => httpRequest(`PUT /v1/kv/${key}`, randomValue(valueBytes));
 
 /** Reads and writes of random keys through all current nodes, as fast as they respond. */
-export const uniformLoad = ({ endpoints }: Target, keys: number, readShare = 0.5): LoadOptions => ({
+export const uniformLoad = (
+  { endpoints }: Target,
+  keys: number,
+  readShare = 0.5,
+  valueBytes = VALUE_BYTES,
+): LoadOptions => ({
   endpoints,
   connections: CLIENTS,
-  request: () => (Math.random() < readShare ? httpRequest(`GET /v1/kv/${randomKey(keys)}`) : put(randomKey(keys))),
+  request: () =>
+    Math.random() < readShare ? httpRequest(`GET /v1/kv/${randomKey(keys)}`) : put(randomKey(keys), valueBytes),
 });
 
 /** The same load at `rate` requests per second. */
@@ -45,13 +52,15 @@ export const scheduled = (load: LoadOptions, rate: number): LoadOptions => ({
 });
 
 /** Writes the keys from index `first` up to `end` in batches. */
-export async function fill({ endpoints }: Target, end: number, first = 0): Promise<void> {
+export async function fill({ endpoints }: Target, end: number, first = 0, valueBytes = VALUE_BYTES): Promise<void> {
+  const batchOps = Math.min(BATCH_OPS, Math.ceil(BATCH_VALUE_BYTES / valueBytes));
   let next = first;
   const writer = async (endpoint: string): Promise<void> => {
     while (next < end) {
       await putAll(
         endpoint,
-        Array.from({ length: Math.min(BATCH_OPS, end - next) }, () => keyAt(next++)),
+        Array.from({ length: Math.min(batchOps, end - next) }, () => keyAt(next++)),
+        valueBytes,
       );
     }
   };
@@ -59,8 +68,8 @@ export async function fill({ endpoints }: Target, end: number, first = 0): Promi
 }
 
 /** Backs off while the cluster is overloaded, and throws on any other failure. */
-async function putAll(endpoint: string, keys: readonly string[]): Promise<void> {
-  const body = JSON.stringify({ ops: keys.map((key) => ({ op: 'put', key, value: randomValue() })) });
+async function putAll(endpoint: string, keys: readonly string[], valueBytes: number): Promise<void> {
+  const body = JSON.stringify({ ops: keys.map((key) => ({ op: 'put', key, value: randomValue(valueBytes) })) });
   const response = await rawRequest(endpoint, '/v1/batch?timeout=60s', { method: 'POST', body, timeoutMs: 70_000 });
   const reply = jsonOf<{ status: number; results?: { status: number }[] }>(response);
   const rejected = keys.filter((key, i) => {
@@ -69,7 +78,7 @@ async function putAll(endpoint: string, keys: readonly string[]): Promise<void> 
     if (result.status >= 300) throw new Error(`failed to write ${key}: ${JSON.stringify(result)}`);
     return false;
   });
-  if (rejected.length > 0) await sleep(100).then(() => putAll(endpoint, rejected));
+  if (rejected.length > 0) await sleep(100).then(() => putAll(endpoint, rejected, valueBytes));
 }
 
 /** Writes the keys with one request each. */

@@ -1,0 +1,80 @@
+/** Puts the operations on a three-node cluster of Quorate or etcd behind one interface. */
+import { execFile } from 'node:child_process';
+import { resolve } from 'node:path';
+import { promisify } from 'node:util';
+import { type Etcd, withEtcd } from '../comparison/etcd.js';
+import type { Subject } from '../reshard/changes.js';
+import { buildIn, fileBytes, whenRecovered, wipe, withCluster } from '../support/cluster.js';
+import { pidOf } from '../support/process-usage.js';
+
+/** The index of the node that is restarted and rebuilt. */
+export const NODE = 2;
+
+export interface Store {
+  readonly protocol: 'quorate' | 'etcd';
+  readonly endpoints: readonly string[];
+  /** Absent for etcd, where more nodes do not spread the data. */
+  readonly growable?: Subject;
+  pids(): number[];
+  countKeys(): Promise<number>;
+  readonly node: {
+    readonly dataDir: string;
+    /** The size of the files that hold the keys, without the log. */
+    dataBytes(): number;
+    stop(): Promise<unknown>;
+    /** Kills the node, deletes its data, and tells the cluster to expect it back empty. */
+    wipe(): Promise<void>;
+    /** Resolves when the node serves requests and is an up-to-date voter of all its groups. */
+    start(): Promise<void>;
+  };
+}
+
+/** Starts a cluster, and stops it after `work`. */
+export type StoreLauncher = (work: (store: Store) => Promise<void>) => Promise<void>;
+
+export const quorateStore =
+  (checkout: string, shards: number): StoreLauncher =>
+  (work) =>
+    withCluster({ shards, ...buildIn(checkout) }, (cluster, client) => {
+      const node = cluster.nodes[NODE]!;
+      return work({
+        protocol: 'quorate',
+        endpoints: cluster.endpoints,
+        growable: { cluster, client },
+        pids: () => cluster.nodes.map(pidOf),
+        // How keys are counted depends on the client, so each build uses its own CLI.
+        async countKeys() {
+          const args = [resolve(checkout, 'dist/kv/cli/main.js'), 'list', '--count'];
+          return Number((await promisify(execFile)(process.execPath, args, { env: cluster.environment })).stdout);
+        },
+        node: {
+          dataDir: node.dataDir,
+          dataBytes: () => fileBytes(node.dataDir, '.ldb'),
+          stop: () => cluster.kill(node, 'SIGTERM'),
+          wipe: () => wipe(cluster, client, node),
+          start() {
+            cluster.startNode(node);
+            return whenRecovered(cluster, client);
+          },
+        },
+      });
+    });
+
+export const etcdStore =
+  (etcd: Etcd): StoreLauncher =>
+  (work) =>
+    withEtcd(etcd, (cluster) =>
+      work({
+        protocol: 'etcd',
+        endpoints: cluster.endpoints,
+        pids: () => cluster.pids,
+        countKeys: () => cluster.countKeys(),
+        node: {
+          dataDir: cluster.dataDir(NODE),
+          dataBytes: () => fileBytes(cluster.dataDir(NODE), '/db'),
+          stop: () => cluster.stop(NODE, 'SIGTERM'),
+          wipe: () => cluster.wipe(NODE),
+          start: () => cluster.start(NODE, 'existing'),
+        },
+      }),
+    );
