@@ -22,6 +22,8 @@ bootstrap:
   replicas: 3
   # Replace a pod that returns with an empty volume.
   autoReplace: true
+  # Split a shard that grows beyond this size, or `off`. Change it later with `quorate settings auto-split=…`.
+  autoSplit: 4GiB
 
 # Rebuilds the replicas of a pod that has been down for this long on other pods. 0 turns that off.
 # `quorate settings rebuild-after=…` takes precedence.

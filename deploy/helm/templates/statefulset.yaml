@@ -5,6 +5,9 @@
 {{- /* `helm upgrade --reuse-values` from an older chart has neither value. */}}
 {{- $graceSeconds := .Values.terminationGracePeriodSeconds | default 300 }}
 {{- $rebuildSeconds := hasKey .Values "rebuildAfterSeconds" | ternary .Values.rebuildAfterSeconds 300 }}
+{{- /* YAML reads an unquoted `off` as false. */}}
+{{- $autoSplit := .Values.bootstrap.autoSplit | default "off" }}
+{{- $defaults := (.Values.config).defaults | default dict }}
 {{- $preStopSeconds := 5 }}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -82,8 +85,11 @@ spec:
             {{- if not (.Values.config).shutdown }}
             - { name: QUORATE_SHUTDOWN_GRACE_MS, value: "{{ sub $graceSeconds $preStopSeconds | mul 1000 }}" }
             {{- end }}
-            {{- if not (.Values.config).defaults }}
+            {{- if not (hasKey $defaults "rebuild_after_ms") }}
             - { name: QUORATE_DEFAULTS_REBUILD_AFTER_MS, value: "{{ mul $rebuildSeconds 1000 }}" }
+            {{- end }}
+            {{- if not (or (eq $autoSplit "off") $defaults.auto_split) }}
+            - { name: QUORATE_DEFAULTS_AUTO_SPLIT, value: "{{ $autoSplit }}" }
             {{- end }}
             {{- include "quorate.clientEnv" (list . "localhost") | nindent 12 }}
             {{- with .Values.env }}

@@ -123,7 +123,13 @@ export const configSchema = z.strictObject({
     .prefault({}),
   disk: z.strictObject({ stall_timeout_ms: delayOrNever(86_400_000).default(20_000) }).prefault({}),
   shutdown: z.strictObject({ grace_ms: integer(0, 86_400_000).default(60_000) }).prefault({}),
-  defaults: z.strictObject({ rebuild_after_ms: delayOrNever(604_800_000).optional() }).prefault({}),
+  defaults: z
+    .strictObject({
+      rebuild_after_ms: delayOrNever(604_800_000).optional(),
+      // Not under `bootstrap`, so that one environment suits both the initial members and the nodes that have `join`.
+      auto_split: size('1KiB').optional(),
+    })
+    .prefault({}),
   limits: z
     .strictObject({
       value_bytes: size('1B', '16MiB').default(VALUE_BYTES_DEFAULT),

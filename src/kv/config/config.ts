@@ -30,6 +30,7 @@ export interface BootstrapConfig {
   /** Replicas per shard. Null means min(3, nodes), growing to three as nodes join. */
   readonly replicas: number | null;
   readonly autoReplace: boolean;
+  readonly autoSplitBytes: number | undefined;
 }
 
 export interface AuthConfig {
@@ -177,7 +178,7 @@ function membershipOf(checked: CheckedConfig): Pick<NodeConfig, 'bootstrap' | 'j
   if (bootstrap === undefined) return { bootstrap: null, join: checked.join };
   const { nodes, shards, replicas = null, auto_join: autoJoin, auto_replace: autoReplace } = bootstrap;
   if (autoJoin && !Object.hasOwn(nodes, checked.id)) return { bootstrap: null, join: Object.values(nodes) };
-  return { bootstrap: { nodes, shards, replicas, autoReplace }, join: [] };
+  return { bootstrap: { nodes, shards, replicas, autoReplace, autoSplitBytes: checked.defaults.auto_split }, join: [] };
 }
 
 function toNodeConfig(checked: CheckedConfig): NodeConfig {

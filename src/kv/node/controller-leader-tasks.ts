@@ -182,7 +182,7 @@ export class ControllerLeaderTasks {
       // The heartbeat may come from a wiped node, which must not inherit the replicas of its predecessor.
       nodes.push({ ...node, incarnation: initialMembers.incarnations?.[id] ?? node.incarnation });
     }
-    const { shards, replicas } = bootstrap;
+    const { shards, replicas, autoSplitBytes } = bootstrap;
     const attempt = JSON.stringify({ nodes, shards, replicas });
     if (attempt === this.#rejectedBootstrap) return;
     const clusterId = Array.from({ length: 32 }, () => Math.floor(random.next() * 16).toString(16)).join('');
@@ -196,6 +196,7 @@ export class ControllerLeaderTasks {
       replicas,
       level,
       autoReplace: bootstrap.autoReplace ?? false,
+      ...(autoSplitBytes !== undefined && { autoSplitBytes }),
     });
     // If the outcome is unknown, a later tick checks whether a map exists.
     if (proposed.kind !== 'applied') return;

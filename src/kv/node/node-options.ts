@@ -63,6 +63,8 @@ export interface BootstrapSpec {
   readonly replicas: number | null;
   /** The initial value of the cluster-wide setting. Default: off. */
   readonly autoReplace?: boolean;
+  /** The initial value of the cluster-wide setting. Default: off. */
+  readonly autoSplitBytes?: number | undefined;
 }
 
 export interface NodeSetup {

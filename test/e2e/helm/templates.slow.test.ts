@@ -1,5 +1,7 @@
 /** What the Helm chart renders and rejects. */
+import { readFileSync } from 'node:fs';
 import { beforeEach, expect, test } from 'vitest';
+import { parse } from 'yaml';
 import manifest from '../../../package.json' with { type: 'json' };
 import { find, hasHelm, helm, render } from './chart.js';
 
@@ -54,6 +56,7 @@ test('restarts pods for a changed setting, but not for scaling', () => {
 
 test.each([
   [{}, 300, '295000', '300000'],
+  [{ config: { defaults: { auto_split: '1GiB' } } }, 300, '295000', '300000'],
   [{ terminationGracePeriodSeconds: null, rebuildAfterSeconds: null }, 300, '295000', '300000'],
   [{ terminationGracePeriodSeconds: 3600, rebuildAfterSeconds: 0 }, 3600, '3595000', '0'],
 ])('tells the node its grace period and when to rebuild with %j', (values, graceSeconds, graceMs, rebuildMs) => {
@@ -62,6 +65,26 @@ test.each([
     { name: 'QUORATE_DEFAULTS_REBUILD_AFTER_MS', value: rebuildMs },
   ]);
   expect(podOf(values).spec).toMatchObject({ terminationGracePeriodSeconds: graceSeconds, containers: [{ env }] });
+});
+
+const { autoSplit } = parse(
+  readFileSync(new URL('../../../deploy/helm/values.yaml', import.meta.url), 'utf8'),
+).bootstrap;
+
+test.each([
+  [{}, autoSplit],
+  [{ bootstrap: { autoSplit: '512Mi' }, config: { defaults: { rebuild_after_ms: 0 } } }, '512Mi'],
+  [{ bootstrap: { autoSplit: 'off' } }, undefined],
+  [{ bootstrap: { autoSplit: false } }, undefined],
+  [{ bootstrap: { autoSplit: null } }, undefined],
+  [{ config: { defaults: { auto_split: '1GiB' } } }, undefined],
+])('tells the node when a new cluster splits with %j', (values, size) => {
+  expect(/"QUORATE_DEFAULTS_AUTO_SPLIT","value":"(.*?)"/.exec(JSON.stringify(podOf(values)))?.[1]).toBe(size);
+});
+
+test('splits at the same size as the production guide', () => {
+  const guide = readFileSync(new URL('../../../docs/operators/production.md', import.meta.url), 'utf8');
+  expect(guide).toContain(`auto_split: ${autoSplit} `);
 });
 
 test('renders the same every time with existing Secrets, as GitOps tools need', () => {

@@ -46,10 +46,12 @@ export const init = defineCommand(
     /** The highest feature level that all of the nodes support. */
     level: field.level.default(FIRST_LEVEL),
     autoReplace: z.boolean().default(false),
+    /** Ignored at level 1, where some replicas may run a build that does not know this field. */
+    autoSplitBytes: z.int().min(1).optional(),
   },
   (state, command, { timestampMs }) => {
     if (state.map !== null) return { kind: 'already_initialised', clusterId: state.map.clusterId };
-    const { clusterId, nodes, shards, replicas, level } = command;
+    const { clusterId, nodes, shards, replicas, level, autoSplitBytes } = command;
     const duplicate = checkDuplicates(nodes);
     if (duplicate !== null) return { kind: 'rejected', reason: duplicate };
     if (shards < 1 || shards > MAX_SHARDS) {
@@ -72,6 +74,7 @@ export const init = defineCommand(
     };
     state.initialise(map, timestampMs);
     if (command.autoReplace) state.putSettings({ ...state.settings, autoReplace: true });
+    if (autoSplitBytes !== undefined && level >= LEVEL_2) state.putSettings({ ...state.settings, autoSplitBytes });
     return { kind: 'initialised', epoch: 1 };
   },
 );

@@ -29,6 +29,24 @@ describe('init', () => {
     expect(controller.map.shards).toHaveLength(2);
   });
 
+  it.each([
+    [1, null],
+    [2, 5_000],
+  ])('at level %i, starts with an auto-split size of %s', async (level, expected) => {
+    const controller = await MemoryController.open();
+    for (const autoSplitBytes of [5_000, 9_000])
+      controller.apply({
+        kind: 'init',
+        clusterId: 'c',
+        nodes: nodesOf(3),
+        shards: 1,
+        replicas: 3,
+        level,
+        autoSplitBytes,
+      });
+    expect(controller.machine.settings().autoSplitBytes).toBe(expected);
+  });
+
   it('rejects too few, duplicate or cloned nodes', async () => {
     const controller = await MemoryController.open();
     const init = (nodes: ReturnType<typeof nodesOf>, replicas: number | null) =>

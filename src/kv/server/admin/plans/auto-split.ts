@@ -13,6 +13,7 @@ export async function prepareAutoSplit(context: AdminContext, spec: ReshardSpec)
   if (!prepared.ok) return prepared.error.detail;
   const result = draftWithinCapacity(context, prepared.value);
   if (!result.ok) return result.missing;
-  const isSplit = result.draft.moves.some(({ split }) => split);
-  return isSplit ? prepared.value.spec : 'its nodes lack the disk space or capacity for a checkpoint';
+  if (result.draft.moves.some(({ split }) => split)) return prepared.value.spec;
+  // The warning announces a copy, which will not happen. Its reason, after the colon, names the node and the resource.
+  return prepared.value.warnings[0]?.split(': ')[1] ?? 'its nodes lack the disk space or capacity for a checkpoint';
 }

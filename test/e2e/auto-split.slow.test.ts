@@ -1,0 +1,24 @@
+/** A new cluster with the environment that the Helm chart sets splits without an operator. */
+import { expect, it } from 'vitest';
+import { clusterForTest } from './support/test-cluster.js';
+import { until } from './support/until.js';
+
+it('splits at the default size, until an operator turns that off', async () => {
+  const launch = () => ({ environment: { QUORATE_DEFAULTS_AUTO_SPLIT: '32KiB' } });
+  const cluster = await clusterForTest({ nodes: 1, shards: 1, launch });
+  const client = cluster.connect({ timeoutMs: 30_000 });
+  expect(await client.settings()).toMatchObject({ auto_split_bytes: 32_768 });
+  await client.request('PUT /v1/admin/balance', { hold_s: 1 });
+  await Promise.all(Array.from({ length: 40 }, (_, i) => client.put(`key${i}`, 'v'.repeat(1_000))));
+  await until(
+    'the split',
+    120_000,
+    async () => (await client.cluster()).shards.filter(({ keys }) => keys).length === 2,
+    500,
+  );
+
+  await client.changeSettings({ autoSplitBytes: null });
+  await cluster.kill(cluster.node('n1'));
+  await cluster.whenReady(cluster.node('n1'));
+  expect(await client.settings()).toMatchObject({ auto_split_bytes: null });
+});
