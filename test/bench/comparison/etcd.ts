@@ -81,7 +81,9 @@ export class EtcdCluster {
     this.#running.set(member, child);
     child.once('exit', () => this.#running.delete(member));
     const hasExited = (): boolean => !this.#running.has(member);
-    await until('a healthy etcd', WAIT_MS, async () => hasExited() || (await fetch(`${this.#http[member]}/health`)).ok);
+    // A check that began too early can hang until etcd's own timeout, which would count as part of its start.
+    const check = () => fetch(`${this.#http[member]}/health`, { signal: AbortSignal.timeout(500) });
+    await until('a healthy etcd', WAIT_MS, async () => hasExited() || (await check()).ok);
     if (hasExited()) throw new Error(`member ${member} of etcd has exited`);
   }
 

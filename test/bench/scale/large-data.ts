@@ -79,7 +79,7 @@ async function observe({ title, prepare, work, hasOwnLoad }: Step, run: Run): Pr
     print('time', seconds(elapsedMs()));
     print('peak resident memory', ...peaks.map(({ residentBytes }) => mib(residentBytes)));
     print('the same without mapped files', ...peaks.map(({ ownBytes }) => mib(ownBytes)));
-    if (peaks.some(({ residentBytes }) => residentBytes > memoryBytes)) fail(`a node exceeded ${mib(memoryBytes)}`);
+    if (peaks.some(({ residentBytes }) => residentBytes > memoryBytes)) fail('a node exceeded its memory setting');
   };
   clients.endpoints = cluster.endpoints;
   if (hasOwnLoad) await measure();
@@ -202,7 +202,7 @@ export async function measureLargeData(steps: typeof STEP_NAMES, requested: Opti
   const { keys, valueBytes, shards, memoryBytes, rate } = options;
   console.log(
     `${figure(keys)} values of ${valueBytes} bytes (${mib(keys * valueBytes)} per node) in ${shards} shards,`,
-    `${mib(memoryBytes)} of memory per node, clients at ${rate} requests/s`,
+    `${memoryBytes / 2 ** 20} MiB of memory per node, clients at ${rate} requests/s`,
   );
   await withCluster({ shards, config: { memory: memoryBytes } }, async (cluster, client) => {
     const run = { ...options, cluster, client, clients: new RecordingClients(cluster.endpoints, options) };
