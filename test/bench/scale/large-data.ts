@@ -145,7 +145,11 @@ const STEPS = {
       cluster.startNode(node);
     },
     async work({ cluster, client }) {
+      const elapsedMs = stopwatch();
       await whenRecovered(cluster, client);
+      print('all shards fully replicated', seconds(elapsedMs()));
+      // With a spare node, the lost replicas are rebuilt there, and n3 gets its share afterwards.
+      await addNodes({ cluster, client }, cluster.nodes.length);
       print('written by n3', mib(ioOf(pidOf(cluster.node('n3'))).writtenBytes));
     },
   },
