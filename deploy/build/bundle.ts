@@ -44,6 +44,7 @@ const { outputFiles, metafile } = await build({
     main: 'src/kv/cli/main.ts',
     embedded: 'src/kv/node/embedded/index.ts',
     'log-worker': 'src/raft/log/log-worker.ts',
+    'table-check-worker': 'src/kv/storage/store/table-check-worker.ts',
     'script-worker': 'src/kv/server/redis/scripts/script-worker.ts',
   },
   outdir: OUT,

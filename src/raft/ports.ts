@@ -280,6 +280,31 @@ export interface StateEngine {
   close(): Promise<void>;
 }
 
+/** A point-in-time copy of an engine's files, as opaque chunks. It pins disk space until it is closed or the node restarts. */
+export interface FileExport {
+  /** The size of the files. */
+  readonly totalBytes: number;
+  /** The value in this copy of the row that `exportFiles` was asked for. */
+  readonly row: Buffer | undefined;
+  /** Returns the next chunk, which is never empty and is valid until the next call, or null at the end. */
+  read(): Promise<Buffer | null>;
+  /** May be called during a read. */
+  close(): Promise<void>;
+}
+
+/** Creates an engine from the chunks of a `FileExport`. Calls must not overlap. */
+export interface FileImport {
+  /** Rejects if the chunks are invalid or corrupt, or the files do not fit on the disk. */
+  write(chunk: Buffer): Promise<void>;
+  /** Opens the engine once all files are durable and all rows have been checked. Rejects like `write`. */
+  finish(): Promise<StateEngine>;
+  /** Must be called unless `finish` has succeeded. The incomplete engine can then be removed. */
+  abort(): Promise<void>;
+}
+
+/** An error of a `FileExport` or `FileImport`. `file` is set if that file is corrupt or unreadable. */
+export type TransferError = Error & { readonly file?: string };
+
 export interface StateEngines {
   /** True while any engine is `full`, and shortly afterwards. */
   readonly full?: boolean;
@@ -295,6 +320,14 @@ export interface StateEngines {
    * after a failure. A failure or a crash can leave an incomplete engine, which must be removed.
    */
   checkpoint(source: StateEngine, name: string): Promise<StateEngine>;
+  /**
+   * Copies `source` like `checkpoint`, at some moment during the call. Read the row at `key` to learn which moment.
+   * The copy includes deleted and overwritten rows, but no stop note.
+   */
+  exportFiles(source: StateEngine, key: Uint8Array): Promise<FileExport>;
+  importFiles(name: string, totalBytes: number): Promise<FileImport>;
+  /** Checks the file that a `TransferError` names, if `source` still uses it. Rejects with `ENGINE_CORRUPT` at a fault. */
+  checkFile(source: StateEngine, file: string): Promise<void>;
   /** Durably and atomically records why the engine's replica must not start again. The note is deleted with the engine. */
   writeStopNote(name: string, note: string): Promise<void>;
   /** Returns null if the engine has no note or does not exist. */
@@ -420,17 +453,17 @@ export interface StateMachine {
   /** Called before the rows of one or more rounds are written as an atomic batch. Adds rows that summarize them. */
   endBatch?(): void;
   /**
-   * Describes the corruption in a row, or returns null. Called for every row of an outgoing snapshot, so that
+   * Describes the corruption in a row, or returns null. Called for every row of a snapshot that is sent as rows, so that
    * corruption does not spread to healthy replicas.
    */
   checkRow(key: Buffer, value: Buffer): string | null;
   /** Called after each entry. Returns the fork that this entry has started, or null. */
   takeFork?(): Fork | null;
-  /** Returns a filter for one outgoing snapshot. It receives the intact rows in order, and rejects local ones. */
+  /** Returns a filter for one snapshot of rows. It receives the intact rows in order, and rejects local ones. */
   snapshotFilter?(): (row: EngineRow) => boolean;
   /** A large range of rows that all have the same `value`, such as an index. A snapshot reads only their keys. */
   readonly constantRows?: EngineRange;
-  /** Approximate size of a snapshot. Absent if it is always small. */
+  /** Approximate size of a snapshot. Absent if it is always small, and so is never sent as files. */
   sizeBytes?(): number;
   /** A cheap digest that is equal on all replicas at the same applied index. */
   stateHash(): string;

@@ -126,7 +126,7 @@ test('falls back to the published LevelDB if the patched one does not load, and 
 
 test('can load every part that is imported on demand, such as trace export and S3', async () => {
   const chunks = readdirSync(LIB).filter(
-    (name) => name.endsWith('.js') && !/^(main|log-worker|script-worker)\.js$/.test(name),
+    (name) => name.endsWith('.js') && !/^(main|log-worker|script-worker|table-check-worker)\.js$/.test(name),
   );
   expect(chunks).toEqual(expect.arrayContaining([expect.stringMatching(/^otlp-export/), expect.stringMatching(/^s3/)]));
   const script = 'for (const path of process.argv.slice(1)) await import(path)';

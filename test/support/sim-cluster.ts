@@ -33,6 +33,7 @@ const RAFT: RaftSettings = {
   electionTimeoutMs: 1_000,
   snapshotLogBytes: 16 * MIB,
   catchUpLogBytes: 16 * MIB,
+  maxRowSnapshotBytes: 0,
   maxInflightMessages: 64,
   maxInflightBytes: MIB,
   maxMessageBytes: MIB,

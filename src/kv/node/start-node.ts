@@ -319,6 +319,7 @@ function raftSettingsOf(
     electionTimeoutMs: config.raft.electionTimeoutMs,
     snapshotLogBytes: config.raft.snapshotLogBytes,
     catchUpLogBytes: 32 * MIB,
+    maxRowSnapshotBytes: 1 * MIB,
     maxInflightMessages: 256,
     maxInflightBytes: memory.appendWindowBytes,
     maxMessageBytes: 1 * MIB,

@@ -55,6 +55,8 @@ interface ReplicaHostOptions {
   readonly engines: StateEngines;
   /** Without one, snapshots run at full speed. */
   readonly throttle?: SnapshotThrottle | undefined;
+  /** Default: always. */
+  readonly maySendFiles?: ReplicaEnvironment['maySendFiles'];
   readonly settings: RaftSettings;
   readonly newMachine: (group: GroupId) => StateMachine;
   /** Called with the number of groups in the log before any is opened. If it throws, `open` rejects. */
@@ -130,6 +132,7 @@ export class ReplicaHost {
       newMachine: options.newMachine,
       sendRaft: (to, group, message) => this.#outbox.add(to, group, message),
       sendSnapshot: (to, frame, lane) => options.transport.send(to, Channel.Snapshot, frame, lane),
+      maySendFiles: options.maySendFiles ?? (() => true),
       newEngineName: (group) => this.#engines.newName(group),
       changed: (group) => options.changed(group),
       fatal: (error) => options.fatal(error),

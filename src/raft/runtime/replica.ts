@@ -49,6 +49,7 @@ import { CatchUpTracker } from './snapshot/catch-up-tracker.js';
 import { LogCompaction } from './snapshot/log-compaction.js';
 import type { SnapshotFrame } from './snapshot/snapshot-codec.js';
 import { SnapshotInstaller } from './snapshot/snapshot-installer.js';
+import type { SnapshotProgress } from './snapshot/snapshot-sender.js';
 import { SnapshotSenders } from './snapshot/snapshot-senders.js';
 import { StopNoteWriter } from './stop-note.js';
 
@@ -130,7 +131,7 @@ export class Replica {
       lifecycle: this.#lifecycle,
       schedule: this.#schedule,
       changed: () => environment.changed(this.group),
-      event: (level, text) => this.#event(level, text),
+      event: (level, text, fields) => this.#event(level, text, fields),
     };
     this.#firstCampaign = new FirstCampaign(context);
     this.#leaderContact = new LeaderContact(this.#core, shared.pauseDetector);
@@ -325,9 +326,9 @@ export class Replica {
     return this.#core.status();
   }
 
-  /** Acknowledged frames of the snapshot in flight to `to`, or 0 if there is none. */
-  snapshotFrames(to: ReplicaId): number {
-    return this.#senders.acknowledged(to);
+  /** On a leader, the progress of the snapshot in flight to `to`, or null if there is none. */
+  snapshotProgress(to: ReplicaId): SnapshotProgress | null {
+    return this.#senders.progress(to);
   }
 
   get members(): readonly Member[] {
@@ -570,6 +571,7 @@ export class Replica {
     await this.#installer.settled();
     await this.#installer.close();
     await this.#applier.state.rows.close();
+    await this.#senders.settled();
     await this.#stopNote.close();
   }
 

@@ -15,11 +15,9 @@ import {
   THROUGHPUT_DEFAULT,
 } from './plan-forecast.js';
 
-/** Rough estimates for an unthrottled snapshot transfer. */
-const SNAPSHOT_KEYS_PER_S = 50_000;
-const SNAPSHOT_BYTES_PER_S = 32 * 1024 * 1024;
-/** A key has a record and an entry in the slot index. */
-const ROWS_PER_KEY = 2;
+/** Rough estimates for an unthrottled snapshot, whose receiver checks each key. */
+const SNAPSHOT_KEYS_PER_S = 400_000;
+const SNAPSHOT_BYTES_PER_S = 128 * 1024 * 1024;
 /** The steps of a membership change, without its snapshots. */
 const MEMBER_CHANGE_MS = 300;
 
@@ -150,7 +148,7 @@ function replicaChangesMs({ resizes, balance }: PlanDraft, throttledMs: Throttle
     const [keys, bytes] = [size.keys?.[1] ?? 0, size.bytes?.[1] ?? 0];
     const snapshotMs = Math.max(
       1_000 * (keys / SNAPSHOT_KEYS_PER_S + bytes / SNAPSHOT_BYTES_PER_S),
-      throttledMs('snapshot', { rows: ROWS_PER_KEY * keys, bytes }),
+      throttledMs('snapshot', { rows: 0, bytes }),
     );
     const added = after.filter((node) => !before.includes(node));
     const sender = before.find((node) => after.includes(node)) ?? before[0];

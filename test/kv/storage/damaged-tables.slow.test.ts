@@ -128,3 +128,18 @@ it('fails writes as corrupt, not as a full disk, after a compaction has met a da
   expect(engines.full).toBe(false);
   await writeOften(other);
 });
+
+it.each<[string, (engine: StateEngine) => unknown]>([
+  ['a lookup', (engine) => engine.get(KEYS[0]!)],
+  ['a batch of lookups', (engine) => engine.getMany(KEYS)],
+  ['a scan', (engine) => engine.range({ gte: KEYS[0]!, lt: KEYS[9]! })],
+  ['a compaction', (engine) => engine.reclaim(0)],
+  ['a verification', (engine) => engine.checkFiles!(async () => true)],
+])('opens with a damaged block only until %s has met it', async (_, read) => {
+  const { engines, engine, tables } = await openCopy();
+  await engine.close();
+  overwrite(tables.at(-1)!, 10, Buffer.from('damage'));
+  const reopened = await engines.open('e');
+  expect(await corruptions(() => read(reopened)).finally(() => reopened.close())).toBe(1);
+  for (let i = 0; i < 2; i++) await expect(engines.open('e')).rejects.toThrow(EngineCorruptError);
+});

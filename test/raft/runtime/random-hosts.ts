@@ -23,6 +23,8 @@ const FAR = Number.POSITIVE_INFINITY;
 const tinyLogs = (random: SimRandom): Partial<RaftSettings> => ({
   snapshotLogBytes: random.pick([500, 3_000, 20_000]),
   catchUpLogBytes: random.pick([0, 5_000]),
+  // -1 sends every snapshot as files.
+  maxRowSnapshotBytes: random.fork('files').pick([-1, FAR]),
   maxInflightMessages: random.pick([1, 4, 64]),
   maxMessageBytes: random.pick([500, 5_000]),
   maxUncommittedBytes: random.pick([10_000, 100_000]),

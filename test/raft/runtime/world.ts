@@ -27,6 +27,7 @@ export const SETTINGS: RaftSettings = {
   electionTimeoutMs: 500,
   snapshotLogBytes: 64 * 1024 * 1024,
   catchUpLogBytes: 8 * 1024 * 1024,
+  maxRowSnapshotBytes: Number.POSITIVE_INFINITY,
   maxInflightMessages: 64,
   maxInflightBytes: 4 * 1024 * 1024,
   maxMessageBytes: 1024 * 1024,
@@ -59,6 +60,7 @@ export class WorldNode {
   /** Options for the log at the next start. */
   logOptions: Partial<SimLogOptions> = {};
   engineDelayMs: (operation: SimEngineOperation) => number = () => 0.2;
+  maySendFiles = true;
   readonly fatals: Error[] = [];
   readonly events: string[] = [];
   /** Number of entries in each log write. */
@@ -79,6 +81,7 @@ export class WorldNode {
       },
       delayMs: (operation) => this.engineDelayMs(operation),
     });
+    this.engines.checkRow = () => null;
   }
 
   get host(): ReplicaHost {
@@ -128,6 +131,7 @@ export class WorldNode {
       transport,
       engines: this.engines.forCurrentProcess(),
       throttle: this.#world.throttle,
+      maySendFiles: () => this.maySendFiles,
       settings,
       newMachine: (group) => this.newMachine(group),
       changed: () => undefined,

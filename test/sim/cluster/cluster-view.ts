@@ -75,6 +75,7 @@ export class ClusterView {
       const hosted = [...sim.node!.host.groups()].sort((a, b) => a - b);
       if (hosted.join() !== expected.join())
         left.push(`${sim.id} hosts ${hosted.join(', ')}, not ${expected.join(', ')}`);
+      if (sim.engines.openExports > 0) left.push(`${sim.id} keeps the checkpoint of a snapshot`);
       const files = [...new Set(sim.engines.names().map((name) => Number(/^g(\d+)-/.exec(name)?.[1])))].sort(
         (a, b) => a - b,
       );

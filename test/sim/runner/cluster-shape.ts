@@ -65,6 +65,7 @@ function drawSettings(seed: SimRandom, random: SimRandom, faults: Faults): RaftS
     snapshotLogBytes: logBytes(random, faults, shortLogs),
     // With 0, leaders often give up on a follower that is catching up.
     catchUpLogBytes: shortLogs ? 0 : seed.fork('catch-up').pick([0, 20_000, 16 * MIB, 16 * MIB]),
+    maxRowSnapshotBytes: seed.fork('files').pick([0, 0, MIB]),
     maxInflightMessages: random.pick(racing ? [16, 256] : [2, 16, 256]),
     maxInflightBytes: random.pick([20_000, MIB]),
     // Tiny for Raft's figure 8: an old entry is replicated without the leader's own.

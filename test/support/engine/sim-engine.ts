@@ -6,10 +6,12 @@
  * `unflushedBytesMax` have accumulated.
  */
 import { EngineCorruptError } from '../../../src/kv/storage/engine/errors.js';
-import type { Clock, Random, StateEngine, StateEngines } from '../../../src/raft/index.js';
+import { rowFault } from '../../../src/kv/storage/store/row-faults.js';
+import type { Clock, FileExport, FileImport, Random, StateEngine, StateEngines } from '../../../src/raft/index.js';
 import { never } from '../process-gone.js';
 import { type OwnOp, SimEngineDisk } from './sim-engine-disk.js';
 import { SimEngine, type SimEngineOperation } from './sim-engine-handle.js';
+import { checkedRows, chunksOf, type RowCheck } from './sim-files.js';
 
 export interface SimEnginesOptions {
   /** Without a clock every operation takes one microtask. */
@@ -40,6 +42,10 @@ export class SimEngines implements StateEngines {
   readonly reclaimed: string[] = [];
   /** Controls when `reclaim` completes. null: after the normal latency. */
   whenReclaimed: ((done: () => void) => void) | null = null;
+  /** Checks the rows of transferred files. */
+  checkRow: RowCheck = rowFault;
+  /** The number of exports that the current process has not closed. */
+  openExports = 0;
   #generation = 0;
 
   constructor(options: SimEnginesOptions = {}) {
@@ -53,6 +59,9 @@ export class SimEngines implements StateEngines {
     return {
       open: (name) => unlessDead(() => this.open(name)),
       checkpoint: (source, name) => unlessDead(() => this.checkpoint(source, name)),
+      exportFiles: (source, key) => unlessDead(() => this.exportFiles(source, key)),
+      importFiles: (name) => unlessDead(() => this.importFiles(name)),
+      checkFile: (source, file) => unlessDead(() => this.checkFile(source, file)),
       writeStopNote: (name, note) => unlessDead(() => this.writeStopNote(name, note)),
       readStopNote: (name) => unlessDead(() => this.readStopNote(name)),
       remove: (name) => unlessDead(() => this.remove(name)),
@@ -82,6 +91,53 @@ export class SimEngines implements StateEngines {
     if (this.#options.failsToCreate?.() === true) throw noSpaceError(name);
     this.#disks.set(name, copy);
     return this.#newHandle(name);
+  }
+
+  async exportFiles(source: StateEngine, key: Uint8Array): Promise<FileExport> {
+    const generation = this.#generation;
+    await source.flush();
+    const copy = await (source as SimEngine).checkpoint();
+    if (this.#options.failsToCreate?.() === true) throw noSpaceError('export');
+    const chunks = chunksOf(copy);
+    this.openExports++;
+    return {
+      totalBytes: chunks.reduce((sum, chunk) => sum + chunk.length, 0),
+      row: copy.rows.get(key),
+      read: () => this.#pause('read', generation).then(() => chunks.shift() ?? null),
+      close: () => this.#pause('remove', generation).then(() => void this.openExports--),
+    };
+  }
+
+  async importFiles(name: string): Promise<FileImport> {
+    const generation = this.#generation;
+    if (this.#disks.has(name)) throw new Error(`engine ${name} already exists`);
+    if (this.#options.failsToCreate?.() === true) throw noSpaceError(name);
+    const disk = this.#disk(name);
+    disk.corruption = 'the import is incomplete';
+    return {
+      write: async (chunk) => {
+        await this.#pause('write', generation);
+        disk.apply(checkedRows(chunk, this.checkRow));
+      },
+      finish: async () => {
+        await this.#pause('flush', generation);
+        disk.flushed(disk.applied);
+        disk.corruption = null;
+        return this.open(name);
+      },
+      abort: async () => {},
+    };
+  }
+
+  async checkFile(source: StateEngine, file: string): Promise<void> {
+    const { name } = source as SimEngine;
+    await this.#pause('read', this.#generation);
+    if (!this.#handles.has(name)) return;
+    try {
+      for (const chunk of chunksOf(this.#existing(name), file)) checkedRows(chunk, this.checkRow);
+    } catch (error) {
+      throw new EngineCorruptError(name, (error as Error).message);
+    }
   }
 
   #newHandle(name: string): SimEngine {
@@ -126,6 +182,7 @@ export class SimEngines implements StateEngines {
    */
   crash(random: Random, kind: CrashKind = 'power-cut'): void {
     this.#generation++;
+    this.openExports = 0;
     for (const [name, disk] of this.#disks) {
       const handle = this.#handles.get(name);
       const inFlight: readonly (readonly OwnOp[])[] = handle?.kill() ?? [];

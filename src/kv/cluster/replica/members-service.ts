@@ -64,7 +64,12 @@ function learnerProgress(replica: Replica): LearnerProgress[] {
   const { progress, commit } = replica.status();
   return progress
     .filter(({ learner }) => learner)
-    .map(({ id, match }) => ({ id, match, behind: Math.max(0, commit - match), frames: replica.snapshotFrames(id) }));
+    .map(({ id, match }) => ({
+      id,
+      match,
+      behind: Math.max(0, commit - match),
+      frames: replica.snapshotProgress(id)?.frames ?? 0,
+    }));
 }
 
 const inactiveVoters = (replica: Replica): ReplicaId[] =>

@@ -1,4 +1,6 @@
 /** Errors that report corrupt LevelDB files. Retrying does not help. */
+import { isDiskFull } from '../../../raft/index.js';
+
 export class EngineCorruptError extends Error {
   readonly code = 'ENGINE_CORRUPT';
   readonly engine: string;
@@ -12,9 +14,15 @@ export class EngineCorruptError extends Error {
 
 /** Thrown by the file parsers in `recovery/`, and converted to `EngineCorruptError` by their caller. */
 export class LevelFileError extends Error {
+  static readonly MISSING = 'it is missing';
+  readonly file: string;
+  readonly reason: string;
+
   constructor(file: string, reason: string, options?: ErrorOptions) {
     super(`${file}: ${reason}`, options);
     this.name = 'LevelFileError';
+    this.file = file;
+    this.reason = reason;
   }
 }
 
@@ -22,4 +30,13 @@ export class LevelFileError extends Error {
 export function mapCorruption(engine: string, error: unknown): unknown {
   if (!(error instanceof Error) || (error as NodeJS.ErrnoException).code !== 'LEVEL_CORRUPTION') return error;
   return new EngineCorruptError(engine, error.message, { cause: error });
+}
+
+/** LevelDB reports the cause of an I/O error only as text, which varies by C library. */
+const SHORTAGE = /too many open files|file table overflow|no file descriptors|(allocate|out of|enough) memory/i;
+
+/** True if a system call has failed for another reason than a lack of space, descriptors or memory. */
+export function isFileFault(error: unknown): boolean {
+  const { code, syscall, message } = error as NodeJS.ErrnoException;
+  return (syscall !== undefined || code === 'LEVEL_IO_ERROR') && !isDiskFull(error) && !SHORTAGE.test(message);
 }

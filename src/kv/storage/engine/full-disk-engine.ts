@@ -23,8 +23,8 @@ import type { TableFile } from './compression-ratio.js';
 import { EngineCorruptError } from './errors.js';
 import { LevelEngine } from './level-engine.js';
 import type { LevelReader } from './level-reader.js';
-import { checkLiveTables } from './live-table-check.js';
 import { MemoryRows } from './memory-rows.js';
+import { checkTable } from './recovery/table-check.js';
 import { SerialQueue } from './serial-queue.js';
 
 const POLL_MS = 200;
@@ -208,10 +208,10 @@ export class FullDiskEngine implements StateEngine {
   }
 
   /** Its failure does not affect this engine. */
-  checkpoint(target: string): Promise<void> {
+  checkpoint(target: string, whilePaused?: () => void): Promise<TableFile[]> {
     const level = this.#level;
     if (level === null || this.#queuedWrites > 0) return Promise.reject(this.#fullError());
-    return this.#use(() => level.checkpoint(target));
+    return this.#use(() => level.checkpoint(target, whilePaused));
   }
 
   canFlush(): Promise<boolean> {
@@ -223,7 +223,12 @@ export class FullDiskEngine implements StateEngine {
   }
 
   checkFiles(afterRead: (work: Work) => Promise<boolean>): Promise<void> {
-    return checkLiveTables(this.#files.name, () => this.tables(), afterRead);
+    return this.checkTables((table) => checkTable(table, { afterRead: (bytes) => afterRead({ rows: 0, bytes }) }));
+  }
+
+  /** Checks nothing while the disk is full. */
+  async checkTables(check: (table: TableFile) => Promise<unknown>): Promise<void> {
+    await this.#level?.checkTables(check);
   }
 
   tables(): TableFile[] {

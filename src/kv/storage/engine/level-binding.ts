@@ -7,7 +7,7 @@ import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { ClassicLevel, Iterator } from 'classic-level';
 import type { EngineOp } from '../../../raft/index.js';
-import { tableNames } from './recovery/table-format.js';
+import { tableName } from './recovery/table-format.js';
 
 /** On Node, `Level` is `ClassicLevel`, but only the latter's type declares `compactRange` and `getProperty`. */
 export type Db = ClassicLevel<Uint8Array, Buffer>;
@@ -130,7 +130,7 @@ function parseKey(text: string): Buffer {
  */
 export const liveTables = (db: Db): LiveTable[] =>
   Array.from(db.getProperty('leveldb.sstables').matchAll(TABLE_LINE), ([, number, size, first, last]) => ({
-    name: tableNames(Number(number))[0],
+    name: tableName(Number(number)),
     sizeBytes: Number(size),
     firstKey: parseKey(first!),
     lastKey: parseKey(last!),

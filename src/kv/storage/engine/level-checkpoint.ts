@@ -7,17 +7,18 @@
  * On a busy node every asynchronous call takes a turn of the event loop, which can last milliseconds. The few calls that
  * neither sync nor copy data are therefore synchronous.
  */
-import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, statSync, writeFileSync } from 'node:fs';
 import { constants, copyFile, link } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { TableFile } from './compression-ratio.js';
 import { type Db, liveTables } from './level-binding.js';
 import { LevelView } from './level-range.js';
 import { syncPath } from './recovery/file-sync.js';
 import { liveLogs, repairLevelLogs } from './recovery/log-repair.js';
 import { type LevelManifest, readManifest } from './recovery/manifest.js';
 import { encodeManifest, nextManifestName } from './recovery/manifest-rewrite.js';
-import { tableNames } from './recovery/table-format.js';
+import { tableName } from './recovery/table-format.js';
 
 const ATTEMPTS = 100;
 const RETRY_MS = 2;
@@ -40,16 +41,27 @@ interface PinnedVersion {
   readonly pin: LevelView;
 }
 
-/** Creates the directory `target` with exactly the writes submitted before the call. A failure leaves it incomplete. */
-export async function writeCheckpoint(source: CheckpointSource, target: string): Promise<void> {
+/**
+ * Creates the directory `target` with exactly the writes submitted before the call, and returns its files. A failure
+ * leaves it incomplete.
+ */
+export async function writeCheckpoint(source: CheckpointSource, target: string): Promise<TableFile[]> {
   const { manifest, pin } = await pinPromptly(source, target);
   await linkTables(tablesOf(manifest), source.directory, target).finally(() => pin.close());
   const file = nextManifestName(manifest);
   writeFileSync(join(target, file), encodeManifest(manifest));
   writeFileSync(join(target, 'CURRENT'), `${file}\n`);
   // LevelDB would skip a corrupt record silently, and the source would not notice: it has the rows in memory.
-  const { cut, removed } = await repairLevelLogs(target, readdirSync(target), { ...manifest, tornAt: null });
+  const names = readdirSync(target);
+  const { cut, removed } = await repairLevelLogs(target, names, { ...manifest, tornAt: null });
   if (cut !== null || removed.length > 0) throw new Error(`a log of ${source.directory} is incomplete`);
+  const others = [...liveLogs(names, manifest).map(({ name }) => name), file, 'CURRENT'].map((name) =>
+    join(target, name),
+  );
+  return [
+    ...Array.from(manifest.tables, ([number, { sizeBytes }]) => ({ path: join(target, tableName(number)), sizeBytes })),
+    ...others.map((path) => ({ path, sizeBytes: statSync(path).size })),
+  ];
 }
 
 /** Lets the writes continue at the timeout, but rejects only once nothing is added to `target` any more. */
@@ -74,7 +86,7 @@ async function pinVersion(source: CheckpointSource, target: string): Promise<Pin
   throw new Error(`the MANIFEST of ${source.directory} did not match its tables in ${ATTEMPTS} attempts`);
 }
 
-const tablesOf = ({ tables }: LevelManifest): string[] => Array.from(tables.keys(), (number) => tableNames(number)[0]);
+const tablesOf = ({ tables }: LevelManifest): string[] => Array.from(tables.keys(), tableName);
 
 /** Returns null if a compaction or a flush ended meanwhile. */
 async function pinAndCopyLogs({ db, directory }: CheckpointSource, target: string): Promise<PinnedVersion | null> {

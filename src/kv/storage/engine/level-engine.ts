@@ -19,16 +19,18 @@ import type {
   ThrottledJob,
 } from '../../../raft/index.js';
 import type { TableFile } from './compression-ratio.js';
-import { EngineCorruptError, mapCorruption } from './errors.js';
+import { EngineCorruptError, isFileFault, mapCorruption } from './errors.js';
 import { BatchPool, type Db, liveTables } from './level-binding.js';
 import { levelBuild } from './level-build.js';
 import { writeCheckpoint } from './level-checkpoint.js';
 import { LevelView, readRange, SENTINEL_KEY } from './level-range.js';
 import type { WriteBuffers } from './level-write-buffers.js';
+import { checkLiveTables } from './live-table-check.js';
 import { ReadWriteLock } from './read-write-lock.js';
 import { Reclaimer } from './reclaim/reclaimer.js';
 import { syncPath } from './recovery/file-sync.js';
 import { logNumber } from './recovery/log-repair.js';
+import { markSuspect } from './recovery/table-check.js';
 import type { SerialQueue } from './serial-queue.js';
 
 /** Sorts below every key in use. Compacting this empty range only flushes the memtable. */
@@ -140,7 +142,7 @@ export class LevelEngine implements Omit<StateEngine, 'sizeBytes'> {
     try {
       return this.#db.getSync(key);
     } catch (error) {
-      throw mapCorruption(this.#name, error);
+      throw this.#mapError(error);
     }
   }
 
@@ -168,12 +170,22 @@ export class LevelEngine implements Omit<StateEngine, 'sizeBytes'> {
     return this.#lastWrite;
   }
 
-  /** See `writeCheckpoint`. Its failure does not affect this engine. */
-  checkpoint(target: string): Promise<void> {
+  /** See `writeCheckpoint`. `whilePaused` sees exactly the checkpoint's rows. A failure does not affect this engine. */
+  checkpoint(target: string, whilePaused?: () => void): Promise<TableFile[]> {
     if (this.#closing !== null) return Promise.reject(this.#closedError());
-    const betweenWrites = <T>(work: () => Promise<T>): Promise<T> =>
-      new Promise((resolve, reject) => this.#enqueue(() => work().then(resolve, reject)).catch(reject));
+    const betweenWrites = <T>(work: () => Promise<T>): Promise<T> => {
+      const both = async (): Promise<T> => {
+        whilePaused?.();
+        return work();
+      };
+      return new Promise((resolve, reject) => this.#enqueue(() => both().then(resolve, reject)).catch(reject));
+    };
     return writeCheckpoint({ db: this.#db, directory: this.#directory, betweenWrites }, target);
+  }
+
+  /** See `checkLiveTables`. */
+  checkTables(check: (table: TableFile) => Promise<unknown>): Promise<void> {
+    return this.#mapErrors(checkLiveTables(this.#name, () => this.tables(), check));
   }
 
   async sync(): Promise<void> {
@@ -242,7 +254,7 @@ export class LevelEngine implements Omit<StateEngine, 'sizeBytes'> {
   }
 
   reclaim(minGarbageShare: number, pace?: ThrottledJob['pace']): Promise<ReclaimOutcome> {
-    return this.#shared.reclaims.run(() => this.#reclaimer.run(minGarbageShare, pace));
+    return this.#mapErrors(this.#shared.reclaims.run(() => this.#reclaimer.run(minGarbageShare, pace)));
   }
 
   async #spanAllKeys(): Promise<void> {
@@ -366,8 +378,14 @@ export class LevelEngine implements Omit<StateEngine, 'sizeBytes'> {
 
   #mapErrors<T>(work: Promise<T>): Promise<T> {
     return work.catch((error: unknown) => {
-      throw mapCorruption(this.#name, error);
+      throw this.#mapError(error);
     });
+  }
+
+  #mapError(error: unknown): unknown {
+    const mapped = mapCorruption(this.#name, error);
+    if (mapped instanceof EngineCorruptError || isFileFault(error)) markSuspect(this.#directory);
+    return mapped;
   }
 
   #closedError(): Error {

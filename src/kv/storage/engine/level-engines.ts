@@ -1,17 +1,28 @@
 /**
- * Manages a directory with one LevelDB database per replica. Before opening one, it verifies the tables' checksums and
+ * Manages a directory with one LevelDB database per replica. Before opening one, it checks the tables and
  * truncates the logs to a prefix of the writes.
  *
  * A database is renamed before it is deleted, so a crash cannot leave a partial one. The trash directory is created in
  * advance, because a full disk may have no block for another directory entry.
  */
+import { randomUUID } from 'node:crypto';
 import { mkdir, readdir, readFile, rename, rm, statfs, writeFile } from 'node:fs/promises';
-import { join, sep } from 'node:path';
-import { freeBuffer, isDiskFull, type StateEngine, type StateEngines, spaceOf } from '../../../raft/index.js';
+import { basename, join, sep } from 'node:path';
+import {
+  type FileExport,
+  type FileImport,
+  freeBuffer,
+  isDiskFull,
+  type StateEngine,
+  type StateEngines,
+  spaceOf,
+  spareBytes,
+} from '../../../raft/index.js';
 import { compressionRatio } from './compression-ratio.js';
 import { EngineCorruptError, LevelFileError, mapCorruption } from './errors.js';
 import { FullDiskEngine } from './full-disk-engine.js';
 import { disableInfoLog } from './level-binding.js';
+import { levelBuild } from './level-build.js';
 import { bytesOfFiles, LevelEngine, type LevelEngineOptions } from './level-engine.js';
 import { LevelReader, listFiles } from './level-reader.js';
 import { SMALL_BUFFER_BYTES, WriteBuffers } from './level-write-buffers.js';
@@ -19,8 +30,11 @@ import { syncPath } from './recovery/file-sync.js';
 import { logNumber, repairLevelLogs } from './recovery/log-repair.js';
 import { type LevelManifest, readManifest } from './recovery/manifest.js';
 import { rewriteLargeManifest } from './recovery/manifest-rewrite.js';
-import { checkTables } from './recovery/table-check.js';
+import { checkTables, SUSPECT } from './recovery/table-check.js';
 import { SerialQueue } from './serial-queue.js';
+import { readChunks } from './transfer/chunk-reader.js';
+import { ChunkWriter } from './transfer/chunk-writer.js';
+import { TableChecker } from './transfer/table-checker.js';
 
 const NAME = /^[a-z0-9-]+$/;
 /**
@@ -41,6 +55,9 @@ const OPEN_EXTRA_BYTES = 256 * 1024;
 /** An engine that receives a snapshot is deleted as soon as it is full, which health checks must not miss. */
 const FULL_AT_LEAST_MS = 1_000;
 
+/** What to check of each table before a database is opened. */
+type TableChecks = 'nothing' | 'sizes' | 'blocks';
+
 export interface LevelEnginesOptions extends Partial<LevelEngineOptions> {
   /** Created if missing. The caller must hold the lock on the node's data directory. */
   readonly directory: string;
@@ -48,6 +65,8 @@ export interface LevelEnginesOptions extends Partial<LevelEngineOptions> {
   readonly memtableBytes?: (engines: number) => number;
   /** Called when an engine runs out of disk space. */
   readonly onFull?: () => void;
+  /** The script of the thread that checks transferred tables. Default: `table-check-worker.js` beside this file. */
+  readonly workerUrl?: URL;
 }
 
 class LevelEngines implements StateEngines {
@@ -59,6 +78,9 @@ class LevelEngines implements StateEngines {
   readonly #sizes: LevelEngineOptions;
   /** Null while an engine is opening. */
   readonly #open = new Map<string, FullDiskEngine | null>();
+  readonly #checker: TableChecker;
+  /** Oldest first. */
+  readonly #imports = new Set<ChunkWriter>();
   #fullUntilMs = 0;
   #opened = 0;
   #trash = 0;
@@ -67,6 +89,7 @@ class LevelEngines implements StateEngines {
     const { cacheBytes = CACHE_BYTES, writeBufferBytes = SMALL_BUFFER_BYTES, memtableBytes } = options;
     this.#sizes = { cacheBytes, writeBufferBytes };
     this.#options = options;
+    this.#checker = new TableChecker(options.workerUrl ?? new URL('./table-check-worker.js', import.meta.url));
     this.#writeBuffers = new WriteBuffers(writeBufferBytes, () => memtableBytes?.(this.#open.size) ?? Infinity);
   }
 
@@ -77,13 +100,76 @@ class LevelEngines implements StateEngines {
 
   /** Rejects with `EngineCorruptError` if the files are corrupt, and with other errors if they cannot be read. */
   open(name: string): Promise<StateEngine> {
-    return this.#register(name, () => this.#openOrRead(name, true));
+    // The patched build verifies each block when it reads it, so a restart need not read the data.
+    return this.#register(name, () => this.#openOrRead(name, levelBuild().name === 'patched' ? 'sizes' : 'blocks'));
   }
 
   /** Does not verify the tables: the source is already serving from them, and it would take time for every byte. */
   async checkpoint(source: StateEngine, name: string): Promise<StateEngine> {
     await (source as FullDiskEngine).checkpoint(this.#path(name));
     return this.#register(name, () => this.#openLevel(name));
+  }
+
+  /** The checkpoint is created in the trash directory, which every start empties. */
+  async exportFiles(source: StateEngine, key: Uint8Array): Promise<FileExport> {
+    // Writes pause while the log is copied, and the receiver has to write it twice, so it should be short.
+    await source.flush();
+    await this.#makeTrash();
+    const directory = join(this.#options.directory, TRASH, `export-${randomUUID()}`);
+    const remove = (): Promise<void> => rm(directory, { recursive: true, force: true });
+    let row: Buffer | undefined;
+    try {
+      const files = await (source as FullDiskEngine).checkpoint(directory, () => {
+        row = source.get(key);
+      });
+      const chunks = readChunks(files);
+      return {
+        totalBytes: files.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0),
+        row,
+        read: async () => (await chunks.next()).value ?? null,
+        close: () => chunks.return().then(remove, remove),
+      };
+    } catch (error) {
+      await remove();
+      throw error;
+    }
+  }
+
+  async importFiles(name: string, totalBytes: number): Promise<FileImport> {
+    const directory = this.#path(name);
+    await mkdir(directory);
+    const checkSpace = (): Promise<void> => this.#checkSpaceFor(writer);
+    const writer = new ChunkWriter({ directory, totalBytes, checker: this.#checker, checkSpace });
+    this.#imports.add(writer);
+    return {
+      write: (chunk) => writer.write(chunk),
+      finish: async () => {
+        this.#imports.delete(writer);
+        await writer.finish();
+        return this.#register(name, () => this.#repair(name, 'sizes').then(() => this.#openLevel(name)));
+      },
+      abort: () => {
+        this.#imports.delete(writer);
+        return writer.close();
+      },
+    };
+  }
+
+  /** Rejects unless the rest of this import and of all earlier ones fits, so that files never fill the disk. */
+  async #checkSpaceFor(writer: ChunkWriter): Promise<void> {
+    let missingBytes = -spareBytes(spaceOf(await statfs(this.#options.directory)));
+    for (const each of this.#imports) {
+      missingBytes += each.remainingBytes;
+      if (each === writer) break;
+    }
+    if (missingBytes > 0)
+      throw new Error(`the receiver needs ${Math.ceil(missingBytes / 2 ** 20)} MiB more disk space`);
+  }
+
+  checkFile(source: StateEngine, file: string): Promise<void> {
+    return (source as FullDiskEngine).checkTables(async (table) => {
+      if (basename(table.path) === file) await this.#checker.check(table);
+    });
   }
 
   async #register(name: string, open: () => Promise<LevelEngine | LevelReader>): Promise<StateEngine> {
@@ -94,9 +180,9 @@ class LevelEngines implements StateEngines {
     try {
       const engine = new FullDiskEngine(await open(), {
         name,
-        reopen: () => this.#openOrRead(name, false).catch(rethrow),
+        reopen: () => this.#openOrRead(name, 'nothing').catch(rethrow),
         read: () =>
-          this.#repair(name, false)
+          this.#repair(name, 'nothing')
             .then(() => LevelReader.open(name, directory))
             .catch(rethrow),
         // If the files cannot be examined, the attempt reports why.
@@ -121,16 +207,16 @@ class LevelEngines implements StateEngines {
     return [...this.#open.values()].filter((engine) => engine !== null);
   }
 
-  async #openOrRead(name: string, verifiesTables: boolean): Promise<LevelEngine | LevelReader> {
+  async #openOrRead(name: string, checks: TableChecks): Promise<LevelEngine | LevelReader> {
     const directory = this.#path(name);
-    const manifest = await this.#repair(name, verifiesTables);
+    const manifest = await this.#repair(name, checks);
     try {
       await makeDirectory(directory);
       if (manifest !== null) await rewriteLargeManifest(directory, manifest);
       return await this.#openLevel(name);
     } catch (error) {
       if (!isDiskFull(error)) throw error;
-      await this.#repair(name, false);
+      await this.#repair(name, 'nothing');
       return LevelReader.open(name, directory);
     }
   }
@@ -255,12 +341,16 @@ class LevelEngines implements StateEngines {
   }
 
   /** Needs no free space. Returns null if there is no database yet. */
-  async #repair(name: string, verifiesTables: boolean): Promise<LevelManifest | null> {
+  async #repair(name: string, checks: TableChecks): Promise<LevelManifest | null> {
     const directory = this.#path(name);
     const names = await listFiles(directory);
     const manifest = await readManifest(directory, names);
     if (manifest === null) return null;
-    if (verifiesTables) await checkTables(directory, names, manifest);
+    if (checks !== 'nothing') {
+      const isSuspect = names.includes(SUSPECT);
+      await checkTables(directory, manifest, { sizeOnly: checks === 'sizes' && !isSuspect });
+      if (isSuspect) await rm(join(directory, SUSPECT));
+    }
     await repairLevelLogs(directory, names, manifest);
     // LevelDB deletes these only after it has opened, for which it may need their space. After a process crash, the
     // edit that replaced them may not be durable yet.

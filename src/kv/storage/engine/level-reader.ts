@@ -11,11 +11,18 @@ import { firstAtLeast, type Row, takeRange } from '../../../raft/sorted-rows.js'
 import { EngineCorruptError } from './errors.js';
 import type { LiveTable } from './level-binding.js';
 import { MemoryRows } from './memory-rows.js';
-import { KEY_TRAILER_BYTES } from './reclaim/table-sample.js';
 import { BATCH_HEADER_BYTES, liveLogs } from './recovery/log-repair.js';
 import { type LevelTable, readManifest } from './recovery/manifest.js';
 import { walkRecords } from './recovery/record-format.js';
-import { entriesIn, FOOTER_BYTES, type Handle, readFooter, readHandle, tableNames } from './recovery/table-format.js';
+import {
+  entriesIn,
+  FOOTER_BYTES,
+  type Handle,
+  KEY_TRAILER_BYTES,
+  readFooter,
+  readHandle,
+  tableName,
+} from './recovery/table-format.js';
 
 const CACHED_INDEXES = 64;
 
@@ -32,7 +39,7 @@ interface Cursor {
 const userKey = (key: Buffer): Buffer => key.subarray(0, -KEY_TRAILER_BYTES);
 
 const tableOf = ([number, { sizeBytes, firstKey, lastKey }]: [number, LevelTable]): LiveTable => ({
-  name: tableNames(number)[0],
+  name: tableName(number),
   sizeBytes,
   firstKey: userKey(firstKey),
   lastKey: userKey(lastKey),

@@ -12,6 +12,8 @@ export interface RaftSettings {
   readonly snapshotLogBytes: number;
   /** What a leader retains on disk for a follower, beyond twice its state and twice `snapshotLogBytes`. */
   readonly catchUpLogBytes: number;
+  /** A larger state is sent as files. For a smaller one, reading the rows costs less than a checkpoint. */
+  readonly maxRowSnapshotBytes: number;
   readonly maxInflightMessages: number;
   readonly maxInflightBytes: number;
   readonly maxMessageBytes: number;
@@ -38,6 +40,8 @@ export interface ReplicaEnvironment {
   readonly sendRaft: (to: NodeId, group: GroupId, message: Message) => void;
   /** See `Transport.send`. */
   readonly sendSnapshot: (to: NodeId, frame: Buffer, lane?: number) => boolean;
+  /** False if the peer accepts snapshots only as rows, or this node lacks the disk space to keep a checkpoint. */
+  readonly maySendFiles: (to: NodeId) => boolean;
   readonly newEngineName: (group: GroupId) => string;
   /** Reports that the engine of the group `from` is at the index of `fork`, until its next write. */
   readonly offerFork: (from: GroupId, fork: Fork) => void;

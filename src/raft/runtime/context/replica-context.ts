@@ -13,5 +13,5 @@ export interface ReplicaContext {
   readonly schedule: () => void;
   /** Reports a change of role, leader or health. */
   readonly changed: () => void;
-  readonly event: (level: EventLevel, text: string) => void;
+  readonly event: (level: EventLevel, text: string, fields?: Readonly<Record<string, unknown>>) => void;
 }

@@ -188,12 +188,13 @@ export class CatchUpTracker {
     return follower;
   }
 
-  #check({ id, match, recentActive }: Progress, position: number): void {
+  #check({ id, state, match, recentActive }: Progress, position: number): void {
     const follower = this.#followers.get(id)!;
     const nowMs = this.#context.environment.clock.monotonicMs();
     if (match > follower.position) this.#advanced(follower);
     follower.position = position;
-    if (recentActive) follower.activeMs = nowMs;
+    // A snapshot in flight has its own timeout, and would be useless without the entries that follow it.
+    if (recentActive || state === 'snapshot') follower.activeMs = nowMs;
     else if (!follower.hasAdvanced || nowMs - follower.activeMs >= SILENT_MS) this.#followers.delete(id);
     if (nowMs - follower.advancedMs >= STALLED_MS) this.#giveUp(id, `it made no progress for ${STALLED_MS / 1000} s`);
   }

@@ -6,14 +6,22 @@
  *   rows  := (key_length:u32 value_length:u32 key value)*
  *
  * A page is one buffer, so that its checksum takes one call and MessagePack does not handle each row.
+ *
+ * If `begin` has `fileBytes`, each `rows` frame holds a chunk of a `FileExport` instead. Release 0.3.0 rejects such a
+ * chunk as malformed. In both encodings, an empty frame only keeps the stream alive.
  */
 import { Packr } from 'msgpackr';
 import type { ConfState, GroupId, Index, ReplicaId, Term } from '../../core/index.js';
-import type { EngineRow } from '../../ports.js';
+import type { EngineRow, TransferError } from '../../ports.js';
 
 const VERSION = 1;
 /** Maximum number of unacknowledged frames. */
 export const WINDOW_FRAMES = 4;
+/**
+ * How long a sender waits for a silent receiver. Until then, a stream continues where a broken connection has stopped
+ * it. Files get longer because they are large, and release 0.3.0 discards a stream of rows after 20 s.
+ */
+export const IDLE_TIMEOUT_MS = { rows: 15_000, files: 60_000 };
 /** The MessagePack type of a buffer with a 32-bit length. */
 const BIN32 = 0xc6;
 const ROW_HEADER_BYTES = 8;
@@ -28,6 +36,21 @@ export interface FrameHeader {
   readonly seq: number;
 }
 
+export interface StreamFailure {
+  readonly reason: string;
+  /** Set if files could not be read or stored, so that rows might succeed. */
+  readonly filesFailed?: true;
+  /** The file that is corrupt or unreadable, on either node. */
+  readonly file?: string;
+}
+
+/** Describes an error of a `FileExport` or a `FileImport`. */
+export const filesFailure = ({ message, file }: TransferError): StreamFailure => ({
+  reason: `cannot transfer the files: ${message}`,
+  filesFailed: true,
+  ...(file !== undefined && { file }),
+});
+
 export type SnapshotFrame = FrameHeader &
   (
     | {
@@ -36,12 +59,14 @@ export type SnapshotFrame = FrameHeader &
         readonly term: Term;
         readonly conf: ConfState;
         readonly leaderTerm: Term;
+        /** The total size of the files. Absent if the stream has rows. */
+        readonly fileBytes?: number;
       }
     | { readonly kind: 'rows'; readonly rows: Buffer }
     | { readonly kind: 'end'; readonly rowCount: number; readonly crc: number }
     /** `early` reports a gap: that frame arrived, but some before it did not. */
     | { readonly kind: 'ack'; readonly early?: number }
-    | { readonly kind: 'refuse'; readonly reason: string }
+    | ({ readonly kind: 'refuse' } & StreamFailure)
   );
 
 export const bytesOfRows = (rows: readonly EngineRow[]): number =>
@@ -102,7 +127,7 @@ function isFrame(value: unknown): value is SnapshotFrame {
   if (![f['group'], f['from'], f['to'], f['stream'], f['seq']].every(isCount)) return false;
   switch (f['kind']) {
     case 'begin':
-      return isCount(f['index']) && isCount(f['term']) && isCount(f['leaderTerm']) && isConf(f['conf']);
+      return [f['index'], f['term'], f['leaderTerm'], f['fileBytes'] ?? 0].every(isCount) && isConf(f['conf']);
     case 'rows':
       return Buffer.isBuffer(f['rows']);
     case 'end':
@@ -110,7 +135,7 @@ function isFrame(value: unknown): value is SnapshotFrame {
     case 'ack':
       return f['early'] === undefined || isCount(f['early']);
     case 'refuse':
-      return typeof f['reason'] === 'string';
+      return typeof f['reason'] === 'string' && typeof (f['file'] ?? '') === 'string';
     default:
       return false;
   }

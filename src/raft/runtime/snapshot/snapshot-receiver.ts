@@ -4,9 +4,19 @@
  */
 import { crc32c } from '@node-rs/crc32';
 import type { NodeId, ReplicaId, SnapshotMeta, Term } from '../../core/index.js';
-import type { Clock, StateEngine, StateEngines, Timer, Work } from '../../ports.js';
+import type { Clock, FileImport, StateEngine, StateEngines, Timer, Work } from '../../ports.js';
+import { AppliedState } from '../apply/applied-state.js';
 import { asError } from '../context/corruption.js';
-import { bytesOfRows, encodeSnapshotFrame, type SnapshotFrame, unpackRows, WINDOW_FRAMES } from './snapshot-codec.js';
+import {
+  bytesOfRows,
+  encodeSnapshotFrame,
+  filesFailure,
+  IDLE_TIMEOUT_MS,
+  type SnapshotFrame,
+  type StreamFailure,
+  unpackRows,
+  WINDOW_FRAMES,
+} from './snapshot-codec.js';
 
 export type BeginFrame = SnapshotFrame & { kind: 'begin' };
 
@@ -18,8 +28,8 @@ export interface StagedSnapshot {
   readonly engine: StateEngine;
 }
 
-/** Longer than the sender's timeouts (snapshot-sender.ts). */
-const IDLE_TIMEOUT_MS = 20_000;
+/** Longer than the sender's timeout. */
+const idleTimeoutMs = ({ fileBytes }: Stream): number => IDLE_TIMEOUT_MS[fileBytes === null ? 'rows' : 'files'] + 5_000;
 
 interface SnapshotReceiverOptions {
   readonly clock: Clock;
@@ -44,6 +54,9 @@ interface Stream {
   readonly meta: SnapshotMeta;
   readonly leaderTerm: Term;
   readonly engineName: string;
+  /** The announced size of the files, or null if the stream has rows. */
+  readonly fileBytes: number | null;
+  files: FileImport | null;
   engine: StateEngine | null;
   /** The next frame to process. Frames before `done` are written. */
   next: number;
@@ -78,12 +91,12 @@ export class SnapshotReceiver {
     // A delayed duplicate must not replace a newer stream.
     if (frame.kind === 'begin' && frame.stream > this.#newest) {
       if (this.#options.skipIfObsolete(frame))
-        return this.#reject(fromNode, frame, 'the replica already has this state');
+        return this.#reject(fromNode, frame, { reason: 'the replica already has this state' });
       this.#begin(fromNode, frame);
     }
     const stream = this.#stream;
     if (stream === null || stream.id !== frame.stream) {
-      this.#reject(fromNode, frame, 'unknown stream');
+      this.#reject(fromNode, frame, { reason: 'unknown stream' });
       return;
     }
     stream.lastFrameMs = this.#options.clock.monotonicMs();
@@ -109,6 +122,8 @@ export class SnapshotReceiver {
       meta: { index, term, conf },
       leaderTerm: frame.leaderTerm,
       engineName: this.#options.newEngineName(),
+      fileBytes: frame.fileBytes ?? null,
+      files: null,
       engine: null,
       // `begin` is acknowledged immediately. Opening the engine can be slow and waits for the next frame.
       next: 1,
@@ -119,18 +134,18 @@ export class SnapshotReceiver {
       lastFrameMs: this.#options.clock.monotonicMs(),
       handedOver: false,
     };
-    this.#armIdleTimer();
+    this.#armIdleTimer(idleTimeoutMs(this.#stream));
     if (old !== null) this.#enqueue(() => this.#discard(old));
   }
 
   /** Discards a stream whose sender has stopped, since a partial snapshot can use a lot of disk space. */
-  #armIdleTimer(waitMs: number = IDLE_TIMEOUT_MS): void {
+  #armIdleTimer(waitMs: number): void {
     this.#idleTimer?.cancel();
     this.#idleTimer = this.#options.clock.after(waitMs, () => {
       this.#idleTimer = null;
       const stream = this.#stream;
       if (this.#closed || stream === null || stream.handedOver) return;
-      const leftMs = stream.lastFrameMs + IDLE_TIMEOUT_MS - this.#options.clock.monotonicMs();
+      const leftMs = stream.lastFrameMs + idleTimeoutMs(stream) - this.#options.clock.monotonicMs();
       if (leftMs > 0) return this.#armIdleTimer(leftMs);
       this.#abort(stream, 'timed out');
     });
@@ -158,30 +173,49 @@ export class SnapshotReceiver {
     stream.next++;
     this.#enqueue(async () => {
       if (this.#closed || this.#stream !== stream) return;
-      const fault = await this.#writeFrame(stream, frame).catch(
-        (error: unknown) => `writing the snapshot failed: ${String(error)}`,
-      );
+      const failure = await this.#writeFrame(stream, frame);
       if (this.#closed || this.#stream !== stream) return;
-      if (fault === null) this.#onWritten(stream, frame);
-      else await this.#fail(stream, frame, fault);
+      if (failure === null) this.#onWritten(stream, frame);
+      else await this.#fail(stream, frame, failure);
     });
   }
 
-  /** Writes one frame. Returns the reason if it is invalid, otherwise null. */
-  async #writeFrame(stream: Stream, frame: SnapshotFrame): Promise<string | null> {
-    if (frame.kind === 'begin') return 'unexpected begin frame';
+  /** Returns null on success. */
+  async #writeFrame(stream: Stream, frame: SnapshotFrame): Promise<StreamFailure | null> {
+    if (frame.kind === 'begin') return { reason: 'unexpected begin frame' };
+    if (frame.kind === 'rows' && frame.rows.length > 0) stream.crc = crc32c(frame.rows, stream.crc);
+    if (frame.kind === 'end' && (frame.rowCount !== stream.rowCount || frame.crc !== stream.crc))
+      return { reason: 'row count or checksum mismatch' };
+    if (stream.fileBytes !== null) return this.#writeFiles(stream, frame).then(() => null, filesFailure);
+    const reason = await this.#writeRows(stream, frame).catch((error) => `writing the snapshot failed: ${error}`);
+    return reason === null ? null : { reason };
+  }
+
+  async #writeFiles(stream: Stream, frame: SnapshotFrame): Promise<void> {
+    stream.files ??= await this.#options.engines.importFiles(stream.engineName, stream.fileBytes!);
+    if (frame.kind === 'rows' && frame.rows.length > 0) {
+      this.#options.charge({ rows: 0, bytes: frame.rows.length });
+      await stream.files.write(frame.rows);
+    } else if (frame.kind === 'end') {
+      stream.engine = await stream.files.finish();
+      // An engine repairs a damaged log by dropping its end, which leaves a valid but older state.
+      const index = AppliedState.readMeta(stream.engine)?.index ?? 0;
+      if (index !== stream.meta.index) throw new Error(`they are at index ${index} instead of ${stream.meta.index}`);
+    }
+  }
+
+  /** Returns the reason to reject the frame, or null. */
+  async #writeRows(stream: Stream, frame: SnapshotFrame): Promise<string | null> {
     stream.engine ??= await this.#options.engines.open(stream.engineName);
     // The partial snapshot is deleted at once, because the other replicas need its space.
     if (stream.engine.full) return 'the disk is full';
     if (frame.kind === 'rows') {
       const rows = unpackRows(frame.rows);
       if (rows === null) return 'malformed rows';
-      if (rows.length > 0) stream.crc = crc32c(frame.rows, stream.crc);
       stream.rowCount += rows.length;
       this.#options.charge({ rows: rows.length, bytes: bytesOfRows(rows) });
       await stream.engine!.write(rows);
     } else if (frame.kind === 'end') {
-      if (frame.rowCount !== stream.rowCount || frame.crc !== stream.crc) return 'row count or checksum mismatch';
       await stream.engine!.flush();
     }
     return null;
@@ -204,9 +238,9 @@ export class SnapshotReceiver {
     }
   }
 
-  async #fail(stream: Stream, frame: SnapshotFrame, fault: string): Promise<void> {
+  async #fail(stream: Stream, frame: SnapshotFrame, failure: StreamFailure): Promise<void> {
     this.#stream = null;
-    this.#reject(stream.fromNode, frame, fault);
+    this.#reject(stream.fromNode, frame, failure);
     await this.#discard(stream);
   }
 
@@ -215,6 +249,7 @@ export class SnapshotReceiver {
     const engine = stream.engine;
     stream.engine = null;
     if (engine !== null) await engine.close();
+    else await stream.files?.abort();
     await this.#options.engines.remove(stream.engineName);
   }
 
@@ -232,15 +267,15 @@ export class SnapshotReceiver {
     });
   }
 
-  #reject(to: NodeId, frame: SnapshotFrame, reason: string): void {
-    this.#options.event(`snapshot rejected: ${reason}`);
-    this.#reply(to, frame, { kind: 'refuse', reason, seq: frame.seq });
+  #reject(to: NodeId, frame: SnapshotFrame, failure: StreamFailure): void {
+    this.#options.event(`snapshot rejected: ${failure.reason}`);
+    this.#reply(to, frame, { kind: 'refuse', ...failure, seq: frame.seq });
   }
 
   #reply(
     to: NodeId,
     frame: SnapshotFrame,
-    body: { kind: 'ack'; seq: number; early?: number } | { kind: 'refuse'; reason: string; seq: number },
+    body: { kind: 'ack'; seq: number; early?: number } | ({ kind: 'refuse'; seq: number } & StreamFailure),
   ): void {
     const { group, from, stream } = frame;
     this.#options.send(to, encodeSnapshotFrame({ group, from: this.#options.replica, to: from, stream, ...body }));

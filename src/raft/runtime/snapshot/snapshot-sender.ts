@@ -8,24 +8,35 @@
  */
 import { crc32c } from '@node-rs/crc32';
 import type { ConfState, GroupId, Index, NodeId, ReplicaId, Term } from '../../core/index.js';
-import type { Clock, EngineRange, EngineRow, EngineSnapshot, ThrottledJob, Timer } from '../../ports.js';
-import { ROWS_END } from '../apply/applied-state.js';
-import { asError, ReplicaCorruptError } from '../context/corruption.js';
+import type { Clock, ThrottledJob, Timer } from '../../ports.js';
+import { asError } from '../context/corruption.js';
 import {
-  bytesOfRows,
   encodeSnapshotFrame,
   type FrameHeader,
-  packRows,
+  filesFailure,
+  IDLE_TIMEOUT_MS,
   type SnapshotFrame,
+  type StreamFailure,
   WINDOW_FRAMES,
 } from './snapshot-codec.js';
+import type { SnapshotPage, SnapshotSource } from './snapshot-source.js';
 
-const PAGE_BYTES = 256 * 1024;
-const PAGE_ROWS = 4096;
 const RESEND_MS = 500;
 /** Must stay well below the receiver's idle timeout. */
 const MAX_RESEND_MS = 7_500;
-const IDLE_TIMEOUT_MS = 15_000;
+/** The ETA follows the rate of this many ticks, because the throttle starts slowly and then adapts to the clients. */
+const RATE_TICKS = 20;
+
+export interface SnapshotProgress {
+  /** Acknowledged frames, including those that only keep the stream alive. */
+  readonly frames: number;
+  /** Acknowledged bytes. At most `totalBytes`. */
+  readonly bytes: number;
+  /** Exact for files. For rows it is an estimate, which grows once it is exceeded. */
+  readonly totalBytes: number;
+  /** Null while nothing is being acknowledged, or the remainder is unknown. */
+  readonly etaMs: number | null;
+}
 
 interface SnapshotSenderOptions {
   readonly group: GroupId;
@@ -34,30 +45,30 @@ interface SnapshotSenderOptions {
   readonly stream: number;
   readonly meta: { readonly index: Index; readonly term: Term; readonly conf: ConfState };
   readonly leaderTerm: Term;
-  readonly snapshot: EngineSnapshot;
+  /** The caller closes it after `done`. */
+  readonly source: SnapshotSource;
   readonly job: ThrottledJob | null;
   readonly clock: Clock;
   readonly send: (to: NodeId, frame: Buffer) => boolean;
-  /** See `StateMachine.checkRow`. */
-  readonly checkRow: (row: EngineRow) => string | null;
-  /** See `StateMachine.snapshotFilter`. */
-  readonly includes?: ((row: EngineRow) => boolean) | undefined;
-  /** See `StateMachine.constantRows`. */
-  readonly constantRows?: EngineRange | undefined;
+  /** Polled. Returns a reason to end the stream, or null. */
+  readonly cancelReason: () => string | null;
   /** Called after `done` if a row is corrupt or unreadable. */
   readonly failed: (error: Error) => void;
   /** Called with the size of each frame that the receiver acknowledges. */
   readonly advanced: (bytes: number) => void;
-  readonly done: (ok: boolean, reason: string) => void;
+  /** Called once, with null if the receiver has the whole snapshot. */
+  readonly done: (failure: StreamFailure | null) => void;
 }
 
 type Body<F = SnapshotFrame> = F extends unknown ? Omit<F, keyof FrameHeader> : never;
 
 export class SnapshotSender {
   readonly #options: SnapshotSenderOptions;
-  readonly #unacked: { readonly seq: number; readonly frame: Buffer }[] = [];
+  readonly #unacked: { readonly seq: number; readonly frame: Buffer; readonly dataBytes: number }[] = [];
   #nextSeq = 0;
-  #cursor: Buffer = Buffer.from([0x00]);
+  #ackedBytes = 0;
+  /** `#ackedBytes` at the recent ticks, oldest first. */
+  #samples: { readonly atMs: number; readonly bytes: number }[];
   #rowCount = 0;
   #crc = 0;
   #readAll = false;
@@ -76,13 +87,21 @@ export class SnapshotSender {
     this.#progressAtMs = this.#ackedAtMs = options.clock.monotonicMs();
     this.#timer = options.clock.after(RESEND_MS, () => this.#tick());
     const { index, term, conf } = options.meta;
-    this.#push({ kind: 'begin', index, term, conf, leaderTerm: options.leaderTerm });
+    const { encoding, totalBytes } = options.source;
+    const files = encoding === 'files' && { fileBytes: totalBytes };
+    this.#samples = [{ atMs: this.#ackedAtMs, bytes: 0 }];
+    this.#push({ kind: 'begin', index, term, conf, leaderTerm: options.leaderTerm, ...files });
     this.#fill();
   }
 
-  /** Number of acknowledged frames. */
-  get acknowledged(): number {
-    return this.#nextSeq - this.#unacked.length;
+  get progress(): SnapshotProgress {
+    const { clock, source } = this.#options;
+    const totalBytes = Math.max(source.totalBytes, source.encoding === 'rows' ? this.#ackedBytes : 0);
+    const bytes = Math.min(this.#ackedBytes, totalBytes);
+    const since = this.#samples[0]!;
+    const msPerByte = (clock.monotonicMs() - since.atMs) / (bytes - since.bytes);
+    const etaMs = bytes > since.bytes && bytes < totalBytes ? Math.ceil(msPerByte * (totalBytes - bytes)) : null;
+    return { frames: this.#nextSeq - this.#unacked.length, bytes, totalBytes, etaMs };
   }
 
   #push(body: Body): void {
@@ -90,7 +109,7 @@ export class SnapshotSender {
     const seq = this.#nextSeq++;
     const frame = encodeSnapshotFrame({ group, from, to: to.replica, stream, seq, ...body } as SnapshotFrame);
     if (this.#unacked.length === 0) this.#progressAtMs = this.#options.clock.monotonicMs();
-    this.#unacked.push({ seq, frame });
+    this.#unacked.push({ seq, frame, dataBytes: body.kind === 'rows' ? body.rows.length : 0 });
     this.#send(frame);
   }
 
@@ -103,54 +122,42 @@ export class SnapshotSender {
     if (this.#reading || this.#readAll || this.#finished || this.#unacked.length >= WINDOW_FRAMES) return;
     this.#reading = true;
     this.#readPage()
-      .then((rows) => {
+      .then((page) => {
         this.#reading = false;
-        if (!this.#finished) this.#sendPage(rows);
+        if (!this.#finished) this.#sendPage(page);
       })
       .catch((error: unknown) => {
         // Finishing closes the snapshot, which can fail a read in flight.
         if (this.#finished) return;
-        this.#fail(`reading the snapshot failed: ${String(error)}`, asError(error));
+        if (this.#options.source.encoding === 'files') return this.#finish(filesFailure(asError(error)));
+        this.#finish({ reason: `reading the snapshot failed: ${String(error)}` });
+        this.#options.failed(asError(error));
       });
   }
 
-  async #readPage(): Promise<EngineRow[]> {
-    const { snapshot, job, constantRows } = this.#options;
-    const { rows: limit, bytes } = job?.step ?? { rows: PAGE_ROWS, bytes: PAGE_BYTES };
-    const page = { gte: this.#cursor, maxBytes: Math.min(bytes, PAGE_BYTES), limit };
-    const isConstant = constantRows && page.gte.compare(constantRows.gte) >= 0 && page.gte.compare(constantRows.lt) < 0;
-    let rows = isConstant ? await snapshot.range({ ...constantRows, ...page }) : [];
-    if (rows.length === 0) rows = await snapshot.range({ ...page, lt: ROWS_END });
-    await job?.pace({ rows: rows.length, bytes: bytesOfRows(rows) });
-    return rows;
+  async #readPage(): Promise<SnapshotPage> {
+    const { source, job } = this.#options;
+    const page = await source.read(job?.step);
+    await job?.pace(page.work);
+    return page;
   }
 
-  #sendPage(rows: readonly EngineRow[]): void {
-    const last = rows.at(-1);
-    if (last === undefined) {
+  #sendPage({ data, rowCount }: SnapshotPage): void {
+    if (data === null) {
       this.#readAll = true;
       this.#push({ kind: 'end', rowCount: this.#rowCount, crc: this.#crc });
       return;
     }
-    this.#cursor = Buffer.concat([last.key, Buffer.from([0])]);
-    const page: EngineRow[] = [];
-    for (const row of rows) {
-      const fault = this.#options.checkRow(row);
-      if (fault !== null) return this.#fail(`local row is corrupt: ${fault}`, new ReplicaCorruptError(fault));
-      if (this.#options.includes?.(row) === false) continue;
-      page.push(row);
-    }
-    const packed = packRows(page);
-    if (page.length > 0) this.#crc = crc32c(packed, this.#crc);
-    this.#rowCount += page.length;
-    this.#push({ kind: 'rows', rows: packed });
+    if (data.length > 0) this.#crc = crc32c(data, this.#crc);
+    this.#rowCount += rowCount;
+    this.#push({ kind: 'rows', rows: data });
     this.#fill();
   }
 
   onFrame(frame: SnapshotFrame): void {
     if (this.#finished || frame.stream !== this.#options.stream) return;
     if (frame.kind === 'refuse') {
-      this.#finish(false, frame.reason);
+      this.#finish(frame);
       return;
     }
     if (frame.kind !== 'ack') return;
@@ -158,14 +165,16 @@ export class SnapshotSender {
     this.#ackedAtMs = nowMs;
     let moved = false;
     while (this.#unacked.length > 0 && this.#unacked[0]!.seq <= frame.seq) {
-      this.#options.advanced(this.#unacked.shift()!.frame.length);
+      const acked = this.#unacked.shift()!;
+      this.#ackedBytes += acked.dataBytes;
+      this.#options.advanced(acked.frame.length);
       moved = true;
     }
     if (frame.early !== undefined) this.#sendMissing(frame.early);
     if (!moved) return;
     this.#resendTimeoutMs = Math.min(MAX_RESEND_MS, Math.max(RESEND_MS, 2 * (nowMs - this.#progressAtMs)));
     this.#progressAtMs = nowMs;
-    if (this.#readAll && this.#unacked.length === 0) this.#finish(true, 'completed');
+    if (this.#readAll && this.#unacked.length === 0) this.#finish(null);
     else this.#fill();
   }
 
@@ -182,13 +191,14 @@ export class SnapshotSender {
   #tick(): void {
     if (this.#finished) return;
     const nowMs = this.#options.clock.monotonicMs();
-    if (nowMs - this.#ackedAtMs >= IDLE_TIMEOUT_MS) {
-      this.#finish(false, `no acknowledgement for ${IDLE_TIMEOUT_MS} ms`);
-      return;
-    }
+    const idleMs = IDLE_TIMEOUT_MS[this.#options.source.encoding];
+    const isSilent = nowMs - this.#ackedAtMs >= idleMs;
+    const reason = isSilent ? `no acknowledgement for ${idleMs} ms` : this.#options.cancelReason();
+    if (reason !== null) return this.#finish({ reason });
+    this.#samples = [...this.#samples.slice(-RATE_TICKS), { atMs: nowMs, bytes: this.#ackedBytes }];
     // Keeps both ends from timing out while the next page waits for the throttle.
     if (this.#unacked.length === 0 && nowMs - this.#ackedAtMs >= RESEND_MS)
-      this.#push({ kind: 'rows', rows: packRows([]) });
+      this.#push({ kind: 'rows', rows: Buffer.alloc(0) });
     if (nowMs - Math.max(this.#progressAtMs, this.#resentAtMs) >= this.#resendTimeoutMs) this.#resend(nowMs);
     this.#timer = this.#options.clock.after(RESEND_MS, () => this.#tick());
   }
@@ -203,22 +213,16 @@ export class SnapshotSender {
     this.#resendTimeoutMs = Math.min(MAX_RESEND_MS, 2 * this.#resendTimeoutMs);
   }
 
-  #fail(reason: string, error: Error): void {
-    this.#finish(false, reason);
-    this.#options.failed(error);
-  }
-
   abort(): void {
-    this.#finish(false, 'aborted');
+    this.#finish({ reason: 'aborted' });
   }
 
-  #finish(ok: boolean, reason: string): void {
+  #finish(failure: StreamFailure | null): void {
     if (this.#finished) return;
     this.#finished = true;
     this.#timer.cancel();
     this.#options.job?.cancel();
     this.#unacked.length = 0;
-    void this.#options.snapshot.close().catch(() => undefined);
-    this.#options.done(ok, reason);
+    this.#options.done(failure);
   }
 }

@@ -1,19 +1,27 @@
 /** Manages a leader's outgoing snapshots: at most one per follower, with backoff between attempts. */
 import { type Index, isMember, type NodeId, type ReplicaId, type Term } from '../../core/index.js';
-import type { EngineSnapshot, StateEngine } from '../../ports.js';
-import { type AppliedMeta, AppliedState, isRuntimeRow } from '../apply/applied-state.js';
+import type { StateEngine } from '../../ports.js';
+import { type AppliedMeta, AppliedState, decodeMeta, META_KEY } from '../apply/applied-state.js';
 import type { Applier } from '../apply/applier.js';
-import { asError } from '../context/corruption.js';
+import { asError, isCorruption } from '../context/corruption.js';
 import type { ReplicaContext } from '../context/replica-context.js';
 import type { CatchUpTracker } from './catch-up-tracker.js';
-import type { SnapshotFrame } from './snapshot-codec.js';
+import { filesFailure, type SnapshotFrame, type StreamFailure } from './snapshot-codec.js';
 import { startSnapshotJob } from './snapshot-job.js';
-import { SnapshotSender } from './snapshot-sender.js';
+import { type SnapshotProgress, SnapshotSender } from './snapshot-sender.js';
+import { fileSource, rowSource, type SnapshotSource } from './snapshot-source.js';
 
-interface OutgoingSnapshot {
-  readonly snapshot: EngineSnapshot;
-  readonly meta: AppliedMeta;
-  readonly leaderTerm: Term;
+/** One attempt to send `engine` to the replica `to` on `node`. */
+interface Transfer {
+  readonly to: ReplicaId;
+  readonly node: NodeId;
+  readonly engine: StateEngine;
+}
+
+interface OpenSnapshot {
+  readonly source: SnapshotSource;
+  /** From the snapshot's own meta row, because the engine can be ahead of the last write that resolved. */
+  readonly readMeta: () => Promise<AppliedMeta | null>;
 }
 
 interface RecentAttempts {
@@ -33,6 +41,11 @@ const BACKOFF_RESET_MS = 30_000;
 const LARGE_PER_PEER = 2;
 const LARGE_BYTES = 1024 * 1024;
 
+/** After this many failures with files, rows are sent. They are slower, but need no checkpoint and less disk space. */
+const FILE_ATTEMPTS = 2;
+/** Larger files are mostly garbage, as after a mass deletion or a split into many shards. Rows leave that behind. */
+const maxFileBytes = (stateBytes: number): number => 4 * stateBytes + 16 * 1024 * 1024;
+
 /** Stream ids grow with the term, so that a receiver can recognize the newest stream. */
 const STREAMS_PER_TERM = 2 ** 20;
 
@@ -44,6 +57,10 @@ export class SnapshotSenders {
   readonly #starting = new Set<ReplicaId>();
   readonly #large: Map<string, NodeId>;
   readonly #attempts = new Map<ReplicaId, RecentAttempts>();
+  /** Since each follower's last complete snapshot. */
+  readonly #fileFailures = new Map<ReplicaId, number>();
+  /** Pending work on checkpoints. Never rejects. */
+  #background: Promise<unknown> = Promise.resolve();
   #lastStream = 0;
 
   /** @param large The destinations of the node's large snapshots, by group and follower. */
@@ -54,41 +71,66 @@ export class SnapshotSenders {
     this.#catchUps = catchUps;
   }
 
-  /**
-   * Starts sending a snapshot, unless one is in flight or the follower has to wait. The index comes from the snapshot's
-   * own meta row, because the engine can be ahead of the last write that resolved.
-   */
+  /** Starts sending a snapshot, unless one is in flight or the follower has to wait. */
   start(to: ReplicaId, node: NodeId): void {
     if (this.#senders.has(to) || this.#starting.has(to) || !this.#catchUps.isSnapshotUseful(to)) return;
     const isQueued = [...this.#large.values()].filter((peer) => peer === node).length >= LARGE_PER_PEER;
     const isLarge = this.#isLargeForVoter(to);
     if ((isLarge && isQueued) || !this.#mayStart(to)) return;
     const { engine, written } = this.#applier.state.rows;
-    const snapshot = engine.snapshot();
     if (isLarge) this.#large.set(this.#keyOf(to), node);
     this.#catchUps.snapshotStarted(to, written.index);
     this.#starting.add(to);
-    AppliedState.readMetaOf(snapshot)
-      .then((meta) => {
-        this.#starting.delete(to);
-        const { core, lifecycle } = this.#context;
-        if (meta === null || core.role !== 'leader' || !lifecycle.active) return snapshot.close();
-        // The engine may lag the change that added `to`, which ignores a snapshot that does not list it.
-        if (!isMember(meta.conf, to)) {
-          this.#report(to, node, meta.index, false, "snapshot predates the replica's membership; will retry");
-          return snapshot.close();
-        }
-        this.#send(to, node, engine, { snapshot, meta, leaderTerm: core.term });
-        return undefined;
-      })
+    const transfer = { to, node, engine };
+    const usesFiles = this.#mayUseFiles(transfer);
+    const started = this.#start(transfer, usesFiles)
       .catch((error: unknown) => {
-        this.#starting.delete(to);
-        snapshot.close().catch(() => undefined);
-        this.#applier.engineFailed(engine, asError(error));
+        if (!usesFiles || isCorruption(error)) this.#applier.engineFailed(engine, asError(error));
+        else this.#report(transfer, written.index, filesFailure(asError(error)));
       })
       .finally(() => {
-        if (!this.#senders.has(to) && !this.#starting.has(to)) this.#large.delete(this.#keyOf(to));
+        this.#starting.delete(to);
+        if (!this.#senders.has(to)) this.#large.delete(this.#keyOf(to));
       });
+    if (usesFiles) this.#inBackground(started);
+  }
+
+  async #start(transfer: Transfer, usesFiles: boolean): Promise<void> {
+    const { to, engine } = transfer;
+    const { core, lifecycle } = this.#context;
+    const { source, readMeta } = usesFiles ? await this.#openFiles(engine) : this.#openRows(engine);
+    try {
+      const meta = await readMeta();
+      if (meta === null || core.role !== 'leader' || !lifecycle.active) return;
+      // The engine may lag the change that added `to`, which ignores a snapshot that does not list it.
+      if (isMember(meta.conf, to)) this.#send(transfer, source, meta);
+      else this.#report(transfer, meta.index, { reason: "snapshot predates the replica's membership; will retry" });
+    } finally {
+      if (!this.#senders.has(to)) await source.close();
+    }
+  }
+
+  #mayUseFiles({ to, node }: Transfer): boolean {
+    const { settings, maySendFiles } = this.#context.environment;
+    const hasFailed = (this.#fileFailures.get(to) ?? 0) >= FILE_ATTEMPTS;
+    return this.#stateBytes() > settings.maxRowSnapshotBytes && !hasFailed && maySendFiles(node);
+  }
+
+  async #openFiles(engine: StateEngine): Promise<OpenSnapshot> {
+    const files = await this.#context.environment.engines.exportFiles(engine, META_KEY);
+    if (files.totalBytes <= maxFileBytes(this.#stateBytes()))
+      return { source: fileSource(files), readMeta: async () => (files.row ? decodeMeta(files.row) : null) };
+    await files.close();
+    return this.#openRows(engine);
+  }
+
+  #openRows(engine: StateEngine): OpenSnapshot {
+    const view = engine.snapshot();
+    return { source: rowSource(view, this.#applier.state.machine), readMeta: () => AppliedState.readMetaOf(view) };
+  }
+
+  #stateBytes(): number {
+    return this.#applier.state.machine.sizeBytes?.() ?? 0;
   }
 
   #keyOf(to: ReplicaId): string {
@@ -97,7 +139,7 @@ export class SnapshotSenders {
 
   #isLargeForVoter(to: ReplicaId): boolean {
     const isLearner = this.#context.core.conf.learners.some(({ id }) => id === to);
-    return !isLearner && (this.#applier.state.machine.sizeBytes?.() ?? 0) > LARGE_BYTES;
+    return !isLearner && this.#stateBytes() > LARGE_BYTES;
   }
 
   #mayStart(to: ReplicaId): boolean {
@@ -113,43 +155,75 @@ export class SnapshotSenders {
     return true;
   }
 
-  #send(to: ReplicaId, node: NodeId, engine: StateEngine, outgoing: OutgoingSnapshot): void {
-    const { group, id: from, environment, event } = this.#context;
-    const { machine } = this.#applier.state;
-    this.#catchUps.snapshotStarted(to, outgoing.meta.index);
-    event('info', `sending a snapshot at index ${outgoing.meta.index} to ${node}`);
+  #send(transfer: Transfer, source: SnapshotSource, meta: AppliedMeta): void {
+    const { to, node, engine } = transfer;
+    const { core, group, id: from, environment, event } = this.#context;
+    const { encoding, totalBytes: bytes } = source;
+    this.#catchUps.snapshotStarted(to, meta.index);
+    event('info', `sending a snapshot at index ${meta.index} to ${node}`, { encoding, bytes });
     const sender = new SnapshotSender({
       group,
       from,
       to: { node, replica: to },
-      stream: this.#nextStream(outgoing.leaderTerm),
-      ...outgoing,
+      stream: this.#nextStream(core.term),
+      leaderTerm: core.term,
+      meta,
+      source,
       job: startSnapshotJob(this.#context, to, () => this.#catchUps.isOutrun(to)),
       clock: environment.clock,
       send: (peer, frame) => environment.sendSnapshot(peer, frame, group),
-      checkRow: ({ key, value }) => (isRuntimeRow(key) ? null : machine.checkRow(key, value)),
-      constantRows: machine.constantRows,
-      includes: machine.snapshotFilter?.(),
+      cancelReason: () => (encoding === 'files' ? this.#reasonToReleaseFiles(transfer) : null),
       failed: (error) => this.#applier.engineFailed(engine, error),
-      advanced: (bytes) => this.#catchUps.snapshotAdvanced(to, bytes),
-      done: (ok, reason) => {
+      advanced: (acknowledged) => this.#catchUps.snapshotAdvanced(to, acknowledged),
+      done: (failure) => {
         this.#large.delete(this.#keyOf(to));
         this.#senders.delete(to);
-        this.#report(to, node, outgoing.meta.index, ok, reason);
+        this.#inBackground(source.close());
+        this.#report(transfer, meta.index, failure);
       },
     });
     this.#senders.set(to, sender);
   }
 
+  #reasonToReleaseFiles({ to, node }: Transfer): string | null {
+    const { core, environment } = this.#context;
+    if (!isMember(core.conf, to)) return 'the replica has left the group';
+    return environment.maySendFiles(node) ? null : 'disk space is short or the peer was downgraded; will send rows';
+  }
+
   /** `at` is the snapshot's index. */
-  #report(to: ReplicaId, node: NodeId, at: Index, ok: boolean, reason: string): void {
+  #report({ to, node, engine }: Transfer, at: Index, failure: StreamFailure | null): void {
     const { core, environment, lifecycle, event, schedule } = this.#context;
     if (!lifecycle.active) return;
+    const ok = failure === null;
     environment.stats.snapshots[ok ? 'sent' : 'failed']++;
-    event(ok ? 'info' : 'warn', `snapshot to ${node}: ${reason}`);
-    if (!ok) this.#catchUps.snapshotFailed(to);
+    event(ok ? 'info' : 'warn', `snapshot to ${node}: ${failure?.reason ?? 'completed'}`);
+    if (ok) this.#fileFailures.delete(to);
+    else this.#catchUps.snapshotFailed(to);
+    if (failure?.filesFailed) this.#fileFailures.set(to, (this.#fileFailures.get(to) ?? 0) + 1);
+    if (failure?.file !== undefined) this.#inBackground(this.#checkOwnFile(engine, failure.file));
     core.reportSnapshot(to, ok, at);
     schedule();
+  }
+
+  /** The receiver's disk or memory may be at fault, so this replica stops only if its own file is corrupt too. */
+  async #checkOwnFile(engine: StateEngine, file: string): Promise<void> {
+    try {
+      await this.#context.environment.engines.checkFile(engine, file);
+    } catch (error) {
+      if (!isCorruption(error)) throw error;
+      this.#applier.engineFailed(engine, error);
+    }
+  }
+
+  #inBackground(work: Promise<void>): void {
+    const done = work.catch((err: unknown) => this.#context.event('warn', 'cleanup after a snapshot failed', { err }));
+    this.#background = this.#background.then(() => done);
+  }
+
+  /** Resolves when all checkpoints are deleted. Call it after `abortAll`, on a stopped replica. */
+  settled(): Promise<unknown> {
+    return this.#background;
   }
 
   #nextStream(leaderTerm: Term): number {
@@ -157,9 +231,8 @@ export class SnapshotSenders {
     return this.#lastStream;
   }
 
-  /** Acknowledged frames of the snapshot in flight to `to`, or 0 if there is none. */
-  acknowledged(to: ReplicaId): number {
-    return this.#senders.get(to)?.acknowledged ?? 0;
+  progress(to: ReplicaId): SnapshotProgress | null {
+    return this.#senders.get(to)?.progress ?? null;
   }
 
   onFrame(frame: SnapshotFrame): void {
@@ -168,5 +241,6 @@ export class SnapshotSenders {
 
   abortAll(): void {
     for (const sender of [...this.#senders.values()]) sender.abort();
+    this.#fileFailures.clear();
   }
 }

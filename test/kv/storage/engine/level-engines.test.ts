@@ -3,9 +3,10 @@
 import { mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { EngineCorruptError, openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
-import { checkTable } from '../../../../src/kv/storage/engine/recovery/table-check.js';
+import { EngineCorruptError, levelBuild, openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
+import { checkTable, SUSPECT } from '../../../../src/kv/storage/engine/recovery/table-check.js';
 import type { StateEngine } from '../../../../src/raft/index.js';
+import { overwrite } from '../../../support/table-damage.js';
 import {
   batchesIn,
   batchOf,
@@ -29,6 +30,10 @@ async function writeBatches(engine: StateEngine, from: number, to: number): Prom
 
 const withoutLogs = (image: Image): Image =>
   logsOf(image).reduce((rest, name) => withFile(rest, name, Buffer.alloc(0)), image);
+
+/** The patched build reads the tables at open only after a failed read. */
+const fullyChecked = (image: Image): Image =>
+  levelBuild().name === 'patched' ? withFile(image, SUSPECT, Buffer.alloc(0)) : image;
 
 describe('LevelDB engines', () => {
   let sandbox: EngineSandbox;
@@ -175,7 +180,7 @@ describe('LevelDB engines', () => {
       const image = await flushedImage();
       const table = tablesOf(image)[0]!;
       const bytes = image.get(table)!;
-      await expectCorrupt(withoutFile(image, table), /table \d+: it is missing/);
+      await expectCorrupt(withoutFile(image, table), /\d+\.ldb: it is missing/);
       await expectCorrupt(
         withFile(image, table, bytes.subarray(0, -1)),
         new RegExp(`${table}: it has ${bytes.length - 1} bytes`),
@@ -189,7 +194,7 @@ describe('LevelDB engines', () => {
       const table = tablesOf(image)[0]!;
       const bytes = image.get(table)!;
       for (let bit = 3; bit < (bytes.length - 48) * 8; bit += 2003) {
-        await expectCorrupt(withFlippedBit(image, table, bit), new RegExp(`${table}: `));
+        await expectCorrupt(withFlippedBit(fullyChecked(image), table, bit), new RegExp(`${table}: `));
       }
     });
 
@@ -280,15 +285,21 @@ describe('LevelDB engines', () => {
       const image = readImage(sandbox.directory);
       await engine.close();
       const table = image.get(tablesOf(image)[0]!)!;
-      checkTable(table);
+      const path = join(sandbox.root, 'table');
+      writeFileSync(path, table);
+      const check = () => {
+        overwrite(path, 0, table);
+        return checkTable({ path, sizeBytes: table.length });
+      };
+      await check();
       const unnoticed: number[] = [];
       for (let at = 0; at < table.length; at++) {
         table[at]! ^= 0x10;
         try {
-          checkTable(table);
+          await check();
           unnoticed.push(at);
         } catch (error) {
-          expect(error).toBeInstanceOf(RangeError);
+          expect(error).toHaveProperty('name', 'LevelFileError');
         }
         table[at]! ^= 0x10;
       }
@@ -317,7 +328,7 @@ describe('LevelDB engines', () => {
 
       const image = readImage(sandbox.directory);
       const table = tablesOf(image)[0]!;
-      writeImage(sandbox.directory, withFlippedBit(image, table, 80));
+      writeImage(sandbox.directory, withFlippedBit(fullyChecked(image), table, 80));
       await expect(engines.open('e')).rejects.toThrow(EngineCorruptError);
     });
   });

@@ -6,6 +6,7 @@ import { Level } from 'level';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
 import { type Db, liveTables } from '../../../../src/kv/storage/engine/level-binding.js';
 import { checkLiveTables } from '../../../../src/kv/storage/engine/live-table-check.js';
+import { checkTable } from '../../../../src/kv/storage/engine/recovery/table-check.js';
 
 const CORRUPT = { code: 'ENGINE_CORRUPT' };
 const directory = mkdtempSync(join(tmpdir(), 'quorate-tables-'));
@@ -23,7 +24,11 @@ afterAll(() => rmSync(directory, { recursive: true }));
 
 function check(bytes: Uint8Array, afterRead = async () => true): Promise<void> {
   writeFileSync(path, bytes);
-  return checkLiveTables('e', () => [{ path, sizeBytes: table.length }], afterRead);
+  return checkLiveTables(
+    'e',
+    () => [{ path, sizeBytes: table.length }],
+    (file) => checkTable(file, { afterRead }),
+  );
 }
 
 it('accepts an intact table, and stops when told to', async () => {
@@ -43,7 +48,6 @@ it('detects a truncated table', async () => {
 
 it('reports a missing table only if it is still in use', async () => {
   const tables = [{ path: join(directory, 'missing'), sizeBytes: 100 }];
-  const proceed = async () => true;
-  await expect(checkLiveTables('e', () => tables, proceed)).rejects.toMatchObject(CORRUPT);
-  await checkLiveTables('e', () => tables.splice(0), proceed);
+  await expect(checkLiveTables('e', () => tables, checkTable)).rejects.toMatchObject(CORRUPT);
+  await checkLiveTables('e', () => tables.splice(0), checkTable);
 });

@@ -4,6 +4,7 @@ import type { ConfState, EngineRange, EngineRow } from '../../../../src/raft/ind
 import { index, term } from '../../../../src/raft/index.js';
 import { decodeSnapshotFrame, unpackRows } from '../../../../src/raft/runtime/snapshot/snapshot-codec.js';
 import { SnapshotSender } from '../../../../src/raft/runtime/snapshot/snapshot-sender.js';
+import { rowSource } from '../../../../src/raft/runtime/snapshot/snapshot-source.js';
 import { SimClock, SimScheduler } from '../../../support/clock.js';
 
 const constantRows = { gte: Buffer.from('b'), lt: Buffer.from('c'), value: Buffer.from('same') };
@@ -23,9 +24,9 @@ it.each([1, 2, 3, 4])('sends the rows in and around a constant range, in pages o
   const received: EngineRow[] = [];
   await new Promise((done, failed) => {
     const sender: SnapshotSender = new SnapshotSender({
-      ...{ group: 1, from: 1, to: { node: 'n2', replica: 2 }, stream: 1, leaderTerm: term(1), constantRows },
+      ...{ group: 1, from: 1, to: { node: 'n2', replica: 2 }, stream: 1, leaderTerm: term(1) },
       meta: { index: index(1), term: term(1), conf },
-      snapshot: { range, close: async () => {} },
+      source: rowSource({ range, close: async () => {} }, { constantRows, checkRow: () => null }),
       job: { step: { rows: pageRows, bytes: 1_024 }, pace: async () => {}, cancel: () => {} },
       clock: new SimClock(new SimScheduler()),
       send: (_, bytes) => {
@@ -34,7 +35,7 @@ it.each([1, 2, 3, 4])('sends the rows in and around a constant range, in pages o
         queueMicrotask(() => sender.onFrame({ ...frame, kind: 'ack' }));
         return true;
       },
-      checkRow: () => null,
+      cancelReason: () => null,
       advanced: () => {},
       failed,
       done,

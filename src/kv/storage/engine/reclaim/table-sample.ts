@@ -1,10 +1,15 @@
 /** Reads rows at evenly spread byte positions of a LevelDB table, including tombstones and superseded versions. */
 import { open } from 'node:fs/promises';
 import { readAt } from '../recovery/manifest.js';
-import { entriesIn, FOOTER_BYTES, type Handle, handlesIn, readFooter } from '../recovery/table-format.js';
+import {
+  entriesIn,
+  FOOTER_BYTES,
+  type Handle,
+  handlesIn,
+  KEY_TRAILER_BYTES,
+  readFooter,
+} from '../recovery/table-format.js';
 
-/** The type and sequence number that follow each key. Type 0 is a tombstone. */
-export const KEY_TRAILER_BYTES = 8;
 /** Its multiples, modulo 1, are evenly spread but have no period that could match a pattern in the keys. */
 const GOLDEN_RATIO = (1 + Math.sqrt(5)) / 2;
 

@@ -14,6 +14,8 @@ import { maskedCrc } from './record-format.js';
 import { decodeSnappy } from './snappy-decoder.js';
 
 export const FOOTER_BYTES = 48;
+/** The type and sequence number that follow each key. Type 0 is a tombstone. */
+export const KEY_TRAILER_BYTES = 8;
 const TRAILER_BYTES = 5;
 const MAGIC = 0xdb4775248b80fb57n;
 const PLAIN = 0;
@@ -34,11 +36,7 @@ interface BlockEntry {
   readonly end: number;
 }
 
-/** The current file name of a table, and the one that old versions of LevelDB used. */
-export function tableNames(number: number): [string, string] {
-  const stem = String(number).padStart(6, '0');
-  return [`${stem}.ldb`, `${stem}.sst`];
-}
+export const tableName = (number: number): string => `${String(number).padStart(6, '0')}.ldb`;
 
 export function readHandle(reader: ByteReader, tableBytes: number): Handle {
   const offset = reader.varint('block offset');
@@ -60,8 +58,8 @@ export function checkBlock(block: Buffer, { offset }: Handle): void {
   }
 }
 
-/** Checks, decompresses and splits a data or index block. */
-export function entriesIn(block: Buffer, handle: Handle): BlockEntry[] {
+/** Checks and decompresses a data or index block, and returns the bytes of its entries. */
+function entryBytes(block: Buffer, handle: Handle): Buffer {
   checkBlock(block, handle);
   const type = block.at(-TRAILER_BYTES);
   if (type !== PLAIN && type !== SNAPPY) throw new RangeError(`unknown compression ${type}`);
@@ -69,7 +67,41 @@ export function entriesIn(block: Buffer, handle: Handle): BlockEntry[] {
   const content = type === PLAIN ? stored : decodeSnappy(stored);
   const end = content.length - 4 - content.readUInt32LE(content.length - 4) * 4;
   if (end < 0) throw new RangeError('a block is too short for its restarts');
-  const reader = new ByteReader(content.subarray(0, end));
+  return content.subarray(0, end);
+}
+
+/** Describes the corruption in a row, or returns null. The buffers are valid only during the call. */
+export type RowCheck = (key: Buffer, value: Buffer) => string | null;
+
+/** The key of the row being checked. Far longer than any key in use. */
+const currentKey = Buffer.alloc(64 * 1024);
+/** Views of `currentKey` by length. Creating a view would cost as much as checking a small row. */
+const keyViews: Buffer[] = [];
+
+/** Checks a data block, and each of its rows that is not a deletion. */
+export function checkRows(block: Buffer, handle: Handle, checkRow: RowCheck): void {
+  const bytes = entryBytes(block, handle);
+  const reader = new ByteReader(bytes);
+  while (reader.remaining > 0) {
+    const shared = reader.varint('shared length');
+    const restBytes = reader.varint('key length');
+    const valueBytes = reader.varint('value length');
+    const restAt = reader.skip(restBytes, 'key');
+    for (let i = 0; i < restBytes; i++) currentKey[shared + i] = bytes[restAt + i]!;
+    const value = reader.raw(valueBytes, 'value');
+    const keyBytes = shared + restBytes - KEY_TRAILER_BYTES;
+    const type = currentKey[keyBytes];
+    if (type === 0 && valueBytes === 0) continue;
+    if (type !== 1) throw new RangeError('a row is neither a value nor a deletion');
+    keyViews[keyBytes] ??= currentKey.subarray(0, keyBytes);
+    const fault = checkRow(keyViews[keyBytes], value);
+    if (fault !== null) throw new RangeError(fault);
+  }
+}
+
+/** Checks, decompresses and splits a data or index block. */
+export function entriesIn(block: Buffer, handle: Handle): BlockEntry[] {
+  const reader = new ByteReader(entryBytes(block, handle));
   const entries: BlockEntry[] = [];
   while (reader.remaining > 0) {
     const shared = reader.varint('shared length');
