@@ -10,7 +10,7 @@ import { blocksOf, damageAtRandom, needsPatchedLevelDb, overwrite, TABLE_PARTS }
 import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
 import { noise } from './support/noise.js';
 import { jsonOf, keyPath, rawRequest } from './support/raw-http.js';
-import { outputOf } from './support/test-cluster.js';
+import { outputOf, runOn } from './support/test-cluster.js';
 
 const DAMAGES = Number(process.env['QUORATE_E2E_DAMAGES'] ?? 1);
 /** Keys and values are incompressible, so that they appear verbatim in the tables. */
@@ -124,8 +124,7 @@ it('finds every key after the filter of an open table is erased', async () => {
 it.each(Array.from({ length: DAMAGES }, (_, i) => i))('gives no wrong answer after random damage %i', async (i) => {
   damageAtRandom(table, TABLE_PARTS[i % 3]!, new Lehmer(1 + 7_919 * i));
   for (const read of i % 2 ? [expectRightValues, expectRightList] : [expectRightList, expectRightValues]) await read();
-  // Only a start checks the parts of a table that LevelDB keeps in memory.
-  expect(await cluster.kill(victim, 'SIGTERM')).toBe(0);
-  await cluster.whenReady(victim);
+  // Reads do not notice damage to the parts of a table that LevelDB keeps in memory.
+  await runOn(cluster, ['verify', '--repair']);
   await cluster.whenHealthy();
 });

@@ -17,7 +17,7 @@ afterEach(() => {
   expect(cluster.errors).toEqual([]);
 });
 
-async function start(options: { shards?: number } = {}): Promise<void> {
+async function start(options: { shards?: number; level?: number } = {}): Promise<void> {
   cluster = await SimCluster.healthy({ nodes: 3, shards: 2, ...options });
   for (const key of KEYS) await cluster.put('n1', key, 'v');
 }
@@ -117,16 +117,27 @@ it('drops a retired shard whole', { tags: 'slow' }, async () => {
   expect([step.mock.calls, compactions()]).toEqual([[], [0, 0, 0]]);
 });
 
-it('leaves unowned rows out of a snapshot', { tags: 'slow' }, async () => {
-  await start();
-  await cluster.join('n4', NODES);
+/** Adds n4, whose build supports `level`, to a shard that still has unowned rows. */
+async function addMemberDuringCleanup(level: number): Promise<void> {
+  await start({ level: 1 });
+  await cluster.join('n4', NODES, level);
   slowDownCleanup();
   await move('s2');
   await cluster.settle(cluster.replica(cluster.leaderOf(1)!, 1).compactLog());
   unwrap(await cluster.settle(admin().changeMembers({ id: 's1', add: ['n4'], remove: [] }, 30_000)));
   await cluster.until(() => cluster.node('n1').maps.shard(1)!.members.length === 4, 'the new member');
   expect(await surplus(cluster.leaderOf(1)!, 1)).toBeGreaterThan(0);
+}
+
+it('sends a node of 0.3.0 rows, and leaves out the unowned ones', { tags: 'slow' }, async () => {
+  await addMemberDuringCleanup(1);
   expect([await surplus('n4', 1), phaseOf('n4', 1)]).toEqual([0, null]);
+});
+
+it('deletes the unowned rows that arrive in the files of a snapshot', { tags: 'slow' }, async () => {
+  await addMemberDuringCleanup(2);
+  expect(await surplus('n4', 1)).toBeGreaterThan(0);
+  await expectClean([1], ['n4']);
 });
 
 it('imports returning slots without making any replica stop applying', { tags: 'slow' }, async () => {

@@ -12,7 +12,7 @@ import {
 } from '../../../src/shardctrl/index.js';
 import { MemoryController, nodesOf, receiptOf } from '../support/memory-controller.js';
 
-/** `rowMs` is the time that the throttle allows per row. */
+/** `rowMs` is the time that the throttle allows per key, each of which has one byte. */
 async function forecast(from: number, shards: number, { keysPerSlot = 10, rowMs = 0, nodes = 3, fast = false } = {}) {
   const map = { ...(await MemoryController.cluster(3, from)).map, nodes: nodesOf(nodes) };
   const stats = Array.from({ length: SLOT_COUNT }, (_, slot) => ({ slot, keys: keysPerSlot, bytes: keysPerSlot }));
@@ -26,7 +26,7 @@ async function forecast(from: number, shards: number, { keysPerSlot = 10, rowMs 
     limits: { maxPauseMs: 5_000, maxRate: null, fast },
     throttle: {
       isLimiting: rowMs > 0,
-      forecast: (_, { rows }) => ({ expectedMs: rows * rowMs, longestMs: 4 * rows * rowMs }),
+      forecast: (_, { bytes }) => ({ expectedMs: bytes * rowMs, longestMs: 4 * bytes * rowMs }),
     },
   })!;
 }
@@ -65,7 +65,7 @@ it('ignores the throttle for a fast plan', async () => {
 });
 
 it('adds a snapshot for each replica that is relocated', async () => {
-  expect(await durationMs(1, 2, { nodes: 6, rowMs: 1 })).toBeGreaterThan(3 * 2 * 81_920);
+  expect(await durationMs(1, 2, { nodes: 6, rowMs: 1 })).toBeGreaterThan(3 * 81_920);
 });
 
 it('measures a split, and does not take it for a fast copy', async () => {

@@ -2,6 +2,31 @@
 import type { TestedMutant } from './mutant.js';
 
 export const REGRESSIONS: readonly TestedMutant[] = [
+  // Snapshots as files
+  {
+    name: 'checkpoint-kept',
+    property: 'a snapshot releases its checkpoint',
+    file: 'src/raft/runtime/snapshot/snapshot-senders.ts',
+    find: 'this.#inBackground(source.close());',
+    replace: '',
+    test: ['test/raft/runtime/snapshot/file-snapshots.slow.test.ts', 'releases the checkpoint when leadership'],
+  },
+  {
+    name: 'outage-ends-retention',
+    property: 'a snapshot survives a broken link',
+    file: 'src/raft/runtime/snapshot/catch-up-tracker.ts',
+    find: "recentActive || state === 'snapshot'",
+    replace: 'recentActive',
+    test: ['test/raft/runtime/snapshot/file-snapshots.slow.test.ts', 'link was broken'],
+  },
+  {
+    name: 'received-table-unchecked',
+    property: 'a damaged table never reaches a replica',
+    file: 'src/kv/storage/engine/transfer/chunk-writer.ts',
+    find: 'await Promise.all(this.#pending);',
+    replace: '',
+    test: ['test/kv/storage/engine/file-transfer.slow.test.ts', 'although its block has a valid checksum'],
+  },
   // Raft
   {
     name: 'member-deleted-early',
