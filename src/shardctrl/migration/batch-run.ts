@@ -25,8 +25,6 @@ import { PauseTimer } from './pause-timer.js';
 const PURGE_POLL_FRACTION = 1 / 4;
 /** Each poll waits a few seconds for the members' forks. */
 const MAX_FORK_POLLS = 10;
-/** After a fork, the nodes count as calm once the latest `calmProbes` took at most `factor` times the quickest. */
-const SETTLE = { intervalMs: 50, probesMin: 10, calmProbes: 4, factor: 2.5 } as const;
 
 export class BatchRun {
   readonly #scope: LeaderScope;
@@ -102,7 +100,7 @@ export class BatchRun {
     const { from } = this.#batch;
     if (await this.#haveAllForksFailed(child))
       return abort(`no node could take a checkpoint of ${shardName(from)}; see their logs, or use the method "copy"`);
-    return (await this.#context.waitForDestination()) ?? this.#settle();
+    return this.#context.waitForDestination();
   }
 
   /**
@@ -118,29 +116,6 @@ export class BatchRun {
       await scope.sleep(scope.backoffMs(attempt));
     }
     return false;
-  }
-
-  /**
-   * A fork is followed by compactions on every node, during which a cutover would pause clients several times as long.
-   * This waits for a calm moment, which it recognizes by timing commits of the new shard.
-   */
-  async #settle(): Promise<Abort | null> {
-    const context = this.#context;
-    const endMs = context.nowMs + this.#scope.settings.forkSettleMaxMs;
-    const commitsMs: number[] = [];
-    const isCalm = (): boolean =>
-      commitsMs.length >= SETTLE.probesMin &&
-      Math.max(...commitsMs.slice(-SETTLE.calmProbes)) <= SETTLE.factor * Math.min(...commitsMs);
-    const protectsClients = (): boolean =>
-      this.#scope.hasClients() && this.#scope.runningPlan(this.#batch.plan)?.fast !== true;
-    while (protectsClients() && !isCalm() && context.nowMs < endMs) {
-      await this.#scope.sleep(SETTLE.intervalMs);
-      const startedMs = context.nowMs;
-      const aborted = await context.waitForDestination();
-      if (aborted !== null) return aborted;
-      commitsMs.push(context.nowMs - startedMs);
-    }
-    return null;
   }
 
   async #publish(frozen: FreezeReceipt, installed: Installed): Promise<BatchOutcome> {

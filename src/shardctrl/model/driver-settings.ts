@@ -32,8 +32,6 @@ export interface DriverSettings {
   readonly dirtyKeysMax: number;
   /** How long a destination may be unable to accept data before its batches are aborted. */
   readonly destinationTimeoutMs: number;
-  /** How long a split waits for the nodes to calm down after its fork. The source collects dirty keys meanwhile. */
-  readonly forkSettleMaxMs: number;
   readonly callTimeoutMs: number;
   /** The retry delay doubles from the minimum to the maximum. */
   readonly backoffMinMs: number;
@@ -88,7 +86,6 @@ export const DRIVER_DEFAULTS: DriverSettings = {
   catchUpPassesMax: 10,
   dirtyKeysMax: 100_000,
   destinationTimeoutMs: 60_000,
-  forkSettleMaxMs: 4_000,
   callTimeoutMs: 2_000,
   backoffMinMs: 50,
   backoffMaxMs: 2_000,

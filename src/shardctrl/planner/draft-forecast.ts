@@ -71,8 +71,7 @@ export function forecastDraft(draft: PlanDraft, inputs: ForecastInputs): DraftFo
   const copiedBytes = draft.moves.reduce((sum, { split, slots }) => sum + (split ? 0 : sizes.sum(slots)!.bytes), 0);
   const limitedMs = limits.maxRate === null ? 0 : (1_000 * copiedBytes) / limits.maxRate;
   const measured = forecastWith(draft, inputs, () => 0)!;
-  const splits = draft.moves.filter(({ split }) => split);
-  const waitingMs = throttled('longestMs').durationMs + splitRounds(splits, inputs) * DRIVER_DEFAULTS.forkSettleMaxMs;
+  const waitingMs = throttled('longestMs').durationMs;
   return {
     ...expected,
     shortestMs: Math.floor(Math.max(limitedMs, best.durationMs / UNCERTAINTY)),
@@ -94,9 +93,6 @@ function forecastWith(draft: PlanDraft, inputs: ForecastInputs, throttledMs: Thr
   );
   if (copying === null || splits.some(({ slots }) => sizes.sum(slots) === null)) return null;
   const { durationMs: splitMs, pauseMs: splitPauseMs } = throughput.split ?? SPLIT_COST_DEFAULT;
-  // A measured split already includes its wait for calm nodes.
-  const settles = throughput.split === undefined && throttle.isLimiting && !limits.fast;
-  const settleMs = settles ? DRIVER_DEFAULTS.forkSettleMaxMs / 2 : 0;
   const restMs = Math.max(
     copying.durationMs,
     throttledCopyMs(copies, inputs, throttledMs),
@@ -104,7 +100,7 @@ function forecastWith(draft: PlanDraft, inputs: ForecastInputs, throttledMs: Thr
   );
   return {
     batches: splits.length + copying.batches,
-    durationMs: Math.round(splitRounds(splits, inputs) * (splitMs + settleMs) + restMs),
+    durationMs: Math.round(splitRounds(splits, inputs) * splitMs + restMs),
     medianPauseMs: splits.length > copying.batches ? splitPauseMs : copying.medianPauseMs,
     maxPauseMs: Math.max(copying.maxPauseMs, splits.length > 0 ? splitPauseMs : 0),
   };

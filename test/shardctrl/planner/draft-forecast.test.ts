@@ -41,10 +41,8 @@ it.each([
   expect(await durationMs(from, to, { keysPerSlot: 1e6 })).toBe(rounds * SPLIT_COST_DEFAULT.durationMs);
 });
 
-it('allows for the time that splits wait for calm nodes if there are clients', async () => {
-  const [idle, busy] = [await forecast(2, 4), await forecast(2, 4, { keysPerSlot: 1e6, rowMs: 1 })];
-  expect(busy.durationMs).toBe(idle.durationMs + 2 * 2_000);
-  expect(busy.longestMs).toBeGreaterThan(idle.longestMs + 2 * 4_000);
+it('does not throttle a split', async () => {
+  expect(await durationMs(2, 4, { keysPerSlot: 1e6, rowMs: 1 })).toBe(await durationMs(2, 4));
 });
 
 it('copies no faster than the throttle allows', async () => {
