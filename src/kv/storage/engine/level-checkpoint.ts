@@ -31,6 +31,8 @@ const COPY_TABLE = constants.COPYFILE_EXCL | constants.COPYFILE_FICLONE;
 interface CheckpointSource {
   readonly db: Db;
   readonly directory: string;
+  /** See `readManifest`. */
+  readonly recentManifest: LevelManifest | null;
   /** Runs `work` after the writes submitted so far, and before any later one. */
   readonly betweenWrites: <T>(work: () => Promise<T>) => Promise<T>;
 }
@@ -89,7 +91,10 @@ async function pinVersion(source: CheckpointSource, target: string): Promise<Pin
 const tablesOf = ({ tables }: LevelManifest): string[] => Array.from(tables.keys(), tableName);
 
 /** Returns null if a compaction or a flush ended meanwhile. */
-async function pinAndCopyLogs({ db, directory }: CheckpointSource, target: string): Promise<PinnedVersion | null> {
+async function pinAndCopyLogs(
+  { db, directory, recentManifest }: CheckpointSource,
+  target: string,
+): Promise<PinnedVersion | null> {
   // Listed first, so that a log cannot disappear unnoticed. Any log created later is empty.
   const names = readdirSync(directory);
   const before = new Set(liveTables(db).map(({ name }) => name));
@@ -97,7 +102,7 @@ async function pinAndCopyLogs({ db, directory }: CheckpointSource, target: strin
   pin.releaseSnapshot();
   let version: PinnedVersion | null = null;
   try {
-    const manifest = await readManifest(directory, names);
+    const manifest = await readManifest(directory, names, recentManifest);
     // Equal tables before and after the pin are the pinned ones.
     if (manifest?.tables.size !== before.size || !tablesOf(manifest).every((name) => before.has(name))) return null;
     for (const { name } of liveLogs(names, manifest)) await copyFile(join(directory, name), join(target, name));

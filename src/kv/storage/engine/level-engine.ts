@@ -30,6 +30,7 @@ import { ReadWriteLock } from './read-write-lock.js';
 import { Reclaimer } from './reclaim/reclaimer.js';
 import { syncPath } from './recovery/file-sync.js';
 import { logNumber } from './recovery/log-repair.js';
+import { type LevelManifest, readManifest } from './recovery/manifest.js';
 import { markSuspect } from './recovery/table-check.js';
 import type { SerialQueue } from './serial-queue.js';
 
@@ -99,6 +100,11 @@ export class LevelEngine implements Omit<StateEngine, 'sizeBytes'> {
   #beforeWrite: LevelView | null = null;
   readonly #afterWrite: (() => void)[] = [];
   readonly #views = new Set<LevelView>();
+  /**
+   * The MANIFEST as of the last flush. The file grows for as long as the database is open. After weeks, reading all of
+   * it would take longer than a checkpoint may pause the writes.
+   */
+  #recentManifest: LevelManifest | null = null;
   #isEvicting = false;
   #closing: Promise<void> | null = null;
 
@@ -180,7 +186,10 @@ export class LevelEngine implements Omit<StateEngine, 'sizeBytes'> {
       };
       return new Promise((resolve, reject) => this.#enqueue(() => both().then(resolve, reject)).catch(reject));
     };
-    return writeCheckpoint({ db: this.#db, directory: this.#directory, betweenWrites }, target);
+    return writeCheckpoint(
+      { db: this.#db, directory: this.#directory, recentManifest: this.#recentManifest, betweenWrites },
+      target,
+    );
   }
 
   /** See `checkLiveTables`. */
@@ -329,6 +338,10 @@ export class LevelEngine implements Omit<StateEngine, 'sizeBytes'> {
     }
     this.#writesFlushed = covered;
     this.#reclaimer.flushed();
+    // The flush has succeeded either way. A checkpoint reports a MANIFEST that stays unreadable.
+    this.#recentManifest = await readdir(this.#directory)
+      .then((names) => readManifest(this.#directory, names, this.#recentManifest))
+      .catch(() => this.#recentManifest);
   }
 
   /**

@@ -128,3 +128,16 @@ it('lets writes continue, and fails, if the files cannot be pinned promptly', { 
   await expect(checkpoint).rejects.toThrow('were not pinned within');
   await expectVersion(source, 2);
 });
+
+it('reads only the end of a long MANIFEST', { tags: 'slow' }, async () => {
+  const manifest = await sourceFile('MANIFEST-000002');
+  for (let version = 2; version < 20; version++) {
+    // An edit holds the first and last key of each new table, so these make edits span the file's blocks.
+    await source.write([{ key: Buffer.alloc(7_000, 0), value: Buffer.of(version) }]);
+    await write(source, version);
+    await source.flush();
+    // Any reader that began at the start of the file would fail on this.
+    if (version === 10) await fs.writeFile(manifest, 'damage', { flag: 'r+' });
+    await expectAndClose(await engines.checkpoint(source, `copy-${version}`), version);
+  }
+});

@@ -23,7 +23,7 @@ import { type FileHandle, open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { ByteReader } from '../../../../raft/byte-reader.js';
 import { LevelFileError } from '../errors.js';
-import { BLOCK_BYTES, hasRecordAfter, RecordWalker } from './record-format.js';
+import { BLOCK_BYTES, blockStart, hasRecordAfter, RecordWalker } from './record-format.js';
 
 export const COMPARATOR = 'leveldb.BytewiseComparator';
 /** An edit names only a few tables, so a longer invalid tail is not a torn write. */
@@ -86,9 +86,12 @@ function applyEdit(draft: Draft, record: Buffer): void {
       edit.varint('level');
       const number = edit.varint('table number');
       const sizeBytes = edit.varint('table size');
-      const [firstKey, lastKey] = [Buffer.from(readString('first key')), Buffer.from(readString('last key'))];
-      const field = Buffer.from(record.subarray(from, edit.offset));
-      draft.tables.set(number, { sizeBytes, firstKey, lastKey, field });
+      const [first, last] = [readString('first key'), readString('last key')];
+      // A table can stay for months, so it must retain neither the record nor a part of Node's buffer pool.
+      const field = Buffer.alloc(edit.offset - from, record.subarray(from, edit.offset));
+      const inField = (key: Buffer) =>
+        field.subarray(key.byteOffset - record.byteOffset - from).subarray(0, key.length);
+      draft.tables.set(number, { sizeBytes, firstKey: inField(first), lastKey: inField(last), field });
     } else throw new RangeError(`has the unknown field ${tag}`);
   }
 }
@@ -116,27 +119,29 @@ export async function readAt(file: FileHandle, from: number, length: number): Pr
 /** True if the invalid bytes from `end` on can be a single torn edit. */
 async function isTorn(file: FileHandle, sizeBytes: number, end: number): Promise<boolean> {
   if (sizeBytes - end > MAX_TORN_BYTES) return false;
-  const block = end - (end % BLOCK_BYTES);
+  const block = blockStart(end);
   return !hasRecordAfter(await readAt(file, block, sizeBytes - block), end - block);
 }
 
 /** Rejects with `LevelFileError` if the file is corrupt. */
-async function parseManifest(name: string, file: FileHandle): Promise<LevelManifest> {
+async function parseManifest(name: string, file: FileHandle, earlier: LevelManifest | null): Promise<LevelManifest> {
   const draft: Draft = {
     comparator: null,
     logNumber: null,
     prevLogNumber: 0,
     nextFile: null,
     lastSequence: null,
-    tables: new Map(),
+    ...earlier,
+    tables: new Map(earlier?.tables),
   };
+  const from = earlier?.tornAt ?? earlier?.sizeBytes ?? 0;
   let unreadable: string | null = null;
   const walker = new RecordWalker((record) => {
     unreadable = tryEdit(draft, record);
     return unreadable;
-  });
+  }, from);
   const { size: sizeBytes } = await file.stat();
-  for (let at = 0; at < sizeBytes; at += CHUNK_BYTES) {
+  for (let at = blockStart(from); at < sizeBytes; at += CHUNK_BYTES) {
     if (!walker.push(await readAt(file, at, Math.min(CHUNK_BYTES, sizeBytes - at)))) break;
   }
   const { end, broken } = walker.finish();
@@ -155,8 +160,15 @@ async function parseManifest(name: string, file: FileHandle): Promise<LevelManif
   return { file: name, sizeBytes, nextFile, logNumber, prevLogNumber, lastSequence, tables, tornAt };
 }
 
-/** Returns null if there is no database yet. Rejects with `LevelFileError` if files are missing or corrupt. */
-export async function readManifest(directory: string, names: readonly string[]): Promise<LevelManifest | null> {
+/**
+ * Returns null if there is no database yet. Rejects with `LevelFileError` if files are missing or corrupt.
+ * @param earlier a result from while the database has stayed open. Only the edits after it are read.
+ */
+export async function readManifest(
+  directory: string,
+  names: readonly string[],
+  earlier: LevelManifest | null = null,
+): Promise<LevelManifest | null> {
   if (!names.includes('CURRENT')) {
     // Before LevelDB writes its first row it makes CURRENT durable.
     const rows = names.find((name) => /\.(ldb|sst)$/.test(name));
@@ -169,7 +181,7 @@ export async function readManifest(directory: string, names: readonly string[]):
   if (!names.includes(name)) throw new LevelFileError('CURRENT', `it names ${name}, which is missing`);
   const file = await open(join(directory, name));
   try {
-    return await parseManifest(name, file);
+    return await parseManifest(name, file, earlier?.file === name ? earlier : null);
   } finally {
     await file.close();
   }

@@ -32,6 +32,8 @@ type Fragment =
   | { readonly kind: 'end' }
   | { readonly kind: 'broken'; readonly reason: string };
 
+export const blockStart = (offset: number): number => offset - (offset % BLOCK_BYTES);
+
 /** Returns the offset of the next header, skipping a block trailer. */
 function headerAt(offset: number): number {
   const left = BLOCK_BYTES - (offset % BLOCK_BYTES);
@@ -69,19 +71,22 @@ interface RecordWalk {
  */
 export class RecordWalker {
   readonly #visit: (record: Buffer) => string | null;
-  #end = 0;
+  #end: number;
   #broken: string | null = null;
-  /** The total size of earlier chunks. */
-  #before = 0;
+  /** The offset of the next chunk. */
+  #before: number;
   #parts: Buffer[] | null = null;
 
-  constructor(visit: (record: Buffer) => string | null) {
+  /** @param from the end of a record, after which the walk begins. The first chunk starts at `blockStart(from)`. */
+  constructor(visit: (record: Buffer) => string | null, from = 0) {
+    this.#end = from;
+    this.#before = blockStart(from);
     this.#visit = visit;
   }
 
   /** Returns false once the walk has stopped. */
   push(chunk: Buffer): boolean {
-    for (let at = 0; this.#broken === null; ) {
+    for (let at = Math.max(0, this.#end - this.#before); this.#broken === null; ) {
       const next = readFragment(chunk, at);
       if (next.kind === 'end') break;
       if (next.kind === 'fragment') at = next.end;
