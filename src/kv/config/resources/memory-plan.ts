@@ -35,6 +35,11 @@ export class MemoryPlan {
     return Math.min(MAX_BLOCK_CACHE_BYTES, Math.floor(this.totalBytes() / 2_048));
   }
 
+  /** For the indexes and filters of open tables. Only large data fills it, so it may follow the memory of a shared host. */
+  get tableIndexBytes(): number {
+    return this.#memoryBytes / 4;
+  }
+
   /** Unacknowledged entries per follower. Behind a slow link they wait in the peer's queue, as copies. */
   get appendWindowBytes(): number {
     return Math.min(16 * MIB, Math.max(2 * MIB, Math.floor(this.#memoryBytes / 128)));

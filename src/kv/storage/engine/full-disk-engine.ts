@@ -42,7 +42,7 @@ export interface DatabaseFiles {
   read(): Promise<LevelReader>;
   /** True if reopening the database and writing `bytes` to it would probably succeed. */
   hasSpaceFor(bytes: number): Promise<boolean>;
-  sizeBytes(): Promise<number>;
+  sizeBytes(liveTables: readonly TableFile[]): Promise<number>;
   /** False while the node's engines hold too many rows in memory. */
   mayBuffer(): boolean;
   onFull(): void;
@@ -236,7 +236,7 @@ export class FullDiskEngine implements StateEngine {
   }
 
   sizeBytes(): Promise<number> {
-    return this.#files.sizeBytes();
+    return this.#files.sizeBytes(this.tables());
   }
 
   close(): Promise<void> {

@@ -18,14 +18,15 @@ import {
   spaceOf,
   spareBytes,
 } from '../../../raft/index.js';
-import { compressionRatio } from './compression-ratio.js';
+import { compressionRatio, type TableFile } from './compression-ratio.js';
 import { EngineCorruptError, LevelFileError, mapCorruption } from './errors.js';
 import { FullDiskEngine } from './full-disk-engine.js';
 import { disableInfoLog } from './level-binding.js';
 import { levelBuild } from './level-build.js';
 import { bytesOfFiles, LevelEngine, type LevelEngineOptions } from './level-engine.js';
 import { LevelReader, listFiles } from './level-reader.js';
-import { SMALL_BUFFER_BYTES, WriteBuffers } from './level-write-buffers.js';
+import { maxOpenFilesFor, SMALL_SIZES } from './level-tuning.js';
+import { WriteBuffers } from './level-write-buffers.js';
 import { syncPath } from './recovery/file-sync.js';
 import { logNumber, repairLevelLogs } from './recovery/log-repair.js';
 import { type LevelManifest, readManifest } from './recovery/manifest.js';
@@ -58,11 +59,15 @@ const FULL_AT_LEAST_MS = 1_000;
 /** What to check of each table before a database is opened. */
 type TableChecks = 'nothing' | 'sizes' | 'blocks';
 
-export interface LevelEnginesOptions extends Partial<LevelEngineOptions> {
+type EngineSizes = Omit<LevelEngineOptions, 'maxOpenFiles'>;
+
+export interface LevelEnginesOptions extends Partial<EngineSizes> {
   /** Created if missing. The caller must hold the lock on the node's data directory. */
   readonly directory: string;
   /** The budget for all memtables, given the number of open engines. Unlimited by default. */
   readonly memtableBytes?: (engines: number) => number;
+  /** The budget for the indexes and filters of all open tables. Unlimited by default. */
+  readonly indexBytes?: number;
   /** Called when an engine runs out of disk space. */
   readonly onFull?: () => void;
   /** The script of the thread that checks transferred tables. Default: `table-check-worker.js` beside this file. */
@@ -75,7 +80,7 @@ class LevelEngines implements StateEngines {
   readonly #flushes = Array.from({ length: CONCURRENT_FLUSHES }, () => new SerialQueue());
   readonly #reclaims = new SerialQueue();
   readonly #flushCalls = Array.from({ length: FLUSH_THREADS }, () => new SerialQueue());
-  readonly #sizes: LevelEngineOptions;
+  readonly #sizes: EngineSizes;
   /** Null while an engine is opening. */
   readonly #open = new Map<string, FullDiskEngine | null>();
   readonly #checker: TableChecker;
@@ -86,8 +91,8 @@ class LevelEngines implements StateEngines {
   #trash = 0;
 
   constructor(options: LevelEnginesOptions) {
-    const { cacheBytes = CACHE_BYTES, writeBufferBytes = SMALL_BUFFER_BYTES, memtableBytes } = options;
-    this.#sizes = { cacheBytes, writeBufferBytes };
+    const { cacheBytes = CACHE_BYTES, writeBufferBytes, tableBytes, memtableBytes } = { ...SMALL_SIZES, ...options };
+    this.#sizes = { cacheBytes, writeBufferBytes, tableBytes };
     this.#options = options;
     this.#checker = new TableChecker(options.workerUrl ?? new URL('./table-check-worker.js', import.meta.url));
     this.#writeBuffers = new WriteBuffers(writeBufferBytes, () => memtableBytes?.(this.#open.size) ?? Infinity);
@@ -187,7 +192,7 @@ class LevelEngines implements StateEngines {
             .catch(rethrow),
         // If the files cannot be examined, the attempt reports why.
         hasSpaceFor: (bytes) => this.#canReopen(directory, bytes).catch(() => true),
-        sizeBytes: async () => bytesOfFiles(directory, await listFiles(directory)),
+        sizeBytes: (tables) => directoryBytes(directory, tables),
         mayBuffer: () => this.#engines().reduce((sum, each) => sum + each.bufferedBytes, 0) < MAX_BUFFERED_BYTES,
         onFull: () => {
           this.#fullUntilMs = performance.now() + FULL_AT_LEAST_MS;
@@ -231,7 +236,11 @@ class LevelEngines implements StateEngines {
       reclaims: this.#reclaims,
       writeBuffers: this.#writeBuffers,
     };
-    return this.#syncAfterOpen(await LevelEngine.open(name, directory, this.#sizes, shared), directory);
+    // At startup, most of the node's engines are not open yet.
+    const engines = (await this.list()).length;
+    const maxOpenFiles = maxOpenFilesFor(this.#options.indexBytes ?? Infinity, this.#sizes.tableBytes, engines);
+    const engine = await LevelEngine.open(name, directory, { ...this.#sizes, maxOpenFiles }, shared);
+    return this.#syncAfterOpen(engine, directory);
   }
 
   async #canReopen(directory: string, bytes: number): Promise<boolean> {
@@ -364,6 +373,14 @@ class LevelEngines implements StateEngines {
     if (!NAME.test(name)) throw new Error(`invalid engine name ${JSON.stringify(name)}: a-z, 0-9 and - are allowed`);
     return join(this.#options.directory, name);
   }
+}
+
+/** Examines only the files that are not among `tables`. A large engine has a thousand, and each call takes a turn. */
+async function directoryBytes(directory: string, tables: readonly TableFile[]): Promise<number> {
+  const known = new Map(tables.map(({ path, sizeBytes }) => [basename(path), sizeBytes]));
+  const names = await listFiles(directory);
+  const others = names.filter((name) => !known.has(name));
+  return names.reduce((sum, name) => sum + (known.get(name) ?? 0), await bytesOfFiles(directory, others));
 }
 
 /** The tables that compactions have replaced or left unfinished. */

@@ -14,7 +14,7 @@ import { type GarbageSample, surveyRanges } from './garbage-survey.js';
 import { sampleTable } from './table-sample.js';
 
 const MIB = 1024 * 1024;
-/** LevelDB's target size of a table. */
+/** LevelDB's default size of a table. A larger table gets proportionally more samples. */
 const TABLE_BYTES = 2 * MIB;
 /** What sampling one row reads. */
 const BLOCK_BYTES = 4_096;
