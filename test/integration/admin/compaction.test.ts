@@ -1,5 +1,6 @@
 /** Tests when nodes compact their engines and logs: by themselves and on request. */
 import { expect, it, vi } from 'vitest';
+import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.js';
 import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 const TIMEOUT_MS = 4_000;
@@ -21,6 +22,16 @@ it('frees the log of an idle shard, and keeps its data through a power loss', as
   for (const id of cluster.machines.keys()) await cluster.start(id);
   await cluster.untilHealthy();
   expect(await cluster.value('n2', 'key')).toBe('last');
+});
+
+it('samples large data rarely, but soon after most of it is deleted', { tags: 'slow' }, async () => {
+  const cluster = await withOverwrites();
+  const sizeBytes = vi.spyOn(kvMachineOf(cluster.replica('n1', 1)), 'sizeBytes').mockReturnValue(10_000 * MIB);
+  const reclaim = vi.spyOn(cluster.replica('n1', 1).engine, 'reclaim');
+  await cluster.scheduler.runFor(70_000);
+  expect(reclaim).not.toHaveBeenCalled();
+  sizeBytes.mockRestore();
+  await cluster.until(() => reclaim.mock.calls.length > 0, 'a round', 2_000);
 });
 
 it('acts at once on a node that is short of space, even without a quorum', async () => {

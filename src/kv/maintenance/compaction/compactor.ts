@@ -30,6 +30,8 @@ export const compactionMethod = defineMethod(
 );
 
 const TICK_MS = 1_000;
+/** A routine round samples every table even if there is no garbage, so the more live data, the rarer it has to be. */
+const ROUTINE_PAUSE_MS_PER_BYTE = 30_000 / 2 ** 30;
 
 interface Policy {
   /** See `StateEngine.reclaim`. */
@@ -43,7 +45,6 @@ interface Policy {
 const ROUTINE: Policy = {
   garbageShare: 1 / 4,
   logShare: 1 / 64,
-  // A round samples every table, so its cost grows with the data even if there is no garbage.
   pauseMs: (roundMs) => Math.min(Math.max(10_000, 5 * roundMs), 60_000),
 };
 const URGENT: Policy = { garbageShare: 1 / 32, logShare: 1 / 256, pauseMs: (roundMs) => Math.min(roundMs, 10_000) };
@@ -149,9 +150,14 @@ export class Compactor {
     const policy = this.#running ? REQUESTED : shortOfSpace() ? URGENT : ROUTINE;
     const startMs = clock.monotonicMs();
     if (startMs < this.#lastRound.endMs + policy.pauseMs(this.#lastRound.durationMs)) return;
+    if (policy === ROUTINE && startMs < this.#lastRound.endMs + ROUTINE_PAUSE_MS_PER_BYTE * this.#liveBytes()) return;
     await this.#round([...(this.#running ? this.#requested : host.groups())], policy);
     const endMs = clock.monotonicMs();
     this.#lastRound = { endMs, durationMs: endMs - startMs };
+  }
+
+  #liveBytes(): number {
+    return shardReplicas(this.#options.host).reduce((sum, replica) => sum + kvMachineOf(replica).sizeBytes(), 0);
   }
 
   async #round(groups: readonly GroupId[], policy: Policy): Promise<void> {
