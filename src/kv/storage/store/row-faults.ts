@@ -1,5 +1,5 @@
 /**
- * Verifies the checksum of any row, so that a snapshot's sender detects corruption instead of spreading it. Index rows
+ * Verifies the checksum of any row, so that a snapshot does not spread corruption. Index rows
  * have no checksum; they are compared with their record when used.
  */
 

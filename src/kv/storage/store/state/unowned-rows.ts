@@ -1,6 +1,6 @@
 /**
  * Tracks the rows that this replica still stores although they are no longer part of the shard's state. The marker row
- * is local: it is not hashed, snapshots omit it together with the rows it marks, and no result depends on it.
+ * is local: it is not hashed, and no result depends on it. A snapshot has both the marker and its rows, or neither.
  *
  *   marker := bytes:f64 history_end:f64 slots:2048    -- one bit per slot; framed by checked-row.ts
  */
