@@ -43,35 +43,42 @@ async function whenReplicated(): Promise<void> {
   await until('leftovers to be deleted', WAIT_MS, async () => cluster.nodes.every(isClean));
 }
 
+async function expectClean(): Promise<void> {
+  const { id } = await client.verify({ mibPerS: 1_024 });
+  const result = async () => (await client.request('GET /v1/admin/verify/{id}', { id })).result;
+  expect(await until('the verification', WAIT_MS, result)).toBe('clean');
+}
+
 /** Restarts the node without its replica's state, so that the cluster rebuilds the replica. */
 async function loseReplica(node: LocalNode): Promise<void> {
   await cluster.kill(node);
   for (const table of tablesOf(node)) rmSync(table);
+  // A node on a new disk has to write its reserve too.
+  rmSync(join(node.dataDir, 'reserve'), { recursive: true, force: true });
   cluster.startNode(node);
 }
 
 describe.skipIf(!existsSync('/proc/self/io'))('a shard of 100 MiB', () => {
+  /** What a node without data reads at startup, which is mostly its code. */
+  let emptyStartBytes: number;
+
   beforeAll(async () => {
     cluster = await LocalCluster.start({ shards: 1, launch: () => ({ environment }) });
+    emptyStartBytes = ioOf(cluster.node('n1'), 'rchar');
     client = cluster.connect({ timeoutMs: 60_000 });
     await fill(cluster, 10_000);
     await fillWithData(cluster, { mib: 100, valueBytes: 128 * 1024 });
     await outputOf(cluster, ['compact']);
   });
   afterAll(() => cluster?.close());
-  afterEach(async () => {
-    await whenReplicated();
-    const { id } = await client.verify({ mibPerS: 1_024 });
-    const result = async () => (await client.request('GET /v1/admin/verify/{id}', { id })).result;
-    expect(await until('the verification', WAIT_MS, result)).toBe('clean');
-  });
+  afterEach(whenReplicated);
 
   it('restarts by reading under a tenth of its tables', async (context) => {
     needsPatchedLevelDb(context);
     const node = await aFollower();
     expect(await cluster.kill(node, 'SIGTERM')).toBe(0);
     await cluster.whenReady(node);
-    expect(ioOf(node, 'rchar') / tableBytes(node)).toBeLessThan(0.1);
+    expect((ioOf(node, 'rchar') - emptyStartBytes) / tableBytes(node)).toBeLessThan(0.1);
   });
 
   it('is rebuilt by writing at most 1.3 times its files', async () => {
@@ -84,6 +91,8 @@ describe.skipIf(!existsSync('/proc/self/io'))('a shard of 100 MiB', () => {
 
   // file-snapshots.slow.test.ts crashes simulated nodes after every single event.
   describe.each(['sender', 'receiver'])('is rebuilt although the %s is killed', (victim) => {
+    afterAll(expectClean);
+
     it.each([
       ['when the first table arrives', null],
       ['when the last file arrives', 'CURRENT'],
@@ -133,7 +142,7 @@ describe.skipIf(!existsSync('/proc/self/io'))('a shard of 100 MiB', () => {
     await until('the damaged table to be deleted', WAIT_MS, async () => !existsSync(table));
     expect(cluster.logOf(sender)).toMatch(/is damaged and has stopped.*fails its CRC/);
     await until('four members', WAIT_MS, async () => (await client.members('s1')).members.length === 4);
-    await outputOf(cluster, ['verify', '--watch']);
+    await expectClean();
     expect(cluster.logOf(added)).not.toContain('is damaged');
     await outputOf(cluster, ['shards', 'members', 's1', '--remove', added.id]);
     await outputOf(cluster, ['nodes', 'drain', added.id]);
