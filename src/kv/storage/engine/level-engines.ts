@@ -33,9 +33,7 @@ import { type LevelManifest, readManifest } from './recovery/manifest.js';
 import { rewriteLargeManifest } from './recovery/manifest-rewrite.js';
 import { checkTables, SUSPECT } from './recovery/table-check.js';
 import { SerialQueue } from './serial-queue.js';
-import { readChunks } from './transfer/chunk-reader.js';
-import { ChunkWriter } from './transfer/chunk-writer.js';
-import { TableChecker } from './transfer/table-checker.js';
+import { ChunkWriter, readChunks, TableChecker } from './transfer/index.js';
 
 const NAME = /^[a-z0-9-]+$/;
 /**
