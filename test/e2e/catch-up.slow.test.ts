@@ -73,3 +73,36 @@ it('needs one snapshot, and loses no write', async () => {
   for (let i = writes - KEYS; i < writes; i++)
     expect(noise(i, VALUE_BYTES).equals((await client.get(`k${i % KEYS}`))!.value), `write ${i}`).toBe(true);
 });
+
+it("shows a transfer's bytes and ETA through any node, until it ends", async () => {
+  const n3 = cluster.node('n3');
+  await cluster.kill(n3, 'SIGTERM');
+  for (let i = 0; i < KEYS; i++) await client.put(`k${i}`, noise(i, VALUE_BYTES));
+  // A leader keeps its log for a while after a follower's last response, and would need no snapshot.
+  const leader = await cluster.leaderOf('s1');
+  await until(
+    'a short log',
+    60_000,
+    async () => (await metric(leader, 'quorate_raft_retained_bytes', '"s1"')) === 0,
+    500,
+  );
+  link!.bytesPerS = MIB / 4;
+  cluster.startNode(n3);
+  for (const endpoint of cluster.endpoints.slice(0, 2)) {
+    const through = cluster.connect({ endpoints: [endpoint] });
+    const moving = async () =>
+      (await through.cluster()).snapshot_transfers?.find(({ group, eta_ms }) => group === 's1' && eta_ms);
+    const transfer = await until('a transfer with an ETA', 90_000, moving, 250);
+    expect(transfer).toMatchObject({ from: leader.id, to: 'n3' });
+    expect(transfer.bytes).toBeGreaterThan(0);
+    expect(transfer.total_bytes).toBeGreaterThan(Math.max(transfer.bytes, (KEYS * VALUE_BYTES) / 2));
+  }
+  const gauge = (name: string) => metric(leader, `quorate_raft_snapshot_${name}`, 'group="s1",peer="n3"');
+  for (const name of ['sent_bytes', 'size_bytes', 'eta_seconds'])
+    await until(name, 30_000, async () => (await gauge(name)) > 0, 250);
+  expect((await runCli(['status', '--endpoints', leader.http])).out).toMatch(/is sending s1 to n3: .*B of .* MiB/);
+
+  link!.bytesPerS = Number.POSITIVE_INFINITY;
+  await until('the end of the transfer', 60_000, async () => (await gauge('size_bytes')) === 0, 250);
+  expect((await client.cluster()).snapshot_transfers).toBeUndefined();
+});

@@ -249,6 +249,17 @@ describe.skipIf(!HAS_CHROMIUM)('the web console', () => {
     await tab.page.unrouteAll({ behavior: 'wait' });
   });
 
+  it("shows a snapshot transfer's bytes and time left", async () => {
+    const transfer = { group: 's1', from: 'n1', to: 'n3', bytes: 2 ** 29, total_bytes: 2 ** 32, eta_ms: 42_000 };
+    await tab.page.route(/\/v1\/cluster(\?|$)/, async (route) => {
+      const response = await route.fetch();
+      await route.fulfill({ response, json: { ...(await response.json()), snapshot_transfers: [transfer] } });
+    });
+    await visit('overview');
+    await tab.sees('n1 is sending s1 to n3: 512 MiB of 4 GiB, 42 s left');
+    await tab.page.unrouteAll({ behavior: 'wait' });
+  });
+
   it('previews and runs a reshard from 2 to 4, then shows its receipts and the earlier map', async () => {
     await visit('resharding');
     await tab.labelled('Shards').fill('4');

@@ -71,6 +71,15 @@ const missingReplica = component('MissingReplica', {
   reason: z.string(),
 });
 
+export const snapshotTransfer = component('SnapshotTransfer', {
+  group: missingReplica.shape.group,
+  from: z.string().describe("The node of the group's leader"),
+  to: z.string(),
+  bytes: z.int().describe('Bytes that the receiver has acknowledged'),
+  total_bytes: z.int().describe('An estimate if the snapshot is sent as rows instead of files'),
+  eta_ms: z.int().nullable().describe('The time left; null if it is unknown or the transfer makes no progress'),
+});
+
 const cluster = component('Cluster', {
   cluster_id: z.string(),
   epoch: z.int(),
@@ -98,6 +107,7 @@ const cluster = component('Cluster', {
   rebuilds: z
     .array(missingReplica.pick({ group: true, node: true }).extend({ cause: z.string() }))
     .describe('Lost or corrupt replicas that are being rebuilt on their own node'),
+  snapshot_transfers: z.array(snapshotTransfer).optional().describe('Snapshots in flight, if any'),
   diverged_replicas: z
     .array(missingReplica.pick({ group: true, node: true }).extend({ cause: z.string() }))
     .optional()
@@ -197,6 +207,7 @@ export const clusterRoutes = {
 export type ProblemCause = z.infer<typeof problemCause>;
 export type NodeView = Infer<typeof node>;
 export type MissingReplicaView = Infer<typeof missingReplica>;
+export type SnapshotTransferView = Infer<typeof snapshotTransfer>;
 export type ClusterView = Infer<typeof cluster>;
 export type MapView = Infer<typeof map>;
 export type RoutingView = Infer<typeof routing>;

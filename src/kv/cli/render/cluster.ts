@@ -1,7 +1,8 @@
-/** Renders the node table and warnings about reduced redundancy. */
+/** Renders the node table, snapshot transfers and warnings about reduced redundancy. */
+import type { SnapshotTransferView } from '../../api/index.js';
 import type { ClusterView, NodeView } from '../../client/index.js';
 import type { Colors } from '../common/output.js';
-import { labelText } from './format.js';
+import { byteText, durationText, labelText } from './format.js';
 import { type Column, renderTable } from './table.js';
 
 function nodeStateText(colors: Colors, state: string): string {
@@ -56,6 +57,17 @@ export function missingReplicaLines(missing: readonly Missing[]): string[] {
   }
   return [...groups].map(([cause, names]) => `missing replica of ${names.join(', ')}: ${cause}`);
 }
+
+/** Describes a transfer as `s1 to n4: 1.0 GiB of 4.0 GiB, ETA 1m05s`. */
+export const transferText = ({ group, to, bytes, total_bytes: total, eta_ms: etaMs }: SnapshotTransferView): string =>
+  `${group} to ${to}: ${byteText(bytes)} of ${byteText(total)}${etaMs === null ? '' : `, ETA ${durationText(etaMs)}`}`;
+
+/** Returns the snapshots in flight for any of the groups. */
+export const transfersIn = (view: ClusterView, groups: readonly string[]): SnapshotTransferView[] =>
+  (view.snapshot_transfers ?? []).filter(({ group }) => groups.includes(group));
+
+export const withTransfers = (text: string, transfers: readonly SnapshotTransferView[]): string =>
+  [text, ...transfers.map(transferText)].join('; ');
 
 /** Returns null if no shard has exactly two replicas. */
 export function twoReplicaWarning(

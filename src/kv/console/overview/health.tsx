@@ -1,4 +1,5 @@
 /** The cluster's health in a sentence, and whatever needs an operator's attention. */
+import { SnapshotTransfers } from '../cluster/snapshot-transfers.js';
 import { sentence } from '../lib/format.js';
 import { useCluster } from '../lib/session.js';
 import { Icon } from '../ui/icon.js';
@@ -50,6 +51,7 @@ export function Health() {
           {sentence(warning)}
         </Notice>
       ))}
+      <SnapshotTransfers />
       {verification?.overdue && (
         <Notice tone="warning">
           Verification is overdue: a shard's data was last checked <Time at={verification.oldest} />.

@@ -1,8 +1,10 @@
 /** The metrics of leadership and replication. */
-import type { Replica } from '../../../raft/index.js';
+import type { Replica, ReplicaId } from '../../../raft/index.js';
 import { groupLabel } from '../../../shardctrl/index.js';
 import { byLabel, counter, gauge, histogram, type Metric, type Series } from './metric.js';
 import { activeReplicas, type MetricSources, perReplica } from './sources.js';
+
+type SnapshotProgress = NonNullable<ReturnType<Replica['snapshotProgress']>>;
 
 export function raftMetrics(node: MetricSources): Metric[] {
   const { stats } = node.host;
@@ -12,6 +14,13 @@ export function raftMetrics(node: MetricSources): Metric[] {
       name,
       help,
       perReplica(node, (replica) => Number(read(replica))),
+    );
+  const ofTransfers = (name: string, help: string, read: (progress: SnapshotProgress) => number) =>
+    gauge(name, help, () =>
+      perFollower(node, (leader, { id }) => {
+        const progress = leader.snapshotProgress(id);
+        return progress === null ? 0 : read(progress);
+      }),
     );
   return [
     ofReplicas('quorate_raft_has_leader', '1 if the replica knows a leader', ({ leaderNode }) => leaderNode !== null),
@@ -25,13 +34,18 @@ export function raftMetrics(node: MetricSources): Metric[] {
     ofReplicas('quorate_raft_commit_index', 'Index of the last committed entry', ({ commit }) => commit),
     ofReplicas('quorate_raft_applied_index', 'Index of the last applied entry', ({ applied }) => applied),
     gauge('quorate_raft_replication_lag_entries', 'Entries that a follower has not acknowledged, on the leader', () =>
-      activeReplicas(node).flatMap(followerLags),
+      perFollower(node, (_, { lag }) => lag),
     ),
     ofReplicas('quorate_raft_proposals_pending', 'Proposals not yet applied', (replica) => replica.pendingProposals),
     counter('quorate_raft_proposals_failed_total', 'Failed proposals', () => byLabel('reason', failedProposals)),
     histogram('quorate_raft_commit_duration_seconds', 'Time to replicate a batch to a majority', () => commits),
     histogram('quorate_raft_apply_duration_seconds', 'Time to apply a batch of committed entries', () => applies),
     counter('quorate_raft_snapshots_total', 'Snapshot transfers', () => byLabel('outcome', snapshots)),
+    ofTransfers('quorate_raft_snapshot_sent_bytes', 'Acknowledged part of a snapshot in flight', ({ bytes }) => bytes),
+    ofTransfers('quorate_raft_snapshot_size_bytes', 'Size of a snapshot in flight', ({ totalBytes }) => totalBytes),
+    ofTransfers('quorate_raft_snapshot_eta_seconds', 'Time left for a snapshot in flight', ({ etaMs }) =>
+      etaMs === null ? Number.NaN : etaMs / 1_000,
+    ),
     ofReplicas('quorate_raft_retained_bytes', 'Log kept on disk for followers', ({ retainedBytes }) => retainedBytes),
     counter('quorate_raft_catch_ups_failed_total', 'Catch-ups that were given up', () => stats.failedCatchUps),
     gauge('quorate_raft_damaged', '1 if the replica is corrupt and has stopped', () => stopped(node, false)),
@@ -44,12 +58,15 @@ export function raftMetrics(node: MetricSources): Metric[] {
   ];
 }
 
-function followerLags(replica: Replica): Series[] {
-  if (!replica.isLeader) return [];
-  const { progress, lastIndex } = replica.status();
-  const lags = new Map(progress.map(({ id, match }) => [replica.nodeOf(id), lastIndex - match]));
-  lags.delete(replica.nodeOf(replica.id));
-  return [...lags].map(([peer = '', lag]) => [{ group: groupLabel(replica.group), peer }, lag]);
+/** Reads one series per follower of each group that this node leads, labelled `group` and `peer`. */
+function perFollower(node: MetricSources, read: (leader: Replica, follower: { id: ReplicaId; lag: number }) => number) {
+  return activeReplicas(node).flatMap((replica): Series[] => {
+    if (!replica.isLeader) return [];
+    const { progress, lastIndex } = replica.status();
+    const followers = new Map(progress.map(({ id, match }) => [replica.nodeOf(id), { id, lag: lastIndex - match }]));
+    followers.delete(replica.nodeOf(replica.id));
+    return [...followers].map(([peer = '', each]) => [{ group: groupLabel(replica.group), peer }, read(replica, each)]);
+  });
 }
 
 function stopped({ host, maps }: MetricSources, unsupported: boolean): Series[] {

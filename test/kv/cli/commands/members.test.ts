@@ -282,11 +282,10 @@ describe('shards members', () => {
       members(['n1', 'n2'], ['n3', 'n4'], ['n1'], 'n4 is catching up'),
       members(['n2', 'n3', 'n4'], [], ['n1'], 'removing n1'),
     ];
-    const { exit, rows, err, requests } = await runAgainst(
-      (request) =>
-        request.method === 'POST' ? json(202, started) : json(200, responses.shift() ?? members(['n2', 'n3', 'n4'])),
-      change,
-    );
+    const { exit, rows, err, requests } = await runAgainst(({ method, target }) => {
+      if (target.startsWith('/v1/cluster')) return json(200, CLUSTER);
+      return method === 'POST' ? json(202, started) : json(200, responses.shift() ?? members(['n2', 'n3', 'n4']));
+    }, change);
     expect([exit, err, responses.length]).toEqual([0, '', 0]);
     expect(rows.slice(0, 2)).toEqual([HEAD, ['s1', 'n2,n3,n4', '-', '-', '-']]);
     expect(summarize(requests)[0]).toBe('POST /v1/admin/shards/s1/members {"add":["n3","n4"],"remove":["n1"]}');
@@ -297,8 +296,9 @@ describe('shards members', () => {
     // Each poll advances the clock by 4 s. A stall is reported after 10 s.
     let nowMs = 0;
     const clock = vi.spyOn(performance, 'now').mockImplementation(() => nowMs);
-    const { exit, err } = await runAgainst(({ method }) => {
+    const { exit, err } = await runAgainst(({ method, target }) => {
       if (method === 'POST') return json(202, waiting);
+      if (target.startsWith('/v1/cluster')) return json(200, CLUSTER);
       nowMs += 4_000;
       return json(200, nowMs < 13_000 ? waiting : members(['n1', 'n2']));
     }, change).finally(() => clock.mockRestore());
@@ -335,6 +335,29 @@ describe('shards members', () => {
     expect([unknown.exit, unknown.requests.length]).toEqual([3, 1]);
     expect(unknown.err).toMatch(/^quorate: [^\n]+; check 'quorate shards members s1' before retrying\n$/);
   });
+});
+
+test.each([
+  ['nodes drain n3', 'draining'],
+  ['nodes replace n3', 'replacing'],
+  ['shards members s1 --add n2', 'healthy'],
+])('%s shows the transfer that it waits for', { tags: 'slow' }, async (command, state) => {
+  const transfer = { from: 'n1', to: 'n2', bytes: 2 ** 29, total_bytes: 2 ** 32, eta_ms: 65_000 };
+  const cluster = {
+    ...view(5, state, ['s1']),
+    snapshot_transfers: ['s1', 's2'].map((group) => ({ group, ...transfer })),
+  };
+  // Without a terminal, a command reports only a long wait. Each request advances the clock, and an error ends the wait.
+  let nowMs = 0;
+  const clock = vi.spyOn(performance, 'now').mockImplementation(() => nowMs);
+  const { err } = await runAgainst(({ target }) => {
+    nowMs += 8_000;
+    if (nowMs > 64_000) return problem(403, 'permission_denied', 'the token was revoked');
+    if (target.startsWith('/v1/cluster')) return json(200, cluster);
+    return json(200, target.includes('/members') ? members(['n1'], ['n2']) : { ...node('n3', state), epoch: 5 });
+  }, command.split(' ')).finally(() => clock.mockRestore());
+  expect(err).toContain('s1 to n2: 512.0 MiB of 4.0 GiB, ETA 1m05s');
+  expect(err).not.toMatch(/s2 to|no recent progress/);
 });
 
 describe('shards transfer-leader', () => {

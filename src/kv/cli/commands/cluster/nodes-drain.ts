@@ -5,7 +5,7 @@ import { booleanOption, type GlobalOptions, WAIT_OPTION } from '../../args/optio
 import { withHints } from '../../common/errors.js';
 import { print } from '../../common/output.js';
 import { poll } from '../../common/poll.js';
-import { replicasOn } from '../../render/cluster.js';
+import { replicasOn, transfersIn, withTransfers } from '../../render/cluster.js';
 import { plural, shorten } from '../../render/format.js';
 import { progressLine } from '../../render/progress-line.js';
 import { withClient } from '../with-client.js';
@@ -29,6 +29,15 @@ function remainingText(id: string, remaining: readonly string[]): string {
   const shards = shorten(remaining.join(', '), SHARDS_WIDTH);
   return `${id}: ${plural(remaining.length, 'replica')} left (${shards})`;
 }
+
+function progressText(id: string, view: ClusterView): string {
+  const remaining = remainingOn(id, view);
+  return withTransfers(remainingText(id, remaining), transfersIn(view, remaining));
+}
+
+/** True while a snapshot for one of the node's groups advances. A large replica takes minutes, which is not a stall. */
+const isCopying = (id: string, view: ClusterView): boolean =>
+  transfersIn(view, remainingOn(id, view)).some(({ eta_ms }) => eta_ms !== null);
 
 async function blockedReason(client: QuorateClient, shard: string): Promise<string | null> {
   try {
@@ -89,12 +98,10 @@ export async function waitUntilRemoved(client: QuorateClient, id: string): Promi
         return newest;
       },
       isDone: () => removed,
-      onUpdate(view) {
-        const remaining = remainingOn(id, view);
-        line.show(remainingText(id, remaining), Math.max(0, total - remaining.length));
-      },
-      progressKey: (view) => remainingText(id, remainingOn(id, view)),
-      onStall: async (view) => line.note(await stallText(client, id, remainingOn(id, view))),
+      onUpdate: (view) => line.show(progressText(id, view), Math.max(0, total - remainingOn(id, view).length)),
+      progressKey: (view) => `${remainingOn(id, view)} ${isCopying(id, view)}`,
+      onStall: async (view) =>
+        line.note(isCopying(id, view) ? progressText(id, view) : await stallText(client, id, remainingOn(id, view))),
     });
   } finally {
     line.end();

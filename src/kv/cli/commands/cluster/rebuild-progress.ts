@@ -2,7 +2,7 @@
 import type { ClusterView, QuorateClient } from '../../../client/index.js';
 import { CliError } from '../../common/errors.js';
 import { poll } from '../../common/poll.js';
-import { replicasOn } from '../../render/cluster.js';
+import { replicasOn, withTransfers } from '../../render/cluster.js';
 import { plural } from '../../render/format.js';
 import { progressLine } from '../../render/progress-line.js';
 
@@ -25,14 +25,20 @@ function remainingWork(view: ClusterView, id: string): string | null {
 export async function waitUntilRebuilt(client: QuorateClient, id: string, epoch: number): Promise<ClusterView> {
   const remaining = (view: ClusterView) => (view.epoch < epoch ? 'starting' : remainingWork(view, id));
   const text = (view: ClusterView) => `${id}: ${remaining(view) ?? 'rebuilt'}`;
+  const progress = (view: ClusterView): string => {
+    // A replica that the node has lost may be rebuilt on a spare node instead.
+    const { replicas } = replicasOn(id, view);
+    const transfers = view.snapshot_transfers?.filter(({ group, to }) => to === id || replicas.includes(group));
+    return withTransfers(text(view), transfers ?? []);
+  };
   const line = await progressLine(null);
   try {
     return await poll({
       fetch: () => client.cluster(),
       isDone: (view) => remaining(view) === null,
-      onUpdate: (view) => line.show(text(view)),
+      onUpdate: (view) => line.show(progress(view)),
       progressKey: text,
-      onStall: (view) => line.note(`${text(view)}; ${view.health}`),
+      onStall: (view) => line.note(`${progress(view)}; ${view.health}`),
     });
   } finally {
     line.end();

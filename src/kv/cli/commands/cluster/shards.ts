@@ -6,7 +6,7 @@ import { parseNameLists } from '../../args/values.js';
 import { CliError, UsageError, withHints } from '../../common/errors.js';
 import { type Colors, print, warn } from '../../common/output.js';
 import { poll } from '../../common/poll.js';
-import { twoReplicaWarning } from '../../render/cluster.js';
+import { transfersIn, transferText, twoReplicaWarning } from '../../render/cluster.js';
 import { progressLine } from '../../render/progress-line.js';
 import { renderTable } from '../../render/table.js';
 import { withClient } from '../with-client.js';
@@ -41,6 +41,12 @@ function progressText(view: MembersView): string {
   return `${id}: ${parts.filter((part) => part !== '').join('; ')}`;
 }
 
+/** Describes the shard's snapshots in flight. Empty if there are none or the status is unavailable. */
+async function transfersText(client: QuorateClient, { id, joining }: MembersView): Promise<string> {
+  const cluster = joining.length === 0 ? null : await client.cluster().catch(() => null);
+  return cluster === null ? '' : transfersIn(cluster, [id]).map(transferText).join('; ');
+}
+
 /** Long enough for failure detection and for the change to reach every node. */
 const STALL_MS = 10_000;
 
@@ -52,21 +58,26 @@ async function waitForChange(
 ): Promise<MembersView> {
   const line = await progressLine(null);
   let waitedFor = started.waits_for;
+  let transfers = '';
   try {
     return await poll({
       initial: started,
-      fetch: () => client.members(shard),
+      async fetch() {
+        const view = await client.members(shard);
+        transfers = await transfersText(client, view);
+        return view;
+      },
       // A node with an older map also reports no change in progress, so check the members too.
       isDone: (view) => !inProgress(view) && isApplied(view, change),
       onUpdate(view) {
         waitedFor = view.waits_for ?? waitedFor;
-        line.show(progressText(view));
+        line.show(transfers || progressText(view));
       },
       progressKey: progressText,
       stallMs: STALL_MS,
       onStall(view) {
         if (inProgress(view)) {
-          line.note(`still waiting: ${progressText(view)}; see 'quorate status'`);
+          line.note(`still waiting: ${progressText(view)}; ${transfers || "see 'quorate status'"}`);
           return;
         }
         const why = waitedFor === null ? '' : ` (${waitedFor})`;

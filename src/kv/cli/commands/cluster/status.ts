@@ -5,7 +5,7 @@ import { booleanOption, type GlobalOptions, valueOption } from '../../args/optio
 import { parseInteger } from '../../args/values.js';
 import { CliError, UsageError } from '../../common/errors.js';
 import { type Colors, print, printAndFail } from '../../common/output.js';
-import { missingReplicaLines } from '../../render/cluster.js';
+import { missingReplicaLines, transferText } from '../../render/cluster.js';
 import { byteText, countText, durationText, hasWeights, plural } from '../../render/format.js';
 import { renderHot } from '../../render/hot.js';
 import { type Column, renderTable } from '../../render/table.js';
@@ -102,6 +102,7 @@ async function render(colors: Colors, status: NodeStatus): Promise<string> {
   return [
     healthy ? colors.green(view.health) : colors.yellow(view.health),
     ...missingReplicaLines(view.missing_replicas).map((line) => colors.yellow(line)),
+    ...(view.snapshot_transfers ?? []).map((transfer) => `${transfer.from} is sending ${transferText(transfer)}`),
     ...balanceLines(colors, view),
     ...[...(view.certificate_warnings ?? []), ...(view.clock_warnings ?? []), ...(view.storage_warnings ?? [])].map(
       (line) => colors.yellow(`warning: ${line}`),

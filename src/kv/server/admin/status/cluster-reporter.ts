@@ -21,8 +21,9 @@ import {
 } from '../../../../shardctrl/index.js';
 import { lastBackup } from '../../../api/admin/backup.js';
 import { balanceSummary } from '../../../api/admin/balance.js';
+import { snapshotTransfer } from '../../../api/admin/cluster.js';
 import { verificationStatus } from '../../../api/admin/verification.js';
-import type { ClusterView, NodeView, VerificationStatus } from '../../../api/index.js';
+import type { ClusterView, NodeView, SnapshotTransferView, VerificationStatus } from '../../../api/index.js';
 import { RATE_WINDOW_S } from '../../../api/limits/cluster-limits.js';
 import type { PlanShards } from '../../../cluster/map/controller-methods.js';
 import { kvMachineOf } from '../../../cluster/replica/state-access.js';
@@ -54,6 +55,8 @@ const replicaSchema = z.object({
   /** Requests per second served by this replica. */
   reads_per_s: z.number(),
   writes_per_s: z.number(),
+  /** Set only by a leader that is sending snapshots. Version 0.3.0 ignores it. */
+  transfers: z.array(snapshotTransfer).optional(),
   /** Set only by the controller's leader. */
   balance: balanceSummary.nullable(),
   /** Set only by controller replicas, after the first backup. */
@@ -93,10 +96,10 @@ export class ClusterReporter {
   }
 
   #localReport(): NodeReport {
-    const { host, clusterClock } = this.#context;
+    const { self, host, clusterClock } = this.#context;
     const hosted = host.groups().flatMap((group) => {
       const replica = host.get(group);
-      return replica === undefined ? [] : [{ ...reportOf(group, replica), ...this.#loadOf(group, replica) }];
+      return replica === undefined ? [] : [{ ...reportOf(self, group, replica), ...this.#loadOf(group, replica) }];
     });
     const backup = lastBackupOf(host);
     const verification = verificationStatusOf(host, clusterClock);
@@ -188,6 +191,7 @@ export class ClusterReporter {
     const unpatched = storageWarnings(nodes, this.#context);
     const full = map.shards.filter(({ id }) => !diskSpace.acceptsWrites(id)).map(({ id }) => shardName(id));
     const diverged = divergedReplicas(reports);
+    const transfers = map.nodes.flatMap(({ id }) => reports.get(id) ?? []).flatMap((report) => report.transfers ?? []);
     const verification = newestVerification(reports);
     const members = await pendingMembers;
     const removed = this.#context.removedIds.running();
@@ -202,6 +206,7 @@ export class ClusterReporter {
       rate_window_s: RATE_WINDOW_S,
       ...(expiring.length > 0 && { certificate_warnings: expiring }),
       ...(diverged.length > 0 && { diverged_replicas: diverged }),
+      ...(transfers.length > 0 && { snapshot_transfers: transfers }),
       ...(wrongClocks.length > 0 && { clock_warnings: wrongClocks }),
       ...(unpatched.length > 0 && { storage_warnings: unpatched }),
       ...(removed.length > 0 && { removed_running: removed }),
@@ -290,9 +295,25 @@ function controllerLeader(reports: ReadonlyMap<NodeId, NodeReport>): (ReplicaRep
     .sort((a, b) => b.term - a.term)[0];
 }
 
-function reportOf(group: GroupId, replica: Replica): Omit<ReplicaReport, 'reads_per_s' | 'writes_per_s' | 'balance'> {
+function transfersOf(from: NodeId, leader: Replica): SnapshotTransferView[] {
+  return leader.members.flatMap(({ id, node: to }) => {
+    const progress = leader.snapshotProgress(id);
+    if (progress === null) return [];
+    // A fraction in an estimate would make the node's whole report invalid.
+    const { bytes, totalBytes, etaMs } = progress;
+    const estimates = { total_bytes: Math.ceil(totalBytes), eta_ms: etaMs && Math.ceil(etaMs) };
+    return { group: groupLabel(leader.group), from, to, bytes, ...estimates };
+  });
+}
+
+function reportOf(
+  self: NodeId,
+  group: GroupId,
+  replica: Replica,
+): Omit<ReplicaReport, 'reads_per_s' | 'writes_per_s' | 'balance'> {
   const status = replica.status();
   const totals = group !== CONTROLLER_GROUP && replica.isReadyLeader ? kvMachineOf(replica).servedTotals() : null;
+  const transfers = replica.isLeader ? transfersOf(self, replica) : [];
   return {
     group,
     // A failed replica's core keeps its last role, but it leads nothing.
@@ -304,6 +325,7 @@ function reportOf(group: GroupId, replica: Replica): Omit<ReplicaReport, 'reads_
     state: replica.failure !== null ? 'damaged' : replica.snapshotIncoming ? 'snapshot' : 'ok',
     keys: totals?.keys ?? null,
     bytes: totals?.bytes ?? null,
+    ...(transfers.length > 0 && { transfers }),
   };
 }
 
