@@ -5,7 +5,10 @@ import { fakeNode, json, problem } from '../../kv/cli/fake-node.js';
 import { RecordingClients } from './recording-clients.js';
 
 it.each([
-  ['missing', problem(404, 'key_not_found', 'no such key')],
+  [
+    'missing',
+    { ...problem(404, 'key_not_found', 'no such key'), headers: { 'content-type': 'application/problem+json' } },
+  ],
   ['changed', json(200, 'another value')],
 ])('reports acknowledged writes that are %s', async (_, read) => {
   const written: string[] = [];
