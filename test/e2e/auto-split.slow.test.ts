@@ -5,7 +5,7 @@ import { until } from './support/until.js';
 
 it('splits at the default size, until an operator turns that off', async () => {
   const launch = () => ({ environment: { QUORATE_DEFAULTS_AUTO_SPLIT: '32KiB' } });
-  const cluster = await clusterForTest({ nodes: 1, shards: 1, launch });
+  const cluster = await clusterForTest({ shards: 1, launch });
   const client = cluster.connect({ timeoutMs: 30_000 });
   expect(await client.settings()).toMatchObject({ auto_split_bytes: 32_768 });
   await client.request('PUT /v1/admin/balance', { hold_s: 1 });
@@ -18,7 +18,7 @@ it('splits at the default size, until an operator turns that off', async () => {
   );
 
   await client.changeSettings({ autoSplitBytes: null });
-  await cluster.kill(cluster.node('n1'));
-  await cluster.whenReady(cluster.node('n1'));
+  await Promise.all(cluster.nodes.map((node) => cluster.kill(node)));
+  await Promise.all(cluster.nodes.map((node) => cluster.whenReady(node)));
   expect(await client.settings()).toMatchObject({ auto_split_bytes: null });
 });
