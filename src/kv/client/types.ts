@@ -136,6 +136,11 @@ export interface GetResult<T = Buffer> {
   readonly lease?: string;
 }
 
+export interface ProgressOptions {
+  /** Called after each request of a call, with the number of keys so far. */
+  readonly onProgress?: ((keys: number) => void) | undefined;
+}
+
 export interface CountOptions extends ReadOptions {
   readonly prefix?: KeyInput | undefined;
   /** Inclusive. */

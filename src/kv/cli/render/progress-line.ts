@@ -1,5 +1,6 @@
-/** A temporary status line on stderr, with an optional progress bar. Shown only on a terminal. */
+/** Shows progress on stderr. A temporary status line, with an optional bar, appears only on a terminal. */
 import { info } from '../common/output.js';
+import { plural } from './format.js';
 
 export interface ProgressLine {
   /** `done` ranges from 0 to `total`. */
@@ -42,4 +43,28 @@ export async function progressLine(total: number | null): Promise<ProgressLine> 
     },
     end: () => bar.stop(),
   };
+}
+
+const PROGRESS_INTERVAL_MS = { terminal: 1_000, log: 5_000 } as const;
+
+/**
+ * Runs `work`, and shows the number of keys that it has reported at intervals, so a quick command shows nothing.
+ * Without a terminal, each update is a line of its own.
+ * @param verb such as `deleted`
+ */
+export async function withKeyProgress<T>(verb: string, work: (report: (keys: number) => void) => Promise<T>) {
+  const line = await progressLine(null);
+  const [show, intervalMs] =
+    line === NONE ? [info, PROGRESS_INTERVAL_MS.log] : [line.show, PROGRESS_INTERVAL_MS.terminal];
+  let total = 0;
+  // A command that is only waiting for an unavailable cluster should print nothing but its error.
+  const timer = setInterval(() => total > 0 && show(`${plural(total, 'key')} ${verb} so far`), intervalMs);
+  try {
+    return await work((keys) => {
+      total = keys;
+    });
+  } finally {
+    clearInterval(timer);
+    line.end();
+  }
 }

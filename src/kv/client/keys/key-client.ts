@@ -14,6 +14,7 @@ import type {
   ListOptions,
   NewExpiry,
   ParseOptions,
+  ProgressOptions,
   PutOptions,
   PutResult,
   ReadOptions,
@@ -132,7 +133,7 @@ export class KeyClient extends AccessClient {
    * @param options the timeout applies per request
    * @example await client.deletePrefix('cache/');
    */
-  deletePrefix(prefix: KeyInput, options: CallOptions = {}): Promise<number> {
+  deletePrefix(prefix: KeyInput, options: CallOptions & ProgressOptions = {}): Promise<number> {
     return deletePrefix(this.#context, prefix, options);
   }
 
@@ -170,12 +171,12 @@ export class KeyClient extends AccessClient {
   }
 
   /**
-   * Counts the keys of a range, with one request per 10,000 keys or so. Each request is a snapshot of its part.
+   * Counts the keys of a range, with one request per 60,000 keys or so. Each request is a snapshot of its part.
    * @param options key range and consistency; the timeout applies per request
    * @throws QuorateError if a part cannot be counted
    * @example const users = await client.count({ prefix: 'users/' });
    */
-  count(options: CountOptions = {}): Promise<number> {
+  count(options: CountOptions & ProgressOptions = {}): Promise<number> {
     return count(this.#context, options);
   }
 }

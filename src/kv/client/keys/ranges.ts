@@ -5,6 +5,7 @@ import {
   CALL_OPTIONS,
   checkedKey,
   checkOptions,
+  FUNCTION,
   type KeyInput,
   keyBytes,
   NUMBER,
@@ -15,7 +16,7 @@ import type { ClientContext } from '../context.js';
 import { clientError, clusterReplaced } from '../errors.js';
 import { encodeBytes } from '../key-path.js';
 import { readPage, readView } from '../responses.js';
-import type { CallOptions, CountOptions, ListedKey, ListedPage, ListOptions } from '../types.js';
+import type { CallOptions, CountOptions, ListedKey, ListedPage, ListOptions, ProgressOptions } from '../types.js';
 import { READ_OPTIONS } from './key-calls.js';
 import { readMode } from './operations.js';
 
@@ -69,8 +70,8 @@ function listCall(context: ClientContext, options: ListOptions, ...more: string[
 export const fetchPage = async (context: ClientContext, options: ListOptions): Promise<ListedPage> =>
   context.caller.call(listCall(context, options), options, readPage);
 
-export async function count(context: ClientContext, options: CountOptions): Promise<number> {
-  checkOptions(options, COUNT_OPTIONS);
+export async function count(context: ClientContext, options: CountOptions & ProgressOptions): Promise<number> {
+  checkOptions(options, { ...COUNT_OPTIONS, onProgress: FUNCTION });
   let total = 0;
   let cursor: string | undefined;
   do {
@@ -80,6 +81,7 @@ export async function count(context: ClientContext, options: CountOptions): Prom
       (response) => readView<{ count: number; cursor?: string }>(response, 'count'),
     );
     total += part.count;
+    options.onProgress?.(total);
     cursor = part.cursor;
   } while (cursor !== undefined);
   return total;
@@ -107,8 +109,12 @@ export async function* flatten<T>(pages: AsyncIterable<readonly T[]>): AsyncGene
   for await (const items of pages) yield* items;
 }
 
-export async function deletePrefix(context: ClientContext, prefix: KeyInput, options: CallOptions): Promise<number> {
-  checkOptions(options, CALL_OPTIONS);
+export async function deletePrefix(
+  context: ClientContext,
+  prefix: KeyInput,
+  options: CallOptions & ProgressOptions,
+): Promise<number> {
+  checkOptions(options, { ...CALL_OPTIONS, onProgress: FUNCTION });
   const query = [`prefix=${encodeBytes(checkedKey(prefix, 'prefix'))}`];
   const call = { method: 'DELETE', path: '/v1/kv', query, safety: 'repeatable' } as const;
   for (let total = 0; ; ) {
@@ -116,6 +122,7 @@ export async function deletePrefix(context: ClientContext, prefix: KeyInput, opt
       readView<{ deleted: number; more: boolean }>(response, 'deleted'),
     );
     total += deleted;
+    options.onProgress?.(total);
     if (!more) return total;
   }
 }

@@ -5,13 +5,18 @@ import { parseKey, parseRevision } from '../../args/values.js';
 import { CliError, UsageError, WRITE_HINTS, withHints } from '../../common/errors.js';
 import { print } from '../../common/output.js';
 import { keyFields, plural, printable } from '../../render/format.js';
+import { withKeyProgress } from '../../render/progress-line.js';
 import { withClient } from '../with-client.js';
 
 const PARTIAL = 'some keys may be gone; run the command again';
 const PREFIX_HINTS = { no_leader: PARTIAL, slot_moving: PARTIAL, overloaded: PARTIAL, outcome_unknown: PARTIAL };
 
 async function deletePrefix(args: GlobalOptions, prefix: Uint8Array): Promise<void> {
-  const deleted = await withClient(args, (client) => withHints(PREFIX_HINTS, () => client.deletePrefix(prefix)));
+  const deleted = await withClient(args, (client) =>
+    withHints(PREFIX_HINTS, () =>
+      withKeyProgress('deleted', (onProgress) => client.deletePrefix(prefix, { onProgress })),
+    ),
+  );
   await print(args.output, { deleted }, (colors) => `${colors.green('deleted')} ${plural(deleted, 'key')}`);
 }
 

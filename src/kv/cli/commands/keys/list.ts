@@ -5,6 +5,7 @@ import { booleanOption, ENC_OPTION, type GlobalOptions, valueOption } from '../.
 import { parseInteger, parseKey } from '../../args/values.js';
 import { colorsFor, print, write } from '../../common/output.js';
 import { byteText, durationText, itemFields, printable, shorten } from '../../render/format.js';
+import { withKeyProgress } from '../../render/progress-line.js';
 import { type Column, renderTable } from '../../render/table.js';
 import { withClient } from '../with-client.js';
 
@@ -72,7 +73,8 @@ export const listCommand = (yargs: Argv<GlobalOptions>) =>
       };
       await withClient(args, async (client) => {
         if (args.count) {
-          const count = Math.min(limit ?? Number.POSITIVE_INFINITY, await client.count(range));
+          const total = await withKeyProgress('counted', (onProgress) => client.count({ ...range, onProgress }));
+          const count = Math.min(limit ?? Number.POSITIVE_INFINITY, total);
           return print(args.output, { count }, () => String(count));
         }
         if (plain) {

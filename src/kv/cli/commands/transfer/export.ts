@@ -6,6 +6,7 @@ import { booleanOption, ENC_OPTION, type GlobalOptions } from '../../args/option
 import { parseKey } from '../../args/values.js';
 import { warn, write } from '../../common/output.js';
 import { itemFields, plural } from '../../render/format.js';
+import { withKeyProgress } from '../../render/progress-line.js';
 import { withClient } from '../with-client.js';
 
 const PAGE_SIZE = 1_000;
@@ -35,14 +36,20 @@ export const exportCommand = (yargs: Argv<GlobalOptions>) =>
       const { isCheckpointKey } = await import('../../../tools/mirror/checkpoint.js');
       // A lease stays behind with its client, and an import would make its keys permanent.
       let leased = 0;
-      await withClient(args, async (client) => {
-        const fieldsOf = args.absoluteExpiry ? await withExpiryTimes(client) : itemFields;
-        for await (const page of client.listPages({ prefix, pageSize: PAGE_SIZE, atomic: false })) {
-          const items = page.filter(({ key, lease }) => lease === undefined && !isCheckpointKey(key));
-          leased += page.filter(({ lease }) => lease !== undefined).length;
-          await write(items.map((item) => `${JSON.stringify(fieldsOf(item))}\n`).join(''));
-        }
-      });
+      let exported = 0;
+      const writeAll = (report?: (keys: number) => void) =>
+        withClient(args, async (client) => {
+          const fieldsOf = args.absoluteExpiry ? await withExpiryTimes(client) : itemFields;
+          for await (const page of client.listPages({ prefix, pageSize: PAGE_SIZE, atomic: false })) {
+            const items = page.filter(({ key, lease }) => lease === undefined && !isCheckpointKey(key));
+            leased += page.filter(({ lease }) => lease !== undefined).length;
+            await write(items.map((item) => `${JSON.stringify(fieldsOf(item))}\n`).join(''));
+            exported += items.length;
+            report?.(exported);
+          }
+        });
+      // Keys that appear on the terminal show the progress themselves, and a status line would garble them.
+      await (process.stdout.isTTY ? writeAll() : withKeyProgress('exported', writeAll));
       if (leased > 0) warn(`skipped ${plural(leased, 'key')} with a lease`);
     },
   );
