@@ -57,6 +57,7 @@ export async function rangeWith(
     const last = isLastPage(page, range) ? undefined : page.at(-1)!.key;
     const [from, to] = range.reverse ? [last ?? gte, lt] : [gte, last ? Buffer.concat([last, Buffer.of(0)]) : lt];
     const changed = changes.slice(firstAtLeast(changes, from), firstAtLeast(changes, to));
+    if (changed.length === 0 && rows.length === 0) return page;
     const kept = page.filter(({ key }) => changed[firstAtLeast(changed, key)]?.key.equals(key) !== true);
     const merged = [...changed, ...kept].sort((a, b) => a.key.compare(b.key));
     for (const row of takeRange(range.reverse ? merged.reverse() : merged, { gte, lt, limit, maxBytes })) {

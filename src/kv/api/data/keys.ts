@@ -159,6 +159,8 @@ export interface ListRangeRequest extends KeyRange, ReadMode {
   readonly reverse?: boolean;
   /** Whether a linearizable page is the state at one instant. Default: true. Other pages never are. */
   readonly atomic?: boolean;
+  /** The page may have any number of keys as `counted`, besides its items. Of those, only key and expiry are then valid. */
+  readonly isCount?: boolean;
 }
 
 /** What a client has seen, including through the current request. */
@@ -237,6 +239,8 @@ export type ListOutcome =
   | {
       readonly kind: 'page';
       readonly items: readonly ListedItem[];
+      /** With `isCount`, the number of keys that the page has besides `items`. Absent if there are none. */
+      readonly counted?: number;
       /** The `start` of the next page, or its `end` in a reverse list. Null on the last page. */
       readonly next: Buffer | null;
     }

@@ -3,10 +3,12 @@ import type { GroupId, NodeId } from '../../../raft/index.js';
 import {
   ALL_SLOTS,
   countSlots,
+  FIRST_LEVEL,
   intersectSlots,
   SLOT_COUNT,
   type SlotRanges,
   slotOfKey,
+  subtractSlots,
 } from '../../../shardctrl/index.js';
 import { prefixSuccessor } from '../../api/data/key-range.js';
 import type { KeyRange, ListRangeRequest, RequestContext } from '../../api/index.js';
@@ -30,6 +32,15 @@ const MIN_SHARE = { items: 16, bytes: 64 * 1024 } as const;
 const ITEM_OVERFETCH = 16;
 /** A count has a higher limit than any list, but requests no more items than the largest list. */
 const MAX_READ_ITEMS = ITEM_OVERFETCH * 1_001;
+/**
+ * How many keys the shards together scan for one page of a count. An atomic count can delay writes while a page is read,
+ * and may have to read it several times within its timeout.
+ */
+const COUNT_KEYS = { max: 60_000, min: 15_000, perTimeoutMs: 12 } as const;
+/** An atomic count lists the keys that expire this soon, because its confirmation may have to drop them. */
+const CONFIRMATION_MS = 2_000;
+/** After numbers have proved unusable this often, shards list their keys, which can be cut and filtered. */
+const MAX_RECOUNTS = 2;
 
 /** What stays the same through all rounds of a list. */
 export interface ListCall {
@@ -42,7 +53,9 @@ export interface ListCall {
 }
 
 /** Where a shard page was read, and why it ends where it does. */
-interface Source extends Pick<Sample, 'shard' | 'node' | 'index'>, Pick<PageResponse, 'isSettled' | 'lock'> {
+interface Source
+  extends Pick<Sample, 'shard' | 'node' | 'index'>,
+    Pick<PageResponse, 'isSettled' | 'lock' | 'counted'> {
   /** The shard has more keys, but only its `likelyShare` was requested. */
   readonly isCutShort: boolean;
 }
@@ -58,9 +71,10 @@ export class ListCollector {
   #coverage: Coverage | null = null;
   /** Shards are read only for their `likelyShare`, until that has proved too little. */
   #isEstimating = true;
-  /** Where a key that stayed locked ends the page. Later rounds stop there, instead of waiting for the lock again. */
+  /** Where later rounds stop: at a key that stayed locked, instead of waiting for it again, or where a count must end. */
   #stopAt: Buffer | null = null;
   #skippedBytes = 0;
+  #recounts = 0;
 
   constructor(call: ListCall, memory: ListMemory, obstacles: ListObstacles) {
     this.#call = call;
@@ -101,7 +115,12 @@ export class ListCollector {
     await Promise.all(
       owners.map(async ({ id: shard, slots }) => {
         const limit = isEstimated ? Math.min(share.limit, likelyShare(request.limit, slots)) : share.limit;
-        const page = await this.#read(shard, { ...share, limit }, isAtomic ? freshness : undefined);
+        const page = await this.#read(
+          shard,
+          { ...share, limit },
+          isAtomic ? freshness : undefined,
+          this.#countShare(slots),
+        );
         if (page?.isBusy) this.#obstacles.hadBusyReplica = true;
         if (page === null || page.isBusy) return void this.#obstacles.failedShards.push(shard);
         const isCutShort = limit < share.limit && page.items.length === limit && page.next !== null;
@@ -126,10 +145,29 @@ export class ListCollector {
 
   /** If the merged page ends at a lock that is worth waiting for, drops the pages that end there and returns true. */
   dropContended(coverage: Coverage, { next }: MergedPage): boolean {
-    if (next === null) return false;
-    const contended = coverage.parts.filter((part) => part.source.lock === 'contended' && part.next?.equals(next));
+    const contended = contendedAt(coverage, next);
     for (const part of contended) coverage.remove(part);
     return contended.length > 0;
+  }
+
+  /** If shards have counted keys beyond the merged page, drops their pages to count up to its end, and returns true. */
+  dropOvershoots(coverage: Coverage, { next }: MergedPage): boolean {
+    // A contended lock does not end the page: see `dropContended`.
+    if (next === null || contendedAt(coverage, next).length > 0) return false;
+    const beyond = coverage.parts.filter(({ source }) => source.counted?.end.compare(next) === 1);
+    if (beyond.length === 0) return false;
+    for (const part of beyond) coverage.remove(part);
+    this.#stopAt = next;
+    this.#recounts++;
+    return true;
+  }
+
+  /** If keys that a shard has counted may have expired by its clock, drops its page and returns true. */
+  dropOutdatedCount(coverage: Coverage, part: Coverage['parts'][number], clockMs: number): boolean {
+    if (clockMs <= (part.source.counted?.expiryMs ?? clockMs)) return false;
+    coverage.remove(part);
+    this.#recounts++;
+    return true;
   }
 
   /** Makes later rounds stop before the first locked key that a shard has reported. */
@@ -139,7 +177,22 @@ export class ListCollector {
     }
   }
 
-  #read(shard: GroupId, range: PageRequest['request'], atomic: PageRequest['atomic']) {
+  /** Returns how much the shard that owns `slots` may count, or undefined if it must list its keys. */
+  #countShare(slots: SlotRanges): PageRequest['count'] {
+    const { options, request, context, retry, isAtomic } = this.#call;
+    // A node at the first level may list instead, which would waste what the others have counted beyond its page.
+    if (!request.isCount || request.reverse || options.maps.level <= FIRST_LEVEL) return undefined;
+    // The first attempt may have failed because a scan was too slow or slots moved. Lists cope with both.
+    if (retry.attempt > 1 || this.#recounts >= MAX_RECOUNTS) return undefined;
+    const keys = Math.min(COUNT_KEYS.max, Math.max(COUNT_KEYS.min, COUNT_KEYS.perTimeoutMs * context.timeoutMs));
+    const share = countSlots(intersectSlots(slots, this.#slots)) / countSlots(this.#slots);
+    return {
+      maxKeys: Math.max(1, Math.ceil(keys * share)),
+      expiryMs: Math.ceil(options.clusterClock.nowMs() + (isAtomic ? CONFIRMATION_MS : 1)),
+    };
+  }
+
+  #read(shard: GroupId, range: PageRequest['request'], atomic: PageRequest['atomic'], count: PageRequest['count']) {
     const { options, request, context } = this.#call;
     const { client } = context.allowance ?? UNLIMITED;
     const maxStalenessMs = stalenessBound(request);
@@ -148,14 +201,14 @@ export class ListCollector {
       options,
       this.#call,
       listMethod,
-      { shard, client, request: range, maxStalenessMs, sessionIndex, atomic },
+      { shard, client, request: range, maxStalenessMs, sessionIndex, atomic, ...(count && { count }) },
       (replica) => maxStalenessMs !== null || hasReached(replica, sessionIndex ?? null),
     );
   }
 
   #onPage(shard: GroupId, page: PageResponse & { readonly node: NodeId }, isCutShort: boolean): void {
     const { request, context, deadline, isAtomic } = this.#call;
-    const { node, index, isSettled, next } = page;
+    const { node, index, isSettled, next, counted } = page;
     context.session?.observe(page.position);
     // For the first half of its timeout, an atomic list waits for a lock instead of returning a page that ends there.
     const waitsForLock = isAtomic && page.lock === 'contended' && deadline.remainingMs > context.timeoutMs / 2;
@@ -163,7 +216,7 @@ export class ListCollector {
     // A page that ends where it begins would not advance the client's cursor, so its slots stay missing.
     const origin = request.reverse ? request.end : request.start;
     if (!waitsForLock && origin !== null && next?.equals(origin)) this.#obstacles.lockedShard ??= shard;
-    else this.#keep(page, { shard, node, index, isSettled, lock, isCutShort });
+    else this.#keep(page, { shard, node, index, isSettled, lock, isCutShort, counted });
   }
 
   /** Keeps the page if there is memory for it. Otherwise drops all pages, and the list starts over with more memory. */
@@ -171,6 +224,8 @@ export class ListCollector {
     const { options, request } = this.#call;
     const coverage = this.#coverage;
     if (coverage === null) return;
+    // If a slot has moved, two shards can both report it. Its keys cannot be taken out of a number.
+    if (page.counted && intersectSlots(page.served, subtractSlots(this.#slots, coverage.missing)).length > 0) return;
     this.#skippedBytes += page.skippedBytes ?? 0;
     // TTLs are computed on arrival. After a wait for slower shards, a key renewed meanwhile would seem to have expired.
     const items = withTimeLeft(page.items, options.clusterClock.nowMs());
@@ -180,6 +235,9 @@ export class ListCollector {
     if (!this.#memory.tryFit(coverage.bytes)) this.dropAll();
   }
 }
+
+const contendedAt = ({ parts }: Coverage, next: Buffer | null) =>
+  parts.filter((part) => part.source.lock === 'contended' && next !== null && part.next?.equals(next));
 
 /** Returns the slots that can have keys of the range: just one if all its keys begin with the same hash tag. */
 function slotsOfRange({ start, end }: KeyRange): SlotRanges {

@@ -1,5 +1,5 @@
 /**
- * Lists a key range across all shards, in rounds. A round collects a page from each shard that owns slots which the list
+ * Lists or counts a key range, in rounds. A round collects a page from each shard that owns slots which the list
  * still lacks. Once every slot is covered, the pages are merged. For an atomic list, the shards must then confirm that
  * the merged range has not changed, and those that do not are read again. See docs/design/snapshot-reads.md.
  */
@@ -86,7 +86,7 @@ class Listing {
       const { coverage } = collector;
       if (coverage?.complete) {
         const page = coverage.merge(request.limit, PAGE_BYTES);
-        if (collector.dropUnderestimates(coverage, page)) continue;
+        if (collector.dropUnderestimates(coverage, page) || collector.dropOvershoots(coverage, page)) continue;
         const shards = coverage.parts.map(({ source }) => source.shard);
         const conflicts = isAtomic ? await this.#confirm(coverage, page) : [];
         if (conflicts.length === 0 && coverage.complete) return this.#succeed(coverage, page);
@@ -142,6 +142,7 @@ class Listing {
    */
   #dropExpired(coverage: Coverage, part: Coverage['parts'][number], clockMs: number, { next }: MergedPage): boolean {
     if (this.#hasDroppedExpired) return false;
+    if (this.#collector.dropOutdatedCount(coverage, part, clockMs)) return true;
     const hasExpired = ({ expiresMs }: ListItem): boolean => expiresMs !== 0 && expiresMs <= clockMs;
     const isInPage = part.items.some((item) => hasExpired(item) && coverage.isBefore(item.key, next));
     coverage.removeItems(part, hasExpired);
@@ -167,6 +168,7 @@ class Listing {
     // Skipped bytes count too, so that few lists run at once if each reads much more than it returns.
     this.#memory.recordNeed(2 * coverage.bytes + this.#collector.skippedBytes);
     if (this.#call.isAtomic) this.#snapshot.count('list');
-    return { kind: 'page', ...page };
+    const counted = coverage.parts.reduce((sum, { source }) => sum + (source.counted?.keys ?? 0), 0);
+    return { kind: 'page', ...page, ...(counted > 0 && { counted }) };
   }
 }

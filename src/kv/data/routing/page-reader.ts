@@ -11,17 +11,28 @@ import { Deadline } from '../../cluster/rpc/deadline.js';
 import { Semaphore } from '../../cluster/rpc/semaphore.js';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
 import { readBarrier } from '../../cluster/rpc/waiting.js';
-import { type ListPage, type ListRequest, lockName } from '../../storage/store/index.js';
+import { type KvStateMachine, type ListPage, type ListRequest, lockName } from '../../storage/store/index.js';
 import { matcherOf } from '../snapshot/snapshot-methods.js';
 import { isFresh, type SnapshotService } from '../snapshot/snapshot-service.js';
 import { goneKeys } from './gone-keys.js';
 
 /** Limit on concurrent page reads on this node, including those for peers. */
 const MAX_READS = 4;
+/** Counts take longer, so they have their own limit and do not make lists wait. */
+const MAX_COUNTS = 3;
+/** A count first lists this share of its limit. That completes a small range, often from the cache. */
+const SAMPLE_SHARE = 0.03;
+/** A slow scan ends after this share of the timeout. That is a last resort, because the other shards must then count again. */
+const SCAN_TIME_SHARE = 0.7;
+/** The engine reads the values of counted keys too. This limits their size per page, as estimated from the sample. */
+const MAX_COUNT_BYTES = 64 * 1024 * 1024;
 /** The time to read a page is estimated from its size, plus fixed costs per item and per page. */
 const BYTES_PER_MS = 210_000;
 const ITEM_BYTES = 1024;
 const PAGE_BYTES = 32 * ITEM_BYTES;
+
+/** See `CountRequest`. */
+type CountShare = Readonly<Record<'maxKeys' | 'expiryMs', number>>;
 
 /** Sent to peers with these property names. */
 export interface PageRequest {
@@ -35,6 +46,8 @@ export interface PageRequest {
   readonly sessionIndex?: number | undefined;
   /** Present for an atomic page. A `lagging` one needs no read barrier, and must then be confirmed. */
   readonly atomic?: 'current' | 'lagging' | undefined;
+  /** Present if keys may be counted instead of listed. */
+  readonly count?: CountShare | undefined;
   readonly timeoutMs: number;
 }
 
@@ -79,6 +92,7 @@ const requestSchema: z.ZodType<PageRequest> = z.object({
   maxStalenessMs: z.number().nullable(),
   sessionIndex: z.number().optional(),
   atomic: z.enum(['current', 'lagging']).optional(),
+  count: z.object({ maxKeys: z.number(), expiryMs: z.number() }).optional(),
   timeoutMs: z.number(),
 });
 
@@ -98,6 +112,7 @@ const pageSchema: z.ZodType<PageResponse | null> = z
     items: z.array(listItemSchema),
     served: z.array(z.tuple([z.number(), z.number()])),
     next: bytes.nullable(),
+    counted: z.object({ keys: z.number(), end: bytes, expiryMs: z.number() }).optional(),
     skippedBytes: z.number().optional(),
     position: z.string(),
     index: z.number(),
@@ -123,9 +138,13 @@ export const selectionOf = ({ start, end }: KeyRange) => ({
 const estimatedMs = ({ items, skippedBytes = 0 }: ListPage): number =>
   items.reduce((sum, { value }) => sum + ITEM_BYTES + value.length, PAGE_BYTES + skippedBytes) / BYTES_PER_MS;
 
+/** Reads a page once `queue` admits it. Resolves to null if that takes too long, or the replica can no longer serve it. */
+type InTurn = (queue: Semaphore, readPage: () => Promise<ListPage>) => Promise<ListPage | null>;
+
 export class PageReader {
   readonly #snapshots: SnapshotService;
   readonly #reads = new Semaphore(MAX_READS);
+  readonly #counts = new Semaphore(MAX_COUNTS);
   /** A cached page needs no I/O, so a queue of such reads would otherwise block the event loop until it is empty. */
   readonly #turnBudget: TurnBudget;
 
@@ -155,22 +174,28 @@ export class PageReader {
       const locked = blocker?.bound ?? null;
       let hadTurn = false;
       // Queue for at most half of the timeout, leaving the rest for the read.
-      const readPage = () =>
-        this.#reads.run(list.client, new Deadline(clock, list.timeoutMs / 2), async (waited) => {
+      const queueing = new Deadline(clock, list.timeoutMs / 2);
+      const inTurn: InTurn = (queue, readPage) => {
+        hadTurn = false;
+        return queue.run(list.client, queueing, async (waited) => {
           hadTurn = true;
           const tooOld = waited && staleMs !== null && !replica.isLeader && replica.stalenessMs() > staleMs;
           // A state machine that has failed or was replaced may have applied only part of a round of entries.
           if (tooOld || replica.failure !== null || replica.machine !== machine) return null;
-          // The page ends before a key that stays locked.
-          const page = await host.disk.track('state', machine.listPage({ ...request, ...rangeUpTo(request, locked) }));
+          const page = await host.disk.track('state', readPage());
           this.#turnBudget.spend(estimatedMs(page));
           if (!this.#turnBudget.hasTime) await this.#turnBudget.nextTurn();
           return page;
         });
+      };
       if (replica.machine !== machine) return null;
       const index = atomic === undefined ? 0 : this.#snapshots.mark(replica, list.timeoutMs);
       const lockedAtMark = atomic === 'current' ? [...machine.txns.locks.keys()] : [];
-      const read = await readPage();
+      // The page ends before a key that stays locked.
+      const range = { ...request, ...rangeUpTo(request, locked) };
+      const read = await (list.count === undefined
+        ? inTurn(this.#reads, () => machine.listPage(range))
+        : this.#count(machine, { ...range, ...list.count }, list.timeoutMs, inTurn));
       if (read === null) return hadTurn ? null : BUSY;
       const next = read.next ?? locked;
       // A transaction that had a lock when the page was read may have committed before a write that the page shows.
@@ -189,5 +214,16 @@ export class PageReader {
     if (isGone !== null) return { ...page, items: page.items.filter((item) => !isGone(item)) };
     if (!replica.isLeader || needsBarrier) return null;
     return this.read({ ...list, sessionIndex: undefined, atomic: atomic && 'current' });
+  }
+
+  async #count(machine: KvStateMachine, range: ListRequest & CountShare, timeoutMs: number, inTurn: InTurn) {
+    const deadline = new Deadline(this.#snapshots.options.clock, timeoutMs * SCAN_TIME_SHARE);
+    const limit = Math.ceil(range.limit * SAMPLE_SHARE);
+    const page = await inTurn(this.#reads, () => machine.listPage({ ...range, limit }));
+    if (page === null || page.next === null) return page;
+    // Rounded to a power of two, so that shards with similar values count equally far.
+    const rowBytes = 2 ** Math.ceil(Math.log2((page.skippedBytes ?? 1) / Math.max(1, page.items.length)));
+    const maxKeys = Math.min(range.maxKeys, Math.ceil(MAX_COUNT_BYTES / rowBytes));
+    return inTurn(this.#counts, () => machine.countPage({ ...range, maxKeys, hasTime: () => !deadline.isExpired() }));
   }
 }

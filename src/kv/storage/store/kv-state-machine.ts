@@ -30,6 +30,7 @@ import { decodeCheckedRecord } from '../../api/format/record-codec.js';
 import { BackupView } from './backup/backup-view.js';
 import { timestampOf } from './command-codec.js';
 import { countWrites } from './commands/batch.js';
+import { countPage } from './commands/count.js';
 import { type DueRecord, dueRecords, type ExpireCommand, mayBeDue, nextExpireCommand } from './commands/expire.js';
 import { IdempotencySweep, rebuildFilter } from './commands/idempotency-scans.js';
 import { listPage, type PinnedRecords, pinRecords, type ServedSlots, servedSlotsOf } from './commands/list.js';
@@ -37,7 +38,7 @@ import { EntryLoader } from './entry-loader.js';
 import { recordKey } from './format/key-layout.js';
 import type { LockKey } from './format/txn-keys.js';
 import type { Invalid, TxnPart } from './format/txn-types.js';
-import type { ListPage, ListRequest, LookupResult, Malformed } from './format/types.js';
+import type { CountRequest, ListPage, ListRequest, LookupResult, Malformed } from './format/types.js';
 import { ChangeExport } from './migration/change-export.js';
 import { type ForgetCommand, hasTrackedChanges, nextForgetCommand } from './migration/forget-command.js';
 import { estimateRecords } from './migration/page-command.js';
@@ -367,6 +368,10 @@ export class KvStateMachine implements StateMachine {
 
   listPage(request: ListRequest): Promise<ListPage> {
     return listPage(this.#opened, this.#rows, this.#servedNow(), request);
+  }
+
+  countPage(request: CountRequest): Promise<ListPage> {
+    return countPage(this.#opened, this.#rows, this.#servedNow(), request);
   }
 
   /** The memory of the idempotency filter. 0 before the state is open. */

@@ -19,8 +19,8 @@ import { parseReadMode } from './request.js';
 
 export const LIMIT_DEFAULT = 100;
 export const MAX_LIMIT = 1_000;
-/** The most keys that one request counts. */
-export const MAX_COUNT = 10_000;
+/** The most keys that a count merges, apart from those that the shards return as numbers. */
+const MAX_COUNT_ITEMS = 10_000;
 /** An empty value counts as absent, so that a client's paging loop needs no special first request. */
 const MAY_BE_EMPTY: ReadonlySet<string> = new Set([
   'prefix',
@@ -68,8 +68,9 @@ export function parseList(head: RequestHead): Parsed<ListHead> {
     kind: 'list',
     start,
     end,
-    limit: limit.value ?? (countOnly.value ? MAX_COUNT : LIMIT_DEFAULT),
+    limit: limit.value ?? (countOnly.value ? MAX_COUNT_ITEMS : LIMIT_DEFAULT),
     keysOnly: keysOnly.value || countOnly.value,
+    ...(countOnly.value && limit.value === null && { isCount: true }),
     reverse: reverse.value,
     atomic: atomic.value,
     consistency: mode.value.consistency,

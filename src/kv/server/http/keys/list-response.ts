@@ -24,7 +24,12 @@ export function renderListOutcome(head: ListHead, outcome: ListOutcome, epoch: n
   const { keysOnly = false, reverse = false } = head.request ?? {};
   const cursorAt = (next: Buffer | null): string =>
     next === null ? '' : `,"cursor":"${encodeCursor(head.bounds, next, reverse)}"`;
-  if (head.countOnly) return jsonResponse(200, `{"count":${outcome.items.length}${cursorAt(outcome.next)}}`, epoch);
+  if (head.countOnly)
+    return jsonResponse(
+      200,
+      `{"count":${outcome.items.length + (outcome.counted ?? 0)}${cursorAt(outcome.next)}}`,
+      epoch,
+    );
   let next = outcome.next;
   let bytes = 0;
   const expectedBytes = outcome.items.reduce((sum, { key, value }) => sum + ITEM_BYTES + key.length + value.length, 0);

@@ -10,7 +10,7 @@ import { type DataRoute, defineRoute } from '../data/route.js';
 import { enc, json, READ_QUERY } from '../server/openapi-parts.js';
 import { conditionHeader } from '../server/request-headers.js';
 import { jsonResponse, problemResponse } from '../server/response.js';
-import { LIMIT_DEFAULT, MAX_COUNT, MAX_LIMIT, parseBounds, parseList } from './list-request.js';
+import { LIMIT_DEFAULT, MAX_LIMIT, parseBounds, parseList } from './list-request.js';
 import { renderListOutcome } from './list-response.js';
 
 const text = (description: string) => z.string().optional().describe(description);
@@ -35,7 +35,10 @@ const list = defineRoute({
     cursor: text('The cursor of the previous page'),
     keys_only: z.boolean().optional().describe('Omit the values'),
     reverse: z.boolean().optional().describe('List in descending order'),
-    count_only: z.boolean().optional().describe(`Count up to ${MAX_COUNT} keys, or up to limit if that is given`),
+    count_only: z
+      .boolean()
+      .optional()
+      .describe('Count the keys up to the returned cursor, and at most limit if that is given'),
     atomic: z
       .boolean()
       .default(true)

@@ -13,7 +13,7 @@ import { type Bytes, CommandError, ELEMENT_BYTES, errorReply, OK, type Reply, re
 import { keyword, scanCursor, scanOptions, syntaxError } from './arguments.js';
 import { type Args, defineCommands, runInTurn, type ServeContext, type Session } from './definition.js';
 
-/** The page size of a count over HTTP. With smaller pages, most of what each shard returns would be read again. */
+/** With smaller pages, most of what each shard returns would be read again. */
 const PAGE_KEYS = 10_000;
 const MAX_KEYS_REPLY_BYTES = 16 * 1_048_576;
 /** One call of SCAN ends after the page that reaches one of these limits. */
@@ -119,8 +119,10 @@ async function keys(session: Session, [, pattern]: Args, context: ServeContext):
 
 async function countKeys(session: Session, _args: Args, context: ServeContext): Promise<Reply> {
   let count = 0;
-  for (const walk = walkOf(session, 'read', ''); walk.position !== null; )
-    count += (await walk.next(PAGE_KEYS, context)).filter(isLive).length;
+  for (const walk = walkOf(session, 'read', ''); walk.position !== null; ) {
+    const { items, counted = 0 } = await walk.nextPage({ limit: PAGE_KEYS, isCount: true }, context);
+    count += counted + items.filter(isLive).length;
+  }
   return count;
 }
 

@@ -1,7 +1,7 @@
 /** Reads the names with some prefixes in order, a page at a time. */
 
 import { LIST_KEYS } from '../../../api/data/key-range.js';
-import type { KeyRange, KvService, ListedItem, RequestContext } from '../../../api/index.js';
+import type { KeyRange, KvService, ListedItem, ListRangeRequest, RequestContext } from '../../../api/index.js';
 import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.js';
 import { type Bytes, CommandError, errorReply, toBuffer } from '../protocol/reply.js';
 import { prefixRange } from './grants.js';
@@ -36,13 +36,18 @@ export class KeyWalk {
    * @throws CommandError
    */
   async next(limit: number, context: RequestContext): Promise<readonly ListedItem[]> {
+    return (await this.nextPage({ limit }, context)).items;
+  }
+
+  /** Like `next`, but returns the whole page, which can be that of a count. */
+  async nextPage(request: Pick<ListRangeRequest, 'limit' | 'isCount'>, context: RequestContext) {
     if (context.isCancelled?.()) throw new CommandError('ERR the connection was closed');
     const range = this.#ranges.pop()!;
     this.#check(range);
-    const page = await this.#kv.list({ ...LIST_KEYS, ...range, limit }, context);
+    const page = await this.#kv.list({ ...LIST_KEYS, ...range, ...request }, context);
     if (page.kind === 'failed') throw new CommandError(errorReply(page.error));
     const { next } = page;
     if (next !== null && next.compare(range.end!) < 0) this.#ranges.push({ start: next, end: range.end });
-    return page.items;
+    return page;
   }
 }

@@ -36,7 +36,7 @@ const MAX_SKIPPED_BYTES = 16 * 1024 * 1024;
 const SKIPPED_ROW_BYTES = 1024;
 /** Reading the cache blocks the event loop, so rows beyond this number are read asynchronously from the engine. */
 const MAX_CACHED_ROWS = 4 * ROWS_PER_READ;
-const NO_VALUE = Buffer.alloc(0);
+export const NO_VALUE = Buffer.alloc(0);
 
 /** An immutable set of slots. */
 export interface ServedSlots {
@@ -92,7 +92,8 @@ export async function listPage(
 /** Yields the ranges to read, and receives their rows. */
 type PageReads = Generator<EngineRange, ListPage, readonly EngineRow[]>;
 
-async function readFrom(snapshot: EngineSnapshot, reads: PageReads, first = reads.next()): Promise<ListPage> {
+/** Runs the reads of a page on a snapshot. */
+export async function readFrom(snapshot: EngineSnapshot, reads: PageReads, first = reads.next()): Promise<ListPage> {
   let step = first;
   while (!step.done) step = reads.next(await snapshot.range(step.value));
   return step.value;
@@ -136,7 +137,8 @@ async function readServed(snapshot: EngineSnapshot): Promise<ServedSlots> {
   return servedSlotsOf(normalizeSlots(runs));
 }
 
-function* collect(view: View, request: ListRequest): PageReads {
+/** Collects the visible keys of a page from the rows that its caller reads. */
+export function* collect(view: View, request: ListRequest): PageReads {
   const items: ListItem[] = [];
   const { reverse = false } = request;
   let gte = recordKey(request.start);

@@ -44,6 +44,15 @@ export interface ListRequest {
   readonly reverse?: boolean | undefined;
 }
 
+/** The limits of `ListRequest` apply to the keys that are listed instead of counted. It must not be reversed. */
+export interface CountRequest extends ListRequest {
+  /** A scan ends after about this many keys, or when `hasTime` returns false. */
+  readonly maxKeys: number;
+  readonly hasTime: () => boolean;
+  /** Keys that expire by this Unix time are listed, so that the caller can decide whether they still exist. */
+  readonly expiryMs: number;
+}
+
 /** One shard's page of a list, in the order requested. */
 export interface ListPage {
   readonly items: readonly ListItem[];
@@ -51,6 +60,8 @@ export interface ListPage {
   readonly served: SlotRanges;
   /** The `start` of this shard's next page, or its `end` in a reverse list. Null at the end of the range. */
   readonly next: Buffer | null;
+  /** In a count, the number of keys besides the items. All sort before `end`, and none expires by `expiryMs`. */
+  readonly counted?: { readonly keys: number; readonly end: Buffer; readonly expiryMs: number } | undefined;
   /** How much was read but is not returned, if any. */
   readonly skippedBytes?: number | undefined;
 }
