@@ -19,7 +19,7 @@ async function setUp(keys = named('k', 300)) {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
   await cluster.settle(Promise.all(keys.map((key) => cluster.send('n1', put(key, '0')))));
   await cluster.scheduler.runFor(500);
-  const probe = { counted: 0, before: async (_: KvStateMachine): Promise<void> => {} };
+  const probe = { counted: 0, before: async (_: KvStateMachine, _maxKeys: number): Promise<void> => {} };
   const restoreList = spyOn(
     KvStateMachine.prototype,
     'listPage',
@@ -33,7 +33,7 @@ async function setUp(keys = named('k', 300)) {
     'countPage',
     (countPage) =>
       async function (this: KvStateMachine, request) {
-        await probe.before(this);
+        await probe.before(this, request.maxKeys);
         const page = await countPage.call(this, { ...request, maxKeys: 20, limit: 20 });
         probe.counted += page.counted?.keys ?? 0;
         return page;
@@ -117,6 +117,21 @@ it.each(RANGES.flatMap((range) => [1, 2].map((late) => [late, range] as const)))
     expect(await count(`${range}&atomic=false`)).toBe(301);
   },
 );
+
+it('shortens a page that takes longer than a write barrier lasts', async () => {
+  const { cluster, probe, count } = await setUp();
+  // Each step stays within the timeout of its RPC, but together they outlast the barrier.
+  let stepMs = 0;
+  probe.before = (_, maxKeys) => {
+    stepMs = maxKeys / 25;
+    return sleep(cluster, stepMs);
+  };
+  beforeConfirm(() => sleep(cluster, stepMs), 100);
+  const write = () => cluster.send('n2', put(`${PREFIX}k0`, '1')).then(() => sleep(cluster, 50));
+  const stop = keepRunning(cluster, [write]);
+  expect(await count('timeout=10s')).toBe(300);
+  expect((await stop()).slowestMs).toBeLessThan(1_000);
+});
 
 it('counts every key once throughout a split', async () => {
   const { cluster, sum } = await setUp();

@@ -37,6 +37,8 @@ const MAX_READ_ITEMS = ITEM_OVERFETCH * 1_001;
  * and may have to read it several times within its timeout.
  */
 const COUNT_KEYS = { max: 60_000, min: 15_000, perTimeoutMs: 12 } as const;
+/** If conflicts last this long, the page is shortened. A slow node might never read it before its write barrier ends. */
+const SLOW_COUNT_MS = 1_000;
 /** An atomic count lists the keys that expire this soon, because its confirmation may have to drop them. */
 const CONFIRMATION_MS = 2_000;
 /** After numbers have proved unusable this often, shards list their keys, which can be cut and filtered. */
@@ -179,12 +181,14 @@ export class ListCollector {
 
   /** Returns how much the shard that owns `slots` may count, or undefined if it must list its keys. */
   #countShare(slots: SlotRanges): PageRequest['count'] {
-    const { options, request, context, retry, isAtomic } = this.#call;
+    const { options, request, context, deadline, retry, isAtomic } = this.#call;
     // A node at the first level may list instead, which would waste what the others have counted beyond its page.
     if (!request.isCount || request.reverse || options.maps.level <= FIRST_LEVEL) return undefined;
     // The first attempt may have failed because a scan was too slow or slots moved. Lists cope with both.
     if (retry.attempt > 1 || this.#recounts >= MAX_RECOUNTS) return undefined;
-    const keys = Math.min(COUNT_KEYS.max, Math.max(COUNT_KEYS.min, COUNT_KEYS.perTimeoutMs * context.timeoutMs));
+    const isSlow = this.#obstacles.hasConflict && context.timeoutMs - deadline.remainingMs > SLOW_COUNT_MS;
+    const maxKeys = isSlow ? COUNT_KEYS.min : COUNT_KEYS.max;
+    const keys = Math.min(maxKeys, Math.max(COUNT_KEYS.min, COUNT_KEYS.perTimeoutMs * context.timeoutMs));
     const share = countSlots(intersectSlots(slots, this.#slots)) / countSlots(this.#slots);
     return {
       maxKeys: Math.max(1, Math.ceil(keys * share)),
