@@ -10,7 +10,7 @@ test('counts more keys per request than a list could merge, whatever their bytes
     const results = await client.batch(
       Array.from({ length: 1_000 }, (_, i) => ({ op: 'put', key: keyOf(first + i), value: 'v' })),
     );
-    expect(results.filter(({ error }) => error)).toEqual([]);
+    expect(results.filter(({ status }) => status === 'rejected')).toEqual([]);
   }
   for (const [prefix, count] of [
     ['', 24_000],
