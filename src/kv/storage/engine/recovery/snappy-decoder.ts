@@ -1,49 +1,63 @@
 /**
- * Decodes the raw Snappy format (format_description.txt in Snappy), which LevelDB uses for a table's index.
+ * Decodes the raw Snappy format (format_description.txt in Snappy), which LevelDB uses for a table's blocks.
  *
  *   block    := length varint, element*
  *   element  := literal | copy, told apart by the low two bits of the first byte
  */
 import { ByteReader } from '../../../../raft/byte-reader.js';
 
-function literalLength(reader: ByteReader, tag: number): number {
-  const short = tag >>> 2;
-  return short < 60 ? short + 1 : reader.raw(short - 59, 'literal length').readUIntLE(0, short - 59) + 1;
+/** The number of bytes after a copy's first byte, by its kind. */
+const OFFSET_BYTES = [0, 1, 2, 4];
+const WORD_BYTES = 4;
+
+/** Reads a little-endian number of up to four bytes. */
+function numberAt(view: DataView, at: number, bytes: number): number {
+  let value = 0;
+  for (let i = bytes - 1; i >= 0; i--) value = value * 256 + view.getUint8(at + i);
+  return value;
 }
 
-function copyOffset(reader: ByteReader, tag: number): number {
-  if ((tag & 3) === 1) return ((tag >>> 5) << 8) | reader.u8('copy offset');
-  return (tag & 3) === 2 ? reader.u16('copy offset') : reader.u32('copy offset');
+/**
+ * Copies in ascending order, by words where possible. Most elements are too short to be worth a native call, and this
+ * loop limits how fast a snapshot is checked. A copy that overlaps its own output encodes a run.
+ */
+function copy(source: DataView, from: number, target: DataView, at: number, length: number): void {
+  let i = 0;
+  if (source !== target || at - from >= WORD_BYTES)
+    for (; i + WORD_BYTES <= length; i += WORD_BYTES) target.setInt32(at + i, source.getInt32(from + i, true), true);
+  for (; i < length; i++) target.setUint8(at + i, source.getUint8(from + i));
 }
 
-/** Copies byte by byte, because an overlapping copy encodes a run. */
-function copyWithin(out: Buffer, at: number, offset: number, length: number): void {
-  if (offset === 0 || offset > at || at + length > out.length) throw new RangeError('copy is out of bounds');
-  for (let i = 0; i < length; i++) out[at + i] = out[at + i - offset]!;
-}
-
-/** Throws `RangeError` on invalid input. */
-export function decodeSnappy(packed: Buffer): Buffer {
+/**
+ * Throws `RangeError` on invalid input, as the views do for any access out of bounds.
+ * @param scratch receives the result if it is large enough
+ */
+export function decodeSnappy(packed: Buffer, scratch?: Buffer): Buffer {
   const reader = new ByteReader(packed);
   const length = reader.varint('length');
   // An element expands to at most 64 bytes. Reject an impossible length before allocating it.
   if (length > packed.length * 64) throw new RangeError('declared length is too large');
-  const out = Buffer.alloc(length);
+  const out = scratch !== undefined && length <= scratch.length ? scratch.subarray(0, length) : Buffer.alloc(length);
+  const source = new DataView(packed.buffer, packed.byteOffset, packed.length);
+  const target = new DataView(out.buffer, out.byteOffset, length);
   let at = 0;
-  while (reader.remaining > 0) {
-    const tag = reader.u8('tag');
+  for (let from = reader.offset, end = packed.length; from < end; ) {
+    const tag = source.getUint8(from++);
     const kind = tag & 3;
+    const extraBytes = kind === 0 ? Math.max(0, (tag >>> 2) - 59) : OFFSET_BYTES[kind]!;
+    const extra = numberAt(source, from, extraBytes);
+    from += extraBytes;
+    let count = kind === 1 ? ((tag >>> 2) & 7) + 4 : (tag >>> 2) + 1;
     if (kind === 0) {
-      const count = literalLength(reader, tag);
-      const from = reader.skip(count, 'literal');
-      if (at + count > length) throw new RangeError('more data than declared');
-      // Most literals are too short to be worth a native copy.
-      for (let i = 0; i < count; i++) out[at++] = packed[from + i]!;
-      continue;
+      if (extraBytes > 0) count = extra + 1;
+      copy(source, from, target, at, count);
+      from += count;
+    } else {
+      const offset = kind === 1 ? ((tag >>> 5) << 8) | extra : extra;
+      if (offset === 0) throw new RangeError('copy is out of bounds');
+      copy(target, at - offset, target, at, count);
     }
-    const copied = kind === 1 ? ((tag >>> 2) & 7) + 4 : (tag >>> 2) + 1;
-    copyWithin(out, at, copyOffset(reader, tag), copied);
-    at += copied;
+    at += count;
   }
   if (at !== length) throw new RangeError('less data than declared');
   return out;

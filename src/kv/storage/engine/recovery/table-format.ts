@@ -59,12 +59,12 @@ export function checkBlock(block: Buffer, { offset }: Handle): void {
 }
 
 /** Checks and decompresses a data or index block, and returns the bytes of its entries. */
-function entryBytes(block: Buffer, handle: Handle): Buffer {
+function entryBytes(block: Buffer, handle: Handle, scratch?: Buffer): Buffer {
   checkBlock(block, handle);
   const type = block.at(-TRAILER_BYTES);
   if (type !== PLAIN && type !== SNAPPY) throw new RangeError(`unknown compression ${type}`);
   const stored = block.subarray(0, -TRAILER_BYTES);
-  const content = type === PLAIN ? stored : decodeSnappy(stored);
+  const content = type === PLAIN ? stored : decodeSnappy(stored, scratch);
   const end = content.length - 4 - content.readUInt32LE(content.length - 4) * 4;
   if (end < 0) throw new RangeError('a block is too short for its restarts');
   return content.subarray(0, end);
@@ -73,6 +73,8 @@ function entryBytes(block: Buffer, handle: Handle): Buffer {
 /** Describes the corruption in a row, or returns null. The buffers are valid only during the call. */
 export type RowCheck = (key: Buffer, value: Buffer) => string | null;
 
+/** The decompressed block being checked, unless it is larger. */
+const currentBlock = Buffer.alloc(64 * 1024);
 /** The key of the row being checked. Far longer than any key in use. */
 const currentKey = Buffer.alloc(64 * 1024);
 /** Views of `currentKey` by length. Creating a view would cost as much as checking a small row. */
@@ -80,15 +82,17 @@ const keyViews: Buffer[] = [];
 
 /** Checks a data block, and each of its rows that is not a deletion. */
 export function checkRows(block: Buffer, handle: Handle, checkRow: RowCheck): void {
-  const bytes = entryBytes(block, handle);
+  const bytes = entryBytes(block, handle, currentBlock);
   const reader = new ByteReader(bytes);
+  // `subarray` would look these up for each row, which is slow.
+  const { buffer, byteOffset } = bytes;
   while (reader.remaining > 0) {
     const shared = reader.varint('shared length');
     const restBytes = reader.varint('key length');
     const valueBytes = reader.varint('value length');
     const restAt = reader.skip(restBytes, 'key');
     for (let i = 0; i < restBytes; i++) currentKey[shared + i] = bytes[restAt + i]!;
-    const value = reader.raw(valueBytes, 'value');
+    const value = Buffer.from(buffer, byteOffset + reader.skip(valueBytes, 'value'), valueBytes);
     const keyBytes = shared + restBytes - KEY_TRAILER_BYTES;
     const type = currentKey[keyBytes];
     if (type === 0 && valueBytes === 0) continue;
