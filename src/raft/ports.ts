@@ -225,8 +225,6 @@ export interface EngineRange {
   readonly maxBytes?: number;
   /** The engine may return this instead of reading the rows' values, which are all the same or not needed. */
   readonly value?: Buffer;
-  /** Only for a snapshot, and with `value`: a hint that the keys are probably UTF-8, which is faster to read. */
-  readonly hasTextKeys?: boolean;
   /** Start with the last row and descend. A snapshot must have been taken as `reversible`. */
   readonly reverse?: boolean | undefined;
 }
@@ -404,8 +402,7 @@ export interface ViewableRows extends StateRows {
   writeNow(): Promise<void>;
   /**
    * Returns a snapshot of the rows in `range` as they are now, without waiting for the engine to have them. Read it
-   * only within that range and in its direction, and close it. Call it between entries. A snapshot of a reverse range
-   * that does not fill the cache can be read in both directions.
+   * only within that range and in its direction, and close it. Call it between entries.
    * @param fillsCache whether `cachedRange` should have what is read
    */
   snapshotRange(range: EngineRange, fillsCache: boolean): EngineSnapshot;

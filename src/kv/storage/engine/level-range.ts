@@ -25,44 +25,8 @@ export const SENTINEL_KEY = Buffer.alloc(17, 0xff);
 const BEFORE_SENTINEL = Buffer.concat([SENTINEL_KEY.subarray(1), Buffer.of(0)]);
 const ALL: EngineRange = { gte: Buffer.alloc(0), lt: SENTINEL_KEY };
 
-/**
- * Has the binding return keys as strings. They cost a fraction of the buffers that it would allocate.
- * A key that is not UTF-8 arrives with replacement characters, and fails with LEVEL_DECODE_ERROR.
- */
-const TEXT_KEYS = {
-  name: 'text-keys',
-  format: 'utf8',
-  // Bounds need not be UTF-8, and the binding accepts them as bytes in any format.
-  encode: (key: Uint8Array) => key,
-  decode(text: string): string {
-    if (text.includes('\ufffd')) throw new Error('the key may not be UTF-8');
-    return text;
-  },
-};
-const ALL_TEXT_KEYS: EngineRange = { ...ALL, value: Buffer.alloc(0), hasTextKeys: true };
-
-/** Converts its key to bytes only on demand. A count needs just the last key of each read. */
-class TextRow implements EngineRow {
-  #key: string | Buffer;
-  readonly value: Buffer;
-
-  constructor(key: string, value: Buffer) {
-    this.#key = key;
-    this.value = value;
-  }
-
-  get key(): Buffer {
-    if (typeof this.#key === 'string') this.#key = Buffer.from(this.#key);
-    return this.#key;
-  }
-}
-
 /** The iterator stays valid after `snapshot` is closed. */
-const iterate = (
-  db: Db,
-  { gte, lt, maxBytes = PAGE_BYTES, value, reverse, hasTextKeys }: EngineRange,
-  snapshot: NativeSnapshot,
-) =>
+const iterate = (db: Db, { gte, lt, maxBytes = PAGE_BYTES, value, reverse }: EngineRange, snapshot: NativeSnapshot) =>
   openIterator(db, snapshot, {
     gte,
     lt,
@@ -71,7 +35,6 @@ const iterate = (
     values: value === undefined,
     // The binding allocates an empty buffer even for an omitted value, unless values are strings.
     ...(value !== undefined && { valueEncoding: 'utf8' }),
-    ...(hasTextKeys && { keyEncoding: TEXT_KEYS }),
     // The binding stops after exceeding the high-water mark; we want to stop on reaching `maxBytes`.
     highWaterMarkBytes: Math.max(0, Math.min(maxBytes, PAGE_BYTES) - 1),
   });
@@ -109,17 +72,16 @@ async function readRows(
   for (let pageRows = firstPage; ; pageRows = Math.min(PAGE_ROWS, 8 * pageRows)) {
     const page = await iterator.nextv(Math.min(pageRows, rowsMax - rows.length));
     if (page.length === 0) return null;
-    const passesEnd = isBeyond(Buffer.from(page[page.length - 1]![0]));
+    const passesEnd = isBeyond(page[page.length - 1]![0]);
     for (const [key, stored] of page) {
       const value = constant ?? stored;
-      // The binding returns Buffers for every binary encoding, and strings for `TEXT_KEYS`.
-      const row = typeof key === 'string' ? new TextRow(key, value) : { key: key as Buffer, value };
-      if (passesEnd && isBeyond(row.key)) return row.key;
+      if (passesEnd && isBeyond(key)) return key as Buffer;
       // The target of a seek is inclusive.
       if (reverse && rows.length === 0 && Buffer.compare(key, lt) >= 0) continue;
-      rows.push(row);
+      // The binding returns Buffers for every binary encoding.
+      rows.push({ key: key as Buffer, value });
       bytes += key.length + value.length;
-      if (bytes >= bytesMax || rows.length >= rowsMax) return row.key;
+      if (bytes >= bytesMax || rows.length >= rowsMax) return key as Buffer;
     }
   }
 }
@@ -148,9 +110,6 @@ export class LevelView {
   /** An iterator has one direction. Only some views get a second, because every write takes a view. */
   readonly #isReversible: boolean;
   #reverseIterator: RowIterator | null = null;
-  /** An iterator also has one encoding. Reversible views get a third iterator, for reads with `hasTextKeys`. */
-  #textIterator: RowIterator | null = null;
-  #hasBinaryKeys = false;
   readonly #reads = new SerialQueue();
   #refCount = 1;
   /**
@@ -176,22 +135,7 @@ export class LevelView {
 
   range(range: EngineRange): Promise<EngineRow[]> {
     if (range.reverse && !this.#isReversible) throw new Error('invariant: the snapshot is not reversible');
-    if (range.hasTextKeys) return this.#readText(range);
-    return this.#read(range.reverse ? this.#reverseIterator : this.#iterator, range);
-  }
-
-  /** Reads keys as text until the view meets a binary key. */
-  async #readText(range: EngineRange): Promise<EngineRow[]> {
-    try {
-      if (!this.#hasBinaryKeys && !range.reverse) return await this.#read(this.#textIterator ?? this.#iterator, range);
-    } catch (error) {
-      if ((error as NodeJS.ErrnoException).code !== 'LEVEL_DECODE_ERROR') throw error;
-      this.#hasBinaryKeys = true;
-    }
-    return this.range({ ...range, hasTextKeys: false });
-  }
-
-  #read(iterator: RowIterator | null, range: EngineRange): Promise<EngineRow[]> {
+    const iterator = range.reverse ? this.#reverseIterator : this.#iterator;
     if (iterator === null) return readRange(this.#db, range, this.#snapshot);
     return this.#reads.run(() => (range.reverse ? readBackwards(iterator, range) : this.#readShared(iterator, range)));
   }
@@ -229,10 +173,8 @@ export class LevelView {
   releaseSnapshot(): void {
     if (this.#snapshot === null) return;
     this.#iterator = iterate(this.#db, ALL, this.#snapshot).iterator;
-    if (this.#isReversible) {
-      this.#textIterator = iterate(this.#db, ALL_TEXT_KEYS, this.#snapshot).iterator;
+    if (this.#isReversible)
       this.#reverseIterator = iterate(this.#db, { ...ALL, reverse: true }, this.#snapshot).iterator;
-    }
     void this.#snapshot.close();
     this.#snapshot = null;
   }
@@ -242,6 +184,5 @@ export class LevelView {
     await this.#snapshot?.close();
     await this.#iterator?.close();
     await this.#reverseIterator?.close();
-    await this.#textIterator?.close();
   }
 }

@@ -22,7 +22,7 @@ import type { CountRequest, ListPage } from '../format/types.js';
 import type { StoreState } from '../state/store-state.js';
 import { collect, NO_VALUE, readFrom, type ServedSlots } from './list.js';
 
-const KEY_READ = { limit: 4_000, maxBytes: 1024 * 1024, value: NO_VALUE, hasTextKeys: true } as const;
+const KEY_READ = { limit: 4_000, maxBytes: 1024 * 1024, value: NO_VALUE } as const;
 /** Keeps the last reads of a page from shrinking to single rows among the rows of unserved slots. */
 const EXTRA_ROWS = 16;
 const RESERVED_ROWS = { gte: recordKey(RESERVED_START), lt: tableStart(Table.Record + 1), maxBytes: 4 * 1024 * 1024 };
@@ -46,8 +46,7 @@ export async function countPage(
   const total = start.length === 0 && end === null ? servedKeys : null;
   const expiryMs = Math.max(clockMs, request.expiryMs);
   const index = { gte: keyExpiryKey(0), lt: keyExpiryKey(expiryMs + 1), limit, maxBytes };
-  // Only a reversible snapshot reads keys cheaply while the engine is being written.
-  const snapshot = rows.snapshotRange({ gte: recordKey(start), lt: index.lt, reverse: true }, false);
+  const snapshot = rows.snapshotRange({ gte: recordKey(start), lt: index.lt }, false);
   try {
     // Both can begin with many deleted rows. Reads that start at once skip those off the event loop.
     const [due, reserved] = await Promise.all([
