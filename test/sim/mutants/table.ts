@@ -272,7 +272,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: 'note(this.#core.commit, asOfMs',
     scenario: 'staleReadAtLaggingFollower',
     seconds: 1,
-    seed: 2,
+    seed: 5,
   },
 
   // Idempotency
@@ -358,7 +358,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'dependency cycle',
     faults: ['txn_messages'],
     seconds: 15,
-    seed: 23,
+    seed: 7,
   },
   {
     name: 'waiter-gets-old-token',
@@ -443,7 +443,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'vanished in part',
     faults: ['slow_network'],
     seconds: 30,
-    seed: 4,
+    seed: 10,
   },
   {
     name: 'ended-lease-renewed',
@@ -817,7 +817,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/kv/data/watch/history-service.ts',
     find: 'after < history.floor',
     replace: 'false',
-    seed: 12,
+    seed: 2,
   },
   {
     name: 'watch-misses-expiry',
@@ -1103,7 +1103,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'dependency cycle',
     faults: ['txn_messages'],
     seconds: 15,
-    seed: 1,
+    seed: 2,
   },
   {
     name: 'redis-select-fails-with-shard',
