@@ -60,11 +60,15 @@ const PARTS = {
   },
 
   async count(store) {
-    const elapsedMs = stopwatch();
-    const count = await store.countKeys();
-    if (count !== keys) throw new Error(`counted ${count} of ${keys} keys`);
-    print('count', seconds(elapsedMs()));
-    return { 'count time': elapsedMs() };
+    const figures: Figures = {};
+    for (const [label, prefix] of [['count'], ['count by prefix', 'k']] as const) {
+      const elapsedMs = stopwatch();
+      const count = await store.countKeys(prefix);
+      if (count !== keys) throw new Error(`counted ${count} of ${keys} keys`);
+      figures[`${label}, time`] = elapsedMs();
+      print(label, seconds(elapsedMs()));
+    }
+    return figures;
   },
 
   async restart(store) {

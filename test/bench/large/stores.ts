@@ -16,7 +16,8 @@ export interface Store {
   /** Absent for etcd, where more nodes do not spread the data. */
   readonly growable?: Subject;
   pids(): number[];
-  countKeys(): Promise<number>;
+  /** Counts all keys. With a `prefix` that they all have, Quorate cannot use its totals and has to scan. */
+  countKeys(prefix?: string): Promise<number>;
   readonly node: {
     readonly dataDir: string;
     /** The size of the files that hold the keys, without the log. */
@@ -43,8 +44,8 @@ export const quorateStore =
         growable: { cluster, client },
         pids: () => cluster.nodes.map(pidOf),
         // How keys are counted depends on the client, so each build uses its own CLI.
-        async countKeys() {
-          const args = [resolve(checkout, 'dist/kv/cli/main.js'), 'list', '--count'];
+        async countKeys(prefix) {
+          const args = [resolve(checkout, 'dist/kv/cli/main.js'), 'list', ...(prefix ? [prefix] : []), '--count'];
           return Number((await promisify(execFile)(process.execPath, args, { env: cluster.environment })).stdout);
         },
         node: {
