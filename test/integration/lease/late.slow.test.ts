@@ -101,6 +101,8 @@ it('promptly releases the lock of a lease that expires behind many stuck ones', 
   // With more stuck leases than fit into a pass, the next pass continues behind them.
   const due = (limit: number, after?: DueRecord) =>
     sim.settle(sim.shard(1).dueRecords(Reserved.Members, 2 ** 50, limit, after));
+  // The scan sees only the rows that have reached the engine.
+  await sim.settle(sim.replica(sim.leaderOf(1)!, 1).settled());
   const first = await due(300);
   const all = [...first, ...(await due(300, first.at(-1)))];
   expect([all.length, new Set(all.map(({ key }) => key.toString('latin1'))).size]).toEqual([401, 401]);
