@@ -6,6 +6,7 @@ import { FIRST_LEVEL } from '../../../src/shardctrl/index.js';
 import { expectAll, expectSettled, fill, mapOf, membersOf } from '../../support/membership.js';
 import { errorOf, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
 import { dropMessages } from '../../support/transport/raft-frames.js';
+import { delayCheckpoints } from '../split/stalled-split.js';
 
 const LIMIT_MS = 40_000;
 /** A stop that waits for no repair. Transferring leaderships without a successor takes 2 s of it. */
@@ -116,6 +117,8 @@ describe('a node on which a majority depends', () => {
     ['merge', { shards: 2, max_rate_bytes: 1_024 }],
   ])('stops during a %s', async (_, request) => {
     const cluster = await filled({ nodes: 4, shards: 4 });
+    // The splits would otherwise end before the first node has stopped.
+    onTestFinished(delayCheckpoints(() => new Promise<void>((resolve) => cluster.scheduler.after(500, resolve))));
     await expectServes(cluster, async () => {
       unwrap(await cluster.settle(cluster.node('n1').admin.reshard({ ...request, dry_run: false }, 8_000)));
       await stop(cluster, 'n4');

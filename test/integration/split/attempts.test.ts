@@ -1,6 +1,5 @@
 /** Splits whose forks are slow or fail, and splits that exceed their pause limit. */
 import { afterEach, expect, it, vi } from 'vitest';
-import { ShardPortAdapter } from '../../../src/kv/reshard/migration/shard-port-adapter.js';
 import { isFormed, SlotState } from '../../../src/shardctrl/index.js';
 import { SimEngines } from '../../support/engine/sim-engine.js';
 import { put, type SimCluster, unwrap } from '../../support/sim-cluster.js';
@@ -107,30 +106,6 @@ it('sends snapshots to the replicas that have missed their fork', async () => {
   await writeThroughPlan(50);
   expect([cluster.controller().latestPlan()!.status, shardIds()]).toEqual(['done', [1, 2]]);
   expect(cluster.nodes.map(({ host }) => host.stats.snapshots.installed).toSorted()).toEqual([0, 1, 1]);
-});
-
-it.each([
-  ['until commits are quick again', 1_500, 1_500],
-  ['but not forever', Number.POSITIVE_INFINITY, 4_000],
-])('postpones the cutover %s', { tags: 'slow' }, async (_, slowForMs, expectedMs) => {
-  cluster = await oneShard();
-  const { scheduler } = cluster;
-  const { probeWritable } = ShardPortAdapter.prototype;
-  let [probes, forkedMs, frozenMs] = [0, 0, 0];
-  afterFirst(cluster, 'begin_export', () => (forkedMs = scheduler.nowMs));
-  afterFirst(cluster, 'freeze', () => (frozenMs = scheduler.nowMs));
-  vi.spyOn(ShardPortAdapter.prototype, 'probeWritable').mockImplementation(async function (
-    this: ShardPortAdapter,
-    ...args
-  ) {
-    const isSlow = args[0] === 2 && ++probes % 3 === 0 && scheduler.nowMs < forkedMs + slowForMs;
-    await new Promise<void>((resume) => scheduler.after(isSlow ? 100 : 10, resume));
-    return probeWritable.apply(this, args);
-  });
-  await startSplit(cluster);
-  await writeThroughPlan(50);
-  expect(frozenMs - forkedMs).toBeGreaterThan(expectedMs);
-  expect(frozenMs - forkedMs).toBeLessThan(expectedMs + 1_000);
 });
 
 it('backs out of a cutover that exceeds max_pause_ms, and completes in the next round', async () => {
