@@ -19,7 +19,7 @@ import { Usage } from '../config/resources/usage.js';
 import { readVersion } from '../config/resources/version.js';
 import { CredentialStore } from '../config/tls/credential-store.js';
 import { uncoveredAddresses } from '../config/tls/uncovered-addresses.js';
-import { engineSizesFor, levelBuild, openLevelEngines } from '../storage/engine/index.js';
+import { levelBuild, openLevelEngines, writeBufferBytesFor } from '../storage/engine/index.js';
 import { createStdoutLogger, type NodeLogger, withInfoLevel } from '../telemetry/logger.js';
 import { memoryMetrics } from '../telemetry/metrics/memory.js';
 import { nodeMetrics } from '../telemetry/metrics/node.js';
@@ -303,7 +303,7 @@ function openEngines(
     directory: join(dataDir, 'state'),
     cacheBytes: memory.blockCacheBytes,
     indexBytes: memory.tableIndexBytes,
-    ...engineSizesFor(memory.memtableBytes(1), diskSpace(dataDir).totalBytes),
+    writeBufferBytes: writeBufferBytesFor(memory.memtableBytes(1), diskSpace(dataDir).totalBytes),
     memtableBytes: (engines) => memory.memtableBytes(engines),
     onFull: () => reserve.release(),
   });

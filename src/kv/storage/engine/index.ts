@@ -2,4 +2,4 @@
 export { EngineCorruptError } from './errors.js';
 export { levelBuild } from './level-build.js';
 export { openLevelEngines } from './level-engines.js';
-export { engineSizesFor } from './level-tuning.js';
+export { writeBufferBytesFor } from './level-tuning.js';

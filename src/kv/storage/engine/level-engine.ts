@@ -56,8 +56,6 @@ export interface LevelEngineOptions {
   readonly cacheBytes: number;
   /** Size of the memtable; up to two of them are in memory. */
   readonly writeBufferBytes: number;
-  /** The size at which a compaction begins another table. */
-  readonly tableBytes: number;
   /** Limits the tables whose index and filter are in memory. */
   readonly maxOpenFiles: number;
 }
@@ -143,7 +141,6 @@ export class LevelEngine implements Omit<StateEngine, 'sizeBytes'> {
       valueEncoding: 'buffer',
       cacheSize: options.cacheBytes,
       writeBufferSize: options.writeBufferBytes,
-      maxFileSize: options.tableBytes,
       maxOpenFiles: options.maxOpenFiles,
     }) as Db;
     await db.open();

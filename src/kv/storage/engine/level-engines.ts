@@ -25,7 +25,7 @@ import { disableInfoLog } from './level-binding.js';
 import { levelBuild } from './level-build.js';
 import { bytesOfFiles, LevelEngine, type LevelEngineOptions } from './level-engine.js';
 import { LevelReader, listFiles } from './level-reader.js';
-import { maxOpenFilesFor, SMALL_SIZES } from './level-tuning.js';
+import { maxOpenFilesFor, SMALL_BUFFER_BYTES } from './level-tuning.js';
 import { WriteBuffers } from './level-write-buffers.js';
 import { syncPath } from './recovery/file-sync.js';
 import { logNumber, repairLevelLogs } from './recovery/log-repair.js';
@@ -89,8 +89,8 @@ class LevelEngines implements StateEngines {
   #trash = 0;
 
   constructor(options: LevelEnginesOptions) {
-    const { cacheBytes = CACHE_BYTES, writeBufferBytes, tableBytes, memtableBytes } = { ...SMALL_SIZES, ...options };
-    this.#sizes = { cacheBytes, writeBufferBytes, tableBytes };
+    const { cacheBytes = CACHE_BYTES, writeBufferBytes = SMALL_BUFFER_BYTES, memtableBytes } = options;
+    this.#sizes = { cacheBytes, writeBufferBytes };
     this.#options = options;
     this.#checker = new TableChecker(options.workerUrl ?? new URL('./table-check-worker.js', import.meta.url));
     this.#writeBuffers = new WriteBuffers(writeBufferBytes, () => memtableBytes?.(this.#open.size) ?? Infinity);
@@ -236,7 +236,7 @@ class LevelEngines implements StateEngines {
     };
     // At startup, most of the node's engines are not open yet.
     const engines = (await this.list()).length;
-    const maxOpenFiles = maxOpenFilesFor(this.#options.indexBytes ?? Infinity, this.#sizes.tableBytes, engines);
+    const maxOpenFiles = maxOpenFilesFor(this.#options.indexBytes ?? Infinity, engines);
     const engine = await LevelEngine.open(name, directory, { ...this.#sizes, maxOpenFiles }, shared);
     return this.#syncAfterOpen(engine, directory);
   }
@@ -373,7 +373,7 @@ class LevelEngines implements StateEngines {
   }
 }
 
-/** Examines only the files that are not among `tables`. A large engine has a thousand, and each call takes a turn. */
+/** Examines only the files that are not among `tables`. A large engine has thousands, and each call takes a turn. */
 async function directoryBytes(directory: string, tables: readonly TableFile[]): Promise<number> {
   const known = new Map(tables.map(({ path, sizeBytes }) => [basename(path), sizeBytes]));
   const names = await listFiles(directory);

@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { engineSizesFor, openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
+import { openLevelEngines, writeBufferBytesFor } from '../../../../src/kv/storage/engine/index.js';
 import { maxOpenFilesFor } from '../../../../src/kv/storage/engine/level-tuning.js';
 import { temporaryDirectory } from '../../../support/temporary-directory.js';
 
@@ -35,15 +35,14 @@ it('flushes the largest memtable when all exceed their budget', async () => {
 });
 
 it('limits a single memtable by the budget, the replay time and the disk', () => {
-  const writeBufferBytesFor = (budget: number, disk: number) => engineSizesFor(budget, disk).writeBufferBytes;
   expect(writeBufferBytesFor(24 * MIB, 100 * GIB)).toSatisfy((bytes) => bytes >= 18 * MIB && bytes <= 24 * MIB);
   expect(writeBufferBytesFor(GIB, 100 * GIB)).toBeLessThanOrEqual(64 * MIB);
   expect(writeBufferBytesFor(GIB, 4 * GIB)).toBe(4 * MIB);
 });
 
 it('keeps all tables of 100 GiB open if their indexes fit, and otherwise divides the memory among the engines', () => {
-  expect(maxOpenFilesFor(3 * GIB, 4 * MIB, 25)).toBeGreaterThan(1_024);
-  expect([1, 8, 16, 100].map((engines) => maxOpenFilesFor(256 * MIB, 4 * MIB, engines))).toEqual([330, 330, 170, 74]);
+  expect(maxOpenFilesFor(3 * GIB, 25)).toBeGreaterThan(2_048);
+  expect([1, 8, 16, 100].map((engines) => maxOpenFilesFor(256 * MIB, engines))).toEqual([650, 650, 330, 74]);
 });
 
 it.each([1, 2])('estimates a compression ratio of %i', async (ratio) => {
