@@ -28,7 +28,7 @@ function startWriters(node: LocalNode) {
   };
 }
 
-it('fails no write when nodes restart right after another has gone for good', async () => {
+it('fails no write when nodes restart right after another has gone permanently', async () => {
   const cluster = await clusterForTest({ nodes: 4, shards: 4 });
   const expectProgress = startWriters(cluster.node('n1'));
   await expectProgress();
