@@ -9,7 +9,7 @@ export const REGRESSIONS: readonly TestedMutant[] = [
     file: 'src/raft/runtime/snapshot/snapshot-senders.ts',
     find: 'this.#inBackground(source.close());',
     replace: '',
-    test: ['test/raft/runtime/snapshot/file-snapshots.slow.test.ts', 'releases the checkpoint when leadership'],
+    test: ['test/raft/runtime/snapshot/file-snapshots.slow.test.ts', 'releases the checkpoint when'],
   },
   {
     name: 'outage-ends-retention',
