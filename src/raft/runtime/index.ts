@@ -8,3 +8,4 @@ export { wallClockOffsetMs } from './read/clock-jump-detector.js';
 export type { ReadWaiter } from './read/pending-reads.js';
 export type { Replica } from './replica.js';
 export { ReplicaHost } from './replica-host.js';
+export type { SnapshotProgress } from './snapshot/snapshot-sender.js';

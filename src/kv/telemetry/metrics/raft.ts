@@ -1,10 +1,8 @@
 /** The metrics of leadership and replication. */
-import type { Replica, ReplicaId } from '../../../raft/index.js';
+import type { Replica, ReplicaId, SnapshotProgress } from '../../../raft/index.js';
 import { groupLabel } from '../../../shardctrl/index.js';
 import { byLabel, counter, gauge, histogram, type Metric, type Series } from './metric.js';
 import { activeReplicas, type MetricSources, perReplica } from './sources.js';
-
-type SnapshotProgress = NonNullable<ReturnType<Replica['snapshotProgress']>>;
 
 export function raftMetrics(node: MetricSources): Metric[] {
   const { stats } = node.host;

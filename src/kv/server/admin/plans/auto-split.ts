@@ -14,6 +14,6 @@ export async function prepareAutoSplit(context: AdminContext, spec: ReshardSpec)
   const result = draftWithinCapacity(context, prepared.value);
   if (!result.ok) return result.missing;
   if (result.draft.moves.some(({ split }) => split)) return prepared.value.spec;
-  // The warning announces a copy, which will not happen. Its reason, after the colon, names the node and the resource.
-  return prepared.value.warnings[0]?.split(': ')[1] ?? 'its nodes lack the disk space or capacity for a checkpoint';
+  const [, reason] = prepared.value.unsplittable[0] ?? [];
+  return reason ?? 'its nodes lack the disk space or capacity for a checkpoint';
 }

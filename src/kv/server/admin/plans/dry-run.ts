@@ -28,7 +28,7 @@ import { Deadline } from '../../../cluster/rpc/deadline.js';
 import { type AdminContext, controllerTimeout, downNodes, noMap } from '../admin-context.js';
 import { draftView } from './plan-view.js';
 import { collectSlotStats } from './slot-stats-collector.js';
-import { NO_SPLIT_SOURCES } from './split-space.js';
+import { NO_SPLIT_SOURCES, type SplitSources } from './split-space.js';
 
 /** Timeout for data that only improves the estimates. */
 const OPTIONAL_DATA_MS = 2_000;
@@ -38,7 +38,7 @@ interface PreparedReshard {
   readonly map: ShardMap;
   readonly nextShard: number;
   readonly spec: ReshardSpec;
-  readonly warnings: readonly string[];
+  readonly unsplittable: SplitSources['unsplittable'];
 }
 
 /** Adds node liveness, the shards that may be split and, for a dry run or a reshard by size, slot statistics. */
@@ -55,9 +55,9 @@ export async function prepareReshard(
   if (!stats.ok) return stats;
   const nextShard = nextShardId(map, retired);
   const spec = { ...requested, downNodes: downNodes(context), figures: stats.value };
-  const { splitSources, warnings } =
+  const { splitSources, unsplittable } =
     method === 'copy' ? NO_SPLIT_SOURCES : await context.splitSpace.sources(map, nextShard, spec, halfOf(deadline));
-  return ok({ map, nextShard, spec: { ...spec, splitSources }, warnings });
+  return ok({ map, nextShard, spec: { ...spec, splitSources }, unsplittable });
 }
 
 export function draftWithinCapacity(

@@ -8,6 +8,7 @@ import {
   parseShardName,
   parseSlots,
   type ReshardSpec,
+  shardName,
 } from '../../../../shardctrl/index.js';
 import type { Handlers, PlanAction, PlanRequest, PlanView, planRoutes, ReshardRequest } from '../../../api/index.js';
 import { fail, ok, type Result } from '../../../api/result.js';
@@ -36,7 +37,10 @@ export function planHandlers(context: AdminContext): Handlers<typeof planRoutes>
         ? await dryRunReshard(context, prepared.value, limits, deadline)
         : await proposePlanCommand(context, command, Math.max(1, deadline.remainingMs));
       if (!plan.ok) return plan;
-      return ok({ ...plan.value, warnings: [...(plan.value.warnings ?? []), ...prepared.value.warnings] });
+      const copies = prepared.value.unsplittable.map(
+        ([id, why]) => `${shardName(id)} is copied from, not split: ${why}`,
+      );
+      return ok({ ...plan.value, warnings: [...(plan.value.warnings ?? []), ...copies] });
     },
 
     async move(request, timeoutMs) {

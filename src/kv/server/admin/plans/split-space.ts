@@ -14,7 +14,6 @@ import {
   type PlanDraft,
   type ReshardSpec,
   type ShardMap,
-  shardName,
 } from '../../../../shardctrl/index.js';
 import type { ClusterCapacity } from '../../../config/resources/cluster-capacity.js';
 import type { Disks, DiskUse } from '../../../maintenance/compaction/disk-use.js';
@@ -30,11 +29,11 @@ interface SplitSpaceOptions {
 
 export interface SplitSources {
   readonly splitSources: readonly GroupId[];
-  /** Why other shards are copied from instead. */
-  readonly warnings: readonly string[];
+  /** The shards that cannot be split, each with the node and the resource that prevent it. */
+  readonly unsplittable: readonly (readonly [shard: GroupId, reason: string])[];
 }
 
-export const NO_SPLIT_SOURCES: SplitSources = { splitSources: [], warnings: [] };
+export const NO_SPLIT_SOURCES: SplitSources = { splitSources: [], unsplittable: [] };
 
 export class SplitSpace {
   readonly #options: SplitSpaceOptions;
@@ -47,14 +46,14 @@ export class SplitSpace {
   async sources(map: ShardMap, nextShard: GroupId, spec: ReshardSpec, timeoutMs?: number): Promise<SplitSources> {
     if (spec.shards <= map.shards.length) return NO_SPLIT_SOURCES;
     const disks = await this.#options.diskUse.gather(map, timeoutMs);
-    const warnings: string[] = [];
+    const unsplittable: [GroupId, string][] = [];
     // Without one source the planner may choose another, which has to be checked in turn.
     for (let splitSources = map.shards.map(({ id }) => id); ; ) {
       const result = draftReshard(map, nextShard, { ...spec, splitSources });
       if (!result.ok) return NO_SPLIT_SOURCES;
       const shortages = this.#shortages(mapDuringReshard(map, result.draft, spec.replicas), result.draft, disks);
-      if (shortages.size === 0) return { splitSources, warnings };
-      for (const [id, reason] of shortages) warnings.push(`${shardName(id)} is copied from, not split: ${reason}`);
+      if (shortages.size === 0) return { splitSources, unsplittable };
+      unsplittable.push(...shortages);
       splitSources = splitSources.filter((id) => !shortages.has(id));
     }
   }

@@ -299,10 +299,8 @@ function transfersOf(from: NodeId, leader: Replica): SnapshotTransferView[] {
   return leader.members.flatMap(({ id, node: to }) => {
     const progress = leader.snapshotProgress(id);
     if (progress === null) return [];
-    // A fraction in an estimate would make the node's whole report invalid.
     const { bytes, totalBytes, etaMs } = progress;
-    const estimates = { total_bytes: Math.ceil(totalBytes), eta_ms: etaMs && Math.ceil(etaMs) };
-    return { group: groupLabel(leader.group), from, to, bytes, ...estimates };
+    return { group: groupLabel(leader.group), from, to, bytes, total_bytes: totalBytes, eta_ms: etaMs };
   });
 }
 

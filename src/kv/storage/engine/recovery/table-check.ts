@@ -20,7 +20,8 @@ import {
 } from './table-format.js';
 
 const READ_BYTES = 256 * 1024;
-const CONCURRENT_TABLES = 4;
+/** Leaves one of libuv's default four threads to an application that embeds the node. */
+const CONCURRENT_TABLES = 3;
 /** An empty file in the database's directory, which LevelDB ignores. */
 export const SUSPECT = 'SUSPECT';
 
