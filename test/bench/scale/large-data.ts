@@ -6,7 +6,7 @@ import { statfsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { addNodes, cleanUp, reshard, type Subject } from '../reshard/changes.js';
-import { assertRunning, diskBytes, waitFor, whenRecovered, wipe, withCluster } from '../support/cluster.js';
+import { assertRunning, diskBytes, fileBytes, waitFor, whenRecovered, wipe, withCluster } from '../support/cluster.js';
 import { runLoad } from '../support/http-load.js';
 import { figure, mib, print, printLoad, seconds, stopwatch } from '../support/output.js';
 import { ioOf, pidOf, watchMemory } from '../support/process-usage.js';
@@ -154,11 +154,28 @@ const STEPS = {
     },
   },
 
+  stop: {
+    title: 'Restart of n1 after SIGTERM',
+    async prepare({ cluster, clients }) {
+      const [node, elapsedMs] = [cluster.node('n1'), stopwatch()];
+      clients.endpoints = cluster.endpoints.filter((endpoint) => endpoint !== node.http);
+      await cluster.kill(node, 'SIGTERM');
+      print('stop', seconds(elapsedMs()));
+      cluster.startNode(node);
+    },
+    async work({ cluster, client }) {
+      const node = cluster.node('n1');
+      await whenRecovered(cluster, client);
+      print('read', mib(ioOf(pidOf(node)).readBytes), `tables ${mib(fileBytes(node.dataDir, '.ldb'))}`);
+    },
+  },
+
   restart: {
     title: 'Restart of all nodes at once, after SIGKILL',
-    async prepare({ cluster }) {
-      // The writes most at risk are those acknowledged just before the kill, so the clients get time to send some.
-      await sleep(1_000);
+    async prepare({ cluster, clients }) {
+      // The writes most at risk are those acknowledged just before the kill.
+      const before = clients.acknowledged;
+      await waitFor('acknowledged writes', async () => clients.acknowledged > before);
       assertRunning(cluster);
       await Promise.all(cluster.nodes.map((node) => cluster.kill(node)));
       for (const node of cluster.nodes) cluster.startNode(node);

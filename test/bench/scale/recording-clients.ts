@@ -36,6 +36,11 @@ export class RecordingClients {
     this.#workload = workload;
   }
 
+  /** The number of acknowledged writes so far. */
+  get acknowledged(): number {
+    return this.#writes.filter(({ isAcknowledged }) => isAcknowledged).length;
+  }
+
   /** Sends requests until `work` ends. Latency counts from the time a request was due. Failures are counted by code. */
   async during(work: () => Promise<unknown>): Promise<LoadResult & { failures: ReadonlyMap<string, number> }> {
     const [latencies, failures, elapsedMs] = [new Latencies(), new Map<string, number>(), stopwatch()];
@@ -72,7 +77,7 @@ export class RecordingClients {
       }
     };
     await Promise.all(Array.from({ length: CLIENTS }, reader));
-    return { acknowledged: this.#writes.filter(({ isAcknowledged }) => isAcknowledged).length, stored };
+    return { acknowledged: this.acknowledged, stored };
   }
 
   async #write(): Promise<string | null> {
