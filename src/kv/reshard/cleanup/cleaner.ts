@@ -25,6 +25,11 @@ const TICK_MS = 500;
 const CONTROLLER_TIMEOUT_MS = 1_000;
 /** The delay after an error, or after a long read or a full disk has prevented a compaction. */
 const RETRY_MS = 5_000;
+/**
+ * A compaction that was interrupted skips the ranges with less garbage than this, and so the ranges it has done. If it
+ * started over, a shard that takes longer to compact than the time between long reads would never finish.
+ */
+const RESUMED_GARBAGE_SHARE = 1 / 32;
 
 type ReplicaCleanup = CleanupView['replicas'][number];
 
@@ -46,6 +51,8 @@ export class Cleaner {
   readonly #running = { deleting: new WeakSet<KvStateMachine>(), compacting: new WeakSet<KvStateMachine>() };
   /** The slots for which an import is waiting. */
   readonly #expedited = new WeakMap<KvStateMachine, SlotRanges>();
+  /** The replicas whose last compaction was interrupted. */
+  readonly #interrupted = new WeakSet<Replica>();
   /** Null if the controller did not respond. */
   #deferred: ReadonlySet<GroupId> | null = null;
   #timer: Timer | null = null;
@@ -148,8 +155,11 @@ export class Cleaner {
     const { engine } = replica;
     const { sweeper } = kvMachineOf(replica);
     if (!(await this.#canWrite(replica))) return;
-    const compact = async (): Promise<boolean> => (await engine.reclaim(0, reclaimPace(this.#options))) === 'done';
-    if (!(await sweeper.compactWith(compact))) await delay(this.#options.clock, RETRY_MS);
+    const share = this.#interrupted.delete(replica) ? RESUMED_GARBAGE_SHARE : 0;
+    const compact = async (): Promise<boolean> => (await engine.reclaim(share, reclaimPace(this.#options))) === 'done';
+    if (await sweeper.compactWith(compact)) return;
+    this.#interrupted.add(replica);
+    await delay(this.#options.clock, RETRY_MS);
   }
 }
 
