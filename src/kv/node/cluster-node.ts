@@ -355,6 +355,7 @@ export class ClusterNode {
 
   /** Shuts down gracefully. The caller closes the ports afterwards. */
   async close(): Promise<void> {
+    await this.#compactor.compactForRestart();
     // The controller may have moved a leadership back while the caller was draining requests.
     await this.transferLeaderships();
     this.#stopServices();

@@ -277,10 +277,7 @@ export class LogView {
     if (to > this.#applied) throw new Error(`invariant: compaction to ${to}, but applied only up to ${this.#applied}`);
     if (to <= this.#base) return;
     this.#baseTerm = this.termOrZero(to);
-    for (let i = this.first; i <= to; i++) {
-      this.#bytes -=
-        i > this.#packedLast ? entryBytes(this.at(i)) : this.#packed.payloadBytes(i) + ENTRY_OVERHEAD_BYTES;
-    }
+    for (let i = this.first; i <= to; i++) this.#bytes -= this.#bytesAt(i);
     this.#packed.discard(to);
     if (to > this.#packedLast) this.#dropUnpacked(to - this.#packedLast);
     this.#base = to;
@@ -341,6 +338,17 @@ export class LogView {
     let bytes = 0;
     for (const entry of entries) bytes += entryBytes(entry);
     return bytes;
+  }
+
+  /** See `RaftCore.indexBeforeTail`. */
+  indexBeforeTail(tailBytes: number): number {
+    let i = this.last;
+    for (let bytes = 0; i > this.#base && bytes < tailBytes; i--) bytes += this.#bytesAt(i);
+    return i;
+  }
+
+  #bytesAt(i: number): number {
+    return i > this.#packedLast ? entryBytes(this.at(i)) : this.#packed.payloadBytes(i) + ENTRY_OVERHEAD_BYTES;
   }
 
   #position(i: number): number {

@@ -117,6 +117,11 @@ export class RaftCore {
     return isSettled(this.#core);
   }
 
+  /** The highest index that is followed by at least `tailBytes` of entries, or else the index before the log. */
+  indexBeforeTail(tailBytes: number): number {
+    return this.#core.log.indexBeforeTail(tailBytes);
+  }
+
   /** Size of the entries in memory. */
   get logBytes(): number {
     return this.#core.log.bytes;

@@ -116,6 +116,9 @@ function serve(log: SegmentedLog, files: NodeLogFiles, control: SharedControl, r
     // in proportion to the write, keeps the log from growing without bound. The next sync covers the copies.
     if (log.maintain(Math.min(MAX_SYNC_BYTES, Math.max(MAINTENANCE_BYTES, bytes)))) shareStats(log, control);
   }
+  // The next start reads every segment that is left.
+  do log.sync();
+  while (log.maintain(MAX_SYNC_BYTES));
 }
 
 /** Handles the Retain and Read frames. They go ahead of the batches, which may compact the entries to retain. */

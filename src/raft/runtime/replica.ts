@@ -252,9 +252,9 @@ export class Replica {
     return this.#core.logBytes;
   }
 
-  /** Flushes the engine and discards the applied entries, except those that active followers still need. */
-  compactLog(): Promise<void> {
-    return this.#compaction.compact();
+  /** Flushes the engine and discards the applied entries, except the last `tailBytes` and what active followers need. */
+  compactLog(tailBytes = 0): Promise<void> {
+    return this.#compaction.compact(tailBytes);
   }
 
   /** Returns null if the index is compacted or past the end of the log. */

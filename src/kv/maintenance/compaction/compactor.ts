@@ -19,6 +19,7 @@ import { type NodeCompactionView, nodeCompaction } from '../../api/admin/compact
 import { kvMachineOf, readState, shardReplicas } from '../../cluster/replica/state-access.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
+import { withTimeout } from '../../cluster/rpc/waiting.js';
 import { reclaimPace } from '../../cluster/throttle/reclaim-pace.js';
 import type { Throttle } from '../../cluster/throttle/throttle.js';
 
@@ -32,6 +33,13 @@ export const compactionMethod = defineMethod(
 const TICK_MS = 1_000;
 /** A routine round samples every table even if there is no garbage, so the more live data, the rarer it has to be. */
 const ROUTINE_PAUSE_MS_PER_BYTE = 30_000 / 2 ** 30;
+/**
+ * What a stopping node keeps of each log, as a share of the replica's files. It may lead after the restart, and without
+ * a tail, a follower that stopped a moment earlier would need a whole snapshot.
+ */
+const STOP_TAIL_SHARE = 1 / 128;
+/** A busy disk may delay the stop by this much. The next start then reads the logs, as after a crash. */
+const STOP_LIMIT_MS = 3_000;
 
 interface Policy {
   /** See `StateEngine.reclaim`. */
@@ -111,6 +119,22 @@ export class Compactor {
   close(): void {
     this.#closed = true;
     this.#timer?.cancel();
+  }
+
+  /** Flushes the engines and shortens the logs, so that the next start has little to read. Never rejects. */
+  async compactForRestart(): Promise<void> {
+    const { clock, host, log, raft } = this.#options;
+    const minBytes = ROUTINE.logShare * raft.snapshotLogBytes;
+    const compact = async (replica: Replica): Promise<void> => {
+      const { engine, logBytes } = replica;
+      if (logBytes <= minBytes || !(await engine.canFlush())) return;
+      // This empties the engine's own log, even if the whole Raft log is kept.
+      await engine.flush();
+      await replica.compactLog(Math.max(minBytes, STOP_TAIL_SHARE * (await engine.sizeBytes())));
+    };
+    const compacted = Promise.all(host.groups().map((group) => this.#visit(group, compact)));
+    await withTimeout(clock, compacted, STOP_LIMIT_MS, null);
+    log.shrink();
   }
 
   /** True if a requested compaction, a cleanup or the recovery from a full disk waits for the shard's snapshots. */

@@ -33,12 +33,13 @@ export class LogCompaction {
     if (this.#core.logBytes > this.#context.environment.settings.snapshotLogBytes) void this.compact();
   }
 
-  /** Compacts regardless of the log's size, unless a compaction is running. Never rejects. */
-  async compact(): Promise<void> {
+  /** Compacts all but the last `tailBytes` of the log, unless a compaction is running. Never rejects. */
+  async compact(tailBytes = 0): Promise<void> {
     const { environment, lifecycle } = this.#context;
     if (this.#running || !lifecycle.active) return;
     const { rows } = this.#applier.state;
-    const target = this.#target(this.#core.appliedIndex, environment.settings.snapshotLogBytes);
+    const limit = index(Math.min(this.#core.appliedIndex, this.#core.indexBeforeTail(tailBytes)));
+    const target = this.#target(limit, environment.settings.snapshotLogBytes);
     if (target <= this.#core.firstIndex) return;
     this.#running = true;
     const isCurrent = (): boolean => lifecycle.active && rows === this.#applier.state.rows;
