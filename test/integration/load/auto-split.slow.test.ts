@@ -75,3 +75,17 @@ it.each([
   await cluster.scheduler.runFor(60_000);
   expect(cluster.controller().map()!.shards).toHaveLength(4);
 });
+
+it('leaves the capacity to drain a node', async () => {
+  const cluster = new SimCluster({ nodes: 4, shards: 1 });
+  cluster.machine('n4').budget = new Budget({ ...AMPLE, openFiles: 128 });
+  await startWithDefault(cluster);
+  const { admin } = cluster.node('n1');
+  for (let i = 0; i < 100; i++) await cluster.put('n1', `key${i}`, VALUE);
+  unwrap(await cluster.settle(admin.setBalance({ hold_s: 1 }, 3_000)));
+  await cluster.scheduler.runFor(60_000);
+  expect(cluster.controller().map()!.shards.length).toBeGreaterThan(1);
+  unwrap(await cluster.settle(admin.removeNode({ id: 'n2' }, 5_000)));
+  const { events } = unwrap(await cluster.settle(admin.events({ limit: 200, level: 'warn' }, 3_000)));
+  expect(JSON.stringify(events)).toContain('were drained or lost');
+});
