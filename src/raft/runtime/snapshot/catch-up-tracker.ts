@@ -10,6 +10,11 @@ import type { ReplicaContext } from '../context/replica-context.js';
 
 /** A follower that has begun to catch up may be silent for this long, as during a restart or on a congested link. */
 const SILENT_MS = 15_000;
+/**
+ * A snapshot of a large state takes minutes, during which the group lacks a replica. Its leader therefore also waits for
+ * a follower that has just stopped, for long enough that a rolling restart needs no snapshots.
+ */
+const LARGE_STATE = { bytes: 256 * 1024 * 1024, silentMs: 90_000 };
 /** Allows for flushing and opening a large snapshot. */
 const STALLED_MS = 120_000;
 /** The pause after a snapshot that the writes have outrun. It doubles each time. */
@@ -174,10 +179,20 @@ export class CatchUpTracker {
         this.#pauses.delete(id);
       } else if (this.#followers.has(id)) {
         this.#check(member, position);
-      } else if (recentActive && position < compacted) {
-        this.#track(id, position);
+      } else if (position < compacted) {
+        // A silent follower is tracked only as its entries leave the memory, so that its time limit starts only once.
+        if (recentActive || (position >= this.#core.firstIndex - 1 && this.#hasLargeState())) this.#track(id, position);
       }
     }
+  }
+
+  #hasLargeState(): boolean {
+    return this.#sources.stateBytes() >= LARGE_STATE.bytes;
+  }
+
+  #maxSilentMs({ hasAdvanced }: Follower): number {
+    if (this.#hasLargeState()) return LARGE_STATE.silentMs;
+    return hasAdvanced ? SILENT_MS : 0;
   }
 
   #track(id: ReplicaId, position: number): Follower {
@@ -195,7 +210,7 @@ export class CatchUpTracker {
     follower.position = position;
     // A snapshot in flight has its own timeout, and would be useless without the entries that follow it.
     if (recentActive || state === 'snapshot') follower.activeMs = nowMs;
-    else if (!follower.hasAdvanced || nowMs - follower.activeMs >= SILENT_MS) this.#followers.delete(id);
+    else if (nowMs - follower.activeMs >= this.#maxSilentMs(follower)) this.#followers.delete(id);
     if (nowMs - follower.advancedMs >= STALLED_MS) this.#giveUp(id, `it made no progress for ${STALLED_MS / 1000} s`);
   }
 

@@ -1,5 +1,5 @@
 /** Tests that a follower catches up while writes continue, and what the leader does if it cannot. */
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import type { GroupId, RaftSettings } from '../../../../src/raft/index.js';
 import { slowLink } from '../../../support/transport/slow-link.js';
 import { ChainMachine } from '../chain-machine.js';
@@ -232,5 +232,29 @@ describe('a follower that cannot catch up', () => {
     n3.proc!.log.setSyncLatency(1, 1);
     await world.scheduler.runFor(5_000);
     expect(n3.replica.logBytes).toBeLessThan(2.5 * MIB);
+  });
+});
+
+describe('the leader of a large state', () => {
+  async function withFollowerDownFor(downMs: number) {
+    const size = vi.spyOn(SizedMachine.prototype, 'sizeBytes').mockReturnValue(1024 * MIB);
+    onTestFinished(() => size.mockRestore());
+    const run = await setUp({ staysUp: true });
+    run.n3.crash();
+    await run.writeUntil(16 * KIB, downMs);
+    const { retainedBytes } = run.n1.replica;
+    await run.world.run(run.n3.start());
+    expect(await run.writeUntil(16 * KIB, 20_000, run.isCaughtUp)).toBe(true);
+    expect(countOf(run.n1, 'cannot catch up')).toBe(0);
+    await run.end();
+    return { retainedBytes, snapshots: run.snapshots() };
+  }
+
+  it.each([10_000, 80_000])('sends no snapshot to a follower that was down for %i ms', async (downMs) => {
+    expect((await withFollowerDownFor(downMs)).snapshots).toBe(0);
+  });
+
+  it('releases the entries of a follower that stays down', async () => {
+    expect(await withFollowerDownFor(100_000)).toEqual({ retainedBytes: 0, snapshots: 1 });
   });
 });
