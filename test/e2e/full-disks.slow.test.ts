@@ -1,7 +1,8 @@
 /** Real nodes with full disks reject writes, keep serving reads, and recover when data is removed. */
 import { randomBytes, randomUUID } from 'node:crypto';
-import { rmSync, statfsSync, statSync, writeFileSync } from 'node:fs';
+import { readdirSync, rmSync, statfsSync, statSync, writeFileSync } from 'node:fs';
 import { afterEach, describe, expect, it } from 'vitest';
+import { fillWithData, joinNode } from '../bench/support/new-member.js';
 import { LocalCluster, until } from './support/local-cluster.js';
 import { fillDisk, MAY_MOUNT, PrivateMounts } from './support/mounts.js';
 import { outputOf } from './support/test-cluster.js';
@@ -171,5 +172,42 @@ it.skipIf(!MAY_MOUNT)(
     await expectCleanVerification();
     expect((await fetch(`${n3.http}/v1/kv/kept`)).status).toBe(200);
     expect(n3.process?.pid).toBe(pid);
+  },
+);
+
+it.skipIf(!MAY_MOUNT).each(['sender', 'receiver'])(
+  'adds a member although the disk of the %s fills',
+  async (victim) => {
+    cluster = await LocalCluster.start({
+      shards: 1,
+      prepare: ({ dataDir }) => disks.mount(dataDir, 'size=512m'),
+      launch: () => ({ prefix: disks.prefix }),
+    });
+    await fillWithData(cluster, { mib: 40, valueBytes: 128 * 1024 });
+    const receiver = await joinNode(cluster, 'n4');
+    const sender = await cluster.leaderOf('s1');
+    const client = cluster.connect();
+    const hasReceived = (file: RegExp): boolean =>
+      readdirSync(`${diskOf(receiver.dataDir)}/state`, { recursive: true, encoding: 'utf8' }).some(
+        (path) => path.startsWith('g1-') && file.test(path),
+      );
+    await client.changeMembers('s1', { add: [receiver.id] });
+    await until('the first table', 60_000, async () => hasReceived(/\.ldb$/), 2);
+    // The transfer could otherwise end while the disk is being filled.
+    receiver.process!.kill('SIGSTOP');
+    expect(cluster.logOf(receiver)).not.toMatch(/"s1".*restored from a snapshot/);
+    const full = victim === 'sender' ? sender : receiver;
+    fillDisk(`${diskOf(full.dataDir)}/other`);
+    receiver.process!.kill('SIGCONT');
+    const ending = /"s1".*snapshot to n4: /;
+    await until('the transfer to end', 90_000, async () => ending.test(cluster!.logOf(sender)));
+    expect(await send('GET', 'data/0')).toBe(200);
+    rmSync(`${diskOf(full.dataDir)}/other`);
+    await until('four healthy voters', 120_000, async () => {
+      const { members } = (await client.cluster()).shards[0]!;
+      return members.filter(({ role, state }) => role !== 'learner' && state === 'ok').length === 4;
+    });
+    expect(cluster.running).toHaveLength(4);
+    await expectCleanVerification();
   },
 );

@@ -68,12 +68,11 @@ describe.skipIf(!existsSync('/proc/self/io'))('a shard of 100 MiB', () => {
     client = cluster.connect({ timeoutMs: 60_000 });
     await fill(cluster, 10_000);
     await fillWithData(cluster, { mib: 100, valueBytes: 128 * 1024 });
-    await outputOf(cluster, ['compact']);
   });
   afterAll(() => cluster?.close());
   afterEach(whenReplicated);
 
-  it('restarts by reading under a tenth of its tables', async (context) => {
+  it('restarts right after writes by reading under a tenth of its tables', async (context) => {
     needsPatchedLevelDb(context);
     const node = await aFollower();
     expect(await cluster.kill(node, 'SIGTERM')).toBe(0);
@@ -82,6 +81,8 @@ describe.skipIf(!existsSync('/proc/self/io'))('a shard of 100 MiB', () => {
   });
 
   it('is rebuilt by writing at most 1.3 times its files', async () => {
+    // A compaction that is due in the sender's files would also run on the receiver.
+    await outputOf(cluster, ['compact']);
     const node = await aFollower();
     await loseReplica(node);
     await whenReplicated();

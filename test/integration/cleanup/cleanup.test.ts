@@ -84,11 +84,14 @@ it('reports cleanup only with the latest plan', { tags: 'slow' }, async () => {
   expect([await hasCleanup('p1'), await hasCleanup('p2')]).toEqual([false, true]);
 });
 
-it('retries a compaction that a long read prevented', { tags: 'slow' }, async () => {
+it('retries a compaction that a long read prevented, only where garbage is left', { tags: 'slow' }, async () => {
   await start();
   const reclaim = vi.spyOn(cluster.replica('n1', 1).engine, 'reclaim').mockResolvedValue('pinned');
   await move('s2');
-  await cluster.until(() => reclaim.mock.calls.filter(([share]) => share === 0).length === 2, 'a second attempt');
+  // Routine compactions tolerate a quarter of garbage.
+  const shares = () => reclaim.mock.calls.map(([share]) => share).filter((share) => share < 1 / 4);
+  await cluster.until(() => shares().length === 3, 'a third attempt');
+  expect(shares()).toEqual([0, 1 / 32, 1 / 32]);
   expect(phaseOf('n1', 1)).toBe('compacting');
   reclaim.mockRestore();
   await expectClean([1]);

@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
-import type { StateEngine } from '../../../../src/raft/index.js';
+import type { EngineSnapshot, StateEngine } from '../../../../src/raft/index.js';
 import { temporaryDirectory } from '../../../support/temporary-directory.js';
 import { ClassicLevel } from './level-class.js';
 
@@ -52,6 +52,26 @@ it('compacts nothing while a snapshot is open', async () => {
   await view.close();
   expect(await engine.reclaim(0)).toBe('done');
   expect(await engine.sizeBytes()).toBeLessThan(beforeBytes);
+  await engine.close();
+});
+
+it('finishes although a long read interrupts every pass after one range', async () => {
+  const engine = await (await openLevelEngines({ directory: temporaryDirectory() })).open('shard');
+  for (let i = 0; i < ROWS; i++) await engine.write([{ key: keyOf(i), value: randomBytes(VALUE_BYTES) }]);
+  await engine.write(Array.from({ length: ROWS / 2 }, (_, i) => ({ key: keyOf(2 * i), value: null })));
+  let passes = 0;
+  for (let outcome = 'pinned'; outcome !== 'done'; passes++) {
+    expect(passes).toBeLessThan(20);
+    const views: EngineSnapshot[] = [];
+    let ranges = 0;
+    outcome = await engine.reclaim(passes === 0 ? 0 : 1 / 32, async ({ rows }) => {
+      // Sampling is charged with rows, and a compaction without.
+      if (rows === 0 && ++ranges === 2) views.push(engine.snapshot());
+    });
+    await views[0]?.close();
+  }
+  expect(passes).toBeGreaterThan(1);
+  expect(await engine.sizeBytes()).toBeLessThan(0.55 * ROWS * VALUE_BYTES);
   await engine.close();
 });
 

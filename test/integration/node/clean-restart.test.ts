@@ -1,0 +1,19 @@
+/** What a node keeps of its logs when it stops cleanly. */
+import { expect, it } from 'vitest';
+import { SimCluster } from '../../support/sim-cluster.js';
+
+const VALUE = 'v'.repeat(1_000);
+
+it('shortens its log, but keeps the entries that a slightly slower follower needs', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, raft: { snapshotLogBytes: 640_000 } });
+  for (let i = 0; i < 50; i++) await cluster.put('n1', `key${i}`, VALUE);
+  const behind = cluster.replica('n3', 1).applied;
+  for (let i = 0; i < 3; i++) await cluster.put('n1', 'last', VALUE);
+  await cluster.settle(cluster.node('n2').close());
+  cluster.kill('n2');
+  await cluster.start('n2');
+  expect(cluster.replica('n2', 1).logBytes).toBeLessThan(12_000);
+  expect(cluster.replica('n2', 1).termAt(behind)).not.toBeNull();
+  await cluster.untilHealthy();
+  expect(await cluster.value('n2', 'last')).toBe(VALUE);
+});
