@@ -16,6 +16,7 @@ import { scheduled, uniformLoad } from '../support/workload.js';
 import { etcdStore, NODE, quorateStore, type Store, type StoreLauncher } from './stores.js';
 
 const GROWTH_LOAD_SHARE = 0.1;
+const SLOW_MS = 100;
 
 const flags = readFlags(
   {
@@ -53,7 +54,8 @@ async function timeStart(label: string, { node, pids }: Store, counter: 'read' |
 
 const PARTS = {
   async put(_, run) {
-    printLoad('PUT, warm-up', await run({ workload: 'put', durationMs: durationMs / 2 }));
+    // On two shared cores, V8 is still compiling the path of single requests after 15 s.
+    printLoad('PUT, warm-up', await run({ workload: 'put', durationMs: 2 * durationMs }));
     const result = await run({ workload: 'put', durationMs });
     printLoad('PUT', result);
     return { 'PUT rate': result.perSecond };
@@ -92,9 +94,16 @@ const PARTS = {
     await whenIdle(pids(), durationMs);
     return withLoad(scheduled(requests, growthRate), async (load) => {
       printLoad('clients before growing', await load.measure(sleep(durationMs / 3)));
+      // Starting three processes on this machine delays as many requests in a short change as in a long one, but weighs
+      // more in the short one's p99. A count does not depend on the duration.
+      let slowRequests = 0;
+      load.onResponse((dueMs) => {
+        if (performance.now() - dueMs > SLOW_MS) slowRequests++;
+      });
       const grown = addNodes(growable, 6);
       const clients = await load.measure(grown);
       printLoad('clients during 3 → 6 nodes', clients);
+      print(`requests over ${SLOW_MS} ms`, `${slowRequests} of ${clients.requests}`);
       return { '3 → 6 nodes, time': (await grown).tookMs, '3 → 6 nodes, p99': clients.p99Ms };
     });
   },
