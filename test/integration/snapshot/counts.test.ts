@@ -145,3 +145,16 @@ it('counts every key once throughout a split', async () => {
   await reshard(cluster, 4);
   expect((await stop()).fewest).toBeGreaterThan(1);
 });
+
+it('still answers from the totals in one page if it has to wait for a cutover', { tags: 'slow' }, async () => {
+  const { cluster } = await setUp();
+  const pages: unknown[] = [];
+  const countOnce = async () => {
+    pages.push((await list(cluster, 'count_only=true')).count);
+    await sleep(cluster, 5);
+  };
+  const stop = keepRunning(cluster, [countOnce]);
+  await reshard(cluster, 6);
+  await stop();
+  expect(new Set(pages)).toEqual(new Set([300]));
+});

@@ -58,6 +58,11 @@ export class Retry {
     return this.#attempt;
   }
 
+  /** The number of earlier attempts in which a request timed out. */
+  get timeouts(): number {
+    return this.#timeouts;
+  }
+
   /** Picks a node round-robin. The first pass skips suspects; later passes try them, as they may have recovered. */
   pick(nodes: readonly NodeId[]): NodeId | undefined {
     const rotated = nodes.map((_, i) => nodes[(this.#attempt + i) % nodes.length]!);

@@ -184,9 +184,10 @@ export class ListCollector {
     const { options, request, context, deadline, retry, isAtomic } = this.#call;
     // A node at the first level may list instead, which would waste what the others have counted beyond its page.
     if (!request.isCount || request.reverse || options.maps.level <= FIRST_LEVEL) return undefined;
-    // The first attempt may have failed because a scan was too slow or slots moved. Lists cope with both.
-    if (retry.attempt > 1 || this.#recounts >= MAX_RECOUNTS) return undefined;
-    const isSlow = this.#obstacles.hasConflict && context.timeoutMs - deadline.remainingMs > SLOW_COUNT_MS;
+    // A list needs no long scan. After a cutover, however, it would take so long that it meets the next one.
+    if (retry.timeouts > 0 || this.#obstacles.hadBusyReplica || this.#recounts >= MAX_RECOUNTS) return undefined;
+    const isRepeated = this.#obstacles.hasConflict || retry.attempt > 1;
+    const isSlow = isRepeated && context.timeoutMs - deadline.remainingMs > SLOW_COUNT_MS;
     const maxKeys = isSlow ? COUNT_KEYS.min : COUNT_KEYS.max;
     const keys = Math.min(maxKeys, Math.max(COUNT_KEYS.min, COUNT_KEYS.perTimeoutMs * context.timeoutMs));
     const share = countSlots(intersectSlots(slots, this.#slots)) / countSlots(this.#slots);
@@ -229,7 +230,10 @@ export class ListCollector {
     const coverage = this.#coverage;
     if (coverage === null) return;
     // If a slot has moved, two shards can both report it. Its keys cannot be taken out of a number.
-    if (page.counted && intersectSlots(page.served, subtractSlots(this.#slots, coverage.missing)).length > 0) return;
+    if (page.counted && intersectSlots(page.served, subtractSlots(this.#slots, coverage.missing)).length > 0) {
+      if (intersectSlots(page.served, coverage.missing).length > 0) this.#recounts++;
+      return;
+    }
     this.#skippedBytes += page.skippedBytes ?? 0;
     // TTLs are computed on arrival. After a wait for slower shards, a key renewed meanwhile would seem to have expired.
     const items = withTimeLeft(page.items, options.clusterClock.nowMs());
