@@ -306,7 +306,7 @@ describe('shards members', () => {
       1,
       [
         "still waiting: s1: n3 joining; requested: n3 is down; see 'quorate status'",
-        'quorate: membership change aborted (requested: n3 is down); s1: members are n1, n2',
+        "quorate: membership change aborted (requested: n3 is down); s1: members are n1, n2; 'quorate events' shows the reason",
         '',
       ],
     ]);

@@ -81,7 +81,7 @@ async function waitForChange(
           return;
         }
         const why = waitedFor === null ? '' : ` (${waitedFor})`;
-        throw new CliError(`membership change aborted${why}; ${progressText(view)}`);
+        throw new CliError(`membership change aborted${why}; ${progressText(view)}; 'quorate events' shows the reason`);
       },
     });
   } finally {
