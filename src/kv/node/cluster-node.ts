@@ -123,6 +123,7 @@ export class ClusterNode {
       log: ports.log,
       raft: setup.raft,
       shortOfSpace: ports.shortOfSpace,
+      isReachable: (node) => node === self || liveness.state(node) === 'healthy',
       onRequested: () => this.#shards.yieldScheduledScan(),
       onPinned: (group) => {
         if (diskGuard.isNearlyFull(self)) this.#shards.releaseSnapshots(group);

@@ -17,3 +17,15 @@ it('shortens its log, but keeps the entries that a slightly slower follower need
   await cluster.untilHealthy();
   expect(await cluster.value('n2', 'last')).toBe(VALUE);
 });
+
+it('keeps its log while another member is down', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, raft: { snapshotLogBytes: 640_000 } });
+  const behind = cluster.replica('n3', 1).applied;
+  cluster.kill('n3');
+  await cluster.scheduler.runFor(6_000);
+  for (let i = 0; i < 50; i++) await cluster.put('n1', `key${i}`, VALUE);
+  await cluster.settle(cluster.node('n2').close());
+  cluster.kill('n2');
+  await cluster.start('n2');
+  expect(cluster.replica('n2', 1).termAt(behind)).not.toBeNull();
+});

@@ -76,6 +76,7 @@ interface CompactorOptions {
   readonly raft: RaftSettings;
   readonly throttle: Throttle;
   readonly shortOfSpace: () => boolean;
+  readonly isReachable: (node: NodeId) => boolean;
   /** Called when an open engine snapshot retains the group's garbage. */
   readonly onPinned: (group: GroupId) => void;
   /** Called when a compaction has been requested, before it begins. */
@@ -123,13 +124,15 @@ export class Compactor {
 
   /** Flushes the engines and shortens the logs, so that the next start has little to read. Never rejects. */
   async compactForRestart(): Promise<void> {
-    const { clock, host, log, raft } = this.#options;
+    const { clock, host, log, raft, isReachable } = this.#options;
     const minBytes = ROUTINE.logShare * raft.snapshotLogBytes;
     const compact = async (replica: Replica): Promise<void> => {
       const { engine, logBytes } = replica;
       if (logBytes <= minBytes || !(await engine.canFlush())) return;
       // This empties the engine's own log, even if the whole Raft log is kept.
       await engine.flush();
+      // A member that is down may need any of the entries. Reading them again costs less than its snapshot would.
+      if (replica.members.some(({ node }) => !isReachable(node))) return;
       await replica.compactLog(Math.max(minBytes, STOP_TAIL_SHARE * (await engine.sizeBytes())));
     };
     const compacted = Promise.all(host.groups().map((group) => this.#visit(group, compact)));
