@@ -246,6 +246,8 @@ export type ReclaimOutcome = 'done' | 'pinned' | 'disk_full';
 export interface StateEngine {
   /** True while the disk is too full for the engine. Writes then stay in memory or wait, and flushes reject. */
   readonly full?: boolean;
+  /** True while writes are delayed in proportion to their size, so that background work can keep up. */
+  readonly delaysWrites?: boolean;
   /** Sees every write whose promise has resolved. Blocks on the disk. */
   get(key: Uint8Array): Buffer | undefined;
   /** Sees every write that resolved before the call. Each row may also reflect later ones. */

@@ -82,6 +82,10 @@ export class FullDiskEngine implements StateEngine {
     return this.#buffer !== null && this.#failure === null;
   }
 
+  get delaysWrites(): boolean {
+    return this.#level?.delaysWrites ?? false;
+  }
+
   get bufferedBytes(): number {
     return this.#buffer?.bytes ?? 0;
   }

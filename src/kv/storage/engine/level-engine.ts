@@ -27,6 +27,7 @@ import { LevelView, readRange, SENTINEL_KEY } from './level-range.js';
 import type { WriteBuffers } from './level-write-buffers.js';
 import { checkLiveTables } from './live-table-check.js';
 import { ReadWriteLock } from './read-write-lock.js';
+import { writeDelayMs } from './reclaim/compaction-backlog.js';
 import { Reclaimer } from './reclaim/reclaimer.js';
 import { syncPath } from './recovery/file-sync.js';
 import { logNumber } from './recovery/log-repair.js';
@@ -82,6 +83,7 @@ export async function bytesOfFiles(directory: string, names: readonly string[]):
 }
 
 export class LevelEngine implements Omit<StateEngine, 'sizeBytes'> {
+  delaysWrites = false;
   readonly #name: string;
   readonly #directory: string;
   readonly #db: Db;
@@ -168,7 +170,11 @@ export class LevelEngine implements Omit<StateEngine, 'sizeBytes'> {
     }
     this.#shared.writeBuffers.grow(this, bytes);
     const writeBatch = this.#batches.encode(ops);
-    return this.#enqueue(() => this.#lock.write(() => this.#write(writeBatch)));
+    const write = (): Promise<void> => this.#lock.write(() => this.#write(writeBatch));
+    const delayMs = writeDelayMs(this.#db, bytes);
+    this.delaysWrites = delayMs > 0;
+    // The delay is outside the lock, so that reads continue.
+    return this.#enqueue(delayMs < 1 ? write : () => sleep(delayMs).then(write));
   }
 
   #enqueue(work: () => Promise<void>): Promise<void> {

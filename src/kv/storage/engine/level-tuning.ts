@@ -2,8 +2,8 @@
 const MIB = 1024 * 1024;
 /** LevelDB's default. */
 export const SMALL_BUFFER_BYTES = 4 * MIB;
-/** Bounds the log that LevelDB replays after a crash. */
-const MAX_BUFFER_BYTES = 64 * MIB;
+/** Up to 12 flushed memtables are compacted in one step, during which the node's other engines cannot flush. */
+const MAX_BUFFER_BYTES = 24 * MIB;
 /** On a smaller disk, the Raft log leaves too little space to compact large tables. */
 const MIN_DISK_BYTES = 5 * 1024 * MIB;
 /** The index and filter of an open table of 2 MiB, for values of 100 bytes. Larger values need less. */

@@ -324,7 +324,8 @@ export class AppliedState implements ViewableRows {
 
   /** True if the buffer is full. Applying must pause until the `onDrained` callback runs. */
   get saturated(): boolean {
-    return this.#sealed.reduce((sum, batch) => sum + batch.bytes, this.#open.bytes) > MAX_WAITING_BYTES;
+    const maxBytes = this.engine.delaysWrites ? MAX_DELAYED_BYTES : MAX_WAITING_BYTES;
+    return this.#sealed.reduce((sum, batch) => sum + batch.bytes, this.#open.bytes) > maxBytes;
   }
 
   onDrained(run: () => void): void {
@@ -374,4 +375,6 @@ export const appliedIndexOf = async (snapshot: EngineSnapshot): Promise<number> 
   (await AppliedState.readMetaOf(snapshot))?.index ?? 0;
 
 const MAX_WAITING_BYTES = 16 * 1024 * 1024;
+/** While the engine delays writes, a large buffer would turn many short waits of the clients into a few long ones. */
+const MAX_DELAYED_BYTES = 256 * 1024;
 const WRITE_AT_BYTES = 128 * 1024;

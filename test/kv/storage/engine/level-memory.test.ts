@@ -36,7 +36,7 @@ it('flushes the largest memtable when all exceed their budget', async () => {
 
 it('limits a single memtable by the budget, the replay time and the disk', () => {
   expect(writeBufferBytesFor(24 * MIB, 100 * GIB)).toSatisfy((bytes) => bytes >= 18 * MIB && bytes <= 24 * MIB);
-  expect(writeBufferBytesFor(GIB, 100 * GIB)).toBeLessThanOrEqual(64 * MIB);
+  expect(writeBufferBytesFor(GIB, 100 * GIB)).toBeLessThanOrEqual(24 * MIB);
   expect(writeBufferBytesFor(GIB, 4 * GIB)).toBe(4 * MIB);
 });
 

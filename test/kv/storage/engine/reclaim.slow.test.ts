@@ -78,6 +78,27 @@ it('finishes although a long read interrupts every pass after one range', async 
 describe('with a compaction backlog', () => {
   const VALUE_BYTES = 64 * 1024;
 
+  it('delays writes more with each table in level 0, and serves reads meanwhile', async () => {
+    const engine = await (await openLevelEngines({ directory: temporaryDirectory() })).open('shard');
+    const level0 = vi.spyOn(ClassicLevel.prototype, 'getProperty');
+    for (const [tables, minMs] of [
+      [6, 50],
+      [11, 1_900],
+    ] as const) {
+      level0.mockReturnValue(String(tables));
+      const startMs = performance.now();
+      const written = engine.write([{ key: keyOf(tables), value: randomBytes(MIB) }]);
+      expect(engine.delaysWrites).toBe(true);
+      expect(await engine.getMany([keyOf(tables)])).toEqual([undefined]);
+      await written;
+      expect(performance.now() - startMs).toBeGreaterThan(minMs);
+    }
+    level0.mockReturnValue('5');
+    await engine.write([{ key: keyOf(0), value: null }]);
+    expect(engine.delaysWrites).toBe(false);
+    await engine.close();
+  });
+
   it.each([
     { level: 0, tables: '4' },
     { level: 1, tables: '17' },

@@ -193,6 +193,14 @@ describe('AppliedState', () => {
     expect(state.saturated).toBe(false);
   });
 
+  it('saturates early while the engine delays writes', async () => {
+    const { state } = await new Fixture(2).open();
+    state.put(key('big'), Buffer.alloc(1024 * 1024));
+    expect(state.saturated).toBe(false);
+    Object.assign(state.engine, { delaysWrites: true });
+    expect(state.saturated).toBe(true);
+  });
+
   it('reports a failed write unless it is closed', async () => {
     const fixture = new Fixture(3);
     const { state } = await fixture.open();

@@ -1,6 +1,6 @@
 /**
- * Lets LevelDB's automatic compaction catch up between manual compactions. LevelDB has one compaction thread and
- * prefers manual requests, so a series of them lets level 0 grow until writes stall at 12 tables.
+ * Lets LevelDB's automatic compaction catch up with writes and with manual compactions, which its one thread prefers.
+ * Otherwise level 0 grows to 12 tables, and all writes stop until the levels below have drained. That can take a minute.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Db } from '../level-binding.js';
@@ -15,10 +15,21 @@ const MIN_POLLS = 20;
  * An overloaded LevelDB never catches up, so the wait is limited to this multiple of the manual compaction's duration.
  */
 const WAIT_FACTOR = 3;
+/** The delay of writes begins at this many tables in level 0, and doubles with each further table. */
+const WRITE_DELAY = { tables: 6, msPerMib: 64, maxMs: 2_000 };
 
 const tablesAt = (db: Db, level: number): number => Number(db.getProperty(`leveldb.num-files-at-level${level}`));
 
 const isBehind = (db: Db): boolean => tablesAt(db, 0) >= LEVEL0_TABLES || tablesAt(db, 1) > LEVEL1_TABLES;
+
+/**
+ * Returns how long to delay a write, so that writes slow down to the rate of compaction, as in RocksDB. LevelDB's own
+ * delay of 1 ms per write has no effect on large batches.
+ */
+export function writeDelayMs(db: Db, bytes: number): number {
+  const excess = tablesAt(db, 0) - WRITE_DELAY.tables;
+  return excess < 0 ? 0 : Math.min(WRITE_DELAY.maxMs, (WRITE_DELAY.msPerMib * 2 ** excess * bytes) / 2 ** 20);
+}
 
 /** Runs a manual compaction, then waits for the backlog to clear. */
 export async function compactAndYield(db: Db, work: () => Promise<void>): Promise<void> {
