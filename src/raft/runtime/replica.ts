@@ -247,6 +247,14 @@ export class Replica {
     return this.#catchUps.retainedBytes;
   }
 
+  /**
+   * True if the state is large and a follower needs entries or a snapshot that only this leader has. Another leader
+   * would have to send it a whole new snapshot, so optional leadership transfers should wait.
+   */
+  get hasDependentFollower(): boolean {
+    return this.#catchUps.hasDependentFollower;
+  }
+
   /** Size of the entries in memory. */
   get logBytes(): number {
     return this.#core.logBytes;

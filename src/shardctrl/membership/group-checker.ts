@@ -99,6 +99,7 @@ export class GroupChecker {
       if (elapsedMs >= STABLE_LEADER_MS) this.#lastTransfers.delete(shard);
       return false;
     }
+    if (membership.hasDependentFollower) return false;
     if (elapsedMs < previous.backoffMs || !(await this.#options.confirm())) return false;
     if (!(await sendStep(this.#scope, shard, membership, { kind: 'transfer', to: to.node }))) return false;
     const backoffMs = Math.min(Math.max(settings.transferBackoffMs, 2 * previous.backoffMs), MAX_TRANSFER_BACKOFF_MS);

@@ -67,6 +67,8 @@ export interface Membership {
   readonly silent: readonly ReplicaId[];
   /** Voters that respond, but are far behind. Omitted if there are none, and by release 0.3.0. */
   readonly behind?: readonly ReplicaId[] | undefined;
+  /** See `Replica.hasDependentFollower`. Omitted if false, and by release 0.3.0. */
+  readonly hasDependentFollower?: true | undefined;
 }
 
 export interface LearnerProgress {

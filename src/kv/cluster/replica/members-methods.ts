@@ -44,6 +44,7 @@ const membership = z.object({
   /** Voters that have not responded recently. */
   silent: z.array(count),
   behind: z.array(count).optional(),
+  hasDependentFollower: z.literal(true).optional(),
 });
 const stepResponse = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('begun') }),

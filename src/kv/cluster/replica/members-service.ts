@@ -43,7 +43,9 @@ async function readMembership(replica: Replica | undefined, clock: Clock): Promi
   const silent = inactiveVoters(replica);
   const behind = laggingVoters(replica);
   const value = { conf, confIndex, settled, leader, term: term(replica.term), learners, silent };
-  return { ok: true, value: behind.length === 0 ? value : { ...value, behind } };
+  const { hasDependentFollower } = replica;
+  const optional = { ...(behind.length > 0 && { behind }), ...(hasDependentFollower && { hasDependentFollower }) };
+  return { ok: true, value: { ...value, ...optional } };
 }
 
 function takeStep(replica: Replica | undefined, seenAt: Index, step: MemberStep): LeaderResponse<MemberStepResponse> {

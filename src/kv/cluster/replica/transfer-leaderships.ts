@@ -50,6 +50,10 @@ export function transferWhileDegraded(options: TransferOptions): void {
     const nowMs = clock.monotonicMs();
     degradedMs = health.reportedProblemsOf(self).length === 0 ? null : (degradedMs ?? nowMs);
     if (degradedMs === null || nowMs - degradedMs < SETTLE_MS) return;
+    // Under a bulk load every node falls behind now and then. Transferring each time would let no large snapshot finish.
+    const isOnlyBehind =
+      health.problemsOf(self).every(({ cause }) => cause === 'lagging') &&
+      (health.slowness.report?.slow?.resource ?? 'apply') === 'apply';
     for (const group of host.groups()) {
       const replica = host.get(group)!;
       if (!replica.isLeader || nowMs - (triedMs.get(replica) ?? Number.NEGATIVE_INFINITY) < RETRY_MS) continue;
@@ -59,7 +63,8 @@ export function transferWhileDegraded(options: TransferOptions): void {
       const isBetter = (node: NodeId): boolean =>
         health.severity(node, group) < own && (!isOnlySlow || health.slowness.isSlowerThan(node));
       const to = pickTransferee(options, replica, (node, isCurrent) => isCurrent && isBetter(node));
-      if (to !== null && replica.transferLeader(to).ok) triedMs.set(replica, nowMs);
+      if (to === null || (isOnlyBehind && replica.hasDependentFollower)) continue;
+      if (replica.transferLeader(to).ok) triedMs.set(replica, nowMs);
     }
   });
 }

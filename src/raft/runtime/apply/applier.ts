@@ -115,7 +115,8 @@ export class Applier {
     if (this.#queue.empty || this.#isWaiting) return true;
     const { rows } = this.#state;
     if (rows.saturated) {
-      this.#blockedMs ??= this.#context.environment.clock.monotonicMs();
+      // Under a bulk load the replicas delay their writes in turn, which does not make any of them a slow node.
+      if (!rows.engine.delaysWrites) this.#blockedMs ??= this.#context.environment.clock.monotonicMs();
       rows.onDrained(this.#context.schedule);
       return false;
     }

@@ -15,6 +15,8 @@ const SILENT_MS = 15_000;
  * a follower that has just stopped, for long enough that a rolling restart needs no snapshots.
  */
 const LARGE_STATE = { bytes: 256 * 1024 * 1024, silentMs: 90_000 };
+/** With a large state, every replica keeps this share of its log at a compaction, in case it becomes the leader. */
+const TAIL_SHARE = 1 / 4;
 /** Allows for flushing and opening a large snapshot. */
 const STALLED_MS = 120_000;
 /** The pause after a snapshot that the writes have outrun. It doubles each time. */
@@ -73,6 +75,19 @@ export class CatchUpTracker {
   /** Size of the entries retained on disk, rounded up to a whole compaction. */
   get retainedBytes(): number {
     return this.#compactedBytes - (this.#marks[0]?.bytes ?? this.#compactedBytes);
+  }
+
+  /** How much of the log a compaction keeps when the log has reached its limit. */
+  get tailBytes(): number {
+    return this.#hasLargeState() ? TAIL_SHARE * this.#context.environment.settings.snapshotLogBytes : 0;
+  }
+
+  /** See `Replica.hasDependentFollower`. */
+  get hasDependentFollower(): boolean {
+    if (!this.#hasLargeState()) return false;
+    if (this.#followers.size > 0) return true;
+    const beforeTail = this.#core.indexBeforeTail(this.tailBytes);
+    return this.#core.status().progress.some((member) => member.recentActive && this.positionOf(member) < beforeTail);
   }
 
   /** The index after which the follower needs entries, or -1 if it is waiting for a snapshot to begin. */

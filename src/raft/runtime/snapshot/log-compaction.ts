@@ -33,13 +33,18 @@ export class LogCompaction {
     if (this.#core.logBytes > this.#context.environment.settings.snapshotLogBytes) void this.compact();
   }
 
-  /** Compacts all but the last `tailBytes` of the log, unless a compaction is running. Never rejects. */
-  async compact(tailBytes = 0): Promise<void> {
+  /**
+   * Compacts regardless of the log's size, unless a compaction is running. Never rejects.
+   * @param tailBytes how much of the log to keep; by default `CatchUpTracker.tailBytes`
+   */
+  async compact(tailBytes?: number): Promise<void> {
     const { environment, lifecycle } = this.#context;
     if (this.#running || !lifecycle.active) return;
     const { rows } = this.#applier.state;
-    const limit = index(Math.min(this.#core.appliedIndex, this.#core.indexBeforeTail(tailBytes)));
-    const target = this.#target(limit, environment.settings.snapshotLogBytes);
+    const highest = this.#target(this.#core.appliedIndex, environment.settings.snapshotLogBytes);
+    // A log that cannot be compacted yet comes here on every turn, and finding its tail takes time for each entry.
+    if (highest <= this.#core.firstIndex) return;
+    const target = index(Math.min(highest, this.#core.indexBeforeTail(tailBytes ?? this.#catchUps.tailBytes)));
     if (target <= this.#core.firstIndex) return;
     this.#running = true;
     const isCurrent = (): boolean => lifecycle.active && rows === this.#applier.state.rows;
