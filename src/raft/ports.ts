@@ -234,8 +234,11 @@ export interface EngineSnapshot {
   close(): Promise<void>;
 }
 
-/** `pinned`: an open snapshot retains the garbage. `disk_full`: there was no space to rewrite some or all ranges. */
-export type ReclaimOutcome = 'done' | 'pinned' | 'disk_full';
+/**
+ * `pinned`: an open snapshot retains the garbage. `disk_full`: there was no space to rewrite some or all ranges. `busy`:
+ * the engine is behind with its own compactions, and the caller tolerates at least a quarter of garbage.
+ */
+export type ReclaimOutcome = 'done' | 'pinned' | 'disk_full' | 'busy';
 
 /**
  * Ordered key-value storage for one replica's applied state. Writes are not synced; the log provides durability.

@@ -63,6 +63,7 @@ type Outcome = ReclaimOutcome | 'stopped' | 'failed';
 const REASONS: Record<Exclude<Outcome, 'done'>, string> = {
   pinned: 'a backup, verification, snapshot transfer or other long read is using the data',
   disk_full: 'the disk is too full',
+  busy: 'the engine is behind with its own compactions',
   stopped: 'the replica is stopped or being replaced',
   failed: "an error occurred; see the node's log",
 };

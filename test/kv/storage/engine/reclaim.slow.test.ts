@@ -99,6 +99,23 @@ describe('with a compaction backlog', () => {
     await engine.close();
   });
 
+  it('postpones a routine pass', async () => {
+    const engine = await (await openLevelEngines({ directory: temporaryDirectory() })).open('shard');
+    for (const value of [randomBytes(8 * MIB), null]) {
+      await engine.write([{ key: keyOf(0), value }]);
+      await engine.flush();
+    }
+    const { getProperty } = ClassicLevel.prototype;
+    vi.spyOn(ClassicLevel.prototype, 'getProperty').mockImplementation(function (this: ClassicLevel, name) {
+      return name === 'leveldb.sstables' ? getProperty.call(this, name) : '4';
+    });
+    expect(await engine.reclaim(1 / 4)).toBe('busy');
+    vi.restoreAllMocks();
+    expect(await engine.reclaim(1 / 4)).toBe('done');
+    expect(await engine.sizeBytes()).toBeLessThan(MIB);
+    await engine.close();
+  });
+
   it.each([
     { level: 0, tables: '4' },
     { level: 1, tables: '17' },

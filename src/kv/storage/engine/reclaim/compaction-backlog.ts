@@ -15,20 +15,22 @@ const MIN_POLLS = 20;
  * An overloaded LevelDB never catches up, so the wait is limited to this multiple of the manual compaction's duration.
  */
 const WAIT_FACTOR = 3;
-/** The delay of writes begins at this many tables in level 0, and doubles with each further table. */
-const WRITE_DELAY = { tables: 6, msPerMib: 64, maxMs: 2_000 };
+/** The delay of writes begins at this many tables in level 0, and grows by `factor` with each further table. */
+const WRITE_DELAY = { tables: 6, msPerMib: 64, factor: 2.5, maxMs: 2_000 };
 
 const tablesAt = (db: Db, level: number): number => Number(db.getProperty(`leveldb.num-files-at-level${level}`));
 
-const isBehind = (db: Db): boolean => tablesAt(db, 0) >= LEVEL0_TABLES || tablesAt(db, 1) > LEVEL1_TABLES;
+/** True while automatic compaction has a backlog. */
+export const isBehind = (db: Db): boolean => tablesAt(db, 0) >= LEVEL0_TABLES || tablesAt(db, 1) > LEVEL1_TABLES;
 
 /**
  * Returns how long to delay a write, so that writes slow down to the rate of compaction, as in RocksDB. LevelDB's own
  * delay of 1 ms per write has no effect on large batches.
  */
 export function writeDelayMs(db: Db, bytes: number): number {
-  const excess = tablesAt(db, 0) - WRITE_DELAY.tables;
-  return excess < 0 ? 0 : Math.min(WRITE_DELAY.maxMs, (WRITE_DELAY.msPerMib * 2 ** excess * bytes) / 2 ** 20);
+  const { tables, msPerMib, factor, maxMs } = WRITE_DELAY;
+  const excess = tablesAt(db, 0) - tables;
+  return excess < 0 ? 0 : Math.min(maxMs, (msPerMib * factor ** excess * bytes) / 2 ** 20);
 }
 
 /** Runs a manual compaction, then waits for the backlog to clear. */

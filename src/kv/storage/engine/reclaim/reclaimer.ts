@@ -9,7 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { EngineOp, ReclaimOutcome, StateEngine, ThrottledJob } from '../../../../raft/index.js';
 import { EngineCorruptError } from '../errors.js';
 import { type Db, type LiveTable, liveTables } from '../level-binding.js';
-import { compactAndYield } from './compaction-backlog.js';
+import { compactAndYield, isBehind } from './compaction-backlog.js';
 import { type GarbageSample, surveyRanges } from './garbage-survey.js';
 import { sampleTable } from './table-sample.js';
 
@@ -25,6 +25,8 @@ const MAX_ROW_BYTES = MIB;
 const MAX_UNFLUSHED_DELETES = 10_000;
 /** A compaction also rewrites the neighbors of its range. */
 const OUTPUT_PER_LIVE_BYTE = 3;
+/** A caller that tolerates this much garbage is in no hurry. */
+const PATIENT_SHARE = 1 / 4;
 const WAIT_ATTEMPTS = 10;
 const WAIT_MS = 100;
 
@@ -88,6 +90,8 @@ export class Reclaimer {
     for await (const range of surveyRanges(tables, (table) => this.#sample(table, minShare, pace))) {
       if (range.garbageShare < minShare) continue;
       await pace?.({ rows: 0, bytes: range.liveBytes });
+      // Compacting any range rewrites all of levels 0 and 1, which during a bulk load hold hundreds of megabytes.
+      if (minShare >= PATIENT_SHARE && isBehind(db)) return 'busy';
       if (!(await this.#snapshotsClose())) return 'pinned';
       if (!(await this.hasSpaceFor(OUTPUT_PER_LIVE_BYTE * range.liveBytes))) {
         outcome = 'disk_full';
