@@ -423,9 +423,13 @@ export class Replica {
     else if (message.type === MessageType.HeartbeatResponse && this.isLeader) this.#peers.onHeartbeatResponse(message);
   }
 
-  /** Entries that are already committed wait for nobody, so they are better left on the leader's disk. */
+  /**
+   * Entries that are already committed wait for nobody, so they are better left on the leader's disk. So are all entries
+   * while the engine delays writes: a full queue would take minutes to drain, and the leader would see no progress.
+   */
   #isTooFarBehindFor({ index, entries, commit }: Message): boolean {
-    return this.#applier.overloaded || (commit >= index + entries.length && this.#applier.backlogged);
+    const canWait = commit >= index + entries.length || this.engine.delaysWrites === true;
+    return this.#applier.overloaded || (canWait && this.#applier.backlogged);
   }
 
   #noteHeartbeat(message: Message): void {

@@ -223,6 +223,15 @@ describe('a follower that cannot catch up', () => {
     await end();
   });
 
+  it('queues few entries, even uncommitted ones, while its engine delays writes', async () => {
+    const { n2, n3, writeUntil } = await setUp({ staysUp: true });
+    n2.crash();
+    Object.assign(n3.replica.engine, { delaysWrites: true });
+    n3.engineDelayMs = (operation) => (operation === 'write' ? 1_000 : 0.2);
+    await writeUntil(3 * MIB, 3_000);
+    expect(n3.replica.logBytes).toBeLessThan(3 * MIB);
+  });
+
   it('queues few entries while it cannot apply them', async () => {
     const { world, n3, writeUntil } = await setUp({ staysUp: true });
     Object.assign(n3.chain, { prepare: () => new Promise(() => undefined) });
