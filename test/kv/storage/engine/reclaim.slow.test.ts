@@ -39,6 +39,18 @@ it('needs little extra space while compacting', async () => {
   expect(peakBytes - beforeBytes).toBeLessThan(48 * MIB);
 });
 
+it('compacts a large database in no more ranges than a small one', async () => {
+  const engine = await (await openLevelEngines({ directory: temporaryDirectory() })).open('shard');
+  const value = randomBytes(MIB);
+  for (let i = 0; i < 400; i++) await engine.write([{ key: keyOf(i), value }]);
+  let ranges = 0;
+  await engine.reclaim(0, async ({ rows }) => {
+    if (rows === 0) ranges++;
+  });
+  await engine.close();
+  expect(ranges).toSatisfy((count) => count > 8 && count <= 17);
+});
+
 it('compacts nothing while a snapshot is open', async () => {
   const directory = temporaryDirectory();
   const engine = await (await openLevelEngines({ directory })).open('shard');

@@ -10,7 +10,7 @@ import type { EngineOp, ReclaimOutcome, StateEngine, ThrottledJob } from '../../
 import { EngineCorruptError } from '../errors.js';
 import { type Db, type LiveTable, liveTables } from '../level-binding.js';
 import { compactAndYield, isBehind } from './compaction-backlog.js';
-import { type GarbageSample, surveyRanges } from './garbage-survey.js';
+import { type GarbageSample, longRangeBytes, surveyRanges } from './garbage-survey.js';
 import { sampleTable } from './table-sample.js';
 
 const MIB = 1024 * 1024;
@@ -87,11 +87,14 @@ export class Reclaimer {
     const { db, spanAllKeys } = this.#engine;
     let outcome: ReclaimOutcome = 'done';
     let compacted = false;
-    for await (const range of surveyRanges(tables, (table) => this.#sample(table, minShare, pace))) {
+    const isPatient = minShare >= PATIENT_SHARE;
+    // In a long range, a cluster of tombstones that slows scans down would not reach a high share.
+    const rangeBytes = isPatient ? undefined : longRangeBytes(tables, await this.#freeBytes());
+    for await (const range of surveyRanges(tables, (table) => this.#sample(table, minShare, pace), rangeBytes)) {
       if (range.garbageShare < minShare) continue;
       await pace?.({ rows: 0, bytes: range.liveBytes });
       // Compacting any range rewrites all of levels 0 and 1, which during a bulk load hold hundreds of megabytes.
-      if (minShare >= PATIENT_SHARE && isBehind(db)) return 'busy';
+      if (isPatient && isBehind(db)) return 'busy';
       if (!(await this.#snapshotsClose())) return 'pinned';
       if (!(await this.hasSpaceFor(OUTPUT_PER_LIVE_BYTE * range.liveBytes))) {
         outcome = 'disk_full';
@@ -133,8 +136,12 @@ export class Reclaimer {
 
   /** True if the disk can take a flush and `bytes` more. LevelDB does not recover from running out of space. */
   async hasSpaceFor(bytes: number): Promise<boolean> {
+    return (await this.#freeBytes()) >= bytes + (await this.#engine.unflushedBytes()) + TABLE_BYTES;
+  }
+
+  async #freeBytes(): Promise<number> {
     const { bavail, bsize } = await statfs(this.#engine.directory);
-    return bavail * bsize >= bytes + (await this.#engine.unflushedBytes()) + TABLE_BYTES;
+    return bavail * bsize;
   }
 
   /**
