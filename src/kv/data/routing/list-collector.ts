@@ -184,7 +184,8 @@ export class ListCollector {
     const { options, request, context, deadline, retry, isAtomic } = this.#call;
     // A node at the first level may list instead, which would waste what the others have counted beyond its page.
     if (!request.isCount || request.reverse || options.maps.level <= FIRST_LEVEL) return undefined;
-    // A list needs no long scan. After a cutover, however, it would take so long that it meets the next one.
+    // If scans are too slow, the shards list fewer keys instead. A retry after a cutover keeps counting, because listing
+    // takes so long that it would conflict with the plan's next cutover.
     if (retry.timeouts > 0 || this.#obstacles.hadBusyReplica || this.#recounts >= MAX_RECOUNTS) return undefined;
     const isRepeated = this.#obstacles.hasConflict || retry.attempt > 1;
     const isSlow = isRepeated && context.timeoutMs - deadline.remainingMs > SLOW_COUNT_MS;

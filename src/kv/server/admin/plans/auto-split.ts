@@ -13,7 +13,7 @@ export async function prepareAutoSplit(context: AdminContext, spec: ReshardSpec)
   if (!prepared.ok) return prepared.error.detail;
   const result = draftWithinCapacity(context, prepared.value);
   if (!result.ok) return result.missing;
-  // Nobody has asked for this split, so it must not use up the capacity for draining or rebuilding a node.
+  // An automatic split must not use up the capacity for draining or rebuilding a node.
   const after = mapDuringReshard(prepared.value.map, result.draft, spec.replicas);
   for (const { id } of after.nodes) {
     const missing = context.capacity.checkChange(after, { ...after, draining: [...after.draining, id] });

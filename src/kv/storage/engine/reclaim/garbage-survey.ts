@@ -34,7 +34,7 @@ export interface SurveyedRange {
  * Returns the size of the ranges for compacting most of a database. Each range also rewrites about 20 MiB around it on
  * every level, so with short ranges a database of five levels would be written ten times over.
  */
-export function longRangeBytes(tables: readonly Pick<LiveTable, 'sizeBytes'>[], freeBytes: number): number {
+export function longRangeBytes(tables: readonly LiveTable[], freeBytes: number): number {
   const { bytes, share, freeShare } = LONG_RANGE;
   const totalBytes = tables.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
   return Math.max(RANGE_BYTES, Math.min(bytes, share * totalBytes, freeShare * freeBytes));

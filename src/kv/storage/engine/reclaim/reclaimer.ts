@@ -25,8 +25,8 @@ const MAX_ROW_BYTES = MIB;
 const MAX_UNFLUSHED_DELETES = 10_000;
 /** A compaction also rewrites the neighbors of its range. */
 const OUTPUT_PER_LIVE_BYTE = 3;
-/** A caller that tolerates this much garbage is in no hurry. */
-const PATIENT_SHARE = 1 / 4;
+/** A pass that tolerates this much garbage is routine: nothing waits for it. */
+const ROUTINE_SHARE = 1 / 4;
 const WAIT_ATTEMPTS = 10;
 const WAIT_MS = 100;
 
@@ -87,14 +87,14 @@ export class Reclaimer {
     const { db, spanAllKeys } = this.#engine;
     let outcome: ReclaimOutcome = 'done';
     let compacted = false;
-    const isPatient = minShare >= PATIENT_SHARE;
+    const isRoutine = minShare >= ROUTINE_SHARE;
     // In a long range, a cluster of tombstones that slows scans down would not reach a high share.
-    const rangeBytes = isPatient ? undefined : longRangeBytes(tables, await this.#freeBytes());
+    const rangeBytes = isRoutine ? undefined : longRangeBytes(tables, await this.#freeBytes());
     for await (const range of surveyRanges(tables, (table) => this.#sample(table, minShare, pace), rangeBytes)) {
       if (range.garbageShare < minShare) continue;
       await pace?.({ rows: 0, bytes: range.liveBytes });
       // Compacting any range rewrites all of levels 0 and 1, which during a bulk load hold hundreds of megabytes.
-      if (isPatient && isBehind(db)) return 'busy';
+      if (isRoutine && isBehind(db)) return 'busy';
       if (!(await this.#snapshotsClose())) return 'pinned';
       if (!(await this.hasSpaceFor(OUTPUT_PER_LIVE_BYTE * range.liveBytes))) {
         outcome = 'disk_full';
