@@ -68,16 +68,20 @@ describe.skipIf(!existsSync('/proc/self/io'))('a shard of 100 MiB', () => {
     client = cluster.connect({ timeoutMs: 60_000 });
     await fill(cluster, 10_000);
     await fillWithData(cluster, { mib: 100, valueBytes: 128 * 1024 });
+    await outputOf(cluster, ['compact']);
   });
   afterAll(() => cluster?.close());
   afterEach(whenReplicated);
 
   it('restarts right after writes by reading under a tenth of its tables', async (context) => {
     needsPatchedLevelDb(context);
+    // These fill the logs, but are too few to make a compaction due, which would continue after the restart.
+    await fillWithData(cluster, { mib: 16, valueBytes: 128 * 1024 });
     const node = await aFollower();
     expect(await cluster.kill(node, 'SIGTERM')).toBe(0);
+    const bytes = tableBytes(node);
     await cluster.whenReady(node);
-    expect((ioOf(node, 'rchar') - emptyStartBytes) / tableBytes(node)).toBeLessThan(0.1);
+    expect((ioOf(node, 'rchar') - emptyStartBytes) / bytes).toBeLessThan(0.1);
   });
 
   it('is rebuilt by writing at most 1.3 times its files', async () => {

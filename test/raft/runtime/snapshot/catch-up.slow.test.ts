@@ -229,7 +229,9 @@ describe('a follower that cannot catch up', () => {
     Object.assign(n3.replica.engine, { delaysWrites: true });
     n3.engineDelayMs = (operation) => (operation === 'write' ? 1_000 : 0.2);
     await writeUntil(3 * MIB, 3_000);
-    expect(n3.replica.logBytes).toBeLessThan(3 * MIB);
+    const queuedBytes = ((n3.replica.lastIndex - n3.replica.applied) * STATE_BYTES) / KEYS;
+    // The limit of 1 MiB counts committed entries, and the commit index arrives up to two windows of 1 MiB late.
+    expect(queuedBytes).toBeLessThan(3 * MIB);
   });
 
   it('queues few entries while it cannot apply them', async () => {
