@@ -251,6 +251,8 @@ export interface StateEngine {
   readonly full?: boolean;
   /** True while writes are delayed in proportion to their size, so that background work can keep up. */
   readonly delaysWrites?: boolean;
+  /** True while the engine has background work left, which it would continue after a restart. */
+  isCompacting?(): boolean;
   /** Sees every write whose promise has resolved. Blocks on the disk. */
   get(key: Uint8Array): Buffer | undefined;
   /** Sees every write that resolved before the call. Each row may also reflect later ones. */

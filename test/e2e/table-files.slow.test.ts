@@ -75,7 +75,7 @@ describe.skipIf(!existsSync('/proc/self/io'))('a shard of 100 MiB', () => {
 
   it('restarts right after writes by reading under a tenth of its tables', async (context) => {
     needsPatchedLevelDb(context);
-    // These fill the logs, but are too few to make a compaction due, which would continue after the restart.
+    // These stay in the logs, and flushing them makes a compaction due.
     await fillWithData(cluster, { mib: 16, valueBytes: 128 * 1024 });
     const node = await aFollower();
     expect(await cluster.kill(node, 'SIGTERM')).toBe(0);

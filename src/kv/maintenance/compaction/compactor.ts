@@ -19,7 +19,7 @@ import { type NodeCompactionView, nodeCompaction } from '../../api/admin/compact
 import { kvMachineOf, readState, shardReplicas } from '../../cluster/replica/state-access.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
-import { withTimeout } from '../../cluster/rpc/waiting.js';
+import { delay, withTimeout } from '../../cluster/rpc/waiting.js';
 import { reclaimPace } from '../../cluster/throttle/reclaim-pace.js';
 import type { Throttle } from '../../cluster/throttle/throttle.js';
 
@@ -40,6 +40,7 @@ const ROUTINE_PAUSE_MS_PER_BYTE = 30_000 / 2 ** 30;
 const STOP_TAIL_SHARE = 1 / 128;
 /** A busy disk may delay the stop by this much. The next start then reads the logs, as after a crash. */
 const STOP_LIMIT_MS = 3_000;
+const STOP_POLL_MS = 100;
 
 interface Policy {
   /** See `StateEngine.reclaim`. */
@@ -133,8 +134,10 @@ export class Compactor {
       // This empties the engine's own log, even if the whole Raft log is kept.
       await engine.flush();
       // A member that is down may need any of the entries. Reading them again costs less than its snapshot would.
-      if (replica.members.some(({ node }) => !isReachable(node))) return;
-      await replica.compactLog(Math.max(minBytes, STOP_TAIL_SHARE * (await engine.sizeBytes())));
+      if (replica.members.every(({ node }) => isReachable(node)))
+        await replica.compactLog(Math.max(minBytes, STOP_TAIL_SHARE * (await engine.sizeBytes())));
+      // The flush can make a compaction due, which would otherwise compete with catching up after the restart.
+      while (!this.#closed && engine.isCompacting?.()) await delay(clock, STOP_POLL_MS);
     };
     const compacted = Promise.all(host.groups().map((group) => this.#visit(group, compact)));
     await withTimeout(clock, compacted, STOP_LIMIT_MS, null);

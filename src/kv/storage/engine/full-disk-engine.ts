@@ -95,6 +95,10 @@ export class FullDiskEngine implements StateEngine {
     return this.#buffer === null ? (this.#base as LevelEngine) : null;
   }
 
+  isCompacting(): boolean {
+    return this.#level?.isCompacting() ?? false;
+  }
+
   get(key: Uint8Array): Buffer | undefined {
     const row = this.#buffer?.get(key);
     try {

@@ -136,6 +136,15 @@ export const liveTables = (db: Db): LiveTable[] =>
     lastKey: parseKey(last!),
   }));
 
+/** True if a level exceeds its limit, so that LevelDB is compacting it or about to (`VersionSet::Finalize`). */
+export function isCompactionDue(db: Db): boolean {
+  const [, ...levels] = db.getProperty('leveldb.sstables').split(/^--- level \d ---$/m);
+  return levels.some((text, level) => {
+    const sizes = Array.from(text.matchAll(TABLE_LINE), ([, , size]) => Number(size));
+    return level === 0 ? sizes.length >= 4 : sizes.reduce((sum, size) => sum + size, 0) >= 10 ** level * 2 ** 20;
+  });
+}
+
 /**
  * Disables LevelDB's LOG file, which grows by gigabytes a month under load. LevelDB runs without it if LOG is a
  * directory and cannot be renamed because LOG.old is a file. Synchronous for the reason in level-checkpoint.ts.

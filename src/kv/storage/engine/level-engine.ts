@@ -20,7 +20,7 @@ import type {
 } from '../../../raft/index.js';
 import type { TableFile } from './compression-ratio.js';
 import { EngineCorruptError, isFileFault, mapCorruption } from './errors.js';
-import { BatchPool, type Db, liveTables } from './level-binding.js';
+import { BatchPool, type Db, isCompactionDue, liveTables } from './level-binding.js';
 import { levelBuild } from './level-build.js';
 import { writeCheckpoint } from './level-checkpoint.js';
 import { LevelView, readRange, SENTINEL_KEY } from './level-range.js';
@@ -233,6 +233,11 @@ export class LevelEngine implements Omit<StateEngine, 'sizeBytes'> {
   tables(): TableFile[] {
     if (this.#closing !== null) return [];
     return liveTables(this.#db).map(({ name, sizeBytes }) => ({ path: join(this.#directory, name), sizeBytes }));
+  }
+
+  isCompacting(): boolean {
+    // The call that flushes the memtable can go on to compact the new table.
+    return this.#closing === null && (this.#memtableFlush !== null || isCompactionDue(this.#db));
   }
 
   canFlush(): Promise<boolean> {
