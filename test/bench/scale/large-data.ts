@@ -130,8 +130,13 @@ const STEPS = {
   clients: { title: 'The clients alone', work: ({ durationMs }) => sleep(durationMs) },
 
   split: {
-    title: 'Split of every shard, with its cleanup',
-    work: async (run) => cleanUp(run, (await reshard(run, 2 * run.shards)).id),
+    title: 'Split of every shard, with its cleanup at full speed',
+    async work(run) {
+      const { id } = await reshard(run, 2 * run.shards);
+      // Where all nodes share two cores, the latency target leaves the cleanup so little time that it takes an hour.
+      await run.client.request('PUT /v1/admin/reshard/{id}/speed', { id, fast: true });
+      await cleanUp(run, id);
+    },
   },
 
   add: { title: 'A fourth node', prepare: ({ cluster }) => cluster.join('n4'), work: (run) => addNodes(run, 4) },
