@@ -125,8 +125,13 @@ export class Operation {
     this.#clockOffsetMs = wallClockOffsetMs(clock);
   }
 
+  /** On the monotonic clock. */
+  get startedMs(): number {
+    return this.deadlineMs - this.context.timeoutMs;
+  }
+
   get elapsedMs(): number {
-    return this.#clock.monotonicMs() - (this.deadlineMs - this.context.timeoutMs);
+    return this.#clock.monotonicMs() - this.startedMs;
   }
 
   /** The monotonic time from which no leader may propose the write. */

@@ -179,7 +179,7 @@ export class PendingOperations {
       if (operation.finished) continue;
       if (operation.deadlineMs <= now) {
         operation.expire(this.#options.maps.epoch, this.#options.describeUnhealthy(operation.awaitedShard));
-      } else if (operation.elapsedMs >= CANCELLABLE_MS && operation.context.isCancelled?.()) {
+      } else if (now - operation.startedMs >= CANCELLABLE_MS && operation.context.isCancelled?.()) {
         operation.abandon(this.#options.maps.epoch, 'the request was cancelled');
       } else if (operation.retryAtMs <= now && this.#mayRetry(operation, now)) {
         this.attemptNow(operation);
