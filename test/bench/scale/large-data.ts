@@ -1,6 +1,6 @@
 /**
- * Loads three nodes with more data than their memory setting. While clients run, it then splits the shards, adds a node,
- * rebuilds another, restarts all and verifies the data.
+ * Loads three nodes with more data than their memory setting. While clients run, it then splits the shards, rebuilds a
+ * node, adds another, restarts all and verifies the data.
  */
 import { statfsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -139,8 +139,7 @@ const STEPS = {
     },
   },
 
-  add: { title: 'A fourth node', prepare: ({ cluster }) => cluster.join('n4'), work: (run) => addNodes(run, 4) },
-
+  // Before the fourth node, which would otherwise receive the lost replicas in place of n3.
   rebuild: {
     title: 'Rebuild of n3 from an empty disk, after SIGKILL',
     async prepare({ cluster, client, clients }) {
@@ -150,14 +149,13 @@ const STEPS = {
       cluster.startNode(node);
     },
     async work({ cluster, client }) {
-      const elapsedMs = stopwatch();
+      const node = cluster.node('n3');
       await whenRecovered(cluster, client);
-      print('all shards fully replicated', seconds(elapsedMs()));
-      // With a spare node, the lost replicas are rebuilt there, and n3 gets its share afterwards.
-      await addNodes({ cluster, client }, cluster.nodes.length);
-      print('written by n3', mib(ioOf(pidOf(cluster.node('n3'))).writtenBytes));
+      print('written', mib(ioOf(pidOf(node)).writtenBytes), `tables ${mib(fileBytes(node.dataDir, '.ldb'))}`);
     },
   },
+
+  add: { title: 'A fourth node', prepare: ({ cluster }) => cluster.join('n4'), work: (run) => addNodes(run, 4) },
 
   stop: {
     title: 'Restart of n1 after SIGTERM',
