@@ -44,12 +44,12 @@ function main(): void {
   try {
     const data = workerData as LogWorkerData;
     const control = new SharedControl(data.control);
-    const receiveRing = (): SharedArrayBuffer => {
-      const received = receiveMessageOnPort(port) as { message: SharedArrayBuffer } | undefined;
-      if (received === undefined) throw new Error('invariant: a ring was announced and not sent');
+    const receiveLarge = (): ArrayBuffer => {
+      const received = receiveMessageOnPort(port) as { message: ArrayBuffer } | undefined;
+      if (received === undefined) throw new Error('invariant: a large frame was announced and not sent');
       return received.message;
     };
-    const ring = new RingReader(control, data.ring, receiveRing);
+    const ring = new RingReader(control, data.ring, receiveLarge);
     const files = new NodeLogFiles(data.directory, control.syncDurations, data.endMarkFile);
     const log = openLog(files, data, control, port);
     files.retryOverwrites((overwrite) => retryUntilWritten(control, overwrite));

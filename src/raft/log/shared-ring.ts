@@ -5,6 +5,10 @@
  *   frame := length:u32 kind:u32 bytes       contiguous, aligned to 8 bytes
  *
  * Positions increase modulo 2^32. An offset is a position modulo the capacity, which is a power of two.
+ *
+ * A frame cannot wrap around, so only one of at most half the capacity is certain to fit. The bytes of a larger one go
+ * by message, and it occupies half of the ring, which bounds the number of such messages. The ring is never replaced by
+ * a larger one: shared memory does not trigger V8's garbage collection, so old rings would pile up in the worker.
  */
 import { DurationHistogram } from '../duration-histogram.js';
 
@@ -12,7 +16,7 @@ const CONTROL_WORDS = 8;
 const STATS_WORDS = 4;
 const HISTOGRAM_OFFSET = CONTROL_WORDS * 4 + STATS_WORDS * 8;
 
-const Word = { Written: 0, Read: 1, Durable: 2, Full: 3, Stop: 4, Ring: 5, Starved: 6, Exhausted: 7 } as const;
+const Word = { Written: 0, Read: 1, Durable: 2, Full: 3, Stop: 4, Starved: 5, Exhausted: 6 } as const;
 
 export const FrameKind = { Batch: 1, Close: 2, Skip: 3, Shrink: 4, Retain: 5, Read: 6 } as const;
 export type FrameKind = (typeof FrameKind)[keyof typeof FrameKind];
@@ -115,14 +119,6 @@ export class SharedControl {
     return Atomics.wait(this.#words, Word.Written, seen, timeoutMs) !== 'timed-out';
   }
 
-  get ringNumber(): number {
-    return Atomics.load(this.#words, Word.Ring);
-  }
-
-  newRing(): void {
-    Atomics.add(this.#words, Word.Ring, 1);
-  }
-
   writeStats(values: readonly number[]): void {
     this.#stats.set(values);
   }
@@ -132,49 +128,35 @@ export class SharedControl {
   }
 }
 
-/** A ring that grew for a large frame shrinks after this many small ones. */
-const SMALL_FRAMES = 256;
-
 /** The producer, on the main thread. */
 export class RingWriter {
   readonly #control: SharedControl;
-  readonly #sendRing: (memory: SharedArrayBuffer) => void;
-  readonly #defaultBytes: number;
-  #ring: Buffer;
-  #smallFrames = 0;
+  readonly #sendLarge: (bytes: ArrayBuffer) => void;
+  readonly #ring: Buffer;
 
-  /** `sendRing` passes a resized ring to the reader. */
-  constructor(control: SharedControl, memory: SharedArrayBuffer, sendRing: (memory: SharedArrayBuffer) => void) {
+  /** `sendLarge` passes the bytes of a large frame to the reader, and takes ownership of them. */
+  constructor(control: SharedControl, memory: SharedArrayBuffer, sendLarge: (bytes: ArrayBuffer) => void) {
     this.#control = control;
     this.#ring = Buffer.from(memory);
     if ((memory.byteLength & (memory.byteLength - 1)) !== 0)
       throw new Error('invariant: the size of a ring must be a power of two');
-    this.#defaultBytes = memory.byteLength;
-    this.#sendRing = sendRing;
+    this.#sendLarge = sendLarge;
   }
 
   /** Returns false if the ring is full. Retry after the reader has released frames. */
   push(kind: FrameKind, bytes: Buffer = EMPTY): boolean {
-    const need = frameBytes(bytes.length);
+    const capacity = this.#ring.length;
+    const need = frameBytes(bytes.length, capacity);
     const start = this.#control.written;
     const used = (start - this.#control.read) >>> 0;
-    this.#smallFrames = 2 * need > this.#defaultBytes ? 0 : this.#smallFrames + 1;
-    // A frame cannot wrap around, so only one of at most half the capacity is certain to fit into an empty ring. The
-    // ring is replaced only while it is empty, because the reader switches to the new one at its next frame.
-    if (2 * need > this.#ring.length) {
-      if (used > 0) return false;
-      this.#resize(2 * need);
-    } else if (this.#ring.length > this.#defaultBytes && used === 0 && this.#smallFrames > SMALL_FRAMES) {
-      this.#resize(this.#defaultBytes);
-    }
-    const capacity = this.#ring.length;
     const at = start & (capacity - 1);
     const skip = at + need > capacity ? capacity - at : 0;
     if (used + skip + need > capacity) return false;
     if (skip > 0) this.#write(at, FrameKind.Skip, skip - FRAME_HEADER_BYTES);
     const place = (at + skip) & (capacity - 1);
     this.#write(place, kind, bytes.length);
-    bytes.copy(this.#ring, place + FRAME_HEADER_BYTES);
+    if (isLarge(bytes.length, capacity)) this.#sendLarge(new Uint8Array(bytes).buffer);
+    else bytes.copy(this.#ring, place + FRAME_HEADER_BYTES);
     this.#control.publish((start + skip + need) | 0);
     return true;
   }
@@ -183,27 +165,19 @@ export class RingWriter {
     this.#ring.writeUInt32LE(length, at);
     this.#ring.writeUInt32LE(kind, at + 4);
   }
-
-  #resize(atLeast: number): void {
-    const memory = new SharedArrayBuffer(2 ** Math.ceil(Math.log2(atLeast)));
-    this.#ring = Buffer.from(memory);
-    this.#sendRing(memory);
-    this.#control.newRing();
-  }
 }
 
 /** The consumer, on the worker thread. */
 export class RingReader {
   readonly #control: SharedControl;
-  readonly #receiveRing: () => SharedArrayBuffer;
-  #ring: Buffer;
-  #ringNumber = 0;
+  readonly #receiveLarge: () => ArrayBuffer;
+  readonly #ring: Buffer;
   #position: number;
 
-  constructor(control: SharedControl, memory: SharedArrayBuffer, receiveRing: () => SharedArrayBuffer) {
+  constructor(control: SharedControl, memory: SharedArrayBuffer, receiveLarge: () => ArrayBuffer) {
     this.#control = control;
     this.#ring = Buffer.from(memory);
-    this.#receiveRing = receiveRing;
+    this.#receiveLarge = receiveLarge;
     this.#position = control.read;
   }
 
@@ -216,19 +190,19 @@ export class RingReader {
   take(bytesMax: number): Frame[] {
     const frames: Frame[] = [];
     const end = this.#control.written;
+    const capacity = this.#ring.length;
     for (let bytes = 0; this.#position !== end && bytes < bytesMax; ) {
-      if (this.#ringNumber !== this.#control.ringNumber) {
-        this.#ring = Buffer.from(this.#receiveRing());
-        this.#ringNumber++;
-      }
-      const at = this.#position & (this.#ring.length - 1);
+      const at = this.#position & (capacity - 1);
       const length = this.#ring.readUInt32LE(at);
       const kind = this.#ring.readUInt32LE(at + 4) as FrameKind;
       const start = at + FRAME_HEADER_BYTES;
-      if (start + length > this.#ring.length) throw new Error('invariant: a frame extends beyond the ring');
-      this.#position = (this.#position + frameBytes(length)) | 0;
+      const body = isLarge(length, capacity)
+        ? Buffer.from(this.#receiveLarge())
+        : this.#ring.subarray(start, start + length);
+      if (body.length !== length) throw new Error('invariant: a frame does not have its announced length');
+      this.#position = (this.#position + frameBytes(length, capacity)) | 0;
       bytes += length;
-      if (kind !== FrameKind.Skip) frames.push({ kind, bytes: this.#ring.subarray(start, start + length) });
+      if (kind !== FrameKind.Skip) frames.push({ kind, bytes: body });
     }
     return frames;
   }
@@ -238,4 +212,8 @@ export class RingReader {
   }
 }
 
-const frameBytes = (length: number): number => FRAME_HEADER_BYTES + ((length + 7) & ~7);
+const isLarge = (length: number, capacity: number): boolean => FRAME_HEADER_BYTES + length > capacity / 2;
+
+/** The space that a frame occupies in the ring. */
+const frameBytes = (length: number, capacity: number): number =>
+  isLarge(length, capacity) ? capacity / 2 : FRAME_HEADER_BYTES + ((length + 7) & ~7);

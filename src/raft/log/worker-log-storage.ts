@@ -123,7 +123,7 @@ class WorkerLogStorage implements LogStorage {
     this.fresh = fresh;
     this.#lock = lock;
     this.#control = control;
-    this.#ring = new RingWriter(control, ring, (memory) => worker.postMessage(memory));
+    this.#ring = new RingWriter(control, ring, (bytes) => worker.postMessage(bytes, [bytes]));
     this.#batcher = new WriteBatcher(groups);
     this.#recovered = new Map(groups.map((stored) => [stored.group, toRecovered(stored)]));
     this.#exited = new Promise((resolve) => {

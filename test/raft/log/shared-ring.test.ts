@@ -1,27 +1,30 @@
 /** Tests the ring buffer between the main thread and the log worker. */
 import { expect, it } from 'vitest';
 import { FrameKind, RingReader, RingWriter, SharedControl } from '../../../src/raft/log/shared-ring.js';
+import { SimRandom } from '../../support/random.js';
 
-const MIB = 1024 * 1024;
+const CAPACITY = 256;
 
-it('grows for a large frame and shrinks after many small ones', () => {
+it('delivers frames of any size in order, with at most two large ones in flight', () => {
   const control = new SharedControl();
-  const memory = new SharedArrayBuffer(MIB);
-  const rings: SharedArrayBuffer[] = [];
-  let next = 0;
-  const writer = new RingWriter(control, memory, (ring) => rings.push(ring));
-  const reader = new RingReader(control, memory, () => rings[next++]!);
-  const pass = (bytes: number, value: number): void => {
-    const frame = Buffer.alloc(bytes, value);
-    expect(writer.push(FrameKind.Batch, frame)).toBe(true);
-    const [taken] = reader.take(1);
-    expect(taken!.bytes.equals(frame)).toBe(true);
-    control.release(control.written, 0);
-  };
-  pass(100, 1);
-  pass(10 * MIB, 2);
-  for (let i = 0; i < 300; i++) pass(1_000, i % 256);
-  expect(rings.map(({ byteLength }) => byteLength / MIB)).toEqual([32, 1]);
-  pass(20 * MIB, 3);
-  expect(rings).toHaveLength(3);
+  const memory = new SharedArrayBuffer(CAPACITY);
+  const large: ArrayBuffer[] = [];
+  const writer = new RingWriter(control, memory, (bytes) => large.push(bytes));
+  const reader = new RingReader(control, memory, () => large.shift()!);
+  const random = new SimRandom('frames');
+  const sent: string[] = [];
+  let mostLarge = 0;
+  for (let i = 0; i < 5_000; i++) {
+    const frame = Buffer.alloc(Math.floor(random.next() ** 3 * 2 * CAPACITY), i);
+    if (!writer.push(FrameKind.Batch, frame)) {
+      expect(reader.take(Number.POSITIVE_INFINITY).map(({ bytes }) => bytes.toString('hex'))).toEqual(sent.splice(0));
+      reader.release(0);
+      expect(writer.push(FrameKind.Batch, frame)).toBe(true);
+    }
+    sent.push(frame.toString('hex'));
+    // The encoder reuses its buffer.
+    frame.fill(0);
+    mostLarge = Math.max(mostLarge, large.length);
+  }
+  expect(mostLarge).toBe(2);
 });

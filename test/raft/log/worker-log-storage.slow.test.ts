@@ -66,6 +66,24 @@ describe('LogStorage disk use', () => {
     expect(log.recovered().get(1)).toMatchObject({ corruption: null, entries: { length: 1 } });
   });
 
+  it('frees the memory of large batches that alternate with many small frames', async () => {
+    log = await openFaulty(0, 4096 * 1024 * KIB);
+    await create(1);
+    const large = entry(1, 1, 'x'.repeat(6 * 1024 * KIB));
+    const before = process.memoryUsage.rss();
+    let growth = 0;
+    for (let at = 1; at < 150; at += 3) {
+      await log.append({ group: 1, hardState: null, snapshot: null, entries: [{ ...large, index: index(at) }] });
+      log.compact(1, index(at), term(1));
+      for (let i = 0; i < 300; i++) log.shrink();
+      await write(1, at + 1, 1);
+      await write(1, at + 2, 1);
+      growth = Math.max(growth, process.memoryUsage.rss() - before);
+    }
+    // Half of what was written.
+    expect(growth).toBeLessThan(150 * 1024 * KIB);
+  });
+
   it('reclaims segments under continuous load', async () => {
     log = await openFaulty(3, 1024 * 1024 * KIB);
     const peak = await busy(120);
