@@ -7,7 +7,8 @@ import { type ClusterView, QuorateClient } from '../../../src/kv/client/index.js
 import { LocalCluster, type LocalClusterOptions, type LocalNode, until } from '../../e2e/support/local-cluster.js';
 import { stopwatch } from './output.js';
 
-const WAIT_MS = 3_600_000;
+/** Verifying 10 GiB while clients run takes about an hour on two cores. */
+const WAIT_MS = 3 * 3_600_000;
 
 /** Options that run the build in another checkout. */
 export const buildIn = (checkout: string): LocalClusterOptions => ({
