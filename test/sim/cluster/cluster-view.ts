@@ -29,9 +29,10 @@ export class ClusterView {
     return this.nodes.find((node) => node.id === id)!;
   }
 
-  reaches(from: string, to: string): boolean {
-    const { up, paused } = this.node(to);
-    return up && !paused && !this.#network.blocked(from, to);
+  /** True if `to` receives messages from `from`. A paused node counts only if it has resumed after `sinceMs`. */
+  reaches(from: string, to: string, sinceMs = Number.POSITIVE_INFINITY): boolean {
+    const { up, paused, clock } = this.node(to);
+    return up && (!paused || (clock?.awakeSinceMs ?? 0) > sinceMs) && !this.#network.blocked(from, to);
   }
 
   replicas(): readonly ReplicaView[] {

@@ -155,7 +155,7 @@ export class Invariants {
         lost: (id) => this.cluster.node(id).unreliable,
       }),
       new CheckQuorum({
-        reaches: (from, to) => this.cluster.reaches(from, to),
+        reaches: (from, to, sinceMs) => this.cluster.reaches(from, to, sinceMs),
         isPaused: (id) => this.cluster.node(id).paused,
         awakeSinceMs: (id) => this.cluster.node(id).clock?.awakeSinceMs ?? 0,
         lateMs: () => this.#lateFramesMs(),

@@ -9,8 +9,8 @@ import { type ClusterState, groupName, type Invariant, type ReplicaView } from '
 const LIMIT_MS = 3_500;
 
 export interface CheckQuorumOptions {
-  /** True if `to` is running and receives messages from `from`. */
-  readonly reaches: (from: string, to: string) => boolean;
+  /** True if `to` has run since `sinceMs` and receives messages from `from`. */
+  readonly reaches: (from: string, to: string, sinceMs: number) => boolean;
   readonly isPaused: (node: string) => boolean;
   /** When the node last resumed. A pause may fall entirely between two checks. */
   readonly awakeSinceMs: (node: string) => number;
@@ -23,6 +23,8 @@ export class CheckQuorum implements Invariant {
   readonly #options: CheckQuorumOptions;
   /** When each leader lost its quorum. */
   readonly #quorumLostMs = new WeakMap<Replica, number>();
+  /** The time of the previous check. A follower with a slow CPU may be paused at every check, and respond in between. */
+  #checkedMs = 0;
 
   constructor(options: CheckQuorumOptions) {
     this.#options = options;
@@ -41,12 +43,13 @@ export class CheckQuorum implements Invariant {
       if (state.nowMs - sinceMs > limitMs)
         return `${view.node} has led ${groupName(view.group)} for ${limitMs} ms without reaching a majority`;
     }
+    this.#checkedMs = state.nowMs;
     return null;
   }
 
   #hasQuorum({ node, replica }: ReplicaView): boolean {
-    const { reaches, isPaused } = this.#options;
-    if (isPaused(node)) return true;
+    if (this.#options.isPaused(node)) return true;
+    const reaches = (from: string, to: string): boolean => this.#options.reaches(from, to, this.#checkedMs);
     const { voters, outgoing } = replica.conf;
     return [voters, outgoing].every((half) => {
       const reachable = half.filter(

@@ -142,6 +142,17 @@ describe('CheckQuorum', () => {
     awakeSinceMs = 0;
   });
 
+  it('counts a follower that ran between two checks', () => {
+    const invariant = new CheckQuorum({
+      reaches: (_from, _to, sinceMs) => sinceMs < 4_000,
+      isPaused: () => false,
+      awakeSinceMs: () => 0,
+      lateMs: () => 0,
+    });
+    expect([at(invariant, 0), at(invariant, 5_000), at(invariant, 6_000)]).toEqual([null, null, null]);
+    expect(at(invariant, 10_000)).toMatch(/without reaching a majority/);
+  });
+
   it('requires connectivity in both directions', () => {
     near.add('n1n2');
     const oneWay = make();
