@@ -32,11 +32,13 @@ export function mapCorruption(engine: string, error: unknown): unknown {
   return new EngineCorruptError(engine, error.message, { cause: error });
 }
 
+/** The binding sets the code `LEVEL_IO_ERROR` only in asynchronous calls, so the text has to tell. */
+const IO_ERROR = /^IO error: /;
 /** LevelDB reports the cause of an I/O error only as text, which varies by C library. */
 const SHORTAGE = /too many open files|file table overflow|no file descriptors|(allocate|out of|enough) memory/i;
 
 /** True if a system call has failed for another reason than a lack of space, descriptors or memory. */
 export function isFileFault(error: unknown): boolean {
-  const { code, syscall, message } = error as NodeJS.ErrnoException;
-  return (syscall !== undefined || code === 'LEVEL_IO_ERROR') && !isDiskFull(error) && !SHORTAGE.test(message);
+  const { syscall, message } = error as NodeJS.ErrnoException;
+  return (syscall !== undefined || IO_ERROR.test(message)) && !isDiskFull(error) && !SHORTAGE.test(message);
 }
