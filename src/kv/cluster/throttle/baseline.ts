@@ -15,6 +15,8 @@ const RECENT_MS = 35_000;
 const OTHER_LOAD_FACTOR = 1.5;
 /** Bounds the effect of a single long stall on a short history. */
 const MAX_STALL_FACTOR = 2;
+/** Recent samples count at most this many times as slow as the calm samples with as many requests. */
+const MAX_DISTURBANCE_FACTOR = 3;
 
 /** The latency that `share` of the requests exceed, rounded down. */
 const tailMs = (latencies: LatencyHistogram, share: number): number =>
@@ -46,10 +48,18 @@ export class Baseline {
     this.#samples = [...kept, { atMs: nowMs, histogram, medianMs, p99Ms }].slice(-MAX_SAMPLES);
     const recent = this.#samples.filter(({ atMs }) => nowMs - atMs < RECENT_MS).slice(-RECENT_SAMPLES);
     // The upper quartile: a typical short sample understates the long-term p99, and the worst one is an outlier.
-    const typicalMs = tailOf(
+    const recentMs = tailOf(
       recent.map((sample) => sample.p99Ms),
       1 / 4,
     );
+    // A job often follows a disturbance, such as the start of a node or an election. If those seconds counted as rest,
+    // the job would be allowed to keep the clients that slow. More requests do explain a higher latency.
+    const asBusy = this.#samples.filter((sample) => OTHER_LOAD_FACTOR * sample.histogram.total >= histogram.total);
+    const calmMs = tailOf(
+      asBusy.map((sample) => sample.p99Ms),
+      3 / 4,
+    );
+    const typicalMs = Math.min(recentMs, MAX_DISTURBANCE_FACTOR * calmMs);
     // The quartile misses stalls that occur in only a few seconds of a minute, which set the p99 on many machines.
     // So also compute the p99 over all samples that were taken under a comparable load.
     const limitMs =
