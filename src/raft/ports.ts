@@ -472,6 +472,8 @@ export interface StateMachine {
   readonly constantRows?: EngineRange;
   /** Approximate size of a snapshot. Absent if it is always small, and so is never sent as files. */
   sizeBytes?(): number;
+  /** Approximate number of rows in a snapshot. */
+  rowCount?(): number;
   /** A cheap digest that is equal on all replicas at the same applied index. */
   stateHash(): string;
 }

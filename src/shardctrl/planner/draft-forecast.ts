@@ -18,6 +18,8 @@ import {
 /** Rough estimates for an unthrottled snapshot, whose receiver checks each key. */
 const SNAPSHOT_KEYS_PER_S = 400_000;
 const SNAPSHOT_BYTES_PER_S = 128 * 1024 * 1024;
+/** What the throttle charges for checking the two rows of a key in a file. */
+const SNAPSHOT_ROWS_PER_KEY = 1 / 3;
 /** The steps of a membership change, without its snapshots. */
 const MEMBER_CHANGE_MS = 300;
 
@@ -144,7 +146,7 @@ function replicaChangesMs({ resizes, balance }: PlanDraft, throttledMs: Throttle
     const [keys, bytes] = [size.keys?.[1] ?? 0, size.bytes?.[1] ?? 0];
     const snapshotMs = Math.max(
       1_000 * (keys / SNAPSHOT_KEYS_PER_S + bytes / SNAPSHOT_BYTES_PER_S),
-      throttledMs('snapshot', { rows: 0, bytes }),
+      throttledMs('snapshot', { rows: SNAPSHOT_ROWS_PER_KEY * keys, bytes }),
     );
     const added = after.filter((node) => !before.includes(node));
     const sender = before.find((node) => after.includes(node)) ?? before[0];

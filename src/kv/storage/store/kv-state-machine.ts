@@ -188,6 +188,12 @@ export class KvStateMachine implements StateMachine {
     return this.#opened.slots.bytes.reduce((sum, bytes) => sum + bytes, 0);
   }
 
+  /** Each key has a record and a row in the slot index. */
+  rowCount(): number {
+    const { keys, idempotencyRecords } = this.#opened.slots;
+    return keys.reduce((sum, count) => sum + 2 * count, idempotencyRecords);
+  }
+
   stateHash(): string {
     return this.#opened.stateHash();
   }

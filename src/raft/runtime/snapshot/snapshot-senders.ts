@@ -118,8 +118,9 @@ export class SnapshotSenders {
 
   async #openFiles(engine: StateEngine): Promise<OpenSnapshot> {
     const files = await this.#context.environment.engines.exportFiles(engine, META_KEY);
+    const rowCount = this.#applier.state.machine.rowCount?.() ?? 0;
     if (files.totalBytes <= maxFileBytes(this.#stateBytes()))
-      return { source: fileSource(files), readMeta: async () => (files.row ? decodeMeta(files.row) : null) };
+      return { source: fileSource(files, rowCount), readMeta: async () => (files.row ? decodeMeta(files.row) : null) };
     await files.close();
     return this.#openRows(engine);
   }

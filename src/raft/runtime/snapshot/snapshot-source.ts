@@ -5,6 +5,8 @@ import { ReplicaCorruptError } from '../context/corruption.js';
 import { bytesOfRows, packRows } from './snapshot-codec.js';
 
 const PAGE: Work = { rows: 4096, bytes: 256 * 1024 };
+/** The cost of checking a row in a file, relative to reading, sending and writing it. */
+const CHECK_COST = 1 / 6;
 
 export interface SnapshotPage {
   /** Null after the last page. */
@@ -24,11 +26,20 @@ export interface SnapshotSource {
   close(): Promise<void>;
 }
 
-/** The event loop only copies a chunk, so it is charged by size, and is cheap enough to ignore the throttle's step. */
-export const fileSource = (files: FileExport): SnapshotSource => ({
+/**
+ * The event loop only copies a chunk, which is cheap enough to ignore the throttle's step. But the receiver checks every
+ * row. If small rows were charged by size alone, that would take half a core even at the throttle's minimum rate.
+ * @param rowCount the approximate number of rows in the files
+ */
+export const fileSource = (files: FileExport, rowCount: number): SnapshotSource => ({
   encoding: 'files',
   totalBytes: files.totalBytes,
-  read: () => files.read().then((data) => ({ data, rowCount: 0, work: { rows: 0, bytes: data?.length ?? 0 } })),
+  async read() {
+    const data = await files.read();
+    const bytes = data?.length ?? 0;
+    const rows = Math.round((CHECK_COST * rowCount * bytes) / Math.max(1, files.totalBytes));
+    return { data, rowCount: 0, work: { rows, bytes } };
+  },
   close: () => files.close(),
 });
 
