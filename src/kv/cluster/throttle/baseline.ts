@@ -53,8 +53,10 @@ export class Baseline {
       1 / 4,
     );
     // A job often follows a disturbance, such as the start of a node or an election. If those seconds counted as rest,
-    // the job would be allowed to keep the clients that slow. More requests do explain a higher latency.
-    const asBusy = this.#samples.filter((sample) => OTHER_LOAD_FACTOR * sample.histogram.total >= histogram.total);
+    // the job would be allowed to keep the clients that slow. Another number of requests does explain another latency.
+    const asBusy = this.#samples.filter(
+      ({ histogram: { total } }) => Math.max(total / histogram.total, histogram.total / total) <= OTHER_LOAD_FACTOR,
+    );
     const calmMs = tailOf(
       asBusy.map((sample) => sample.p99Ms),
       3 / 4,
