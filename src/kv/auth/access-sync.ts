@@ -1,10 +1,7 @@
 /** Reads roles and tokens from the controller, and tells nodes when they have changed. */
 import * as z from 'zod';
 import type { AccessTable } from '../../shardctrl/index.js';
-import type { ControllerClient } from '../cluster/map/controller-client.js';
-import type { ShardMapCache } from '../cluster/map/shard-map-cache.js';
-import type { NodeLiveness } from '../cluster/peers/node-liveness.js';
-import type { Rpc } from '../cluster/rpc/rpc.js';
+import type { Components } from '../cluster/replica/components.js';
 import { defineMethod, Method } from '../cluster/rpc/typed-rpc.js';
 
 const ANNOUNCE_TIMEOUT_MS = 500;
@@ -12,12 +9,7 @@ const ANNOUNCE_TIMEOUT_MS = 500;
 /** Responds once the node has tried to refresh its cache. */
 export const accessChangedMethod = defineMethod(Method.AccessChanged, z.object({}), z.boolean());
 
-interface Cluster {
-  readonly maps: ShardMapCache;
-  readonly controller: ControllerClient;
-  readonly liveness: NodeLiveness;
-  readonly rpc: Rpc;
-}
+type Cluster = Components<'maps' | 'controller' | 'liveness' | 'rpc'>;
 
 /** Returns null if the controller is unavailable. */
 export async function readAccess(

@@ -3,16 +3,7 @@
  * balance drivers. All of it stops when leadership is lost; the next leader resumes from the controller's log.
  */
 
-import type {
-  Clock,
-  DurationHistogram,
-  EventSink,
-  NodeId,
-  Random,
-  Replica,
-  ReplicaHost,
-  Timer,
-} from '../../raft/index.js';
+import type { DurationHistogram, NodeId, Replica, Timer } from '../../raft/index.js';
 import {
   activeLevel,
   BalanceDriver,
@@ -41,11 +32,9 @@ import type { DiskSpaceGuard } from '../cluster/map/disk-space-guard.js';
 import type { ProposalClock } from '../cluster/map/proposal-clock.js';
 import type { InitialMembers } from '../cluster/peers/initial-members.js';
 import type { LossReports } from '../cluster/peers/loss-reports.js';
-import type { NodeHealth } from '../cluster/peers/node-health.js';
-import type { NodeLiveness } from '../cluster/peers/node-liveness.js';
+import type { Components } from '../cluster/replica/components.js';
 import { readBarrier } from '../cluster/rpc/waiting.js';
 import type { Throttle } from '../cluster/throttle/throttle.js';
-import type { ClusterCapacity } from '../config/resources/cluster-capacity.js';
 import type { DiskUse } from '../maintenance/compaction/disk-use.js';
 import { describeBalance } from '../reshard/load/balance-view.js';
 import type { BootstrapSpec } from './node-options.js';
@@ -55,18 +44,13 @@ const READ_BARRIER_TIMEOUT_MS = 2_000;
 /** How long a node must have been healthy before leaderships are moved back to it. */
 const STABLE_AFTER_MS = 10_000;
 
-interface ControllerLeaderTasksOptions {
+interface ControllerLeaderTasksOptions
+  extends Components<'clock' | 'random' | 'host' | 'liveness' | 'health' | 'capacity' | 'event'> {
   readonly self: NodeEntry;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly host: ReplicaHost;
   readonly proposalClock: ProposalClock;
   readonly shards: ShardPort;
   readonly loads: LoadPort;
   readonly prepareSplit: (spec: ReshardSpec) => Promise<ReshardSpec | string>;
-  readonly liveness: NodeLiveness;
-  readonly health: NodeHealth;
-  readonly capacity: ClusterCapacity;
   readonly diskGuard: DiskSpaceGuard;
   readonly diskUse: DiskUse;
   readonly bootstrap: BootstrapSpec | null;
@@ -80,7 +64,6 @@ interface ControllerLeaderTasksOptions {
   readonly tracer: Tracer | undefined;
   readonly pauses: DurationHistogram;
   readonly throttle: Pick<Throttle, 'isLimiting'>;
-  readonly event: EventSink;
   readonly failed: (error: unknown) => void;
 }
 

@@ -1,16 +1,6 @@
 /** Opens a node's replicas and creates the components that most of its services share. */
 
-import {
-  type Clock,
-  type EventSink,
-  type GroupId,
-  type LogStorage,
-  type NodeId,
-  type PeerAddress,
-  type Random,
-  ReplicaHost,
-  type Transport,
-} from '../../raft/index.js';
+import { type GroupId, type LogStorage, type NodeId, type PeerAddress, ReplicaHost } from '../../raft/index.js';
 import {
   CONTROLLER_GROUP,
   ControllerStateMachine,
@@ -32,6 +22,7 @@ import { AddressBook } from '../cluster/peers/address-book.js';
 import { findControllerNodes } from '../cluster/peers/controller-nodes.js';
 import { NodeHealth } from '../cluster/peers/node-health.js';
 import { NodeLiveness } from '../cluster/peers/node-liveness.js';
+import type { NodeComponents } from '../cluster/replica/components.js';
 import { LockQueues } from '../cluster/replica/lock-queue.js';
 import { ShardClient } from '../cluster/replica/shard-client.js';
 import { filterBytesOf, kvMachineOf, shardReplicas } from '../cluster/replica/state-access.js';
@@ -47,35 +38,12 @@ import type { NodeHooks, NodePorts, NodeSetup } from './node-options.js';
 const FAST_WORK_TIMEOUT_MS = 2_000;
 
 /** For the wiring in this folder only. The options type of each service names the members that it needs. */
-export interface NodeContext {
-  readonly self: NodeId;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly transport: Transport;
-  readonly event: EventSink;
+export interface NodeContext extends NodeComponents {
   /** Logs an unexpected error of a background task. */
   readonly failed: (error: unknown) => void;
-  readonly rpc: Rpc;
-  readonly host: ReplicaHost;
   readonly idempotencyChecks: IdempotencyChecks;
-  readonly maps: ShardMapCache;
-  readonly levels: NodeLevels;
-  readonly clusterClock: ClusterClock;
-  readonly addressBook: AddressBook;
-  readonly liveness: NodeLiveness;
-  readonly health: NodeHealth;
-  readonly leaders: LeaderCache;
-  readonly capacity: ClusterCapacity;
   readonly diskGuard: DiskSpaceGuard;
-  readonly controller: ControllerClient;
-  readonly shardClient: ShardClient;
-  readonly lockQueues: LockQueues;
-  readonly writeBarriers: WriteBarriers;
-  readonly throttle: Throttle;
   readonly rateController: RateController;
-  readonly isDown: (node: NodeId) => boolean;
-  readonly controllerNodes: () => readonly NodeId[];
-  readonly proposalClockOf: (group: GroupId) => ProposalClock;
 }
 
 /**

@@ -4,7 +4,7 @@
  * to Raft unwrapped, which saves an allocation per request; the waiter calls back `recordWrite` or `lookup`.
  */
 
-import type { Clock, GroupId, ProposalWaiter, ReadWaiter, Replica } from '../../../raft/index.js';
+import type { GroupId, ProposalWaiter, ReadWaiter, Replica } from '../../../raft/index.js';
 import type { Span } from '../../api/telemetry/tracing.js';
 import {
   addsData,
@@ -26,12 +26,11 @@ import {
 import type { DiskSpaceGuard } from '../map/disk-space-guard.js';
 import type { ProposalClock } from '../map/proposal-clock.js';
 import { withCommitSpan } from './commit-span.js';
+import type { Components } from './components.js';
 import { type AdmittedWrite, proposeJoined, type StepProposer, type WriteRejection } from './joined-writes.js';
-import type { LockQueues } from './lock-queue.js';
 import { awaitUnlock } from './locked-reads.js';
 import { hasReached } from './session-position.js';
 import { kvMachineOf, readStateSync } from './state-access.js';
-import type { WriteBarriers } from './write-barriers.js';
 
 /** Limit on the reads that wait for the disk. Without it, retries would pile up while the disk is stalled. */
 const MAX_LOADING_READS = 65_536;
@@ -60,13 +59,10 @@ export interface RequestCounter {
   sampleKey(key: Uint8Array): void;
 }
 
-export interface LocalExecutorOptions {
+export interface LocalExecutorOptions extends Components<'clock' | 'lockQueues' | 'writeBarriers'> {
   readonly diskGuard: Pick<DiskSpaceGuard, 'mayAppend' | 'mayDelete'>;
   readonly proposalClockOf: (shard: GroupId) => ProposalClock;
   readonly load: RequestCounter;
-  readonly clock: Clock;
-  readonly lockQueues: LockQueues;
-  readonly writeBarriers: WriteBarriers;
   /** Runs a transaction on a ready leader that serves its anchor key. */
   readonly coordinate: (home: Replica, txn: TxnPart, waiter: KeyWriteWaiter) => void;
 }

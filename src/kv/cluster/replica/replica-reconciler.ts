@@ -9,7 +9,7 @@
  * replica starts empty and waits for a snapshot. So do all replicas of a shard that is split off, until a fork fills
  * them. A decommissioned node keeps its data for the operator to inspect, and so does a diverged replica.
  */
-import type { Clock, GroupId, NodeId, ReplicaHost, Timer } from '../../../raft/index.js';
+import type { GroupId, ReplicaHost, Timer } from '../../../raft/index.js';
 import {
   CONTROLLER_GROUP,
   type GroupMembers,
@@ -19,17 +19,14 @@ import {
   type ShardMap,
 } from '../../../shardctrl/index.js';
 import type { MapResponse } from '../map/controller-methods.js';
-import type { ShardMapCache } from '../map/shard-map-cache.js';
+import type { Components } from './components.js';
 
 const FETCH_TIMEOUT_MS = 1_000;
 const RETRY_MS = 200;
 
-export interface ReplicaReconcilerOptions {
-  readonly self: NodeId;
+export interface ReplicaReconcilerOptions extends Components<'self' | 'clock' | 'maps'> {
   readonly incarnation: string;
-  readonly clock: Clock;
   readonly host: Pick<ReplicaHost, 'has' | 'failed' | 'matchesReplica' | 'create' | 'join' | 'remove'>;
-  readonly maps: ShardMapCache;
   /** False while another replica would exhaust the node's descriptors and keep it from restarting. */
   readonly canCreate: () => boolean;
   /** Reads the latest map from the controller. Resolves to null on timeout. */

@@ -2,7 +2,7 @@
  * Finds the groups whose majority depends on a node, and has them repaired before this node stops. See
  * docs/design/stopping.md.
  */
-import type { Clock, EventSink, GroupId, NodeId } from '../../../raft/index.js';
+import type { GroupId, NodeId } from '../../../raft/index.js';
 import {
   CONTROLLER_GROUP,
   DRIVER_DEFAULTS,
@@ -23,14 +23,10 @@ import {
   voterSets,
 } from '../../../shardctrl/index.js';
 import type { ProblemCause } from '../../api/admin/cluster.js';
-import type { ClusterCapacity } from '../../config/resources/cluster-capacity.js';
-import type { ControllerClient } from '../map/controller-client.js';
 import type { DiskSpaceGuard } from '../map/disk-space-guard.js';
-import type { ShardMapCache } from '../map/shard-map-cache.js';
-import type { NodeHealth } from '../peers/node-health.js';
-import type { NodeLiveness } from '../peers/node-liveness.js';
 import { Deadline } from '../rpc/deadline.js';
 import { withTimeout } from '../rpc/waiting.js';
+import type { Components } from './components.js';
 
 const POLL_MS = 100;
 const CALL_TIMEOUT_MS = 1_000;
@@ -49,17 +45,10 @@ const FAULTS: Partial<Record<ProblemCause, MemberFault>> = {
   lagging: 'catching up',
 };
 
-interface StopGuardOptions {
-  readonly self: NodeId;
-  readonly clock: Clock;
-  readonly maps: ShardMapCache;
-  readonly controller: ControllerClient;
+interface StopGuardOptions
+  extends Components<'self' | 'clock' | 'maps' | 'controller' | 'liveness' | 'health' | 'capacity' | 'event'> {
   readonly shards: Pick<ShardPort, 'membership'>;
-  readonly liveness: NodeLiveness;
-  readonly health: NodeHealth;
-  readonly capacity: ClusterCapacity;
   readonly diskGuard: DiskSpaceGuard;
-  readonly event: EventSink;
 }
 
 interface Assessment {

@@ -2,10 +2,10 @@
  * Transfers this node's leaderships: before a planned shutdown, so that no write waits for an election or ends with an
  * unknown outcome, and while the node is degraded.
  */
-import { type Clock, NO_REPLICA, type NodeId, type Replica, type ReplicaHost } from '../../../raft/index.js';
-import { type NodeHealth, Severity } from '../peers/node-health.js';
-import type { NodeLiveness } from '../peers/node-liveness.js';
+import { NO_REPLICA, type NodeId, type Replica } from '../../../raft/index.js';
+import { Severity } from '../peers/node-health.js';
 import { delay } from '../rpc/waiting.js';
+import type { Components } from './components.js';
 
 const POLL_MS = 10;
 /** A degraded node waits this long before it transfers, so that heartbeats can show if its peers are degraded too. */
@@ -13,13 +13,7 @@ const SETTLE_MS = 1_000;
 /** The interval between transfers of one group. Long, because a failed one blocks writes for an election timeout. */
 const RETRY_MS = 5_000;
 
-interface TransferOptions {
-  readonly self: NodeId;
-  readonly clock: Clock;
-  readonly host: ReplicaHost;
-  readonly liveness: NodeLiveness;
-  readonly health: NodeHealth;
-}
+type TransferOptions = Components<'self' | 'clock' | 'host' | 'liveness' | 'health'>;
 
 /** Resolves when other nodes lead all local groups and no proposal is pending, or after `limitMs`. */
 export async function transferLeaderships(options: TransferOptions, limitMs: number): Promise<void> {

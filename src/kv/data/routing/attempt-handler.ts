@@ -5,9 +5,7 @@
 import { SlotState, shardName } from '../../../shardctrl/index.js';
 import { isReserved } from '../../api/data/reserved-keys.js';
 import { notANumber } from '../../api/result.js';
-import type { ClusterClock } from '../../cluster/map/cluster-clock.js';
-import type { LeaderCache } from '../../cluster/map/leader-cache.js';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import type { Components } from '../../cluster/replica/components.js';
 import type { LocalExecutor, Rejection } from '../../cluster/replica/local-executor.js';
 import { encodePositions, positionOf } from '../../cluster/replica/session-position.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';
@@ -44,10 +42,7 @@ const PHASES: Readonly<Record<number, string>> = {
   [SlotState.Importing]: 'importing',
 };
 
-export interface AttemptHandlerOptions {
-  readonly maps: ShardMapCache;
-  readonly leaders: LeaderCache;
-  readonly clusterClock: ClusterClock;
+export interface AttemptHandlerOptions extends Components<'maps' | 'leaders' | 'clusterClock'> {
   readonly executor: LocalExecutor;
 }
 

@@ -3,16 +3,14 @@
  * and the sender decides where to retry.
  */
 
-import type { ReplicaHost } from '../../../raft/index.js';
 import { slotOfKey } from '../../../shardctrl/index.js';
 import type { Span } from '../../api/telemetry/tracing.js';
-import type { ClusterClock } from '../../cluster/map/cluster-clock.js';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import type { Components } from '../../cluster/replica/components.js';
 import type { LocalExecutor } from '../../cluster/replica/local-executor.js';
 import { positionOf } from '../../cluster/replica/session-position.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';
 import { MAX_REQUEST_AGE_MS } from '../../cluster/rpc/deadline.js';
-import type { Reply, Rpc } from '../../cluster/rpc/rpc.js';
+import type { Reply } from '../../cluster/rpc/rpc.js';
 import { Method } from '../../cluster/rpc/typed-rpc.js';
 import { encodeLookup, encodeResult } from '../../storage/store/index.js';
 import { bundleHandler } from './bundle.js';
@@ -25,11 +23,7 @@ import {
   UNKNOWN_REPLY,
 } from './forward-codec.js';
 
-export interface ForwardServiceOptions {
-  readonly host: ReplicaHost;
-  readonly rpc: Rpc;
-  readonly maps: ShardMapCache;
-  readonly clusterClock: ClusterClock;
+export interface ForwardServiceOptions extends Components<'host' | 'rpc' | 'maps' | 'clusterClock'> {
   readonly executor: LocalExecutor;
 }
 

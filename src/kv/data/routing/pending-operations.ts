@@ -1,8 +1,7 @@
 /** Holds the router's operations from admission to their outcome. One timer drives all retries and timeouts. */
-import type { Clock, GroupId, NodeId, Timer } from '../../../raft/index.js';
+import type { GroupId, Timer } from '../../../raft/index.js';
 import { UNLIMITED } from '../../api/limits/allowance.js';
-import type { LeaderCache } from '../../cluster/map/leader-cache.js';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import type { Components } from '../../cluster/replica/components.js';
 import { Admission } from './admission.js';
 import type { Attempt } from './attempt.js';
 import { InflightRequests } from './inflight-requests.js';
@@ -20,11 +19,7 @@ const RESEND_BACKOFF = 4;
 /** How long the retry of a blocked attempt may take, relative to that attempt. */
 const ATTEMPT_MARGIN = 1.25;
 
-export interface PendingOperationsOptions {
-  readonly self: NodeId;
-  readonly clock: Clock;
-  readonly maps: ShardMapCache;
-  readonly leaders: LeaderCache;
+export interface PendingOperationsOptions extends Components<'self' | 'clock' | 'maps' | 'leaders'> {
   /** How long to wait for an attempt before retrying an idempotent operation. */
   readonly attemptMs: number;
   /** Limit on one client's in-flight operations. Further ones fail with `overloaded`. */

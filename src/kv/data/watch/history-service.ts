@@ -1,12 +1,11 @@
 /** The replica's side of a watch: serves history, samples and pinned records to this node and its peers. */
 
-import type { Clock, GroupId, Random, Replica, ReplicaHost } from '../../../raft/index.js';
+import type { Clock, GroupId, Replica, ReplicaHost } from '../../../raft/index.js';
 import { CONTROLLER_GROUP } from '../../../shardctrl/index.js';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import type { Components } from '../../cluster/replica/components.js';
 import { awaitRangeUnlock } from '../../cluster/replica/locked-reads.js';
 import type { PinnedViews } from '../../cluster/replica/pinned-views.js';
 import { kvMachineOf, readState } from '../../cluster/replica/state-access.js';
-import type { Rpc } from '../../cluster/rpc/rpc.js';
 import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';
 import { readBarrier } from '../../cluster/rpc/waiting.js';
 import type { PinnedRecords } from '../../storage/store/index.js';
@@ -15,12 +14,7 @@ import { type HistoryPage, type Sample, watchMethods } from './watch-methods.js'
 
 const PAGE = { limit: 256, maxBytes: 64 * 1024, keysOnly: false } as const;
 
-interface HistoryServiceOptions {
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly host: ReplicaHost;
-  readonly rpc: Rpc;
-  readonly maps: ShardMapCache;
+interface HistoryServiceOptions extends Components<'clock' | 'random' | 'host' | 'rpc' | 'maps'> {
   readonly retention: Pick<Retention, 'retain'>;
   readonly views: PinnedViews<PinnedRecords>;
   /** A replica that lags by more than this declines reads, so that watchers move to another one. */

@@ -1,15 +1,14 @@
 /** The replica's side of a backup: pauses a shard, pins its state and serves pages of it. */
-import type { Clock, GroupId, Replica, ReplicaHost, ThrottledJob } from '../../../raft/index.js';
+import type { GroupId, Replica, ThrottledJob } from '../../../raft/index.js';
 import { SlotState } from '../../../shardctrl/index.js';
 import { encodeFrame } from '../../api/format/page-frame.js';
 import type { LeaderResponse } from '../../cluster/map/leader-call.js';
+import type { Components } from '../../cluster/replica/components.js';
 import { PinnedViews } from '../../cluster/replica/pinned-views.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
-import type { Rpc } from '../../cluster/rpc/rpc.js';
 import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';
 import { delay } from '../../cluster/rpc/waiting.js';
-import type { Throttle } from '../../cluster/throttle/throttle.js';
 import type { LocalShards } from '../../reshard/migration/local-shards.js';
 import type { BackupView } from '../../storage/store/index.js';
 import { backupMethods, type Sample } from './backup-methods.js';
@@ -17,12 +16,8 @@ import { backupMethods, type Sample } from './backup-methods.js';
 const VIEW_LIMITS = { maxViews: 1_024, lifetimeMs: Number.POSITIVE_INFINITY };
 const DRAIN_POLL_MS = 1;
 
-interface BackupSourceOptions {
-  readonly clock: Clock;
-  readonly host: ReplicaHost;
-  readonly rpc: Rpc;
+interface BackupSourceOptions extends Components<'clock' | 'host' | 'rpc' | 'throttle'> {
   readonly shards: LocalShards;
-  readonly throttle: Throttle;
 }
 
 type Request<Name extends keyof typeof backupMethods> = RequestOf<(typeof backupMethods)[Name]>;

@@ -2,7 +2,7 @@
  * Pins all shards as of one instant, and relays requests to the pinned views. It keeps no state, so any node can serve
  * any request of a backup. See docs/design/backup.md.
  */
-import type { Clock, GroupId, NodeId, Random } from '../../../raft/index.js';
+import type { GroupId, NodeId } from '../../../raft/index.js';
 import {
   activeLevel,
   formatSlots,
@@ -14,13 +14,9 @@ import {
 import type { BackupCut } from '../../api/index.js';
 import { fail, ok, type Result } from '../../api/result.js';
 import { idGenerator } from '../../client/system-ports.js';
-import type { ClusterClock } from '../../cluster/map/cluster-clock.js';
-import type { ControllerClient } from '../../cluster/map/controller-client.js';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
-import type { ShardClient } from '../../cluster/replica/shard-client.js';
+import type { Components } from '../../cluster/replica/components.js';
 import { shardMethods } from '../../cluster/replica/shard-methods.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
-import type { Rpc } from '../../cluster/rpc/rpc.js';
 import { assignParts, isSelfContained, type Part } from './assign-parts.js';
 import { backupMethods, type Sample } from './backup-methods.js';
 
@@ -28,15 +24,9 @@ const STEP_MS = 2_000;
 const UNFORMED_PROBE_MS = 500;
 const MIN_BACKOFF_MS = 100;
 
-interface CutCoordinatorOptions {
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly clusterClock: ClusterClock;
-  readonly rpc: Rpc;
-  readonly maps: ShardMapCache;
-  readonly shardClient: ShardClient;
-  readonly controller: ControllerClient;
-}
+type CutCoordinatorOptions = Components<
+  'clock' | 'random' | 'clusterClock' | 'rpc' | 'maps' | 'shardClient' | 'controller'
+>;
 
 /** Ends one attempt at a cut. */
 class CutFailed extends Error {}

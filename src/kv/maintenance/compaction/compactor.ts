@@ -4,7 +4,6 @@
  */
 import * as z from 'zod';
 import type {
-  Clock,
   GroupId,
   LogStorage,
   NodeId,
@@ -16,12 +15,11 @@ import type {
 } from '../../../raft/index.js';
 import { groupLabel } from '../../../shardctrl/index.js';
 import { type NodeCompactionView, nodeCompaction } from '../../api/admin/compaction.js';
+import type { Components } from '../../cluster/replica/components.js';
 import { kvMachineOf, readState, shardReplicas } from '../../cluster/replica/state-access.js';
-import type { Rpc } from '../../cluster/rpc/rpc.js';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
 import { delay, withTimeout } from '../../cluster/rpc/waiting.js';
 import { reclaimPace } from '../../cluster/throttle/reclaim-pace.js';
-import type { Throttle } from '../../cluster/throttle/throttle.js';
 
 /** Reports a node's progress. `start` first requests the compaction of one replica or all. */
 export const compactionMethod = defineMethod(
@@ -69,14 +67,9 @@ const REASONS: Record<Exclude<Outcome, 'done'>, string> = {
   failed: "an error occurred; see the node's log",
 };
 
-interface CompactorOptions {
-  readonly self: NodeId;
-  readonly clock: Clock;
-  readonly host: ReplicaHost;
-  readonly rpc: Rpc;
+interface CompactorOptions extends Components<'self' | 'clock' | 'host' | 'rpc' | 'throttle'> {
   readonly log: LogStorage;
   readonly raft: RaftSettings;
-  readonly throttle: Throttle;
   readonly shortOfSpace: () => boolean;
   readonly isReachable: (node: NodeId) => boolean;
   /** Called when an open engine snapshot retains the group's garbage. */

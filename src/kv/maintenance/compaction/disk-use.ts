@@ -1,11 +1,10 @@
 /** Asks the nodes how much disk space they have, and how much their replicas take. */
 import * as z from 'zod';
-import { type DiskSpace, type GroupId, type NodeId, type ReplicaHost, spareBytes } from '../../../raft/index.js';
+import { type DiskSpace, type GroupId, type NodeId, spareBytes } from '../../../raft/index.js';
 import { CONTROLLER_GROUP, groupsOf, type ShardMap } from '../../../shardctrl/index.js';
 import type { DiskSpaceGuard } from '../../cluster/map/disk-space-guard.js';
-import type { NodeLiveness } from '../../cluster/peers/node-liveness.js';
+import type { Components } from '../../cluster/replica/components.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';
-import type { Rpc } from '../../cluster/rpc/rpc.js';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
 import { stateBytesOf } from './compactor.js';
 
@@ -26,11 +25,7 @@ const diskUseMethod = defineMethod(Method.DiskUse, z.object({}), diskUse);
 
 export type Disks = ReadonlyMap<NodeId, z.infer<typeof diskUse>>;
 
-interface DiskUseOptions {
-  readonly self: NodeId;
-  readonly liveness: NodeLiveness;
-  readonly host: ReplicaHost;
-  readonly rpc: Rpc;
+interface DiskUseOptions extends Components<'self' | 'liveness' | 'host' | 'rpc'> {
   readonly diskGuard: DiskSpaceGuard;
   readonly diskSpace: () => DiskSpace;
 }

@@ -3,7 +3,7 @@
  * starts from a survey, so an interrupted one can be repeated on any node. See docs/design/recovery.md.
  */
 
-import { type Clock, type EventSink, generationOf, type NodeId } from '../../../raft/index.js';
+import { generationOf, type NodeId } from '../../../raft/index.js';
 import {
   activeLevel,
   encodeControllerCommand,
@@ -14,8 +14,7 @@ import {
 } from '../../../shardctrl/index.js';
 import type { RecoveryView } from '../../api/index.js';
 import { fail, ok, type Result } from '../../api/result.js';
-import type { ClusterClock } from '../../cluster/map/cluster-clock.js';
-import type { Rpc } from '../../cluster/rpc/rpc.js';
+import type { Components } from '../../cluster/replica/components.js';
 import { encodeCommand } from '../../storage/store/index.js';
 import { readCommitEvidence } from './commit-evidence.js';
 import { planTransactions } from './doubtful-transactions.js';
@@ -26,12 +25,7 @@ import { type Assessment, confirmationCode, recoveryView } from './recovery-view
 import type { Survey } from './survey.js';
 import { SurvivorClient } from './survivor-client.js';
 
-interface CoordinatorOptions {
-  readonly clock: Clock;
-  readonly rpc: Rpc;
-  readonly clusterClock: ClusterClock;
-  readonly event: EventSink;
-}
+type CoordinatorOptions = Components<'clock' | 'rpc' | 'clusterClock' | 'event'>;
 
 /** Returns the preview unless `confirm` is given. Fails with `outcome_unknown` if the recovery stops halfway. */
 export async function recover(

@@ -2,12 +2,8 @@
 import { type Clock, forcedReplicaId, type GroupId, type Replica, type ReplicaHost } from '../../../raft/index.js';
 import { CONTROLLER_GROUP, type NodeEntry, slotsOf } from '../../../shardctrl/index.js';
 import { controllerMachineOf } from '../../cluster/map/controller-service.js';
-import type { NodeLevels } from '../../cluster/map/node-levels.js';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
-import type { AddressBook } from '../../cluster/peers/address-book.js';
-import type { NodeLiveness } from '../../cluster/peers/node-liveness.js';
+import type { Components } from '../../cluster/replica/components.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';
-import type { Rpc } from '../../cluster/rpc/rpc.js';
 import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';
 import { propose, readBarrier } from '../../cluster/rpc/waiting.js';
 import { type CommittedTxn, decodeCommits, decodePart, keysOf } from '../../storage/store/index.js';
@@ -25,17 +21,11 @@ const READ_BARRIER_TIMEOUT_MS = 1_000;
 const READS_PER_PAGE = 16;
 const READ_BYTES = 256 * 1024;
 
-interface SurvivorOptions {
+interface SurvivorOptions
+  extends Components<'clock' | 'rpc' | 'host' | 'maps' | 'levels' | 'addressBook' | 'liveness'> {
   readonly self: NodeEntry;
   /** As saved when the node started. */
   readonly clusterId: string | null;
-  readonly clock: Clock;
-  readonly rpc: Rpc;
-  readonly host: ReplicaHost;
-  readonly maps: ShardMapCache;
-  readonly levels: NodeLevels;
-  readonly addressBook: AddressBook;
-  readonly liveness: NodeLiveness;
 }
 
 export function serveRecovery(options: SurvivorOptions): void {

@@ -3,7 +3,7 @@
  * is idempotent, so a new leader repeats the current phase.
  */
 import * as z from 'zod';
-import type { NodeId, ReplicaHost } from '../../../raft/index.js';
+import type { NodeId } from '../../../raft/index.js';
 import {
   type DriverOptions,
   IGNORE_STALLS,
@@ -14,10 +14,9 @@ import {
   type SlotResponse,
 } from '../../../shardctrl/index.js';
 import { MAX_STALENESS_MS } from '../../api/limits/cluster-limits.js';
-import type { ShardClient } from '../../cluster/replica/shard-client.js';
+import type { Components } from '../../cluster/replica/components.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
-import type { Rpc } from '../../cluster/rpc/rpc.js';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
 import { encodeCommand, type KvCommand, levelOf } from '../../storage/store/index.js';
 
@@ -33,11 +32,7 @@ const hasClosedMethod = defineMethod(
   z.boolean(),
 );
 
-interface NodeParts {
-  readonly host: ReplicaHost;
-  readonly rpc: Rpc;
-  readonly shardClient: ShardClient;
-}
+type NodeParts = Components<'host' | 'rpc' | 'shardClient'>;
 
 /** Serves the driver's requests on this node. Returns a function that starts the driver and returns its `stop`. */
 export function serveRestores(node: NodeParts): (options: DriverOptions) => () => void {

@@ -3,9 +3,8 @@
  * scheduled scan that would delay a requested verification or a compaction.
  */
 
-import type { Clock, GroupId, ReplicaHost, Timer } from '../../../raft/index.js';
-import type { Rpc } from '../../cluster/rpc/rpc.js';
-import type { Throttle } from '../../cluster/throttle/throttle.js';
+import type { GroupId, ReplicaHost, Timer } from '../../../raft/index.js';
+import type { Components } from '../../cluster/replica/components.js';
 import { ScanJob } from './scan-job.js';
 import { type PrepareRequest, type ScanRequest, type ScanResponse, scanMethod } from './scan-schemas.js';
 
@@ -16,11 +15,8 @@ const ABANDONED_AFTER_MS = 7_000;
 const YIELD_MS = 3_000;
 const SWEEP_INTERVAL_MS = 1_000;
 
-interface ScanServiceOptions {
-  readonly clock: Clock;
+interface ScanServiceOptions extends Components<'clock' | 'rpc' | 'throttle'> {
   readonly host: Pick<ReplicaHost, 'get' | 'failed'>;
-  readonly rpc: Rpc;
-  readonly throttle: Throttle;
   /** True if an open snapshot of the shard's engine would block other work. */
   readonly blocksWork: (shard: GroupId) => boolean;
 }

@@ -4,7 +4,7 @@
  */
 
 import * as z from 'zod';
-import type { Clock, EventSink, GroupId, NodeId, Random } from '../../../raft/index.js';
+import type { GroupId, NodeId } from '../../../raft/index.js';
 import { LEVEL_2, parseShardName, type ShardEntry, type ShardMap, type ShardPort } from '../../../shardctrl/index.js';
 import type {
   Result,
@@ -15,12 +15,9 @@ import type {
   VerifyView,
 } from '../../api/index.js';
 import { fail } from '../../api/result.js';
-import type { ControllerClient } from '../../cluster/map/controller-client.js';
 import { noShard } from '../../cluster/map/no-shard.js';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
-import type { ShardClient } from '../../cluster/replica/shard-client.js';
+import type { Components } from '../../cluster/replica/components.js';
 import { shardMethods } from '../../cluster/replica/shard-methods.js';
-import type { Rpc } from '../../cluster/rpc/rpc.js';
 import { defineMethod, Method, type RequestOf } from '../../cluster/rpc/typed-rpc.js';
 import type { AuditedPlan } from './plan-verification.js';
 import { repairShard } from './repair.js';
@@ -51,18 +48,10 @@ const listMethod = defineMethod(
 );
 type Request = RequestOf<typeof runMethod>;
 
-interface VerifyServiceOptions {
-  readonly self: NodeId;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly rpc: Rpc;
-  readonly maps: ShardMapCache;
-  readonly controller: ControllerClient;
-  readonly shardClient: ShardClient;
+interface VerifyServiceOptions
+  extends Components<'self' | 'clock' | 'random' | 'rpc' | 'maps' | 'controller' | 'shardClient' | 'isDown' | 'event'> {
   readonly shards: Pick<ShardPort, 'leftoverReplicas' | 'membership'>;
   readonly leaderOf: (shard: GroupId) => NodeId | null;
-  readonly isDown: (node: NodeId) => boolean;
-  readonly event: EventSink;
   readonly failed: (error: unknown) => void;
 }
 

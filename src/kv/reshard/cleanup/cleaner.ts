@@ -2,7 +2,7 @@
  * Deletes the unowned rows of this node's replicas in the background, and then compacts their engines. Nothing here is
  * replicated. See docs/design/cleanup.md.
  */
-import type { Clock, GroupId, NodeId, Replica, ReplicaHost, Timer } from '../../../raft/index.js';
+import type { GroupId, Replica, Timer } from '../../../raft/index.js';
 import {
   NO_SLOTS,
   type PlanState,
@@ -12,12 +12,10 @@ import {
 } from '../../../shardctrl/index.js';
 import type { CleanupView } from '../../api/admin/plans.js';
 import type { ControllerClient } from '../../cluster/map/controller-client.js';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import type { Components } from '../../cluster/replica/components.js';
 import { kvMachineOf, readState, shardReplicas } from '../../cluster/replica/state-access.js';
-import type { Rpc } from '../../cluster/rpc/rpc.js';
 import { delay } from '../../cluster/rpc/waiting.js';
 import { reclaimPace } from '../../cluster/throttle/reclaim-pace.js';
-import type { Throttle } from '../../cluster/throttle/throttle.js';
 import type { KvStateMachine } from '../../storage/store/index.js';
 import { cleanupMethods } from './cleanup-methods.js';
 
@@ -33,14 +31,8 @@ const RESUMED_GARBAGE_SHARE = 1 / 32;
 
 type ReplicaCleanup = CleanupView['replicas'][number];
 
-interface CleanerOptions {
-  readonly self: NodeId;
-  readonly clock: Clock;
-  readonly host: ReplicaHost;
-  readonly rpc: Rpc;
-  readonly maps: ShardMapCache;
+interface CleanerOptions extends Components<'self' | 'clock' | 'host' | 'rpc' | 'maps' | 'throttle'> {
   readonly controller: Pick<ControllerClient, 'plan'>;
-  readonly throttle: Throttle;
   readonly shortOfSpace: () => boolean;
   readonly failed: (error: unknown) => void;
 }

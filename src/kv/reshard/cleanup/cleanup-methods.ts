@@ -3,9 +3,8 @@ import * as z from 'zod';
 import type { GroupId, NodeId } from '../../../raft/index.js';
 import { parseShardName, type SlotRanges, type UnownedRowHolders } from '../../../shardctrl/index.js';
 import { type CleanupView, replicaCleanup } from '../../api/admin/plans.js';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import type { Components } from '../../cluster/replica/components.js';
 import { slots } from '../../cluster/replica/shard-methods.js';
-import type { Rpc } from '../../cluster/rpc/rpc.js';
 import { defineMethod, Method, type RpcMethod } from '../../cluster/rpc/typed-rpc.js';
 
 const TIMEOUT_MS = 1_000;
@@ -20,11 +19,7 @@ export const cleanupMethods = {
   ),
 };
 
-interface Peers {
-  readonly rpc: Rpc;
-  readonly maps: ShardMapCache;
-  readonly isDown: (node: NodeId) => boolean;
-}
+type Peers = Components<'rpc' | 'maps' | 'isDown'>;
 
 /** Implements `ShardPort.expediteCleanup`. */
 export async function expediteCleanup(peers: Peers, shard: GroupId, slots: SlotRanges): Promise<UnownedRowHolders> {

@@ -1,7 +1,7 @@
 /** Implements the controller's `ShardPort` with RPCs to shard leaders and, for disk operations, to each member. */
 
 import * as z from 'zod';
-import type { Clock, GroupId, Index, NodeId, ReplicaHost } from '../../../raft/index.js';
+import type { GroupId, Index, NodeId } from '../../../raft/index.js';
 import {
   type CopyRequest,
   type CopyResponse,
@@ -21,11 +21,9 @@ import {
   type UnownedRowHolders,
 } from '../../../shardctrl/index.js';
 import type { DiskSpaceGuard } from '../../cluster/map/disk-space-guard.js';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import type { Components } from '../../cluster/replica/components.js';
 import { membersMethods } from '../../cluster/replica/members-methods.js';
-import type { ShardClient } from '../../cluster/replica/shard-client.js';
 import { shardMethods } from '../../cluster/replica/shard-methods.js';
-import type { Rpc } from '../../cluster/rpc/rpc.js';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
 import { expediteCleanup } from '../cleanup/cleanup-methods.js';
 import { SplitMembers } from './split-members.js';
@@ -41,15 +39,9 @@ type Status = z.infer<typeof statusResponseSchema>;
 
 const statusMethod = defineMethod(Method.NodeStatus, statusRequestSchema, statusResponseSchema);
 
-export interface ShardPortOptions {
-  readonly self: NodeId;
-  readonly clock: Clock;
-  readonly host: ReplicaHost;
-  readonly rpc: Rpc;
-  readonly maps: ShardMapCache;
-  readonly shardClient: ShardClient;
+export interface ShardPortOptions
+  extends Components<'self' | 'clock' | 'host' | 'rpc' | 'maps' | 'shardClient' | 'isDown'> {
   readonly diskGuard: Pick<DiskSpaceGuard, 'acceptsWrites'>;
-  readonly isDown: (node: NodeId) => boolean;
 }
 
 export class ShardPortAdapter implements ShardPort {

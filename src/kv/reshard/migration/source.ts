@@ -3,7 +3,7 @@
  * See docs/design/migration.md.
  */
 
-import type { Clock, NodeId, ReplicaHost, Work } from '../../../raft/index.js';
+import type { Work } from '../../../raft/index.js';
 import {
   type CopyResponse,
   type CutoverRequest,
@@ -14,11 +14,9 @@ import {
 } from '../../../shardctrl/index.js';
 import type { LeaderResponse } from '../../cluster/map/leader-call.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
-import type { LockQueues } from '../../cluster/replica/lock-queue.js';
-import type { ShardClient } from '../../cluster/replica/shard-client.js';
+import type { Components } from '../../cluster/replica/components.js';
 import type { CopyRequest } from '../../cluster/replica/shard-methods.js';
 import { readState } from '../../cluster/replica/state-access.js';
-import type { Throttle } from '../../cluster/throttle/throttle.js';
 import { encodeCommand } from '../../storage/store/index.js';
 import { type Copied, type CopyJob, copyAndInstall, copyChanges, copyRecords } from './copy-slots.js';
 import type { LocalShards } from './local-shards.js';
@@ -35,16 +33,11 @@ const SLICE_MS = 1_000;
 /** Other requests wait while a page is applied. Several of these fit into the window of a page stream. */
 const MAX_PAGE: Work = { rows: 256, bytes: 128 * 1024 };
 
-interface MigrationSourceOptions {
-  readonly self: NodeId;
-  readonly clock: Clock;
-  readonly host: ReplicaHost;
+interface MigrationSourceOptions
+  extends Components<'self' | 'clock' | 'host' | 'shardClient' | 'throttle' | 'lockQueues'> {
   readonly maps: Pick<ShardMapCache, 'epoch'>;
   readonly shards: LocalShards;
-  readonly shardClient: ShardClient;
-  readonly throttle: Throttle;
   readonly hints: Pick<OwnershipHints, 'broadcast'>;
-  readonly lockQueues: LockQueues;
   readonly orphans: OrphanedMoves;
 }
 

@@ -2,23 +2,18 @@
  * The steps that the controller's driver requests from each member of a split. They spare members a snapshot, and tell
  * the driver early that an attempt has failed. Safety does not depend on them.
  */
-import type { Clock, NodeId, Replica, ReplicaHost } from '../../../raft/index.js';
+import type { Replica } from '../../../raft/index.js';
 import type { ShardPort } from '../../../shardctrl/index.js';
+import type { Components } from '../../cluster/replica/components.js';
 import { shardMethods } from '../../cluster/replica/shard-methods.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
-import type { Rpc } from '../../cluster/rpc/rpc.js';
 import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';
 import { readBarrier } from '../../cluster/rpc/waiting.js';
 
 const STEP_MS = 3_000;
 const POLL_MS = 10;
 
-interface SplitMembersOptions {
-  readonly clock: Clock;
-  readonly host: ReplicaHost;
-  readonly rpc: Rpc;
-  readonly isDown: (node: NodeId) => boolean;
-}
+type SplitMembersOptions = Components<'clock' | 'host' | 'rpc' | 'isDown'>;
 
 type StepRequest = RequestOf<typeof shardMethods.splitStep>;
 

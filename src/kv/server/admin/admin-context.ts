@@ -1,6 +1,6 @@
 /** The parts of a node that admin handlers use, and helpers that several handlers share. */
 
-import type { Clock, NodeId, ReplicaHost, Transport } from '../../../raft/index.js';
+import type { NodeId } from '../../../raft/index.js';
 import {
   type ControllerCommand,
   type ControllerResult,
@@ -11,25 +11,15 @@ import {
 } from '../../../shardctrl/index.js';
 import type { AdminService, KvService } from '../../api/index.js';
 import { type Failure, fail, ok, type Result, upgradeRequired } from '../../api/result.js';
-import type { ClusterClock } from '../../cluster/map/cluster-clock.js';
-import type { ControllerClient, ControllerOutcome } from '../../cluster/map/controller-client.js';
+import type { ControllerOutcome } from '../../cluster/map/controller-client.js';
 import type { DiskSpaceGuard } from '../../cluster/map/disk-space-guard.js';
-import type { LeaderCache } from '../../cluster/map/leader-cache.js';
-import type { NodeLevels } from '../../cluster/map/node-levels.js';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
-import type { AddressBook } from '../../cluster/peers/address-book.js';
 import type { JoinRegistrar } from '../../cluster/peers/join-registrar.js';
 import type { LossReports } from '../../cluster/peers/loss-reports.js';
-import type { NodeHealth } from '../../cluster/peers/node-health.js';
-import type { NodeLiveness } from '../../cluster/peers/node-liveness.js';
 import type { Readmission } from '../../cluster/peers/readmission.js';
 import type { RemovedIds } from '../../cluster/peers/removed-ids.js';
 import type { ServiceState } from '../../cluster/peers/service-state.js';
-import type { ShardClient } from '../../cluster/replica/shard-client.js';
+import type { NodeComponents } from '../../cluster/replica/components.js';
 import type { StopGuard } from '../../cluster/replica/stop-guard.js';
-import type { Rpc } from '../../cluster/rpc/rpc.js';
-import type { Throttle } from '../../cluster/throttle/throttle.js';
-import type { ClusterCapacity } from '../../config/resources/cluster-capacity.js';
 import type { CutCoordinator } from '../../maintenance/backup/cut-coordinator.js';
 import type { VerifyService } from '../../maintenance/verify/verify-service.js';
 import type { BalanceService } from '../../reshard/load/balance-service.js';
@@ -38,31 +28,15 @@ import type { LoadService } from '../../reshard/load/load-service.js';
 import type { Monitor } from '../../telemetry/monitor/monitor.js';
 import type { SplitSpace } from './plans/split-space.js';
 
-export interface AdminContext {
-  readonly self: NodeId;
-  readonly clock: Clock;
-  readonly clusterClock: ClusterClock;
+export interface AdminContext extends NodeComponents {
   readonly secretBytes: (length: number) => Buffer;
   readonly valueBytes: number;
   readonly kv: Pick<KvService, 'list' | 'leases'>;
-  readonly host: ReplicaHost;
-  readonly maps: ShardMapCache;
-  readonly levels: NodeLevels;
-  readonly leaders: LeaderCache;
-  readonly controller: ControllerClient;
-  readonly liveness: NodeLiveness;
-  readonly health: NodeHealth;
   readonly losses: LossReports;
   readonly diskSpace: DiskSpaceGuard;
-  readonly capacity: ClusterCapacity;
   readonly splitSpace: SplitSpace;
-  readonly rpc: Rpc;
-  readonly transport: Transport;
   readonly shards: ShardPort;
-  readonly shardClient: ShardClient;
   readonly stopGuard: StopGuard;
-  readonly throttle: Throttle;
-  readonly addressBook: AddressBook;
   readonly registrar: JoinRegistrar;
   readonly readmission: Readmission;
   readonly removedIds: RemovedIds;
@@ -72,7 +46,6 @@ export interface AdminContext {
   readonly loads: LoadService;
   readonly backups: CutCoordinator;
   readonly balance: BalanceService;
-  readonly controllerNodes: () => readonly NodeId[];
   readonly verifier: VerifyService;
   readonly recover: AdminService['recover'];
 }

@@ -1,15 +1,12 @@
 /** The components that the metrics of a node read, and helpers for series per replica. */
-import type { Replica, ReplicaHost } from '../../../raft/index.js';
+import type { Replica } from '../../../raft/index.js';
 import { CONTROLLER_GROUP, groupLabel } from '../../../shardctrl/index.js';
 import type { AdminService } from '../../api/index.js';
 import type { Authenticator } from '../../auth/authenticator.js';
-import type { ClusterClock } from '../../cluster/map/cluster-clock.js';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
-import type { NodeHealth } from '../../cluster/peers/node-health.js';
+import type { Components } from '../../cluster/replica/components.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';
 import type { StopGuard } from '../../cluster/replica/stop-guard.js';
 import type { RateController } from '../../cluster/throttle/rate-controller.js';
-import type { Throttle } from '../../cluster/throttle/throttle.js';
 import type { Coordination } from '../../data/lease/coordination.js';
 import type { Router } from '../../data/routing/router.js';
 import type { SnapshotService } from '../../data/snapshot/snapshot-service.js';
@@ -20,19 +17,14 @@ import type { KvStateMachine } from '../../storage/store/index.js';
 import type { Monitor } from '../monitor/monitor.js';
 import type { Series } from './metric.js';
 
-export interface MetricSources {
+export interface MetricSources extends Components<'health' | 'clusterClock' | 'host' | 'maps' | 'throttle'> {
   readonly admin: AdminService;
   readonly auth: Authenticator;
   readonly cacheReads: Readonly<Record<string, number>>;
   readonly idempotencyChecks: Readonly<Record<'filtered' | 'missing' | 'found', number>>;
-  readonly health: NodeHealth;
-  readonly clusterClock: ClusterClock;
-  readonly host: ReplicaHost;
-  readonly maps: ShardMapCache;
   readonly monitor: Monitor;
   readonly router: Router;
   readonly stopGuard: StopGuard;
-  readonly throttle: Throttle;
   readonly rateController: RateController;
   readonly load: LoadMeter;
   readonly snapshots: SnapshotService;

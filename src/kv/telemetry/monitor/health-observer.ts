@@ -1,21 +1,14 @@
 /** Logs changes of this node's readiness, of its peers' reachability and of the leaders of its replicas. */
-import type { Clock, EventSink, GroupId, NodeId, Replica, ReplicaHost, Timer } from '../../../raft/index.js';
+import type { GroupId, NodeId, Replica, Timer } from '../../../raft/index.js';
 import { groupName } from '../../../shardctrl/index.js';
 import type { ReadinessView } from '../../api/index.js';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
-import type { NodeLiveness } from '../../cluster/peers/node-liveness.js';
+import type { Components } from '../../cluster/replica/components.js';
 import { type Condition, ConditionLog } from './condition-log.js';
 
 const POLL_MS = 1_000;
 
-export interface HealthObserverOptions {
-  readonly self: NodeId;
-  readonly clock: Clock;
-  readonly host: ReplicaHost;
-  readonly maps: ShardMapCache;
-  readonly liveness: NodeLiveness;
+export interface HealthObserverOptions extends Components<'self' | 'clock' | 'host' | 'maps' | 'liveness' | 'event'> {
   readonly readiness: () => ReadinessView;
-  readonly event: EventSink;
 }
 
 export class HealthObserver {

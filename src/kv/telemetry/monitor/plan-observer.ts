@@ -2,7 +2,6 @@
  * Logs the state changes of plans. It runs on every member of the controller, so that no change goes unlogged when the
  * leader fails.
  */
-import type { Clock, EventSink, ReplicaHost } from '../../../raft/index.js';
 import {
   CONTROLLER_GROUP,
   type ControllerStateMachine,
@@ -12,15 +11,10 @@ import {
   type PlanState,
   shardName,
 } from '../../../shardctrl/index.js';
-import type { ClusterClock } from '../../cluster/map/cluster-clock.js';
 import { controllerMachineOf } from '../../cluster/map/controller-service.js';
+import type { Components } from '../../cluster/replica/components.js';
 
-export interface PlanObserverOptions {
-  readonly clock: Clock;
-  readonly clusterClock: ClusterClock;
-  readonly host: ReplicaHost;
-  readonly event: EventSink;
-}
+export type PlanObserverOptions = Components<'clock' | 'clusterClock' | 'host' | 'event'>;
 
 export class PlanObserver {
   readonly #options: PlanObserverOptions;

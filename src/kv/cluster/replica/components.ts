@@ -1,0 +1,47 @@
+/** Declares the components that a node creates once and passes to its services. */
+
+import type { Clock, EventSink, GroupId, NodeId, Random, ReplicaHost, Transport } from '../../../raft/index.js';
+import type { ClusterCapacity } from '../../config/resources/cluster-capacity.js';
+import type { ClusterClock } from '../map/cluster-clock.js';
+import type { ControllerClient } from '../map/controller-client.js';
+import type { LeaderCache } from '../map/leader-cache.js';
+import type { NodeLevels } from '../map/node-levels.js';
+import type { ProposalClock } from '../map/proposal-clock.js';
+import type { ShardMapCache } from '../map/shard-map-cache.js';
+import type { AddressBook } from '../peers/address-book.js';
+import type { NodeHealth } from '../peers/node-health.js';
+import type { NodeLiveness } from '../peers/node-liveness.js';
+import type { Rpc } from '../rpc/rpc.js';
+import type { Throttle } from '../throttle/throttle.js';
+import type { LockQueues } from './lock-queue.js';
+import type { ShardClient } from './shard-client.js';
+import type { WriteBarriers } from './write-barriers.js';
+
+export interface NodeComponents {
+  readonly self: NodeId;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly transport: Transport;
+  readonly event: EventSink;
+  readonly rpc: Rpc;
+  readonly host: ReplicaHost;
+  readonly maps: ShardMapCache;
+  readonly levels: NodeLevels;
+  readonly clusterClock: ClusterClock;
+  readonly addressBook: AddressBook;
+  readonly liveness: NodeLiveness;
+  readonly health: NodeHealth;
+  readonly leaders: LeaderCache;
+  readonly capacity: ClusterCapacity;
+  readonly controller: ControllerClient;
+  readonly shardClient: ShardClient;
+  readonly lockQueues: LockQueues;
+  readonly writeBarriers: WriteBarriers;
+  readonly throttle: Throttle;
+  readonly isDown: (node: NodeId) => boolean;
+  readonly controllerNodes: () => readonly NodeId[];
+  readonly proposalClockOf: (group: GroupId) => ProposalClock;
+}
+
+/** The named components only, so that the options of a service state what it depends on. */
+export type Components<Name extends keyof NodeComponents> = Pick<NodeComponents, Name>;
