@@ -1,5 +1,5 @@
 /** Renders a plan before it starts: moves, new shards, resulting distribution and estimated duration. */
-import type { PlanView } from '../../client/index.js';
+import type { PlanMoveView, PlanView } from '../../client/index.js';
 import type { Colors } from '../common/output.js';
 import { byteText, countText, durationText, plural, shorten } from './format.js';
 import { type Column, renderTable } from './table.js';
@@ -74,18 +74,23 @@ function predictedText({ predicted }: PlanView): string {
 
 const SLOTS_WIDTH = 48;
 
-const PLAN_COLUMNS: readonly Column[] = [
+export const PLAN_COLUMNS: readonly Column[] = [
   { title: 'MOVE' },
   { title: 'FROM' },
   { title: 'TO' },
   { title: 'METHOD' },
   { title: 'COUNT', right: true },
 ];
-const SIZE_COLUMNS: readonly Column[] = [
+export const SIZE_COLUMNS: readonly Column[] = [
   { title: 'KEYS', right: true },
   { title: 'BYTES', right: true },
 ];
 const SLOTS_COLUMN: Column = { title: 'SLOTS' };
+
+/** The cells of a move under `PLAN_COLUMNS`. */
+export function planCells(move: PlanMoveView): string[] {
+  return [move.id, move.from, move.to, move.method, String(move.slot_count)];
+}
 
 export function planSummary(plan: PlanView): string {
   const slots = plan.moves.reduce((sum, move) => sum + move.slot_count, 0);
@@ -126,11 +131,7 @@ function renderPlanned(colors: Colors, plan: PlanView): Promise<string> {
   // Once a plan runs, `keys` and `bytes` count progress instead of size.
   const hasSizes = plan.state === 'planned' && plan.moves.some((move) => move.keys !== null);
   const rows = plan.moves.map((move) => [
-    move.id,
-    move.from,
-    move.to,
-    move.method,
-    String(move.slot_count),
+    ...planCells(move),
     ...(hasSizes ? [countText(move.keys), byteText(move.bytes)] : []),
     shorten(move.slots, SLOTS_WIDTH),
   ]);

@@ -4,18 +4,20 @@ import type { Colors } from '../common/output.js';
 import { cleanupSummary } from './cleanup.js';
 import { byteText, countText, durationText, plural, shorten } from './format.js';
 import { impactLines } from './plan-impact.js';
-import { estimateText, planSummary, replicaChangeLines } from './plan-preview.js';
+import {
+  estimateText,
+  PLAN_COLUMNS,
+  planCells,
+  planSummary,
+  replicaChangeLines,
+  SIZE_COLUMNS,
+} from './plan-preview.js';
 import { type Column, renderTable } from './table.js';
 
 const MOVE_COLUMNS: readonly Column[] = [
-  { title: 'MOVE' },
-  { title: 'FROM' },
-  { title: 'TO' },
-  { title: 'METHOD' },
-  { title: 'COUNT', right: true },
+  ...PLAN_COLUMNS,
   { title: 'PHASE' },
-  { title: 'KEYS', right: true },
-  { title: 'BYTES', right: true },
+  ...SIZE_COLUMNS,
   { title: 'RATE SINCE START', right: true },
   { title: 'ETA', right: true },
   { title: 'PAUSE', right: true },
@@ -34,11 +36,7 @@ export const rateAndEta = (move: PlanMoveView): string[] => [
 
 function renderMoves(colors: Colors, plan: PlanView): Promise<string> {
   const rows = plan.moves.map((move) => [
-    move.id,
-    move.from,
-    move.to,
-    move.method,
-    String(move.slot_count),
+    ...planCells(move),
     move.phase === 'done' ? colors.green(move.phase) : move.phase,
     countText(move.keys),
     byteText(move.bytes),
@@ -146,8 +144,7 @@ const BATCH_COLUMNS: readonly Column[] = [
   { title: 'TO' },
   { title: 'METHOD' },
   { title: 'SLOTS' },
-  { title: 'KEYS', right: true },
-  { title: 'BYTES', right: true },
+  ...SIZE_COLUMNS,
   { title: 'PAUSE', right: true },
   { title: 'EPOCH', right: true },
   { title: 'CHECKSUM' },
