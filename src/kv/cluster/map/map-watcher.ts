@@ -4,8 +4,7 @@
  */
 
 import type { Clock, ReplicaHost, Timer } from '../../../raft/index.js';
-import type { ControllerStateMachine } from '../../../shardctrl/index.js';
-import { CONTROLLER_GROUP } from '../../../shardctrl/index.js';
+import { CONTROLLER_GROUP, type ControllerStateMachine } from '../../../shardctrl/index.js';
 import { delay } from '../rpc/waiting.js';
 import type { ControllerClient } from './controller-client.js';
 import { controllerMachineOf } from './controller-service.js';

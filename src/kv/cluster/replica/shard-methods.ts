@@ -10,8 +10,7 @@ import {
 } from '../../../shardctrl/index.js';
 import { COMMAND_HEAD_BYTES } from '../../storage/store/index.js';
 import { defineLeaderMethod } from '../map/leader-call.js';
-import type { RequestOf } from '../rpc/typed-rpc.js';
-import { defineMethod, Method } from '../rpc/typed-rpc.js';
+import { defineMethod, Method, type RequestOf } from '../rpc/typed-rpc.js';
 
 const slot = z
   .number()

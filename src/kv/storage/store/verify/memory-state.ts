@@ -4,8 +4,7 @@
  */
 
 import { addSum, digestText } from '../../../api/format/digest.js';
-import type { SlotArrays } from '../format/slot-totals.js';
-import { copySlotArrays } from '../format/slot-totals.js';
+import { copySlotArrays, type SlotArrays } from '../format/slot-totals.js';
 import { BLOCK_SLOTS, BLOCKS, type SlotControl } from '../state/slot-control.js';
 import { hashSlot } from '../state/slot-hash.js';
 import { type Meta, type StoreState, stateHashOf } from '../state/store-state.js';

@@ -12,8 +12,7 @@ import {
   Table,
   tableStart,
 } from '../format/key-layout.js';
-import type { SlotArrays } from '../format/slot-totals.js';
-import { newSlotArrays } from '../format/slot-totals.js';
+import { newSlotArrays, type SlotArrays } from '../format/slot-totals.js';
 import { type AfterPage, eachRow, type ScanSource } from './each-row.js';
 import type { Findings } from './findings.js';
 import { IndexCheck } from './index-check.js';
