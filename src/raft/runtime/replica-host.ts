@@ -14,26 +14,16 @@ import {
 } from '../core/index.js';
 import {
   Channel,
-  type Clock,
-  type LogStorage,
-  type Random,
   type RecoveredGroup,
   type SnapshotThrottle,
   type StateEngine,
-  type StateEngines,
-  type StateMachine,
   type Timer,
   type Transport,
 } from '../ports.js';
 import { decodeMessages } from '../transport/index.js';
 import { RowCache } from './apply/row-cache.js';
 import { asError, isCorruption, ReplicaCorruptError, UnsupportedFormatError } from './context/corruption.js';
-import {
-  type EventSink,
-  type RaftSettings,
-  type ReplicaEnvironment,
-  TICKS_PER_HEARTBEAT,
-} from './context/environment.js';
+import { type ReplicaEnvironment, TICKS_PER_HEARTBEAT } from './context/environment.js';
 import { RaftStats } from './context/raft-stats.js';
 import { DiskMonitor } from './disk-monitor.js';
 import { forcedLog, forcedReplicaId } from './forced-log.js';
@@ -47,24 +37,20 @@ import { decodeSnapshotFrame } from './snapshot/snapshot-codec.js';
 import { readStopNote } from './stop-note.js';
 import { TurnLoop } from './turn-loop.js';
 
-interface ReplicaHostOptions {
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly log: LogStorage;
+interface ReplicaHostOptions
+  extends Pick<
+    ReplicaEnvironment,
+    'clock' | 'random' | 'log' | 'engines' | 'settings' | 'newMachine' | 'fatal' | 'event'
+  > {
   readonly transport: Transport;
-  readonly engines: StateEngines;
   /** Without one, snapshots run at full speed. */
   readonly throttle?: SnapshotThrottle | undefined;
   /** Default: always. */
   readonly maySendFiles?: ReplicaEnvironment['maySendFiles'];
-  readonly settings: RaftSettings;
-  readonly newMachine: (group: GroupId) => StateMachine;
   /** Called with the number of groups in the log before any is opened. If it throws, `open` rejects. */
   readonly beforeResume?: ((groups: number) => void) | undefined;
   /** Called when a replica is created or removed, or its role, leader or health changes. */
   readonly changed: (group: GroupId) => void;
-  readonly fatal: (error: Error) => void;
-  readonly event: EventSink;
 }
 
 /** A replica that has failed. It does not vote or acknowledge. Its files stay until it is removed. */
