@@ -1,12 +1,7 @@
 /** Public interface of the shard state machine. See docs/design/storage.md. */
 export type {
-  Condition,
-  DeleteCommand,
-  Idempotency,
   KvRecord,
   ListItem,
-  PutCommand,
-  WriteCommand,
   WriteResult,
 } from '../../api/data/keys.js';
 export type { BackupView } from './backup/backup-view.js';

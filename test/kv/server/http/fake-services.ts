@@ -1,5 +1,6 @@
 /** In-memory fakes of a node's key and admin services, which record the calls made by the HTTP layer. */
 import { ADMIN_ROUTE_NAMES, type AdminRouteName } from '../../../../src/kv/api/admin/routes.js';
+import type { Condition } from '../../../../src/kv/api/data/keys.js';
 import type {
   AdminService,
   DeleteRangeOutcome,
@@ -21,7 +22,6 @@ import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.js
 import { runBatch } from '../../../../src/kv/data/routing/batch.js';
 import { deleteRange } from '../../../../src/kv/data/routing/delete-range.js';
 import { openSession } from '../../../../src/kv/data/routing/session.js';
-import type { Condition } from '../../../../src/kv/storage/store/index.js';
 
 interface Stored {
   key: Buffer;

@@ -1,8 +1,9 @@
 /** Tests key expiry and the leader's scan for due keys. */
 import { beforeEach, describe, expect, it, vi } from 'vitest';
+import type { Condition } from '../../../../../src/kv/api/data/keys.js';
 import { CorruptStateError } from '../../../../../src/kv/api/format/corrupt-state-error.js';
 import { keyExpiryKey, Table, timeOfExpiry } from '../../../../../src/kv/storage/store/format/key-layout.js';
-import { type Condition, IDEMPOTENCY_TTL_MS, type KvResult } from '../../../../../src/kv/storage/store/index.js';
+import { IDEMPOTENCY_TTL_MS, type KvResult } from '../../../../../src/kv/storage/store/index.js';
 import { type SlotRanges, slotOfKey } from '../../../../../src/shardctrl/index.js';
 import { del, EVERYTHING, idempotencyOf, put, SWEPT_MS } from '../support/commands.js';
 import { A } from '../support/few-slots.js';

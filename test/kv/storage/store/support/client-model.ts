@@ -1,13 +1,7 @@
 /** A model of the key-value state that predicts and checks the result of each client request. */
 import { expect } from 'vitest';
-import type {
-  Condition,
-  KvRecord,
-  KvResult,
-  KvStateMachine,
-  PutCommand,
-  WriteCommand,
-} from '../../../../../src/kv/storage/store/index.js';
+import type { Condition, PutCommand, WriteCommand } from '../../../../../src/kv/api/data/keys.js';
+import type { KvRecord, KvResult, KvStateMachine } from '../../../../../src/kv/storage/store/index.js';
 import { IDEMPOTENCY_TTL_MS } from '../../../../../src/kv/storage/store/index.js';
 
 interface RecordedResult {

@@ -1,13 +1,7 @@
 /** Builds commands for tests. */
-import {
-  type Condition,
-  type DeleteCommand,
-  IDEMPOTENCY_SWEEP_MS,
-  IDEMPOTENCY_TTL_MS,
-  type Idempotency,
-  type PutCommand,
-  type TxnPart,
-} from '../../../../../src/kv/storage/store/index.js';
+
+import type { Condition, DeleteCommand, Idempotency, PutCommand } from '../../../../../src/kv/api/data/keys.js';
+import { IDEMPOTENCY_SWEEP_MS, IDEMPOTENCY_TTL_MS, type TxnPart } from '../../../../../src/kv/storage/store/index.js';
 import { ALL_SLOTS, type SlotRanges } from '../../../../../src/shardctrl/index.js';
 
 export const EVERYTHING: SlotRanges = ALL_SLOTS;

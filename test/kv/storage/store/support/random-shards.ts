@@ -3,7 +3,7 @@
  * clock skew. One slot is checked after every step.
  */
 import { expect } from 'vitest';
-import type { Condition, WriteCommand } from '../../../../../src/kv/storage/store/index.js';
+import type { Condition, WriteCommand } from '../../../../../src/kv/api/data/keys.js';
 import { containsSlot, slotOfKey, slotsOf, subtractSlots } from '../../../../../src/shardctrl/index.js';
 import { SimRandom } from '../../../../support/random.js';
 import { ClientModel } from './client-model.js';
