@@ -7,6 +7,7 @@ import * as z from 'zod';
 import type { Clock, Identity, NodeId, ReplicaHost } from '../../../raft/index.js';
 import { type CorruptReplica, isIdTaken, type UnfitReplica } from '../../../shardctrl/index.js';
 import type { ShardMapCache } from '../map/shard-map-cache.js';
+import type { MessageOf } from '../rpc/typed-rpc.js';
 import type { SpaceShortage } from './space-shortage.js';
 
 /** How long a claim is reported. A running claimant renews it, because it reconnects at least once a second. */
@@ -20,7 +21,7 @@ export const lossReportSchema = z.object({
   claims: z.array(z.object({ node: z.string(), incarnation: z.string() })).max(MAX_CLAIMS),
 });
 
-export type LossReport = z.infer<typeof lossReportSchema>;
+export type LossReport = MessageOf<typeof lossReportSchema>;
 
 interface LossReportsOptions {
   readonly self: NodeId;

@@ -5,16 +5,15 @@
 
 import * as z from 'zod';
 import type { Clock, GroupId, NodeId, Timer } from '../../../raft/index.js';
-import { type NodeEntry, nodeEntrySchema } from '../../../shardctrl/index.js';
+import { nodeEntrySchema } from '../../../shardctrl/index.js';
 import { levelDbBuild, type ProblemCause, problemCause } from '../../api/admin/cluster.js';
-import { type CapacityReport, capacityReportSchema } from '../../config/resources/cluster-capacity.js';
-import { type ClockReport, type ClusterClock, clockReportSchema } from '../map/cluster-clock.js';
+import { capacityReportSchema } from '../../config/resources/cluster-capacity.js';
+import { type ClusterClock, clockReportSchema } from '../map/cluster-clock.js';
 import type { Rpc } from '../rpc/rpc.js';
-import { defineMethod, Method } from '../rpc/typed-rpc.js';
-import { type RateController, type ThrottleReport, throttleReportSchema } from '../throttle/rate-controller.js';
-import type { NodeAddress } from './address-book.js';
-import { type LossReport, lossReportSchema } from './loss-reports.js';
-import { type DelayReport, delayReportSchema } from './slow-node-detector.js';
+import { defineMethod, type MessageOf, Method } from '../rpc/typed-rpc.js';
+import { type RateController, throttleReportSchema } from '../throttle/rate-controller.js';
+import { lossReportSchema } from './loss-reports.js';
+import { delayReportSchema } from './slow-node-detector.js';
 
 const HEARTBEAT_INTERVAL_MS = 1_000;
 const SUSPECT_AFTER_MS = 3_000;
@@ -34,83 +33,55 @@ export interface Problem {
 const levelDbReportSchema = z.object({ build: levelDbBuild, warns: z.boolean() });
 export type LevelDbReport = z.infer<typeof levelDbReportSchema>;
 
-/** Sent as both request and response. The property names are part of the peer protocol. */
-export interface Heartbeat {
-  readonly node: NodeEntry;
-  readonly clocks: ClockReport;
-  readonly clusterId: string | null;
-  readonly epoch: number;
-  readonly controllerLeader: NodeId | null;
-  /** The controller's members in the sender's map, for receivers with an older map or none. */
-  readonly controllers: readonly NodeAddress[];
-  /** True if the sender wants to join the cluster. */
-  readonly joins: boolean;
-  /** The sender's initial controller voters. Empty if it does not bootstrap. */
-  readonly initialVoters: readonly NodeId[];
-  /** The members' incarnations, as far as the sender has fixed them. Sent only while a node lacks the cluster id. */
-  readonly incarnations?: Readonly<Record<NodeId, string>> | undefined;
-  /** The sender's process start time on its own clock. Release 0.3.0 requires it. */
-  readonly startedMs: number;
-  /** The highest feature level of the sender's build, and the minimum level of its data directory. */
-  readonly supportedLevel: number;
-  readonly minLevel: number;
-  /** Nodes that responded to the sender recently, to which it can relay requests. */
-  readonly reaches: readonly NodeId[];
-  /** Where the sender is connected to nodes with a host name that the receiver does not reach. Omitted if empty. */
-  readonly ips?: Readonly<Record<NodeId, string>> | undefined;
-  /** True if the sender's disk is nearly full. A shard rejects new data if most of its members report this. */
-  readonly nearlyFull: boolean;
-  /** See `ServiceState`. Omitted if false. */
-  readonly servesClients?: boolean | undefined;
-  /** Omitted if there are none. */
-  readonly problems?: readonly Problem[] | undefined;
-  /** The sender's groups whose leader it does not know. Omitted if there are none. */
-  readonly leaderless?: readonly GroupId[] | undefined;
-  /** Not sent by release 0.3.0. */
-  readonly delays?: DelayReport | undefined;
-  readonly capacity?: CapacityReport | undefined;
-  /** Omitted if there is nothing to report. */
-  readonly losses?: LossReport | undefined;
-  readonly throttle?: ThrottleReport | undefined;
-  /** Sent only with TLS. */
-  readonly certificateExpiresMs?: number | undefined;
-  /** Not sent by release 0.3.0. */
-  readonly levelDb?: LevelDbReport | undefined;
-  /** Present once the sender has been asked to stop. It may serve for a while longer. Not sent by release 0.3.0. */
-  readonly stopping?: true | undefined;
-}
-
-export type LocalStatus = Omit<Heartbeat, 'clocks' | 'reaches'>;
-
-const heartbeatSchema: z.ZodType<Heartbeat> = z.object({
+const heartbeatSchema = z.object({
   node: nodeEntrySchema,
   clocks: clockReportSchema,
   clusterId: z.string().nullable(),
   epoch: z.number(),
   controllerLeader: z.string().nullable(),
+  /** The controller's members in the sender's map, for receivers with an older map or none. */
   controllers: z.array(z.object({ id: z.string(), peer: z.string() })).max(100),
+  /** True if the sender wants to join the cluster. */
   joins: z.boolean(),
+  /** The sender's initial controller voters. Empty if it does not bootstrap. */
   initialVoters: z.array(z.string()).max(100),
+  /** The members' incarnations, as far as the sender has fixed them. Sent only while a node lacks the cluster id. */
   incarnations: z.record(z.string(), z.string()).optional(),
+  /** The sender's process start time on its own clock. Release 0.3.0 requires it. */
   startedMs: z.number(),
+  /** The highest feature level of the sender's build, and the minimum level of its data directory. */
   supportedLevel: z.int().min(1),
   minLevel: z.int().min(1),
+  /** Nodes that responded to the sender recently, to which it can relay requests. */
   reaches: z.array(z.string()),
+  /** Where the sender is connected to nodes with a host name that the receiver does not reach. Omitted if empty. */
   ips: z.record(z.string(), z.string()).optional(),
   capacity: capacityReportSchema.optional(),
+  /** True if the sender's disk is nearly full. A shard rejects new data if most of its members report this. */
   nearlyFull: z.boolean(),
+  /** See `ServiceState`. Omitted if false. */
   servesClients: z.boolean().optional(),
+  /** Omitted if there are none. */
   problems: z
     .array(z.object({ cause: problemCause.exclude(['slow']), groups: z.array(z.int()).nullable() }))
     .optional(),
+  /** The sender's groups whose leader it does not know. Omitted if there are none. */
   leaderless: z.array(z.int()).optional(),
+  /** Not sent by release 0.3.0. */
   delays: delayReportSchema.optional(),
+  /** Omitted if there is nothing to report. */
   losses: lossReportSchema.optional(),
   throttle: throttleReportSchema.optional(),
+  /** Sent only with TLS. */
   certificateExpiresMs: z.number().optional(),
+  /** Not sent by release 0.3.0. */
   levelDb: levelDbReportSchema.optional(),
+  /** Present once the sender has been asked to stop. It may serve for a while longer. Not sent by release 0.3.0. */
   stopping: z.literal(true).optional(),
 });
+/** Sent as both request and response. The property names are part of the peer protocol. */
+export type Heartbeat = MessageOf<typeof heartbeatSchema>;
+export type LocalStatus = Omit<Heartbeat, 'clocks' | 'reaches'>;
 
 const NO_NODES: readonly NodeId[] = [];
 
@@ -124,7 +95,7 @@ interface PeerRecord {
   readonly healthySinceMs: number;
 }
 
-const heartbeatMethod = defineMethod(Method.Hello, heartbeatSchema, heartbeatSchema);
+const heartbeatMethod = defineMethod<Heartbeat, Heartbeat>(Method.Hello, heartbeatSchema, heartbeatSchema);
 
 interface NodeLivenessOptions {
   readonly clock: Clock;

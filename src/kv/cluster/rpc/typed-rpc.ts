@@ -59,6 +59,10 @@ export interface RpcMethod<Request, Response> {
 
 export type RequestOf<M extends RpcMethod<unknown, unknown>> = z.infer<M['request']>;
 
+type Immutable<T> = T extends Uint8Array ? Uint8Array : { readonly [K in keyof T]: Immutable<T[K]> };
+/** The message that a schema describes, read-only at every depth. */
+export type MessageOf<Schema extends z.ZodType> = Immutable<z.infer<Schema>>;
+
 /**
  * Declares a method for `Rpc.serve` and `Rpc.request`. Property names in the schemas are part of the peer protocol.
  * Several methods may share a number if a literal field such as `kind` tells their requests apart.

@@ -5,6 +5,7 @@
  */
 import * as z from 'zod';
 import type { Clock, NodeId, Timer } from '../../../raft/index.js';
+import type { MessageOf } from '../rpc/typed-rpc.js';
 import { Baseline } from './baseline.js';
 import { LatencyHistogram } from './latency-histogram.js';
 
@@ -78,7 +79,7 @@ export const throttleReportSchema = z.object({
   /** The recent ticks in which the sender did background work. */
   worked: z.array(z.int()).max(64),
 });
-export type ThrottleReport = z.infer<typeof throttleReportSchema>;
+export type ThrottleReport = MessageOf<typeof throttleReportSchema>;
 
 interface RateControllerOptions {
   readonly clock: Clock;
