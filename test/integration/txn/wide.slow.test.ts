@@ -66,7 +66,10 @@ it('records no more than 640 KiB of values, and only results that a restore acce
     { idempotencyKey: 'd' },
   );
   expect(recorded.length).toBeGreaterThanOrEqual(2);
-  for (const result of recorded) {
+  // The widest write of the Redis protocol.
+  const stored = { kind: 'stored', created: false, revision: 2 ** 51, version: 2 ** 40, shard: 's1000' };
+  const widest = { kind: 'committed', succeeded: true, results: Array(10_000).fill(stored), positions: [] };
+  for (const result of [...recorded, widest]) {
     const row = encodeIdempotency(idempotencyId(0, Buffer.from('k'), 't'), 0, Buffer.alloc(16), 1, result as never);
     expect(restoreFault({ kind: 'idempotency', row } as StoredItem)).toBeNull();
   }

@@ -7,7 +7,7 @@ import { boundedArray, shardId } from '../admin/schemas.js';
 import { INT64_PATTERN } from '../data/counter.js';
 import { LEASE_NAME } from '../data/leases.js';
 import { isReserved } from '../data/reserved-keys.js';
-import { CONTENT_TYPE, MAX_TXN_LIST_LENGTH, MAX_VALUE_BYTES } from '../limits/cluster-limits.js';
+import { CONTENT_TYPE, MAX_STEP_KEYS, MAX_TXN_LIST_LENGTH, MAX_VALUE_BYTES } from '../limits/cluster-limits.js';
 import { recordedResult } from './idempotency-codec.js';
 import { isValidReserved } from './lease-codec.js';
 import type { PageItem } from './page-codec.js';
@@ -61,7 +61,7 @@ const recorded = z.discriminatedUnion('kind', [
   result('committed', {
     succeeded: z.boolean(),
     // Each put may come with the attachment to its lease.
-    results: boundedArray(stepResult, 2 * MAX_TXN_LIST_LENGTH),
+    results: boundedArray(stepResult, Math.max(2 * MAX_TXN_LIST_LENGTH, MAX_STEP_KEYS.write)),
     positions: boundedArray(z.tuple([count, count])),
   }),
 ]);

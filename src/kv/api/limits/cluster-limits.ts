@@ -35,6 +35,8 @@ export const MAX_EXPIRES_AT_MS = 253_402_300_799_999;
 
 /** Distinct keys in a transaction. */
 export const MAX_TXN_KEYS = 1_000;
+/** Distinct keys in an atomic step of the Redis protocol that writes, and in one that only reads. */
+export const MAX_STEP_KEYS = { write: 10_000, read: 100_000 } as const;
 /** A transaction with more keys than this is *wide*, and has limits of its own. */
 export const MAX_NARROW_TXN_KEYS = 100;
 /** Total size of the records that a wide transaction names on one shard. Every replica must load them. */

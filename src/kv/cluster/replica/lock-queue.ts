@@ -96,7 +96,8 @@ export class LockQueue {
   #excess(like: LockRequest): Waiting | undefined {
     const alike = this.#waiting.filter(({ request }) => isWide(request) === isWide(like));
     const keys = alike.reduce((sum, { request }) => sum + request.keys.length, 0);
-    return keys > MAX_WAITING_KEYS ? alike.at(-1) : undefined;
+    // The oldest keeps its place even if it exceeds the limit alone.
+    return keys > MAX_WAITING_KEYS && alike.length > 1 ? alike.at(-1) : undefined;
   }
 
   /** Reports that the request's proposal was applied or has failed. */

@@ -25,8 +25,9 @@ import type { Command, Participant, Proposed } from './participant.js';
  * transaction holds its locks on other shards meanwhile.
  */
 const CALL_MS = 2_000;
-/** Extends the timeout for large commands, assuming at least 1 MB/s. */
+/** Extends the timeout for large commands, assuming at least 1 MB/s and 2,000 operations per second. */
 const BYTES_PER_MS = 1_000;
+const OPERATIONS_PER_MS = 2;
 const UNREACHABLE: Blocked = { kind: 'blocked', cause: 'unreachable' };
 /** The rejections that another attempt at the same shard would only repeat. */
 const LASTING_REJECTIONS = ['overloaded', 'disk_full', 'clock_unsynced'] as const;
@@ -55,7 +56,8 @@ export class RemoteShards {
     span?: Span,
   ): Promise<KvResult> {
     const request = { shard, command: encodeCommand(command, 0), wait };
-    const timeoutMs = CALL_MS + Math.floor(request.command.length / BYTES_PER_MS);
+    const operations = 'part' in command && command.part.limitsStoredBytes ? command.part.success.length : 0;
+    const timeoutMs = CALL_MS + Math.floor(request.command.length / BYTES_PER_MS + operations / OPERATIONS_PER_MS);
     const reply = await this.#track(
       shard,
       this.#client.call(shard, txnMethod, request, timeoutMs, timeoutMs, { span }),

@@ -26,10 +26,21 @@ export function keysOfOp(op: TxnOp | Compare): Uint8Array[] {
   return isLock ? [op.key, queueKey(op.key)] : [op.key];
 }
 
+/** The keys of wide transactions, which several steps need and which take long to sort. */
+const sortedKeys = new WeakMap<TxnRequest, readonly LockKey[]>();
+
 /** Returns the distinct keys of the comparisons and both branches in byte order. The first is the anchor. */
-export function keysOf({ compare, success, failure }: TxnRequest): LockKey[] {
-  const keys = [...compare, ...success, ...failure].flatMap(keysOfOp).sort(Buffer.compare);
-  return keys.filter((key, i) => i === 0 || Buffer.compare(key, keys[i - 1]!) !== 0).map(lockKey);
+export function keysOf(txn: TxnRequest): readonly LockKey[] {
+  const known = sortedKeys.get(txn);
+  if (known !== undefined) return known;
+  const byName = new Map<string, Buffer>();
+  for (const op of [...txn.compare, ...txn.success, ...txn.failure])
+    for (const key of keysOfOp(op)) byName.set(lockName(key), asBuffer(key));
+  const keys = [...byName.keys()]
+    .sort()
+    .map((name) => ({ key: byName.get(name)!, name, slot: slotOfKey(byName.get(name)!) }));
+  if (txn.limitsStoredBytes) sortedKeys.set(txn, keys);
+  return keys;
 }
 
 export const isEmpty = ({ compare, success, failure }: TxnRequest): boolean =>
