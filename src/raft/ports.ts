@@ -366,6 +366,8 @@ export interface RowPins {
 export interface RowLoader {
   /** True if the row is in the cache. Any other access may evict it. */
   isCached(key: Uint8Array): boolean;
+  /** Returns a cached row without copying it, or else undefined. Any other access may overwrite its bytes. */
+  borrow(key: Uint8Array): Buffer | undefined;
   /**
    * Returns true if all rows are in the cache, and then keeps them readable until `unpin`. Cheaper than `RowPins`, but
    * only for synchronous work: nothing can be added to the cache meanwhile.

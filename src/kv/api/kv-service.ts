@@ -2,12 +2,14 @@
 
 import type {
   DeleteRangeOutcome,
+  KeyEstimate,
   KeyRange,
   KeyReservation,
   KvOutcome,
   KvRequest,
   ListOutcome,
   ListRangeRequest,
+  ReadKeysRequest,
   RequestContext,
   ReserveRequest,
   Session,
@@ -15,14 +17,17 @@ import type {
   TxnRequest,
 } from './data/keys.js';
 import type { LeaseService } from './data/leases.js';
-import type { CursorStore, MessageBus } from './redis/broadcast.js';
-import type { Result } from './result.js';
+import type { CursorStore, MessageBus, PeerQueries } from './redis/broadcast.js';
+import type { ApiError, Result } from './result.js';
 import type { WatchRequest, WatchStream } from './watch/watch.js';
 
 export interface KvService {
   readonly leases: LeaseService;
   readonly cursors: CursorStore;
   readonly messages: MessageBus;
+  readonly peers: PeerQueries;
+  /** Returns the error for a feature that needs a higher feature level than the cluster has, or null. */
+  requireLevel(level: number, feature: string): ApiError | null;
   /** Returns the epoch of this node's shard map, which every response carries as `X-Quorate-Epoch`. */
   epoch(): number;
   /** Returns the id that every response carries as `X-Quorate-Cluster`, or null until the node has joined a cluster. */
@@ -41,6 +46,10 @@ export interface KvService {
   batch(requests: readonly KvRequest[], context: RequestContext): Promise<KvOutcome[]>;
   /** Runs a transaction atomically. Its gets see the state before its writes. */
   transact(request: TxnRequest, context: RequestContext): Promise<TxnOutcome>;
+  /** Like a transaction of gets, but reads in slices, so that any number of keys delays no other request. */
+  readKeys(request: ReadKeysRequest, context: RequestContext): Promise<ApiError | null>;
+  /** Estimates the keys with each prefix from a sample. Resolves to null if a shard does not respond in time. */
+  estimateKeys(prefixes: readonly Buffer[], timeoutMs: number): Promise<KeyEstimate[] | null>;
   /**
    * Resolves once earlier reservations and writes of the keys have ended. It makes a conflict unlikely, but not
    * impossible, so the write must still be conditional. The caller must release it.

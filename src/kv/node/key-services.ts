@@ -3,9 +3,11 @@
 import { slotOfKey } from '../../shardctrl/index.js';
 import { isReadOnly } from '../api/data/keys.js';
 import type { KvService } from '../api/index.js';
+import { REDIS_LEVEL } from '../api/redis/redis-keys.js';
 import { LocalExecutor } from '../cluster/replica/local-executor.js';
 import { Broadcaster } from '../data/broadcast/broadcaster.js';
 import { CursorTable } from '../data/broadcast/cursor-table.js';
+import { peerQueries } from '../data/broadcast/peer-queries.js';
 import { Coordination } from '../data/lease/coordination.js';
 import { isLeasedPut } from '../data/lease/leased-writes.js';
 import { runBatch } from '../data/routing/batch.js';
@@ -15,6 +17,7 @@ import { ListService } from '../data/routing/list-service.js';
 import { Router } from '../data/routing/router.js';
 import { openSession } from '../data/routing/session.js';
 import { transact } from '../data/routing/transact.js';
+import { serveEstimates } from '../data/snapshot/key-estimates.js';
 import { reserve } from '../data/snapshot/reserve.js';
 import { SnapshotService } from '../data/snapshot/snapshot-service.js';
 import { ReadOnlyTransactions } from '../data/txn/read-only.js';
@@ -25,6 +28,8 @@ import type { NodeContext } from './node-context.js';
 import type { NodeSetup } from './node-options.js';
 
 const MIN_ATTEMPT_MS = 500;
+
+const hasResult = ({ kind }: { readonly kind: string }): boolean => kind !== 'failed';
 
 export class KeyServices {
   readonly meter: LoadMeter;
@@ -77,10 +82,10 @@ export class KeyServices {
     this.snapshots = new SnapshotService(context, (keys) => this.transactions.coordinator.ended(keys));
     const lists = new ListService(this.snapshots);
     const readOnly = new ReadOnlyTransactions(this.snapshots, (keys) => executor.recordReads(keys));
-    const timed = async <T extends { readonly kind: string }>(read: Promise<T>): Promise<T> => {
+    const timed = async <T>(read: Promise<T>, succeeded: (outcome: T) => boolean): Promise<T> => {
       const startedMs = clock.monotonicMs();
       const outcome = await read;
-      if (outcome.kind !== 'failed') recordLatency(clock.monotonicMs() - startedMs);
+      if (succeeded(outcome)) recordLatency(clock.monotonicMs() - startedMs);
       return outcome;
     };
     const shardOf: KvService['shardOf'] = (key) =>
@@ -103,11 +108,14 @@ export class KeyServices {
         ? writes.execute(request, context, done)
         : this.router.execute(request, context, done, batch);
     const peers = () => (maps.map?.nodes ?? []).map(({ id }) => id).filter((id) => id !== self);
+    const responding = () => peers().filter((id) => liveness.responds(id));
     this.broadcaster = new Broadcaster({ clock, random, rpc, peers });
     this.kv = {
       leases: service,
       messages: this.broadcaster,
-      cursors: new CursorTable(rpc, () => peers().filter((id) => liveness.responds(id))),
+      cursors: new CursorTable(rpc, responding),
+      peers: peerQueries(rpc, () => (maps.level < REDIS_LEVEL ? [] : responding())),
+      requireLevel: (level, feature) => maps.requireLevel(level, feature),
       epoch: () => maps.epoch,
       clusterId: () => maps.map?.clusterId ?? setup.clusterId,
       unixMs: () => clusterClock.unixMs(),
@@ -118,11 +126,13 @@ export class KeyServices {
       execute,
       batch: (requests, context) => runBatch({ clock, rpc, executor, router: { execute }, shardOf }, requests, context),
       transact: (request, context) =>
-        isReadOnly(request) ? timed(readOnly.run(request, context)) : writes.transact(request, context),
+        isReadOnly(request) ? timed(readOnly.run(request, context), hasResult) : writes.transact(request, context),
+      readKeys: (request, context) => timed(readOnly.readKeys(request, context), (error) => error === null),
+      estimateKeys: serveEstimates(context),
       reserve: (request, context) => reserve(this.snapshots.options, request, context),
       deleteRange: (range, context) => deleteRange(this.kv, clock, range, context),
       watch: (request, context) => watches.watch(request, context),
-      list: (request, context) => timed(lists.list(request, context)),
+      list: (request, context) => timed(lists.list(request, context), hasResult),
     };
   }
 

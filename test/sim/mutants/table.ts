@@ -555,7 +555,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     name: 'expired-key-readable',
     property: 'an expired key is never read',
     file: 'src/kv/storage/store/kv-state-machine.ts',
-    find: 'isDue(state.clockMs, row) && !state.txns.isLocked(key) && !isReserved(key) ? MISSING :',
+    find: 'isDue && !state.txns.isLocked(key) && !isReserved(key) ? MISSING :',
     replace: '',
     faults: ['slot_moves', 'migration_traffic', 'slow_disk'],
     seed: 10,

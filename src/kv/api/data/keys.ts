@@ -140,9 +140,34 @@ export interface ReadMode {
   readonly maxStalenessMs: number | null;
 }
 
+/** As a `knownRevision`, asks for a record without its value. */
+export const ANY_REVISION = -1;
+
 export interface GetRequest extends ReadMode {
   readonly kind: 'get';
   readonly key: Buffer;
+  /** The value may be omitted if the key has this revision. Only for linearizable reads. */
+  readonly knownRevision?: number;
+}
+
+/** Reads many keys at one instant. They are binary strings, because a `Buffer` per key would take far more memory. */
+export interface ReadKeysRequest {
+  /** Distinct, and at least one. */
+  readonly names: readonly string[];
+  /** See `GetRequest`. 0 asks for the value in any case. */
+  readonly knownRevision: (name: string) => number;
+  /** Receives each key as it is read. The last call for a key counts. Returns false to fail with `value_too_large`. */
+  readonly onRead: (name: string, outcome: KvOutcome) => boolean;
+  /** The detail of that error, which also occurs if 1,000 keys of a shard exceed `MAX_TXN_RESULT_BYTES`. */
+  readonly tooLarge: string;
+}
+
+/** The approximate contents of a key range. */
+export interface KeyEstimate {
+  readonly keys: number;
+  /** How many of the keys have an expiry, and the sum of their TTLs. */
+  readonly expiring: number;
+  readonly ttlSumMs: number;
 }
 
 export interface KeyRange {
@@ -210,6 +235,8 @@ export interface KvRecord {
   readonly expiresMs: number;
   /** The name of the lease to which the key is attached (see leases.ts). Such a key has no expiry time. */
   readonly lease?: string | undefined;
+  /** The size of the value, if it was omitted because of a `knownRevision`. `value` is then empty. */
+  readonly omittedBytes?: number | undefined;
 }
 
 interface Found extends Omit<KvRecord, 'expiresMs'> {

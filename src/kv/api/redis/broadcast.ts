@@ -1,4 +1,5 @@
 /** What nodes pass to each other in memory, without a log. See docs/design/redis.md. */
+import type * as z from 'zod';
 import type { Result } from '../result.js';
 
 /** Positions of iterations, for protocols whose cursors are too short to contain one. */
@@ -33,4 +34,18 @@ export interface MessageBus {
   publish(messages: readonly Message[], client: string): Promise<Result<readonly number[]>>;
   /** Sets the function that delivers a message on this node, and returns the number of its receivers. */
   setReceiver(receive: (message: Message) => number): void;
+}
+
+/** Lets the Redis listeners of all nodes query each other, so that together they appear as one server. */
+export interface PeerQueries {
+  /** Returns the other nodes that respond. There are none below `REDIS_LEVEL`. */
+  nodes(): string[];
+  /**
+   * Serves a kind of query on this node, and returns a function that sends it, by default to all of `nodes()`. That
+   * resolves to the responses that arrive in time. A node without a listener responds with null.
+   */
+  define<Request, Response>(
+    query: { kind: string; request: z.ZodType<Request>; response: z.ZodType<Response>; timeoutMs: number },
+    serve: NoInfer<(request: Request) => Response>,
+  ): (request: Request, to?: readonly string[]) => Promise<(Response | null)[]>;
 }

@@ -1,6 +1,8 @@
 /** Where the keys of the Redis protocol are stored. See docs/redis.md. */
 export const REDIS_DATABASES = 16;
 export const REDIS_PREFIX = 'redis/';
+/** The feature level of lists, sorted sets, steps that write over 1,000 keys, and queries between listeners. */
+export const REDIS_LEVEL = 2;
 
 const PREFIXES = Array.from({ length: REDIS_DATABASES }, (_, database) => `${REDIS_PREFIX}${database}/`);
 

@@ -298,9 +298,9 @@ export class LocalExecutor {
   }
 
   /** Reads a key from the applied state and counts it as load. */
-  lookup(replica: Replica, slot: number, key: Buffer): LookupResult {
+  lookup(replica: Replica, slot: number, key: Buffer, knownRevision?: number): LookupResult {
     const { load } = this.#options;
-    const result = kvMachineOf(replica).lookup(key);
+    const result = kvMachineOf(replica).lookup(key, knownRevision);
     if (result.kind !== 'not_serving' && load.countRead(slot)) load.sampleKey(key);
     return result;
   }

@@ -48,6 +48,8 @@ export const Method = {
   Publish: 82,
   Ping: 83,
   Resend: 84,
+  PeerQuery: 85,
+  EstimateKeys: 86,
 } as const;
 export type Method = (typeof Method)[keyof typeof Method];
 

@@ -2,8 +2,10 @@
  * Decides what follows an attempt: an outcome, or a retry. A write is retried only after a definite rejection or if it
  * has an idempotency key.
  */
+
 import { SlotState, shardName } from '../../../shardctrl/index.js';
 import { isReserved } from '../../api/data/reserved-keys.js';
+import type { GetRequest } from '../../api/index.js';
 import { notANumber } from '../../api/result.js';
 import type { Components } from '../../cluster/replica/components.js';
 import type { LocalExecutor, Rejection } from '../../cluster/replica/local-executor.js';
@@ -64,7 +66,8 @@ export class AttemptHandler implements AttemptOwner {
     if (replica === undefined) return attempt.rejected('not_leader');
     if (operation.batch?.overflow) return this.#pending.finish(operation, operation.batch.overflow);
     operation.context.session?.observe(positionOf(replica, this.#options.maps));
-    const result = this.#options.executor.lookup(replica, operation.slot, operation.request.key);
+    const { key, knownRevision } = operation.request as GetRequest;
+    const result = this.#options.executor.lookup(replica, operation.slot, key, knownRevision);
     this.#onLookup(attempt, result, kvMachineOf(replica).clockMs);
   }
 

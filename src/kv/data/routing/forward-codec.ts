@@ -4,6 +4,7 @@
  *   write request := shard:u32le slot:u16le command            a store command, with the deadline as its timestamp
  *   get request   := shard:u32le flags:u8 staleness:u32le key  flags: 1 = stale read
  *                  | shard:u32le 2 index:f64le key             a session read
+ *                  | shard:u32le 3 revision:f64le key          a linearizable read with a known revision
  *   reply         := 0 clock:f64le length:u16le vector result  the replica's position and the state machine's result
  *                  | 1 reason:u8 leader:utf8                   rejected, not applied; leader may be empty
  *                  | 2                                         outcome unknown
@@ -75,20 +76,22 @@ interface ForwardedGet {
   /** Both are null for a linearizable read. */
   readonly maxStalenessMs: number | null;
   readonly sessionIndex: number | null;
+  readonly knownRevision?: number | undefined;
   readonly key: Buffer;
 }
 
-const ReadKind = { Linearizable: 0, Stale: 1, Session: 2 } as const;
-const keyOffset = (kind: number | undefined): number => (kind === ReadKind.Session ? 13 : 9);
+const ReadKind = { Linearizable: 0, Stale: 1, Session: 2, Known: 3 } as const;
+const keyOffset = (kind = 0): number => (kind >= ReadKind.Session ? 13 : 9);
 
-export function encodeGetRequest({ shard, maxStalenessMs, sessionIndex, key }: ForwardedGet): Buffer {
-  const otherKind = maxStalenessMs === null ? ReadKind.Linearizable : ReadKind.Stale;
+export function encodeGetRequest({ shard, maxStalenessMs, sessionIndex, knownRevision, key }: ForwardedGet): Buffer {
+  const linearizable = knownRevision ? ReadKind.Known : ReadKind.Linearizable;
+  const otherKind = maxStalenessMs === null ? linearizable : ReadKind.Stale;
   const kind = sessionIndex === null ? otherKind : ReadKind.Session;
   const bytes = Buffer.allocUnsafe(keyOffset(kind) + key.length);
   bytes.writeUInt32LE(shard, 0);
   bytes[4] = kind;
-  if (sessionIndex === null) bytes.writeUInt32LE(maxStalenessMs ?? 0, 5);
-  else bytes.writeDoubleLE(sessionIndex, 5);
+  if (kind < ReadKind.Session) bytes.writeUInt32LE(maxStalenessMs ?? 0, 5);
+  else bytes.writeDoubleLE(sessionIndex ?? knownRevision!, 5);
   key.copy(bytes, keyOffset(kind));
   return bytes;
 }
@@ -100,6 +103,7 @@ export function decodeGetRequest(bytes: Buffer): ForwardedGet | null {
     shard: bytes.readUInt32LE(0),
     maxStalenessMs: kind === ReadKind.Stale ? bytes.readUInt32LE(5) : null,
     sessionIndex: kind === ReadKind.Session ? bytes.readDoubleLE(5) : null,
+    knownRevision: kind === ReadKind.Known ? bytes.readDoubleLE(5) : undefined,
     key: bytes.subarray(keyOffset(kind)),
   };
 }

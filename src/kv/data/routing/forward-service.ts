@@ -74,7 +74,7 @@ function get(options: ForwardServiceOptions, body: Buffer, reply: Reply, isFull?
   executor.read(replica, key, maxStalenessMs, sessionIndex, {
     ready: () => {
       if (isFull?.()) return reply(encodeRejection('overloaded', null));
-      const result = executor.lookup(replica, slotOfKey(key), key);
+      const result = executor.lookup(replica, slotOfKey(key), key, request.knownRevision);
       reply(encodeResultReply(kvMachineOf(replica).clockMs, encodeLookup(result), positionOf(replica, maps)));
     },
     rejected: (reason = 'not_leader') =>

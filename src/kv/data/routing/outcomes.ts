@@ -17,7 +17,7 @@ export function foundOutcome(
   expiresAtMs: number | undefined,
   shard: GroupId,
 ): KvOutcome {
-  const { value, contentType, revision, version, lease } = record;
+  const { value, contentType, revision, version, lease, omittedBytes } = record;
   return {
     kind: 'found',
     value,
@@ -27,6 +27,7 @@ export function foundOutcome(
     expiresInMs,
     expiresAtMs,
     lease,
+    omittedBytes,
     shard: shardName(shard),
   };
 }

@@ -4,6 +4,7 @@
  */
 
 import type { NodeId, Replica, ReplicaHost } from '../../../raft/index.js';
+import { FIRST_LEVEL } from '../../../shardctrl/index.js';
 import type { GetRequest, KvOutcome, KvRequest, RequestContext, TxnOutcome } from '../../api/index.js';
 import { hasReached } from '../../cluster/replica/session-position.js';
 import { MAX_REQUEST_AGE_MS } from '../../cluster/rpc/deadline.js';
@@ -155,7 +156,9 @@ export class Router {
     const next = others[(replica === undefined ? attempt : Math.floor(attempt / 2)) % others.length];
     const to = leader !== null && leader !== self && attempt <= 2 ? leader : next;
     if (to === undefined) return this.#pending.wait(operation, reason);
-    const body = encodeGetRequest({ shard, maxStalenessMs, sessionIndex, key: request.key });
+    // A node of the first level cannot decode this field, and sends the value.
+    const knownRevision = maps.level > FIRST_LEVEL ? request.knownRevision : undefined;
+    const body = encodeGetRequest({ shard, maxStalenessMs, sessionIndex, knownRevision, key: request.key });
     this.#forward(operation, to, Method.Get, body);
   }
 

@@ -2,10 +2,12 @@
  * Runs transactions that write nothing as snapshot reads, on any replicas and without a log entry or a lock. Their
  * idempotency key is ignored: a repeat reads again. See docs/design/snapshot-reads.md.
  */
+
 import * as z from 'zod';
 import type { GroupId, Replica } from '../../../raft/index.js';
-import { SlotState, shardName, slotsOf } from '../../../shardctrl/index.js';
-import type { ApiError, RequestContext, TxnOutcome, TxnRequest } from '../../api/index.js';
+import { SlotState, shardName, slotOfKey, slotsOf } from '../../../shardctrl/index.js';
+import type { ApiError, KvOutcome, ReadKeysRequest, RequestContext, TxnOutcome, TxnRequest } from '../../api/index.js';
+import { MAX_NARROW_TXN_KEYS, MAX_TXN_KEYS } from '../../api/limits/cluster-limits.js';
 import { awaitUnlock } from '../../cluster/replica/locked-reads.js';
 import { positionOf } from '../../cluster/replica/session-position.js';
 import { readState } from '../../cluster/replica/state-access.js';
@@ -20,11 +22,12 @@ import {
   type KvStateMachine,
   keysOf,
   type LockKey,
+  lockKey,
   type ReadPart,
+  type StepResult,
   type TxnPart,
 } from '../../storage/store/index.js';
 import { lockedError, overdueError } from '../routing/operation.js';
-import { txnOutcome } from '../routing/outcomes.js';
 import { bytes } from '../routing/page-reader.js';
 import { conflictError, readShard, unavailableError } from '../snapshot/replica-reads.js';
 import type { Conflict } from '../snapshot/snapshot-methods.js';
@@ -57,11 +60,31 @@ type PartResponse = z.infer<typeof responseSchema>;
 
 const readMethod = defineMethod(
   Method.ReadPart,
-  z.object({ shard: z.number(), part: bytes, isAlone: z.boolean(), mayLag: z.boolean(), timeoutMs: z.number() }),
+  z.object({
+    shard: z.number(),
+    part: bytes,
+    /** Set if the part is one get per key. A node of 0.3.0 ignores it, and returns all values. */
+    knownRevisions: z.array(z.number()).optional(),
+    isAlone: z.boolean(),
+    mayLag: z.boolean(),
+    timeoutMs: z.number(),
+  }),
   responseSchema.nullable(),
 );
 
-type Read = ShardPart & Extract<PartResponse, { kind: 'read' }> & { readonly node: string };
+/** The keys of one call to a shard. */
+interface Slice {
+  readonly shard: GroupId;
+  readonly names: string[];
+  readonly slots: readonly number[];
+  encode(): Pick<RequestOf<typeof readMethod>, 'part' | 'knownRevisions'>;
+  /** Takes the results, which replace any earlier ones. Returns the error's detail if they are too large. */
+  accept(read: ReadPart): string | undefined;
+}
+
+/** Where and when a slice was read. */
+type Read = Omit<Extract<PartResponse, { kind: 'read' }>, 'vote'> & { readonly slice: Slice; readonly node: string };
+type SliceResponse = Read | Exclude<PartResponse, { kind: 'read' }> | null;
 
 /** Why a round has no result: it is repeated at once after conflicts, and otherwise after a delay. */
 interface Setback {
@@ -71,7 +94,11 @@ interface Setback {
 }
 
 interface Reading {
-  readonly txn: TxnPart;
+  /** Divides the keys by their current shards. */
+  readonly plan: () => Slice[];
+  slices: Slice[];
+  /** The reads that the next round only has to confirm. */
+  readonly kept: Map<Slice, Read>;
   readonly context: RequestContext;
   readonly deadline: Deadline;
   readonly retry: Retry;
@@ -82,7 +109,6 @@ interface Reading {
   unchanged: readonly Read[] | null;
 }
 
-const namesOf = (keys: readonly LockKey[]) => ({ names: keys.map(({ name }) => name) });
 const expiresBy = ({ expiresMs }: Read, timeMs: number): boolean => expiresMs !== 0 && expiresMs <= timeMs;
 
 export class ReadOnlyTransactions {
@@ -97,52 +123,127 @@ export class ReadOnlyTransactions {
   }
 
   async run(request: TxnRequest, context: RequestContext): Promise<TxnOutcome> {
+    const txn = { ...request, idempotency: null, startedMs: 0 };
+    const parts = new Map<string, ShardPart & ReadPart>();
+    const error = await this.#read(context, () => {
+      parts.clear();
+      return split(txn, 0, (slot) => this.#snapshots.options.maps.ownerOf(slot)).map(({ shard, part }) => {
+        const keys = keysOf(part);
+        return {
+          shard,
+          names: keys.map(({ name }) => name),
+          slots: keys.map(({ slot }) => slot),
+          encode: () => ({ part: encodePart(part) }),
+          accept: (read) => void parts.set(shardName(shard), { ...read, shard, part }),
+        };
+      });
+    });
+    if (error !== null) return { kind: 'failed', error };
+    const result = conclude(txn, [...parts.values()], []);
+    if (result.kind !== 'committed') return { kind: 'failed', error: { code: result.code, detail: result.detail } };
+    const results = result.results.map((step) => this.#outcomeOf(step, step.shard, parts.get(step.shard)!.clockMs));
+    return { kind: 'transacted', succeeded: result.succeeded, results };
+  }
+
+  /** See `KvService.readKeys`. */
+  readKeys(request: ReadKeysRequest, context: RequestContext): Promise<ApiError | null> {
+    return this.#read(context, () => {
+      const slices: Slice[] = [];
+      const open = new Map<GroupId, { names: string[]; slots: number[] }>();
+      for (const name of request.names) {
+        const slot = slotOfKey(Buffer.from(name, 'latin1'));
+        const shard = this.#snapshots.options.maps.ownerOf(slot);
+        const keys = open.get(shard) ?? { names: [], slots: [] };
+        if (keys.slots.push(slot) === 1) slices.push(this.#sliceOf(request, { shard, ...keys }));
+        if (keys.names.push(name) < MAX_TXN_KEYS) open.set(shard, keys);
+        else open.delete(shard);
+      }
+      return slices;
+    });
+  }
+
+  #sliceOf({ knownRevision, onRead, tooLarge }: ReadKeysRequest, keys: Omit<Slice, 'encode' | 'accept'>): Slice {
+    const { names } = keys;
+    const shard = shardName(keys.shard);
+    return {
+      ...keys,
+      encode() {
+        const success = names.map((name) => ({ kind: 'get', key: Buffer.from(name, 'latin1') }) as const);
+        const limitsStoredBytes = names.length > MAX_NARROW_TXN_KEYS;
+        const part = { compare: [], success, failure: [], idempotency: null, startedMs: 0, limitsStoredBytes };
+        return { part: encodePart(part), knownRevisions: names.map(knownRevision) };
+      },
+      accept: ({ vote, clockMs }) =>
+        vote.success?.every((step, i) => onRead(names[i]!, this.#outcomeOf(step, shard, clockMs)))
+          ? undefined
+          : tooLarge,
+    };
+  }
+
+  /** @param clockMs the shard's clock when it was read */
+  #outcomeOf(step: StepResult, shard: string, clockMs: number): KvOutcome {
+    if (step.kind !== 'found') return { kind: 'missing', shard };
+    const { kind, contentType, revision, version, lease, omittedBytes } = step;
+    const value = Buffer.from(step.base64, 'base64');
+    const found = { kind, shard, value, contentType, revision, version, lease, omittedBytes, expiresInMs: null };
+    if (step.expiresInMs === null) return found;
+    const { clusterClock } = this.#snapshots.options;
+    const expiresMs = clockMs + step.expiresInMs;
+    // A shard's clock advances only with its log, so an idle shard would overstate the time left.
+    const expiresInMs = Math.max(1, Math.min(step.expiresInMs, expiresMs - clusterClock.nowMs()));
+    return { ...found, expiresInMs, expiresAtMs: expiresMs + clusterClock.unixOffsetMs };
+  }
+
+  /** Resolves to null once the results that the slices have accepted were true at one instant. */
+  async #read(context: RequestContext, plan: Reading['plan']): Promise<ApiError | null> {
     const { options } = this.#snapshots;
     const { clock, clusterClock, maps } = options;
-    const txn = { ...request, idempotency: null, startedMs: 0 };
     const deadline = new Deadline(clock, context.timeoutMs, context.isCancelled);
     const retry = new Retry(options, deadline, RETRY, context.span);
     const snapshot = new SnapshotRead(this.#snapshots, deadline, retry);
     const expiredByMs = clusterClock.isSynced ? clusterClock.nowMs() : 0;
-    const reading = { txn, context, deadline, retry, snapshot, expiredByMs, unchanged: null };
+    const progress = { slices: [], kept: new Map(), unchanged: null };
+    const reading: Reading = { plan, context, deadline, retry, snapshot, expiredByMs, ...progress };
     let error: ApiError | undefined;
     try {
       for (let hasTime = true; hasTime; ) {
         const result = await this.#runRound(reading);
-        if (Array.isArray(result)) return this.#conclude(reading, result);
-        if (result.error.code === 'value_too_large') return { kind: 'failed', error: result.error };
-        if (maps.restoreError !== null) return { kind: 'failed', error: maps.restoreError };
+        if (Array.isArray(result)) {
+          snapshot.count('txn');
+          for (const { position } of result) context.session?.observe(position);
+          return null;
+        }
+        if (result.error.code === 'value_too_large') return result.error;
+        if (maps.restoreError !== null) return maps.restoreError;
         // Keep the earlier error if the deadline cut this round short, because its shards then only seem unavailable.
         if (error === undefined || !deadline.isExpired()) error = result.error;
+        const names = reading.slices.flatMap((slice) => slice.names);
         hasTime = await (result.retry === undefined
           ? snapshot.awaitShards()
-          : snapshot.prepareRetry(result.retry.conflicts, namesOf(keysOf(txn)), result.retry.shards));
+          : snapshot.prepareRetry(result.retry.conflicts, { names }, result.retry.shards));
       }
     } finally {
       snapshot.release();
     }
-    return { kind: 'failed', error: { epoch: maps.epoch, ...error! } };
+    return { epoch: maps.epoch, ...error! };
   }
 
   /** Reads all shards, and returns their parts if those were true at one instant. */
   async #runRound(reading: Reading): Promise<Read[] | Setback> {
     const { options } = this.#snapshots;
-    const { txn, context, snapshot } = reading;
+    const { context, snapshot, kept } = reading;
     if (options.maps.map === null) return { error: unavailableError(options, [], context.timeoutMs)! };
-    const parts = split(txn, 0, (slot) => options.maps.ownerOf(slot));
-    const shards = parts.map(({ shard }) => shard);
-    const isAlone = parts.length === 1;
-    const mayLag = !isAlone && snapshot.isFirstRound;
-    const responses = await Promise.all(
-      parts.map(({ shard, part }) =>
-        readShard(options, reading, readMethod, { shard, part: encodePart(part), isAlone, mayLag }),
-      ),
-    );
-    const reads: Read[] = [];
+    if (kept.size === 0) reading.slices = reading.plan();
+    const shards = [...new Set(reading.slices.map(({ shard }) => shard))];
+    const isAlone = reading.slices.length === 1;
+    const responses = await Promise.all(shards.map((shard) => this.#readSlices(reading, shard)));
+    const reads = reading.slices.flatMap((slice) => kept.get(slice) ?? []);
+    // Old reads are less likely to be confirmed, so they are kept only if reading all slices again would take long.
+    if (reading.slices.length === shards.length) kept.clear();
     for (const [i, response] of responses.entries()) {
-      if (response?.kind === 'read') reads.push({ ...parts[i]!, ...response });
-      else if (response?.kind === 'not_serving' && !response.isImporting)
-        options.maps.dropHint(response.slot, shards[i]!);
+      // The slots may have moved, or the shard may have retired, so the next round divides the keys again.
+      if (response === null || response.kind === 'not_serving') kept.clear();
+      if (response?.kind === 'not_serving' && !response.isImporting) options.maps.dropHint(response.slot, shards[i]!);
     }
     const error = this.#obstacle(shards, responses, context);
     if (error !== null) return { error };
@@ -150,8 +251,9 @@ export class ReadOnlyTransactions {
     if (locked !== undefined)
       return { error: lockedError(locked, context.timeoutMs), retry: { conflicts: ['locked'], shards } };
     // The shard is about to delete the key. Reporting it as missing could contradict a node with a slower clock.
-    const overdue = reads.find((read) => expiresBy(read, reading.expiredByMs));
-    if (overdue !== undefined) return { error: overdueError(overdue.shard, '') };
+    const overdue = reads.filter((read) => expiresBy(read, reading.expiredByMs));
+    for (const { slice } of overdue) kept.delete(slice);
+    if (overdue.length > 0) return { error: overdueError(overdue[0]!.slice.shard, '') };
     if (isAlone) return reads;
 
     // If the last confirmation found only expired keys, confirm from that round's indexes and ignore expiry. With no
@@ -159,23 +261,48 @@ export class ReadOnlyTransactions {
     const { unchanged } = reading;
     reading.unchanged = null;
     const verdicts = await snapshot.confirm(
-      (unchanged ?? reads).map(({ shard, node, index, part }) => {
-        const keys = keysOf(part);
-        return { shard, node, index, selection: namesOf(keys), slots: slotsOf(keys.map(({ slot }) => slot)) };
+      (unchanged ?? reads).map(({ slice: { shard, names, slots }, node, index }) => {
+        return { shard, node, index, selection: { names }, slots: slotsOf(slots) };
       }),
     );
-    const silent = (unchanged ?? reads).flatMap(({ shard }, i) => (verdicts[i] === null ? shard : []));
-    if (silent.length > 0) return { error: unavailableError(options, silent, context.timeoutMs)! };
-    const conflicts = verdicts.flatMap(
-      (verdict, i) =>
-        verdict!.conflict ?? (unchanged === null && expiresBy(reads[i]!, verdict!.clockMs) ? 'expired' : []),
-    );
+    const silent = new Set<GroupId>();
+    const conflicts: Conflict[] = [];
+    for (const [i, read] of (unchanged ?? reads).entries()) {
+      const verdict = verdicts[i];
+      if (!verdict) silent.add(read.slice.shard);
+      else if (verdict.conflict !== null) conflicts.push(verdict.conflict);
+      else if (unchanged === null && expiresBy(read, verdict.clockMs)) conflicts.push('expired');
+      else continue;
+      kept.delete(read.slice);
+    }
+    if (silent.size > 0) return { error: unavailableError(options, [...silent], context.timeoutMs)! };
     if (conflicts.every((conflict) => conflict === 'expired')) reading.unchanged = reads;
     return conflicts.length === 0 ? reads : { error: conflictError(context.timeoutMs), retry: { conflicts, shards } };
   }
 
+  /** Reads a shard's slices in turn into `reading.kept`. Stops at a response that is not a read, and returns the last. */
+  async #readSlices(reading: Reading, shard: GroupId): Promise<SliceResponse> {
+    const { options } = this.#snapshots;
+    const { slices, kept, snapshot, deadline } = reading;
+    const isAlone = slices.length === 1;
+    const mayLag = !isAlone && snapshot.isFirstRound;
+    const own = slices.filter((slice) => slice.shard === shard);
+    for (const [i, slice] of own.filter((each) => !kept.has(each)).entries()) {
+      // A local read of cached rows does not return to the event loop.
+      if (i > 0) await new Promise<void>((next) => options.clock.soon(next));
+      if (i > 0 && deadline.isExpired()) return null;
+      const response = await readShard(options, reading, readMethod, { shard, ...slice.encode(), isAlone, mayLag });
+      if (response?.kind !== 'read') return response;
+      const detail = slice.accept(response);
+      if (detail !== undefined) return { kind: 'too_large', detail };
+      const { vote: _, ...read } = response;
+      kept.set(slice, { ...read, slice });
+    }
+    return kept.get(own.at(-1)!)!;
+  }
+
   /** Returns what keeps a shard from being read, as the error to report if that lasts. */
-  #obstacle(shards: GroupId[], responses: (PartResponse | null)[], { timeoutMs }: RequestContext): ApiError | null {
+  #obstacle(shards: GroupId[], responses: SliceResponse[], { timeoutMs }: RequestContext): ApiError | null {
     for (const [i, response] of responses.entries()) {
       if (response?.kind === 'too_large') return { code: 'value_too_large', detail: response.detail };
       if (response?.kind === 'stuck') return lockedError(shards[i]!, timeoutMs);
@@ -188,30 +315,13 @@ export class ReadOnlyTransactions {
     return unavailableError(this.#snapshots.options, silent, timeoutMs);
   }
 
-  #conclude({ txn, context, snapshot }: Reading, reads: readonly Read[]): TxnOutcome {
-    snapshot.count('txn');
-    for (const { position } of reads) context.session?.observe(position);
-    const result = conclude(txn, reads, []);
-    if (result.kind !== 'committed') return { kind: 'failed', error: { code: result.code, detail: result.detail } };
-    const { clusterClock } = this.#snapshots.options;
-    const clocksMs = new Map(reads.map(({ shard, clockMs }) => [shardName(shard), clockMs]));
-    const results = result.results.map((step) => {
-      if (step.kind !== 'found' || step.expiresInMs === null) return step;
-      const expiresMs = clocksMs.get(step.shard)! + step.expiresInMs;
-      // A shard's clock advances only with its log, so an idle shard would overstate the time left.
-      const expiresInMs = Math.max(1, Math.min(step.expiresInMs, expiresMs - clusterClock.nowMs()));
-      return { ...step, expiresInMs, expiresAtMs: expiresMs + clusterClock.unixOffsetMs };
-    });
-    return txnOutcome({ ...result, results });
-  }
-
   async #readLocalPart(request: RequestOf<typeof readMethod>): Promise<PartResponse | null> {
     const { clock, host, leaders } = this.#snapshots.options;
     const replica = leaders.localReplica(request.shard);
     if (replica === undefined) return null;
     if (!(request.mayLag && isFresh(replica)) && !(await readBarrier(replica, clock, request.timeoutMs))) return null;
     const part = decodePart(request.part);
-    const keys = keysOf(part);
+    const keys = request.knownRevisions ? part.success.map(({ key }) => lockKey(key)) : keysOf(part);
     return readState(host, replica, async (machine) => {
       const { txns } = machine;
       const holders = new Set(keys.flatMap(({ name }) => txns.locks.get(name) ?? []));
@@ -221,7 +331,7 @@ export class ReadOnlyTransactions {
         if (remaining.length > 0)
           return { kind: remaining.some((holder) => this.#snapshots.isStuck(holder)) ? 'stuck' : 'locked' };
       }
-      return machine.withRecords(part, () => this.#evaluate(replica, machine, part, keys, request.isAlone));
+      return machine.withRecords(part, () => this.#evaluate(replica, machine, part, keys, request));
     });
   }
 
@@ -230,7 +340,7 @@ export class ReadOnlyTransactions {
     machine: KvStateMachine,
     part: TxnPart,
     keys: readonly LockKey[],
-    isAlone: boolean,
+    { isAlone, knownRevisions }: RequestOf<typeof readMethod>,
   ): PartResponse | null {
     if (replica.stopped || replica.failure !== null || replica.machine !== machine) return null;
     const slot = keys.find((key) => !machine.serves(key.slot))?.slot;
@@ -243,7 +353,7 @@ export class ReadOnlyTransactions {
     this.#recordReads(keys);
     const index = isAlone ? 0 : this.#snapshots.mark(replica, 0);
     const position = positionOf(replica, this.#snapshots.options.maps);
-    const read = machine.readPart(part, keys);
+    const read = machine.readPart(part, keys, knownRevisions);
     return read.kind === 'read' ? { ...read, index, position } : { kind: 'too_large', detail: read.detail };
   }
 }

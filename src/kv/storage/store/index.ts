@@ -27,7 +27,16 @@ export type { PinnedRecords } from './commands/list.js';
 export { COMMAND_HEAD_BYTES, TIMESTAMP_AT } from './format/command-fields.js';
 export { decodeCommits, decodeEvents, type HistoryEvent } from './format/event-codec.js';
 export { keysOf, keysOfOp, type LockKey, lockKey, lockName } from './format/txn-keys.js';
-export type { Committed, CommittedTxn, Decision, TxnId, TxnPart, Vote, WrittenPart } from './format/txn-types.js';
+export type {
+  Committed,
+  CommittedTxn,
+  Decision,
+  StepResult,
+  TxnId,
+  TxnPart,
+  Vote,
+  WrittenPart,
+} from './format/txn-types.js';
 export type { ListPage, ListRequest, LookupResult, NotServing } from './format/types.js';
 export { type Blocked, LOCKED } from './format/types.js';
 export { KvStateMachine } from './kv-state-machine.js';

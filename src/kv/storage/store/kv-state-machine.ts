@@ -25,16 +25,18 @@ import {
   type SlotTotals,
   slotOfKey,
 } from '../../../shardctrl/index.js';
+import type { KeyEstimate } from '../../api/data/keys.js';
 import { isReserved, type Reserved } from '../../api/data/reserved-keys.js';
-import { decodeCheckedRecord } from '../../api/format/record-codec.js';
 import { BackupView } from './backup/backup-view.js';
 import { timestampOf } from './command-codec.js';
 import { countWrites } from './commands/batch.js';
 import { countPage } from './commands/count.js';
+import { estimateKeys } from './commands/estimate.js';
 import { type DueRecord, dueRecords, type ExpireCommand, mayBeDue, nextExpireCommand } from './commands/expire.js';
 import { IdempotencySweep, rebuildFilter } from './commands/idempotency-scans.js';
 import { listPage, type PinnedRecords, pinRecords, type ServedSlots, servedSlotsOf } from './commands/list.js';
 import { EntryLoader } from './entry-loader.js';
+import { TAG_AT } from './format/command-fields.js';
 import { recordKey } from './format/key-layout.js';
 import type { LockKey } from './format/txn-keys.js';
 import type { Invalid, TxnPart } from './format/txn-types.js';
@@ -50,19 +52,24 @@ import { rowFault } from './row-faults.js';
 import { SubjectKind, type TrackedChange } from './state/change-table.js';
 import type { History } from './state/history.js';
 import type { RecentChanges } from './state/recent-changes.js';
-import { isDue, SLOT_INDEX_ROWS } from './state/record-table.js';
+import { queryRecord, SLOT_INDEX_ROWS } from './state/record-table.js';
 import { loadRow, queryRows } from './state/row-queries.js';
 import { slotsWhere } from './state/slot-sets.js';
 import { checkStoredLevel, type StoreOptions, StoreState } from './state/store-state.js';
 import type { TxnView } from './state/txn-table.js';
 import { replicatedRowFilter, type UnownedRows } from './state/unowned-rows.js';
-import { type ReadPart, readPart, withRecords } from './txn/read-part.js';
+import { txnBegin, txnDecide } from './txn/home-commands.js';
+import { txnFinish, txnPrepare } from './txn/participant-commands.js';
+import { type ReadPart, readKeys, readPart, withRecords } from './txn/read-part.js';
+import { txn } from './txn/txn-command.js';
 import { Checkpoint } from './verify/checkpoint.js';
 import { copyMemoryState } from './verify/memory-state.js';
 
 type CheckpointCallback = (checkpoint: Checkpoint | null) => void;
 
 const MISSING: LookupResult = { kind: 'missing' };
+const TXN_TAGS = [txn, txnBegin, txnPrepare, txnDecide, txnFinish].map(({ tag }) => tag);
+const TXN_BYTES_PER_WEIGHT = 128;
 
 export class KvStateMachine implements StateMachine {
   readonly constantRows = SLOT_INDEX_ROWS;
@@ -106,6 +113,8 @@ export class KvStateMachine implements StateMachine {
 
   weigh(data: Uint8Array): number {
     const command = asBuffer(data);
+    // Each step of a wide transaction is as much work as a whole round, and its entry lists its keys.
+    if (TXN_TAGS.includes(command[TAG_AT]!)) return Math.ceil(command.length / TXN_BYTES_PER_WEIGHT);
     return estimateRecords(command) ?? countWrites(command);
   }
 
@@ -201,17 +210,15 @@ export class KvStateMachine implements StateMachine {
   // Synchronous queries on the applied state.
 
   /** Reads a key, checking ownership and expiry against the applied state. Throws `CorruptStateError`. */
-  lookup(key: Uint8Array): LookupResult {
+  lookup(key: Uint8Array, knownRevision = 0): LookupResult {
     const state = this.#opened;
     const slot = slotOfKey(key);
     if (!state.slots.control.serves(slot)) return state.notServing(slot);
-    const row = state.rows.get(recordKey(key));
-    if (row === undefined) return MISSING;
-    const record = decodeCheckedRecord(key, row);
+    const record = queryRecord(state, key, knownRevision);
+    if (record === undefined) return MISSING;
+    const isDue = record.expiresMs !== 0 && record.expiresMs <= state.clockMs;
     // A locked key does not expire, because its transaction has seen it and may still renew it.
-    return isDue(state.clockMs, row) && !state.txns.isLocked(key) && !isReserved(key)
-      ? MISSING
-      : { kind: 'found', record };
+    return isDue && !state.txns.isLocked(key) && !isReserved(key) ? MISSING : { kind: 'found', record };
   }
 
   /** Loads the record for `lookup`. See `loadRow`. */
@@ -230,8 +237,8 @@ export class KvStateMachine implements StateMachine {
   }
 
   /** Call from `withRecords`. Throws `CorruptStateError`. */
-  readPart(part: TxnPart, keys: readonly LockKey[]): ReadPart | Invalid {
-    return readPart(this.#opened, part, keys);
+  readPart(part: TxnPart, keys: readonly LockKey[], knownRevisions?: readonly number[]): ReadPart | Invalid {
+    return knownRevisions ? readKeys(this.#opened, keys, knownRevisions) : readPart(this.#opened, part, keys);
   }
 
   get recent(): Pick<RecentChanges, 'start' | 'stop' | 'find'> {
@@ -378,6 +385,10 @@ export class KvStateMachine implements StateMachine {
 
   countPage(request: CountRequest): Promise<ListPage> {
     return countPage(this.#opened, this.#rows, this.#servedNow(), request);
+  }
+
+  estimateKeys(prefixes: readonly Buffer[], nowMs: number): Promise<KeyEstimate[]> {
+    return estimateKeys(this.#opened, this.#rows, this.#servedNow(), prefixes, nowMs);
   }
 
   /** The memory of the idempotency filter. 0 before the state is open. */

@@ -8,6 +8,7 @@
  *   precondition_failed := revision:f64                -- 0: there is no such key
  *   not_serving         := slot:u16 state:u8 move:f64
  *   found               := type:u8 revision:f64 version:f64 expires_ms:f64 lease [length:u16 utf8] value
+ *   omitted             := value_length:u32 found      -- with an empty value
  *   lease               := length:u8 ascii             -- empty without one
  *   malformed           := utf8
  *   missing, conflict   :=
@@ -32,6 +33,7 @@ const Kind = {
   Malformed: 7,
   Found: 8,
   Json: 10,
+  Omitted: 11,
 } as const;
 
 const BINARY_KINDS: readonly unknown[] = [
@@ -105,7 +107,7 @@ export function encodeLookup(result: LookupResult): Buffer {
     case 'not_serving':
       return encodeNotServing(result);
     case 'found': {
-      const { contentType, revision, version, expiresMs, value, lease = '' } = result.record;
+      const { contentType, revision, version, expiresMs, value, lease = '', omittedBytes } = result.record;
       const type = contentTypeCode(contentType);
       const text = type === EXPLICIT_TYPE ? Buffer.from(contentType) : null;
       const textAt = 28 + lease.length;
@@ -117,7 +119,10 @@ export function encodeLookup(result: LookupResult): Buffer {
       bytes[27] = lease === '' ? 0 : bytes.write(lease, 28, 'latin1');
       if (text !== null) bytes.set(text, bytes.writeUInt16LE(text.length, textAt));
       bytes.set(value, bytes.length - value.length);
-      return bytes;
+      if (omittedBytes === undefined) return bytes;
+      const head = allocate(4, Kind.Omitted);
+      head.writeUInt32LE(omittedBytes, 2);
+      return Buffer.concat([head, bytes.subarray(2)]);
     }
   }
 }
@@ -164,6 +169,8 @@ export function decodeLookup(bytes: Uint8Array): LookupResult | Undecodable {
         return readNotServing(reader);
       case Kind.Found:
         return readFound(reader);
+      case Kind.Omitted:
+        return readFound(reader, reader.u32('value length'));
       default:
         throw new DecodeError(`has unknown kind ${kind}`);
     }
@@ -191,7 +198,7 @@ function readNotServing(reader: ByteReader): NotServing {
   return { kind: 'not_serving', slot, state: state as SlotState, move: reader.count('move') };
 }
 
-function readFound(reader: ByteReader): LookupResult {
+function readFound(reader: ByteReader, omittedBytes?: number): LookupResult {
   const type = reader.u8('content type');
   const revision = reader.count('revision');
   const version = reader.count('version');
@@ -202,7 +209,7 @@ function readFound(reader: ByteReader): LookupResult {
     type === EXPLICIT_TYPE ? reader.bytes16('content type').toString('utf8') : contentTypeOfCode(type);
   if (contentType === undefined) throw new DecodeError(`has unknown content type ${type}`);
   const value = reader.raw(reader.remaining, 'value');
-  return { kind: 'found', record: { value, contentType, revision, version, expiresMs, lease } };
+  return { kind: 'found', record: { value, contentType, revision, version, expiresMs, lease, omittedBytes } };
 }
 
 const readText = (reader: ByteReader): string => reader.raw(reader.remaining, 'text').toString('utf8');

@@ -70,9 +70,21 @@ export class RowCache {
     const value = length === ABSENT ? null : Buffer.allocUnsafe(length);
     const from = at + HEADER_BYTES + key.length;
     if (value !== null) this.#ring.copy(value, 0, from, from + length);
-    const isOld = this.#head - this.#positions[slot]! > (1 - OLDEST_SHARE) * this.#ring.length;
-    if (isOld && !this.#defer(key)) this.#append(slot, scope, key, value);
+    if (this.#isOld(slot) && !this.#defer(key)) this.#append(slot, scope, key, value);
     return value;
+  }
+
+  /** Returns a view of the value in the ring. An old row counts as a miss, so that `get` keeps it from being evicted. */
+  borrow(scope: number, key: Uint8Array): Buffer | undefined {
+    const slot = this.#find(scope, key);
+    if (slot < 0 || this.#isOld(slot)) return undefined;
+    const at = this.#offsetOf(slot);
+    const [from, length] = [at + HEADER_BYTES + key.length, this.#words[(at >> 2) + 2]!];
+    return length === ABSENT ? undefined : this.#ring.subarray(from, from + length);
+  }
+
+  #isOld(slot: number): boolean {
+    return this.#head - this.#positions[slot]! > (1 - OLDEST_SHARE) * this.#ring.length;
   }
 
   /** Adds a row's current value. */

@@ -114,6 +114,10 @@ export class RowReader implements RowLoader {
     return this.#cache.has(this.#scope, key);
   }
 
+  borrow(key: Uint8Array): Buffer | undefined {
+    return this.#cache.borrow(this.#scope, key);
+  }
+
   pin(keys: readonly Uint8Array[]): boolean {
     for (const key of keys) if (!this.isCached(key)) return false;
     this.#cache.deferred = [];

@@ -73,6 +73,10 @@ export class FakeKv implements KvService {
   };
   unreachableShards = (): number[] => [];
   unixMs = Date.now;
+  peers: KvService['peers'] = { nodes: () => [], define: () => async () => [] };
+  requireLevel = () => null;
+  estimateKeys = async () => null;
+  readKeys: KvService['readKeys'] = async () => ({ code: 'unavailable', detail: 'no snapshot reads' });
   reserve: KvService['reserve'] = async () => ({ hasWaited: false, release() {} });
 
   shardOf(key: Buffer): number | null {

@@ -32,6 +32,11 @@ export function rejectWhenRemoved({ kv, admin }: Services, self: NodeId, removal
     kv: {
       leases: Object.fromEntries(leases),
       cursors: kv.cursors,
+      peers: kv.peers,
+      requireLevel: kv.requireLevel,
+      estimateKeys: kv.estimateKeys,
+      readKeys: async (request, context) =>
+        removal.reason === null ? kv.readKeys(request, context) : failed(removal.reason).error,
       messages: {
         publish: async (messages, client) =>
           removal.reason === null ? kv.messages.publish(messages, client) : fail('unavailable', removal.reason),

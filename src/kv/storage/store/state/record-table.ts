@@ -3,6 +3,7 @@
  * idempotency filter consistent with them. A parameter `old` is the row currently stored.
  */
 
+import { ANY_REVISION, type KvRecord } from '../../../api/data/keys.js';
 import { reservedKindOf } from '../../../api/data/reserved-keys.js';
 import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
 import {
@@ -11,18 +12,27 @@ import {
   idempotencyExpires,
   idempotencyFault,
 } from '../../../api/format/idempotency-codec.js';
-import { expiresOf, hashRecord, headFault, revisionOf } from '../../../api/format/record-codec.js';
+import {
+  decodeCheckedRecord,
+  decodeRecord,
+  expiresOf,
+  hashRecord,
+  headFault,
+  revisionOf,
+} from '../../../api/format/record-codec.js';
 import {
   encodeKeyExpiry,
   idempotencyRowKeyOf,
   idOfIdempotencyRow,
   keyExpiryKey,
+  recordKey,
   slotIndexKey,
   Table,
   tableStart,
 } from '../format/key-layout.js';
 import type { StoreState } from './store-state.js';
 
+const NO_VALUE = Buffer.alloc(0);
 const READ_BYTES = 1024 * 1024;
 const LARGE_RECORDS_PER_READ = 32;
 
@@ -54,6 +64,22 @@ export function readRecord(state: StoreState, key: Uint8Array, rowKey: Uint8Arra
 /** Like `readRecord`, but does not fill the row cache. For bulk operations. */
 export function peekRecord(state: StoreState, key: Uint8Array, rowKey: Uint8Array): Buffer | undefined {
   return checked(key, state.rows.peek(rowKey));
+}
+
+/**
+ * Reads a record for a query, whether or not it has expired. If it has `knownRevision` (see `GetRequest`), its value is
+ * neither copied nor checksummed. Throws `CorruptStateError`.
+ */
+export function queryRecord({ rows }: StoreState, key: Uint8Array, knownRevision: number): KvRecord | undefined {
+  const rowKey = recordKey(key);
+  if (knownRevision !== 0) {
+    const row = checked(key, rows.loader?.borrow(rowKey) ?? rows.get(rowKey));
+    const record = row && decodeRecord(row);
+    if (knownRevision === ANY_REVISION || knownRevision === record?.revision)
+      return record && { ...record, value: NO_VALUE, omittedBytes: record.value.length };
+  }
+  const row = rows.get(rowKey);
+  return row && decodeCheckedRecord(key, row);
 }
 
 function checked(key: Uint8Array, row: Buffer | undefined): Buffer | undefined {

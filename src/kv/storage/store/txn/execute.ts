@@ -4,7 +4,7 @@
  */
 import type { RowPins } from '../../../../raft/index.js';
 import { slotOfKey } from '../../../../shardctrl/index.js';
-import type { Compare, TxnOp } from '../../../api/data/keys.js';
+import type { Compare, KvRecord, TxnOp } from '../../../api/data/keys.js';
 import { MAX_NARROW_TXN_KEYS, MAX_TXN_RESULT_BYTES, MAX_TXN_STORED_BYTES } from '../../../api/limits/cluster-limits.js';
 import { applyWrite } from '../commands/apply-write.js';
 import { type Conflict, IdempotencyHandle, idempotencyRows } from '../commands/idempotency.js';
@@ -23,7 +23,7 @@ export type NotAdmitted = Blocked | Conflict | Committed | Invalid;
 
 export const TOO_MUCH_STORED = invalid(
   'value_too_large',
-  `the keys pins more than ${MAX_TXN_STORED_BYTES} bytes on one shard, the limit with over ${MAX_NARROW_TXN_KEYS} keys`,
+  `the keys hold more than ${MAX_TXN_STORED_BYTES} bytes on one shard, the limit with over ${MAX_NARROW_TXN_KEYS} keys`,
 );
 
 /** Lists the rows that any step of the part may read. */
@@ -92,7 +92,7 @@ export function evaluate(state: StoreState, part: TxnPart, clockMs: number): Eva
     const results: StepResult[] = [];
     let bytes = 0;
     for (const op of ops) {
-      const result = op.kind === 'get' ? read(open(op.key), clockMs) : applyWrite(dryRun(open(op.key)), op);
+      const result = op.kind === 'get' ? getResult(open(op.key).read(), clockMs) : applyWrite(dryRun(open(op.key)), op);
       bytes += resultBytes(result);
       if (bytes > MAX_TXN_RESULT_BYTES) return null;
       results.push(result);
@@ -127,8 +127,7 @@ export function write(
   }
 }
 
-function read(key: KeyHandle, clockMs: number): StepResult {
-  const record = key.read();
+export function getResult(record: KvRecord | null, clockMs: number): StepResult {
   if (record === null) return { kind: 'missing' };
   const { value, expiresMs, ...fields } = record;
   const expiresInMs = expiresMs === 0 ? null : expiresMs - clockMs;

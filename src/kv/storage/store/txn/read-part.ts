@@ -1,13 +1,13 @@
 /** Evaluates a shard's part of a read-only transaction on the applied state, without a log entry. */
 
 import { expiresOf } from '../../../api/format/record-codec.js';
-import { MAX_TXN_STORED_BYTES } from '../../../api/limits/cluster-limits.js';
+import { MAX_NARROW_TXN_KEYS, MAX_TXN_RESULT_BYTES, MAX_TXN_STORED_BYTES } from '../../../api/limits/cluster-limits.js';
 import { recordKey } from '../format/key-layout.js';
 import type { LockKey } from '../format/txn-keys.js';
-import type { Evaluation, Invalid, TxnPart } from '../format/txn-types.js';
-import { readRecord } from '../state/record-table.js';
+import type { Evaluation, Invalid, StepResult, TxnPart } from '../format/txn-types.js';
+import { queryRecord, readRecord } from '../state/record-table.js';
 import type { StoreState } from '../state/store-state.js';
-import { evaluate, partLoading, rowsOfPart, TOO_MUCH_STORED } from './execute.js';
+import { evaluate, getResult, partLoading, TOO_MUCH_STORED } from './execute.js';
 
 export interface ReadPart {
   readonly kind: 'read';
@@ -18,10 +18,11 @@ export interface ReadPart {
   readonly expiresMs: number;
 }
 
-/** Returns the result of `query`, which runs once the records of the part are in memory. */
+/** Returns the result of `query`, which runs once the records of a part that only reads are in memory. */
 export async function withRecords<T>(state: StoreState, part: TxnPart, query: () => T): Promise<T> {
   const { loader } = state.rows;
-  if (loader === undefined || rowsOfPart(state, part).every((row) => loader.isCached(row))) return query();
+  const named = [...part.compare, ...part.success, ...part.failure];
+  if (loader === undefined || named.every(({ key }) => loader.isCached(recordKey(key)))) return query();
   const pins = loader.newPins();
   try {
     let load = partLoading.load(state, { part }, pins);
@@ -49,4 +50,26 @@ export function readPart(state: StoreState, part: TxnPart, keys: readonly LockKe
     if (timeMs > clockMs && (expiresMs === 0 || timeMs < expiresMs)) expiresMs = timeMs;
   }
   return { kind: 'read', vote: evaluate(state, part, clockMs), clockMs, expiresMs };
+}
+
+/** Like `readPart` for one get per key, but omits the values that the reader has or does not need. */
+export function readKeys(
+  state: StoreState,
+  keys: readonly LockKey[],
+  knownRevisions: readonly number[],
+): ReadPart | Invalid {
+  const { clockMs } = state.txns.locks.get(keys[0]!.name) ?? state;
+  const results: StepResult[] = [];
+  let [valueBytes, omittedBytes, expiresMs] = [0, 0, 0];
+  for (let i = 0; i < keys.length && valueBytes <= MAX_TXN_RESULT_BYTES; i++) {
+    const record = queryRecord(state, keys[i]!.key, knownRevisions[i] ?? 0) ?? null;
+    valueBytes += record?.value.length ?? 0;
+    omittedBytes += record?.omittedBytes ?? 0;
+    if (omittedBytes > MAX_TXN_STORED_BYTES && keys.length > MAX_NARROW_TXN_KEYS) return TOO_MUCH_STORED;
+    const timeMs = record?.expiresMs ?? 0;
+    if (timeMs > clockMs && (expiresMs === 0 || timeMs < expiresMs)) expiresMs = timeMs;
+    results.push(getResult(timeMs === 0 || timeMs > clockMs ? record : null, clockMs));
+  }
+  const success = valueBytes > MAX_TXN_RESULT_BYTES ? null : results;
+  return { kind: 'read', vote: { holds: true, success, failure: [], revision: state.revision }, clockMs, expiresMs };
 }
