@@ -40,6 +40,7 @@ const SOCKETS = [
   'test/kv/server/admission/',
   'test/kv/server/http/',
   'test/kv/server/redis/connections.',
+  'test/integration/redis/sizes.',
   'test/node-internals.',
   'test/raft/transport/',
 ];

@@ -229,6 +229,13 @@ groups:
         annotations:
           summary: "A shard has not been verified for {{ $value | humanizeDuration }}."
           runbook_url: docs/runbooks/alerts.md#quorateverificationoverdue
+      - alert: QuorateCollectionNearLimit
+        expr: sum by (job, namespace) (increase(quorate_redis_collection_near_limit_total[1h])) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "A Redis collection has reached 80% of the value limit."
+          runbook_url: docs/runbooks/alerts.md#quoratecollectionnearlimit
       - alert: QuorateMirrorLagging
         expr: quorate_mirror_lag_seconds > 300
         for: 5m

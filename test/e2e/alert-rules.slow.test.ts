@@ -96,6 +96,7 @@ const INPUTS: Record<string, Input[]> = {
     ['quorate_verification_overdue', 0, 1],
     ['quorate_verification_oldest_timestamp_seconds', -3 * DAY_S],
   ],
+  QuorateCollectionNearLimit: [['quorate_redis_collection_near_limit_total', 0, '0+1']],
   QuorateMirrorLagging: [['quorate_mirror_lag_seconds', 2, 600]],
   QuorateRestoreUnfinished: [['quorate_restore_in_progress', 0, 1]],
 };

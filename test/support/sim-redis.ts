@@ -1,12 +1,16 @@
 /** Connections of the Redis protocol to a simulated cluster, without sockets. */
+
 import { UNLIMITED } from '../../src/kv/api/limits/allowance.js';
 import type { ClusterNode } from '../../src/kv/node/index.js';
+import { ServerFigures } from '../../src/kv/server/redis/connections/server-figures.js';
 import { ClientSession, type SessionServices } from '../../src/kv/server/redis/connections/session.js';
 import { encodeReply, type Reply } from '../../src/kv/server/redis/protocol/reply.js';
 import { Hub } from '../../src/kv/server/redis/pubsub/hub.js';
 import { ScriptCache } from '../../src/kv/server/redis/scripts/script-cache.js';
+import { SharedScripts } from '../../src/kv/server/redis/scripts/shared-scripts.js';
 import { Executor } from '../../src/kv/server/redis/steps/executor.js';
 import type { ScriptRunner } from '../../src/kv/server/redis/steps/step.js';
+import { SimRandom } from './random.js';
 import { parseReply, type Resp } from './resp-client.js';
 import type { SimCluster } from './sim-cluster.js';
 
@@ -21,15 +25,16 @@ export function sessionServices(
   uniqueId: string,
   scripts = NO_SCRIPTS,
 ): SessionServices {
+  const random = new SimRandom(uniqueId);
   const base = { kv, valueBytes: 1_048_576, monotonicMs };
   return {
     ...base,
     auth,
     hub: new Hub(kv),
     version: 'test',
-    scriptCache: new ScriptCache(),
-    status: () => ({ connections: 0, uptimeMs: 0 }),
-    executor: new Executor({ ...base, scripts, uniqueId }),
+    sharedScripts: new SharedScripts(new ScriptCache(), kv.peers),
+    figures: new ServerFigures(kv, monotonicMs, () => ({ connected_clients: 1 })),
+    executor: new Executor({ ...base, scripts, uniqueId, random: () => random.next() }),
   };
 }
 
@@ -47,10 +52,9 @@ export class SimRedis {
   /** Returns what the connections to a node share. A restarted node has new ones. */
   listener(id: string): SessionServices {
     const node = this.#cluster.node(id);
-    const services = this.#listeners.get(node) ?? {
-      ...sessionServices(node, () => this.#cluster.scheduler.nowMs, `listener${this.#listeners.size}.`, this.#scripts),
-      status: () => ({ connections: this.#connections, uptimeMs: 0 }),
-    };
+    const services =
+      this.#listeners.get(node) ??
+      sessionServices(node, () => this.#cluster.scheduler.nowMs, `listener${this.#listeners.size}.`, this.#scripts);
     this.#listeners.set(node, services);
     return services;
   }

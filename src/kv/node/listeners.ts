@@ -105,6 +105,7 @@ export async function listenClients(options: ClientListenerOptions): Promise<Cli
     const redisApi = createRedisApi({ ...shared, clock: systemClock, valueBytes, version: readVersion() });
     redis = `redis${secure}://${await listen(redisApi.server, await resolve(config.listen.redis), log)}`;
     apis.push(redisApi);
+    node.health.onPoll(redisApi.catchUp);
     telemetry.register(redisMetrics({ ...redisApi.statistics, broadcasts: node.broadcaster.counts }));
   }
   const setCertificate = (next: ApiCertificate): void => {

@@ -14,7 +14,7 @@ import { LocalCluster } from '../support/local-cluster.js';
 import { ALL_KEYS, type Args, PATTERNS, RandomCommands } from './random-commands.js';
 import { allOf, type Matcher, matcherOf, scriptMatcherOf } from './same-reply.js';
 
-const SEQUENCES = Number(process.env['QUORATE_E2E_SEQUENCES'] ?? 32);
+const SEQUENCES = Number(process.env['QUORATE_E2E_SEQUENCES'] ?? 64);
 const FIRST_SEED = Number(process.env['QUORATE_E2E_SEED'] ?? 0);
 const ROUNDS = 60;
 const ROUND_KINDS = ['single', 'single', 'single', 'pipeline', 'pipeline', 'watch', 'session', 'cache'] as const;
@@ -36,6 +36,11 @@ const EXEMPT: Readonly<Record<string, string>> = {
   unsubscribe: 'as SUBSCRIBE',
   psubscribe: 'as SUBSCRIBE',
   punsubscribe: 'as SUBSCRIBE',
+  'pubsub|channels': 'is part of the test of SUBSCRIBE',
+  'pubsub|numsub': 'as PUBSUB CHANNELS',
+  'pubsub|numpat': 'as PUBSUB CHANNELS',
+  'pubsub|help': 'as CLIENT HELP',
+  'memory|help': 'as CLIENT HELP',
   'script|help': 'as CLIENT HELP',
   'script|kill': 'always fails, because no script keeps a node busy',
   auth: 'takes a token instead of a password',
@@ -98,7 +103,10 @@ class Sequence {
       }
       await this.#send([requestOf('select', String(this.#databases[0]))], 1);
       await this.#send([this.#hello(), ...(this.#seed % WORKERS === 0 ? [requestOf('script', 'flush')] : [])]);
-      for (let round = 0; round < ROUNDS; round++) await this.#round();
+      for (let round = 0; round < ROUNDS; round++) {
+        if (round % 20 === 5) await this.#send(this.#commands.fill().map((args) => requestOf(...args)));
+        await this.#round();
+      }
       await this.#compareState();
     } finally {
       for (const connection of this.#connections.flat()) connection.close();
@@ -202,9 +210,11 @@ class Sequence {
 
   async #compareState(): Promise<void> {
     for (const database of this.#databases) {
-      const reads = ALL_KEYS.flatMap((key) =>
-        ['type', 'get', 'hgetall', 'smembers', 'pexpiretime'].map((name) => requestOf(name, key)),
-      );
+      const reads = ALL_KEYS.flatMap((key) => [
+        ...['type', 'get', 'hgetall', 'smembers', 'pexpiretime'].map((name) => requestOf(name, key)),
+        requestOf('lrange', key, '0', '-1'),
+        requestOf('zrange', key, '0', '-1', 'withscores'),
+      ]);
       await this.#send([requestOf('select', String(database)), requestOf('keys', '*'), ...reads], 1);
     }
   }
@@ -247,7 +257,7 @@ it.each(['2', '3'])(
   { timeout: 60_000 + 500 * SEQUENCES },
   async (protocol) => {
     const random = new SimRandom(`${FIRST_SEED} ${protocol}`);
-    const [subscribers, publishers] = [await connectBoth(0), await connectBoth(0)];
+    const [subscribers, publishers] = [await connectBoth(0), await connectBoth(1)];
     onTestFinished(() => {
       for (const client of [...subscribers, ...publishers]) client.close();
     });
@@ -270,6 +280,12 @@ it.each(['2', '3'])(
       ]);
       const [ours, valkeys] = await Promise.all(subscribers.map((client) => receive(client, args)));
       expect(ours, show(args)).toEqual(valkeys);
+      const census = [
+        'pubsub',
+        ...random.pick([['numpat'], ['numsub', ...some(ALL_KEYS)], ['channels'], ['channels', '?*']]),
+      ];
+      const [ourCensus, valkeysCensus] = await Promise.all(publishers.map((client) => client.call(...census)));
+      expect(matcherOf(census)(ourCensus!, valkeysCensus!), show([census, ourCensus, valkeysCensus])).toBe(true);
       const publish = ['publish', random.pick(ALL_KEYS) || 'not empty', `message ${round}`];
       const [ourCount, valkeysCount] = await Promise.all(publishers.map((client) => client.call(...publish)));
       const [ourMessages, valkeysMessages] = await Promise.all(subscribers.map((client) => receive(client, ['ping'])));

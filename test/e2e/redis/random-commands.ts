@@ -6,7 +6,7 @@ export type Args = readonly string[];
 type Part = string | readonly Part[];
 
 const KEYS = ['a', 'b', 'A', '', 'k\0\xff\r\n'];
-export const ALL_KEYS = [...KEYS, 'hash', 'set'];
+export const ALL_KEYS = [...KEYS, 'hash', 'set', 'set2', 'list', 'list2', 'zset', 'zset2', 'lex'];
 const [MAX_INT64, MIN_INT64] = [String(2n ** 63n - 1n), String(-(2n ** 63n))];
 const NOT_INTEGERS = [
   '',
@@ -76,7 +76,14 @@ export class RandomCommands {
     this.#random = random;
     this.#databases = databases;
     this.#ttlSteps = random.shuffle(Array.from({ length: 1_000 }, (_, i) => i + 1));
-    const groups = { ...this.#connection(), ...this.#strings(), ...this.#keys(), ...this.#collections() };
+    const groups = {
+      ...this.#connection(),
+      ...this.#strings(),
+      ...this.#keys(),
+      ...this.#collections(),
+      ...this.#lists(),
+      ...this.#sortedSets(),
+    };
     this.generators = Object.fromEntries(
       Object.entries(groups).flatMap(([names, generate]) => names.split(' ').map((name) => [name, generate])),
     );
@@ -88,12 +95,17 @@ export class RandomCommands {
     const words = name.split('|').map(this.#anyCase);
     const args = flatten(this.generators[name]!());
     // Only the end changes: a value in the place of a time or a database would make the results differ legitimately.
-    if (random.chance(0.04)) args.splice(random.int(0, args.length));
+    // So would SPOP and SCAN without their counts.
+    if (random.chance(0.04) && name !== 'spop' && name !== 'scan') args.splice(random.int(0, args.length));
     else if (random.chance(0.05)) args.push(this.#anyCase(random.pick(WORDS)));
     return [...words, ...args];
   }
 
-  readonly key = (): string => this.#mostly(this.#random.pick(KEYS), ALL_KEYS);
+  readonly key = (): string => this.#mostly(this.#random.pick(KEYS), ALL_KEYS.slice(0, -1));
+  readonly #keyOf = (type: string): string => this.#mostly(this.#random.pick([type, type, `${type}2`]), KEYS);
+  readonly #index = (): string => this.#mostly(String(this.#random.int(-3, 3)), [this.#integer()]);
+  /** A large negative count would make Valkey send an endless reply. */
+  readonly #pickCount = (): string => this.#mostly(String(this.#random.int(-3, 8)), [MAX_INT64, MIN_INT64, 'x']);
   readonly #field = (): string => this.#random.pick(['a', 'b', '1', '-2', '', '\xff\0']);
   readonly #anyCase = (word: string): string =>
     this.#random.pick([word, word.toUpperCase(), word.replace(/^./, (first) => first.toUpperCase())]);
@@ -138,7 +150,7 @@ export class RandomCommands {
     const random = this.#random;
     const name = (): string => this.#mostly('name', TEXTS);
     return {
-      'client|id client|getname time unwatch': () => [],
+      'client|id client|getname time unwatch readonly readwrite': () => [],
       'ping echo': () => this.#some(0, 1, this.#value),
       select: () => this.#mostly(String(random.pick(this.#databases)), ['16', '-1'], LARGE_INTEGERS, NOT_INTEGERS),
       'client|setname': name,
@@ -171,17 +183,18 @@ export class RandomCommands {
   }
 
   #keys(): Record<string, () => Part> {
-    const type = (): Part => ['type', this.#some(1, 1, 'string', 'hash', 'set', 'list', 'nope')];
+    const type = (): Part => ['type', this.#some(1, 1, 'string', 'hash', 'set', 'list', 'zset', 'nope')];
     const expiring = (unit: string) => () => [
       this.key(),
       this.#time(unit, false),
       this.#some(0, 2, 'nx', 'xx', 'gt', 'lt'),
     ];
     return {
-      'del unlink exists': () => this.#some(1, 3, this.key),
+      'del unlink exists touch': () => this.#some(1, 3, this.key),
+      'memory|usage': () => [this.key(), this.#some(0, 1, () => ['samples', this.#integer()])],
       'type ttl pttl expiretime pexpiretime persist': this.key,
       'rename renamenx': () => [this.key(), this.key()],
-      scan: () => [this.#mostly('0', ['-1', 'x', '']), this.#scanOptions(type, 'novalues')],
+      scan: () => [this.#mostly('0', ['-1', 'x', '']), 'count', '500', this.#scanOptions(type, 'novalues')],
       keys: () => this.#random.pick(PATTERNS),
       dbsize: () => [],
       flushdb: () => this.#some(0, 1, 'sync', 'async', 'nope'),
@@ -195,7 +208,7 @@ export class RandomCommands {
   #collections(): Record<string, () => Part> {
     const field = this.#field;
     // With keys of their own, collections live long enough to grow.
-    const [hash, set] = [() => this.#mostly('hash', KEYS), () => this.#mostly('set', KEYS)];
+    const [hash, set] = [() => this.#mostly('hash', KEYS), () => this.#keyOf('set')];
     const cursor = (): string =>
       this.#mostly('0', ['7', '-1', String(2n ** 64n - 1n), String(2n ** 64n)], NOT_INTEGERS);
     return {
@@ -211,6 +224,111 @@ export class RandomCommands {
       'smembers scard': set,
       sismember: () => [set(), field()],
       sscan: () => [set(), cursor(), this.#scanOptions('novalues')],
+      zscan: () => [this.#keyOf('zset'), cursor(), this.#scanOptions('novalues', 'noscores')],
+      smove: () => [set(), set(), field()],
+      // Only these counts leave the same members on both servers.
+      spop: () => [set(), this.#random.pick(['0', '100', '-1', 'x'])],
+      srandmember: () => [set(), this.#some(0, 1, this.#pickCount)],
+      hrandfield: () => [hash(), this.#some(0, 1, () => [this.#pickCount(), this.#some(0, 1, 'withvalues')])],
+      'sunion sinter sdiff sunionstore sinterstore sdiffstore': () => this.#some(1, 4, set),
+      sintercard: () => [this.#counted(set), this.#some(0, 1, () => ['limit', this.#index()])],
     };
+  }
+
+  /** Returns a number of keys, and those keys. */
+  #counted(key: () => string, count = this.#random.int(1, 3)): Part {
+    return [
+      this.#random.chance(0.9) ? String(count) : this.#random.pick(['0', '-1', 'x', '99']),
+      this.#some(count, count, key),
+    ];
+  }
+
+  #lists(): Record<string, () => Part> {
+    const [list, element, index] = [() => this.#keyOf('list'), this.#field, this.#index];
+    const end = (): string => this.#anyCase(this.#mostly(this.#random.pick(['left', 'right']), ['left', 'up']));
+    return {
+      'lpush rpush lpushx rpushx': () => [list(), this.#some(1, 6, element)],
+      'lpop rpop': () => [list(), this.#some(0, 1, index)],
+      llen: list,
+      lindex: () => [list(), index()],
+      'lrange ltrim': () => [list(), index(), index()],
+      lrem: () => [list(), index(), element()],
+      // Valkey 9.1 cuts the index to 32 bits, and so sets an element for one that is out of range.
+      lset: () => [list(), index().slice(0, 9), element()],
+      linsert: () => [list(), this.#some(1, 1, 'before', 'after', 'nope'), element(), element()],
+      lpos: () => [list(), element(), this.#some(0, 2, () => [this.#some(1, 1, 'rank', 'count', 'maxlen'), index()])],
+      lmove: () => [list(), list(), end(), end()],
+      rpoplpush: () => [list(), list()],
+      lmpop: () => [this.#counted(list), end(), this.#some(0, 1, () => ['count', index()])],
+    };
+  }
+
+  /** A range by name is defined only if all scores are equal, so such ranges use the key `lex`. */
+  #sortedSets(): Record<string, () => Part> {
+    const random = this.#random;
+    const [zset, member, index] = [() => this.#keyOf('zset'), this.#field, this.#index];
+    const score = (): string => this.#mostly(String(random.int(-4, 6) / 2), ['-inf', '+inf'], [this.#float()]);
+    const ranks = (): Part => [zset(), index(), index()];
+    const scores = (): Part => [zset(), this.#some(2, 2, score, () => `(${score()}`, '-inf', '+inf')];
+    const names = (): Part => [
+      'lex',
+      this.#some(2, 2, '-', '+', () => random.pick(['[', '(', '[', '(', '']) + member()),
+    ];
+    const options = (): Part => this.#some(0, 2, 'withscores', () => ['limit', index(), index()]);
+    const range = (): Part => [
+      this.#some(
+        1,
+        1,
+        ranks,
+        () => [scores(), 'byscore'],
+        () => [names(), 'bylex'],
+      ),
+      this.#some(0, 1, 'rev'),
+      options(),
+    ];
+    const inputs = (count = random.int(1, 3)): Part => {
+      const weights = (): Part => ['weights', this.#some(count, count, score)];
+      const aggregate = (): Part => ['aggregate', this.#some(1, 1, 'sum', 'min', 'max', 'nope')];
+      const input = (): string => this.#keyOf(random.pick(['zset', 'zset', 'set']));
+      return [this.#counted(input, count), this.#some(0, 2, 'withscores', weights, aggregate)];
+    };
+    return {
+      zadd: () => [
+        zset(),
+        this.#some(0, 2, 'nx', 'xx', 'gt', 'lt', 'ch', 'incr'),
+        this.#some(1, 3, () => [score(), member()]),
+      ],
+      zincrby: () => [zset(), score(), member()],
+      'zrem zmscore': () => [zset(), this.#some(1, 3, member)],
+      zcard: zset,
+      zscore: () => [zset(), member()],
+      'zrank zrevrank': () => [zset(), member(), this.#some(0, 1, 'withscore')],
+      zremrangebyrank: ranks,
+      'zcount zremrangebyscore': scores,
+      'zlexcount zremrangebylex': names,
+      zrange: range,
+      zrangestore: () => [zset(), range()],
+      zrevrange: () => [ranks(), options()],
+      'zrangebyscore zrevrangebyscore': () => [scores(), options()],
+      'zrangebylex zrevrangebylex': () => [names(), options()],
+      'zpopmin zpopmax': () => [zset(), this.#some(0, 1, index)],
+      zmpop: () => [this.#counted(zset), this.#some(1, 1, 'min', 'max'), this.#some(0, 1, () => ['count', index()])],
+      zrandmember: () => [zset(), this.#some(0, 1, () => [this.#pickCount(), this.#some(0, 1, 'withscores')])],
+      'zunion zinter zdiff': inputs,
+      'zunionstore zinterstore zdiffstore': () => [zset(), inputs()],
+      zintercard: () => [this.#counted(zset), this.#some(0, 1, () => ['limit', index()])],
+    };
+  }
+
+  /** Returns commands that fill the collections, because most of their commands remove members or need some. */
+  fill(): Args[] {
+    const members = (): string[] => Array.from({ length: 5 }, this.#field);
+    const scored = (max: number): string[] => members().flatMap((member) => [String(this.#random.int(0, max)), member]);
+    return ['', '2'].flatMap((suffix) => [
+      ['sadd', `set${suffix}`, ...members()],
+      ['rpush', `list${suffix}`, ...members()],
+      ['zadd', `zset${suffix}`, ...scored(3)],
+      ['zadd', 'lex', ...scored(0)],
+    ]);
   }
 }

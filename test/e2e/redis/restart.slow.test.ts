@@ -1,4 +1,5 @@
 /** Verifies the retry settings in docs/redis.md: busy libraries take and release locks while their nodes restart. */
+
 import { execFile, spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
@@ -6,6 +7,7 @@ import { Redis } from 'ioredis';
 import { createClient, SocketClosedUnexpectedlyError } from 'redis';
 import Redlock from 'redlock';
 import { expect, it, onTestFinished } from 'vitest';
+import { RespClient } from '../../support/resp-client.js';
 import { balancerForTest } from '../support/balancer.js';
 import { clusterForTest } from '../support/test-cluster.js';
 import { until } from '../support/until.js';
@@ -73,4 +75,19 @@ it('fails no call, applies none twice and leaves no lock held', async ({ skip })
   Object.assign(rounds, JSON.parse((await python).stdout));
   expect(await reader.mget(Object.keys(rounds))).toEqual(Object.values(rounds).map(String));
   expect(await reader.keys('lock:*')).toEqual([]);
+});
+
+it('keeps a loaded script that is not used during a rolling restart', async () => {
+  const cluster = await clusterForTest({ redis: true });
+  const call = async (node: number, ...args: string[]) => {
+    const client = await RespClient.connect(cluster.nodes[node]!.redis!);
+    return client.call(...args).finally(() => client.close());
+  };
+  const sha = String(await call(0, 'script', 'load', 'return 7'));
+  for (const node of cluster.nodes) {
+    await cluster.kill(node);
+    cluster.startNode(node);
+    await cluster.whenReady(node);
+  }
+  for (const node of [2, 1, 0]) expect(await call(node, 'evalsha', sha, '0')).toBe(7);
 });

@@ -34,7 +34,15 @@ const sameExpiry =
   };
 
 const sameShape = after((reply) => JSON.stringify(reply).replace(/\d+/g, '0'));
+const sameExceptSignOfZero = after((reply) => JSON.stringify(reply).replaceAll('"-0"', '"0"'));
 const samePage = after((reply) => withElements(reply, (parts) => parts.map(sorted)));
+
+/** Keeps the structure of a random pick, and errors. */
+function withoutStrings(reply: Resp): Resp {
+  if (typeof reply === 'string') return '';
+  if (typeof reply === 'object' && reply !== null && ',' in reply) return { ',': '' };
+  return withElements(reply, (elements) => elements.map(withoutStrings));
+}
 
 const MATCHERS: Readonly<Record<string, Matcher>> = {
   ttl: sameExpiry(1_000, true),
@@ -43,8 +51,19 @@ const MATCHERS: Readonly<Record<string, Matcher>> = {
   pexpiretime: sameExpiry(1, false),
   time: sameShape,
   'client|id': sameShape,
+  'memory|usage': sameShape,
+  zunion: sameExceptSignOfZero,
+  zinter: sameExceptSignOfZero,
+  srandmember: after(withoutStrings),
+  hrandfield: after(withoutStrings),
+  zrandmember: after(withoutStrings),
   // The order of these is unspecified.
   smembers: after(sorted),
+  spop: after(sorted),
+  sunion: after(sorted),
+  sinter: after(sorted),
+  sdiff: after(sorted),
+  'pubsub|channels': after(sorted),
   sscan: samePage,
   scan: samePage,
   keys: after(sorted),

@@ -76,7 +76,7 @@ describe("a connection's state", () => {
     expect([replies[0], replies[1], ...replies.slice(5)]).toEqual([FAILED, 'a', FAILED, 'me']);
   });
 
-  it.each([`watch k ${'x'.repeat(2_000)}`, `watch ${times(1_001, String).join(' ')}`])(
+  it.each([`watch k ${'x'.repeat(2_000)}`, `watch ${times(100_001, String).join(' ')}`])(
     'runs no block after rejected WATCH %#',
     async (watch) => {
       const { client } = await start();

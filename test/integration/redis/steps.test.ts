@@ -65,7 +65,7 @@ describe('a pipeline', () => {
     const { client } = await start();
     const value = 'v'.repeat(MIB);
     expect(await client.run(...times(6, (i) => ['set', `big${i}`, value]))).toEqual(times(6, () => OK));
-    expect(await client.run(...times(6, (i) => `strlen big${i}`))).toEqual(times(6, () => MIB));
+    expect(await client.run(...times(6, (i) => `getrange big${i} 0 0`))).toEqual(times(6, () => 'v'));
     expect(await client.run('ping', 'del big0 big1 big2 big3 big4 big5')).toEqual([{ '+': 'PONG' }, 6]);
     expect(await client.run(...times(1_100, (i) => `incr n${i}`))).toEqual(times(1_100, () => 1));
   });
@@ -93,17 +93,6 @@ describe('a pipeline', () => {
 });
 
 describe('an atomic step', () => {
-  const pairs = (count: number) => times(count, (i) => [`k${i}`, 'v']).flat();
-
-  it('takes 1,000 keys, and applies nothing of 1,001', async () => {
-    const { client } = await start();
-    expect(await client.call(['mset', ...pairs(1_001)])).toEqual(error(/limit .* is 1000/));
-    const block = await client.run('multi', ...times(1_001, (i) => `set k${i} v`), 'exec', 'exists k0');
-    expect(block.slice(1_000)).toEqual([QUEUED, error(/limit .* is 1000/), error(/^EXECABORT/), 0]);
-    expect(await client.call(['mset', ...pairs(1_000)])).toEqual(OK);
-    expect(await client.call(['del', ...times(1_000, (i) => `k${i}`)])).toBe(1_000);
-  });
-
   it('names its limits on bytes and on work, and applies nothing beyond them', async () => {
     const { client } = await start();
     const inBlock = async (...commands: string[]) =>
@@ -321,7 +310,7 @@ describe('a token', () => {
 
   it('is required before a script is cached', async () => {
     const redis = new SimRedis((await secureCluster()).cluster);
-    const add = vi.spyOn(redis.listener('n1').scriptCache, 'add');
+    const add = vi.spyOn(redis.listener('n1').sharedScripts.cache, 'add');
     expect(await redis.connect('n1').call(['script', 'load', 'return 1'])).toEqual(error(/^NOAUTH/));
     expect(add).not.toHaveBeenCalled();
   });

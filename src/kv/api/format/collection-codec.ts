@@ -1,6 +1,7 @@
 /**
- * Encodes the hashes and sets of the Redis protocol, each of which is one value with its own content type. The value is
- * a sequence of netstrings (Bernstein, 1997): a set's members, or a hash's fields and values in turn.
+ * Encodes the collections of the Redis protocol, each of which is one value with its own content type. The value is a
+ * sequence of netstrings (Bernstein, 1997): the members of a set or list, a hash's fields and values in turn, or a sorted
+ * set's members and decimal scores in turn.
  *
  *   {name: Ada} := 4:name,3:Ada,
  *
@@ -9,14 +10,18 @@
 export const COLLECTION_CONTENT_TYPES = {
   hash: 'application/vnd.quorate.hash',
   set: 'application/vnd.quorate.set',
+  list: 'application/vnd.quorate.list',
+  zset: 'application/vnd.quorate.zset',
 } as const;
 export type CollectionType = keyof typeof COLLECTION_CONTENT_TYPES;
 
+const TYPES = new Map<string, string>(Object.entries(COLLECTION_CONTENT_TYPES).map(([type, name]) => [name, type]));
+
 /** Returns null for the content type of any other value. */
-export function collectionTypeOf(contentType: string): CollectionType | null {
-  if (contentType === COLLECTION_CONTENT_TYPES.hash) return 'hash';
-  return contentType === COLLECTION_CONTENT_TYPES.set ? 'set' : null;
-}
+export const collectionTypeOf = (contentType: string) => (TYPES.get(contentType) ?? null) as CollectionType | null;
+
+/** True if each member is followed by its value or score. */
+export const hasPairs = (type: string): boolean => type === 'hash' || type === 'zset';
 
 export const encodedItemBytes = (item: string): number => String(item.length).length + item.length + 2;
 
@@ -26,14 +31,13 @@ export const encodeItems = (items: readonly string[]): string =>
 /** Returns null if the value is malformed. Any HTTP client can store a value with these content types. */
 export function decodeItems(value: string, type: CollectionType): string[] | null {
   const items: string[] = [];
-  const header = /(0|[1-9]\d{0,8}):/y;
-  while (header.lastIndex < value.length) {
-    const length = header.exec(value)?.[1];
-    if (length === undefined) return null;
-    const end = header.lastIndex + Number(length);
-    if (value[end] !== ',') return null;
-    items.push(value.slice(header.lastIndex, end));
-    header.lastIndex = end + 1;
+  for (let at = 0; at < value.length; ) {
+    const start = value.indexOf(':', at) + 1;
+    const digits = value.slice(at, start - 1);
+    const length = Number(digits) >>> 0;
+    if (start === 0 || String(length) !== digits || value[start + length] !== ',') return null;
+    items.push(value.slice(start, start + length));
+    at = start + length + 1;
   }
-  return type === 'hash' && items.length % 2 === 1 ? null : items;
+  return hasPairs(type) && items.length % 2 === 1 ? null : items;
 }

@@ -1,15 +1,19 @@
 /** Creates the server for the Redis protocol. The caller starts listening. See docs/redis.md. */
-import { randomBytes } from 'node:crypto';
+
+import { randomBytes, randomInt } from 'node:crypto';
 import { createServer, type Server, type Socket } from 'node:net';
 import { createServer as createTlsServer } from 'node:tls';
 import type { KvService } from '../../api/index.js';
 import type { ConnectionProtocol } from '../admission/connection-limit.js';
 import type { ApiCertificate } from '../admission/tls-handshakes.js';
 import { Connection, type ConnectionServices, TOO_MANY_CLIENTS } from './connections/connection.js';
+import { ServerFigures } from './connections/server-figures.js';
+import { resetCollectionCache } from './keyspace/collection.js';
 import { Hub } from './pubsub/hub.js';
 import { ScriptCache } from './scripts/script-cache.js';
 import { ScriptPool } from './scripts/script-pool.js';
 import { ScriptThread } from './scripts/script-thread.js';
+import { SharedScripts } from './scripts/shared-scripts.js';
 import { Executor } from './steps/executor.js';
 
 export { REDIS_OPERATIONS } from './connections/connection.js';
@@ -30,9 +34,12 @@ export interface RedisApi {
     readonly connections: () => number;
     readonly commandCounts: ReadonlyMap<string, number>;
     readonly commits: Executor['commits'];
+    readonly collections: Executor['store']['counts'];
     readonly scriptStops: ScriptPool['stops'];
     readonly pubsub: Hub['counts'];
   };
+  /** Copies the scripts of the peers that have become reachable. Call it periodically. */
+  catchUp(): void;
   /** Applies to later connections. */
   setCertificate(certificate: ApiCertificate): void;
   /** Stops accepting connections, and closes each after its current pipeline, or else after `graceMs`. */
@@ -50,10 +57,11 @@ const SOCKET_OPTIONS = { allowHalfOpen: true, noDelay: true, keepAlive: true, ke
 
 export function createRedisApi({ certificate, ...options }: RedisApiOptions): RedisApi {
   const { kv, gate, valueBytes } = options;
+  resetCollectionCache(gate.clients.pools.data.limitBytes / 4);
   const sockets = new Set<Socket>();
   const connections = new Map<object, Connection>();
   const monotonicMs = (): number => performance.now();
-  const startMs = monotonicMs();
+  let accepted = 0;
   const onThreadError = (err: Error): void => options.log.error({ err, protocol: 'redis' }, 'script thread failed');
   const scripts = new ScriptPool({
     createThread: (data) => new ScriptThread(SCRIPT_WORKER, data, onThreadError),
@@ -61,15 +69,24 @@ export function createRedisApi({ certificate, ...options }: RedisApiOptions): Re
     monotonicMs,
     random: Math.random,
   });
+  const uniqueId = randomBytes(12).toString('base64url');
   const services: ConnectionServices = {
     ...options,
-    executor: new Executor({ kv, scripts, valueBytes, monotonicMs, uniqueId: randomBytes(12).toString('base64url') }),
-    scriptCache: new ScriptCache(),
+    executor: new Executor({ kv, scripts, valueBytes, monotonicMs, random: Math.random, uniqueId }),
+    sharedScripts: new SharedScripts(new ScriptCache(), kv.peers),
     hub: new Hub(kv),
     monotonicMs,
     // One entry makes the metric exist from the start. Other commands get their series on first use.
     commandCounts: new Map([['get', 0]]),
-    status: () => ({ connections: connections.size, uptimeMs: monotonicMs() - startMs }),
+    figures: new ServerFigures(kv, monotonicMs, () => ({
+      connected_clients: connections.size,
+      used_memory: process.memoryUsage.rss(),
+      used_memory_rss: process.memoryUsage.rss(),
+      used_cpu_sys: process.cpuUsage().system / 1e6,
+      used_cpu_user: process.cpuUsage().user / 1e6,
+      total_connections_received: accepted,
+      total_commands_processed: [...services.commandCounts.values()].reduce((a, b) => a + b),
+    })),
   };
   const protocol: ConnectionProtocol = {
     reject: (socket) => void (connections.has(socket) && socket.write(`-${TOO_MANY_CLIENTS.error}\r\n`)),
@@ -78,12 +95,13 @@ export function createRedisApi({ certificate, ...options }: RedisApiOptions): Re
   const tls = certificate && createTlsServer({ ...SOCKET_OPTIONS, ...certificate });
   const server = tls ?? createServer(SOCKET_OPTIONS);
   gate.guard(server, protocol, () => TLS_REQUIRED);
-  let lastId = 0;
+  // Connections through a load balancer reach different nodes, and must not get the same ID.
+  const firstId = randomInt(2 ** 47);
   server.on('connection', (socket) => {
     sockets.add(socket.once('close', () => sockets.delete(socket)));
   });
   server.on(tls ? 'secureConnection' : 'connection', (socket: Socket) => {
-    connections.set(socket, new Connection(++lastId, socket, services));
+    connections.set(socket, new Connection(firstId + ++accepted, socket, services));
     socket.once('close', () => connections.delete(socket));
   });
   gate.drain.onSweep(() => {
@@ -96,9 +114,11 @@ export function createRedisApi({ certificate, ...options }: RedisApiOptions): Re
       connections: () => connections.size,
       commandCounts: services.commandCounts,
       commits: services.executor.commits,
+      collections: services.executor.store.counts,
       scriptStops: scripts.stops,
       pubsub: services.hub.counts,
     },
+    catchUp: () => void services.sharedScripts.catchUp(),
     setCertificate: (next) => tls?.setSecureContext(next),
     async close(graceMs) {
       const timer = setTimeout(() => {

@@ -5,11 +5,12 @@ export function redisMetrics(statistics: {
   readonly connections: () => number;
   readonly commandCounts: ReadonlyMap<string, number>;
   readonly commits: Readonly<Record<string, number>>;
+  readonly collections: Readonly<Record<'hit' | 'miss' | 'nearlyFull', number>>;
   readonly scriptStops: Readonly<Record<string, number>>;
   readonly broadcasts: Readonly<Record<'published' | 'dropped', number>>;
   readonly pubsub: Readonly<Record<'subscriptions' | 'messages' | 'notifications' | 'slowSubscribers', number>>;
 }): Metric[] {
-  const { broadcasts, pubsub } = statistics;
+  const { broadcasts, collections, pubsub } = statistics;
   return [
     gauge('quorate_redis_connections', 'Open connections of the Redis protocol', statistics.connections),
     counter('quorate_redis_commands_total', 'Redis commands answered', () =>
@@ -20,6 +21,14 @@ export function redisMetrics(statistics: {
     ),
     counter('quorate_redis_scripts_stopped_total', 'Scripts that were stopped or rejected for a limit', () =>
       Object.entries(statistics.scriptStops).map(([reason, count]): Series => [{ reason }, count]),
+    ),
+    counter('quorate_redis_collection_reads_total', 'Reads of large collections, by whether they were cached', () =>
+      (['hit', 'miss'] as const).map((result): Series => [{ result }, collections[result]]),
+    ),
+    counter(
+      'quorate_redis_collection_near_limit_total',
+      'Writes of collections with at least 80% of limits.value_bytes',
+      () => collections.nearlyFull,
     ),
     gauge('quorate_redis_subscriptions', 'Subscriptions to channels and patterns', () => pubsub.subscriptions),
     counter('quorate_redis_published_total', 'Messages published through this node', () => broadcasts.published),

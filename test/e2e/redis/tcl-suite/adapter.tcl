@@ -4,6 +4,11 @@ proc ::redis::__dispatch__ {id method args} {
     set words [string tolower "$method [lindex $args 0] [lindex $args 1]"]
     switch -glob -- $words {
         {flushall *} { set method flushdb }
+        {bl*pop *} - {brpop*} - {blmove *} - {bz*} {
+            # The suite does not read the error, but waits for the client to block.
+            send_data_packet $::test_server_fd unsupported $method
+            error "$method is not supported"
+        }
         {config set notify-keyspace-events} {}
         {function flush *} - {config set *} - {debug log *} { return OK }
     }

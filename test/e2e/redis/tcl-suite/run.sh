@@ -6,7 +6,7 @@ here="$(cd "$(dirname "$0")" && pwd)"
 cache="${REDIS_SUITE_DIR:-$here/../../../../node_modules/.cache/redis-suite}"
 port="$1"
 shift
-[ $# -gt 0 ] || set -- type/string type/incr expire keyspace type/hash type/set scan multi scripting
+[ $# -gt 0 ] || set -- type/string type/incr expire keyspace type/hash type/set type/list type/zset scan multi scripting
 
 mkdir -p "$cache/lists/partial"
 cd "$cache"

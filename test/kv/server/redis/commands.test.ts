@@ -11,6 +11,9 @@ import { encodeReply, type Reply, replyOf } from '../../../../src/kv/server/redi
 const WRONG_TYPE = '-WRONGTYPE Operation against a key holding the wrong kind of value';
 const NOT_INTEGER = '-ERR value is not an integer or out of range';
 
+const LONG = 'x'.repeat(1_015);
+const TOO_LARGE = 'exceeds maximum allowed size (1024 bytes); see limits.value_bytes';
+
 /** Each line is a command and its reply in RESP3, without the line breaks and the lengths of strings. */
 const DIALOGUES: Readonly<Record<string, string>> = {
   strings: `
@@ -24,7 +27,7 @@ const DIALOGUES: Readonly<Record<string, string>> = {
     getset k hello => a
     append k ! => :6
     setrange k 1 EY => :6
-    setrange k 2000 x => -ERR string exceeds maximum allowed size (1024 bytes)
+    setrange k 2000 x => -ERR string exceeds maximum allowed size (1024 bytes); see limits.value_bytes
     setrange k 536870912 x => -ERR string exceeds maximum allowed size (proto-max-bulk-len)
     getrange k 1 -2 => EYlo
     strlen k => :6
@@ -76,6 +79,8 @@ const DIALOGUES: Readonly<Record<string, string>> = {
     ttl b => :5
     renamenx b b => :0
     exists a b b => :2
+    touch a b => :1
+    memory usage b samples 0 => :2
     select 1 => +OK
     type b => +none
     select 16 => -ERR DB index is out of range
@@ -95,6 +100,7 @@ const DIALOGUES: Readonly<Record<string, string>> = {
     hgetall h => %3 a -1 b 2.1 c x
     hkeys h => *3 a b c
     hvals h => *3 -1 2.1 x
+    hrandfield h 5 withvalues => *3 *2 a -1 *2 b 2.1 *2 c x
     hlen h => :3
     hstrlen h b => :3
     hexists h d => :0
@@ -115,11 +121,85 @@ const DIALOGUES: Readonly<Record<string, string>> = {
     scard s => :1
     type s => +set
     hget s a => ${WRONG_TYPE}`,
+  'several sets': `
+    sadd a 1 2 3 => :3
+    sadd b 3 4 => :2
+    sunion a b none => ~4 3 4 1 2
+    sinter a b => ~1 3
+    sdiff a b => ~2 1 2
+    sintercard 1 a limit 2 => :2
+    sunionstore c a b => :4
+    sdiffstore c a a => :0
+    exists c => :0
+    sinterstore c a b => :1
+    srandmember c -2 => *2 3 3
+    spop c => 3
+    sadd full ${LONG} => :1
+    smove a full 1 => -ERR set ${TOO_LARGE}
+    smove a b 1 => :1
+    zadd z 5 2 7 9 => :2
+    zunion 2 a z weights 2 1 withscores => *3 *2 3 ,2 *2 2 ,7 *2 9 ,7
+    zinter 2 a z aggregate min withscores => *1 *2 2 ,1
+    zdiff 2 z a => *1 9
+    zintercard 2 z a => :1
+    zunionstore d 2 a z => :3
+    zinterstore d 2 d z => :2
+    zdiffstore d 2 d z => :0`,
+  lists: `
+    lpushx l a => :0
+    lpush l b a => :2
+    rpush l c a d => :5
+    rpushx l a => :6
+    lpos l a rank -2 count 0 => *2 :3 :0
+    lrem l -2 a => :2
+    linsert l after b x => :5
+    lset l -1 e => +OK
+    lrange l 0 -1 => *5 a b x c e
+    ltrim l 1 -1 => +OK
+    lindex l -2 => c
+    rpush full ${LONG} => :1
+    lmove l full left left => -ERR list ${TOO_LARGE}
+    rpoplpush l l => e
+    lpop l => e
+    rpop l 2 => *2 c x
+    expire l 9 => :1
+    lmove l l left right => b
+    ttl l => :9
+    lmpop 2 none l left count 5 => *2 l *1 b
+    llen l => :0`,
+  'sorted sets': `
+    zadd z 1 a 2 b 2 c inf d => :4
+    zadd z gt ch 0 a 3 c => :1
+    zadd z 9 a 1 ${LONG} => -ERR zset ${TOO_LARGE}
+    zincrby z -inf d => -ERR resulting score is not a number (NaN)
+    zscore z a => ,1
+    zmscore z d e => *2 ,inf _
+    zrank z b withscore => *2 :1 ,2
+    zrevrank z b => :2
+    zcount z (1 3 => :2
+    zrange z inf 0 byscore rev limit 1 2 => *2 c b
+    zrevrange z 0 0 withscores => *1 *2 d ,inf
+    zrangebyscore z -inf (2 => *1 a
+    zrevrangebyscore z 2 1 => *2 b a
+    zlexcount z (a + => :3
+    zrangebylex z - [b => *2 a b
+    zrevrangebylex z + (c => *1 d
+    zscan z 0 match a => *2 0 *2 a 1
+    zrangestore y z 0 -1 => :4
+    zremrangebyrank y 0 0 => :1
+    zremrangebyscore y 2 2 => :1
+    zremrangebylex y [d + => :1
+    zrandmember y => c
+    zrem y c c => :1
+    zpopmin z => *2 a ,1
+    zpopmax z 1 => *1 *2 d ,inf
+    zmpop 2 y z min => *2 z *1 *2 b ,2
+    zcard z => :1`,
   others: `
     PiNg => +PONG
     echo a => a
     no\0pe a\0b => -ERR unknown command 'no', with args beginning with: 'a'
-    lpush l a => -ERR unknown command 'lpush': not supported; Quorate has no lists, which job queues and some other libraries need
+    blpop l 0 => -ERR unknown command 'blpop': not supported; Quorate has no blocking commands, which job queues need
     client nope => -ERR unknown subcommand 'nope'. Try CLIENT HELP.
     client help => *5 +CLIENT ID +CLIENT GETNAME +CLIENT SETNAME name +CLIENT SETINFO <LIB-NAME name|LIB-VER version> +CLIENT HELP
     config get DATABASES database? max*y => %3 DATABASES 16 maxmemory 0 maxmemory-policy noeviction
@@ -158,7 +238,7 @@ it('pins every command on keys', () => {
       .flatMap(linesOf)
       .map((line) => argsOf(line)[0]),
   );
-  expect(COMMANDS.filter(({ name, run, access }) => run && access && !pinned.has(name))).toEqual([]);
+  expect(COMMANDS.filter(({ name, run, access }) => run && access && !pinned.has(name.split('|')[0]))).toEqual([]);
 });
 
 it('has a syntax for each command that agrees with its arity', () => {

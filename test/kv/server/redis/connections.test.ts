@@ -13,6 +13,7 @@ import { encodeCommand, OK, RespClient } from '../../../support/resp-client.js';
 import { FakeKv } from '../http/fake-services.js';
 
 const MIB = 1_048_576;
+const CLIENT_ID = expect.any(Number);
 const PONG = { '+': 'PONG' };
 const error = (pattern: RegExp) => ({ '-': expect.stringMatching(pattern) });
 const until = (condition: () => boolean) => vi.waitUntil(condition, { timeout: 20_000, interval: 5 });
@@ -98,14 +99,14 @@ it('rejects an oversized value, and keeps the connection', async () => {
   const { connect } = await start();
   const client = await connect();
   expect(await client.call('set', 'k', 'v'.repeat(MIB + 1))).toEqual(error(/exceeds maximum allowed size \(1048576/));
-  expect(await client.call('set', 'k', 'v'.repeat(5 * MIB))).toEqual(error(/^ERR command too large/));
+  expect(await client.call('set', 'k', 'v'.repeat(13 * MIB))).toEqual(error(/^ERR command too large/));
   expect(await client.call('ping')).toEqual(PONG);
 });
 
 it('replies to a client that has closed its sending side', async () => {
   const client = await (await start()).connect();
   client.socket.end('set k v\r\nclient id\r\nget k\r\n');
-  expect([await client.next(), await client.next(), await client.next()]).toEqual([OK, 1, 'v']);
+  expect([await client.next(), await client.next(), await client.next()]).toEqual([OK, CLIENT_ID, 'v']);
   await client.closed;
 });
 
@@ -169,7 +170,7 @@ it("applies a role's rate limit to the commands on keys", async () => {
     ['del', 'c'],
     ['client', 'id'],
   ]);
-  expect(replies).toEqual([0, 1, 0, error(/^TRYAGAIN .*requests_per_second/), 1]);
+  expect(replies).toEqual([0, CLIENT_ID, 0, error(/^TRYAGAIN .*requests_per_second/), replies[1]]);
 });
 
 describe('after a rejection', { tags: 'slow' }, () => {
@@ -266,7 +267,7 @@ it('answers the rest of a pipeline before it shuts down', async () => {
   const closed = api.close(20_000);
   kv.held = null;
   held[0]!();
-  expect(await replies).toEqual([OK, 1, OK]);
+  expect(await replies).toEqual([OK, CLIENT_ID, OK]);
   await closed;
 });
 
@@ -401,4 +402,24 @@ it('counts the memory of subscriptions until their connection closes', async () 
   expect(pool.bytes).toBeGreaterThan(500_000);
   client.close();
   await until(() => pool.bytes === 0 && api.statistics.pubsub.subscriptions === 0);
+});
+
+it('gives one reply to a DEL above the size limit, and splits none within MULTI', { tags: 'slow' }, async () => {
+  const { kv, connect } = await start();
+  vi.spyOn(kv, 'transact').mockImplementation(async ({ success }) => {
+    return {
+      kind: 'transacted',
+      succeeded: true,
+      results: success.map(() => ({ kind: 'deleted', revision: 1, shard: 's1' })),
+    };
+  });
+  const client = await connect();
+  const del = ['del', ...Array.from({ length: 30_000 }, (_, i) => String(i).padEnd(1_000))];
+  expect(await client.pipeline([del, ['select', 1]])).toEqual([30_000, OK]);
+  expect(await client.pipeline([['multi'], del, ['exec']])).toEqual([OK, error(/too large/), error(/^EXECABORT/)]);
+});
+
+it('gives the connections of two nodes different IDs', async () => {
+  const firstId = async () => (await (await start()).connect()).call('client', 'id');
+  expect(await firstId()).not.toBe(await firstId());
 });

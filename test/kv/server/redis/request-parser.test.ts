@@ -42,7 +42,7 @@ it('joins the quoted and unquoted parts of an inline argument', () => {
 
 it.each([
   ['*x\r\n', 'invalid multibulk length'],
-  ['*2000000\r\n', 'the limit is 1048576 arguments'],
+  ['*20000000\r\n', 'the limit is 16777216 arguments'],
   ['*1\r\n+ok\r\n', "expected '$', got '+'"],
   ['*1\r\n$-1\r\n', 'invalid bulk length'],
   ['*1\r\n$-0\r\n', 'invalid bulk length'],

@@ -1,11 +1,13 @@
 /** Parses the arguments of commands, with Valkey's error texts. All functions throw `CommandError`. */
 
 import { isInt64, parseInt64 } from '../../../api/data/counter.js';
+import { hasPairs } from '../../../api/format/collection-codec.js';
 import { MAX_EXPIRES_AT_MS } from '../../../api/limits/cluster-limits.js';
 import { REDIS_DATABASES } from '../../../api/redis/redis-keys.js';
-import type { Deadline } from '../keyspace/workspace.js';
-import { type Bytes, CommandError } from '../protocol/reply.js';
-import type { Args } from './definition.js';
+import type { Deadline, Workspace } from '../keyspace/workspace.js';
+import { parseDouble } from '../protocol/double.js';
+import { type Bytes, CommandError, NULL_ARRAY, type Reply } from '../protocol/reply.js';
+import { type Args, writing } from './definition.js';
 
 export const syntaxError = (): CommandError => new CommandError('ERR syntax error');
 
@@ -25,6 +27,64 @@ export function integer(arg: Bytes, error = 'ERR value is not an integer or out 
   const value = parseInt64(arg);
   if (value === null) throw new CommandError(error);
   return value;
+}
+
+/** Parses a count. */
+export function atLeast(min: number, arg: Bytes, error = 'ERR value is out of range, must be positive'): number {
+  const value = Number(integer(arg, error));
+  if (value < min) throw new CommandError(error);
+  return value;
+}
+
+export const keyCount = (arg: Bytes): number => atLeast(1, arg, 'ERR numkeys should be greater than 0');
+
+/** Parses a count whose sign has a meaning of its own. */
+export function negatable(arg: Bytes): number {
+  if (isInt64(-integer(arg))) return Number(arg);
+  throw new CommandError('ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807');
+}
+
+export function double(arg: Bytes, error = 'ERR value is not a valid float'): number {
+  const value = parseDouble(arg);
+  if (value === null) throw new CommandError(error);
+  return value;
+}
+
+/** Returns the keyword that the argument is. */
+export function choice<const T extends string>(arg: Bytes | undefined, keywords: readonly T[]): T {
+  const chosen = keyword(arg ?? '') as T;
+  if (!keywords.includes(chosen)) throw syntaxError();
+  return chosen;
+}
+
+/** Parses two inclusive indexes, which count from the end if negative. The result converts them to bounds for `slice`. */
+export function indexRange(firstArg: Bytes, lastArg: Bytes): (length: number) => [start: number, end: number] {
+  const [first, last] = [Number(integer(firstArg)), Number(integer(lastArg))];
+  return (length) => {
+    const start = Math.min(length, Math.max(0, first < 0 ? length + first : first));
+    return [start, Math.min(length, Math.max(start, (last < 0 ? length + last : last) + 1))];
+  };
+}
+
+/** Defines LMPOP or ZMPOP, which pop from the first of several keys that exists. */
+export function multiPop<End extends string>(
+  name: string,
+  ends: readonly End[],
+  pop: (db: Workspace, key: Bytes, end: End, count: number) => readonly Reply[],
+) {
+  const run = (db: Workspace, [, given, ...rest]: Args): Reply => {
+    const keys = rest.splice(0, keyCount(given!));
+    const end = choice(rest[0], ends);
+    const hasCount = rest.length >= 3 && keyword(rest[1]!) === 'count';
+    const count = hasCount ? atLeast(1, rest[2]!, 'ERR count should be greater than 0') : 1;
+    if (rest.length > (hasCount ? 3 : 1)) throw syntaxError();
+    for (const key of keys) {
+      const popped = pop(db, key, end, count);
+      if (popped.length > 0) return [key, popped];
+    }
+    return NULL_ARRAY;
+  };
+  return writing(name, -4, run, { countAt: 1 });
 }
 
 export function addIntegers(a: bigint, b: bigint): bigint {
@@ -78,14 +138,14 @@ export function scanCursor(arg: Bytes): bigint {
   return BigInt(text);
 }
 
-/** Parses what follows the cursor of SCAN, HSCAN or SSCAN. */
-export function scanOptions(options: Args, of: 'database' | 'hash' | 'set'): ScanOptions {
-  const parsed = { pattern: null as Bytes | null, count: 10, type: null as string | null, hasValues: of === 'hash' };
+/** Parses what follows the cursor of SCAN, HSCAN, SSCAN or ZSCAN. */
+export function scanOptions(options: Args, of: 'database' | 'hash' | 'set' | 'zset'): ScanOptions {
+  const parsed = { pattern: null as Bytes | null, count: 10, type: null as string | null, hasValues: hasPairs(of) };
   for (let at = 0; at < options.length; at++) {
     const option = keyword(options[at]!);
-    if (option === 'noscores') throw new CommandError('ERR NOSCORES option can only be used in ZSCAN');
-    if (option === 'novalues') {
-      if (of !== 'hash') throw new CommandError('ERR NOVALUES option can only be used in HSCAN');
+    if (option === 'novalues' || option === 'noscores') {
+      const [type, command] = option === 'novalues' ? ['hash', 'HSCAN'] : ['zset', 'ZSCAN'];
+      if (of !== type) throw new CommandError(`ERR ${option.toUpperCase()} option can only be used in ${command}`);
       parsed.hasValues = false;
       continue;
     }

@@ -126,6 +126,8 @@ export const CONNECTION_COMMANDS = defineCommands('connection', [
       db.database = databaseNumber(database!);
     }),
   },
+  // These choose between a primary and its replicas, which all serve the same here. valkey-cli sends one for --bigkeys.
+  ...['readonly', 'readwrite'].map((name) => ({ name, arity: 1, serve: () => OK })),
   ...CLIENT_SUBCOMMANDS,
 ]);
 

@@ -1,6 +1,6 @@
 /** What an entry of the command table consists of, and what it may use. */
 import type { Caller, Requirement } from '../../../api/auth/access.js';
-import type { Idempotency, KvOutcome, KvRequest, KvService, RequestContext } from '../../../api/index.js';
+import type { Idempotency, KeyEstimate, KvOutcome, KvRequest, KvService, RequestContext } from '../../../api/index.js';
 import type { Snapshot, Workspace } from '../keyspace/workspace.js';
 import type { Bytes, Protocol, Reply } from '../protocol/reply.js';
 
@@ -15,16 +15,22 @@ export type CommandFamily =
   | 'generic'
   | 'hash'
   | 'set'
+  | 'list'
+  | 'sorted-set'
   | 'transactions'
   | 'scripting'
   | 'pubsub';
 
-/** Positions in `Args`. A negative `last` counts from the end. With `countAt`, that argument is the number of keys. */
+/**
+ * Positions in `Args`. A negative `last` counts from the end. With `countAt`, that argument is the number of the keys that
+ * follow it, and a destination precedes it.
+ */
 export type KeyPositions =
   | { readonly first: number; readonly last: number; readonly step: number }
-  | { readonly countAt: number };
+  | { readonly countAt: number; readonly hasDestination?: boolean };
 
 const ONE_KEY: KeyPositions = { first: 1, last: 1, step: 1 };
+export const TWO_KEYS: KeyPositions = { first: 1, last: 2, step: 1 };
 export const ALL_KEYS: KeyPositions = { first: 1, last: -1, step: 1 };
 
 /** A command expressed as plain requests to the store, which need no snapshot and never conflict. */
@@ -35,14 +41,34 @@ export interface DirectCall {
   reply(outcomes: readonly KvOutcome[]): Reply | undefined;
 }
 
+/** By the names of INFO's fields. */
+export type Totals = Readonly<Record<string, number>>;
+
+export interface Figures {
+  readonly uptimeMs: number;
+  /** Resolves to the sums over the nodes that respond. */
+  totals(): Promise<Totals>;
+  /** Estimates the keys that the token may read, by database. During an outage, resolves to the last estimate, if any. */
+  databases(caller: Caller): Promise<ReadonlyMap<number, KeyEstimate>>;
+}
+
+/** Selects the channels or patterns whose subscribers are counted. */
+export interface CensusQuery {
+  readonly kind: TopicKind;
+  /** Their names, or their common prefix. */
+  readonly names: Bytes[] | Bytes;
+  /** The key prefixes that the token may read. */
+  readonly readable: Bytes[];
+}
+
 /** The node, as commands see it. */
 export interface NodeServices {
   readonly kv: KvService;
   readonly valueBytes: number;
   /** The version of Quorate. */
   readonly version: string;
-  /** Returns figures for INFO. */
-  status(): { readonly connections: number; readonly uptimeMs: number };
+  readonly figures: Figures;
+  readonly hub: { census(query: CensusQuery): Promise<ReadonlyMap<Bytes, number>> };
 }
 
 export interface ServeContext extends RequestContext {
@@ -79,8 +105,8 @@ export interface Session {
   readonly node: NodeServices;
   readonly caller: Caller;
   readonly subscriber: Subscriptions;
-  /** The scripts that the node has cached for the connection's token. */
-  readonly scripts: { has(sha: Bytes): boolean; flush(): void };
+  /** The scripts of the connection's token, on all nodes. */
+  readonly scripts: { exist(shas: Args): Promise<boolean[]>; flush(): Promise<void> };
   readonly isAuthenticated: boolean;
   protocol: Protocol;
   database: number;
@@ -140,7 +166,8 @@ export function keysOf({ keys }: Command, args: Args): Args {
   if (keys === undefined) return [];
   if ('countAt' in keys) {
     const count = Number(args[keys.countAt]);
-    return count > 0 ? args.slice(keys.countAt + 1, keys.countAt + 1 + count) : [];
+    const counted = count > 0 ? args.slice(keys.countAt + 1, keys.countAt + 1 + count) : [];
+    return keys.hasDestination ? [args[keys.countAt - 1]!, ...counted] : counted;
   }
   const found: Bytes[] = [];
   const last = keys.last < 0 ? args.length + keys.last : keys.last;
@@ -152,3 +179,16 @@ export function keysOf({ keys }: Command, args: Args): Args {
 export function defineCommands(family: CommandFamily, commands: readonly Omit<Command, 'family'>[]): Command[] {
   return commands.map((command) => ({ family, ...(command.access && { keys: ONE_KEY }), ...command }));
 }
+
+const onKeys =
+  (access: 'read' | 'readwrite') =>
+  (
+    name: string,
+    arity: number,
+    run: NonNullable<Command['run']>,
+    keys: KeyPositions = ONE_KEY,
+  ): Omit<Command, 'family'> => {
+    return { name, arity, access, run, keys };
+  };
+/** These define a command that runs on a snapshot. */
+export const [reading, writing] = [onKeys('read'), onKeys('readwrite')];

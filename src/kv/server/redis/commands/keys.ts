@@ -1,10 +1,17 @@
 /** The commands on keys of any type. */
 import type { Workspace } from '../keyspace/workspace.js';
 import { CommandError, OK, type Reply } from '../protocol/reply.js';
-import { deadlineOf, integer, keyword, TIME_UNITS, type TimeUnit, untilNul } from './arguments.js';
-import { ALL_KEYS, type Args, type Command, type DirectCall, defineCommands } from './definition.js';
-
-const TWO_KEYS = { first: 1, last: 2, step: 1 };
+import { choice, deadlineOf, integer, keyword, syntaxError, TIME_UNITS, type TimeUnit, untilNul } from './arguments.js';
+import {
+  ALL_KEYS,
+  type Args,
+  type Command,
+  type DirectCall,
+  defineCommands,
+  reading,
+  TWO_KEYS,
+  writing,
+} from './definition.js';
 
 const DIRECT_DELETE: DirectCall = {
   request: (key, idempotency) => ({ kind: 'delete', key, condition: { kind: 'none' }, idempotency }),
@@ -22,10 +29,18 @@ const deleting = (name: string): Omit<Command, 'family'> => ({
 
 /** Returns false if nothing was renamed. */
 function rename(db: Workspace, [, from, to]: Args, mayReplace: boolean): boolean {
+  db.prefetch(from!, true);
   if (!db.exists(from!)) throw new CommandError('ERR no such key');
   if (from === to || (!mayReplace && db.exists(to!))) return false;
   db.rename(from!, to!);
   return true;
+}
+
+/** The size is exact, so SAMPLES has no effect. */
+function storedBytes(db: Workspace, [, , key, ...options]: Args): Reply {
+  for (let at = 0; at < options.length; at += 2)
+    if (choice(options[at], ['samples']) && integer(options[at + 1] ?? '-1') < 0n) throw syntaxError();
+  return db.exists(key!) ? key!.length + db.sizeOf(key!) : null;
 }
 
 function expireOptions(args: Args): Set<string> {
@@ -79,13 +94,10 @@ const reportingExpiry = (name: string, unit: TimeUnit): Omit<Command, 'family'> 
 export const KEY_COMMANDS = defineCommands('generic', [
   deleting('del'),
   deleting('unlink'),
-  {
-    name: 'exists',
-    arity: -2,
-    keys: ALL_KEYS,
-    access: 'read',
-    run: (db, args) => args.slice(1).filter((key) => db.exists(key)).length,
-  },
+  ...['exists', 'touch'].map((name) =>
+    reading(name, -2, (db, args) => args.slice(1).filter((key) => db.exists(key)).length, ALL_KEYS),
+  ),
+  reading('memory|usage', -3, storedBytes, { first: 2, last: 2, step: 1 }),
   { name: 'type', arity: 2, access: 'read', run: (db, [, key]) => ({ status: db.typeOf(key!) }) },
   {
     name: 'rename',
@@ -97,13 +109,7 @@ export const KEY_COMMANDS = defineCommands('generic', [
       return OK;
     },
   },
-  {
-    name: 'renamenx',
-    arity: 3,
-    keys: TWO_KEYS,
-    access: 'readwrite',
-    run: (db, args) => Number(rename(db, args, false)),
-  },
+  writing('renamenx', 3, (db, args) => Number(rename(db, args, false)), TWO_KEYS),
   expiring('expire', 'ex'),
   expiring('pexpire', 'px'),
   expiring('expireat', 'exat'),

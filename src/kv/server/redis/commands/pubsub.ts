@@ -1,7 +1,22 @@
 /** The commands that publish and subscribe. */
+import { REDIS_LEVEL, REDIS_PREFIX } from '../../../api/redis/redis-keys.js';
 import { checkChannel } from '../keyspace/channels.js';
-import { CommandError } from '../protocol/reply.js';
-import { type Command, defineCommands, type TopicKind } from './definition.js';
+import { grantedPrefixes } from '../keyspace/grants.js';
+import { Glob } from '../protocol/glob.js';
+import { type Bytes, CommandError, errorReply, type Reply } from '../protocol/reply.js';
+import {
+  type Args,
+  type CensusQuery,
+  type Command,
+  defineCommands,
+  runInTurn,
+  type ServeContext,
+  type Session,
+  type TopicKind,
+} from './definition.js';
+
+/** Matching this long takes about half a second. */
+const MAX_MATCH_STEPS = 100_000_000;
 
 const subscribing = (prefix: string, kind: TopicKind): Omit<Command, 'family'>[] => [
   {
@@ -17,6 +32,30 @@ const subscribing = (prefix: string, kind: TopicKind): Omit<Command, 'family'>[]
   },
 ];
 
+/** Counts the subscribers on all nodes, as far as the token may read what they have subscribed to. */
+function census({ node, caller }: Session, kind: TopicKind, names: CensusQuery['names']) {
+  const error = node.kv.requireLevel(REDIS_LEVEL, 'PUBSUB');
+  if (error !== null) throw new CommandError(errorReply(error));
+  return node.hub.census({ kind, names, readable: grantedPrefixes(caller.principal, 'read', REDIS_PREFIX) });
+}
+
+async function channels(
+  session: Session,
+  [, name, pattern = '*', ...rest]: Args,
+  context: ServeContext,
+): Promise<Reply> {
+  if (rest.length > 0)
+    throw new CommandError(`ERR unknown subcommand or wrong number of arguments for '${name}'. Try PUBSUB HELP.`);
+  const glob = new Glob(pattern);
+  const found: Bytes[] = [];
+  const names = [...(await census(session, 'channel', glob.prefix)).keys()];
+  if (names.reduce((steps, { length }) => steps + length * glob.complexity, 0) > MAX_MATCH_STEPS)
+    throw new CommandError(`ERR pattern too costly for these channels: the limit is ${MAX_MATCH_STEPS} steps`);
+  for (const channel of names)
+    if (!context.isCancelled?.() && (await runInTurn(context, () => glob.matches(channel)))) found.push(channel);
+  return found;
+}
+
 export const PUBSUB_COMMANDS = defineCommands('pubsub', [
   {
     name: 'publish',
@@ -31,4 +70,14 @@ export const PUBSUB_COMMANDS = defineCommands('pubsub', [
   },
   ...subscribing('', 'channel'),
   ...subscribing('p', 'pattern'),
+  { name: 'pubsub|channels', arity: -2, serve: channels },
+  { name: 'pubsub|numpat', arity: 2, serve: async (session) => (await census(session, 'pattern', '')).size },
+  {
+    name: 'pubsub|numsub',
+    arity: -2,
+    async serve(session, [, , ...names]) {
+      const counts = await census(session, 'channel', names);
+      return names.flatMap((name) => [name, counts.get(name) ?? 0]);
+    },
+  },
 ]);

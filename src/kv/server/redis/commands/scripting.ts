@@ -11,15 +11,15 @@ export const SCRIPT_COMMANDS = defineCommands('scripting', [
   {
     name: 'script|exists',
     arity: -3,
-    serve: ({ scripts }, args) => args.slice(2).map((sha) => Number(scripts.has(sha))),
+    serve: async ({ scripts }, args) => (await scripts.exist(args.slice(2))).map(Number),
   },
   {
     name: 'script|flush',
     arity: -2,
-    serve({ scripts }, args) {
+    async serve({ scripts }, args) {
       if (args.length > 3 || !['sync', 'async'].includes(keyword(args[2] ?? 'sync')))
         throw new CommandError('ERR SCRIPT FLUSH only support SYNC|ASYNC option');
-      scripts.flush();
+      await scripts.flush();
       return OK;
     },
   },

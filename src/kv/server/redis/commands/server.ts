@@ -1,4 +1,5 @@
 /** The commands that describe the server. Libraries call them when they connect. */
+import type { KeyEstimate } from '../../../api/index.js';
 import { REDIS_DATABASES } from '../../../api/redis/redis-keys.js';
 import { Glob } from '../protocol/glob.js';
 import { type Bytes, CommandError, OK, type Reply, replyOf } from '../protocol/reply.js';
@@ -11,8 +12,18 @@ const MAX_PATTERNS = 64;
 const NOTIFY_SETTING = 'notify-keyspace-events';
 const NO_KEYS = 'ERR The command has no key arguments';
 
-function info({ node }: Session, args: Args): Reply {
-  const { connections, uptimeMs } = node.status();
+const describeKeys = ({ keys, expiring, ttlSumMs }: KeyEstimate): string =>
+  `keys=${Math.round(keys)},expires=${Math.round(expiring)},avg_ttl=${Math.round(ttlSumMs / (expiring || 1))}`;
+
+async function info({ node, caller }: Session, args: Args): Promise<Reply> {
+  const named = new Set(args.slice(1).map(keyword));
+  const wants = (section: string): boolean =>
+    named.size === 0 || [section, 'all', 'default', 'everything'].some((name) => named.has(name));
+  const { figures } = node;
+  const [totals, databases] = await Promise.all([figures.totals(), wants('keyspace') ? figures.databases(caller) : []]);
+  const totalsOf = (pattern: RegExp) =>
+    Object.fromEntries(Object.entries(totals).filter(([name]) => pattern.test(name)));
+  const occupied = [...databases].filter(([, { keys }]) => keys > 0);
   const sections = {
     Server: {
       redis_version: REDIS_VERSION,
@@ -20,20 +31,19 @@ function info({ node }: Session, args: Args): Reply {
       quorate_version: node.version,
       redis_mode: 'standalone',
       arch_bits: 64,
-      uptime_in_seconds: Math.floor(uptimeMs / 1_000),
+      uptime_in_seconds: Math.floor(figures.uptimeMs / 1_000),
     },
-    Clients: { connected_clients: connections },
-    Memory: { maxmemory: 0, maxmemory_policy: 'noeviction' },
-    Persistence: { loading: 0 },
+    Clients: { ...totalsOf(/_clients$/), blocked_clients: 0 },
+    Memory: { ...totalsOf(/^used_memory/), maxmemory: 0, maxmemory_policy: 'noeviction' },
+    Persistence: { loading: 0, rdb_bgsave_in_progress: 0, aof_enabled: 1, aof_rewrite_in_progress: 0 },
+    Stats: { ...totalsOf(/^total_/), evicted_keys: 0 },
     Replication: { role: 'master', connected_slaves: 0 },
+    CPU: totalsOf(/^used_cpu/),
     Cluster: { cluster_enabled: 0 },
-    // Counting keys takes a scan, and would reveal those of other tokens.
-    Keyspace: {},
+    Keyspace: Object.fromEntries(occupied.map(([database, estimate]) => [`db${database}`, describeKeys(estimate)])),
   };
-  const wanted = new Set(args.slice(1).map(keyword));
-  const wantsAll = wanted.size === 0 || ['all', 'default', 'everything'].some((name) => wanted.has(name));
   const texts = Object.entries(sections)
-    .filter(([title]) => wantsAll || wanted.has(title.toLowerCase()))
+    .filter(([title]) => wants(title.toLowerCase()))
     .map(([title, fields]) =>
       [`# ${title}`, ...Object.entries(fields).map((field) => field.join(':')), ''].join('\r\n'),
     );
@@ -110,7 +120,9 @@ function describe(name: string, commands: readonly Command[]): Reply {
     no_multi: inBlock === 'rejected',
     movablekeys: keys !== undefined && 'countAt' in keys,
   }).flatMap(([status, isSet]) => (isSet ? [{ status }] : []));
-  const positions = keys === undefined || 'countAt' in keys ? [0, 0, 0] : [keys.first, keys.last, keys.step];
+  const fixed = Number(keys !== undefined && 'hasDestination' in keys);
+  const positions =
+    keys === undefined || 'countAt' in keys ? [fixed, fixed, fixed] : [keys.first, keys.last, keys.step];
   // The three sets are the ACL categories, tips and key specifications.
   const details = [{ set: [] }, { set: [] }, { set: [] }, subcommands.map((entry) => describe(entry.name, commands))];
   return [name, command?.arity ?? -2, { set: flags }, ...positions, ...details];
@@ -184,6 +196,6 @@ export function introspectionCommands(table: Table): Command[] {
       serve: (_session, args) => ({ map: asked(args).flatMap((name) => document(name, table.all())) }),
     },
     { name: 'command|getkeys', arity: -3, serve: (_session, args) => getKeys(table, args.slice(2)) },
-    ...['client', 'command', 'config', 'script'].map((container) => helping(table, container)),
+    ...['client', 'command', 'config', 'memory', 'pubsub', 'script'].map((container) => helping(table, container)),
   ]);
 }

@@ -1,8 +1,9 @@
-/** The commands on strings. Every value that is not a hash or a set is a string, whatever its content type. */
+/** The commands on strings. Every value that is not a collection is a string, whatever its content type. */
+
 import { collectionTypeOf } from '../../../api/format/collection-codec.js';
 import type { Condition, KvOutcome } from '../../../api/index.js';
+import { checkValueBytes } from '../keyspace/limits.js';
 import {
-  checkValueBytes,
   type Deadline,
   expiryOf,
   KEPT_EXPIRY,
@@ -229,7 +230,7 @@ export const STRING_COMMANDS = defineCommands('string', [
     arity: -2,
     keys: ALL_KEYS,
     access: 'read',
-    run: (db, args) => args.slice(1).map((key) => (db.typeOf(key) === 'string' ? db.string(key) : null)),
+    run: (db, args) => args.slice(1).map((key) => (db.isCollection(key) ? null : db.string(key))),
   },
   { name: 'mset', arity: -3, keys: PAIRS, access: 'readwrite', run: (db, args) => setPairs(db, args, false) && OK },
   { name: 'msetnx', arity: -3, keys: PAIRS, access: 'readwrite', run: (db, args) => Number(setPairs(db, args, true)) },
@@ -259,7 +260,7 @@ export const STRING_COMMANDS = defineCommands('string', [
       return value.length;
     },
   },
-  { name: 'strlen', arity: 2, access: 'read', run: (db, [, key]) => db.string(key!)?.length ?? 0 },
+  { name: 'strlen', arity: 2, access: 'read', run: (db, [, key]) => db.stringLength(key!) },
   { name: 'getrange', arity: 4, access: 'read', run: getRange },
   { name: 'setrange', arity: 4, access: 'readwrite', run: setRange },
 ]);

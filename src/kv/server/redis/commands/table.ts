@@ -1,4 +1,5 @@
 /** The table of all commands. Arity, key positions, permissions, COMMAND and the list in docs/redis.md follow from it. */
+
 import { CommandError } from '../protocol/reply.js';
 import { arityError, keyword, untilNul } from './arguments.js';
 import { HASH_COMMANDS, SET_COMMANDS } from './collections.js';
@@ -6,9 +7,12 @@ import { BLOCK_COMMANDS, CONNECTION_COMMANDS } from './connection.js';
 import { DATABASE_COMMANDS } from './database.js';
 import type { Args, Command } from './definition.js';
 import { KEY_COMMANDS } from './keys.js';
+import { LIST_COMMANDS } from './lists.js';
 import { PUBSUB_COMMANDS } from './pubsub.js';
 import { SCRIPT_COMMANDS } from './scripting.js';
 import { introspectionCommands, SERVER_COMMANDS } from './server.js';
+import { SET_OPERATIONS } from './set-operations.js';
+import { SORTED_SET_COMMANDS } from './sorted-sets.js';
 import { STRING_COMMANDS } from './strings.js';
 import { UNSUPPORTED } from './unsupported.js';
 
@@ -21,6 +25,9 @@ export const COMMANDS: readonly Command[] = [
   ...DATABASE_COMMANDS,
   ...HASH_COMMANDS,
   ...SET_COMMANDS,
+  ...LIST_COMMANDS,
+  ...SORTED_SET_COMMANDS,
+  ...SET_OPERATIONS,
   ...BLOCK_COMMANDS,
   ...SCRIPT_COMMANDS,
   ...PUBSUB_COMMANDS,

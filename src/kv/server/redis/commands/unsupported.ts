@@ -1,36 +1,30 @@
 /** The commands of Valkey that Quorate does not have, each with the limit that its error names. */
 
 const LIMITS: Readonly<Record<string, string>> = {
-  'Quorate has no lists, which job queues and some other libraries need':
-    'blmove blmpop blpop brpop brpoplpush lindex linsert llen lmove lmpop lpop lpos lpush lpushx lrange lrem lset ltrim ' +
-    'rpop rpoplpush rpush rpushx sort sort_ro',
-  'Quorate has no sorted sets':
-    'bzmpop bzpopmax bzpopmin zadd zcard zcount zdiff zdiffstore zincrby zinter zintercard zinterstore zlexcount zmpop ' +
-    'zmscore zpopmax zpopmin zrandmember zrange zrangebylex zrangebyscore zrangestore zrank zrem zremrangebylex ' +
-    'zremrangebyrank zremrangebyscore zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore zunion zunionstore ' +
+  'Quorate has no blocking commands, which job queues need':
+    'blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin',
+  'Quorate has no geospatial indexes':
     'geoadd geodist geohash geopos georadius georadius_ro georadiusbymember georadiusbymember_ro geosearch geosearchstore',
   'Quorate has no streams':
     'xack xadd xautoclaim xclaim xdel xgroup xinfo xlen xpending xrange xread xreadgroup xrevrange xsetid xtrim',
   'Quorate has no bitmaps or HyperLogLogs':
     'bitcount bitfield bitfield_ro bitop bitpos getbit setbit pfadd pfcount pfdebug pfmerge pfselftest',
-  'Quorate has no operations between sets, and no random picks':
-    'sdiff sdiffstore sinter sintercard sinterstore smove spop srandmember sunion sunionstore hrandfield randomkey',
   'only whole keys expire in Quorate':
     'hexpire hexpireat hexpiretime hgetex hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl',
   'every Quorate node serves all keys; connect to it as to a standalone server':
-    'asking client|capa cluster readonly readwrite sentinel spublish ssubscribe sunsubscribe',
+    'asking client|capa cluster sentinel pubsub|shardchannels pubsub|shardnumsub spublish ssubscribe sunsubscribe',
   'Quorate replicates by Raft, and a majority has stored every write that it acknowledges':
     'failover psync replconf replicaof role slaveof sync wait waitaof bgrewriteaof bgsave lastsave save',
   'Quorate clears one database at a time; use FLUSHDB': 'flushall swapdb',
   'Quorate has no functions; use EVAL': 'fcall fcall_ro function',
   'Quorate has no script debugger': 'script|debug script|show',
   'Quorate has no client-side caching': 'client|tracking client|caching client|trackinginfo client|getredir',
-  'Quorate never evicts keys': 'object memory touch client|no-evict client|no-touch',
+  'Quorate never evicts keys': 'object client|no-evict client|no-touch',
   "administer Quorate with the 'quorate' command":
     'acl commandlog debug latency module monitor shutdown slowlog config|resetstat config|rewrite client|kill ' +
-    'client|list client|pause client|unpause client|unblock',
+    'client|list client|pause client|unpause client|unblock memory|stats memory|doctor memory|purge',
   'see COMMAND LIST for the commands of Quorate':
-    'copy delifeq dump hgetdel lcs lolwut migrate move msetex restore substr pubsub client|info client|reply',
+    'copy delifeq dump hgetdel lcs lolwut migrate move msetex restore substr sort sort_ro randomkey client|info client|reply',
 };
 
 export const UNSUPPORTED: ReadonlyMap<string, string> = new Map(

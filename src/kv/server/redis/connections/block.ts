@@ -1,10 +1,12 @@
 /** Collects commands into a step: a single one, or those between MULTI and EXEC. */
-import type { Requirement } from '../../../api/auth/access.js';
-import { MAX_TXN_KEYS } from '../../../api/limits/cluster-limits.js';
+import type { Principal, Requirement } from '../../../api/auth/access.js';
+import { MAX_STEP_KEYS } from '../../../api/limits/cluster-limits.js';
 import { databaseNumber, databaseWideError } from '../commands/arguments.js';
 import { type Args, type Command, keysOf } from '../commands/definition.js';
-import { nameOf, TOO_MANY_KEYS } from '../keyspace/workspace.js';
-import { type Bytes, CommandError, ELEMENT_BYTES, replyOf, toBuffer } from '../protocol/reply.js';
+import { requirementsFor } from '../keyspace/grants.js';
+import { tooManyKeys } from '../keyspace/limits.js';
+import { nameOf } from '../keyspace/workspace.js';
+import { type Bytes, CommandError, ELEMENT_BYTES, replyOf } from '../protocol/reply.js';
 import type { SessionScripts } from '../scripts/session-scripts.js';
 import { isScriptUse, type Step } from '../steps/step.js';
 
@@ -18,11 +20,20 @@ export interface Call {
   readonly script: Step['scripts'][number];
 }
 
+/** @throws CommandError if one atomic step cannot have this many keys */
+export function checkKeyCount(keys: number, writes: boolean): void {
+  const use = writes ? 'write' : 'read';
+  if (keys > MAX_STEP_KEYS[use]) throw new CommandError(tooManyKeys(use));
+}
+
+/** True for the commands that run in parts if they are too large and not within MULTI. */
+export const isDeletion = (name: string | undefined): boolean => name === 'del' || name === 'unlink';
+
 /** @throws CommandError if it has too many keys, or one that is too long */
 export function callOf(command: Command, args: Args, database: number, scripts: SessionScripts): Call {
   const keys = keysOf(command, args);
   const distinct = keys.length > 1 ? [...new Set(keys)] : keys;
-  if (distinct.length > MAX_TXN_KEYS) throw new CommandError(TOO_MANY_KEYS);
+  if (!isDeletion(command.name)) checkKeyCount(distinct.length, command.access === 'readwrite');
   const bytes = args.reduce((sum, arg) => sum + arg.length + ELEMENT_BYTES, 0);
   const names = distinct.map((key) => nameOf(database, key));
   const script = (command.run ?? command.serve ?? command.control) ? undefined : scripts.resolve(command, args);
@@ -30,8 +41,8 @@ export function callOf(command: Command, args: Args, database: number, scripts: 
 }
 
 /** A script needs only to read the keys that it declares. What it does with them is checked once it has run. */
-export const requirementsOf = ({ command, names }: Call): Requirement[] =>
-  names.map((name) => ({ access: command.access!, keys: toBuffer(name) }));
+export const requirementsOf = ({ command, names }: Call, principal: Principal | null): Requirement[] =>
+  requirementsFor(principal, command.access!, names);
 
 /** @param watched null unless it is a block */
 export function stepOf(database: number, calls: readonly Call[], watched: Step['watched']): Step {
@@ -63,6 +74,7 @@ export class Block {
   /** True if a command was rejected for a fault of its own, and not because of an outage or overload. */
   isInvalid = false;
   readonly #names: Set<Bytes>;
+  #writes = false;
 
   constructor(database: number, watched: Iterable<Bytes>) {
     this.database = database;
@@ -83,7 +95,8 @@ export class Block {
     }
     if (this.isAborted) return;
     for (const name of call.names) this.#names.add(name);
-    if (this.#names.size > MAX_TXN_KEYS) throw new CommandError(TOO_MANY_KEYS);
+    this.#writes ||= command.access === 'readwrite';
+    checkKeyCount(this.#names.size, this.#writes);
     this.bytes += call.bytes;
     if (this.bytes > bytesMax) throw new CommandError(`ERR transaction too large: the limit is ${bytesMax} bytes`);
     this.calls.push(call);

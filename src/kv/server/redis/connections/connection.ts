@@ -4,6 +4,7 @@
  * Input is parsed only while no command of the connection is running. Output may queue as far as the budget allows,
  * because many clients send a whole pipeline before they read.
  */
+
 import type { Socket } from 'node:net';
 import type { Caller } from '../../../api/auth/access.js';
 import { ERRORS } from '../../../api/errors.js';
@@ -20,6 +21,7 @@ import { IDLE_MS } from '../../admission/connection-limit.js';
 import { ABANDONED, isAbandoned } from '../../admission/pause-guard.js';
 import { keyword } from '../commands/arguments.js';
 import type { Command } from '../commands/definition.js';
+import { requestBytesMax } from '../keyspace/limits.js';
 import {
   type Bytes,
   CommandError,
@@ -39,7 +41,7 @@ import {
 import type { ClientAccount } from '../pubsub/feed.js';
 import type { Call } from './block.js';
 import { PIPELINE_GAP_MS, RetryGuard, type RetryGuardOptions } from './retry-guard.js';
-import { ClientSession, type Peer, requestBytesMax, type SessionServices } from './session.js';
+import { ClientSession, type Peer, type SessionServices } from './session.js';
 
 /** What a paused socket may have read already. */
 const PAUSED_BYTES = 160 * 1024;
@@ -143,6 +145,7 @@ export class Connection implements Peer {
     this.#nowMs = services.monotonicMs;
     this.#assign(services.gate.clients.of(null, this.address, false));
     this.#session = new ClientSession(services, this);
+    this.#parser.maySplit = this.#session.maySplit;
     this.#retryGuard = new RetryGuard({
       clock: services.clock,
       nowMs: this.#nowMs,

@@ -10,7 +10,7 @@ import { type Bytes, isError, isTryAgain, type Reply } from '../protocol/reply.j
 export const PIPELINE_GAP_MS = 250;
 const MAX_HELD_MS = 2 * PIPELINE_GAP_MS;
 const MAX_HELD_BYTES = 1_048_576;
-const HARMLESS_WITHOUT_KEYS = /^(ping|echo|time|info|scan|keys|dbsize|client\|.*)$/;
+const HARMLESS_WITHOUT_KEYS = /^(ping|echo|time|info|scan|keys|dbsize|(client|pubsub)\|.*)$/;
 
 /** True if sending the command again does no harm. `command` is null for an unknown or queued command. */
 function isRepeatable(command: Command | null, reply: Reply): boolean {

@@ -5,11 +5,12 @@
 
 import type { AuthService, Caller, Requirement } from '../../../api/auth/access.js';
 import type { RequestContext } from '../../../api/index.js';
-import { MAX_TXN_KEYS } from '../../../api/limits/cluster-limits.js';
+import { MAX_NARROW_TXN_KEYS, MAX_STEP_KEYS, MAX_TXN_KEYS } from '../../../api/limits/cluster-limits.js';
 import { arityError, keyword } from '../commands/arguments.js';
 import type { Args, Command, NodeServices, Session } from '../commands/definition.js';
 import { findCommand } from '../commands/table.js';
-import { nameOf, stepBytesMax, TOO_MANY_KEYS, tooManyBytes } from '../keyspace/workspace.js';
+import { requestBytesMax } from '../keyspace/limits.js';
+import { nameOf } from '../keyspace/workspace.js';
 import {
   type Bytes,
   CommandError,
@@ -30,13 +31,13 @@ import type { Request } from '../protocol/request-parser.js';
 import type { Hub } from '../pubsub/hub.js';
 import { publish } from '../pubsub/publish.js';
 import { type Outlet, Subscriber } from '../pubsub/subscriber.js';
-import type { ScriptCache } from '../scripts/script-cache.js';
 import { SessionScripts } from '../scripts/session-scripts.js';
+import type { SharedScripts } from '../scripts/shared-scripts.js';
 import type { Executor } from '../steps/executor.js';
 import { MAX_SHARED_BYTES, type Requester } from '../steps/jobs.js';
 import type { Step, StepResult } from '../steps/step.js';
 import { contextOf } from '../steps/store.js';
-import { Block, type Call, callOf, requirementsOf, stepOf } from './block.js';
+import { Block, type Call, callOf, checkKeyCount, isDeletion, requirementsOf, stepOf } from './block.js';
 import { WaitBudget } from './wait-budget.js';
 
 const MAX_PIPELINE = 1_000;
@@ -52,13 +53,10 @@ const REPLIES_TOO_LARGE: Reply = {
 };
 const NO_AUTH = 'NOAUTH Authentication required.';
 
-/** Leaves room for the keys and the overhead of the arguments, beside the values of a step. */
-export const requestBytesMax = (valueBytes: number): number => stepBytesMax(valueBytes) + 2 * MAX_TXN_KEYS * 128;
-
 export interface SessionServices extends NodeServices {
   readonly executor: Executor;
   readonly hub: Hub;
-  readonly scriptCache: ScriptCache;
+  readonly sharedScripts: SharedScripts;
   readonly auth: AuthService;
   readonly monotonicMs: () => number;
 }
@@ -93,6 +91,16 @@ interface Pending {
   readonly calls?: readonly Call[];
   /** For a block with `calls`: the database after its SELECTs. */
   readonly database?: number;
+  /** A part of a deletion, whose reply is merged into that of the next entry. */
+  readonly isPartial?: boolean;
+}
+
+/** Adds up the replies to the parts of a deletion. An error must not claim that nothing was applied. */
+function mergeParts(earlier: Reply, next: Reply): Reply {
+  const failure = [earlier, next].find(isError);
+  if (failure === undefined) return Number(earlier) + Number(next);
+  const cause = failure.error.replace(/^(TRYAGAIN|ERR) (some keys may remain: )?|; nothing was applied$/g, '');
+  return { ...failure, error: `ERR some keys may remain: ${cause}` };
 }
 
 const changesSession = ({ command }: Call): boolean => command.serve !== undefined || command.name === 'select';
@@ -112,6 +120,7 @@ export class ClientSession implements Session {
   #identifiedMs = 0;
   #block: Block | null = null;
   #watched = new Map<Bytes, number>();
+  #watchedBytes = 0;
   /** Set after a failed WATCH. The block that it was to guard may be in the pipeline already, and must not run. */
   #hasFailedWatch = false;
   #pending: Pending[] = [];
@@ -119,6 +128,10 @@ export class ClientSession implements Session {
   /** How many steps to submit at once. It shrinks when the executor takes only a part, as it does for large values. */
   #window = MAX_PIPELINE;
   #arrivedMs = 0;
+  /** An EVALSHA that is accepted only after the other nodes have been asked for its script. */
+  #awaitingScript: Bytes[] | null = null;
+  /** The merged replies to the parts of the current deletion so far. */
+  #partialReply: Reply | undefined;
   #isAdvancing = false;
 
   constructor(node: SessionServices, peer: Peer) {
@@ -127,7 +140,7 @@ export class ClientSession implements Session {
     this.#peer = peer;
     this.#budget = new WaitBudget(node.kv, node.monotonicMs);
     this.subscriber = new Subscriber(node.hub, this, peer);
-    this.scripts = new SessionScripts(node.scriptCache, () => this.caller.idempotencyScope);
+    this.scripts = new SessionScripts(node.sharedScripts, () => this.caller.idempotencyScope);
     this.#identify(undefined);
   }
 
@@ -137,7 +150,8 @@ export class ClientSession implements Session {
 
   /** The memory of the requests that it holds. */
   get bytes(): number {
-    return this.#pendingBytes + (this.#block?.bytes ?? 0) + this.#watched.size * 8 * ELEMENT_BYTES;
+    const awaitingBytes = this.#awaitingScript === null ? 0 : replyBytes(this.#awaitingScript);
+    return this.#pendingBytes + awaitingBytes + (this.#block?.bytes ?? 0) + this.#watchedBytes;
   }
 
   /** True from WATCH or MULTI until the transaction ends. */
@@ -146,11 +160,12 @@ export class ClientSession implements Session {
   }
 
   get hasPending(): boolean {
-    return this.#pending.length > 0;
+    return this.#pending.length > 0 || this.#awaitingScript !== null;
   }
 
   /** False until `advance` has made room. */
   get acceptsRequests(): boolean {
+    if (this.#awaitingScript !== null) return false;
     const { length } = this.#pending;
     return length < MAX_PIPELINE && this.#pendingBytes < MAX_SHARED_BYTES && !this.#pending[length - 1]?.calls;
   }
@@ -160,11 +175,15 @@ export class ClientSession implements Session {
     this.#budget.reset();
   }
 
+  /** See `RequestParser.maySplit`. */
+  readonly maySplit = (name: Bytes): boolean => this.#block === null && isDeletion(keyword(name));
+
   /** Adds a request to the pipeline. */
   accept(request: Request, nowMs: number): void {
     this.#arrivedMs = nowMs;
     if (nowMs - this.#identifiedMs > IDENTITY_MS && this.#authorization !== undefined)
       this.#identify(this.#authorization);
+    const isPartial = 'isPartial' in request;
     let command: Command | null = null;
     try {
       if (!Array.isArray(request)) throw new CommandError(request);
@@ -172,9 +191,10 @@ export class ClientSession implements Session {
       // This comes first, because `callOf` puts a script in the cache.
       if (!command.allowsAnonymous && !this.isAuthenticated)
         throw new CommandError({ error: NO_AUTH, code: 'unauthenticated' });
-      this.#accept(callOf(command, request, this.#block?.database ?? this.database, this.scripts));
+      if (request !== this.#awaitingScript && this.scripts.lacks(command, request)) this.#awaitingScript = request;
+      else this.#accept(callOf(command, request, this.#block?.database ?? this.database, this.scripts), isPartial);
     } catch (error) {
-      this.#push(command, 0, { reply: this.#reject(request, command, replyOf(error)) });
+      this.#push(command, 0, { reply: this.#reject(request, command, replyOf(error)), isPartial });
     }
   }
 
@@ -193,10 +213,10 @@ export class ClientSession implements Session {
     return { error: `EXECABORT Transaction discarded because of: ${reply.error.replace(/^ERR /, '')}` };
   }
 
-  #accept(call: Call): void {
+  #accept(call: Call, isPartial: boolean): void {
     const { command, args, bytes } = call;
     if (!command.allowsAnonymous && !command.isUnconditional) {
-      this.check(requirementsOf(call));
+      this.check(requirementsOf(call, this.caller.principal));
       this.#peer.admit(call);
     }
     const isListening = this.protocol === 2 && this.subscriber.count > 0;
@@ -216,11 +236,41 @@ export class ClientSession implements Session {
     } else if (command.serve !== undefined) {
       this.#push(command, bytes, { calls: [call] });
     } else {
-      this.#push(command, bytes, { step: stepOf(this.database, [call], null) });
+      this.#push(command, bytes, { step: stepOf(this.database, [call], null), isPartial });
+      if (isDeletion(command.name) && call.names.length > MAX_STEP_KEYS.write) this.#split(this.#pending.length - 1);
     }
   }
 
-  #push(command: Command | null, bytes: number, work: Pick<Pending, 'reply' | 'step' | 'calls' | 'database'>): void {
+  /** Replaces a pending deletion with parts that are each atomic. No limit applies to those of a second split. */
+  #split(at: number): void {
+    const { step, ...whole } = this.#pending[at]!;
+    const [name, ...keys] = step!.calls[0]!;
+    const size = keys.length > MAX_TXN_KEYS ? MAX_TXN_KEYS : MAX_NARROW_TXN_KEYS;
+    const parts = Array.from({ length: Math.ceil(keys.length / size) }, (_, i): Pending => {
+      const call = callOf(
+        whole.command!,
+        [name!, ...keys.slice(i * size, (i + 1) * size)],
+        step!.database,
+        this.scripts,
+      );
+      const isPartial = whole.isPartial === true || (i + 1) * size < keys.length;
+      return { ...whole, bytes: call.bytes, step: stepOf(step!.database, [call], null), isPartial };
+    });
+    this.#pending.splice(at, 1, ...parts);
+    this.#pendingBytes += parts.reduce((sum, { bytes }) => sum + bytes, -whole.bytes);
+  }
+
+  /** If the last result is that of a deletion that the store could not take at once, splits it and drops the result. */
+  #splitRejected(steps: readonly Step[], results: readonly StepResult[]): readonly StepResult[] {
+    const [step, reply = null] = [steps[results.length - 1]!, results.at(-1)?.reply];
+    if (!isError(reply) || (reply.code !== 'value_too_large' && reply.code !== 'upgrade_required')) return results;
+    const at = this.#pending.findIndex((each) => each.step === step);
+    if (!isDeletion(this.#pending[at]!.command?.name) || step.names.length <= MAX_NARROW_TXN_KEYS) return results;
+    this.#split(at);
+    return results.slice(0, -1);
+  }
+
+  #push(command: Command | null, bytes: number, work: Omit<Pending, 'command' | 'arrivedMs' | 'bytes'>): void {
     this.#pending.push({ command, arrivedMs: this.#arrivedMs, bytes, ...work });
     this.#pendingBytes += bytes;
   }
@@ -229,19 +279,15 @@ export class ClientSession implements Session {
   async advance(requester: Requester): Promise<void> {
     if (this.#isAdvancing) throw new Error('invariant: the commands of a connection are submitted twice');
     this.#isAdvancing = true;
-    const steps = this.#nextSteps();
-    const run = (timeoutMs: number) => this.node.executor.run(steps, requester, timeoutMs);
-    let results = steps.length === 0 ? [] : await this.#budget.runSteps(steps, run);
-    if (results.some(({ published }) => published !== undefined)) {
-      // As in Valkey, a connection gets its own message after the reply to the command that has published it.
-      this.#peer.holdPushes(true);
-      results = await publish(this.node.kv.messages, results, requester);
+    if (this.#awaitingScript !== null) {
+      await this.scripts.exist([this.#awaitingScript[1]!]);
+      this.accept(this.#awaitingScript, this.#arrivedMs);
+      this.#awaitingScript = null;
     }
-    if (results.length === steps.length) this.#window = Math.min(MAX_PIPELINE, 2 * this.#window);
-    // An outage also ends a batch early, but says nothing about how many steps fit.
-    else if (!steps.some(({ failure }) => isTryAgain(failure))) this.#window = Math.max(1, results.length);
+    const steps = this.#nextSteps();
+    const results = steps.length === 0 ? [] : await this.#runSteps(steps, requester);
     let [answered, next] = [0, 0];
-    for (const { command, arrivedMs, bytes, reply, step, calls, database } of this.#pending) {
+    for (const { command, arrivedMs, bytes, reply, step, calls, database, isPartial } of this.#pending) {
       if (step !== undefined && next === results.length) break;
       // The replies so far must not wait for a command that may take long.
       if (step === undefined && calls !== undefined && answered > 0) break;
@@ -252,7 +298,9 @@ export class ClientSession implements Session {
       if (calls !== undefined) this.#peer.holdPushes(false);
       const ready =
         calls === undefined ? (result?.reply ?? reply ?? null) : await this.#serve(calls, result, requester);
-      this.#peer.reply(ready, command, arrivedMs);
+      const merged = this.#partialReply === undefined ? ready : mergeParts(this.#partialReply, ready);
+      this.#partialReply = isPartial ? merged : undefined;
+      if (!isPartial) this.#peer.reply(merged, command, arrivedMs);
       this.#pendingBytes -= bytes;
       answered++;
     }
@@ -260,6 +308,20 @@ export class ClientSession implements Session {
     this.#isAdvancing = false;
     this.subscriber.confirm();
     this.#peer.holdPushes(false);
+  }
+
+  /** Resolves to the results of the first steps, once their messages and loaded scripts have reached the other nodes. */
+  async #runSteps(steps: readonly Step[], requester: Requester): Promise<readonly StepResult[]> {
+    const run = (timeoutMs: number) => this.node.executor.run(steps, requester, timeoutMs);
+    const results = this.#splitRejected(steps, await this.#budget.runSteps(steps, run));
+    if (results.length === steps.length) this.#window = Math.min(MAX_PIPELINE, 2 * this.#window);
+    // An outage also ends a batch early, but says nothing about how many steps fit.
+    else if (!steps.some(({ failure }) => isTryAgain(failure))) this.#window = Math.max(1, results.length);
+    if (steps.some(({ hasScript }) => hasScript)) await this.scripts.publish(steps.slice(0, results.length));
+    if (results.every(({ published }) => published === undefined)) return results;
+    // As in Valkey, a connection gets its own message after the reply to the command that has published it.
+    this.#peer.holdPushes(true);
+    return publish(this.node.kv.messages, results, requester);
   }
 
   #nextSteps(): Step[] {
@@ -346,7 +408,7 @@ export class ClientSession implements Session {
     const [block, watched, hasFailedWatch] = [this.#block, this.#watched, this.#hasFailedWatch];
     if (block === null) throw new CommandError(`ERR ${action.toUpperCase()} without MULTI`);
     // A block may have been open for long, and the token may have lost a grant since its commands were queued.
-    if (action === 'exec') this.check(block.calls.flatMap(requirementsOf));
+    if (action === 'exec') this.check(block.calls.flatMap((call) => requirementsOf(call, this.caller.principal)));
     this.#block = null;
     this.unwatch();
     if (action === 'discard') return OK;
@@ -369,17 +431,19 @@ export class ClientSession implements Session {
       (name) => !this.#watched.has(name),
     );
     if (names.length === 0) return;
-    if (this.#watched.size + names.length > MAX_TXN_KEYS) throw new CommandError(TOO_MANY_KEYS);
+    checkKeyCount(this.#watched.size + names.length, false);
+    const bytes = names.reduce((sum, { length }) => sum + length + 2 * ELEMENT_BYTES, this.#watchedBytes);
+    const bytesMax = requestBytesMax(this.node.valueBytes);
+    if (bytes > bytesMax) throw new CommandError(`ERR too many watched keys: the limit is ${bytesMax} bytes`);
     const result = await this.node.executor.store.revisions(names, context);
-    if (!result.ok) {
-      const isTooLarge = result.error.code === 'value_too_large';
-      throw new CommandError(isTooLarge ? tooManyBytes(this.node.valueBytes) : errorReply(result.error));
-    }
+    if (!result.ok) throw new CommandError(errorReply(result.error));
+    this.#watchedBytes = bytes;
     for (const [i, name] of names.entries()) this.#watched.set(name, result.value[i]!);
   }
 
   unwatch(): void {
     this.#watched = new Map();
+    this.#watchedBytes = 0;
     this.#hasFailedWatch = false;
   }
 

@@ -9,19 +9,24 @@ import {
   collectionTypeOf,
 } from '../../../api/format/collection-codec.js';
 import type { Expiry, Message } from '../../../api/index.js';
-import {
-  MAX_DURATION_MS,
-  MAX_KEY_BYTES,
-  MAX_TXN_KEYS,
-  MAX_TXN_RESULT_BYTES,
-} from '../../../api/limits/cluster-limits.js';
+import { MAX_DURATION_MS, MAX_KEY_BYTES, MAX_STEP_KEYS } from '../../../api/limits/cluster-limits.js';
 import { databasePrefix } from '../../../api/redis/redis-keys.js';
-import { type Bytes, CommandError, type ErrorReply } from '../protocol/reply.js';
-import { Collection } from './collection.js';
+import { type Bytes, CommandError, ELEMENT_BYTES, type ErrorReply } from '../protocol/reply.js';
+import {
+  type Collection,
+  type CollectionOf,
+  decodeCollection,
+  emptyCollection,
+  encodeCollection,
+  forgetCollection,
+} from './collection.js';
+import { checkValueBytes, stepBytesMax, tooManyBytes, tooManyKeys } from './limits.js';
 
 /** A key as it was read from the store. */
 export interface Stored {
-  readonly value: Bytes;
+  /** Undefined if it was not fetched. */
+  readonly value: Bytes | undefined;
+  readonly bytes: number;
   readonly contentType: string;
   readonly revision: number;
   /** Unix time, or null if it never expires. */
@@ -35,6 +40,8 @@ export interface Snapshot {
   readonly nowMs: number;
   /** The node's limit on a value. */
   readonly valueBytes: number;
+  /** Determines the random picks of commands such as SPOP. */
+  readonly seed?: number;
   /** The subscribers of the channels that scripts publish on, by `audienceOf`, as far as they have been counted. */
   readonly receivers?: ReadonlyMap<Bytes, number> | undefined;
 }
@@ -62,16 +69,6 @@ const MESSAGE_BYTES = 512;
 
 export const STRING_CONTENT_TYPE = 'application/octet-stream';
 const WRONG_TYPE = 'WRONGTYPE Operation against a key holding the wrong kind of value';
-export const TOO_MANY_KEYS: ErrorReply = {
-  error: `ERR too many keys: the limit for one atomic step is ${MAX_TXN_KEYS}; nothing was applied`,
-};
-
-/** The limit on the values that one atomic step reads, and on those that it writes. */
-export const stepBytesMax = (valueBytes: number): number => Math.max(MAX_TXN_RESULT_BYTES, valueBytes);
-
-export const tooManyBytes = (valueBytes: number): ErrorReply => ({
-  error: `ERR too much data: the limit for one atomic step is ${stepBytesMax(valueBytes)} bytes; nothing was applied`,
-});
 
 /** @throws CommandError if the key is too long */
 export function nameOf(database: number, key: Bytes): Bytes {
@@ -87,16 +84,12 @@ export function expiryOf(deadline: Deadline | null, nowMs: number): Expiry {
   return deadline.isRelative && ttlMs <= MAX_DURATION_MS ? { ttlMs } : { ttlMs: 0, expiresAtMs: deadline.atMs };
 }
 
-/** @throws CommandError if a value of this size cannot be stored */
-export function checkValueBytes(bytes: number, valueBytes: number, type: CollectionType | 'string' = 'string'): void {
-  if (bytes > valueBytes) throw new CommandError(`ERR ${type} exceeds maximum allowed size (${valueBytes} bytes)`);
-}
-
 interface KeyState {
+  readonly name: Bytes;
   /** The key in the snapshot. Undefined if no command has read it there, so that the commit need not compare it. */
   stored: Stored | null | undefined;
-  /** A stored collection is decoded on first use. */
-  value: Value | null;
+  /** Undefined if the snapshot lacks it. A stored collection is decoded on first use. */
+  value: Value | null | undefined;
   contentType: string;
   deadline: Deadline | null;
   hasNewValue: boolean;
@@ -112,10 +105,12 @@ export class Workspace {
   /** The database of the keys that commands pass. */
   database = 0;
   /**
-   * The names that were read but are not in the snapshot. They count as absent, so that one run finds most of them. The
-   * results of such a run are void.
+   * The names that were read but are not in the snapshot, or not with their values. They count as absent or empty, so
+   * that one run finds most of them. The results of such a run are void.
    */
   readonly missing = new Set<Bytes>();
+  /** The missing names whose values are needed. */
+  readonly missingValues = new Set<Bytes>();
   /** The messages of the current command. `runStep` moves them to the step's result. */
   readonly messages: Message[] = [];
   /** Set once a limit on all commands together is exceeded. A script cannot catch that. */
@@ -127,13 +122,17 @@ export class Workspace {
   readonly #receivers: Snapshot['receivers'];
   readonly #states = new Map<Bytes, KeyState>();
   #writtenBytes = 0;
+  #decodedBytes = 0;
+  #use: 'read' | 'write' = 'read';
+  #seed: number;
 
-  constructor({ keys, nowMs, valueBytes, receivers }: Snapshot) {
+  constructor({ keys, nowMs, valueBytes, receivers, seed = 0 }: Snapshot) {
+    this.#seed = seed;
     this.#receivers = receivers;
     this.#snapshot = keys;
     this.nowMs = nowMs;
     this.valueBytes = valueBytes;
-    this.costBytesMax = 4 * stepBytesMax(valueBytes);
+    this.costBytesMax = 4 * stepBytesMax(valueBytes) + 2 * ELEMENT_BYTES * keys.size;
   }
 
   typeOf(key: Bytes): CollectionType | 'string' | 'none' {
@@ -145,23 +144,61 @@ export class Workspace {
     return this.#read(key).value !== null;
   }
 
+  isCollection(key: Bytes): boolean {
+    return collectionTypeOf(this.#read(key).contentType) !== null;
+  }
+
+  /** Returns the size of the stored value, without needing the value itself. */
+  sizeOf(key: Bytes): number {
+    const { value, stored } = this.#read(key);
+    return value === undefined ? stored!.bytes : bytesOf(value ?? '');
+  }
+
+  /** @throws CommandError if the key has another type */
+  stringLength(key: Bytes): number {
+    if (this.isCollection(key)) throw new CommandError(WRONG_TYPE);
+    return this.sizeOf(key);
+  }
+
   /** @throws CommandError if the key has another type */
   string(key: Bytes): Bytes | null {
-    const { value, contentType } = this.#read(key);
-    if (value === null || (typeof value === 'string' && collectionTypeOf(contentType) === null)) return value;
-    throw new CommandError(WRONG_TYPE);
+    const state = this.#read(key);
+    if (collectionTypeOf(state.contentType) !== null) throw new CommandError(WRONG_TYPE);
+    return this.#valueOf(state) as Bytes | null;
   }
 
   /**
    * Returns an empty collection if the key is absent. Pass it to `update` after changing it.
    * @throws CommandError if the key has another type
    */
-  collection(key: Bytes, type: CollectionType): Collection {
+  collection<T extends CollectionType>(key: Bytes, type: T): CollectionOf<T> {
     const state = this.#read(key);
-    if (state.value === null) return new Collection(type);
-    if (collectionTypeOf(state.contentType) !== type) throw new CommandError(WRONG_TYPE);
-    if (typeof state.value === 'string') state.value = Collection.decode(state.value, type);
-    return state.value;
+    if (state.value !== null && collectionTypeOf(state.contentType) !== type) throw new CommandError(WRONG_TYPE);
+    const value = this.#valueOf(state) || emptyCollection(type);
+    if (typeof value !== 'string') return value as CollectionOf<T>;
+    // Decoding takes far more time and memory than reading, so this limit does not grow with the number of keys.
+    const limit = stepBytesMax(this.valueBytes);
+    this.#decodedBytes += value.length;
+    if (this.#decodedBytes > limit)
+      this.#fail({
+        error: `ERR too much data: the limit for the collections of one atomic step is ${limit} bytes; nothing was applied`,
+      });
+    state.value = decodeCollection(state.name, value, type);
+    return state.value as CollectionOf<T>;
+  }
+
+  /** Makes the next snapshot include the key, if this one does not. */
+  prefetch(key: Bytes, needsValue: boolean): void {
+    const state = this.#read(key);
+    if (needsValue) this.#valueOf(state);
+  }
+
+  /** Returns a number in [0, 1), from a Weyl sequence with the finalizer of MurmurHash3. */
+  random(): number {
+    this.#seed = (this.#seed + 0x9e3779b9) | 0;
+    let mixed = Math.imul(this.#seed ^ (this.#seed >>> 16), 0x85ebca6b);
+    mixed = Math.imul(mixed ^ (mixed >>> 13), 0xc2b2ae35);
+    return ((mixed ^ (mixed >>> 16)) >>> 0) / 2 ** 32;
   }
 
   /** Returns null if the key is absent or never expires. */
@@ -169,21 +206,19 @@ export class Workspace {
     return this.#read(key).deadline;
   }
 
-  /** Replaces a key without reading it. A deadline in the past deletes it. */
-  set(key: Bytes, value: Bytes, deadline: Deadline | null): void {
-    checkValueBytes(value.length, this.valueBytes);
+  /** Replaces a key without reading it. An empty collection or a deadline in the past deletes it. */
+  set(key: Bytes, value: Value, deadline: Deadline | null): void {
+    checkValueBytes(bytesOf(value), this.valueBytes);
     const state = this.#stateOf(nameOf(this.database, key));
-    this.#write(state, value, STRING_CONTENT_TYPE);
+    if (typeof value === 'string') this.#write(state, value, STRING_CONTENT_TYPE);
+    else this.#writeCollection(state, value);
     this.#expire(state, deadline);
   }
 
   /** Changes a key's value, and keeps its expiry or lease. An empty collection deletes it. */
   update(key: Bytes, value: Value): void {
     const state = this.#read(key);
-    if (typeof value !== 'string') {
-      this.#write(state, value.items.size === 0 ? null : value, COLLECTION_CONTENT_TYPES[value.type]);
-      return;
-    }
+    if (typeof value !== 'string') return this.#writeCollection(state, value);
     checkValueBytes(value.length, this.valueBytes);
     // Copying is much faster than encoding a reply.
     this.charge(value.length / 16);
@@ -206,7 +241,10 @@ export class Workspace {
 
   /** `from` must exist and differ from `to`. */
   rename(from: Bytes, to: Bytes): void {
-    const { value, contentType, deadline } = this.#read(from);
+    const source = this.#read(from);
+    const { contentType, deadline } = source;
+    const value = this.#valueOf(source);
+    forgetCollection(source.name);
     const target = this.#stateOf(nameOf(this.database, to));
     this.delete(from);
     this.#write(target, value, contentType);
@@ -260,7 +298,7 @@ export class Workspace {
         writes.push({
           kind: 'put',
           name,
-          value: typeof value === 'string' ? value : value.encode(),
+          value: typeof value === 'string' ? value : encodeCollection(name, value!),
           contentType,
           expiry,
         });
@@ -270,6 +308,12 @@ export class Workspace {
 
   #read(key: Bytes): KeyState {
     return this.#load(nameOf(this.database, key));
+  }
+
+  #valueOf({ name, value, hasNewValue }: KeyState): Value | null {
+    if (value === undefined) this.missing.add(name);
+    if (!hasNewValue && this.missing.has(name)) this.missingValues.add(name);
+    return value === undefined ? '' : value;
   }
 
   #load(name: Bytes): KeyState {
@@ -288,8 +332,9 @@ export class Workspace {
   #stateOf(name: Bytes): KeyState {
     let state = this.#states.get(name);
     if (state !== undefined) return state;
-    if (this.#states.size === MAX_TXN_KEYS) this.#fail(TOO_MANY_KEYS);
+    this.#checkKeys(this.#use, this.#states.size + 1);
     state = {
+      name,
       stored: undefined,
       value: null,
       contentType: '',
@@ -302,10 +347,23 @@ export class Workspace {
     return state;
   }
 
+  #checkKeys(use: 'read' | 'write', keys = this.#states.size): void {
+    this.#use = use;
+    if (keys > MAX_STEP_KEYS[use]) this.#fail(tooManyKeys(use));
+  }
+
+  #writeCollection(state: KeyState, collection: Collection): void {
+    forgetCollection(state.name);
+    if (collection.size === 0) this.#write(state, null, '');
+    else this.#write(state, collection, COLLECTION_CONTENT_TYPES[collection.type]);
+  }
+
   #write(state: KeyState, value: Value | null, contentType: string): void {
+    this.#checkKeys('write');
     const bytes = value === null ? 0 : bytesOf(value);
     this.#writtenBytes += bytes - state.writtenBytes;
-    if (this.#writtenBytes > stepBytesMax(this.valueBytes)) this.#fail(tooManyBytes(this.valueBytes));
+    if (this.#writtenBytes > stepBytesMax(this.valueBytes, this.#states.size, 'write'))
+      this.#fail({ error: `ERR ${tooManyBytes(this.valueBytes, 'write')}` });
     state.writtenBytes = bytes;
     state.value = value;
     state.contentType = contentType;
@@ -315,6 +373,7 @@ export class Workspace {
 
   #expire(state: KeyState, deadline: Deadline | null): void {
     if (deadline !== null && deadline.atMs <= this.nowMs) return this.#write(state, null, '');
+    this.#checkKeys('write');
     state.deadline = deadline;
     state.hasNewDeadline = true;
   }

@@ -30,6 +30,8 @@ export type Reply =
   /** Keys and values in turn. */
   | { readonly map: readonly Reply[] }
   | { readonly set: readonly Reply[] }
+  /** An array of pairs, which is flat in RESP2. */
+  | { readonly pairs: readonly (readonly Reply[])[] }
   | { readonly push: readonly Reply[] }
   /** Several replies to one command. */
   | { readonly sequence: readonly Reply[] }
@@ -95,7 +97,8 @@ export const ELEMENT_BYTES = 32;
 
 function elementsOf(reply: Exclude<Reply, Bytes | number | bigint | boolean | null>): readonly Reply[] {
   if (Array.isArray(reply)) return reply;
-  return Object.values(reply).flat();
+  const fields = Object.values(reply);
+  return Array.isArray(fields[0]) ? fields[0] : fields;
 }
 
 /** Estimates the memory that a reply takes while it is encoded. */
@@ -132,6 +135,7 @@ export function encodeReply(reply: Reply, protocol: Protocol): Bytes {
   if ('status' in reply) return line('+', reply.status);
   if ('map' in reply) return list('%', reply.map, reply.map.length / 2);
   if ('set' in reply) return list('~', reply.set);
+  if ('pairs' in reply) return list('*', isResp3 ? reply.pairs : reply.pairs.flat());
   if ('push' in reply) return list('>', reply.push);
   if ('sequence' in reply) return aggregate('', reply.sequence, protocol);
   if ('nullArray' in reply) return isResp3 ? '_\r\n' : '*-1\r\n';

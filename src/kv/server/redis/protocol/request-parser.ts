@@ -15,7 +15,7 @@ export const ANONYMOUS_PARSER_LIMITS: ParserLimits = { requestBytes: 65_536, arg
 
 export const parserLimits = (requestBytes: number): ParserLimits => ({
   requestBytes,
-  arguments: 1_048_576,
+  arguments: 16 * 1_048_576,
   argumentBytes: MAX_VALUE_BYTES,
 });
 
@@ -26,8 +26,11 @@ export class ProtocolError extends Error {
   }
 }
 
-/** The command and its arguments, or why it was discarded and the command's name, if that had arrived. */
-export type Request = Bytes[] | (ErrorReply & { readonly name?: Bytes | undefined });
+/**
+ * The command and its arguments, or why it was discarded and the command's name, if that had arrived. If it `isPartial`,
+ * the next request has further arguments of the same command.
+ */
+export type Request = (Bytes[] & { readonly isPartial?: true }) | (ErrorReply & { readonly name?: Bytes | undefined });
 
 /** Valkey's own limit on a string. Above it, errors use Valkey's text instead of naming Quorate's lower limit. */
 export const MAX_VALKEY_BULK_BYTES = 512 * 1_048_576;
@@ -37,6 +40,8 @@ const [LF, CR, STAR, DOLLAR, ZERO] = [0x0a, 0x0d, 0x2a, 0x24, 0x30];
 
 export class RequestParser {
   limits = ANONYMOUS_PARSER_LIMITS;
+  /** Tells whether a command that exceeds `requestBytes` is passed on in parts instead of being discarded. */
+  maySplit = (_name: Bytes): boolean => false;
   #input = EMPTY;
   #at = 0;
   /** The start of a line, or of an argument, that has not arrived completely. */
@@ -137,6 +142,12 @@ export class RequestParser {
     if (this.#args === null) return null;
     this.#requestBytes += length + ELEMENT_BYTES;
     if (this.#requestBytes <= requestBytes) return null;
+    const args = this.#args;
+    if (args.length > 1 && length <= MAX_LINE_BYTES && this.maySplit(args[0]!)) {
+      this.#args = [args[0]!];
+      this.#requestBytes = length + ELEMENT_BYTES;
+      return Object.assign(args, { isPartial: true as const });
+    }
     return this.discard({
       error: `ERR command too large: the limit is ${requestBytes} bytes`,
       code: 'value_too_large',

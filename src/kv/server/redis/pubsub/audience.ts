@@ -1,6 +1,6 @@
 /** The subscriptions of one client on this node, indexed so that a message visits only those that can match it. */
 import type { Message } from '../../../api/index.js';
-import type { TopicKind } from '../commands/definition.js';
+import type { CensusQuery, TopicKind } from '../commands/definition.js';
 import { isNotificationChannel } from '../keyspace/channels.js';
 import { Glob } from '../protocol/glob.js';
 import { type Bytes, CommandError } from '../protocol/reply.js';
@@ -14,6 +14,7 @@ export const wantsNotifications = (kind: TopicKind, name: Bytes): boolean =>
   kind === 'pattern' ? NOTIFICATION_PATTERN.test(name) : isNotificationChannel(name);
 
 export interface Listener {
+  readonly database: number;
   /** Whether it may get the message that is being delivered. */
   mayReceive(message: Message, subject: Buffer): boolean;
   /** Returns false if it has not taken the message. */
@@ -59,6 +60,12 @@ export class Audience {
     const topic = this.#topics[kind].get(name) ?? this.#create(kind, name);
     topic.listeners.add(listener);
     return topic;
+  }
+
+  select({ kind, names }: CensusQuery): Topic[] {
+    const topics = this.#topics[kind];
+    if (typeof names !== 'string') return names.flatMap((name) => topics.get(name) ?? []);
+    return [...topics.values()].filter(({ name }) => name.startsWith(names));
   }
 
   #create(kind: TopicKind, name: Bytes): Topic {

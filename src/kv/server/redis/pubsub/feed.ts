@@ -31,7 +31,7 @@ const line = (event: string, name: Buffer): string => `${event} ${name.toString(
 function encode(event: WatchEvent): string {
   if (event.kind === 'delete') return line('del', event.key);
   if (event.kind === 'expire') return line('expired', event.key);
-  // A watch does not tell which command has changed a hash or set, and `set` would announce a string.
+  // A watch does not tell which command has changed a collection, and `set` would announce a string.
   if (event.kind !== 'put' || event.isTouch || collectionTypeOf(event.item.contentType) !== null) return '';
   return line('set', event.item.key);
 }

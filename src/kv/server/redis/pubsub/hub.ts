@@ -1,10 +1,24 @@
 /** The subscriptions of a node's connections, and the watches that they share. See docs/design/redis.md. */
+import * as z from 'zod';
 import type { KvService, Message } from '../../../api/index.js';
-import type { TopicKind } from '../commands/definition.js';
+import type { CensusQuery, TopicKind } from '../commands/definition.js';
 import { subjectOf } from '../keyspace/channels.js';
-import { type Bytes, toBuffer } from '../protocol/reply.js';
+import { type Bytes, CommandError, ELEMENT_BYTES, toBuffer } from '../protocol/reply.js';
 import { Audience, type Listener, type Topic } from './audience.js';
 import { type ClientAccount, Feed } from './feed.js';
+
+/** Limits the names in a census, both those asked for and those that one node returns. */
+const MAX_CENSUS_BYTES = 2 * 1_048_576;
+const texts = z.array(z.string());
+const CENSUS = {
+  kind: 'census',
+  request: z.object({ kind: z.enum(['channel', 'pattern']), names: z.string().or(texts), readable: texts }),
+  response: z.array(z.tuple([z.string(), z.number()])).or(z.literal('too_large')),
+  timeoutMs: 1_000,
+};
+
+const fitsCensus = (names: readonly Bytes[]): boolean =>
+  names.reduce((sum, { length }) => sum + length + ELEMENT_BYTES, 0) <= MAX_CENSUS_BYTES;
 
 export interface Member extends Listener {
   /** Ends its subscriptions and its connection. */
@@ -30,6 +44,7 @@ interface SharedFeed {
 export class Hub {
   readonly counts = { subscriptions: 0, messages: 0, notifications: 0, slowSubscribers: 0 };
   readonly #kv: KvService;
+  readonly #queryPeers;
   /** By client. */
   readonly #audiences = new Map<string, Audience>();
   /** By client and prefix. */
@@ -38,6 +53,32 @@ export class Hub {
   constructor(kv: KvService) {
     this.#kv = kv;
     kv.messages.setReceiver((message) => this.#deliver(message));
+    this.#queryPeers = kv.peers.define(CENSUS, (query) => this.#count(query));
+  }
+
+  /** Resolves to the number of subscribers of each topic, on the nodes that respond. Rejects with `CommandError`. */
+  async census(query: CensusQuery): Promise<ReadonlyMap<Bytes, number>> {
+    const responses = fitsCensus([query.names].flat()) ? await this.#queryPeers(query) : ['too_large' as const];
+    const counts = new Map<Bytes, number>();
+    for (const response of [...responses, this.#count(query)]) {
+      if (response === 'too_large')
+        throw new CommandError(
+          `ERR too many channels: the limit for their names is ${MAX_CENSUS_BYTES} bytes per node`,
+        );
+      for (const [name, count] of response ?? []) counts.set(name, (counts.get(name) ?? 0) + count);
+    }
+    return counts;
+  }
+
+  /** A subscription counts as the key with its name in the subscriber's database. */
+  #count(query: CensusQuery): z.infer<typeof CENSUS.response> {
+    const counts: [Bytes, number][] = [];
+    for (const { name, listeners } of new Set([...this.#audiences.values()].flatMap((each) => each.select(query)))) {
+      const subjects = Array.from(listeners, ({ database }) => subjectOf({ database, channel: name, payload: '' }));
+      const { length } = subjects.filter((subject) => query.readable.some((prefix) => subject.startsWith(prefix)));
+      if (length > 0) counts.push([name, length]);
+    }
+    return fitsCensus(counts.map(([name]) => name)) ? counts : 'too_large';
   }
 
   /** The member must not have the subscription yet. See `Audience.add` for errors. */

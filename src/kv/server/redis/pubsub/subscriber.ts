@@ -65,6 +65,10 @@ export class Subscriber implements Subscriptions, Member {
     this.#outlet = outlet;
   }
 
+  get database(): number {
+    return this.#session.database;
+  }
+
   get count(): number {
     return this.#topics.channel.size + this.#topics.pattern.size;
   }

@@ -1,4 +1,5 @@
 /** Runs the jobs of one worker request in one run of the Lua runtime, and serves the runtime's calls to the host. */
+
 import { createHash } from 'node:crypto';
 import type { ReplyValue } from 'lua-redis-wasm';
 import { databaseWideError, keyword } from '../commands/arguments.js';
@@ -6,6 +7,7 @@ import type { Args, Command } from '../commands/definition.js';
 import { findCommand } from '../commands/table.js';
 import { UNSUPPORTED } from '../commands/unsupported.js';
 import { type Snapshot, Workspace } from '../keyspace/workspace.js';
+import { formatNumber } from '../protocol/double.js';
 import {
   type Bytes,
   CommandError,
@@ -19,7 +21,7 @@ import {
 import { type Run, runStepwise, type ScriptCall, type Step, stoppedRun } from '../steps/step.js';
 import { LIBRARY } from './lua-library.js';
 import { prepareSource } from './lua-source.js';
-import { decodeResult, formatInteger, formatNumber, parseNumber, toLua } from './lua-values.js';
+import { decodeResult, formatInteger, parseNumber, toLua } from './lua-values.js';
 import { NO_SCRIPT } from './session-scripts.js';
 
 export interface ScriptJob {

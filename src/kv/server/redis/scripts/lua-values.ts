@@ -1,6 +1,8 @@
 /** Converts between replies and Lua's values, as Valkey does. */
+
 import type { ReplyValue } from 'lua-redis-wasm';
 import { untilNul } from '../commands/arguments.js';
+import { formatNumber } from '../protocol/double.js';
 import { type Bytes, type Protocol, type Reply, toBuffer } from '../protocol/reply.js';
 
 const RADIXES: Record<string, { radix: number; prefix: string }> = {
@@ -10,19 +12,6 @@ const RADIXES: Record<string, { radix: number; prefix: string }> = {
 
 /** Parses what `%.17g` prints. */
 export const parseNumber = (text: string): number => Number(text.replace('inf', 'Infinity'));
-
-/** Returns the shortest text that gives the same number, in the notation of Valkey's `double2string`. */
-export function formatNumber(value: number): Bytes {
-  if (Number.isSafeInteger(value)) return String(value);
-  if (!Number.isFinite(value)) return Number.isNaN(value) ? 'nan' : value > 0 ? 'inf' : '-inf';
-  if (Number.isInteger(value) && Math.abs(value) <= 2 ** 62) return String(BigInt(value));
-  const scientific = value.toExponential();
-  const [mantissa, exponent] = scientific.split('e') as [string, string];
-  const digits = mantissa.replace(/\D/g, '');
-  const zeros = Number(exponent) + 1 - digits.length;
-  if (zeros >= 0) return zeros < 8 ? `${value < 0 ? '-' : ''}${digits}${'0'.repeat(zeros)}` : scientific;
-  return zeros > -7 || Math.abs(Number(exponent)) < 4 ? String(value) : scientific;
-}
 
 /** Truncates like a cast in C on x86. */
 function toInteger(value: number): number | bigint {
@@ -112,6 +101,9 @@ export function toLua(reply: Reply, protocol: Protocol): ReplyValue {
   if ('status' in reply) return { ok: toBuffer(reply.status) };
   if ('error' in reply) return { err: toBuffer(reply.error) };
   if ('set' in reply) return protocol === 3 ? { set: list(reply.set) } : list(reply.set);
+  if ('pairs' in reply) return list(protocol === 3 ? reply.pairs : reply.pairs.flat());
+  if ('double' in reply) return protocol === 3 ? { double: parseNumber(reply.double) } : toBuffer(reply.double);
+  if ('nullArray' in reply) return null;
   if (!('map' in reply)) throw new Error('invariant: commands in scripts have no other replies');
   const flat = list(reply.map);
   if (protocol === 2) return flat;

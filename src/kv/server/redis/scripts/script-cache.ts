@@ -51,6 +51,15 @@ export class ScriptCache {
     return script;
   }
 
+  originOf(token: string, sha: string): 'loaded' | 'evaluated' {
+    return this.#tokens.get(token)?.loaded.has(sha) ? 'loaded' : 'evaluated';
+  }
+
+  /** Lists the SHA-1 of each token's scripts from SCRIPT LOAD. */
+  loaded(): [token: string, shas: string[]][] {
+    return Array.from(this.#tokens, ([token, { loaded }]) => [token, [...loaded.keys()]]);
+  }
+
   flush(token: string): void {
     this.#bytes -= this.#tokens.get(token)?.bytes ?? 0;
     this.#tokens.delete(token);

@@ -4,7 +4,8 @@
  */
 
 import { REQUEST_TIMEOUT_MS } from '../../../api/limits/cluster-limits.js';
-import { type Snapshot, stepBytesMax, Workspace } from '../keyspace/workspace.js';
+import { stepBytesMax } from '../keyspace/limits.js';
+import { type Snapshot, Workspace } from '../keyspace/workspace.js';
 import { type ErrorReply, errorReply } from '../protocol/reply.js';
 import {
   isScriptUse,
@@ -113,7 +114,7 @@ export class ScriptPool implements ScriptRunner {
     const tier = this.#tiers[Number(steps[0]!.isSlow)]!;
     const job = { snapshot, steps, seeds: steps.map((step) => this.#seedOf(step)) };
     let bytes = steps.reduce((sum, step) => sum + step.bytes, 0);
-    for (const stored of snapshot.keys.values()) bytes += stored?.value.length ?? 0;
+    for (const stored of snapshot.keys.values()) bytes += stored?.value?.length ?? 0;
     return new Promise((resolve) => {
       const queue = tier.queues.get(client) ?? { jobs: [], tookKnown: false, otherTurns: 0 };
       queue.jobs.push({

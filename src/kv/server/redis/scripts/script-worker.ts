@@ -1,10 +1,14 @@
 /** The thread that runs scripts. Each request has one or more jobs, and gets one response. See docs/design/redis.md. */
+
 import { readFileSync } from 'node:fs';
 import { setImmediate } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
 import { createContext, runInNewContext, Script } from 'node:vm';
 import { parentPort, workerData } from 'node:worker_threads';
 import { type LuaEngine, LuaWasmModule, load, type ReplyValue } from 'lua-redis-wasm';
+import { collectionTypeOf } from '../../../api/format/collection-codec.js';
+import { decodeCollection, MIN_CACHED_BYTES, resetCollectionCache } from '../keyspace/collection.js';
+import { replyOf } from '../protocol/reply.js';
 import type { Run } from '../steps/step.js';
 import { resizeModule } from './lua-module.js';
 import { RUNTIME } from './lua-runtime.js';
@@ -44,6 +48,7 @@ export interface WorkerResponse {
 const MAX_DROPPED_BYTES = 16_777_216;
 /** The engine's own limit, which `pcall` can evade. It is set beyond what fits in any time limit. */
 const MAX_INSTRUCTIONS = 2 ** 31 - 1;
+const MAX_DECODED_AHEAD_BYTES = 1_048_576;
 const RUNTIME_BYTES = Buffer.from(RUNTIME);
 
 /** The runtime is passed as an argument, so that the engine does not hash it and errors can name it `runtime`. */
@@ -99,9 +104,26 @@ function causeOf(error: unknown): 'time' | 'memory' | 'stack' {
   return /OOM|not enough memory|allocation failed/.test(String(error)) ? 'memory' : 'stack';
 }
 
+/** Caches large collections before the clock starts. The fast thread's time is too short to ever finish decoding one. */
+function decodeAhead({ snapshot }: ScriptJob): void {
+  let leftBytes = MAX_DECODED_AHEAD_BYTES;
+  for (const [name, stored] of snapshot.keys) {
+    const type = stored && collectionTypeOf(stored.contentType);
+    if (!type || stored.value === undefined || stored.bytes < MIN_CACHED_BYTES || stored.bytes > leftBytes) continue;
+    leftBytes -= stored.bytes;
+    try {
+      decodeCollection(name, stored.value, type);
+    } catch (error) {
+      // The command that uses a malformed value reports it. `replyOf` rethrows any other error.
+      replyOf(error);
+    }
+  }
+}
+
 async function runJobs({ token, jobs, windowMs, timeoutMs }: WorkerRequest): Promise<WorkerResponse> {
   const engine = engines.get(token) ?? (await createEngine());
   engines.delete(token);
+  jobs.forEach(decodeAhead);
   const [startMs, startThreadMs] = [performance.now(), threadMs()];
   let stepStartMs = 0;
   session = new LuaSession(jobs, () => {
@@ -120,6 +142,7 @@ async function runJobs({ token, jobs, windowMs, timeoutMs }: WorkerRequest): Pro
     engines.set(token, engine);
     if (engines.size > enginesMax) engines.delete(engines.keys().next().value!);
   } catch (error) {
+    resetCollectionCache();
     const run = session.stopped();
     stop = run && { cause: causeOf(error), run };
   }

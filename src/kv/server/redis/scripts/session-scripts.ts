@@ -2,11 +2,13 @@
 import { integer, keyword } from '../commands/arguments.js';
 import type { Args, Command } from '../commands/definition.js';
 import { type Bytes, CommandError, type ErrorReply, replyOf } from '../protocol/reply.js';
-import type { Script, ScriptUse } from '../steps/step.js';
-import type { ScriptCache } from './script-cache.js';
+import { isScriptUse, type Script, type ScriptUse, type Step } from '../steps/step.js';
+import type { SharedScripts } from './shared-scripts.js';
 
 export const NO_SCRIPT = 'NOSCRIPT No matching script.';
 const SHA_LENGTH = 40;
+/** About as many scripts as a token's cache can hold. */
+const MAX_FETCHED = 10_000;
 const MAX_SHEBANG_BYTES = 1_024;
 const FLAGS = ['no-writes', 'allow-oom', 'allow-stale', 'no-cluster', 'allow-cross-slot-keys'];
 
@@ -37,22 +39,37 @@ function keyCountOf(args: Args): number {
 }
 
 export class SessionScripts {
-  readonly #cache: ScriptCache;
+  readonly #shared: SharedScripts;
   readonly #token: () => string;
   #last: ScriptUse | null = null;
 
   /** @param token identifies the connection's current token */
-  constructor(cache: ScriptCache, token: () => string) {
-    this.#cache = cache;
+  constructor(shared: SharedScripts, token: () => string) {
+    this.#shared = shared;
     this.#token = token;
   }
 
-  has(sha: Bytes): boolean {
-    return this.#find(sha) !== undefined;
+  /** Copies the scripts from other nodes if necessary. */
+  async exist(shas: Args): Promise<boolean[]> {
+    const wanted = shas.filter(({ length }) => length === SHA_LENGTH).map(keyword);
+    await this.#shared.fetch(this.#token(), [...new Set(wanted)].slice(0, MAX_FETCHED));
+    return shas.map((sha) => this.#find(sha) !== undefined);
   }
 
-  flush(): void {
-    this.#cache.flush(this.#token());
+  flush(): Promise<void> {
+    return this.#shared.flush(this.#token());
+  }
+
+  /** True if the command names a script that this node lacks. */
+  lacks({ name }: Command, [, sha]: Args): boolean {
+    return name.startsWith('evalsha') && this.#find(sha!) === undefined;
+  }
+
+  /** Sends the scripts that the steps have loaded to the other nodes. Returns null if there are none. */
+  publish(steps: readonly Step[]): Promise<void> | null {
+    const uses = steps.flatMap(({ hasScript, scripts }) => (hasScript ? scripts.filter(isScriptUse) : []));
+    const loaded = uses.flatMap(({ keyCount, script }) => (keyCount === null ? script.sha : []));
+    return loaded.length === 0 ? null : this.#shared.publish(uses[0]!.token, loaded);
   }
 
   /** Called when the command arrives, so that a later one in the same pipeline or block finds the script. */
@@ -74,7 +91,7 @@ export class SessionScripts {
     if (source === undefined) throw new CommandError(NO_SCRIPT);
     const flags = flagsOf(source);
     const token = this.#token();
-    const script = cached ?? this.#cache.add(token, source, keyCount === null ? 'loaded' : 'evaluated');
+    const script = cached ?? this.#shared.cache.add(token, source, keyCount === null ? 'loaded' : 'evaluated');
     const isReadOnly = flags?.includes('no-writes') ?? name.endsWith('_ro');
     if (name.endsWith('_ro') && !isReadOnly)
       throw new CommandError('ERR Can not execute a script with write flag using *_ro command.');
@@ -93,7 +110,7 @@ export class SessionScripts {
   }
 
   #find(sha: Bytes): Script | undefined {
-    const script = this.#cache.find(this.#token(), keyword(sha));
+    const script = this.#shared.cache.find(this.#token(), keyword(sha));
     return script?.isInvalid ? undefined : script;
   }
 }

@@ -4,7 +4,8 @@
  */
 import type { Idempotency, RequestContext } from '../../../api/index.js';
 import { type Bytes, toBuffer } from '../protocol/reply.js';
-import { mayBeSlow, type Step } from './step.js';
+import type { JobQueue } from './jobs.js';
+import { isScriptUse, mayBeSlow, type Step } from './step.js';
 import type { Store } from './store.js';
 
 const HOT_MS = 1_000;
@@ -13,6 +14,10 @@ const MAX_HOT_KEYS = 4_096;
 const RESERVED_FOR = { rounds: 3, minMs: 100, maxMs: 2_000 } as const;
 /** After this many conflicts, the cause may be transactions that other shards coordinate, so those are delayed too. */
 const CONFLICTS_BEFORE_ALL_SHARDS = 3;
+
+/** Returns the SHA-1 of the steps' scripts. In `HotKeys`, that stands for the keys that a script does not declare. */
+export const scriptsOf = (steps: readonly Step[]): string[] =>
+  steps.flatMap(({ scripts }) => scripts.filter(isScriptUse).map(({ script }) => script.sha));
 
 /** The keys on which this node has recently met other writers. The next step reserves them instead of failing first. */
 export class HotKeys {
@@ -46,12 +51,14 @@ export class HotKeys {
 export class Contention {
   readonly #store: Store;
   readonly #hotKeys: HotKeys;
+  readonly #jobs: JobQueue;
   #conflicts = 0;
   #reserved: { readonly idempotency: Idempotency; readonly release: () => void } | null = null;
-  /** The duration of the last round that tried to commit. */
+  /** The duration of the last round that tried to commit, and of those since. */
   roundMs = 0;
 
-  constructor(store: Store, hotKeys: HotKeys) {
+  constructor(store: Store, hotKeys: HotKeys, jobs: JobQueue) {
+    this.#jobs = jobs;
     this.#store = store;
     this.#hotKeys = hotKeys;
   }
@@ -75,7 +82,7 @@ export class Contention {
     const request = { keys: names.map(toBuffer), idempotencyKey: idempotency.key, durationMs, isOnAllShards };
     const { hasWaited, release } = await this.#store.kv.reserve(request, context);
     this.#reserved = { idempotency, release };
-    if (hasWaited) this.#hotKeys.add(names);
+    if (hasWaited) this.#markHot(names);
   }
 
   /** Returns the idempotency key for the commit. Leaders recognize by it the write that the keys are reserved for. */
@@ -85,7 +92,12 @@ export class Contention {
 
   onConflict(names: readonly Bytes[]): void {
     this.#conflicts++;
+    this.#markHot(names);
+  }
+
+  #markHot(names: readonly Bytes[]): void {
     this.#hotKeys.add(names);
+    if (names.some((name) => !this.#jobs.names.has(name))) this.#hotKeys.add(scriptsOf(this.#jobs.steps));
   }
 
   release(): void {

@@ -6,21 +6,24 @@
 
 import type { KvOutcome, KvService } from '../../../api/index.js';
 import { type Allowance, UNCOUNTED_BYTES } from '../../../api/limits/allowance.js';
-import { REQUEST_TIMEOUT_MS } from '../../../api/limits/cluster-limits.js';
+import { MAX_TXN_KEYS, REQUEST_TIMEOUT_MS } from '../../../api/limits/cluster-limits.js';
 import type { DirectCall } from '../commands/definition.js';
 import { findCommand } from '../commands/table.js';
 import { errorReply, type Reply, replyOf, toBuffer } from '../protocol/reply.js';
-import { HotKeys } from './contention.js';
+import { HotKeys, scriptsOf } from './contention.js';
 import { DEADLINE_SLACK_MS, type Job, JobQueue, namesOf, type Requester } from './jobs.js';
 import { SharedCommit, type SharedCommitServices } from './shared-commit.js';
 import { mayBeSlow, plainResult, type Step, type StepResult } from './step.js';
 import { bytesFound, contextOf, Store } from './store.js';
 
-interface ExecutorOptions extends Pick<SharedCommitServices, 'scripts' | 'valueBytes' | 'monotonicMs'> {
+interface ExecutorOptions extends Pick<SharedCommitServices, 'scripts' | 'valueBytes' | 'monotonicMs' | 'random'> {
   readonly kv: KvService;
   /** See `Store`. */
   readonly uniqueId: string;
 }
+
+/** Extends the timeout of a wide step for each further key. The widest take seconds even on a healthy cluster. */
+const WIDE_KEY_MS = 0.2;
 
 const isKnownSlow = (step: Step): boolean => step.isSlow;
 
@@ -32,7 +35,7 @@ export class Executor {
   readonly #queues = new Map<string, JobQueue>();
 
   constructor({ kv, uniqueId, ...services }: ExecutorOptions) {
-    this.store = new Store(kv, uniqueId, services.monotonicMs);
+    this.store = new Store(kv, uniqueId, services.monotonicMs, services.valueBytes);
     const hotKeys = new HotKeys(services.monotonicMs);
     this.#services = { ...services, store: this.store, commits: this.commits, hotKeys };
   }
@@ -40,10 +43,11 @@ export class Executor {
   /**
    * Runs a connection's steps in order, and resolves to the results of the first ones. The others must be submitted
    * again. There may be no results if a later step has been given a `failure`.
-   * @param steps together they must have at most `MAX_TXN_KEYS` names
+   * @param steps if there are several, they must have at most `MAX_TXN_KEYS` names
    */
   run(steps: readonly Step[], requester: Requester, timeoutMs: number): Promise<readonly StepResult[]> {
-    const deadlineMs = this.#services.monotonicMs() + timeoutMs;
+    const extraMs = WIDE_KEY_MS * Math.max(0, steps[0]!.names.length - MAX_TXN_KEYS);
+    const deadlineMs = this.#services.monotonicMs() + timeoutMs + extraMs;
     return new Promise((resolve, reject) =>
       this.#submit({ steps, requester, deadlineMs, mayRunDirectly: true, resolve, reject }),
     );
@@ -109,8 +113,12 @@ export class Executor {
     const { steps, requester } = job;
     if (steps.every(({ isReadOnly }) => isReadOnly)) return [];
     const names = namesOf(job);
+    // A job with more keys shares no commit.
+    if (names.length > MAX_TXN_KEYS) return [];
     const shards = [...new Set(names.map((name) => this.store.kv.shardOf(toBuffer(name))))].sort();
-    return names.map((name) => `${requester.caller.idempotencyScope}${shards} ${name}`);
+    // The calls of a script that competes for undeclared keys probably have one of those in common.
+    const scripts = scriptsOf(steps).filter((sha) => this.#services.hotKeys.includesAny([sha]));
+    return [...names, ...scripts].map((name) => `${requester.caller.idempotencyScope}${shards} ${name}`);
   }
 
   #startCommit(jobs: Job[], queueIds: readonly string[]): void {

@@ -36,7 +36,8 @@ export interface Job {
 }
 
 /** Returns the names of the steps that have not failed. The others' keys may be on an unavailable shard. */
-export const namesOf = ({ steps }: Job): Bytes[] => steps.flatMap((step) => (hasFailed(step) ? [] : step.names));
+export const namesOf = ({ steps }: Job): Bytes[] =>
+  ([] as Bytes[]).concat(...steps.map((step) => (hasFailed(step) ? [] : step.names)));
 
 /** The jobs of one shared commit: the active ones take part in it, and the waiting ones may join it or run after it. */
 export class JobQueue {
@@ -64,9 +65,10 @@ export class JobQueue {
   admit(maxNames: number): void {
     while (this.waiting.length > 0 && !this.#wasTruncated) {
       const { steps } = this.waiting[0]!;
-      const newNames = new Set(namesOf(this.waiting[0]!).filter((name) => !this.names.has(name)));
+      const newNames = namesOf(this.waiting[0]!).filter((name) => !this.names.has(name));
       const bytes = steps.reduce((sum, step) => sum + step.bytes, this.bytes);
-      if (this.active.length > 0 && (this.names.size + newNames.size > maxNames || bytes > MAX_SHARED_BYTES)) break;
+      if (this.active.length > 0 && (this.names.size + new Set(newNames).size > maxNames || bytes > MAX_SHARED_BYTES))
+        break;
       for (const name of newNames) this.names.add(name);
       this.bytes = bytes;
       this.active.push(this.waiting.shift()!);

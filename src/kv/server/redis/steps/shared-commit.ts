@@ -10,23 +10,16 @@ import { MAX_TXN_KEYS, REQUEST_TIMEOUT_MS } from '../../../api/limits/cluster-li
 import { keyword } from '../commands/arguments.js';
 import { runInTurn } from '../commands/definition.js';
 import { subjectOf } from '../keyspace/channels.js';
-import { type Snapshot, tooManyBytes } from '../keyspace/workspace.js';
+import { requirementsFor } from '../keyspace/grants.js';
+import { KEY_BYTES } from '../keyspace/limits.js';
+import type { Snapshot } from '../keyspace/workspace.js';
 import { type Bytes, errorReply, toBuffer } from '../protocol/reply.js';
 import { Contention, type HotKeys } from './contention.js';
 import { DEADLINE_SLACK_MS, type JobQueue, MIN_ATTEMPT_MS, type Requester } from './jobs.js';
 import { countReceivers, probesOf } from './receivers.js';
 import type { CompletedRun, Run, ScriptRunner, Step, StoppedRun } from './step.js';
 import { hasFailed, plainResult, runSteps, usesKeys } from './step.js';
-import {
-  bytesFound,
-  contextOf,
-  isOnShard,
-  type Store,
-  storedOf,
-  typicalBytes,
-  unreachableError,
-  waitForRoom,
-} from './store.js';
+import { contextOf, isOnShard, type Store, typicalBytes, unreachableError, waitForRoom } from './store.js';
 
 /** A value that was read exists as a buffer, as a string, and perhaps decoded or in another thread. */
 const COPIES = 3;
@@ -38,12 +31,13 @@ export interface SharedCommitServices {
   readonly hotKeys: HotKeys;
   readonly valueBytes: number;
   readonly monotonicMs: () => number;
+  readonly random: () => number;
   /** Counts the commits by their result. */
   readonly commits: { applied: number; conflict: number };
 }
 
-/** A snapshot, and the size of its values. */
-type Read = { readonly snapshot: Snapshot; readonly bytes: number };
+/** A snapshot, the size of its values, and the memory that it takes. */
+type Read = { readonly snapshot: Snapshot; readonly bytes: number; readonly memoryBytes: number };
 
 export class SharedCommit {
   /** True once a script has been stopped for being slow. */
@@ -56,6 +50,14 @@ export class SharedCommit {
   readonly #memory: Reservation;
   /** The keys of the next snapshot. */
   #namesToRead: readonly Bytes[] = [];
+  /** The keys whose values a run has needed. The others are read without their values, unless those are `#guessed`. */
+  readonly #neededValues = new Set<Bytes>();
+  /** The keys that scripts have declared. A script usually needs their values, and fetching them saves it a round. */
+  #guessed: ReadonlySet<Bytes> | null = null;
+  /** The revisions on which a script has run to its end but missed keys. Empty after a conflict. */
+  #restartedFrom: (readonly [Bytes, number | undefined])[] = [];
+  /** Fixed, like the time, so that a script finds the keys that it derives from a random pick. */
+  readonly #seed: number;
   /** The most memory that a round has needed. */
   #neededBytes = 0;
   /** The time that steps see. It is fixed until a commit, or a script that derives keys from it would always miss some. */
@@ -67,10 +69,12 @@ export class SharedCommit {
     this.#services = services;
     this.#jobs = jobs;
     this.#requester = jobs.active[0]!.requester;
-    this.#contention = new Contention(services.store, services.hotKeys);
+    this.#contention = new Contention(services.store, services.hotKeys, jobs);
     this.#memory = this.#requester.allowance.reservation('redis');
+    this.#seed = Math.floor(services.random() * 2 ** 32);
+    if (jobs.steps.some(({ hasScript }) => hasScript)) this.#guessed = jobs.names;
     // A first run on an empty snapshot shows which keys commands read. For scripts that extra run is too costly.
-    if (jobs.steps.some(({ hasScript }) => hasScript)) this.#namesToRead = [...jobs.names];
+    if (this.#guessed !== null) this.#namesToRead = [...jobs.names];
     // A commit that times out leaves the outcome of all its steps unknown, whereas a read fails only those on its shard.
     // So steps that only write wait for an unreachable shard by reading one of its keys.
     else if (jobs.steps.length > 1) this.#namesToRead = this.#unreachable().map(({ name }) => name);
@@ -125,7 +129,9 @@ export class SharedCommit {
     const read = await this.#read();
     if (read === null) return;
     const run = await this.#evaluate(read);
-    if (run === null || !this.#tryFit(COPIES * read.bytes + run.costBytes)) return;
+    // A reservation must also last for the rounds that only find keys.
+    if (run === null) this.#contention.roundMs += monotonicMs() - startMs;
+    if (run === null || !this.#tryFit(read.memoryBytes + run.costBytes)) return;
     if (run.writes.length === 0) return this.#resolve(run);
     await this.#commit(read.snapshot, run);
     this.#contention.roundMs = monotonicMs() - startMs;
@@ -135,21 +141,26 @@ export class SharedCommit {
   async #read(): Promise<Read | null> {
     const { store, valueBytes } = this.#services;
     const names = this.#namesToRead;
-    const memory = this.#memory;
-    const expected = (): number => Math.max(this.#neededBytes, typicalBytes(memory, names.length));
+    const [memory, seed] = [this.#memory, this.#seed];
+    // The first run of a wide step reads nothing, but already takes memory for each key.
+    const keyCount = this.#jobs.names.size > MAX_TXN_KEYS ? this.#jobs.names.size : names.length;
+    const expected = (): number => Math.max(this.#neededBytes, typicalBytes(memory, keyCount));
     const failure = memory.trySet(expected()) ? null : await waitForRoom(memory, expected, this.#context());
     if (failure === null && names.length === 0)
-      return { snapshot: { keys: new Map(), nowMs: store.kv.unixMs(), valueBytes }, bytes: 0 };
-    const result = failure ?? (await store.read(names, this.#context()));
+      return { snapshot: { keys: new Map(), nowMs: store.kv.unixMs(), valueBytes, seed }, bytes: 0, memoryBytes: 0 };
+    const needsValue = (name: Bytes): boolean => this.#neededValues.has(name) || this.#guessed?.has(name) === true;
+    const result = failure ?? (await store.read(names, needsValue, this.#context()));
     if (!result.ok) {
-      this.#onError(result.error);
+      if (result.error.code === 'value_too_large' && this.#guessed !== null) this.#guessed = null;
+      else this.#onError(result.error);
       return null;
     }
-    const bytes = bytesFound(result.value);
-    if (!this.#tryFit(COPIES * bytes)) return null;
+    const { keys, bytes, cachedBytes } = result.value;
+    const sharedBytes = this.#jobs.steps.every(({ isReadOnly }) => isReadOnly) ? cachedBytes : 0;
+    const memoryBytes = COPIES * (bytes - sharedBytes) + KEY_BYTES * keys.size;
+    if (!this.#tryFit(memoryBytes)) return null;
     this.#nowMs ??= store.kv.unixMs();
-    const keys = new Map(names.map((name, i) => [name, storedOf(result.value[i]!)]));
-    return { snapshot: { keys, nowMs: this.#nowMs, valueBytes }, bytes };
+    return { snapshot: { keys, nowMs: this.#nowMs, valueBytes, seed }, bytes, memoryBytes };
   }
 
   /** Accounts for what the round has read or produced. If it does not fit, the next round waits for that much first. */
@@ -161,13 +172,32 @@ export class SharedCommit {
 
   /** Computes the steps' replies and writes. Returns null if another round is needed. */
   async #evaluate(read: Read): Promise<CompletedRun | null> {
-    const run = this.#accept(await this.#runSteps(read));
+    const first = await this.#runSteps(read);
+    // What follows a wide run takes as long again, so other clients go first.
+    if (first.reads.length > MAX_TXN_KEYS) await runInTurn(this.#requester, () => {});
+    if (first.kind === 'completed' && first.missing.length > 0) this.#onRestart(read.snapshot);
+    const run = this.#accept(first);
     const probes = run && probesOf(run, this.#receivers);
     if (probes === null) return run;
     // A script has published on a channel whose subscribers were not counted, and was told that there are none.
     this.#receivers = await countReceivers(this.#services.store.kv.messages, probes, this.#requester);
     const hasReceivers = [...this.#receivers.values()].some((count) => count > 0);
     return hasReceivers ? this.#accept(await this.#runSteps(read)) : run;
+  }
+
+  /**
+   * A script that derives a key from a value misses another key whenever that value has changed, and so never reaches a
+   * commit. That counts as a conflict, so that the next round reserves the changed keys.
+   */
+  #onRestart({ keys }: Snapshot): void {
+    const changed = this.#restartedFrom.filter(
+      ([name, revision]) => keys.has(name) && keys.get(name)?.revision !== revision,
+    );
+    this.#restartedFrom = Array.from(keys, ([name, stored]) => [name, stored?.revision]);
+    if (changed.length === 0) return;
+    this.#restartedFrom = [];
+    this.#contention.release();
+    this.#contention.onConflict(changed.map(([name]) => name));
   }
 
   /** Runs scripts in their thread, large commands in the client's turn on the event loop, and small ones at once. */
@@ -184,9 +214,14 @@ export class SharedCommit {
   #accept(run: Run): CompletedRun | null {
     const { caller } = this.#requester;
     // A key that the token may not read is never loaded. It counts as absent, and the step that uses it is denied.
-    const unreadable = new Set(run.missing.filter((name) => !caller.principal?.allows(toRead(toBuffer(name)))));
+    const { principal } = caller;
+    const mayReadAll = requirementsFor(principal, 'read', run.missing).every((each) => principal?.allows(each));
+    const unreadable = new Set(
+      mayReadAll ? [] : run.missing.filter((name) => !principal?.allows(toRead(toBuffer(name)))),
+    );
     if (run.missing.length > unreadable.size) {
       this.#namesToRead = run.reads.filter((name) => !unreadable.has(name));
+      for (const name of run.missingValues) this.#neededValues.add(name);
     } else if (run.kind === 'stopped') {
       this.#onStopped(run);
     } else if (!failDeniedSteps(caller, this.#jobs.steps, run)) {
@@ -214,6 +249,7 @@ export class SharedCommit {
     const result = await store.commit(snapshot, run, this.#contention.idempotency(), context);
     this.#contention.release();
     this.#nowMs = null;
+    this.#restartedFrom = [];
     if (!result.ok) {
       // A run can end before the last step, and the error must not reach steps that were not in the commit.
       this.#truncate(run.results.length);
@@ -237,15 +273,13 @@ export class SharedCommit {
 
   /** Retries with fewer steps if that may avoid the error. Otherwise fails the steps that it concerns. */
   #onError(error: ApiError): void {
-    const { steps, active } = this.#jobs;
+    const { steps } = this.#jobs;
     const live = steps.filter((step) => !hasFailed(step));
     const isTooLarge = error.code === 'value_too_large';
-    // Half of the steps may be small enough, and a full shard still serves reads and deletions.
-    if ((isTooLarge || error.reason === 'disk_full') && live.length > 1)
+    // Half of the steps may be small enough or need no upgrade, and a full shard still serves reads and deletions.
+    if ((isTooLarge || error.code === 'upgrade_required' || error.reason === 'disk_full') && live.length > 1)
       return this.#truncate(steps.indexOf(live[live.length >> 1]!));
-    // Return the step to the executor. As a direct call, DEL for example does not have to read the values.
-    if (isTooLarge && steps.length === 1 && active[0]!.mayRunDirectly) return this.#truncate(0);
-    const failure = isTooLarge ? tooManyBytes(this.#services.valueBytes) : errorReply(error);
+    const failure = errorReply(error);
     // After an unknown outcome, no step of the commit may run again, whatever its shard and its deadline.
     const affected = error.code === 'outcome_unknown' ? live.filter(mayHaveEffect) : this.#affectedBy(error, live);
     for (const step of affected) step.failure = failure;
@@ -271,6 +305,7 @@ export class SharedCommit {
     if (count === this.#jobs.steps.length) return;
     this.#jobs.truncate(count);
     this.#namesToRead = [];
+    this.#neededValues.clear();
   }
 
   #context(minMs = 1): RequestContext {

@@ -86,6 +86,8 @@ interface RunBase {
   readonly reads: readonly Bytes[];
   /** The names that the snapshot lacks. If there are any, the rest of the run is void. */
   readonly missing: readonly Bytes[];
+  /** The missing names whose values are needed. */
+  readonly missingValues: readonly Bytes[];
 }
 
 /** At least the first step has run. */
@@ -123,13 +125,15 @@ export interface ScriptCall {
 }
 
 function call(db: Workspace, command: Command, args: Args): Reply {
-  const missingBefore = db.missing.size;
+  const [missingBefore, valuesBefore] = [db.missing.size, db.missingValues.size];
   try {
     return command.run!(db, args);
   } finally {
     // A key that the snapshot lacks seems absent, which can end the command before it reads its other keys. Read those
     // too, or discovering each would take another round.
-    if (db.missing.size > missingBefore) for (const key of keysOf(command, args)) db.exists(key);
+    const keys = db.missing.size > missingBefore ? keysOf(command, args) : [];
+    const needsValues = db.missingValues.size > valuesBefore;
+    if (keys.length > db.missing.size - missingBefore) for (const key of keys) db.prefetch(key, needsValues);
   }
 }
 
@@ -180,6 +184,7 @@ export const stoppedRun = (db: Workspace, index: number): StoppedRun => ({
   error: db.failure,
   reads: db.reads(),
   missing: [...db.missing],
+  missingValues: [...db.missingValues],
 });
 
 /** Runs steps without scripts in order, each on the writes of those before it. */
@@ -208,7 +213,7 @@ export function* runStepwise(
     }
     if (db.failure !== null) return stoppedRun(db, index);
   }
-  const missing = [...db.missing];
+  const [missing, missingValues] = [[...db.missing], [...db.missingValues]];
   const writes = missing.length === 0 ? db.writes() : [];
-  return { kind: 'completed', results, reads: db.reads(), missing, writes, costBytes: db.costBytes };
+  return { kind: 'completed', results, reads: db.reads(), missing, missingValues, writes, costBytes: db.costBytes };
 }

@@ -1,5 +1,8 @@
 /** The requests to the key-value service by which steps are read and committed. */
 
+import { LRUCache } from 'lru-cache';
+import { ANY_REVISION } from '../../../api/data/keys.js';
+import { collectionTypeOf } from '../../../api/format/collection-codec.js';
 import { FINGERPRINT_BYTES } from '../../../api/format/idempotency-codec.js';
 import type {
   ApiError,
@@ -10,12 +13,28 @@ import type {
   KvRequest,
   KvService,
   KvWrite,
+  ReadKeysRequest,
   RequestContext,
   TxnOutcome,
 } from '../../../api/index.js';
-import { type Reservation, type Size, UNCOUNTED_BYTES, UNLIMITED, workOf } from '../../../api/limits/allowance.js';
-import { MAX_NARROW_TXN_KEYS, MAX_TXN_RESULT_BYTES, REQUEST_TIMEOUT_MS } from '../../../api/limits/cluster-limits.js';
-import { type Failure, ok, type Result } from '../../../api/result.js';
+import {
+  OVERLOADS,
+  type Reservation,
+  type Size,
+  UNCOUNTED_BYTES,
+  UNLIMITED,
+  workOf,
+} from '../../../api/limits/allowance.js';
+import {
+  MAX_NARROW_TXN_KEYS,
+  MAX_TXN_KEYS,
+  MAX_TXN_RESULT_BYTES,
+  REQUEST_TIMEOUT_MS,
+} from '../../../api/limits/cluster-limits.js';
+import { REDIS_LEVEL } from '../../../api/redis/redis-keys.js';
+import { type Failure, fail, ok, type Result } from '../../../api/result.js';
+import { MIN_CACHED_BYTES } from '../keyspace/collection.js';
+import { KEY_BYTES, MAX_WRITTEN_NAME_BYTES, stepBytesMax, tooManyBytes } from '../keyspace/limits.js';
 import type { Snapshot, Stored, Write } from '../keyspace/workspace.js';
 import { type Bytes, toBuffer } from '../protocol/reply.js';
 import type { Step } from './step.js';
@@ -23,6 +42,20 @@ import type { Step } from './step.js';
 const UNCONDITIONAL: Condition = { kind: 'none' };
 /** A fingerprint detects the reuse of an idempotency key. Generated keys are never reused, so theirs is constant. */
 const FINGERPRINT = new Uint8Array(FINGERPRINT_BYTES);
+
+const MAX_WIDE_WAIT_MS = 6_000;
+const MAX_CACHED_BYTES = 16 * 1_048_576;
+/** A collection that is written with this share of the value limit counts as nearly full. */
+const NEARLY_FULL = 0.8;
+const LONG_NAMES = `too much data: the limit for the keys of one atomic step that writes is ${MAX_WRITTEN_NAME_BYTES} bytes`;
+
+/** The state of some keys at one instant. */
+export interface KeysRead {
+  readonly keys: Snapshot['keys'];
+  /** The size of the values, and the part of it that is shared with the cache. */
+  readonly bytes: number;
+  readonly cachedBytes: number;
+}
 
 export const contextOf = (
   { allowance, span, isCancelled }: Pick<RequestContext, 'allowance' | 'span' | 'isCancelled'>,
@@ -39,7 +72,8 @@ export const unreachableError = (shard: number): ApiError => ({
   shard: `s${shard}`,
 });
 
-const getOf = (name: Bytes): KvRequest => ({
+const getOf = (name: Bytes, knownRevision: number): KvRequest => ({
+  knownRevision,
   kind: 'get',
   key: toBuffer(name),
   consistency: 'linearizable',
@@ -53,18 +87,16 @@ function requestOf(write: Write, condition: Condition, idempotency: Idempotency 
   return { kind: 'put', ...base, value: toBuffer(write.value), contentType: write.contentType, ...write.expiry };
 }
 
-export function storedOf(outcome: KvOutcome): Stored | null {
-  if (outcome.kind !== 'found') return null;
-  const { value, contentType, revision, expiresAtMs = null } = outcome;
-  return { value: value.toString('latin1'), contentType, revision, expiresAtMs };
-}
+const typeOf = (write: Write) => (write.kind === 'put' ? collectionTypeOf(write.contentType) : null);
 
 export const bytesFound = (outcomes: readonly KvOutcome[]): number =>
   outcomes.reduce((sum, outcome) => sum + (outcome.kind === 'found' ? outcome.value.length : 0), 0);
 
 /** Returns the memory to reserve for a read: what recent reads needed, or else the maximum if it has several keys. */
-export const typicalBytes = (reservation: Reservation, keys: number): number =>
-  keys === 0 ? 0 : (reservation.recentBytes ?? (keys > 1 ? MAX_TXN_RESULT_BYTES : 0));
+export function typicalBytes(reservation: Reservation, keys: number): number {
+  if (keys > MAX_TXN_KEYS) return KEY_BYTES * keys + stepBytesMax(0, keys);
+  return keys === 0 ? 0 : (reservation.recentBytes ?? (keys > 1 ? MAX_TXN_RESULT_BYTES : 0));
+}
 
 /** Resolves to null once the reservation has the size, or to the reason why the request must fail. */
 export async function waitForRoom(
@@ -77,12 +109,22 @@ export async function waitForRoom(
 
 export class Store {
   readonly kv: KvService;
+  /** Counts the reads of large collections, and the attempts to write one that is nearly full. */
+  readonly counts = { hit: 0, miss: 0, nearlyFull: 0 };
   readonly #prefix: string;
   readonly #monotonicMs: () => number;
+  readonly #valueBytes: number;
+  readonly #tooLarge: string;
+  /** Large collections by name. Each read still asks the shard, which omits the value if the revision is the same. */
+  readonly #cache = new LRUCache<Bytes, Stored>({ maxSize: MAX_CACHED_BYTES, sizeCalculation: ({ bytes }) => bytes });
+  /** Each client's latest write of more than `MAX_TXN_KEYS` keys, until it has ended. */
+  readonly #wideWrites = new Map<string, Promise<unknown>>();
   #writes = 0;
 
   /** @param uniqueId visible ASCII that no other process of the cluster has had, and that no client can guess */
-  constructor(kv: KvService, uniqueId: string, monotonicMs: () => number) {
+  constructor(kv: KvService, uniqueId: string, monotonicMs: () => number, valueBytes: number) {
+    this.#valueBytes = valueBytes;
+    this.#tooLarge = tooManyBytes(valueBytes, 'read');
     this.#monotonicMs = monotonicMs;
     this.kv = kv;
     this.#prefix = uniqueId;
@@ -94,28 +136,67 @@ export class Store {
   }
 
   /** Reads one or more keys at one instant. A key that had expired when the read began is reported as missing. */
-  async read(names: readonly Bytes[], context: RequestContext): Promise<Result<readonly KvOutcome[]>> {
-    const startMs = this.#monotonicMs();
-    const gets = names.map(getOf);
-    if (gets.length === 1) {
-      const nowMs = this.kv.unixMs();
-      const result = await this.#execute(gets[0]!, context);
-      const found = result.ok ? result.value[0]! : null;
-      // A get returns an expired key until its deletion has committed, whereas a transaction waits for that.
-      if (found?.kind !== 'found' || (found.expiresAtMs ?? Number.POSITIVE_INFINITY) > nowMs) return result;
+  async read(
+    names: readonly Bytes[],
+    needsValue: (name: Bytes) => boolean,
+    context: RequestContext,
+  ): Promise<Result<KeysRead>> {
+    const read = { keys: new Map<Bytes, Stored | null>(), bytes: 0, cachedBytes: 0 };
+    const maxBytes = stepBytesMax(this.#valueBytes, names.length);
+    // The cache may evict a value while its revision is being compared.
+    const offered = new Map<Bytes, Stored>();
+    const knownRevision = (name: Bytes): number => {
+      if (!needsValue(name)) return ANY_REVISION;
+      const cached = this.#cache.get(name);
+      if (cached !== undefined) offered.set(name, cached);
+      return cached?.revision ?? 0;
+    };
+    const onRead = (name: Bytes, outcome: KvOutcome): boolean => {
+      const stored = this.#storedOf(name, outcome, offered.get(name));
+      read.bytes += (stored?.value?.length ?? 0) - (read.keys.get(name)?.value?.length ?? 0);
+      read.keys.set(name, stored);
+      return read.bytes <= maxBytes;
+    };
+    const error = await this.#readKeys({ names, knownRevision, onRead, tooLarge: this.#tooLarge }, context);
+    for (const [name, { revision, bytes }] of offered)
+      if (read.keys.get(name)?.revision === revision) read.cachedBytes += bytes;
+    return error === null ? ok(read) : { ok: false, error };
+  }
+
+  /** Like `KvService.readKeys`, but cheaper for a single key. */
+  async #readKeys(request: ReadKeysRequest, context: RequestContext): Promise<ApiError | null> {
+    const { names, knownRevision, onRead } = request;
+    const [startMs, nowMs] = [this.#monotonicMs(), this.kv.unixMs()];
+    if (names.length === 1) {
+      const result = await this.#execute(getOf(names[0]!, knownRevision(names[0]!)), context);
+      if (!result.ok) return result.error;
+      const found = result.value[0]!;
+      onRead(names[0]!, found);
+      // A get returns an expired key until its deletion has committed, whereas a snapshot read waits for that.
+      if (found.kind !== 'found' || (found.expiresAtMs ?? Number.POSITIVE_INFINITY) > nowMs) return null;
     }
-    return resultsOf(await this.#transact([], gets, null, this.#remaining(context, startMs)));
+    return this.kv.readKeys(request, this.#remaining(context, startMs));
+  }
+
+  #storedOf(name: Bytes, outcome: KvOutcome, cached: Stored | undefined): Stored | null {
+    if (outcome.kind !== 'found') return null;
+    const { contentType, revision, omittedBytes, expiresAtMs = null } = outcome;
+    const isHit = cached?.revision === revision;
+    const value = isHit ? cached.value : omittedBytes === undefined ? outcome.value.toString('latin1') : undefined;
+    const stored = { value, bytes: omittedBytes ?? outcome.value.length, contentType, revision, expiresAtMs };
+    if (value === undefined || value.length < MIN_CACHED_BYTES || collectionTypeOf(contentType) === null) return stored;
+    this.counts[isHit ? 'hit' : 'miss']++;
+    if (!isHit) this.#cache.set(name, stored);
+    return stored;
   }
 
   /** Like `read`, but returns only each key's revision, or 0 if it is absent. */
   async revisions(names: readonly Bytes[], context: RequestContext): Promise<Result<number[]>> {
     const reservation = (context.allowance ?? UNLIMITED).reservation('redis');
     const startMs = this.#monotonicMs();
-    const failure = await waitForRoom(reservation, () => typicalBytes(reservation, names.length), context);
-    const result = failure ?? (await this.read(names, this.#remaining(context, startMs)));
-    if (!result.ok) return result;
-    reservation.record(bytesFound(result.value));
-    return ok(result.value.map((outcome) => (outcome.kind === 'found' ? outcome.revision : 0)));
+    const failure = await waitForRoom(reservation, KEY_BYTES * names.length, context);
+    const result = failure ?? (await this.read(names, () => false, this.#remaining(context, startMs)));
+    return result.ok ? ok(names.map((name) => result.value.keys.get(name)?.revision ?? 0)) : result;
   }
 
   /** Runs one request per key of the step, atomically. Returns no outcomes if an increment finds a non-number. */
@@ -143,6 +224,13 @@ export class Store {
     const names = [...new Set([...writes.map(({ name }) => name), ...reads])];
     const bytes = writes.reduce((sum, write) => sum + (write.kind === 'put' ? write.value.length : 0), 0);
     return this.#inTurn(names, bytes, context, async (context) => {
+      // A node of 0.3.0 would take these types for strings.
+      const hasNewType = writes.some((write) => typeOf(write) === 'list' || typeOf(write) === 'zset');
+      const error = hasNewType ? this.kv.requireLevel(REDIS_LEVEL, 'lists and sorted sets') : null;
+      if (error !== null) return { ok: false, error };
+      for (const write of writes)
+        if (write.kind === 'put' && typeOf(write) && write.value.length >= NEARLY_FULL * this.#valueBytes)
+          this.counts.nearlyFull++;
       if (names.length > 1) {
         const requests = writes.map((write) => requestOf(write, UNCONDITIONAL, null));
         const outcome = await this.#transact(compare, requests, idempotency, context);
@@ -165,11 +253,30 @@ export class Store {
   ): Promise<Result<T>> {
     const work = workOf(names.length, bytes);
     if (work <= UNCOUNTED_BYTES) return write(context);
+    const isWide = names.length > MAX_TXN_KEYS;
+    const error = isWide ? this.kv.requireLevel(REDIS_LEVEL, `more than ${MAX_TXN_KEYS} keys in a write`) : null;
+    if (error !== null) return Promise.resolve({ ok: false, error });
+    if (names.reduce((sum, { length }) => sum + length, 0) > MAX_WRITTEN_NAME_BYTES)
+      return Promise.resolve(fail('value_too_large', `${LONG_NAMES}; nothing was applied`));
     const startMs = this.#monotonicMs();
-    const reservation = (context.allowance ?? UNLIMITED).work(`shard ${this.kv.shardOf(toBuffer(names[0]!))}`);
-    return waitForRoom(reservation, work, context)
-      .then((failure) => failure ?? write(this.#remaining(context, startMs)))
-      .finally(() => reservation.set(0));
+    const allowance = context.allowance ?? UNLIMITED;
+    const reservation = allowance.work(`shard ${this.kv.shardOf(toBuffer(names[0]!))}`);
+    const start = (sinceMs: number) =>
+      waitForRoom(reservation, work, context)
+        .then((failure) => failure ?? write(this.#remaining(context, sinceMs)))
+        .finally(() => reservation.set(0));
+    if (!isWide) return start(startMs);
+    // A wide write can take a good part of its timeout. Several at once would all end with an unknown outcome, so those
+    // of a client run in turn, each with the whole timeout.
+    const next = (): Failure | Promise<Result<T>> =>
+      context.isCancelled?.() || this.#monotonicMs() - startMs > MAX_WIDE_WAIT_MS
+        ? { ok: false, error: OVERLOADS.work }
+        : start(this.#monotonicMs());
+    const result = Promise.resolve(this.#wideWrites.get(allowance.client)).then(next, next);
+    this.#wideWrites.set(allowance.client, result);
+    return result.finally(
+      () => this.#wideWrites.get(allowance.client) === result && this.#wideWrites.delete(allowance.client),
+    );
   }
 
   /** Returns the context without the time that has passed since `startMs`. */

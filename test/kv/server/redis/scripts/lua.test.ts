@@ -23,7 +23,7 @@ it.each(RECORDED)('replies like Valkey to %j', async (source, expected) => {
 });
 
 it('names the limit for commands that a script cannot call', async () => {
-  expect(await evaluate("return redis.call('zadd', 'k', 1, 'a')")).toEqual(error('Quorate has no sorted sets'));
+  expect(await evaluate("return redis.call('xadd', 'k', 1, 'a')")).toEqual(error('Quorate has no streams'));
   expect(await evaluate("return redis.call('keys', '*')")).toEqual(error('works on a whole database'));
 });
 
@@ -54,6 +54,8 @@ it('cuts a cyclic result off', async () => {
 });
 
 describe('limits', { tags: ['slow'] }, () => {
+  const WRITE_1000 = "local t = {} for j = 1, 2000 do t[j] = i .. ':' .. j end pcall(redis.call, 'mset', unpack(t))";
+
   it('does not add up the replies to the calls of a script', async () => {
     const source = "redis.call('set', 'k', ('x'):rep(2e5)) for i = 1, 100 do redis.call('get', 'k') end return 1";
     expect(await evaluate(source)).toBe(1);
@@ -66,8 +68,8 @@ describe('limits', { tags: ['slow'] }, () => {
     ["return ('a'):rep(1e5):find(('a?'):rep(1e5))", 'C stack overflow'],
     ["local t = {('x'):rep(1e5)} t[2] = t t[3] = t return t", 'too much work'],
     ["local s = ('x'):rep(1e6) for i = 1, 20 do redis.pcall('publish', 'c', s) end", 'too much work'],
-    ["for i = 1, 1001 do pcall(redis.call, 'set', i, 1) end return 1", 'too many keys'],
-    ["local i = 0 while true do i = i + 1 redis.pcall('set', i, 1) end", 'too many keys'],
+    [`for i = 0, 10 do ${WRITE_1000} end return 1`, 'too many keys'],
+    [`for i = 0, math.huge do ${WRITE_1000} end`, 'too many keys'],
   ])('stops %j, and goes on serving', async (source, text) => {
     expect(await evaluate(source)).toEqual(error(text));
     expect(await evaluate('return 1')).toBe(1);

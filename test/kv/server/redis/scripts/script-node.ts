@@ -1,4 +1,5 @@
 /** Runs commands in real script threads, on an empty store that keeps nothing. */
+
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { build } from 'esbuild';
 import { findCommand } from '../../../../../src/kv/server/redis/commands/table.js';
@@ -8,6 +9,7 @@ import { ScriptCache } from '../../../../../src/kv/server/redis/scripts/script-c
 import { ScriptPool, type ScriptPoolOptions } from '../../../../../src/kv/server/redis/scripts/script-pool.js';
 import { ScriptThread } from '../../../../../src/kv/server/redis/scripts/script-thread.js';
 import { SessionScripts } from '../../../../../src/kv/server/redis/scripts/session-scripts.js';
+import { SharedScripts } from '../../../../../src/kv/server/redis/scripts/shared-scripts.js';
 import { runSteps } from '../../../../../src/kv/server/redis/steps/step.js';
 
 const pathOf = (relative: string): string => fileURLToPath(new URL(`../../../../../${relative}`, import.meta.url));
@@ -30,7 +32,7 @@ export async function realThreads(): Promise<ScriptPoolOptions['createThread']> 
 
 export class ScriptNode {
   readonly pool: ScriptPool;
-  readonly #cache = new ScriptCache();
+  readonly #cache = new SharedScripts(new ScriptCache(), { nodes: () => [], define: () => async () => [] });
 
   constructor(createThread: ScriptPoolOptions['createThread'], monotonicMs = () => performance.now()) {
     this.pool = new ScriptPool({ createThread, valueBytes: 1_048_576, monotonicMs, random: Math.random });

@@ -20,7 +20,15 @@ async function run({ jobs, timeoutMs }: WorkerRequest): Promise<WorkerResponse> 
   if (elapsedMs === timeoutMs)
     return { ...base, runs: [], stop: { cause: 'time', run: stoppedRun(new Workspace(snapshot), 0) } };
   const results = [{ reply: timeoutMs, database: 0, accesses: null }];
-  const completed: Run = { kind: 'completed', results, reads: [], missing: [], writes: [], costBytes: 0 };
+  const completed: Run = {
+    kind: 'completed',
+    results,
+    reads: [],
+    missing: [],
+    missingValues: [],
+    writes: [],
+    costBytes: 0,
+  };
   return { ...base, runs: [completed], stop: null };
 }
 

@@ -1,0 +1,82 @@
+/** Behind a load balancer, the nodes must act as one server: in scripts, PUBSUB and INFO. */
+import { describe, expect, it } from 'vitest';
+import { OK } from '../../support/resp-client.js';
+import { type SimConnection, SimRedis } from '../../support/sim-redis.js';
+import { secureCluster } from '../auth/secure-cluster.js';
+import { sleep } from '../snapshot/helpers.js';
+import { error, keys, mset, start, times } from './helpers.js';
+
+const LOAD = ['script', 'load', 'incr credits'];
+
+async function tenants() {
+  const { cluster, issue } = await secureCluster();
+  const redis = new SimRedis(cluster);
+  const connect = async (node: string, prefix: string): Promise<SimConnection> => {
+    const { token } = await issue(node, [{ prefix, access: 'readwrite' }]);
+    const client = redis.connect(node);
+    expect(await client.call(`auth ${token}`)).toEqual(OK);
+    return client;
+  };
+  return { all: await connect('n1', 'redis/'), app: await connect('n2', 'redis/0/app:'), cluster };
+}
+
+describe('a loaded script', () => {
+  it('runs on the other nodes after its own has died, until it is flushed', async () => {
+    const { cluster, clients } = await start();
+    const sha = await clients[0]!.call(LOAD);
+    cluster.kill('n1');
+    expect(await clients[1]!.run(`evalsha ${sha} 0`, 'script flush')).toEqual([1, OK]);
+    expect(await clients[2]!.run(`evalsha ${sha} 0`, `script exists ${sha}`)).toEqual([error(/^NOSCRIPT/), [0]]);
+  });
+
+  it('is fetched within a block by a node that has missed it', async () => {
+    const { redis, clients } = await start();
+    const sha = await clients[0]!.call(LOAD);
+    for (const id of ['n2', 'n3']) redis.listener(id).sharedScripts.cache.flush('');
+    expect(redis.listener('n2').sharedScripts.cache.loaded()).toEqual([]);
+    expect((await clients[1]!.run('multi', 'incr debits', `evalsha ${sha} 0`, 'get credits', 'exec')).at(-1)).toEqual([
+      1,
+      1,
+      '1',
+    ]);
+    expect(await clients[2]!.call(`script exists ${sha}`)).toEqual([1]);
+  });
+});
+
+it('counts the subscriptions on other nodes that the token may read', async () => {
+  const { all, app } = await tenants();
+  await all.run('hello 3', 'subscribe app:a secret', 'psubscribe app:* secret*');
+  const census = () => app.run('pubsub channels', 'pubsub numsub app:a secret app:a', 'pubsub numpat');
+  expect(await census()).toEqual([['app:a'], ['app:a', 1, 'secret', 0, 'app:a', 1], 1]);
+  await all.call('select 1');
+  expect(await census()).toEqual([[], ['app:a', 0, 'secret', 0, 'app:a', 0], 0]);
+});
+
+it('rejects a pattern that would take long to match against all channels', async () => {
+  const { clients } = await start();
+  await clients[0]!.run(['subscribe', ...keys(200, 'a'.repeat(1_000))]);
+  expect(await clients[1]!.call(`pubsub channels *${'?'.repeat(600)}b`)).toEqual(error(/pattern too costly/));
+});
+
+describe('INFO', () => {
+  it('adds up the nodes, and keeps its last count of keys during an outage', async () => {
+    const { cluster, client } = await start();
+    await client.run('set a 1', 'set b 1 ex 100', 'select 3', 'set c 1');
+    expect(await client.call('info')).toMatch(
+      /connected_clients:3\r.*db0:keys=2,expires=1,avg_ttl=99\d{3}\r\ndb3:keys=1,expires=0,avg_ttl=0\r\n$/s,
+    );
+    cluster.isolate('n1');
+    await cluster.settle(sleep(cluster, 1_000));
+    expect(await client.call('info')).toMatch(/db0:keys=2,/);
+  });
+
+  it('estimates large databases, within the grants', { tags: 'slow' }, async () => {
+    const { all, app } = await tenants();
+    const expiring = times(5_000, (i) => `set {${i % 50}}${i} v ex 1000`);
+    await all.run(mset(keys(30, 'app:')), mset(keys(10_000)), 'select 1', ...expiring);
+    expect(await app.call('info keyspace')).toBe('# Keyspace\r\ndb0:keys=30,expires=0,avg_ttl=0\r\n');
+    const figures = /db0:keys=(\d+),expires=0,.*db1:keys=(\d+),expires=\2,/s.exec(String(await all.call('info')))!;
+    expect(Math.abs(Number(figures[1]) / 10_030 - 1)).toBeLessThan(0.1);
+    expect(Math.abs(Number(figures[2]) / 5_000 - 1)).toBeLessThan(0.1);
+  });
+});
