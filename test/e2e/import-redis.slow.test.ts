@@ -140,13 +140,25 @@ test('copies strings, hashes and sets of all databases with their expiries, and 
   expect(new Date(farAt as number).getUTCFullYear()).toBeGreaterThanOrEqual(9999);
 });
 
+test('copies lists and sorted sets with their order and exact scores, and measures them in steps', async () => {
+  await run(
+    source,
+    `RPUSH list b ${BINARY} b  a`,
+    `ZADD scores -inf ${BINARY} 0.1 a 1e300 b ${numbered(2_000, (i) => `${i / 3} m${i}`).join(' ')}`,
+    `RPUSH repeats ${numbered(700, () => 'x'.repeat(100)).join(' ')}`,
+  );
+  expect((await importFrom(valkey.url)).out).toMatch(/^imported 2 keys\nskipped 1 key.*\n +redis\/0\/repeats/);
+  const reads = ['LRANGE list 0 -1', 'ZRANGE scores 0 -1 WITHSCORES'];
+  expect(await run(destination, ...reads)).toEqual(await run(source, ...reads));
+});
+
 test('reports what it skips, and does not load huge values', async () => {
   const megabyte = 'x'.repeat(2 ** 20);
   await run(
     source,
     'SET kept v',
-    ...numbered(12, (i) => `RPUSH list:${i} a`),
-    'ZADD scores 1 a',
+    ...numbered(12, (i) => `XADD stream:${i} * f v`),
+    `RPUSH long ${megabyte}`,
     `SET large ${megabyte}`,
     `HSET wide f ${megabyte}`,
     `SADD many ${numbered(100_000, (i) => `m${i}`).join(' ')}`,
@@ -165,11 +177,10 @@ test('reports what it skips, and does not load huge values', async () => {
   expect(report.skipped_by_reason).toEqual(
     expect.arrayContaining(
       [
-        { reason: 'unsupported_type', type: 'list', keys: 12 },
-        { reason: 'unsupported_type', type: 'zset', examples: [{ key: 'redis/0/scores', key_encoding: 'utf8' }] },
-        { reason: 'value_too_large', keys: 4 },
+        { reason: 'unsupported_type', type: 'stream', keys: 12 },
+        { reason: 'value_too_large', keys: 5 },
         { reason: 'key_too_long', keys: 1 },
-        { reason: 'field_expiry', keys: 1 },
+        { reason: 'field_expiry', keys: 1, examples: [{ key: 'redis/0/otp', key_encoding: 'utf8' }] },
         { reason: 'database_out_of_range', database: 17, keys: 2 },
       ].map((group) => expect.objectContaining(group)),
     ),
@@ -177,7 +188,7 @@ test('reports what it skips, and does not load huge values', async () => {
   const dryRun = await importFrom(`${valkey.url}/0`, ['--dry-run'], { QUORATE_ENDPOINTS: '127.0.0.1:1' });
   expect(dryRun.out).toMatch(/^would import \d keys\n/);
   expect(dryRun.out).toMatch(
-    /^skipped 12 keys: the type list is not supported\n( {2}redis\/0\/list:\d+\n){10} {2}and 2 more$/m,
+    /^skipped 12 keys: the type stream is not supported\n( {2}redis\/0\/stream:\d+\n){10} {2}and 2 more$/m,
   );
   expect(dryRun.out).not.toContain('database');
 });

@@ -1,10 +1,15 @@
 /**
- * Reads the strings, hashes and sets of a running Redis, with commands that Redis 5 and Quorate have. For each page of a
+ * Reads the strings and collections of a running Redis, with commands that Redis 5 and Quorate have. For each page of a
  * scan, it first finds the types and sizes, so that it never requests a huge value. It then reads a few keys at a time,
  * with their types and expiries, between MULTI and EXEC. A script could do both at once, but many servers forbid scripts.
  */
 
-import { COLLECTION_CONTENT_TYPES, encodedItemBytes, encodeItems } from '../../api/format/collection-codec.js';
+import {
+  COLLECTION_CONTENT_TYPES,
+  encodedItemBytes,
+  encodeItems,
+  hasPairs,
+} from '../../api/format/collection-codec.js';
 import { MAX_EXPIRES_AT_MS, MAX_KEY_BYTES } from '../../api/limits/cluster-limits.js';
 import { databasePrefix, REDIS_DATABASES } from '../../api/redis/redis-keys.js';
 import type { InputItem } from './import-formats.js';
@@ -23,6 +28,7 @@ const PAGE_KEYS = 500;
 const BLOCK = { keys: 100, bytes: 1_048_576 };
 /** The same for the collections that are measured together. */
 const MEASURED = { keys: 32, elements: 32_000 };
+const STEP_ELEMENTS = 100;
 /** How often a key is read if it changes its type or grows between measuring and reading. */
 const MAX_ATTEMPTS = 5;
 /** What the source may use for an element beyond twice its bytes, with a wide margin. */
@@ -32,9 +38,11 @@ const ELEMENT_OVERHEAD_BYTES = 256;
 const MISSING = -2;
 
 const TYPES = {
-  string: { length: 'STRLEN', read: 'GETRANGE', contentType: null },
-  hash: { length: 'HLEN', read: 'HGETALL', contentType: COLLECTION_CONTENT_TYPES.hash },
-  set: { length: 'SCARD', read: 'SMEMBERS', contentType: COLLECTION_CONTENT_TYPES.set },
+  string: { length: 'STRLEN', read: 'GETRANGE', options: [], step: '' },
+  hash: { length: 'HLEN', read: 'HGETALL', options: [], step: 'HSCAN' },
+  set: { length: 'SCARD', read: 'SMEMBERS', options: [], step: 'SSCAN' },
+  list: { length: 'LLEN', read: 'LRANGE', options: [0, -1], step: 'LRANGE' },
+  zset: { length: 'ZCARD', read: 'ZRANGE', options: [0, -1, 'WITHSCORES'], step: 'ZSCAN' },
 } as const;
 
 interface Found {
@@ -166,7 +174,7 @@ export class RedisReader {
 
   /** Estimates a collection's size. The result exceeds the limit only if the collection does. */
   async #measure({ key, type, length }: Found): Promise<number> {
-    const leastBytes = length * encodedItemBytes('') * (type === 'hash' ? 2 : 1);
+    const leastBytes = length * encodedItemBytes('') * (hasPairs(type) ? 2 : 1);
     if (leastBytes > this.#valueBytes) return leastBytes;
     const memoryBytes = await this.#source.attempt(['MEMORY', 'USAGE', key, 'SAMPLES', 0]);
     if (typeof memoryBytes === 'number') {
@@ -177,24 +185,27 @@ export class RedisReader {
     const seen = new Set<string>();
     let [cursor, bytes] = ['0', 0];
     do {
-      const reply = await this.#callTyped<[Buffer, Buffer[]]>([
-        type === 'hash' ? 'HSCAN' : 'SSCAN',
-        key,
-        cursor,
-        'COUNT',
-        100,
-      ]);
+      const reply = await this.#readStep(key, type, cursor);
       if (reply === null) break;
       const items = reply[1].map(latin1);
       for (let i = 0; i < items.length; i++) {
         const element = items[i]!;
-        const valueBytes = type === 'hash' ? encodedItemBytes(items[++i]!) : 0;
-        if (!seen.has(element)) bytes += encodedItemBytes(element) + valueBytes;
+        const valueBytes = hasPairs(type) ? encodedItemBytes(items[++i]!) : 0;
+        if (type === 'list' || !seen.has(element)) bytes += encodedItemBytes(element) + valueBytes;
         seen.add(element);
       }
       cursor = latin1(reply[0]);
     } while (cursor !== '0' && bytes <= this.#valueBytes);
     return bytes;
+  }
+
+  /** Returns the next cursor and some items, as SCAN does, or null if the key has another type by now. */
+  async #readStep(key: Buffer, type: Found['type'], cursor: string): Promise<[Buffer, Buffer[]] | null> {
+    const { step } = TYPES[type];
+    if (type !== 'list') return this.#callTyped([step, key, cursor, 'COUNT', STEP_ELEMENTS]);
+    const next = Number(cursor) + STEP_ELEMENTS;
+    const elements = await this.#callTyped<Buffer[]>([step, key, cursor, next - 1]);
+    return elements && [Buffer.from(String(elements.length < STEP_ELEMENTS ? 0 : next)), elements];
   }
 
   async #readBlock(block: readonly Found[], isLastAttempt: boolean): Promise<InputItem[]> {
@@ -205,7 +216,7 @@ export class RedisReader {
   }
 
   #commandsOf({ key, type, length }: Found, isLastAttempt: boolean): RedisCommand[] {
-    const range = type === 'string' ? [0, this.#readLimit(length, isLastAttempt)] : [];
+    const range = type === 'string' ? [0, this.#readLimit(length, isLastAttempt)] : TYPES[type].options;
     return [
       ['TYPE', key],
       ['PTTL', key],
@@ -237,7 +248,8 @@ export class RedisReader {
     if (fieldTtls.includes(MISSING) && !isLastAttempt) return this.#retry(key);
     const expiresAtMs = ttlMs < 0 ? undefined : Math.min(atMs + ttlMs, MAX_EXPIRES_AT_MS);
     const position = `key ${JSON.stringify(name.toString())}`;
-    return { key: name, value, contentType: TYPES[type].contentType, expiresInMs: null, expiresAtMs, position };
+    const contentType = type === 'string' ? null : COLLECTION_CONTENT_TYPES[type];
+    return { key: name, value, contentType, expiresInMs: null, expiresAtMs, position };
   }
 
   /** How much of a string to accept. One more byte is requested, which shows that it has grown beyond that. */

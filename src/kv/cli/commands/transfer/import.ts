@@ -112,7 +112,7 @@ export const importCommand = (yargs: Argv<GlobalOptions>) =>
         .options(REDIS_SOURCE_OPTIONS)
         .option('dry-run', booleanOption('Only check the input'))
         .example(`etcdctl get --prefix '' -w json | $0 import --format etcd`, 'Copy all keys from etcd')
-        .example('$0 import --from redis://127.0.0.1:6379', 'Copy strings, hashes and sets from Redis'),
+        .example('$0 import --from redis://127.0.0.1:6379', 'Copy strings and collections from Redis'),
     async (args) => {
       const { dryRun, format, etcdLeases } = args;
       if (etcdLeases !== undefined && format !== 'etcd') throw new UsageError('--etcd-leases: requires --format etcd');
