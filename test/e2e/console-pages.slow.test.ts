@@ -94,13 +94,15 @@ describe.skipIf(!HAS_CHROMIUM)('the web console', () => {
     expect(await tab.page.evaluate('Object.keys(sessionStorage)')).toEqual(['quorate.token']);
   });
 
-  it('shows hashes and sets as tables, and edits only their TTL', async () => {
+  it('shows collections as tables, and edits only their TTL', async () => {
     const put = (key: string, type: CollectionType, value: string) =>
       client.put(`redis/0/${key}`, Buffer.from(value, 'latin1'), { contentType: COLLECTION_CONTENT_TYPES[type] });
     const long = Buffer.from(`a${'é'.repeat(50_000)}`).toString('latin1');
     const hash = encodeItems(['name', 'Ada', '\xff\r\n', '', 'long', long]);
     await put('user', 'hash', hash);
     await put('many', 'set', encodeItems(Array.from({ length: 50_000 }, (_, i) => `m${i}`)));
+    await put('queue', 'list', encodeItems(['a', 'a']));
+    await put('ranks', 'zset', encodeItems(['Ada', '1.5']));
     await put('broken', 'hash', '4:name,9:Ada,');
     const cells = () => tab.page.getByRole('cell').allTextContents();
 
@@ -129,6 +131,13 @@ describe.skipIf(!HAS_CHROMIUM)('the web console', () => {
     await tab.link('many Set').click();
     await tab.sees('A set with 50,000 members');
     expect(await cells()).toHaveLength(100);
+
+    await tab.link('queue List').click();
+    await tab.sees('A list with 2 elements');
+    expect(await cells()).toEqual(['0', 'a', '1', 'a']);
+    await tab.link('ranks Sorted set').click();
+    await tab.sees('A sorted set with 1 member');
+    expect(await cells()).toEqual(['Ada', '1.5']);
 
     await tab.link('broken Hash').click();
     await tab.sees('but not its format');

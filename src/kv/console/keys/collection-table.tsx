@@ -1,8 +1,8 @@
-/** Shows the fields of a hash, or the members of a set, of the Redis protocol. */
+/** Shows a collection of the Redis protocol. */
 import { byteText, countText } from '../lib/format.js';
 import { keyText } from '../lib/key-text.js';
 import { Table } from '../ui/table.js';
-import type { CollectionRows } from './value-formats.js';
+import { COLLECTION_TEXTS, type CollectionRows } from './value-formats.js';
 
 const MAX_CELL_BYTES = 1_024;
 
@@ -20,19 +20,19 @@ function Cell({ item }: { item: string }) {
 }
 
 export function CollectionTable({ collection: { type, rows } }: { collection: CollectionRows }) {
-  const [title, unit] = type === 'hash' ? ['Field', 'field'] : ['Member', 'member'];
+  const { name: typeName, unit, columns } = COLLECTION_TEXTS[type];
   return (
     <div class="collection">
       <Table
         columns={[
-          { title, cell: ([name]) => <Cell item={name} /> },
-          type === 'hash' && { title: 'Value', cell: ([, value]) => <Cell item={value} /> },
+          { title: columns[0], cell: ([name]) => <Cell item={name} /> },
+          columns[1] !== null && { title: columns[1], cell: ([, value]) => <Cell item={value} /> },
         ]}
         rows={rows}
         rowKey={([name]) => name}
       />
       <small>
-        A {type} with {countText(rows.length)} {rows.length === 1 ? unit : `${unit}s`}
+        A {typeName.toLowerCase()} with {countText(rows.length)} {rows.length === 1 ? unit : `${unit}s`}
       </small>
     </div>
   );

@@ -1,4 +1,5 @@
 /** The keys and folders under a prefix. */
+
 import { collectionTypeOf } from '../../api/format/collection-codec.js';
 import { durationText } from '../lib/format.js';
 import { keyText, parseKey } from '../lib/key-text.js';
@@ -9,6 +10,7 @@ import { Icon } from '../ui/icon.js';
 import { Empty, Loaded } from '../ui/states.js';
 import { allows, grantedPrefixes } from './grants.js';
 import { type Entry, folderOf, listFolder } from './listing.js';
+import { COLLECTION_TEXTS } from './value-formats.js';
 
 /** Polls, because a watch on a short prefix would send every write in the cluster to the browser. */
 export function KeyList({ params }: { params: Params }) {
@@ -65,7 +67,7 @@ function Row({ entry: { path, item }, folder, params }: { entry: Entry; folder: 
       <a href={href('keys', target)} title={name} aria-current={item !== null && name === params.key}>
         <Icon name={item ? 'file' : 'folder'} />
         <span class="mono">{keyText(Buffer.from(path.subarray(folder.length))) || name}</span>
-        {type !== null && <small>{type === 'hash' ? 'Hash' : 'Set'}</small>}
+        {type !== null && <small>{COLLECTION_TEXTS[type].name}</small>}
         {item === null ? (
           <Icon name="next" />
         ) : item.lease !== undefined ? (

@@ -1,5 +1,5 @@
 /** Converts values to text for viewing and editing, without changing their bytes. */
-import { type CollectionType, collectionTypeOf, decodeItems } from '../../api/format/collection-codec.js';
+import { type CollectionType, collectionTypeOf, decodeItems, hasPairs } from '../../api/format/collection-codec.js';
 import { decodeUtf8 } from '../lib/key-text.js';
 
 /** Returns null if the value is binary. */
@@ -8,7 +8,15 @@ export function textOf(value: Uint8Array): string | null {
   return text === null || /[^\P{Cc}\t\n\r]/u.test(text) ? null : text;
 }
 
-/** A hash or a set. Strings have one byte per character, and the values of a set are empty. */
+/** What each type is called, what it consists of, and the columns of its table. */
+export const COLLECTION_TEXTS = {
+  hash: { name: 'Hash', unit: 'field', columns: ['Field', 'Value'] },
+  set: { name: 'Set', unit: 'member', columns: ['Member', null] },
+  list: { name: 'List', unit: 'element', columns: ['Index', 'Element'] },
+  zset: { name: 'Sorted set', unit: 'member', columns: ['Member', 'Score'] },
+} as const;
+
+/** Strings have one byte per character, and the values of a set are empty. */
 export interface CollectionRows {
   readonly type: CollectionType;
   readonly rows: readonly (readonly [name: string, value: string])[];
@@ -19,8 +27,9 @@ export function collectionOf(value: Buffer, contentType: string): CollectionRows
   const type = collectionTypeOf(contentType);
   const items = type && decodeItems(value.toString('latin1'), type);
   if (type === null || items === null) return null;
+  if (type === 'list') return { type, rows: items.map((element, index) => [String(index), element]) };
   const rows = new Map<string, string>();
-  for (let i = 0; i < items.length; i++) rows.set(items[i]!, type === 'hash' ? items[++i]! : '');
+  for (let i = 0; i < items.length; i++) rows.set(items[i]!, hasPairs(type) ? items[++i]! : '');
   return { type, rows: [...rows] };
 }
 
