@@ -1,16 +1,16 @@
 /** Pipelines while shards are unavailable: the connection's state, the order of writes, and the time limit. */
+
 import { describe, expect, it, vi } from 'vitest';
-import { OK, type Resp } from '../../support/resp-client.js';
+import { OK } from '../../support/resp-client.js';
 import { SimCluster } from '../../support/sim-cluster.js';
 import { SimRedis } from '../../support/sim-redis.js';
 import { secureCluster } from '../auth/secure-cluster.js';
 import { sleep } from '../snapshot/helpers.js';
+import { error, times } from './helpers.js';
 
 const LIMIT_MS = 8_300;
-const error = (pattern: RegExp): Resp => ({ '-': expect.stringMatching(pattern) });
 const TRY_AGAIN = error(/^TRYAGAIN/);
 const FAILED = error(/^(TRYAGAIN|ERR outcome unknown)/);
-const times = <T>(count: number, make: (i: number) => T): T[] => Array.from({ length: count }, (_, i) => make(i));
 
 async function start(options: { nodes?: number; shards?: number } = {}) {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 4, ...options });

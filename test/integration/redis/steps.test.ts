@@ -1,4 +1,5 @@
 /** How commands become reads and commits: order, atomicity, limits, expiry and failures. */
+
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
 import { OK, type Resp } from '../../support/resp-client.js';
@@ -6,11 +7,10 @@ import { SimCluster } from '../../support/sim-cluster.js';
 import { SimRedis } from '../../support/sim-redis.js';
 import { secureCluster } from '../auth/secure-cluster.js';
 import { keepRunning, sleep } from '../snapshot/helpers.js';
+import { error, times } from './helpers.js';
 
 const MIB = 1_048_576;
 const QUEUED = { '+': 'QUEUED' };
-const error = (pattern: RegExp): Resp => ({ '-': expect.stringMatching(pattern) });
-const times = <T>(count: number, make: (i: number) => T): T[] => Array.from({ length: count }, (_, i) => make(i));
 
 async function start(options: { nodes?: number; shards?: number; replicas?: number } = {}) {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, ...options });
