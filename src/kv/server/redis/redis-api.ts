@@ -78,15 +78,18 @@ export function createRedisApi({ certificate, ...options }: RedisApiOptions): Re
     monotonicMs,
     // One entry makes the metric exist from the start. Other commands get their series on first use.
     commandCounts: new Map([['get', 0]]),
-    figures: new ServerFigures(kv, monotonicMs, () => ({
-      connected_clients: connections.size,
-      used_memory: process.memoryUsage.rss(),
-      used_memory_rss: process.memoryUsage.rss(),
-      used_cpu_sys: process.cpuUsage().system / 1e6,
-      used_cpu_user: process.cpuUsage().user / 1e6,
-      total_connections_received: accepted,
-      total_commands_processed: [...services.commandCounts.values()].reduce((a, b) => a + b),
-    })),
+    figures: new ServerFigures(kv, monotonicMs, () => {
+      const [residentBytes, cpu] = [process.memoryUsage.rss(), process.cpuUsage()];
+      return {
+        connected_clients: connections.size,
+        used_memory: residentBytes,
+        used_memory_rss: residentBytes,
+        used_cpu_sys: cpu.system / 1e6,
+        used_cpu_user: cpu.user / 1e6,
+        total_connections_received: accepted,
+        total_commands_processed: [...services.commandCounts.values()].reduce((a, b) => a + b),
+      };
+    }),
   };
   const protocol: ConnectionProtocol = {
     reject: (socket) => void (connections.has(socket) && socket.write(`-${TOO_MANY_CLIENTS.error}\r\n`)),

@@ -50,10 +50,10 @@ export class SharedCommit {
   readonly #memory: Reservation;
   /** The keys of the next snapshot. */
   #namesToRead: readonly Bytes[] = [];
-  /** The keys whose values a run has needed. The others are read without their values, unless those are `#guessed`. */
+  /** The keys whose values a run has needed. The others are read without their values, unless `#guessesValues`. */
   readonly #neededValues = new Set<Bytes>();
-  /** The keys that scripts have declared. A script usually needs their values, and fetching them saves it a round. */
-  #guessed: ReadonlySet<Bytes> | null = null;
+  /** Whether the values of all declared keys are fetched. A script usually needs them, and that saves it a round. */
+  #guessesValues: boolean;
   /** The revisions on which a script has run to its end but missed keys. Empty after a conflict. */
   #restartedFrom: (readonly [Bytes, number | undefined])[] = [];
   /** Fixed, like the time, so that a script finds the keys that it derives from a random pick. */
@@ -72,9 +72,9 @@ export class SharedCommit {
     this.#contention = new Contention(services.store, services.hotKeys, jobs);
     this.#memory = this.#requester.allowance.reservation('redis');
     this.#seed = Math.floor(services.random() * 2 ** 32);
-    if (jobs.steps.some(({ hasScript }) => hasScript)) this.#guessed = jobs.names;
+    this.#guessesValues = jobs.steps.some(({ hasScript }) => hasScript);
     // A first run on an empty snapshot shows which keys commands read. For scripts that extra run is too costly.
-    if (this.#guessed !== null) this.#namesToRead = [...jobs.names];
+    if (this.#guessesValues) this.#namesToRead = [...jobs.names];
     // A commit that times out leaves the outcome of all its steps unknown, whereas a read fails only those on its shard.
     // So steps that only write wait for an unreachable shard by reading one of its keys.
     else if (jobs.steps.length > 1) this.#namesToRead = this.#unreachable().map(({ name }) => name);
@@ -148,10 +148,11 @@ export class SharedCommit {
     const failure = memory.trySet(expected()) ? null : await waitForRoom(memory, expected, this.#context());
     if (failure === null && names.length === 0)
       return { snapshot: { keys: new Map(), nowMs: store.kv.unixMs(), valueBytes, seed }, bytes: 0, memoryBytes: 0 };
-    const needsValue = (name: Bytes): boolean => this.#neededValues.has(name) || this.#guessed?.has(name) === true;
+    const needsValue = (name: Bytes): boolean =>
+      this.#neededValues.has(name) || (this.#guessesValues && this.#jobs.names.has(name));
     const result = failure ?? (await store.read(names, needsValue, this.#context()));
     if (!result.ok) {
-      if (result.error.code === 'value_too_large' && this.#guessed !== null) this.#guessed = null;
+      if (result.error.code === 'value_too_large' && this.#guessesValues) this.#guessesValues = false;
       else this.#onError(result.error);
       return null;
     }
