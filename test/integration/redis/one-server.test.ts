@@ -1,5 +1,5 @@
 /** Behind a load balancer, the nodes must act as one server: in scripts, PUBSUB and INFO. */
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { OK } from '../../support/resp-client.js';
 import { type SimConnection, SimRedis } from '../../support/sim-redis.js';
 import { secureCluster } from '../auth/secure-cluster.js';
@@ -68,6 +68,18 @@ describe('INFO', () => {
     cluster.isolate('n1');
     await cluster.settle(sleep(cluster, 1_000));
     expect(await client.call('info')).toMatch(/db0:keys=2,/);
+  });
+
+  it('answers the ready check of ioredis without asking other nodes', async () => {
+    const { cluster, client } = await start();
+    await client.run('set a 1', 'client setinfo lib-name ioredis');
+    const estimates = vi.spyOn(cluster.node('n1').kv, 'estimateKeys');
+    const ready = await client.call('info');
+    expect(ready).toContain('loading:0');
+    expect(ready).not.toContain('connected_clients');
+    expect(estimates).not.toHaveBeenCalled();
+    expect(await client.call('info')).toContain('db0:keys=1,');
+    expect((await client.run('client setinfo lib-name ioredis', 'get a', 'info'))[2]).toContain('db0:keys=1,');
   });
 
   it('estimates large databases, within the grants', { tags: 'slow' }, async () => {

@@ -72,10 +72,11 @@ const CLIENT_SUBCOMMANDS: readonly Omit<Command, 'family'>[] = [
     name: 'client|setinfo',
     arity: 4,
     // The value is not stored, because only CLIENT LIST and CLIENT INFO would show it.
-    serve: confirming((_session, [, , attribute, value]) => {
+    serve: confirming((session, [, , attribute, value]) => {
       if (!['lib-name', 'lib-ver'].includes(keyword(attribute!)))
         throw new CommandError(`ERR Unrecognized option '${untilNul(attribute!)}'`);
       checkPrintable(value!, attribute!);
+      if (/^io(redis|valkey)/.test(value!)) session.expectsReadyCheck = true;
     }),
   },
 ];

@@ -9,7 +9,16 @@ import { databasePrefix } from '../../../api/redis/redis-keys.js';
 import { grantedPrefixes, prefixRange } from '../keyspace/grants.js';
 import { KeyWalk } from '../keyspace/key-walk.js';
 import { Glob } from '../protocol/glob.js';
-import { type Bytes, CommandError, ELEMENT_BYTES, errorReply, OK, type Reply, replyOf } from '../protocol/reply.js';
+import {
+  type Bytes,
+  CommandError,
+  ELEMENT_BYTES,
+  errorReply,
+  OK,
+  partialDeletion,
+  type Reply,
+  replyOf,
+} from '../protocol/reply.js';
 import { keyword, scanCursor, scanOptions, syntaxError } from './arguments.js';
 import { type Args, defineCommands, runInTurn, type ServeContext, type Session } from './definition.js';
 
@@ -192,9 +201,7 @@ async function flush(session: Session, args: Args, context: ServeContext): Promi
   try {
     await deleteKeys(session, walk, context);
   } catch (error) {
-    // TRYAGAIN would promise that nothing was applied.
-    const reply = replyOf(error);
-    return { ...reply, error: reply.error.replace(/^(TRYAGAIN|ERR) /, 'ERR some keys may remain: ') };
+    return partialDeletion(replyOf(error));
   }
   return OK;
 }

@@ -111,6 +111,8 @@ export interface Session {
   protocol: Protocol;
   database: number;
   name: Bytes | null;
+  /** True during the handshake of a library that ends it with INFO, only to see whether the server is still loading. */
+  expectsReadyCheck: boolean;
   /** @throws CommandError if the token is not valid */
   authenticate(token: Bytes): Promise<void>;
   /** @throws CommandError unless the token meets the requirements now */

@@ -10,17 +10,25 @@ import { argumentDocs, SYNTAX } from './syntax.js';
 
 const MAX_PATTERNS = 64;
 const NOTIFY_SETTING = 'notify-keyspace-events';
+const LOCAL_SECTIONS = ['server', 'persistence', 'replication', 'cluster'];
+const SUMMED_SECTIONS = ['clients', 'memory', 'stats', 'cpu'];
 const NO_KEYS = 'ERR The command has no key arguments';
 
 const describeKeys = ({ keys, expiring, ttlSumMs }: KeyEstimate): string =>
   `keys=${Math.round(keys)},expires=${Math.round(expiring)},avg_ttl=${Math.round(ttlSumMs / (expiring || 1))}`;
 
-async function info({ node, caller }: Session, args: Args): Promise<Reply> {
-  const named = new Set(args.slice(1).map(keyword));
+async function info(session: Session, args: Args): Promise<Reply> {
+  const { node, caller } = session;
+  // A ready check holds back the connection's first commands, so it must not wait for other nodes or for the disk.
+  const named = new Set(args.length === 1 && session.expectsReadyCheck ? LOCAL_SECTIONS : args.slice(1).map(keyword));
+  session.expectsReadyCheck = false;
   const wants = (section: string): boolean =>
     named.size === 0 || [section, 'all', 'default', 'everything'].some((name) => named.has(name));
   const { figures } = node;
-  const [totals, databases] = await Promise.all([figures.totals(), wants('keyspace') ? figures.databases(caller) : []]);
+  const [totals, databases] = await Promise.all([
+    SUMMED_SECTIONS.some(wants) ? figures.totals() : {},
+    wants('keyspace') ? figures.databases(caller) : [],
+  ]);
   const totalsOf = (pattern: RegExp) =>
     Object.fromEntries(Object.entries(totals).filter(([name]) => pattern.test(name)));
   const occupied = [...databases].filter(([, { keys }]) => keys > 0);

@@ -62,6 +62,7 @@ export class ServerFigures implements Figures {
     const [id, startMs] = [JSON.stringify(covered), this.#monotonicMs()];
     const cached = this.#estimates.get(id);
     if (cached !== undefined && startMs < cached.untilMs) return cached.result;
+    if (this.#kv.unreachableShards().length > 0) return cached?.result ?? Promise.resolve(new Map());
     const prefixes = covered.map(({ prefix }) => toBuffer(prefix));
     const result = this.#kv.estimateKeys(prefixes, TIMEOUT_MS.keys).then((estimates) => {
       entry.untilMs = startMs + REUSE_FACTOR * (this.#monotonicMs() - startMs);

@@ -23,6 +23,7 @@ import {
   NULL_ARRAY,
   OK,
   type Protocol,
+  partialDeletion,
   type Reply,
   replyBytes,
   replyOf,
@@ -95,12 +96,10 @@ interface Pending {
   readonly isPartial?: boolean;
 }
 
-/** Adds up the replies to the parts of a deletion. An error must not claim that nothing was applied. */
+/** Adds up the replies to the parts of a deletion. */
 function mergeParts(earlier: Reply, next: Reply): Reply {
   const failure = [earlier, next].find(isError);
-  if (failure === undefined) return Number(earlier) + Number(next);
-  const cause = failure.error.replace(/^(TRYAGAIN|ERR) (some keys may remain: )?|; nothing was applied$/g, '');
-  return { ...failure, error: `ERR some keys may remain: ${cause}` };
+  return failure === undefined ? Number(earlier) + Number(next) : partialDeletion(failure);
 }
 
 const changesSession = ({ command }: Call): boolean => command.serve !== undefined || command.name === 'select';
@@ -111,6 +110,7 @@ export class ClientSession implements Session {
   protocol: Protocol = 2;
   database = 0;
   name: Bytes | null = null;
+  expectsReadyCheck = false;
   caller!: Caller;
   readonly subscriber: Subscriber;
   readonly scripts: SessionScripts;
@@ -138,7 +138,7 @@ export class ClientSession implements Session {
     this.id = peer.id;
     this.node = node;
     this.#peer = peer;
-    this.#budget = new WaitBudget(node.kv, node.monotonicMs);
+    this.#budget = new WaitBudget(node.executor.store, node.monotonicMs);
     this.subscriber = new Subscriber(node.hub, this, peer);
     this.scripts = new SessionScripts(node.sharedScripts, () => this.caller.idempotencyScope);
     this.#identify(undefined);
@@ -219,6 +219,7 @@ export class ClientSession implements Session {
       this.check(requirementsOf(call, this.caller.principal));
       this.#peer.admit(call);
     }
+    if (command.serve === undefined && command.name !== 'select') this.expectsReadyCheck = false;
     const isListening = this.protocol === 2 && this.subscriber.count > 0;
     if (isListening && !WHILE_SUBSCRIBED.test(command.name)) {
       const allowed = 'only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context';

@@ -3,13 +3,12 @@
  * otherwise wait for the whole timeout again. A deadline from the time of arrival would also fail a healthy pipeline
  * that is merely long, so only the time that is lost to an outage counts. See docs/design/redis.md.
  */
-import type { KvService } from '../../../api/index.js';
 import { REQUEST_TIMEOUT_MS } from '../../../api/limits/cluster-limits.js';
 import { type Bytes, type ErrorReply, errorReply, isTransient, type Reply } from '../protocol/reply.js';
 import { wantsNotifications } from '../pubsub/audience.js';
-import { DEADLINE_SLACK_MS, MIN_ATTEMPT_MS } from '../steps/jobs.js';
+import { DEADLINE_SLACK_MS, extraTimeoutMs, MIN_ATTEMPT_MS } from '../steps/jobs.js';
 import { hasFailed, type Step, type StepResult, usesKeys } from '../steps/step.js';
-import { isOnShard, unreachableError } from '../steps/store.js';
+import { isOnShard, type Store, unreachableError } from '../steps/store.js';
 import type { Call } from './block.js';
 
 /** A batch that ends sooner has not run into a timeout. The shortest is that for memory: half of `MIN_ATTEMPT_MS`. */
@@ -35,7 +34,7 @@ function scopeOf({ command, args, names }: Call): Scope {
 }
 
 export class WaitBudget {
-  readonly #kv: KvService;
+  readonly #store: Store;
   readonly #nowMs: () => number;
   /** For each unreachable shard, the monotonic time since which the pipeline has been waiting. */
   readonly #waitingSinceMs = new Map<number, number>();
@@ -45,8 +44,8 @@ export class WaitBudget {
   /** The writes with an unknown outcome, while they may still be on their way. */
   #unknown: { readonly names: ReadonlySet<Bytes> | 'any'; readonly untilMs: number }[] = [];
 
-  constructor(kv: KvService, monotonicMs: () => number) {
-    this.#kv = kv;
+  constructor(store: Store, monotonicMs: () => number) {
+    this.#store = store;
     this.#nowMs = monotonicMs;
   }
 
@@ -78,7 +77,8 @@ export class WaitBudget {
     this.#record(startMs, timeoutMs, isLost);
     if (unknown.length === 0) return results;
     const names = unknown.some((step) => step.hasScript) ? 'any' : new Set(unknown.flatMap((step) => step.names));
-    this.#unknown.push({ names, untilMs: Math.max(this.#nowMs(), startMs + timeoutMs) + LATE_WRITE_MS });
+    const deadlineMs = Math.max(startMs + timeoutMs + extraTimeoutMs(steps[0]!), this.#store.wideDeadlineMs);
+    this.#unknown.push({ names, untilMs: Math.max(this.#nowMs(), deadlineMs) + LATE_WRITE_MS });
     return results;
   }
 
@@ -117,7 +117,7 @@ export class WaitBudget {
 
   /** Forgets what no longer applies. */
   #refresh(nowMs: number): void {
-    const unreachable = this.#waitingSinceMs.size > 0 ? this.#kv.unreachableShards() : [];
+    const unreachable = this.#waitingSinceMs.size > 0 ? this.#store.kv.unreachableShards() : [];
     for (const shard of this.#waitingSinceMs.keys())
       if (!unreachable.includes(shard)) this.#waitingSinceMs.delete(shard);
     if (nowMs - this.#lostAtMs > REQUEST_TIMEOUT_MS) this.#lostMs = 0;
@@ -128,7 +128,7 @@ export class WaitBudget {
   #timeoutOf(scope: Scope, nowMs: number): number | ErrorReply {
     let timeoutMs = Math.max(MIN_ATTEMPT_MS, REQUEST_TIMEOUT_MS - this.#lostMs);
     for (const [shard, sinceMs] of this.#waitingSinceMs) {
-      if (scope !== 'any' && !isOnShard(this.#kv, scope, shard)) continue;
+      if (scope !== 'any' && !isOnShard(this.#store.kv, scope, shard)) continue;
       timeoutMs = Math.min(timeoutMs, sinceMs + REQUEST_TIMEOUT_MS - nowMs);
       if (timeoutMs <= DEADLINE_SLACK_MS) return errorReply(unreachableError(shard));
     }
@@ -148,7 +148,7 @@ export class WaitBudget {
   #record(startMs: number, timeoutMs: number, isLost: boolean): void {
     const endMs = this.#nowMs();
     if (endMs - startMs < MIN_WAIT_MS) return;
-    for (const shard of this.#kv.unreachableShards())
+    for (const shard of this.#store.kv.unreachableShards())
       if (!this.#waitingSinceMs.has(shard)) this.#waitingSinceMs.set(shard, startMs - this.#lostMs);
     if (!isLost) return;
     // A batch that has overrun its timeout must not take the last attempt from the commands on healthy shards.

@@ -92,6 +92,12 @@ export function errorReply({ code, detail, reason, shard }: ApiError): ErrorRepl
   return { code, error: `${errorClass} ${textToBytes(detail)}` };
 }
 
+/** Rewords the error of a deletion that runs in parts, which must not promise that nothing was applied. */
+export function partialDeletion(failure: ErrorReply): ErrorReply {
+  const cause = failure.error.replace(/^(TRYAGAIN|ERR) (some keys may remain: )?|; nothing was applied$/g, '');
+  return { ...failure, error: `ERR some keys may remain: ${cause}` };
+}
+
 /** The memory and time that an element of a reply or a request costs besides its content, in bytes. */
 export const ELEMENT_BYTES = 32;
 

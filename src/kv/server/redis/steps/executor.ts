@@ -11,7 +11,7 @@ import type { DirectCall } from '../commands/definition.js';
 import { findCommand } from '../commands/table.js';
 import { errorReply, type Reply, replyOf, toBuffer } from '../protocol/reply.js';
 import { HotKeys, scriptsOf } from './contention.js';
-import { DEADLINE_SLACK_MS, type Job, JobQueue, namesOf, type Requester } from './jobs.js';
+import { DEADLINE_SLACK_MS, extraTimeoutMs, type Job, JobQueue, namesOf, type Requester } from './jobs.js';
 import { SharedCommit, type SharedCommitServices } from './shared-commit.js';
 import { mayBeSlow, plainResult, type Step, type StepResult } from './step.js';
 import { bytesFound, contextOf, Store } from './store.js';
@@ -21,9 +21,6 @@ interface ExecutorOptions extends Pick<SharedCommitServices, 'scripts' | 'valueB
   /** See `Store`. */
   readonly uniqueId: string;
 }
-
-/** Extends the timeout of a wide step for each further key. The widest take seconds even on a healthy cluster. */
-const WIDE_KEY_MS = 0.2;
 
 const isKnownSlow = (step: Step): boolean => step.isSlow;
 
@@ -46,8 +43,7 @@ export class Executor {
    * @param steps if there are several, they must have at most `MAX_TXN_KEYS` names
    */
   run(steps: readonly Step[], requester: Requester, timeoutMs: number): Promise<readonly StepResult[]> {
-    const extraMs = WIDE_KEY_MS * Math.max(0, steps[0]!.names.length - MAX_TXN_KEYS);
-    const deadlineMs = this.#services.monotonicMs() + timeoutMs + extraMs;
+    const deadlineMs = this.#services.monotonicMs() + timeoutMs + extraTimeoutMs(steps[0]!);
     return new Promise((resolve, reject) =>
       this.#submit({ steps, requester, deadlineMs, mayRunDirectly: true, resolve, reject }),
     );

@@ -1,6 +1,8 @@
 /** The work that connections submit to the executor, and the choice of the jobs that share a commit. */
+
 import type { Caller } from '../../../api/auth/access.js';
 import type { Allowance } from '../../../api/limits/allowance.js';
+import { MAX_TXN_KEYS } from '../../../api/limits/cluster-limits.js';
 import type { Span } from '../../../api/telemetry/tracing.js';
 import type { ServeContext } from '../commands/definition.js';
 import type { Bytes } from '../protocol/reply.js';
@@ -12,6 +14,10 @@ export const MAX_SHARED_BYTES = 1_048_576;
 export const MIN_ATTEMPT_MS = 1_000;
 /** A deadline this close counts as reached. The time left is too short for another attempt. */
 export const DEADLINE_SLACK_MS = 200;
+const WIDE_KEY_MS = 0.2;
+
+/** Returns the time that a wide step gets beyond its timeout. The widest take seconds even on a healthy cluster. */
+export const extraTimeoutMs = ({ names }: Step): number => WIDE_KEY_MS * Math.max(0, names.length - MAX_TXN_KEYS);
 
 /** The connection that waits for a job. */
 export interface Requester extends Pick<ServeContext, 'inTurn'> {

@@ -111,6 +111,8 @@ export class Store {
   readonly kv: KvService;
   /** Counts the reads of large collections, and the attempts to write one that is nearly full. */
   readonly counts = { hit: 0, miss: 0, nearlyFull: 0 };
+  /** The latest monotonic deadline of a wide write with an unknown outcome. It can be later than that of its step. */
+  wideDeadlineMs = 0;
   readonly #prefix: string;
   readonly #monotonicMs: () => number;
   readonly #valueBytes: number;
@@ -268,10 +270,14 @@ export class Store {
     if (!isWide) return start(startMs);
     // A wide write can take a good part of its timeout. Several at once would all end with an unknown outcome, so those
     // of a client run in turn, each with the whole timeout.
-    const next = (): Failure | Promise<Result<T>> =>
-      context.isCancelled?.() || this.#monotonicMs() - startMs > MAX_WIDE_WAIT_MS
-        ? { ok: false, error: OVERLOADS.work }
-        : start(this.#monotonicMs());
+    const next = async (): Promise<Result<T>> => {
+      const turnMs = this.#monotonicMs();
+      if (context.isCancelled?.() || turnMs - startMs > MAX_WIDE_WAIT_MS) return { ok: false, error: OVERLOADS.work };
+      const result = await start(turnMs);
+      if (!result.ok && result.error.code === 'outcome_unknown')
+        this.wideDeadlineMs = Math.max(this.wideDeadlineMs, turnMs + context.timeoutMs);
+      return result;
+    };
     const result = Promise.resolve(this.#wideWrites.get(allowance.client)).then(next, next);
     this.#wideWrites.set(allowance.client, result);
     return result.finally(
