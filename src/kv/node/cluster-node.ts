@@ -234,7 +234,7 @@ export class ClusterNode {
       meter,
       monitor: this.monitor,
       loads,
-      backups: new CutCoordinator(context),
+      backups: new CutCoordinator({ ...context, history: this.#watches.history }),
       balance,
       verifier: this.#verifier,
       recover: (request, timeoutMs, _principal, isCancelled) =>

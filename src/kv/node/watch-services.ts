@@ -16,6 +16,7 @@ const VIEW_LIMITS = { maxViews: 4_096, lifetimeMs: Number.POSITIVE_INFINITY };
 export class WatchServices {
   readonly retention: Retention;
   readonly views: PinnedViews<PinnedRecords>;
+  readonly history: HistoryClient;
   readonly service: WatchService;
 
   constructor(context: NodeContext, { raft, watch, maxWatchers, budget }: NodeSetup) {
@@ -49,12 +50,12 @@ export class WatchServices {
       retention: this.retention,
       maxStalenessMs: 2 * raft.electionTimeoutMs,
     });
-    const client = new HistoryClient({ clock, rpc, maps, health, retention: this.retention });
+    this.history = new HistoryClient({ clock, rpc, maps, health, retention: this.retention });
     const maxStreams = (): number => budget?.streams(host.size) ?? Number.POSITIVE_INFINITY;
     const progressLagMs = raft.electionTimeoutMs;
     this.service = new WatchService({
       ...context,
-      client,
+      client: this.history,
       nowMs,
       progressLagMs,
       maxWatchers,

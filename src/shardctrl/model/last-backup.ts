@@ -5,4 +5,6 @@ export interface LastBackup {
   readonly createdMs: number;
   readonly keys: number;
   readonly bytes: number;
+  /** The newest restore point of a continuous backup. Absent below feature level 2. */
+  readonly point?: { readonly createdMs: number; readonly intervalMs: number };
 }

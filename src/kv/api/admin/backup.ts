@@ -5,12 +5,24 @@ import { binary, component, type Infer, integerIn, nodeId, shardId, slotRanges, 
 
 const params = z.object({ id: z.string().regex(/^[0-9a-f]{32}$/, 'must be a backup id of 32 hexadecimal digits') });
 
+/** The feature level of restore points. Older nodes cannot serve their reads. */
+export const POINTS_LEVEL = 2;
+/** One lookup reads at most this many keys. */
+export const LOOKUP_KEYS = 256;
+
+const view = { shard: shardId, node: nodeId };
+const VIEW_ERRORS = { 404: 'The view is lost; start a new backup' };
+
 const cut = component('BackupCut', {
   id: z.string(),
   cluster_id: z.string(),
   level: z.int().describe('The feature level'),
   created: timestamp.describe('The instant that all views reflect'),
   cluster_time_ms: z.int().describe('The same instant on the clock by which the records expire'),
+  positions: z
+    .record(z.string(), z.int())
+    .describe('For each shard, also a retired one, the log index up to which the cut has its changes'),
+  restored_from: z.string().nullable().describe('The id of the backup that was restored into this cluster'),
   shards: z.array(
     z.object({
       shard: z.string(),
@@ -33,6 +45,16 @@ export const lastBackup = component('LastBackup', {
   bytes: integerIn(0).describe('Before compression'),
 });
 
+/** The age at which the newest restore point shows that a continuous backup has stopped. The alert uses it too. */
+export const overdueAfterMs = (intervalMs: number): number => 3 * intervalMs + 60_000;
+
+export const lastRestorePoint = component('LastRestorePoint', {
+  created: timestamp,
+  age_ms: z.int(),
+  interval_ms: z.int(),
+  overdue: z.boolean().describe('Older than three intervals and a minute'),
+});
+
 export const backupRoutes = {
   startBackup: {
     method: 'POST',
@@ -41,6 +63,10 @@ export const backupRoutes = {
     permission: 'admin',
     body: z.strictObject({
       max_pause_ms: integerIn(1, 5_000).default(500).describe('The longest time that writes may be paused'),
+      point: z
+        .enum(['busy', 'idle'])
+        .optional()
+        .describe('Set for a restore point. With `idle`, the first attempt pauses no writes.'),
     }),
     response: cut,
   },
@@ -52,8 +78,11 @@ export const backupRoutes = {
     audit: 'none',
     params,
     query: z.object({
-      shard: shardId,
-      node: nodeId,
+      ...view,
+      only: z
+        .enum(['unfinished', 'leases'])
+        .optional()
+        .describe('Only what the history lacks: the writes of unfinished transactions, or leases and lock queues'),
       cursor: z
         .string()
         .regex(/^[A-Za-z0-9_-]*$/, 'must be base64url')
@@ -61,7 +90,31 @@ export const backupRoutes = {
         .describe('From the previous page'),
     }),
     response: binary,
-    errors: { 404: 'The view is lost; start a new backup' },
+    errors: VIEW_ERRORS,
+    longPoll: true,
+  },
+  backupLookup: {
+    method: 'PUT',
+    path: '/v1/admin/backups/{id}/lookup',
+    summary: 'Read the records of the uploaded keys from a pinned view',
+    permission: 'admin',
+    audit: 'none',
+    params,
+    query: z.object(view),
+    upload: { maxBytes: 512 * 1024 },
+    response: binary,
+    errors: VIEW_ERRORS,
+    longPoll: true,
+  },
+  backupChanges: {
+    method: 'GET',
+    path: '/v1/admin/backup-changes',
+    summary: "Read a page of a shard's changes between the positions of two cuts",
+    permission: 'admin',
+    audit: 'none',
+    query: z.object({ shard: shardId, after: integerIn(0), through: integerIn(0) }),
+    response: binary,
+    errors: { 410: 'The history has expired; take a full backup' },
     longPoll: true,
   },
   renewBackup: {
@@ -87,10 +140,14 @@ export const backupRoutes = {
     summary: 'Report a completed backup for monitoring; the cluster keeps the newest',
     permission: 'admin',
     audit: 'body',
-    body: z.strictObject(lastBackup.shape),
+    body: z.strictObject({
+      ...lastBackup.shape,
+      interval_ms: integerIn(1).optional().describe('Set for a restore point: the time until the next one'),
+    }),
     response: lastBackup,
   },
 } as const satisfies Routes;
 
 export type BackupCut = Infer<typeof cut>;
 export type LastBackupView = Infer<typeof lastBackup>;
+export type LastRestorePoint = Infer<typeof lastRestorePoint>;

@@ -1,7 +1,7 @@
 /** Routes that read the cluster status and the shard map, and locate a key. */
 
 import * as z from 'zod';
-import { lastBackup } from './backup.js';
+import { lastBackup, lastRestorePoint } from './backup.js';
 import { balanceSummary } from './balance.js';
 import { restore } from './restore.js';
 import type { Routes } from './route.js';
@@ -94,6 +94,7 @@ const cluster = component('Cluster', {
   full_shards: strings.optional().describe('Shards that reject writes for lack of disk space, if any'),
   controller: z.object({ leader: z.string().nullable(), term: z.int().nullable(), members: strings }),
   balance: balanceSummary.nullable().describe("The controller's last balance check; null if unavailable"),
+  last_restore_point: lastRestorePoint.exactOptional().describe('Present if a continuous backup has reported one'),
   last_backup: lastBackup
     .nullable()
     .optional()

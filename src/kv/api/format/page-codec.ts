@@ -21,7 +21,7 @@ import {
   isIdempotencyKey,
   parseIdempotencyId,
 } from './idempotency-codec.js';
-import { contentFault, recordFault, slotOf } from './record-codec.js';
+import { contentFault, recordFault, revisionOf, slotOf } from './record-codec.js';
 
 const FORMAT = 1;
 const HEAD_BYTES = 5;
@@ -94,6 +94,18 @@ export function encodeRemoval(key: Uint8Array, idempotencyKey: string, revision:
     body,
   );
 }
+
+/** Returns the key of a record that has been validated. */
+export const keyOfPageRecord = (record: Buffer): Buffer =>
+  record.subarray(HEAD_BYTES, HEAD_BYTES + record.readUInt16LE(2));
+
+/** Returns the revision of a key's record or removal that has been validated. */
+export function revisionOfPageRecord(record: Buffer): number {
+  const body = record.subarray(HEAD_BYTES + record.readUInt16LE(2));
+  return kindOfPageRecord(record) === PageKind.Key ? revisionOf(body) : body.readDoubleLE(0);
+}
+
+export const kindOfPageRecord = (record: PageRecord): number => record[1]!;
 
 /** Decodes and validates a record, returning views into `bytes`. Throws `DecodeError`. */
 export function decodePageRecord(bytes: Uint8Array): PageItem {

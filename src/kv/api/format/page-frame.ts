@@ -2,6 +2,9 @@
  * Frames a page of a backup on its way from a replica to the command. Numbers are little-endian.
  *
  *   frame := keys:u32 cursor_length:u16 cursor records    -- the cursor is empty on the last page
+ *
+ * Two kinds of page use the head differently. In a lookup, `keys` is the number of requested keys that were read. In a
+ * page of changes, the first `keys` records lack their large values, and the cursor is a log index in decimal.
  */
 import { joinRecords } from './backup-page.js';
 import type { PageRecord } from './page-codec.js';

@@ -19,6 +19,20 @@ export function parseDuration(flag: string, text: string): number {
   return Number(match[1]) * unitMs;
 }
 
+const RFC_3339 = /^(\d{4}-\d\d-\d\d)[T ]\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)$/i;
+
+/** Parses an RFC 3339 time, or a duration before now, into a Unix time in milliseconds. */
+export function parseTime(flag: string, text: string): number {
+  if (/^0(ms|s|m|h|d)$/.test(text)) return Date.now();
+  if (DURATION.test(text)) return Math.max(0, Date.now() - parseDuration(flag, text));
+  const day = RFC_3339.exec(text)?.[1];
+  const unixMs = Date.parse(text.toUpperCase().replace(' ', 'T'));
+  // `Date.parse` takes February 30 for a day in March.
+  if (day !== undefined && !Number.isNaN(unixMs) && new Date(day).toISOString().startsWith(day)) return unixMs;
+  const examples = '2027-01-31T14:05:00Z, 2027-01-31T15:05:00+01:00, 15m';
+  throw new UsageError(`${flag}: invalid time ${JSON.stringify(text)} (examples: ${examples})`);
+}
+
 /** Parses `500KiB`, `10MiB` or `1GiB` into bytes. */
 export function parseByteSize(flag: string, text: string): number {
   const bytes = bytesOfSize(text);

@@ -64,9 +64,22 @@ const Tile = ({ label, note, children }: { label: string; note: string; children
   </div>
 );
 
+function LastBackup() {
+  const { last_backup: backup, last_restore_point: point } = useCluster().cluster;
+  const note = backup ? plural(backup.keys, 'key') : backup === null ? 'Run quorate backup create' : 'Not reported';
+  return (
+    <Tile
+      label={point ? 'Last restore point' : 'Last backup'}
+      note={point?.overdue ? 'Overdue: check the backup job' : note}
+    >
+      {backup ? <Time at={(point ?? backup).created} /> : backup === null ? 'Never' : UNKNOWN}
+    </Tile>
+  );
+}
+
 function Totals() {
   const { cluster } = useCluster();
-  const { nodes, shards, controller, last_backup: backup } = cluster;
+  const { nodes, shards, controller } = cluster;
   const { reads, writes } = currentRates(cluster);
   const up = nodes.filter(({ state }) => ['healthy', 'degraded', 'draining'].includes(state));
   const owners = shards.filter(({ slot_count }) => slot_count > 0);
@@ -88,12 +101,7 @@ function Totals() {
       <Tile label="Operations/s" note={`Average of the last ${cluster.rate_window_s} s`}>
         {rateText(reads + writes)}
       </Tile>
-      <Tile
-        label="Last backup"
-        note={backup ? plural(backup.keys, 'key') : backup === null ? 'Run quorate backup create' : 'Not reported'}
-      >
-        {backup ? <Time at={backup.created} /> : backup === null ? 'Never' : UNKNOWN}
-      </Tile>
+      <LastBackup />
       <LastVerification />
     </dl>
   );

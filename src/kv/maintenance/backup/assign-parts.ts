@@ -46,3 +46,12 @@ export function assignParts(samples: readonly Sample[]): Part[] | null {
   const sets = [...parts.values()].map(({ slots }) => slots);
   return slotsOutside(sets).length === 0 && countSlots(sets.flat()) === SLOT_COUNT ? [...parts.values()] : null;
 }
+
+/**
+ * Returns the log index of each shard up to which the samples reflect its changes. A shard that was not sampled has
+ * given all of its slots away, so its last freeze is in the handoff vector of a shard that has some of them now.
+ */
+export function positionsOf(samples: readonly Sample[]): Map<GroupId, number> {
+  const freezes = samples.flatMap(({ handoffs = [] }) => handoffs).sort((a, b) => a[1] - b[1]);
+  return new Map([...freezes, ...samples.map(({ shard, index }) => [shard, index] as const)]);
+}

@@ -15,6 +15,8 @@ const sample = z.object({
   index: count,
   served: pairs,
   frozen: pairs,
+  /** The handoff vector. Nodes of version 0.3.0 omit it. */
+  handoffs: pairs.optional(),
   /** The home shards of the transactions that are prepared here. */
   homes: z.array(count),
   /** The commit decisions that are stored here. */
@@ -25,11 +27,13 @@ export type Sample = z.infer<typeof sample>;
 const commits = z.array(z.object({ ...outcome, prepareIndex: count }));
 const totals = z.object({ revision: count, clockMs: count, keys: count, bytes: count, digest: z.string() });
 
+const only = z.enum(['unfinished', 'leases']).optional();
+
 const request = <Kind extends string, Shape extends z.ZodRawShape>(kind: Kind, shape: Shape) =>
   z.object({ kind: z.literal(kind), id: z.string(), ...shape });
 
 export const backupMethods = {
-  /** Pauses the leader's proposals and pins its state. */
+  /** Pauses the leader's proposals, unless `maxPauseMs` is 0, and pins its state. */
   pause: defineLeaderMethod(Method.Backup, request('hold', { shard: count, maxPauseMs: count }), sample),
   /** Ends the pause. Responds true if the shard has committed nothing after `index`. */
   confirm: defineMethod(Method.Backup, request('confirm', { shard: count, index: count }), z.boolean()),
@@ -39,7 +43,8 @@ export const backupMethods = {
     request('select', { shard: count, index: count, slots: pairs, commits }),
     totals.nullable(),
   ),
-  page: defineMethod(Method.Backup, request('page', { shard: count, cursor: bytes }), bytes.nullable()),
+  page: defineMethod(Method.Backup, request('page', { shard: count, cursor: bytes, only }), bytes.nullable()),
+  lookUp: defineMethod(Method.Backup, request('lookup', { shard: count, keys: z.array(bytes) }), bytes.nullable()),
   /** Applies to all views of the backup on a node. A release also ends its pauses. */
   lease: defineMethod(Method.Backup, z.object({ kind: z.enum(['renew', 'release']), id: z.string() }), z.null()),
 };

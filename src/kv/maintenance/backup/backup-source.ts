@@ -10,11 +10,12 @@ import { Deadline } from '../../cluster/rpc/deadline.js';
 import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';
 import { delay } from '../../cluster/rpc/waiting.js';
 import type { LocalShards } from '../../reshard/migration/local-shards.js';
-import type { BackupView } from '../../storage/store/index.js';
+import type { BackupPage, BackupState, BackupView } from '../../storage/store/index.js';
 import { backupMethods, type Sample } from './backup-methods.js';
 
 const VIEW_LIMITS = { maxViews: 1_024, lifetimeMs: Number.POSITIVE_INFINITY };
 const DRAIN_POLL_MS = 1;
+const POINT_STEP = { rows: 256, bytes: 512 * 1024 };
 
 interface BackupSourceOptions extends Components<'clock' | 'host' | 'rpc' | 'throttle'> {
   readonly shards: LocalShards;
@@ -27,6 +28,7 @@ const viewId = (id: string, shard: GroupId): string => `${id}/${shard}`;
 export class BackupSource {
   readonly views: PinnedViews<BackupView>;
   readonly #options: BackupSourceOptions;
+  readonly #states = new WeakMap<BackupView, BackupState>();
   /** Has only the views that passed `select`. */
   readonly #jobs = new WeakMap<BackupView, ThrottledJob>();
 
@@ -39,8 +41,13 @@ export class BackupSource {
     rpc.serve(backupMethods.select, (request) =>
       this.views.read(viewId(request.id, request.shard), (view) => this.#select(view, request)),
     );
-    rpc.serve(backupMethods.page, ({ id, shard, cursor }) =>
-      this.views.read(viewId(id, shard), (view) => this.#page(view, cursor)),
+    rpc.serve(backupMethods.page, ({ id, shard, cursor, only }) =>
+      only
+        ? this.#pointPage(viewId(id, shard), (view) => view.page(cursor, POINT_STEP, only))
+        : this.views.read(viewId(id, shard), (view) => this.#page(view, cursor)),
+    );
+    rpc.serve(backupMethods.lookUp, ({ id, shard, keys }) =>
+      this.#pointPage(viewId(id, shard), (view) => view.lookUp(keys, POINT_STEP)),
     );
     rpc.serve(backupMethods.lease, ({ kind, id }) => {
       for (const shard of host.groups()) {
@@ -55,11 +62,14 @@ export class BackupSource {
     const { clock, rpc, shards } = this.#options;
     const replica = shards.leader(shard);
     if (replica === null) return shards.redirect(shard);
-    replica.pauseProposals(id, maxPauseMs);
+    if (maxPauseMs > 0) replica.pauseProposals(id, maxPauseMs);
     const deadline = new Deadline(clock, maxPauseMs);
     while (replica.applied < replica.lastIndex && !deadline.isExpired()) await delay(clock, DRAIN_POLL_MS);
     const sample = { node: rpc.self, ...sampleOf(replica) };
-    if ((await this.views.pin(viewId(id, shard), replica)) !== null) return { ok: true, value: sample };
+    const state = kvMachineOf(replica).copyBackupState();
+    const view = await this.views.pin(viewId(id, shard), replica);
+    if (view?.index === sample.index) this.#states.set(view, state);
+    if (view !== null) return { ok: true, value: sample };
     replica.resumeProposals(id);
     return shards.redirect(shard);
   }
@@ -78,8 +88,9 @@ export class BackupSource {
 
   async #select(view: BackupView, { index, slots, commits }: Request<'select'>) {
     // A late duplicate of `pause` may have taken the place of a lost view.
-    if (view.index !== index) return null;
-    const { revision, clockMs, keys, bytes, digest } = await view.select(slots, commits);
+    const state = this.#states.get(view);
+    if (view.index !== index || state === undefined) return null;
+    const { revision, clockMs, keys, bytes, digest } = await view.select(state, slots, commits);
     this.#jobs.set(view, this.#options.throttle.start('backup'));
     return { revision, clockMs, keys, bytes, digest };
   }
@@ -92,6 +103,17 @@ export class BackupSource {
     await job.pace({ rows: page.rowsRead, bytes: frame.length });
     return frame;
   }
+
+  /** A restore point must keep up with the writes, so its pages do not wait. Other background work slows down instead. */
+  #pointPage(id: string, read: (view: BackupView) => Promise<BackupPage>): Promise<Buffer | null> {
+    return this.views.read(id, async (view) => {
+      if (!this.#jobs.has(view)) return null;
+      const page = await read(view);
+      const frame = encodeFrame(page);
+      this.#options.throttle.charge('backup', { rows: page.rowsRead, bytes: frame.length });
+      return frame;
+    });
+  }
 }
 
 function sampleOf(replica: Replica): Omit<Sample, 'node'> {
@@ -101,6 +123,7 @@ function sampleOf(replica: Replica): Omit<Sample, 'node'> {
     index: replica.applied,
     served: machine.servedSlots(),
     frozen: machine.slotsInState(SlotState.Frozen),
+    handoffs: [...machine.handoffs],
     homes: [...new Set(machine.txns.allPrepared().map(({ id }) => id.home))],
     decisions: machine.txns.allRecords().flatMap(({ decision }) => decision ?? []),
   };

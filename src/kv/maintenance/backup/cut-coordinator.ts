@@ -2,6 +2,7 @@
  * Pins all shards as of one instant, and relays requests to the pinned views. It keeps no state, so any node can serve
  * any request of a backup. See docs/design/backup.md.
  */
+
 import type { GroupId, NodeId } from '../../../raft/index.js';
 import {
   activeLevel,
@@ -11,22 +12,27 @@ import {
   ShardUnavailable,
   shardName,
 } from '../../../shardctrl/index.js';
+import { encodeFrame } from '../../api/format/page-frame.js';
 import type { BackupCut } from '../../api/index.js';
 import { fail, ok, type Result } from '../../api/result.js';
 import { idGenerator } from '../../client/system-ports.js';
 import type { Components } from '../../cluster/replica/components.js';
 import { shardMethods } from '../../cluster/replica/shard-methods.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
-import { assignParts, isSelfContained, type Part } from './assign-parts.js';
+import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';
+import type { HistoryClient } from '../../data/watch/history-client.js';
+import { decodeChanges } from '../../storage/store/index.js';
+import { assignParts, isSelfContained, type Part, positionsOf } from './assign-parts.js';
 import { backupMethods, type Sample } from './backup-methods.js';
 
 const STEP_MS = 2_000;
 const UNFORMED_PROBE_MS = 500;
 const MIN_BACKOFF_MS = 100;
+const HISTORY_PAGE = { maxBytes: 256 * 1024, waitMs: 200 };
 
 type CutCoordinatorOptions = Components<
-  'clock' | 'random' | 'clusterClock' | 'rpc' | 'maps' | 'shardClient' | 'controller'
->;
+  'clock' | 'random' | 'clusterClock' | 'rpc' | 'maps' | 'shardClient' | 'controller' | 'throttle'
+> & { readonly history: HistoryClient };
 
 /** Ends one attempt at a cut. */
 class CutFailed extends Error {}
@@ -38,27 +44,34 @@ export class CutCoordinator {
     this.#options = options;
   }
 
-  /** Retries until the timeout or cancellation, then fails with `unavailable`. Requires a shard map. */
-  async cut(maxPauseMs: number, timeoutMs: number, isCancelled?: () => boolean): Promise<Result<BackupCut>> {
+  /**
+   * Retries until the timeout or cancellation, then fails with `unavailable`. Requires a shard map.
+   * @param isIdle makes the first attempt without a pause, which succeeds if no shard happens to write meanwhile
+   */
+  async cut(
+    maxPauseMs: number,
+    timeoutMs: number,
+    isCancelled?: () => boolean,
+    isIdle = false,
+  ): Promise<Result<BackupCut>> {
     const { clock, random } = this.#options;
     const deadline = new Deadline(clock, timeoutMs, isCancelled);
     // Writes run for at least as long as a failed attempt may have paused them.
     const backoffMs = Math.max(MIN_BACKOFF_MS, maxPauseMs);
-    let cause: string;
-    do {
+    for (let pauseMs = isIdle ? 0 : maxPauseMs; ; pauseMs = maxPauseMs) {
       const id = idGenerator(random)();
       try {
-        const cut = await this.#attempt(id, maxPauseMs, deadline);
+        const cut = await this.#attempt(id, pauseMs, deadline);
         // Nobody else learns the id, so the views would stay pinned until their lease ends.
         if (isCancelled?.()) throw new CutFailed('the request was cancelled');
         return ok(cut);
       } catch (error) {
         this.broadcast('release', id);
         if (!(error instanceof CutFailed || error instanceof ShardUnavailable)) throw error;
-        cause = error.message;
+        if (!(await deadline.wait(pauseMs === 0 ? 0 : backoffMs, backoffMs)))
+          return fail('unavailable', `cannot start the backup: ${error.message}`);
       }
-    } while (await deadline.wait(backoffMs, backoffMs));
-    return fail('unavailable', `cannot start the backup: ${cause}`);
+    }
   }
 
   async #attempt(id: string, maxPauseMs: number, deadline: Deadline): Promise<BackupCut> {
@@ -76,7 +89,15 @@ export class CutCoordinator {
     const parts = assignParts(samples);
     if (parts === null) throw new CutFailed('some slots have no owner');
     const selected = await Promise.all(parts.map((part) => this.#select(id, part, deadline)));
-    return { id, cluster_id: map.clusterId, level: activeLevel(map), ...instant, shards: selected };
+    return {
+      id,
+      cluster_id: map.clusterId,
+      level: activeLevel(map),
+      ...instant,
+      positions: Object.fromEntries([...positionsOf(samples)].map(([shard, index]) => [shardName(shard), index])),
+      restored_from: map.restore?.phase === 'done' ? map.restore.backup : null,
+      shards: selected,
+    };
   }
 
   /**
@@ -133,14 +154,35 @@ export class CutCoordinator {
   /** Reads a page frame. Fails with `not_found` if the view is lost, or with `unavailable`. */
   async page(
     node: NodeId,
-    at: { id: string; shard: GroupId; cursor: Buffer },
+    at: RequestOf<typeof backupMethods.page> | RequestOf<typeof backupMethods.lookUp>,
     timeoutMs: number,
   ): Promise<Result<Buffer>> {
-    const result = await this.#options.rpc.request(node, backupMethods.page, { kind: 'page', ...at }, timeoutMs);
+    const { rpc, maps } = this.#options;
+    if (maps.map!.nodes.every(({ id }) => id !== node)) return fail('not_found', `there is no node ${node}`);
+    const result = await (at.kind === 'page'
+      ? rpc.request(node, backupMethods.page, at, timeoutMs)
+      : rpc.request(node, backupMethods.lookUp, at, timeoutMs));
     const view = `the backup's view of ${shardName(at.shard)}`;
     if (result.kind === 'error') return fail('unavailable', `${node} could not read ${view}: ${result.message}`);
     if (result.kind !== 'reply') return fail('unavailable', `${node}, which holds ${view}, did not respond`);
     return result.value === null ? fail('not_found', `${node} no longer holds ${view}`) : ok(result.value);
+  }
+
+  /** Reads a frame with the first changes of the log entries `(after, through]`. Fails like `HistoryClient.read`. */
+  async changes(shard: GroupId, after: number, through: number, deadline: Deadline): Promise<Result<Buffer>> {
+    const { history, throttle } = this.#options;
+    do {
+      const page = await history.read(shard, { after, ...HISTORY_PAGE }, deadline);
+      if (!page.ok) return page;
+      const { events, through: reached } = page.value;
+      if (reached <= after) continue;
+      const { whole, omitted } = decodeChanges(events, after, through);
+      const records = [...omitted, ...whole];
+      throttle.charge('backup', { rows: records.length, bytes: events.length });
+      const next = reached < through ? Buffer.from(String(reached)) : null;
+      return ok(encodeFrame({ records, keys: omitted.length, next }));
+    } while (await deadline.wait(MIN_BACKOFF_MS, MIN_BACKOFF_MS));
+    return fail('unavailable', `no replica of ${shardName(shard)} has applied the entries after ${after}`);
   }
 
   /** Renews or releases a backup's views on all nodes. Best effort: renewals repeat, and leases expire. */

@@ -1,6 +1,8 @@
 /** Reads the record of the newest completed backup from the local controller replica. */
+
 import type { ReplicaHost } from '../../../raft/index.js';
 import { CONTROLLER_GROUP } from '../../../shardctrl/index.js';
+import { type LastRestorePoint, overdueAfterMs } from '../../api/admin/backup.js';
 import type { LastBackupView } from '../../api/index.js';
 import { controllerMachineOf } from '../../cluster/map/controller-service.js';
 
@@ -9,4 +11,15 @@ export function lastBackupOf(host: ReplicaHost): LastBackupView | null | undefin
   const replica = host.get(CONTROLLER_GROUP);
   const last = replica && controllerMachineOf(replica).lastBackup();
   return last && { created: new Date(last.createdMs).toISOString(), keys: last.keys, bytes: last.bytes };
+}
+
+/** Returns undefined without a continuous backup, and on a node without a controller replica. */
+export function lastPointOf(host: ReplicaHost, unixMs: number): LastRestorePoint | undefined {
+  const replica = host.get(CONTROLLER_GROUP);
+  const point = replica && controllerMachineOf(replica).lastBackup()?.point;
+  if (point === undefined) return undefined;
+  const { createdMs, intervalMs } = point;
+  const ageMs = Math.max(0, Math.round(unixMs - createdMs));
+  const overdue = ageMs > overdueAfterMs(intervalMs);
+  return { created: new Date(createdMs).toISOString(), age_ms: ageMs, interval_ms: intervalMs, overdue };
 }

@@ -1,14 +1,21 @@
 /** Handles the routes that take a backup. */
+import { DecodeError } from '../../../raft/byte-reader.js';
 import { isRestoring, parseShardName } from '../../../shardctrl/index.js';
+import { LOOKUP_KEYS, POINTS_LEVEL } from '../../api/admin/backup.js';
+import { splitRecords } from '../../api/format/backup-page.js';
+import { checkKeyLength } from '../../api/format/page-codec.js';
 import type { backupRoutes, Handlers } from '../../api/index.js';
 import { type Failure, fail, ok } from '../../api/result.js';
+import { Deadline } from '../../cluster/rpc/deadline.js';
 import { type AdminContext, noMap, propose, rejectedCommand } from './admin-context.js';
 
 export function backupHandlers(context: AdminContext): Handlers<typeof backupRoutes> {
   const { maps, backups } = context;
 
-  function checkAvailable(): Failure | null {
-    return maps.map === null ? noMap(context) : null;
+  function checkAvailable(isPoint = false): Failure | null {
+    if (maps.map === null) return noMap(context);
+    const error = isPoint ? maps.requireLevel(POINTS_LEVEL, 'continuous backup') : null;
+    return error && { ok: false, error };
   }
 
   function broadcast(kind: 'renew' | 'release', id: string) {
@@ -17,23 +24,50 @@ export function backupHandlers(context: AdminContext): Handlers<typeof backupRou
   }
 
   return {
-    async startBackup({ max_pause_ms: maxPauseMs }, timeoutMs, _principal, isCancelled) {
+    async startBackup({ max_pause_ms: maxPauseMs, point }, timeoutMs, _principal, isCancelled) {
       if (isRestoring(maps.map)) return fail('unavailable', 'cannot start the backup: a restore is in progress');
-      return checkAvailable() ?? backups.cut(maxPauseMs, timeoutMs, isCancelled);
+      return checkAvailable(point !== undefined) ?? backups.cut(maxPauseMs, timeoutMs, isCancelled, point === 'idle');
     },
 
     renewBackup: async ({ id }) => checkAvailable() ?? broadcast('renew', id),
     releaseBackup: async ({ id }) => checkAvailable() ?? broadcast('release', id),
 
-    async backupPage({ id, node, shard, cursor }, timeoutMs) {
-      if (maps.map?.nodes.every((each) => each.id !== node)) return fail('not_found', `there is no node ${node}`);
-      const at = { id, shard: parseShardName(shard)!, cursor: Buffer.from(cursor, 'base64url') };
-      return checkAvailable() ?? backups.page(node, at, timeoutMs);
+    async backupPage({ id, node, shard, cursor, only }, timeoutMs) {
+      const at = { id, shard: parseShardName(shard)!, cursor: Buffer.from(cursor, 'base64url'), ...(only && { only }) };
+      return checkAvailable(only !== undefined) ?? backups.page(node, { kind: 'page', ...at }, timeoutMs);
     },
 
-    async recordBackup({ created, keys, bytes }, timeoutMs) {
+    async backupLookup({ id, node, shard, upload }, timeoutMs) {
+      const at = { kind: 'lookup', id, shard: parseShardName(shard)!, keys: [] as Buffer[] } as const;
+      try {
+        for (const key of splitRecords(upload)) {
+          checkKeyLength(key.length);
+          if (at.keys.push(key) === LOOKUP_KEYS) break;
+        }
+      } catch (error) {
+        if (error instanceof DecodeError) return fail('invalid_body', `the body ${error.message}`);
+        throw error;
+      }
+      return checkAvailable(true) ?? backups.page(node, at, timeoutMs);
+    },
+
+    async backupChanges({ shard, after, through }, timeoutMs, _principal, isCancelled) {
+      if (through <= after) return fail('invalid_argument', 'through: must be greater than after');
+      const id = parseShardName(shard)!;
+      if (maps.shard(id) === undefined && !maps.retired.includes(id))
+        return checkAvailable() ?? fail('not_found', `there is no shard ${shard}`);
+      const deadline = new Deadline(context.clock, timeoutMs, isCancelled);
+      return checkAvailable(true) ?? backups.changes(id, after, through, deadline);
+    },
+
+    async recordBackup({ created, keys, bytes, interval_ms: intervalMs }, timeoutMs) {
       const command = { kind: 'record_backup', createdMs: Math.max(0, Date.parse(created)), keys, bytes } as const;
-      const applied = await propose(context, command, timeoutMs, '/v1/cluster');
+      const applied = await propose(
+        context,
+        { ...command, ...(intervalMs && { intervalMs }) },
+        timeoutMs,
+        '/v1/cluster',
+      );
       if (!applied.ok) return applied;
       const { result } = applied.value;
       return result.kind === 'ok' ? ok({ created, keys, bytes }) : rejectedCommand(context, result);

@@ -4,7 +4,7 @@ export type {
   ListItem,
   WriteResult,
 } from '../../api/data/keys.js';
-export type { BackupView } from './backup/backup-view.js';
+export type { BackupPage, BackupState, BackupView } from './backup/backup-view.js';
 export {
   addsData,
   decodeCommand,
@@ -25,7 +25,7 @@ export { IDEMPOTENCY_TTL_MS } from './commands/idempotency.js';
 export { IDEMPOTENCY_SWEEP_MS } from './commands/idempotency-scans.js';
 export type { PinnedRecords } from './commands/list.js';
 export { COMMAND_HEAD_BYTES, TIMESTAMP_AT } from './format/command-fields.js';
-export { decodeCommits, decodeEvents, type HistoryEvent } from './format/event-codec.js';
+export { decodeChanges, decodeCommits, decodeEvents, type HistoryEvent } from './format/event-codec.js';
 export { keysOf, keysOfOp, type LockKey, lockKey, lockName } from './format/txn-keys.js';
 export type {
   Committed,

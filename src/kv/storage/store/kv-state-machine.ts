@@ -27,7 +27,7 @@ import {
 } from '../../../shardctrl/index.js';
 import type { KeyEstimate } from '../../api/data/keys.js';
 import { isReserved, type Reserved } from '../../api/data/reserved-keys.js';
-import { BackupView } from './backup/backup-view.js';
+import { type BackupState, BackupView, copyBackupState } from './backup/backup-view.js';
 import { timestampOf } from './command-codec.js';
 import { countWrites } from './commands/batch.js';
 import { countPage } from './commands/count.js';
@@ -411,6 +411,10 @@ export class KvStateMachine implements StateMachine {
 
   pinRecords(): Promise<PinnedRecords> {
     return pinRecords(this.#opened);
+  }
+
+  copyBackupState(): BackupState {
+    return copyBackupState(this.#opened);
   }
 
   openBackupView(): Promise<BackupView> {

@@ -12,7 +12,7 @@ import { problemCause } from '../../api/admin/cluster.js';
 import type { VerificationStatus } from '../../api/index.js';
 import { controllerMachineOf } from '../../cluster/map/controller-service.js';
 import { RESOURCES } from '../../cluster/peers/delay-meter.js';
-import { lastBackupOf } from '../../maintenance/backup/last-backup.js';
+import { lastBackupOf, lastPointOf } from '../../maintenance/backup/last-backup.js';
 import { verificationStatusOf } from '../../maintenance/verify/schedule.js';
 import { progressOf } from '../monitor/plan-observer.js';
 import { gauge, histogram, type Metric, type Reading, type Series } from './metric.js';
@@ -70,6 +70,17 @@ export const clusterMetrics = (
     if (last === undefined) return null;
     return last === null ? 0 : Date.parse(last.created) / 1000;
   }),
+  ...(
+    [
+      ['quorate_restore_point_age_seconds', 'Age of the newest restore point', 'age_ms'],
+      ['quorate_restore_point_interval_seconds', 'Intended time between restore points', 'interval_ms'],
+    ] as const
+  ).map(([name, help, field]) =>
+    gauge(name, help, () => {
+      const point = lastPointOf(host, clusterClock.unixMs());
+      return point === undefined ? null : point[field] / 1000;
+    }),
+  ),
   ...verificationMetrics({ clusterClock, host }),
 ];
 

@@ -42,16 +42,8 @@ export async function createBackup(options: CreateOptions): Promise<Manifest> {
     let cut: BackupCut | undefined;
     try {
       cut = await client.request('POST /v1/admin/backups', { max_pause_ms: maxPauseMs }, { signal });
-      await new Copy(options, cut).into(writer);
-      const { cluster_id, level, created, cluster_time_ms, shards } = cut;
-      return await writer.finish({
-        cluster_id,
-        level,
-        created,
-        cluster_time_ms,
-        shards: shards.map(savedShard),
-        access: options.access,
-      });
+      const pinned = new PinnedCut(options, cut);
+      return await pinned.copy(writer, options).finally(() => pinned.release());
     } catch (error) {
       await writer.abort();
       // The client has already retried a start that definitely failed.
@@ -63,70 +55,79 @@ export async function createBackup(options: CreateOptions): Promise<Manifest> {
   }
 }
 
-/** Reads the views of one cut, and holds their lease meanwhile. */
-class Copy {
-  readonly #options: CreateOptions;
-  readonly #cut: BackupCut;
-  readonly #stop: AbortController;
-  readonly #totalKeys: number;
-  #copiedKeys = 0;
+export type Part = BackupCut['shards'][number];
 
-  constructor(options: CreateOptions, cut: BackupCut) {
-    this.#options = options;
-    this.#cut = cut;
-    this.#stop = childController(options.signal);
-    this.#totalKeys = cut.shards.reduce((sum, { keys }) => sum + keys, 0);
+export const sumOf = <T>(items: readonly T[], field: (item: T) => number): number =>
+  items.reduce((sum, item) => sum + field(item), 0);
+
+/** Reads the views of one cut, and renews their lease until `release`. */
+export class PinnedCut {
+  readonly cut: BackupCut;
+  readonly client: QuorateClient;
+  /** Ends the requests that are in flight at the release. */
+  readonly signal: AbortSignal;
+  readonly #stop: AbortController;
+
+  constructor({ client, clock, signal }: Pick<CreateOptions, 'client' | 'clock' | 'signal'>, cut: BackupCut) {
+    this.cut = cut;
+    this.client = client;
+    this.#stop = childController(signal);
+    this.signal = this.#stop.signal;
+    this.#renewUntilStopped(clock).catch(ignore);
   }
 
-  async into(writer: Writer): Promise<void> {
-    const { id, shards } = this.#cut;
+  /** Writes a full backup. */
+  async copy(writer: Writer, { access, onProgress }: Pick<CreateOptions, 'access' | 'onProgress'>): Promise<Manifest> {
+    const { cluster_id, level, created, cluster_time_ms, shards } = this.cut;
+    const totalKeys = sumOf(shards, ({ keys }) => keys);
+    let copiedKeys = 0;
+    const onKeys = (keys: number): void => {
+      copiedKeys += keys;
+      onProgress?.(copiedKeys, totalKeys);
+    };
     const remaining = shards.values();
     const worker = async (): Promise<void> => {
-      for (const part of remaining) await writer.part(part.shard, this.#pages(part));
+      for (const part of remaining) await writer.part(part.shard, this.pages(part, undefined, onKeys));
     };
-    this.#renewUntilStopped().catch(ignore);
-    try {
-      await Promise.all(Array.from({ length: CONCURRENT_SHARDS }, worker));
-    } finally {
-      this.#stop.abort();
-      // If this fails, the lease expires.
-      await this.#options.client
-        .request('DELETE /v1/admin/backups/{id}/lease', { id }, { timeoutMs: RELEASE_TIMEOUT_MS })
-        .catch(ignore);
-    }
+    await Promise.all(Array.from({ length: CONCURRENT_SHARDS }, worker));
+    return writer.finish({ cluster_id, level, created, cluster_time_ms, shards: shards.map(savedShard), access });
   }
 
-  async #renewUntilStopped(): Promise<never> {
-    const { client, clock } = this.#options;
-    const { signal } = this.#stop;
+  /** Never rejects: if the request fails, the lease expires. */
+  async release(): Promise<void> {
+    this.#stop.abort();
+    await this.client
+      .request('DELETE /v1/admin/backups/{id}/lease', { id: this.cut.id }, { timeoutMs: RELEASE_TIMEOUT_MS })
+      .catch(ignore);
+  }
+
+  async #renewUntilStopped(clock: ClientClock): Promise<never> {
+    const { client, signal } = this;
     for (;;) {
       await sleep(clock, RENEW_MS, signal);
-      await client.request('PUT /v1/admin/backups/{id}/lease', { id: this.#cut.id }, { signal }).catch(ignore);
+      await client.request('PUT /v1/admin/backups/{id}/lease', { id: this.cut.id }, { signal }).catch(ignore);
     }
   }
 
-  async *#pages({ shard, node, keys: expectedKeys }: BackupCut['shards'][number]): AsyncGenerator<Buffer> {
-    const { client, onProgress } = this.#options;
-    const { signal } = this.#stop;
-    const at = { id: this.#cut.id, shard, node, cursor: '' };
+  /** Yields the records of a shard's view, in the form of `joinRecords`. */
+  async *pages(part: Part, only?: 'unfinished' | 'leases', onKeys?: (keys: number) => void): AsyncGenerator<Buffer> {
+    const { client, signal } = this;
+    const { shard, node } = part;
+    const at = { id: this.cut.id, shard, node, only, cursor: '' };
     let keys = 0;
     do {
       const page = decodeFrame(await client.request('GET /v1/admin/backups/{id}/pages', at, { signal }));
       at.cursor = page.cursor;
       keys += page.keys;
-      this.#copiedKeys += page.keys;
-      onProgress?.(this.#copiedKeys, this.#totalKeys);
+      onKeys?.(page.keys);
       yield page.records;
     } while (at.cursor !== '');
-    if (keys !== expectedKeys) {
-      throw new BackupError(
-        `${shard} on ${node} returned ${keys} keys instead of ${expectedKeys}; run 'quorate verify'`,
-      );
-    }
+    if (only === undefined && keys !== part.keys)
+      throw new BackupError(`${shard} on ${node} returned ${keys} keys instead of ${part.keys}; run 'quorate verify'`);
   }
 }
 
-function savedShard({ node, ...shard }: BackupCut['shards'][number]): Manifest['shards'][number] {
+export function savedShard({ node, ...shard }: Part): Manifest['shards'][number] {
   const parsed = parseSlots(shard.slots);
   if (!parsed.ok) throw new BackupError(`${node} reported invalid slots: ${parsed.detail}`);
   return { ...shard, slots: parsed.slots };

@@ -3,7 +3,7 @@
 import { joinRecords } from '../../api/format/backup-page.js';
 import type { AccessChanges, RestoreView } from '../../api/index.js';
 import type { QuorateClient } from '../../client/index.js';
-import type { BackupReader } from './archive/backup-reader.js';
+import type { Restorable } from './archive/backup-reader.js';
 import { BackupError } from './archive/target.js';
 
 const PAGE_BYTES = 512 * 1024;
@@ -34,7 +34,7 @@ interface Restored extends RestoreView {
 }
 
 /** Restores a backup that has been verified, or completes its interrupted restore. */
-export async function restoreCluster(backup: BackupReader, options: RestoreOptions): Promise<Restored> {
+export async function restoreCluster(backup: Restorable, options: RestoreOptions): Promise<Restored> {
   // Roles and tokens that the cluster rejects must fail the restore before it closes the cluster.
   await importAccess(backup, options, true);
   let restore = await settle(await begin(backup, options), options);
@@ -48,7 +48,7 @@ export async function restoreCluster(backup: BackupReader, options: RestoreOptio
   return { ...restore, access };
 }
 
-async function importAccess({ manifest }: BackupReader, { client, access = true }: RestoreOptions, dryRun: boolean) {
+async function importAccess({ manifest }: Restorable, { client, access = true }: RestoreOptions, dryRun: boolean) {
   if (!access || manifest.access === null) return null;
   const body = { ...manifest.access, keep_used_roles: true, dry_run: dryRun };
   return (await client.request('PUT /v1/admin/access', body)).changes;
@@ -64,10 +64,7 @@ export async function abortRestore(options: RestoreOptions): Promise<RestoreView
 const latest = async ({ client }: RestoreOptions): Promise<RestoreView | null> =>
   (await client.request('GET /v1/admin/restore', {})).restore;
 
-async function begin(
-  { manifest: { id, created, shards } }: BackupReader,
-  options: RestoreOptions,
-): Promise<RestoreView> {
+async function begin({ manifest: { id, created, shards } }: Restorable, options: RestoreOptions): Promise<RestoreView> {
   const previous = await latest(options);
   if (previous?.phase === 'opening' && previous.backup === id) return previous;
   if (previous?.phase === 'aborting') await settle(previous, options);
@@ -93,7 +90,7 @@ function settle(initial: RestoreView, options: RestoreOptions): Promise<RestoreV
   });
 }
 
-async function upload(backup: BackupReader, id: string, options: RestoreOptions): Promise<void> {
+async function upload(backup: Restorable, id: string, options: RestoreOptions): Promise<void> {
   const { client, onProgress, pageBytes = PAGE_BYTES } = options;
   // The senders share one iterator, so the first failure ends them all.
   const pages = pagesOf(backup.records(onProgress), pageBytes);

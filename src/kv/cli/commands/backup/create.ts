@@ -1,13 +1,15 @@
 /** `quorate backup create`: writes a consistent backup of a running cluster. */
+
 import type { Argv } from 'yargs';
 import { systemClock } from '../../../client/system-ports.js';
 import type { Manifest } from '../../../tools/backup/archive/manifest.js';
 import { openTarget } from '../../../tools/backup/archive/open-target.js';
 import type { CreateOptions } from '../../../tools/backup/create-backup.js';
+import type { FollowOptions } from '../../../tools/backup/points/continuous-backup.js';
 import { booleanOption, type GlobalOptions, valueOption } from '../../args/options.js';
 import { parseDuration } from '../../args/values.js';
-import { CliError, ExitCode, withHints } from '../../common/errors.js';
-import { print, warn } from '../../common/output.js';
+import { CliError, ExitCode, UsageError, withHints } from '../../common/errors.js';
+import { info, print, printStreamed, warn } from '../../common/output.js';
 import { waitForSignal } from '../../common/stop-signals.js';
 import { byteText, durationText, plural } from '../../render/format.js';
 import { progressLine } from '../../render/progress-line.js';
@@ -16,6 +18,9 @@ import { secretOf, withTarget } from './options.js';
 import { summaryOf } from './summary.js';
 
 const PERCENT = 100;
+const MAX_INTERVAL_MS = 86_400_000;
+/** Bounds the memory and the time that a listing of the target takes. */
+const MAX_POINTS = 1_000_000;
 const ACCESS_HINTS = { unavailable: 'use --no-access to back up the keys without roles and tokens' };
 
 /** Appends a name such as `20260131T020000Z`. An empty parent stays invalid instead of becoming the root directory. */
@@ -51,21 +56,76 @@ async function createWithProgress(options: Omit<CreateOptions, 'clock'>): Promis
   }).finally(() => line.end());
 }
 
+const backedUp = ({ keys, created }: ReturnType<typeof summaryOf>, location: string): string =>
+  `backed up ${plural(keys, 'key')} as of ${created} to ${location}`;
+
+function parseSchedule({ interval = '10s', keep = '7d' }: Record<'interval' | 'keep', string | undefined>) {
+  const [intervalMs, keepMs] = [parseDuration('--interval', interval), parseDuration('--keep', keep)];
+  if (intervalMs < 1_000 || intervalMs > MAX_INTERVAL_MS) throw new UsageError('--interval: must be from 1s to 1d');
+  if (keepMs < intervalMs) throw new UsageError('--keep: must be at least --interval');
+  if (keepMs / intervalMs > MAX_POINTS)
+    throw new UsageError(`--keep: a target holds at most ${MAX_POINTS} restore points; raise --interval`);
+  return { intervalMs, keepMs };
+}
+
+async function follow(
+  args: GlobalOptions,
+  options: Omit<FollowOptions, 'client' | 'clock' | 'onPoint' | 'onBase' | 'log'>,
+) {
+  const signal = abortOnSignal();
+  const { ContinuousBackup } = await import('../../../tools/backup/points/continuous-backup.js');
+  const run = (client: FollowOptions['client']) =>
+    new ContinuousBackup({
+      ...options,
+      client,
+      signal,
+      clock: systemClock,
+      log: (level, message) => (level === 'warn' ? warn : info)(message),
+      onPoint({ id, created, keys, files, had_base: restorable }) {
+        const bytes = files.reduce((sum, file) => sum + file.bytes, 0);
+        const state = restorable ? `${byteText(bytes)} stored` : 'restorable once the full backup is complete';
+        const fields = { event: 'point', id, created, keys, stored_bytes: bytes, restorable };
+        void printStreamed(args.output, fields, () => `restore point ${created} (${plural(keys, 'key')}, ${state})`);
+      },
+      onBase(manifest, location) {
+        const summary = { event: 'base', location, ...summaryOf(manifest, options.secret !== null) };
+        void printStreamed(
+          args.output,
+          summary,
+          () => `${backedUp(summary, location)} (${byteText(summary.stored_bytes)})`,
+        );
+      },
+    }).run();
+  await withClient(args, run, { followRestore: true });
+}
+
 export const backupCreateCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'create <target>',
-    'Back up a running cluster as of one instant',
+    'Back up a running cluster as of one instant, or continuously',
     (command) =>
       withTarget(command)
+        .option('follow', booleanOption('Keep running, and write a restore point per interval'))
+        .option('interval', valueOption('With --follow, the time between restore points (default: 10s)'))
+        .option('keep', valueOption('With --follow, how long restore points are kept (default: 7d)'))
         .option('timestamped', booleanOption('Write to a new folder under the target, named after the UTC time'))
         .option('max-pause', valueOption('Longest pause of writes at the start, up to 5s (default: 500ms)'))
         .option('access', booleanOption('Include roles and token hashes (--no-access leaves them out)', true))
+        .example('$0 backup create s3://backups/prod --follow', 'Keep the last week restorable')
         .example('$0 backup create s3://backups/prod --timestamped', 'Add a backup under s3://backups/prod/'),
     async (args) => {
       const startedMs = performance.now();
       const maxPauseMs = args.maxPause === undefined ? undefined : parseDuration('--max-pause', args.maxPause);
+      if (args.follow && args.timestamped) throw new UsageError('--timestamped: cannot be used with --follow');
+      if (!args.follow && (args.interval ?? args.keep) !== undefined)
+        throw new UsageError('--interval and --keep: require --follow');
       const secret = await secretOf(args);
       const target = await openTarget(args.timestamped ? timestamped(args.target) : args.target);
+      if (args.follow)
+        return follow(args, { ...parseSchedule(args), storage: target, secret, maxPauseMs, access: args.access });
+      const { listPointFolders } = await import('../../../tools/backup/points/catalog.js');
+      if ((await listPointFolders(target).catch(() => [])).length > 0)
+        throw new CliError(`${target.location} holds restore points; add --follow or --timestamped`);
       const { BackupWriter } = await import('../../../tools/backup/archive/backup-writer.js');
       await withClient(args, async (client) => {
         const openWriter = () => BackupWriter.open(target, secret);
@@ -80,7 +140,7 @@ export const backupCreateCommand = (yargs: Argv<GlobalOptions>) =>
           args.output,
           summary,
           () =>
-            `backed up ${plural(keys, 'key')} as of ${created} to ${target.location}` +
+            backedUp(summary, target.location) +
             ` (${byteText(summary.stored_bytes)}, ${durationText(performance.now() - startedMs)})`,
         );
       });

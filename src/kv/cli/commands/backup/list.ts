@@ -6,8 +6,8 @@ import type { GlobalOptions } from '../../args/options.js';
 import { type Colors, print, warn } from '../../common/output.js';
 import { byteText, countText, printable } from '../../render/format.js';
 import { type Column, renderTable } from '../../render/table.js';
-import { secretOf, withTarget } from './options.js';
-import { summaryOf } from './summary.js';
+import { findPoints, secretOf, withTarget } from './options.js';
+import { summaryOf, timelineLines, timelineOf } from './summary.js';
 
 const COLUMNS: readonly Column[] = [
   { title: 'LOCATION' },
@@ -47,19 +47,25 @@ function warnOfOtherKeys(found: readonly FoundBackup[]): void {
 export const backupListCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'list <target>',
-    'List the backups below a location, oldest first; needs no cluster',
+    'List the backups and restorable times at a location; needs no cluster',
     (command) => withTarget(command).example('$0 backup list s3://backups/prod', 'List timestamped backups in S3'),
     async (args) => {
       const { listBackups } = await import('../../../tools/backup/archive/list-backups.js');
       const secret = await secretOf(args);
-      const found = await listBackups(await openTarget(args.target), secret);
+      const storage = await openTarget(args.target);
+      const found = await listBackups(storage, secret);
+      const points = await findPoints(storage, secret);
+      const timeline = points && timelineOf(points.spans);
+      if (points?.catalog.entries.at(-1)?.chain.base === null)
+        warn("the newest points await their full backup, or lack a file; see 'quorate backup verify'");
       if (secret !== null) warnOfOtherKeys(found);
       const backups = found.map(fieldsOf);
       const newest = backups.findLast(({ complete }) => complete)?.location ?? null;
-      await print(args.output, { backups, newest }, (colors) => {
+      await print(args.output, { backups, newest, ...timeline }, async (colors) => {
         if (backups.length === 0) return `no backups in ${args.target}`;
         const rows = backups.map((backup) => row(colors, backup));
-        return renderTable(colors, COLUMNS, rows);
+        const table = await renderTable(colors, COLUMNS, rows);
+        return [table, ...(timeline ? ['', ...timelineLines(colors, timeline)] : [])].join('\n');
       });
     },
   );

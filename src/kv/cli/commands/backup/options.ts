@@ -1,6 +1,8 @@
 /** The arguments that name a backup and its key. */
+
 import type { Argv } from 'yargs';
 import { readKeyFile } from '../../../tools/backup/archive/key-file.js';
+import type { Storage } from '../../../tools/backup/archive/target.js';
 import { valueOption } from '../../args/options.js';
 
 export const withTarget = <Options>(command: Argv<Options>) =>
@@ -11,3 +13,7 @@ export const withTarget = <Options>(command: Argv<Options>) =>
 /** Returns null without `--key-file`. */
 export const secretOf = async ({ keyFile }: { readonly keyFile: string | undefined }): Promise<Buffer | null> =>
   keyFile === undefined ? null : readKeyFile(keyFile);
+
+/** Resolves to null if the target has no restore points. */
+export const findPoints = async (storage: Storage, secret: Buffer | null) =>
+  (await import('../../../tools/backup/points/restore-points.js')).RestorePoints.find(storage, secret);

@@ -1,17 +1,19 @@
 /** `quorate backup verify`: reads a whole backup and checks it, without a cluster. */
+
 import type { Argv } from 'yargs';
 import { tokenView } from '../../../api/auth/token-view.js';
 import type { BackupReader } from '../../../tools/backup/archive/backup-reader.js';
 import { openTarget } from '../../../tools/backup/archive/open-target.js';
 import { BackupError, NoBackupError, type Storage } from '../../../tools/backup/archive/target.js';
+import type { RestorePoints } from '../../../tools/backup/points/restore-points.js';
 import type { GlobalOptions } from '../../args/options.js';
 import { WrongOperand } from '../../common/errors.js';
 import { print } from '../../common/output.js';
 import { withAccess } from '../../render/access.js';
 import { byteText, percentText, plural } from '../../render/format.js';
 import { progressLine } from '../../render/progress-line.js';
-import { secretOf, withTarget } from './options.js';
-import { summaryOf } from './summary.js';
+import { findPoints, secretOf, withTarget } from './options.js';
+import { summaryOf, timelineLines, timelineOf } from './summary.js';
 
 /** Shows a progress bar while `work` reports its completed share, from 0 to 1. */
 export async function withProgress<T>(
@@ -22,7 +24,7 @@ export async function withProgress<T>(
   return work((share) => line.show(`${label}: ${percentText(share)}`, share)).finally(() => line.end());
 }
 
-/** Names the newest complete backup below a location that is none itself. Choosing it is left to the user. */
+/** If the target is a folder of backups, names the newest complete one. Choosing it is left to the user. */
 async function explainMissing(error: NoBackupError, storage: Storage, secret: Buffer | null): Promise<Error> {
   const { listBackups } = await import('../../../tools/backup/archive/list-backups.js');
   const found = await listBackups(storage, secret).catch((failure: unknown) => {
@@ -45,14 +47,35 @@ async function explainMissing(error: NoBackupError, storage: Storage, secret: Bu
   return new WrongOperand(line, location, newest.location, keyFlags);
 }
 
-export async function openVerified(location: string, keyFile: string | undefined): Promise<BackupReader> {
+/** Opens a single backup, or else the restore points at the location. */
+export async function openBackup(location: string, keyFile: string | undefined): Promise<BackupReader | RestorePoints> {
   const { BackupReader } = await import('../../../tools/backup/archive/backup-reader.js');
   const [storage, secret] = [await openTarget(location), await secretOf({ keyFile })];
-  const backup = await BackupReader.open(storage, secret).catch(async (error: unknown) => {
-    throw error instanceof NoBackupError ? await explainMissing(error, storage, secret) : error;
+  return BackupReader.open(storage, secret).catch(async (error: unknown) => {
+    if (!(error instanceof NoBackupError)) throw error;
+    return (await findPoints(storage, secret)) ?? Promise.reject(await explainMissing(error, storage, secret));
   });
-  await withProgress('verifying the backup', (report) => backup.verify(report));
-  return backup;
+}
+
+export const verifyWithProgress = <T>(backup: { verify(report: (share: number) => void): Promise<T> }): Promise<T> =>
+  withProgress('verifying the backup', (report) => backup.verify(report));
+
+async function verifySingle(backup: BackupReader, encrypted: boolean) {
+  await verifyWithProgress(backup);
+  return { manifest: backup.manifest, summary: summaryOf(backup.manifest, encrypted) };
+}
+
+/** Checks every chain, and describes the newest point. */
+async function verifyPoints(points: RestorePoints) {
+  const problems = await verifyWithProgress(points);
+  if (problems.length > 0) throw new BackupError(problems.join('\n'));
+  const { point, manifest } = await points.open(null);
+  const { id, cluster_id, created, keys, bytes } = point;
+  const stored = points.catalog.chains.reduce(
+    (sum, chain) => sum + chain.storedBytes + (chain.base?.storedBytes ?? 0),
+    0,
+  );
+  return { manifest, summary: { id, cluster_id, created, keys, bytes, stored_bytes: stored } };
 }
 
 export const backupVerifyCommand = (yargs: Argv<GlobalOptions>) =>
@@ -61,17 +84,20 @@ export const backupVerifyCommand = (yargs: Argv<GlobalOptions>) =>
     'Check every file and record of a backup; needs no cluster',
     (command) => withTarget(command).example('$0 backup verify s3://backups/monday', 'Check a backup in S3'),
     async (args) => {
-      const { manifest } = await openVerified(args.target, args.keyFile);
-      const summary = summaryOf(manifest, args.keyFile !== undefined);
-      const { id, cluster_id, created, keys, stored_bytes: storedBytes, encrypted } = summary;
+      const backup = await openBackup(args.target, args.keyFile);
+      const encrypted = args.keyFile !== undefined;
+      const timeline = timelineOf('spans' in backup ? backup.spans : []);
+      const { manifest, summary } = await ('spans' in backup ? verifyPoints(backup) : verifySingle(backup, encrypted));
+      const { id, cluster_id, created, keys, stored_bytes: storedBytes } = summary;
       const access = manifest.access && {
         roles: manifest.access.roles.map((role) => ({ ...role, built_in: false })),
         tokens: manifest.access.tokens.map(tokenView),
       };
-      await print(args.output, { ...summary, access }, (colors) => {
+      await print(args.output, { ...summary, encrypted, ...('spans' in backup && timeline), access }, (colors) => {
         const lines = [
           colors.green(`backup ${id} is intact: ${plural(keys, 'key')}, ${byteText(storedBytes)} stored`),
           `taken ${created} from cluster ${cluster_id}${encrypted ? ', encrypted' : ''}`,
+          ...timelineLines(colors, timeline),
         ];
         return withAccess(colors, lines.join('\n'), access);
       });

@@ -95,6 +95,13 @@ const isRedundant = ({ shards, nodes, verification }: ClusterView): boolean =>
   shards.every(({ state }) => state === 'ok') &&
   nodes.every(({ state }) => state === 'healthy');
 
+function backupLines(colors: Colors, { last_backup: backup, last_restore_point: point }: ClusterView): string[] {
+  const lines = backup && backup.created !== point?.created ? [`last backup ${backup.created}`] : [];
+  if (point === undefined) return lines;
+  const line = `last restore point ${durationText(point.age_ms)} ago (${point.created})`;
+  return [...lines, point.overdue ? colors.yellow(`warning: ${line}; check 'quorate backup create --follow'`) : line];
+}
+
 async function render(colors: Colors, status: NodeStatus): Promise<string> {
   const { view } = status;
   const { controller } = view;
@@ -110,7 +117,7 @@ async function render(colors: Colors, status: NodeStatus): Promise<string> {
     ...(view.upgrade === undefined ? [] : [colors.yellow(view.upgrade.detail)]),
     `cluster ${view.cluster_id}  epoch ${view.epoch}  controller ${controller.leader ?? 'has no leader'}` +
       ` (term ${countText(controller.term)}, members ${controller.members.join(', ')})`,
-    ...(view.last_backup ? [`last backup ${view.last_backup.created}`] : []),
+    ...backupLines(colors, view),
     ...verificationLines(colors, view),
     '',
     await renderShards(colors, view),

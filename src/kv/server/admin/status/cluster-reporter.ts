@@ -19,7 +19,7 @@ import {
   type ShardMap,
   shardName,
 } from '../../../../shardctrl/index.js';
-import { lastBackup } from '../../../api/admin/backup.js';
+import { lastBackup, lastRestorePoint } from '../../../api/admin/backup.js';
 import { balanceSummary } from '../../../api/admin/balance.js';
 import { snapshotTransfer } from '../../../api/admin/cluster.js';
 import { verificationStatus } from '../../../api/admin/verification.js';
@@ -29,7 +29,7 @@ import type { PlanShards } from '../../../cluster/map/controller-methods.js';
 import { kvMachineOf } from '../../../cluster/replica/state-access.js';
 import { defineMethod, Method } from '../../../cluster/rpc/typed-rpc.js';
 import { delay } from '../../../cluster/rpc/waiting.js';
-import { lastBackupOf } from '../../../maintenance/backup/last-backup.js';
+import { lastBackupOf, lastPointOf } from '../../../maintenance/backup/last-backup.js';
 import { verificationStatusOf } from '../../../maintenance/verify/schedule.js';
 import { balanceLine, roundedRate } from '../../../reshard/load/balance-view.js';
 import type { AdminContext } from '../admin-context.js';
@@ -61,6 +61,7 @@ const replicaSchema = z.object({
   balance: balanceSummary.nullable(),
   /** Set only by controller replicas, after the first backup. */
   last_backup: lastBackup.optional(),
+  last_restore_point: lastRestorePoint.optional(),
   /** Set only by controller replicas. */
   verification: (verificationStatus as z.ZodType<VerificationStatus>).optional(),
 });
@@ -102,10 +103,12 @@ export class ClusterReporter {
       return replica === undefined ? [] : [{ ...reportOf(self, group, replica), ...this.#loadOf(group, replica) }];
     });
     const backup = lastBackupOf(host);
+    const point = lastPointOf(host, clusterClock.unixMs());
     const verification = verificationStatusOf(host, clusterClock);
     return [...hosted, ...host.unopenedGroups().map(unopenedReport)].map((report) => ({
       ...report,
       ...(report.group === CONTROLLER_GROUP && backup && { last_backup: backup }),
+      ...(report.group === CONTROLLER_GROUP && point && { last_restore_point: point }),
       ...(report.group === CONTROLLER_GROUP && verification && { verification }),
       unsupported: host.failed(report.group)?.unsupported === true,
       ...(host.failed(report.group)?.diverged && { diverged: host.failed(report.group)!.reason }),
@@ -214,6 +217,7 @@ export class ClusterReporter {
       controller: { leader, term: leading?.term ?? null, members: this.#context.controllerNodes() },
       balance: leading?.balance ?? null,
       ...(leading && { last_backup: leading.last_backup ?? null }),
+      ...(leading?.last_restore_point && { last_restore_point: leading.last_restore_point }),
       ...(verification && { verification }),
       ...(upgrade.state === 'finalized' ? {} : { upgrade }),
       ...(isRestoring(map) && { restore: restoreView(map.restore!) }),

@@ -6,17 +6,28 @@
  */
 import { appliedIndexOf, type EngineRow, type EngineSnapshot, type Work } from '../../../../raft/index.js';
 import { containsSlot, NO_SLOTS, type SlotRanges, type SlotTotals } from '../../../../shardctrl/index.js';
+import { isReserved, RESERVED_START } from '../../../api/data/reserved-keys.js';
 import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
+import { addHash, subtractHash } from '../../../api/format/digest.js';
 import { idempotencyFault, parseIdempotencyId } from '../../../api/format/idempotency-codec.js';
-import { encodePageRecord, PageKind, type PageRecord } from '../../../api/format/page-codec.js';
+import {
+  encodeKeyRecord,
+  encodePageRecord,
+  encodeRemoval,
+  PageKind,
+  type PageRecord,
+} from '../../../api/format/page-codec.js';
 import { hashRecord, recordFault, slotOf } from '../../../api/format/record-codec.js';
 import { idOfIdempotencyRow, keyAfter, keyOfRecord, recordKey, Table, tableStart } from '../format/key-layout.js';
+import { addTotals, asTotals, copySlotArrays, newSlotArrays } from '../format/slot-totals.js';
 import { lockName } from '../format/txn-keys.js';
+import type { StoreState } from '../state/store-state.js';
 import type { Commit } from '../txn/participant-commands.js';
-import { readStoredState } from '../verify/stored-state.js';
 import { rowChange, type UnfinishedWrite, unfinishedWrites } from './unfinished-writes.js';
 
 const WRITE_CURSOR_BYTES = 5;
+
+type Only = 'unfinished' | 'leases';
 
 export interface BackupPage {
   readonly records: readonly PageRecord[];
@@ -33,6 +44,15 @@ interface Selection extends SlotTotals {
   readonly revision: number;
   readonly clockMs: number;
 }
+
+/** Copies what a view needs besides its records. Loading the totals from the snapshot would read megabytes per cut. */
+export const copyBackupState = ({ slots, txns, revision, clockMs }: StoreState) => ({
+  totals: copySlotArrays(slots),
+  prepared: txns.allPrepared(),
+  revision,
+  clockMs,
+});
+export type BackupState = ReturnType<typeof copyBackupState>;
 
 /** All reads reject with `CorruptStateError`. */
 export class BackupView {
@@ -58,51 +78,73 @@ export class BackupView {
   }
 
   /**
-   * Sets the slots to read and the transactions to finish. Returns the totals of all pages. They derive from the stored
+   * Sets the slots to read and the transactions to finish. Returns the totals of all pages. They derive from the slots'
    * totals instead of a scan, so that they reveal rows that the engine has lost.
+   * @param state must be that at the view's index
    */
-  async select(slots: SlotRanges, commits: readonly Commit[]): Promise<Selection> {
-    const { slots: totals, txns, meta } = await readStoredState(this.#snapshot);
+  async select(state: BackupState, slots: SlotRanges, commits: readonly Commit[]): Promise<Selection> {
+    const sum = slots.reduce((sum, [first, last]) => addTotals(sum, state.totals, first, last + 1), newSlotArrays(1));
+    const count = (key: Buffer, row: Buffer | undefined, sign: 1 | -1): void => {
+      if (row === undefined) return;
+      hashRecord(key, row);
+      (sign === 1 ? addHash : subtractHash)(sum.digest, 0);
+      sum.keys[0]! += sign;
+      sum.bytes[0]! += sign * (key.length + row.length);
+    };
     this.#slots = slots;
-    this.#writes = unfinishedWrites(txns, commits);
+    this.#writes = unfinishedWrites(state.prepared, commits);
     this.#writtenKeys = new Set(this.#writes.map(({ key }) => lockName(key)));
-    let { revision } = meta;
+    let { revision } = state;
     for (const write of this.#writes) {
-      const { key } = write;
       const { before, after } = await rowChange(write, this.#rowOf);
-      if (before !== undefined) {
-        hashRecord(key, before);
-        totals.subtract(slotOf(before), key.length + before.length, true);
-      }
-      if (after !== undefined) {
-        hashRecord(key, after);
-        totals.add(slotOf(after), key.length + after.length, true);
-      }
+      count(write.key, before, -1);
+      count(write.key, after, 1);
       revision = Math.max(revision, write.revision);
     }
-    return { ...totals.rangeTotals(slots), revision, clockMs: meta.clockMs };
+    return { ...asTotals(sum), revision, clockMs: state.clockMs };
   }
 
-  /** Reads the page at `cursor`, which is empty at first. A page can be read again. */
-  async page(cursor: Buffer, limit: Work): Promise<BackupPage> {
+  /**
+   * Reads the page at `cursor`, which is empty at first. A page can be read again.
+   * @param only selects one of the parts that have no history: the changes of users' keys by unfinished writes,
+   * including removals, or all reserved keys
+   */
+  async page(cursor: Buffer, limit: Work, only?: Only): Promise<BackupPage> {
     if (cursor[0] === Table.Record) {
       const { records, rowsRead, next } = await this.#scan(cursor, limit, (row) => this.#keyRecord(row));
-      return { records, rowsRead, keys: records.length, next: next ?? tableStart(Table.Idempotency) };
+      return { records, rowsRead, keys: records.length, next: next ?? (only ? null : tableStart(Table.Idempotency)) };
     }
     if (cursor[0] === Table.Idempotency) {
       return { ...(await this.#scan(cursor, limit, (row) => this.#idempotencyRecord(row))), keys: 0 };
     }
-    return this.#writesPage(cursor.length === WRITE_CURSOR_BYTES ? cursor.readUInt32BE(1) : 0, limit);
+    return this.#writesPage(cursor.length === WRITE_CURSOR_BYTES ? cursor.readUInt32BE(1) : 0, limit, only);
   }
 
-  async #writesPage(first: number, limit: Work): Promise<BackupPage> {
-    if (first >= this.#writes.length) return this.page(tableStart(Table.Record), limit);
+  /** Reads the stored records of the first keys, up to the limit. The page's `keys` includes those without a record. */
+  async lookUp(keys: readonly Buffer[], limit: Work): Promise<BackupPage> {
+    const records: PageRecord[] = [];
+    let at = 0;
+    for (let bytes = 0; at < Math.min(keys.length, limit.rows) && bytes < limit.bytes; at++) {
+      const row = await this.#rowOf(keys[at]!);
+      if (row !== undefined) records.push(encodeKeyRecord(keys[at]!, row));
+      bytes += row?.length ?? 0;
+    }
+    return { records, rowsRead: at, keys: at, next: null };
+  }
+
+  async #writesPage(first: number, limit: Work, only?: Only): Promise<BackupPage> {
+    if (first >= this.#writes.length) {
+      if (only === 'unfinished') return { records: [], rowsRead: 0, keys: 0, next: null };
+      return this.page(only ? recordKey(RESERVED_START) : tableStart(Table.Record), limit, only);
+    }
     const records: PageRecord[] = [];
     const end = Math.min(this.#writes.length, first + limit.rows);
     let at = first;
     for (let bytes = 0; at < end && bytes < limit.bytes; at++) {
       const write = this.#writes[at]!;
-      const { after: row } = await rowChange(write, this.#rowOf);
+      if (only && isReserved(write.key) !== (only === 'leases')) continue;
+      const { before, after: row } = await rowChange(write, this.#rowOf);
+      if (only === 'unfinished' && before && !row) records.push(encodeRemoval(write.key, '', write.revision));
       if (row === undefined) continue;
       records.push(encodePageRecord(PageKind.Key, write.key, '', row));
       bytes += write.key.length + row.length;

@@ -20,9 +20,12 @@ export interface UnfinishedWrite {
 }
 
 /** Returns the writes of the prepared parts that `commits` name. Their keys are locked, and therefore distinct. */
-export function unfinishedWrites(txns: TxnView, commits: readonly Commit[]): UnfinishedWrite[] {
+export function unfinishedWrites(
+  prepared: ReturnType<TxnView['allPrepared']>,
+  commits: readonly Commit[],
+): UnfinishedWrite[] {
   const byIndex = new Map(commits.map((commit) => [commit.prepareIndex, commit]));
-  return txns.allPrepared().flatMap(({ index, part, clockMs }) => {
+  return prepared.flatMap(({ index, part, clockMs }) => {
     const commit = byIndex.get(index);
     if (commit === undefined) return [];
     const ops = decodePart(part)[commit.succeeded ? 'success' : 'failure'];

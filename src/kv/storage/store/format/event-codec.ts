@@ -14,6 +14,7 @@ import { ByteReader, DecodeError } from '../../../../raft/byte-reader.js';
 import type { LogPosition, SlotRanges } from '../../../../shardctrl/index.js';
 import type { KvRecord } from '../../../api/data/keys.js';
 import { ByteWriter } from '../../../api/format/byte-writer.js';
+import { encodePageRecord, encodeRemoval, PageKind, type PageRecord } from '../../../api/format/page-codec.js';
 import { decodeRecord, encodeRecord, slotOf } from '../../../api/format/record-codec.js';
 import { readKey, readPosition, readSlots, writePosition, writeSlots } from './command-fields.js';
 import { readId, readManifest, writeId, writeManifest } from './txn-codec.js';
@@ -110,7 +111,7 @@ export function decodeEvents(bytes: Uint8Array): HistoryEvent[] {
   const events: HistoryEvent[] = [];
   while (reader.remaining > 0) {
     const event = readEvent(reader);
-    if (event.kind !== 'committed') events.push(event);
+    if (event.kind !== 'committed') events.push(event.kind === 'put' ? decodePut(event) : event);
   }
   return events;
 }
@@ -133,7 +134,35 @@ export function decodeCommits(bytes: Uint8Array): CommittedTxn[] {
   return commits;
 }
 
-function readEvent(reader: ByteReader): HistoryEvent | { readonly kind: 'committed'; readonly body: Buffer } {
+/**
+ * Returns the last change of each key in the log entries `(after, through]`, as a backup stores it. The records in
+ * `omitted` lack their values. Throws `DecodeError`.
+ */
+export function decodeChanges(bytes: Uint8Array, after: number, through: number) {
+  const last = new Map<string, EncodedPut | Removal<Buffer>>();
+  for (const reader = new ByteReader(bytes); reader.remaining > 0; ) {
+    const event = readEvent(reader);
+    if ('key' in event && event.index > after && event.index <= through) last.set(event.key.toString('latin1'), event);
+  }
+  const [whole, omitted]: [PageRecord[], PageRecord[]] = [[], []];
+  for (const event of last.values()) {
+    if (event.kind !== 'put') whole.push(encodeRemoval(event.key, '', event.revision));
+    else (event.valueOmitted ? omitted : whole).push(encodePageRecord(PageKind.Key, event.key, '', event.row));
+  }
+  return { whole, omitted };
+}
+
+type Put = Extract<HistoryEvent, { readonly kind: 'put' }>;
+type EncodedPut = Omit<Put, 'record' | 'isTouch'> & { readonly row: Buffer; readonly isTouch: boolean };
+
+function decodePut({ kind, index, key, row, valueOmitted, isTouch }: EncodedPut): Put {
+  const put = { kind, index, key, record: decodeRecord(row), valueOmitted };
+  return isTouch ? { ...put, isTouch } : put;
+}
+
+function readEvent(
+  reader: ByteReader,
+): Exclude<HistoryEvent, Put> | EncodedPut | { readonly kind: 'committed'; readonly body: Buffer } {
   const code = reader.u8('kind');
   const index = reader.count('index');
   switch (code) {
@@ -141,16 +170,9 @@ function readEvent(reader: ByteReader): HistoryEvent | { readonly kind: 'committ
     case Kind.largePut:
     case Kind.touch:
     case Kind.largeTouch: {
-      const key = readKey(reader);
-      const record = decodeRecord(reader.bytes32('record'));
-      const put = {
-        kind: 'put',
-        index,
-        key,
-        record,
-        valueOmitted: code === Kind.largePut || code === Kind.largeTouch,
-      } as const;
-      return code === Kind.touch || code === Kind.largeTouch ? { ...put, isTouch: true } : put;
+      const valueOmitted = code === Kind.largePut || code === Kind.largeTouch;
+      const isTouch = code === Kind.touch || code === Kind.largeTouch;
+      return { kind: 'put', index, key: readKey(reader), row: reader.bytes32('record'), valueOmitted, isTouch };
     }
     case Kind.delete:
       return { kind: 'delete', index, key: readKey(reader), revision: reader.count('revision') };

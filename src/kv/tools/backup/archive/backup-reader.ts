@@ -12,9 +12,18 @@ import { BackupError, MAX_FILE_BYTES, NoBackupError, type Target } from './targe
 const GUNZIP_OPTIONS = { maxOutputLength: MAX_FILE_BYTES, chunkSize: 1024 * 1024 };
 
 /** Receives the share of the files that have been processed, from 0 to 1. */
-type ProgressListener = (share: number) => void;
+export type ProgressListener = (share: number) => void;
 
-export class BackupReader {
+/** A full backup or a restore point. */
+export interface Restorable {
+  readonly manifest: Pick<Manifest, 'id' | 'created' | 'access'> & {
+    readonly shards: readonly { readonly keys: number; readonly revision: number }[];
+  };
+  /** Yields groups of encoded records, with each key once. They expire at Unix times. */
+  records(onProgress?: ProgressListener): AsyncIterable<Iterable<Buffer>>;
+}
+
+export class BackupReader implements Restorable {
   readonly manifest: Manifest;
   readonly #target: Target;
   readonly #cipher: Cipher | null;
@@ -96,20 +105,25 @@ export class BackupReader {
     }
   }
 
-  async #read(file: DataFile): Promise<Buffer> {
-    const stored = await this.#target.get(file.name);
-    if (stored === null) throw fileError(file, 'is missing');
-    if (stored.length < file.bytes) throw fileError(file, `is truncated: ${stored.length} of ${file.bytes} bytes`);
-    if (stored.length > file.bytes || sha256(stored) !== file.sha256)
-      throw fileError(file, 'is corrupt: checksum mismatch');
-    const compressed = this.#cipher === null ? stored : this.#cipher.open(file.name, stored);
-    if (compressed === null) throw fileError(file, 'cannot be decrypted');
-    try {
-      return gunzipSync(compressed, GUNZIP_OPTIONS);
-    } catch (error) {
-      throw fileError(file, `cannot be decompressed: ${(error as Error).message}`);
-    }
+  #read(file: DataFile): Promise<Buffer> {
+    return readDataFile(this.#target, this.#cipher, file);
   }
 }
 
-const fileError = ({ name }: DataFile, problem: string) => new BackupError(`backup file ${name} ${problem}`);
+/** Reads, checks, decrypts and decompresses a file. */
+export async function readDataFile(target: Target, cipher: Cipher | null, file: DataFile): Promise<Buffer> {
+  const stored = await target.get(file.name);
+  if (stored === null) throw fileError(file, 'is missing');
+  if (stored.length < file.bytes) throw fileError(file, `is truncated: ${stored.length} of ${file.bytes} bytes`);
+  if (stored.length > file.bytes || sha256(stored) !== file.sha256)
+    throw fileError(file, 'is corrupt: checksum mismatch');
+  const compressed = cipher === null ? stored : cipher.open(file.name, stored);
+  if (compressed === null) throw fileError(file, 'cannot be decrypted');
+  try {
+    return gunzipSync(compressed, GUNZIP_OPTIONS);
+  } catch (error) {
+    throw fileError(file, `cannot be decompressed: ${(error as Error).message}`);
+  }
+}
+
+export const fileError = ({ name }: DataFile, problem: string) => new BackupError(`backup file ${name} ${problem}`);

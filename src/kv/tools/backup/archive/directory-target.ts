@@ -1,8 +1,8 @@
 /** Stores a backup in a local directory, readable only by its owner. */
-import { constants, existsSync } from 'node:fs';
-import { lstat, mkdir, open, readdir, rename, rm, writeFile } from 'node:fs/promises';
+import { constants, existsSync, lstatSync } from 'node:fs';
+import { mkdir, open, readdir, rename, rm, rmdir, writeFile } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
-import { BackupError, type Folder, MAX_FILE_BYTES, type Storage } from './target.js';
+import { type Folder, MAX_FILE_BYTES, type Storage, StorageError } from './target.js';
 
 export class DirectoryTarget implements Storage {
   readonly location: string;
@@ -15,14 +15,14 @@ export class DirectoryTarget implements Storage {
     const path = join(this.location, name);
     const temporary = `${path}.${process.pid}.tmp`;
     try {
-      await createDurably(resolve(this.location));
+      await createDurably(resolve(dirname(path)));
       await writeFile(temporary, bytes, { mode: 0o600, flag: 'wx' });
       await sync(temporary);
       await rename(temporary, path);
-      await sync(this.location);
+      await sync(dirname(path));
     } catch (error) {
       await rm(temporary).catch(() => undefined);
-      throw new BackupError(`cannot write ${path}: ${(error as Error).message}`);
+      throw new StorageError(`cannot write ${path}: ${(error as Error).message}`);
     }
   }
 
@@ -30,7 +30,9 @@ export class DirectoryTarget implements Storage {
     const path = join(this.location, name);
     return readRegularFile(path).catch((error: NodeJS.ErrnoException) => {
       if (error.code === 'ENOENT') return null;
-      throw new BackupError(`cannot read ${path}: ${error.code === 'ELOOP' ? 'it is a symbolic link' : error.message}`);
+      throw new StorageError(
+        `cannot read ${path}: ${error.code === 'ELOOP' ? 'it is a symbolic link' : error.message}`,
+      );
     });
   }
 
@@ -41,24 +43,25 @@ export class DirectoryTarget implements Storage {
       const files: Folder['files'][number][] = [];
       for (const { name } of entries.filter((entry) => entry.isFile())) {
         // A backup in progress renames its temporary files.
-        const stats = await lstat(join(directory, name)).catch(nullIfMissing);
-        if (stats !== null) files.push({ name, bytes: stats.size, modifiedMs: stats.mtimeMs });
+        const stats = lstatSync(join(directory, name), { throwIfNoEntry: false });
+        if (stats !== undefined) files.push({ name, bytes: stats.size, modifiedMs: stats.mtimeMs });
       }
       return { folders: entries.filter((entry) => entry.isDirectory()).map(({ name }) => name), files };
     } catch (error) {
       const { code, message } = error as NodeJS.ErrnoException;
-      throw new BackupError(`cannot list ${directory}: ${code === 'ENOENT' ? 'it does not exist' : message}`);
+      if (code === 'ENOENT' && path !== '') return { folders: [], files: [] };
+      throw new StorageError(`cannot list ${directory}: ${code === 'ENOENT' ? 'it does not exist' : message}`);
     }
   }
 
-  remove(name: string): Promise<void> {
-    return rm(join(this.location, name), { force: true });
+  async remove(name: string): Promise<void> {
+    const path = join(this.location, name);
+    await rm(path, { force: true }).catch((error: Error) => {
+      throw new StorageError(`cannot delete ${path}: ${error.message}`);
+    });
+    // As in S3, a folder disappears with its last file.
+    if (name.includes('/')) await rmdir(dirname(path)).catch(() => undefined);
   }
-}
-
-function nullIfMissing(error: NodeJS.ErrnoException): null {
-  if (error.code === 'ENOENT') return null;
-  throw error;
 }
 
 /** A forged backup may have a link to any file of this host, a device without an end, or a FIFO that blocks `open`. */

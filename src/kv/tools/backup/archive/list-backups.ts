@@ -1,11 +1,12 @@
 /** Finds the backups at and below a location. Reads only their manifests, so `complete` does not mean intact. */
 import { decodeEnvelope, decodeManifest, KeyError, MANIFEST_FILE, type Manifest } from './manifest.js';
-import { BackupError, type Folder, type Storage } from './target.js';
+import { BackupError, type Folder, folderOf, type Storage } from './target.js';
 
 /** Reaches `CLUSTER/TIMESTAMP`, without searching a whole file system after a mistyped path. */
 const MAX_DEPTH = 2;
 const CONCURRENT_FOLDERS = 8;
 const DATA_FILE = /^[0-9a-f]{16}-s\d+-\d{6,}\.gz/;
+const POINT_FOLDER = /^points\/\d+\/$/;
 const TIMESTAMP = /(?:^|\/)(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z\/*$/;
 
 export interface FoundBackup {
@@ -35,14 +36,15 @@ export async function listBackups(storage: Storage, secret: Buffer | null): Prom
   for (let depth = 0; depth <= MAX_DEPTH; depth++) {
     const below: string[][] = [];
     const visit = async (path: string): Promise<void> => {
-      const location = path === '' ? storage.location : `${storage.location.replace(/\/+$/, '')}/${path.slice(0, -1)}`;
+      const location = path === '' ? storage.location : folderOf(storage, path).location;
       let files: Folder['files'] = [];
       let findings: Findings | null;
       try {
         const folder = await storage.list(path);
         files = folder.files;
         // Only root can read `lost+found`, which every volume with ext4 has.
-        below.push(folder.folders.filter((name) => name !== 'lost+found').map((name) => `${path}${name}/`));
+        const paths = folder.folders.filter((name) => name !== 'lost+found').map((name) => `${path}${name}/`);
+        below.push(paths.filter((each) => !POINT_FOLDER.test(each)));
         findings = await inspect(storage, path, files, secret);
       } catch (error) {
         if (!(error instanceof BackupError) || (path === '' && files.length === 0)) throw error;
@@ -60,7 +62,7 @@ export async function listBackups(storage: Storage, secret: Buffer | null): Prom
 }
 
 /** Returns null if the folder is no backup, not even an unfinished one. */
-async function inspect(
+export async function inspect(
   storage: Storage,
   path: string,
   files: Folder['files'],

@@ -32,7 +32,7 @@ const shardSchema = z.object({
   digest: z.string(),
 });
 
-const fileSchema = z.object({
+export const fileSchema = z.object({
   name: z.string().regex(/^\w[\w.-]{0,254}$/),
   shard: shardId,
   bytes: count.max(MAX_FILE_BYTES),
@@ -40,7 +40,7 @@ const fileSchema = z.object({
 });
 
 /** Commands print these fields, so none of them may hold control characters. */
-const manifestSchema = z.object({
+export const manifestSchema = z.object({
   id: backupId,
   cluster_id: z.string().regex(/^[ -~]{0,255}$/),
   level: count,
@@ -61,13 +61,15 @@ export type DataFile = Infer<typeof fileSchema>;
 const withChecksum = (fields: object): Buffer =>
   Buffer.from(`${JSON.stringify({ ...fields, sha256: sha256(JSON.stringify(fields)) }, null, 2)}\n`);
 
-const invalid = (problem: string) => new BackupError(`${MANIFEST_FILE} is invalid: ${problem.slice(0, 300)}`);
+const invalid = (problem: string, name = MANIFEST_FILE) =>
+  new BackupError(`${name} is invalid: ${problem.slice(0, 300)}`);
 
-function parse<T>(schema: z.ZodType<T>, value: unknown): T {
+/** Validates the contents of the named file. Throws `BackupError`. */
+export function parse<T>(schema: z.ZodType<T>, value: unknown, name = MANIFEST_FILE): T {
   const { data, error } = schema.safeParse(value);
   if (data !== undefined) return data;
   const { path, message } = error!.issues[0]!;
-  throw invalid(`${path.join('.')}: ${message}`);
+  throw invalid(`${path.join('.')}: ${message}`, name);
 }
 
 function validate(value: unknown): Manifest {
@@ -86,6 +88,11 @@ function inconsistencyOf({ shards, files, access }: Manifest): string | null {
   if (shardIds.size < shards.length) return 'shards: a shard is listed twice';
   if (new Set(files.map(({ name }) => name)).size < files.length) return 'files: a file is listed twice';
   if (files.some(({ shard }) => !shardIds.has(shard))) return 'files: a file belongs to no shard of the backup';
+  return accessFault(access);
+}
+
+/** Describes why roles and tokens must not be restored, or returns null. */
+export function accessFault(access: Manifest['access']): string | null {
   const roles = new Set(access?.roles.map(({ name }) => name));
   if (BUILT_IN_ROLES.some((name) => roles.has(name))) return 'access.roles: a built-in role is redefined';
   // Such a token would get whatever the destination's role of that name grants.
@@ -95,57 +102,67 @@ function inconsistencyOf({ shards, files, access }: Manifest): string | null {
 }
 
 /** Throws `BackupError` for a manifest that could not be read back. */
-export function encodeManifest(manifest: Manifest, cipher: Cipher | null): Buffer {
-  const { id, ...plain } = validate(manifest);
-  const contents = cipher?.seal(MANIFEST_FILE, Buffer.from(JSON.stringify(plain))).toString('base64') ?? plain;
+export const encodeManifest = (manifest: Manifest, cipher: Cipher | null): Buffer =>
+  encodeContents(validate(manifest), cipher, MANIFEST_FILE);
+
+/** Puts a manifest or a restore point into its envelope, to be stored under `name`. */
+export function encodeContents({ id, ...plain }: { readonly id: string }, cipher: Cipher | null, name: string): Buffer {
+  const contents = cipher?.seal(name, Buffer.from(JSON.stringify(plain))).toString('base64') ?? plain;
   const bytes = withChecksum({ format: FORMAT, version: VERSION, id, encryption: cipher && CIPHER, contents });
-  if (bytes.length > MAX_FILE_BYTES) throw invalid(`it is larger than ${MAX_FILE_BYTES} bytes`);
+  if (bytes.length > MAX_FILE_BYTES) throw invalid(`it is larger than ${MAX_FILE_BYTES} bytes`, name);
   return bytes;
 }
 
-/** The backup is encrypted, and its key was not given. */
+/** The given key, or the lack of one, does not fit the backup. */
 export class KeyError extends BackupError {}
 
 /** Checks and returns the part that needs no key. Throws `BackupError`. */
-export function decodeEnvelope(bytes: Buffer) {
-  const { sha256: _, ...fields } = parseObject(bytes);
-  if (!withChecksum(fields).equals(bytes)) throw new BackupError(`${MANIFEST_FILE} is corrupt: checksum mismatch`);
+export function decodeEnvelope(bytes: Buffer, name = MANIFEST_FILE) {
+  const { sha256: _, ...fields } = parseObject(bytes, name);
+  if (!withChecksum(fields).equals(bytes)) throw new BackupError(`${name} is corrupt: checksum mismatch`);
   const { format, version } = fields;
-  if (format !== FORMAT || typeof version !== 'number') throw invalid('it does not describe a Quorate backup');
+  if (format !== FORMAT || typeof version !== 'number') throw invalid('it does not describe a Quorate backup', name);
   if (version !== VERSION) throw tooNew(`format version ${version}`);
-  return parse(envelopeSchema, fields);
+  return parse(envelopeSchema, fields, name);
 }
 
 /** Throws `BackupError`. */
-export function decodeManifest(bytes: Buffer, secret: Buffer | null): Manifest {
-  const { id, encryption, contents } = decodeEnvelope(bytes);
+export const decodeManifest = (bytes: Buffer, secret: Buffer | null): Manifest =>
+  validate(decodeContents(decodeEnvelope(bytes), secret, MANIFEST_FILE));
+
+/** Returns the contents of an envelope, which the caller must validate. Throws `BackupError`. */
+export function decodeContents(
+  { id, encryption, contents }: z.infer<typeof envelopeSchema>,
+  secret: Buffer | null,
+  name: string,
+): object {
   // Otherwise, anyone who can write to the storage could replace an encrypted backup with a forged plain one.
-  if (encryption === null && secret !== null) throw new BackupError('the backup is not encrypted, but a key was given');
-  const plain = encryption === null ? objectOf(contents) : decrypt(contents, id, secret);
+  if (encryption === null && secret !== null) throw new KeyError('the backup is not encrypted, but a key was given');
+  const plain = encryption === null ? objectOf(contents) : decrypt(contents, id, secret, name);
   const { level } = plain;
   if (typeof level === 'number' && level > NEWEST_LEVEL) throw tooNew(`feature level ${level}`);
-  return validate({ ...plain, id });
+  return { ...plain, id };
 }
 
 const tooNew = (what: string) => new BackupError(`the backup has ${what}; use a newer version of quorate`);
 
-function decrypt(base64: unknown, id: string, secret: Buffer | null): Record<string, unknown> {
+function decrypt(base64: unknown, id: string, secret: Buffer | null, name: string): Record<string, unknown> {
   if (secret === null) throw new KeyError('the backup is encrypted; pass its key with --key-file');
-  if (typeof base64 !== 'string') throw invalid('contents: must be a string');
-  const plain = new Cipher(secret, id).open(MANIFEST_FILE, Buffer.from(base64, 'base64'));
+  if (typeof base64 !== 'string') throw invalid('contents: must be a string', name);
+  const plain = new Cipher(secret, id).open(name, Buffer.from(base64, 'base64'));
   if (plain === null) throw new KeyError('cannot decrypt the backup: wrong key, or the manifest was tampered with');
-  return parseObject(plain);
+  return parseObject(plain, name);
 }
 
 /** Spreading a long string instead would create a property for each character. */
 const objectOf = (value: unknown): Record<string, unknown> => (typeof value === 'object' ? { ...value } : {});
 
-function parseObject(bytes: Buffer): Record<string, unknown> {
+function parseObject(bytes: Buffer, name: string): Record<string, unknown> {
   const excess = exceededJsonLimit(bytes, MAX_VALUES);
-  if (excess !== null) throw new BackupError(`${MANIFEST_FILE} is corrupt: it ${excess}`);
+  if (excess !== null) throw new BackupError(`${name} is corrupt: it ${excess}`);
   try {
     return objectOf(JSON.parse(bytes.toString()));
   } catch {
-    throw new BackupError(`${MANIFEST_FILE} is corrupt or truncated: it is not valid JSON`);
+    throw new BackupError(`${name} is corrupt or truncated: it is not valid JSON`);
   }
 }

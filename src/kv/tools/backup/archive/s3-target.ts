@@ -3,7 +3,7 @@ import http from 'node:http';
 import https from 'node:https';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type BucketItem, Client, type ClientOptions, S3Error } from 'minio';
-import { BackupError, type Folder, MAX_FILE_BYTES, type Storage } from './target.js';
+import { BackupError, type Folder, MAX_FILE_BYTES, type Storage, StorageError } from './target.js';
 
 const IDLE_TIMEOUT_MS = 30_000;
 const RETRY_DELAYS_MS = [100, 400, 1_600, 3_200];
@@ -68,7 +68,7 @@ export class S3Target implements Storage {
         const { message, code } = error as NodeJS.ErrnoException;
         if (error instanceof S3Error || error instanceof BackupError || attempt === RETRY_DELAYS_MS.length) {
           const reason = message || code || 'the response is not from S3; check AWS_ENDPOINT_URL';
-          throw new BackupError(`cannot ${verb} s3://${this.#bucket}/${key}: ${reason}`);
+          throw new StorageError(`cannot ${verb} s3://${this.#bucket}/${key}: ${reason}`);
         }
         await sleep(RETRY_DELAYS_MS[attempt]);
       }

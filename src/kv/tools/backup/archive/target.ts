@@ -20,10 +20,32 @@ export interface Folder {
   readonly files: readonly { readonly name: string; readonly bytes: number; readonly modifiedMs: number }[];
 }
 
-/** A target that may hold further backups in folders. The name in `get` may then be a relative path. */
+/** A target that may hold further backups in folders. A file's name may then be a relative path. */
 export interface Storage extends Target {
-  /** @param path empty for the location itself, or else a relative path that ends with a slash */
+  /** @param path empty for the location itself, or else a relative path that ends with a slash and need not exist */
   list(path: string): Promise<Folder>;
+}
+
+/** Returns a folder of the storage as a target of its own. `path` ends with a slash. */
+export const folderOf = (storage: Target, path: string): Target => ({
+  location: `${storage.location.replace(/\/+$/, '')}/${path.slice(0, -1)}`,
+  put: (name, bytes) => storage.put(path + name, bytes),
+  get: (name) => storage.get(path + name),
+  remove: (name) => storage.remove(path + name),
+});
+
+const CONCURRENT_READS = 12;
+
+/** Yields the results of `read` in order. Reads ahead, because the latency of S3 would add up over many small files. */
+export async function* readAhead<T, R>(items: Iterable<T>, read: (item: T) => Promise<R>): AsyncGenerator<R> {
+  const reads: Promise<R>[] = [];
+  for (const item of items) {
+    reads.push(read(item));
+    // A failure is reported when its turn comes.
+    reads.at(-1)!.catch(() => undefined);
+    if (reads.length === CONCURRENT_READS) yield reads.shift()!;
+  }
+  yield* reads;
 }
 
 /** A backup cannot be written, read or restored. The message is meant for the operator. */
@@ -33,3 +55,6 @@ export class BackupError extends Error {
 
 /** The location has no manifest. */
 export class NoBackupError extends BackupError {}
+
+/** The storage has failed, which says nothing about the state of the backup. */
+export class StorageError extends BackupError {}

@@ -1,0 +1,89 @@
+/**
+ * Encodes the file that completes a restore point. Its name repeats enough of its contents that a listing alone shows
+ * which points can be restored. See "Restore points" in docs/design/backup.md.
+ *
+ *   path := "points/" hour "/" created "-" order "-" id "-" (previous_id | "none") "-" data_files ".json"
+ */
+import * as z from 'zod';
+import { MAX_REVISION } from '../../../api/admin/restore.js';
+import { accessSnapshot } from '../../../api/admin/roles-and-tokens.js';
+import { boundedArray, type Infer, shardId } from '../../../api/admin/schemas.js';
+import { Cipher, sha256 } from '../archive/cipher.js';
+import {
+  accessFault,
+  decodeContents,
+  decodeEnvelope,
+  encodeContents,
+  fileSchema,
+  manifestSchema,
+  parse,
+} from '../archive/manifest.js';
+import { BackupError, type Target } from '../archive/target.js';
+
+export const HOUR_MS = 3_600_000;
+const NAME = /^(\d{4})(\d\d)(\d\dT\d\d)(\d\d)(\d\d\.\d{3}Z)-(\d{1,15})-([0-9a-f]{16})-([0-9a-f]{16}|none)-(\d+)\.json$/;
+
+const count = z.int().min(0);
+const pointSchema = manifestSchema.pick({ id: true, cluster_id: true, level: true, created: true }).extend({
+  cluster_time_ms: count,
+  /** Milliseconds on a scale that only grows, even if clocks are set or the cluster is replaced. */
+  order: count,
+  interval_ms: count,
+  /** Null after a gap. The point then has no files, and needs a base of its own. */
+  previous: z.object({ name: z.string().refine((name) => parseName(name) !== null), sha256: z.string() }).nullable(),
+  /** True if a base was complete when the point was written. Tells a lost base from one that was never finished. */
+  had_base: z.boolean(),
+  positions: z.record(shardId, count),
+  /** The totals of the whole cut. */
+  keys: count,
+  bytes: count,
+  revision: count.max(MAX_REVISION),
+  /** Absent if the roles and tokens are those of the previous point. */
+  access: accessSnapshot.nullable().exactOptional(),
+  files: boundedArray(fileSchema.extend({ shard: z.string().regex(/^(changes|leases)$/) })),
+});
+export type Point = Infer<typeof pointSchema>;
+
+/** The contents of a point, and the name and checksum by which its successor refers to it. */
+export interface StoredPoint extends Point {
+  readonly name: string;
+  readonly sha256: string;
+}
+
+/** Holds a point's file and its data files. */
+export const pointFolder = (order: number): string => `points/${Math.floor(order / HOUR_MS)}/`;
+
+export const baseFolder = ({ order, id }: Pick<Point, 'order' | 'id'>): string => `bases/${order}-${id}/`;
+
+function nameOf({ created, order, id, previous, files }: Point): string {
+  const time = new Date(created).toISOString().replace(/[-:]/g, '');
+  return `${time}-${order}-${id}-${previous ? parseName(previous.name)!.id : 'none'}-${files.length}.json`;
+}
+
+/** Returns null if the name is not that of a point. */
+export function parseName(name: string) {
+  const [, year, month, hour, minute, second, order, id, previousId, files] = NAME.exec(name) ?? [];
+  const createdMs = id === undefined ? Number.NaN : Date.parse(`${year}-${month}-${hour}:${minute}:${second}`);
+  if (Number.isNaN(createdMs)) return null;
+  return { name, createdMs, order: Number(order), id: id!, previousId: previousId!, files: Number(files) };
+}
+
+/** Throws `BackupError` for a point that could not be read back. */
+export function encodePoint(point: Point, secret: Buffer | null): { stored: StoredPoint; bytes: Buffer } {
+  const name = nameOf(point);
+  const bytes = encodeContents(parse(pointSchema, point, name), secret && new Cipher(secret, point.id), name);
+  return { stored: { ...point, name, sha256: sha256(bytes) }, bytes };
+}
+
+/** Rejects with a `KeyError`, or with a `BackupError` that names the file. */
+export async function readPoint(storage: Target, name: string, secret: Buffer | null): Promise<StoredPoint> {
+  const { order, id } = parseName(name)!;
+  const bytes = await storage.get(pointFolder(order) + name);
+  if (bytes === null) throw new BackupError(`${name} is missing`);
+  const envelope = decodeEnvelope(bytes, name);
+  const point = envelope.id === id ? parse(pointSchema, decodeContents(envelope, secret, name), name) : null;
+  if (point === null || nameOf(point) !== name) throw new BackupError(`${name} has the contents of another file`);
+  const fault = accessFault(point.access ?? null);
+  if (fault !== null) throw new BackupError(`${name} is invalid: ${fault}`);
+  return { ...point, name, sha256: sha256(bytes) };
+}

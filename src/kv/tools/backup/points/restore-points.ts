@@ -1,0 +1,126 @@
+/** Chooses and verifies the restore points of a target. Every method rejects with `BackupError`. */
+import { overdueAfterMs } from '../../../api/admin/backup.js';
+import type { ProgressListener } from '../archive/backup-reader.js';
+import { KeyError, MANIFEST_FILE } from '../archive/manifest.js';
+import { BackupError, type Storage } from '../archive/target.js';
+import { type Catalog, type Chain, type Entry, readCatalog, type Span, spansOf, timeText } from './catalog.js';
+import { baseFolder, parseName, pointFolder, readPoint, type StoredPoint } from './point-file.js';
+import { isDamage, PointReader } from './point-reader.js';
+
+export class RestorePoints {
+  readonly catalog: Catalog;
+  readonly spans: readonly Span[];
+  readonly #storage: Storage;
+  readonly #secret: Buffer | null;
+
+  private constructor(storage: Storage, secret: Buffer | null, catalog: Catalog) {
+    this.catalog = catalog;
+    this.spans = spansOf(catalog);
+    this.#storage = storage;
+    this.#secret = secret;
+  }
+
+  /** Resolves to null if the target has no points. */
+  static async find(storage: Storage, secret: Buffer | null): Promise<RestorePoints | null> {
+    const catalog = await readCatalog(storage, secret);
+    return catalog.entries.length === 0 ? null : new RestorePoints(storage, secret, catalog);
+  }
+
+  /**
+   * Opens the newest point at or before a Unix time, or with null the newest of all. It never falls back to an older
+   * point because that one is damaged: the operator must choose to lose the writes in between.
+   */
+  async open(atMs: number | null): Promise<PointReader> {
+    const entry = await (atMs === null ? this.#newest() : this.#at(atMs));
+    return PointReader.open(this.#storage, entry, this.#secret);
+  }
+
+  /** Skips the points whose first base is still being copied, or never was. */
+  async #newest(): Promise<Entry> {
+    const chains = this.catalog.chains.toSorted((a, b) => b.entries.at(-1)!.order - a.entries.at(-1)!.order);
+    for (const chain of chains) {
+      const last = chain.entries.at(-1)!;
+      if (chain.base !== null) return last;
+      if (this.spans.length === 0 || (await this.#isBroken(chain)))
+        throw this.#outside(last.createdMs, await this.#missingFile(chain));
+    }
+    throw new Error('invariant: a span has no restorable chain');
+  }
+
+  async #at(atMs: number): Promise<Entry> {
+    const entries = this.catalog.entries.toSorted((a, b) => a.createdMs - b.createdMs);
+    if (this.spans.some(({ fromMs, toMs }) => fromMs <= atMs && atMs <= toMs))
+      return entries.findLast(({ createdMs, chain }) => createdMs <= atMs && chain.base !== null)!;
+    const at = entries.findLastIndex(({ createdMs }) => createdMs <= atMs);
+    const [before, after] = [entries[at], entries[at + 1]];
+    if (before === undefined) throw this.#outside(atMs);
+    if (before.chain.base === null) throw this.#outside(atMs, await this.#missingFile(before.chain));
+    const between = after && (await this.#read(after).catch(() => null))?.previous?.name;
+    if (between && between !== before.name && parseName(between)!.createdMs <= atMs)
+      throw this.#outside(atMs, `${between} is missing`);
+    // The last point of a span stands for the time until the next one was due. The next of the newest may be late.
+    const { interval_ms: intervalMs } = await this.#read(before);
+    if (atMs - before.createdMs > (after ? intervalMs : overdueAfterMs(intervalMs))) throw this.#outside(atMs);
+    return before;
+  }
+
+  #outside(atMs: number, cause = 'it is outside the restorable spans'): BackupError {
+    const nearest = [
+      this.spans.findLast(({ fromMs }) => fromMs <= atMs),
+      this.spans.find(({ fromMs }) => fromMs > atMs),
+    ];
+    const texts = nearest.flatMap((span) => (span ? `${timeText(span.fromMs)} to ${timeText(span.toMs)}` : []));
+    const choice = texts.length === 0 ? 'no full backup is complete' : `nearest restorable: ${texts.join(' and ')}`;
+    return new BackupError(`cannot restore the state of ${timeText(atMs)}: ${cause}; ${choice}`);
+  }
+
+  /** Reads every file. Resolves to the first problem of each damaged chain. */
+  async verify(onProgress?: ProgressListener): Promise<string[]> {
+    const { entries, bases } = this.catalog;
+    const continued = new Set(entries.map(({ previous }) => previous));
+    const ends = entries.filter((entry) => !continued.has(entry));
+    const problems = [...bases.values()].flatMap((base) =>
+      base.hasManifest && base.problem ? base.path + base.problem : [],
+    );
+    for (const [i, end] of ends.entries()) {
+      const problem = await this.#verifyUpTo(end, (share) => onProgress?.((i + share) / ends.length)).catch(
+        (error: unknown) => {
+          if (error instanceof KeyError) throw new KeyError(`${end.name}: ${error.message}`);
+          if (isDamage(error)) return error.message;
+          throw error;
+        },
+      );
+      // A chain may expire while it is being read. Its last point is then the first file to be deleted.
+      if (problem !== null && (await this.#storage.get(pointFolder(end.order) + end.name))) problems.push(problem);
+    }
+    return [...new Set(problems)];
+  }
+
+  async #verifyUpTo(end: Entry, onProgress: ProgressListener): Promise<string | null> {
+    const { chain } = end;
+    if (chain.base === null) return (await this.#isBroken(chain)) ? this.#missingFile(chain) : null;
+    await (await PointReader.open(this.#storage, end, this.#secret)).verify(onProgress, true);
+    return null;
+  }
+
+  /** True if a chain without a base could once be restored. */
+  async #isBroken({ entries }: Chain): Promise<boolean> {
+    const base = this.catalog.bases.get(baseFolder(parseName(entries[0]!.name)!));
+    return base?.hasManifest || (await this.#read(entries.at(-1)!)).had_base;
+  }
+
+  /** Names what the first point of a chain without a base lacks. */
+  async #missingFile({ entries }: Chain): Promise<string> {
+    const point = await this.#read(entries[0]!);
+    const base = this.catalog.bases.get(baseFolder(point));
+    const { files } = await this.#storage.list(pointFolder(point.order));
+    const lacking = point.files.find((file) => !files.some(({ name }) => name === file.name));
+    if (lacking !== undefined) return `backup file ${lacking.name} is missing`;
+    if (base === undefined && point.previous) return `${point.previous.name}, which ${point.name} follows, is missing`;
+    return baseFolder(point) + (base?.problem ?? `${MANIFEST_FILE} is missing`);
+  }
+
+  #read({ name }: Entry): Promise<StoredPoint> {
+    return readPoint(this.#storage, name, this.#secret);
+  }
+}
