@@ -6,6 +6,7 @@ import type { KeyRange } from '../api/index.js';
 export const BUILT_IN_ROLES = new Map<string, readonly Grant[]>([
   ['admin', [{ prefix: '', access: 'readwrite' }]],
   ['monitor', []],
+  ['backup', []],
 ]);
 
 const rangeOfGrant = ({ prefix, prefix_encoding }: Grant): KeyRange =>
@@ -65,6 +66,8 @@ export function createPrincipal(
     keys: roles.some(({ grants }) => grants.length > 0),
     writes: roles.some(({ readwrite }) => readwrite.length > 0),
     monitor: admin || identity.roles.includes('monitor'),
+    // Release 0.3.0 let users define a role of this name. Its tokens must not gain access to all data by an upgrade.
+    backup: admin || (identity.roles.includes('backup') && !stored?.has('backup')),
     admin,
   };
   return {
@@ -91,6 +94,7 @@ function lowestLimits(roles: readonly Role[]): Limits {
 export function describeUnmet(required: Requirement): string {
   if (required === 'keys') return 'the token has no access to keys';
   if (required === 'writes') return 'the token may not write any key';
+  if (required === 'backup') return 'this request needs the admin role or the built-in backup role';
   if (typeof required === 'string') return `this request needs the ${required} role`;
   const verb = required.access === 'read' ? 'read' : 'write';
   return Buffer.isBuffer(required.keys)

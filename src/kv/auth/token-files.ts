@@ -1,5 +1,5 @@
 /**
- * Loads the root and monitor tokens from a node's files. They need no controller, so they work when quorum is lost.
+ * Loads the tokens in a node's files. They need no controller, so they work when quorum is lost.
  * A file has one token or `sha256:<hash>` per line, and may have comment lines that start with `#`.
  */
 import { readFileSync } from 'node:fs';
@@ -11,9 +11,6 @@ import { type AuthSettings, hashToken } from './authenticator.js';
 import { createPrincipal } from './principal.js';
 
 const RELOAD_MS = 1_000;
-
-const ROOT = createPrincipal({ id: null, name: 'root', roles: ['admin'], expiresMs: null });
-const MONITOR = createPrincipal({ id: null, name: 'monitor', roles: ['monitor'], expiresMs: null });
 
 /** Returns the hashes of a token file's tokens. Errors never quote a line, because it may be a secret. */
 function parseHashes(text: string): string[] {
@@ -63,13 +60,13 @@ function followFile(setting: string, path: string, clock: Clock, event: EventSin
  * @throws if a file is unreadable or malformed
  */
 export function loadAuthSettings(config: AuthConfig, clock: Clock, event: EventSink): AuthSettings {
-  const { rootTokenFile, monitorTokenFile, cacheMs } = config;
-  const isRoot = followFile('auth.root_token_file', rootTokenFile, clock, event);
-  const isMonitor =
-    monitorTokenFile === null ? null : followFile('auth.monitor_token_file', monitorTokenFile, clock, event);
-  const findLocal = (hash: string): Principal | undefined => {
-    if (isRoot(hash)) return ROOT;
-    return isMonitor?.(hash) ? MONITOR : undefined;
+  const follow = (name: string, role: string, path: string | null) => {
+    const principal = createPrincipal({ id: null, name, roles: [role], expiresMs: null });
+    const has = path === null ? null : followFile(`auth.${name}_token_file`, path, clock, event);
+    return (hash: string): Principal | undefined => (has?.(hash) ? principal : undefined);
   };
-  return { findLocal, cacheMs };
+  const root = follow('root', 'admin', config.rootTokenFile);
+  const monitor = follow('monitor', 'monitor', config.monitorTokenFile);
+  const backup = follow('backup', 'backup', config.backupTokenFile);
+  return { findLocal: (hash) => root(hash) ?? monitor(hash) ?? backup(hash), cacheMs: config.cacheMs };
 }

@@ -147,6 +147,7 @@ export const configSchema = z.strictObject({
     .strictObject({
       root_token_file: tokenFile,
       monitor_token_file: tokenFile.optional(),
+      backup_token_file: tokenFile.optional(),
       cache_ms: integer(2_000, 604_800_000).default(300_000),
     })
     .optional(),

@@ -64,6 +64,7 @@ export const SETTINGS: readonly Setting[] = [
   { path: 'limits.watchers', kind: 'integer', describe: 'Maximum open watches before new ones get 429' },
   { path: 'auth.root_token_file', kind: 'text', describe: 'File with the root token; enables authentication' },
   { path: 'auth.monitor_token_file', kind: 'text', describe: 'File with a token for metrics and cluster status' },
+  { path: 'auth.backup_token_file', kind: 'text', describe: 'File with a token for taking backups' },
   { path: 'auth.cache_ms', kind: 'integer', describe: 'How long tokens are trusted without reaching the controller' },
   { path: 'watch.retention_ms', kind: 'integer', describe: 'How long changes are kept for watches to resume' },
   { path: 'watch.history_bytes', kind: 'text', describe: 'Maximum size of the change history per shard' },

@@ -36,6 +36,7 @@ export interface BootstrapConfig {
 export interface AuthConfig {
   readonly rootTokenFile: string;
   readonly monitorTokenFile: string | null;
+  readonly backupTokenFile: string | null;
   readonly cacheMs: number;
 }
 
@@ -164,7 +165,7 @@ function overlay(tree: Fields, { file, env, flags }: ConfigSources): Overlay {
 function authOf({ auth }: CheckedConfig): AuthConfig | null {
   if (auth === undefined) return null;
   const { root_token_file: rootTokenFile, monitor_token_file: monitorTokenFile = null, cache_ms: cacheMs } = auth;
-  return { rootTokenFile, monitorTokenFile, cacheMs };
+  return { rootTokenFile, monitorTokenFile, backupTokenFile: auth.backup_token_file ?? null, cacheMs };
 }
 
 function tlsFilesOf({ id, tls }: CheckedConfig): TlsFiles | null {

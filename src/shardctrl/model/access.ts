@@ -4,7 +4,12 @@ import * as z from 'zod';
 /** Limit on the JSON of all roles and tokens, which every node fetches after a change. About 10,000 tokens. */
 export const MAX_ACCESS_BYTES = 2 * 1024 * 1024;
 
-export const isBuiltInRole = (name: string): boolean => name === 'admin' || name === 'monitor';
+/** Built in from feature level 2 on. Release 0.3.0 did not reserve the name, so a stored role can shadow it. */
+export const BACKUP_ROLE = 'backup';
+
+/** True if a token has the role `backup`, and none of `roles` shadows the built-in role. */
+export const usesBuiltInBackupRole = (roles: readonly StoredRole[], tokens: readonly StoredToken[]): boolean =>
+  tokens.some((token) => token.roles.includes(BACKUP_ROLE)) && !roles.some((role) => role.name === BACKUP_ROLE);
 
 const name = z.string().min(1).max(128);
 

@@ -24,6 +24,7 @@ export async function secureCluster({
 }: {
   nodes?: number;
   seed?: number;
+  level?: number;
   open?: boolean;
 } = {}) {
   const auth = open ? {} : { auth: authSettings(CACHE_MS) };

@@ -1,5 +1,6 @@
 /** Tries every route of the route tables with every kind of token. A new admin route needs no change here. */
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
+import { backupRoutes } from '../../../src/kv/api/admin/backup.js';
 import { createEndpoints } from '../../../src/kv/server/http/admin/endpoints.js';
 import { DATA_ROUTES } from '../../../src/kv/server/http/data/routes.js';
 import { ROOT_TOKEN } from '../../support/sim-auth.js';
@@ -16,6 +17,7 @@ const TOKENS = {
   reader: api.issue(['reader']),
   app: api.issue(['app']),
   monitor: api.issue(['monitor']),
+  backup: api.issue(['backup']),
   admin: api.issue(['admin']),
   root: ROOT_TOKEN,
 };
@@ -23,12 +25,13 @@ const INVALID = ['none', 'malformed', 'expired', 'revoked'];
 const ADMINS = ['admin', 'root'];
 const ALLOWED = {
   public: Object.keys(TOKENS),
-  authenticated: ['roleless', 'other', 'reader', 'app', 'monitor', ...ADMINS],
+  authenticated: ['roleless', 'other', 'reader', 'app', 'monitor', 'backup', ...ADMINS],
   keys: ['other', 'reader', 'app', ...ADMINS],
   read: ['reader', 'app', ...ADMINS],
   write: ['app', ...ADMINS],
   writes: ['other', 'app', ...ADMINS],
   monitor: ['monitor', ...ADMINS],
+  backup: ['backup', ...ADMINS],
   admin: ADMINS,
 };
 
@@ -110,5 +113,8 @@ it('declares no more than intended for callers without the admin role', () => {
     '/openapi.json',
   ]);
   expect(open('monitor').filter((path) => /roles|tokens|access|pages/.test(path))).toEqual([]);
-  expect(endpoints.filter(({ method, permission }) => method !== 'GET' && permission !== 'admin')).toEqual([]);
+  const others = endpoints.filter(({ path }) => !Object.values(backupRoutes).some((route) => route.path === path));
+  expect(others.filter(({ permission }) => permission === 'backup')).toMatchObject([{ path: '/v1/admin/access' }]);
+  expect(others.filter(({ method, permission }) => method !== 'GET' && permission !== 'admin')).toEqual([]);
+  expect(Object.values(backupRoutes).filter(({ permission }) => permission !== 'backup')).toEqual([]);
 });

@@ -1,4 +1,4 @@
-/** Loading and reloading the root token file. */
+/** Loading and reloading token files. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
@@ -15,7 +15,7 @@ function load(content: string, rootTokenFile = file) {
   writeFileSync(file, content);
   const scheduler = new SimScheduler();
   const levels: string[] = [];
-  const config = { rootTokenFile, monitorTokenFile: null, cacheMs: 0 };
+  const config = { rootTokenFile, monitorTokenFile: null, backupTokenFile: null, cacheMs: 0 };
   const { findLocal } = loadAuthSettings(config, new SimClock(scheduler), (level) => levels.push(level));
   const acceptedAfter = async (text: string) => {
     writeFileSync(file, text);
@@ -41,4 +41,12 @@ it.each(['hunter2', `sha256:${'0'.repeat(63)}`])('refuses to start with the line
 
 it('refuses to start without the file', () => {
   expect(() => load(OLD, `qrt_${'a'.repeat(43)}`)).toThrow('auth.root_token_file: cannot use [token]: no such file');
+});
+
+it('lets the token of the backup file take backups and nothing else', () => {
+  const config = { rootTokenFile: file, monitorTokenFile: null, backupTokenFile: join(dir, 'backup'), cacheMs: 0 };
+  writeFileSync(file, OLD);
+  writeFileSync(config.backupTokenFile, NEW);
+  const principal = loadAuthSettings(config, new SimClock(new SimScheduler()), () => {}).findLocal(hashToken(NEW))!;
+  expect((['keys', 'writes', 'monitor', 'backup', 'admin'] as const).filter(principal.allows)).toEqual(['backup']);
 });

@@ -60,7 +60,7 @@ export const backupRoutes = {
     method: 'POST',
     path: '/v1/admin/backups',
     summary: 'Pin a view of every shard as of one instant, for 30 s unless renewed',
-    permission: 'admin',
+    permission: 'backup',
     body: z.strictObject({
       max_pause_ms: integerIn(1, 5_000).default(500).describe('The longest time that writes may be paused'),
       point: z
@@ -74,7 +74,7 @@ export const backupRoutes = {
     method: 'GET',
     path: '/v1/admin/backups/{id}/pages',
     summary: 'Read a page of records from a pinned view',
-    permission: 'admin',
+    permission: 'backup',
     audit: 'none',
     params,
     query: z.object({
@@ -121,7 +121,7 @@ export const backupRoutes = {
     method: 'PUT',
     path: '/v1/admin/backups/{id}/lease',
     summary: "Keep a backup's remaining views for another 30 s",
-    permission: 'admin',
+    permission: 'backup',
     audit: 'none',
     params,
     response: lease,
@@ -130,7 +130,7 @@ export const backupRoutes = {
     method: 'DELETE',
     path: '/v1/admin/backups/{id}/lease',
     summary: "Release a backup's views",
-    permission: 'admin',
+    permission: 'backup',
     params,
     response: lease,
   },
@@ -138,7 +138,7 @@ export const backupRoutes = {
     method: 'PUT',
     path: '/v1/admin/last-backup',
     summary: 'Report a completed backup for monitoring; the cluster keeps the newest',
-    permission: 'admin',
+    permission: 'backup',
     audit: 'body',
     body: z.strictObject({
       ...lastBackup.shape,

@@ -184,7 +184,7 @@ export const accessRoutes = {
     method: 'GET',
     path: '/v1/admin/access',
     summary: 'Export the roles and token hashes',
-    permission: 'admin',
+    permission: 'backup',
     response: accessSnapshot,
   },
   importAccess: {

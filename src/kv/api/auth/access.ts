@@ -4,9 +4,10 @@ import type { ApiError, Failure } from '../result.js';
 
 /**
  * `authenticated` is any valid token, `keys` one with at least one grant, and `writes` one that may write some key.
- * `monitor` routes change nothing and reveal no keys. The `admin` role has every permission.
+ * `monitor` routes change nothing and reveal no keys. `backup` routes export all data, but change no key.
+ * The `admin` role has every permission.
  */
-export type Permission = 'authenticated' | 'keys' | 'monitor' | 'admin';
+export type Permission = 'authenticated' | 'keys' | 'monitor' | 'backup' | 'admin';
 
 export type Access = 'read' | 'readwrite';
 

@@ -4,7 +4,11 @@ import type { Colors } from '../common/output.js';
 import { byteText, printable } from './format.js';
 import { renderTable } from './table.js';
 
-const BUILT_IN: Readonly<Record<string, string>> = { admin: 'everything', monitor: 'cluster state and metrics' };
+const BUILT_IN: Readonly<Record<string, string>> = {
+  admin: 'everything',
+  monitor: 'cluster state and metrics',
+  backup: 'taking backups',
+};
 
 const columns = (...titles: string[]) => titles.map((title) => ({ title }));
 

@@ -15,7 +15,11 @@ export interface AccessProps {
   refresh(): void;
 }
 
-const BUILT_IN: Readonly<Record<string, string>> = { admin: 'Everything', monitor: 'Cluster state and metrics' };
+const BUILT_IN: Readonly<Record<string, string>> = {
+  admin: 'Everything',
+  monitor: 'Cluster state and metrics',
+  backup: 'Taking backups',
+};
 const MAX_NAMED_HOLDERS = 5;
 
 export function Roles({ roles, tokens, refresh }: AccessProps) {

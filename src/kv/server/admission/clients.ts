@@ -126,7 +126,8 @@ export class Clients {
   of(principal: Principal | null, address: string | undefined, isAdminRoute: boolean): Client {
     if (principal === null) return this.#get(`anonymous ${address}`, this.pools.anonymous);
     const name = principal === ANONYMOUS ? `address ${address}` : (principal.id ?? principal.name);
-    if (isAdminRoute && principal.allows('monitor')) return this.#get(`admin ${name}`, this.pools.admin);
+    const usesAdminPool = isAdminRoute && (principal.allows('monitor') || principal.allows('backup'));
+    if (usesAdminPool) return this.#get(`admin ${name}`, this.pools.admin);
     const client = this.#get(name, this.pools.data);
     client.limits = principal.limits;
     return client;

@@ -1,8 +1,8 @@
 /** Commands that change roles and tokens. See docs/design/access-control.md. */
 import * as z from 'zod';
 import {
+  BACKUP_ROLE,
   type ImportOutcome,
-  isBuiltInRole,
   isExpiredToken,
   MAX_ACCESS_BYTES,
   roleSchema,
@@ -10,10 +10,15 @@ import {
   type StoredToken,
   tokenId,
   tokenSchema,
+  usesBuiltInBackupRole,
 } from '../../model/access.js';
-import type { AccessState } from '../access-state.js';
+import { LEVEL_2 } from '../../model/feature-level.js';
+import type { ControllerState } from '../controller-state.js';
 import { defineCommand, type EntryContext, field } from './define.js';
 import type { ControllerResult } from './result.js';
+
+const isBuiltInRole = ({ access, level }: ControllerState, name: string): boolean =>
+  name === 'admin' || name === 'monitor' || (name === BACKUP_ROLE && level >= LEVEL_2 && !access.roles.has(name));
 
 const builtIn = (name: string) => ({ kind: 'nothing', detail: `the role ${name} is built in` }) as const;
 
@@ -23,18 +28,21 @@ interface Entries {
   readonly roles: readonly StoredRole[];
   readonly tokens: readonly StoredToken[];
   readonly dryRun?: boolean;
+  /** Lets `roles` shadow the built-in role `backup`. */
+  readonly mayShadow?: boolean;
 }
 
 /** Stores all of the roles and tokens or none, replacing any with the same name or id. Drops expired tokens. */
 function store(
-  access: AccessState,
-  { roles, tokens, dryRun }: Entries,
+  state: ControllerState,
+  { roles, tokens, dryRun, mayShadow }: Entries,
   { timestampMs, unixMs }: EntryContext,
 ): ControllerResult {
-  const reserved = roles.find(({ name }) => isBuiltInRole(name));
+  const { access } = state;
+  const reserved = roles.find(({ name }) => isBuiltInRole(state, name) && !(mayShadow && name === BACKUP_ROLE));
   if (reserved !== undefined) return builtIn(reserved.name);
   const added = new Set(roles.map(({ name }) => name));
-  const exists = (name: string): boolean => isBuiltInRole(name) || added.has(name) || access.roles.has(name);
+  const exists = (name: string): boolean => isBuiltInRole(state, name) || added.has(name) || access.roles.has(name);
   const unknown = tokens.flatMap((token) => token.roles).find((name) => !exists(name));
   if (unknown !== undefined) return { kind: 'unknown_role', role: unknown };
   const fits = (): boolean => access.roles.bytesWith(roles) + access.tokens.bytesWith(tokens) <= MAX_ACCESS_BYTES;
@@ -52,9 +60,19 @@ function store(
   return { kind: 'ok' };
 }
 
-export const putAccess = defineCommand('put_access', entries, ({ access }, command, entry) =>
-  store(access, command, entry),
-);
+export const putAccess = defineCommand('put_access', entries, (state, command, entry) => store(state, command, entry));
+
+/** Explains why an import would give a stored role's grants to tokens of the built-in role `backup`, or returns null. */
+function backupRoleConflict(cluster: Entries, imported: Entries): string | null {
+  const shadows = (a: Entries, b: Entries): boolean =>
+    a.roles.some(({ name }) => name === BACKUP_ROLE) && usesBuiltInBackupRole(b.roles, b.tokens);
+  if (shadows(imported, cluster)) {
+    return 'cannot import a role named backup while tokens have the built-in role; revoke those tokens first';
+  }
+  return shadows(cluster, imported)
+    ? "cannot import tokens of the built-in role backup; delete the cluster's own role of that name first"
+    : null;
+}
 
 /** Both values come from the same schema, so their properties have the same order. */
 const isSame = (a: object, b: object): boolean => JSON.stringify(a) === JSON.stringify(b);
@@ -66,7 +84,8 @@ const isSame = (a: object, b: object): boolean => JSON.stringify(a) === JSON.str
 export const importAccess = defineCommand(
   'import_access',
   { ...entries, keepUsedRoles: z.boolean(), dryRun: z.boolean() },
-  ({ access }, { roles, tokens, keepUsedRoles, dryRun }, entry) => {
+  (state, { roles, tokens, keepUsedRoles, dryRun }, entry) => {
+    const { access } = state;
     const nowMs = Math.min(entry.timestampMs, entry.unixMs);
     const valid = access.tokens.all().filter((token) => !isExpiredToken(token, nowMs));
     const used = new Set(valid.flatMap((token) => token.roles));
@@ -86,14 +105,17 @@ export const importAccess = defineCommand(
       roles: roles.filter((_, i) => ofRoles[i] !== 'kept'),
       tokens: tokens.filter((_, i) => ofTokens[i] === 'added'),
     };
-    const result = store(access, { ...changes, dryRun }, entry);
+    const conflict = backupRoleConflict({ roles: access.roles.all(), tokens: valid }, { ...changes, roles });
+    if (conflict !== null && state.level >= LEVEL_2) return { kind: 'nothing', detail: conflict };
+    const result = store(state, { ...changes, dryRun, mayShadow: true }, entry);
     return result.kind === 'ok' ? { kind: 'imported', roles: ofRoles, tokens: ofTokens } : result;
   },
 );
 
 /** Also takes the role from its tokens, so that a later role of the same name grants them nothing. */
-export const deleteRole = defineCommand('delete_role', { name: field.name }, ({ access }, { name }) => {
-  if (isBuiltInRole(name)) return builtIn(name);
+export const deleteRole = defineCommand('delete_role', { name: field.name }, (state, { name }) => {
+  const { access } = state;
+  if (isBuiltInRole(state, name)) return builtIn(name);
   if (!access.roles.delete(name)) return { kind: 'unknown_role', role: name };
   for (const token of access.tokens.all().filter(({ roles }) => roles.includes(name))) {
     access.tokens.put({ ...token, roles: token.roles.filter((role) => role !== name) });

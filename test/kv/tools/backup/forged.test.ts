@@ -76,6 +76,14 @@ it.each([
   await expect(verify(forge(await sample(), path, value))).rejects.toThrow(problem);
 });
 
+it.each([
+  ['built in', []],
+  ['user-defined, as release 0.3.0 allowed', [{ ...ROLE, name: 'backup' }]],
+])('accepts tokens whose role backup is %s', async (_, roles) => {
+  const access = { roles, tokens: [{ ...TOKEN, roles: ['backup'] }] };
+  expect((await verify(forge(await sample(), 'contents.access', access))).manifest.access).toEqual(access);
+});
+
 it('rejects a file that is listed twice, and deeply nested JSON', async () => {
   const target = await sample();
   forge(target, 'contents.files.1', manifestOf(target).contents.files[0]);

@@ -15,7 +15,9 @@ const VERSION = 1;
 
 /** Above what a valid manifest of `MAX_FILE_BYTES` has. */
 const MAX_VALUES = 2_000_000;
-const BUILT_IN_ROLES = ['admin', 'monitor'];
+/** A backup may define the role `backup`, which was not built in up to release 0.3.0. */
+const RESERVED_ROLES = ['admin', 'monitor'];
+const BUILT_IN_ROLES = [...RESERVED_ROLES, 'backup'];
 
 const count = z.int().min(0);
 const backupId = z.string().regex(/^[0-9a-f]{16}$/);
@@ -94,7 +96,7 @@ function inconsistencyOf({ shards, files, access }: Manifest): string | null {
 /** Describes why roles and tokens must not be restored, or returns null. */
 export function accessFault(access: Manifest['access']): string | null {
   const roles = new Set(access?.roles.map(({ name }) => name));
-  if (BUILT_IN_ROLES.some((name) => roles.has(name))) return 'access.roles: a built-in role is redefined';
+  if (RESERVED_ROLES.some((name) => roles.has(name))) return 'access.roles: a built-in role is redefined';
   // Such a token would get whatever the destination's role of that name grants.
   const isForeign = (role: string): boolean => !roles.has(role) && !BUILT_IN_ROLES.includes(role);
   const foreign = access?.tokens.flatMap((token) => token.roles).find(isForeign);
