@@ -49,7 +49,7 @@ tls:
   nodeSecret: ""
 
 auth:
-  # A Secret with root.token and monitor.token. Default: generated at installation.
+  # A Secret with root.token, monitor.token and, if backups are enabled, backup.token. Default: generated at installation.
   tokenSecret: ""
 
 persistence:
@@ -99,10 +99,15 @@ serviceMonitor:
   interval: 15s
   labels: {}
 
+# Backs up continuously, so that the cluster or a prefix can be restored to a point in time.
 backup:
   enabled: false
-  schedule: "0 2 * * *"
-  # Each backup goes into a new folder of either target (s3://bucket/path) or the PersistentVolumeClaim claimName.
+  # The time between restore points, and how far back they reach.
+  interval: 10s
+  keep: 7d
+  # With a schedule, such as "0 2 * * *", a CronJob takes full backups instead, and deletes nothing.
+  schedule: ""
+  # Backups go to either target (s3://bucket/path) or the PersistentVolumeClaim claimName.
   target: ""
   claimName: ""
   # A Secret with AWS_* variables.
@@ -110,6 +115,7 @@ backup:
   # A Secret whose backup.key encrypts the backups.
   keySecret: ""
   serviceAccountName: ""
+  # The time limit of a scheduled backup.
   timeoutSeconds: 21600
   resources:
     requests: { cpu: 100m, memory: 256Mi }

@@ -25,10 +25,12 @@ metadata:
   {{- include "quorate.metadata" (list . "-tokens") | nindent 2 }}
   annotations: { helm.sh/resource-policy: keep }
 data:
-  {{- with lookup "v1" "Secret" .Release.Namespace (include "quorate.tokenSecret" .) }}
-  {{- toYaml .data | nindent 2 }}
-  {{- else }}
-  monitor.token: {{ randAlphaNum 43 | b64enc }}
-  root.token: {{ randAlphaNum 43 | b64enc }}
+  {{- /* The Secret of an older chart lacks backup.token. */}}
+  {{- $tokens := (lookup "v1" "Secret" .Release.Namespace (include "quorate.tokenSecret" .)).data | default dict }}
+  {{- range list "backup.token" "monitor.token" "root.token" }}
+    {{- if not (hasKey $tokens .) }}
+      {{- $_ := set $tokens . (randAlphaNum 43 | b64enc) }}
+    {{- end }}
   {{- end }}
+  {{- toYaml $tokens | nindent 2 }}
 {{- end }}

@@ -91,6 +91,10 @@ spec:
             {{- if not (or (eq $autoSplit "off") $defaults.auto_split) }}
             - { name: QUORATE_DEFAULTS_AUTO_SPLIT, value: "{{ $autoSplit }}" }
             {{- end }}
+            {{- /* A user's own Secret needs this token only for backups. */}}
+            {{- if and (not .Values.insecure) (or .Values.backup.enabled (not .Values.auth.tokenSecret)) }}
+            - { name: QUORATE_AUTH_BACKUP_TOKEN_FILE, value: /etc/quorate/access/backup.token }
+            {{- end }}
             {{- include "quorate.clientEnv" (list . "localhost") | nindent 12 }}
             {{- with .Values.env }}
             {{- toYaml . | nindent 12 }}

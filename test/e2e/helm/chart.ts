@@ -3,7 +3,7 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { parseAllDocuments } from 'yaml';
 
-const CHART = join(import.meta.dirname, '../../../deploy/helm');
+export const CHART = join(import.meta.dirname, '../../../deploy/helm');
 
 export type ProbeName = 'startupProbe' | 'readinessProbe' | 'livenessProbe';
 

@@ -97,9 +97,25 @@ describe('a release', () => {
     await until('a replica on the pod', WAIT_MS, () => hasReplica(pod(3)), 1_000);
   });
 
-  test('the backup job reaches the cluster through its Service', async () => {
+  test('the backup pod writes restore points, with a token that cannot delete keys', async ({ onTestFinished }) => {
     pod(1).publish('quorate.test.svc');
-    const { spec } = find(manifests, 'CronJob', 'quorate-backup').spec.jobTemplate.spec.template;
+    const { spec } = find(manifests, 'Deployment', 'quorate-backup').spec.template;
+    const backup = new LocalPod(dir, manifests, 'continuous-backup', spec);
+    onTestFinished(() => backup.kill());
+    await backup.start();
+    const hasPoint = async () => (await pod(2).exec(['status'])).includes('last restore point');
+    await until('a restore point', WAIT_MS, hasPoint, 1_000);
+    await backup.kill();
+    await expect(backup.exec(['del', 'greeting'])).rejects.toThrow('no access to keys');
+    await pod(0).exec(['del', 'greeting']);
+    await pod(0).exec(['restore', backup.claim, '--prefix=greeting']);
+    expect(await pod(0).exec(['get', 'greeting'])).toBe('hello');
+  });
+
+  test('the scheduled backup job reaches the cluster through its Service', async () => {
+    pod(1).publish('quorate.test.svc');
+    const scheduled = render({ backup: { ...VALUES.backup, schedule: '0 2 * * *' } });
+    const { spec } = find(scheduled, 'CronJob', 'quorate-backup').spec.jobTemplate.spec.template;
     const job = new LocalPod(dir, manifests, 'backup', spec);
     await job.run(spec.containers[0]);
     await job.exec(['backup', 'verify', join(job.claim, readdirSync(job.claim).sort()[0]!)]);

@@ -18,6 +18,7 @@ beforeEach(({ skip }) => skip(!hasHelm, 'helm is not installed'));
 test.each([
   ['the defaults', {}],
   ['all options', EXTRAS],
+  ['scheduled backups', { backup: { ...EXTRAS.backup, schedule: '0 2 * * *' } }],
   ['insecure', { ...EXTRAS, insecure: true }],
   ['existing certificates', { ...EXTRAS, tls: { nodeSecret: 'nodes' } }],
 ])('passes helm lint with %s', (_, values) => {
@@ -32,6 +33,7 @@ test.each([
   [{ bootstrap: { members: 5 } }, 'replicaCount: must be at least bootstrap.members'],
   [{ bootstrap: { replicas: 5 } }, 'bootstrap.replicas: must be at most'],
   [{ backup: { enabled: true } }, 'set either target or claimName'],
+  [{ backup: { keep: 'a week' } }, 'keep'],
 ])('rejects %j', (values, message) => {
   expect(() => render(values)).toThrow(message);
 });
