@@ -27,17 +27,11 @@ function guideSteps(): { script: string; expected: string[] }[] {
 
 /** Commands that follow the guide, to check what it claims without showing it. */
 const CHECKS = {
-  retention: `cd /var/backups/quorate
-    install -d -o quorate-backup 20200101T020000Z 20200102T020000Z notes
-    touch -d '16 days ago' 20200101T020000Z notes
-    touch -d '14 days ago' 20200102T020000Z
-    chmod 0 /etc/quorate-backup/backup.key
-    if systemctl start quorate-backup; then exit 1; fi
-    test -e 20200101T020000Z
-    chmod 600 /etc/quorate-backup/backup.key
-    systemctl start quorate-backup
-    ls`,
-  withoutKey: 'quorate backup verify $backup 2>&1 || true',
+  backupToken: 'quorate del shop/greeting --token-file /etc/quorate-backup/backup.token 2>&1 || true',
+  laterWrite: `quorate put shop/later 1
+    isBackedUp() { quorate restore /var/backups/quorate --key-file backup.key --prefix shop/later --dry-run | grep '1 key'; }
+    retry isBackedUp`,
+  withoutKey: 'quorate backup verify /var/backups/quorate 2>&1 || true',
   secrets: 'ssh root@$HOST1 "cd /etc/quorate/certs; stat -c \'%n %U %a\' *"',
   rules: 'curl -fsS http://localhost:9090/api/v1/rules',
   events: 'quorate events --limit 1000',
@@ -68,12 +62,13 @@ it('the production guide ends in a healthy cluster and a restored backup', async
   }
   expect(steps.find(({ script }) => script.includes('quorate restore'))?.expected).toEqual(['restored 1 key']);
   const outputOf = (check: keyof typeof CHECKS): string => outputs[scripts.indexOf(CHECKS[check])]!;
-  expect(outputOf('retention')).toMatch(/^20200102T020000Z\n(\d{8}T\d{6}Z\n){2}notes\n$/);
+  expect(outputOf('backupToken')).toContain('no access to keys');
+  expect(outputOf('laterWrite')).toContain('1 key');
   expect(outputOf('withoutKey')).toContain('encrypted');
   expect(outputOf('secrets').match(/^\S+\.(key|token) .*/gm)).toEqual(
     ['monitor.token', 'n1.key', 'n4.key', 'root.token'].map((name) => `${name} quorate 600`),
   );
-  expect(outputOf('rules')).toContain('QuorateBackupOverdue');
+  expect(outputOf('rules')).toContain('QuorateRestorePointOverdue');
   expect(outputOf('events')).not.toContain('the certificate lacks');
   const { nodes, shards }: ClusterView = JSON.parse(outputOf('status'));
   const hostOf = (id: string) => nodes.find((node) => node.id === id)!.peer.split(':')[0];
@@ -87,7 +82,7 @@ it('systemd accepts the units', ({ skip }) => {
   onTestFinished(() => project.remove());
   mkdirSync(project.path('bin'));
   symlinkSync(PROGRAM, project.path('bin/quorate'));
-  const units = 'quorate@.service quorate-backup.service quorate-backup.timer';
+  const units = 'quorate@.service quorate-backup.service';
   const script = `mount --bind ${project.path('bin')} /usr/local/sbin && systemd-analyze verify ${units} 2>&1`;
   const { status, stdout } = spawnSync('unshare', ['--mount', 'sh', '-c', script], { cwd: join(ROOT, 'deploy') });
   // An unknown setting only causes a warning.
