@@ -68,7 +68,7 @@ it('the production guide ends in a healthy cluster and a restored backup', async
   expect(outputOf('secrets').match(/^\S+\.(key|token) .*/gm)).toEqual(
     ['monitor.token', 'n1.key', 'n4.key', 'root.token'].map((name) => `${name} quorate 600`),
   );
-  expect(outputOf('rules')).toContain('QuorateRestorePointOverdue');
+  expect(outputOf('rules')).toContain('QuorateBackupOverdue');
   expect(outputOf('events')).not.toContain('the certificate lacks');
   const { nodes, shards }: ClusterView = JSON.parse(outputOf('status'));
   const hostOf = (id: string) => nodes.find((node) => node.id === id)!.peer.split(':')[0];
