@@ -6,6 +6,7 @@ import { join } from 'node:path';
 const MAIN_PATHS = [
   'test/e2e/access-control.',
   'test/e2e/backup.',
+  'test/e2e/restore-points.',
   'test/e2e/console.',
   'test/e2e/damaged-tables.',
   'test/e2e/data-commands.',

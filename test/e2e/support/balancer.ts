@@ -45,7 +45,7 @@ export async function balancerForTest({ nodes }: LocalCluster, lagMs: number): P
     });
     onTestFinished(() => void server.close());
     await once(server.listen(0, '127.0.0.1'), 'listening');
-    return nodes[0]![protocol]!.replace(/\d+$/, String((server.address() as AddressInfo).port));
+    return (nodes[0]![protocol] ?? '').replace(/\d+$/, String((server.address() as AddressInfo).port));
   };
   return {
     http: await listen('http'),

@@ -4,58 +4,14 @@ import { shardMethods } from '../../../src/kv/cluster/replica/shard-methods.js';
 import { Rpc } from '../../../src/kv/cluster/rpc/rpc.js';
 import { backupMethods } from '../../../src/kv/maintenance/backup/backup-methods.js';
 import { recordKey } from '../../../src/kv/storage/store/format/key-layout.js';
-import { decodeCommand, type KvCommand } from '../../../src/kv/storage/store/index.js';
 import { SlotState } from '../../../src/shardctrl/index.js';
 import { spyOn } from '../../sim/common/spy.js';
 import { type CollectedBackup, type CollectOptions, collectBackup } from '../../support/collect-backup.js';
 import { errorOf, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
 import { expectNoLeftovers, keyOn, run, send, startMove, transfer } from '../txn/helpers.js';
+import { Gate, gateCommand, gatePause, gateRequests } from './gates.js';
 
 const TIMEOUT_MS = 8_000;
-
-class Gate {
-  /** The number of callers that have arrived. */
-  arrivals = 0;
-  open = (): void => {};
-  readonly #opened = new Promise<void>((resolve) => {
-    this.open = resolve;
-  });
-
-  readonly pass = (): Promise<void> => {
-    this.arrivals++;
-    return this.#opened;
-  };
-}
-
-interface Request {
-  readonly shard?: number;
-  readonly command?: unknown;
-}
-
-/** Delays the matching RPC requests until the gate opens. */
-function gateRequests(matches: (method: object, request: Request) => boolean): Gate {
-  const gate = new Gate();
-  const restore = spyOn(
-    Rpc.prototype,
-    'request',
-    (request) =>
-      async function (this: Rpc, ...args) {
-        if (matches(args[1], args[2] as Request)) await gate.pass();
-        return request.apply(this, args) as never;
-      },
-  );
-  onTestFinished(restore);
-  return gate;
-}
-
-const gatePause = (id: number): Gate =>
-  gateRequests((method, { shard }) => method === backupMethods.pause && shard === id);
-/** A request carries its command either encoded or as an object. */
-const gateCommand = (kind: KvCommand['kind']): Gate =>
-  gateRequests((_, request) => {
-    const { command } = request.command instanceof Uint8Array ? (decodeCommand(request.command) as Request) : request;
-    return (command as KvCommand | undefined)?.kind === kind;
-  });
 
 async function setUp(shards = 2) {
   const cluster = await SimCluster.healthy({ nodes: 3, shards });

@@ -1,8 +1,10 @@
 /** Searches for a seed with which the simulator catches a mutant. */
+
 import type { Plugin } from 'esbuild';
 import { drawFaults } from '../faults/catalog.js';
 import { runJobs } from '../runner/pool.js';
 import type { Job } from '../runner/worker.js';
+import { FIRST_POINTS_SEED } from '../workload/restore-points.js';
 import { isCrash, mutatedFile, type SimulatedMutant } from './mutant.js';
 
 /** Ends the search for seeds if a mutant names faults that are never drawn together. */
@@ -19,7 +21,8 @@ export interface Failure {
 function jobsFor({ seed: recorded, faults, scenario, seconds = 60 }: SimulatedMutant, count: number): Job[] {
   const suits = (seed: number): boolean => (faults ?? []).every((fault) => drawFaults(seed).has(fault));
   const seeds = new Set([recorded].filter(suits));
-  for (let seed = 1; seeds.size < count && seed < MAX_SEED; seed++) if (suits(seed)) seeds.add(seed);
+  const first = recorded < FIRST_POINTS_SEED ? 1 : FIRST_POINTS_SEED;
+  for (let seed = first; seeds.size < count && seed < MAX_SEED; seed++) if (suits(seed)) seeds.add(seed);
   return Array.from(seeds, (seed) => ({ seed, seconds, only: faults ?? null, scenario }));
 }
 

@@ -2,7 +2,7 @@
 
 import type { PageRecord } from '../../../src/kv/api/format/page-codec.js';
 import type { QuorateClient } from '../../../src/kv/client/index.js';
-import { BackupReader } from '../../../src/kv/tools/backup/archive/backup-reader.js';
+import { BackupReader, type Restorable } from '../../../src/kv/tools/backup/archive/backup-reader.js';
 import type { Manifest } from '../../../src/kv/tools/backup/archive/manifest.js';
 import { abortRestore, type RestoreOptions, restoreCluster } from '../../../src/kv/tools/backup/restore-cluster.js';
 import { ALL_SLOTS } from '../../../src/shardctrl/index.js';
@@ -61,7 +61,7 @@ export class Destination {
     };
   }
 
-  restore(backup: BackupReader, stopAt?: number) {
+  restore(backup: Restorable, stopAt?: number) {
     return this.cluster.settle(restoreCluster(backup, this.options(stopAt)));
   }
 

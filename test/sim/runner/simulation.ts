@@ -39,6 +39,7 @@ import { runFaultyRestore } from '../restore/faulty-restore.js';
 import { runScenarios } from '../scenarios/all.js';
 import { Backups } from '../workload/backups.js';
 import { RedisClients } from '../workload/redis-clients.js';
+import { FIRST_POINTS_SEED, FollowedBackup } from '../workload/restore-points.js';
 import { Tokens } from '../workload/tokens.js';
 import { type SimWatcher, startWatchers } from '../workload/watchers.js';
 import { Workload, type WorkloadStats } from '../workload/workload.js';
@@ -264,6 +265,10 @@ export class Simulation {
     };
     const watchers = startWatchers({ ...readers, random: this.#random.fork('watchers') }, workload.contended);
     const backups = new Backups({ ...readers, random: this.#random.fork('backups') });
+    const points =
+      this.#options.seed < FIRST_POINTS_SEED
+        ? null
+        : new FollowedBackup({ ...readers, random: this.#random.fork('points') });
     const nemesis = new Nemesis({
       scheduler: this.#scheduler,
       network: this.#network,
@@ -300,7 +305,8 @@ export class Simulation {
       this.#cluster.isControllerIdle();
     await this.#until(healed, RECOVERY_TIMEOUT_MS);
     workload.stop();
-    if (!(await this.#until(() => backups.finished, RECOVERY_TIMEOUT_MS)))
+    points?.stop();
+    if (!(await this.#until(() => backups.finished && points?.finished !== false, RECOVERY_TIMEOUT_MS)))
       this.#fail(`backups still fail after the faults; ${this.#cluster.describe()}`);
     tokens?.finish();
     await this.#checkWatchers(watchers);
@@ -316,6 +322,7 @@ export class Simulation {
       );
     await this.#finalChecks(http);
     backups.check();
+    if (this.#violation === null) await points?.check();
   }
 
   #redisClients(): RedisClients {

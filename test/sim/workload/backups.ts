@@ -10,13 +10,13 @@ import type { Trace } from '../common/trace.js';
 import { bankViolation, instantViolation, type TakenBackup } from '../invariants/backup/consistent-cut.js';
 import type { CommittedChanges } from '../invariants/watch/committed-changes.js';
 
-interface BackupsOptions {
+export interface BackupsOptions {
   readonly scheduler: SimScheduler;
   readonly http: SimHttp;
   readonly nodes: readonly { readonly id: string }[];
   readonly random: SimRandom;
   readonly committed: CommittedChanges;
-  readonly trace: Trace;
+  readonly trace: Pick<Trace, 'add'>;
   readonly failed: (what: string) => void;
 }
 
