@@ -215,6 +215,13 @@ groups:
         annotations:
           summary: "No backup has completed for over a day."
           runbook_url: docs/runbooks/alerts.md#quoratebackupoverdue
+      - alert: QuorateRestorePointOverdue
+        expr: min by (job, namespace) (quorate_restore_point_age_seconds - 3 * quorate_restore_point_interval_seconds) > 60
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "The continuous backup has stopped writing restore points."
+          runbook_url: docs/runbooks/alerts.md#quoraterestorepointoverdue
       - alert: QuorateVerificationDifferences
         expr: max by (job, namespace) (quorate_verification_shards{result="differences"}) > 0
         for: 5m
