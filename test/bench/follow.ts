@@ -41,8 +41,8 @@ async function compare(name: string, load: LoadOptions, field: 'perSecond' | 'p9
   const [followed, alone] = await alternate([true, false], rounds, async (follows) => {
     // The command first catches up with the writes of the other side.
     if (follows) await follower.next();
-    else process.kill(follower.pid, 'SIGSTOP');
     await whenIdle(cluster.nodes.map(pidOf), 10_000);
+    if (!follows) process.kill(follower.pid, 'SIGSTOP');
     // After a whole interval under load, both points of the round have their full size.
     const result = await runLoad(load, ROUND_MS, ROUND_MS / 2);
     process.kill(follower.pid, 'SIGCONT');

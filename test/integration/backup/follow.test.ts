@@ -238,6 +238,19 @@ describe('the command', SLOW, () => {
     expect(await values()).toEqual({ k: 'old' });
   });
 
+  it('frees space on a full target when it is restarted with a shorter --keep', async () => {
+    const { cluster, storage, follow, next } = await setUp();
+    const { kill } = follow({ chainLimits: { points: 2, bytes: 2 ** 30 } });
+    await cluster.scheduler.runFor(12_000);
+    kill();
+    const { files } = storage;
+    const capacity = files.size;
+    const isFull = (name: string): boolean => !files.has(name) && files.size >= capacity;
+    follow({ keepMs: 2_000, beforeChange: (name) => isFull(name) && Promise.reject(new StorageError('full')) });
+    await next();
+    expect(files.size).toBeLessThan(capacity);
+  });
+
   it('outlasts outages of the storage and the controller, which the status shows', async () => {
     const { cluster, client, follow, next, values } = await setUp();
     const status = async () => (await cluster.settle(client.request('GET /v1/cluster', {}))).last_restore_point;

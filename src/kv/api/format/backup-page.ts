@@ -11,8 +11,8 @@ import { decodePageRecord, type PageRecord } from './page-codec.js';
 import { expiresOf, hashRecord, setExpires } from './record-codec.js';
 import { restoreFault, type StoredItem } from './restorable.js';
 
-export function joinRecords(records: Iterable<PageRecord>): Buffer {
-  const writer = new ByteWriter();
+export function joinRecords(records: readonly PageRecord[]): Buffer {
+  const writer = new ByteWriter(records.reduce((bytes, { length }) => bytes + 4 + length, 0));
   for (const record of records) writer.bytes32(record);
   return writer.done();
 }

@@ -99,6 +99,10 @@ export function encodeRemoval(key: Uint8Array, idempotencyKey: string, revision:
 export const keyOfPageRecord = (record: Buffer): Buffer =>
   record.subarray(HEAD_BYTES, HEAD_BYTES + record.readUInt16LE(2));
 
+/** Like `keyOfPageRecord`, as a Latin-1 string for use in a map. */
+export const nameOfPageRecord = (record: Buffer): string =>
+  record.toString('latin1', HEAD_BYTES, HEAD_BYTES + record.readUInt16LE(2));
+
 /** Returns the revision of a key's record or removal that has been validated. */
 export function revisionOfPageRecord(record: Buffer): number {
   const body = record.subarray(HEAD_BYTES + record.readUInt16LE(2));

@@ -3,7 +3,7 @@ import { containsSlot } from '../../../../shardctrl/model/slot-ranges.js';
 import { slotOfKey } from '../../../../shardctrl/model/slots.js';
 import { LOOKUP_KEYS } from '../../../api/admin/backup.js';
 import { joinRecords, splitRecords } from '../../../api/format/backup-page.js';
-import { keyOfPageRecord, revisionOfPageRecord } from '../../../api/format/page-codec.js';
+import { keyOfPageRecord, nameOfPageRecord, revisionOfPageRecord } from '../../../api/format/page-codec.js';
 import { decodeFrame } from '../../../api/format/page-frame.js';
 import { type Part, type PinnedCut, savedShard } from '../create-backup.js';
 import type { Point } from './point-file.js';
@@ -38,12 +38,14 @@ export async function* changedRecords(pinned: PinnedCut, since: Point['positions
   const latest = new Map<string, Change>();
   let bytes = 0;
   for await (const page of interleave(histories)) {
-    for (const [i, record] of [...splitRecords(page.records)].entries()) {
-      const key = keyOfPageRecord(record).toString('latin1');
+    let count = 0;
+    for (const record of splitRecords(page.records)) {
+      const lacksValue = count++ < page.keys;
+      const key = nameOfPageRecord(record);
       const other = latest.get(key);
       // After a move, a key's newer changes on one shard can be read before its older ones on another.
       if (other === undefined || revisionOfPageRecord(other.record) < revisionOfPageRecord(record))
-        latest.set(key, { record, lacksValue: i < page.keys });
+        latest.set(key, { record, lacksValue });
     }
     bytes += page.records.length;
     if (bytes < WINDOW_BYTES) continue;

@@ -59,7 +59,8 @@ export class ContinuousBackup {
   #access: Manifest['access'] | undefined;
   #task: Promise<void> | null = null;
   #baseFailures = 0;
-  #hasWritten = false;
+  /** True once the target has a point of this cluster. Even if it is full, it is then retried and pruned. */
+  #ownsTarget = false;
   /** Monotonic times. */
   readonly #dueMs = { load: 0, base: 0, prune: 0 };
 
@@ -69,7 +70,7 @@ export class ContinuousBackup {
   }
 
   /**
-   * Resolves once the signal has aborted. Outlasts outages of the cluster and, after the first point, of the storage.
+   * Resolves once the signal has aborted. Outlasts outages of the cluster and, once it has a point, of the storage.
    * @throws QuorateError or BackupError if the token, the key or the target is wrong
    */
   async run(): Promise<void> {
@@ -84,7 +85,7 @@ export class ContinuousBackup {
         this.#failed('no restore point was written', error);
         delayMs = Math.min(intervalMs, MAX_RETRY_MS);
       }
-      if (this.#hasWritten && startMs >= this.#dueMs.prune) this.#startTask(async () => {});
+      if (this.#ownsTarget && startMs >= this.#dueMs.prune) this.#startTask(async () => {});
       await sleep(clock, Math.max(0, startMs + delayMs - clock.monotonicMs()), signal).catch(ignore);
     }
     await this.#task;
@@ -97,7 +98,7 @@ export class ContinuousBackup {
       error instanceof QuorateError
         ? !FATAL_CODES.includes(error.code)
         : error instanceof BackupError &&
-          this.#hasWritten &&
+          this.#ownsTarget &&
           !(error instanceof WrongTarget || error instanceof KeyError);
     if (!isTransient) this.#stop.abort(new Fatal(what, { cause: error }));
     if (!this.#stop.signal.aborted) this.#options.log('warn', `${what}; will retry: ${(error as Error).message}`);
@@ -166,6 +167,7 @@ export class ContinuousBackup {
 
   #checkContinuity(head: StoredPoint, cut: BackupCut): void {
     if (cut.cluster_id === head.cluster_id) {
+      this.#ownsTarget = true;
       const behind = cut.shards.find(({ shard }) => cut.positions[shard]! < (head.positions[shard] ?? 0));
       if (behind !== undefined) this.#beginGap(`the log of ${behind.shard} has gone back`);
     } else if (cut.restored_from?.startsWith(head.id.slice(0, TARGET_DIGITS))) {
@@ -231,7 +233,7 @@ export class ContinuousBackup {
     this.#head = head;
     this.#access = access;
     this.#isAfterGap = false;
-    this.#hasWritten = true;
+    this.#ownsTarget = true;
     this.#postponeLoad();
     if (this.#chain === null) return;
     this.#chain.points++;

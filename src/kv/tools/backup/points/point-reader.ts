@@ -7,6 +7,7 @@ import {
   decodePageRecord,
   keyOfPageRecord,
   kindOfPageRecord,
+  nameOfPageRecord,
   PageKind,
   revisionOfPageRecord,
 } from '../../../api/format/page-codec.js';
@@ -161,7 +162,7 @@ export class PointReader implements Restorable {
     };
     for await (const records of this.#read(sources, from === 0)) {
       for (const record of records.filter((record) => isWithin(keyOfPageRecord(record), from, to))) {
-        const key = keyOfPageRecord(record).toString('latin1');
+        const key = nameOfPageRecord(record);
         const known = revisions.get(key);
         if (known === undefined) bytes += key.length + KEY_OVERHEAD_BYTES;
         revisions.set(key, Math.max(known ?? 0, revisionOfPageRecord(record)));
