@@ -87,11 +87,11 @@ const INPUTS: Record<string, Input[]> = {
   QuorateCertificateReloadFailed: [['quorate_tls_reload_failures_total', 1, '0+1']],
   QuorateAccessDenials: [['quorate_auth_denials_total', '0+1', '0+100']],
   // The test's clock starts at 0.
+  QuorateBackupOverdue: [['quorate_backup_last_success_timestamp_seconds', -DAY_S, -2 * DAY_S]],
   QuorateRestorePointOverdue: [
     ['quorate_restore_point_age_seconds', 80, 100],
     ['quorate_restore_point_interval_seconds', 10, 10],
   ],
-  QuorateBackupOverdue: [['quorate_backup_last_success_timestamp_seconds', -DAY_S, -2 * DAY_S]],
   QuorateVerificationDifferences: [
     ['quorate_verification_shards{result="differences"}', 0, 1],
     ['quorate_verification_shards{result="pending"}', 3],

@@ -27,7 +27,7 @@ it('brings back a prefix as it was just before its deletion', async () => {
   await client.batch(keysNamed('users/', 2_000).map((key) => ({ op: 'put', key, value: key })));
   await client.put('users/large', 'v'.repeat(100_000));
   const { created } = await follower.next();
-  await outputOf(cluster, ['del', '--prefix', 'users/', '--yes']);
+  await outputOf(cluster, ['del', '--prefix', 'users/']);
   await client.put('users/large', 'newer');
   await follower.next();
 

@@ -5,8 +5,6 @@ import { binary, component, type Infer, integerIn, nodeId, shardId, slotRanges, 
 
 const params = z.object({ id: z.string().regex(/^[0-9a-f]{32}$/, 'must be a backup id of 32 hexadecimal digits') });
 
-/** The feature level of restore points. Older nodes cannot serve their reads. */
-export const POINTS_LEVEL = 2;
 /** One lookup reads at most this many keys. */
 export const LOOKUP_KEYS = 256;
 

@@ -1,7 +1,7 @@
 /** Handles the routes that take a backup. */
 import { DecodeError } from '../../../raft/byte-reader.js';
-import { isRestoring, parseShardName } from '../../../shardctrl/index.js';
-import { LOOKUP_KEYS, POINTS_LEVEL } from '../../api/admin/backup.js';
+import { isRestoring, LEVEL_2, parseShardName } from '../../../shardctrl/index.js';
+import { LOOKUP_KEYS } from '../../api/admin/backup.js';
 import { splitRecords } from '../../api/format/backup-page.js';
 import { checkKeyLength } from '../../api/format/page-codec.js';
 import type { backupRoutes, Handlers } from '../../api/index.js';
@@ -14,7 +14,7 @@ export function backupHandlers(context: AdminContext): Handlers<typeof backupRou
 
   function checkAvailable(isPoint = false): Failure | null {
     if (maps.map === null) return noMap(context);
-    const error = isPoint ? maps.requireLevel(POINTS_LEVEL, 'continuous backup') : null;
+    const error = isPoint ? maps.requireLevel(LEVEL_2, 'continuous backup') : null;
     return error && { ok: false, error };
   }
 

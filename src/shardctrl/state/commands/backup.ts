@@ -1,4 +1,5 @@
 /** The command that records a completed backup for monitoring. */
+import { FIRST_LEVEL, LEVEL_2 } from '../../model/feature-level.js';
 import { defineCommand, field } from './define.js';
 
 /** The Unix times of two leaders may differ by this much. */
@@ -20,5 +21,5 @@ export const recordBackup = defineCommand(
       state.putLastBackup({ createdMs, keys, bytes, ...kept });
     return { kind: 'ok' };
   },
-  { level: ({ intervalMs }) => (intervalMs === undefined ? 1 : 2) },
+  { level: ({ intervalMs }) => (intervalMs === undefined ? FIRST_LEVEL : LEVEL_2) },
 );
