@@ -38,6 +38,9 @@ it('the README tour works as written', async ({ skip }) => {
 
   const script = [
     'set -eo pipefail',
+    "trap 'jobs -p | xargs -r kill' EXIT",
+    // The tour bypasses npx for a command that it stops with a signal.
+    `node() { exec "${process.execPath}" "${PROGRAM}" "\${@:2}"; }`,
     'export QUORATE_ENDPOINTS=http://127.0.0.1:7001,http://127.0.0.1:7002,http://127.0.0.1:7003',
     `npx() { "${process.execPath}" "${PROGRAM}" "\${@:2}"; }`,
     ...steps.flatMap(({ command }) => [command, "printf '\\0'"]),

@@ -1,6 +1,6 @@
 /** Undoes a mistaken delete with the commands of the runbook, through a load balancer. */
 import { writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { balancerForTest } from './support/balancer.js';
 import { startFollower } from './support/follower.js';
@@ -12,7 +12,7 @@ it('brings back a prefix as it was just before its deletion', async () => {
   const cluster = await clusterForTest({ nodes: 3, shards: 3 });
   const client = cluster.connect({ timeoutMs: 60_000 });
   const env = { ...cluster.environment, QUORATE_ENDPOINTS: (await balancerForTest(cluster, 0)).http };
-  const [target, keyFile] = [join(cluster.dir, 'backups'), join(cluster.dir, 'key')];
+  const [target, keyFile] = [join(cluster.dir, 'backups/prod'), join(cluster.dir, 'key')];
   writeFileSync(keyFile, '0123456789abcdef'.repeat(4), { mode: 0o600 });
   const args = (command: string, ...flags: string[]) => [
     ...command.split(' '),
@@ -45,6 +45,7 @@ it('brings back a prefix as it was just before its deletion', async () => {
 
   const span = `${follower.points[0]!.created} to ${follower.points.at(-1)!.created}`;
   expect(await outputOf(cluster, ['backup', 'list', target])).toContain(`restorable  ${span}`);
+  expect(await runOn(cluster, ['restore', dirname(target)])).toMatchObject(failure(`run: quorate restore ${target} `));
   expect(await outputOf(cluster, args('backup verify'))).toContain('is intact');
   expect(await runOn(cluster, args('restore', '--at', '2h'))).toMatchObject(failure(`nearest restorable: ${span}`));
   expect(await runOn(cluster, args('backup create'))).toMatchObject(failure('holds restore points'));

@@ -252,7 +252,7 @@ describe('the command', SLOW, () => {
   });
 
   it('outlasts outages of the storage and the controller, which the status shows', async () => {
-    const { cluster, client, follow, next, values } = await setUp();
+    const { cluster, client, follow, next, find, values } = await setUp();
     const status = async () => (await cluster.settle(client.request('GET /v1/cluster', {}))).last_restore_point;
     let isDown = false;
     follow({ beforeChange: () => isDown && Promise.reject(new StorageError('down')) });
@@ -268,6 +268,9 @@ describe('the command', SLOW, () => {
     for (const id of ['n1', 'n2', 'n3']) void cluster.replica(id, 0).stop();
     isDown = false;
     expect(await values(await next())).toEqual({ k: 'v' });
+    const found = await find();
+    expect([found.catalog.chains.length, found.spans.length]).toEqual([1, 2]);
+    await expect(found.open(Date.parse(single.created))).rejects.toThrow('outside the restorable spans');
   });
 
   it.each(['while it runs', 'between runs'])('starts a new base if a point is lost %s', async (when) => {
@@ -285,10 +288,19 @@ describe('the command', SLOW, () => {
     expect(await values()).toEqual({ k: 'v' });
   });
 
+  it('reports no point as restorable after its target has vanished', async () => {
+    const { cluster, storage, follow, next, values } = await setUp();
+    await cluster.put('n1', 'k', 'v');
+    follow();
+    await next();
+    storage.files.clear();
+    expect(await values(await next())).toEqual({ k: 'v' });
+  });
+
   it('stops for another key, and before the upgrade is finalized', async () => {
     const { cluster, once, follow } = await setUp();
     await once();
-    await expect(cluster.settle(follow({ secret: Buffer.alloc(32) }).done)).rejects.toThrow('not encrypted');
+    await expect(cluster.settle(follow({ secret: Buffer.alloc(32) }).done)).rejects.toThrow('.json is not encrypted');
     const old = await setUp(await SimCluster.healthy({ nodes: 3, shards: 1, level: 1 }));
     await expect(old.cluster.settle(old.follow().done)).rejects.toMatchObject({ code: 'upgrade_required' });
   });

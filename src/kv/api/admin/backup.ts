@@ -1,5 +1,7 @@
 /** Routes with which `quorate backup create` reads the cluster as of one instant. Any node serves each request. */
+
 import * as z from 'zod';
+import { MAX_POINT_INTERVAL_MS } from '../limits/cluster-limits.js';
 import type { Routes } from './route.js';
 import { binary, component, type Infer, integerIn, nodeId, shardId, slotRanges, timestamp } from './schemas.js';
 
@@ -140,7 +142,9 @@ export const backupRoutes = {
     audit: 'body',
     body: z.strictObject({
       ...lastBackup.shape,
-      interval_ms: integerIn(1).optional().describe('Set for a restore point: the time until the next one'),
+      interval_ms: integerIn(1, MAX_POINT_INTERVAL_MS)
+        .optional()
+        .describe('Set for a restore point: the time until the next one'),
     }),
     response: lastBackup,
   },

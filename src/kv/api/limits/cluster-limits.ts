@@ -83,3 +83,6 @@ export const MAX_LOCK_QUEUE_BYTES = 1_048_576;
 
 /** The time over which current rates and resource use are averaged. */
 export const RATE_WINDOW_S = 10;
+
+/** The longest time between the restore points of a continuous backup. */
+export const MAX_POINT_INTERVAL_MS = 86_400_000;

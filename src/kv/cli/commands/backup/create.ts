@@ -1,6 +1,7 @@
 /** `quorate backup create`: writes a consistent backup of a running cluster. */
 
 import type { Argv } from 'yargs';
+import { MAX_POINT_INTERVAL_MS } from '../../../api/limits/cluster-limits.js';
 import { systemClock } from '../../../client/system-ports.js';
 import type { Manifest } from '../../../tools/backup/archive/manifest.js';
 import { openTarget } from '../../../tools/backup/archive/open-target.js';
@@ -18,7 +19,6 @@ import { secretOf, withTarget } from './options.js';
 import { summaryOf } from './summary.js';
 
 const PERCENT = 100;
-const MAX_INTERVAL_MS = 86_400_000;
 /** Bounds the memory and the time that a listing of the target takes. */
 const MAX_POINTS = 1_000_000;
 const ACCESS_HINTS = { unavailable: 'use --no-access to back up the keys without roles and tokens' };
@@ -61,7 +61,8 @@ const backedUp = ({ keys, created }: ReturnType<typeof summaryOf>, location: str
 
 function parseSchedule({ interval = '10s', keep = '7d' }: Record<'interval' | 'keep', string | undefined>) {
   const [intervalMs, keepMs] = [parseDuration('--interval', interval), parseDuration('--keep', keep)];
-  if (intervalMs < 1_000 || intervalMs > MAX_INTERVAL_MS) throw new UsageError('--interval: must be from 1s to 1d');
+  if (intervalMs < 1_000 || intervalMs > MAX_POINT_INTERVAL_MS)
+    throw new UsageError('--interval: must be from 1s to 1d');
   if (keepMs < intervalMs) throw new UsageError('--keep: must be at least --interval');
   if (keepMs / intervalMs > MAX_POINTS)
     throw new UsageError(`--keep: a target holds at most ${MAX_POINTS} restore points; raise --interval`);
@@ -73,6 +74,8 @@ async function follow(
   options: Omit<FollowOptions, 'client' | 'clock' | 'onPoint' | 'onBase' | 'log'>,
 ) {
   const signal = abortOnSignal();
+  // Other commands succeed if their reader has seen enough. A supervisor must restart this one.
+  process.stdout.prependListener('error', () => (process.exitCode = ExitCode.Failed));
   const { ContinuousBackup } = await import('../../../tools/backup/points/continuous-backup.js');
   const run = (client: FollowOptions['client']) =>
     new ContinuousBackup({
@@ -83,7 +86,7 @@ async function follow(
       log: (level, message) => (level === 'warn' ? warn : info)(message),
       onPoint({ id, created, keys, files, had_base: restorable }) {
         const bytes = files.reduce((sum, file) => sum + file.bytes, 0);
-        const state = restorable ? `${byteText(bytes)} stored` : 'restorable once the full backup is complete';
+        const state = restorable ? `${byteText(bytes)} of changes` : 'restorable once the full backup is complete';
         const fields = { event: 'point', id, created, keys, stored_bytes: bytes, restorable };
         void printStreamed(args.output, fields, () => `restore point ${created} (${plural(keys, 'key')}, ${state})`);
       },

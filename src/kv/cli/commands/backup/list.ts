@@ -3,7 +3,7 @@ import type { Argv } from 'yargs';
 import type { FoundBackup } from '../../../tools/backup/archive/list-backups.js';
 import { openTarget } from '../../../tools/backup/archive/open-target.js';
 import type { GlobalOptions } from '../../args/options.js';
-import { type Colors, print, warn } from '../../common/output.js';
+import { type Colors, info, print, warn } from '../../common/output.js';
 import { byteText, countText, printable } from '../../render/format.js';
 import { type Column, renderTable } from '../../render/table.js';
 import { findPoints, secretOf, withTarget } from './options.js';
@@ -50,7 +50,7 @@ export const backupListCommand = (yargs: Argv<GlobalOptions>) =>
     'List the backups and restorable times at a location; needs no cluster',
     (command) => withTarget(command).example('$0 backup list s3://backups/prod', 'List timestamped backups in S3'),
     async (args) => {
-      const { listBackups } = await import('../../../tools/backup/archive/list-backups.js');
+      const { listBackups, targetOfBase } = await import('../../../tools/backup/archive/list-backups.js');
       const secret = await secretOf(args);
       const storage = await openTarget(args.target);
       const found = await listBackups(storage, secret);
@@ -58,6 +58,8 @@ export const backupListCommand = (yargs: Argv<GlobalOptions>) =>
       const timeline = points && timelineOf(points.spans);
       if (points?.catalog.entries.at(-1)?.chain.base === null)
         warn("the newest points await their full backup, or lack a file; see 'quorate backup verify'");
+      for (const target of new Set(points ? [] : found.flatMap(({ location }) => targetOfBase(location) ?? [])))
+        info(`${printable(Buffer.from(target))} is a continuous backup; list it to see its restore points`);
       if (secret !== null) warnOfOtherKeys(found);
       const backups = found.map(fieldsOf);
       const newest = backups.findLast(({ complete }) => complete)?.location ?? null;

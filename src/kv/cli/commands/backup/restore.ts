@@ -80,6 +80,7 @@ async function restorePart(
   const lines = [parts.join(', ')];
   for (const action of ['create', 'overwrite'] as const) {
     const { count, sample } = preview[action];
+    sample.sort(Buffer.compare);
     fields[action] = { count, sample: sample.map(keyFields) };
     lines.push(`would ${action} ${plural(count, 'key')}`, ...sample.map((key) => `  ${printable(key)}`));
     if (count > sample.length) lines.push('  ...');

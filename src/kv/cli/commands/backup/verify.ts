@@ -26,7 +26,7 @@ export async function withProgress<T>(
 
 /** If the target is a folder of backups, names the newest complete one. Choosing it is left to the user. */
 async function explainMissing(error: NoBackupError, storage: Storage, secret: Buffer | null): Promise<Error> {
-  const { listBackups } = await import('../../../tools/backup/archive/list-backups.js');
+  const { listBackups, targetOfBase } = await import('../../../tools/backup/archive/list-backups.js');
   const found = await listBackups(storage, secret).catch((failure: unknown) => {
     if (failure instanceof BackupError) return [];
     throw failure;
@@ -44,6 +44,9 @@ async function explainMissing(error: NoBackupError, storage: Storage, secret: Bu
   const skipped = newer === 0 ? '' : `, before ${plural(newer, 'incomplete or unreadable one')}`;
   const line = `${holds}; the newest complete one was taken ${newest.created}${skipped}`;
   const keyFlags = newest.encrypted && secret === null ? ['--key-file', 'KEY_FILE'] : [];
+  const continuous = targetOfBase(newest.location) ?? location;
+  if (continuous !== location)
+    return new WrongOperand(`${location} is not a backup, but holds a continuous one`, location, continuous, keyFlags);
   return new WrongOperand(line, location, newest.location, keyFlags);
 }
 
@@ -68,7 +71,16 @@ async function verifySingle(backup: BackupReader, encrypted: boolean) {
 /** Checks every chain, and describes the newest point. */
 async function verifyPoints(points: RestorePoints) {
   const problems = await verifyWithProgress(points);
-  if (problems.length > 0) throw new BackupError(problems.join('\n'));
+  if (problems.length > 0) {
+    const isIntact = await points
+      .open(null)
+      .then(verifyWithProgress)
+      .then(
+        () => true,
+        () => false,
+      );
+    throw new BackupError([...problems, ...(isIntact ? ['the newest restore point is intact'] : [])].join('; '));
+  }
   const { point, manifest } = await points.open(null);
   const { id, cluster_id, created, keys, bytes } = point;
   const stored = points.catalog.chains.reduce(

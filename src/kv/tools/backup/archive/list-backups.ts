@@ -6,7 +6,9 @@ import { BackupError, type Folder, folderOf, type Storage } from './target.js';
 const MAX_DEPTH = 2;
 const CONCURRENT_FOLDERS = 8;
 const DATA_FILE = /^[0-9a-f]{16}-s\d+-\d{6,}\.gz/;
-const POINT_FOLDER = /^points\/\d+\/$/;
+const POINT_FOLDER = /(^|\/)points\/\d+\/$/;
+/** The bases of a continuous backup do not count towards the depth. */
+const BASES = /(^|\/)bases\/(\d+-[0-9a-f]{16}\/)?$/;
 const TIMESTAMP = /(?:^|\/)(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z\/*$/;
 
 export interface FoundBackup {
@@ -33,7 +35,7 @@ type Findings = Pick<FoundBackup, 'state' | 'problem' | 'encrypted' | 'manifest'
 export async function listBackups(storage: Storage, secret: Buffer | null): Promise<FoundBackup[]> {
   const found: FoundBackup[] = [];
   let paths = [''];
-  for (let depth = 0; depth <= MAX_DEPTH; depth++) {
+  for (let depth = 0; paths.length > 0; depth++) {
     const below: string[][] = [];
     const visit = async (path: string): Promise<void> => {
       const location = path === '' ? storage.location : folderOf(storage, path).location;
@@ -44,7 +46,7 @@ export async function listBackups(storage: Storage, secret: Buffer | null): Prom
         files = folder.files;
         // Only root can read `lost+found`, which every volume with ext4 has.
         const paths = folder.folders.filter((name) => name !== 'lost+found').map((name) => `${path}${name}/`);
-        below.push(paths.filter((each) => !POINT_FOLDER.test(each)));
+        below.push(paths.filter((each) => (depth < MAX_DEPTH ? !POINT_FOLDER.test(each) : BASES.test(each))));
         findings = await inspect(storage, path, files, secret);
       } catch (error) {
         if (!(error instanceof BackupError) || (path === '' && files.length === 0)) throw error;
@@ -60,6 +62,10 @@ export async function listBackups(storage: Storage, secret: Buffer | null): Prom
   const timeOf = ({ created }: FoundBackup): number => (created === null ? 0 : Date.parse(created));
   return found.sort((a, b) => timeOf(a) - timeOf(b) || (a.location < b.location ? -1 : 1));
 }
+
+/** If the location is the base of a continuous backup, returns that backup's target. */
+export const targetOfBase = (location: string): string | undefined =>
+  /^(.*)\/bases\/\d+-[0-9a-f]{16}$/.exec(location)?.[1];
 
 /** Returns null if the folder is no backup, not even an unfinished one. */
 export async function inspect(

@@ -138,9 +138,13 @@ export function decodeContents(
   secret: Buffer | null,
   name: string,
 ): object {
+  const subject = name === MANIFEST_FILE ? 'the backup' : name;
+  if (encryption !== null && secret === null)
+    throw new KeyError(`${subject} is encrypted; pass its key with --key-file`);
   // Otherwise, anyone who can write to the storage could replace an encrypted backup with a forged plain one.
-  if (encryption === null && secret !== null) throw new KeyError('the backup is not encrypted, but a key was given');
-  const plain = encryption === null ? objectOf(contents) : decrypt(contents, id, secret, name);
+  if (encryption === null && secret !== null) throw new KeyError(`${subject} is not encrypted, but a key was given`);
+  const plain = secret === null ? objectOf(contents) : decrypt(contents, id, secret, name);
+  if (plain === null) throw new KeyError(`cannot decrypt ${subject}: wrong key, or the manifest was tampered with`);
   const { level } = plain;
   if (typeof level === 'number' && level > NEWEST_LEVEL) throw tooNew(`feature level ${level}`);
   return { ...plain, id };
@@ -148,12 +152,10 @@ export function decodeContents(
 
 const tooNew = (what: string) => new BackupError(`the backup has ${what}; use a newer version of quorate`);
 
-function decrypt(base64: unknown, id: string, secret: Buffer | null, name: string): Record<string, unknown> {
-  if (secret === null) throw new KeyError('the backup is encrypted; pass its key with --key-file');
+function decrypt(base64: unknown, id: string, secret: Buffer, name: string): Record<string, unknown> | null {
   if (typeof base64 !== 'string') throw invalid('contents: must be a string', name);
   const plain = new Cipher(secret, id).open(name, Buffer.from(base64, 'base64'));
-  if (plain === null) throw new KeyError('cannot decrypt the backup: wrong key, or the manifest was tampered with');
-  return parseObject(plain, name);
+  return plain && parseObject(plain, name);
 }
 
 /** Spreading a long string instead would create a property for each character. */

@@ -32,7 +32,6 @@ export interface Span {
 export interface Chain {
   /** Null if the points cannot be restored. The first one then lacks a base, its predecessor or a file. */
   readonly base: Base | null;
-  readonly span: Span | null;
   /** Oldest first. */
   readonly entries: Entry[];
   storedBytes: number;
@@ -43,6 +42,8 @@ export interface Entry {
   readonly order: number;
   readonly createdMs: number;
   readonly chain: Chain;
+  /** Null if the point cannot be restored. */
+  readonly span: Span | null;
   /** Null for the first point of a chain. */
   readonly previous: Entry | null;
 }
@@ -74,12 +75,12 @@ export async function readCatalog(storage: Storage, secret: Buffer | null): Prom
     const base = found?.problem === null ? found : null;
     const before = byId.get(point.previousId);
     const previous = (base === null && point.hasFiles && before) || null;
-    const span = base && (before?.chain.span ?? { fromMs: createdMs, toMs: createdMs, points: 0 });
-    const chain: Chain = previous?.chain ?? { base, span, entries: [], storedBytes: 0 };
-    const entry = { name, order, createdMs, chain, previous };
+    const chain: Chain = previous?.chain ?? { base, entries: [], storedBytes: 0 };
+    const span = chain.base && ((!point.isLate && before?.span) || { fromMs: createdMs, toMs: createdMs, points: 0 });
+    const entry = { name, order, createdMs, chain, span, previous };
     if (previous === null) catalog.chains.push(chain);
     else chain.storedBytes += point.storedBytes;
-    if (chain.span !== null) extend(chain.span, { fromMs: createdMs, toMs: createdMs, points: 1 });
+    if (span !== null) extend(span, { fromMs: createdMs, toMs: createdMs, points: 1 });
     chain.entries.push(entry);
     catalog.entries.push(entry);
     byId.set(point.id, entry);
@@ -138,9 +139,9 @@ function extend(span: Span, { fromMs, toMs, points }: Span): void {
 }
 
 /** Returns the restorable spans of time, oldest first and without overlaps. */
-export function spansOf({ chains }: Catalog): Span[] {
+export function spansOf({ entries }: Catalog): Span[] {
   const spans: Span[] = [];
-  for (const span of [...new Set(chains.flatMap(({ span }) => span ?? []))].sort((a, b) => a.fromMs - b.fromMs)) {
+  for (const span of [...new Set(entries.flatMap(({ span }) => span ?? []))].sort((a, b) => a.fromMs - b.fromMs)) {
     if (span.fromMs <= (spans.at(-1)?.toMs ?? -1)) extend(spans.at(-1)!, span);
     else spans.push({ ...span });
   }

@@ -2,6 +2,7 @@
  * Writes a restore point per interval. Beside that, one background task at a time copies a new base and deletes what has
  * expired. All state comes from the target. See "Restore points" in docs/design/backup.md.
  */
+import { overdueAfterMs } from '../../../api/admin/backup.js';
 import type { BackupCut } from '../../../api/index.js';
 import { childController, ignore, sleep } from '../../../client/abort.js';
 import { QuorateError } from '../../../client/errors.js';
@@ -62,7 +63,7 @@ export class ContinuousBackup {
   /** True once the target has a point of this cluster. Even if it is full, it is then retried and pruned. */
   #ownsTarget = false;
   /** Monotonic times. */
-  readonly #dueMs = { load: 0, base: 0, prune: 0 };
+  readonly #dueMs = { base: 0, prune: 0 };
 
   constructor(options: FollowOptions) {
     this.#stop = childController(options.signal);
@@ -79,7 +80,7 @@ export class ContinuousBackup {
       const startMs = clock.monotonicMs();
       let delayMs = intervalMs;
       try {
-        if (startMs >= this.#dueMs.load) await this.#load();
+        if (!(await this.#isHeadStored())) await this.#load();
         await this.#takePoint();
       } catch (error) {
         this.#failed('no restore point was written', error);
@@ -122,17 +123,19 @@ export class ContinuousBackup {
     for (const { name } of entries.toReversed()) head ??= await readPoint(storage, name, secret).catch(skipDamage);
     this.#beginGap();
     this.#head = head;
-    this.#postponeLoad();
     if (!reader) return;
     this.#isAfterGap = false;
     this.#chain = sizeOf(newest.chain);
     log('info', `continuing after the restore point of ${reader.point.created}`);
   }
 
-  /** If this process stalls for longer than points are kept, another writer may delete its chain. */
-  #postponeLoad(): void {
-    const { clock, keepMs, intervalMs } = this.#options;
-    this.#dueMs.load = clock.monotonicMs() + Math.max(keepMs, 2 * intervalMs);
+  /** The target may have been emptied or unmounted, or another writer may have pruned it while this one was stalled. */
+  async #isHeadStored(): Promise<boolean> {
+    const { storage, log } = this.#options;
+    if (this.#head === null) return false;
+    const isStored = (await storage.get(pointFolder(this.#head.order) + this.#head.name)) !== null;
+    if (!isStored) log('warn', `the newest restore point has disappeared from ${storage.location}`);
+    return isStored;
   }
 
   #beginGap(reason?: string): void {
@@ -213,6 +216,7 @@ export class ContinuousBackup {
         ...{ id, cluster_id, level, created, cluster_time_ms, order, positions },
         interval_ms: intervalMs,
         previous: previous && { name: previous.name, sha256: previous.sha256 },
+        is_late: previous !== null && order - previous.order > overdueAfterMs(previous.interval_ms),
         had_base: this.#chain !== null,
         keys: sumOf(shards, ({ keys }) => keys),
         bytes: sumOf(shards, ({ bytes }) => bytes),
@@ -234,7 +238,6 @@ export class ContinuousBackup {
     this.#access = access;
     this.#isAfterGap = false;
     this.#ownsTarget = true;
-    this.#postponeLoad();
     if (this.#chain === null) return;
     this.#chain.points++;
     this.#chain.storedBytes += sumOf(head.files, ({ bytes }) => bytes);
@@ -281,7 +284,7 @@ export class ContinuousBackup {
     const { clock, storage, log, onBase } = this.#options;
     const writer = this.#writerOf(baseFolder(point), point.id);
     const gaps = this.#gaps;
-    log('info', `starting a full backup of ${point.keys} keys`);
+    log('info', 'starting a full backup');
     try {
       const manifest = await pinned.copy(writer, { access }).finally(() => pinned.release());
       const baseBytes = sumOf(manifest.files, ({ bytes }) => bytes);
@@ -309,7 +312,7 @@ export class ContinuousBackup {
       if (this.#chain === null) log('warn', "files of the newest points are missing; see 'quorate backup verify'");
     }
     const deleted = await prune(storage, catalog, head, keepMs, signal);
-    if (deleted > 0) log('info', `deleted ${deleted} expired restore points`);
+    if (deleted > 0) log('info', `expired restore points deleted: ${deleted}`);
   }
 }
 

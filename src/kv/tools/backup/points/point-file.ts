@@ -2,7 +2,7 @@
  * Encodes the file that completes a restore point. Its name repeats enough of its contents that a listing alone shows
  * which points can be restored. See "Restore points" in docs/design/backup.md.
  *
- *   path := "points/" hour "/" created "-" order "-" id "-" (previous_id | "none") "-" data_files ".json"
+ *   path := "points/" hour "/" created "-" order "-" id "-" (previous_id | "none") "-" data_files ["-late"] ".json"
  */
 import * as z from 'zod';
 import { MAX_REVISION } from '../../../api/admin/restore.js';
@@ -21,7 +21,8 @@ import {
 import { BackupError, type Target } from '../archive/target.js';
 
 export const HOUR_MS = 3_600_000;
-const NAME = /^(\d{4})(\d\d)(\d\dT\d\d)(\d\d)(\d\d\.\d{3}Z)-(\d{1,15})-([0-9a-f]{16})-([0-9a-f]{16}|none)-(\d+)\.json$/;
+const NAME =
+  /^(\d{4})(\d\d)(\d\dT\d\d)(\d\d)(\d\d\.\d{3}Z)-(\d{1,15})-([0-9a-f]{16})-([0-9a-f]{16}|none)-(\d+)(-late)?\.json$/;
 
 const count = z.int().min(0);
 const pointSchema = manifestSchema.pick({ id: true, cluster_id: true, level: true, created: true }).extend({
@@ -33,6 +34,8 @@ const pointSchema = manifestSchema.pick({ id: true, cluster_id: true, level: tru
   previous: z.object({ name: z.string().refine((name) => parseName(name) !== null), sha256: z.string() }).nullable(),
   /** True if a base was complete when the point was written. Tells a lost base from one that was never finished. */
   had_base: z.boolean(),
+  /** True if the point was overdue. The time before it then counts as a gap, although the chain continues. */
+  is_late: z.boolean(),
   positions: z.record(shardId, count),
   /** The totals of the whole cut. */
   keys: count,
@@ -55,17 +58,26 @@ export const pointFolder = (order: number): string => `points/${Math.floor(order
 
 export const baseFolder = ({ order, id }: Pick<Point, 'order' | 'id'>): string => `bases/${order}-${id}/`;
 
-function nameOf({ created, order, id, previous, files }: Point): string {
+function nameOf({ created, order, id, previous, files, is_late }: Point): string {
   const time = new Date(created).toISOString().replace(/[-:]/g, '');
-  return `${time}-${order}-${id}-${previous ? parseName(previous.name)!.id : 'none'}-${files.length}.json`;
+  const previousId = previous ? parseName(previous.name)!.id : 'none';
+  return `${time}-${order}-${id}-${previousId}-${files.length}${is_late ? '-late' : ''}.json`;
 }
 
 /** Returns null if the name is not that of a point. */
 export function parseName(name: string) {
-  const [, year, month, hour, minute, second, order, id, previousId, files] = NAME.exec(name) ?? [];
+  const [, year, month, hour, minute, second, order, id, previousId, files, late] = NAME.exec(name) ?? [];
   const createdMs = id === undefined ? Number.NaN : Date.parse(`${year}-${month}-${hour}:${minute}:${second}`);
   if (Number.isNaN(createdMs)) return null;
-  return { name, createdMs, order: Number(order), id: id!, previousId: previousId!, files: Number(files) };
+  return {
+    name,
+    createdMs,
+    order: Number(order),
+    id: id!,
+    previousId: previousId!,
+    files: Number(files),
+    isLate: !!late,
+  };
 }
 
 /** Throws `BackupError` for a point that could not be read back. */

@@ -41,10 +41,12 @@ interface Source {
 export const isDamage = (error: unknown): error is BackupError =>
   error instanceof BackupError && !(error instanceof KeyError || error instanceof StorageError);
 
-/** Adds to an error in the files of a point which earlier point does not depend on them. */
-function inPoint({ previous }: Entry, error: unknown): unknown {
+/** Adds the folder to an error in the files of a point, and the last point that does not depend on them. */
+function inPoint({ previous, order }: Entry, error: unknown): unknown {
   if (!isDamage(error) || previous === null) return error;
-  return new BackupError(`${error.message}; the last restore point before it is ${timeText(previous.createdMs)}`);
+  return new BackupError(
+    `${error.message} (in ${pointFolder(order)}); the last restore point before it is ${timeText(previous.createdMs)}`,
+  );
 }
 
 export class PointReader implements Restorable {
@@ -107,7 +109,13 @@ export class PointReader implements Restorable {
    * @param isWholeChain also checks the files that only the earlier points need
    */
   async verify(onProgress?: ProgressListener, isWholeChain = false): Promise<void> {
-    await this.#base.verify((share) => onProgress?.(share / 2));
+    await this.#base
+      .verify((share) => onProgress?.(share / 2))
+      .catch((error: unknown) => {
+        throw isDamage(error)
+          ? new BackupError(`${error.message} (in ${this.#sources.base[0]?.folder.location})`)
+          : error;
+      });
     if (this.point.id === this.#base.manifest.id) return;
     for await (const _ of this.#read(isWholeChain ? this.#sources.oldLeases : [], true));
     let keys = 0;

@@ -1,7 +1,7 @@
 /** Chooses and verifies the restore points of a target. Every method rejects with `BackupError`. */
 import { overdueAfterMs } from '../../../api/admin/backup.js';
 import type { ProgressListener } from '../archive/backup-reader.js';
-import { KeyError, MANIFEST_FILE } from '../archive/manifest.js';
+import { MANIFEST_FILE } from '../archive/manifest.js';
 import { BackupError, type Storage } from '../archive/target.js';
 import { type Catalog, type Chain, type Entry, readCatalog, type Span, spansOf, timeText } from './catalog.js';
 import { baseFolder, parseName, pointFolder, readPoint, type StoredPoint } from './point-file.js';
@@ -85,7 +85,6 @@ export class RestorePoints {
     for (const [i, end] of ends.entries()) {
       const problem = await this.#verifyUpTo(end, (share) => onProgress?.((i + share) / ends.length)).catch(
         (error: unknown) => {
-          if (error instanceof KeyError) throw new KeyError(`${end.name}: ${error.message}`);
           if (isDamage(error)) return error.message;
           throw error;
         },
@@ -115,8 +114,9 @@ export class RestorePoints {
     const base = this.catalog.bases.get(baseFolder(point));
     const { files } = await this.#storage.list(pointFolder(point.order));
     const lacking = point.files.find((file) => !files.some(({ name }) => name === file.name));
-    if (lacking !== undefined) return `backup file ${lacking.name} is missing`;
-    if (base === undefined && point.previous) return `${point.previous.name}, which ${point.name} follows, is missing`;
+    if (lacking !== undefined) return `${pointFolder(point.order)}${lacking.name} is missing`;
+    if (base === undefined && point.previous)
+      return `${point.previous.name} is missing (the predecessor of ${point.name})`;
     return baseFolder(point) + (base?.problem ?? `${MANIFEST_FILE} is missing`);
   }
 
