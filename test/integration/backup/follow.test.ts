@@ -1,8 +1,10 @@
 /** Continuous backup of a simulated cluster: what a point contains, and how the command continues and cleans up. */
+
 import { describe, expect, it, vi } from 'vitest';
 import { decodeStoredItem } from '../../../src/kv/api/format/backup-page.js';
 import { StorageError } from '../../../src/kv/tools/backup/archive/target.js';
 import { Preview, restorePrefix } from '../../../src/kv/tools/backup/restore-prefix.js';
+import { NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
 import { Destination } from '../../sim/restore/destination.js';
 import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 import { recordsOf } from '../../support/sim-follow.js';
@@ -297,11 +299,13 @@ describe('the command', SLOW, () => {
     expect(await values(await next())).toEqual({ k: 'v' });
   });
 
-  it('stops for another key, and before the upgrade is finalized', async () => {
+  it('stops for another key, and for a cluster of another feature level', async () => {
     const { cluster, once, follow } = await setUp();
     await once();
     await expect(cluster.settle(follow({ secret: Buffer.alloc(32) }).done)).rejects.toThrow('.json is not encrypted');
     const old = await setUp(await SimCluster.healthy({ nodes: 3, shards: 1, level: 1 }));
     await expect(old.cluster.settle(old.follow().done)).rejects.toMatchObject({ code: 'upgrade_required' });
+    const newer = await setUp(await SimCluster.healthy({ nodes: 3, shards: 1, level: NEWEST_LEVEL + 1 }));
+    await expect(newer.cluster.settle(newer.follow().done)).rejects.toThrow('use a newer version');
   });
 });

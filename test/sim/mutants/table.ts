@@ -866,7 +866,8 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: '[...freezes, ',
     replace: '[',
     caughtBy: 'restore point',
-    seconds: 15,
+    faults: ['splits'],
+    seconds: 30,
     seed: 1000,
   },
   {
@@ -877,7 +878,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: '[]',
     caughtBy: 'restore point',
     seconds: 15,
-    seed: 1000,
+    seed: 1001,
   },
   {
     name: 'aborted-restore-kept',

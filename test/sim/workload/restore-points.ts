@@ -1,8 +1,10 @@
 /** Runs a continuous backup throughout a run, kills it at random, and checks that each point is the state at its cut. */
+
 import type { BackupCut } from '../../../src/kv/api/index.js';
 import { type QuorateClient, QuorateError } from '../../../src/kv/client/index.js';
 import { readCatalog } from '../../../src/kv/tools/backup/points/catalog.js';
 import { PointReader } from '../../../src/kv/tools/backup/points/point-reader.js';
+import { NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
 import { MemoryTarget } from '../../kv/tools/backup/memory-target.js';
 import { recordsOf, startFollowing } from '../../support/sim-follow.js';
 import { bankViolation, instantViolation } from '../invariants/backup/consistent-cut.js';
@@ -90,7 +92,8 @@ export class FollowedBackup {
       const from = committed.count;
       const cut = await request(operation, input, options);
       this.#cuts.set((cut as BackupCut).id, { from, to: committed.count });
-      return cut;
+      // Rolling upgrades end at a level that exists only in tests.
+      return Object.assign(cut, { level: NEWEST_LEVEL });
     };
     return client;
   }

@@ -2,6 +2,7 @@
  * Writes a restore point per interval. Beside that, one background task at a time copies a new base and deletes what has
  * expired. All state comes from the target. See "Restore points" in docs/design/backup.md.
  */
+import { NEWEST_LEVEL } from '../../../../shardctrl/model/feature-level.js';
 import { overdueAfterMs } from '../../../api/admin/backup.js';
 import type { BackupCut } from '../../../api/index.js';
 import { childController, ignore, sleep } from '../../../client/abort.js';
@@ -40,8 +41,8 @@ export interface FollowOptions extends Pick<CreateOptions, 'client' | 'clock' | 
   readonly writer?: WriterOptions;
 }
 
-/** The target cannot take this cluster's points. */
-class WrongTarget extends BackupError {}
+/** The cluster does not fit the target or this build, which no retry can change. */
+class Mismatch extends BackupError {}
 
 const sizeOf = ({ base, entries, storedBytes }: Chain) =>
   base && { baseOrder: entries[0]!.order, baseBytes: base.storedBytes, points: entries.length, storedBytes };
@@ -98,9 +99,7 @@ export class ContinuousBackup {
     const isTransient =
       error instanceof QuorateError
         ? !FATAL_CODES.includes(error.code)
-        : error instanceof BackupError &&
-          this.#ownsTarget &&
-          !(error instanceof WrongTarget || error instanceof KeyError);
+        : error instanceof BackupError && this.#ownsTarget && !(error instanceof Mismatch || error instanceof KeyError);
     if (!isTransient) this.#stop.abort(new Fatal(what, { cause: error }));
     if (!this.#stop.signal.aborted) this.#options.log('warn', `${what}; will retry: ${(error as Error).message}`);
   }
@@ -109,7 +108,7 @@ export class ContinuousBackup {
   async #load(): Promise<void> {
     const { storage, secret, log } = this.#options;
     if ((await storage.get(MANIFEST_FILE)) !== null)
-      throw new WrongTarget(`${storage.location} already holds a single backup; choose another location`);
+      throw new Mismatch(`${storage.location} already holds a single backup; choose another location`);
     const { entries } = await readCatalog(storage, secret);
     const skipDamage = (error: unknown): null => {
       if (!isDamage(error)) throw error;
@@ -153,6 +152,8 @@ export class ContinuousBackup {
     const pinned = new PinnedCut(this.#options, cut);
     let isBase = false;
     try {
+      if (cut.level > NEWEST_LEVEL)
+        throw new Mismatch(`the cluster has feature level ${cut.level}; use a newer version of quorate`);
       if (this.#head !== null) this.#checkContinuity(this.#head, cut);
       const access = await this.#readAccess();
       const head = await this.#write(pinned, access).catch((error: unknown) => {
@@ -178,7 +179,7 @@ export class ContinuousBackup {
     } else {
       // After a disaster, the new cluster is empty at first. It must not become the newest point, and expire the others.
       const holds = `${this.#options.storage.location} holds restore points of cluster ${head.cluster_id}`;
-      throw new WrongTarget(`${holds}; restore them into cluster ${cut.cluster_id} first, or choose another location`);
+      throw new Mismatch(`${holds}; restore them into cluster ${cut.cluster_id} first, or choose another location`);
     }
   }
 
