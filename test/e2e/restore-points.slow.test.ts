@@ -33,7 +33,7 @@ it('brings back a prefix as it was just before its deletion', async () => {
 
   expect(await outputOf(cluster, ['status'])).toMatch(/^last restore point \S+ ago/m);
   const { body } = await rawRequest((await cluster.leaderOf('controller')).http, '/metrics');
-  expect(String(body)).toMatch(/^quorate_restore_point_age_seconds\S* [\d.]+$/m);
+  expect(String(body)).toMatch(/^quorate_restore_point_age_seconds\S* (?!0$)[\d.]+$/m);
   const undo = args('restore', '--at', created, '--prefix', 'users/');
   expect(await outputOf(cluster, [...undo, '--dry-run'], env)).toMatch(
     /would create 2000 keys\n.*would overwrite 1 key\n {2}users\/large\n$/s,

@@ -72,13 +72,13 @@ export const clusterMetrics = (
   }),
   ...(
     [
-      ['quorate_restore_point_age_seconds', 'Age of the newest restore point', 'age_ms'],
-      ['quorate_restore_point_interval_seconds', 'Intended time between restore points', 'interval_ms'],
+      ['quorate_restore_point_age_seconds', 'Age of the newest restore point, or 0', 'age_ms'],
+      ['quorate_restore_point_interval_seconds', 'Intended time between restore points, or 0', 'interval_ms'],
     ] as const
   ).map(([name, help, field]) =>
     gauge(name, help, () => {
-      const point = lastPointOf(host, clusterClock.unixMs());
-      return point === undefined ? null : point[field] / 1000;
+      if (lastBackupOf(host) === undefined) return null;
+      return (lastPointOf(host, clusterClock.unixMs())?.[field] ?? 0) / 1000;
     }),
   ),
   ...verificationMetrics({ clusterClock, host }),
