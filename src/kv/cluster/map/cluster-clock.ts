@@ -19,6 +19,8 @@ const TOLERANCE_MS = 100;
 const JUMP_MS = 500;
 /** How long nodes with different estimates wait for the remaining nodes, which may break the tie. */
 const TIE_WAIT_MS = 3_000;
+/** How long a node that has taken the time from a slow response waits for a more precise one. */
+const PRECISION_WAIT_MS = 3_000;
 /** How far a logged timestamp may be ahead of this copy through ordinary drift. Beyond that, the copy is advanced. */
 const MAX_LEAD_MS = 2_000;
 /** The saved offset and the offset to Unix time follow only changes above this size. */
@@ -88,6 +90,8 @@ export class ClusterClock {
   #tieEndsMs: number | null = null;
   /** Monotonic time until which a peer that is ahead may still overrule the estimate that this node has chosen. */
   #contestedUntilMs = Number.NEGATIVE_INFINITY;
+  /** Monotonic time until which this copy may be behind by the round trip of the sample that it was taken from. */
+  #impreciseUntilMs = Number.NEGATIVE_INFINITY;
   /** Unix time minus cluster time. Null until this node first has the time. */
   #unixOffsetMs: number | null = null;
   /** Monotonic time since which most wall clocks have contradicted the Unix time. */
@@ -162,6 +166,8 @@ export class ClusterClock {
     const highMs = lowerMedian([...own, ...samples.map((sample) => sample.highMs)]);
     const beforeMs = this.#baseMs;
     this.#baseMs = pulledInto(beforeMs, lowMs, highMs, TOLERANCE_MS);
+    if (!this.#hasTime && this.#baseMs > beforeMs && highMs - lowMs > 2 * TOLERANCE_MS)
+      this.#impreciseUntilMs = this.#clock.monotonicMs() + PRECISION_WAIT_MS;
     this.#hasTime = true;
     this.#uncertaintyMs = 0;
     this.#tieEndsMs = null;
@@ -210,7 +216,7 @@ export class ClusterClock {
       if (!this.#hasTime || sample.hasTime || sample.highMs + JUMP_MS >= this.#baseMs) sampled++;
     }
     if (sampled * 2 <= count) return false;
-    if (this.#hasTime) return !this.#isContested();
+    if (this.#hasTime) return !this.#isContested() && !this.#isImprecise();
     this.#chooseEstimate(count);
     return this.#hasTime && this.isSyncedAmong(nodes, count);
   }
@@ -240,6 +246,12 @@ export class ClusterClock {
   #isContested(): boolean {
     if (this.#clock.monotonicMs() >= this.#contestedUntilMs) return false;
     return [...this.#samples.values()].some(({ hasTime, lowMs }) => hasTime && lowMs > this.#baseMs + JUMP_MS);
+  }
+
+  /** A copy that is moved ahead takes a sample's lower bound. A more precise sample would move it again, and shorten TTLs. */
+  #isImprecise(): boolean {
+    if (this.#clock.monotonicMs() >= this.#impreciseUntilMs) return false;
+    return [...this.#samples.values()].some(({ highMs }) => highMs > this.#baseMs + 2 * TOLERANCE_MS);
   }
 
   /** Derives the Unix time from the median of the wall clocks. It stays as it is while they are evenly split. */

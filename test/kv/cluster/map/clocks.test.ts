@@ -192,6 +192,25 @@ it('leaves small differences alone, and saves no offset for them', async () => {
   expect([world.errorsMs(), world.errorsMs('unixMs'), world.saved.size]).toEqual([[40, 0, -40], [40, 0, -40], 0]);
 });
 
+it.each([
+  ['a prompt response', 0, 1],
+  ['a few seconds on a link that stays slow', 600, 4],
+])('is not synced by a slow response that moves it ahead, until %s', async (_, roundTripMs, seconds) => {
+  const world = await World.of(0, 0, 0);
+  const { time } = world.start('n1', -5_000);
+  const sample = (delayMs: number): void => {
+    for (const peer of ['n2', 'n3']) {
+      const report = world.node(peer).time.report();
+      time.addSample(peer, { ...report, clusterMs: report.clusterMs - delayMs }, delayMs);
+    }
+  };
+  sample(600);
+  expect([time.nowMs() - world.trueMs, time.isSynced]).toEqual([-600, false]);
+  await world.scheduler.runFor(seconds * 1_000);
+  sample(roundTripMs);
+  expect([world.trueMs - time.nowMs(), time.isSynced]).toEqual([roundTripMs, true]);
+});
+
 it('is not synced once its samples are old, or if their round trip is too long', async () => {
   const world = await World.of(0, 0, 0);
   const report = world.node('n2').time.report();
