@@ -57,6 +57,7 @@ async function write(url: string, bank: string, random: SimRandom, endMs: number
     const [key, value, sentMs] = [`log/${bank}${i}`, `${i}`.padEnd(i % 10 === 0 ? 6_000 : 0), Date.now()];
     const isAcknowledged = await send('PUT', `/v1/kv/${key}`, value);
     writes.push({ key, value, sentMs, acknowledgedMs: isAcknowledged ? Date.now() : Number.POSITIVE_INFINITY });
+    // Paces the load, because saturated nodes would throttle the reshards.
     await sleep(30);
   }
   return writes;

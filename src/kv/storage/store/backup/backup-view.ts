@@ -19,7 +19,7 @@ import {
 } from '../../../api/format/page-codec.js';
 import { hashRecord, recordFault, slotOf } from '../../../api/format/record-codec.js';
 import { idOfIdempotencyRow, keyAfter, keyOfRecord, recordKey, Table, tableStart } from '../format/key-layout.js';
-import { addTotals, asTotals, copySlotArrays, newSlotArrays } from '../format/slot-totals.js';
+import { asTotals, copySlotArrays, sumSlots } from '../format/slot-totals.js';
 import { lockName } from '../format/txn-keys.js';
 import type { StoreState } from '../state/store-state.js';
 import type { Commit } from '../txn/participant-commands.js';
@@ -83,7 +83,7 @@ export class BackupView {
    * @param state must be that at the view's index
    */
   async select(state: BackupState, slots: SlotRanges, commits: readonly Commit[]): Promise<Selection> {
-    const sum = slots.reduce((sum, [first, last]) => addTotals(sum, state.totals, first, last + 1), newSlotArrays(1));
+    const sum = sumSlots(state.totals, slots);
     const count = (key: Buffer, row: Buffer | undefined, sign: 1 | -1): void => {
       if (row === undefined) return;
       hashRecord(key, row);

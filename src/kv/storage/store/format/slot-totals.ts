@@ -43,6 +43,9 @@ export const asTotals = ({ keys, bytes, idempotency, digest }: SlotArrays): Slot
   idempotencyRecords: idempotency[0]!,
 });
 
+/** Adds up the totals of `slots` into arrays with one entry. */
+export const sumSlots = (totals: SlotArrays, slots: SlotRanges): SlotArrays =>
+  slots.reduce((sum, [first, last]) => addTotals(sum, totals, first, last + 1), newSlotArrays(1));
+
 /** Adds up the totals of `slots`. */
-export const totalsOf = (totals: SlotArrays, slots: SlotRanges): SlotTotals =>
-  asTotals(slots.reduce((sum, [first, last]) => addTotals(sum, totals, first, last + 1), newSlotArrays(1)));
+export const totalsOf = (totals: SlotArrays, slots: SlotRanges): SlotTotals => asTotals(sumSlots(totals, slots));

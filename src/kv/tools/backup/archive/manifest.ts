@@ -7,7 +7,7 @@ import { accessSnapshot } from '../../../api/admin/roles-and-tokens.js';
 import { boundedArray, type Infer, shardId } from '../../../api/admin/schemas.js';
 import { exceededJsonLimit } from '../../../api/limits/json-shape.js';
 import { CIPHER, Cipher, sha256 } from './cipher.js';
-import { BackupError, MAX_FILE_BYTES } from './target.js';
+import { BackupError, MAX_FILE_BYTES, StorageError } from './target.js';
 
 export const MANIFEST_FILE = 'manifest.json';
 const FORMAT = 'quorate-backup';
@@ -117,6 +117,10 @@ export function encodeContents({ id, ...plain }: { readonly id: string }, cipher
 
 /** The given key, or the lack of one, does not fit the backup. */
 export class KeyError extends BackupError {}
+
+/** True for an error that says that files are missing or wrong. */
+export const isDamage = (error: unknown): error is BackupError =>
+  error instanceof BackupError && !(error instanceof KeyError || error instanceof StorageError);
 
 /** Checks and returns the part that needs no key. Throws `BackupError`. */
 export function decodeEnvelope(bytes: Buffer, name = MANIFEST_FILE) {

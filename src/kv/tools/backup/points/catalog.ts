@@ -3,8 +3,8 @@
  * manifests of the bases, so a point that counts as restorable may still be corrupt.
  */
 import { inspect } from '../archive/list-backups.js';
-import { MANIFEST_FILE } from '../archive/manifest.js';
-import { BackupError, type Folder, readAhead, type Storage, StorageError } from '../archive/target.js';
+import { isDamage, MANIFEST_FILE } from '../archive/manifest.js';
+import { type Folder, readAhead, type Storage } from '../archive/target.js';
 import { sumOf } from '../create-backup.js';
 import { baseFolder, parseName, pointFolder } from './point-file.js';
 
@@ -94,8 +94,7 @@ export async function readCatalog(storage: Storage, secret: Buffer | null): Prom
 async function readBase(storage: Storage, path: string, secret: Buffer | null): Promise<Base> {
   const { files } = await storage.list(path);
   const findings = await inspect(storage, path, files, secret).catch((error: unknown) => {
-    if (error instanceof BackupError && !(error instanceof StorageError))
-      return { problem: error.message, manifest: null };
+    if (isDamage(error)) return { problem: error.message, manifest: null };
     throw error;
   });
   const isForeign = findings?.manifest && !path.endsWith(`${findings.manifest.id}/`);

@@ -8,13 +8,13 @@ import type { BackupCut } from '../../../api/index.js';
 import { childController, ignore, sleep } from '../../../client/abort.js';
 import { QuorateError } from '../../../client/errors.js';
 import { BackupWriter, type WriterOptions } from '../archive/backup-writer.js';
-import { KeyError, MANIFEST_FILE, type Manifest } from '../archive/manifest.js';
+import { isDamage, KeyError, MANIFEST_FILE, type Manifest } from '../archive/manifest.js';
 import { BackupError, folderOf, type Storage } from '../archive/target.js';
 import { type CreateOptions, PinnedCut, sumOf } from '../create-backup.js';
 import { type Chain, readCatalog } from './catalog.js';
 import { changedRecords, interleave } from './changes.js';
 import { baseFolder, encodePoint, HOUR_MS, pointFolder, readPoint, type StoredPoint } from './point-file.js';
-import { isDamage, PointReader } from './point-reader.js';
+import { PointReader } from './point-reader.js';
 import { prune } from './prune.js';
 
 /** A chain ends after this many points, or once they take more space than both its base and `bytes`. */

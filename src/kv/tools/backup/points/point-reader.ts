@@ -19,8 +19,8 @@ import {
   readDataFile,
 } from '../archive/backup-reader.js';
 import { Cipher } from '../archive/cipher.js';
-import { type DataFile, KeyError, MANIFEST_FILE } from '../archive/manifest.js';
-import { BackupError, folderOf, readAhead, StorageError, type Target } from '../archive/target.js';
+import { type DataFile, isDamage, KeyError, MANIFEST_FILE } from '../archive/manifest.js';
+import { BackupError, folderOf, readAhead, type Target } from '../archive/target.js';
 import { type Entry, timeText } from './catalog.js';
 import { pointFolder, readPoint, type StoredPoint } from './point-file.js';
 
@@ -37,10 +37,6 @@ interface Source {
   readonly file: DataFile;
 }
 
-/** True for an error that says that files are missing or wrong. */
-export const isDamage = (error: unknown): error is BackupError =>
-  error instanceof BackupError && !(error instanceof KeyError || error instanceof StorageError);
-
 /** Adds the folder to an error in the files of a point, and the last point that does not depend on them. */
 function inPoint({ previous, order }: Entry, error: unknown): unknown {
   if (!isDamage(error) || previous === null) return error;
@@ -50,8 +46,8 @@ function inPoint({ previous, order }: Entry, error: unknown): unknown {
 }
 
 export class PointReader implements Restorable {
-  manifest!: Restorable['manifest'];
-  point!: StoredPoint;
+  manifest: Restorable['manifest'];
+  point: StoredPoint;
   indexBytes = INDEX_BYTES;
   readonly #base: BackupReader;
   readonly #secret: Buffer | null;
@@ -63,7 +59,9 @@ export class PointReader implements Restorable {
     oldLeases: [],
   };
 
-  private constructor(base: BackupReader, secret: Buffer | null) {
+  private constructor(base: BackupReader, point: StoredPoint, secret: Buffer | null) {
+    this.manifest = base.manifest;
+    this.point = point;
     this.#base = base;
     this.#secret = secret;
   }
@@ -86,7 +84,7 @@ export class PointReader implements Restorable {
     );
     const { id, created, files } = base.manifest;
     if (id !== point.id || created !== point.created) throw foreign;
-    const reader = Object.assign(new PointReader(base, secret), { point, manifest: base.manifest });
+    const reader = new PointReader(base, point, secret);
     reader.#sources.base = files.map((file) => ({ entry, folder, id, file }));
     for await (const next of readAhead(entries.reverse(), read)) reader.#append(storage, next.entry, next.point);
     return reader;

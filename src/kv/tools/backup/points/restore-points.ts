@@ -1,11 +1,11 @@
 /** Chooses and verifies the restore points of a target. Every method rejects with `BackupError`. */
 import { overdueAfterMs } from '../../../api/admin/backup.js';
 import type { ProgressListener } from '../archive/backup-reader.js';
-import { MANIFEST_FILE } from '../archive/manifest.js';
+import { isDamage, MANIFEST_FILE } from '../archive/manifest.js';
 import { BackupError, type Storage } from '../archive/target.js';
 import { type Catalog, type Chain, type Entry, readCatalog, type Span, spansOf, timeText } from './catalog.js';
 import { baseFolder, parseName, pointFolder, readPoint, type StoredPoint } from './point-file.js';
-import { isDamage, PointReader } from './point-reader.js';
+import { PointReader } from './point-reader.js';
 
 export class RestorePoints {
   readonly catalog: Catalog;
