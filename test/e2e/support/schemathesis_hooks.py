@@ -17,6 +17,9 @@ def before_call(context, case, kwargs):
     # A backup cannot start within a pause this short while a plan is writing.
     if case.path == "/v1/admin/backups" and body.get("max_pause_ms") in range(1, 500):
         body["max_pause_ms"] = 500
+    # A shard of a paused plan has no log yet, so the node would wait for its split.
+    if case.path == "/v1/admin/backup-changes" and re.fullmatch(r"s[1-9][0-9]?", str(query.get("shard"))):
+        query["shard"] = "s1"
     # Hundreds of shards would overload the test machine.
     if isinstance(body.get("shards"), (int, float)) and 4 < body["shards"] <= 1024:
         body["shards"] = 4

@@ -114,7 +114,7 @@ export const backupRoutes = {
     audit: 'none',
     query: z.object({ shard: shardId, after: integerIn(0), through: integerIn(0) }),
     response: binary,
-    errors: { 410: 'The history has expired; take a full backup' },
+    errors: { 410: 'The history has expired or does not reach these positions; take a full backup' },
     longPoll: true,
   },
   renewBackup: {

@@ -64,6 +64,26 @@ export class HistoryClient {
     return this.#options.health.isCutOff(shard) ? unavailable(shard) : null;
   }
 
+  /**
+   * Like `read`, for a caller that expects the log to reach `through`. Waits for at least one entry after `after`, and
+   * fails at once with `cursor_expired` if there is none and `through` is beyond the shard's commit index.
+   */
+  async readToward(
+    shard: GroupId,
+    range: HistoryRange,
+    through: number,
+    deadline: Deadline,
+  ): Promise<Result<HistoryPage>> {
+    const retry = new Retry(this.#options, deadline, RETRY);
+    const isBeyondCommit = () => this.#isBeyondCommit(shard, through, retry);
+    do {
+      const page = await this.#read(shard, range, retry, isBeyondCommit);
+      if (!page.ok || page.value.through > range.after) return page;
+      if (await isBeyondCommit()) return expired(shard);
+    } while (await retry.again());
+    return unavailable(shard);
+  }
+
   /** Fails with `cursor_expired`, or with `unavailable` at the deadline or once this node is cut off. */
   read(shard: GroupId, range: HistoryRange, deadline: Deadline): Promise<Result<HistoryPage>> {
     return this.#read(shard, range, new Retry(this.#options, deadline, RETRY));
@@ -76,10 +96,12 @@ export class HistoryClient {
    */
   probe(shard: GroupId, after: number, deadline: Deadline): Promise<Result<HistoryPage>> {
     const retry = this.retryUntil(deadline);
-    return this.#read(shard, { after, maxBytes: 0, waitMs: 0 }, retry, async () => {
-      const sample = await this.#sampleReplicas(shard, { range: NO_KEYS, pin: false }, retry);
-      return sample !== null && sample.index < after;
-    });
+    return this.#read(shard, { after, maxBytes: 0, waitMs: 0 }, retry, () => this.#isBeyondCommit(shard, after, retry));
+  }
+
+  async #isBeyondCommit(shard: GroupId, index: number, retry: Retry): Promise<boolean> {
+    const sample = await this.#sampleReplicas(shard, { range: NO_KEYS, pin: false }, retry);
+    return sample !== null && sample.index < index;
   }
 
   async #read(

@@ -171,18 +171,14 @@ export class CutCoordinator {
   /** Reads a frame with the first changes of the log entries `(after, through]`. Fails like `HistoryClient.read`. */
   async changes(shard: GroupId, after: number, through: number, deadline: Deadline): Promise<Result<Buffer>> {
     const { history, throttle } = this.#options;
-    do {
-      const page = await history.read(shard, { after, ...HISTORY_PAGE }, deadline);
-      if (!page.ok) return page;
-      const { events, through: reached } = page.value;
-      if (reached <= after) continue;
-      const { whole, omitted } = decodeChanges(events, after, through);
-      const records = [...omitted, ...whole];
-      throttle.charge('backup', { rows: records.length, bytes: events.length });
-      const next = reached < through ? Buffer.from(String(reached)) : null;
-      return ok(encodeFrame({ records, keys: omitted.length, next }));
-    } while (await deadline.wait(MIN_BACKOFF_MS, MIN_BACKOFF_MS));
-    return fail('unavailable', `no replica of ${shardName(shard)} has applied the entries after ${after}`);
+    const page = await history.readToward(shard, { after, ...HISTORY_PAGE }, through, deadline);
+    if (!page.ok) return page;
+    const { events, through: reached } = page.value;
+    const { whole, omitted } = decodeChanges(events, after, through);
+    const records = [...omitted, ...whole];
+    throttle.charge('backup', { rows: records.length, bytes: events.length });
+    const next = reached < through ? Buffer.from(String(reached)) : null;
+    return ok(encodeFrame({ records, keys: omitted.length, next }));
   }
 
   /** Renews or releases a backup's views on all nodes. Best effort: renewals repeat, and leases expire. */
