@@ -442,6 +442,11 @@ export interface StateMachine {
    * log. Must refuse whatever `apply` cannot decode, because such an entry would stop every replica.
    */
   screen?(data: Uint8Array): unknown;
+  /**
+   * True if followers may apply the command up to a heartbeat interval after its commit, unless they serve a read or
+   * `Replica.keepCurrent` was called. Default: false. Must not throw.
+   */
+  mayApplyLate?(data: Uint8Array): boolean;
   /** The work of applying a command, as a number of ordinary ones. Default: 1. Must not throw. */
   weigh?(data: Uint8Array): number;
   /** Announces an entry that will probably be applied soon, so that its rows can be loaded early. Must not throw. */

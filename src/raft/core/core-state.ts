@@ -54,6 +54,8 @@ export class CoreState {
    * because votes must be counted under the current configuration.
    */
   campaignWhenApplied = false;
+  /** See `RaftCore.deferCommits`. */
+  defersCommits = false;
   /** Read results for the next Ready. */
   reads: ReadState[] = [];
   /** See `RaftCore.confIndex`. */
@@ -218,10 +220,11 @@ export class CoreState {
     this.appendOwn(EntryKind.Noop, NO_DATA);
   }
 
-  /** Appends a new entry as the leader. */
-  appendOwn(kind: Kind, data: Uint8Array): void {
+  /** Appends a new entry as the leader. For `isAwaited`, see `RaftCore.propose`. */
+  appendOwn(kind: Kind, data: Uint8Array, isAwaited = true): void {
     if (this.role !== 'leader') throw new Error(`invariant: a ${this.role} creates an entry`);
     this.log.append({ term: this.term, index: index(this.log.last + 1), kind, data });
+    if (isAwaited) this.leadership.awaitedIndex = this.log.last;
   }
 
   /** Records a message from the leader of the current term. */

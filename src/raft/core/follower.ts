@@ -27,9 +27,8 @@ function wellFormed(append: Message): boolean {
  * sending it earlier would let a power cut lose a committed entry.
  */
 function accept(core: CoreState, request: Message, upTo: number): void {
-  core.outbox.sendAfterAppend(
-    message(MessageType.AppendResponse, core.id, request.from, core.term, { index: index(upTo) }),
-  );
+  const fields = { index: index(upTo), context: Number(core.defersCommits) };
+  core.outbox.sendAfterAppend(message(MessageType.AppendResponse, core.id, request.from, core.term, fields));
 }
 
 export function handleAppend(core: CoreState, append: Message): void {

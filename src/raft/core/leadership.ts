@@ -16,6 +16,8 @@ export class Leadership {
   outgoing: readonly MemberProgress[] = [];
   /** The configuration is settled once this index commits (membership.ts). 0 until that entry is appended. */
   settlesAt: number;
+  /** The last entry that all members should apply without delay, such as a membership change. */
+  awaitedIndex = 0;
   heartbeatElapsed = 0;
   /** Ticks since the election. */
   now = 0;

@@ -32,6 +32,10 @@ export class MemberProgress {
   sentTo = 0;
   /** The highest commit index sent. Always below `next`. */
   sentCommit = 0;
+  /** The member reported that nothing there waits for commits, so it can learn of them with the next message. */
+  defersCommits = false;
+  /** A read on the member may be waiting for entries up to this index. */
+  awaitedIndex = 0;
   /** The last ReadIndex round acknowledged. */
   ackedRound = 0;
   /** The heartbeat interval in which `paused` was last cleared. */
@@ -90,20 +94,24 @@ export class MemberProgress {
     return this.state === 'probe' ? this.next > this.sentTo : !this.inflights.full;
   }
 
-  /** True if sending `commit` could advance the member's commit index. */
-  canAdvanceCommit(commit: number): boolean {
-    return this.sentCommit < Math.min(commit, this.next - 1);
+  /**
+   * True if `commit` is worth a commit notice, which is an Append without entries. A notice and its acknowledgement
+   * double the messages of a lone write, so none is sent unless something may be waiting for the entries.
+   * @param awaitedByAll see `Leadership.awaitedIndex`
+   */
+  needsCommitNotice(commit: number, awaitedByAll: number): boolean {
+    const awaited = this.defersCommits ? Math.max(this.awaitedIndex, awaitedByAll) : commit;
+    return this.state === 'replicate' && this.sentCommit < Math.min(commit, awaited, this.next - 1);
   }
 
   /**
-   * True if there are entries or a newer commit index to send, or if a heartbeat response arrived while entries are
-   * unacknowledged. In that case an empty Append checks whether they were lost.
+   * True if there are entries to send, or if a heartbeat response arrived while entries are unacknowledged. In that
+   * case an empty Append checks whether they were lost.
    * @param inMemory false if the next entries have to be read from disk first
    */
-  wantsAppend(lastIndex: number, commit: number, inMemory: boolean): boolean {
+  wantsAppend(lastIndex: number, inMemory: boolean): boolean {
     if (this.state === 'probe') return !this.paused;
     if (this.state === 'snapshot') return false;
-    if (this.canAdvanceCommit(commit)) return true;
     return this.match < lastIndex && (!this.paused || (inMemory && this.canSendEntries(lastIndex)));
   }
 

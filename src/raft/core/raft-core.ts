@@ -238,8 +238,19 @@ export class RaftCore {
     this.#core.log.commitTo(this.#core.log.last);
   }
 
-  /** Appends all payloads as consecutive entries, or none. The payloads must not be mutated afterwards. */
-  propose(payloads: readonly Uint8Array[]): ProposeResult {
+  /**
+   * Sets whether this replica may learn of commits only with the next Append or heartbeat. Its acknowledgements tell the
+   * leader. Linearizable reads are not delayed either way. Default: false.
+   */
+  deferCommits(defers: boolean): void {
+    this.#core.defersCommits = defers;
+  }
+
+  /**
+   * Appends all payloads as consecutive entries, or none. The payloads must not be mutated afterwards.
+   * @param isAwaited whether their commit is announced at once even to the members that defer commits
+   */
+  propose(payloads: readonly Uint8Array[], isAwaited = false): ProposeResult {
     const core = this.#core;
     const lead = core.leading;
     if (lead === null) return { ok: false, reason: 'not_leader' };
@@ -253,7 +264,7 @@ export class RaftCore {
       return { ok: false, reason: 'too_many_uncommitted' };
     }
     const first = index(log.last + 1);
-    for (const payload of payloads) core.appendOwn(EntryKind.Command, payload);
+    for (const payload of payloads) core.appendOwn(EntryKind.Command, payload, isAwaited);
     return { ok: true, first, term: core.term };
   }
 

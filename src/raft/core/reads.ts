@@ -67,6 +67,12 @@ function respond(core: CoreState, batch: ReadBatch, at: number): void {
 }
 
 function respondTo(core: CoreState, follower: ReplicaId, requestId: number, at: number | null): void {
+  const member = core.leading?.member(follower);
+  if (member !== undefined) {
+    // The follower is about to wait for `at`. If the read starts a watch, it also waits for the entries in flight.
+    member.awaitedIndex = core.log.last;
+    member.defersCommits = false;
+  }
   const fields = { index: index(at ?? 0), reject: at === null, context: requestId };
   core.outbox.send(message(MessageType.ReadIndexResponse, core.id, follower, core.term, fields));
 }

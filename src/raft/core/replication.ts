@@ -41,7 +41,8 @@ function needsSnapshot(core: CoreState, member: MemberProgress): boolean {
 function wantsAppend(core: CoreState, member: MemberProgress): boolean {
   const { log } = core;
   const awaitsDisk = member.next < log.first && !needsSnapshot(core, member);
-  if (!member.wantsAppend(log.last, log.commit, !awaitsDisk)) return false;
+  const needsNotice = member.needsCommitNotice(log.commit, core.leadership.awaitedIndex);
+  if (!needsNotice && !member.wantsAppend(log.last, !awaitsDisk)) return false;
   // A snapshot is expensive and holds back log compaction, so none is started for a member that appears to be down.
   return member.recentActive || !needsSnapshot(core, member);
 }
@@ -164,6 +165,7 @@ export function handleAppendResponse(core: CoreState, response: Message): void {
     backTrack(core, member, response);
     return;
   }
+  member.defersCommits = response.context === 1;
   // An acknowledgement that ends just before `next` responds to an Append without entries.
   const empty = response.index === member.next - 1;
   const advanced = member.acknowledge(response.index);

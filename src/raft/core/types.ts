@@ -138,6 +138,7 @@ export interface Message {
   /**
    * - Heartbeats: the ReadIndex round. ReadIndex: the request id. Vote: 1 if caused by a leadership transfer.
    * - Append: the checksum of the entry at `index`, or 0.
+   * - Accepting AppendResponse: 1 if the sender needs no commit notices. Version 0.3.0 sends 0 and ignores the field.
    */
   readonly context: number;
   readonly snapshot: SnapshotMeta | null;

@@ -7,6 +7,8 @@ import { Channel, type Clock, type Timer, type Transport } from '../ports.js';
 import { encodeMessages, type GroupMessage } from '../transport/index.js';
 
 const COMMIT_NOTICE_DELAY_MS = 2;
+/** After this long without a commit notice, another message is unlikely to follow the next one soon. */
+const QUIET_MS = 20;
 
 const isCommitNotice = (message: Message): boolean =>
   message.type === MessageType.Append && message.entries.length === 0;
@@ -25,6 +27,9 @@ export class PeerOutbox {
   /** Peers to send to in this turn. Replaced rather than cleared (docs/design/raft.md, "Garbage collection"). */
   #urgent = new Set<NodeId>();
   #flushTimer: Timer | null = null;
+  #hasNewNotice = false;
+  /** The end of the last turn that had a commit notice. */
+  #noticedMs = Number.NEGATIVE_INFINITY;
   #closed = false;
 
   constructor(options: PeerOutboxOptions) {
@@ -35,14 +40,15 @@ export class PeerOutbox {
     const waiting = this.#outgoing.get(to);
     if (waiting === undefined) this.#outgoing.set(to, [{ group, message }]);
     else waiting.push({ group, message });
-    if (isCommitNotice(message)) this.#flushLater();
-    else {
-      this.#urgent.add(to);
-      this.#options.wake();
+    if (isCommitNotice(message)) {
+      this.#hasNewNotice = true;
+      if (this.#options.clock.monotonicMs() - this.#noticedMs < QUIET_MS) return this.#flushLater();
     }
+    this.#urgent.add(to);
+    this.#options.wake();
   }
 
-  /** Delays commit-only Appends so that they can share a frame with the next message. Halves frames under load. */
+  /** Delays frequent commit notices so that they can share a frame with the next message. Halves frames under load. */
   #flushLater(): void {
     this.#flushTimer ??= this.#options.clock.after(COMMIT_NOTICE_DELAY_MS, () => {
       this.#flushTimer = null;
@@ -53,6 +59,8 @@ export class PeerOutbox {
   }
 
   flush(): void {
+    if (this.#hasNewNotice) this.#noticedMs = this.#options.clock.monotonicMs();
+    this.#hasNewNotice = false;
     for (const to of this.#urgent) {
       const batch = this.#outgoing.get(to);
       if (batch === undefined || batch.length === 0) continue;

@@ -68,7 +68,10 @@ export class ReadyLoop {
     }
     const taken = inbox.take(proposals.size, logWriter.inFlight);
     if (taken.length === 0) return;
-    const result = core.propose(taken.map((proposal) => proposal.data));
+    const { machine } = applier.state;
+    const payloads = taken.map((proposal) => proposal.data);
+    const isAwaited = payloads.some((data) => machine.mayApplyLate?.(data) !== true);
+    const result = core.propose(payloads, isAwaited);
     if (!result.ok) {
       const reason = result.reason === 'too_many_uncommitted' ? 'overloaded' : result.reason;
       environment.stats.failedProposals[reason] += taken.length;

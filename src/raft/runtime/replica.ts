@@ -29,7 +29,7 @@ import { createState, type OpenState } from './apply/open-state.js';
 import { PendingProposals, type ProposalWaiter } from './apply/pending-proposals.js';
 import type { RowCache } from './apply/row-cache.js';
 import { asCorruption, asError } from './context/corruption.js';
-import type { EventLevel, ReplicaEnvironment } from './context/environment.js';
+import { type EventLevel, type ReplicaEnvironment, TICKS_PER_HEARTBEAT } from './context/environment.js';
 import type { ReplicaContext } from './context/replica-context.js';
 import { ReplicaLifecycle } from './context/replica-lifecycle.js';
 import { EntryBlocks } from './entry-blocks.js';
@@ -75,6 +75,10 @@ interface ReplicaOptions {
   readonly schedule: (replica: Replica) => void;
 }
 
+/** How long `keepCurrent` lasts. Longer than any poll that relies on it. */
+const KEEP_CURRENT_MS = 10_000;
+const UNUSED_READ: ReadWaiter = { ready() {}, rejected() {} };
+
 export class Replica {
   readonly group: GroupId;
   readonly id: ReplicaId;
@@ -100,6 +104,8 @@ export class Replica {
   readonly #roles = new RoleTracker();
   /** The commit bound in the last heartbeat that had one. */
   #heardBound = 0;
+  /** The ticks until the last `keepCurrent` ends. */
+  #currentTicks = 0;
   #sealed = false;
   #stopping: Promise<void> | null = null;
 
@@ -409,6 +415,18 @@ export class Replica {
     else waiter.rejected();
   }
 
+  /**
+   * Has the leader announce every commit at once for some seconds. Call it when using the applied state without `read`,
+   * which can otherwise be a heartbeat interval behind.
+   */
+  keepCurrent(): void {
+    const wasCurrent = this.#currentTicks > 0 || this.isLeader;
+    this.#currentTicks = Math.ceil((KEEP_CURRENT_MS / this.#env.settings.heartbeatMs) * TICKS_PER_HEARTBEAT);
+    this.#core.deferCommits(false);
+    // The next acknowledgement would tell the leader only after another write. A ReadIndex request does so now.
+    if (!wasCurrent) this.read(UNUSED_READ);
+  }
+
   step(from: NodeId, message: Message): void {
     if (!this.#lifecycle.active || message.to !== this.id || !this.#peers.acceptSender(message.from, from)) return;
     if (message.type === MessageType.Append || message.type === MessageType.Heartbeat) {
@@ -461,6 +479,8 @@ export class Replica {
   tick(beat: boolean): void {
     if (!this.#lifecycle.active || this.#sealed) return;
     this.#firstCampaign.tick();
+    if (this.#currentTicks > 0) this.#currentTicks--;
+    else this.#core.deferCommits(true);
     try {
       this.#core.tick(beat);
       this.#catchUps.tick();

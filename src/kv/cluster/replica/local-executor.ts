@@ -252,6 +252,7 @@ export class LocalExecutor {
         maxStalenessMs === null ? this.#whenUnlocked(replica, key, waiter) : this.#whenLoaded(replica, key, waiter),
       rejected: () => waiter.rejected(),
     };
+    if (maxStalenessMs !== null) replica.keepCurrent();
     if (maxStalenessMs === null ? hasReached(replica, sessionIndex) : replica.stalenessMs() <= maxStalenessMs) {
       if (!readStateSync(replica, reader)) waiter.rejected('no_replica');
       return;

@@ -34,7 +34,10 @@ export interface SnapshotOptions {
 type Request<Name extends keyof typeof snapshotMethods> = RequestOf<(typeof snapshotMethods)[Name]>;
 
 /** True if a read that will be confirmed needs no barrier of its own. The confirmation finds whatever it has missed. */
-export const isFresh = (replica: Replica): boolean => replica.stalenessMs() <= FRESH_MS;
+export function isFresh(replica: Replica): boolean {
+  replica.keepCurrent();
+  return replica.stalenessMs() <= FRESH_MS;
+}
 
 function hasLocks({ txns }: KvStateMachine, matches: KeyMatcher): boolean {
   for (const name of txns.locks.keys()) if (matches(name)) return true;

@@ -28,13 +28,21 @@ import {
 import type { KeyEstimate } from '../../api/data/keys.js';
 import { isReserved, type Reserved } from '../../api/data/reserved-keys.js';
 import { type BackupState, BackupView, copyBackupState } from './backup/backup-view.js';
-import { timestampOf } from './command-codec.js';
-import { countWrites } from './commands/batch.js';
+import { isKeyWrite, timestampOf } from './command-codec.js';
+import { batch, countWrites } from './commands/batch.js';
 import { countPage } from './commands/count.js';
 import { estimateKeys } from './commands/estimate.js';
-import { type DueRecord, dueRecords, type ExpireCommand, mayBeDue, nextExpireCommand } from './commands/expire.js';
+import {
+  type DueRecord,
+  dueRecords,
+  type ExpireCommand,
+  expire,
+  mayBeDue,
+  nextExpireCommand,
+} from './commands/expire.js';
 import { IdempotencySweep, rebuildFilter } from './commands/idempotency-scans.js';
 import { listPage, type PinnedRecords, pinRecords, type ServedSlots, servedSlotsOf } from './commands/list.js';
+import { trim } from './commands/trim.js';
 import { EntryLoader } from './entry-loader.js';
 import { TAG_AT } from './format/command-fields.js';
 import { recordKey } from './format/key-layout.js';
@@ -58,7 +66,7 @@ import { slotsWhere } from './state/slot-sets.js';
 import { checkStoredLevel, type StoreOptions, StoreState } from './state/store-state.js';
 import type { TxnView } from './state/txn-table.js';
 import { replicatedRowFilter, type UnownedRows } from './state/unowned-rows.js';
-import { txnBegin, txnDecide } from './txn/home-commands.js';
+import { txnBegin, txnDecide, txnForget } from './txn/home-commands.js';
 import { txnFinish, txnPrepare } from './txn/participant-commands.js';
 import { type ReadPart, readKeys, readPart, withRecords } from './txn/read-part.js';
 import { txn } from './txn/txn-command.js';
@@ -69,6 +77,8 @@ type CheckpointCallback = (checkpoint: Checkpoint | null) => void;
 
 const MISSING: LookupResult = { kind: 'missing' };
 const TXN_TAGS = [txn, txnBegin, txnPrepare, txnDecide, txnFinish].map(({ tag }) => tag);
+/** These neither release the locks of a transaction nor change the owner of a slot, for which followers may wait. */
+const ROUTINE_TAGS = [batch, txn, txnBegin, txnPrepare, txnForget, expire, trim].map(({ tag }) => tag);
 const TXN_BYTES_PER_WEIGHT = 128;
 
 export class KvStateMachine implements StateMachine {
@@ -109,6 +119,10 @@ export class KvStateMachine implements StateMachine {
 
   screen(data: Uint8Array): Malformed | null {
     return this.#entries.screen(data);
+  }
+
+  mayApplyLate(data: Uint8Array): boolean {
+    return isKeyWrite(data) || ROUTINE_TAGS.includes(data[TAG_AT]!);
   }
 
   weigh(data: Uint8Array): number {

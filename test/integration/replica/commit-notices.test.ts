@@ -1,0 +1,107 @@
+/** Followers learn of commits with the next message, or at once if something waits for them. */
+import { expect, it } from 'vitest';
+import { decodeMessages, MessageType } from '../../../src/raft/index.js';
+import { LeaseCluster } from '../lease/lease-cluster.js';
+import { ownerOf, TestWatch } from '../watch/test-watch.js';
+
+const ROUNDS = 20;
+
+/** Every message takes 1 ms. */
+async function start(shape = {}) {
+  const cluster = await LeaseCluster.start({ shards: 1, ...shape });
+  const { sim } = cluster;
+  sim.network.setFaults({ delayMinMs: 1, delayMaxMs: 1 });
+  const leader = sim.leaderOf(1)!;
+  const follower = sim.nodes[0]!.maps.membersOf(1).findLast((node) => node !== leader)!;
+  const seen = { notices: 0 };
+  sim.network.filterRaft((frame) => {
+    decodeMessages(Buffer.from(frame), (_, { type, entries }) => {
+      if (type === MessageType.Append && entries.length === 0) seen.notices++;
+    });
+    return frame;
+  });
+  /** Returns the longest time that `wait` takes after `prepare`, at various phases of the heartbeat. */
+  const slowestMs = async (prepare: (round: number) => Promise<unknown>, wait: (round: number) => Promise<unknown>) => {
+    let maxMs = 0;
+    for (let round = 0; round < ROUNDS; round++) {
+      await sim.scheduler.runFor(37);
+      await prepare(round);
+      const startMs = cluster.nowMs;
+      await wait(round);
+      maxMs = Math.max(maxMs, cluster.nowMs - startMs);
+    }
+    return Math.round(maxMs);
+  };
+  const write = (round: number) => cluster.call('PUT /v1/kv/k', { node: leader, body: `${round}` });
+  const caughtUp = () =>
+    sim.until(() => sim.replica(follower, 1).applied === sim.replica(leader, 1).applied, 'the follower to apply');
+  return { cluster, sim, leader, follower, seen, slowestMs, write, caughtUp };
+}
+
+it('sends no notice for plain writes, which followers apply by the next heartbeat', async () => {
+  const { sim, seen, slowestMs, write, caughtUp } = await start();
+  expect(await slowestMs(write, caughtUp)).toBeLessThanOrEqual(sim.raft.heartbeatMs + 5);
+  // A heartbeat response that overtakes an acknowledgement also causes an empty Append.
+  expect(seen.notices).toBeLessThan(ROUNDS / 4);
+});
+
+it.each([
+  [3, 3],
+  [5, 6],
+])('does not delay a linearizable read on a follower among %i voters', async (nodes, limitMs) => {
+  const { cluster, follower, slowestMs, write } = await start({ nodes, replicas: nodes });
+  expect(await slowestMs(write, () => cluster.call('GET /v1/kv/k', { node: follower }))).toBeLessThanOrEqual(limitMs);
+});
+
+it.each(['/k?consistency=stale', '/k?consistency=session', '?consistency=stale', '?consistency=session'])(
+  'keeps a follower current while it serves GET /v1/kv%s, and no longer',
+  async (target) => {
+    const { cluster, sim, follower, seen, slowestMs, write, caughtUp } = await start();
+    await write(0);
+    await caughtUp();
+    expect(await cluster.status(`GET /v1/kv${target}`, { node: follower })).toBe(200);
+    expect(await slowestMs(write, caughtUp)).toBeLessThanOrEqual(2);
+    await sim.scheduler.runFor(11_000);
+    seen.notices = 0;
+    await slowestMs(write, caughtUp);
+    expect(seen.notices).toBeLessThan(ROUNDS / 4);
+  },
+);
+
+it('delivers events on a follower at once, also after a long silence', async () => {
+  const { sim, follower, slowestMs, write } = await start();
+  const watch = await TestWatch.open(sim, follower, 'key=k');
+  await watch.next('progress');
+  await sim.scheduler.runFor(11_000);
+  expect(await slowestMs(write, (round) => watch.read(round + 1))).toBeLessThanOrEqual(3);
+});
+
+it('hands a lock to a waiter on a follower at once', async () => {
+  const { cluster, sim, leader, follower, slowestMs } = await start();
+  const leases = [await cluster.grant(), await cluster.grant()];
+  const lock = (round: number) => `/v1/locks/l?lease=${leases[round % 2]}`;
+  let granted = cluster.call(`POST ${lock(0)}`);
+  await granted;
+  const release = async (round: number) => {
+    granted = cluster.send(`POST ${lock(round + 1)}&wait=1m`, { node: follower });
+    await sim.scheduler.runFor(50);
+    await cluster.call(`DELETE ${lock(round)}`, { node: leader });
+  };
+  expect(await slowestMs(release, () => sim.settle(granted))).toBeLessThanOrEqual(7);
+});
+
+it('does not delay a read on a follower that waits for the lock of a transaction', async () => {
+  const { cluster, sim, slowestMs } = await start({ shards: 2 });
+  const keys = [1, 2].map((shard) => [...'abcdefgh'].find((key) => ownerOf(sim, key) === shard));
+  const commit = () => cluster.call('POST /v1/txn', { body: { success: keys.map((key) => ({ op: 'incr', key })) } });
+  const reads = () =>
+    ['n1', 'n2', 'n3'].flatMap((node) => keys.map((key) => cluster.send(`GET /v1/kv/${key}`, { node })));
+  expect(await slowestMs(commit, () => sim.settle(Promise.all(reads())))).toBeLessThanOrEqual(7);
+});
+
+it('needs one round for a list after a write, on a follower that serves lists', async () => {
+  const { cluster, follower, slowestMs, write } = await start({ shards: 2 });
+  await cluster.call('GET /v1/kv', { node: follower });
+  const writeAndWait = (round: number) => write(round).then(() => cluster.sim.scheduler.runFor(10));
+  expect(await slowestMs(writeAndWait, () => cluster.call('GET /v1/kv', { node: follower }))).toBeLessThanOrEqual(3);
+});
