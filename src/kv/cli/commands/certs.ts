@@ -12,7 +12,7 @@ import { print } from '../common/output.js';
 import { renderTable } from '../render/table.js';
 
 const DEFAULT_NODES = ['n1', 'n2', 'n3'];
-const COLUMNS = ['NODE', 'CERTIFICATE', 'EXPIRES', 'HOSTS'].map((title) => ({ title }));
+const COLUMNS = ['NODE', 'CERTIFICATE', 'EXPIRES', 'HOSTS'];
 
 interface CertsOptions extends GlobalOptions {
   readonly dir: string;

@@ -21,12 +21,7 @@ export const devCommand = (yargs: Argv<GlobalOptions>) =>
         .option('nodes', valueOption('Number of nodes in a new cluster (default: 3)'))
         .option('shards', valueOption('Number of shards in a new cluster (default: 2)'))
         .option('replicas', valueOption('Replicas per shard in a new cluster (default: 3)'))
-        .option('data', {
-          type: 'string',
-          requiresArg: true,
-          default: './.quorate',
-          describe: 'Data directory',
-        })
+        .option('data', { ...valueOption('Data directory'), default: './.quorate' })
         .option('port', valueOption('HTTP port of the first node (default: 7001)'))
         .option('secure', booleanOption('Require TLS and tokens; a secured --data stays secure'))
         .option('fresh', booleanOption('Delete existing data before starting'))

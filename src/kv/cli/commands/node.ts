@@ -35,7 +35,7 @@ function render(colors: Colors, values: readonly ConfigValue[]): Promise<string>
     valueText(value),
     origin === '' ? colors.dim(source) : `${source} ${origin}`,
   ]);
-  return renderTable(colors, [{ title: 'FIELD' }, { title: 'VALUE' }, { title: 'SOURCE' }], rows);
+  return renderTable(colors, ['FIELD', 'VALUE', 'SOURCE'], rows);
 }
 
 export const configCommand = (yargs: Argv<GlobalOptions>) =>

@@ -45,12 +45,7 @@ const markerSchema = z.strictObject({
 });
 
 /** Fixed when the directory is created. */
-export interface Topology {
-  readonly nodes: number;
-  readonly shards: number;
-  readonly replicas: number;
-  readonly port: number;
-}
+export type Topology = Readonly<Omit<z.infer<typeof markerSchema>, 'format'>>;
 
 export interface NodeFiles {
   readonly id: string;

@@ -10,8 +10,6 @@ const BUILT_IN: Readonly<Record<string, string>> = {
   backup: 'taking backups',
 };
 
-const columns = (...titles: string[]) => titles.map((title) => ({ title }));
-
 const prefixText = ({ prefix, prefix_encoding }: Grant): string =>
   prefix === '' ? '(all keys)' : printable(Buffer.from(prefix, prefix_encoding));
 
@@ -53,7 +51,7 @@ function renderListed<T>(
   const rows = items.flatMap((item) =>
     rowsOf(item).map((row) => (item.outcome ? [...row, OUTCOMES[item.outcome]] : row)),
   );
-  return renderTable(colors, columns(...titles, ...(items[0]?.outcome ? ['OUTCOME'] : [])), rows);
+  return renderTable(colors, items[0]?.outcome ? [...titles, 'OUTCOME'] : titles, rows);
 }
 
 export const renderRoles = (colors: Colors, roles: readonly Listed<RoleView>[]): Promise<string> =>

@@ -2,16 +2,11 @@
 import type { PlanView } from '../../client/index.js';
 import type { Colors } from '../common/output.js';
 import { byteText, plural } from './format.js';
-import { type Column, renderTable } from './table.js';
+import { numeric, renderTable } from './table.js';
 
 type Cleanup = NonNullable<PlanView['cleanup']>;
 
-const COLUMNS: readonly Column[] = [
-  { title: 'SHARD' },
-  { title: 'NODE' },
-  { title: 'PHASE' },
-  { title: 'BYTES', right: true },
-];
+const COLUMNS = ['SHARD', 'NODE', 'PHASE', numeric('BYTES')];
 
 /** Example: `reclaiming space on 6 replicas; n3 did not respond`. */
 export function cleanupSummary({ state, replicas, unreachable }: Cleanup): string {

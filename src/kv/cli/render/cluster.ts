@@ -3,22 +3,13 @@ import type { SnapshotTransferView } from '../../api/index.js';
 import type { ClusterView, NodeView } from '../../client/index.js';
 import type { Colors } from '../common/output.js';
 import { byteText, durationText, labelText } from './format.js';
-import { type Column, renderTable } from './table.js';
+import { numeric, renderTable } from './table.js';
 
 function nodeStateText(colors: Colors, state: string): string {
   return state === 'healthy' ? colors.green(state) : state === 'down' ? colors.red(state) : colors.yellow(state);
 }
 
-const COLUMNS: readonly Column[] = [
-  { title: 'NODE' },
-  { title: 'STATE' },
-  { title: 'REPLICAS', right: true },
-  { title: 'LEADERS', right: true },
-  { title: 'HTTP' },
-  { title: 'PEER' },
-  { title: 'LABELS' },
-  { title: 'SINCE' },
-];
+const COLUMNS = ['NODE', 'STATE', numeric('REPLICAS'), numeric('LEADERS'), 'HTTP', 'PEER', 'LABELS', 'SINCE'];
 
 /** Without `view`, the replica and leader counts show as `-`. */
 export function renderNodes(colors: Colors, nodes: readonly NodeView[], view: ClusterView | null): Promise<string> {

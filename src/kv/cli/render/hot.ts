@@ -2,35 +2,18 @@
 import type { HotView } from '../../client/index.js';
 import type { Colors } from '../common/output.js';
 import { percentText, printable, shorten } from './format.js';
-import { type Column, renderTable } from './table.js';
+import { numeric, renderTable } from './table.js';
 
 const KEY_WIDTH = 48;
 
-const SHARDS: readonly Column[] = [
-  { title: 'SHARD' },
-  { title: 'READS/S', right: true },
-  { title: 'WRITES/S', right: true },
-  { title: 'SHARE', right: true },
-];
-const SLOTS: readonly Column[] = [{ title: 'SLOT', right: true }, ...SHARDS];
-const KEYS: readonly Column[] = [
-  { title: 'KEY' },
-  { title: 'SLOT', right: true },
-  { title: 'SHARD' },
-  { title: 'REQ/S', right: true },
-  { title: '±', right: true },
-];
+const SHARDS = ['SHARD', numeric('READS/S'), numeric('WRITES/S'), numeric('SHARE')];
+const SLOTS = [numeric('SLOT'), ...SHARDS];
+const KEYS = ['KEY', numeric('SLOT'), 'SHARD', numeric('REQ/S'), numeric('±')];
 
 /** Rates are estimates, so more digits would mislead. */
 const rateText = (rate: number): string => rate.toFixed(rate < 10 ? 1 : 0);
 
-interface Load {
-  readonly reads_per_s: number;
-  readonly writes_per_s: number;
-  readonly share: number;
-}
-
-const loadCells = (load: Load): string[] => [
+const loadCells = (load: HotView['shards' | 'slots'][number]): string[] => [
   rateText(load.reads_per_s),
   rateText(load.writes_per_s),
   percentText(load.share),

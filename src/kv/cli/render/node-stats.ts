@@ -3,12 +3,12 @@ import { type Concern, concernsOf, mixedVersions } from '../../api/telemetry/nod
 import type { NodeView, StatsView } from '../../client/index.js';
 import type { Colors } from '../common/output.js';
 import { byteText, durationText, percentText } from './format.js';
-import { type Column, renderTable } from './table.js';
+import { numeric, renderTable } from './table.js';
 
-const COLUMNS: readonly Column[] = [
-  { title: 'NODE' },
-  { title: 'VERSION' },
-  ...['CPU', 'EVENT LOOP', 'MEMORY', 'DISK SYNC', 'SYNC P99', 'CLOCK OFFSET'].map((title) => ({ title, right: true })),
+const COLUMNS = [
+  'NODE',
+  'VERSION',
+  ...['CPU', 'EVENT LOOP', 'MEMORY', 'DISK SYNC', 'SYNC P99', 'CLOCK OFFSET'].map(numeric),
 ];
 
 const latencyText = (ms: number): string => (ms < 10 ? `${ms.toFixed(2)}ms` : durationText(ms));

@@ -2,19 +2,12 @@
 import type { PlanMoveView, PlanView } from '../../client/index.js';
 import type { Colors } from '../common/output.js';
 import { byteText, countText, durationText, plural, shorten } from './format.js';
-import { type Column, renderTable } from './table.js';
+import { numeric, renderTable } from './table.js';
 
 type Balance = NonNullable<PlanView['balance']>[number];
 type NewShard = NonNullable<PlanView['new_shards']>[number];
 
-const BALANCE_COLUMNS: readonly Column[] = [
-  { title: 'SHARD' },
-  { title: 'WEIGHT', right: true },
-  { title: 'SLOTS', right: true },
-  { title: 'KEYS', right: true },
-  { title: 'BYTES', right: true },
-  { title: 'NOTE' },
-];
+const BALANCE_COLUMNS = ['SHARD', numeric('WEIGHT'), numeric('SLOTS'), numeric('KEYS'), numeric('BYTES'), 'NOTE'];
 
 const change = (before: string, after: string): string => (before === after ? after : `${before} → ${after}`);
 
@@ -74,18 +67,8 @@ function predictedText({ predicted }: PlanView): string {
 
 const SLOTS_WIDTH = 48;
 
-export const PLAN_COLUMNS: readonly Column[] = [
-  { title: 'MOVE' },
-  { title: 'FROM' },
-  { title: 'TO' },
-  { title: 'METHOD' },
-  { title: 'COUNT', right: true },
-];
-export const SIZE_COLUMNS: readonly Column[] = [
-  { title: 'KEYS', right: true },
-  { title: 'BYTES', right: true },
-];
-const SLOTS_COLUMN: Column = { title: 'SLOTS' };
+export const PLAN_COLUMNS = ['MOVE', 'FROM', 'TO', 'METHOD', numeric('COUNT')];
+export const SIZE_COLUMNS = [numeric('KEYS'), numeric('BYTES')];
 
 /** The cells of a move under `PLAN_COLUMNS`. */
 export function planCells(move: PlanMoveView): string[] {
@@ -135,5 +118,5 @@ function renderPlanned(colors: Colors, plan: PlanView): Promise<string> {
     ...(hasSizes ? [countText(move.keys), byteText(move.bytes)] : []),
     shorten(move.slots, SLOTS_WIDTH),
   ]);
-  return renderTable(colors, [...PLAN_COLUMNS, ...(hasSizes ? SIZE_COLUMNS : []), SLOTS_COLUMN], rows);
+  return renderTable(colors, [...PLAN_COLUMNS, ...(hasSizes ? SIZE_COLUMNS : []), 'SLOTS'], rows);
 }

@@ -12,16 +12,16 @@ import {
   replicaChangeLines,
   SIZE_COLUMNS,
 } from './plan-preview.js';
-import { type Column, renderTable } from './table.js';
+import { numeric, renderTable } from './table.js';
 
-const MOVE_COLUMNS: readonly Column[] = [
+const MOVE_COLUMNS = [
   ...PLAN_COLUMNS,
-  { title: 'PHASE' },
+  'PHASE',
   ...SIZE_COLUMNS,
-  { title: 'RATE SINCE START', right: true },
-  { title: 'ETA', right: true },
-  { title: 'PAUSE', right: true },
-  { title: 'CHECKSUM' },
+  numeric('RATE SINCE START'),
+  numeric('ETA'),
+  numeric('PAUSE'),
+  'CHECKSUM',
 ];
 
 const rateText = (move: PlanMoveView): string => (move.rate === null ? '-' : `${Math.round(move.rate)} keys/s`);
@@ -48,16 +48,16 @@ function renderMoves(colors: Colors, plan: PlanView): Promise<string> {
   return renderTable(colors, MOVE_COLUMNS, rows);
 }
 
-const OUTCOME_COLUMNS: readonly Column[] = [
-  { title: 'MOVE' },
-  { title: 'FROM' },
-  { title: 'TO' },
-  { title: 'OUTCOME' },
-  { title: 'MOVED', right: true },
-  { title: 'ROLLING BACK', right: true },
-  { title: 'ROLLED BACK', right: true },
-  { title: 'NOT STARTED', right: true },
-  { title: 'REASON' },
+const OUTCOME_COLUMNS = [
+  'MOVE',
+  'FROM',
+  'TO',
+  'OUTCOME',
+  numeric('MOVED'),
+  numeric('ROLLING BACK'),
+  numeric('ROLLED BACK'),
+  numeric('NOT STARTED'),
+  'REASON',
 ];
 
 function outcomeText(colors: Colors, { outcome, undone, not_begun }: NonNullable<PlanMoveView['ending']>): string {
@@ -137,17 +137,17 @@ export async function renderCancellation(colors: Colors, plan: PlanView): Promis
   return hasOutcomes(plan) ? `${head}\n${await renderOutcomes(colors, plan)}` : head;
 }
 
-const BATCH_COLUMNS: readonly Column[] = [
-  { title: 'BATCH' },
-  { title: 'MOVE' },
-  { title: 'FROM' },
-  { title: 'TO' },
-  { title: 'METHOD' },
-  { title: 'SLOTS' },
+const BATCH_COLUMNS = [
+  'BATCH',
+  'MOVE',
+  'FROM',
+  'TO',
+  'METHOD',
+  'SLOTS',
   ...SIZE_COLUMNS,
-  { title: 'PAUSE', right: true },
-  { title: 'EPOCH', right: true },
-  { title: 'CHECKSUM' },
+  numeric('PAUSE'),
+  numeric('EPOCH'),
+  'CHECKSUM',
 ];
 
 const BATCH_SLOTS_WIDTH = 20;

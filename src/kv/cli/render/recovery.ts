@@ -33,7 +33,7 @@ export async function renderRecovery(colors: Colors, view: RecoveryView): Promis
   if (view.state === 'not_needed') {
     return "Every group has a majority; nothing changed. For a lost node, see 'quorate nodes replace'.";
   }
-  const columns = ['GROUP', 'STATE', 'SURVIVOR', 'LAST INDEX', 'KEYS', 'MAY BE LOST'].map((title) => ({ title }));
+  const columns = ['GROUP', 'STATE', 'SURVIVOR', 'LAST INDEX', 'KEYS', 'MAY BE LOST'];
   const rows = view.groups.map((each) => {
     const { group, state, node, last_index, keys } = each;
     return [group, state, state === 'empty' ? 'none' : node, String(last_index), countText(keys), lossOf(each)];

@@ -4,7 +4,7 @@ import { countSlots, SLOT_COUNT, type SlotRanges } from '../../../shardctrl/mode
 import type { ClusterView, MapView } from '../../client/index.js';
 import type { Colors } from '../common/output.js';
 import { percentText, shorten, slotRanges } from './format.js';
-import { type Column, renderTable } from './table.js';
+import { numeric, renderTable } from './table.js';
 
 const CELLS = 64;
 const CELL_SLOTS = SLOT_COUNT / CELLS;
@@ -65,13 +65,7 @@ function rangeText(counts: readonly number[]): string {
   return min === max ? String(min) : `${min} to ${max}`;
 }
 
-const SHARD_COLUMNS: readonly Column[] = [
-  { title: ' ' },
-  { title: 'SHARD' },
-  { title: 'SLOTS', right: true },
-  { title: 'SHARE', right: true },
-  { title: 'MEMBERS' },
-];
+const SHARD_COLUMNS = [' ', 'SHARD', numeric('SLOTS'), numeric('SHARE'), 'MEMBERS'];
 
 function renderShards(colors: Colors, { shards }: MapView, leaders: Leaders): Promise<string> {
   const rows = shards.map(({ id, slots, members }, index) => {
@@ -88,12 +82,7 @@ function renderShards(colors: Colors, { shards }: MapView, leaders: Leaders): Pr
   return renderTable(colors, SHARD_COLUMNS, rows);
 }
 
-const NODE_COLUMNS: readonly Column[] = [
-  { title: 'NODE' },
-  { title: 'REPLICAS', right: true },
-  { title: 'LEADERS', right: true },
-  { title: 'SHARDS' },
-];
+const NODE_COLUMNS = ['NODE', numeric('REPLICAS'), numeric('LEADERS'), 'SHARDS'];
 
 interface NodeShards {
   readonly node: string;

@@ -1,10 +1,11 @@
 /** Renders borderless tables that are easy to process with awk. */
 import type { Colors } from '../common/output.js';
 
-export interface Column {
-  readonly title: string;
-  readonly right?: boolean;
-}
+/** A plain title gives a left-aligned column. */
+type Column = string | { readonly title: string; readonly right: true };
+
+/** A right-aligned column. */
+export const numeric = (title: string): Column => ({ title, right: true });
 
 const NO_BORDERS = {
   top: '',
@@ -34,7 +35,8 @@ export async function renderTable(
 ): Promise<string> {
   const { default: Table } = await import('cli-table3');
   const { default: widthOf } = await import('string-width');
-  const colWidths = columns.map(({ title }, i) =>
+  const titles = columns.map((column) => (typeof column === 'string' ? column : column.title));
+  const colWidths = titles.map((title, i) =>
     rows.reduce((max, row) => Math.max(max, widthOf(row[i] ?? '')), widthOf(title)),
   );
   const render = (head: string[], part: readonly (readonly string[])[]): string => {
@@ -42,18 +44,13 @@ export async function renderTable(
       head,
       colWidths,
       chars: NO_BORDERS,
-      colAligns: columns.map(({ right }) => (right === true ? 'right' : 'left')),
+      colAligns: columns.map((column) => (typeof column === 'string' ? 'left' : 'right')),
       style: { head: [], border: [], 'padding-left': 0, 'padding-right': 0 },
     });
     for (const row of part) table.push([...row]);
     return table.toString();
   };
-  const parts = [
-    render(
-      columns.map(({ title }) => colors.bold(title)),
-      rows.slice(0, ROWS_PER_CHUNK),
-    ),
-  ];
+  const parts = [render(titles.map(colors.bold), rows.slice(0, ROWS_PER_CHUNK))];
   for (let from = ROWS_PER_CHUNK; from < rows.length; from += ROWS_PER_CHUNK) {
     parts.push(render([], rows.slice(from, from + ROWS_PER_CHUNK)));
   }

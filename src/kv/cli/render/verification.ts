@@ -8,20 +8,20 @@ import type {
 } from '../../client/index.js';
 import type { Colors } from '../common/output.js';
 import { byteText, countText, printable, shorten } from './format.js';
-import { type Column, renderTable } from './table.js';
+import { numeric, renderTable } from './table.js';
 
 const SLOTS_WIDTH = 40;
 
-const REPLICA_COLUMNS: readonly Column[] = [
-  { title: 'SHARD' },
-  { title: 'SCOPE' },
-  { title: 'INDEX', right: true },
-  { title: 'NODE' },
-  { title: 'STATE' },
-  { title: 'KEYS', right: true },
-  { title: 'BYTES', right: true },
-  { title: 'READ', right: true },
-  { title: 'DETAIL' },
+const REPLICA_COLUMNS = [
+  'SHARD',
+  'SCOPE',
+  numeric('INDEX'),
+  'NODE',
+  'STATE',
+  numeric('KEYS'),
+  numeric('BYTES'),
+  numeric('READ'),
+  'DETAIL',
 ];
 
 const GOOD: ReadonlySet<string> = new Set(['read', 'clean']);
@@ -54,9 +54,7 @@ function keyText({ key, key_encoding }: VerifyDifference): string {
   return key === null ? '-' : printable(Buffer.from(key, key_encoding === 'base64' ? 'base64' : 'utf8'));
 }
 
-const DIFFERENCE_COLUMNS: readonly Column[] = ['WHERE', 'KIND', 'NODES', 'SLOTS', 'KEY', 'DETAIL'].map((title) => ({
-  title,
-}));
+const DIFFERENCE_COLUMNS = ['WHERE', 'KIND', 'NODES', 'SLOTS', 'KEY', 'DETAIL'];
 
 function differenceRows(where: string, differences: readonly VerifyDifference[]): string[][] {
   return differences.map((difference) => [

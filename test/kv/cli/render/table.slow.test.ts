@@ -1,11 +1,11 @@
 /** Rendering of large tables. */
 import { expect, test } from 'vitest';
 import { colorsFor } from '../../../../src/kv/cli/common/output.js';
-import { renderTable } from '../../../../src/kv/cli/render/table.js';
+import { numeric, renderTable } from '../../../../src/kv/cli/render/table.js';
 
 // Times out if rendering is quadratic.
 test('aligns 20,000 rows', async () => {
-  const columns = ['KEY', 'REVISION', 'TYPE', 'VALUE'].map((title) => ({ title, right: title === 'REVISION' }));
+  const columns = ['KEY', numeric('REVISION'), 'TYPE', 'VALUE'];
   const rows = Array.from({ length: 20_000 }, (_, i) => [`k${i}`, `${i}`, 'text/plain', 'v']);
   const lines = (await renderTable(colorsFor(process.stdout), columns, rows)).split('\n');
   expect(lines).toHaveLength(20_001);

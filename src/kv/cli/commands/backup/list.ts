@@ -5,18 +5,11 @@ import { openTarget } from '../../../tools/backup/archive/open-target.js';
 import type { GlobalOptions } from '../../args/options.js';
 import { type Colors, info, print, warn } from '../../common/output.js';
 import { byteText, countText, printable } from '../../render/format.js';
-import { type Column, renderTable } from '../../render/table.js';
+import { numeric, renderTable } from '../../render/table.js';
 import { findPoints, secretOf, withTarget } from './options.js';
 import { summaryOf, timelineLines, timelineOf } from './summary.js';
 
-const COLUMNS: readonly Column[] = [
-  { title: 'LOCATION' },
-  { title: 'CREATED' },
-  { title: 'KEYS', right: true },
-  { title: 'STORED', right: true },
-  { title: 'ENCRYPTED' },
-  { title: 'STATE' },
-];
+const COLUMNS = ['LOCATION', 'CREATED', numeric('KEYS'), numeric('STORED'), 'ENCRYPTED', 'STATE'];
 
 function fieldsOf({ location, state, problem, created, storedBytes, encrypted, manifest }: FoundBackup) {
   const { id = null, cluster_id = null, keys = null, bytes = null } = manifest ? summaryOf(manifest, false) : {};

@@ -7,7 +7,7 @@ import { type Colors, print, printAndFail } from '../../common/output.js';
 import { poll } from '../../common/poll.js';
 import { byteText } from '../../render/format.js';
 import { progressLine } from '../../render/progress-line.js';
-import { renderTable } from '../../render/table.js';
+import { numeric, renderTable } from '../../render/table.js';
 import { withClient } from '../with-client.js';
 
 const pendingIn = ({ nodes }: CompactionView): number => nodes.reduce((sum, { pending }) => sum + pending.length, 0);
@@ -31,14 +31,14 @@ async function follow(client: QuorateClient, started: CompactionView): Promise<C
 }
 
 function render(colors: Colors, before: CompactionView, after: CompactionView): Promise<string> {
-  const sizes = ['BEFORE', 'NOW', 'DATA', 'LOG'].map((title) => ({ title, right: true }));
+  const sizes = ['BEFORE', 'NOW', 'DATA', 'LOG'].map(numeric);
   const rows = after.nodes.map(({ node, running, skipped, state_bytes, log_bytes }) => {
     const old = before.nodes.find((each) => each.node === node)!;
     const result = skipped.length === 0 ? 'done' : 'incomplete';
     const bytes = [old.state_bytes + old.log_bytes, state_bytes + log_bytes, state_bytes, log_bytes];
     return [node, running ? 'running' : result, ...bytes.map(byteText)];
   });
-  return renderTable(colors, [{ title: 'NODE' }, { title: 'STATE' }, ...sizes], rows);
+  return renderTable(colors, ['NODE', 'STATE', ...sizes], rows);
 }
 
 function failureOf({ nodes, unreachable }: CompactionView): CliError | null {

@@ -20,7 +20,7 @@ function describe({ message, fields }: EventView): string {
 function render(colors: Colors, events: readonly EventView[]): Promise<string> | string {
   if (events.length === 0) return 'no events';
   const levels = { info: 'info', warn: colors.yellow('warn'), error: colors.red('error') };
-  const columns = ['TIME', 'LEVEL', 'NODES', 'EVENT'].map((title) => ({ title }));
+  const columns = ['TIME', 'LEVEL', 'NODES', 'EVENT'];
   const rows = events.map((event) => [event.time, levels[event.level], event.nodes.join(','), describe(event)]);
   return renderTable(colors, columns, rows.reverse());
 }

@@ -7,7 +7,7 @@ import { parseInteger } from '../../args/values.js';
 import { type Colors, print } from '../../common/output.js';
 import { hasWeights, labelText, shorten, slotRanges } from '../../render/format.js';
 import { leadersOf, renderRing } from '../../render/ring.js';
-import { renderTable } from '../../render/table.js';
+import { numeric, renderTable } from '../../render/table.js';
 import { withClient } from '../with-client.js';
 
 async function render(colors: Colors, view: MapView): Promise<string> {
@@ -25,17 +25,11 @@ async function render(colors: Colors, view: MapView): Promise<string> {
     '',
     await renderTable(
       colors,
-      [
-        { title: 'SHARD' },
-        { title: 'COUNT', right: true },
-        ...(weighted ? [{ title: 'WEIGHT', right: true }] : []),
-        { title: 'MEMBERS' },
-        { title: 'SLOTS' },
-      ],
+      ['SHARD', numeric('COUNT'), ...(weighted ? [numeric('WEIGHT')] : []), 'MEMBERS', 'SLOTS'],
       shards,
     ),
     '',
-    await renderTable(colors, [{ title: 'NODE' }, { title: 'HTTP' }, { title: 'PEER' }, { title: 'LABELS' }], nodes),
+    await renderTable(colors, ['NODE', 'HTTP', 'PEER', 'LABELS'], nodes),
   ].join('\n');
 }
 

@@ -34,7 +34,7 @@ function render(
   colors: Colors,
   { rebuild_after, auto_replace, auto_split_bytes: splitBytes, verify_every: every }: SettingsView,
 ): Promise<string> {
-  const columns = ['SETTING', 'VALUE', 'DESCRIPTION'].map((title) => ({ title }));
+  const columns = ['SETTING', 'VALUE', 'DESCRIPTION'];
   const meaning =
     rebuild_after === null
       ? 'replicas of a down node are not rebuilt automatically'

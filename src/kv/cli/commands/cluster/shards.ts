@@ -19,7 +19,7 @@ interface Change {
 const listed = (names: readonly string[]): string => (names.length === 0 ? '-' : names.join(','));
 
 function render(colors: Colors, { id, members, joining, leaving, waits_for }: MembersView): Promise<string> {
-  const columns = ['SHARD', 'MEMBERS', 'JOINING', 'LEAVING', 'WAITING FOR'].map((title) => ({ title }));
+  const columns = ['SHARD', 'MEMBERS', 'JOINING', 'LEAVING', 'WAITING FOR'];
   const waits = waits_for === null ? '-' : colors.yellow(waits_for);
   return renderTable(colors, columns, [[id, listed(members), listed(joining), listed(leaving), waits]]);
 }

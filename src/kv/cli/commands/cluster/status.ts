@@ -8,7 +8,7 @@ import { type Colors, print, printAndFail } from '../../common/output.js';
 import { missingReplicaLines, transferText } from '../../render/cluster.js';
 import { byteText, countText, durationText, hasWeights, plural } from '../../render/format.js';
 import { renderHot } from '../../render/hot.js';
-import { type Column, renderTable } from '../../render/table.js';
+import { numeric, renderTable } from '../../render/table.js';
 import { withClient } from '../with-client.js';
 import { loadNodeStatus, type NodeStatus, renderNodeStatus } from './node-status.js';
 
@@ -36,16 +36,16 @@ function cell(colors: Colors, shard: Shard, node: string): string {
 function renderShards(colors: Colors, view: ClusterView): Promise<string> {
   const nodes = view.nodes.map((node) => node.id);
   const weighted = hasWeights(view.shards);
-  const columns: Column[] = [
-    { title: 'SHARD' },
-    { title: 'STATE' },
-    { title: 'SLOTS', right: true },
-    ...(weighted ? [{ title: 'WEIGHT', right: true }] : []),
-    { title: 'LEADER' },
-    { title: 'TERM', right: true },
-    { title: 'KEYS', right: true },
-    { title: 'BYTES', right: true },
-    ...nodes.map((node) => ({ title: node })),
+  const columns = [
+    'SHARD',
+    'STATE',
+    numeric('SLOTS'),
+    ...(weighted ? [numeric('WEIGHT')] : []),
+    'LEADER',
+    numeric('TERM'),
+    numeric('KEYS'),
+    numeric('BYTES'),
+    ...nodes,
   ];
   const rows = view.shards.map((shard) => [
     shard.id,

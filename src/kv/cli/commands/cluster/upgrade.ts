@@ -11,7 +11,7 @@ import { renderTable } from '../../render/table.js';
 import { withClient } from '../with-client.js';
 
 async function render(colors: Colors, view: UpgradeView): Promise<string> {
-  const columns = ['NODE', 'SUPPORTS', 'PLEDGED'].map((title) => ({ title }));
+  const columns = ['NODE', 'SUPPORTS', 'PLEDGED'];
   const rows = view.nodes.map((node) => [node.id, countText(node.supported_level), countText(node.pledged_level)]);
   return [
     view.state === 'finalized' ? colors.green(view.detail) : colors.yellow(view.detail),

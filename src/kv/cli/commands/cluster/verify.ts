@@ -19,7 +19,7 @@ const HINTS = {
   outcome_unknown: "check 'quorate verify list' before retrying",
 };
 
-const RUN_COLUMNS = ['VERIFICATION', 'STATE', 'RESULT', 'STARTED'].map((title) => ({ title }));
+const RUN_COLUMNS = ['VERIFICATION', 'STATE', 'RESULT', 'STARTED'];
 
 const renderRuns = (colors: Colors, { runs }: VerifyRunsView): Promise<string> =>
   renderTable(

@@ -75,7 +75,7 @@ const subcommands = (yargs: Argv<GlobalOptions>) =>
       () => {},
       async (args) => {
         const leases = await withClient(args, allLeases);
-        const columns = ['ID', 'TTL', 'EXPIRES IN', 'TOKEN'].map((title) => ({ title }));
+        const columns = ['ID', 'TTL', 'EXPIRES IN', 'TOKEN'];
         const rows = leases.map(({ id, ttl, expires_in, token }) => [id, ttl, durationText(expires_in), token ?? '-']);
         await print(args.output, { leases }, (colors) => renderTable(colors, columns, rows));
       },

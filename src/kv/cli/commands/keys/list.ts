@@ -6,21 +6,13 @@ import { parseInteger, parseKey } from '../../args/values.js';
 import { colorsFor, print, write } from '../../common/output.js';
 import { byteText, durationText, itemFields, printable, shorten } from '../../render/format.js';
 import { withKeyProgress } from '../../render/progress-line.js';
-import { type Column, renderTable } from '../../render/table.js';
+import { numeric, renderTable } from '../../render/table.js';
 import { withClient } from '../with-client.js';
 
 const PAGE_SIZE = 1_000;
 const VALUE_WIDTH = 60;
 
-const COLUMNS: readonly Column[] = [
-  { title: 'KEY' },
-  { title: 'REVISION', right: true },
-  { title: 'VERSION', right: true },
-  { title: 'EXPIRES', right: true },
-  { title: 'TYPE' },
-  { title: 'SIZE', right: true },
-  { title: 'VALUE' },
-];
+const COLUMNS = ['KEY', numeric('REVISION'), numeric('VERSION'), numeric('EXPIRES'), 'TYPE', numeric('SIZE'), 'VALUE'];
 
 /** Returns enough bytes to fill the VALUE column, without splitting a UTF-8 sequence. */
 function previewOf(value: Uint8Array): Uint8Array {

@@ -10,7 +10,7 @@ import { printable } from '../../render/format.js';
 import { renderTable } from '../../render/table.js';
 import { withClient } from '../with-client.js';
 
-const COLUMNS = ['OP', 'KEY', 'STATUS', 'REVISION', 'VALUE'].map((title) => ({ title }));
+const COLUMNS = ['OP', 'KEY', 'STATUS', 'REVISION', 'VALUE'];
 
 async function readTxn(file: string): Promise<TxnJson> {
   const txn = await json(file === '-' ? process.stdin : createReadStream(file)).catch((error: Error) => {

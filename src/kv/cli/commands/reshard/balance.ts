@@ -16,18 +16,11 @@ import { parseDuration, parseInteger } from '../../args/values.js';
 import { CliError, UsageError } from '../../common/errors.js';
 import { type Colors, print } from '../../common/output.js';
 import { byteText, durationText, percentText } from '../../render/format.js';
-import { type Column, renderTable } from '../../render/table.js';
+import { numeric, renderTable } from '../../render/table.js';
 import { withClient } from '../with-client.js';
 import { runPlan } from './run-plan.js';
 
-const COLUMNS: readonly Column[] = [
-  { title: 'SHARD' },
-  { title: 'REQ/S', right: true },
-  { title: 'LOAD', right: true },
-  { title: 'BYTES', right: true },
-  { title: 'STORED', right: true },
-  { title: 'FAIR', right: true },
-];
+const COLUMNS = ['SHARD', numeric('REQ/S'), numeric('LOAD'), numeric('BYTES'), numeric('STORED'), numeric('FAIR')];
 
 const MAX_LIMIT = 1_000;
 

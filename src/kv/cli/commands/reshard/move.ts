@@ -5,6 +5,7 @@ import {
   type GlobalOptions,
   PLAN_LIMIT_OPTIONS,
   parsePlanLimits,
+  valueOption,
   WATCH_OPTION,
 } from '../../args/options.js';
 import { withClient } from '../with-client.js';
@@ -16,13 +17,8 @@ export const moveCommand = (yargs: Argv<GlobalOptions>) =>
     'Move slots to another shard',
     (command) =>
       command
-        .option('slots', {
-          type: 'string',
-          requiresArg: true,
-          demandOption: true,
-          describe: 'Slots to move, e.g. 0-99,200',
-        })
-        .option('to', { type: 'string', requiresArg: true, demandOption: true, describe: 'Destination shard, e.g. s2' })
+        .option('slots', { ...valueOption('Slots to move, e.g. 0-99,200'), demandOption: true })
+        .option('to', { ...valueOption('Destination shard, e.g. s2'), demandOption: true })
         .option('dry-run', booleanOption('Show the plan without starting it'))
         .options(PLAN_LIMIT_OPTIONS)
         .option('watch', WATCH_OPTION),

@@ -9,7 +9,7 @@ import { durationText, keyFields, printable } from '../../render/format.js';
 import { renderTable } from '../../render/table.js';
 import { withClient } from '../with-client.js';
 
-const COLUMNS = ['PREFIX', 'STATE', 'COMPLETE UNTIL', 'LAG'].map((title) => ({ title }));
+const COLUMNS = ['PREFIX', 'STATE', 'COMPLETE UNTIL', 'LAG'];
 
 interface MirrorArgs extends GlobalOptions {
   readonly to: string;
