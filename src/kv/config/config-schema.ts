@@ -76,9 +76,7 @@ const hostName = shortText.regex(/^(?:\*|[\w.-]+)$/, {
   error: 'must be a host name like kv.example.com, without a port, or "*"',
 });
 
-const tokenFile = z.string().min(1, { error: 'must be a file path' });
-
-const pemFile = z.string().min(1, { error: 'must be a file path' });
+const filePath = z.string().min(1, { error: 'must be a file path' });
 
 const addressPair = z.strictObject({ http: address.optional(), peer: address.optional() });
 
@@ -104,11 +102,11 @@ export const configSchema = z.strictObject({
     .prefault([]),
   tls: z
     .strictObject({
-      cert_file: pemFile,
-      key_file: pemFile,
-      ca_file: pemFile,
-      api_cert_file: pemFile.optional(),
-      api_key_file: pemFile.optional(),
+      cert_file: filePath,
+      key_file: filePath,
+      ca_file: filePath,
+      api_cert_file: filePath.optional(),
+      api_key_file: filePath.optional(),
     })
     .optional(),
   insecure: z.boolean().default(false),
@@ -145,9 +143,9 @@ export const configSchema = z.strictObject({
     .prefault({}),
   auth: z
     .strictObject({
-      root_token_file: tokenFile,
-      monitor_token_file: tokenFile.optional(),
-      backup_token_file: tokenFile.optional(),
+      root_token_file: filePath,
+      monitor_token_file: filePath.optional(),
+      backup_token_file: filePath.optional(),
       cache_ms: integer(2_000, 604_800_000).default(300_000),
     })
     .optional(),
@@ -172,12 +170,7 @@ export type CheckedConfig = z.output<typeof configSchema>;
 const typeName = (value: unknown): string => {
   if (value === null) return 'null';
   if (Array.isArray(value)) return 'a list';
-  switch (typeof value) {
-    case 'object':
-      return 'a mapping';
-    default:
-      return `${JSON.stringify(value)}`;
-  }
+  return typeof value === 'object' ? 'a mapping' : `${JSON.stringify(value)}`;
 };
 
 const EXPECTED: Readonly<Record<string, string>> = {
