@@ -7,18 +7,13 @@
  * The tables are packed because validating up to 16,384 objects would block the event loop.
  */
 import * as z from 'zod';
-import { SLOT_COUNT } from '../../../shardctrl/index.js';
+import { SLOT_COUNT, type SlotStats } from '../../../shardctrl/index.js';
 import type { SlotRate } from './load-rates.js';
 
 const RATE_BYTES = 10;
 const SIZE_BYTES = 10;
 /** Maximum number of keys in one report. */
 const MAX_KEYS = 1_000;
-
-interface SlotSize {
-  readonly slot: number;
-  readonly bytes: number;
-}
 
 export function encodeRates(rates: readonly SlotRate[]): Buffer {
   const table = Buffer.allocUnsafe(rates.length * RATE_BYTES);
@@ -40,7 +35,7 @@ export function eachRate(table: Uint8Array, visit: (slot: number, reads: number,
   }
 }
 
-export function encodeSizes(sizes: readonly SlotSize[]): Buffer {
+export function encodeSizes(sizes: readonly Pick<SlotStats, 'slot' | 'bytes'>[]): Buffer {
   const table = Buffer.allocUnsafe(sizes.length * SIZE_BYTES);
   sizes.forEach(({ slot, bytes }, i) => {
     table.writeUInt16LE(slot, i * SIZE_BYTES);
@@ -81,27 +76,19 @@ export const loadRequestSchema = z.object({
   recent: z.boolean().optional(),
 });
 
-export interface LoadResponse {
-  readonly rates: Uint8Array;
-  /** The shards the node leads. */
-  readonly leads: readonly { readonly shard: number; readonly term: number; readonly sizes: Uint8Array }[];
-  readonly keys: readonly {
-    readonly key: Uint8Array;
-    readonly rate: number;
-    readonly excess: number;
-    readonly deviation: number;
-  }[];
-  readonly floor: number;
-}
-
 const bytes = z.custom<Uint8Array>((value) => value instanceof Uint8Array);
 const rate = z.number().min(0);
 
-export const loadResponseSchema: z.ZodType<LoadResponse> = z.object({
+export const loadResponseSchema = z.object({
   rates: bytes.refine(isValidRateTable, 'invalid rate table'),
+  /** The shards the node leads. */
   leads: z.array(
     z.object({ shard: z.number(), term: z.number(), sizes: bytes.refine(isValidSizeTable, 'invalid size table') }),
   ),
-  keys: z.array(z.object({ key: bytes, rate, excess: rate, deviation: rate })).max(MAX_KEYS),
+  keys: z
+    .array(z.object({ key: bytes, rate, excess: rate, deviation: rate }))
+    .max(MAX_KEYS)
+    .readonly(),
   floor: rate,
 });
+export type LoadResponse = z.infer<typeof loadResponseSchema>;
