@@ -8,13 +8,12 @@
  */
 
 import type { GroupId, NodeId, Timer } from '../../raft/index.js';
-import type { MemberChange } from '../model/member-change.js';
 import type { PlanState, SlotMove } from '../model/plan.js';
-import { AUTO_BALANCE_COOLDOWN_MS, type BalanceSettings, type ClusterSettings } from '../model/settings.js';
+import { AUTO_BALANCE_COOLDOWN_MS, type BalanceSettings } from '../model/settings.js';
 import type { ShardMap } from '../model/shard-map.js';
 import { type ShardPort, ShardUnavailable } from '../model/shard-port.js';
 import type { ControllerCommand } from '../state/commands/registry.js';
-import type { ControllerProposalOutcome } from '../state/driver-ports.js';
+import type { ControllerProposalOutcome, ControllerView } from '../state/driver-ports.js';
 import { type Assessment, assessBalance, isAnyOverloaded, type SlotUsage } from './assessment.js';
 import { AutoSplitter, type AutoSplitterOptions } from './auto-splitter.js';
 
@@ -29,13 +28,9 @@ export interface LoadPort {
 }
 
 /** The part of the controller state that balancing reads. */
-interface BalanceControllerView {
-  map(): ShardMap | null;
-  runningPlan(): PlanState | null;
+interface BalanceControllerView extends Pick<ControllerView, 'map' | 'runningPlan' | 'changes' | 'settings'> {
   latestPlan(): PlanState | null;
   retired(): readonly GroupId[];
-  changes(): readonly MemberChange[];
-  settings(): ClusterSettings;
   /** Unix time of the last balance plan, or null if there was none. */
   lastBalanceMs(): number | null;
 }

@@ -2,7 +2,7 @@
 import * as z from 'zod';
 import { restoreSchema } from './restore.js';
 import type { ShardMap } from './shard-map.js';
-import { isNormalized, type SlotRanges } from './slot-ranges.js';
+import { isSlotRanges, type SlotRanges } from './slot-ranges.js';
 
 const count = z.int().min(0);
 
@@ -33,9 +33,7 @@ export const shardMapSchema: z.ZodType<ShardMap> = z.object({
   shards: z.array(
     z.object({
       id: count,
-      slots: z.custom<SlotRanges>(
-        (slots) => Array.isArray(slots) && slots.every((range) => Array.isArray(range)) && isNormalized(slots),
-      ),
+      slots: z.custom<SlotRanges>(isSlotRanges),
       ...groupMembers,
       weight: z.number(),
       splitFrom: count.optional(),

@@ -1,6 +1,6 @@
 /**
  * Sets of slots, represented as sorted, disjoint, non-adjacent inclusive ranges. All functions except `normalizeSlots`
- * and `isNormalized` require that form. The client imports this file, so it must have no dependencies.
+ * and the two validators require that form. The client imports this file, so it must have no dependencies.
  */
 
 export const SLOT_COUNT = 16_384;
@@ -60,6 +60,10 @@ export function isNormalized(ranges: readonly (readonly number[])[]): ranges is 
   }
   return true;
 }
+
+/** Like `isNormalized`, for a value of any type. */
+export const isSlotRanges = (value: unknown): value is SlotRanges =>
+  Array.isArray(value) && value.every(Array.isArray) && isNormalized(value);
 
 /** Builds a set from individual slots, in any order and possibly repeated. */
 export const slotsOf = (slots: Iterable<number>): SlotRanges =>

@@ -1,14 +1,12 @@
 /** The RPC between a verification's coordinator and the replicas. Names and tags are part of the peer protocol. */
 
 import * as z from 'zod';
-import { isNormalized, type SlotRanges, type SlotTotals } from '../../../shardctrl/index.js';
+import { isSlotRanges, type SlotRanges, type SlotTotals } from '../../../shardctrl/index.js';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
 import type { CheckpointReport, RecordListing } from '../../storage/store/index.js';
 
 const count = z.number().int().nonnegative();
-const slots = z.custom<SlotRanges>(
-  (value) => Array.isArray(value) && value.every((range) => Array.isArray(range)) && isNormalized(value),
-);
+const slots = z.custom<SlotRanges>(isSlotRanges);
 /** The checkpoint id, which identifies one verification of one shard. The peer protocol calls it `token`. */
 const token = z.string().regex(/^[\x21-\x7e]{1,200}$/);
 

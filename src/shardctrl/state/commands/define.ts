@@ -2,7 +2,7 @@
 
 import * as z from 'zod';
 import { FIRST_LEVEL } from '../../model/feature-level.js';
-import { isNormalized, type SlotRanges } from '../../model/slot-ranges.js';
+import { isSlotRanges, type SlotRanges } from '../../model/slot-ranges.js';
 import type { ControllerState } from '../controller-state.js';
 import type { ControllerResult } from './result.js';
 
@@ -42,8 +42,5 @@ export const field = {
   level: z.int().min(FIRST_LEVEL),
   shard: z.int().min(1),
   text: z.string().max(2_000),
-  slots: z.custom<SlotRanges>(
-    (value) => Array.isArray(value) && value.every((range) => Array.isArray(range)) && isNormalized(value),
-    'slots must be sorted, disjoint ranges within 0 to 16383',
-  ),
+  slots: z.custom<SlotRanges>(isSlotRanges, 'slots must be sorted, disjoint ranges within 0 to 16383'),
 };

@@ -1,7 +1,7 @@
 /** Converts a plan's expected results to their API form: shard sizes, replica placement and duration. */
 import {
   type DraftForecast,
-  type GroupMembers,
+  nodesOf,
   type PlacedShard,
   type PlanLimits,
   type PlanThroughput,
@@ -28,16 +28,14 @@ export function balanceView(balance: readonly ShardBalance[], excluded: readonly
   }));
 }
 
-const membersOf = ({ members }: Pick<GroupMembers, 'members'>): string[] => members.map((member) => member.node);
-
 export const newShardView = (shard: Pick<PlacedShard, 'id' | 'members'>): NewShardView => ({
   id: shardName(shard.id),
-  members: membersOf(shard),
+  members: nodesOf(shard),
 });
 
 /** Includes the zone and host of each member. The first member is the preferred leader. */
 export function placedShardView(shard: PlacedShard, map: ShardMap): NewShardView {
-  const placement = membersOf(shard).map((node, i) => {
+  const placement = nodesOf(shard).map((node, i) => {
     const labels = map.nodes.find(({ id }) => id === node)?.labels;
     return { node, zone: labels?.['zone'] ?? null, host: labels?.['host'] ?? null, leads: i === 0 };
   });
