@@ -3,7 +3,7 @@
  * balance drivers. All of it stops when leadership is lost; the next leader resumes from the controller's log.
  */
 
-import type { DurationHistogram, NodeId, Replica, Timer } from '../../raft/index.js';
+import { type DurationHistogram, every, type NodeId, type Replica, type Timer } from '../../raft/index.js';
 import {
   activeLevel,
   BalanceDriver,
@@ -85,18 +85,12 @@ export class ControllerLeaderTasks {
   }
 
   start(): void {
-    this.#timer = this.#options.clock.after(TICK_MS, () => this.#tick());
+    this.#timer = every(this.#options.clock, TICK_MS, () => this.check());
   }
 
   /** Null unless this node leads the controller. */
   get balance(): BalanceDriver | null {
     return this.#balance;
-  }
-
-  #tick(): void {
-    if (this.#closed) return;
-    this.check();
-    this.#timer = this.#options.clock.after(TICK_MS, () => this.#tick());
   }
 
   /** Starts or stops the work to match the current leadership. Also runs periodically. */

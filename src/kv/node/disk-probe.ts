@@ -10,16 +10,23 @@ import {
   type DiskSpace,
   DurationHistogram,
   diskSpace,
+  every,
   type LogStorage,
   type ReplicaHost,
   spaceOf,
+  spareBytes,
 } from '../../raft/index.js';
 import type { DiskReserve } from './disk-reserve.js';
 
 const SPACE_INTERVAL_MS = 100;
+/** With this much spare space and an idle log, the free space is read only every `QUIET_INTERVAL_MS`. */
+const AMPLE_BYTES = 1024 ** 3;
+const QUIET_INTERVAL_MS = 1_000;
 const SYNC_INTERVAL_MS = 2_000;
 /** Measuring the engines reads the size of every file, so it may take only this share of the time. */
 const MEASURE_SHARE = 1 / 100;
+/** The size of the engines only sets that of the reserve, which is not urgent while space is ample. */
+const AMPLE_MEASURE_MS = 60_000;
 const PROBE_FILE = 'disk-probe';
 
 async function writeAndSync(dataDir: string, flags: number, durations?: DurationHistogram): Promise<void> {
@@ -56,8 +63,14 @@ export class DiskProbe {
 
   /** @param fatal called if the disk reports an I/O error */
   start({ disk }: ReplicaHost, log: LogStorage, fatal: (error: Error) => void): void {
-    this.#repeat(SPACE_INTERVAL_MS, fatal, async () => {
+    let last = { syncs: -1, atMs: 0 };
+    const readSpace = async (): Promise<void> => {
+      last = { syncs: log.stats().syncs, atMs: this.#clock.monotonicMs() };
       this.space = spaceOf(await disk.track('state', statfs(this.#logDirectory)));
+    };
+    this.#repeat(SPACE_INTERVAL_MS, fatal, () => {
+      const isQuiet = log.stats().syncs === last.syncs && spareBytes(this.space) > AMPLE_BYTES;
+      return isQuiet && this.#clock.monotonicMs() - last.atMs < QUIET_INTERVAL_MS ? null : readSpace();
     });
     let syncs = -1;
     this.#repeat(SYNC_INTERVAL_MS, fatal, async () => {
@@ -73,20 +86,21 @@ export class DiskProbe {
   /** @param outOfSpace true while the log or an engine cannot write */
   maintain(reserve: DiskReserve, dataBytes: () => Promise<number>, outOfSpace: () => boolean): void {
     let data = { bytes: 0, untilMs: 0 };
+    let seen: DiskSpace | null = null;
+    const update = async (): Promise<void> => {
+      seen = this.space;
+      const startMs = performance.now();
+      if (startMs >= data.untilMs) {
+        const bytes = await dataBytes();
+        const pauseMs = Math.min((performance.now() - startMs) / MEASURE_SHARE, AMPLE_MEASURE_MS);
+        const minPauseMs = spareBytes(this.space) > AMPLE_BYTES ? AMPLE_MEASURE_MS : SYNC_INTERVAL_MS;
+        data = { bytes, untilMs: startMs + Math.max(minPauseMs, pauseMs) };
+      }
+      await reserve.update(this.space, data.bytes, outOfSpace());
+    };
     // The reserve is optional, so the other users of the disk report its errors.
-    this.#repeat(
-      SPACE_INTERVAL_MS,
-      () => undefined,
-      async () => {
-        const startMs = performance.now();
-        if (startMs >= data.untilMs) {
-          const bytes = await dataBytes();
-          const pauseMs = Math.min((performance.now() - startMs) / MEASURE_SHARE, 60_000);
-          data = { bytes, untilMs: startMs + Math.max(SYNC_INTERVAL_MS, pauseMs) };
-        }
-        await reserve.update(this.space, data.bytes, outOfSpace());
-      },
-    );
+    const ignore = (): void => {};
+    this.#repeat(SPACE_INTERVAL_MS, ignore, () => (seen !== this.space || outOfSpace() ? update() : null));
   }
 
   /** Resolves once the data directory is no longer in use. */
@@ -95,15 +109,15 @@ export class DiskProbe {
     await Promise.all(this.#running);
   }
 
-  #repeat(intervalMs: number, fatal: (error: Error) => void, work: () => Promise<void>): void {
-    this.#clock.after(intervalMs, async () => {
-      if (this.#closed) return;
+  /** @param work returns null if there is nothing to do */
+  #repeat(intervalMs: number, fatal: (error: Error) => void, work: () => Promise<void> | null): void {
+    every(this.#clock, intervalMs, () => {
+      const running = this.#closed ? null : work();
+      if (running === null) return null;
       // A lack of space or descriptors is handled where the node needs them.
-      const done = work().catch((error: NodeJS.ErrnoException) => (error.code === 'EIO' ? fatal(error) : undefined));
+      const done = running.catch((error: NodeJS.ErrnoException) => (error.code === 'EIO' ? fatal(error) : undefined));
       this.#running.add(done);
-      await done;
-      this.#running.delete(done);
-      this.#repeat(intervalMs, fatal, work);
+      return done.then(() => this.#running.delete(done));
     });
   }
 }

@@ -31,15 +31,17 @@ export function listenPeers(
   config: NodeConfig,
   { handshakes, unknownPeers, rpcQueueBytes }: Budget,
   log: NodeLogger,
-  identity: Pick<TcpTransportOptions, 'incarnation' | 'clusterId' | 'admit' | 'tls' | 'ownAddresses' | 'onDuplicate'>,
+  options: Pick<
+    TcpTransportOptions,
+    'clock' | 'incarnation' | 'clusterId' | 'admit' | 'tls' | 'ownAddresses' | 'onDuplicate'
+  >,
 ): ReturnType<typeof openTcpTransport> {
   const limiter = new LogRateLimiter(() => systemClock.monotonicMs());
   return openTcpTransport({
-    ...identity,
+    ...options,
     self: config.id,
     listen: addressOf(config.listen.peer),
     limits: { handshakes, unknownPeers, queue: { ...DEFAULT_LIMITS.queue, rpcBytes: rpcQueueBytes } },
-    clock: systemClock,
     random: systemRandom,
     onEvent: (event) => {
       if (limiter.allow(event)) logTransportEvent(log, event);

@@ -3,7 +3,7 @@
 import { randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { diskSpace, isDiskFull, isNearlyFull, isShortOfSpace, type RaftSettings } from '../../raft/index.js';
+import { diskSpace, every, isDiskFull, isNearlyFull, isShortOfSpace, type RaftSettings } from '../../raft/index.js';
 import type { AdminService, KvService } from '../api/index.js';
 import { loadAuthSettings } from '../auth/token-files.js';
 import { DrainedWhileDownError } from '../cluster/peers/decommission.js';
@@ -166,6 +166,7 @@ async function openNode(
   const savedFences = new Fences(fences, () => undefined);
   let admitter: ClusterNode | null = null;
   const transport = await listenPeers(config, budget, log, {
+    clock,
     incarnation: identity.incarnation,
     clusterId: () => identity.clusterId,
     tls: tls?.current.peer,
@@ -280,12 +281,12 @@ async function openNode(
   maps.onChange(() => usage.update());
   telemetry.register(processMetrics(clock, budget, usage, build === 'patched'));
   telemetry.register(memoryMetrics(node, memory, () => engines.compressionRatio()));
-  const monitor = setInterval(() => {
+  const monitor = every(clock, MONITOR_INTERVAL_MS, () => {
     usage.update();
     const sizes = host.groups().map((group) => host.get(group)?.logBytes ?? 0);
     raft.snapshotLogBytes = Math.min(config.raft.snapshotLogBytes, logLimitBytes(sizes, memory.logBytes(host.size)));
-  }, MONITOR_INTERVAL_MS);
-  lifecycle.onStop(() => clearInterval(monitor));
+  });
+  lifecycle.onStop(() => monitor.cancel());
   // These two run first. After a fatal error, the node must not acknowledge anything more to its peers.
   lifecycle.onStop((graceful) => (graceful ? node.transferLeaderships() : transport.close()));
   lifecycle.onStop((graceful) => graceful && clients?.leaveService());

@@ -136,7 +136,7 @@ const batchesOf = (frames: readonly Frame[]): Buffer[] =>
 
 /** Waits for the next frame or check. After a short idle time, it records the last sync (see `writeSyncMarker`). */
 function sleep(log: SegmentedLog, control: SharedControl, seen: number): void {
-  if (control.writtenWithin(seen, SYNC_MARKER_DELAY_MS)) return;
+  if (!log.endsWithMarker && control.writtenWithin(seen, SYNC_MARKER_DELAY_MS)) return;
   log.writeSyncMarker();
   control.writtenWithin(seen, log.starved ? RETRY_FULL_MS : CHECK_INTERVAL_MS);
 }

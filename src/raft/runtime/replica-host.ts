@@ -12,6 +12,7 @@ import {
   type ReplicaId,
   term,
 } from '../core/index.js';
+import { every } from '../periodic.js';
 import {
   Channel,
   type RecoveredGroup,
@@ -154,7 +155,9 @@ export class ReplicaHost {
     options.transport.onPeer((peer, event) => {
       if (event.kind === 'gone') for (const replica of host.#replicas.values()) replica.nodeGone(peer);
     });
-    host.#armTick();
+    host.#tick = every(options.clock, options.settings.heartbeatMs / TICKS_PER_HEARTBEAT, (lateMs) =>
+      host.#onTick(lateMs),
+    );
     return host;
   }
 
@@ -405,18 +408,11 @@ export class ReplicaHost {
     return this.isForking(group) ? undefined : this.#replicas.get(group);
   }
 
-  #armTick(): void {
-    const { clock, settings } = this.#options;
-    const tickMs = settings.heartbeatMs / TICKS_PER_HEARTBEAT;
-    const dueMs = clock.monotonicMs() + tickMs;
-    this.#tick = clock.after(tickMs, () => {
-      if (this.#closed) return;
-      this.stats.delays.ticks++;
-      this.stats.delays.tickLateMs += Math.max(0, clock.monotonicMs() - dueMs);
-      this.#shared.pauseDetector.tick();
-      for (const replica of this.#replicas.values()) replica.tick(this.#shared.pauseDetector.isHeartbeatTick);
-      this.#armTick();
-    });
+  #onTick(lateMs: number): void {
+    this.stats.delays.ticks++;
+    this.stats.delays.tickLateMs += lateMs;
+    this.#shared.pauseDetector.tick();
+    for (const replica of this.#replicas.values()) replica.tick(this.#shared.pauseDetector.isHeartbeatTick);
   }
 
   /**

@@ -2,7 +2,9 @@
  * Implements `Transport` with one TCP connection per peer and direction, shared by all groups. A node sends only on
  * connections that it dialled, so simultaneous dials need no tie-breaking.
  */
+
 import type { NodeId } from '../core/index.js';
+import { every } from '../periodic.js';
 import type { Channel, Clock, DiscoveredNode, PeerAddress, PeerEvent, Random, Timer, Transport } from '../ports.js';
 import type { HostPort } from './address.js';
 import { Discovery } from './discovery.js';
@@ -250,8 +252,7 @@ class TcpTransportImpl implements TcpTransport, InboundOwner {
   }
 
   #armTick(): void {
-    this.#tickTimer = this.#context.clock.after(TICK_MS, () => {
-      this.#armTick();
+    this.#tickTimer = every(this.#context.clock, TICK_MS, () => {
       this.#checkNotDuplicate();
       for (const link of [...this.#links.values()]) link.tick();
       for (const inbound of [...this.#inbound.values()]) inbound.tick();

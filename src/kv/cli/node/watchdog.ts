@@ -4,7 +4,8 @@
  */
 import { Worker } from 'node:worker_threads';
 
-const BEAT_MS = 250;
+const MIN_BEAT_MS = 250;
+const BEATS_PER_TIMEOUT = 20;
 
 export const killProcess = (): void => void process.kill(process.pid, 'SIGKILL');
 
@@ -17,7 +18,7 @@ const { beats, limit, beatMs, message } = require('node:worker_threads').workerD
 const sleep = (ms) => Atomics.wait(beats, 1, 0, ms);
 for (let missed = 0; missed < limit; sleep(beatMs)) missed = Atomics.exchange(beats, 0, 0) === 0 ? missed + 1 : 0;
 require('node:fs').write(2, message, () => {});
-sleep(beatMs);
+sleep(${MIN_BEAT_MS});
 process.kill(process.pid, 'SIGKILL');
 `;
 
@@ -28,8 +29,9 @@ process.kill(process.pid, 'SIGKILL');
 export function startWatchdog(node: string, timeoutMs: number): void {
   const beats = new Int32Array(new SharedArrayBuffer(8));
   const message = `quorate: node ${node} failed: blocked for ${timeoutMs} ms, probably by a stalled disk\n`;
-  const workerData = { beats, limit: timeoutMs / BEAT_MS, beatMs: BEAT_MS, message };
-  setInterval(() => Atomics.store(beats, 0, 1), BEAT_MS).unref();
+  const beatMs = Math.max(MIN_BEAT_MS, timeoutMs / BEATS_PER_TIMEOUT);
+  const workerData = { beats, limit: timeoutMs / beatMs, beatMs, message };
+  setInterval(() => Atomics.store(beats, 0, 1), beatMs).unref();
   // Without the watchdog, for lack of threads or descriptors, the node still works.
   new Worker(WATCHDOG, { eval: true, workerData, execArgv: [] }).on('error', () => undefined).unref();
 }

@@ -3,7 +3,7 @@
  * controller when a peer reports a newer epoch.
  */
 
-import type { Clock, ReplicaHost, Timer } from '../../../raft/index.js';
+import { type Clock, every, type ReplicaHost, type Timer } from '../../../raft/index.js';
 import { CONTROLLER_GROUP, type ControllerStateMachine } from '../../../shardctrl/index.js';
 import { delay } from '../rpc/waiting.js';
 import type { ControllerClient } from './controller-client.js';
@@ -41,7 +41,7 @@ export class MapWatcher {
   }
 
   start(): void {
-    this.#timer = this.#options.clock.after(POLL_MS, () => this.#poll());
+    this.#timer = every(this.#options.clock, POLL_MS, () => this.#poll());
   }
 
   /** Call when the local controller replica is created, removed, failed or restored from a snapshot. */
@@ -80,12 +80,10 @@ export class MapWatcher {
   }
 
   #poll(): void {
-    if (this.#closed) return;
     // Fetch even if there is a local controller replica: it may be lagging or partitioned.
     if (this.#observedEpoch > this.#options.maps.epoch || (this.#machine === null && this.#options.maps.map === null)) {
       void this.#fetch();
     }
-    this.#timer = this.#options.clock.after(POLL_MS, () => this.#poll());
   }
 
   async #fetch(): Promise<void> {

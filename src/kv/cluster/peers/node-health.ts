@@ -4,7 +4,16 @@
  *
  * Durations are counted in polls, not read from a clock: a process pause or a clock jump must not look like a problem.
  */
-import type { Clock, EventSink, GroupId, NodeId, Replica, ReplicaHost, Timer } from '../../../raft/index.js';
+import {
+  type Clock,
+  type EventSink,
+  every,
+  type GroupId,
+  type NodeId,
+  type Replica,
+  type ReplicaHost,
+  type Timer,
+} from '../../../raft/index.js';
 import { groupLabel, groupsOf } from '../../../shardctrl/index.js';
 import type { ProblemCause } from '../../api/admin/cluster.js';
 import type { ShardMapCache } from '../map/shard-map-cache.js';
@@ -145,10 +154,7 @@ export class NodeHealth {
   }
 
   start(): void {
-    this.#timer = this.#options.clock.after(POLL_MS, () => {
-      this.start();
-      this.#poll();
-    });
+    this.#timer = every(this.#options.clock, POLL_MS, () => this.#poll());
   }
 
   close(): void {

@@ -4,7 +4,7 @@
  */
 
 import * as z from 'zod';
-import type { Clock, GroupId, NodeId, Timer } from '../../../raft/index.js';
+import { type Clock, every, type GroupId, type NodeId, type Timer } from '../../../raft/index.js';
 import { nodeEntrySchema } from '../../../shardctrl/index.js';
 import { levelDbBuild, type ProblemCause, problemCause } from '../../api/admin/cluster.js';
 import { capacityReportSchema } from '../../config/resources/cluster-capacity.js';
@@ -148,15 +148,14 @@ export class NodeLiveness {
       this.#receive(from, heartbeat, null);
       return this.#localHeartbeat(from);
     });
+    this.#timer = every(this.#options.clock, HEARTBEAT_INTERVAL_MS, () => this.#tick());
     this.#tick();
   }
 
   #tick(): void {
-    if (this.#closed) return;
     this.#accumulateDowntime();
     this.#options.clusterClock.tick();
     for (const peer of this.#delegate.peers()) this.sendHeartbeat(peer);
-    this.#timer = this.#options.clock.after(HEARTBEAT_INTERVAL_MS, () => this.#tick());
   }
 
   #accumulateDowntime(): void {

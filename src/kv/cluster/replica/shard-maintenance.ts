@@ -2,7 +2,7 @@
  * Runs background tasks, such as expiry, on each shard that this node leads. Tasks only find work and
  * propose it; the state machine validates each command when it is applied.
  */
-import type { Clock, GroupId, Replica, ReplicaHost, Timer } from '../../../raft/index.js';
+import { type Clock, every, type GroupId, type Replica, type ReplicaHost, type Timer } from '../../../raft/index.js';
 import { CONTROLLER_GROUP } from '../../../shardctrl/index.js';
 import { encodeCommand, type KvCommand, type KvStateMachine } from '../../storage/store/index.js';
 import type { ProposalClock } from '../map/proposal-clock.js';
@@ -53,17 +53,16 @@ export class ShardMaintenance {
   }
 
   start(): void {
+    this.#timer = every(this.#options.clock, TICK_MS, () => this.#tick());
     this.#tick();
   }
 
   #tick(): void {
-    if (this.#closed) return;
-    const { clock, host } = this.#options;
+    const { host } = this.#options;
     for (const group of host.groups()) {
       const replica = host.get(group);
       if (group !== CONTROLLER_GROUP && replica?.failure === null) this.#runDueTasks(this.#ledShard(group, replica));
     }
-    this.#timer = clock.after(TICK_MS, () => this.#tick());
   }
 
   #runDueTasks(shard: LedShard): void {

@@ -4,7 +4,7 @@
  * the clients of others. See docs/design/throttle.md.
  */
 import * as z from 'zod';
-import type { Clock, NodeId, Timer } from '../../../raft/index.js';
+import { type Clock, every, type NodeId, type Timer } from '../../../raft/index.js';
 import type { MessageOf } from '../rpc/typed-rpc.js';
 import { Baseline } from './baseline.js';
 import { LatencyHistogram } from './latency-histogram.js';
@@ -159,11 +159,14 @@ export class RateController {
 
   start(): void {
     const { clock, clusterMs } = this.#options;
-    const delayMs = (this.#ticks[0]!.number + 1) * TICK_MS - clusterMs();
-    this.#timer = clock.after(Math.min(Math.max(0, delayMs), 2 * TICK_MS), () => {
+    const tick = (): void => {
+      this.#timer?.cancel();
       this.#tick();
       this.start();
-    });
+    };
+    const delayMs = Math.min(Math.max(0, (this.#ticks[0]!.number + 1) * TICK_MS - clusterMs()), 2 * TICK_MS);
+    // Without clients the ticks of the nodes need not coincide, so they can use the timer of the other periodic tasks.
+    this.#timer = this.#hasClients ? clock.after(delayMs, tick) : every(clock, TICK_MS, tick);
   }
 
   close(): void {

@@ -1,5 +1,5 @@
 /** Ends the overdue leases of the shards that this node leads, and deletes the keys of those that have ended. */
-import type { Replica, ReplicaHost, Timer } from '../../../raft/index.js';
+import { every, type Replica, type ReplicaHost, type Timer } from '../../../raft/index.js';
 import { leaseTtlMs } from '../../api/data/leases.js';
 import { Reserved, subjectOf } from '../../api/data/reserved-keys.js';
 import { MAX_NARROW_TXN_KEYS } from '../../api/limits/cluster-limits.js';
@@ -51,8 +51,11 @@ export class LeaseExpiry {
 
   start(): void {
     const { clock, host, heartbeatMs } = this.#options;
-    for (const replica of shardReplicas(host)) this.#observe(replica);
-    this.#timer = clock.after(2 * heartbeatMs, () => this.start());
+    const observeAll = (): void => {
+      for (const replica of shardReplicas(host)) this.#observe(replica);
+    };
+    observeAll();
+    this.#timer = every(clock, 2 * heartbeatMs, observeAll);
   }
 
   close(): void {

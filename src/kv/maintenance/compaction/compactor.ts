@@ -3,15 +3,16 @@
  * quick, and then the engines. Nothing is replicated, so it also works without a leader.
  */
 import * as z from 'zod';
-import type {
-  GroupId,
-  LogStorage,
-  NodeId,
-  RaftSettings,
-  ReclaimOutcome,
-  Replica,
-  ReplicaHost,
-  Timer,
+import {
+  every,
+  type GroupId,
+  type LogStorage,
+  type NodeId,
+  type RaftSettings,
+  type ReclaimOutcome,
+  type Replica,
+  type ReplicaHost,
+  type Timer,
 } from '../../../raft/index.js';
 import { groupLabel } from '../../../shardctrl/index.js';
 import { type NodeCompactionView, nodeCompaction } from '../../api/admin/compaction.js';
@@ -102,14 +103,7 @@ export class Compactor {
 
   start(): void {
     const { clock, failed } = this.#options;
-    if (this.#closed) return;
-    this.#timer = clock.after(
-      TICK_MS,
-      () =>
-        void this.#tick()
-          .catch(failed)
-          .then(() => this.start()),
-    );
+    this.#timer = every(clock, TICK_MS, () => this.#tick().catch(failed));
   }
 
   close(): void {

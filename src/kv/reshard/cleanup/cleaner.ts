@@ -2,7 +2,7 @@
  * Deletes the unowned rows of this node's replicas in the background, and then compacts their engines. Nothing here is
  * replicated. See docs/design/cleanup.md.
  */
-import type { GroupId, Replica, Timer } from '../../../raft/index.js';
+import { every, type GroupId, type Replica, type Timer } from '../../../raft/index.js';
 import {
   NO_SLOTS,
   type PlanState,
@@ -58,11 +58,7 @@ export class Cleaner {
 
   start(): void {
     const { clock, failed } = this.#options;
-    if (this.#closed) return;
-    this.#timer = clock.after(TICK_MS, async () => {
-      await this.#tick().catch(failed);
-      this.start();
-    });
+    this.#timer = every(clock, TICK_MS, () => this.#tick().catch(failed));
   }
 
   close(): void {

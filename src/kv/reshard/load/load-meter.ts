@@ -11,7 +11,7 @@
  * Counting a key requires copying it, so keys are sampled into a sketch (`space-saving.ts`).
  */
 
-import type { Clock, Random, Timer } from '../../../raft/index.js';
+import { type Clock, every, type Random, type Timer } from '../../../raft/index.js';
 import { LOAD_HALF_LIFE_MS, SLOT_COUNT, type SlotRanges } from '../../../shardctrl/index.js';
 import { isReserved } from '../../api/data/reserved-keys.js';
 import type { RequestCounter } from '../../cluster/replica/local-executor.js';
@@ -60,7 +60,7 @@ export class LoadMeter implements RequestCounter, LoadRates {
   }
 
   start(): void {
-    this.#timer = this.#clock.after(TICK_MS, () => this.#tick());
+    this.#timer = every(this.#clock, TICK_MS, () => this.#tick());
   }
 
   countRead(slot: number): boolean {
@@ -90,7 +90,6 @@ export class LoadMeter implements RequestCounter, LoadRates {
   }
 
   #tick(): void {
-    this.#timer = this.#clock.after(TICK_MS, () => this.#tick());
     this.recent.advance();
     this.#weight = this.#weightNow();
     if (this.#weight > 2 ** (RESCALE_S / HALF_LIFE_S)) this.#rescale();

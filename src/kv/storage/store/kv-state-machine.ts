@@ -208,7 +208,7 @@ export class KvStateMachine implements StateMachine {
   }
 
   sizeBytes(): number {
-    return this.#opened.slots.bytes.reduce((sum, bytes) => sum + bytes, 0);
+    return this.#opened.slots.totalBytes;
   }
 
   /** Each key has a record and a row in the slot index. */

@@ -1,6 +1,6 @@
 /** The metrics of the process, its event loop and its build. `process_*` names are those of all Prometheus clients. */
 import { getHeapStatistics } from 'node:v8';
-import { type Clock, DurationHistogram } from '../../../raft/index.js';
+import { type Clock, DurationHistogram, every } from '../../../raft/index.js';
 import type { Budget } from '../../config/resources/budget.js';
 import { countOpenFiles, cpuMs } from '../../config/resources/process-limits.js';
 import type { Usage } from '../../config/resources/usage.js';
@@ -12,7 +12,7 @@ const PROBE_INTERVAL_MS = 100;
 /** Probes the event loop for as long as `clock` runs timers. */
 export function processMetrics(clock: Clock, budget: Budget, usage: Usage, isLevelDbPatched: boolean): Metric[] {
   const delays = new DurationHistogram();
-  probeEventLoop(clock, delays);
+  every(clock, PROBE_INTERVAL_MS, (lateMs) => delays.record(lateMs));
   const build: Series = [{ version: readVersion(), nodejs_version: process.versions.node }, 1];
   const ofBudget = (field: 'used' | 'limit') =>
     usage.read().map((row): Series => [{ resource: row.resource }, row[field]]);
@@ -32,12 +32,4 @@ export function processMetrics(clock: Clock, budget: Budget, usage: Usage, isLev
     gauge('process_max_fds', 'Limit on file descriptors', () => budget.resources.openFiles),
     gauge('process_start_time_seconds', 'Unix time at which the process started', () => performance.timeOrigin / 1_000),
   ];
-}
-
-function probeEventLoop(clock: Clock, delays: DurationHistogram): void {
-  const dueMs = clock.monotonicMs() + PROBE_INTERVAL_MS;
-  clock.after(PROBE_INTERVAL_MS, () => {
-    delays.record(Math.max(0, clock.monotonicMs() - dueMs));
-    probeEventLoop(clock, delays);
-  });
 }

@@ -1,5 +1,5 @@
 /** Logs changes of this node's readiness, of its peers' reachability and of the leaders of its replicas. */
-import type { GroupId, NodeId, Replica, Timer } from '../../../raft/index.js';
+import { every, type GroupId, type NodeId, type Replica, type Timer } from '../../../raft/index.js';
 import { groupName } from '../../../shardctrl/index.js';
 import type { ReadinessView } from '../../api/index.js';
 import type { Components } from '../../cluster/replica/components.js';
@@ -23,6 +23,7 @@ export class HealthObserver {
   }
 
   start(): void {
+    this.#timer = every(this.#options.clock, POLL_MS, () => this.#poll());
     this.#poll();
   }
 
@@ -56,14 +57,13 @@ export class HealthObserver {
   }
 
   #poll(): void {
-    const { self, clock, host, readiness } = this.#options;
+    const { self, host, readiness } = this.#options;
     const peers = this.peers();
     const groups = host.groups();
     for (const { peer, up } of peers) this.#conditions.observe(peer, peerCondition(peer, up));
     for (const group of groups) this.observeLeader(group);
     this.#conditions.observe(self, readinessCondition(self, readiness()));
     this.#conditions.retain([self, ...peers.map(({ peer }) => peer), ...groups]);
-    this.#timer = clock.after(POLL_MS, () => this.#poll());
   }
 }
 

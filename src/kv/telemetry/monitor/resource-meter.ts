@@ -1,5 +1,5 @@
 /** Measures the CPU and memory use of this process and the latency of its disk, over the last `RATE_WINDOW_S` seconds. */
-import type { Clock, DurationHistogram } from '../../../raft/index.js';
+import { type Clock, type DurationHistogram, every } from '../../../raft/index.js';
 import type { NodeStats } from '../../api/admin/monitoring.js';
 import { RATE_WINDOW_S } from '../../api/limits/cluster-limits.js';
 import { durationAtRank } from './traffic.js';
@@ -42,12 +42,12 @@ export class ResourceMeter {
     this.#clock = clock;
     this.#sources = sources;
     this.#sample();
+    every(clock, SAMPLE_MS, () => this.#sample());
   }
 
   #sample(): void {
     this.#samples.push(readTotals(this.#clock, this.#sources));
     if (this.#samples.length > (RATE_WINDOW_S * 1_000) / SAMPLE_MS) this.#samples.shift();
-    this.#clock.after(SAMPLE_MS, () => this.#sample());
   }
 
   read(): ResourceUse {

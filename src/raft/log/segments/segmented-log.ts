@@ -306,6 +306,11 @@ export class SegmentedLog {
     }
   }
 
+  /** True if nothing has been written since the last `writeSyncMarker`. */
+  get endsWithMarker(): boolean {
+    return this.#endsWithMarker;
+  }
+
   /**
    * Writes an empty batch that records the last sync. Call it when idle: without it, corruption in the last batches
    * would look like a torn tail.

@@ -132,6 +132,10 @@ export class SlotTable {
     return this.#blockTotals.idempotency.reduce((sum, count) => sum + count, 0);
   }
 
+  get totalBytes(): number {
+    return this.#blockTotals.bytes.reduce((sum, bytes) => sum + bytes, 0);
+  }
+
   countIn(state: SlotState): number {
     return this.#slotsInState[state]!;
   }
