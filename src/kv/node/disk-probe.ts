@@ -11,16 +11,15 @@ import {
   DurationHistogram,
   diskSpace,
   every,
+  hasAmpleSpace,
   type LogStorage,
   type ReplicaHost,
   spaceOf,
-  spareBytes,
 } from '../../raft/index.js';
 import type { DiskReserve } from './disk-reserve.js';
 
 const SPACE_INTERVAL_MS = 100;
-/** With this much spare space and an idle log, the free space is read only every `QUIET_INTERVAL_MS`. */
-const AMPLE_BYTES = 1024 ** 3;
+/** Replaces `SPACE_INTERVAL_MS` while the log is idle and space is ample. */
 const QUIET_INTERVAL_MS = 1_000;
 const SYNC_INTERVAL_MS = 2_000;
 /** Measuring the engines reads the size of every file, so it may take only this share of the time. */
@@ -69,7 +68,7 @@ export class DiskProbe {
       this.space = spaceOf(await disk.track('state', statfs(this.#logDirectory)));
     };
     this.#repeat(SPACE_INTERVAL_MS, fatal, () => {
-      const isQuiet = log.stats().syncs === last.syncs && spareBytes(this.space) > AMPLE_BYTES;
+      const isQuiet = log.stats().syncs === last.syncs && hasAmpleSpace(this.space);
       return isQuiet && this.#clock.monotonicMs() - last.atMs < QUIET_INTERVAL_MS ? null : readSpace();
     });
     let syncs = -1;
@@ -93,7 +92,7 @@ export class DiskProbe {
       if (startMs >= data.untilMs) {
         const bytes = await dataBytes();
         const pauseMs = Math.min((performance.now() - startMs) / MEASURE_SHARE, AMPLE_MEASURE_MS);
-        const minPauseMs = spareBytes(this.space) > AMPLE_BYTES ? AMPLE_MEASURE_MS : SYNC_INTERVAL_MS;
+        const minPauseMs = hasAmpleSpace(this.space) ? AMPLE_MEASURE_MS : SYNC_INTERVAL_MS;
         data = { bytes, untilMs: startMs + Math.max(minPauseMs, pauseMs) };
       }
       await reserve.update(this.space, data.bytes, outOfSpace());
