@@ -25,11 +25,12 @@ import {
 } from '../core/index.js';
 import type { RecoveredGroup, StateEngine, StateMachine } from '../ports.js';
 import { Applier } from './apply/applier.js';
+import { ApplyDemand } from './apply/apply-demand.js';
 import { createState, type OpenState } from './apply/open-state.js';
 import { PendingProposals, type ProposalWaiter } from './apply/pending-proposals.js';
 import type { RowCache } from './apply/row-cache.js';
 import { asCorruption, asError } from './context/corruption.js';
-import { type EventLevel, type ReplicaEnvironment, TICKS_PER_HEARTBEAT } from './context/environment.js';
+import type { EventLevel, ReplicaEnvironment } from './context/environment.js';
 import type { ReplicaContext } from './context/replica-context.js';
 import { ReplicaLifecycle } from './context/replica-lifecycle.js';
 import { EntryBlocks } from './entry-blocks.js';
@@ -75,8 +76,6 @@ interface ReplicaOptions {
   readonly schedule: (replica: Replica) => void;
 }
 
-/** How long `keepCurrent` lasts. Longer than any poll that relies on it. */
-const KEEP_CURRENT_MS = 10_000;
 const UNUSED_READ: ReadWaiter = { ready() {}, rejected() {} };
 
 export class Replica {
@@ -95,6 +94,7 @@ export class Replica {
   readonly #reads: PendingReads;
   readonly #senders: SnapshotSenders;
   readonly #applier: Applier;
+  readonly #demand: ApplyDemand;
   readonly #compaction: LogCompaction;
   readonly #catchUps: CatchUpTracker;
   readonly #catchUpReader: CatchUpReader;
@@ -104,8 +104,6 @@ export class Replica {
   readonly #roles = new RoleTracker();
   /** The commit bound in the last heartbeat that had one. */
   #heardBound = 0;
-  /** The ticks until the last `keepCurrent` ends. */
-  #currentTicks = 0;
   #sealed = false;
   #stopping: Promise<void> | null = null;
 
@@ -143,7 +141,8 @@ export class Replica {
     this.#leaderContact = new LeaderContact(this.#core, shared.pauseDetector);
     this.#peers = new GroupPeers(context, this.#leaderContact, shared.pauseDetector);
     const logWriter = new LogWriter(context, this.#peers);
-    this.#applier = new Applier(context, this.#proposals, state);
+    this.#demand = new ApplyDemand(this.#core, environment.settings.heartbeatMs);
+    this.#applier = new Applier(context, this.#proposals, this.#demand, state);
     this.#catchUps = new CatchUpTracker(context, {
       stateBytes: () => this.machine.sizeBytes?.() ?? 0,
       nodeOf: (id) => this.nodeOf(id),
@@ -411,6 +410,7 @@ export class Replica {
   }
 
   read(waiter: ReadWaiter): void {
+    this.#demand.onRead();
     if (this.#lifecycle.active && this.#reads.add(waiter)) this.#schedule();
     else waiter.rejected();
   }
@@ -420,11 +420,8 @@ export class Replica {
    * which can otherwise be a heartbeat interval behind.
    */
   keepCurrent(): void {
-    const wasCurrent = this.#currentTicks > 0 || this.isLeader;
-    this.#currentTicks = Math.ceil((KEEP_CURRENT_MS / this.#env.settings.heartbeatMs) * TICKS_PER_HEARTBEAT);
-    this.#core.deferCommits(false);
     // The next acknowledgement would tell the leader only after another write. A ReadIndex request does so now.
-    if (!wasCurrent) this.read(UNUSED_READ);
+    if (this.#demand.keepCurrent() && !this.isLeader) this.read(UNUSED_READ);
   }
 
   step(from: NodeId, message: Message): void {
@@ -451,6 +448,8 @@ export class Replica {
   }
 
   #noteHeartbeat(message: Message): void {
+    // The bound on staleness advances only once the heartbeat's commit index is applied.
+    this.#demand.endBatch(message.index === UNKNOWN_BOUND ? this.commit : message.index);
     if (message.index !== UNKNOWN_BOUND) this.#heardBound = message.index;
     const asOfMs = this.#peers.heartbeatSentAfterMs(message);
     if (asOfMs !== null) this.#leaderContact.heartbeat(message.index, asOfMs);
@@ -479,8 +478,7 @@ export class Replica {
   tick(beat: boolean): void {
     if (!this.#lifecycle.active || this.#sealed) return;
     this.#firstCampaign.tick();
-    if (this.#currentTicks > 0) this.#currentTicks--;
-    else this.#core.deferCommits(true);
+    if (this.#demand.tick()) this.#schedule();
     try {
       this.#core.tick(beat);
       this.#catchUps.tick();
@@ -534,6 +532,7 @@ export class Replica {
     if (this.isLeader) return false;
     this.#sealed = true;
     this.#core.commitAll();
+    this.#demand.endBatch(this.lastIndex);
     this.#schedule();
     return this.applied === this.lastIndex;
   }
