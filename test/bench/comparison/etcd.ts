@@ -110,6 +110,24 @@ export class EtcdCluster {
     await change('add', { peerURLs: [this.#peers[member]] });
   }
 
+  /** @throws if no member leads */
+  async leader(): Promise<number> {
+    for (const member of this.endpoints.keys()) {
+      const status = await this.#call<{ header: { member_id: string }; leader: string }>(
+        member,
+        'maintenance/status',
+        {},
+      );
+      if (status.leader === status.header.member_id) return member;
+    }
+    throw new Error('etcd has no leader');
+  }
+
+  write(member: number, signal: AbortSignal): Promise<Response> {
+    const body = JSON.stringify({ key: btoa('probe'), value: btoa('v') });
+    return fetch(`${this.#http[member]}/v3/kv/put`, { method: 'POST', body, signal });
+  }
+
   async countKeys(): Promise<number> {
     const all = { key: btoa('\0'), range_end: btoa('\0'), count_only: true };
     return Number((await this.#call<{ count: string }>(0, 'kv/range', all)).count);

@@ -1,13 +1,16 @@
 /**
  * `npm run bench`: compares Quorate with etcd 3.7 and Valkey, and updates docs/operators/benchmarks.md, which
- * describes the method. Without etcd it measures Quorate alone. Exits with 1 if a request fails.
+ * describes the method. Without etcd it measures Quorate alone. Exits with 1 if a request fails,
+ * or if a count exceeds its limit.
  */
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { readFlags, someOf, valued, whole } from '../../command-line.js';
 import { valkeyVersion } from '../../support/valkey.js';
+import { etcdStore, quorateStore } from '../large/stores.js';
 import { CHECKOUT } from '../support/client-load.js';
 import { buildIn } from '../support/cluster.js';
+import { medianBy } from '../support/compare.js';
 import { figure, MACHINE } from '../support/output.js';
 import { chart } from './chart.js';
 import { checkEtcd } from './etcd.js';
@@ -16,7 +19,7 @@ import { type Row, replaceGenerated, tableRow, tables } from './report.js';
 import { buildGenerator, etcdLauncher, quorateLauncher, redisLauncher, valkeyLauncher } from './systems.js';
 
 const PART_NAMES = Object.keys(PARTS) as (keyof typeof PARTS)[];
-const NEED_GO: typeof PART_NAMES = ['batches', 'redis', 'nodes', 'ycsb'];
+const NEED_GO: typeof PART_NAMES = ['light', 'recovery', 'batches', 'redis', 'nodes', 'ycsb'];
 const DEFAULT_SHARDS = 2;
 const CHART = '../images/benchmarks.svg';
 const RESULTS = join(CHECKOUT, '.tmp/bench.json');
@@ -84,6 +87,7 @@ for (const part of flags.parts.filter((name) => hasGo || !NEED_GO.includes(name)
   const rows: Row[] = [];
   await PARTS[part]({
     contenders: [quorateLauncher('Quorate', { shards: DEFAULT_SHARDS }, hasGo), ...(etcd ? [etcdLauncher(etcd)] : [])],
+    stores: [quorateStore(CHECKOUT, DEFAULT_SHARDS), ...(etcd ? [etcdStore(etcd)] : [])],
     redis: redisLauncher(DEFAULT_SHARDS),
     valkey: valkey === undefined ? undefined : valkeyLauncher,
     baseline: flags.baseline
@@ -95,6 +99,9 @@ for (const part of flags.parts.filter((name) => hasGo || !NEED_GO.includes(name)
     report: (row) => {
       rows.push(row);
       console.log(tableRow(row));
+      if (row.limit === undefined || medianBy(row.subject.values, Number) <= row.limit) return;
+      console.error(`${row.name}: above the limit of ${row.limit}`);
+      process.exitCode = 1;
     },
   });
   results[part] = rows;

@@ -1,9 +1,13 @@
 /** The measurements of the comparison. Each part runs on new clusters, so the parts are independent. */
+
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { StoreLauncher } from '../large/stores.js';
 import { CALLERS } from '../support/client-load.js';
 import { alternate, medianBy } from '../support/compare.js';
 import { type LoadResult, WARMUP_MS } from '../support/http-load.js';
 import { figure, printLoad } from '../support/output.js';
-import { cpuTimeMs, memoryOf, whenIdle } from '../support/process-usage.js';
+import { counting, cpuTimeMs, ioOf, memoryOf, wakeupsOf, whenIdle } from '../support/process-usage.js';
+import { measureRecovery } from './recovery.js';
 import type { Row } from './report.js';
 import { type Job, type Launcher, type System, withSystems } from './systems.js';
 
@@ -14,6 +18,10 @@ const OPERATIONS = [
   ['get', 'Linearizable GET'],
 ] as const;
 const YCSB = { a: '50% updates', b: '5% updates', c: 'reads only', e: 'short scans', f: 'read-modify-write' };
+/** Requests per second, far below the peak. */
+const LIGHT_RATE = 200;
+/** Over three nodes. These counts depend little on the machine, so the benchmark fails if they are exceeded. */
+const LIMITS = { writeCalls: 20, wakeupsPerS: 250 };
 const SHARD_COUNTS = [16, 64];
 const NODE_COUNTS = [3, 9];
 /** Enough for every node of the largest cluster to combine writes in its messages. */
@@ -24,6 +32,8 @@ const BATCH = { keys: 100, clients: 8 };
 export interface Setup {
   /** Quorate, then etcd if there is one. */
   readonly contenders: readonly Launcher[];
+  /** The same systems, with control over their nodes. */
+  readonly stores: readonly StoreLauncher[];
   /** Quorate through the Redis protocol. */
   readonly redis: Launcher;
   readonly valkey: Launcher | undefined;
@@ -43,6 +53,8 @@ interface Sample extends LoadResult {
   /** CPU time per key, on the node that used most and on all nodes. */
   readonly busiestUs: number;
   readonly cpuUs: number;
+  /** System calls that write to a file, a socket or another thread, per key and on all nodes. */
+  readonly writeCalls: number;
 }
 
 /** One system's rounds, and its errors including those of the warm-up. */
@@ -53,18 +65,27 @@ interface Series {
 
 async function sample(system: System, job: Job, label: string): Promise<Sample> {
   const beforeMs = system.pids.map(cpuTimeMs);
+  const calls = counting(system.pids, (pid) => ioOf(pid).writeCalls);
   const result = await system.run(job);
   const keys =
     (job.workload.endsWith('batch') ? BATCH.keys : 1) * result.perSecond * ((WARMUP_MS + job.durationMs) / 1000);
   const cpu = system.pids.map((pid, i) => (1000 * (cpuTimeMs(pid) - beforeMs[i]!)) / keys);
   const [busiestUs, cpuUs] = [Math.max(...cpu), cpu.reduce((sum, each) => sum + each)];
+  const writeCalls = calls() / keys;
   printLoad(label, result);
   const memory = system.pids.map(memoryOf);
   const meanMib = (field: 'residentBytes' | 'ownBytes') =>
     memory.reduce((sum, node) => sum + node[field], 0) / memory.length / 2 ** 20;
   // Compaction that is still running would slow down the next system.
   await whenIdle(system.pids, Math.min(IDLE_WAIT_MS, job.durationMs));
-  return { ...result, busiestUs, cpuUs, residentMib: meanMib('residentBytes'), ownMib: meanMib('ownBytes') };
+  return {
+    ...result,
+    writeCalls,
+    busiestUs,
+    cpuUs,
+    residentMib: meanMib('residentBytes'),
+    ownMib: meanMib('ownBytes'),
+  };
 }
 
 const warmed = new WeakSet<System>();
@@ -89,7 +110,16 @@ async function measure(systems: readonly System[], job: Job, stretch = 1): Promi
   }));
 }
 
-const UNITS = { perSecond: '/s', p99Ms: ' ms', residentMib: ' MiB', ownMib: ' MiB', busiestUs: ' µs', cpuUs: ' µs' };
+const UNITS = {
+  perSecond: '/s',
+  p50Ms: ' ms',
+  p99Ms: ' ms',
+  writeCalls: '',
+  residentMib: ' MiB',
+  ownMib: ' MiB',
+  busiestUs: ' µs',
+  cpuUs: ' µs',
+};
 
 function rowOf(name: string, series: readonly Series[], field: keyof typeof UNITS = 'perSecond'): Row {
   const [subject, reference] = series.map(({ samples, errors }) => ({
@@ -105,7 +135,64 @@ function rowOf(name: string, series: readonly Series[], field: keyof typeof UNIT
   };
 }
 
+async function idleSample({ pids }: System, durationMs: number) {
+  const [cpuMs, wakeups] = [counting(pids, cpuTimeMs), counting(pids, wakeupsOf)];
+  await sleep(durationMs);
+  return { percent: (100 * cpuMs()) / durationMs / pids.length, wakeupsPerS: (1000 * wakeups()) / durationMs };
+}
+
+/** Takes the rounds of Quorate, and then those of etcd if there are any. */
+function sidesOf<T>(
+  results: readonly (readonly T[])[],
+  value: (round: T) => number,
+): Pick<Row, 'subject' | 'reference'> {
+  const [subject, reference] = results.map((rounds) => ({ values: rounds.map(value), errors: 0 }));
+  return { subject: subject!, reference };
+}
+
 export const PARTS = {
+  light: ({ contenders, keys, durationMs, report }) =>
+    withSystems(contenders, keys.small, async (systems) => {
+      const section = 'light';
+      // A light load would take minutes to get its code compiled.
+      await alternate(systems, 1, (system) =>
+        sample(system, { workload: 'put', durationMs: 4 * durationMs, clients: 8 }, `put, ${system.name}, warm-up`),
+      );
+      const sequential = await measure(systems, { workload: 'put', durationMs, clients: 1 });
+      report(rowOf('PUT, one client', sequential));
+      report({
+        ...rowOf('Write calls per PUT of one client', sequential, 'writeCalls'),
+        section,
+        limit: LIMITS.writeCalls,
+      });
+      const scheduled = await measure(systems, { workload: 'put', durationMs, rate: LIGHT_RATE });
+      report({ ...rowOf(`PUT, median at ${LIGHT_RATE}/s`, scheduled, 'p50Ms'), section });
+      const idle = await alternate(systems, ROUNDS, (system) => idleSample(system, durationMs));
+      report({ section, name: 'CPU of an idle node', unit: ' %', ...sidesOf(idle, ({ percent }) => percent) });
+      const wakeups = sidesOf(idle, ({ wakeupsPerS }) => wakeupsPerS);
+      report({ section, name: 'Wakeups of three idle nodes', unit: '/s', ...wakeups, limit: LIMITS.wakeupsPerS });
+    }),
+
+  async recovery({ stores, keys, report }) {
+    const results = (await alternate(stores, 1, (store) => measureRecovery(store, keys.large, ROUNDS))).flat();
+    const names = {
+      crashMs: 'Failover after a crash of the leader',
+      freezeMs: 'Failover after the leader stops responding',
+      rebuildMs: `Rebuild of a node, ${figure(keys.large)} keys`,
+    };
+    for (const [field, name] of Object.entries(names) as [keyof typeof names, string][]) {
+      report({
+        section: 'recovery',
+        name,
+        unit: ' s',
+        ...sidesOf(
+          results.map((result) => result[field]),
+          (ms) => ms / 1000,
+        ),
+      });
+    }
+  },
+
   basic: ({ contenders, keys, durationMs, report }) =>
     withSystems(contenders, keys.small, async (systems) => {
       for (const [workload, name] of OPERATIONS) {

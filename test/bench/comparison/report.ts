@@ -5,6 +5,8 @@ import { figure, times } from '../support/output.js';
 const SECTIONS = {
   throughput: { title: 'Throughput', against: 'etcd', better: 'higher' },
   cost: { title: 'Latency and memory', against: 'etcd', better: 'lower' },
+  light: { title: 'Light load', against: 'etcd', better: 'lower' },
+  recovery: { title: 'Recovery', against: 'etcd', better: 'lower' },
   nodes: { title: 'CPU per PUT on the busiest node', against: 'etcd', better: 'lower' },
   valkey: { title: 'Redis protocol', against: 'Valkey', better: 'higher' },
   keyed: { title: 'CPU with idempotency keys', against: 'without', better: 'lower' },
@@ -28,6 +30,8 @@ export interface Row {
   readonly unit: string;
   readonly subject: Side;
   readonly reference?: Side | undefined;
+  /** The benchmark fails if the subject's median exceeds this. */
+  readonly limit?: number;
 }
 
 export type Verdict = 'better' | 'worse' | 'unclear' | 'invalid';

@@ -2,6 +2,7 @@
 import { execFile } from 'node:child_process';
 import { resolve } from 'node:path';
 import { promisify } from 'node:util';
+import { keyOfShard } from '../../e2e/support/keys.js';
 import { type Etcd, withEtcd } from '../comparison/etcd.js';
 import type { Subject } from '../reshard/changes.js';
 import { buildIn, fileBytes, whenRecovered, wipe, withCluster } from '../support/cluster.js';
@@ -16,6 +17,12 @@ export interface Store {
   /** Absent for etcd, where more nodes do not spread the data. */
   readonly growable?: Subject;
   pids(): number[];
+  /** Returns the index of the node that leads the group which `write` uses. */
+  leader(): Promise<number>;
+  /** Sends one write to a node, without retries. */
+  write(node: number, signal: AbortSignal): Promise<Response>;
+  /** Kills a node if it is running, starts it, and waits until it has recovered. */
+  restart(node: number): Promise<void>;
   /** Counts all keys. With a `prefix` that they all have, Quorate cannot use its totals and has to scan. */
   countKeys(prefix?: string): Promise<number>;
   readonly node: {
@@ -36,13 +43,22 @@ export type StoreLauncher = (work: (store: Store) => Promise<void>) => Promise<v
 export const quorateStore =
   (checkout: string, shards: number): StoreLauncher =>
   (work) =>
-    withCluster({ shards, ...buildIn(checkout) }, (cluster, client) => {
+    withCluster({ shards, ...buildIn(checkout) }, async (cluster, client) => {
+      const key = await keyOfShard(cluster, 's1', 'probe/');
       const node = cluster.nodes[NODE]!;
       return work({
         protocol: 'quorate',
         endpoints: cluster.endpoints,
         growable: { cluster, client },
         pids: () => cluster.nodes.map(pidOf),
+        leader: async () => cluster.nodes.indexOf(await cluster.leaderOf('s1')),
+        write: (index, signal) =>
+          fetch(`${cluster.nodes[index]!.http}/v1/kv/${key}`, { method: 'PUT', body: 'v', signal }),
+        async restart(index) {
+          await cluster.kill(cluster.nodes[index]!);
+          cluster.startNode(cluster.nodes[index]!);
+          await whenRecovered(cluster, client);
+        },
         // How keys are counted depends on the client, so each build uses its own CLI.
         async countKeys(prefix) {
           const args = [resolve(checkout, 'dist/kv/cli/main.js'), 'list', ...(prefix ? [prefix] : []), '--count'];
@@ -69,6 +85,9 @@ export const etcdStore =
         protocol: 'etcd',
         endpoints: cluster.endpoints,
         pids: () => cluster.pids,
+        leader: () => cluster.leader(),
+        write: (member, signal) => cluster.write(member, signal),
+        restart: (member) => cluster.stop(member).then(() => cluster.start(member, 'existing')),
         countKeys: () => cluster.countKeys(),
         node: {
           dataDir: cluster.dataDir(NODE),

@@ -3,7 +3,7 @@ import { figure, seconds, times } from '../support/output.js';
 import { MARGIN, svgPage, text, WIDTH } from '../support/svg.js';
 import type { Phase, Timeline } from './timeline.js';
 
-const PLOT = { left: 84, right: WIDTH - MARGIN, top: 156, bottom: 396 };
+const PLOT = { left: 84, right: WIDTH - MARGIN, top: 172, bottom: 412 };
 const MAX_POINTS = 240;
 const MAX_TIME_TICKS = 10;
 const TIME_STEPS_S = [5, 10, 20, 30, 60, 120, 300, 600, 1_200, 3_600];
@@ -38,15 +38,16 @@ function groupsOf({ durationMs, samples }: Timeline, stepMs: number) {
 /** A phase can be far narrower than its label, so the labels have equal columns and a line to their phase. */
 function drawPhases(phases: readonly Phase[], xOf: Scale): string[] {
   const { left, right, top, bottom } = PLOT;
-  return phases.flatMap(({ title, startMs, doneMs, endMs, p99Ms, restP99Ms }, i) => {
+  return phases.flatMap(({ title, startMs, doneMs, endMs, p99Ms, beforeP99Ms, afterP99Ms }, i) => {
     const labelX = rounded(left + ((i + 0.5) * (right - left)) / phases.length);
     const doneX = Math.max(xOf(doneMs), xOf(startMs) + 2);
     const endX = Math.max(doneX, xOf(endMs));
     return [
       band(xOf(startMs), top, doneX - xOf(startMs), bottom - top, 'change'),
       band(doneX, top, endX - doneX, bottom - top, 'cleanup'),
-      text(labelX, top - 58, `${title} in ${seconds(doneMs - startMs)}`, 'strong middle'),
-      text(labelX, top - 40, `p99 ${figure(p99Ms)} ms, ${times(p99Ms / restP99Ms)} that at rest`, 'note middle'),
+      text(labelX, top - 74, `${title} in ${seconds(doneMs - startMs)}`, 'strong middle'),
+      text(labelX, top - 56, `p99 ${figure(p99Ms)} ms; against that at rest:`, 'note middle'),
+      text(labelX, top - 40, `${times(p99Ms / beforeP99Ms)} before, ${times(p99Ms / afterP99Ms)} after`, 'note middle'),
       `<path d="M${labelX} ${top - 29}L${rounded((xOf(startMs) + endX) / 2)} ${top}M${xOf(startMs)} ${top}H${endX}" class="pointer"/>`,
     ];
   });

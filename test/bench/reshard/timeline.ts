@@ -14,8 +14,9 @@ export interface Phase {
   readonly endMs: number;
   /** From start to end. */
   readonly p99Ms: number;
-  /** Just before the start. */
-  readonly restP99Ms: number;
+  /** At rest on both sides. They differ, because more shards or more nodes on one host also cost more at rest. */
+  readonly beforeP99Ms: number;
+  readonly afterP99Ms: number;
 }
 
 export interface Timeline {
@@ -42,12 +43,14 @@ export async function recordTimeline(subject: Subject, load: Load, restMs: numbe
     return rest.p99Ms;
   }
 
+  let restP99Ms = await atRest();
+
   async function phase<T extends { tookMs: number }>(
     title: string,
     change: () => Promise<T>,
     after?: (result: T) => unknown,
   ): Promise<Phase> {
-    const restP99Ms = await atRest();
+    const beforeP99Ms = restP99Ms;
     console.log(title);
     const changed = change();
     const done = changed.then(nowMs);
@@ -55,10 +58,15 @@ export async function recordTimeline(subject: Subject, load: Load, restMs: numbe
     const [untilDone, whole] = await Promise.all([load.measure(done), load.measure(ended)]);
     if (after) printLoad('clients until done', untilDone);
     printLoad('clients, cleanup included', whole);
-    print('p99 against that at rest', times(whole.p99Ms / restP99Ms), '(target: at most 2)');
+    restP99Ms = await atRest();
+    print(
+      'p99 against that at rest',
+      `${times(whole.p99Ms / beforeP99Ms)} before`,
+      `${times(whole.p99Ms / restP99Ms)} after`,
+    );
     const doneMs = await done;
     const startMs = doneMs - Math.round((await changed).tookMs);
-    return { title, startMs, doneMs, endMs: await ended, p99Ms: whole.p99Ms, restP99Ms };
+    return { title, startMs, doneMs, endMs: await ended, p99Ms: whole.p99Ms, beforeP99Ms, afterP99Ms: restP99Ms };
   }
 
   async function finishPlan({ id }: { id: string }): Promise<void> {
@@ -72,6 +80,5 @@ export async function recordTimeline(subject: Subject, load: Load, restMs: numbe
     await phase('4 → 2 shards', () => reshard(subject, 2), finishPlan),
     await phase('3 → 6 nodes', () => addNodes(subject, 6)),
   ];
-  await atRest();
   return { durationMs: nowMs(), phases, samples };
 }

@@ -1,5 +1,5 @@
 /** Reads process CPU, memory and I/O usage from /proc (Linux only). */
-import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { LocalNode } from '../../e2e/support/local-cluster.js';
 
@@ -49,12 +49,26 @@ export async function whenIdle(pids: readonly number[], limitMs: number): Promis
 
 /**
  * Returns the I/O since the process started. Reads count whether or not they hit the operating system's cache, and
- * include sockets but not mapped files. Writes count only if they go to a disk.
+ * include sockets but not mapped files. Written bytes count only if they go to a disk, but all write calls do.
  */
-export function ioOf(pid: number): { readonly readBytes: number; readonly writtenBytes: number } {
+export function ioOf(pid: number): Readonly<Record<'readBytes' | 'writtenBytes' | 'writeCalls', number>> {
   const io = readFileSync(`/proc/${pid}/io`, 'utf8');
   const bytes = (field: string): number => Number(new RegExp(`^${field}: (\\d+)$`, 'm').exec(io)?.[1]);
-  return { readBytes: bytes('rchar'), writtenBytes: bytes('write_bytes') };
+  return { readBytes: bytes('rchar'), writtenBytes: bytes('write_bytes'), writeCalls: bytes('syscw') };
+}
+
+/** Returns how often the process's current threads have gone to sleep, and so have had to be woken. */
+export function wakeupsOf(pid: number): number {
+  const ofThread = (thread: string): number =>
+    Number(/^voluntary_ctxt_switches:\s+(\d+)$/m.exec(readFileSync(`/proc/${pid}/task/${thread}/status`, 'utf8'))?.[1]);
+  return readdirSync(`/proc/${pid}/task`).reduce((sum, thread) => sum + ofThread(thread), 0);
+}
+
+/** Returns a function that gives the growth of a counter since this call, summed over the processes. */
+export function counting(pids: readonly number[], counter: (pid: number) => number): () => number {
+  const total = (): number => pids.reduce((sum, pid) => sum + counter(pid), 0);
+  const before = total();
+  return () => total() - before;
 }
 
 function statusOf(pid: number): (field: string) => number {
