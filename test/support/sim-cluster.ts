@@ -298,6 +298,14 @@ export class SimCluster {
     return String(outcome.value);
   }
 
+  /** Waits until the running followers have applied what is committed, which takes them up to a heartbeat interval. */
+  untilApplied(): Promise<number> {
+    const replicas = this.nodes.flatMap(({ host }) => host.groups().map((group) => host.get(group)!));
+    const isCurrent = ({ group, applied }: Replica) =>
+      replicas.every((other) => other.group !== group || applied >= other.commit);
+    return this.until(() => replicas.every(isCurrent), 'the followers to apply');
+  }
+
   untilPlanEnds(): Promise<number> {
     return this.until(
       () => this.leaderOf(0) !== null && this.controller().runningPlan() === null,

@@ -76,7 +76,8 @@ interface ReplicaOptions {
   readonly schedule: (replica: Replica) => void;
 }
 
-const UNUSED_READ: ReadWaiter = { ready() {}, rejected() {} };
+/** A ReadIndex context that `PendingReads` never issues, and whose result it therefore ignores. */
+const UNUSED_CONTEXT = 0;
 
 export class Replica {
   readonly group: GroupId;
@@ -420,8 +421,10 @@ export class Replica {
    * which can otherwise be a heartbeat interval behind.
    */
   keepCurrent(): void {
+    if (!this.#demand.keepCurrent() || this.isLeader) return;
     // The next acknowledgement would tell the leader only after another write. A ReadIndex request does so now.
-    if (this.#demand.keepCurrent() && !this.isLeader) this.read(UNUSED_READ);
+    this.#core.readIndex(UNUSED_CONTEXT);
+    this.#schedule();
   }
 
   step(from: NodeId, message: Message): void {

@@ -101,6 +101,7 @@ it('refuses renewals and keys once it has ended, even while its keys remain', as
   const cluster = await LeaseCluster.start();
   const lease = await cluster.grant('1s', 1);
   await cluster.attach(lease, [keyOn(cluster.sim, 2, 'a')]);
+  await cluster.sim.untilApplied();
   let late: Promise<{ status: number }[]> | undefined;
   afterFirst(cluster.sim, 'txn', () => {
     expect(cluster.storedKeys()).toBe(2);

@@ -15,6 +15,7 @@ export async function populatedCluster(
   const { seed = 1, value = 'v', shards = 2, nodes = 3, replicas = Math.min(3, nodes) } = options;
   const cluster = await SimCluster.healthy({ nodes, shards, seed, replicas });
   for (const key of KEYS) await cluster.put('n1', key, value, { idempotencyKey: 't' });
+  await cluster.untilApplied();
   return cluster;
 }
 
