@@ -193,7 +193,11 @@ export const clusterRoutes = {
     path: '/v1/limits',
     summary: 'Get the size of the largest key and value that this node accepts',
     permission: 'authenticated',
-    response: component('SizeLimits', { key_bytes: z.int(), value_bytes: z.int() }),
+    response: component('SizeLimits', {
+      key_bytes: z.int(),
+      value_bytes: z.int(),
+      level: z.int().optional().describe('The active feature level; absent on release 0.3.0'),
+    }),
   },
   locate: {
     method: 'GET',

@@ -1,5 +1,9 @@
 /** Stores a stream of keys as ordinary writes, with bounded memory. */
+
+import { collectionTypeOf } from '../../api/format/collection-codec.js';
 import { MAX_DURATION_MS } from '../../api/limits/cluster-limits.js';
+import { REDIS_LEVEL } from '../../api/redis/redis-keys.js';
+import { upgradeRequired } from '../../api/result.js';
 import type { QuorateClient } from '../../client/index.js';
 
 /** A key with everything that can be carried to another cluster. Revisions and versions cannot. */
@@ -32,6 +36,7 @@ export class BulkWriter<T extends Item = Item> {
   #window: T[] = [];
   #windowBytes = 0;
   #written = 0;
+  #level: number | undefined;
 
   /** @param errorOf returns the error to throw for the first item that could not be stored */
   constructor(client: QuorateClient, errorOf: (error: Error, item: T) => Error = (error) => error) {
@@ -46,6 +51,13 @@ export class BulkWriter<T extends Item = Item> {
 
   /** Queues an item, and stores the queue if it is full. Await each call, and call `flush()` after the last. */
   async add(item: T): Promise<void> {
+    const type = collectionTypeOf(item.contentType ?? '');
+    if (type === 'list' || type === 'zset') {
+      // The HTTP API stores any content type, and a node of 0.3.0 would serve these two as Redis strings.
+      this.#level ??= (await this.#client.request('GET /v1/limits', {})).level ?? 0;
+      if (this.#level < REDIS_LEVEL)
+        throw this.#errorOf(new Error(upgradeRequired('lists and sorted sets').error.detail), item);
+    }
     this.#windowBytes += item.key.length + item.value.length;
     if (this.#window.push(item) >= WINDOW_ITEMS || this.#windowBytes >= WINDOW_BYTES) await this.flush();
   }

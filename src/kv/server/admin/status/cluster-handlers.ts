@@ -47,7 +47,7 @@ export function clusterHandlers(context: AdminContext): Handlers<typeof clusterR
     },
 
     async limits() {
-      return ok({ key_bytes: MAX_KEY_BYTES, value_bytes: context.valueBytes });
+      return ok({ key_bytes: MAX_KEY_BYTES, value_bytes: context.valueBytes, level: maps.level });
     },
 
     async locate({ key }) {
