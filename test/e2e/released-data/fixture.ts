@@ -2,6 +2,7 @@
 import { join } from 'node:path';
 import { QuorateClient } from '../../../src/kv/client/index.js';
 import { RespClient } from '../../support/resp-client.js';
+import { keysNamed } from '../support/keys.js';
 import { LocalCluster, type LocalClusterOptions } from '../support/local-cluster.js';
 import { setAccess } from '../support/raw-http.js';
 
@@ -13,6 +14,14 @@ export const ROOT_TOKEN = 'root-token-of-the-data-fixtures';
 export const PHASES = ['applied', 'logged'] as const;
 export type Phase = (typeof PHASES)[number];
 
+export interface Level2Facts {
+  readonly backupToken: string;
+  /** The path and query of a lock's release, which was sent with the phase as its idempotency key. */
+  readonly release: string;
+  /** The time of a restore point with the writes of this phase, and none of the next. */
+  readonly point: string;
+}
+
 /** What the cluster chose during a phase. */
 export interface PhaseFacts {
   /** A watch cursor from before the writes. */
@@ -22,6 +31,8 @@ export interface PhaseFacts {
   readonly lockToken: string;
   readonly token: string;
   readonly revokedToken: string;
+  /** Absent for release 0.3.0, which has feature level 1. */
+  readonly level2?: Level2Facts;
 }
 
 /** The content of `facts.json`. */
@@ -70,6 +81,12 @@ export const ALL_BYTES = Buffer.from(Array.from({ length: 256 }, (_, i) => i));
 export const binaryKey = (phase: Phase): Buffer => Buffer.concat([Buffer.from(`${phase}/`), Buffer.of(0, 255)]);
 /** Enough keys to reach every shard. */
 export const spreadKeys = (phase: Phase): string[] => [...'abcdefghijkl'].map((name) => `${phase}/txn/${name}`);
+
+/** More keys than one transaction could write at feature level 1. */
+export const wideKeys = (phase: Phase): string[] => keysNamed(`${phase}:w`, 1_001);
+
+/** Nodes that have been drained. Only the first may join again. */
+export const DRAINED = { reusable: 'n4', permanent: 'n5' };
 
 /** The writes that have idempotency keys. Repeating them must return the same results, and change nothing. */
 export async function writeOnce(client: QuorateClient, phase: Phase) {

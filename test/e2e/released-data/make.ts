@@ -5,17 +5,21 @@ import { cpSync, existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from
 import { join } from 'node:path';
 import root from '../../../package.json' with { type: 'json' };
 import { runCli } from '../../kv/cli/run-cli.js';
+import { startFollower } from '../support/follower.js';
 import { jsonOf, rawRequest } from '../support/raw-http.js';
 import { until } from '../support/until.js';
 import {
   ALL_BYTES,
   binaryKey,
+  DRAINED,
   type Facts,
   FIXTURES,
+  type Level2Facts,
   type Phase,
   type PhaseFacts,
   ROOT_TOKEN,
   startFixtureCluster,
+  wideKeys,
   writeOnce,
 } from './fixture.js';
 
@@ -23,6 +27,30 @@ const OUT = join(FIXTURES, `data-${root.version}`);
 assert(!existsSync(OUT), `${OUT} exists, and the fixture of a release must never change`);
 
 const { cluster, client, redis, close } = await startFixtureCluster();
+
+/** Adds a point to `points`. The first is a full copy, and each later one has the changes since the one before. */
+async function takeRestorePoint(token: string): Promise<string> {
+  const follower = startFollower(join(OUT, 'points'), { ...cluster.environment, QUORATE_TOKEN: token });
+  return (await follower.next().finally(() => follower.stop('SIGTERM'))).created;
+}
+
+async function writeLevel2(phase: Phase, lease: string): Promise<Level2Facts> {
+  await redis(`RPUSH ${phase}:list b a b`, `ZADD ${phase}:zset 1.5 x -inf y`, `MSET ${wideKeys(phase).join(' v ')} v`);
+  const lock = `/v1/locks/${phase}-released?lease=${lease}`;
+  const release = `${lock}&token=${jsonOf(await rawRequest(cluster.endpoints[0]!, lock, { method: 'POST' }))['token']}`;
+  await rawRequest(cluster.endpoints[0]!, release, { method: 'DELETE', headers: { 'Idempotency-Key': phase } });
+  await client.changeSettings(phase === 'applied' ? { verifyEvery: '12h' } : { rebuildAfter: '10m' });
+  const backupToken = (await client.createToken({ name: `${phase}-backup`, roles: ['backup'] })).token;
+  return { backupToken, release, point: await takeRestorePoint(backupToken) };
+}
+
+async function addAndDrain(id: string, ...flags: string[]): Promise<void> {
+  const node = await cluster.join(id);
+  await cluster.whenReady(node);
+  await quorate('nodes', 'drain', id, ...flags);
+  await cluster.kill(node);
+  cluster.forget(node);
+}
 
 async function writeEveryKind(phase: Phase): Promise<PhaseFacts> {
   const watch = client.watch({ key: `${phase}/text` });
@@ -54,7 +82,8 @@ async function writeEveryKind(phase: Phase): Promise<PhaseFacts> {
   const { token } = await client.createToken({ name: phase, roles: [phase] });
   const revoked = await client.createToken({ name: 'revoked', roles: [phase] });
   await client.revokeToken(revoked.id);
-  return { cursor, textRevision: text.revision, lease, lockToken, token, revokedToken: revoked.token };
+  const level2 = await writeLevel2(phase, lease);
+  return { cursor, textRevision: text.revision, lease, lockToken, token, revokedToken: revoked.token, level2 };
 }
 
 async function quorate(...args: string[]): Promise<void> {
@@ -63,6 +92,9 @@ async function quorate(...args: string[]): Promise<void> {
 }
 
 try {
+  mkdirSync(OUT);
+  await addAndDrain(DRAINED.reusable);
+  await addAndDrain(DRAINED.permanent, '--permanent');
   const applied = await writeEveryKind('applied');
   const plan = (await client.reshard({ shards: 3 })).id!;
   await until('the split', 60_000, async () => (await client.planStatus(plan))?.state === 'done');
@@ -75,7 +107,6 @@ try {
   await cluster.whenHealthy();
 
   const logged = await writeEveryKind('logged');
-  mkdirSync(OUT);
   await quorate('backup', 'create', join(OUT, 'backup'));
   // Also waits until every replica has every entry.
   await quorate('verify');
@@ -91,6 +122,9 @@ try {
     execFileSync('tar', [...flags.split(' '), '-czf', join(OUT, `${id}.tar.gz`), '-C', dataDir, '.']);
   const facts: Facts = { stoppedMs: Date.now(), clusterId, plan, applied, logged };
   writeFileSync(join(OUT, 'facts.json'), `${JSON.stringify(facts, null, 2)}\n`);
+} catch (error) {
+  rmSync(OUT, { recursive: true, force: true });
+  throw error;
 } finally {
   await close();
 }

@@ -5,10 +5,11 @@ import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { runCli } from '../../kv/cli/run-cli.js';
 import type { LocalClusterOptions } from '../support/local-cluster.js';
-import { rawRequest } from '../support/raw-http.js';
+import { jsonOf, rawRequest } from '../support/raw-http.js';
 import {
   ALL_BYTES,
   binaryKey,
+  DRAINED,
   type Facts,
   FIXTURES,
   type FixtureCluster,
@@ -18,6 +19,7 @@ import {
   ROOT_TOKEN,
   spreadKeys,
   startFixtureCluster,
+  wideKeys,
   writeOnce,
 } from './fixture.js';
 
@@ -59,12 +61,36 @@ async function expectPhase({ cluster, client, redis }: FixtureCluster, phase: Ph
   expect(await status(facts.token, `${phase}/text`)).toBe(200);
   expect(await status(facts.token, 'other')).toBe(403);
   expect(await status(facts.revokedToken, `${phase}/text`)).toBe(401);
+
+  if (facts.level2 === undefined) return;
+  const wide = wideKeys(phase);
+  expect(
+    await redis(`LRANGE ${phase}:list 0 -1`, `ZRANGE ${phase}:zset 0 -1 WITHSCORES`, `EXISTS ${wide.join(' ')}`),
+  ).toEqual([['b', 'a', 'b'], ['y', '-inf', 'x', '1.5'], wide.length]);
+  await cluster.connect({ token: facts.level2.backupToken }).exportAccess();
+  expect(await status(facts.level2.backupToken, `${phase}/text`)).toBe(403);
+}
+
+/** Checks the state of feature level 2 that only the data directories have. */
+async function expectLevel2Cluster({ cluster, client }: FixtureCluster, facts: Facts): Promise<void> {
+  expect(await client.settings()).toMatchObject({ verify_every: '12h', rebuild_after: '10m' });
+  expect(await client.cluster()).toMatchObject({
+    verification: { result: 'clean' },
+    last_restore_point: { created: expect.any(String) },
+  });
+  for (const phase of PHASES) {
+    const repeat = { method: 'DELETE', headers: { 'Idempotency-Key': phase } };
+    expect(jsonOf(await rawRequest(cluster.endpoints[0]!, facts[phase].level2!.release, repeat))).toEqual({
+      released: true,
+    });
+  }
 }
 
 async function expectWritable({ client, redis }: FixtureCluster, phase: Phase, facts: PhaseFacts): Promise<void> {
   const written = await client.put(`${phase}/text`, 'new');
   expect(BigInt(written.revision)).toBeGreaterThan(BigInt(facts.textRevision));
   expect(await redis(`HINCRBY ${phase}:hash b 1`, `SADD ${phase}:set y z`)).toEqual([3, 1]);
+  if (facts.level2) expect(await redis(`LPOP ${phase}:list`, `ZINCRBY ${phase}:zset 1 x`)).toEqual(['b', '2.5']);
   await client.revokeLease(facts.lease);
   expect(await client.get(`${phase}/leased`)).toBeNull();
 }
@@ -99,6 +125,7 @@ describe.each(readdirSync(FIXTURES).filter((name) => name.startsWith('data-')))(
     expect(await client.map()).toMatchObject({ cluster_id: facts.clusterId, shards: { length: 3 } });
     expect(await client.planStatus(facts.plan)).toMatchObject({ state: 'done' });
     expect(await client.planReceipts(facts.plan)).toContainEqual(expect.objectContaining({ method: 'split' }));
+    if (facts.applied.level2) await expectLevel2Cluster(started, facts);
     for (const phase of PHASES) {
       const changes: string[] = [];
       for await (const event of client.watch({ key: `${phase}/text`, cursor: facts[phase].cursor })) {
@@ -118,8 +145,20 @@ describe.each(readdirSync(FIXTURES).filter((name) => name.startsWith('data-')))(
     for (const node of cluster.nodes) {
       const metrics = String((await rawRequest(node.http, '/metrics')).body);
       expect(metrics).toMatch(/^quorate_raft_snapshots_total\{.*outcome="installed".*\} 0$/m);
-      expect(cluster.logOf(node)).not.toMatch(/"level":"(error|fatal)"/);
+      expect(cluster.logOf(node)).not.toMatch(/"level":[56]0,/);
     }
+
+    if (facts.applied.level2 === undefined) return;
+    await cluster.whenReady(await cluster.join(DRAINED.reusable));
+    await expect(cluster.whenReady(await cluster.join(DRAINED.permanent))).rejects.toThrow(/removed/);
+  });
+
+  it.each(PHASES.filter((phase) => facts[phase].level2))('restores the point after the %s writes', async (phase) => {
+    const started = await start({ nodes: 2 });
+    await started.quorate('restore', join(directory, 'points'), '--at', facts[phase].level2!.point);
+    expect((await started.client.get('logged/text')) !== null).toBe(phase === 'logged');
+    await expectPhase(started, phase, facts[phase]);
+    await expectWritable(started, phase, facts[phase]);
   });
 
   it('restores the backup', async () => {
