@@ -27,6 +27,7 @@ const MAIN_PATHS = [
   'test/e2e/smoke.',
   'test/e2e/tls.',
   'test/e2e/transfer.',
+  'test/e2e/upgrade/rolling-upgrade.',
   'test/e2e/watch.',
   'test/kv/cli/main.',
   'test/kv/storage/damaged-tables.',

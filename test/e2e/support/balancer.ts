@@ -11,14 +11,18 @@ export interface Balancer {
   /** URLs. */
   readonly http: string;
   readonly redis: string;
+  /** Nodes that an operator has taken out. They get no new connections, whatever their health. */
+  readonly disabled: Set<LocalNode>;
   /** True if the node gets new connections. */
   routesTo(node: LocalNode): boolean;
   connectionsTo(node: LocalNode): number;
 }
 
 /** Starts a balancer that acts on each health check after `lagMs`. It is closed when the current test ends. */
-export async function balancerForTest({ nodes }: LocalCluster, lagMs: number): Promise<Balancer> {
+export async function balancerForTest({ nodes }: Pick<LocalCluster, 'nodes'>, lagMs: number): Promise<Balancer> {
   const ready = new Set(nodes);
+  const disabled = new Set<LocalNode>();
+  const targets = () => [...ready].filter((node) => !disabled.has(node));
   const open = new Map<Socket, LocalNode>();
   const check = async (node: LocalNode): Promise<void> => {
     const response = await rawRequest(node.http, '/readyz?serving', { anonymous: true }).catch(() => null);
@@ -35,7 +39,7 @@ export async function balancerForTest({ nodes }: LocalCluster, lagMs: number): P
     const options = { allowHalfOpen: true, noDelay: true };
     let turn = 0;
     const server = createServer(options, (client) => {
-      const node = [...ready][turn++ % ready.size];
+      const node = targets()[turn++ % targets().length];
       if (node === undefined) return void client.resetAndDestroy();
       const target = connect({ ...options, host: '127.0.0.1', port: Number(new URL(node[protocol]!).port) });
       open.set(target, node);
@@ -50,7 +54,8 @@ export async function balancerForTest({ nodes }: LocalCluster, lagMs: number): P
   return {
     http: await listen('http'),
     redis: await listen('redis'),
-    routesTo: (node) => ready.has(node),
+    disabled,
+    routesTo: (node) => targets().includes(node),
     connectionsTo: (node) => [...open.values()].filter((each) => each === node).length,
   };
 }

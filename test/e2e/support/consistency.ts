@@ -4,6 +4,7 @@ import type { HistoryRecorder, Operation } from '../../checker/history.js';
 import { checkLinearizable } from '../../checker/linearizability.js';
 import { registerModel } from '../../checker/register-model.js';
 import { runOnEach } from './load.js';
+import { accessOf } from './raw-http.js';
 
 export interface LastSeen {
   readonly revision: number;
@@ -79,7 +80,7 @@ export async function checkByReads(
   keys: readonly string[],
   history: HistoryRecorder,
 ): Promise<Verdict> {
-  const client = new QuorateClient({ endpoints, timeoutMs: 20_000 });
+  const client = new QuorateClient({ endpoints, ...accessOf(endpoints[0]!), timeoutMs: 20_000 });
   const answers = await runOnEach('get', client, keys, history).finally(() => client.close());
   const seen = answers.map((each) => (each.kind === 'found' ? { revision: each.revision!, value: each.value } : null));
   return check(history, new Map(keys.map((key, i) => [key, seen[i] ?? null])));
@@ -91,7 +92,7 @@ export async function checkByList(
   prefix: string,
   history: HistoryRecorder,
 ): Promise<Verdict & { readonly keys: readonly string[] }> {
-  const client = new QuorateClient({ endpoints, timeoutMs: 20_000 });
+  const client = new QuorateClient({ endpoints, ...accessOf(endpoints[0]!), timeoutMs: 20_000 });
   const finals = new Map<string, LastSeen | null>();
   for (const { key } of history.operations()) finals.set(key, null);
   const keys: string[] = [];

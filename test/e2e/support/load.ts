@@ -20,6 +20,8 @@ export interface LoadOptions {
   /** Fractions of all operations that are puts and deletes. */
   readonly puts?: number;
   readonly deletes?: number;
+  /** Precedes the clients' names and values, to tell apart several loads that share a history. */
+  readonly name?: string;
   /** Default: a new recorder. */
   readonly history?: HistoryRecorder;
 }
@@ -98,7 +100,7 @@ export class Load {
       const key = keys[Math.floor(Math.random() * keys.length)]!;
       const draw = Math.random();
       const kind = draw < puts ? 'put' : draw < puts + deletes ? 'delete' : 'get';
-      await this.#operation(name, client, kind, key);
+      await this.#operation((this.#options.name ?? '') + name, client, kind, key);
       await sleep(pauseMs * (0.5 + Math.random()));
     }
   }

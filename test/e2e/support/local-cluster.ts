@@ -61,7 +61,8 @@ export interface NodeLaunch {
   readonly main?: string;
   /** Prepended to the command line. */
   readonly prefix?: readonly string[];
-  readonly environment?: Readonly<Record<string, string>>;
+  /** An undefined value removes an inherited variable. */
+  readonly environment?: Readonly<NodeJS.ProcessEnv>;
   /** Runs the node in its own process group, so that Ctrl-C does not reach it. */
   readonly detached?: boolean;
 }

@@ -1,0 +1,39 @@
+/** Builds the previous release from the Git history, with the libraries of its own lock file. */
+import { execFile, spawnSync } from 'node:child_process';
+import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import type { NodeLaunch } from '../support/local-cluster.js';
+
+export const PREVIOUS = { version: '0.3.0', commit: '794c47fbddefe028a5abc6b3a6c9a4c43771ab33', level: 1 };
+
+const ROOT = join(import.meta.dirname, '../../..');
+const CACHE = join(ROOT, '.tmp/releases');
+const run = promisify(execFile);
+
+export const NEEDS_HISTORY = `needs the commit of release ${PREVIOUS.version}; in a shallow clone, run git fetch --unshallow`;
+export const hasHistory = (): boolean =>
+  spawnSync('git', ['cat-file', '-e', PREVIOUS.commit], { cwd: ROOT }).status === 0;
+
+/** Builds the release unless an earlier run has, and returns how to start a node with it. */
+export async function buildPreviousRelease(): Promise<NodeLaunch> {
+  const directory = join(CACHE, PREVIOUS.commit);
+  if (!existsSync(directory)) {
+    mkdirSync(CACHE, { recursive: true });
+    // The directory gets its name last, so that an interrupted build is never used.
+    const cwd = mkdtempSync(join(CACHE, 'building-'));
+    try {
+      await run('git', ['archive', '--output', join(cwd, 'source.tar'), PREVIOUS.commit], { cwd: ROOT });
+      await run('tar', ['-xf', 'source.tar'], { cwd });
+      await run('npm', ['ci', '--include=dev', '--ignore-scripts', '--prefer-offline'], { cwd });
+      await run('npm', ['run', 'build'], { cwd });
+      // Biome rejects a second root configuration below the repository's.
+      for (const name of ['source.tar', 'biome.json']) rmSync(join(cwd, name));
+      renameSync(cwd, directory);
+    } finally {
+      rmSync(cwd, { recursive: true, force: true });
+    }
+  }
+  // Release 0.3.0 rejects this variable as an unknown setting.
+  return { main: join(directory, 'dist/kv/cli/main.js'), environment: { QUORATE_LEVELDB: undefined } };
+}
