@@ -28,10 +28,19 @@ assert(!existsSync(OUT), `${OUT} exists, and the fixture of a release must never
 
 const { cluster, client, redis, close } = await startFixtureCluster();
 
-/** Adds a point to `points`. The first is a full copy, and each later one has the changes since the one before. */
+/** Adds restore points to `points`. The first is a full copy, and each later one has the changes since the one before. */
 async function takeRestorePoint(token: string): Promise<string> {
-  const follower = startFollower(join(OUT, 'points'), { ...cluster.environment, QUORATE_TOKEN: token });
-  return (await follower.next().finally(() => follower.stop('SIGTERM'))).created;
+  const env = { ...cluster.environment, QUORATE_TOKEN: token };
+  const follower = startFollower(join(OUT, 'points'), env, '--interval', '2s');
+  try {
+    const { created } = await follower.next();
+    await until('the controller to record the point', 60_000, async () => {
+      return ((await client.cluster()).last_restore_point?.created ?? '') >= created;
+    });
+    return created;
+  } finally {
+    await follower.stop('SIGTERM');
+  }
 }
 
 async function writeLevel2(phase: Phase, lease: string): Promise<Level2Facts> {
@@ -109,7 +118,7 @@ try {
   const logged = await writeEveryKind('logged');
   await quorate('backup', 'create', join(OUT, 'backup'));
   // Also waits until every replica has every entry.
-  await quorate('verify');
+  await quorate('verify', '--watch');
   const clusterId = (await client.map()).cluster_id;
   await Promise.all(cluster.nodes.map((node) => cluster.kill(node, node.id === 'n3' ? 'SIGTERM' : 'SIGKILL')));
   // As after a power cut, which loses the recent writes of LevelDB but not those of the log.

@@ -25,8 +25,12 @@ import {
 
 const HOUR_MS = 3_600_000;
 
-async function expectPhase({ cluster, client, redis }: FixtureCluster, phase: Phase, facts: PhaseFacts): Promise<void> {
+/** Does not apply to a restore point, which has no idempotency records. */
+async function expectReplayed({ client }: FixtureCluster, phase: Phase): Promise<void> {
   expect(await writeOnce(client, phase)).toEqual({ counter: 41n, deleted: true });
+}
+
+async function expectPhase({ cluster, client, redis }: FixtureCluster, phase: Phase, facts: PhaseFacts): Promise<void> {
   const items = (await client.listPage({ prefix: `${phase}/` })).items;
   expect(items.map(({ key, value }) => [key.toString('latin1'), value?.toString('latin1')])).toEqual([
     [binaryKey(phase).toString('latin1'), ALL_BYTES.toString('latin1')],
@@ -74,10 +78,13 @@ async function expectPhase({ cluster, client, redis }: FixtureCluster, phase: Ph
 /** Checks the state of feature level 2 that only the data directories have. */
 async function expectLevel2Cluster({ cluster, client }: FixtureCluster, facts: Facts): Promise<void> {
   expect(await client.settings()).toMatchObject({ verify_every: '12h', rebuild_after: '10m' });
-  expect(await client.cluster()).toMatchObject({
-    verification: { result: 'clean' },
-    last_restore_point: { created: expect.any(String) },
-  });
+  // The status shows what the controller has applied so far, and the verification is at the end of its log.
+  await expect
+    .poll(() => client.cluster(), { timeout: 30_000 })
+    .toMatchObject({
+      verification: { result: 'clean' },
+      last_restore_point: { created: expect.any(String) },
+    });
   for (const phase of PHASES) {
     const repeat = { method: 'DELETE', headers: { 'Idempotency-Key': phase } };
     expect(jsonOf(await rawRequest(cluster.endpoints[0]!, facts[phase].level2!.release, repeat))).toEqual({
@@ -119,7 +126,10 @@ describe.each(readdirSync(FIXTURES).filter((name) => name.startsWith('data-')))(
   it('starts on the data directories, replays their logs and has everything', async () => {
     // The nodes get new ports, and find each other through their configuration.
     const started = await start({
-      prepare: ({ id, dataDir }) => execFileSync('tar', ['-xzf', join(directory, `${id}.tar.gz`), '-C', dataDir]),
+      prepare: ({ id, dataDir }) => {
+        if (!Object.values(DRAINED).includes(id))
+          execFileSync('tar', ['-xzf', join(directory, `${id}.tar.gz`), '-C', dataDir]);
+      },
     });
     const { cluster, client, quorate } = started;
     expect(await client.map()).toMatchObject({ cluster_id: facts.clusterId, shards: { length: 3 } });
@@ -135,12 +145,13 @@ describe.each(readdirSync(FIXTURES).filter((name) => name.startsWith('data-')))(
       // Only a restore changes these.
       expect(await client.get(`${phase}/text`)).toMatchObject({ revision: facts[phase].textRevision });
       expect(await client.inspectLock(`${phase}-lock`)).toMatchObject({ token: BigInt(facts[phase].lockToken) });
+      await expectReplayed(started, phase);
       await expectPhase(started, phase, facts[phase]);
       await expectWritable(started, phase, facts[phase]);
     }
 
     // Compares the rows that this build derived from the log of n1 with those that the release wrote on the others.
-    await quorate('verify');
+    await quorate('verify', '--watch');
     // A replica that cannot read its files is rebuilt from the others, which would hide the failure.
     for (const node of cluster.nodes) {
       const metrics = String((await rawRequest(node.http, '/metrics')).body);
@@ -165,6 +176,7 @@ describe.each(readdirSync(FIXTURES).filter((name) => name.startsWith('data-')))(
     const started = await start({ nodes: 2 });
     await started.quorate('restore', join(directory, 'backup'));
     for (const phase of PHASES) {
+      await expectReplayed(started, phase);
       await expectPhase(started, phase, facts[phase]);
       await expectWritable(started, phase, facts[phase]);
     }

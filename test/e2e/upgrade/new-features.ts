@@ -104,8 +104,8 @@ export async function useRestorePoints(cluster: LocalCluster, prefix: string): P
   const { created } = await follower.next();
   await cluster.connect().deletePrefix(prefix);
   await follower.next();
+  await poll(() => cluster.clusterView()).toHaveProperty('last_restore_point');
   expect(await follower.stop('SIGTERM')).toBe(0);
-  expect(await cluster.connect().cluster()).toHaveProperty('last_restore_point');
   const restored = await outputOf(cluster, ['restore', target, '--at', created, '--prefix', prefix]);
   expect(restored).toMatch(/^restored [1-9]\d* keys/);
 }

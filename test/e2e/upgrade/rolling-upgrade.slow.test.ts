@@ -106,7 +106,7 @@ it(`upgrades from ${PREVIOUS.version} without a failed request or a lost write`,
   await restart(n2, 'old');
   expect(await observeMixed()).toBe('new');
   expect(await runOn(cluster, ['upgrade', 'finalize'])).toMatchObject(failure('n2'));
-  await outputOf(cluster, ['verify']);
+  await outputOf(cluster, ['verify', '--watch']);
   await restart(n2, 'new');
 
   await whenHealthy();
@@ -125,7 +125,7 @@ it(`upgrades from ${PREVIOUS.version} without a failed request or a lost write`,
     stored.set(`${key}`, `${value}`);
   expect([...STORED.keys()].filter((key) => stored.get(key) !== STORED.get(key))).toEqual([]);
   expect((await http(n1.http, 'GET /v1/kv?count_only=true'))['count']).toBeGreaterThan(STORED.size);
-  await outputOf(cluster, ['verify']);
+  await outputOf(cluster, ['verify', '--watch']);
   await whenHealthy();
   // A replica that cannot read the other version's files is rebuilt, which would hide the failure.
   for (const node of cluster.nodes) expect(cluster.logOf(node).match(/.*"level":[56]0,.*/g)).toBeNull();
