@@ -161,7 +161,8 @@ describe.each(readdirSync(FIXTURES).filter((name) => name.startsWith('data-')))(
 
     if (facts.applied.level2 === undefined) return;
     await cluster.whenReady(await cluster.join(DRAINED.reusable));
-    await expect(cluster.whenReady(await cluster.join(DRAINED.permanent))).rejects.toThrow(/removed/);
+    const rejected = await cluster.join(DRAINED.permanent);
+    await expect.poll(() => cluster.logOf(rejected), { timeout: 60_000 }).toContain('was removed from this cluster');
   });
 
   it.each(PHASES.filter((phase) => facts[phase].level2))('restores the point after the %s writes', async (phase) => {
