@@ -84,7 +84,7 @@ export class ProposalInbox {
    * Returns the next batch, or an empty array if it should keep waiting.
    *
    * @param pending Proposals of earlier batches that have not completed.
-   * @param appending Whether an append is in flight.
+   * @param appending Whether an append is in flight, or `ProposalGate` waits for those of other groups.
    */
   take(pending: number, appending: boolean): Proposal[] {
     if (this.empty || this.#pause !== null) return [];

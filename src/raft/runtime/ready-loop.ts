@@ -10,6 +10,7 @@ import { CommitTimer } from './commit-timer.js';
 import type { ReplicaContext } from './context/replica-context.js';
 import type { GroupPeers } from './group-peers.js';
 import type { LogWriter } from './log-writer.js';
+import type { ProposalGate, Proposer } from './proposal-gate.js';
 import type { ProposalInbox } from './proposal-inbox.js';
 import type { PendingReads } from './read/pending-reads.js';
 import type { CatchUpReader } from './snapshot/catch-up-reader.js';
@@ -18,6 +19,7 @@ import type { SnapshotInstaller } from './snapshot/snapshot-installer.js';
 import type { SnapshotSenders } from './snapshot/snapshot-senders.js';
 
 interface ReadyLoopParts {
+  readonly gate: ProposalGate;
   readonly inbox: ProposalInbox;
   readonly proposals: PendingProposals;
   readonly reads: PendingReads;
@@ -33,11 +35,13 @@ interface ReadyLoopParts {
 export class ReadyLoop {
   readonly #context: ReplicaContext;
   readonly #parts: ReadyLoopParts;
+  readonly #proposer: Proposer;
   readonly #commitTimer: CommitTimer;
 
   constructor(context: ReplicaContext, parts: ReadyLoopParts) {
     this.#context = context;
     this.#parts = parts;
+    this.#proposer = { pending: parts.proposals, schedule: context.schedule };
     this.#commitTimer = new CommitTimer(context.environment.clock, context.environment.stats.commits);
   }
 
@@ -57,7 +61,7 @@ export class ReadyLoop {
 
   #takeProposals(): void {
     const { environment, core } = this.#context;
-    const { inbox, proposals, logWriter, applier } = this.#parts;
+    const { gate, inbox, proposals, logWriter, applier } = this.#parts;
     if (inbox.empty) return;
     // On a full disk, writes in flight wait for space but new proposals fail fast.
     const { full } = environment.log;
@@ -66,7 +70,7 @@ export class ReadyLoop {
       if (full) core.probeDiskSpace();
       return;
     }
-    const taken = inbox.take(proposals.size, logWriter.inFlight);
+    const taken = inbox.take(proposals.size, !gate.admits(this.#proposer) || logWriter.inFlight);
     if (taken.length === 0) return;
     const { machine } = applier.state;
     const payloads = taken.map((proposal) => proposal.data);
@@ -78,6 +82,7 @@ export class ReadyLoop {
       for (const { waiter } of taken) waiter.rejected(reason);
       return;
     }
+    gate.proposed(this.#proposer);
     this.#commitTimer.proposed(result.first + taken.length - 1, result.term);
     for (let i = 0; i < taken.length; i++) {
       proposals.add(index(result.first + i), result.term, taken[i]!.waiter);

@@ -31,6 +31,7 @@ import { forcedLog, forcedReplicaId } from './forced-log.js';
 import { Forker } from './forker.js';
 import { GroupEngines } from './group-engines.js';
 import { PeerOutbox } from './peer-outbox.js';
+import { ProposalGate } from './proposal-gate.js';
 import { PauseDetector } from './read/pause-detector.js';
 import { ReadBudget } from './read/read-budget.js';
 import { Replica, type SharedResources } from './replica.js';
@@ -99,9 +100,13 @@ export class ReplicaHost {
       servedFromDisk: new Map(),
       largeSnapshots: new Map(),
       pauseDetector: new PauseDetector(options.clock, options.settings.heartbeatMs),
+      proposalGate: new ProposalGate(options.clock),
       readBudget: new ReadBudget(options.clock),
     };
-    this.#turns = new TurnLoop(options.clock, this.#shared.readBudget, () => this.#outbox.flush());
+    this.#turns = new TurnLoop(options.clock, this.#shared.readBudget, () => {
+      this.#shared.proposalGate.endTurn();
+      this.#outbox.flush();
+    });
     this.#outbox = new PeerOutbox({
       clock: options.clock,
       transport: options.transport,
@@ -411,6 +416,7 @@ export class ReplicaHost {
   #onTick(lateMs: number): void {
     this.stats.delays.ticks++;
     this.stats.delays.tickLateMs += lateMs;
+    this.#shared.proposalGate.tick(lateMs);
     this.#shared.pauseDetector.tick();
     for (const replica of this.#replicas.values()) replica.tick(this.#shared.pauseDetector.isHeartbeatTick);
   }

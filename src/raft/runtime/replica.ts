@@ -37,6 +37,7 @@ import { EntryBlocks } from './entry-blocks.js';
 import { FirstCampaign } from './first-campaign.js';
 import { GroupPeers, UNKNOWN_BOUND } from './group-peers.js';
 import { LogWriter } from './log-writer.js';
+import type { ProposalGate } from './proposal-gate.js';
 import { ProposalInbox } from './proposal-inbox.js';
 import { LeaderContact } from './read/leader-contact.js';
 import type { PauseDetector } from './read/pause-detector.js';
@@ -62,6 +63,7 @@ export interface SharedResources {
   /** See `SnapshotSenders`. */
   readonly largeSnapshots: Map<string, NodeId>;
   readonly pauseDetector: PauseDetector;
+  readonly proposalGate: ProposalGate;
   readonly readBudget: ReadBudget;
 }
 
@@ -159,6 +161,7 @@ export class Replica {
     });
     this.#senders = new SnapshotSenders(context, this.#applier, this.#catchUps, shared.largeSnapshots);
     this.#readyLoop = new ReadyLoop(context, {
+      gate: shared.proposalGate,
       inbox: this.#inbox,
       proposals: this.#proposals,
       reads: this.#reads,
