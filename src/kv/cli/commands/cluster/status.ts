@@ -171,7 +171,7 @@ export const statusCommand = (yargs: Argv<GlobalOptions>) =>
     'Show cluster health, shards and nodes',
     (command) =>
       command
-        .option('strict', booleanOption('Exit with 1 unless it is safe to stop a node'))
+        .option('strict', booleanOption('Exit with 1 unless the cluster is fully healthy'))
         .option('hot', booleanOption('Show the most requested slots and keys'))
         .option('sustained', booleanOption('With --hot, show the load of the last minutes instead of 10 s'))
         .option('limit', valueOption('Number of slots and keys for --hot (default: 10)'))
