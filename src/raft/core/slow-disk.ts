@@ -26,7 +26,9 @@ export function checkSlowDisk(core: CoreState, lead: Leadership): boolean {
     lead.diskMarkedAt = lead.now;
     return false;
   }
-  if (lead.now - lead.diskMarkedAt < Math.max(options.electionTicks, 2 * lead.quorumTicks)) return false;
+  // If all disks have just become slow, the last complete measurement is from before that. The current one shows it.
+  const quorumTicks = Math.max(lead.quorumTicks, lead.now - lead.latencyMarkedAt);
+  if (lead.now - lead.diskMarkedAt < Math.max(options.electionTicks, 2 * quorumTicks)) return false;
   const successor = mostUpToDateVoter(core, lead);
   if (successor !== NO_REPLICA) core.outbox.send(message(MessageType.TimeoutNow, core.id, successor, core.term));
   core.becomeFollower(core.term, NO_REPLICA);

@@ -23,10 +23,11 @@ it('keeps the leader and completes its writes if all disks are equally slow', as
 
 describe('a write waiting for a slow disk', () => {
   it.each([
-    ['local', true],
-    ['forwarded', false],
-  ])('is not proposed again every second: %s', async (_, local) => {
-    const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
+    ['local', 1, true] as const,
+    // With some seeds, the followers' first slow sync holds more entries than the leader's.
+    ...[1, 2, 3, 4, 5, 6].map((seed) => ['forwarded', seed, false] as const),
+  ])('is not proposed again every second: %s, seed %i', async (_, seed, local) => {
+    const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, seed });
     const leader = cluster.leaderOf(1)!;
     const by = local ? leader : ['n1', 'n2', 'n3'].find((id) => id !== leader)!;
     // The entries that initialize the shard must not wait for the slow disk too.
