@@ -93,6 +93,7 @@ function setup(replica: Record<string, unknown> = {}, synced = true) {
     isReadyLeader: true,
     leaderNode: 'n1',
     stalenessMs: () => 0,
+    keepCurrent: () => {},
     machine: {
       txns: new TxnTable(),
       level: 1,

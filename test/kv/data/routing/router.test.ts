@@ -58,6 +58,8 @@ class FakeReplica {
     moveOf: () => this.notServing!.move,
   };
 
+  keepCurrent(): void {}
+
   stalenessMs(): number {
     return this.staleMs;
   }
