@@ -26,8 +26,9 @@ export function checkSlowDisk(core: CoreState, lead: Leadership): boolean {
     lead.diskMarkedAt = lead.now;
     return false;
   }
-  // If all disks have just become slow, the last complete measurement is from before that. The current one shows it.
-  const quorumTicks = Math.max(lead.quorumTicks, lead.now - lead.latencyMarkedAt);
+  // If all disks have just become slow, the last complete measurement is from before that. The unfinished one shows
+  // how long the quorum took to reach `diskMark`. Later time does not count: the quorum may be waiting for this disk.
+  const quorumTicks = Math.max(lead.quorumTicks, lead.diskMarkedAt - lead.latencyMarkedAt);
   if (lead.now - lead.diskMarkedAt < Math.max(options.electionTicks, 2 * quorumTicks)) return false;
   const successor = mostUpToDateVoter(core, lead);
   if (successor !== NO_REPLICA) core.outbox.send(message(MessageType.TimeoutNow, core.id, successor, core.term));
