@@ -80,6 +80,8 @@ interface ReplicaOptions {
 
 /** A ReadIndex context that `PendingReads` never issues, and whose result it therefore ignores. */
 const UNUSED_CONTEXT = 0;
+/** A stale read must stay fast without the leader. */
+const MAX_CATCH_UP_MS = 50;
 
 export class Replica {
   readonly group: GroupId;
@@ -107,6 +109,8 @@ export class Replica {
   readonly #roles = new RoleTracker();
   /** The commit bound in the last heartbeat that had one. */
   #heardBound = 0;
+  /** See `keepCurrent`. */
+  #catchingUp: Promise<void> | null = null;
   #sealed = false;
   #stopping: Promise<void> | null = null;
 
@@ -421,13 +425,22 @@ export class Replica {
 
   /**
    * Has the leader announce every commit at once for some seconds. Call it when using the applied state without `read`,
-   * which can otherwise be a heartbeat interval behind.
+   * which can otherwise be a heartbeat interval behind. While the replica catches up on that, returns a promise that
+   * resolves when it has, or after a short time if the leader does not respond.
    */
-  keepCurrent(): void {
-    if (!this.#demand.keepCurrent() || this.isLeader) return;
+  keepCurrent(): Promise<void> | null {
+    if (!this.#demand.keepCurrent() || this.isLeader) return this.#catchingUp;
     // The next acknowledgement would tell the leader only after another write. A ReadIndex request does so now.
     this.#core.readIndex(UNUSED_CONTEXT);
     this.#schedule();
+    if (this.applied === this.lastIndex || this.leaderNode === null) return null;
+    this.#catchingUp = new Promise<void>((resolve) => {
+      this.#env.clock.after(MAX_CATCH_UP_MS, resolve);
+      this.read({ ready: resolve, rejected: resolve });
+    }).then(() => {
+      this.#catchingUp = null;
+    });
+    return this.#catchingUp;
   }
 
   step(from: NodeId, message: Message): void {

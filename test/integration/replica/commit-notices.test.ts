@@ -118,3 +118,25 @@ it('applies a stream of writes in few rounds on a follower, whose staleness stay
   await caughtUp();
   expect(rounds.mock.calls.length).toBeLessThan(50);
 });
+
+it('shows a recent write to the first stale reads on a follower', async () => {
+  const { cluster, sim, follower, write } = await start();
+  await write(0);
+  const reads = ['/k', '/k', ''].map((path) => cluster.send(`GET /v1/kv${path}?consistency=stale`, { node: follower }));
+  expect(await sim.settle(Promise.all(reads), 10)).toMatchObject([
+    { status: 200 },
+    { status: 200 },
+    { items: [{ key: 'k' }] },
+  ]);
+});
+
+it('serves the first stale read on a follower that is cut off', async () => {
+  const { cluster, sim, follower, write, caughtUp } = await start();
+  await write(0);
+  await caughtUp();
+  await write(1);
+  sim.isolate(follower);
+  expect(await sim.settle(cluster.send('GET /v1/kv/k?consistency=stale', { node: follower }), 60)).toMatchObject({
+    status: 200,
+  });
+});

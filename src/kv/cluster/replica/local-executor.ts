@@ -252,7 +252,11 @@ export class LocalExecutor {
         maxStalenessMs === null ? this.#whenUnlocked(replica, key, waiter) : this.#whenLoaded(replica, key, waiter),
       rejected: () => waiter.rejected(),
     };
-    if (maxStalenessMs !== null) replica.keepCurrent();
+    const catchingUp = maxStalenessMs === null ? null : replica.keepCurrent();
+    if (catchingUp !== null) {
+      const again = (): void => this.read(replica, key, maxStalenessMs, sessionIndex, waiter);
+      return void catchingUp.then(() => resume(replica, waiter, again));
+    }
     if (maxStalenessMs === null ? hasReached(replica, sessionIndex) : replica.stalenessMs() <= maxStalenessMs) {
       if (!readStateSync(replica, reader)) waiter.rejected('no_replica');
       return;

@@ -10,7 +10,7 @@ import { kvMachineOf } from './state-access.js';
 /** True if the replica can serve a session read without its leader. A null `index` stands for any other read. */
 export function hasReached(replica: Replica, index: number | null): boolean {
   if (index === null) return false;
-  replica.keepCurrent();
+  void replica.keepCurrent();
   if (replica.applied < index) return false;
   return replica.stalenessMs() <= MAX_STALENESS_MS;
 }

@@ -162,7 +162,7 @@ export class PageReader {
     // a key is either in the page or still in the leader's log.
     const overdueMs = staleMs === null ? clusterClock.overdueMs() : 0;
     const isRecentEnough = atomic === 'lagging' ? isFresh(replica) : hasReached(replica, list.sessionIndex ?? null);
-    if (staleMs !== null) replica.keepCurrent();
+    if (staleMs !== null) await replica.keepCurrent();
     const needsBarrier = staleMs === null ? !isRecentEnough : replica.stalenessMs() > staleMs;
     if (needsBarrier) {
       // A leader can refresh its state with a read barrier.

@@ -35,7 +35,7 @@ type Request<Name extends keyof typeof snapshotMethods> = RequestOf<(typeof snap
 
 /** True if a read that will be confirmed needs no barrier of its own. The confirmation finds whatever it has missed. */
 export function isFresh(replica: Replica): boolean {
-  replica.keepCurrent();
+  void replica.keepCurrent();
   return replica.stalenessMs() <= FRESH_MS;
 }
 

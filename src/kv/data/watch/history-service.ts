@@ -62,7 +62,7 @@ async function read(
   // A partitioned replica would report no events forever, so a stale one declines and the watcher tries another. A
   // retired shard may have no leader, but its history is final: any replica that has something after `after` will do.
   if (isRetired ? replica.applied <= after : replica.stalenessMs() > maxStalenessMs) return null;
-  replica.keepCurrent();
+  void replica.keepCurrent();
   if (replica.applied <= after && waitMs > 0) await nextRound(clock, replica, waitMs);
   if (runningReplica(host, shard) !== replica || replica.applied < after) return null;
   return readState(host, replica, (machine) =>

@@ -93,7 +93,7 @@ function setup(replica: Record<string, unknown> = {}, synced = true) {
     isReadyLeader: true,
     leaderNode: 'n1',
     stalenessMs: () => 0,
-    keepCurrent: () => {},
+    keepCurrent: () => null,
     machine: {
       txns: new TxnTable(),
       level: 1,

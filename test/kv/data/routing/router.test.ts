@@ -58,7 +58,9 @@ class FakeReplica {
     moveOf: () => this.notServing!.move,
   };
 
-  keepCurrent(): void {}
+  keepCurrent(): null {
+    return null;
+  }
 
   stalenessMs(): number {
     return this.staleMs;
