@@ -178,7 +178,7 @@ export class Simulation {
       failed: (what) => this.#fail(what),
     });
     const lists = new ShortLists(this.#random.fork('short lists'));
-    const batches = new SmallBatches(this.#random.fork('small batches'));
+    const batches = new SmallBatches(this.#random.fork('small batches'), this.#faults.has('slow_disk'));
     const play = (): Promise<void> => this.#invariants.during(() => this.#play(http, workload));
     const forks = missedForks(this.#random.fork('missed forks'));
     const pauses = latePauses(nodes, this.#random.fork('late holds'));

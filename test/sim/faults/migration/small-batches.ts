@@ -12,8 +12,9 @@ const SMALL: Pick<DriverSettings, 'batchKeys' | 'batchBytes'> = { batchKeys: 8, 
 export class SmallBatches {
   readonly #enabled: boolean;
 
-  constructor(random: SimRandom) {
-    this.#enabled = random.chance(PROBABILITY);
+  /** @param hasSlowDisks a batch then takes half a second, and the hundreds in a plan would outlast the recovery phase */
+  constructor(random: SimRandom, hasSlowDisks: boolean) {
+    this.#enabled = random.chance(PROBABILITY) && !hasSlowDisks;
   }
 
   /** Overrides global defaults while `run` runs, so a process can run only one simulation at a time. */
