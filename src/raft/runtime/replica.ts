@@ -431,9 +431,11 @@ export class Replica {
   keepCurrent(): Promise<void> | null {
     if (!this.#demand.keepCurrent() || this.isLeader) return this.#catchingUp;
     // The next acknowledgement would tell the leader only after another write. A ReadIndex request does so now.
-    this.#core.readIndex(UNUSED_CONTEXT);
-    this.#schedule();
-    if (this.applied === this.lastIndex || this.leaderNode === null) return null;
+    if (this.applied === this.lastIndex || this.leaderNode === null) {
+      this.#core.readIndex(UNUSED_CONTEXT);
+      this.#schedule();
+      return null;
+    }
     this.#catchingUp = new Promise<void>((resolve) => {
       this.#env.clock.after(MAX_CATCH_UP_MS, resolve);
       this.read({ ready: resolve, rejected: resolve });

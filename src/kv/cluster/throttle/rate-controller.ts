@@ -159,14 +159,16 @@ export class RateController {
 
   start(): void {
     const { clock, clusterMs } = this.#options;
+    const hadClients = this.#hasClients;
     const tick = (): void => {
-      this.#timer?.cancel();
       this.#tick();
+      if (!hadClients && !this.#hasClients) return;
+      this.#timer?.cancel();
       this.start();
     };
     const delayMs = Math.min(Math.max(0, (this.#ticks[0]!.number + 1) * TICK_MS - clusterMs()), 2 * TICK_MS);
     // Without clients the ticks of the nodes need not coincide, so they can use the timer of the other periodic tasks.
-    this.#timer = this.#hasClients ? clock.after(delayMs, tick) : every(clock, TICK_MS, tick);
+    this.#timer = hadClients ? clock.after(delayMs, tick) : every(clock, TICK_MS, tick);
   }
 
   close(): void {
