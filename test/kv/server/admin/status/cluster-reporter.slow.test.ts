@@ -57,7 +57,7 @@ async function bytesFor(controller: MemoryController): Promise<number> {
       isHealthy: () => true,
       lastHeartbeat: () => null,
     },
-    clusterClock: { wallErrorMs: () => 0 },
+    clusterClock: { wallErrorMs: () => 0, unixMs: () => 0 },
     health: { problemsOf: () => [], reportedProblemsOf: () => [], problemOf: () => undefined },
     removedIds: { running: () => [] },
     levels: { supported: 1, min: 1 },
