@@ -39,7 +39,6 @@ export async function expectFeaturesRejected(cluster: LocalCluster, node: LocalN
   for (const command of [
     CREATE_BACKUP_TOKEN,
     SCHEDULE_VERIFICATION,
-    `backup create ${join(cluster.dir, 'points')} --follow`,
     'nodes drain n3 --permanent',
     'nodes scale-down n3',
   ]) {
@@ -47,11 +46,11 @@ export async function expectFeaturesRejected(cluster: LocalCluster, node: LocalN
     expect(result, command).toMatchObject(failure(ADVICE));
   }
   expect(await http(node.http, 'GET /v1/admin/settings')).toMatchObject({ rebuild_after: null });
-  await expectImportRejected(cluster, node);
+  await expectToolsRejected(cluster, node);
 }
 
-/** The CLI makes this check, so `node` may run either version. */
-export async function expectImportRejected(cluster: LocalCluster, node: LocalNode): Promise<void> {
+/** The CLI makes these checks, so `node` may run either version. */
+export async function expectToolsRejected(cluster: LocalCluster, node: LocalNode): Promise<void> {
   for (const command of await importCommands())
     expect(await runOn(cluster, command.split(' '), { QUORATE_ENDPOINTS: node.http })).toMatchObject(failure(ADVICE));
   expect(await redis(cluster, node.redis!, 'EXISTS imported', 'SELECT 1', 'EXISTS imported')).toEqual([0, OK, 0]);

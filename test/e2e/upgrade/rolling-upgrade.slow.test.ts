@@ -8,7 +8,7 @@ import { type LocalNode, until } from '../support/local-cluster.js';
 import { clusterForTest, failure, outputOf, runOn } from '../support/test-cluster.js';
 import {
   expectFeaturesRejected,
-  expectImportRejected,
+  expectToolsRejected,
   NEW_SETTINGS,
   useDrains,
   useRedisFeatures,
@@ -97,7 +97,7 @@ it(`upgrades from ${PREVIOUS.version} without a failed request or a lost write`,
   // n2 does not lead the controller after a restart, so the version of the other two nodes does.
   await restart(n2, 'new');
   expect(await observeMixed()).toBe('old');
-  await expectImportRejected(cluster, n1);
+  await expectToolsRejected(cluster, n1);
   await restart(n1, 'new');
   await restart(n3, 'new');
   await expectFeaturesRejected(cluster, n1);

@@ -148,7 +148,9 @@ export class ContinuousBackup {
   async #takePoint(): Promise<void> {
     const { client, maxPauseMs, signal, onPoint } = this.#options;
     const point = this.#head?.files.some(({ shard }) => shard === 'changes') ? 'busy' : 'idle';
-    const cut = await client.request('POST /v1/admin/backups', { max_pause_ms: maxPauseMs, point }, { signal });
+    const cut = await client
+      .request('POST /v1/admin/backups', { max_pause_ms: maxPauseMs, point }, { signal })
+      .catch(explainOldNode);
     const pinned = new PinnedCut(this.#options, cut);
     let isBase = false;
     try {
@@ -328,4 +330,13 @@ function orderAfter(head: StoredPoint | null, { cluster_id, created, cluster_tim
     ? cluster_time_ms - head.cluster_time_ms
     : Date.parse(created) - Date.parse(head.created);
   return head.order + Math.max(1, elapsedMs);
+}
+
+/** A node of 0.3.0 rejects the field `point`, which means nothing to the user. */
+function explainOldNode(error: unknown): never {
+  if (!(error instanceof QuorateError && error.code === 'invalid_body' && error.message.includes('"point"')))
+    throw error;
+  throw new Mismatch(
+    "this node is too old for a continuous backup; upgrade all nodes and run 'quorate upgrade finalize'",
+  );
 }
