@@ -117,6 +117,13 @@ it('raises no minimum level while a node is old or down, or a plan is unfinished
   await expectBlocked('plan is not finished');
 });
 
+it('raises no minimum level if a node has stopped too recently to count as down', async () => {
+  const cluster = await upgraded();
+  cluster.kill('n3');
+  expect(errorOf(await finalize(cluster)).detail).toContain('n3');
+  expect(minLevels(cluster)).toEqual([OLD, OLD, OLD]);
+});
+
 it('does not commit the level if a node is downgraded between its heartbeat and the request', {
   tags: 'slow',
 }, async () => {
@@ -125,6 +132,7 @@ it('does not commit the level if a node is downgraded between its heartbeat and 
   await cluster.until(() => cluster.machine('n1').minLevel === NEW, 'n1 to raise its level');
   await restart(cluster, 'n4', OLD);
   expect(errorOf(await cluster.settle(finalizing)).detail).toContain('n4 did not raise');
+  expect(errorOf(await finalize(cluster)).detail).toContain('n1, n2, n3 can no longer be rolled back');
   expect(cluster.controller().map()!.targetLevel).toBe(OLD);
   expect(await cluster.put('n4', 'k', 'v')).toMatchObject({ kind: 'stored' });
   await restart(cluster, 'n4', NEW);

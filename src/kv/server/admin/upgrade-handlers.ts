@@ -45,9 +45,16 @@ async function readStatus(context: AdminContext, deadline: Deadline): Promise<Re
 /** Raises the minimum level of every node, commits the level, and returns the new status. */
 async function raiseLevel(context: AdminContext, view: UpgradeView, deadline: Deadline): Promise<Result<UpgradeView>> {
   const level = view.newest_level;
+  const raiseMin = (id: NodeId, to: number) =>
+    context.rpc.request(id, raiseMinLevelMethod, { level: to }, deadline.remainingMs);
+  // A node that has just stopped still counts as healthy. Find it with a request that changes nothing, while the others
+  // can still be rolled back.
+  const probes = await Promise.all(view.nodes.map(({ id }) => raiseMin(id, view.level)));
+  const silent = view.nodes.find((_, i) => probes[i]!.kind !== 'reply');
+  if (silent) return fail('unavailable', `${silent.id} did not respond; start or drain it, and finalize again`);
   const incarnations: string[] = [];
   for (const { id } of view.nodes) {
-    const result = await context.rpc.request(id, raiseMinLevelMethod, { level }, deadline.remainingMs);
+    const result = await raiseMin(id, level);
     if (result.kind !== 'reply') {
       const cause = result.kind === 'error' ? result.message : 'no response';
       return fail(

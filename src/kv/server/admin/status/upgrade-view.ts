@@ -17,9 +17,11 @@ export function upgradeView(context: AdminContext, map: ShardMap, hasPlan: boole
   }
   const obstacles = nodes.flatMap((node) => obstacleOf(node, newest) ?? []);
   if (hasPlan) obstacles.push('a resharding plan is not finished');
+  const raised = nodes.flatMap((node) => (node.pledged_level === newest ? node.id : [])).join(', ');
+  const note = raised && `. After an earlier attempt, ${raised} can no longer be rolled back`;
   return obstacles.length > 0
-    ? view('blocked', `the upgrade to feature level ${newest} cannot be finalized yet: ${obstacles.join('; ')}`)
-    : view('ready', `every node supports feature level ${newest}: run 'quorate upgrade finalize' to enable it`);
+    ? view('blocked', `the upgrade to feature level ${newest} cannot be finalized yet: ${obstacles.join('; ')}${note}`)
+    : view('ready', `every node supports feature level ${newest}: run 'quorate upgrade finalize' to enable it${note}`);
 }
 
 function levelsOf({ self, levels, liveness }: AdminContext, id: NodeId): NodeView {
