@@ -51,7 +51,7 @@ export async function expectFeaturesRejected(cluster: LocalCluster, node: LocalN
 
 /** The CLI makes these checks, so `node` may run either version. */
 export async function expectToolsRejected(cluster: LocalCluster, node: LocalNode): Promise<void> {
-  for (const command of await importCommands())
+  for (const command of [`backup create ${join(cluster.dir, 'points')} --follow`, ...(await importCommands())])
     expect(await runOn(cluster, command.split(' '), { QUORATE_ENDPOINTS: node.http })).toMatchObject(failure(ADVICE));
   expect(await redis(cluster, node.redis!, 'EXISTS imported', 'SELECT 1', 'EXISTS imported')).toEqual([0, OK, 0]);
 }
