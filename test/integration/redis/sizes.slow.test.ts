@@ -60,6 +60,23 @@ describe('an atomic step', () => {
     expect(new Set(sums)).toEqual(new Set([0]));
   });
 
+  it('keeps the slices that it has read when a later one times out', async () => {
+    const { cluster, client } = await start({ shards: 1 });
+    const { withRecords } = KvStateMachine.prototype;
+    let reads = 0;
+    const slow = vi.spyOn(KvStateMachine.prototype, 'withRecords').mockImplementation(async function (
+      this: KvStateMachine,
+      part,
+      query,
+    ) {
+      if (part.limitsStoredBytes && ++reads === 4) await sleep(cluster, 1_500);
+      return withRecords.call(this, part, query);
+    });
+    onTestFinished(() => slow.mockRestore());
+    expect(await client.call(['exists', ...keys(5_000)])).toBe(0);
+    expect(reads).toBe(6);
+  });
+
   it('fetches no value for commands that need none, on any node', async () => {
     const { clients, client } = await start({ nodes: 4, shards: 1 });
     const large = keys(100);

@@ -240,9 +240,10 @@ export class ReadOnlyTransactions {
     const reads = reading.slices.flatMap((slice) => kept.get(slice) ?? []);
     // Old reads are less likely to be confirmed, so they are kept only if reading all slices again would take long.
     if (reading.slices.length === shards.length) kept.clear();
+    const hasMoved = ({ shard, slots }: Slice): boolean => slots.some((slot) => options.maps.ownerOf(slot) !== shard);
     for (const [i, response] of responses.entries()) {
-      // The slots may have moved, or the shard may have retired, so the next round divides the keys again.
-      if (response === null || response.kind === 'not_serving') kept.clear();
+      // If slots have moved, the next round divides the keys again. A shard that has retired does not respond.
+      if (response === null ? reading.slices.some(hasMoved) : response.kind === 'not_serving') kept.clear();
       if (response?.kind === 'not_serving' && !response.isImporting) options.maps.dropHint(response.slot, shards[i]!);
     }
     const error = this.#obstacle(shards, responses, context);
