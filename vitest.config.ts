@@ -1,4 +1,4 @@
-import { defineConfig } from 'vitest/config';
+import { defineConfig, type TestProjectConfiguration } from 'vitest/config';
 import { BaseSequencer, type TestSpecification } from 'vitest/node';
 
 const SLOW_FILES = 'test/**/*.slow.test.ts';
@@ -13,11 +13,19 @@ const NOT_UNIT = [
   'test/raft/{log,runtime,transport}/**',
   'test/shardctrl/*/*-driver.test.ts',
   'test/sim/runner/**',
-  'test/node-internals.test.ts',
 ];
 
 /** Files that are not loaded, by `--mode`. The scripts in package.json add a filter on the tag `slow`. */
 const EXCLUDED: Record<string, string[]> = { fast: [SLOW_FILES], unit: [SLOW_FILES, ...NOT_UNIT] };
+
+/** These need both cores of a small machine to meet the product's own timeouts, so they run after all others, in turn. */
+const ALONE = ['test/chaos/main.slow.test.ts', 'test/e2e/redis/widest.slow.test.ts'];
+
+const ALL = 'test/**/*.test.ts';
+const PROJECTS: TestProjectConfiguration[] = [
+  { extends: true, test: { name: 'parallel', include: [ALL], exclude: ALONE } },
+  { extends: true, test: { name: 'alone', include: ALONE, maxWorkers: 1, sequence: { groupOrder: 1 } } },
+];
 
 /** Every core already has a worker, so parallel garbage collection only costs CPU. A large heap needs less of it. */
 const WORKER_FLAGS = [
@@ -40,8 +48,7 @@ class LongestFirst extends BaseSequencer {
 
 export default defineConfig(({ mode }) => ({
   test: {
-    include: ['test/**/*.test.ts'],
-    exclude: EXCLUDED[mode] ?? [],
+    ...(mode === 'test' ? { projects: PROJECTS } : { include: [ALL], exclude: EXCLUDED[mode] ?? [] }),
     tags: [{ name: 'slow', description: 'Runs in `npm run test:full` instead of `npm test`.' }],
     runner: './test/support/tier-runner.ts',
     sequence: { sequencer: LongestFirst },

@@ -7,7 +7,8 @@ async function errorsOf([file, title]: TestedMutant['test'], plugins: Vite.Plugi
   // The cache is keyed by the file on disk, so it would hide the mutant or leak it into later runs.
   const experimental = { fsModuleCache: plugins.length === 0 };
   const options = { root: ROOT, watch: false, reporters: [{}], testNamePattern: escapeRegExp(title), experimental };
-  const vitest = await createVitest('test', options, { plugins });
+  // The default mode divides the files into projects, which would not get the plugins.
+  const vitest = await createVitest('test', { ...options, mode: 'mutant' }, { plugins });
   const { testModules } = await vitest.start([file]).finally(() => vitest.close());
   const results = testModules.flatMap(({ children }) => [...children.allTests()]).map((test) => test.result());
   if (!results.some(({ state }) => state === 'passed' || state === 'failed')) throw new Error('the test did not run');
