@@ -8,6 +8,7 @@ import { freePorts } from '../../e2e/support/ports.js';
 import { until } from '../../e2e/support/until.js';
 
 const NODES = 3;
+const WRITE_EVERY_MS = 500;
 const WAIT_MS = 600_000;
 
 /** Everything else has its default, including an fsync before each acknowledgement. */
@@ -83,7 +84,13 @@ export class EtcdCluster {
     const hasExited = (): boolean => !this.#running.has(member);
     // A check that began too early can hang until etcd's own timeout, which would count as part of its start.
     const check = () => fetch(`${this.#http[member]}/health`, { signal: AbortSignal.timeout(500) });
-    await until('a healthy etcd', WAIT_MS, async () => hasExited() || (await check()).ok);
+    // Without writes, a new member can stay unhealthy until the next compaction, ten minutes later. Deleting a missing
+    // key adds a log entry and changes no data.
+    const write = () => this.#call((member + 1) % NODES, 'kv/deleterange', { key: btoa('none') }).catch(() => null);
+    const writes = setInterval(write, WRITE_EVERY_MS);
+    await until('a healthy etcd', WAIT_MS, async () => hasExited() || (await check()).ok).finally(() =>
+      clearInterval(writes),
+    );
     if (hasExited()) throw new Error(`member ${member} of etcd has exited`);
   }
 

@@ -28,7 +28,7 @@ const flags = readFlags(
   {
     script: 'bench',
     about: 'Measure three local nodes. A run of all parts with --etcd updates docs/operators/benchmarks.md.',
-    examples: { '--etcd .tmp/etcd': 'the whole comparison, in about 30 minutes', '--parts basic': 'PUT and GET alone' },
+    examples: { '--etcd .tmp/etcd': 'the whole comparison, in about 45 minutes', '--parts basic': 'PUT and GET alone' },
   },
   {
     etcd: valued('the etcd 3.7 program to compare with', checkEtcd),
