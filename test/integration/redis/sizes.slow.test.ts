@@ -62,6 +62,7 @@ describe('an atomic step', () => {
 
   it('keeps the slices that it has read when a later one times out', async () => {
     const { cluster, client } = await start({ shards: 1 });
+    await client.call('set k0 v');
     const { withRecords } = KvStateMachine.prototype;
     let reads = 0;
     const slow = vi.spyOn(KvStateMachine.prototype, 'withRecords').mockImplementation(async function (
@@ -73,7 +74,7 @@ describe('an atomic step', () => {
       return withRecords.call(this, part, query);
     });
     onTestFinished(() => slow.mockRestore());
-    expect(await client.call(['exists', ...keys(5_000)])).toBe(0);
+    expect(await client.call(['exists', ...keys(5_000)])).toBe(1);
     expect(reads).toBe(6);
   });
 
