@@ -70,12 +70,13 @@ describe('an atomic step', () => {
       part,
       query,
     ) {
-      if (part.limitsStoredBytes && ++reads === 4) await sleep(cluster, 1_500);
+      // One attempt at a slice tries two replicas.
+      if (part.limitsStoredBytes && [4, 5].includes(++reads)) await sleep(cluster, 1_500);
       return withRecords.call(this, part, query);
     });
     onTestFinished(() => slow.mockRestore());
     expect(await client.call(['exists', ...keys(5_000)])).toBe(1);
-    expect(reads).toBe(6);
+    expect(reads).toBe(7);
   });
 
   it('fetches no value for commands that need none, on any node', async () => {
