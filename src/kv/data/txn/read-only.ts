@@ -241,9 +241,10 @@ export class ReadOnlyTransactions {
     // Old reads are less likely to be confirmed, so they are kept only if reading all slices again would take long.
     if (reading.slices.length === shards.length) kept.clear();
     const hasMoved = ({ shard, slots }: Slice): boolean => slots.some((slot) => options.maps.ownerOf(slot) !== shard);
+    // If slots have moved, the next round divides the keys again. A shard that has retired does not respond.
+    if (responses.includes(null) && reading.slices.some(hasMoved)) kept.clear();
     for (const [i, response] of responses.entries()) {
-      // If slots have moved, the next round divides the keys again. A shard that has retired does not respond.
-      if (response === null ? reading.slices.some(hasMoved) : response.kind === 'not_serving') kept.clear();
+      if (response?.kind === 'not_serving') kept.clear();
       if (response?.kind === 'not_serving' && !response.isImporting) options.maps.dropHint(response.slot, shards[i]!);
     }
     const error = this.#obstacle(shards, responses, context);
