@@ -12,10 +12,12 @@ const IDLE_LATE_MS = 1.5;
 /** A round takes several turns of the event loop. */
 const WAIT_PER_LATE_MS = 6;
 const MAX_WAIT_MS = 20;
-/** The weight of one tick in the average delay. */
+/** The weight of one tick in the average delay, and the decay of the number of busy groups per tick. */
 const SMOOTHING = 1 / 8;
 /** With fewer proposals in flight, too few would gather to be worth the wait. */
 const MIN_PENDING = 3;
+/** This many groups have large rounds anyway. Waiting would only keep a round from overlapping with the one before. */
+const FEW_GROUPS = 3;
 
 export interface Proposer {
   /** The appended proposals that have not completed. */
@@ -27,6 +29,9 @@ export interface Proposer {
 export class ProposalGate {
   readonly #clock: Clock;
   #lateMs = 0;
+  /** The number of groups that propose in a tick. It rises at once and decays, since a round can outlast a tick. */
+  #busyGroups = 0;
+  readonly #proposedInTick = new Set<Proposer>();
   #isOpen = true;
   /** The groups that proposed in the last turn in which any did. A group without a quorum thus delays others only once. */
   #inFlight: Proposer[] = [];
@@ -40,6 +45,8 @@ export class ProposalGate {
   /** Call on every tick with its delay. */
   tick(lateMs: number): void {
     this.#lateMs += SMOOTHING * (Math.min(lateMs, MAX_WAIT_MS) - this.#lateMs);
+    this.#busyGroups *= 1 - SMOOTHING;
+    this.#proposedInTick.clear();
   }
 
   /** Returns false if the group must wait. It then gets another turn when the gate opens. */
@@ -52,13 +59,15 @@ export class ProposalGate {
 
   /** Call when a group has appended proposals. */
   proposed(proposer: Proposer): void {
+    this.#proposedInTick.add(proposer);
+    this.#busyGroups = Math.max(this.#busyGroups, this.#proposedInTick.size);
     if (this.#isOpen) this.#inFlight.push(proposer);
   }
 
   endTurn(): void {
     if (this.#inFlight.length === 0) return;
     const pending = this.#inFlight.reduce((sum, proposer) => sum + proposer.pending.size, 0);
-    if (pending < MIN_PENDING || this.#maxWaitMs < 1) this.#open();
+    if (pending < MIN_PENDING || this.#busyGroups <= FEW_GROUPS || this.#maxWaitMs < 1) this.#open();
     else this.#isOpen = false;
   }
 

@@ -3,13 +3,17 @@ import { ProposalGate } from '../../../src/raft/runtime/proposal-gate.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 import { put, SimCluster } from '../../support/sim-cluster.js';
 
-/** One group has proposed `pending` entries on a node whose ticks are `lateMs` late. */
-function start(lateMs: number, pending: number) {
+/** One group has proposed `pending` entries on a node whose ticks are `lateMs` late, and on which `groups` are writing. */
+function start(lateMs: number, pending: number, groups = 4) {
   const scheduler = new SimScheduler();
   const gate = new ProposalGate(new SimClock(scheduler));
   const group = (size: number) => ({ pending: { size }, schedule: vi.fn() });
   const [first, second] = [group(pending), group(0)];
-  for (let i = 0; i < 50; i++) gate.tick(lateMs);
+  for (let i = 0; i < 50; i++) {
+    for (let j = 0; j < groups; j++) gate.proposed(group(0));
+    gate.endTurn();
+    gate.tick(lateMs);
+  }
   gate.proposed(first);
   expect(gate.admits(second)).toBe(true);
   gate.endTurn();
@@ -17,10 +21,12 @@ function start(lateMs: number, pending: number) {
 }
 
 it.each([
-  ['on a node with time to spare', 1, 50],
-  ['behind a lone write', 10, 1],
-])('delays nothing %s', (_, lateMs, pending) => {
-  const { gate, second } = start(lateMs, pending);
+  ['on a node with time to spare', 1, 50, 4],
+  ['behind a lone write', 10, 1, 4],
+  ['on a node that leads one busy group', 10, 50, 1],
+  ['on a node that leads three busy groups', 10, 50, 3],
+])('delays nothing %s', (_, lateMs, pending, groups) => {
+  const { gate, second } = start(lateMs, pending, groups);
   expect(gate.admits(second)).toBe(true);
 });
 
