@@ -165,7 +165,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/raft/core/follower.ts',
     find: 'core.conf = snapshot.conf;',
     replace: '',
-    seed: 2,
+    seed: 1,
   },
 
   // Forks
@@ -817,7 +817,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/kv/data/watch/history-service.ts',
     find: 'after < history.floor',
     replace: 'false',
-    seed: 2,
+    seed: 1,
   },
   {
     name: 'watch-misses-expiry',
@@ -837,7 +837,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/kv/maintenance/backup/backup-source.ts',
     find: 'replica.lastIndex === index',
     replace: 'true',
-    seed: 2,
+    seed: 1,
   },
   {
     name: 'backup-ignores-decisions',
@@ -990,7 +990,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: 'true ?',
     faults: ['txn_messages'],
     seconds: 15,
-    seed: 23,
+    seed: 7,
   },
   {
     name: 'repeated-prepare-commits',
@@ -1010,7 +1010,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: 'continue;',
     faults: ['txn_messages', 'txn_interruption', 'all_down'],
     seconds: 30,
-    seed: 28,
+    seed: 11,
   },
   {
     name: 'list-ignores-locks',
@@ -1192,7 +1192,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'in a transaction, the balances',
     faults: ['slow_network'],
     seconds: 30,
-    seed: 23,
+    seed: 2,
   },
   {
     name: 'confirmation-ignores-locks',
@@ -1214,7 +1214,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'the balances',
     faults: ['slow_network'],
     seconds: 30,
-    seed: 23,
+    seed: 2,
   },
 
   // Slow nodes
