@@ -57,6 +57,9 @@ it('tunes the runtime of `quorate node` without a second process', async () => {
   await child.prints('listening');
   expect(processes()).toEqual([child.process.pid]);
   expect(readdirSync(`/proc/${child.process.pid}/task`).length).toBeGreaterThan(32);
+  // The reducer's timing is too irregular to wait for. Its flag takes effect only on the command line.
+  const commandLine = readFileSync(`/proc/${child.process.pid}/cmdline`, 'utf8');
+  expect(commandLine.includes('--no-memory-reducer')).toBe('execve' in process);
   expect(await child.end()).toBe(0);
   const output = child.out + child.err;
   // Where Node.js has `execve`, the program also restarts with the flags that V8 reads only at startup.

@@ -7,6 +7,9 @@ const STARTUP_FLAGS = [
   '--min-semi-space-size=16',
   // The default four background threads starve the event loop and the log on hosts with few cores.
   '--v8-pool-size=1',
+  // After a quiet spell, V8 would shrink the heap and discard the optimised code of the request path along with the
+  // objects that it refers to. The next burst would be served a third slower, until that code is compiled again.
+  '--no-memory-reducer',
 ];
 
 const RUNTIME_FLAGS = [
