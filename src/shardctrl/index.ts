@@ -11,6 +11,7 @@ export { moveLimits, NO_LIMITS } from './membership/move-limits.js';
 export { lostReplicas, type RebuildStatus, rebuildView } from './membership/rebuild.js';
 export * from './membership/stop-safety.js';
 export * from './membership/surviving-majority.js';
+export * from './membership/tolerance.js';
 export { PlanDriver } from './migration/plan-driver.js';
 export * from './model/access.js';
 export * from './model/driver-settings.js';

@@ -1,0 +1,57 @@
+/** Computes how many nodes, hosts and zones can fail before some group loses its majority. */
+
+import type { GroupId, NodeId } from '../../raft/index.js';
+import { groupsOf, hasMajority, isFormed, type NodeEntry, nodesOf, type ShardMap } from '../model/shard-map.js';
+
+/** True if two different nodes have a direct link that works in both directions. */
+export type Linked = (a: NodeId, b: NodeId) => boolean;
+
+interface Connectivity {
+  /** True if the node's replica of the group counts towards a majority. */
+  readonly counts: (node: NodeId, group: GroupId) => boolean;
+  readonly linked: Linked;
+}
+
+/** `hosts` and `zones` are null if no node has that label. */
+interface Tolerance {
+  readonly nodes: number;
+  readonly hosts: number | null;
+  readonly zones: number | null;
+}
+
+/** As in placement, a node without the label is a failure domain of its own. */
+const domainOf = ({ id, labels }: NodeEntry, label: 'host' | 'zone'): string => labels[label] ?? `node ${id}`;
+
+/**
+ * True if one of the `working` voters could lead. Raft messages are not relayed, so a leader needs direct links to a
+ * majority. Its followers need no links to each other.
+ */
+export const hasConnectedMajority = (voters: readonly NodeId[], working: readonly NodeId[], linked: Linked): boolean =>
+  working.some((leader) => hasMajority(voters, (id) => id === leader || (working.includes(id) && linked(leader, id))));
+
+/**
+ * How many failure domains of each kind can fail, whichever they are, while every group keeps a connected majority.
+ * Also 0 if a group has no such majority now.
+ */
+export function toleranceOf(map: ShardMap, { counts, linked }: Connectivity): Tolerance {
+  const groups = groupsOf(map).flatMap(([group, entry]) => {
+    const voters = nodesOf(entry);
+    return isFormed(entry) ? { voters, working: voters.filter((node) => counts(node, group)) } : [];
+  });
+  const tolerated = (domain: (node: NodeId) => string): number => {
+    // Only the domains of a group's own members matter to it, so the search is small however many nodes there are.
+    const survives = (voters: readonly NodeId[], working: readonly NodeId[], failures: number): boolean => {
+      if (failures === 0 || working.length === 0) return hasConnectedMajority(voters, working, linked);
+      const without = (failed: NodeId) => working.filter((node) => domain(node) !== domain(failed));
+      return working.every((failed) => survives(voters, without(failed), failures - 1));
+    };
+    let failures = 0;
+    while (groups.every(({ voters, working }) => survives(voters, working, failures + 1))) failures++;
+    return failures;
+  };
+  const ofLabel = (label: 'host' | 'zone'): number | null => {
+    const domains = new Map(map.nodes.map((node) => [node.id, domainOf(node, label)]));
+    return map.nodes.some(({ labels }) => label in labels) ? tolerated((node) => domains.get(node)!) : null;
+  };
+  return { nodes: tolerated((node) => node), hosts: ofLabel('host'), zones: ofLabel('zone') };
+}
