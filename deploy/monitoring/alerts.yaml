@@ -37,6 +37,28 @@ groups:
         annotations:
           summary: "Group {{ $labels.group }} has no leader."
           runbook_url: docs/runbooks/alerts.md#quoratenoleader
+      - alert: QuorateMajorityLost
+        # All nodes must agree, because a node that is cut off sees every other node as down.
+        expr: min by (job, namespace, code) (quorate_finding{code=~"majority_lost|controller_majority_lost"}) == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "A group cannot regain its majority without an operator."
+          runbook_url: docs/runbooks/alerts.md#quoratemajoritylost
+      - alert: QuorateTokensRunningOut
+        expr: max by (job, namespace) (quorate_finding{code=~"tokens_expiring|tokens_expired"}) == 1
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "Nodes cannot reach the controller, and reject applications once their cached tokens run out."
+          runbook_url: docs/runbooks/alerts.md#quoratetokensrunningout
+      - alert: QuorateNoFailureTolerated
+        expr: max by (job, namespace) (quorate_tolerated_failures{domain="nodes"}) == 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "The failure of one more node may stop a shard or the controller."
+          runbook_url: docs/runbooks/alerts.md#quoratenofailuretolerated
       - alert: QuorateNodeNotReady
         expr: quorate_ready == 0
         for: 15m
@@ -110,6 +132,20 @@ groups:
         annotations:
           summary: "The replica of {{ $labels.group }} on {{ $labels.node }} may hold writes that its group has lost."
           runbook_url: docs/runbooks/alerts.md#quoratereplicadiverged
+      - alert: QuoratePoorSpread
+        expr: max by (job, namespace) (quorate_finding{code="poor_spread"}) == 1
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "A majority depends on one host or zone, although the nodes allow a better spread."
+          runbook_url: docs/runbooks/alerts.md#quoratepoorspread
+      - alert: QuorateAutomationBlocked
+        expr: max by (job, namespace) (quorate_finding{code="automation_blocked"}) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "A rebuild, drain, resize, replica move or split cannot proceed."
+          runbook_url: docs/runbooks/alerts.md#quorateautomationblocked
       - alert: QuoratePlanStalled
         expr: quorate_plan_state{state="running"} == 1 and ignoring (state) changes(quorate_map_epoch[15m]) == 0
         for: 15m
@@ -133,6 +169,13 @@ groups:
         annotations:
           summary: "{{ $labels.node }} has {{ $value | humanizePercentage }} of its disk left."
           runbook_url: docs/runbooks/alerts.md#quoratediskfilling
+      - alert: QuorateNoSpareCapacity
+        expr: max by (job, namespace) (quorate_finding{code="no_spare_capacity"}) == 1
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "The cluster could not rebuild the replicas of a lost node."
+          runbook_url: docs/runbooks/alerts.md#quoratenosparecapacity
       - alert: QuorateDiskFull
         expr: quorate_disk_low == 1
         for: 1m
@@ -208,6 +251,13 @@ groups:
         annotations:
           summary: "Requests keep being denied with reason {{ $labels.reason }}."
           runbook_url: docs/runbooks/alerts.md#quorateaccessdenials
+      - alert: QuorateLevelDbUnpatched
+        expr: max by (job, namespace) (quorate_finding{code="leveldb_unpatched"}) == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "A node runs the published LevelDB binding, which does not verify block checksums."
+          runbook_url: docs/runbooks/alerts.md#quorateleveldbunpatched
       - alert: QuorateBackupOverdue
         expr: time() - max by (job, namespace) (quorate_backup_last_success_timestamp_seconds) > 25 * 3600
         for: 1h

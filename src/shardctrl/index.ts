@@ -7,6 +7,7 @@ export { type DriverOptions, IGNORE_STALLS, LeaderScope } from './leader-scope.j
 export * from './membership/demand.js';
 export type { CorruptReplica, UnfitReplica } from './membership/member-context.js';
 export { MemberDriver } from './membership/member-driver.js';
+export { desiredSize } from './membership/member-repair.js';
 export { moveLimits, NO_LIMITS } from './membership/move-limits.js';
 export { lostReplicas, type RebuildStatus, rebuildView } from './membership/rebuild.js';
 export * from './membership/stop-safety.js';

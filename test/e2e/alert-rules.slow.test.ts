@@ -21,6 +21,11 @@ const latency = (metric: string): Input[] => [
   [`${metric}_bucket{operation="get",le="1"}`, '0+100'],
   [`${metric}_bucket{operation="get",le="+Inf"}`, '0+100'],
 ];
+const finding = (code: string, onOtherNode = 0): Input[] => [
+  [`quorate_finding{node="n1",code="${code}"}`, 0, 1],
+  [`quorate_finding{node="n2",code="${code}"}`, onOtherNode],
+  ['quorate_finding{node="n1",code="node_down"}', 1],
+];
 const DAY_S = 86_400;
 
 const INPUTS: Record<string, Input[]> = {
@@ -45,6 +50,12 @@ const INPUTS: Record<string, Input[]> = {
     ['quorate_raft_has_leader{group="s1",node="n2"}', 1, 0],
     ['quorate_raft_has_leader{group="s2",node="n2"}', 1],
   ],
+  QuorateMajorityLost: finding('majority_lost', 1),
+  QuorateTokensRunningOut: finding('tokens_expiring'),
+  QuorateNoFailureTolerated: [
+    ['quorate_tolerated_failures{domain="nodes"}', 1, 0],
+    ['quorate_tolerated_failures{domain="zones"}', 0],
+  ],
   QuorateNodeNotReady: [['quorate_ready', 1, 0]],
   QuorateNodeDegraded: [['quorate_degraded{cause="lagging"}', 0, 1]],
   QuorateRequestErrors: [
@@ -64,6 +75,8 @@ const INPUTS: Record<string, Input[]> = {
     ['quorate_raft_unsupported', 0],
   ],
   QuorateReplicaDiverged: [['quorate_raft_diverged', 0, 1]],
+  QuoratePoorSpread: finding('poor_spread'),
+  QuorateAutomationBlocked: finding('automation_blocked'),
   QuoratePlanStalled: [
     ['quorate_plan_state{state="running"}', 1],
     ['quorate_map_epoch', '5+1', 5],
@@ -73,6 +86,7 @@ const INPUTS: Record<string, Input[]> = {
     ['quorate_disk_free_bytes', 20, 10],
     ['quorate_disk_size_bytes', 100],
   ],
+  QuorateNoSpareCapacity: finding('no_spare_capacity'),
   QuorateDiskFull: [['quorate_disk_low', 0, 1]],
   QuorateReplicaAwaitsSpace: [['quorate_replicas_awaiting_space', 0, 1]],
   QuorateSlowDisk: latency('quorate_log_fsync_duration_seconds'),
@@ -86,6 +100,7 @@ const INPUTS: Record<string, Input[]> = {
   QuorateCertificateExpiring: [['quorate_tls_certificate_expiry_timestamp_seconds', 15 * DAY_S, 13 * DAY_S]],
   QuorateCertificateReloadFailed: [['quorate_tls_reload_failures_total', 1, '0+1']],
   QuorateAccessDenials: [['quorate_auth_denials_total', '0+1', '0+100']],
+  QuorateLevelDbUnpatched: finding('leveldb_unpatched'),
   // The test's clock starts at 0.
   QuorateBackupOverdue: [['quorate_backup_last_success_timestamp_seconds', -DAY_S, -2 * DAY_S]],
   QuorateRestorePointOverdue: [

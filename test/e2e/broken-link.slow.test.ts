@@ -3,6 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
 import { bothWays } from '../chaos/network/links.js';
 import { ProxyLinks } from '../chaos/network/proxy-links.js';
+import { runCli } from '../kv/cli/run-cli.js';
 import { SimRandom } from '../support/random.js';
 import { startPlainLoad } from './support/plain-load.js';
 import { freePorts } from './support/ports.js';
@@ -14,7 +15,7 @@ const CUT_MS = 12_000;
 it.each([
   ['both ways', bothWays(['n1'], ['n2'])],
   ['one way', [{ from: 'n1', to: 'n2' }]],
-])('fails no request when a link is cut %s', async (_, directions) => {
+])('fails no request when a link is cut %s, and reports the link', async (_, directions) => {
   const ports = await freePorts(9);
   const hosts = [0, 1, 2].map((i) => ({ proxyPort: ports[i]!, peerPort: ports[3 + i]! }));
   const links = await ProxyLinks.open(hosts, new SimRandom(1));
@@ -29,6 +30,10 @@ it.each([
   const load = await startPlainLoad(['n1', 'n2'].map((id) => cluster.node(id)));
   await links.set(directions, { cut: true });
   await sleep(CUT_MS);
+  const quorate = (...args: string[]) => runCli([...args, '--endpoints', cluster.node('n3').http]);
+  const out = expect.stringContaining('the link is broken between n1 and n2\ntolerates the failure of 0 nodes');
+  await expect.poll(() => quorate('status', '--strict'), { timeout: 30_000 }).toMatchObject({ exit: 1, out });
+  expect((await quorate('nodes', 'ok-to-stop', 'n3')).exit).toBe(1);
   await links.heal();
   await cluster.whenHealthy();
   const { failures } = await load.stop();

@@ -3,6 +3,7 @@ export type * from './admin/backup.js';
 export type * from './admin/balance.js';
 export type * from './admin/cluster.js';
 export type * from './admin/compaction.js';
+export type * from './admin/findings.js';
 export type * from './admin/leases.js';
 export type * from './admin/members.js';
 export type * from './admin/monitoring.js';

@@ -40,6 +40,11 @@ export class AccessCache {
     return Math.max(clock.monotonicMs() - this.#confirmed.monotonicMs, clock.wallMs() - this.#confirmed.wallMs);
   }
 
+  /** True if the cluster had no stored tokens at the last read. False before the first read. */
+  get isEmpty(): boolean {
+    return this.#table?.tokens.length === 0;
+  }
+
   /** Looks up a token by its hash. The caller must check the token's expiry and the age of the cache. */
   find(hash: string): Principal | undefined {
     const entry = this.#tokens.get(hash);

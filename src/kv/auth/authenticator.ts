@@ -51,6 +51,14 @@ export class Authenticator implements AuthService {
     return this.#options.settings === undefined ? null : this.#options.cache.ageMs;
   }
 
+  /** How much longer this node accepts stored tokens without the controller. Undefined if no such tokens are in use. */
+  get tokensLeftMs(): number | undefined {
+    const { settings, cache } = this.#options;
+    return settings === undefined || cache.isEmpty
+      ? undefined
+      : Math.max(0, Math.floor(settings.cacheMs - cache.ageMs));
+  }
+
   start(): void {
     if (this.#options.settings !== undefined) this.#poll();
   }

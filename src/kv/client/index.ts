@@ -16,6 +16,7 @@ export type {
   ErrorCode,
   EventsView,
   EventView,
+  Finding,
   HotView,
   IdentityView,
   LatencyView,

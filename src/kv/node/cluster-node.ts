@@ -158,6 +158,7 @@ export class ClusterNode {
         },
       },
       servesClients: () => this.service.servesClients,
+      tokensLeftMs: () => this.auth.tokensLeftMs,
       store: hooks,
       fatal: hooks.fatal,
     });
@@ -220,6 +221,7 @@ export class ClusterNode {
     const adminContext: AdminContext = {
       ...context,
       losses,
+      auth: this.auth,
       secretBytes: ports.secretBytes,
       valueBytes: setup.valueBytes,
       kv: this.#keys.kv,

@@ -18,6 +18,7 @@ import { eligibleNodes } from '../planner/placement.js';
 import type { ControllerCommand } from '../state/commands/registry.js';
 import { placeReplica } from './member-repair.js';
 import type { MoveLimits } from './move-limits.js';
+import { hasConnectedMajority, type Linked, missingLinks } from './tolerance.js';
 
 /** Why a member does not count towards a majority. */
 export type MemberFault = 'unreachable' | 'stopping' | 'degraded' | 'catching up' | 'not in contact with the leader';
@@ -33,6 +34,7 @@ export interface StopView {
   readonly changes: readonly MemberChange[];
   /** Never null for the node that is to stop. */
   readonly faultOf: (node: NodeId, group: GroupId) => MemberFault | null;
+  readonly linked: Linked;
   /** Includes nodes that are stopping, because they vote until they exit. */
   readonly isRunning: (node: NodeId) => boolean;
   readonly acceptsReplicas: (node: NodeId) => boolean;
@@ -48,10 +50,11 @@ export function voterSets({ node, map, changes }: StopView, group: GroupId): (re
 /** Returns why the group has no majority without the node, or null if it has one. */
 export function stopRisk(view: StopView, group: GroupId): string | null {
   const counts = (node: NodeId): boolean => view.faultOf(node, group) === null;
-  const voters = voterSets(view, group).find((set) => !hasMajority(set, counts));
+  const voters = voterSets(view, group).find((set) => !hasConnectedMajority(set, set.filter(counts), view.linked));
   if (voters === undefined) return null;
   const faulty = voters.filter((node) => node !== view.node && !counts(node));
-  const causes = faulty.map((node) => `${node} is ${view.faultOf(node, group)}`).join(', ');
+  const links = missingLinks(voters.filter(counts), view.linked).map(([a, b]) => `${a} has no link to ${b}`);
+  const causes = [...faulty.map((node) => `${node} is ${view.faultOf(node, group)}`), ...links].join(', ');
   return `${groupName(group)} has no majority without ${view.node}: ${causes || `it has only ${voters.length} members`}`;
 }
 
@@ -60,13 +63,18 @@ export function stopRisk(view: StopView, group: GroupId): string | null {
  * has to wait for its turn, or null if the group cannot be repaired.
  */
 export function stopRepair(view: StopView, group: GroupId, limits: MoveLimits): ControllerCommand | 'wait' | null {
-  const { map, isRunning, acceptsReplicas } = view;
+  const { map, isRunning, linked } = view;
   const entry = groupOf(map, group)!;
   const members = nodesOf(entry);
   const stays = (node: NodeId): boolean => [null, ...TRANSIENT_FAULTS].includes(view.faultOf(node, group));
   const change = view.changes.find((each) => each.group === group);
   if (!hasMajority(members, isRunning)) return null;
-  if (change === undefined && hasMajority(members, stays)) return 'wait';
+  // If enough members work but lack links to each other, the node's replica moves to a spare that reaches them all.
+  const working = members.filter((node) => view.faultOf(node, group) === null);
+  const lacksLinks = 2 * working.length > members.length && !hasConnectedMajority(members, working, linked);
+  const acceptsReplicas = (node: NodeId): boolean =>
+    view.acceptsReplicas(node) && (!lacksLinks || working.every((member) => linked(node, member)));
+  if (change === undefined && hasMajority(members, stays) && !lacksLinks) return 'wait';
 
   const learners = nodesOf({ members: entry.joining });
   const isUsable = (node: NodeId): boolean => stays(node) || acceptsReplicas(node);
@@ -95,7 +103,8 @@ export function stopRepair(view: StopView, group: GroupId, limits: MoveLimits): 
     members.find((node) => !isRunning(node)) ?? members.find((node) => node !== view.node && !stays(node));
   const remove = members.length < entry.replicas ? [] : [leaving ?? view.node];
   const to = placeReplica({ map, healthy: acceptsReplicas, limits }, entry, remove[0] ?? null);
-  if (to === null) return null;
+  // A link may be about to come up, as after a restart.
+  if (to === null) return lacksLinks ? 'wait' : null;
   const proposal = { group, add: [to], remove, cause, seen };
   return stays(to) && limits.mayStart(proposal) ? { kind: 'change_members', ...proposal } : 'wait';
 }

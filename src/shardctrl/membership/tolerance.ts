@@ -1,7 +1,15 @@
 /** Computes how many nodes, hosts and zones can fail before some group loses its majority. */
 
 import type { GroupId, NodeId } from '../../raft/index.js';
-import { groupsOf, hasMajority, isFormed, type NodeEntry, nodesOf, type ShardMap } from '../model/shard-map.js';
+import {
+  activeNodes,
+  groupsOf,
+  hasMajority,
+  isFormed,
+  type NodeEntry,
+  nodesOf,
+  type ShardMap,
+} from '../model/shard-map.js';
 
 /** True if two different nodes have a direct link that works in both directions. */
 export type Linked = (a: NodeId, b: NodeId) => boolean;
@@ -21,6 +29,10 @@ interface Tolerance {
 
 /** As in placement, a node without the label is a failure domain of its own. */
 const domainOf = ({ id, labels }: NodeEntry, label: 'host' | 'zone'): string => labels[label] ?? `node ${id}`;
+
+/** The pairs of the nodes that have no link. */
+export const missingLinks = (nodes: readonly NodeId[], linked: Linked): (readonly [NodeId, NodeId])[] =>
+  nodes.flatMap((a, i) => nodes.slice(i + 1).flatMap((b) => (linked(a, b) ? [] : [[a, b] as const])));
 
 /**
  * True if one of the `working` voters could lead. Raft messages are not relayed, so a leader needs direct links to a
@@ -54,4 +66,22 @@ export function toleranceOf(map: ShardMap, { counts, linked }: Connectivity): To
     return map.nodes.some(({ labels }) => label in labels) ? tolerated((node) => domains.get(node)!) : null;
   };
   return { nodes: tolerated((node) => node), hosts: ofLabel('host'), zones: ofLabel('zone') };
+}
+
+/** The groups whose majority depends on one host or zone, although the usable nodes allow a placement where it does not. */
+export function poorlySpread(map: ShardMap, label: 'host' | 'zone', isUsable: (node: NodeId) => boolean) {
+  const domains = new Map(map.nodes.map((node) => [node.id, domainOf(node, label)]));
+  const countByDomain = (nodes: readonly NodeId[]): [domain: string, count: number][] => {
+    const counts = new Map<string, number>();
+    for (const domain of nodes.map((node) => domains.get(node)!)) counts.set(domain, (counts.get(domain) ?? 0) + 1);
+    return [...counts];
+  };
+  return groupsOf(map).flatMap(([group, entry]) => {
+    const minority = Math.floor((entry.members.length - 1) / 2);
+    const [domain] = countByDomain(nodesOf(entry)).find(([, count]) => count > minority) ?? [];
+    if (domain === undefined || !isFormed(entry)) return [];
+    const usable = activeNodes(map).flatMap(({ id }) => (isUsable(id) && !entry.avoids.includes(id) ? id : []));
+    const placeable = countByDomain(usable).reduce((sum, [, count]) => sum + Math.min(count, minority), 0);
+    return placeable >= entry.members.length ? { group, domain } : [];
+  });
 }

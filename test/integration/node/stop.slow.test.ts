@@ -257,3 +257,31 @@ it('gives the same answer to ok-to-stop on every node', async () => {
   }
   expect(errorOf(await cluster.settle(cluster.node('n1').admin.okToStop({ id: 'n9' }, 8_000))).code).toBe('not_found');
 });
+
+describe('a leader whose followers have no link to each other', () => {
+  /** n1 leads all groups afterwards, because a node that lacks a link passes its leaderships on. */
+  async function withBrokenLink(nodes: number): Promise<SimCluster> {
+    const cluster = await filled({ nodes, shards: 1 });
+    cluster.network.partition('n2', 'n3');
+    await cluster.scheduler.runFor(15_000);
+    return cluster;
+  }
+
+  it('is not ok to stop, and waits for the link', async () => {
+    const cluster = await withBrokenLink(3);
+    const reason = { group: 's1', detail: 's1 has no majority without n1: n2 has no link to n3' };
+    for (const via of ['n1', 'n2', 'n3']) expect((await check(cluster, 'n1', via)).reasons).toContainEqual(reason);
+    expect((await check(cluster, 'n2')).ok).toBe(true);
+    cluster.scheduler.after(10_000, () => cluster.heal());
+    expect(await stop(cluster, 'n1')).toBeGreaterThan(10_000);
+    expect(unsafeStops(cluster)).toEqual([]);
+  });
+
+  it('moves its replicas to a spare node before it stops', async () => {
+    const cluster = await withBrokenLink(4);
+    await stop(cluster, 'n1');
+    expect(unsafeStops(cluster)).toEqual([]);
+    await expectAll(cluster, 'n2');
+    unwrap(await cluster.settle(cluster.node('n3').admin.changeSettings({ auto_replace: true }, 8_000)));
+  });
+});

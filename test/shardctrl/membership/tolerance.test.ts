@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { type ShardMap, toleranceOf } from '../../../src/shardctrl/index.js';
+import { poorlySpread, type ShardMap, toleranceOf } from '../../../src/shardctrl/index.js';
 import { mapOf } from '../support/map-of.js';
 
 const FIVE = ['n1', 'n2', 'n3', 'n4', 'n5'];
@@ -39,4 +39,11 @@ test('tolerates no zone if a majority lies in one', () => {
 
 test('treats a node without the label as a domain of its own', () => {
   expect(tolerance(mapOf(THREE, [THREE], { labels: zones('a') })).zones).toBe(1);
+});
+
+test('finds a poor spread only if the usable nodes allow a better one', () => {
+  const found = (names: string, down?: string) =>
+    poorlySpread(mapOf(FIVE, [['n1', 'n2', 'n4']], { labels: zones(names) }), 'zone', (node) => node !== down);
+  expect(found('abcab')).toEqual([{ group: 1, domain: 'a' }]);
+  expect([found('abcab', 'n3'), found('abbab'), found('')]).toEqual([[], [], []]);
 });

@@ -3,6 +3,7 @@
 import * as z from 'zod';
 import { lastBackup, lastRestorePoint } from './backup.js';
 import { balanceSummary } from './balance.js';
+import { finding } from './findings.js';
 import { restore } from './restore.js';
 import type { Routes } from './route.js';
 import { component, type Infer, integerIn, keyBytes, keyEncoding, slotRanges, strings, timestamp } from './schemas.js';
@@ -80,10 +81,20 @@ export const snapshotTransfer = component('SnapshotTransfer', {
   eta_ms: z.int().nullable().describe('The time left; null if it is unknown or the transfer makes no progress'),
 });
 
+const tolerance = component('Tolerance', {
+  nodes: z.int(),
+  hosts: z.int().nullable().describe('Null if no node has the label `host`'),
+  zones: z.int().nullable().describe('Null if no node has the label `zone`'),
+});
+
 const cluster = component('Cluster', {
   cluster_id: z.string(),
   epoch: z.int(),
   health: z.string().describe('A one-line summary'),
+  tolerates: tolerance
+    .exactOptional()
+    .describe('How many can fail now with every group keeping a connected majority; absent up to release 0.4.0'),
+  findings: z.array(finding).exactOptional().describe('Most severe first; absent up to release 0.4.0'),
   nodes: z.array(node),
   shards: z.array(shard),
   rate_window_s: z.int().describe("The shards' rates are averages over this many seconds"),
@@ -214,6 +225,7 @@ export type NodeView = Infer<typeof node>;
 export type MissingReplicaView = Infer<typeof missingReplica>;
 export type SnapshotTransferView = Infer<typeof snapshotTransfer>;
 export type ClusterView = Infer<typeof cluster>;
+export type ClusterAssessment = Required<Pick<ClusterView, 'health' | 'tolerates' | 'findings'>>;
 export type MapView = Infer<typeof map>;
 export type RoutingView = Infer<typeof routing>;
 export type LocateView = Infer<typeof location>;

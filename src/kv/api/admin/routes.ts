@@ -5,7 +5,7 @@
 
 import { backupRoutes } from './backup.js';
 import { balanceRoutes } from './balance.js';
-import { clusterRoutes, type ReadinessView } from './cluster.js';
+import { type ClusterAssessment, clusterRoutes, type ReadinessView } from './cluster.js';
 import { compactionRoutes } from './compaction.js';
 import { leaseAdminRoutes } from './leases.js';
 import { memberRoutes } from './members.js';
@@ -52,4 +52,6 @@ export type AdminOperations = {
 /** A node's admin API, independent of HTTP. */
 export interface AdminService extends Handlers<AdminRoutes> {
   readiness(): ReadinessView;
+  /** Assesses the cluster from heartbeats, without any request. Null if the node is not a member. */
+  assessment(): ClusterAssessment | null;
 }

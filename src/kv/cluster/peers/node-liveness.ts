@@ -76,6 +76,8 @@ const heartbeatSchema = z.object({
   certificateExpiresMs: z.number().optional(),
   /** Not sent by release 0.3.0. */
   levelDb: levelDbReportSchema.optional(),
+  /** See `Authenticator.tokensLeftMs`. Not sent by releases up to 0.4.0. */
+  tokensLeftMs: z.number().optional(),
   /** Present once the sender has been asked to stop. It may serve for a while longer. Not sent by release 0.3.0. */
   stopping: z.literal(true).optional(),
 });
@@ -93,6 +95,8 @@ interface PeerRecord {
   readonly healthySinceWallMs: number;
   /** Monotonic. */
   readonly healthySinceMs: number;
+  /** As `healthySinceMs`, but also reset by a restart that was too quick to make the peer suspect. */
+  readonly runningSinceMs: number;
 }
 
 const heartbeatMethod = defineMethod<Heartbeat, Heartbeat>(Method.Hello, heartbeatSchema, heartbeatSchema);
@@ -222,7 +226,9 @@ export class NodeLiveness {
       before !== undefined && previousState === 'healthy'
         ? before
         : { healthySinceWallMs: clock.wallMs(), healthySinceMs: receivedMs };
-    this.#records.set(from, { heartbeat, receivedMs, healthySinceWallMs, healthySinceMs });
+    const isSameProcess = before?.heartbeat.startedMs === heartbeat.startedMs;
+    const runningSinceMs = isSameProcess ? Math.max(before.runningSinceMs, healthySinceMs) : receivedMs;
+    this.#records.set(from, { heartbeat, receivedMs, healthySinceWallMs, healthySinceMs, runningSinceMs });
     // Reset now: if this process pauses before the next tick, the node would appear to have been down throughout.
     for (const node of this.#downtimeMs.keys()) if (this.state(node) !== 'down') this.#downtimeMs.delete(node);
     if (roundTripMs !== null) clusterClock.addSample(from, heartbeat.clocks, roundTripMs);
@@ -293,6 +299,24 @@ export class NodeLiveness {
     const reached = this.lastHeartbeat(node)?.reaches ?? NO_NODES;
     return (
       !this.#reaches(node) || peers.some((peer) => peer !== node && this.#reaches(peer) && !reached.includes(peer))
+    );
+  }
+
+  /** True if either node reports recent responses from the other, or if this node has a current report from neither. */
+  hasLink(a: NodeId, b: NodeId): boolean {
+    const reaches = (from: NodeId, to: NodeId): boolean | undefined => {
+      if (from === this.#options.rpc.self) return this.#reaches(to);
+      return this.isHealthy(from) ? this.lastHeartbeat(from)!.reaches.includes(to) : undefined;
+    };
+    const forward = reaches(a, b);
+    return forward === true || (reaches(b, a) ?? forward ?? true);
+  }
+
+  /** The opposite of `hasLink`, except that a node that has just started or returned gets time to connect. */
+  isLinkDown(a: NodeId, b: NodeId): boolean {
+    const sinceMs = (node: NodeId): number => this.#records.get(node)?.runningSinceMs ?? this.#startedMs;
+    return (
+      !this.hasLink(a, b) && this.#options.clock.monotonicMs() - Math.max(sinceMs(a), sinceMs(b)) >= SUSPECT_AFTER_MS
     );
   }
 

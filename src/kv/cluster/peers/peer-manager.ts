@@ -82,6 +82,7 @@ interface PeerManagerOptions {
   /** Client requests in flight, which are drained and then closed if this node is removed. */
   readonly requests: { readonly active: () => number; readonly close: (reason: string) => void };
   readonly servesClients: () => boolean;
+  readonly tokensLeftMs: () => number | undefined;
   readonly levels: NodeLevels;
   readonly store: MembershipStore;
   readonly event: EventSink;
@@ -266,6 +267,7 @@ export class PeerManager {
   #localStatus(): LocalStatus {
     const { self, maps, leaders, diskGuard, initialVoters } = this.#options;
     const losses = this.losses.refresh();
+    const tokensLeftMs = this.#options.tokensLeftMs();
     const incarnations = this.#incarnationsToReport();
     return {
       node: self,
@@ -282,6 +284,7 @@ export class PeerManager {
       capacity: this.#options.capacity.reportOf(self.id),
       nearlyFull: diskGuard.isNearlyFull(self.id),
       ...(this.#options.servesClients() && { servesClients: true }),
+      ...(tokensLeftMs !== undefined && { tokensLeftMs }),
       ...this.#options.health.report(),
       ...(losses === undefined ? {} : { losses }),
     };

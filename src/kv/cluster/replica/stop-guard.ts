@@ -24,6 +24,7 @@ import {
 } from '../../../shardctrl/index.js';
 import type { ProblemCause } from '../../api/admin/cluster.js';
 import type { DiskSpaceGuard } from '../map/disk-space-guard.js';
+import type { NodeHealth } from '../peers/node-health.js';
 import { Deadline } from '../rpc/deadline.js';
 import { withTimeout } from '../rpc/waiting.js';
 import type { Components } from './components.js';
@@ -44,6 +45,12 @@ const FAULTS: Partial<Record<ProblemCause, MemberFault>> = {
   no_leader: 'not in contact with the leader',
   lagging: 'catching up',
 };
+
+/** Why the node's replica does not count towards the group's majority, according to its heartbeats. Null if it counts. */
+export function reportedFault(health: NodeHealth, node: NodeId, group: GroupId): MemberFault | null {
+  const problems = health.problemsOf(node).filter(({ groups }) => groups?.includes(group) ?? true);
+  return problems.flatMap(({ cause }) => FAULTS[cause] ?? [])[0] ?? null;
+}
 
 interface StopGuardOptions
   extends Components<'self' | 'clock' | 'maps' | 'controller' | 'liveness' | 'health' | 'capacity' | 'event'> {
@@ -82,10 +89,12 @@ export class StopGuard {
     const faultOf: StopView['faultOf'] = (id, group) =>
       nodes.faultOf(id, group) ?? reportedByLeader.get(group)?.get(id) ?? null;
     const view = { ...nodes, node, map, changes, faultOf };
+    // A missing link may only mean that a member has yet to contact the leader, which calls for a wait and not for a move.
+    const ignoringLinks = { ...view, linked: () => true };
     const risks = groupsOf(map).map(async ([group, entry]) => {
       try {
         // Only the group's leader can tell how far the members' logs reach.
-        if (isFormed(entry) && voterSets(view, group).length > 0 && stopRisk(view, group) === null) {
+        if (isFormed(entry) && voterSets(view, group).length > 0 && stopRisk(ignoringLinks, group) === null) {
           const { conf, silent, behind = [] } = await shards.membership(group, deadline.limit(CALL_TIMEOUT_MS));
           const faults = new Map<NodeId, MemberFault>();
           for (const voter of [...conf.voters, ...conf.outgoing]) {
@@ -126,13 +135,13 @@ export class StopGuard {
     const isRunning = (id: NodeId): boolean => responded.has(id) || (liveness.isReachable(id) && !isStopping(id));
     return {
       isRunning,
+      linked: (a: NodeId, b: NodeId) => liveness.hasLink(a, b),
       acceptsReplicas: (id: NodeId) =>
         isRunning(id) && !isStopping(id) && !full.includes(id) && !diskGuard.isNearlyFull(id),
       faultOf(id: NodeId, group: GroupId): MemberFault | null {
         if (!responded.has(id)) return 'unreachable';
         if (isStopping(id)) return 'stopping';
-        const problems = health.problemsOf(id).filter(({ groups }) => groups?.includes(group) ?? true);
-        return problems.flatMap(({ cause }) => FAULTS[cause] ?? [])[0] ?? null;
+        return reportedFault(health, id, group);
       },
     };
   }

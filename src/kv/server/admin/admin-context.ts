@@ -11,6 +11,7 @@ import {
 } from '../../../shardctrl/index.js';
 import type { AdminService, KvService } from '../../api/index.js';
 import { type Failure, fail, ok, type Result, upgradeRequired } from '../../api/result.js';
+import type { Authenticator } from '../../auth/authenticator.js';
 import type { ControllerOutcome } from '../../cluster/map/controller-client.js';
 import type { DiskSpaceGuard } from '../../cluster/map/disk-space-guard.js';
 import type { JoinRegistrar } from '../../cluster/peers/join-registrar.js';
@@ -32,6 +33,7 @@ export interface AdminContext extends NodeComponents {
   readonly secretBytes: (length: number) => Buffer;
   readonly valueBytes: number;
   readonly kv: Pick<KvService, 'list' | 'leases'>;
+  readonly auth: Pick<Authenticator, 'tokensLeftMs'>;
   readonly losses: LossReports;
   readonly diskSpace: DiskSpaceGuard;
   readonly splitSpace: SplitSpace;

@@ -9,6 +9,7 @@ import {
   rebuildsOf,
 } from '../../../shardctrl/index.js';
 import { problemCause } from '../../api/admin/cluster.js';
+import { FINDING_CODES } from '../../api/admin/findings.js';
 import type { VerificationStatus } from '../../api/index.js';
 import { controllerMachineOf } from '../../cluster/map/controller-service.js';
 import { RESOURCES } from '../../cluster/peers/delay-meter.js';
@@ -25,6 +26,15 @@ export const clusterMetrics = (
   { admin, clusterClock, health, host, maps, monitor, stopGuard }: MetricSources,
 ): Metric[] => [
   gauge('quorate_ready', '1 if the node passes its readiness checks', () => Number(admin.readiness().ready)),
+  gauge('quorate_finding', '1 if this node sees the finding in the cluster', () => {
+    const found = admin.assessment()?.findings.map(({ code }) => code);
+    return found ? FINDING_CODES.map((code): Series => [{ code }, Number(found.includes(code))]) : null;
+  }),
+  gauge('quorate_tolerated_failures', 'Nodes, hosts or zones that can fail with every group keeping a majority', () =>
+    Object.entries(admin.assessment()?.tolerates ?? {}).flatMap(([domain, count]): Series[] =>
+      count === null ? [] : [[{ domain }, count]],
+    ),
+  ),
   gauge(
     'quorate_stop_dependent_groups',
     'Groups whose majority depends on this stopping node',

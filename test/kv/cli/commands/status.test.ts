@@ -1,9 +1,10 @@
 /** `quorate status` and `quorate map`. */
 import { describe, expect, test } from 'vitest';
 import { parse } from 'yaml';
+import { type FindingCode, findingOf } from '../../../../src/kv/api/admin/findings.js';
 import { json, runAgainst } from '../fake-node.js';
 import { runCli } from '../run-cli.js';
-import { CLUSTER } from './cluster-view.js';
+import { CLUSTER, member } from './cluster-view.js';
 
 describe('status', () => {
   test('shows health, shards and nodes', async () => {
@@ -29,28 +30,59 @@ describe('status', () => {
     expect(out).not.toContain('\u001b');
   });
 
-  test.each(['table', 'json'])('exits with 1 only if a shard cannot serve (%s)', async (format) => {
+  test.each(['table', 'json'])('exits with 1 only if a shard of release 0.4.0 cannot serve (%s)', async (format) => {
     const statusWith = (state: string) =>
       runAgainst(() => json(200, { ...CLUSTER, shards: [{ ...CLUSTER.shards[1], state }] }), ['status', '-o', format]);
-    expect(await statusWith('no_leader')).toMatchObject({ exit: 1, err: expect.stringContaining('s2 cannot serve') });
+    expect(await statusWith('no_leader')).toMatchObject({ exit: 1, err: expect.stringContaining(CLUSTER.health) });
     for (const state of ['degraded', 'creating']) expect(await statusWith(state)).toMatchObject({ exit: 0, err: '' });
   });
 
-  test('exits with 1 if a shard rejects writes for lack of disk space', async () => {
-    const result = await runAgainst(() => json(200, { ...CLUSTER, shards: [], full_shards: ['s1'] }), ['status']);
-    expect(result).toMatchObject({ exit: 1, err: expect.stringContaining('s1 cannot store more data') });
+  test.each([
+    ['a full shard', { full_shards: ['s1'] }],
+    ['a degraded node', { nodes: [{ ...CLUSTER.nodes[0], state: 'degraded', problems: [{ cause: 'disk_stalled' }] }] }],
+  ])('exits with 1 for %s of release 0.4.0', async (_, changes) => {
+    const result = await runAgainst(() => json(200, { ...CLUSTER, shards: [], ...changes }), ['status']);
+    expect(result).toMatchObject({ exit: 1, err: expect.stringContaining(CLUSTER.health) });
   });
 
+  const withFindings = (codes: FindingCode[], ...flags: string[]) => {
+    const findings = codes.map((code) => findingOf(code, `text of ${code}`));
+    const tolerates = { nodes: 1, hosts: null, zones: 0 };
+    return runAgainst(() => json(200, { ...CLUSTER, findings, tolerates }), ['status', ...flags]);
+  };
+
   test.each([
-    ['a shard has no leader', {}, 's2 cannot serve'],
-    ['a shard is full', { shards: [], full_shards: ['s1'] }, 's1 cannot store more data'],
-  ])('names a degraded node even if %s', async (_, changes, outage) => {
-    const problems = [{ cause: 'disk_stalled', detail: 'disk stalled' }];
-    const nodes = [{ ...CLUSTER.nodes[0], state: 'degraded', problems }];
-    const { exit, err } = await runAgainst(() => json(200, { ...CLUSTER, ...changes, nodes }), ['status']);
-    expect(exit).toBe(1);
-    expect(err).toContain(outage);
-    expect(err).toContain('n1 is degraded: disk stalled');
+    ['tokens_expired', 1, 1],
+    ['node_degraded', 1, 1],
+    ['link_down', 0, 1],
+    ['resharding', 0, 1],
+    ['poor_spread', 0, 0],
+    ['backup_overdue', 0, 0],
+  ] as const)('exits for %s with %i, and with %i if strict', async (code, ...exits) => {
+    expect([(await withFindings([code])).exit, (await withFindings([code], '--strict')).exit]).toEqual(exits);
+  });
+
+  test.each(['no_leader', 'shard_full'] as const)('names a degraded node even with %s', async (code) => {
+    const err = expect.stringContaining(`text of ${code}; text of node_degraded`);
+    expect(await withFindings([code, 'node_degraded'])).toMatchObject({ exit: 1, err });
+  });
+
+  test('lists the faults, the tolerance and a limited number of warnings', async () => {
+    const { out } = await withFindings(['link_down', 'poor_spread', ...Array(24).fill('certificate_expiring')]);
+    expect(out.split('\n').slice(0, 9)).toEqual([
+      'text of link_down',
+      'text of poor_spread',
+      'tolerates the failure of 1 node, 0 zones',
+      ...Array(5).fill('warning: text of certificate_expiring'),
+      "warning: 19 more like this: see 'quorate status -o json'",
+    ]);
+  });
+
+  test('has a column per replica in a large cluster', async () => {
+    const nodes = Array.from({ length: 24 }, (_, i) => ({ ...CLUSTER.nodes[0], id: `n${i + 1}` }));
+    const shards = [{ ...CLUSTER.shards[0], members: [member('n1', 'leader', 9, 0), member('n24', 'follower', 8, 1)] }];
+    const { out } = await runAgainst(() => json(200, { ...CLUSTER, nodes, shards }), ['status']);
+    expect(out).toMatch(/BYTES +REPLICA 1 +REPLICA 2\ns1 .* n1 leader 9 +n24 follower 8 \(-1\)$/m);
   });
 
   test('groups missing replicas by cause', async () => {

@@ -1,5 +1,6 @@
 /** `quorate status`: shows cluster health, or the hottest slots and keys. */
 import type { Argv } from 'yargs';
+import { abridged, affectsHealth, findingsIn, toleranceText } from '../../../api/telemetry/cluster-status.js';
 import type { ClusterView, HotView, QuorateClient } from '../../../client/index.js';
 import { booleanOption, type GlobalOptions, valueOption } from '../../args/options.js';
 import { parseInteger } from '../../args/values.js';
@@ -15,6 +16,8 @@ import { loadNodeStatus, type NodeStatus, renderNodeStatus } from './node-status
 type Shard = ClusterView['shards'][number];
 
 const MAX_HOT_ENTRIES = 1_000;
+/** A larger cluster gets a column per replica instead of a column per node. */
+const MAX_NODE_COLUMNS = 7;
 const GOOD = new Set(['ok', 'healthy', 'leader', 'follower']);
 
 function stateText(colors: Colors, state: string): string {
@@ -35,6 +38,10 @@ function cell(colors: Colors, shard: Shard, node: string): string {
 
 function renderShards(colors: Colors, view: ClusterView): Promise<string> {
   const nodes = view.nodes.map((node) => node.id);
+  const byNode = nodes.length <= MAX_NODE_COLUMNS;
+  const replicas = Math.max(0, ...view.shards.map(({ members }) => members.length));
+  const headings = byNode ? nodes : Array.from({ length: replicas }, (_, i) => `REPLICA ${i + 1}`);
+  const replicaCell = (shard: Shard, node?: string): string => (node ? `${node} ${cell(colors, shard, node)}` : '');
   const weighted = hasWeights(view.shards);
   const columns = [
     'SHARD',
@@ -45,7 +52,7 @@ function renderShards(colors: Colors, view: ClusterView): Promise<string> {
     numeric('TERM'),
     numeric('KEYS'),
     numeric('BYTES'),
-    ...nodes,
+    ...headings,
   ];
   const rows = view.shards.map((shard) => [
     shard.id,
@@ -56,7 +63,7 @@ function renderShards(colors: Colors, view: ClusterView): Promise<string> {
     countText(shard.term),
     countText(shard.keys),
     byteText(shard.bytes),
-    ...nodes.map((node) => cell(colors, shard, node)),
+    ...headings.map((node, i) => (byNode ? cell(colors, shard, node) : replicaCell(shard, shard.members[i]?.node))),
   ]);
   return renderTable(colors, columns, rows);
 }
@@ -69,10 +76,10 @@ function balanceLines(colors: Colors, { balance }: ClusterView): string[] {
   return [colors.yellow(`${balance.detail}${suffix}`)];
 }
 
-/** Reports the last verification. The health line names the shards with differences. */
+/** Reports the last verification. A finding names the shards with differences. */
 function verificationLines(colors: Colors, { verification, upgrade }: ClusterView): string[] {
   if (verification === undefined) return upgrade ? ['scheduled verification starts once the upgrade is finalized'] : [];
-  const { every, result, age_s: ageS, oldest, overdue, shards, problems, last_rebuild: rebuild } = verification;
+  const { every, result, age_s: ageS, shards, problems, last_rebuild: rebuild } = verification;
   const counts = Object.entries(shards).flatMap(([name, count]) =>
     count === 0 ? [] : `${plural(count, 'shard')} ${name === 'differences' ? 'with differences' : name}`,
   );
@@ -83,41 +90,35 @@ function verificationLines(colors: Colors, { verification, upgrade }: ClusterVie
   return [
     result === 'differences' ? colors.red(line) : line,
     ...(incomplete ? [colors.yellow(`verification of ${incomplete.shard} was incomplete: ${incomplete.detail}`)] : []),
-    ...(overdue
-      ? [colors.yellow(`warning: verification is overdue: a shard has not been verified since ${oldest}`)]
-      : []),
     ...(rebuild ? [`last rebuild by verification ${rebuild.started}: ${rebuild.shard} on ${rebuild.node}`] : []),
   ];
 }
 
-const isRedundant = ({ shards, nodes, verification }: ClusterView): boolean =>
-  verification?.result !== 'differences' &&
-  shards.every(({ state }) => state === 'ok') &&
-  nodes.every(({ state }) => state === 'healthy');
-
-function backupLines(colors: Colors, { last_backup: backup, last_restore_point: point }: ClusterView): string[] {
+function backupLines({ last_backup: backup, last_restore_point: point }: ClusterView): string[] {
   const lines = backup && backup.created !== point?.created ? [`last backup ${backup.created}`] : [];
-  if (point === undefined) return lines;
-  const line = `last restore point ${durationText(point.age_ms)} ago (${point.created})`;
-  return [...lines, point.overdue ? colors.yellow(`warning: ${line}; check 'quorate backup create --follow'`) : line];
+  return point ? [...lines, `last restore point ${durationText(point.age_ms)} ago (${point.created})`] : lines;
 }
 
 async function render(colors: Colors, status: NodeStatus): Promise<string> {
   const { view } = status;
   const { controller } = view;
-  const healthy = outage(view) === null && isRedundant(view) && view.removed_running === undefined;
+  const findings = abridged(findingsIn(view));
+  const faults = findings
+    .filter(affectsHealth)
+    .map(({ severity, message }) => (severity === 'critical' ? colors.red(message) : colors.yellow(message)));
   return [
-    healthy ? colors.green(view.health) : colors.yellow(view.health),
+    ...(faults.length > 0 ? faults : [colors.green(view.health)]),
+    ...(view.tolerates ? [toleranceText(view.tolerates)] : []),
     ...missingReplicaLines(view.missing_replicas).map((line) => colors.yellow(line)),
     ...(view.snapshot_transfers ?? []).map((transfer) => `${transfer.from} is sending ${transferText(transfer)}`),
     ...balanceLines(colors, view),
-    ...[...(view.certificate_warnings ?? []), ...(view.clock_warnings ?? []), ...(view.storage_warnings ?? [])].map(
-      (line) => colors.yellow(`warning: ${line}`),
+    ...findings.flatMap(({ severity, message }) =>
+      severity === 'warning' ? colors.yellow(`warning: ${message}`) : [],
     ),
     ...(view.upgrade === undefined ? [] : [colors.yellow(view.upgrade.detail)]),
     `cluster ${view.cluster_id}  epoch ${view.epoch}  controller ${controller.leader ?? 'has no leader'}` +
       ` (term ${countText(controller.term)}, members ${controller.members.join(', ')})`,
-    ...backupLines(colors, view),
+    ...backupLines(view),
     ...verificationLines(colors, view),
     '',
     await renderShards(colors, view),
@@ -126,37 +127,14 @@ async function render(colors: Colors, status: NodeStatus): Promise<string> {
   ].join('\n');
 }
 
-/** Returns the reason why some keys cannot be served or may be lost, if there is one. */
-function outage({ shards, full_shards: full, restore, diverged_replicas: diverged }: ClusterView): string | null {
-  if (diverged !== undefined) {
-    const names = diverged.map(({ group, node }) => `${group} on ${node}`).join(', ');
-    return `${names} diverged: acknowledged writes may be missing; see docs/runbooks/diverged-replica.md`;
-  }
-  const ids = shards.filter(({ state }) => state === 'no_leader').map(({ id }) => id);
-  if (ids.length > 0)
-    return `${ids.join(', ')} cannot serve without a leader; check that a majority of the members is up`;
-  if (restore !== undefined) {
-    const hint =
-      restore.phase === 'loading' ? "; if it was interrupted, run it again or 'quorate restore --abort'" : '';
-    return `the cluster is closed for the restore of backup ${restore.backup}${hint}`;
-  }
-  return full ? `${full.join(', ')} cannot store more data; delete keys or add disk space` : null;
-}
-
-/** Describes each node that runs but does not keep up. It looks alive, so a script might go on to stop another. */
-function degradedNodes({ nodes }: ClusterView): string[] {
-  return nodes.flatMap(({ id, state, problems }) =>
-    problems
-      ? `${id} is ${state === 'down' ? 'down, last seen ' : ''}degraded: ${problems.map(({ detail }) => detail).join(', ')}`
-      : [],
-  );
-}
-
-/** Returns the error to exit with, if any. An outage does not hide a degraded node, which is often its cause. */
+/** Returns the error to exit with, if any. */
 function failure(view: ClusterView, strict = false): CliError | null {
-  const reasons = [outage(view), ...degradedNodes(view)].filter((reason) => reason !== null);
-  if (reasons.length > 0) return new CliError(reasons.join('; '));
-  return strict && !isRedundant(view) ? new CliError(`do not stop a node now: ${view.health}`) : null;
+  const findings = abridged(findingsIn(view));
+  // A degraded node looks alive, so a script without `--strict` might go on to stop another.
+  const errors = findings.filter(({ severity, code }) => severity === 'critical' || code === 'node_degraded');
+  if (errors.length > 0) return new CliError(errors.map(({ message }) => message).join('; '));
+  const obstacles = findings.flatMap(({ blocks_stop: blocks, message }) => (strict && blocks ? message : []));
+  return obstacles.length > 0 ? new CliError(`do not stop a node now: ${obstacles.join('; ')}`) : null;
 }
 
 /** Shows the same rates as the console. Once a load has ended, only the sustained rates still tell where it was. */
@@ -171,7 +149,7 @@ export const statusCommand = (yargs: Argv<GlobalOptions>) =>
     'Show cluster health, shards and nodes',
     (command) =>
       command
-        .option('strict', booleanOption('Exit with 1 unless the cluster is fully healthy'))
+        .option('strict', booleanOption('Exit with 1 unless a node may be stopped'))
         .option('hot', booleanOption('Show the most requested slots and keys'))
         .option('sustained', booleanOption('With --hot, show the load of the last minutes instead of 10 s'))
         .option('limit', valueOption('Number of slots and keys for --hot (default: 10)'))

@@ -66,6 +66,7 @@ export function rejectWhenRemoved({ kv, admin }: Services, self: NodeId, removal
     },
     admin: {
       ...withMiddleware(admin, middleware),
+      assessment: () => (removal.reason === null ? admin.assessment() : null),
       readiness: () =>
         removal.reason === null
           ? admin.readiness()

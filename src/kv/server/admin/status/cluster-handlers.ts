@@ -8,7 +8,7 @@ import {
   shardName,
   slotOfKey,
 } from '../../../../shardctrl/index.js';
-import type { ClusterView, clusterRoutes, Handlers, MapView, RoutingView } from '../../../api/index.js';
+import type { AdminService, ClusterView, clusterRoutes, Handlers, MapView, RoutingView } from '../../../api/index.js';
 import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.js';
 import { fail, ok, type Result } from '../../../api/result.js';
 import { encodedKey } from '../../../api/text/key-json.js';
@@ -17,10 +17,14 @@ import { Deadline } from '../../../cluster/rpc/deadline.js';
 import { type AdminContext, controllerTimeout, noMap } from '../admin-context.js';
 import { ClusterReporter } from './cluster-reporter.js';
 
-export function clusterHandlers(context: AdminContext): Handlers<typeof clusterRoutes> {
+export function clusterHandlers(
+  context: AdminContext,
+): Handlers<typeof clusterRoutes> & Pick<AdminService, 'assessment'> {
   const { maps, leaders } = context;
   const reporter = new ClusterReporter(context);
   return {
+    assessment: () => maps.map && reporter.assess(maps.map),
+
     async cluster(_, timeoutMs) {
       return maps.map === null ? noMap(context) : ok(await reporter.report(maps.map, timeoutMs));
     },

@@ -10,9 +10,8 @@ import {
   countSlots,
   formatSlots,
   groupLabel,
+  hasMajority,
   isFormed,
-  isNewIncarnation,
-  isRecovering,
   isRestoring,
   rebuildsOf,
   type ShardEntry,
@@ -22,8 +21,15 @@ import {
 import { lastBackup, lastRestorePoint } from '../../../api/admin/backup.js';
 import { balanceSummary } from '../../../api/admin/balance.js';
 import { snapshotTransfer } from '../../../api/admin/cluster.js';
+import type { FindingCode } from '../../../api/admin/findings.js';
 import { verificationStatus } from '../../../api/admin/verification.js';
-import type { ClusterView, NodeView, SnapshotTransferView, VerificationStatus } from '../../../api/index.js';
+import type {
+  ClusterAssessment,
+  ClusterView,
+  NodeView,
+  SnapshotTransferView,
+  VerificationStatus,
+} from '../../../api/index.js';
 import { RATE_WINDOW_S } from '../../../api/limits/cluster-limits.js';
 import type { PlanShards } from '../../../cluster/map/controller-methods.js';
 import { kvMachineOf } from '../../../cluster/replica/state-access.js';
@@ -34,8 +40,9 @@ import { verificationStatusOf } from '../../../maintenance/verify/schedule.js';
 import { balanceLine, roundedRate } from '../../../reshard/load/balance-view.js';
 import type { AdminContext } from '../admin-context.js';
 import { restoreView } from '../restore-handlers.js';
+import { assessCluster, type Observation } from './findings.js';
 import { anyDown, missingReplicas } from './missing-replicas.js';
-import { certificateWarnings, clockWarnings, nodeView, storageWarnings } from './node-view.js';
+import { nodeView } from './node-view.js';
 import { upgradeView } from './upgrade-view.js';
 
 const replicaSchema = z.object({
@@ -189,21 +196,36 @@ export class ClusterReporter {
     const leading = controllerLeader(reports);
     const leader = leading?.node ?? null;
     const upgrade = upgradeView(this.#context, map, plan !== null);
-    const expiring = certificateWarnings(nodes, clock.wallMs());
-    const wrongClocks = clockWarnings(nodes, this.#context);
-    const unpatched = storageWarnings(nodes, this.#context);
     const full = map.shards.filter(({ id }) => !diskSpace.acceptsWrites(id)).map(({ id }) => shardName(id));
     const diverged = divergedReplicas(reports);
     const transfers = map.nodes.flatMap(({ id }) => reports.get(id) ?? []).flatMap((report) => report.transfers ?? []);
     const verification = newestVerification(reports);
     const members = await pendingMembers;
     const removed = this.#context.removedIds.running();
-    const states = this.#nodeStates(map, nodes, members?.settings.autoReplace === true);
-    const health = healthOf(map, shards, full, states, leader, diverged, verification);
+    const led = new Set(map.shards.flatMap(({ id }, i) => (shards[i]!.leader === null ? [] : id)));
+    const seen: Observation = {
+      map,
+      nodes,
+      responds: (node) => reports.has(node),
+      hasLeader: (group) => (group === CONTROLLER_GROUP ? leader !== null : led.has(group)),
+      replicaState: (node, group) => reports.get(node)?.find((report) => report.group === group)?.state,
+      resharding: map.shards.flatMap(({ id }, i) => (['creating', 'retiring'].includes(shards[i]!.state) ? id : [])),
+      autoReplace: members?.settings.autoReplace === true,
+      diverged,
+      verification,
+      lastBackup: leading?.last_backup,
+      lastPoint: leading?.last_restore_point,
+    };
+    const assessment = assessCluster(seen, this.#context);
+    const messagesOf = (wanted: FindingCode): string[] =>
+      assessment.findings.flatMap(({ code, message }) => (code === wanted ? message : []));
+    const expiring = messagesOf('certificate_expiring');
+    const wrongClocks = messagesOf('clock_offset');
+    const unpatched = messagesOf('leveldb_unpatched');
     return {
       cluster_id: map.clusterId,
       epoch: map.epoch,
-      health: [...removed.map((id) => this.#context.removedIds.describeRunning(id)), health].join('; '),
+      ...assessment,
       nodes,
       shards,
       rate_window_s: RATE_WINDOW_S,
@@ -226,21 +248,37 @@ export class ClusterReporter {
     };
   }
 
-  #nodeStates(map: ShardMap, nodes: readonly NodeView[], autoReplace: boolean): ReadonlyMap<NodeId, string> {
-    const { self, liveness, diskSpace, losses } = this.#context;
-    return new Map(
-      nodes.map(({ id, state, problems }) => {
-        if (state === 'replacing') return [id, 'being replaced'];
-        if (state === 'down' && losses.claimants(id).some((claimant) => isNewIncarnation(map, claimant))) {
-          const next = autoReplace ? 'waiting for its automatic replacement' : `run 'quorate nodes replace ${id}'`;
-          return [id, `running without its data: ${next}`];
-        }
-        const summary = state === 'down' ? 'down, last seen degraded' : 'degraded';
-        if (problems) return [id, `${summary}: ${problems.map(({ detail }) => detail).join(', ')}`];
-        if (liveness.relaysTo(id).length > 0) return [id, `unreachable from ${self} but reachable from other nodes`];
-        return [id, state === 'healthy' && diskSpace.isNearlyFull(id) ? 'short of disk space' : state];
-      }),
-    );
+  /**
+   * Assesses the cluster from heartbeats and the local replicas. Metrics use this, because a poll for each scrape of each
+   * node would cause quadratic traffic.
+   */
+  assess(map: ShardMap): ClusterAssessment {
+    const { self, host, maps, liveness, health, clusterClock } = this.#context;
+    const responds = (node: NodeId): boolean => node === self || liveness.isReachable(node);
+    const hasFailed = (node: NodeId, group: GroupId): boolean =>
+      health.problemsOf(node).some(({ cause, groups }) => cause === 'replica_failed' && groups?.includes(group));
+    const knowsLeader = (node: NodeId, group: GroupId): boolean => {
+      // A node behind a broken link sends no heartbeats here, and may well have a leader.
+      if (node !== self && !liveness.isHealthy(node)) return responds(node);
+      const { leaderless } = node === self ? health.report() : liveness.lastHeartbeat(node)!;
+      return !leaderless?.includes(group) && !hasFailed(node, group);
+    };
+    // The records of a controller replica that is cut off from its leader would raise false alerts.
+    const isCurrent = Boolean(host.get(CONTROLLER_GROUP)?.leaderNode);
+    const seen: Observation = {
+      map,
+      nodes: map.nodes.map((node) => nodeView(node, map, this.#context)),
+      responds,
+      hasLeader: (group) => hasMajority(maps.membersOf(group), (node) => knowsLeader(node, group)),
+      replicaState: (node, group) => (!responds(node) ? undefined : hasFailed(node, group) ? 'damaged' : 'ok'),
+      resharding: map.shards.flatMap((shard) => (isFormed(shard) ? [] : shard.id)),
+      autoReplace: false,
+      diverged: host.diverged().map(({ group, reason }) => ({ group: groupLabel(group), node: self, cause: reason })),
+      verification: isCurrent ? verificationStatusOf(host, clusterClock) : undefined,
+      lastBackup: isCurrent ? lastBackupOf(host) : undefined,
+      lastPoint: isCurrent ? lastPointOf(host, clusterClock.unixMs()) : undefined,
+    };
+    return assessCluster(seen, this.#context);
   }
 
   #shard(shard: ShardEntry, reports: ReadonlyMap<NodeId, NodeReport>, plan: PlanShards | null): ShardView {
@@ -276,7 +314,6 @@ export class ClusterReporter {
   }
 }
 
-/** Such a node is never ready. On Kubernetes, its pod uses up the disruption budget. */
 type DivergedReplicas = NonNullable<ClusterView['diverged_replicas']>;
 
 const divergedReplicas = (reports: ReadonlyMap<NodeId, NodeReport>): DivergedReplicas =>
@@ -369,49 +406,4 @@ function memberView(node: NodeId, report: ReplicaReport | undefined, last: numbe
   if (report === undefined || report.role === UNKNOWN) return { node, role: UNKNOWN, applied: null, lag: null, state };
   const lag = last === null ? null : Math.max(0, last - report.applied);
   return { node, role: report.role, applied: report.applied, lag, state };
-}
-
-/** Summarizes the cluster's health in one line. */
-function healthOf(
-  map: ShardMap,
-  shards: readonly ShardView[],
-  fullShards: readonly string[],
-  nodes: ReadonlyMap<NodeId, string>,
-  controllerLeader: NodeId | null,
-  diverged: DivergedReplicas,
-  verification: VerificationStatus | undefined,
-): string {
-  const inState = (state: string): string[] => shards.filter((shard) => shard.state === state).map(({ id }) => id);
-  const leaderless = inState('no_leader');
-  const ofSize = (size: number): string[] =>
-    map.shards.filter((shard) => shard.members.length === size).map((shard) => shardName(shard.id));
-  const parts: string[] = [];
-  const add = (ids: readonly string[], singular: string, plural: string): void => {
-    if (ids.length > 0) parts.push(`${ids.join(', ')} ${ids.length === 1 ? singular : plural}`);
-  };
-  for (const { group, node, cause } of diverged)
-    parts.push(`${group} on ${node} has diverged and may hold the only copy of acknowledged writes (${cause})`);
-  if (isRestoring(map)) parts.push(`a restore is in progress (${map.restore!.phase}): keys are not served`);
-  if (isRecovering(map)) parts.push("'quorate recover' has not finished: run it again if it was interrupted");
-  add(leaderless, 'has no leader and cannot serve', 'have no leader and cannot serve');
-  add(fullShards, 'rejects writes other than deletions', 'reject writes other than deletions');
-  for (const { shard, result, detail } of verification?.problems ?? [])
-    if (result === 'differences') parts.push(`verification found differences in ${shard} (${detail})`);
-  add(inState('degraded'), 'is degraded but still serving', 'are degraded but still serving');
-  if (controllerLeader === null) {
-    const served = leaderless.length === 0 && !isRestoring(map) ? 'keys are served, ' : '';
-    parts.push(`the controller has no leader: ${served}the map cannot change`);
-  }
-  for (const [node, state] of nodes) if (state !== 'healthy') parts.push(`${node} is ${state}`);
-  const rebuilding = rebuildsOf(map).flatMap(({ node, outOfSpace }) => (outOfSpace ? [] : node));
-  add([...new Set(rebuilding)], 'has replicas to rebuild', 'have replicas to rebuild');
-  for (const { group, node, outOfSpace } of rebuildsOf(map))
-    if (outOfSpace) parts.push(`${node} has given up its replica of ${groupLabel(group)} for lack of disk space`);
-  add(ofSize(1), 'has only one replica', 'have only one replica');
-  add(ofSize(2), 'has two replicas: writes stop if one node fails', 'have two replicas: writes stop if one node fails');
-  if (parts.length === 0) {
-    const serving = shards.length === 1 ? 'the only shard serves' : `all ${shards.length} shards serve`;
-    return `${serving} on ${nodes.size} healthy nodes`;
-  }
-  return parts.join('; ');
 }

@@ -1,0 +1,282 @@
+/**
+ * Decides what is wrong with the cluster, and how many failures it would survive. `quorate status`, the console and the
+ * metrics only present the result. See docs/design/status.md.
+ */
+import type { GroupId, NodeId } from '../../../../raft/index.js';
+import {
+  activeNodes,
+  CONTROLLER_GROUP,
+  desiredSize,
+  groupName,
+  groupOf,
+  groupsOf,
+  isFormed,
+  isNewIncarnation,
+  isRecovering,
+  isRestoring,
+  missingLinks,
+  nodesOf,
+  poorlySpread,
+  rebuildsOf,
+  type ShardMap,
+  toleranceOf,
+} from '../../../../shardctrl/index.js';
+import { FINDING_CODES, type Finding, type FindingCode, findingOf } from '../../../api/admin/findings.js';
+import { CERTIFICATE_DAYS, DAY_MS } from '../../../api/auth/certificate-days.js';
+import type { ClusterAssessment, ClusterView, NodeView } from '../../../api/index.js';
+import { affectsHealth } from '../../../api/telemetry/cluster-status.js';
+import { CLOCK_WARNING_MS } from '../../../api/telemetry/node-concerns.js';
+import { formatDuration } from '../../../api/text/duration.js';
+import { reportedFault } from '../../../cluster/replica/stop-guard.js';
+import type { AdminContext } from '../admin-context.js';
+
+/** A message names at most this many groups, nodes or links. */
+const MAX_NAMES = 8;
+/** More nodes than this in the same state share one finding. */
+const MAX_SEPARATE_NODES = 3;
+/** Allows for a daily backup that takes an hour. The alert uses the same age. */
+const MAX_BACKUP_AGE_MS = 25 * 3_600_000;
+
+/** The state of the cluster, from a poll of all nodes or from their last heartbeats. */
+export interface Observation {
+  readonly map: ShardMap;
+  readonly nodes: readonly NodeView[];
+  /** True if the node responds, directly or through a relay. */
+  readonly responds: (node: NodeId) => boolean;
+  readonly hasLeader: (group: GroupId) => boolean;
+  /** Undefined if the node does not respond or lacks the replica. */
+  readonly replicaState: (node: NodeId, group: GroupId) => 'ok' | 'damaged' | 'snapshot' | undefined;
+  /** The shards that a plan is creating or retiring, unless they have a fault. */
+  readonly resharding: readonly GroupId[];
+  readonly autoReplace: boolean;
+  readonly diverged: NonNullable<ClusterView['diverged_replicas']>;
+  readonly verification: ClusterView['verification'];
+  readonly lastBackup: ClusterView['last_backup'];
+  readonly lastPoint: ClusterView['last_restore_point'];
+}
+
+export function assessCluster(seen: Observation, context: AdminContext): ClusterAssessment {
+  const { map } = seen;
+  const { liveness, health } = context;
+  const checks = [dataFindings, leaderFindings, nodeFindings, linkFindings, maintenanceFindings];
+  const findings = checks.flatMap((check) => [...check(seen, context)]);
+  const servesKeys = findings.every(({ severity }) => severity !== 'critical');
+  if (!seen.hasLeader(CONTROLLER_GROUP)) findings.push(...controllerOutage(seen, context, servesKeys));
+  const isOpen = !findings.some(({ code }) => code === 'tokens_expired' || code === 'restore_in_progress');
+  findings.push(...redundancyFindings(seen, context, isOpen));
+  findings.sort((a, b) => FINDING_CODES.indexOf(a.code) - FINDING_CODES.indexOf(b.code));
+  const tolerates = toleranceOf(map, {
+    counts: (node, group) =>
+      seen.replicaState(node, group) === 'ok' &&
+      (seen.hasLeader(group) || seen.resharding.includes(group)) &&
+      !liveness.isStopping(node) &&
+      reportedFault(health, node, group) === null,
+    linked: (a, b) => !liveness.isLinkDown(a, b),
+  });
+  const faults = findings.filter(affectsHealth).map(({ message }) => message);
+  const serving = map.shards.length === 1 ? 'the only shard serves' : `all ${map.shards.length} shards serve`;
+  return { health: faults.join('; ') || `${serving} on ${map.nodes.length} healthy nodes`, tolerates, findings };
+}
+
+/** Lists groups, or any texts, as `s1, s2 and 40 more`. */
+function listed(items: readonly (GroupId | string)[]): string {
+  const names = [...new Set(items)].map((item) => (typeof item === 'string' ? item : groupName(item)));
+  return (
+    names.slice(0, MAX_NAMES).join(', ') + (names.length > MAX_NAMES ? ` and ${names.length - MAX_NAMES} more` : '')
+  );
+}
+
+/** One finding about all the groups or nodes, if there are any. `predicate` gives its verb in both numbers: `is|are`. */
+function about(code: FindingCode, subjects: readonly (GroupId | NodeId)[], predicate: string): Finding[] {
+  const text = predicate.replace(/(\w+)\|(\w+)/, new Set(subjects).size === 1 ? '$1' : '$2');
+  return subjects.length === 0 ? [] : [findingOf(code, `${listed(subjects)} ${text}`)];
+}
+
+const inSeconds = (ms: number): string => formatDuration(Math.round(ms / 1_000) * 1_000);
+
+function* dataFindings({ map, diverged, verification, resharding }: Observation, { diskSpace }: AdminContext) {
+  const replicas = diverged.map(({ group, node }) => `${group} on ${node}`);
+  const risk = `may hold the only copy of acknowledged writes (${diverged[0]?.cause})`;
+  yield* about('replica_diverged', replicas, `has|have diverged and ${risk}: see docs/runbooks/diverged-replica.md`);
+  if (isRestoring(map)) {
+    const { phase } = map.restore!;
+    const hint = phase === 'loading' ? "; if it was interrupted, run it again or 'quorate restore --abort'" : '';
+    yield findingOf('restore_in_progress', `a restore is in progress (${phase}): keys are not served${hint}`);
+  }
+  if (isRecovering(map))
+    yield findingOf('recovery_unfinished', "'quorate recover' has not finished: run it again if it was interrupted");
+  const full = map.shards.flatMap(({ id }) => (diskSpace.acceptsWrites(id) ? [] : id));
+  yield* about('shard_full', full, 'rejects|reject writes other than deletions: delete keys or add disk space');
+  const different = (verification?.problems ?? []).flatMap(({ shard, result, detail }) =>
+    result === 'differences' ? `${shard} (${detail})` : [],
+  );
+  if (different.length > 0)
+    yield findingOf('verification_differences', `verification found differences in ${listed(different)}`);
+  yield* about('resharding', resharding, 'is|are being created or retired');
+}
+
+function* leaderFindings(seen: Observation, context: AdminContext) {
+  const shards = seen.map.shards.flatMap(({ id }) => (seen.hasLeader(id) || seen.resharding.includes(id) ? [] : id));
+  yield* about('no_leader', shards, 'has|have no leader and cannot serve');
+  yield* lostMajorities('majority_lost', shards, seen, context);
+}
+
+/** Finds the groups that no election can help. No rebuild can either, because it needs a leader. */
+function lostMajorities(code: FindingCode, leaderless: readonly GroupId[], seen: Observation, context: AdminContext) {
+  const causes: string[] = [];
+  const lost = leaderless.filter((group) => {
+    const { members, joining, rebuilds = [] } = groupOf(seen.map, group)!;
+    // A learner may have become a voter just before the leader failed, which the map then never shows.
+    const losses = [...members, ...joining].flatMap(({ node, replica }) => {
+      if (context.liveness.isDown(node)) return `${node} is down`;
+      if (context.losses.corruptReplicas(node).some((corrupt) => corrupt.group === group))
+        return `${node} has corrupt data`;
+      if (rebuilds.some((rebuild) => rebuild.replica === replica)) return `${node} awaits a rebuild`;
+      return seen.replicaState(node, group) === 'damaged' ? `a replica on ${node} has stopped` : [];
+    });
+    if (2 * losses.length < members.length) return false;
+    causes.push(...losses);
+    return true;
+  });
+  const advice = "unless these members can return with intact data, run 'quorate recover'";
+  return about(code, lost, `has|have no majority (${listed(causes)}): ${advice} (docs/runbooks/lost-majority.md)`);
+}
+
+/** Shards work without the controller, but each node accepts stored tokens only for `auth.cache_ms` longer. */
+function* controllerOutage(seen: Observation, context: AdminContext, servesKeys: boolean) {
+  const { self, auth, liveness } = context;
+  const running = seen.nodes.map(({ id }) => id).filter(seen.responds);
+  const leftMsOf = (id: NodeId): number =>
+    (id === self ? auth : liveness.lastHeartbeat(id))?.tokensLeftMs ?? Number.POSITIVE_INFINITY;
+  const expired = running.filter((id) => leftMsOf(id) === 0);
+  const until = 'until the controller is back';
+  yield* about('tokens_expired', expired, `rejects|reject requests with 503 ${until}: cached tokens have run out`);
+  const leftMs = Math.min(...running.map(leftMsOf));
+  if (leftMs > 0 && Number.isFinite(leftMs))
+    yield findingOf('tokens_expiring', `cached tokens run out in ${inSeconds(leftMs)}: requests then get 503 ${until}`);
+  // Heartbeats may be late, so with tokens in use there is no promise that every node still accepts them.
+  const served = servesKeys && !Number.isFinite(leftMs) ? 'keys are served, ' : '';
+  yield findingOf('controller_no_leader', `the controller has no leader: ${served}the map cannot change`);
+  yield* lostMajorities('controller_majority_lost', [CONTROLLER_GROUP], seen, context);
+}
+
+/** @param isOpen false if requests are rejected whatever the state of their shard */
+function* redundancyFindings(
+  { map, hasLeader, replicaState, responds }: Observation,
+  { health }: AdminContext,
+  isOpen: boolean,
+) {
+  const isDegraded = (group: GroupId): boolean => {
+    const entry = groupOf(map, group)!;
+    const works = (node: NodeId) => replicaState(node, group) === 'ok' && health.problemOf(node, group) === undefined;
+    return isFormed(entry) && hasLeader(group) && (!nodesOf(entry).every(works) || (entry.rebuilds?.length ?? 0) > 0);
+  };
+  yield* about(
+    'shard_degraded',
+    map.shards.map(({ id }) => id).filter(isDegraded),
+    `is|are degraded${isOpen ? ' but still serving' : ''}`,
+  );
+  yield* about('controller_degraded', [CONTROLLER_GROUP].filter(isDegraded), 'is degraded');
+
+  const rebuilds = rebuildsOf(map);
+  const rebuilding = rebuilds.flatMap(({ node, outOfSpace }) => (outOfSpace ? [] : node));
+  yield* about('replica_missing', rebuilding, 'has|have replicas to rebuild');
+  for (const { id } of map.nodes) {
+    const groups = rebuilds.flatMap(({ node, group, outOfSpace }) => (outOfSpace && node === id ? group : []));
+    if (groups.length > 0)
+      yield findingOf('replica_missing', `${id} has given up its replica of ${listed(groups)} for lack of disk space`);
+  }
+
+  // A group that is about to grow is worth waiting for. A group that is meant to be this small is not.
+  const nodes = activeNodes(map).length;
+  for (const [size, text] of [
+    [1, 'only one replica'],
+    [2, 'two replicas: writes stop if one node fails'],
+  ] as const) {
+    const small = groupsOf(map).filter(([, { members }]) => members.length === size);
+    const growing = small.flatMap(([group, entry]) => (desiredSize(group, entry, nodes) > size ? group : []));
+    const staying = small.flatMap(([group]) => (group === CONTROLLER_GROUP || growing.includes(group) ? [] : group));
+    yield* about('replica_missing', growing, `has|have ${text}`);
+    yield* about('few_replicas', staying, `has|have ${text}`);
+  }
+
+  for (const label of ['host', 'zone'] as const) {
+    const found = poorlySpread(map, label, responds);
+    const [groups, domains] = [found.map(({ group }) => group), found.map(({ domain }) => domain)];
+    const text = `would not survive the failure of one ${label} (${listed(domains)})`;
+    yield* about('poor_spread', groups, `${text}, although the nodes allow a better spread`);
+  }
+}
+
+function* nodeFindings(seen: Observation, context: AdminContext) {
+  const { removedIds } = context;
+  for (const id of removedIds.running()) yield findingOf('removed_node_running', removedIds.describeRunning(id));
+  const byState = new Map<string, { code: FindingCode; ids: NodeId[] }>();
+  for (const node of seen.nodes) {
+    const [code, state] = nodeFault(node, seen, context) ?? [];
+    if (code && state) byState.set(state, { code, ids: [...(byState.get(state)?.ids ?? []), node.id] });
+  }
+  for (const [state, { code, ids }] of byState) {
+    const subjects = ids.length > MAX_SEPARATE_NODES ? [ids] : ids.map((id) => [id]);
+    yield* subjects.flatMap((subject) => about(code, subject, `is|are ${state}`));
+  }
+}
+
+function nodeFault(
+  { id, state, problems }: NodeView,
+  { map, responds, autoReplace }: Observation,
+  { self, liveness, losses, diskSpace }: AdminContext,
+): readonly [FindingCode, state: string] | null {
+  if (state === 'replacing') return ['node_down', 'being replaced'];
+  if (state === 'down' && losses.claimants(id).some((claimant) => isNewIncarnation(map, claimant))) {
+    const next = autoReplace ? 'waiting for its automatic replacement' : `run 'quorate nodes replace ${id}'`;
+    return ['node_down', `running without its data: ${next}`];
+  }
+  const summary = state === 'down' ? 'down, last seen degraded' : 'degraded';
+  if (problems) return ['node_degraded', `${summary}: ${problems.map(({ detail }) => detail).join(', ')}`];
+  if (responds(id) && liveness.relaysTo(id).length > 0 && (state === 'suspect' || liveness.isLinkDown(self, id)))
+    return ['link_down', `unreachable from ${self} but reachable from other nodes`];
+  if (state === 'down' || state === 'suspect') return ['node_down', state];
+  if (liveness.isStopping(id)) return ['node_leaving', 'stopping'];
+  if (state === 'draining') return ['node_leaving', state];
+  return diskSpace.isNearlyFull(id) ? ['disk_low', 'short of disk space'] : null;
+}
+
+/** Reports the links between other nodes. `nodeFault` reports those of this node. */
+function* linkFindings({ nodes, responds }: Observation, { self, liveness }: AdminContext) {
+  const peers = nodes.flatMap(({ id }) => (id !== self && responds(id) ? id : []));
+  const links = missingLinks(peers, (a, b) => !liveness.isLinkDown(a, b)).map((pair) => pair.join(' and '));
+  if (links.length > 0) yield findingOf('link_down', `the link is broken between ${listed(links)}`);
+}
+
+function* maintenanceFindings(seen: Observation, { self, clock, clusterClock, liveness }: AdminContext) {
+  const { nodes, lastBackup, lastPoint, verification } = seen;
+  if (lastPoint?.overdue) {
+    const text = `no restore point since ${lastPoint.created}; check 'quorate backup create --follow'`;
+    yield findingOf('backup_overdue', `the continuous backup is overdue: ${text}`);
+  } else if (lastBackup && clusterClock.unixMs() - Date.parse(lastBackup.created) > MAX_BACKUP_AGE_MS)
+    yield findingOf('backup_overdue', `a backup is overdue: none has completed since ${lastBackup.created}`);
+  if (verification?.overdue) {
+    const text = `verification is overdue: a shard has not been verified since ${verification.oldest}`;
+    yield findingOf('verification_overdue', text);
+  }
+  for (const { id, certificate_expires: expires } of nodes) {
+    const leftMs = expires === undefined ? Number.POSITIVE_INFINITY : Date.parse(expires) - clock.wallMs();
+    if (leftMs <= CERTIFICATE_DAYS.warning * DAY_MS) {
+      const verb = leftMs > 0 ? 'expires' : 'expired';
+      yield findingOf('certificate_expiring', `the certificate of ${id} ${verb} at ${expires}; renew it`);
+    }
+    const errorMs = (id === self ? clusterClock.wallErrorMs() : clusterClock.wallErrorMs(id)) ?? 0;
+    if (Math.abs(errorMs) > CLOCK_WARNING_MS) {
+      const offset = `${inSeconds(Math.abs(errorMs))} ${errorMs > 0 ? 'ahead of' : 'behind'}`;
+      yield findingOf('clock_offset', `the clock of ${id} is ${offset} the cluster's time; correct it`);
+    }
+  }
+  const ids = nodes.flatMap(({ id }) =>
+    (id === self ? liveness : liveness.lastHeartbeat(id))?.levelDb?.warns ? id : [],
+  );
+  if (ids.length > 0) {
+    const text = `the published LevelDB binding on ${listed(ids)} does not verify block checksums`;
+    yield findingOf('leveldb_unpatched', `${text}; use the container image or run 'npm run build:leveldb'`);
+  }
+}
