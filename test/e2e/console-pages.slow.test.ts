@@ -349,6 +349,8 @@ describe.skipIf(!HAS_CHROMIUM)('the web console', () => {
     await cluster.kill(cluster.node('n2'));
     await tab.page.reload();
     await tab.sees('no leader and cannot serve', 'Health');
+    await tab.sees('quorate recover', 'Health');
+    await tab.sees('tolerates the failure of 0 nodes', 'Health');
     expect(await tab.labelled('n2: down').count()).toBe(4);
     await expectAccessible();
     await tab.link('Nodes').click();

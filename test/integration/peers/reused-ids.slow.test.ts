@@ -166,7 +166,7 @@ it.each(['with the drain', 'after the drain', 'at level 1'])('keeps out an id th
     await cluster.scheduler.runFor(10_000);
     expect(mapOf(cluster).gone).toEqual(['n4']);
     expect(cluster.node('n4').admin.readiness().ready).toBe(false);
-    expect((await viewOf(cluster)).health).toBe('n4 was removed but is still running: stop it');
+    expect((await viewOf(cluster)).health).toContain('n4 was removed but is still running: stop it;');
   }
 });
 

@@ -7,6 +7,10 @@ const MAX_FINDINGS_PER_CODE = 5;
 /** True if the finding keeps the cluster from being called healthy. */
 export const affectsHealth = ({ severity }: Finding): boolean => severity === 'critical' || severity === 'degraded';
 
+/** True if the summary calls the nodes healthy. A removed node that still runs is not one of them. */
+export const hasHealthyMembers = (findings: readonly Finding[]): boolean =>
+  findings.filter(affectsHealth).every(({ code }) => code === 'removed_node_running');
+
 /**
  * Returns the findings. Nodes up to release 0.4.0 send none, but `status --strict` must still guard their upgrade, so
  * their summary and their warnings are converted.

@@ -1,5 +1,11 @@
 /** The cluster's health in a sentence, and whatever needs an operator's attention. */
-import { abridged, affectsHealth, findingsIn, toleranceText } from '../../api/telemetry/cluster-status.js';
+import {
+  abridged,
+  affectsHealth,
+  findingsIn,
+  hasHealthyMembers,
+  toleranceText,
+} from '../../api/telemetry/cluster-status.js';
 import { SnapshotTransfers } from '../cluster/snapshot-transfers.js';
 import { sentence } from '../lib/format.js';
 import { useCluster } from '../lib/session.js';
@@ -12,7 +18,9 @@ export function Health() {
   const faults = findings.filter(affectsHealth);
   const isFailing = faults.some(({ severity, code }) => severity === 'critical' || code === 'verification_differences');
   const tone = isFailing ? 'error' : faults.length > 0 ? 'warning' : 'good';
-  const [headline = cluster.health, ...details] = faults.map(({ message }) => message);
+  const [headline = '', ...details] = hasHealthyMembers(findings)
+    ? cluster.health.split('; ')
+    : faults.map(({ message }) => message);
   const missing = new Set(cluster.missing_replicas.map(({ node, reason }) => `Replicas on ${node}: ${reason}`));
   return (
     <>

@@ -1,6 +1,12 @@
 /** `quorate status`: shows cluster health, or the hottest slots and keys. */
 import type { Argv } from 'yargs';
-import { abridged, affectsHealth, findingsIn, toleranceText } from '../../../api/telemetry/cluster-status.js';
+import {
+  abridged,
+  affectsHealth,
+  findingsIn,
+  hasHealthyMembers,
+  toleranceText,
+} from '../../../api/telemetry/cluster-status.js';
 import type { ClusterView, HotView, QuorateClient } from '../../../client/index.js';
 import { booleanOption, type GlobalOptions, valueOption } from '../../args/options.js';
 import { parseInteger } from '../../args/values.js';
@@ -107,7 +113,7 @@ async function render(colors: Colors, status: NodeStatus): Promise<string> {
     .filter(affectsHealth)
     .map(({ severity, message }) => (severity === 'critical' ? colors.red(message) : colors.yellow(message)));
   return [
-    ...(faults.length > 0 ? faults : [colors.green(view.health)]),
+    ...(hasHealthyMembers(findings) ? [(faults.length > 0 ? colors.yellow : colors.green)(view.health)] : faults),
     ...(view.tolerates ? [toleranceText(view.tolerates)] : []),
     ...missingReplicaLines(view.missing_replicas).map((line) => colors.yellow(line)),
     ...(view.snapshot_transfers ?? []).map((transfer) => `${transfer.from} is sending ${transferText(transfer)}`),

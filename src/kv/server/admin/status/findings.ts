@@ -24,7 +24,7 @@ import {
 import { FINDING_CODES, type Finding, type FindingCode, findingOf } from '../../../api/admin/findings.js';
 import { CERTIFICATE_DAYS, DAY_MS } from '../../../api/auth/certificate-days.js';
 import type { ClusterAssessment, ClusterView, NodeView } from '../../../api/index.js';
-import { affectsHealth } from '../../../api/telemetry/cluster-status.js';
+import { affectsHealth, hasHealthyMembers } from '../../../api/telemetry/cluster-status.js';
 import { CLOCK_WARNING_MS } from '../../../api/telemetry/node-concerns.js';
 import { formatDuration } from '../../../api/text/duration.js';
 import { reportedFault } from '../../../cluster/replica/stop-guard.js';
@@ -73,9 +73,10 @@ export function assessCluster(seen: Observation, context: AdminContext): Cluster
       reportedFault(health, node, group) === null,
     linked: (a, b) => !liveness.isLinkDown(a, b),
   });
-  const faults = findings.filter(affectsHealth).map(({ message }) => message);
+  const summary = findings.filter(affectsHealth).map(({ message }) => message);
   const serving = map.shards.length === 1 ? 'the only shard serves' : `all ${map.shards.length} shards serve`;
-  return { health: faults.join('; ') || `${serving} on ${map.nodes.length} healthy nodes`, tolerates, findings };
+  if (hasHealthyMembers(findings)) summary.push(`${serving} on ${map.nodes.length} healthy nodes`);
+  return { health: summary.join('; '), tolerates, findings };
 }
 
 /** Lists groups, or any texts, as `s1, s2 and 40 more`. */
