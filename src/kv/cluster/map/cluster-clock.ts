@@ -8,7 +8,7 @@
  */
 import * as z from 'zod';
 import { type Clock, type NodeId, wallClockOffsetMs } from '../../../raft/index.js';
-import { WriteDeadlines } from './write-deadlines.js';
+import { MAX_DRIFT, WriteDeadlines } from './write-deadlines.js';
 
 const SAMPLE_TTL_MS = 10_000;
 /** Samples with a longer round trip are too imprecise. */
@@ -19,8 +19,8 @@ const TOLERANCE_MS = 100;
 const JUMP_MS = 500;
 /** How long nodes with different estimates wait for the remaining nodes, which may break the tie. */
 const TIE_WAIT_MS = 3_000;
-/** How long a node that has taken the time from a slow response waits for a more precise one. */
-const PRECISION_WAIT_MS = 3_000;
+/** Bounds that are this close count as one time, so that TTLs on an ordinary network are stored as they were given. */
+const PRECISE_MS = 50;
 /** How far a logged timestamp may be ahead of this copy through ordinary drift. Beyond that, the copy is advanced. */
 const MAX_LEAD_MS = 2_000;
 /** The saved offset and the offset to Unix time follow only changes above this size. */
@@ -41,12 +41,21 @@ export const clockReportSchema = z.object({
 
 export type ClockReport = z.infer<typeof clockReportSchema>;
 
-/** A peer's clock readings minus the local monotonic time. In this form they stay valid as time passes. */
-interface Sample {
-  /** Bounds of the peer's cluster time, which it read at an unknown point of the round trip (Cristian 1989). */
+interface Bounds {
   readonly lowMs: number;
   readonly highMs: number;
+}
+
+/**
+ * A peer's clock readings minus the local monotonic time. In this form they stay valid as time passes. Its cluster time
+ * has bounds, because the peer read it at an unknown point of the round trip (Cristian 1989).
+ */
+interface Sample extends Bounds {
+  /** The bounds that this sample and the earlier ones give together. */
+  readonly narrowed: Bounds;
   readonly wallMs: number;
+  /** The peer's wall clock minus its cluster time, on which the round trip has no effect. */
+  readonly wallOffsetMs: number;
   readonly hasTime: boolean;
   readonly receivedMs: number;
 }
@@ -65,10 +74,20 @@ export interface ClusterClockOptions {
 
 const ascending = (values: readonly number[]): number[] => values.toSorted((a, b) => a - b);
 const lowerMedian = (values: readonly number[]): number => ascending(values)[(values.length - 1) >> 1]!;
+const upperMedian = (values: readonly number[]): number => ascending(values)[values.length >> 1]!;
 
 /** Returns `value` if it is within `tolerance` of the range, and otherwise the nearest bound. */
 const pulledInto = (value: number, low: number, high: number, tolerance: number): number =>
   value < low - tolerance ? low : value > high + tolerance ? high : value;
+
+/** Intersects new bounds with the earlier ones, unless they conflict, so that a few slow responses cost no precision. */
+function narrow(bounds: Bounds, earlier: Sample | undefined, nowMs: number): Bounds {
+  if (earlier === undefined || !earlier.hasTime) return bounds;
+  const driftMs = MAX_DRIFT * (nowMs - earlier.receivedMs);
+  const lowMs = Math.max(bounds.lowMs, earlier.narrowed.lowMs - driftMs);
+  const highMs = Math.min(bounds.highMs, earlier.narrowed.highMs + driftMs);
+  return lowMs <= highMs ? { lowMs, highMs } : bounds;
+}
 
 export class ClusterClock {
   readonly deadlines = new WriteDeadlines(this);
@@ -90,8 +109,8 @@ export class ClusterClock {
   #tieEndsMs: number | null = null;
   /** Monotonic time until which a peer that is ahead may still overrule the estimate that this node has chosen. */
   #contestedUntilMs = Number.NEGATIVE_INFINITY;
-  /** Monotonic time until which this copy may be behind by the round trip of the sample that it was taken from. */
-  #impreciseUntilMs = Number.NEGATIVE_INFINITY;
+  /** Bounds on the median of the nodes' copies, minus this copy. */
+  #error: Bounds = { lowMs: 0, highMs: 0 };
   /** Unix time minus cluster time. Null until this node first has the time. */
   #unixOffsetMs: number | null = null;
   /** Monotonic time since which most wall clocks have contradicted the Unix time. */
@@ -123,6 +142,7 @@ export class ClusterClock {
       if (now - receivedMs >= SAMPLE_TTL_MS) this.#samples.delete(node);
     }
     this.#raiseFloor(this.#options.highestMs());
+    this.#measureError();
     if (this.isSynced || (this.#hasTime && this.#unixOffsetMs === null)) this.#followWallClocks();
     const offsetMs = Math.round(this.#baseMs - this.#wallBaseMs);
     const hasChanged = this.#hasTime && Math.abs(offsetMs - this.#savedOffsetMs) > OFFSET_STEP_MS;
@@ -141,13 +161,40 @@ export class ClusterClock {
     this.#detectJump();
     const now = this.#clock.monotonicMs();
     if (roundTripMs > MAX_ROUND_TRIP_MS || now - roundTripMs < this.#jumpedAtMs) return;
-    const lowMs = clusterMs - now;
-    const highMs = lowMs + roundTripMs;
-    this.#samples.set(node, { lowMs, highMs, wallMs: wallMs + roundTripMs / 2 - now, hasTime, receivedMs: now });
+    const bounds = { lowMs: clusterMs - now, highMs: clusterMs - now + roundTripMs };
+    const narrowed = narrow(bounds, this.#samples.get(node), now);
+    const wall = { wallMs: wallMs + roundTripMs / 2 - now, wallOffsetMs: wallMs - clusterMs };
+    this.#samples.set(node, { ...bounds, narrowed, ...wall, hasTime, receivedMs: now });
     const confirmed = [...this.#samples.values()].filter((sample) => sample.hasTime);
     if (confirmed.length > 0 && (this.#hasTime || this.#canAdopt(confirmed))) this.#follow(confirmed, this.#hasTime);
     this.#raiseFloor(floorMs);
+    this.#measureError();
     if (this.isSynced && this.#unixOffsetMs === null) this.#followWallClocks();
+  }
+
+  /** Call when a peer has restarted. Its new copy may lie outside the bounds of the old one. */
+  dropSample(node: NodeId): void {
+    this.#samples.delete(node);
+  }
+
+  /** Call when the samples or this copy have changed. Of two middle copies, either may become the median. */
+  #measureError(): void {
+    const baseMs = this.#baseMs;
+    // A peer's estimate counts if this copy may have been taken from it. Any other estimate is about to be replaced.
+    const peers = [...this.#samples.values()].filter(
+      ({ hasTime, lowMs, highMs }) => hasTime || pulledInto(baseMs, lowMs, highMs, TOLERANCE_MS) === baseMs,
+    );
+    const lowMs = lowerMedian([0, ...peers.map(({ narrowed }) => narrowed.lowMs - baseMs)]);
+    const highMs = upperMedian([0, ...peers.map(({ narrowed }) => narrowed.highMs - baseMs)]);
+    const nearestMs = Math.trunc(pulledInto(0, lowMs, highMs, 0));
+    // A copy that stays further ahead was raised to a stored timestamp, and the peers are about to follow it.
+    const isPrecise = highMs - lowMs <= PRECISE_MS && nearestMs >= -TOLERANCE_MS;
+    this.#error = isPrecise
+      ? { lowMs: nearestMs, highMs: nearestMs }
+      : {
+          lowMs: Math.floor(pulledInto(lowMs, -MAX_LEAD_MS, 0, 0)),
+          highMs: Math.ceil(pulledInto(highMs, 0, MAX_LEAD_MS, 0)),
+        };
   }
 
   /**
@@ -166,8 +213,6 @@ export class ClusterClock {
     const highMs = lowerMedian([...own, ...samples.map((sample) => sample.highMs)]);
     const beforeMs = this.#baseMs;
     this.#baseMs = pulledInto(beforeMs, lowMs, highMs, TOLERANCE_MS);
-    if (!this.#hasTime && this.#baseMs > beforeMs && highMs - lowMs > 2 * TOLERANCE_MS)
-      this.#impreciseUntilMs = this.#clock.monotonicMs() + PRECISION_WAIT_MS;
     this.#hasTime = true;
     this.#uncertaintyMs = 0;
     this.#tieEndsMs = null;
@@ -216,7 +261,7 @@ export class ClusterClock {
       if (!this.#hasTime || sample.hasTime || sample.highMs + JUMP_MS >= this.#baseMs) sampled++;
     }
     if (sampled * 2 <= count) return false;
-    if (this.#hasTime) return !this.#isContested() && !this.#isImprecise();
+    if (this.#hasTime) return !this.#isContested();
     this.#chooseEstimate(count);
     return this.#hasTime && this.isSyncedAmong(nodes, count);
   }
@@ -236,6 +281,7 @@ export class ClusterClock {
       if (samples.length === 0 && this.#floorMs > 0) this.#baseMs = this.#floorMs - now;
     }
     this.#follow(samples, true);
+    this.#measureError();
     this.#contestedUntilMs = now + SAMPLE_TTL_MS;
   }
 
@@ -248,17 +294,13 @@ export class ClusterClock {
     return [...this.#samples.values()].some(({ hasTime, lowMs }) => hasTime && lowMs > this.#baseMs + JUMP_MS);
   }
 
-  /** A copy that is moved ahead takes a sample's lower bound. A more precise sample would move it again, and shorten TTLs. */
-  #isImprecise(): boolean {
-    if (this.#clock.monotonicMs() >= this.#impreciseUntilMs) return false;
-    return [...this.#samples.values()].some(({ highMs }) => highMs > this.#baseMs + 2 * TOLERANCE_MS);
-  }
-
   /** Derives the Unix time from the median of the wall clocks. It stays as it is while they are evenly split. */
   #followWallClocks(): void {
-    const bases = [this.#wallBaseMs, ...[...this.#samples.values()].map((sample) => sample.wallMs)];
-    const offsets = ascending(bases.map((baseMs) => baseMs - this.#baseMs));
-    const [lowMs, highMs] = [offsets[(offsets.length - 1) >> 1]!, offsets[offsets.length >> 1]!];
+    const peers = [...this.#samples.values()].map((sample) =>
+      sample.hasTime ? sample.wallOffsetMs : sample.wallMs - this.#baseMs,
+    );
+    const offsets = [this.#wallBaseMs - this.#baseMs, ...peers];
+    const [lowMs, highMs] = [lowerMedian(offsets), upperMedian(offsets)];
     const targetOf = (offsetMs: number): number => Math.round(pulledInto(offsetMs, lowMs, highMs, OFFSET_STEP_MS));
     // Clocks that agree with cluster time again have been corrected, and need no waiting period.
     const targetMs = targetOf(0) === 0 && highMs - lowMs <= OFFSET_STEP_MS ? 0 : targetOf(this.unixOffsetMs);
@@ -291,6 +333,16 @@ export class ClusterClock {
     return Math.floor(this.#clock.monotonicMs() + this.#baseMs);
   }
 
+  /** Returns a time that most nodes' copies have reached, if this node is synced. Only this time may expire a key. */
+  earliestMs(): number {
+    return this.nowMs() + this.#error.lowMs;
+  }
+
+  /** How far most nodes' copies may be ahead of `earliestMs`, in whole milliseconds. 0 unless the links are slow. */
+  get marginMs(): number {
+    return this.#error.highMs - this.#error.lowMs;
+  }
+
   /** Returns an upper bound on the cluster time, assuming that any unconfirmed clock jump was a host suspend. */
   latestMs(): number {
     return this.nowMs() + this.#uncertaintyMs;
@@ -298,12 +350,12 @@ export class ClusterClock {
 
   /** Keys that expire at or before this time should already be deleted. 0 while not synced. */
   overdueMs(): number {
-    return this.isSynced ? this.nowMs() - EXPIRY_GRACE_MS : 0;
+    return this.isSynced ? this.earliestMs() - EXPIRY_GRACE_MS : 0;
   }
 
   /** True if a key with this expiry time (0 for none) should already be deleted. */
   isOverdue(expiresMs: number): boolean {
-    return expiresMs !== 0 && expiresMs <= this.nowMs() - EXPIRY_GRACE_MS && this.isSynced;
+    return expiresMs !== 0 && expiresMs <= this.earliestMs() - EXPIRY_GRACE_MS && this.isSynced;
   }
 
   /** The median of the nodes' copies. Nodes agree on it more closely than on `nowMs`, but it jitters. */

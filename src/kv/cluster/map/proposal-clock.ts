@@ -38,6 +38,14 @@ export class ProposalClock {
   }
 
   /**
+   * What to add to a TTL. Timestamps are a lower bound on the cluster time, and jump ahead by up to this much when a
+   * slow link recovers or another node leads the key's shard.
+   */
+  get ttlMarginMs(): number {
+    return this.#cluster.marginMs;
+  }
+
+  /**
    * True if the write must wait until the clock is synced. A forward jump would shorten its TTL, or expire its
    * idempotency record and let a retry apply twice. A write without a TTL waits only if a large jump is likely;
    * otherwise a few lost heartbeats would stall all clients.
@@ -56,7 +64,7 @@ export class ProposalClock {
   #followCluster(): boolean {
     if (!this.isSynced) return false;
     this.#issuedAtMs = this.#cluster.monotonicMs();
-    this.#baseMs = this.#cluster.nowMs() - this.#issuedAtMs;
+    this.#baseMs = this.#cluster.earliestMs() - this.#issuedAtMs;
     return true;
   }
 

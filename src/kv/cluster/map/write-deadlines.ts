@@ -13,7 +13,7 @@ const CLOCK_ERROR_MS = 250;
 /** At most this share of a write's remaining time is given up to allow for such a correction. */
 const MAX_MARGIN_SHARE = 1 / 8;
 /** How fast two monotonic clocks are assumed to drift apart. */
-const MAX_DRIFT = 0.001;
+export const MAX_DRIFT = 0.001;
 const READING_TTL_MS = 10_000;
 
 interface LocalClock {

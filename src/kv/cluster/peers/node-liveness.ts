@@ -47,7 +47,7 @@ const heartbeatSchema = z.object({
   initialVoters: z.array(z.string()).max(100),
   /** The members' incarnations, as far as the sender has fixed them. Sent only while a node lacks the cluster id. */
   incarnations: z.record(z.string(), z.string()).optional(),
-  /** The sender's process start time on its own clock. Release 0.3.0 requires it. */
+  /** The sender's process start time on its own clock. */
   startedMs: z.number(),
   /** The highest feature level of the sender's build, and the minimum level of its data directory. */
   supportedLevel: z.int().min(1),
@@ -231,6 +231,7 @@ export class NodeLiveness {
     this.#records.set(from, { heartbeat, receivedMs, healthySinceWallMs, healthySinceMs, runningSinceMs });
     // Reset now: if this process pauses before the next tick, the node would appear to have been down throughout.
     for (const node of this.#downtimeMs.keys()) if (this.state(node) !== 'down') this.#downtimeMs.delete(node);
+    if (heartbeat.startedMs !== before?.heartbeat.startedMs) clusterClock.dropSample(from);
     if (roundTripMs !== null) clusterClock.addSample(from, heartbeat.clocks, roundTripMs);
     // Sample a returning peer's clock immediately, since a leader may be waiting for it. Skip this while a heartbeat is
     // in flight, or two nodes on a link too slow for sampling would trigger each other forever.

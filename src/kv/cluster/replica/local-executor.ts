@@ -10,6 +10,7 @@ import {
   addsData,
   decodeCommand,
   hasExpiryTime,
+  hasTtl,
   isKeyWrite,
   isTxn,
   type KvResult,
@@ -166,9 +167,9 @@ export class LocalExecutor {
     const traced = waiter.span === undefined ? waiter : withCommitSpan(waiter.span, replica, waiter);
     // An absolute expiry is converted from Unix time to cluster time here, because the leader has just checked that its
     // clock is synced. The clock of the node that received the request may not be.
-    const entry = hasExpiryTime(command)
-      ? toClusterTime(command, this.#options.proposalClockOf(replica.group).unixOffsetMs)
-      : command;
+    const { unixOffsetMs, ttlMarginMs } = this.#options.proposalClockOf(replica.group);
+    const needsConversion = ttlMarginMs > 0 ? hasTtl(command) : hasExpiryTime(command);
+    const entry = needsConversion ? toClusterTime(command, unixOffsetMs, ttlMarginMs) : command;
     if (this.#collected !== null && slot !== undefined && isKeyWrite(entry)) {
       const writes = this.#collected.get(replica) ?? [];
       const storedBytes = kvMachineOf(replica).averageBytes(slot);

@@ -237,7 +237,7 @@ export class ListCollector {
     }
     this.#skippedBytes += page.skippedBytes ?? 0;
     // TTLs are computed on arrival. After a wait for slower shards, a key renewed meanwhile would seem to have expired.
-    const items = withTimeLeft(page.items, options.clusterClock.nowMs());
+    const items = withTimeLeft(page.items, options.clusterClock.earliestMs());
     coverage.add({ served: page.served, items, next: page.next ?? this.#stopAt }, source);
     // A shard returns its first value even if that exceeds its share, so the total can exceed what was requested.
     if (coverage.bytes > READ_BYTES) coverage.prune(request.limit, PAGE_BYTES);

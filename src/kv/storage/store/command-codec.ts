@@ -87,14 +87,17 @@ export const hasExpiryTime = (command: Buffer): boolean =>
 /**
  * Returns a copy of a client's write or transaction whose expiry times are cluster times instead of Unix times.
  * @param unixOffsetMs Unix time minus cluster time
+ * @param ttlMarginMs is added to each TTL
  */
-export function toClusterTime(data: Buffer, unixOffsetMs: number): Buffer {
+export function toClusterTime(data: Buffer, unixOffsetMs: number, ttlMarginMs: number): Buffer {
   const decoded = decodeCommand(data);
   // The replica rejects it.
   if (!('command' in decoded)) return Buffer.from(data);
   const { command, timestampMs } = decoded;
-  const convert = <Op extends TxnOp>(op: Op): Op =>
-    'expiresAtMs' in op ? { ...op, expiresAtMs: Math.max(1, op.expiresAtMs - unixOffsetMs) } : op;
+  const convert = <Op extends TxnOp>(op: Op): Op => {
+    if ('expiresAtMs' in op) return { ...op, expiresAtMs: Math.max(1, op.expiresAtMs - unixOffsetMs) };
+    return 'ttlMs' in op && op.ttlMs > 0 ? { ...op, ttlMs: op.ttlMs + ttlMarginMs } : op;
+  };
   if (isWrite(command)) return encodeCommand(convert(command), timestampMs);
   if (!('part' in command)) throw new Error(`invariant: ${command.kind} has an expiry time`);
   const { part } = command;

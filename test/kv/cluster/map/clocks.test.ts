@@ -192,23 +192,37 @@ it('leaves small differences alone, and saves no offset for them', async () => {
   expect([world.errorsMs(), world.errorsMs('unixMs'), world.saved.size]).toEqual([[40, 0, -40], [40, 0, -40], 0]);
 });
 
-it.each([
-  ['a prompt response', 0, 1],
-  ['a few seconds on a link that stays slow', 600, 4],
-])('is not synced by a slow response that moves it ahead, until %s', async (_, roundTripMs, seconds) => {
-  const world = await World.of(0, 0, 0);
-  const { time } = world.start('n1', -5_000);
-  const sample = (delayMs: number): void => {
-    for (const peer of ['n2', 'n3']) {
-      const report = world.node(peer).time.report();
-      time.addSample(peer, { ...report, clusterMs: report.clusterMs - delayMs }, delayMs);
-    }
-  };
-  sample(600);
-  expect([time.nowMs() - world.trueMs, time.isSynced]).toEqual([-600, false]);
-  await world.scheduler.runFor(seconds * 1_000);
-  sample(roundTripMs);
-  expect([world.trueMs - time.nowMs(), time.isSynced]).toEqual([roundTripMs, true]);
+describe('over a slow link', () => {
+  /** Samples n2 and n3 on n1, and returns the errors of its lower and upper bound. */
+  function sample(world: World, inboundMs: number, outboundMs: number): number[] {
+    const { time } = world.node('n1');
+    const sentMs = world.trueMs - inboundMs;
+    for (const peer of ['n2', 'n3'])
+      time.addSample(peer, { wallMs: sentMs, clusterMs: sentMs, hasTime: true, floorMs: 0 }, inboundMs + outboundMs);
+    expect(time.isSynced).toBe(true);
+    return [0, time.marginMs].map((marginMs) => time.earliestMs() + marginMs - world.trueMs);
+  }
+
+  it.each([
+    [-5_000, 600, 0, [-600, 0]],
+    [5_000, 0, 600, [0, 600]],
+    [0, 300, 300, [-300, 300]],
+    [0, 20, 20, [0, 0]],
+  ])('bounds the time with a clock off by %i ms, %i ms in and %i ms out', async (errorMs, inMs, outMs, expected) => {
+    const world = await World.of(0, 0, 0);
+    const { time } = world.start('n1', errorMs);
+    expect(sample(world, inMs, outMs)).toEqual(expected);
+    expect(time.unixOffsetMs).toBe(0);
+    expect(sample(world, 0, 0)).toEqual([0, 0]);
+  });
+
+  it('stays precise after earlier prompt responses, unless the peers have restarted', async () => {
+    const world = await World.of(0, 0, 0);
+    await world.scheduler.runFor(5_000);
+    expect(sample(world, 300, 300)).toEqual([0, 0]);
+    for (const peer of ['n2', 'n3']) world.node('n1').time.dropSample(peer);
+    expect(sample(world, 300, 300)).toEqual([-300, 300]);
+  });
 });
 
 it('is not synced once its samples are old, or if their round trip is too long', async () => {

@@ -2,6 +2,7 @@
  * Checks that no TTL is shortened, whatever the wall clocks do. Cluster time may fall behind true time, which lengthens
  * TTLs. Once a write with a TTL has been timestamped with some lag, however, its shard's clock must not make up for it.
  */
+import { ProposalClock } from '../../../../src/kv/cluster/map/proposal-clock.js';
 import { decodeCommand, encodeCommand, hasTtl, KvStateMachine } from '../../../../src/kv/storage/store/index.js';
 import { Replica } from '../../../../src/raft/runtime/replica.js';
 import { beforeCall, withSpies } from '../../common/spy.js';
@@ -25,14 +26,19 @@ export class TtlNotShortened implements Invariant {
 
   during<T>(run: () => Promise<T>): Promise<T> {
     const self = this;
+    let marginMs = 0;
     return withSpies(run, [
+      // An entry gets its timestamp just before it is proposed.
+      beforeCall(ProposalClock.prototype, 'next', function () {
+        marginMs = this.ttlMarginMs;
+      }),
       beforeCall(Replica.prototype, 'propose', function (data) {
         const decoded = this.group !== 0 && this.isLeader ? decodeCommand(data) : null;
         if (decoded === null || !('timestampMs' in decoded)) return;
         const { command, timestampMs } = decoded;
         const parts =
           command.kind === 'batch' ? command.writes.map((write) => encodeCommand(write, 0)) : [Buffer.from(data)];
-        self.proposed(this.group, timestampMs, parts.some(hasTtl));
+        self.proposed(this.group, timestampMs, parts.some(hasTtl), marginMs);
       }),
     ]);
   }
@@ -42,11 +48,12 @@ export class TtlNotShortened implements Invariant {
     return this.#shards.get(group)!;
   }
 
-  proposed(group: number, timestampMs: number, withTtl: boolean): void {
+  /** @param marginMs what the leader has added to the TTL, which the shard's clock may therefore make up for */
+  proposed(group: number, timestampMs: number, withTtl: boolean, marginMs = 0): void {
     const shard = this.#shard(group);
     // A TTL counts from the shard's clock, which an earlier entry may have put ahead of this timestamp.
     shard.proposedMs = Math.max(shard.proposedMs, timestampMs);
-    if (withTtl) shard.lagMs = Math.max(shard.lagMs, this.#options.trueMs() - shard.proposedMs);
+    if (withTtl) shard.lagMs = Math.max(shard.lagMs, this.#options.trueMs() - shard.proposedMs - marginMs);
   }
 
   check({ changed }: ClusterState): string | null {
