@@ -2,14 +2,17 @@
  * Finalizes upgrades of simulated clusters. The test level stands in for the next release, and `incr` for
  * its new command.
  */
-import { beforeAll, expect, it, vi } from 'vitest';
+import { beforeAll, expect, it, onTestFinished, vi } from 'vitest';
+import type { TxnRequest } from '../../../src/kv/api/data/keys.js';
 import type { KvRequest } from '../../../src/kv/api/index.js';
 import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.js';
 import { propose } from '../../../src/kv/cluster/rpc/waiting.js';
 import { incr } from '../../../src/kv/storage/store/commands/incr.js';
+import { put as putCommand } from '../../../src/kv/storage/store/commands/put.js';
 import { encodeCommand, type KvCommand } from '../../../src/kv/storage/store/index.js';
 import { NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
-import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { errorOf, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { SimRedis } from '../../support/sim-redis.js';
 import { gateAtTestLevel, TEST_LEVEL } from '../../support/test-level.js';
 
 const [OLD, NEW] = [NEWEST_LEVEL, TEST_LEVEL];
@@ -99,6 +102,44 @@ it('ignores a gated command that reaches the log of a shard below its level', as
   const proposed = propose(cluster.replica(cluster.leaderOf(1)!, 1), encodeCommand(INCREMENT as KvCommand, 0));
   expect(await cluster.settle(proposed)).toMatchObject({ result: { kind: 'malformed' } });
   expect(cluster.shard(1).revision).toBe(0);
+});
+
+const txnOf = (success: readonly KvRequest[], failure: readonly KvRequest[] = []) =>
+  ({ compare: [], success, failure, idempotency: null }) as TxnRequest;
+const NESTED = { ...INCREMENT, idempotency: null };
+
+it('keeps a new command in a transaction out of the log until finalization', { tags: 'slow' }, async () => {
+  const cluster = await upgraded();
+  const { kv } = cluster.node('n2');
+  const context = { timeoutMs: TIMEOUT_MS, noForward: false, requestId: 'test' };
+  const acrossShards = [put('a', 'v'), put('b', 'v')];
+  const txns = [txnOf([NESTED]), txnOf([...acrossShards, NESTED]), txnOf(acrossShards, [NESTED])];
+  const run = () => cluster.settle(Promise.all(txns.map((txn) => kv.transact(txn, context))));
+  const lastIndexes = () => [1, 2].map((shard) => cluster.replica(cluster.leaderOf(shard)!, shard).lastIndex);
+  const before = lastIndexes();
+  expect(await run()).toMatchObject(txns.map(() => ({ error: { code: 'upgrade_required' } })));
+
+  // Leases and Redis steps build transactions of their own, from puts.
+  onTestFinished(gateAtTestLevel(putCommand));
+  const grant = await cluster.settle(kv.leases.grant({ ttlMs: 5_000, scope: '' }, context));
+  expect(errorOf(grant).code).toBe('upgrade_required');
+  const reply = await new SimRedis(cluster).connect('n2').call('MSET {a} 1 {b} 2');
+  expect(JSON.stringify(reply)).toContain('quorate upgrade finalize');
+  expect(lastIndexes()).toEqual(before);
+
+  unwrap(await finalize(cluster));
+  expect(await run()).toMatchObject(txns.map(() => ({ kind: 'transacted' })));
+});
+
+it.each([
+  { kind: 'txn', shard: 1 },
+  { kind: 'txn_begin', home: 1 },
+  { kind: 'txn_prepare', id: { home: 1, index: 1 } },
+] as const)('ignores a gated command that reaches the log in a $kind', { tags: 'slow' }, async (step) => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
+  const entry = encodeCommand({ ...step, part: { ...txnOf([NESTED]), startedMs: 0 } }, 0);
+  const proposed = propose(cluster.replica(cluster.leaderOf(1)!, 1), entry);
+  expect(await cluster.settle(proposed)).toMatchObject({ result: { kind: 'malformed' } });
 });
 
 it('raises no minimum level while a node is old or down, or a plan is unfinished', { tags: 'slow' }, async () => {

@@ -189,7 +189,7 @@ export class LocalExecutor {
     const machine = kvMachineOf(replica);
     // The router only sends commands of the cluster's feature level, so this shard is about to reach that level.
     // `not_leader` makes the router retry.
-    if (levelOf(command) > machine.level) return 'not_leader';
+    if (levelOf(command, machine.level) > machine.level) return 'not_leader';
     if (addsData(command) && !diskGuard.mayAppend(replica.group)) return 'disk_full';
     return proposalClockOf(replica.group).mustDefer(command, machine.clockMs) ? 'clock_unsynced' : null;
   }

@@ -109,7 +109,8 @@ export class Router {
   #attemptWrite(operation: Operation): void {
     const { self, maps, leaders, clusterClock, executor } = this.#options;
     const { shard } = operation;
-    const error = maps.requireLevel(levelOf(operation.command!), operation.request.kind);
+    const feature = operation.request.kind === 'txn' ? 'an operation of this request' : operation.request.kind;
+    const error = maps.requireLevel(levelOf(operation.command!, maps.level), feature);
     if (error !== null) return this.#pending.finish(operation, { kind: 'failed', error });
     const replica = leaders.localReplica(shard);
     if (leaders.leaderOf(shard) === self && replica?.isLeader === true) {

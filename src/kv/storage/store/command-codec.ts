@@ -3,6 +3,7 @@
 import { asBuffer, DecodeError, wholeNumber } from '../../../raft/byte-reader.js';
 import { FIRST_LEVEL } from '../../../shardctrl/index.js';
 import type { Idempotency, TxnOp } from '../../api/data/keys.js';
+import { WRITES } from './commands/apply-write.js';
 import {
   COMMAND_HEAD_BYTES,
   COMMAND_VERSION,
@@ -61,8 +62,24 @@ export function decodeCommand(data: Uint8Array): TimestampedCommand | Malformed 
 
 const traitsOf = (command: Uint8Array): AnyDefinition | undefined => definitionOfTag(command[TAG_AT] ?? 0);
 
-/** The feature level that the command needs. */
-export const levelOf = (command: Uint8Array): number => traitsOf(command)?.level ?? FIRST_LEVEL;
+/** The feature level that a command needs. A transaction needs that of every write in both of its branches. */
+export function levelOfCommand(command: KvCommand): number {
+  let level = definitionOf(command).level ?? FIRST_LEVEL;
+  if (!('part' in command)) return level;
+  for (const branch of [command.part.success, command.part.failure])
+    for (const op of branch) if (op.kind !== 'get') level = Math.max(level, levelOfCommand(op));
+  return level;
+}
+
+/** Returns the feature level that an encoded command needs, or `activeLevel` if that is enough. */
+export function levelOf(command: Uint8Array, activeLevel: number = FIRST_LEVEL): number {
+  const definition = traitsOf(command);
+  // Decoding a transaction is costly, and only needed while an upgrade that adds a write has not been finalized.
+  const needsDecoding = definition?.hasTraits && Object.values(WRITES).some(({ level }) => level! > activeLevel);
+  const decoded = needsDecoding ? decodeCommand(command) : null;
+  const level = decoded !== null && 'command' in decoded ? levelOfCommand(decoded.command) : definition?.level;
+  return Math.max(activeLevel, level ?? FIRST_LEVEL);
+}
 
 const hasTrait = (command: Uint8Array, trait: number): boolean =>
   traitsOf(command)?.hasTraits === true && ((command[COMMAND_HEAD_BYTES] ?? 0) & trait) !== 0;

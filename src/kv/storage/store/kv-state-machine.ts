@@ -14,7 +14,6 @@ import type {
   ViewableRows,
 } from '../../../raft/index.js';
 import {
-  FIRST_LEVEL,
   type MoveId,
   NEWEST_LEVEL,
   NO_SLOTS,
@@ -28,7 +27,7 @@ import {
 import type { KeyEstimate } from '../../api/data/keys.js';
 import { isReserved, type Reserved } from '../../api/data/reserved-keys.js';
 import { type BackupState, BackupView, copyBackupState } from './backup/backup-view.js';
-import { isKeyWrite, timestampOf } from './command-codec.js';
+import { isKeyWrite, levelOfCommand, timestampOf } from './command-codec.js';
 import { batch, countWrites } from './commands/batch.js';
 import { countPage } from './commands/count.js';
 import { estimateKeys } from './commands/estimate.js';
@@ -152,8 +151,9 @@ export class KvStateMachine implements StateMachine {
   #apply(entry: Entry): KvResult {
     const { definition, command } = this.#entries.take(entry);
     const state = this.#opened;
-    if ((definition.level ?? FIRST_LEVEL) > state.level) {
-      return { kind: 'malformed', detail: `command ${definition.kind} needs feature level ${definition.level}` };
+    const level = levelOfCommand(command);
+    if (level > state.level) {
+      return { kind: 'malformed', detail: `command ${definition.kind} needs feature level ${level}` };
     }
     state.history.beginEntry(entry.index, state.clockMs);
     state.recent.beginEntry(entry.index);
