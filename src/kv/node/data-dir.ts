@@ -1,19 +1,16 @@
 /**
  * Opens a node's identity together with its write-ahead log. An incarnation stands for the votes and entries in its
  * log, so a member whose log is lost or unreadable continues as a new incarnation, which must be readmitted. What is
- * left of the old one is kept in `quarantine/<incarnation>/` until then. A drained node starts in the same way.
+ * left of the old one is quarantined until then. A drained node starts in the same way.
  */
-import { existsSync, mkdirSync, renameSync } from 'node:fs';
-import { rm } from 'node:fs/promises';
+import { existsSync, lstatSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { diskSpace, type EventSink, LogCorruptError, type LogStorage, openLogStorage } from '../../raft/index.js';
-import { incarnationOf } from '../../shardctrl/index.js';
-import type { ShardMapCache } from '../cluster/map/shard-map-cache.js';
 import type { NodeConfig } from '../config/config.js';
 import { loadFences } from './fence-files.js';
 import { hasLog, type Identity, newIncarnation, openIdentity, saveIdentity } from './identity.js';
+import { QUARANTINE, quarantineFiles, unfinishedMark } from './quarantine.js';
 
-const QUARANTINE = 'quarantine';
 /** Enough for elections, the writes in flight when a disk fills up, and some ten thousand deletions. */
 const LOG_HEADROOM_BYTES = 2 * 1024 * 1024;
 
@@ -32,6 +29,11 @@ export async function openDataDir(
 ): Promise<{ identity: Identity; wal: LogStorage }> {
   const { dataDir } = config;
   const directory = join(dataDir, 'log');
+  // A volume that is not mounted yet would otherwise count as lost, and cost the node its incarnation.
+  for (const path of [directory, join(dataDir, 'state')]) {
+    if (existsSync(dataDir) && !existsSync(path) && lstatSync(path, { throwIfNoEntry: false }))
+      throw new Error(`${path} is a symbolic link to a missing directory: mount its volume, or create the directory`);
+  }
   const identity = openIdentity(dataDir, config.id);
   // An initial member votes as soon as it has saved its peers, which is before it learns the cluster id.
   const isMember = identity.clusterId !== null || identity.peers.size > 0;
@@ -45,7 +47,7 @@ export async function openDataDir(
     if (!isMember || hasLog(directory)) {
       // A drained node opens its log too, because that fails if another process is using the directory.
       const wal = await openLog(dataDir);
-      if (!isDrained) return { identity, wal };
+      if (!isDrained && !existsSync(unfinishedMark(dataDir, identity))) return { identity, wal };
       await wal.close();
     }
   } catch (error) {
@@ -57,38 +59,17 @@ export async function openDataDir(
   // The peers of a drained node may have become new incarnations since it left, and it must not reject those.
   const addresses = [...identity.peers].map(([id, peer]) => [id, { ...peer, incarnation: null }] as const);
   const old = isDrained ? { ...identity, peers: new Map(addresses) } : identity;
-  return { identity: await reincarnate(dataDir, old), wal: await openLog(dataDir) };
+  return { identity: await reincarnate(dataDir, old, isDrained), wal: await openLog(dataDir) };
 }
 
-/** After a crash, the log is still unusable or the incarnation still fenced, so the next start repeats the steps. */
-async function reincarnate(dataDir: string, old: Identity): Promise<Identity> {
-  const [directory, quarantine] = [join(dataDir, 'log'), join(dataDir, QUARANTINE, old.incarnation)];
-  mkdirSync(quarantine, { recursive: true });
-  saveIdentity(quarantine, old);
-  if (existsSync(join(dataDir, 'state'))) renameSync(join(dataDir, 'state'), join(quarantine, 'state'));
-  if (hasLog(directory)) renameSync(directory, join(quarantine, 'log'));
+/** After a crash, the quarantine is marked as unfinished or the log is missing, so the next start repeats the steps. */
+async function reincarnate(dataDir: string, old: Identity, isDrained: boolean): Promise<Identity> {
+  quarantineFiles(dataDir, old, isDrained);
   // Keeping the cluster id prevents a second bootstrap. Without one, dropping the peers keeps the node from voting.
   const identity = { ...old, incarnation: newIncarnation(), peers: old.clusterId === null ? new Map() : old.peers };
   saveIdentity(dataDir, identity);
+  rmSync(unfinishedMark(dataDir, old));
   // A member never starts on a log that was created by the same open.
   await (await openLog(dataDir)).close();
   return identity;
-}
-
-/** Readmission proves that every group has a majority without the quarantined files. */
-export function deleteQuarantineOnceAdmitted(
-  dataDir: string,
-  self: Identity,
-  maps: ShardMapCache,
-  event: EventSink,
-): void {
-  const directory = join(dataDir, QUARANTINE);
-  if (!existsSync(directory)) return;
-  const unsubscribe = maps.onChange(() => {
-    if (incarnationOf(maps.map, self.id) !== self.incarnation) return;
-    unsubscribe();
-    rm(directory, { recursive: true, force: true }).catch((err) =>
-      event('warn', 'cannot delete quarantined files', { err }),
-    );
-  });
 }

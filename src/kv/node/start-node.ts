@@ -31,7 +31,7 @@ import { startTelemetry } from '../telemetry/telemetry.js';
 import { startTracing } from '../telemetry/traces/start-tracing.js';
 import { keepAddressSaved, loadAddress } from './address-file.js';
 import { ClusterNode } from './cluster-node.js';
-import { deleteQuarantineOnceAdmitted, openDataDir } from './data-dir.js';
+import { openDataDir } from './data-dir.js';
 import { DiskProbe } from './disk-probe.js';
 import { DiskReserve } from './disk-reserve.js';
 import { loadFences, saveFence } from './fence-files.js';
@@ -39,6 +39,7 @@ import { type Identity, saveIdentity, savePeersUnlessDiskFull } from './identity
 import { Lifecycle } from './lifecycle.js';
 import { listenClients, listenPeers } from './listeners.js';
 import type { NodeSetup } from './node-options.js';
+import { deleteQuarantineOnceAdmitted } from './quarantine.js';
 import { Supervisor } from './supervisor.js';
 import { createNodeClock, systemBusyMs, systemClock, systemRandom } from './system-ports.js';
 

@@ -1,5 +1,5 @@
 /** Opening the data directory of a drained node. */
-import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { beforeEach, expect, it, onTestFinished, vi } from 'vitest';
@@ -7,6 +7,7 @@ import type { NodeConfig } from '../../../src/kv/config/config.js';
 import { openDataDir } from '../../../src/kv/node/data-dir.js';
 import { saveFence } from '../../../src/kv/node/fence-files.js';
 import { newIncarnation, saveIdentity } from '../../../src/kv/node/identity.js';
+import { quarantineFiles } from '../../../src/kv/node/quarantine.js';
 import * as logStorage from '../../../src/raft/log/worker-log-storage.js';
 import { workerUrl } from '../../raft/log/bundled-worker.js';
 
@@ -45,6 +46,28 @@ it.each([0, 1, 2, 3])('becomes a new incarnation after a crash that followed %d 
   const second = await open();
   await second.wal.close();
   expect(second.identity).toEqual({ ...first.identity, clusterId: 'c1' });
+});
+
+it('does not resume an incarnation whose files were partly quarantined, even if its log opens', async () => {
+  const { dataDir, open, old, wal } = await drainedDirectory();
+  await wal.close();
+  rmSync(join(dataDir, `drained-${old.incarnation}`));
+  const obstacle = join(dataDir, 'quarantine', old.incarnation, 'log/0000000001.wal');
+  mkdirSync(obstacle, { recursive: true });
+  expect(() => quarantineFiles(dataDir, old, false)).toThrow('EISDIR');
+  rmSync(obstacle, { recursive: true });
+  const opened = await open();
+  await opened.wal.close();
+  expect(opened.identity.incarnation).not.toBe(old.incarnation);
+});
+
+it.each(['log', 'state'])('changes nothing while %s is a link to a missing directory', async (part) => {
+  const { dataDir, open, wal } = await drainedDirectory();
+  await wal.close();
+  rmSync(join(dataDir, part), { recursive: true });
+  symlinkSync(join(dataDir, 'unmounted'), join(dataDir, part));
+  await expect(open()).rejects.toThrow('mount its volume');
+  expect(existsSync(join(dataDir, 'quarantine'))).toBe(false);
 });
 
 it('changes nothing while the drained node is still running', async () => {
