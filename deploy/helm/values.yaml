@@ -72,6 +72,11 @@ resources:
   requests: { cpu: 500m, memory: 2Gi }
   limits: { memory: 2Gi }
 
+# Where a pod finds its topology.kubernetes.io/zone, by which the replicas of a shard are kept apart.
+#   pod:  in its own label, which Kubernetes sets from 1.35 on. This needs no permission.
+#   node: in the label of its Kubernetes node. The chart creates a ClusterRole that may get nodes.
+#   auto: `pod` from Kubernetes 1.35 on, otherwise `node`.
+zoneFrom: auto
 # Spreads the pods over each topology key: DoNotSchedule requires it, ScheduleAnyway prefers it.
 topologySpread:
   kubernetes.io/hostname: ScheduleAnyway

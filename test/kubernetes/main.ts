@@ -61,6 +61,7 @@ async function runInContext(context: string): Promise<number> {
   try {
     await release.install(flags.image, logDir);
     await release.whenHealthy(3);
+    await release.whenLabelled();
     report(current, []);
     for (const name of flags.steps) {
       current = name;

@@ -15,7 +15,8 @@ const TIMEOUT = `--timeout=${WAIT_MS}ms`;
 const POLL_MS = 2_000;
 
 interface Pod {
-  metadata: { name: string; uid: string; deletionTimestamp?: string };
+  metadata: { name: string; uid: string; labels: Record<string, string>; deletionTimestamp?: string };
+  spec: { nodeName: string };
   status: { containerStatuses?: { ready: boolean; restartCount: number }[] };
 }
 
@@ -114,6 +115,19 @@ export class Release {
     await until(`a healthy cluster of ${count} nodes`, WAIT_MS, probe, POLL_MS);
   }
 
+  /** Waits until each pod has the name and the zone, if any, of its Kubernetes node as its labels. */
+  async whenLabelled(): Promise<void> {
+    for (const { metadata, spec } of await this.pods()) {
+      const node = JSON.parse(await this.kubectl('get', 'node', spec.nodeName, '--output=json'));
+      const zone = node.metadata.labels['topology.kubernetes.io/zone'];
+      const probe = async (): Promise<boolean> =>
+        (await this.status()).nodes.some(
+          ({ id, labels }) => id === metadata.name && labels['host'] === spec.nodeName && labels['zone'] === zone,
+        );
+      await until(`${metadata.name} to be in zone ${zone}`, WAIT_MS, probe, POLL_MS);
+    }
+  }
+
   /** Sends a command to `writer.ts` and returns its result. */
   async writer<C extends keyof Commands>(command: C): Promise<Awaited<ReturnType<Commands[C]>>> {
     this.#writer!.input.write(`${command}\n`);
@@ -194,9 +208,15 @@ export class Release {
     return performance.now() - startMs;
   }
 
-  /** Deletes the namespace with its volumes. */
+  /** Deletes the namespace with its volumes, and the cluster role that a failed run leaves. */
   async close(): Promise<void> {
     for (const child of this.#children) child.kill();
+    await this.kubectl(
+      'delete',
+      'clusterrole,clusterrolebinding',
+      `quorate-zone.${this.namespace}`,
+      '--ignore-not-found',
+    );
     await this.kubectl('delete', 'namespace', this.namespace, '--ignore-not-found', '--wait=false');
   }
 }

@@ -36,6 +36,22 @@ export const STEPS = {
     },
   },
 
+  /** Before Kubernetes 1.35, the first upgrade leaves the pods without a zone, like an installation of 0.4.0. */
+  zone: {
+    async run(release, size) {
+      await release.upgrade('--set=zoneFrom=pod');
+      await release.whenHealthy(size);
+      const zones = (await release.pods()).map(({ metadata }) => metadata.labels['topology.kubernetes.io/zone']);
+      assert.deepEqual(
+        (await release.status()).nodes.map(({ labels }) => labels['zone']),
+        zones,
+      );
+      await release.upgrade('--set=zoneFrom=node');
+      await release.whenHealthy(size);
+      await release.whenLabelled();
+    },
+  },
+
   /** Only the disruption budget separates the evictions, as when the hosts are upgraded. */
   evict: {
     async run(release, size) {

@@ -38,6 +38,12 @@ labels:
 {{ if (.Values.redis).enabled }}true{{ end }}
 {{- end }}
 
+{{/* Empty unless the pods read their zone from the API server. From 1.35 on, Kubernetes copies it to a pod's labels. */}}
+{{- define "quorate.readsNode" -}}
+{{- $from := .Values.zoneFrom | default "auto" -}}
+{{ if or (eq $from "node") (and (eq $from "auto") (semverCompare "<1.35.0-0" .Capabilities.KubeVersion.Version)) }}true{{ end }}
+{{- end }}
+
 {{/* The Secret that has ca.crt. */}}
 {{- define "quorate.caSecret" -}}
 {{ coalesce .Values.tls.nodeSecret .Values.tls.caSecret (print (include "quorate.name" .) "-ca") }}

@@ -9,6 +9,14 @@
 {{- $autoSplit := .Values.bootstrap.autoSplit | default "off" }}
 {{- $defaults := (.Values.config).defaults | default dict }}
 {{- $preStopSeconds := 5 }}
+{{- $readsNode := include "quorate.readsNode" . }}
+{{- $zoneFile := "/var/lib/quorate/kubernetes-zone" }}
+{{- /* The scheduler ignores all preferred spread constraints on a node that lacks one of their keys, such as the zone. */}}
+{{- $affinity := deepCopy (.Values.affinity | default dict) }}
+{{- if and (get (.Values.topologySpread | default dict) "kubernetes.io/hostname") (not (hasKey $affinity "podAntiAffinity")) }}
+  {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (include "quorate.selector" . | fromYaml)) }}
+  {{- $_ := set $affinity "podAntiAffinity" (dict "preferredDuringSchedulingIgnoredDuringExecution" (list (dict "weight" 100 "podAffinityTerm" $term))) }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -39,7 +47,7 @@ spec:
       {{- include "quorate.pod" . | nindent 6 }}
       terminationGracePeriodSeconds: {{ $graceSeconds }}
       priorityClassName: {{ .Values.priorityClassName | quote }}
-      affinity: {{ toJson .Values.affinity }}
+      affinity: {{ toJson $affinity }}
       topologySpreadConstraints:
         {{- range $key, $action := .Values.topologySpread }}
         - topologyKey: {{ $key }}
@@ -49,10 +57,32 @@ spec:
             matchLabels:
               {{- include "quorate.selector" $ | nindent 14 }}
         {{- end }}
+      {{- if $readsNode }}
+      serviceAccountName: {{ $name }}-zone
+      # Kubernetes would fill in this alias itself. A rollback would then leave it behind, naming a deleted account.
+      serviceAccount: {{ $name }}-zone
+      {{- end }}
+      {{- if or $readsNode $issuesCertificate }}
+      initContainers:
+      {{- end }}
+      {{- if $readsNode }}
+        # Only this container has a token for the API server.
+        - name: zone
+          {{- include "quorate.container" . | nindent 10 }}
+          command: [node, --input-type=module, --eval, {{ .Files.Get "read-zone.mjs" | toJson }}]
+          env:
+            - { name: HOST_NAME, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }
+            - { name: NODE_EXTRA_CA_CERTS, value: /etc/quorate/kube-api/ca.crt }
+            - { name: TOKEN_FILE, value: /etc/quorate/kube-api/token }
+            - { name: ZONE_FILE, value: {{ $zoneFile }} }
+          resources: {{ toJson .Values.resources }}
+          volumeMounts:
+            - { name: data, mountPath: /var/lib/quorate }
+            - { name: kube-api, mountPath: /etc/quorate/kube-api }
+      {{- end }}
       {{- if $issuesCertificate }}
       {{- $service := include "quorate.serviceHost" . }}
       {{- $hosts := list $podHost $name (trimSuffix ".svc" $service) $service (print $service "." .Values.clusterDomain) }}
-      initContainers:
         # Gives each new pod its own key and certificate. Only this container sees the CA's key.
         - name: certificate
           {{- include "quorate.container" . | nindent 10 }}
@@ -73,14 +103,25 @@ spec:
       containers:
         - name: quorate
           {{- include "quorate.container" . | nindent 10 }}
+          {{- if $readsNode }}
+          # Fills in the zone, unless the pod's own label or `env` has set it.
+          command:
+            - sh
+            - -c
+            - |
+              case $QUORATE_LABELS in *zone=) QUORATE_LABELS=$QUORATE_LABELS`cat {{ $zoneFile }} 2> /dev/null` ;; esac
+              exec quorate "$@"
+            - sh
+          {{- end }}
           args: [node]
           env:
+            - { name: ZONE, valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } } }
             - { name: HOST_NAME, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }
             - { name: QUORATE_ID, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: QUORATE_CONFIG, value: /etc/quorate/config/node.yaml }
             - { name: QUORATE_ADVERTISE_HTTP, value: "{{ $podHost }}:7001" }
             - { name: QUORATE_ADVERTISE_PEER, value: "{{ $podHost }}:7101" }
-            - { name: QUORATE_LABELS, value: host=$(HOST_NAME) }
+            - { name: QUORATE_LABELS, value: "host=$(HOST_NAME),zone=$(ZONE)" }
             # Not in the ConfigMap: during an upgrade, pods of the previous version read it and reject unknown settings.
             {{- if not (.Values.config).shutdown }}
             - { name: QUORATE_SHUTDOWN_GRACE_MS, value: "{{ sub $graceSeconds $preStopSeconds | mul 1000 }}" }
@@ -135,6 +176,13 @@ spec:
             - { name: certs, mountPath: /etc/quorate/certs, readOnly: true }
             {{- end }}
       volumes:
+        {{- if $readsNode }}
+        - name: kube-api
+          projected:
+            sources:
+              - serviceAccountToken: { path: token }
+              - configMap: { name: kube-root-ca.crt }
+        {{- end }}
         - { name: config, configMap: { name: {{ $name }} } }
         {{- if not .Values.insecure }}
         {{- include "quorate.accessVolume" . | nindent 8 }}

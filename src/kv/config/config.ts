@@ -191,7 +191,8 @@ function toNodeConfig(checked: CheckedConfig): NodeConfig {
     dataDir: checked.data_dir,
     listen,
     advertise: { http: checked.advertise.http ?? listen.http, peer: checked.advertise.peer ?? listen.peer },
-    labels: checked.labels,
+    // A template such as `zone=$(ZONE)` gives an empty value where there are no zones, which must not count as a zone.
+    labels: Object.fromEntries(Object.entries(checked.labels).filter(([, value]) => value !== '')),
     ...membershipOf(checked),
     tls: tlsFilesOf(checked),
     memoryBytes: checked.memory,

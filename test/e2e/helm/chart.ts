@@ -48,8 +48,10 @@ export const helm = (args: readonly string[], values: object): string =>
     stdio: 'pipe',
   });
 
-export const render = (values: object = {}): Manifest[] =>
-  parseAllDocuments(helm(['template', 'quorate'], values), { version: '1.1' }).map((document) => document.toJS());
+export const render = (values: object = {}, kubeVersion = '1.35.0'): Manifest[] =>
+  parseAllDocuments(helm(['template', 'quorate', `--kube-version=${kubeVersion}`], values), { version: '1.1' }).map(
+    (document) => document.toJS(),
+  );
 
 export function find(manifests: readonly Manifest[], kind: string, name = 'quorate'): Manifest {
   const found = manifests.find((manifest) => manifest.kind === kind && manifest.metadata.name === name);

@@ -33,6 +33,7 @@ const status = async (): Promise<ClusterView> => JSON.parse(await pod(2).exec(['
 async function startPod(ordinal: number): Promise<void> {
   const { serviceName, template } = find(manifests, 'StatefulSet').spec;
   const started = new LocalPod(dir, manifests, `quorate-${ordinal}`, template.spec);
+  if (ordinal === 3) started.zone = 'b';
   pods.set(ordinal, started);
   await started.start();
   await started.untilPasses('livenessProbe', WAIT_MS);
@@ -67,6 +68,8 @@ describe('a release', () => {
     upgrade({ replicaCount: 4 });
     await startPod(3);
     expect(await pod(3).exec(['get', 'greeting'])).toBe('hello');
+    const labels = async () => (await status()).nodes.slice(2).map((node) => node.labels);
+    await expect.poll(labels, { timeout: WAIT_MS }).toEqual([{ host: 'worker' }, { host: 'worker', zone: 'b' }]);
     await until('a replica on the new pod', WAIT_MS, () => hasReplica(pod(3)), 1_000);
   });
 

@@ -32,6 +32,8 @@ export class LocalPod {
   readonly name: string;
   /** Stands for the pod's persistent volume, and is the same for all pods of one name. */
   readonly claim: string;
+  /** The pod's zone label, or an empty string. Set it before the start. */
+  zone = '';
   readonly #manifests: readonly Manifest[];
   readonly #spec: PodSpec;
   readonly #dir: string;
@@ -154,7 +156,11 @@ export class LocalPod {
 
   #command(container: Container, args: readonly string[]) {
     // All pods share a host, as on a development cluster.
-    const fields: Record<string, string> = { 'metadata.name': this.name, 'spec.nodeName': 'worker' };
+    const fields: Record<string, string> = {
+      'metadata.name': this.name,
+      'spec.nodeName': 'worker',
+      "metadata.labels['topology.kubernetes.io/zone']": this.zone,
+    };
     const env: NodeJS.ProcessEnv = { ...nodeEnvironment(), POD_IP: this.ip, DNS_RECORDS: this.#dnsRecords };
     const expand = (text: string) => this.#localize(text).replace(/\$\((\w+)\)/g, (all, name) => env[name] ?? all);
     for (const { name, value = '', valueFrom } of container.env) {

@@ -9,10 +9,11 @@ import { temporaryDirectory } from '../../support/temporary-directory.js';
 import { CHART, type Manifest } from './chart.js';
 
 const KINDS = {
-  v1: ['ConfigMap', 'Secret', 'Service'],
+  v1: ['ConfigMap', 'Secret', 'Service', 'ServiceAccount'],
   'apps/v1': ['Deployment', 'StatefulSet'],
   'batch/v1': ['CronJob', 'Job'],
   'policy/v1': ['PodDisruptionBudget'],
+  'rbac.authorization.k8s.io/v1': ['ClusterRole', 'ClusterRoleBinding'],
 };
 const FLAGS = ['--is-upgrade', '--dry-run=server', '--disable-openapi-validation', '--kubeconfig=/dev/null'];
 
@@ -22,7 +23,7 @@ const resourceOf = (kind: string): string => `${kind.toLowerCase()}s`;
 
 /** Returns the discovery documents and the objects by their paths. */
 function responsesFor(existing: readonly Existing[]): Map<string, object> {
-  const groups = ['apps', 'batch', 'policy'].map((name) => ({
+  const groups = ['apps', 'batch', 'policy', 'rbac.authorization.k8s.io'].map((name) => ({
     name,
     versions: [{ groupVersion: `${name}/v1`, version: 'v1' }],
   }));

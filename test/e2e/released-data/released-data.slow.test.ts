@@ -113,7 +113,10 @@ describe.each(readdirSync(FIXTURES).filter((name) => name.startsWith('data-')))(
   async function start(options: LocalClusterOptions) {
     const shift = `const{now}=Date;Date.now=()=>now()+(${facts.stoppedMs - Date.now()})`;
     const clock = { NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(shift)}` };
-    const started = await startFixtureCluster({ ...options, launch: () => ({ environment: clock }) });
+    const started = await startFixtureCluster({
+      ...options,
+      launch: (id) => ({ environment: { ...clock, ...options.launch?.(id).environment } }),
+    });
     onTestFinished(started.close);
     const env = { ...started.cluster.environment, ...clock, QUORATE_TOKEN: ROOT_TOKEN };
     async function quorate(...args: string[]): Promise<void> {
@@ -163,6 +166,23 @@ describe.each(readdirSync(FIXTURES).filter((name) => name.startsWith('data-')))(
     await cluster.whenReady(await cluster.join(DRAINED.reusable));
     const rejected = await cluster.join(DRAINED.permanent);
     await expect.poll(() => cluster.logOf(rejected), { timeout: 60_000 }).toContain('was removed from this cluster');
+  });
+
+  it('lets each node gain, change and lose its zone at a restart', async () => {
+    const zones: Record<string, string> = { n1: 'a', n2: 'b', n3: '' };
+    const { cluster, client } = await start({
+      prepare: ({ id, dataDir }) => execFileSync('tar', ['-xzf', join(directory, `${id}.tar.gz`), '-C', dataDir]),
+      launch: (id) => ({ environment: { QUORATE_LABELS: `zone=${zones[id]}` } }),
+    });
+    const labels = async () => (await client.map()).nodes.map((node) => node.labels);
+    await expect.poll(labels, { timeout: 60_000 }).toEqual([{ zone: 'a' }, { zone: 'b' }, {}]);
+    Object.assign(zones, { n1: '', n2: 'a', n3: 'c' });
+    for (const node of cluster.nodes) {
+      await cluster.kill(node);
+      cluster.startNode(node);
+      await cluster.whenReady(node);
+    }
+    await expect.poll(labels, { timeout: 60_000 }).toEqual([{}, { zone: 'a' }, { zone: 'c' }]);
   });
 
   it.each(PHASES.filter((phase) => facts[phase].level2))('restores the point after the %s writes', async (phase) => {
