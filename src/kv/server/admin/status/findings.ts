@@ -96,9 +96,10 @@ function about(code: FindingCode, subjects: readonly (GroupId | NodeId)[], predi
 const inSeconds = (ms: number): string => formatDuration(Math.round(ms / 1_000) * 1_000);
 
 function* dataFindings({ map, diverged, verification, resharding }: Observation, { diskSpace }: AdminContext) {
-  const replicas = diverged.map(({ group, node }) => `${group} on ${node}`);
-  const risk = `may hold the only copy of acknowledged writes (${diverged[0]?.cause})`;
-  yield* about('replica_diverged', replicas, `has|have diverged and ${risk}: see docs/runbooks/diverged-replica.md`);
+  for (const { group, node, cause } of diverged) {
+    const text = `${group} on ${node} has diverged and may hold the only copy of acknowledged writes (${cause})`;
+    yield findingOf('replica_diverged', `${text}: see docs/runbooks/diverged-replica.md`);
+  }
   if (isRestoring(map)) {
     const { phase } = map.restore!;
     const hint = phase === 'loading' ? "; if it was interrupted, run it again or 'quorate restore --abort'" : '';
