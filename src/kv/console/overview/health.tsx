@@ -28,7 +28,9 @@ export function Health() {
         <Icon name={tone} />
         <div>
           <strong>{sentence(headline)}</strong>
-          <p>{details.map((detail) => `${sentence(detail)}. `)}</p>
+          {details.map((detail) => (
+            <p key={detail}>{sentence(detail)}.</p>
+          ))}
           {[...missing].slice(0, 3).map((line) => (
             <p key={line}>{line}.</p>
           ))}
