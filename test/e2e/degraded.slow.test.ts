@@ -156,7 +156,7 @@ describe.skipIf(!HAS_GCC)('a node with a stalled disk (needs gcc)', () => {
 
     it('ends if its event loop hangs in a sync', async () => {
       const log = await logUntilExit(cluster.node('n3'), 'node.json', () => cluster.join('n4'));
-      expect(log).toContain('blocked for 8000 ms');
+      expect(log).toContain('blocked for 8000 ms, probably by a stalled disk');
     });
   });
 });

@@ -1,11 +1,13 @@
 /**
- * Ends a node whose disk hangs. It uses SIGKILL, because `process.exit` waits for all threads, including one that is
- * stuck in a system call.
+ * Ends a node whose disk or event loop hangs. It uses SIGKILL, because `process.exit` waits for all threads, including
+ * one that is stuck in a system call.
  */
 import { Worker } from 'node:worker_threads';
 
 const MIN_BEAT_MS = 250;
 const BEATS_PER_TIMEOUT = 20;
+/** A blocked process that still uses this share of a processor is computing, and not waiting for its disk. */
+const MIN_BUSY_SHARE = 0.1;
 
 export const killProcess = (): void => void process.kill(process.pid, 'SIGKILL');
 
@@ -16,8 +18,15 @@ export const killProcess = (): void => void process.kill(process.pid, 'SIGKILL')
 const WATCHDOG = `
 const { beats, limit, beatMs, message } = require('node:worker_threads').workerData;
 const sleep = (ms) => Atomics.wait(beats, 1, 0, ms);
-for (let missed = 0; missed < limit; sleep(beatMs)) missed = Atomics.exchange(beats, 0, 0) === 0 ? missed + 1 : 0;
-require('node:fs').write(2, message, () => {});
+let usage = process.cpuUsage();
+for (let missed = 0; missed < limit; sleep(beatMs)) {
+  missed = Atomics.exchange(beats, 0, 0) === 0 ? missed + 1 : 0;
+  // Only the second half is measured, because other threads finish their work during the first.
+  if (missed <= limit / 2) usage = process.cpuUsage();
+}
+const isBusy = process.cpuUsage(usage).user / 1000 > ${MIN_BUSY_SHARE} * beatMs * limit / 2;
+const cause = isBusy ? ' by a computation; please report this bug' : ', probably by a stalled disk';
+require('node:fs').write(2, message + cause + '\\n', () => {});
 sleep(${MIN_BEAT_MS});
 process.kill(process.pid, 'SIGKILL');
 `;
@@ -28,7 +37,7 @@ process.kill(process.pid, 'SIGKILL');
  */
 export function startWatchdog(node: string, timeoutMs: number): void {
   const beats = new Int32Array(new SharedArrayBuffer(8));
-  const message = `quorate: node ${node} failed: blocked for ${timeoutMs} ms, probably by a stalled disk\n`;
+  const message = `quorate: node ${node} failed: blocked for ${timeoutMs} ms`;
   const beatMs = Math.max(MIN_BEAT_MS, timeoutMs / BEATS_PER_TIMEOUT);
   const workerData = { beats, limit: timeoutMs / beatMs, beatMs, message };
   setInterval(() => Atomics.store(beats, 0, 1), beatMs).unref();
