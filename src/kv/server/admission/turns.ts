@@ -12,10 +12,14 @@ const RECENT_MS = 20;
 const MAX_DEBT_MS = 100;
 /** The quantum that all connections without a token share. Several TLS handshakes fit in it. */
 const ANONYMOUS_MS = 2;
+/** Work cannot be interrupted, so each client may overrun its quantum. Once a turn is this long, all others wait. */
+const MAX_TURN_MS = 100;
 
 export class TurnScheduler {
   /** For connections that have not sent a token yet. It carries no debt over, which would delay every new client. */
   readonly anonymous: Turns = new Turns(this, ANONYMOUS_MS);
+  /** The time that all clients have spent in this turn. */
+  spentMs = 0;
   /** One callback for each client that has debt or waiting work. */
   #due: (() => void)[] = [];
   /** The number of clients whose callbacks are being run. */
@@ -23,6 +27,10 @@ export class TurnScheduler {
   /** The last two clients that ran without waiting, the most recent first. */
   readonly #light: [Turns | null, Turns | null] = [null, null];
   #nowMs = 0;
+
+  get isTurnOver(): boolean {
+    return this.spentMs >= MAX_TURN_MS;
+  }
 
   quantumOf(turns: Turns): number {
     if (turns === this.anonymous) return ANONYMOUS_MS;
@@ -48,6 +56,7 @@ export class TurnScheduler {
   readonly #beginTurn = (): void => {
     this.#nowMs = performance.now();
     if (this.anonymous.isActive) this.anonymous.ranMs = this.#nowMs;
+    this.spentMs = 0;
     const due = this.#due;
     this.#due = [];
     this.#running = due.length;
@@ -69,6 +78,15 @@ export class Turns extends TurnBudget {
 
   protected override get quantumMs(): number {
     return this.#scheduler.quantumOf(this);
+  }
+
+  override get hasTime(): boolean {
+    return super.hasTime && !this.#scheduler.isTurnOver;
+  }
+
+  override spend(ms: number): void {
+    this.#scheduler.spentMs += ms;
+    super.spend(ms);
   }
 
   /** Returns true if the client has time left and no earlier work waiting. The caller must `spend` what it uses. */

@@ -31,6 +31,12 @@ it('gives clients equal time, whatever the number and cost of their requests', a
   expect(costly.done).toBeGreaterThan(5);
 });
 
+it('does not add up the long work of many clients in one turn, and serves each', async () => {
+  const clients = Array.from({ length: 30 }, () => submit(new Turns(scheduler), 5, 100));
+  for (let turn = 1; turn <= 30; turn++, await nextTurn())
+    expect(clients.map(({ done }) => done)).toEqual(clients.map((_, i) => Number(i < turn)));
+});
+
 it('runs a light client at once, and keeps turns short only while it is active', async () => {
   const heavy = submit(new Turns(scheduler), 1_000, 0.25);
   expect(submit(new Turns(scheduler), 1, 0.25).done).toBe(1);
