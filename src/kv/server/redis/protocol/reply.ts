@@ -53,7 +53,11 @@ export class CommandError extends Error {
   readonly reply: ErrorReply;
 
   constructor(reply: Bytes | ErrorReply) {
+    // A stack trace would cost far more than the command, and one block can have 100,000 errors.
+    const { stackTraceLimit } = Error;
+    Error.stackTraceLimit = 0;
     super(typeof reply === 'string' ? reply : reply.error);
+    Error.stackTraceLimit = stackTraceLimit;
     this.reply = typeof reply === 'string' ? { error: reply } : reply;
   }
 }
@@ -116,15 +120,35 @@ export function replyBytes(reply: Reply): number {
   return bytes;
 }
 
+const JOINED_ELEMENTS = 1_024;
+
 const bulk = (bytes: Bytes): Bytes => `$${bytes.length}\r\n${bytes}\r\n`;
 
+/** Replaces line breaks with spaces. `replace` would take seconds for millions of them. */
+export function oneLine(text: Bytes): Bytes {
+  if (!/[\r\n]/.test(text)) return text;
+  const bytes = toBuffer(text);
+  for (let at = 0; at < bytes.length; at++) if (bytes[at] === 0x0a || bytes[at] === 0x0d) bytes[at] = 0x20;
+  return bytes.toString('latin1');
+}
+
 /** Errors quote their input, in which a line break would begin another reply. */
-const line = (type: string, text: Bytes): Bytes => `${type}${text.replace(/[\r\n]/g, ' ')}\r\n`;
+const line = (type: string, text: Bytes): Bytes => `${type}${oneLine(text)}\r\n`;
 
 function aggregate(header: string, elements: readonly Reply[], protocol: Protocol): Bytes {
   let bytes = header;
-  for (const element of elements) bytes += encodeReply(element, protocol);
+  // Appending element by element would keep millions of small strings alive, which is several times slower.
+  for (let at = 0; at < elements.length; at += JOINED_ELEMENTS) {
+    const part = elements.length > JOINED_ELEMENTS ? elements.slice(at, at + JOINED_ELEMENTS) : elements;
+    bytes += part.map((element) => encodeReply(element, protocol)).join('');
+  }
   return bytes;
+}
+
+/** Encodes a message in parts, so that its subscribers share the last element in memory instead of each having a copy. */
+export function encodePush(elements: readonly Bytes[], protocol: Protocol): Bytes[] {
+  const head = aggregate(`${protocol === 3 ? '>' : '*'}${elements.length}\r\n`, elements.slice(0, -1), protocol);
+  return [`${head}$${elements.at(-1)!.length}\r\n`, elements.at(-1)!, '\r\n'];
 }
 
 export function encodeReply(reply: Reply, protocol: Protocol): Bytes {

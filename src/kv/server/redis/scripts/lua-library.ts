@@ -108,8 +108,9 @@ const GLOBALS = {
       at = at + 1
       local number = kind:find('[diuoxX]') and tonumber(args[at] or false)
       if not number or (number >= 0 and number < 2^31) then return end
-      args[at] = host('f', options .. kind .. string.format(' %.17g', number))
-      return '%s'
+      local text = host('f', options .. kind .. string.format(' %.17g', number))
+      args[at] = text or args[at]
+      return text and '%s'
     end)
     return string.format(template, unpack(args, 1, select('#', ...)))
   end

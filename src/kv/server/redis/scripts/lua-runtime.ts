@@ -2,14 +2,15 @@
  * The Lua program that runs scripts, one after another, until the host has no more. It replaces the parts of the
  * engine's environment that differ from Valkey's. The globals are read-only, so a script gets the replacements as local
  * variables, from the real `ARGV` table: see `prepareSource`. It calls the host through the engine's `redis.pcall`,
- * with a letter that says what for: see `LuaSession`.
+ * with a secret and a letter that says what for: see `LuaSession.serve`.
  */
 
 /** The source is compiled for each request to the worker, so it is kept short. */
 export const compact = (source: TemplateStringsArray): string => source.raw[0]!.replace(/^ *(--.*\n)?/gm, '');
 
 export const RUNTIME = compact`
-local env, native, host = ARGV, redis, redis.pcall
+local env, native, send, secret = ARGV, redis, redis.pcall, table.remove(ARGV)
+local function host(request, ...) return send(secret .. request, ...) end
 local type, pcall, error, rawget, select, unpack, next, tostring = type, pcall, error, rawget, select, unpack, next, tostring
 local format, concat = string.format, table.concat
 

@@ -1,6 +1,6 @@
 /** Runs the jobs of one worker request in one run of the Lua runtime, and serves the runtime's calls to the host. */
 
-import { createHash } from 'node:crypto';
+import { createHash, randomUUID } from 'node:crypto';
 import type { ReplyValue } from 'lua-redis-wasm';
 import { databaseWideError, keyword } from '../commands/arguments.js';
 import type { Args, Command } from '../commands/definition.js';
@@ -74,6 +74,8 @@ export class LuaSession {
   readonly invalid: string[] = [];
   /** The protocol that the current script has chosen with `redis.setresp`. */
   protocol: Protocol = 2;
+  /** Marks the runtime's own calls. Only the runtime has it, in a local variable that no script can reach. */
+  readonly secret = randomUUID();
   readonly #jobs: readonly ScriptJob[];
   readonly #mayBegin: () => boolean;
   readonly #compiled = new Set<string>();
@@ -94,12 +96,19 @@ export class LuaSession {
     return this.#steps && stoppedRun(this.#db, this.#index);
   }
 
-  serve([request, ...buffers]: Buffer[]): ReplyValue {
-    const [kind, ...positions] = request!.toString('latin1').split(' ');
+  /**
+   * Serves the engine's `redis.pcall`. A script can reach that function through `_G`, so a call without the secret is
+   * an ordinary command. The other calls are not trusted either, because a script might exploit a bug in the engine.
+   */
+  serve(args: Buffer[]): ReplyValue {
+    const request = args[0]?.toString('latin1');
+    if (!request?.startsWith(this.secret)) return toLua(this.#call(args, []), this.protocol);
+    const buffers = args.slice(1);
+    const [kind, ...positions] = request.slice(this.secret.length).split(' ', args.length);
     if (kind === 'c') return toLua(this.#call(buffers, positions), this.protocol);
     if (kind === 'h') return toBuffer(createHash('sha1').update(buffers[0]!).digest('hex'));
     const text = buffers[0]!.toString('latin1');
-    if (kind === 'f') return toBuffer(formatInteger(text));
+    if (kind === 'f') return toLua(formatInteger(text), 2);
     if (kind === 'p') return toBuffer(prepareSource(text));
     if (kind === 'l') return LIBRARY.has(text) ? toBuffer(LIBRARY.get(text)!) : null;
     return this.#next(kind === 'n' ? null : this.#replyOf(kind!, text));
@@ -139,7 +148,12 @@ export class LuaSession {
     }
     this.#compiled.add(sha);
     if (outcome === 'k') return sha;
-    if (outcome === 'r') return decodeResult(text, this.protocol);
+    if (outcome === 'r') {
+      const reply = decodeResult(text, this.protocol, this.#db.costBytesMax);
+      // A status ends at its first NUL, but keeps the whole text in memory.
+      this.#db.costBytes += Math.max(0, text.length - replyBytes(reply));
+      return reply;
+    }
     if (outcome === 'e')
       return { error: text.replace(MISSING_GLOBAL, "Script attempted to access nonexistent global variable '$1'") };
     // The result is too large. Charging for it fails the step.

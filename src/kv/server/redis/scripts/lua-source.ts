@@ -18,6 +18,8 @@ const KEYWORD =
   /^(and|break|do|else|elseif|end|false|for|function|if|in|local|nil|not|or|repeat|return|then|true|until|while)$/;
 /** After these, `name =` declares a variable or a field. */
 const BEFORE_DECLARATION = ['local', 'for', ',', ';', '{'];
+/** Limits the open brackets and insertions, each of which takes far more memory than its source. */
+const MAX_RECORDS = 400_000;
 
 /** A name or a parenthesis with its suffixes so far, such as `a.b(c)[d]`. */
 interface Expression {
@@ -40,6 +42,7 @@ class Rewriter {
   #previousAt = 0;
 
   add(lexeme: string, at: number): void {
+    if (this.#open.length + this.insertions.length > MAX_RECORDS) throw new Error('not enough memory');
     if (/^[A-Za-z_]/.test(lexeme) && !KEYWORD.test(lexeme)) this.#addName(lexeme, at);
     else if (/^[([{]$/.test(lexeme)) this.#addOpening(lexeme, at);
     else if (/^[)\]}]$/.test(lexeme)) this.#addClosing(at);

@@ -3,12 +3,15 @@
 import type { ReplyValue } from 'lua-redis-wasm';
 import { untilNul } from '../commands/arguments.js';
 import { formatNumber } from '../protocol/double.js';
-import { type Bytes, type Protocol, type Reply, toBuffer } from '../protocol/reply.js';
+import { type Bytes, ELEMENT_BYTES, oneLine, type Protocol, type Reply, toBuffer } from '../protocol/reply.js';
 
 const RADIXES: Record<string, { radix: number; prefix: string }> = {
   o: { radix: 8, prefix: '0' },
   x: { radix: 16, prefix: '0x' },
 };
+const INTEGER_FORMAT = /^([-+ #0]{0,5})(\d{0,2})(\.\d{0,2})?([diuoxX]) (.{1,32})$/;
+/** Just above the depth at which the runtime cuts a result off. */
+const MAX_DEPTH = 512;
 
 /** Parses what `%.17g` prints. */
 export const parseNumber = (text: string): number => Number(text.replace('inf', 'Infinity'));
@@ -20,11 +23,12 @@ function toInteger(value: number): number | bigint {
 }
 
 /**
- * Formats an integer like `printf` with a 64-bit `long`.
+ * Formats an integer like `printf` with a 64-bit `long`. Returns null for a format that Lua rejects.
  * @param request the flags, width, precision and conversion, then a space and the number
  */
-export function formatInteger(request: string): Bytes {
-  const [, flags = '', width, precision, kind = '', number] = /^([-+ #0]*)(\d*)(\.\d*)?\d*(.) (.*)/.exec(request)!;
+export function formatInteger(request: string): Bytes | null {
+  const [, flags = '', width, precision, kind, number] = INTEGER_FORMAT.exec(request) ?? [];
+  if (kind === undefined) return null;
   const [value, isSigned] = [parseNumber(number!), 'di'.includes(kind)];
   const cast = !isSigned && value >= 2 ** 63 && value < 2 ** 64 ? BigInt(value) : BigInt(toInteger(value));
   const magnitude = isSigned ? (cast < 0n ? -cast : cast) : BigInt.asUintN(64, cast);
@@ -41,23 +45,29 @@ export function formatInteger(request: string): Bytes {
 /**
  * Decodes the text in which the runtime passes a script's result.
  * @param protocol as the script has set it
+ * @throws Error if the text is malformed, or the result exceeds `maxBytes`
  */
-export function decodeResult(encoded: Bytes, protocol: Protocol): Reply {
-  let at = 0;
+export function decodeResult(encoded: Bytes, protocol: Protocol, maxBytes: number): Reply {
+  let [at, depth, bytes] = [0, 0, 0];
   const elements = (): Reply[] => {
     const found: Reply[] = [];
+    depth++;
     while (encoded[at] !== '.') found.push(next());
+    depth--;
     at += 2;
     return found;
   };
   const text = (length: string): Bytes => {
-    at += Number(length);
-    return encoded.slice(at - Number(length), at);
+    const found = encoded.slice(at, at + Number(length));
+    at += found.length;
+    bytes += found.length;
+    return found;
   };
   const next = (): Reply => {
     const type = encoded[at];
     const end = encoded.indexOf(':', at + 1);
-    if (end < 0) throw new Error('the result of a script is cut short');
+    bytes += ELEMENT_BYTES;
+    if (end < 0 || depth > MAX_DEPTH || bytes > maxBytes) throw new Error('the result of a script is malformed');
     const number = encoded.slice(at + 1, end);
     at = end + 1;
     switch (type) {
@@ -78,7 +88,7 @@ export function decodeResult(encoded: Bytes, protocol: Protocol): Reply {
       case ',':
         return { double: formatNumber(parseNumber(number)) };
       case '(':
-        return { bigNumber: text(number).replace(/[\r\n]/g, ' ') };
+        return { bigNumber: oneLine(text(number)) };
       case '=': {
         const content = text(number);
         return { format: content.slice(0, 3), verbatim: content.slice(3) };

@@ -8,8 +8,11 @@ const IDLE_MS = 600_000;
 const GRACE_MS = 3_000;
 /** The grace for a new thread. Compiling the engine can take seconds, and a replacement would have to start over. */
 const START_GRACE_MS = 30_000;
-/** A last resort: the limits of a step keep the heap far smaller. The engines' memory is not part of it. */
-const WORKER_LIMITS = { maxYoungGenerationSizeMb: 4, maxOldGenerationSizeMb: 256 };
+/**
+ * One large allocation at a worker's heap limit aborts the whole process, so that limit must be out of reach. It is
+ * several times V8's longest string. The limits of a step and of an engine are what keeps the heap small.
+ */
+const WORKER_LIMITS = { maxYoungGenerationSizeMb: 4, maxOldGenerationSizeMb: 4_096 };
 
 export class ScriptThread {
   readonly #url: URL;

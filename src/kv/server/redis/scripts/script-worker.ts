@@ -53,7 +53,7 @@ const RUNTIME_BYTES = Buffer.from(RUNTIME);
 
 /** The runtime is passed as an argument, so that the engine does not hash it and errors can name it `runtime`. */
 const runRuntime = (engine: LuaEngine): ReplyValue =>
-  engine.evalWithArgs('return loadstring(KEYS[1], "=runtime")()', [RUNTIME_BYTES]);
+  engine.evalWithArgs('return loadstring(KEYS[1], "=runtime")()', [RUNTIME_BYTES], [session.secret]);
 
 const { memoryBytes, enginesMax }: ScriptWorkerData = workerData;
 const wasmBytes = resizeModule(readFileSync(new URL(LuaWasmModule.defaultWasmPath())), memoryBytes);

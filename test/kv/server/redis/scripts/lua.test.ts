@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { afterAll, describe, expect, it } from 'vitest';
 import { encodeReply } from '../../../../../src/kv/server/redis/protocol/reply.js';
+import { decodeResult, formatInteger } from '../../../../../src/kv/server/redis/scripts/lua-values.js';
 import { parseReply } from '../../../../support/resp-client.js';
 import { realThreads, ScriptNode } from './script-node.js';
 
@@ -47,6 +48,20 @@ it('gives each run other random numbers, but the same in each of its rounds', as
   const [first, second] = [await evaluate(source), await evaluate(source)];
   expect([first, second]).toEqual([expect.any(Number), expect.any(Number)]);
   expect(first).not.toBe(second);
+});
+
+it("takes a call of the engine's own function for a command, and not for a request of the runtime", async () => {
+  expect(await evaluate("return rawget(_G, 'redis').pcall('echo', 'a')")).toBe('a');
+  for (const kind of 'cfhplnresxk')
+    expect(await evaluate(`return rawget(_G, 'redis').pcall('${kind}', '5d 1')`)).toEqual(error('Unknown command'));
+  expect(await evaluate("return {rawget(_G, 'ARGV')[1]}")).toEqual([]);
+});
+
+it('rejects malformed output of the engine', async () => {
+  expect(formatInteger('500000000d 1')).toBeNull();
+  expect(await evaluate("return string.format('%9999d', 2^53)")).toEqual(error('invalid format'));
+  for (const text of ['*:$-4:', '*:$NaN:', '*:'.repeat(600) + '.:'.repeat(600), `*:${'_:'.repeat(4_000)}.:`])
+    expect(() => decodeResult(text, 2, 100_000)).toThrow('malformed');
 });
 
 it('cuts a cyclic result off', async () => {
