@@ -30,7 +30,7 @@ export function sessionServices(
   return {
     ...base,
     auth,
-    hub: new Hub(kv),
+    hub: new Hub(kv, monotonicMs, (work) => work()),
     version: 'test',
     sharedScripts: new SharedScripts(new ScriptCache(), kv.peers),
     figures: new ServerFigures(kv, monotonicMs, () => ({ connected_clients: 1 })),

@@ -46,6 +46,6 @@ export interface PeerQueries {
    */
   define<Request, Response>(
     query: { kind: string; request: z.ZodType<Request>; response: z.ZodType<Response>; timeoutMs: number },
-    serve: NoInfer<(request: Request) => Response>,
+    serve: NoInfer<(request: Request) => Response | Promise<Response>>,
   ): (request: Request, to?: readonly string[]) => Promise<(Response | null)[]>;
 }

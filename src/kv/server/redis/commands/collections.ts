@@ -1,5 +1,5 @@
 /** The commands on hashes and sets, and what they share with those on sorted sets. */
-import type { Hash, SortedSet } from '../keyspace/collection.js';
+import { type Hash, memberCost, type SortedSet } from '../keyspace/collection.js';
 import type { Workspace } from '../keyspace/workspace.js';
 import { formatNumber } from '../protocol/double.js';
 import { Glob } from '../protocol/glob.js';
@@ -16,7 +16,7 @@ import {
   syntaxError,
 } from './arguments.js';
 import { type Args, defineCommands, reading, TWO_KEYS, writing } from './definition.js';
-import { addLongDoubles, costOf, longDouble } from './long-double.js';
+import { addLongDoubles, longDouble } from './long-double.js';
 
 /** The types whose members are distinct. */
 type KeyedType = 'hash' | 'set' | 'zset';
@@ -51,8 +51,10 @@ const fieldOf = (db: Workspace, [, key, field]: Args): Bytes | undefined =>
   db.collection(key!, 'hash').items.get(field!);
 
 /** Returns the value or the score of a member that exists. */
-const textOf = (collection: Hash | SortedSet, member: Bytes): Bytes =>
-  collection.type === 'zset' ? formatNumber(collection.items.get(member)!.score) : collection.items.get(member)!;
+function textOf(db: Workspace, collection: Hash | SortedSet, member: Bytes): Bytes {
+  db.charge(memberCost(member));
+  return collection.type === 'zset' ? formatNumber(collection.items.get(member)!.score) : collection.items.get(member)!;
+}
 
 function allMembers(db: Workspace, collection: Hash | SortedSet): Bytes[] {
   db.charge(collection.size / 2);
@@ -100,7 +102,7 @@ export const picking = (name: string, type: KeyedType, valuesOption?: string) =>
     const members = sample(db, collection, count);
     if (option === undefined) return given === undefined ? (members[0] ?? null) : members;
     const typed = (text: Bytes): Reply => (type === 'zset' ? { double: text } : text);
-    return { pairs: members.map((member) => [member, typed(textOf(collection, member))]) };
+    return { pairs: members.map((member) => [member, typed(textOf(db, collection, member))]) };
   });
 
 /** The first call returns everything, as Valkey's does for a small collection. */
@@ -111,9 +113,10 @@ export const scanning = (name: string, type: KeyedType) =>
     if (collection.size === 0) return ['0', []];
     const { pattern, hasValues } = scanOptions(options, type);
     const glob = new Glob(pattern ?? '*');
-    db.charge((collection.bytes * (pattern?.length ?? 0)) / 16);
-    const found = allMembers(db, collection).filter((member) => glob.matches(member));
-    return ['0', hasValues ? found.flatMap((member) => [member, textOf(collection, member)]) : found];
+    db.charge(ELEMENT_BYTES * glob.complexity);
+    const onSteps = (steps: number): void => db.charge(1 + steps / 4);
+    const found = allMembers(db, collection).filter((member) => glob.matches(member, onSteps));
+    return ['0', hasValues ? found.flatMap((member) => [member, textOf(db, collection, member)]) : found];
   });
 
 export const HASH_COMMANDS = defineCommands('hash', [
@@ -139,10 +142,9 @@ export const HASH_COMMANDS = defineCommands('hash', [
     return sum;
   }),
   writing('hincrbyfloat', 4, (db, args) => {
-    const by = longDouble(args[3]!);
+    const by = longDouble(db, args[3]!);
     if (by === 'infinite') throw new CommandError('ERR value is NaN or Infinity');
-    const old = longDouble(fieldOf(db, args) ?? '0', 'ERR hash value is not a float');
-    db.charge(costOf(old) + costOf(by));
+    const old = longDouble(db, fieldOf(db, args) ?? '0', 'ERR hash value is not a float');
     const sum = addLongDoubles(old, by);
     storeField(db, args, sum);
     return sum;

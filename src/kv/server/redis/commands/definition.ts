@@ -68,7 +68,7 @@ export interface NodeServices {
   /** The version of Quorate. */
   readonly version: string;
   readonly figures: Figures;
-  readonly hub: { census(query: CensusQuery): Promise<ReadonlyMap<Bytes, number>> };
+  readonly hub: { census(query: CensusQuery, context: ServeContext): Promise<ReadonlyMap<Bytes, number>> };
 }
 
 export interface ServeContext extends RequestContext {

@@ -2,6 +2,7 @@
  * The arithmetic of INCRBYFLOAT. Valkey computes with the 64-bit significand of an x87 `long double` and prints 17
  * decimals, so 0.1 + 0.2 is 0.3 there. With a JavaScript number, it would be 0.30000000000000004.
  */
+import type { Budget } from '../keyspace/collection.js';
 import { type Bytes, CommandError } from '../protocol/reply.js';
 
 /** A fraction with a positive denominator, or an infinity. */
@@ -13,6 +14,8 @@ const MAX_TEXT_BYTES = 5 * 1_024;
 const SIGNIFICAND_BITS = 64;
 const EXPONENT = { min: -16_445, max: 16_384 } as const;
 const DECIMALS = 17;
+/** The work of parsing and adding an operand, in the unit of `Budget.charge`. An exponent counts as that many digits. */
+const COST = { operand: 768, digit: 32 } as const;
 
 const abs = (value: bigint): bigint => (value < 0n ? -value : value);
 const bitsOf = (value: bigint): number => abs(value).toString(2).length;
@@ -41,7 +44,8 @@ function round(numerator: bigint, denominator: bigint): Exclude<LongDouble, 'inf
 }
 
 /** @throws CommandError with `error` if the text is not a number */
-export function longDouble(text: Bytes, error = 'ERR value is not a valid float'): LongDouble {
+export function longDouble(budget: Budget, text: Bytes, error = 'ERR value is not a valid float'): LongDouble {
+  budget.charge(COST.operand + COST.digit * Math.min(text.length, MAX_TEXT_BYTES));
   if (/^[+-]?inf(?:inity)?$/i.test(text)) return 'infinite';
   const isHexadecimal = text.length < MAX_TEXT_BYTES && HEXADECIMAL.test(text);
   const [, sign, whole = '', fraction = '', exponent = '0'] =
@@ -51,15 +55,12 @@ export function longDouble(text: Bytes, error = 'ERR value is not a valid float'
   const [base, powerPerDigit] = isHexadecimal ? [2n, 4] : [10n, 1];
   const power = digits === 0n ? 0 : Number(exponent) - fraction.length * powerPerDigit;
   if (Math.abs(power) > 2 * MAX_TEXT_BYTES * powerPerDigit) throw new CommandError(error);
+  budget.charge(COST.digit * Math.abs(power));
   const factor = base ** BigInt(Math.abs(power));
   const value = power < 0 ? round(digits, factor) : round(digits * factor, 1n);
   if (value === null) throw new CommandError(error);
   return value;
 }
-
-/** Returns a bound on the work of a sum with this operand, in the unit of `Workspace.charge`. */
-export const costOf = (value: LongDouble): number =>
-  value === 'infinite' ? 0 : 16 * (bitsOf(value.numerator) + bitsOf(value.denominator));
 
 /**
  * Returns the sum as text.

@@ -17,26 +17,34 @@ import {
 
 /** Matching this long takes about half a second. */
 const MAX_MATCH_STEPS = 100_000_000;
+/** Each name has a reply of its own. This is more than a connection can subscribe to. */
+const MAX_NAMES = 50_000;
+
+function namesOf(args: Args): Args {
+  if (args.length - 1 > MAX_NAMES)
+    throw new CommandError(`ERR too many subscriptions: the limit for one command is ${MAX_NAMES}`);
+  return args.slice(1);
+}
 
 const subscribing = (prefix: string, kind: TopicKind): Omit<Command, 'family'>[] => [
   {
     name: `${prefix}subscribe`,
     arity: -2,
-    serve: (session, args, context) => session.subscriber.subscribe(kind, args.slice(1), context),
+    serve: (session, args, context) => session.subscriber.subscribe(kind, namesOf(args), context),
   },
   {
     name: `${prefix}unsubscribe`,
     arity: -1,
     isUnconditional: true,
-    serve: (session, args) => session.subscriber.unsubscribe(kind, args.slice(1)),
+    serve: (session, args) => session.subscriber.unsubscribe(kind, namesOf(args)),
   },
 ];
 
 /** Counts the subscribers on all nodes, as far as the token may read what they have subscribed to. */
-function census({ node, caller }: Session, kind: TopicKind, names: CensusQuery['names']) {
+function census({ node, caller }: Session, kind: TopicKind, names: CensusQuery['names'], context: ServeContext) {
   const error = node.kv.requireLevel(REDIS_LEVEL, 'PUBSUB');
   if (error !== null) throw new CommandError(errorReply(error));
-  return node.hub.census({ kind, names, readable: grantedPrefixes(caller.principal, 'read', REDIS_PREFIX) });
+  return node.hub.census({ kind, names, readable: grantedPrefixes(caller.principal, 'read', REDIS_PREFIX) }, context);
 }
 
 async function channels(
@@ -48,7 +56,7 @@ async function channels(
     throw new CommandError(`ERR unknown subcommand or wrong number of arguments for '${name}'. Try PUBSUB HELP.`);
   const glob = new Glob(pattern);
   const found: Bytes[] = [];
-  const names = [...(await census(session, 'channel', glob.prefix)).keys()];
+  const names = [...(await census(session, 'channel', glob.prefix, context)).keys()];
   if (names.reduce((steps, { length }) => steps + length * glob.complexity, 0) > MAX_MATCH_STEPS)
     throw new CommandError(`ERR pattern too costly for these channels: the limit is ${MAX_MATCH_STEPS} steps`);
   for (const channel of names)
@@ -71,12 +79,16 @@ export const PUBSUB_COMMANDS = defineCommands('pubsub', [
   ...subscribing('', 'channel'),
   ...subscribing('p', 'pattern'),
   { name: 'pubsub|channels', arity: -2, serve: channels },
-  { name: 'pubsub|numpat', arity: 2, serve: async (session) => (await census(session, 'pattern', '')).size },
+  {
+    name: 'pubsub|numpat',
+    arity: 2,
+    serve: async (session, _args, context) => (await census(session, 'pattern', '', context)).size,
+  },
   {
     name: 'pubsub|numsub',
     arity: -2,
-    async serve(session, [, , ...names]) {
-      const counts = await census(session, 'channel', names);
+    async serve(session, [, , ...names], context) {
+      const counts = await census(session, 'channel', names, context);
       return names.flatMap((name) => [name, counts.get(name) ?? 0]);
     },
   },

@@ -1,5 +1,5 @@
 /** Unions, intersections and differences of sets and sorted sets. */
-import { byRank, Hash, type SortedSet, scored } from '../keyspace/collection.js';
+import { byRank, Hash, memberCost, type SortedSet, scored } from '../keyspace/collection.js';
 import type { Workspace } from '../keyspace/workspace.js';
 import { type Bytes, CommandError, ELEMENT_BYTES, type Reply } from '../protocol/reply.js';
 import { atLeast, choice, double, integer, keyCount, keyword, syntaxError } from './arguments.js';
@@ -30,8 +30,8 @@ function combine(
       weight * (input.type === 'zset' ? input.items.get(member)!.score : 1) || 0;
     const adds = i === 0 || operation === 'union';
     const visited = adds || (operation === 'diff' && input.size < result.size) ? input.items : result;
-    db.charge(ELEMENT_BYTES * visited.size);
     for (const member of visited.keys()) {
+      db.charge(memberCost(member));
       const old = result.get(member);
       if (!adds && input.items.has(member) === (operation === 'diff')) result.delete(member);
       else if (old === undefined) result.set(member, scoreOf(member));

@@ -1,8 +1,8 @@
 /** The commands on one sorted set. */
-import { type Scored, SortedSet, scored } from '../keyspace/collection.js';
+import { memberCost, type Scored, SortedSet, scored } from '../keyspace/collection.js';
 import type { Workspace } from '../keyspace/workspace.js';
 import { formatNumber, parseDouble } from '../protocol/double.js';
-import { type Bytes, CommandError, ELEMENT_BYTES, NULL_ARRAY, type Reply } from '../protocol/reply.js';
+import { type Bytes, CommandError, NULL_ARRAY, type Reply } from '../protocol/reply.js';
 import {
   arityError,
   atLeast,
@@ -34,7 +34,7 @@ export const rankedReply = (entries: readonly Scored[], hasScores: boolean): Rep
 /** Replaces a key with a sorted set of distinct members, and returns their number. */
 export function storeRanked(db: Workspace, key: Bytes, entries: readonly Scored[]): number {
   const set = new SortedSet();
-  db.charge(ELEMENT_BYTES * entries.length);
+  for (const { member } of entries) db.charge(memberCost(member));
   set.put(db, entries);
   db.set(key, set, null);
   return set.size;
@@ -135,6 +135,7 @@ function add(db: Workspace, args: Args, implied: readonly string[] = []): Reply 
   const changed = new Map<Bytes, Scored>();
   let [counted, score] = [0, null as number | null];
   for (const [value, member] of given) {
+    db.progress(memberCost(member));
     const old = (changed.get(member) ?? set.items.get(member))?.score;
     score = nextScore(options, old, value);
     if (score === null || score === old) continue;

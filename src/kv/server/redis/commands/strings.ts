@@ -25,7 +25,7 @@ import {
   type TimeUnit,
 } from './arguments.js';
 import { ALL_KEYS, type Args, type Command, type DirectCall, defineCommands } from './definition.js';
-import { addLongDoubles, costOf, longDouble } from './long-double.js';
+import { addLongDoubles, longDouble } from './long-double.js';
 
 const PAIRS = { first: 1, last: -1, step: 2 };
 const CONDITIONS = {
@@ -243,9 +243,7 @@ export const STRING_COMMANDS = defineCommands('string', [
     arity: 3,
     access: 'readwrite',
     run(db, [, key, amount]) {
-      const [old, by] = [longDouble(db.string(key!) ?? '0'), longDouble(amount!)];
-      db.charge(costOf(old) + costOf(by));
-      const sum = addLongDoubles(old, by);
+      const sum = addLongDoubles(longDouble(db, db.string(key!) ?? '0'), longDouble(db, amount!));
       db.update(key!, sum);
       return sum;
     },

@@ -1,6 +1,6 @@
 /** Collects commands into a step: a single one, or those between MULTI and EXEC. */
 import type { Principal, Requirement } from '../../../api/auth/access.js';
-import { MAX_STEP_KEYS } from '../../../api/limits/cluster-limits.js';
+import { MAX_KEY_BYTES, MAX_STEP_KEYS } from '../../../api/limits/cluster-limits.js';
 import { databaseNumber, databaseWideError } from '../commands/arguments.js';
 import { type Args, type Command, keysOf } from '../commands/definition.js';
 import { requirementsFor } from '../keyspace/grants.js';
@@ -32,6 +32,8 @@ export const isDeletion = (name: string | undefined): boolean => name === 'del' 
 /** @throws CommandError if it has too many keys, or one that is too long */
 export function callOf(command: Command, args: Args, database: number, scripts: SessionScripts): Call {
   const keys = keysOf(command, args);
+  // Reject a key that is too long first, because a set of very long strings takes quadratic time.
+  for (const key of keys) if (key.length > MAX_KEY_BYTES) nameOf(database, key);
   const distinct = keys.length > 1 ? [...new Set(keys)] : keys;
   if (!isDeletion(command.name)) checkKeyCount(distinct.length, command.access === 'readwrite');
   const bytes = args.reduce((sum, arg) => sum + arg.length + ELEMENT_BYTES, 0);
@@ -44,8 +46,13 @@ export function callOf(command: Command, args: Args, database: number, scripts: 
 export const requirementsOf = ({ command, names }: Call, principal: Principal | null): Requirement[] =>
   requirementsFor(principal, command.access!, names);
 
-/** @param watched null unless it is a block */
-export function stepOf(database: number, calls: readonly Call[], watched: Step['watched']): Step {
+/** Only a block has `watched` and `names`, which are those of all its calls and watched keys. */
+export function stepOf(
+  database: number,
+  calls: readonly Call[],
+  watched: Step['watched'],
+  names = calls[0]!.names,
+): Step {
   const scripts = calls.map(({ script }) => script);
   const hasScript = scripts.some(isScriptUse);
   return {
@@ -53,8 +60,7 @@ export function stepOf(database: number, calls: readonly Call[], watched: Step['
     calls: calls.map(({ args }) => args),
     scripts,
     watched,
-    names:
-      watched === null ? calls[0]!.names : [...new Set([...watched.keys(), ...calls.flatMap(({ names }) => names)])],
+    names,
     bytes: calls.reduce((sum, { bytes }) => sum + bytes, 0),
     isReadOnly: !hasScript && calls.every(({ command }) => command.access !== 'readwrite'),
     hasScript,
@@ -73,12 +79,13 @@ export class Block {
   isAborted = false;
   /** True if a command was rejected for a fault of its own, and not because of an outage or overload. */
   isInvalid = false;
-  readonly #names: Set<Bytes>;
-  #writes = false;
+  /** The names of the watched keys and of all calls, and those that a call may write. */
+  readonly names: Set<Bytes>;
+  readonly #written = new Set<Bytes>();
 
   constructor(database: number, watched: Iterable<Bytes>) {
     this.database = database;
-    this.#names = new Set(watched);
+    this.names = new Set(watched);
   }
 
   /** @throws CommandError if the command cannot be part of the block */
@@ -94,12 +101,18 @@ export class Block {
       replyOf(error);
     }
     if (this.isAborted) return;
-    for (const name of call.names) this.#names.add(name);
-    this.#writes ||= command.access === 'readwrite';
-    checkKeyCount(this.#names.size, this.#writes);
+    for (const name of call.names) this.names.add(name);
+    if (command.access === 'readwrite') for (const name of call.names) this.#written.add(name);
+    checkKeyCount(this.names.size, this.#written.size > 0);
     this.bytes += call.bytes;
     if (this.bytes > bytesMax) throw new CommandError(`ERR transaction too large: the limit is ${bytesMax} bytes`);
     this.calls.push(call);
+  }
+
+  requirements(principal: Principal | null): Requirement[] {
+    if (this.isAborted) return [];
+    const toWrite = requirementsFor(principal, 'readwrite', [...this.#written]);
+    return toWrite.concat(requirementsFor(principal, 'read', [...this.names]));
   }
 
   abort(): void {

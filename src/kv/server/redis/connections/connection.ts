@@ -26,6 +26,7 @@ import {
   type Bytes,
   CommandError,
   type ErrorReply,
+  encodePush,
   encodeReply,
   errorReply,
   isError,
@@ -179,7 +180,11 @@ export class Connection implements Peer {
     this.#parser.limits = parserLimits(requestBytesMax(valueBytes));
     this.#assign(gate.clients.of(caller.principal, this.address, false));
     // Close the connection when its token ends. It could otherwise stay open, and subscribed, for days.
-    this.#stopChecking = caller.keepChecking(['authenticated'], () => this.end());
+    this.#stopChecking = caller.keepChecking(['authenticated'], () => {
+      this.end();
+      // `end` waits for the replies to be sent, which a client that does not read could delay without limit.
+      setTimeout(this.#evict, REQUEST_TIMEOUT_MS + LINGER_MS).unref();
+    });
   }
 
   onAuthenticated(): void {
@@ -200,23 +205,27 @@ export class Connection implements Peer {
   reply(reply: Reply, command: Command | null, arrivedMs: number): void {
     const { metrics, commandCounts } = this.#services;
     const code = isError(reply) ? (reply.code ?? 'invalid_argument') : undefined;
-    metrics.recordRequest(operationOf(command), code ? ERRORS[code].status : 200, this.#nowMs() - arrivedMs);
+    const nowMs = this.#nowMs();
+    metrics.recordRequest(operationOf(command), code ? ERRORS[code].status : 200, nowMs - arrivedMs);
     if (command !== null) commandCounts.set(command.name, (commandCounts.get(command.name) ?? 0) + 1);
     this.#lastCommand = command ?? this.#lastCommand;
     this.#lastError = code ?? this.#lastError;
-    this.#retryGuard.send(encodeReply(reply, this.#session.protocol), reply, command);
+    const bytes = encodeReply(reply, this.#session.protocol);
+    if (bytes.length > UNCOUNTED_BYTES) this.#client.turns.spend(this.#nowMs() - nowMs);
+    this.#retryGuard.send(bytes, reply, command);
   }
 
-  push(reply: Reply): boolean {
+  push(message: { readonly push: readonly Bytes[] }): boolean {
     if (this.#isEnding || !this.#socket.writable) return false;
     // The pool charges one reservation at most a quarter of its size, so output beyond that would go unaccounted.
     const bytesMax = Math.min(MAX_UNREAD_BYTES, this.#client.pool.limitBytes / 4);
     if (this.#unsentBytes > bytesMax) return this.#closeAsSlow();
-    const bytes = encodeReply(reply, this.#session.protocol);
-    if (this.#heldPushes === null) this.#queue(bytes);
-    else this.#heldPushes += bytes;
+    for (const bytes of encodePush(message.push, this.#session.protocol)) {
+      if (this.#heldPushes === null) this.#queue(bytes);
+      else this.#heldPushes += bytes;
+    }
     // The messages that arrive together share a write.
-    if (!this.#hasNewPushes) queueMicrotask(this.#flushPushes);
+    if (!this.#hasNewPushes) queueMicrotask(this.#onNewPushes);
     this.#hasNewPushes = true;
     return true;
   }
@@ -225,6 +234,12 @@ export class Connection implements Peer {
     if (this.#heldPushes) this.#queue(this.#heldPushes);
     this.#heldPushes = isHeld ? '' : null;
   }
+
+  /** Writing a large message to thousands of subscribers takes seconds, so it is spread over turns. */
+  readonly #onNewPushes = (): void =>
+    this.#outputBytes > UNCOUNTED_BYTES && this.#services.gate.clients.scheduler.isTurnOver
+      ? this.#client.turns.run(this.#flushPushes)
+      : this.#flushPushes();
 
   /** Publishers do not wait for a subscriber, so its output cannot be limited by pausing its input. */
   readonly #flushPushes = (): void => {
@@ -466,7 +481,7 @@ export class Connection implements Peer {
 
   #queue(bytes: Bytes): void {
     const last = this.#output.length - 1;
-    if (last >= 0 && this.#output[last]!.length < SLICE_BYTES) this.#output[last] += bytes;
+    if (last >= 0 && Math.max(this.#output[last]!.length, bytes.length) < SLICE_BYTES) this.#output[last] += bytes;
     else this.#output.push(bytes);
     this.#outputBytes += bytes.length;
   }

@@ -7,7 +7,7 @@ import type { AuthService, Caller, Requirement } from '../../../api/auth/access.
 import type { RequestContext } from '../../../api/index.js';
 import { MAX_NARROW_TXN_KEYS, MAX_STEP_KEYS, MAX_TXN_KEYS } from '../../../api/limits/cluster-limits.js';
 import { arityError, keyword } from '../commands/arguments.js';
-import type { Args, Command, NodeServices, Session } from '../commands/definition.js';
+import { type Args, type Command, type NodeServices, runInTurn, type Session } from '../commands/definition.js';
 import { findCommand } from '../commands/table.js';
 import { requestBytesMax } from '../keyspace/limits.js';
 import { nameOf } from '../keyspace/workspace.js';
@@ -354,7 +354,8 @@ export class ClientSession implements Session {
         replies.push(result.reply[next++]);
         continue;
       }
-      const reply = servedBytes > MAX_SERVED_BYTES ? REPLIES_TOO_LARGE : await this.#serveCall(call, requester);
+      const serve = async () => (requester.isCancelled() ? null : this.#serveCall(call, requester));
+      const reply = servedBytes > MAX_SERVED_BYTES ? REPLIES_TOO_LARGE : await runInTurn(requester, serve);
       servedBytes += replyBytes(reply);
       replies.push(reply);
     }
@@ -409,7 +410,7 @@ export class ClientSession implements Session {
     const [block, watched, hasFailedWatch] = [this.#block, this.#watched, this.#hasFailedWatch];
     if (block === null) throw new CommandError(`ERR ${action.toUpperCase()} without MULTI`);
     // A block may have been open for long, and the token may have lost a grant since its commands were queued.
-    if (action === 'exec') this.check(block.calls.flatMap((call) => requirementsOf(call, this.caller.principal)));
+    if (action === 'exec') this.check(block.requirements(this.caller.principal));
     this.#block = null;
     this.unwatch();
     if (action === 'discard') return OK;
@@ -422,6 +423,7 @@ export class ClientSession implements Session {
       this.database,
       calls.filter(({ command }) => command.serve === undefined),
       watched,
+      [...block.names],
     );
     this.#push(findCommand(['exec']), bytes, calls.some(changesSession) ? { step, calls, database } : { step });
     return undefined;
@@ -467,9 +469,12 @@ export class ClientSession implements Session {
   }
 
   #identify(authorization: string | undefined): void {
-    this.#authorization = authorization;
     this.#identifiedMs = this.node.monotonicMs();
-    this.caller = this.node.auth.identify(authorization, this.#origin);
+    const caller = this.node.auth.identify(authorization, this.#origin);
+    // If the token has just ended, keep its caller. It denies every command, and its next check closes the connection.
+    if (caller.principal === null && authorization !== undefined && authorization === this.#authorization) return;
+    this.#authorization = authorization;
+    this.caller = caller;
     this.#peer.onCaller(this.caller);
   }
 }

@@ -7,7 +7,7 @@ import {
   encodeItems,
 } from '../../../api/format/collection-codec.js';
 import { formatNumber, parseDouble } from '../protocol/double.js';
-import { type Bytes, CommandError } from '../protocol/reply.js';
+import { type Bytes, CommandError, ELEMENT_BYTES } from '../protocol/reply.js';
 import { checkValueBytes } from './limits.js';
 
 /** A smaller collection is fetched and decoded about as fast as it is looked up in a cache. */
@@ -20,11 +20,18 @@ const MEMBER_BYTES = { list: 32, set: 72, hash: 96, zset: 144 } as const;
 const MAX_SPLICES = 64;
 /** The work of shifting one element of an array, in the unit of `Budget.charge`. */
 const SHIFT_COST = 1 / 16;
+/** V8 hashes a longer string by its length alone, so a map compares it with all other keys of that length. */
+const MAX_HASHED_BYTES = 16_383;
+
+/** Returns the work of looking up or sorting a member, in the unit of `Budget.charge`. */
+export const memberCost = ({ length }: Bytes): number =>
+  length > MAX_HASHED_BYTES ? 2 * length : Math.max(ELEMENT_BYTES, length / 4);
 
 /** What limits a change. A method that takes it throws `CommandError`, and changes nothing, if a limit is exceeded. */
 export interface Budget {
   readonly valueBytes: number;
   charge(bytes: number): void;
+  progress(bytes: number): void;
 }
 
 const sumOf = <T>(items: readonly T[], bytesOf: (item: T) => number): number =>
@@ -80,7 +87,10 @@ export class Hash extends Collection {
   /** Takes members, or fields and values in turn. */
   add(budget: Budget, items: readonly Bytes[]): void {
     const added = new Map<Bytes, Bytes>();
-    for (let i = 0; i < items.length; i++) added.set(items[i]!, this.type === 'hash' ? items[++i]! : '');
+    for (let i = 0; i < items.length; i++) {
+      budget.progress(memberCost(items[i]!));
+      added.set(items[i]!, this.type === 'hash' ? items[++i]! : '');
+    }
     let growthBytes = 0;
     for (const [field, value] of added) growthBytes += this.#bytesOf(field, value) - this.#bytesOf(field);
     if (growthBytes === 0 && this.type === 'set') return;
@@ -131,8 +141,9 @@ export class List extends Collection {
     const old = this.#elements;
     const removed = old.slice(start, start + count);
     const growthBytes = sumOf(added, encodedItemBytes) - sumOf(removed, encodedItemBytes);
-    this.resize(budget, growthBytes, SHIFT_COST * (old.length - start));
+    this.resize(budget, growthBytes, SHIFT_COST * (old.length - start) + 4 * removed.length);
     if (added.length <= MAX_SPLICES) old.splice(start, count, ...added);
+    else if (start === old.length) for (const element of added) old.push(element);
     else this.#elements = old.slice(0, start).concat(added, old.slice(start + count));
     return removed;
   }
@@ -221,7 +232,7 @@ export class SortedSet extends Collection {
   }
 
   delete(budget: Budget, members: readonly Bytes[]): void {
-    const removed = [...new Set(members)].flatMap((member) => this.#items.get(member) ?? []);
+    const removed = [...new Set(members.flatMap((member) => this.#items.get(member) ?? []))];
     this.#replace(budget, removed, []);
   }
 
@@ -229,7 +240,9 @@ export class SortedSet extends Collection {
     if (removed.length + added.length === 0) return;
     // The merge is paid for in advance. Beyond `MAX_SPLICES` changes, its work hardly grows.
     const splices = Math.min(removed.length + added.length, MAX_SPLICES - this.#paidSplices);
-    this.resize(budget, sumOf(added, scoredBytes) - sumOf(removed, scoredBytes), SHIFT_COST * this.size * splices);
+    // Members with equal scores are compared byte by byte, so a few long ones cost as much as many short ones.
+    const cost = SHIFT_COST * Math.max(this.size, this.bytes / 64) * splices;
+    this.resize(budget, sumOf(added, scoredBytes) - sumOf(removed, scoredBytes), cost);
     this.#paidSplices += splices;
     for (const entry of removed) {
       this.#items.delete(entry.member);
@@ -253,7 +266,7 @@ export type CollectionOf<T extends CollectionType> = { hash: Hash; set: Hash; li
 export const emptyCollection = (type: CollectionType): Collection =>
   type === 'list' ? new List() : type === 'zset' ? new SortedSet() : new Hash(type);
 
-const NO_LIMITS: Budget = { valueBytes: Number.POSITIVE_INFINITY, charge() {} };
+const NO_LIMITS: Budget = { valueBytes: Number.POSITIVE_INFINITY, charge() {}, progress() {} };
 
 const malformed = (type: CollectionType): CommandError =>
   new CommandError(`ERR the key has the content type of a ${type}, but not its format`);

@@ -24,6 +24,10 @@ export const tooManyKeys = (use: Use): ErrorReply => ({
   error: `ERR too many keys: the limit for one atomic step that ${use}s is ${MAX_STEP_KEYS[use]}; nothing was applied`,
 });
 
+export const tooManyKeyBytes = (valueBytes: number): ErrorReply => ({
+  error: `ERR too many keys: the limit for those of a script is ${requestBytesMax(valueBytes)} bytes; nothing was applied`,
+});
+
 /** Returns the text of the error, without its class. */
 export const tooManyBytes = (valueBytes: number, use: Use): string =>
   `too much data: one atomic step may ${use} ${stepBytesMax(valueBytes)} bytes for every ${MAX_TXN_KEYS} keys or fewer, ` +

@@ -66,6 +66,10 @@ export interface Deadline {
 
 /** What a message costs besides its content, until every node has it. */
 const MESSAGE_BYTES = 512;
+/** The time is checked after this much work, which takes a few milliseconds. Ordinary commands never get there. */
+const CHECKED_COST_BYTES = 65_536;
+/** The failure of a run that has taken too long for the event loop. No client sees it: the run is repeated in a thread. */
+export const INTERRUPTED: ErrorReply = { error: 'ERR interrupted' };
 
 export const STRING_CONTENT_TYPE = 'application/octet-stream';
 const WRONG_TYPE = 'WRONGTYPE Operation against a key holding the wrong kind of value';
@@ -121,12 +125,16 @@ export class Workspace {
   readonly #snapshot: Snapshot['keys'];
   readonly #receivers: Snapshot['receivers'];
   readonly #states = new Map<Bytes, KeyState>();
+  readonly #isOverdue: () => boolean;
+  #uncheckedBytes = 0;
   #writtenBytes = 0;
   #decodedBytes = 0;
   #use: 'read' | 'write' = 'read';
   #seed: number;
 
-  constructor({ keys, nowMs, valueBytes, receivers, seed = 0 }: Snapshot) {
+  /** @param isOverdue once it returns true, the run fails with `INTERRUPTED` */
+  constructor({ keys, nowMs, valueBytes, receivers, seed = 0 }: Snapshot, isOverdue = () => false) {
+    this.#isOverdue = isOverdue;
     this.#seed = seed;
     this.#receivers = receivers;
     this.#snapshot = keys;
@@ -180,9 +188,10 @@ export class Workspace {
     const limit = stepBytesMax(this.valueBytes);
     this.#decodedBytes += value.length;
     if (this.#decodedBytes > limit)
-      this.#fail({
+      this.fail({
         error: `ERR too much data: the limit for the collections of one atomic step is ${limit} bytes; nothing was applied`,
       });
+    this.progress(value.length);
     state.value = decodeCollection(state.name, value, type);
     return state.value as CollectionOf<T>;
   }
@@ -266,13 +275,21 @@ export class Workspace {
     return state.hasNewValue || state.hasNewDeadline ? null : (state.stored?.revision ?? 0);
   }
 
-  /** Counts work, preferably before it is done. */
+  /** Counts work that can be large compared with the request. Call it first, also if the work may end in an error. */
   charge(bytes: number): void {
     // Rounded, because what is left of the limit is passed to the Lua engine, which accepts only integers.
     this.costBytes += Math.ceil(bytes);
-    if (this.costBytes <= this.costBytesMax) return;
+    if (this.costBytes <= this.costBytesMax) return this.progress(bytes);
     const limit = `the limit for the replies and work of one atomic step is ${this.costBytesMax} bytes`;
-    this.#fail({ error: `ERR too much work: ${limit}; nothing was applied` });
+    this.fail({ error: `ERR too much work: ${limit}; nothing was applied` });
+  }
+
+  /** Like `charge`, for work that another limit bounds, such as that on requests. It only lets the run be interrupted. */
+  progress(bytes: number): void {
+    this.#uncheckedBytes += bytes;
+    if (this.#uncheckedBytes < CHECKED_COST_BYTES) return;
+    this.#uncheckedBytes = 0;
+    if (this.#isOverdue()) this.fail(INTERRUPTED);
   }
 
   /** Returns the names on whose stored state the results depend. */
@@ -330,6 +347,7 @@ export class Workspace {
   }
 
   #stateOf(name: Bytes): KeyState {
+    this.progress(ELEMENT_BYTES);
     let state = this.#states.get(name);
     if (state !== undefined) return state;
     this.#checkKeys(this.#use, this.#states.size + 1);
@@ -349,7 +367,7 @@ export class Workspace {
 
   #checkKeys(use: 'read' | 'write', keys = this.#states.size): void {
     this.#use = use;
-    if (keys > MAX_STEP_KEYS[use]) this.#fail(tooManyKeys(use));
+    if (keys > MAX_STEP_KEYS[use]) this.fail(tooManyKeys(use));
   }
 
   #writeCollection(state: KeyState, collection: Collection): void {
@@ -363,7 +381,7 @@ export class Workspace {
     const bytes = value === null ? 0 : bytesOf(value);
     this.#writtenBytes += bytes - state.writtenBytes;
     if (this.#writtenBytes > stepBytesMax(this.valueBytes, this.#states.size, 'write'))
-      this.#fail({ error: `ERR ${tooManyBytes(this.valueBytes, 'write')}` });
+      this.fail({ error: `ERR ${tooManyBytes(this.valueBytes, 'write')}` });
     state.writtenBytes = bytes;
     state.value = value;
     state.contentType = contentType;
@@ -378,7 +396,8 @@ export class Workspace {
     state.hasNewDeadline = true;
   }
 
-  #fail(failure: ErrorReply): never {
+  /** Fails the whole step. */
+  fail(failure: ErrorReply): never {
     this.failure ??= failure;
     throw new CommandError(failure);
   }

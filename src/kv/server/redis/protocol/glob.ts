@@ -9,6 +9,7 @@ const STAR = -1;
 const ANY = -2;
 const END = -3;
 const FIRST_CLASS = 256;
+const REPORTED_STEPS = 65_536;
 
 export class Glob {
   /** What every match begins with. */
@@ -53,8 +54,11 @@ export class Glob {
     return at;
   }
 
-  /** Only the last `*` is ever tried again, so the time is never exponential. */
-  matches(subject: Bytes): boolean {
+  /**
+   * Only the last `*` is ever tried again, so the time is never exponential.
+   * @param onSteps is told of the work as it proceeds, and may throw to end it
+   */
+  matches(subject: Bytes, onSteps?: (steps: number) => void): boolean {
     const symbols = this.#symbols;
     // As in Valkey, not even `**` matches the empty string.
     if (subject === '' && symbols[0] === STAR) return symbols[1] === END;
@@ -62,13 +66,15 @@ export class Glob {
     let next = 0;
     let afterStar = -1;
     let starEnd = 0;
-    for (let at = 0; at < subject.length; ) {
+    let [at, steps] = [0, 0];
+    while (at < subject.length) {
+      if (++steps % REPORTED_STEPS === 0) onSteps?.(REPORTED_STEPS);
       const symbol = symbols[next]!;
       const byte = subject.charCodeAt(at);
       if (symbol === STAR) {
         afterStar = ++next;
         starEnd = at;
-        if (symbols[next] === END) return true;
+        if (symbols[next] === END) at = subject.length;
       } else if (
         symbol === byte ||
         symbol === ANY ||
@@ -77,13 +83,14 @@ export class Glob {
         next++;
         at++;
       } else if (afterStar < 0) {
-        return false;
+        break;
       } else {
         next = afterStar;
         at = ++starEnd;
       }
     }
-    while (symbols[next] === STAR) next++;
-    return symbols[next] === END;
+    for (; symbols[next] === STAR; steps++) next++;
+    onSteps?.(steps % REPORTED_STEPS);
+    return at === subject.length && symbols[next] === END;
   }
 }

@@ -1,7 +1,7 @@
 /** The subscriptions of a node's connections, and the watches that they share. See docs/design/redis.md. */
 import * as z from 'zod';
 import type { KvService, Message } from '../../../api/index.js';
-import type { CensusQuery, TopicKind } from '../commands/definition.js';
+import { type CensusQuery, runInTurn, type ServeContext, type TopicKind } from '../commands/definition.js';
 import { subjectOf } from '../keyspace/channels.js';
 import { type Bytes, CommandError, ELEMENT_BYTES, toBuffer } from '../protocol/reply.js';
 import { Audience, type Listener, type Topic } from './audience.js';
@@ -50,17 +50,22 @@ export class Hub {
   /** By client and prefix. */
   readonly #feeds = new Map<string, SharedFeed>();
 
-  constructor(kv: KvService) {
+  /** @param inTurn runs the work that other nodes ask for, within its share of the event loop */
+  constructor(kv: KvService, monotonicMs: () => number, inTurn: ServeContext['inTurn']) {
     this.#kv = kv;
     kv.messages.setReceiver((message) => this.#deliver(message));
-    this.#queryPeers = kv.peers.define(CENSUS, (query) => this.#count(query));
+    this.#queryPeers = kv.peers.define(CENSUS, (query) => {
+      // After the timeout, the other node no longer waits for the response.
+      const deadlineMs = monotonicMs() + CENSUS.timeoutMs;
+      return runInTurn({ inTurn }, () => (monotonicMs() > deadlineMs ? [] : this.#count(query)));
+    });
   }
 
   /** Resolves to the number of subscribers of each topic, on the nodes that respond. Rejects with `CommandError`. */
-  async census(query: CensusQuery): Promise<ReadonlyMap<Bytes, number>> {
+  async census(query: CensusQuery, context: ServeContext): Promise<ReadonlyMap<Bytes, number>> {
     const responses = fitsCensus([query.names].flat()) ? await this.#queryPeers(query) : ['too_large' as const];
     const counts = new Map<Bytes, number>();
-    for (const response of [...responses, this.#count(query)]) {
+    for (const response of [...responses, await runInTurn(context, () => this.#count(query))]) {
       if (response === 'too_large')
         throw new CommandError(
           `ERR too many channels: the limit for their names is ${MAX_CENSUS_BYTES} bytes per node`,

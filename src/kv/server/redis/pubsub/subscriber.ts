@@ -24,7 +24,7 @@ const COMMAND_PREFIX = { channel: '', pattern: 'p' } as const;
 /** What a subscriber needs of its connection. */
 export interface Outlet {
   /** Sends a message. Returns false if the connection is closing, perhaps because it has too many unread ones. */
-  push(reply: Reply): boolean;
+  push(message: { readonly push: readonly Bytes[] }): boolean;
   openAccount(): ClientAccount;
   /** Closes the connection after the replies so far. */
   end(): void;

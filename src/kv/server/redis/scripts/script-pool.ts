@@ -1,6 +1,7 @@
 /**
  * Runs scripts in two threads: first in one that allows a few milliseconds, and if that is too little, in one with the
- * real limit. So a script that never ends delays short ones only briefly. See docs/design/redis.md.
+ * real limit. So a script that never ends delays short ones only briefly. A third thread runs the commands that take
+ * too long for the event loop. See docs/design/redis.md.
  */
 
 import { REQUEST_TIMEOUT_MS } from '../../../api/limits/cluster-limits.js';
@@ -45,6 +46,7 @@ const stopErrors = (memoryBytes: number) => ({
   busy: errorReply({ code: 'overloaded', detail: 'too many slow scripts are waiting on this node' }),
 });
 const STOPPING = errorReply({ code: 'unavailable', detail: 'the node is shutting down' });
+const LONG_COMMANDS = errorReply({ code: 'overloaded', detail: 'this node has no time for such long commands' });
 type StopReason = keyof ReturnType<typeof stopErrors>;
 
 interface Waiting {
@@ -91,6 +93,7 @@ export class ScriptPool implements ScriptRunner {
   readonly stops: Record<StopReason, number> = { time: 0, memory: 0, stack: 0, crash: 0, busy: 0 };
   readonly #options: ScriptPoolOptions;
   readonly #errors: Record<StopReason, ErrorReply>;
+  /** For fast scripts, for slow scripts, and for long commands. */
   readonly #tiers: readonly Tier[];
   readonly #seeds = new WeakMap<Step, number>();
   #slack = { ms: 0, atMs: 0 };
@@ -102,16 +105,17 @@ export class ScriptPool implements ScriptRunner {
     // A value exists several times on its way through a script, and garbage takes as much again.
     const memoryBytes = 12 * stepBytesMax(options.valueBytes);
     this.#errors = stopErrors(memoryBytes);
-    this.#tiers = [false, true].map((isSlow) => ({
-      isSlow,
-      thread: options.createThread(isSlow ? { memoryBytes, enginesMax: 0 } : FAST_ENGINES),
+    this.#tiers = [FAST_ENGINES, { memoryBytes, enginesMax: 0 }, FAST_ENGINES].map((engines, i) => ({
+      isSlow: i > 0,
+      thread: options.createThread(engines),
       queues: new Map(),
       isRunning: false,
     }));
   }
 
   run(snapshot: Snapshot, steps: readonly Step[], client: string, isCancelled = () => false): Promise<Run> {
-    const tier = this.#tiers[Number(steps[0]!.isSlow)]!;
+    const uses = steps.flatMap(usesOf);
+    const tier = this.#tiers[uses.length === 0 ? 2 : Number(steps[0]!.isSlow)]!;
     const job = { snapshot, steps, seeds: steps.map((step) => this.#seedOf(step)) };
     let bytes = steps.reduce((sum, step) => sum + step.bytes, 0);
     for (const stored of snapshot.keys.values()) bytes += stored?.value?.length ?? 0;
@@ -120,7 +124,7 @@ export class ScriptPool implements ScriptRunner {
       queue.jobs.push({
         isCancelled,
         job,
-        uses: steps.flatMap(usesOf),
+        uses,
         bytes,
         sinceMs: this.#options.monotonicMs(),
         resolve,
@@ -207,10 +211,11 @@ export class ScriptPool implements ScriptRunner {
     const slackMs = this.#slackMs() / (isKnownFast(taken[0]!) ? 1 : SLACK.factor);
     const fastTimeoutMs = Math.ceil((WINDOW_MS + FAST_MS) * 2 ** retries + slackMs);
     const result = await tier.thread.run({
-      token: uses[0]!.token,
+      token: uses[0]?.token ?? '',
       jobs: taken.map(({ job }) => job),
       windowMs: WINDOW_MS + slackMs / 2,
       timeoutMs: tier.isSlow ? MAX_SCRIPT_MS : Math.min(MAX_SCRIPT_MS, fastTimeoutMs),
+      ...(uses.length === 0 && { windowMs: MAX_SCRIPT_MS, timeoutMs: REQUEST_TIMEOUT_MS }),
     });
     if (result === null) {
       for (const waiting of taken) this.#stop(tier, waiting, stoppedAt(waiting, 0), 'crash');
@@ -257,8 +262,8 @@ export class ScriptPool implements ScriptRunner {
     else waiting.resolve(run);
   }
 
-  #fail({ resolve }: Waiting, run: Run, reason: StopReason): void {
-    if (run.missing.length === 0) this.stops[reason]++;
-    resolve({ ...run, kind: 'stopped', index: 0, error: this.#errors[reason] });
+  #fail({ resolve, uses }: Waiting, run: Run, reason: StopReason): void {
+    if (run.missing.length === 0 && uses.length > 0) this.stops[reason]++;
+    resolve({ ...run, kind: 'stopped', index: 0, error: uses.length > 0 ? this.#errors[reason] : LONG_COMMANDS });
   }
 }

@@ -5,14 +5,14 @@
  */
 import { type Caller, toRead, toWrite } from '../../../api/auth/access.js';
 import type { ApiError, RequestContext } from '../../../api/index.js';
-import { type Reservation, UNCOUNTED_BYTES } from '../../../api/limits/allowance.js';
+import type { Reservation } from '../../../api/limits/allowance.js';
 import { MAX_TXN_KEYS, REQUEST_TIMEOUT_MS } from '../../../api/limits/cluster-limits.js';
 import { keyword } from '../commands/arguments.js';
 import { runInTurn } from '../commands/definition.js';
 import { subjectOf } from '../keyspace/channels.js';
 import { requirementsFor } from '../keyspace/grants.js';
 import { KEY_BYTES } from '../keyspace/limits.js';
-import type { Snapshot } from '../keyspace/workspace.js';
+import { INTERRUPTED, type Snapshot } from '../keyspace/workspace.js';
 import { type Bytes, errorReply, toBuffer } from '../protocol/reply.js';
 import { Contention, type HotKeys } from './contention.js';
 import { DEADLINE_SLACK_MS, type JobQueue, MIN_ATTEMPT_MS, type Requester } from './jobs.js';
@@ -23,6 +23,8 @@ import { contextOf, isOnShard, type Store, typicalBytes, unreachableError, waitF
 
 /** A value that was read exists as a buffer, as a string, and perhaps decoded or in another thread. */
 const COPIES = 3;
+/** Commands that run for longer move to a thread. A wide step gets more time, because passing it on takes as long. */
+const MAX_ON_LOOP = { ms: 100, msPerKey: 0.003 } as const;
 const TIMED_OUT = `the command could not be completed within ${REQUEST_TIMEOUT_MS} ms`;
 
 export interface SharedCommitServices {
@@ -36,8 +38,8 @@ export interface SharedCommitServices {
   readonly commits: { applied: number; conflict: number };
 }
 
-/** A snapshot, the size of its values, and the memory that it takes. */
-type Read = { readonly snapshot: Snapshot; readonly bytes: number; readonly memoryBytes: number };
+/** A snapshot, and the memory that it takes. */
+type Read = { readonly snapshot: Snapshot; readonly memoryBytes: number };
 
 export class SharedCommit {
   /** True once a script has been stopped for being slow. */
@@ -63,6 +65,8 @@ export class SharedCommit {
   /** The time that steps see. It is fixed until a commit, or a script that derives keys from it would always miss some. */
   #nowMs: number | null = null;
   #receivers: Snapshot['receivers'];
+  /** True once a run has taken too long for the event loop. */
+  #needsThread = false;
 
   constructor(services: SharedCommitServices, jobs: JobQueue) {
     jobs.admit(MAX_TXN_KEYS);
@@ -147,7 +151,7 @@ export class SharedCommit {
     const expected = (): number => Math.max(this.#neededBytes, typicalBytes(memory, keyCount));
     const failure = memory.trySet(expected()) ? null : await waitForRoom(memory, expected, this.#context());
     if (failure === null && names.length === 0)
-      return { snapshot: { keys: new Map(), nowMs: store.kv.unixMs(), valueBytes, seed }, bytes: 0, memoryBytes: 0 };
+      return { snapshot: { keys: new Map(), nowMs: store.kv.unixMs(), valueBytes, seed }, memoryBytes: 0 };
     const needsValue = (name: Bytes): boolean =>
       this.#neededValues.has(name) || (this.#guessesValues && this.#jobs.names.has(name));
     const result = failure ?? (await store.read(names, needsValue, this.#context()));
@@ -161,7 +165,7 @@ export class SharedCommit {
     const memoryBytes = COPIES * (bytes - sharedBytes) + KEY_BYTES * keys.size;
     if (!this.#tryFit(memoryBytes)) return null;
     this.#nowMs ??= store.kv.unixMs();
-    return { snapshot: { keys, nowMs: this.#nowMs, valueBytes, seed }, bytes, memoryBytes };
+    return { snapshot: { keys, nowMs: this.#nowMs, valueBytes, seed }, memoryBytes };
   }
 
   /** Accounts for what the round has read or produced. If it does not fit, the next round waits for that much first. */
@@ -174,6 +178,12 @@ export class SharedCommit {
   /** Computes the steps' replies and writes. Returns null if another round is needed. */
   async #evaluate(read: Read): Promise<CompletedRun | null> {
     const first = await this.#runSteps(read);
+    if (first === null) return null;
+    if (first.kind === 'stopped' && first.error === INTERRUPTED) {
+      this.#needsThread = true;
+      await runInTurn(this.#requester, () => {});
+      return this.#evaluate(read);
+    }
     // What follows a wide run takes as long again, so other clients go first.
     if (first.reads.length > MAX_TXN_KEYS) await runInTurn(this.#requester, () => {});
     if (first.kind === 'completed' && first.missing.length > 0) this.#onRestart(read.snapshot);
@@ -183,7 +193,7 @@ export class SharedCommit {
     // A script has published on a channel whose subscribers were not counted, and was told that there are none.
     this.#receivers = await countReceivers(this.#services.store.kv.messages, probes, this.#requester);
     const hasReceivers = [...this.#receivers.values()].some((count) => count > 0);
-    return hasReceivers ? this.#accept(await this.#runSteps(read)) : run;
+    return hasReceivers ? this.#accept((await this.#runSteps(read))!) : run;
   }
 
   /**
@@ -201,14 +211,21 @@ export class SharedCommit {
     this.#contention.onConflict(changed.map(([name]) => name));
   }
 
-  /** Runs scripts in their thread, large commands in the client's turn on the event loop, and small ones at once. */
-  #runSteps({ snapshot, bytes }: Read): Run | Promise<Run> {
+  /**
+   * Runs scripts in their thread, and commands in the client's turn on the event loop, since even a short command can
+   * take long. Resolves to null if that turn comes long after the deadline, or the connections have closed.
+   */
+  #runSteps({ snapshot }: Read): Promise<Run | null> {
     const { steps } = this.#jobs;
     const { client } = this.#requester.allowance;
-    if (steps.some((step) => step.hasScript && !hasFailed(step)))
+    if (this.#needsThread || steps.some((step) => step.hasScript && !hasFailed(step)))
       return this.#services.scripts.run({ ...snapshot, receivers: this.#receivers }, steps, client, this.#isOver);
-    if (bytes + this.#jobs.bytes <= UNCOUNTED_BYTES) return runSteps(snapshot, steps);
-    return runInTurn(this.#requester, () => runSteps(snapshot, steps));
+    const { monotonicMs } = this.#services;
+    return runInTurn(this.#requester, () => {
+      if (this.#isOver(-MIN_ATTEMPT_MS)) return null;
+      const endMs = monotonicMs() + MAX_ON_LOOP.ms + MAX_ON_LOOP.msPerKey * this.#jobs.names.size;
+      return runSteps(snapshot, steps, () => monotonicMs() > endMs);
+    });
   }
 
   /** Returns the run if it had all its keys, and kept within the limits and grants. Otherwise prepares the next round. */

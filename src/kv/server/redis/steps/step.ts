@@ -4,8 +4,17 @@ import type { Message } from '../../../api/index.js';
 import { keyword } from '../commands/arguments.js';
 import { type Args, type Command, keysOf } from '../commands/definition.js';
 import { findCommand } from '../commands/table.js';
+import { requestBytesMax, tooManyKeyBytes } from '../keyspace/limits.js';
 import { nameOf, type Snapshot, Workspace, type Write } from '../keyspace/workspace.js';
-import { type Bytes, type ErrorReply, NULL_ARRAY, type Reply, replyBytes, replyOf } from '../protocol/reply.js';
+import {
+  type Bytes,
+  ELEMENT_BYTES,
+  type ErrorReply,
+  NULL_ARRAY,
+  type Reply,
+  replyBytes,
+  replyOf,
+} from '../protocol/reply.js';
 
 /** Further steps wait for another run, so that the replies of one run stay small. */
 const RUN_COST_BYTES = 1_048_576;
@@ -108,7 +117,7 @@ export interface StoppedRun extends RunBase {
 
 export type Run = CompletedRun | StoppedRun;
 
-/** Runs steps of which at least one has a script. A step with `isSlow` is passed alone. Never rejects. */
+/** Runs steps in another thread. A step with `isSlow` is passed alone. Never rejects. */
 export interface ScriptRunner {
   /** @param client steps of different clients take turns */
   run(snapshot: Snapshot, steps: readonly Step[], client: string, isCancelled?: () => boolean): Promise<Run>;
@@ -126,6 +135,7 @@ export interface ScriptCall {
 
 function call(db: Workspace, command: Command, args: Args): Reply {
   const [missingBefore, valuesBefore] = [db.missing.size, db.missingValues.size];
+  db.progress(ELEMENT_BYTES * args.length);
   try {
     return command.run!(db, args);
   } finally {
@@ -144,9 +154,13 @@ function* runStep(db: Workspace, step: Step): Generator<ScriptCall, StepResult, 
     return plainResult(step, NULL_ARRAY);
   db.database = database;
   const accesses = step.hasScript ? new Map<Bytes, Access>() : null;
+  let keyBytes = 0;
   const callFromScript = (command: Command, args: Args): Reply => {
     for (const key of keysOf(command, args)) {
       const name = nameOf(db.database, key);
+      // A script can make up any number of keys, and they are kept even if their command fails.
+      if (!accesses!.has(name)) keyBytes += ELEMENT_BYTES + key.length;
+      if (keyBytes > requestBytesMax(db.valueBytes)) db.fail(tooManyKeyBytes(db.valueBytes));
       if (accesses!.get(name) !== 'readwrite') accesses!.set(name, command.access!);
     }
     return call(db, command, args);
@@ -170,6 +184,7 @@ function* runStep(db: Workspace, step: Step): Generator<ScriptCall, StepResult, 
       replies.push(reply);
     } catch (error) {
       replies.push(replyOf(error));
+      db.charge(replyBytes(replyOf(error)));
     }
     for (const message of db.messages.splice(0))
       published.push({ message, replyAt: keyword(args[0]!) === 'publish' ? i : null });
@@ -187,9 +202,9 @@ export const stoppedRun = (db: Workspace, index: number): StoppedRun => ({
   missingValues: [...db.missingValues],
 });
 
-/** Runs steps without scripts in order, each on the writes of those before it. */
-export function runSteps(snapshot: Snapshot, steps: readonly Step[]): Run {
-  const { done, value } = runStepwise(new Workspace(snapshot), steps, () => true).next();
+/** Runs steps without scripts in order, each on the writes of those before it. See `Workspace` for `isOverdue`. */
+export function runSteps(snapshot: Snapshot, steps: readonly Step[], isOverdue?: () => boolean): Run {
+  const { done, value } = runStepwise(new Workspace(snapshot, isOverdue), steps, () => true).next();
   if (!done) throw new Error('invariant: scripts run in their own threads');
   return value;
 }
