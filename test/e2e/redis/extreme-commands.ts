@@ -86,6 +86,3 @@ export function blockOf(call: Call, maxBytes = REQUEST_BYTES): Call[] {
   const copies = Math.max(1, Math.floor(maxBytes / (replyBytes(call) - replyBytes([]))));
   return [['multi'], ...times(copies, () => call), ['exec']];
 }
-
-export const titleOf = (call: Call): string =>
-  `${JSON.stringify(call.slice(0, 6).map((arg) => arg.slice(0, 20)))} with ${call.length} arguments`;

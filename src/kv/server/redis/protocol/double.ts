@@ -17,6 +17,8 @@ export function formatNumber(value: number): Bytes {
   if (Number.isSafeInteger(value)) return String(value);
   if (!Number.isFinite(value)) return Number.isNaN(value) ? 'nan' : value > 0 ? 'inf' : '-inf';
   if (Number.isInteger(value) && Math.abs(value) <= 2 ** 62) return String(BigInt(value));
+  // Most fractions are in this range, where the notations agree.
+  if (Math.abs(value) >= 1e-3 && Math.abs(value) < 1e4) return String(value);
   const scientific = value.toExponential();
   const [mantissa, exponent] = scientific.split('e') as [string, string];
   const digits = mantissa.replace(/\D/g, '');

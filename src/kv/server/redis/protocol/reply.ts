@@ -145,6 +145,13 @@ function aggregate(header: string, elements: readonly Reply[], protocol: Protoco
   return bytes;
 }
 
+/** `Array.flat` is many times slower. */
+function flatten(pairs: readonly (readonly Reply[])[]): Reply[] {
+  const flat: Reply[] = [];
+  for (const pair of pairs) flat.push(pair[0]!, pair[1]!);
+  return flat;
+}
+
 /** Encodes a message in parts, so that its subscribers share the last element in memory instead of each having a copy. */
 export function encodePush(elements: readonly Bytes[], protocol: Protocol): Bytes[] {
   const head = aggregate(`${protocol === 3 ? '>' : '*'}${elements.length}\r\n`, elements.slice(0, -1), protocol);
@@ -165,7 +172,7 @@ export function encodeReply(reply: Reply, protocol: Protocol): Bytes {
   if ('status' in reply) return line('+', reply.status);
   if ('map' in reply) return list('%', reply.map, reply.map.length / 2);
   if ('set' in reply) return list('~', reply.set);
-  if ('pairs' in reply) return list('*', isResp3 ? reply.pairs : reply.pairs.flat());
+  if ('pairs' in reply) return list('*', isResp3 ? reply.pairs : flatten(reply.pairs));
   if ('push' in reply) return list('>', reply.push);
   if ('sequence' in reply) return aggregate('', reply.sequence, protocol);
   if ('nullArray' in reply) return isResp3 ? '_\r\n' : '*-1\r\n';
