@@ -1,6 +1,6 @@
 /** Runs the jobs of one worker request in one run of the Lua runtime, and serves the runtime's calls to the host. */
 
-import { createHash, randomUUID } from 'node:crypto';
+import { createHash } from 'node:crypto';
 import type { ReplyValue } from 'lua-redis-wasm';
 import { databaseWideError, keyword } from '../commands/arguments.js';
 import type { Args, Command } from '../commands/definition.js';
@@ -75,7 +75,7 @@ export class LuaSession {
   /** The protocol that the current script has chosen with `redis.setresp`. */
   protocol: Protocol = 2;
   /** Marks the runtime's own calls. Only the runtime has it, in a local variable that no script can reach. */
-  readonly secret = randomUUID();
+  readonly secret: string;
   readonly #jobs: readonly ScriptJob[];
   readonly #mayBegin: () => boolean;
   readonly #compiled = new Set<string>();
@@ -86,7 +86,8 @@ export class LuaSession {
   #costBytes = 0;
 
   /** @param mayBegin is asked before each step. The first one runs in any case. */
-  constructor(jobs: readonly ScriptJob[], mayBegin: () => boolean) {
+  constructor(secret: string, jobs: readonly ScriptJob[], mayBegin: () => boolean) {
+    this.secret = secret;
     this.#jobs = jobs;
     this.#mayBegin = mayBegin;
   }

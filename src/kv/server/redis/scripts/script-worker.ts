@@ -1,5 +1,6 @@
 /** The thread that runs scripts. Each request has one or more jobs, and gets one response. See docs/design/redis.md. */
 
+import { randomUUID } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { setImmediate } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
@@ -126,7 +127,7 @@ async function runJobs({ token, jobs, windowMs, timeoutMs }: WorkerRequest): Pro
   jobs.forEach(decodeAhead);
   const [startMs, startThreadMs] = [performance.now(), threadMs()];
   let stepStartMs = 0;
-  session = new LuaSession(jobs, () => {
+  session = new LuaSession(randomUUID(), jobs, () => {
     const elapsedMs = performance.now() - startMs;
     if (elapsedMs < windowMs) stepStartMs = elapsedMs;
     return elapsedMs < windowMs;
@@ -154,7 +155,7 @@ async function runJobs({ token, jobs, windowMs, timeoutMs }: WorkerRequest): Pro
 
 // Warm up: V8 compiles the engine's code on first use, which would make the first script seem slow. Later engines share
 // the compiled code only while this one exists, so it is kept.
-session = new LuaSession([], () => true);
+session = new LuaSession(randomUUID(), [], () => true);
 context.firstEngine = await createEngine();
 runRuntime(context.firstEngine);
 
