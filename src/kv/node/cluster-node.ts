@@ -254,6 +254,10 @@ export class ClusterNode {
     return this.#context.health;
   }
 
+  get outages(): NodeContext['outages'] {
+    return this.#context.outages;
+  }
+
   get clusterClock(): ClusterClock {
     return this.#context.clusterClock;
   }

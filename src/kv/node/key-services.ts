@@ -72,6 +72,7 @@ export class KeyServices {
       leaders,
       clusterClock,
       executor,
+      outages: context.outages,
       attemptMs: Math.max(MIN_ATTEMPT_MS, raft.electionTimeoutMs),
       maxOperations,
       inflightBytes,

@@ -25,6 +25,7 @@ import { NodeLiveness } from '../cluster/peers/node-liveness.js';
 import type { NodeComponents } from '../cluster/replica/components.js';
 import { LockQueues } from '../cluster/replica/lock-queue.js';
 import { ShardClient } from '../cluster/replica/shard-client.js';
+import { ShardOutages } from '../cluster/replica/shard-outages.js';
 import { filterBytesOf, kvMachineOf, shardReplicas } from '../cluster/replica/state-access.js';
 import { WriteBarriers } from '../cluster/replica/write-barriers.js';
 import { Rpc } from '../cluster/rpc/rpc.js';
@@ -121,6 +122,7 @@ export async function openNodeContext(
   clusterClock.start();
   const addressBook = createAddressBook(setup, maps);
   const { levelDb } = setup;
+  const { electionTimeoutMs } = setup.raft;
   const liveness = new NodeLiveness({
     clock,
     clusterClock,
@@ -140,7 +142,7 @@ export async function openNodeContext(
     host,
     maps,
     liveness,
-    electionTimeoutMs: setup.raft.electionTimeoutMs,
+    electionTimeoutMs,
     slowMarginMs: setup.slowMarginMs,
     cpuMs,
     syncDurations,
@@ -212,6 +214,7 @@ export async function openNodeContext(
     diskGuard,
     controller,
     shardClient: new ShardClient({ clock, rpc, leaders, maps }),
+    outages: new ShardOutages({ clock, transport, rpc, host, maps, liveness, health, electionTimeoutMs }),
     lockQueues: new LockQueues(clock),
     writeBarriers: new WriteBarriers(clock),
     throttle,

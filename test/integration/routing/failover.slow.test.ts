@@ -45,5 +45,7 @@ it.each(NODES)('serves only stale reads, and only for 10 s, if %s is left alone'
 
   for (const other of others) await cluster.start(other);
   const possible = inFlight.code === 'outcome_unknown' ? ['committed', 'in flight'] : ['committed'];
+  // After so long an outage, requests fail at once until the returning node has connected.
+  await cluster.until(() => cluster.nodes.every(({ kv }) => kv.unreachableShards().length === 0), 'a connection', 100);
   expect(possible).toContain(await cluster.value(id, 'k'));
 });

@@ -138,7 +138,11 @@ describe('a list', () => {
     await cluster.scheduler.runFor(10_000);
     expect(await list(cluster, 'n1', listRequest())).toMatchObject({
       kind: 'failed',
-      error: { code: 'no_leader', detail: 'no leader for s1, s2, s3', shard: 's1' },
+      error: {
+        code: 'no_leader',
+        detail: 'no leader for s1, s2, s3 for longer than the timeout (n2 is down, n3 is down)',
+        shard: 's1',
+      },
     });
   });
 

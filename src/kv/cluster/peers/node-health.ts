@@ -221,6 +221,13 @@ export class NodeHealth {
     return this.#resuming.has(replica);
   }
 
+  /** True if a member reports that it knows no leader of the group. False if its heartbeats do not arrive. */
+  isLeaderless(node: NodeId, group: GroupId): boolean {
+    const { self, liveness } = this.#options;
+    if (node === self) return !this.#knowsLeader(group);
+    return liveness.lastHeartbeat(node)?.leaderless?.includes(group) === true && liveness.isHealthy(node);
+  }
+
   /** True if this node reaches no majority of the group, and knows no leader of it. */
   isCutOff(group: GroupId): boolean {
     return this.#nowMs - (this.#minoritySinceMs.get(group) ?? this.#nowMs) >= CUT_OFF_MS;

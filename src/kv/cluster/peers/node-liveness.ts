@@ -15,7 +15,7 @@ import { type RateController, throttleReportSchema } from '../throttle/rate-cont
 import { lossReportSchema } from './loss-reports.js';
 import { delayReportSchema } from './slow-node-detector.js';
 
-const HEARTBEAT_INTERVAL_MS = 1_000;
+export const HEARTBEAT_INTERVAL_MS = 1_000;
 const SUSPECT_AFTER_MS = 3_000;
 const DOWN_AFTER_MS = 10_000;
 /** A longer gap between ticks means that this process was paused. That time must not count against a peer. */

@@ -15,6 +15,7 @@ import type { Rpc } from '../rpc/rpc.js';
 import type { Throttle } from '../throttle/throttle.js';
 import type { LockQueues } from './lock-queue.js';
 import type { ShardClient } from './shard-client.js';
+import type { ShardOutages } from './shard-outages.js';
 import type { WriteBarriers } from './write-barriers.js';
 
 export interface NodeComponents {
@@ -35,6 +36,7 @@ export interface NodeComponents {
   readonly capacity: ClusterCapacity;
   readonly controller: ControllerClient;
   readonly shardClient: ShardClient;
+  readonly outages: ShardOutages;
   readonly lockQueues: LockQueues;
   readonly writeBarriers: WriteBarriers;
   readonly throttle: Throttle;

@@ -50,6 +50,7 @@ export const Method = {
   Resend: 84,
   PeerQuery: 85,
   EstimateKeys: 86,
+  LockedKeys: 90,
 } as const;
 export type Method = (typeof Method)[keyof typeof Method];
 

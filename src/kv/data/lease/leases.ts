@@ -4,6 +4,7 @@ import { type GrantRequest, leaseIdOf, leaseNotFound, leaseTtlMs, newLeaseId } f
 import { decodeMembers, leaseKey, membersKey } from '../../api/format/lease-codec.js';
 import type { Compare, LeaseState, RequestContext, TxnOp } from '../../api/index.js';
 import { type Failure, fail, ok, type Result } from '../../api/result.js';
+import type { Components } from '../../cluster/replica/components.js';
 import { withTimeout } from '../../cluster/rpc/waiting.js';
 import type { EndedLeases } from './ended-leases.js';
 import { filterMembers, namesLease } from './members.js';
@@ -17,7 +18,7 @@ const RETRY_MS = 100;
 
 export const notFound = (lease: string): Failure => ({ ok: false, error: leaseNotFound(leaseIdOf(lease)) });
 
-interface LeasesOptions extends StoreOptions {
+interface LeasesOptions extends StoreOptions, Components<'maps' | 'outages'> {
   readonly endedLeases: EndedLeases;
 }
 
@@ -30,17 +31,24 @@ export class Leases {
     this.#options = options;
   }
 
-  async grant(request: GrantRequest, context: RequestContext): Promise<Result<string>> {
+  grant(request: GrantRequest, context: RequestContext): Promise<Result<string>> {
+    return this.#grant(request, new StoreCalls(this.#options, context));
+  }
+
+  async #grant(request: GrantRequest, calls: StoreCalls): Promise<Result<string>> {
     const { ttlMs, scope } = request;
-    const calls = new StoreCalls(this.#options, context);
     const id = this.#newId(request);
     const success = [
       { ...EMPTY_PUT, key: leaseKey(id + scope), ttlMs },
       { ...EMPTY_PUT, key: membersKey(id + scope), ttlMs: 0 },
     ];
+    // If the id's shard turns out to be lost, start over with another id.
+    const shouldRedraw = (): boolean => this.#shouldAvoid(leaseKey(id + scope));
+    const isCancelled = (): boolean => calls.context.isCancelled?.() === true || shouldRedraw();
     // Without the idempotency key, a delayed attempt could bring back the lease after it has been revoked.
-    const outcome = await calls.transact({ success, idempotency: calls.newIdempotency() });
+    const outcome = await calls.transact({ success, idempotency: calls.newIdempotency() }, { isCancelled });
     if (outcome.kind !== 'failed') return ok(id);
+    if (shouldRedraw() && (await calls.deadline.wait(1))) return this.#grant(request, calls);
     // Report a definite failure: the client never learns the id, so a lease that was granted after all expires unused.
     if (outcome.error.code === 'outcome_unknown') return fail('unavailable', 'the lease was not granted in time');
     return { ok: false, error: outcome.error };
@@ -48,11 +56,20 @@ export class Leases {
 
   #newId({ ttlMs, scope, near }: GrantRequest): string {
     const { shardOf } = this.#options;
-    const shard = near && shardOf(near);
+    const shard = near === undefined || this.#shouldAvoid(near) ? null : shardOf(near);
     for (let draws = 1; ; draws++) {
       const id = newLeaseId(ttlMs, this.#options.randomBytes(16).toString('hex'));
-      if (near === undefined || draws === MAX_ID_DRAWS || shardOf(leaseKey(id + scope)) === shard) return id;
+      const key = leaseKey(id + scope);
+      if (draws === MAX_ID_DRAWS || (shard === null ? !this.#shouldAvoid(key) : shardOf(key) === shard)) return id;
     }
+  }
+
+  /** True if the key's shard seems lost, and another shard could take a lease. */
+  #shouldAvoid(key: Buffer): boolean {
+    const { shardOf, outages, maps } = this.#options;
+    const shard = shardOf(key);
+    if (shard === null || !outages.isSuspect(shard)) return false;
+    return maps.map!.shards.some(({ id, slots }) => slots.length > 0 && !outages.isSuspect(id));
   }
 
   async renew(lease: string, context: RequestContext): Promise<Result<null>> {

@@ -94,6 +94,16 @@ export class ListCollector {
     return this.#coverage?.missing ?? this.#slots;
   }
 
+  /** The shards that own missing slots. */
+  get missingShards() {
+    const { maps } = this.#call.options;
+    const missing = this.missingSlots;
+    const hinted = maps.hintedOwners(missing);
+    return (
+      maps.map?.shards.filter(({ id, slots }) => hinted.has(id) || intersectSlots(slots, missing).length > 0) ?? []
+    );
+  }
+
   /** The size of what the shards have read for this list but not returned. */
   get skippedBytes(): number {
     return this.#skippedBytes;
@@ -111,11 +121,8 @@ export class ListCollector {
     const isEstimated = this.#isEstimating && shardCount > 1;
     // Pages of several shards pass a read barrier when they are confirmed, so the first round tries without one.
     const freshness = shardCount > 1 && isFirstRound ? 'lagging' : 'current';
-    const { missing } = this.#coverage;
-    const hinted = options.maps.hintedOwners(missing);
-    const owners = map.shards.filter(({ id, slots }) => hinted.has(id) || intersectSlots(slots, missing).length > 0);
     await Promise.all(
-      owners.map(async ({ id: shard, slots }) => {
+      this.missingShards.map(async ({ id: shard, slots }) => {
         const limit = isEstimated ? Math.min(share.limit, likelyShare(request.limit, slots)) : share.limit;
         const page = await this.#read(
           shard,

@@ -16,6 +16,7 @@ import { type Coverage, type ListCall, ListCollector } from './list-collector.js
 import type { MergedPage } from './list-coverage.js';
 import { ListMemory, PAGE_BYTES } from './list-memory.js';
 import { ListObstacles } from './list-obstacles.js';
+import { leaderlessBound } from './operation.js';
 import { listMethod, PageReader, rangeUpTo, selectionOf } from './page-reader.js';
 
 /** The timeout doubles after every second timeout, by which time more than one replica has been tried. */
@@ -72,10 +73,15 @@ class Listing {
   }
 
   async run(): Promise<ListOutcome> {
-    const { options, request, deadline, isAtomic } = this.#call;
+    const { options, request, context, deadline, isAtomic } = this.#call;
     const collector = this.#collector;
     let hasTime = true;
     while (hasTime) {
+      if (!options.outages.isEmpty) {
+        const shards = collector.missingShards.map(({ id }) => id);
+        const error = await options.outages.check(shards, Math.max(context.timeoutMs, leaderlessBound(request)));
+        if (error !== null) return { kind: 'failed', error };
+      }
       if (collector.coverage === null) {
         if (!(await this.#memory.reserve(deadline.remainingMs / 2)))
           return { kind: 'failed', error: this.#memory.rejection };

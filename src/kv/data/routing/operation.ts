@@ -58,6 +58,10 @@ export function stalenessBound({ consistency, maxStalenessMs }: ReadMode): numbe
   return consistency === 'stale' ? Math.min(maxStalenessMs ?? MAX_STALENESS_MS, MAX_STALENESS_MS) : null;
 }
 
+/** Returns for how many milliseconds after losing its leader a shard may still serve the read. */
+export const leaderlessBound = (mode: ReadMode): number =>
+  stalenessBound(mode) ?? (mode.consistency === 'session' ? MAX_STALENESS_MS : 0);
+
 /** Returns the index that a replica of `shard` must have applied to serve a session read, or null for other reads. */
 export function sessionIndexOf({ consistency }: ReadMode, { session }: RequestContext, shard: GroupId): number | null {
   return consistency === 'session' && session !== undefined ? session.requiredIndex(shard) : null;

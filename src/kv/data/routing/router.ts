@@ -7,16 +7,18 @@ import type { NodeId, Replica, ReplicaHost } from '../../../raft/index.js';
 import { FIRST_LEVEL } from '../../../shardctrl/index.js';
 import type { GetRequest, KvOutcome, KvRequest, RequestContext, TxnOutcome } from '../../api/index.js';
 import { hasReached } from '../../cluster/replica/session-position.js';
+import type { ShardOutages } from '../../cluster/replica/shard-outages.js';
 import { MAX_REQUEST_AGE_MS } from '../../cluster/rpc/deadline.js';
 import type { CallResult, Rpc } from '../../cluster/rpc/rpc.js';
 import { Method } from '../../cluster/rpc/typed-rpc.js';
-import { encodeCommand, levelOf } from '../../storage/store/index.js';
+import { encodeCommand, keysOf, levelOf, lockKey } from '../../storage/store/index.js';
 import { AdaptiveTimeout } from './adaptive-timeout.js';
 import { Attempt } from './attempt.js';
 import { AttemptHandler, type AttemptHandlerOptions } from './attempt-handler.js';
 import { encodeGetRequest, encodeWriteRequest } from './forward-codec.js';
 import { LeaderSearch } from './leader-search.js';
 import {
+  leaderlessBound,
   Operation,
   type Outcome,
   type RoutedRequest,
@@ -34,6 +36,7 @@ const CALL_GRACE_MS = 100;
 interface RouterOptions extends PendingOperationsOptions, AttemptHandlerOptions {
   readonly host: ReplicaHost;
   readonly rpc: Rpc;
+  readonly outages: ShardOutages;
 }
 
 export class Router {
@@ -96,9 +99,34 @@ export class Router {
       return operation.abandon(this.#options.maps.epoch, 'this node was suspended or paused');
     operation.shard = this.#options.maps.ownerOf(operation.slot);
     if (operation.shard === 0) return this.#pending.wait(operation, { kind: 'no_map' });
+    if (!this.#options.outages.isEmpty && this.#failIfLost(operation)) return;
     operation.attempt++;
     if (operation.isWrite) this.#attemptWrite(operation);
     else this.#attemptRead(operation, operation.request as GetRequest);
+  }
+
+  /** Returns true if the operation needs a lost shard. It then fails, or is attempted again if the shard is back. */
+  #failIfLost(operation: Operation): boolean {
+    const { outages, maps, leaders, isFull } = this.#options;
+    const { request, context, shard, slot } = operation;
+    // A write that may have been applied keeps its time to learn the outcome. The others fail with a more specific error.
+    if (operation.maybeApplied > 0 || (operation.addsData && isFull(shard))) return false;
+    if (context.noForward && leaders.localReplica(shard) === undefined) return false;
+    const keys = request.kind === 'txn' ? keysOf(request.part) : [lockKey(request.key)];
+    const ignoresLocks = request.kind === 'get' && request.consistency === 'stale';
+    const lockers = ignoresLocks ? [] : outages.lockersOf(keys.map(({ name }) => name));
+    const shards = [...keys.map((key) => maps.ownerOf(key.slot)), ...lockers];
+    const check = outages.check(
+      shards,
+      Math.max(context.timeoutMs, request.kind === 'get' ? leaderlessBound(request) : 0),
+    );
+    if (check === null) return false;
+    operation.waitReason = { kind: 'no_leader', shard };
+    operation.retryAtMs = operation.deadlineMs;
+    void check.then((error) =>
+      error === null ? this.#pending.attemptNow(operation) : operation.reject(maps.epoch, { slot, ...error }),
+    );
+    return true;
   }
 
   /** True if a host suspend or process pause may have delayed the request by more than `MAX_REQUEST_AGE_MS`. */

@@ -3,6 +3,7 @@ import type { Clock, NodeId, Replica, ReplicaHost, Timer } from '../../../raft/i
 import type { ClusterClock } from '../../cluster/map/cluster-clock.js';
 import type { LeaderCache } from '../../cluster/map/leader-cache.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import type { ShardOutages } from '../../cluster/replica/shard-outages.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';
 import type { KeyMatcher, WriteBarriers } from '../../cluster/replica/write-barriers.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
@@ -28,6 +29,7 @@ export interface SnapshotOptions {
   readonly rpc: Rpc;
   readonly maps: ShardMapCache;
   readonly leaders: LeaderCache;
+  readonly outages: ShardOutages;
   readonly writeBarriers: WriteBarriers;
 }
 

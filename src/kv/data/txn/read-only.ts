@@ -90,6 +90,7 @@ type SliceResponse = Read | Exclude<PartResponse, { kind: 'read' }> | null;
 interface Setback {
   /** What to report if there is no time for another round. */
   readonly error: ApiError;
+  readonly isFinal?: boolean;
   readonly retry?: { readonly conflicts: Conflict[]; readonly shards: GroupId[] };
 }
 
@@ -213,7 +214,7 @@ export class ReadOnlyTransactions {
           for (const { position } of result) context.session?.observe(position);
           return null;
         }
-        if (result.error.code === 'value_too_large') return result.error;
+        if (result.isFinal || result.error.code === 'value_too_large') return result.error;
         if (maps.restoreError !== null) return maps.restoreError;
         // Keep the earlier error if the deadline cut this round short, because its shards then only seem unavailable.
         if (error === undefined || !deadline.isExpired()) error = result.error;
@@ -234,6 +235,11 @@ export class ReadOnlyTransactions {
     const { context, snapshot, kept } = reading;
     if (options.maps.map === null) return { error: unavailableError(options, [], context.timeoutMs)! };
     if (kept.size === 0) reading.slices = reading.plan();
+    if (!options.outages.isEmpty) {
+      const awaited = reading.slices.flatMap(({ shard, names }) => [shard, ...options.outages.lockersOf(names)]);
+      const error = await options.outages.check(awaited, context.timeoutMs);
+      if (error !== null) return { error, isFinal: true };
+    }
     const shards = [...new Set(reading.slices.map(({ shard }) => shard))];
     const isAlone = reading.slices.length === 1;
     const responses = await Promise.all(shards.map((shard) => this.#readSlices(reading, shard)));

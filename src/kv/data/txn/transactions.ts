@@ -4,6 +4,7 @@ import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import type { LocalExecutor } from '../../cluster/replica/local-executor.js';
 import type { LockQueues } from '../../cluster/replica/lock-queue.js';
 import type { ShardClient } from '../../cluster/replica/shard-client.js';
+import type { ShardOutages } from '../../cluster/replica/shard-outages.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
 import type { TxnId } from '../../storage/store/index.js';
 import { Coordinator } from './coordinator.js';
@@ -18,6 +19,7 @@ interface TransactionsOptions {
   readonly rpc: Rpc;
   readonly maps: ShardMapCache;
   readonly shardClient: ShardClient;
+  readonly outages: ShardOutages;
   readonly lockQueues: LockQueues;
   readonly failed: (error: unknown) => void;
 }
@@ -27,12 +29,12 @@ export class Transactions {
   readonly recovery: RecoveryTask;
 
   constructor(
-    { clock, host, rpc, maps, shardClient, lockQueues, failed }: TransactionsOptions,
+    { clock, host, rpc, maps, shardClient, outages, lockQueues, failed }: TransactionsOptions,
     executor: LocalExecutor,
     beforePart: BeforePart,
   ) {
     const participant = new Participant(executor, lockQueues, beforePart);
-    const remote = new RemoteShards(shardClient);
+    const remote = new RemoteShards(shardClient, outages);
     const services = { clock, maps, participant, remote, finisher: new Finisher({ remote, maps, failed }), failed };
     const isRunning = (id: TxnId): boolean => this.coordinator.isRunning(id);
     this.coordinator = new Coordinator(services);

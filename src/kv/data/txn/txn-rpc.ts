@@ -6,6 +6,7 @@ import type { Span } from '../../api/telemetry/tracing.js';
 import { defineLeaderMethod } from '../../cluster/map/leader-call.js';
 import type { ShardClient } from '../../cluster/replica/shard-client.js';
 import { shardMethods } from '../../cluster/replica/shard-methods.js';
+import type { ShardOutages } from '../../cluster/replica/shard-outages.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
 import { Method } from '../../cluster/rpc/typed-rpc.js';
 import {
@@ -41,11 +42,13 @@ const txnMethod = defineLeaderMethod(
 
 export class RemoteShards {
   readonly #client: ShardClient;
+  readonly #outages: ShardOutages;
   /** Shards whose latest call timed out. */
   readonly #unreachable = new Set<GroupId>();
 
-  constructor(client: ShardClient) {
+  constructor(client: ShardClient, outages: ShardOutages) {
     this.#client = client;
+    this.#outages = outages;
   }
 
   /** After the result `blocked` with the cause `unreachable`, the command may still be applied. */
@@ -66,9 +69,9 @@ export class RemoteShards {
     return result.kind === 'undecodable' ? UNREACHABLE : result;
   }
 
-  /** Probes those of `shards` that failed recently, and returns one that still does. */
+  /** Probes those of `shards` that failed recently or seem lost, and returns one that does not respond. */
   async findUnreachable(shards: readonly GroupId[]): Promise<GroupId | null> {
-    for (const shard of shards.filter((id) => this.#unreachable.has(id))) {
+    for (const shard of shards.filter((id) => this.#unreachable.has(id) || this.#outages.isSuspect(id))) {
       const probe = this.#client.call(shard, shardMethods.ready, { kind: 'ready', shard }, CALL_MS);
       if ((await this.#track(shard, probe)) === null) return shard;
     }

@@ -7,6 +7,7 @@ import {
   NEWEST_LEVEL,
   type PlanState,
   rebuildsOf,
+  shardName,
 } from '../../../shardctrl/index.js';
 import { problemCause } from '../../api/admin/cluster.js';
 import { FINDING_CODES } from '../../api/admin/findings.js';
@@ -23,7 +24,7 @@ const PLAN_STATES: readonly PlanState['status'][] = ['running', 'paused', 'done'
 
 export const clusterMetrics = (
   self: NodeId,
-  { admin, clusterClock, health, host, maps, monitor, stopGuard }: MetricSources,
+  { admin, clusterClock, health, host, maps, monitor, outages, stopGuard }: MetricSources,
 ): Metric[] => [
   gauge('quorate_ready', '1 if the node passes its readiness checks', () => Number(admin.readiness().ready)),
   gauge('quorate_finding', '1 if this node sees the finding in the cluster', () => {
@@ -49,6 +50,9 @@ export const clusterMetrics = (
   ),
   gauge('quorate_peer_up', "1 if the peer's last heartbeat is less than 3 s old", () =>
     monitor.health.peers().map(({ peer, up }): Series => [{ peer }, Number(up)]),
+  ),
+  gauge('quorate_shard_outage_seconds', 'How long a lost shard has been without a leader', () =>
+    outages.lost.map((shard): Series => [{ group: shardName(shard) }, outages.durationMs(shard) / 1_000]),
   ),
   gauge(
     'quorate_clock_offset_seconds',

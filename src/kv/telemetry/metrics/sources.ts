@@ -17,7 +17,8 @@ import type { KvStateMachine } from '../../storage/store/index.js';
 import type { Monitor } from '../monitor/monitor.js';
 import type { Series } from './metric.js';
 
-export interface MetricSources extends Components<'health' | 'clusterClock' | 'host' | 'maps' | 'throttle'> {
+export interface MetricSources
+  extends Components<'health' | 'clusterClock' | 'host' | 'maps' | 'outages' | 'throttle'> {
   readonly admin: AdminService;
   readonly auth: Authenticator;
   readonly cacheReads: Readonly<Record<string, number>>;

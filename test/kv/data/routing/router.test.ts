@@ -8,6 +8,7 @@ import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.js
 import type { Rejection } from '../../../../src/kv/cluster/replica/local-executor.js';
 import { LocalExecutor } from '../../../../src/kv/cluster/replica/local-executor.js';
 import { LockQueues } from '../../../../src/kv/cluster/replica/lock-queue.js';
+import type { ShardOutages } from '../../../../src/kv/cluster/replica/shard-outages.js';
 import { WriteBarriers } from '../../../../src/kv/cluster/replica/write-barriers.js';
 import type { CallResult, Rpc } from '../../../../src/kv/cluster/rpc/rpc.js';
 import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
@@ -158,6 +159,7 @@ class Fixture {
         proposalClockOf: () => proposalClock,
         diskGuard: { mayAppend: () => true, mayDelete: () => true },
       }),
+      outages: { isEmpty: true } as ShardOutages,
       attemptMs: 1_000,
       recordLatency: () => undefined,
       maxOperations: options.maxOperations ?? 100,

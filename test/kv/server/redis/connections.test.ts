@@ -185,7 +185,7 @@ describe('after a rejection', { tags: 'slow' }, () => {
     execute.mockImplementationOnce((_request, _context, done) =>
       done({ kind: 'failed', error: { code, detail: 'busy' } }),
     );
-    return { client: await connect(), execute };
+    return { client: await connect(), execute, kv };
   }
 
   it.each([
@@ -197,6 +197,12 @@ describe('after a rejection', { tags: 'slow' }, () => {
   ] as const)('invites a retry for %s only if "%s" may be repeated', async (code, rest, expected) => {
     const { client } = await startRejecting(code);
     expect((await client.pipeline(commands(`set a 1; client id; ${rest}`)))[0]).toEqual(expected);
+  });
+
+  it('does not hold a successful read behind the error of a lost shard', async () => {
+    const { client, kv } = await startRejecting('no_leader');
+    vi.spyOn(kv, 'unreachableShards').mockReturnValue([2]);
+    expect(await client.pipeline(commands('get a; client id; get b'))).toContainEqual(NOT_APPLIED);
   });
 
   it('waits for the next packet of the pipeline', async () => {

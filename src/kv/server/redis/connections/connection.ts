@@ -151,6 +151,7 @@ export class Connection implements Peer {
       clock: services.clock,
       nowMs: this.#nowMs,
       isIdle: () => this.#isIdle,
+      hasUnreachableShard: () => services.kv.unreachableShards().length > 0,
       queue: (bytes) => this.#queue(bytes),
       flush: () => this.#flush(),
     });

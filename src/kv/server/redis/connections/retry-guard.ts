@@ -32,6 +32,7 @@ export interface RetryGuardOptions {
   readonly nowMs: () => number;
   /** True if all input so far has been answered. */
   readonly isIdle: () => boolean;
+  readonly hasUnreachableShard: () => boolean;
   readonly queue: (bytes: Bytes) => void;
   readonly flush: () => void;
 }
@@ -43,6 +44,8 @@ export class RetryGuard {
   /** A `TRYAGAIN` and the replies behind it. */
   readonly #held: { readonly encoded: Bytes; readonly isRetryable: boolean }[] = [];
   #heldSinceMs = 0;
+  /** The first held reply reports a shard without a majority. */
+  #isOutage = false;
   #inputMs = 0;
   #timer: Timer | null = null;
 
@@ -56,10 +59,14 @@ export class RetryGuard {
     if (this.bytes === 0) {
       if (!isRetryable) return this.#options.queue(encoded);
       this.#heldSinceMs = this.#options.nowMs();
+      this.#isOutage = isError(reply) && reply.code === 'no_leader' && this.#options.hasUnreachableShard();
     }
     this.#held.push({ encoded, isRetryable });
     this.bytes += encoded.length;
-    if (this.bytes > MAX_HELD_BYTES || !(isRetryable || isRepeatable(command, reply))) this.#release('unsafe');
+    // While a shard is lost, most pipelines of a shared connection have such a reply. Each would delay healthy keys.
+    const delaysRead = this.#isOutage && command?.access === 'read' && !isError(reply);
+    if (this.bytes > MAX_HELD_BYTES || delaysRead || !(isRetryable || isRepeatable(command, reply)))
+      this.#release('unsafe');
     else if (this.#timer === null) this.#checkAt(this.#inputMs + PIPELINE_GAP_MS);
   }
 

@@ -294,8 +294,16 @@ export class SharedCommit {
     const { steps } = this.#jobs;
     const live = steps.filter((step) => !hasFailed(step));
     const isTooLarge = error.code === 'value_too_large';
+    // A step can need a lost shard without naming a key of it: a script uses such a key, or the shard has locked one.
+    const hasUnknownCause =
+      error.code === 'no_leader' &&
+      !this.#isOver(DEADLINE_SLACK_MS) &&
+      !live.some((step) => this.#namesShard(step, error));
     // Half of the steps may be small enough or need no upgrade, and a full shard still serves reads and deletions.
-    if ((isTooLarge || error.code === 'upgrade_required' || error.reason === 'disk_full') && live.length > 1)
+    if (
+      (isTooLarge || hasUnknownCause || error.code === 'upgrade_required' || error.reason === 'disk_full') &&
+      live.length > 1
+    )
       return this.#truncate(steps.indexOf(live[live.length >> 1]!));
     const failure = errorReply(error);
     // After an unknown outcome, no step of the commit may run again, whatever its shard and its deadline.
@@ -305,17 +313,21 @@ export class SharedCommit {
   }
 
   /** Returns the steps to fail, at least one, after an error that has applied nothing. */
-  #affectedBy({ shard }: ApiError, live: Step[]): Step[] {
-    const { store, monotonicMs } = this.#services;
-    const dueMs = monotonicMs() + DEADLINE_SLACK_MS;
+  #affectedBy(error: ApiError, live: Step[]): Step[] {
+    const dueMs = this.#services.monotonicMs() + DEADLINE_SLACK_MS;
     const due = new Set(this.#jobs.active.flatMap(({ steps, deadlineMs }) => (deadlineMs <= dueMs ? steps : [])));
     const criteria = [
       // The timeout of one job does not concern those that have arrived later.
       (step: Step) => due.has(step),
       usesKeys,
-      ({ names }: Step) => shard !== undefined && isOnShard(store.kv, names, Number(shard.slice(1))),
+      (step: Step) => this.#namesShard(step, error),
     ];
     return criteria.reduce((steps, matches) => (steps.some(matches) ? steps.filter(matches) : steps), live);
+  }
+
+  /** True if the step names a key of the shard that has caused the error. */
+  #namesShard({ names }: Step, { shard }: ApiError): boolean {
+    return shard !== undefined && isOnShard(this.#services.store.kv, names, Number(shard.slice(1)));
   }
 
   /** Continues with the first `count` steps only. The next round finds out again which keys they read. */
