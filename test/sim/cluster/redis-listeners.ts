@@ -61,6 +61,12 @@ class SimSocket extends EventEmitter {
     return this;
   }
 
+  read(bytes: number): void {
+    const unread = Buffer.concat(this.#unread.splice(0));
+    if (unread.length > bytes) this.#unread.push(unread.subarray(bytes));
+    if (bytes > 0) this.emit('data', unread.subarray(0, bytes));
+  }
+
   unshift(chunk: Buffer): void {
     this.#unread.unshift(chunk);
   }

@@ -173,6 +173,22 @@ it("applies a role's rate limit to the commands on keys", async () => {
   expect(replies).toEqual([0, CLIENT_ID, 0, error(/^TRYAGAIN .*requests_per_second/), replies[1]]);
 });
 
+it('runs the commands together that have arrived one by one during a wait', { tags: 'slow' }, async () => {
+  const { kv, connect } = await start();
+  const client = await connect();
+  client.socket.setNoDelay();
+  const execute = vi.spyOn(kv, 'execute').mockImplementationOnce(() => {});
+  const replies = [client.call('get', 'first')];
+  await vi.waitUntil(() => execute.mock.calls.length > 0, 30_000);
+  for (let i = 0; i < 50; i++) {
+    replies.push(client.call('get', 'k'));
+    await new Promise((resolve) => setTimeout(resolve, 1));
+  }
+  execute.mock.calls[0]![2]({ kind: 'missing', shard: 's1' });
+  await Promise.all(replies);
+  expect(execute.mock.calls.length).toBeLessThan(10);
+});
+
 describe('after a rejection', { tags: 'slow' }, () => {
   const commands = (text: string) => text.split('; ').map((command) => command.split(' '));
   const TRY_AGAIN = error(/^TRYAGAIN busy$/);

@@ -429,7 +429,7 @@ export class Connection implements Peer {
     claim.evict = session.hasPending ? null : this.#evict;
     claim.blockedSinceMs = session.hasPending || !parser.isDrained ? Number.POSITIVE_INFINITY : this.#nowMs();
     if (reservation.trySet(bytes())) {
-      if (parser.isDrained && socket.isPaused()) socket.resume();
+      if (parser.isDrained && socket.isPaused()) this.#resumeInput();
       return true;
     }
     socket.pause();
@@ -453,6 +453,16 @@ export class Connection implements Peer {
     if (receivedBytes > PAUSED_BYTES) onResult(false);
     else reservation.whenReserved(bytes, REQUEST_TIMEOUT_MS / 2, onResult);
     return false;
+  }
+
+  /**
+   * A resumed socket emits its buffered chunks one by one, and each would become a batch of its own. A connection that
+   * many callers share might then never catch up after a wait. `read` emits the chunks as one.
+   */
+  #resumeInput(): void {
+    const socket = this.#socket;
+    socket.read(Math.min(socket.readableLength, SLICE_BYTES));
+    socket.resume();
   }
 
   #advance(): void {
