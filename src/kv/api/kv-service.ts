@@ -38,6 +38,8 @@ export interface KvService {
   shardOf(key: Buffer): number | null;
   /** Returns the shards of which this node has been unable to reach a majority for several seconds. */
   unreachableShards(): number[];
+  /** The lost shards whose transactions have locked any of these keys, which have one byte per character. */
+  lockersOf(names: readonly string[]): number[];
   /** Begins a request with its `X-Quorate-Session` header, if any. */
   openSession(sessionToken: string | undefined): Result<Session>;
   /** Calls `done` exactly once, possibly synchronously. A callback avoids a promise on the hot path. */

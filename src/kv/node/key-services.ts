@@ -123,6 +123,7 @@ export class KeyServices {
       shardOf,
       unreachableShards: () =>
         (maps.map?.shards ?? []).map(({ id }) => id).filter((id) => leaders.lacksMajority(id, maps.replicasOf(id))),
+      lockersOf: (names) => context.outages.lockersOf(names),
       openSession: (sessionToken) => openSession(maps, sessionToken),
       execute,
       batch: (requests, context) => runBatch({ clock, rpc, executor, router: { execute }, shardOf }, requests, context),

@@ -153,8 +153,9 @@ describe.each(['kill', 'isolate'] as const)('after the fault "%s" on two members
     await cluster.settle(send(cluster, transfer(lost, last), { node: survivor }));
     await pass(12_000);
     for (const node of nodes) {
-      const replies = await promptly(() => pipeline(node, `get ${first}`, `get ${last}`, `get ${first}`));
-      expect(replies).toEqual(['0', TRY_AGAIN, '0']);
+      const commands = times(200, () => [`get ${first}`, `get ${last}`]).flat();
+      const replies = await promptly(() => pipeline(node, ...commands));
+      expect(replies).toEqual(times(200, () => ['0', TRY_AGAIN]).flat());
       expect((await call(cluster, node, `GET /v1/kv/${last}?consistency=stale`)).text).toBe('0');
     }
     await restore();

@@ -71,6 +71,7 @@ export class FakeKv implements KvService {
       this.#receive = receive;
     },
   };
+  lockersOf = (): number[] => [];
   unreachableShards = (): number[] => [];
   unixMs = Date.now;
   peers: KvService['peers'] = { nodes: () => [], define: () => async () => [] };

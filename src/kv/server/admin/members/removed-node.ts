@@ -47,6 +47,7 @@ export function rejectWhenRemoved({ kv, admin }: Services, self: NodeId, removal
       unixMs: () => kv.unixMs(),
       reserve: (request, context) => kv.reserve(request, context),
       shardOf: (key) => kv.shardOf(key),
+      lockersOf: (names) => kv.lockersOf(names),
       unreachableShards: () => kv.unreachableShards(),
       openSession: (token) => kv.openSession(token),
       execute: (request, context, done) =>

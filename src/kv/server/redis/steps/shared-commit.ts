@@ -294,7 +294,7 @@ export class SharedCommit {
     const { steps } = this.#jobs;
     const live = steps.filter((step) => !hasFailed(step));
     const isTooLarge = error.code === 'value_too_large';
-    // A step can need a lost shard without naming a key of it: a script uses such a key, or the shard has locked one.
+    // A script can use a key of a lost shard without declaring it. That must not fail the other steps.
     const hasUnknownCause =
       error.code === 'no_leader' &&
       !this.#isOver(DEADLINE_SLACK_MS) &&
@@ -325,9 +325,11 @@ export class SharedCommit {
     return criteria.reduce((steps, matches) => (steps.some(matches) ? steps.filter(matches) : steps), live);
   }
 
-  /** True if the step names a key of the shard that has caused the error. */
+  /** True if the step names a key that the error's shard owns or has locked. */
   #namesShard({ names }: Step, { shard }: ApiError): boolean {
-    return shard !== undefined && isOnShard(this.#services.store.kv, names, Number(shard.slice(1)));
+    if (shard === undefined) return false;
+    const [{ kv }, id] = [this.#services.store, Number(shard.slice(1))];
+    return isOnShard(kv, names, id) || kv.lockersOf(names).includes(id);
   }
 
   /** Continues with the first `count` steps only. The next round finds out again which keys they read. */
