@@ -9,6 +9,7 @@ import type { Reservation } from '../../../api/limits/allowance.js';
 import { MAX_TXN_KEYS, REQUEST_TIMEOUT_MS } from '../../../api/limits/cluster-limits.js';
 import { keyword } from '../commands/arguments.js';
 import { runInTurn } from '../commands/definition.js';
+import { findCommand } from '../commands/table.js';
 import { subjectOf } from '../keyspace/channels.js';
 import { requirementsFor } from '../keyspace/grants.js';
 import { KEY_BYTES } from '../keyspace/limits.js';
@@ -224,7 +225,7 @@ export class SharedCommit {
     return runInTurn(this.#requester, () => {
       if (this.#isOver(-MIN_ATTEMPT_MS)) return null;
       const endMs = monotonicMs() + MAX_ON_LOOP.ms + MAX_ON_LOOP.msPerKey * this.#jobs.names.size;
-      return runSteps(snapshot, steps, () => monotonicMs() > endMs);
+      return runSteps(snapshot, steps, steps.every(isMerelyWide) ? undefined : () => monotonicMs() > endMs);
     });
   }
 
@@ -345,6 +346,12 @@ export class SharedCommit {
     return contextOf({ ...this.#requester, isCancelled: this.#jobs.isCancelled }, timeoutMs);
   }
 }
+
+/** True for a step such as a wide MGET. Copying its keys to a thread would take as long as running it, and more memory. */
+const isMerelyWide = ({ names, calls }: Step): boolean =>
+  names.length > MAX_TXN_KEYS &&
+  calls.length <= names.length &&
+  calls.every((args) => ['string', 'generic'].includes(findCommand(args).family));
 
 const mayHaveEffect = (step: Step): boolean =>
   usesKeys(step) || step.calls.some(([name]) => keyword(name!) === 'publish');
