@@ -75,8 +75,9 @@ export class DiskReserve {
     this.#lowSinceMs = space.freeBytes < heldBytes ? Math.min(this.#lowSinceMs, nowMs) : Number.POSITIVE_INFINITY;
     if (isNeeded || nowMs - this.#lowSinceMs >= LOW_FOR_MS) return this.release();
     const bytes = wantedBytes(dataBytes, space.totalBytes);
-    const isDue =
-      bytes > heldBytes ? spareBytes(space) >= bytes - heldBytes : bytes < heldBytes / 2 || bytes <= MIN_BYTES;
+    // The reserve grows with the data, as after a rebuild. That must not take the last space below the write limit.
+    const neededBytes = (heldBytes === 0 ? 1 : 4) * (bytes - heldBytes);
+    const isDue = bytes > heldBytes ? spareBytes(space) >= neededBytes : bytes < heldBytes / 2 || bytes <= MIN_BYTES;
     if (!isDue || bytes === heldBytes || nowMs < this.#retryAtMs) return;
     try {
       await this.#resize(heldBytes, bytes);

@@ -44,6 +44,13 @@ it('is released once the disk has stayed full, and restored only when writes wou
   expect(await after(70)).toEqual([4, false]);
 });
 
+it('does not grow into the last space below the write limit', async () => {
+  const reserve = new DiskReserve(dataDir);
+  await reserve.update(ROOMY, 40 * MIB, false);
+  await reserve.update({ ...ROOMY, freeBytes: 73 * MIB }, 64 * MIB, false);
+  expect(allocatedMib()).toBe(8);
+});
+
 it('replaces a sparse file', async () => {
   await new DiskReserve(dataDir).update(ROOMY, 0, false);
   truncateSync(file(), 0);
