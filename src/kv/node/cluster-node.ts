@@ -41,7 +41,6 @@ import type { AdminContext } from '../server/admin/admin-context.js';
 import { createAdminService } from '../server/admin/admin-service.js';
 import { rejectWhenRemoved } from '../server/admin/members/removed-node.js';
 import { prepareAutoSplit } from '../server/admin/plans/auto-split.js';
-import { SplitSpace } from '../server/admin/plans/split-space.js';
 import { Monitor } from '../telemetry/monitor/monitor.js';
 import { createAuthenticator } from './auth-services.js';
 import { ControllerLeaderTasks } from './controller-leader-tasks.js';
@@ -96,7 +95,7 @@ export class ClusterNode {
     this.#context = context;
     this.#setup = setup;
     const { self, clock, event, failed, rpc, host, maps, leaders, controller } = context;
-    const { clusterClock, liveness, capacity, diskGuard, shardClient, isDown } = context;
+    const { clusterClock, liveness, diskGuard, shardClient, isDown } = context;
     const proposalClock = context.proposalClockOf(CONTROLLER_GROUP);
     // The log takes precedence, because the configuration may have changed since the replica was created.
     const initialVoters = () =>
@@ -104,7 +103,8 @@ export class ClusterNode {
 
     installRpcRelay({ clock, host, rpc, liveness });
     transferWhileDegraded(context);
-    serveController({ clock, host, rpc, clusterClock, proposalClock, capacity });
+    const diskUse = new DiskUse({ ...context, diskSpace: ports.diskSpace });
+    serveController({ clock, host, rpc, clusterClock, proposalClock, shortageOf: diskUse.shortageOf.bind(diskUse) });
     const isRemoved = (): boolean => this.#peers.decommission.reason !== null;
     this.service = new ServiceState({ ...context, isRemoved });
     this.auth = createAuthenticator(context, setup, hooks, isRemoved);
@@ -116,7 +116,7 @@ export class ClusterNode {
     const blocksWork = (shard: GroupId) => this.#compactor.needsSnapshotsClosed(shard);
     this.#shards = new ShardServices(context, this.#watches, () => router.wake(), keyTasks, blocksWork);
     const shards = this.#shards.port;
-    this.stopGuard = new StopGuard({ ...context, shards });
+    this.stopGuard = new StopGuard({ ...context, diskUse, shards });
     this.#cleaner = new Cleaner({ ...context, shortOfSpace: ports.shortOfSpace });
     this.#compactor = new Compactor({
       ...context,
@@ -175,8 +175,6 @@ export class ClusterNode {
       readiness: () => this.admin.readiness(),
       recentEvents: hooks.recentEvents,
     });
-    const diskUse = new DiskUse({ ...context, diskSpace: ports.diskSpace });
-    const splitSpace = new SplitSpace({ capacity, diskUse });
     const loads = new LoadService({ self, host, rpc, meter, down: isDown });
     this.#controllerTasks = new ControllerLeaderTasks({
       ...context,
@@ -226,7 +224,8 @@ export class ClusterNode {
       valueBytes: setup.valueBytes,
       kv: this.#keys.kv,
       diskSpace: diskGuard,
-      splitSpace,
+      diskUse,
+      automation: () => this.#controllerTasks.automation,
       stopGuard: this.stopGuard,
       shards,
       registrar,

@@ -5,6 +5,7 @@
 
 import { type DurationHistogram, every, type NodeId, type Replica, type Timer } from '../../raft/index.js';
 import {
+  type AutomationStatus,
   activeLevel,
   BalanceDriver,
   CONTROLLER_GROUP,
@@ -45,7 +46,7 @@ const READ_BARRIER_TIMEOUT_MS = 2_000;
 const STABLE_AFTER_MS = 10_000;
 
 interface ControllerLeaderTasksOptions
-  extends Components<'clock' | 'random' | 'host' | 'liveness' | 'health' | 'capacity' | 'event'> {
+  extends Components<'clock' | 'random' | 'host' | 'liveness' | 'health' | 'event'> {
   readonly self: NodeEntry;
   readonly proposalClock: ProposalClock;
   readonly shards: ShardPort;
@@ -91,6 +92,12 @@ export class ControllerLeaderTasks {
   /** Null unless this node leads the controller. */
   get balance(): BalanceDriver | null {
     return this.#balance;
+  }
+
+  /** Empty unless this node leads the controller. */
+  get automation(): AutomationStatus {
+    const { obstacles = [], irreplaceable = new Map() } = this.#members?.tracker ?? {};
+    return { obstacles: [...obstacles, ...(this.#balance?.obstacles ?? [])], irreplaceable };
   }
 
   /** Starts or stops the work to match the current leadership. Also runs periodically. */
@@ -232,13 +239,11 @@ export class ControllerLeaderTasks {
       unfitReplicas: (node) => losses.unfitReplicas(node),
       keepsUp: (node, group) =>
         !this.#options.diskGuard.isNearlyFull(node) && this.#options.health.problemOf(node, group) === undefined,
-      fits: (map, group, node) => this.#options.diskUse.fits(map, group, node),
+      measure: async (map) => (await this.#options.diskUse.measure(map)).capacity,
+      isNearlyFull: (node) => this.#options.diskGuard.isNearlyFull(node),
       servesClients: this.#options.servesClients,
       claimants: (node) => losses.claimants(node),
-      fullNodes: (map) => [
-        ...this.#options.capacity.fullNodes(map),
-        ...map.nodes.flatMap(({ id }) => (liveness.isStopping(id) ? id : [])),
-      ],
+      isStopping: (node) => liveness.isStopping(node),
     });
     this.#members.start();
     this.#balance = new BalanceDriver({
@@ -250,6 +255,8 @@ export class ControllerLeaderTasks {
       event,
       healthy,
       confirm,
+      downForMs,
+      shortageOf: (command) => this.#options.diskUse.shortageOf(controllerMachineOf(replica), command),
       prepareSplit: this.#options.prepareSplit,
       explain: (status) => `automatic: ${describeBalance(status)}`,
       nowMs: () => proposalClock.next(controllerMachineOf(replica).clockMs),

@@ -3,6 +3,7 @@
  * the measurements and decides when a plan may start.
  */
 import type { Clock, GroupId } from '../../raft/index.js';
+import type { Obstacle } from '../membership/obstacles.js';
 import { nextShardId, type ShardEntry, type ShardMap, shardName } from '../model/shard-map.js';
 import { checkSize } from '../planner/oversized.js';
 import type { ReshardSpec } from '../planner/reshard-spec.js';
@@ -23,7 +24,7 @@ interface Candidate {
   readonly size: NonNullable<ReturnType<typeof checkSize>>;
   /** When the shard was first seen oversized, or last considered for a split. */
   sinceMs: number;
-  /** The obstacle that was last logged. */
+  /** Why the last attempt failed, or null. */
   obstacle: string | null;
 }
 
@@ -45,8 +46,19 @@ export class AutoSplitter {
     }
   }
 
+  get obstacles(): Obstacle[] {
+    return [...this.#candidates].flatMap(([shard, { obstacle: reason }]) =>
+      reason === null ? [] : { task: `the split of ${shardName(shard)}`, reason },
+    );
+  }
+
   /** Yields a request for each shard that has been oversized for `holdMs` and can be split. */
-  async *dueSplits(map: ShardMap, retired: readonly GroupId[], holdMs: number) {
+  async *dueSplits(
+    map: ShardMap,
+    retired: readonly GroupId[],
+    holdMs: number,
+    obstacleOf: (shard: GroupId) => string | null,
+  ) {
     const { clock, event, prepareSplit } = this.#options;
     const due = [...this.#candidates.values()]
       .filter(({ sinceMs }) => clock.monotonicMs() - sinceMs >= holdMs)
@@ -56,12 +68,13 @@ export class AutoSplitter {
       const name = shardName(shard.id);
       candidate.sinceMs = clock.monotonicMs();
       const spec = size.isSplittable
-        ? await prepareSplit(halve(map, shard, nextShardId(map, retired)))
+        ? (obstacleOf(shard.id) ?? (await prepareSplit(halve(map, shard, nextShardId(map, retired)))))
         : `nearly all of its data is in slot ${size.largestSlot}`;
+      const wasBlocked = candidate.obstacle !== null;
+      candidate.obstacle = typeof spec === 'string' ? spec : null;
       if (typeof spec !== 'string') {
         yield { shard: shard.id, spec, cause: `automatic: ${name} holds ${size.bytes} bytes, above auto_split_bytes` };
-      } else if (spec !== candidate.obstacle) {
-        candidate.obstacle = spec;
+      } else if (!wasBlocked) {
         event('warn', 'an oversized shard cannot be split', { event: 'auto_split_blocked', shard: name, reason: spec });
       }
     }

@@ -3,14 +3,16 @@
  * overload has lasted for `hold_s`. That duration is kept in memory, so it restarts with each new leader.
  * It splits oversized shards under the same conditions.
  *
- * Balancing is never urgent, so it waits until no plan or membership change is running, every node is healthy, every
- * shard has reported its load, and the shards involved can commit.
+ * Balancing is never urgent, so it waits until no plan or membership change is running and no node is restarting. The
+ * shards involved must have all their members, be able to commit, and have the disk space.
  */
 
 import type { GroupId, NodeId, Timer } from '../../raft/index.js';
+import { awaitsNode, lostAfter } from '../membership/member-repair.js';
+import type { Obstacle } from '../membership/obstacles.js';
 import type { PlanState, SlotMove } from '../model/plan.js';
 import { AUTO_BALANCE_COOLDOWN_MS, type BalanceSettings } from '../model/settings.js';
-import type { ShardMap } from '../model/shard-map.js';
+import { groupOf, nodesOf, type ShardMap, shardName } from '../model/shard-map.js';
 import { type ShardPort, ShardUnavailable } from '../model/shard-port.js';
 import type { ControllerCommand } from '../state/commands/registry.js';
 import type { ControllerProposalOutcome, ControllerView } from '../state/driver-ports.js';
@@ -42,6 +44,10 @@ interface BalanceDriverOptions extends AutoSplitterOptions {
   readonly state: () => BalanceControllerView;
   readonly propose: (command: ControllerCommand) => Promise<ControllerProposalOutcome>;
   readonly healthy: (node: NodeId) => boolean;
+  /** How long the node has been down, or null if it is not. */
+  readonly downForMs: (node: NodeId) => number | null;
+  /** Says which resources the nodes lack for a command, or returns null. */
+  readonly shortageOf: (command: ControllerCommand) => Promise<string | null>;
   /** Confirms with a quorum that this node is still the controller leader. */
   readonly confirm: () => Promise<boolean>;
   /** Produces the `cause` text of an automatic plan. */
@@ -97,6 +103,8 @@ export class BalanceDriver {
   #recentUsage: SlotUsage | null = null;
   #lastStatus: BalanceStatus | null = null;
   #checkedMs = 0;
+  /** Why the balance plan that was due in the last round did not start. */
+  #balanceObstacle: string | null = null;
 
   constructor(options: BalanceDriverOptions) {
     this.#options = options;
@@ -123,6 +131,12 @@ export class BalanceDriver {
   /** Null before the first check. */
   get lastStatus(): BalanceStatus | null {
     return this.#lastStatus;
+  }
+
+  /** Why the splits and the balance plan that are due do not start. */
+  get obstacles(): Obstacle[] {
+    const reason = this.#balanceObstacle;
+    return [...this.#splitter.obstacles, ...(reason === null ? [] : [{ task: 'automatic balancing', reason }])];
   }
 
   #schedule(generation: number): void {
@@ -156,13 +170,14 @@ export class BalanceDriver {
     }
   }
 
-  async #dueSplit({ settings, silent }: BalanceStatus): Promise<ControllerCommand | null> {
-    if (silent.length > 0 || !this.#isQuiescent()) return null;
+  async #dueSplit({ settings }: BalanceStatus): Promise<ControllerCommand | null> {
+    if (!this.#isQuiescent()) return null;
     const view = this.#options.state();
     // A plan that failed would probably fail again, and an operator who cancelled one needs time to react.
     const last = view.latestPlan();
     if (last !== null && last.status !== 'done' && !this.#hasCooledDown(last.endedMs)) return null;
-    const splits = this.#splitter.dueSplits(view.map()!, view.retired(), settings.hold_s * 1_000);
+    const obstacleOf = (shard: GroupId) => this.#missingMember([shard]);
+    const splits = this.#splitter.dueSplits(view.map()!, view.retired(), settings.hold_s * 1_000, obstacleOf);
     for await (const { shard, spec, cause } of splits) {
       if (!(await this.#canMove([{ from: shard, to: shard }]))) continue;
       return { kind: 'reshard', ...spec, maxPauseMs: MAX_AUTO_PLAN_PAUSE_MS, autoSplit: { shard, cause } };
@@ -172,14 +187,25 @@ export class BalanceDriver {
 
   async #dueBalance(status: BalanceStatus): Promise<ControllerCommand | null> {
     const moves = this.#dueMoves(status);
-    if (moves === null || !(await this.#canMove(moves))) return null;
-    return {
-      kind: 'balance',
-      moves,
-      cause: this.#options.explain(status),
-      maxPauseMs: MAX_AUTO_PLAN_PAUSE_MS,
-      auto: true,
-    };
+    if (moves === null) {
+      this.#balanceObstacle = null;
+      return null;
+    }
+    const cause = this.#options.explain(status);
+    const command = { kind: 'balance', moves, cause, maxPauseMs: MAX_AUTO_PLAN_PAUSE_MS, auto: true } as const;
+    const shards = moves.flatMap(({ from, to }) => [from, to]);
+    this.#balanceObstacle = this.#missingMember(shards) ?? (await this.#options.shortageOf(command));
+    return this.#balanceObstacle === null && (await this.#canMove(moves)) ? command : null;
+  }
+
+  /** Names an unhealthy member of one of the shards, or returns null. Such a shard needs a repair, not more work. */
+  #missingMember(shards: readonly GroupId[]): string | null {
+    const { state, healthy } = this.#options;
+    for (const shard of shards) {
+      const node = nodesOf(groupOf(state().map()!, shard) ?? { members: [] }).find((id) => !healthy(id));
+      if (node !== undefined) return `${shardName(shard)} has a replica on ${node}, which is unreachable`;
+    }
+    return null;
   }
 
   /**
@@ -227,8 +253,8 @@ export class BalanceDriver {
     const limit = settings.limit_percent / 100;
     this.#recentUsage = this.#recordSample(measured);
     const assessment = silent.length > 0 ? null : assessBalance(map.shards, measured, limit);
-    if (silent.length === 0)
-      this.#splitter.observe(map.shards, measured.bytes, state().settings().autoSplitBytes ?? null);
+    const reporting = map.shards.filter(({ id }) => !silent.includes(id));
+    this.#splitter.observe(reporting, measured.bytes, state().settings().autoSplitBytes ?? null);
     const nowMs = clock.monotonicMs();
     // An overload seen during a migration may be gone when it ends.
     if (state().runningPlan() !== null || assessment?.worst === null) this.#overloaded = null;
@@ -278,12 +304,13 @@ export class BalanceDriver {
   }
 
   #isQuiescent(): boolean {
-    const { state, healthy } = this.#options;
+    const { state, healthy, downForMs } = this.#options;
     const view = state();
     const map = view.map();
     if (map === null || view.runningPlan() !== null || view.changes().length > 0 || map.draining.length > 0)
       return false;
-    return map.nodes.every((node) => healthy(node.id)) && this.#hasCooledDown(view.lastBalanceMs());
+    const isLost = lostAfter(view.settings().rebuildAfterMs, downForMs);
+    return !awaitsNode({ map, healthy, isLost }) && this.#hasCooledDown(view.lastBalanceMs());
   }
 
   #hasCooledDown(sinceMs: number | null): boolean {

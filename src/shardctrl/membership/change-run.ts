@@ -13,7 +13,7 @@ import {
   type Membership,
   nextMemberStep,
 } from '../model/member-change.js';
-import { isReplacing, type ShardMember } from '../model/shard-map.js';
+import { CONTROLLER_GROUP, isReplacing, type ShardMember } from '../model/shard-map.js';
 import { CatchUpTracker } from './catch-up.js';
 import { currentChange, type MemberDriverOptions, nodeList, sendStep } from './member-context.js';
 
@@ -139,10 +139,14 @@ export class ChangeRun implements StallListener {
     if (draining.length > 0) return { reason: `${nodeList(draining)} is being drained`, avoidNodes: [] };
     const lost = learners.filter(({ node }) => isReplacing(controller.state().map()!, node));
     if (lost.length > 0) return { reason: `${nodeList(lost)} is being replaced`, avoidNodes: [] };
-    const unfit = learners.filter((one) =>
-      this.#options
-        .unfitReplicas(one.node)
-        .some(({ group, replica }) => group === change.group && replica === one.replica),
+    // The size of a replica is an estimate, and clients keep writing. A learner gives its space back as soon as its node
+    // reaches the write limit, which would otherwise stop the writes of the node's other shards.
+    const unfit = learners.filter(
+      (one) =>
+        (change.group !== CONTROLLER_GROUP && this.#options.isNearlyFull(one.node)) ||
+        this.#options
+          .unfitReplicas(one.node)
+          .some(({ group, replica }) => group === change.group && replica === one.replica),
     );
     if (unfit.length > 0) {
       const avoidNodes = unfit.map(({ node }) => node);

@@ -1,10 +1,34 @@
-/** Predicts how many replicas each node must host after a command, including those that repairs will then add. */
-import type { NodeId } from '../../raft/index.js';
-import { activeNodes, groupsOf, hasReplicaOn, newShardEntry, type ShardMap } from '../model/shard-map.js';
-import { NO_SLOTS } from '../model/slot-ranges.js';
-import { eligibleNodes } from '../planner/placement.js';
-import type { PlanDraft } from '../planner/plan-draft.js';
+/** Predicts whether the nodes have the resources for a drain, a plan or the loss of a node, and says what is missing. */
+import type { GroupId, NodeId } from '../../raft/index.js';
+import {
+  activeNodes,
+  CONTROLLER_GROUP,
+  type GroupMembers,
+  groupOf,
+  groupsOf,
+  hasReplicaOn,
+  newShardEntry,
+  nextShardId,
+  nodesOf,
+  type ShardMap,
+} from '../model/shard-map.js';
+import { countSlots, NO_SLOTS } from '../model/slot-ranges.js';
+import { SlotSizes } from '../model/slot-stats.js';
+import { eligibleNodes, replicaCounts } from '../planner/placement.js';
+import { type DraftResult, draftBalance, draftMove, draftReshard, type PlanDraft } from '../planner/plan-draft.js';
+import type { ReshardSpec } from '../planner/reshard-spec.js';
+import { initialShard } from '../planner/split-planner.js';
+import { type ControllerCommand, controllerCommandSchema } from '../state/commands/registry.js';
+import type { ControllerStateMachine } from '../state/controller-state-machine.js';
+import { type Capacity, Headroom } from './headroom.js';
 import { desiredSize } from './member-repair.js';
+import { leastCrowded } from './spreading.js';
+
+export interface DemandView {
+  readonly map: ShardMap;
+  readonly capacity: Capacity;
+  readonly healthy: (node: NodeId) => boolean;
+}
 
 /** Counts the replicas on each node, including the controller's and those that are joining. */
 export function hostedReplicas(map: ShardMap): Map<NodeId, number> {
@@ -15,30 +39,108 @@ export function hostedReplicas(map: ShardMap): Map<NodeId, number> {
   return counts;
 }
 
+type Groups = readonly (readonly [GroupId, GroupMembers])[];
+
 /**
- * Like `hostedReplicas`, once every group has its desired size on nodes that are not draining. Each missing replica
- * goes to the node with the most capacity left, even if that is none.
+ * Adds to `headroom` the replicas that give `groups` their desired size on nodes that are not draining, where the member
+ * driver would place them. A replica that fits nowhere goes to the best healthy node all the same, so that the shortage
+ * shows.
  */
-export function demandedReplicas(map: ShardMap, capacityOf: (node: NodeId) => number): Map<NodeId, number> {
-  const counts = hostedReplicas(map);
+export function addMissingReplicas({ map, healthy }: DemandView, headroom: Headroom, groups: Groups): Headroom {
   const active = activeNodes(map);
-  const left = (node: NodeId): number => capacityOf(node) - counts.get(node)!;
-  for (const [group, members] of groupsOf(map)) {
-    const staying = active.filter(({ id }) => hasReplicaOn(members, id)).length;
-    const missing = desiredSize(group, members, active.length) - staying;
-    if (missing <= 0) continue;
+  const load = new Map(replicaCounts(map));
+  for (const [group, members] of groups) {
+    const chosen = active.filter(({ id }) => hasReplicaOn(members, id));
+    const size = desiredSize(map, group, members, active);
+    if (chosen.length >= size) continue;
     const preferred = eligibleNodes(map, members);
     // As in `drainSteps`, a drain falls back to excluded nodes.
-    const relaxed = preferred.length === 0 && staying < members.members.length;
-    const candidates = relaxed ? eligibleNodes(map, { ...members, avoids: [] }) : preferred;
-    for (const { id } of candidates.toSorted((a, b) => left(b.id) - left(a.id)).slice(0, missing)) {
-      counts.set(id, counts.get(id)! + 1);
+    const relaxed = preferred.length === 0 && chosen.length < members.members.length;
+    const candidates = (relaxed ? active : preferred).filter(({ id }) => healthy(id));
+    const fitting = candidates.filter(({ id }) => !headroom.lacks(id, group));
+    while (chosen.length < size) {
+      const to = leastCrowded(fitting, chosen, load) ?? leastCrowded(candidates, chosen, load);
+      if (to === null) break;
+      chosen.push(to);
+      headroom.add(to.id, headroom.bytesOf(group), 1);
+      if (group !== CONTROLLER_GROUP) load.set(to.id, load.get(to.id)! + 1);
     }
   }
-  return counts;
+  return headroom;
 }
 
-/** The map while a reshard runs: new shards exist, and retiring ones still do. `replicas` is null if unchanged. */
+/** What the nodes will have left once the drains and resizes that are already due have ended. */
+const settled = (view: DemandView): Headroom =>
+  addMissingReplicas(view, new Headroom(view.map, view.capacity), groupsOf(view.map));
+
+/** Says what the other nodes lack to take over the replicas of `node`, or returns null. */
+export function shortageWithout(view: DemandView, node: NodeId): string | null {
+  const { map, capacity } = view;
+  const draining = [...map.draining, node];
+  const groups = groupsOf(map).filter(([, members]) => draining.some((id) => hasReplicaOn(members, id)));
+  const after = (changed: ShardMap) =>
+    addMissingReplicas({ ...view, map: changed }, new Headroom(map, capacity), groups);
+  return after({ ...map, draining }).shortageSince(after(map));
+}
+
+/**
+ * Says what the nodes lack to run a plan, or returns null. Copied slots count in full, because their source frees its
+ * space only after the plan. Without `figures`, all slots of a shard are assumed to be equally large.
+ */
+export function shortageOfPlan(
+  view: DemandView,
+  draft: PlanDraft,
+  { replicas = null, figures = null }: Partial<Pick<ReshardSpec, 'replicas' | 'figures'>> = {},
+): string | null {
+  const map = mapDuringReshard(view.map, draft, replicas);
+  const headroom = new Headroom(map, view.capacity);
+  const shards = new Map(map.shards.map((shard) => [shard.id, shard]));
+  const sizes = figures && new SlotSizes(figures);
+  for (const { from, to, slots } of draft.moves.filter(({ split }) => !split)) {
+    const owned = shards.get(from)!.slots;
+    const ownedBytes = sizes?.sum(owned)?.bytes ?? 0;
+    const share = ownedBytes > 0 ? (sizes!.sum(slots)?.bytes ?? 0) / ownedBytes : countSlots(slots) / countSlots(owned);
+    for (const node of nodesOf(shards.get(to)!)) headroom.add(node, share * headroom.bytesOf(from), 0);
+  }
+  return addMissingReplicas({ ...view, map }, headroom, groupsOf(map)).shortageSince(settled(view));
+}
+
+/** Returns a function that says what the nodes lack for a command. Null if the command places no data, or is invalid. */
+export function commandCheck(
+  state: ControllerStateMachine,
+  proposed: ControllerCommand,
+): ((view: DemandView) => string | null) | null {
+  const command = controllerCommandSchema.safeParse(proposed).data;
+  const planCheck = (draft: (map: ShardMap) => DraftResult, spec?: ReshardSpec) => (view: DemandView) => {
+    const result = state.runningPlan() === null ? draft(view.map) : null;
+    return result?.ok ? shortageOfPlan(view, result.draft, spec) : null;
+  };
+  switch (command?.kind) {
+    case 'reshard':
+      return planCheck((map) => draftReshard(map, nextShardId(map, state.retired()), command), command);
+    case 'move':
+      return planCheck((map) => draftMove(map, command.slots, command.to, command.downNodes));
+    case 'balance':
+      return planCheck((map) => draftBalance(map, command.moves, command.downNodes));
+    case 'drain_node':
+      return (view) => shortageWithout(view, command.node);
+    case 'change_members':
+      return ({ map, capacity }) => {
+        const members = groupOf(map, command.group);
+        const gaining = command.add.filter((node) => members !== undefined && !hasReplicaOn(members, node));
+        const headroom = new Headroom(map, capacity);
+        // An operator who names the node may use up its margin.
+        return headroom.shortageFor(gaining, () => headroom.bytesOf(command.group), 1, 0);
+      };
+    default:
+      return null;
+  }
+}
+
+/**
+ * The map while a reshard runs: new shards exist, and retiring ones still do. A shard that is split off is on the nodes
+ * of its source, where it stays if it fits nowhere else. `replicas` is null if unchanged.
+ */
 export function mapDuringReshard(map: ShardMap, draft: PlanDraft, replicas: number | null): ShardMap {
   const unchanged = [...draft.retiring, ...draft.excludedShards];
   const resized = map.shards.map((shard) =>
@@ -46,5 +148,6 @@ export function mapDuringReshard(map: ShardMap, draft: PlanDraft, replicas: numb
       ? shard
       : { ...shard, replicas, avoids: [...shard.avoids, ...draft.excludedNodes] },
   );
-  return { ...map, shards: [...resized, ...draft.newShards.map((shard) => newShardEntry(shard, NO_SLOTS))] };
+  const created = draft.newShards.map((shard) => newShardEntry(initialShard(map, shard), NO_SLOTS));
+  return { ...map, shards: [...resized, ...created] };
 }

@@ -48,7 +48,7 @@ export class GroupChecker {
     const nowMs = scope.clock.monotonicMs();
     if (nowMs < this.#nextRoundMs) return;
     this.#nextRoundMs = nowMs + scope.settings.groupCheckIntervalMs;
-    const leaderChange = isQuiescent(view) ? nextLeaderChange(view.map) : null;
+    const leaderChange = isQuiescent(view) ? nextLeaderChange(view.map, view.healthy) : null;
     if (leaderChange !== null) await scope.propose({ kind: 'prefer_leader', ...leaderChange, pinned: false });
     for (const [group, entry] of this.#poller.startRound(scope.controller.state().map() ?? view.map)) {
       // Polling a group without a quorum would delay all other repairs by a timeout.

@@ -73,11 +73,14 @@ export class InPlaceRebuilder {
   /** The changes that give nodes their new replicas and are possible now. */
   *additions(view: RepairView): Generator<MemberProposal> {
     const { map, busy, healthy } = view;
-    for (const { group, node, cause } of rebuildsOf(map)) {
+    for (const { group, node, cause, outOfSpace } of rebuildsOf(map)) {
       if (busy.has(group) || !isVacant(map, group, node) || !hasMajority(nodesOf(groupOf(map, group)!), healthy))
         continue;
       if (!healthy(node) || isReplacing(map, node) || hasBetterNode(view, group, node)) continue;
       if (this.#spaceBackoff.isWaiting(group, node)) continue;
+      // A node that lost its replica only gets back what it had, so it needs no margin. Otherwise a cluster whose disks are
+      // almost full would never regain its redundancy.
+      if (view.headroom?.fits(node, group, outOfSpace ? undefined : 0) === false) continue;
       // The node must first delete the old replica. If its id is lost, it would be mistaken for the new one.
       if (this.#corruption(group, node) === undefined) yield { group, add: [node], remove: [], cause };
     }
@@ -130,10 +133,11 @@ export class InPlaceRebuilder {
 /** True if the group is short of a member and the node could become it. */
 function isVacant(map: ShardMap, group: GroupId, node: NodeId): boolean {
   const [entry, nodes] = [groupOf(map, group)!, activeNodes(map)];
-  const isShort = entry.members.length < desiredSize(group, entry, nodes.length);
+  const isShort = entry.members.length < desiredSize(map, group, entry, nodes);
   return isShort && !isMember(entry, node) && nodes.some(({ id }) => id === node);
 }
 
 /** True if placement avoids the node and another one can take the replica. */
 const hasBetterNode = (view: RepairView, group: GroupId, node: NodeId): boolean =>
-  view.backedOff?.has(node) === true && placeReplica(view, groupOf(view.map, group)!, null) !== null;
+  (view.backedOff?.has(node) === true || view.headroom?.lacks(node, group) === true) &&
+  placeReplica(view, group, groupOf(view.map, group)!, null) !== null;

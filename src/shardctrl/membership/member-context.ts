@@ -4,6 +4,7 @@ import type { GroupId, NodeId, ReplicaId } from '../../raft/index.js';
 import type { DriverOptions, LeaderScope } from '../leader-scope.js';
 import type { MemberChange, MemberProposal, MemberStep, Membership } from '../model/member-change.js';
 import { groupName, groupOf, type ShardMap, type ShardMember } from '../model/shard-map.js';
+import type { Capacity } from './headroom.js';
 
 export interface CorruptReplica {
   readonly group: GroupId;
@@ -23,8 +24,10 @@ export interface MemberDriverOptions extends DriverOptions {
   readonly unfitReplicas: (node: NodeId) => readonly UnfitReplica[];
   /** True if the node's replica of the group is up to date, and has the disk space to stay so. */
   readonly keepsUp: (node: NodeId, group: GroupId) => boolean;
-  /** Whether the node has the disk space for a new replica of the group. Null if that cannot be determined now. */
-  readonly fits: (map: ShardMap, group: GroupId, node: NodeId) => Promise<boolean | null>;
+  /** Measures the resources of the nodes that respond. */
+  readonly measure: (map: ShardMap) => Promise<Capacity>;
+  /** True if the node has reached its write limit. */
+  readonly isNearlyFull: (node: NodeId) => boolean;
   /** The corrupt replicas that the node currently reports. */
   readonly corruptReplicas: (node: NodeId) => readonly CorruptReplica[];
   /** The incarnations that some member has recently rejected under this node's id. */
@@ -36,8 +39,7 @@ export interface MemberDriverOptions extends DriverOptions {
   readonly downForMs: (node: NodeId) => number | null;
   /** True if the node has been healthy for long enough to be given leaderships. */
   readonly steady: (node: NodeId) => boolean;
-  /** Nodes that take no further replica, because they lack the resources or are stopping. */
-  readonly fullNodes: (map: ShardMap) => readonly NodeId[];
+  readonly isStopping: (node: NodeId) => boolean;
   /** Confirms with a quorum that this node is still the controller leader, so that its state is current. */
   readonly confirm: () => Promise<boolean>;
 }

@@ -5,34 +5,38 @@
 
 import type { GroupId, NodeId } from '../../raft/index.js';
 import { LeaderScope } from '../leader-scope.js';
-import type { MemberChange, MemberProposal } from '../model/member-change.js';
-import { CONTROLLER_GROUP, groupName, groupOf, groupsOf, type ShardMap } from '../model/shard-map.js';
+import type { MemberChange } from '../model/member-change.js';
+import { CONTROLLER_GROUP, groupName, groupsOf, rebuildsOf, type ShardMap } from '../model/shard-map.js';
 import { type ChangeFailure, ChangeRun } from './change-run.js';
 import { GroupChecker } from './group-checker.js';
+import type { Capacity } from './headroom.js';
 import { InPlaceRebuilder } from './in-place-rebuilder.js';
 import { type MemberDriverOptions, proposeChange } from './member-context.js';
 import { drainedNodes, firstAllowed, type NextChange, nextRepair } from './member-repair.js';
 import { mapAfter, moveLimits } from './move-limits.js';
 import { NodeReplacer } from './node-replacer.js';
+import { ObstacleTracker } from './obstacles.js';
 import { nextRebuild, type RebuildView, rebuildView } from './rebuild.js';
 import { nextPlannedResize } from './resizing.js';
 import { SpaceBackoff } from './space-backoff.js';
 
-/** How long placement prefers other nodes to one that had no disk space for a replica. */
-const NO_SPACE_BACKOFF_MS = 30_000;
+/** How often the nodes' resources are measured while nothing changes, for warnings and for changes that wait for space. */
+const MEASURE_INTERVAL_MS = 5_000;
 
 export class MemberDriver {
+  readonly tracker: ObstacleTracker;
   readonly #options: MemberDriverOptions;
   #scope: LeaderScope | null = null;
 
   constructor(options: MemberDriverOptions) {
     this.#options = options;
+    this.tracker = new ObstacleTracker(options.event);
   }
 
   start(): void {
     if (this.#scope !== null) return;
     this.#scope = new LeaderScope(this.#options);
-    new MemberReconciler(this.#scope, this.#options).start();
+    new MemberReconciler(this.#scope, this.#options, this.tracker).start();
   }
 
   /** Stops sending and proposing immediately. */
@@ -49,6 +53,7 @@ class MemberReconciler {
   readonly #replacer: NodeReplacer;
   readonly #rebuilder: InPlaceRebuilder;
   readonly #spaceBackoff: SpaceBackoff;
+  readonly #tracker: ObstacleTracker;
   readonly #runs = new Map<GroupId, ChangeRun>();
   /** Until when each node receives no replicas automatically. */
   readonly #nodeBackoffs = new Map<NodeId, number>();
@@ -56,6 +61,8 @@ class MemberReconciler {
   readonly #groupBackoffs = new Map<GroupId, number>();
   /** Groups whose change in flight this driver has started. */
   readonly #moving = new Set<GroupId>();
+  /** The latest measurement. It is fresh during the round of repairs that took it. */
+  #measured: { capacity: Capacity; atMs: number; isFresh: boolean } | null = null;
   #nodeCount = 0;
   /** When the number of nodes was last seen to grow. Monotonic. */
   #joinedMs = 0;
@@ -63,7 +70,8 @@ class MemberReconciler {
   /** Ends the pause after the current round of repairs. */
   #repairNow = (): void => {};
 
-  constructor(scope: LeaderScope, options: MemberDriverOptions) {
+  constructor(scope: LeaderScope, options: MemberDriverOptions, tracker: ObstacleTracker) {
+    this.#tracker = tracker;
     this.#scope = scope;
     this.#options = options;
     this.#checker = new GroupChecker(scope, options);
@@ -130,9 +138,36 @@ class MemberReconciler {
     for (const node of drainedNodes(map)) if (!this.#options.servesClients(node)) await this.#removeNode(map, node);
     await this.#replacer.advance(map);
     await this.#rebuilder.advance(this.#view());
+    if (this.#isMeasurementDue()) await this.#measure();
+    else this.#measured!.isFresh = false;
     while (await this.#startNextChange());
     const view = this.#view();
-    if (this.#activeChanges(view).length === 0) await this.#checker.checkIfDue(view);
+    if (this.#activeChanges(view).length > 0) {
+      this.#tracker.obstacles = [];
+      return;
+    }
+    const { capacity, isFresh } = this.#measured!;
+    if (isFresh && capacity.map === view.map)
+      this.#tracker.update(view, capacity, this.#scope.controller.state().runningPlan());
+    await this.#checker.checkIfDue(view);
+  }
+
+  #isMeasurementDue(): boolean {
+    if (this.#measured === null) return true;
+    const { capacity, atMs } = this.#measured;
+    const { map } = capacity;
+    return (
+      map !== this.#scope.controller.state().map() ||
+      map.nodes.some(({ id }) => this.#options.healthy(id) && !capacity.disks.has(id)) ||
+      this.#scope.clock.monotonicMs() - atMs >= MEASURE_INTERVAL_MS
+    );
+  }
+
+  async #measure(): Promise<void> {
+    const map = this.#scope.controller.state().map()!;
+    const capacity = await this.#options.measure(map);
+    this.#scope.throwIfEnded();
+    this.#measured = { capacity, atMs: this.#scope.clock.monotonicMs(), isFresh: true };
   }
 
   #activeChanges({ changes }: RebuildView): MemberChange[] {
@@ -143,29 +178,14 @@ class MemberReconciler {
   async #startNextChange(): Promise<boolean> {
     const view = this.#view();
     const next = this.#nextChange(view);
-    if (next === null || next === 'wait' || !(await this.#fits(view.map, next))) return false;
+    if (next === null || next === 'wait') return false;
+    if (next.group !== CONTROLLER_GROUP && !this.#measured!.isFresh) {
+      await this.#measure();
+      return this.#startNextChange();
+    }
     const hasStarted = await proposeChange(this.#scope, view.map, next);
     if (hasStarted) this.#moving.add(next.group);
     return hasStarted;
-  }
-
-  /**
-   * Checks the disk space for a new replica. Drains and other rebuilds are worth a try in any case: a cluster whose
-   * disks are all nearly full would otherwise never regain its redundancy.
-   */
-  async #fits(map: ShardMap, { group, add, remove, rebuild, replicas }: MemberProposal): Promise<boolean> {
-    const [node] = add;
-    if (node === undefined || group === CONTROLLER_GROUP || rebuild || replicas !== undefined) return true;
-    const inPlace = groupOf(map, group)!.rebuilds?.find((each) => each.node === node);
-    if (inPlace === undefined ? remove.some((each) => map.draining.includes(each)) : !inPlace.outOfSpace) return true;
-    const fits = await this.#options.fits(map, group, node);
-    this.#scope.throwIfEnded();
-    if (fits === null) return inPlace === undefined;
-    if (fits) return true;
-    this.#spaceBackoff.postpone(group, node);
-    const untilMs = this.#scope.clock.monotonicMs() + NO_SPACE_BACKOFF_MS;
-    this.#nodeBackoffs.set(node, Math.max(untilMs, this.#nodeBackoffs.get(node) ?? 0));
-    return false;
   }
 
   /** Repairs come first, because until they finish another failure could cost a group its quorum. */
@@ -178,7 +198,11 @@ class MemberReconciler {
     if (repair !== null) return repair;
     const skipped = [...this.#unexpired(this.#groupBackoffs), ...this.#rebuilder.reservedGroups(current)];
     const busy = new Set([...current.busy, ...skipped]);
-    const view = { ...current, map, busy, limits: limits(0), moving: this.#moving, isGrowing };
+    // Spreading does not wait for a stalled change or a rebuild that lacks space, because those may never end.
+    const stalled = [...this.#runs.values()].flatMap((run) => (run.isActive() ? [] : run.group));
+    const unfit = rebuildsOf(map).flatMap(({ group, node }) => (current.headroom?.lacks(node, group) ? group : []));
+    const stuck = new Set([...stalled, ...unfit]);
+    const view = { ...current, map, busy, limits: limits(0), moving: this.#moving, stuck, isGrowing };
     return nextPlannedResize(view, this.#scope.controller.state().runningPlan()) ?? nextRepair(view);
   }
 
@@ -209,10 +233,20 @@ class MemberReconciler {
     const state = this.#scope.controller.state();
     const map = state.map();
     if (map === null) throw new Error('invariant: the shard map disappeared');
-    const { healthy, downForMs } = this.#options;
+    const { healthy, downForMs, isStopping } = this.#options;
     const [changes, plan, settings] = [state.changes(), state.runningPlan(), state.settings()];
     const lagging = [...this.#runs.values()].flatMap((run) => run.laggingNodes);
-    const backedOff = new Set([...this.#unexpired(this.#nodeBackoffs), ...lagging, ...this.#options.fullNodes(map)]);
-    return rebuildView({ map, changes, plan, settings, healthy, downForMs, backedOff });
+    const stopping = map.nodes.map(({ id }) => id).filter(isStopping);
+    const backedOff = new Set([...this.#unexpired(this.#nodeBackoffs), ...lagging, ...stopping]);
+    return rebuildView({
+      map,
+      changes,
+      plan,
+      settings,
+      healthy,
+      downForMs,
+      backedOff,
+      capacity: this.#measured?.capacity,
+    });
   }
 }

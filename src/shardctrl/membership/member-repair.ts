@@ -16,20 +16,22 @@ import {
   hasMajority,
   hasReplicaOn,
   isMember,
+  type NodeEntry,
   nodesOf,
   type ShardMap,
 } from '../model/shard-map.js';
-import { bestNode, eligibleNodes, replicaCounts } from '../planner/placement.js';
+import { eligibleNodes, replicaCounts } from '../planner/placement.js';
 import { type MoveLimits, NO_LIMITS } from './move-limits.js';
-import { nextSpreadMove } from './spreading.js';
+import { canTake, crowding, DOMAIN_LABELS, leastCrowded, nextSpreadMove, type PlacementView } from './spreading.js';
 
-export interface RepairView {
-  readonly map: ShardMap;
+/** A node that has been down for this long is not just restarting. */
+const LOST_AFTER_MS = 60_000;
+
+export interface RepairView extends PlacementView {
   /** Groups that have a membership change in flight, await their split or are about to be retired. */
   readonly busy: ReadonlySet<GroupId>;
-  readonly healthy: (node: NodeId) => boolean;
-  /** Healthy nodes to avoid because they are full, or a learner recently failed or is lagging there. */
-  readonly backedOff?: ReadonlySet<NodeId>;
+  /** See `lostAfter`. By default, every node is expected back. */
+  readonly isLost?: (node: NodeId) => boolean;
   readonly noPlanRunning: boolean;
   /** Changes that exceed these limits are not proposed. */
   readonly limits?: MoveLimits;
@@ -58,9 +60,7 @@ export function firstAllowed({ limits = NO_LIMITS }: RepairView, candidates: Ite
 export function nextRepair(input: RepairView): NextChange {
   const view = { ...input, healthy: memoizeByNode(input.healthy) };
   const required = firstAllowed(view, drainSteps(view)) ?? firstAllowed(view, resizes(view));
-  return (
-    required ?? (isQuiescent(view) ? nextSpreadMove(view.map, view.backedOff ?? new Set(), spreadLimits(view)) : null)
-  );
+  return required ?? (isQuiescent(view) ? nextSpreadMove(view, spreadLimits(view)) : null);
 }
 
 /**
@@ -75,12 +75,26 @@ function spreadLimits({ map, busy, limits = NO_LIMITS, isGrowing }: RepairView):
   };
 }
 
-/** Spreading is optional, so it waits until every node is healthy and nothing else is changing. */
-export const isQuiescent = ({ map, busy, moving, healthy, noPlanRunning }: RepairView): boolean =>
-  noPlanRunning &&
-  [...busy].every((group) => moving?.has(group)) &&
-  map.draining.length === 0 &&
-  map.nodes.every((node) => healthy(node.id));
+/** Returns a test for the nodes that have been down for so long that automation no longer waits for them. */
+export const lostAfter =
+  (rebuildAfterMs: number | null, downForMs: (node: NodeId) => number | null) =>
+  (node: NodeId): boolean =>
+    (downForMs(node) ?? -1) >= Math.min(LOST_AFTER_MS, rebuildAfterMs ?? LOST_AFTER_MS);
+
+/** True while a node may be restarting. Optional work waits for it, but not forever, or one dead node would stop it all. */
+export const awaitsNode = ({ map, healthy, isLost }: Pick<RepairView, 'map' | 'healthy' | 'isLost'>): boolean =>
+  map.nodes.some(({ id }) => !healthy(id) && !isLost?.(id) && hasAnyReplica(map, id));
+
+/**
+ * Spreading is optional, so it waits until nothing else is changing. It does not wait for a drain that is stuck, since
+ * it may free the space that the drain needs.
+ */
+export function isQuiescent(view: RepairView): boolean {
+  const { map, busy, moving, stuck, noPlanRunning } = view;
+  const changing = [...busy].filter((group) => !stuck?.has(group));
+  const isDraining = map.draining.length > 0 && (changing.length > 0 || drainedNodes(map).length > 0);
+  return noPlanRunning && changing.every((group) => moving?.has(group)) && !isDraining && !awaitsNode(view);
+}
 
 /** Caches a liveness lookup for one pass over all groups, which may repeat it thousands of times. */
 export function memoizeByNode<T>(lookup: (node: NodeId) => T): (node: NodeId) => T {
@@ -96,23 +110,34 @@ export function memoizeByNode<T>(lookup: (node: NodeId) => T): (node: NodeId) =>
 export const drainedNodes = (map: ShardMap): readonly NodeId[] =>
   map.draining.filter((node) => !hasAnyReplica(map, node));
 
-/** The number of members that a group should have if `nodes` nodes can host it. */
-export const desiredSize = (group: GroupId, { replicas }: GroupMembers, nodes: number): number =>
-  group === CONTROLLER_GROUP ? controllerSize(nodes) : Math.min(replicas, nodes);
+/** The number of members that a group should have if `nodes` can host it. */
+export function desiredSize(map: ShardMap, group: GroupId, { replicas }: GroupMembers, nodes: readonly NodeEntry[]) {
+  if (group !== CONTROLLER_GROUP) return Math.min(replicas, nodes.length);
+  // In three zones of which two have a single node, five members would have their majority in the third. Three members
+  // survive the loss of any zone, and as many failed nodes as shards of three replicas do.
+  const prefersThree = DOMAIN_LABELS.some((label) => {
+    const domains = nodes.map(({ labels }) => labels[label]);
+    const singles = domains.filter((domain) => domains.indexOf(domain) === domains.lastIndexOf(domain));
+    return !domains.includes(undefined) && new Set(domains).size === 3 && singles.length >= 2;
+  });
+  const hasLargeShards = map.shards.some((shard) => shard.replicas > REPLICAS_DEFAULT);
+  return prefersThree && !hasLargeShards ? REPLICAS_DEFAULT : controllerSize(nodes.length);
+}
 
 /** The best node for a new replica that replaces the one on `without`, if given. Null if no node is available. */
 export function placeReplica(
-  view: Omit<RepairView, 'busy' | 'noPlanRunning'>,
-  group: GroupMembers,
+  view: PlacementView & Pick<RepairView, 'limits'>,
+  group: GroupId,
+  members: GroupMembers,
   without: NodeId | null,
 ): NodeId | null {
-  const { map, healthy, backedOff, limits = NO_LIMITS } = view;
-  const stay = map.nodes.filter((node) => node.id !== without && hasReplicaOn(group, node.id));
-  const candidates = eligibleNodes(map, group).filter((node) => healthy(node.id) && backedOff?.has(node.id) !== true);
+  const { map, limits = NO_LIMITS } = view;
+  const stay = map.nodes.filter((node) => node.id !== without && hasReplicaOn(members, node.id));
+  const candidates = eligibleNodes(map, members).filter(({ id }) => canTake(view, id, group));
   const load = new Map(replicaCounts(map));
   // Among equally good nodes, prefer one that can start now.
   for (const { id } of candidates) if (!limits.mayReceive(id)) load.set(id, load.get(id)! + 0.5);
-  return bestNode(candidates, stay, load)?.id ?? null;
+  return leastCrowded(candidates, stay, load)?.id ?? null;
 }
 
 function* drainSteps(view: RepairView): Generator<MemberProposal> {
@@ -123,13 +148,13 @@ function* drainSteps(view: RepairView): Generator<MemberProposal> {
       if (busy.has(group) || !isMember(members, node) || !hasMajority(nodesOf(members), healthy)) continue;
       const cause = `${node} is being drained`;
       const rest = nodesOf(members).filter((other) => other !== node);
-      if (rest.length >= desiredSize(group, members, activeNodes(map).length)) {
+      if (rest.length >= desiredSize(map, group, members, activeNodes(map))) {
         if (hasMajority(rest, healthy)) yield { group, add: [], remove: [node], cause };
         continue;
       }
       // Use an excluded node rather than block the drain forever.
       const relaxed = eligibleNodes(map, members).length === 0 ? { ...members, avoids: [] } : members;
-      const to = placeReplica(view, relaxed, node);
+      const to = placeReplica(view, group, relaxed, node);
       if (to !== null) yield { group, add: [to], remove: [node], cause };
       // The controller can regain its fifth member later: four tolerate as many failures as three.
       else if (group === CONTROLLER_GROUP && rest.length >= REPLICAS_DEFAULT && hasMajority(rest, healthy))
@@ -139,15 +164,20 @@ function* drainSteps(view: RepairView): Generator<MemberProposal> {
 }
 
 function* resizes(view: RepairView): Generator<MemberProposal> {
-  const { map, busy, healthy } = view;
+  const { map, busy, healthy, isLost } = view;
+  const lost = map.nodes.filter(({ id }) => !healthy(id) && isLost?.(id)).map(({ id }) => id);
   for (const [group, members] of groupsOf(map)) {
     if (busy.has(group) || !hasMajority(nodesOf(members), healthy)) continue;
-    const candidates = activeNodes(map).filter(
-      (node) => hasReplicaOn(members, node.id) || !members.avoids.includes(node.id),
-    );
-    const size = desiredSize(group, members, candidates.length);
-    if (members.members.length < size) {
-      const to = placeReplica(view, members, null);
+    if (group !== CONTROLLER_GROUP && members.members.length >= members.replicas) continue;
+    const sizeWith = (mayJoin: (node: NodeId) => boolean): number => {
+      const mayHost = ({ id }: NodeEntry) => hasReplicaOn(members, id) || (!members.avoids.includes(id) && mayJoin(id));
+      return desiredSize(map, group, members, activeNodes(map).filter(mayHost));
+    };
+    // The controller must not count on a fifth node that is gone. Four members tolerate no more failures than three, and
+    // cannot be spread so that they survive the loss of one of three zones.
+    const size = sizeWith((node) => !lost.includes(node));
+    if (members.members.length < Math.min(size, sizeWith(healthy))) {
+      const to = placeReplica(view, group, members, null);
       if (to !== null)
         yield {
           group,
@@ -156,11 +186,17 @@ function* resizes(view: RepairView): Generator<MemberProposal> {
           cause: `adding replica ${members.members.length + 1} of ${size} on ${to}`,
         };
     }
-    // The controller shrinks when fewer than five nodes remain.
     if (group === CONTROLLER_GROUP && members.members.length > size) {
-      const leaves = nodesOf(members).find((node) => !healthy(node)) ?? nodesOf(members).at(-1)!;
+      const leaves = nodesOf(members).find((node) => !healthy(node)) ?? mostCrowded(map, members);
       const rest = nodesOf(members).filter((node) => node !== leaves);
       if (hasMajority(rest, healthy)) yield { group, add: [], remove: [leaves], cause: `shrinking to ${size} members` };
     }
   }
+}
+
+/** The member whose removal leaves the best spread. Ties go to the last one, so the preferred leader stays. */
+function mostCrowded(map: ShardMap, members: GroupMembers): NodeId {
+  const nodes = nodesOf(members).map((node) => map.nodes.find(({ id }) => id === node)!);
+  const ratings = nodes.map((node, i) => crowding(node, nodes.toSpliced(i, 1)));
+  return nodes[ratings.lastIndexOf(Math.max(...ratings))]!.id;
 }

@@ -19,7 +19,15 @@ import {
   nodesOf,
   type ShardMap,
 } from '../model/shard-map.js';
-import { firstAllowed, memoizeByNode, type NextChange, placeReplica, type RepairView } from './member-repair.js';
+import { type Capacity, Headroom } from './headroom.js';
+import {
+  firstAllowed,
+  lostAfter,
+  memoizeByNode,
+  type NextChange,
+  placeReplica,
+  type RepairView,
+} from './member-repair.js';
 
 export interface RebuildView extends RepairView {
   /** Membership changes in flight. */
@@ -42,8 +50,10 @@ export function rebuildView(input: {
   readonly healthy: (node: NodeId) => boolean;
   readonly downForMs: (node: NodeId) => number | null;
   readonly backedOff?: ReadonlySet<NodeId>;
+  /** Without it, the nodes' resources are unlimited. */
+  readonly capacity?: Capacity | undefined;
 }): RebuildView {
-  const { map, changes, plan, settings, healthy, downForMs, backedOff = new Set() } = input;
+  const { map, changes, plan, settings, healthy, downForMs, backedOff = new Set(), capacity } = input;
   // A plan may take days, so a retiring shard is still repaired while it owns slots or the plan is paused.
   const hasSlots = (group: GroupId): boolean => map.shards.some(({ id, slots }) => id === group && slots.length > 0);
   const leaving = plan === null || plan.status === 'paused' ? [] : plan.retiring;
@@ -58,7 +68,9 @@ export function rebuildView(input: {
     noPlanRunning: plan === null,
     healthy,
     downForMs,
+    isLost: lostAfter(settings.rebuildAfterMs, downForMs),
     backedOff,
+    headroom: capacity && new Headroom(map, capacity),
     rebuildAfterMs: settings.rebuildAfterMs,
   };
 }
@@ -74,7 +86,8 @@ export type RebuildStatus =
   | { readonly kind: 'not_allowed' }
   /** The group has no quorum, so its members cannot be changed. */
   | { readonly kind: 'no_majority'; readonly healthy: number; readonly needed: number }
-  | { readonly kind: 'no_place' }
+  /** `shortage` is present if a node could take the replica but for its resources, and says what it lacks. */
+  | { readonly kind: 'no_place'; readonly shortage?: string }
   | { readonly kind: 'busy'; readonly cause: string }
   | { readonly kind: 'splitting' }
   | { readonly kind: 'draining' }
@@ -110,7 +123,7 @@ function statusOf(
   node: NodeId,
   downForMs: number,
 ): RebuildStatus {
-  const { map, healthy, rebuildAfterMs } = view;
+  const { map, healthy, headroom, rebuildAfterMs } = view;
   const all = nodesOf(members);
   if (!hasMajority(all, healthy)) {
     return { kind: 'no_majority', healthy: all.filter(healthy).length, needed: Math.floor(all.length / 2) + 1 };
@@ -124,8 +137,12 @@ function statusOf(
   if (view.retiring.includes(group)) return { kind: 'retiring' };
   if (change !== undefined) return { kind: 'busy', cause: change.cause };
   if (view.busy.has(group)) return { kind: 'splitting' };
-  const to = placeReplica(view, members, node);
-  if (to === null) return { kind: 'no_place' };
+  const to = placeReplica(view, group, members, node);
+  if (to === null) {
+    const best = placeReplica({ ...view, headroom: undefined }, group, members, node);
+    const shortage = best && headroom?.shortageFor([best], () => headroom.bytesOf(group));
+    return { kind: 'no_place', ...(shortage && { shortage }) };
+  }
   return downForMs < rebuildAfterMs ? { kind: 'waiting', rebuildAfterMs } : { kind: 'due', to };
 }
 

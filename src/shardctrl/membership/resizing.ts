@@ -7,18 +7,19 @@ import { groupOf, hasMajority, isMember, nodesOf } from '../model/shard-map.js';
 import { eligibleNodes } from '../planner/placement.js';
 import { resizedMembers } from '../planner/resize-planner.js';
 import { firstAllowed, type NextChange, type RepairView } from './member-repair.js';
+import { canTake } from './spreading.js';
 
 export const nextPlannedResize = (view: RepairView, plan: PlanState | null): NextChange =>
   plan?.status === 'running' && plan.ending === null ? firstAllowed(view, plannedResizes(view, plan)) : null;
 
 /** Uses the planned members while all of them are available. Skips shards that cannot change at the moment. */
 function* plannedResizes(view: RepairView, plan: PlanState): Generator<MemberProposal> {
-  const { map, busy, healthy, backedOff = [] } = view;
-  const excluded = [...plan.excludedNodes, ...backedOff];
+  const { map, busy, healthy } = view;
   const waiting = shardsAwaitingSplit(plan);
   for (const { shard, after } of pendingResizes(plan)) {
     const group = groupOf(map, shard)!;
     if (busy.has(shard) || waiting.has(shard) || !hasMajority(nodesOf(group), healthy)) continue;
+    const excluded = [...plan.excludedNodes, ...map.nodes.flatMap(({ id }) => (canTake(view, id, shard) ? [] : id))];
     const mayJoin = (node: NodeId) =>
       !excluded.includes(node) && eligibleNodes(map, group).some(({ id }) => id === node);
     const replicas = after.length;

@@ -28,11 +28,6 @@ export class SpaceBackoff {
     return this.#clock.monotonicMs() < this.#waitOf(group, node).untilMs;
   }
 
-  /** Records that the replica would not fit now. */
-  postpone(group: GroupId, node: NodeId): void {
-    this.#waitOf(group, node).untilMs = this.#clock.monotonicMs() + RECHECK_MS;
-  }
-
   /** Records that the node ran out of space with the replica. Returns when the wait ends. */
   fail(group: GroupId, node: NodeId): number {
     const [wait, nowMs] = [this.#waitOf(group, node), this.#clock.monotonicMs()];

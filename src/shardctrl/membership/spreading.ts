@@ -4,50 +4,102 @@ import type { GroupId, NodeId } from '../../raft/index.js';
 import { MAX_REPLICAS } from '../model/limits.js';
 import type { MemberProposal } from '../model/member-change.js';
 import {
+  activeNodes,
   CONTROLLER_GROUP,
   compareNodeIds,
   type GroupMembers,
   groupsOf,
   hasReplicaOn,
-  isMember,
   type NodeEntry,
   preferredLeaderCounts,
   type ShardEntry,
   type ShardMap,
 } from '../model/shard-map.js';
-import { bestNode, colocation, eligibleNodes, replicaCounts } from '../planner/placement.js';
+import { colocation, eligibleNodes, replicaCounts } from '../planner/placement.js';
+import type { Headroom } from './headroom.js';
 import type { MoveLimits } from './move-limits.js';
 
-/** A change of preferred leader that evens out leadership, or null. */
-export function nextLeaderChange(map: ShardMap): { readonly group: GroupId; readonly node: NodeId } | null {
+/** The labels that name failure domains. */
+export const DOMAIN_LABELS = ['host', 'zone'] as const;
+
+/** The inputs for choosing the node of a replica. */
+export interface PlacementView {
+  readonly map: ShardMap;
+  readonly healthy: (node: NodeId) => boolean;
+  /** Healthy nodes to avoid because they are stopping, or a learner recently failed or is lagging there. */
+  readonly backedOff?: ReadonlySet<NodeId>;
+  /** Groups that may never finish a change. Spreading neither moves them nor waits for them. */
+  readonly stuck?: ReadonlySet<GroupId>;
+  /** Without it, the nodes' resources are unlimited. */
+  readonly headroom?: Headroom | undefined;
+}
+
+const isAvailable = ({ healthy, backedOff }: PlacementView, node: NodeId): boolean =>
+  healthy(node) && backedOff?.has(node) !== true;
+
+/** True if the node can take a replica of the group now. */
+export const canTake = (view: PlacementView, node: NodeId, group: GroupId): boolean =>
+  isAvailable(view, node) && view.headroom?.fits(node, group) !== false;
+
+/** A group with an unhealthy member is left to rebuilds, since moving another member would put its majority at risk. */
+const isMovable = ({ healthy, stuck }: PlacementView, group: GroupId, { members }: GroupMembers): boolean =>
+  !stuck?.has(group) && members.every(({ node }) => healthy(node));
+
+/**
+ * Rates a node for a group whose other members are on `others`. Lower is better. Worst is a node whose host, or else
+ * whose zone, the majority would depend on. After that, the members that share its host count, then those in its zone.
+ */
+export function crowding(node: NodeEntry, others: readonly NodeEntry[]): number {
+  const [host, zone] = colocation(node, others);
+  const minority = Math.max(1, Math.floor(others.length / 2));
+  const digits = [Number(host >= minority), Number(zone >= minority), host, zone];
+  return digits.reduce((rating, digit) => rating * (MAX_REPLICAS + 1) + digit);
+}
+
+/** The candidate with the least `crowding`, and then the fewest replicas. Null if all are among `others`. */
+export function leastCrowded(
+  candidates: readonly NodeEntry[],
+  others: readonly NodeEntry[],
+  load: ReadonlyMap<NodeId, number>,
+): NodeEntry | null {
+  const rated = candidates.flatMap((node) =>
+    others.includes(node) ? [] : { node, rating: crowding(node, others), load: load.get(node.id)! },
+  );
+  rated.sort((a, b) => a.rating - b.rating || a.load - b.load || compareNodeIds(a.node.id, b.node.id));
+  return rated[0]?.node ?? null;
+}
+
+/** A change of preferred leader that evens out leadership among the healthy nodes, or null. */
+export function nextLeaderChange(
+  map: ShardMap,
+  healthy: (node: NodeId) => boolean = () => true,
+): { readonly group: GroupId; readonly node: NodeId } | null {
   const counts = preferredLeaderCounts(map);
   for (const shard of map.shards) {
     if (shard.pinned) continue;
     const leads = counts.get(shard.members[0]!.node)!;
-    const better = shard.members.find(({ node }) => counts.get(node)! + 2 <= leads);
+    const better = shard.members.find(({ node }) => counts.get(node)! + 2 <= leads && healthy(node));
     if (better !== undefined) return { group: shard.id, node: better.node };
   }
   return null;
 }
 
 /**
- * The maps that need no move, with the nodes that were backed off. With zones of unequal size, the same fruitless search
- * would otherwise run every second.
+ * The maps that need no move, with the unavailable nodes and the measurement for which that holds. With zones of unequal
+ * size, the same fruitless search would otherwise run every second.
  */
-const evenMaps = new WeakMap<ShardMap, string>();
+const evenMaps = new WeakMap<ShardMap, { readonly unavailable: string; readonly capacity: unknown }>();
 
 /**
- * The next replica move that improves the spread, or null. `backedOff` nodes receive no replicas. The limits only
- * choose among the best moves: a worse one that could start at once might have to be undone later.
+ * The next replica move that improves the spread, or null. The limits only choose among the best moves: a worse one that
+ * could start at once might have to be undone later.
  */
-export function nextSpreadMove(
-  map: ShardMap,
-  backedOff: ReadonlySet<NodeId>,
-  limits: MoveLimits,
-): MemberProposal | null {
-  const names = JSON.stringify([...backedOff]);
-  if (evenMaps.get(map) === names) return null;
-  for (const moves of [colocationMoves(map, backedOff), balancingMoves(map, backedOff, limits)]) {
+export function nextSpreadMove(view: PlacementView, limits: MoveLimits): MemberProposal | null {
+  const { map, headroom } = view;
+  const unavailable = map.nodes.flatMap(({ id }) => (isAvailable(view, id) ? [] : id)).join();
+  const even = evenMaps.get(map);
+  if (even?.unavailable === unavailable && even.capacity === headroom?.capacity) return null;
+  for (const moves of [colocationMoves(view), balancingMoves(view, limits)]) {
     let isDue = false;
     for (const move of moves) {
       if (limits.mayStart(move)) return move;
@@ -55,21 +107,24 @@ export function nextSpreadMove(
     }
     if (isDue) return null;
   }
-  evenMaps.set(map, names);
+  evenMaps.set(map, { unavailable, capacity: headroom?.capacity });
   return null;
 }
 
 /**
  * Moves the replicas that share a host or zone with another although a better node exists, for example after nodes
- * joined. Each such move reduces colocation and count balancing never increases it, so spreading terminates.
+ * joined. This outranks even counts, so the only node of a zone may get a replica of every shard. Each such move reduces
+ * crowding and count balancing never increases it, so spreading terminates.
  */
-function* colocationMoves(map: ShardMap, backedOff: ReadonlySet<NodeId>): Generator<MemberProposal> {
+export function* colocationMoves(view: PlacementView): Generator<MemberProposal> {
+  const { map } = view;
   // A group may need several moves, and can start only the first. Later groups see the load after all of them, as they
   // would in sequence. Otherwise too many would leave the same node, which would then need replicas back.
   const load = new Map(replicaCounts(map));
   const byId = new Map(map.nodes.map((node) => [node.id, node]));
   for (const [group, members] of groupsOf(map)) {
-    const candidates = (): NodeEntry[] => eligibleNodes(map, members).filter((node) => !backedOff.has(node.id));
+    if (!isMovable(view, group, members)) continue;
+    const candidates = (): NodeEntry[] => eligibleNodes(map, members).filter(({ id }) => canTake(view, id, group));
     // The newest replica leaves last, since an operator may have placed it deliberately.
     const newest = Math.max(MAX_REPLICAS, ...members.members.map(({ replica }) => replica));
     const kept = members.members.find(({ replica }) => replica === newest)?.node;
@@ -98,14 +153,15 @@ function isolatingMove(
 ): { readonly from: NodeEntry; readonly to: NodeEntry } | null {
   for (const from of hosts) {
     const others = hosts.filter((node) => node !== from);
-    const [host, zone] = colocation(from, others);
-    if (host + zone === 0) continue;
-    // Without this limit, a single node in a new zone would receive a replica of every shard.
-    const isNoBusier = ({ id }: NodeEntry): boolean => ignoresLoad || load.get(id)! <= load.get(from.id)!;
-    const to = bestNode(candidates().filter(isNoBusier), others, load);
-    if (to === null) continue;
-    const [hostAfter, zoneAfter] = colocation(to, others);
-    if (hostAfter < host || (hostAfter === host && zoneAfter < zone)) return { from, to };
+    const before = crowding(from, others);
+    if (before === 0) continue;
+    // A node without a label only counts as a domain of its own, and may well be in the same one, as while the nodes gain
+    // their labels one by one. That is no reason to give it more than its share.
+    const isLabelled = ({ labels }: NodeEntry): boolean =>
+      DOMAIN_LABELS.every((label) => label in labels || !(label in from.labels));
+    const mayGrow = (to: NodeEntry): boolean => ignoresLoad || isLabelled(to) || load.get(to.id)! <= load.get(from.id)!;
+    const to = leastCrowded(candidates().filter(mayGrow), others, load);
+    if (to !== null && crowding(to, others) < before) return { from, to };
   }
   return null;
 }
@@ -114,20 +170,27 @@ function isolatingMove(
  * The moves between nodes whose replica counts differ by at least two: to the emptiest nodes that can take a replica,
  * from the fullest that can give them one.
  */
-function* balancingMoves(map: ShardMap, backedOff: ReadonlySet<NodeId>, limits: MoveLimits): Generator<MemberProposal> {
+function* balancingMoves(view: PlacementView, limits: MoveLimits): Generator<MemberProposal> {
+  const { map, headroom } = view;
   const load = replicaCounts(map);
   const by = (a: NodeEntry, b: NodeEntry): number => load.get(a.id)! - load.get(b.id)! || compareNodeIds(a.id, b.id);
-  const nodes = [...map.nodes].sort(by);
+  const nodes = activeNodes(map).toSorted(by);
+  const byId = new Map(map.nodes.map((node) => [node.id, node]));
   const shardsOn = shardsByAge(map);
   let toMax = Number.POSITIVE_INFINITY;
-  for (const to of nodes.filter(({ id }) => !backedOff.has(id))) {
+  for (const to of nodes.filter(({ id }) => isAvailable(view, id))) {
     if (load.get(to.id)! > toMax) return;
     let fromMin = load.get(to.id)! + 2;
     donors: for (const from of nodes.toReversed()) {
       if (load.get(from.id)! < fromMin) break;
+      // Even counts are not worth filling a small disk from a large one. The destination must keep the space to double its
+      // data, or as much of it as the source has.
+      const margin = Math.min(1, headroom?.marginOf(from.id) ?? 1);
       for (const shard of shardsOn.get(from.id) ?? []) {
-        if (hasReplicaOn(shard, to.id) || shard.avoids.includes(to.id) || !keepsIsolation(map, shard, from, to))
-          continue;
+        if (hasReplicaOn(shard, to.id) || shard.avoids.includes(to.id) || !isMovable(view, shard.id, shard)) continue;
+        const others = shard.members.flatMap(({ node }) => (node !== from.id && byId.get(node)) || []);
+        if (crowding(to, others) > crowding(from, others)) continue;
+        if (!canTake(view, to.id, shard.id) || headroom?.lacks(to.id, shard.id, margin)) continue;
         [toMax, fromMin] = [load.get(to.id)!, load.get(from.id)!];
         yield {
           group: shard.id,
@@ -147,12 +210,4 @@ function shardsByAge(map: ShardMap): Map<NodeId, ShardEntry[]> {
   const shardsOn = new Map<NodeId, ShardEntry[]>(map.nodes.map(({ id }) => [id, []]));
   for (const { shard, node } of replicas.sort((a, b) => a.replica - b.replica)) shardsOn.get(node)?.push(shard);
   return shardsOn;
-}
-
-/** True if moving the replica does not increase colocation. */
-function keepsIsolation(map: ShardMap, group: GroupMembers, from: NodeEntry, to: NodeEntry): boolean {
-  const others = map.nodes.filter((node) => node.id !== from.id && isMember(group, node.id));
-  const [hostBefore, zoneBefore] = colocation(from, others);
-  const [hostAfter, zoneAfter] = colocation(to, others);
-  return hostAfter < hostBefore || (hostAfter === hostBefore && zoneAfter <= zoneBefore);
 }

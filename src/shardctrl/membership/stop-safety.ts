@@ -16,6 +16,7 @@ import {
 } from '../model/shard-map.js';
 import { eligibleNodes } from '../planner/placement.js';
 import type { ControllerCommand } from '../state/commands/registry.js';
+import type { Headroom } from './headroom.js';
 import { placeReplica } from './member-repair.js';
 import type { MoveLimits } from './move-limits.js';
 import { hasConnectedMajority, type Linked, missingLinks } from './tolerance.js';
@@ -38,6 +39,8 @@ export interface StopView {
   /** Includes nodes that are stopping, because they vote until they exit. */
   readonly isRunning: (node: NodeId) => boolean;
   readonly acceptsReplicas: (node: NodeId) => boolean;
+  /** Without it, the nodes' resources are unlimited. */
+  readonly headroom?: Headroom;
 }
 
 /** The sets of voters that include the node. During a membership change, the group may be using any of them. */
@@ -78,7 +81,8 @@ export function stopRepair(view: StopView, group: GroupId, limits: MoveLimits): 
 
   const learners = nodesOf({ members: entry.joining });
   const isUsable = (node: NodeId): boolean => stays(node) || acceptsReplicas(node);
-  const spares = eligibleNodes(map, entry).filter(({ id }) => acceptsReplicas(id));
+  const isSpare = (node: NodeId): boolean => acceptsReplicas(node) && !view.headroom?.lacks(node, group);
+  const spares = eligibleNodes(map, entry).filter(({ id }) => isSpare(id));
   const available = members.filter(stays).length + learners.filter(isUsable).length + spares.length;
   const cause = `${view.node} is stopping, and the majority depends on it`;
   const seen = entry.members.map(({ replica }) => replica);
@@ -102,7 +106,7 @@ export function stopRepair(view: StopView, group: GroupId, limits: MoveLimits): 
   const leaving =
     members.find((node) => !isRunning(node)) ?? members.find((node) => node !== view.node && !stays(node));
   const remove = members.length < entry.replicas ? [] : [leaving ?? view.node];
-  const to = placeReplica({ map, healthy: acceptsReplicas, limits }, entry, remove[0] ?? null);
+  const to = placeReplica({ map, healthy: isSpare, limits }, group, entry, remove[0] ?? null);
   // A link may be about to come up, as after a restart.
   if (to === null) return lacksLinks ? 'wait' : null;
   const proposal = { group, add: [to], remove, cause, seen };

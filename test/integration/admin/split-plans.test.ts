@@ -73,7 +73,7 @@ it('copies from a shard whose node lacks the disk space to split it', async () =
   vi.spyOn(cluster.replica('n2', 1).engine, 'sizeBytes').mockResolvedValue(2 ** 40);
   expect(await reshard({})).toMatchObject({
     moves: [{ method: 'copy' }],
-    warnings: ['s1 is copied from, not split: n2 has too little free disk space'],
+    warnings: ['s1 is copied from, not split: n2 has too little free disk space and needs 103 GiB more'],
   });
 });
 
@@ -92,7 +92,7 @@ it('copies from a shard whose node cannot host the new shards even briefly', asy
   await cluster.start('n3');
   await cluster.untilHealthy();
   expect((await reshard({ shards: 3, dry_run: true })).warnings).toEqual([
-    's1 is copied from, not split: n3 cannot host more replicas',
+    's1 is copied from, not split: n3 would host 4 replicas, but it has capacity for 3; raise its open file limit (ulimit -n) from 128 to 256, or add nodes',
   ]);
 });
 

@@ -99,9 +99,10 @@ it('retries a compaction that a long read prevented, only where garbage is left'
 
 it('writes no deletions to a full disk', { tags: 'slow' }, async () => {
   await start();
-  vi.spyOn(cluster.machine('n3').disk, 'nearlyFull', 'get').mockReturnValue(true);
   const canFlush = vi.spyOn(cluster.replica('n3', 1).engine, 'canFlush').mockResolvedValue(false);
-  await move('s2');
+  unwrap(await cluster.settle(admin().move({ slots: SLOTS, to: 's2', dry_run: false }, 5_000)));
+  vi.spyOn(cluster.machine('n3').disk, 'nearlyFull', 'get').mockReturnValue(true);
+  await cluster.untilPlanEnds();
   await expectClean([1], ['n1', 'n2']);
   expect(await surplus('n3', 1)).toBe((await status()).moves[0]!.keys);
   canFlush.mockRestore();

@@ -31,6 +31,7 @@ it('does not move slots to a shard with full disks', async () => {
   const history = cluster.controller().history();
   const { plan } = unwrap(await cluster.settle(cluster.node(at).admin.balance({}, 3_000)));
   expect(plan.moves.map(({ to }) => to)).toEqual([`s${full.id}`, `s${full.id}`]);
+  expect(plan.warnings).toEqual([expect.stringMatching(/cannot start: n\d has too little free disk space/)]);
   expect(history).toEqual([]);
 });
 

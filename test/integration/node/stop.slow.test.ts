@@ -80,6 +80,16 @@ describe('a node on which a majority depends', () => {
     await expectServes(cluster, async () => {});
   });
 
+  it('does not move a replica to a spare node that lacks the space for it', async () => {
+    const cluster = await filled({ nodes: 4, shards: 1 });
+    // One byte is left below the write limit.
+    vi.spyOn(cluster.machine('n4').disk, 'space').mockReturnValue({ totalBytes: 2 ** 40, freeBytes: 2 ** 29 + 1 });
+    cluster.kill('n3');
+    expect(await stop(cluster, 'n2')).toBeLessThan(LIMIT_MS / 2);
+    expect(cluster.node('n4').host.groups()).toEqual([0]);
+    expect(unsafeStops(cluster)).toHaveLength(1);
+  });
+
   it('gives up its own replicas in groups of two', async () => {
     const cluster = await filled({ nodes: 3, shards: 3, replicas: 2 });
     expect((await check(cluster, 'n2')).reasons[0]?.detail).toMatch(/without n2: it has only 2 members$/);

@@ -1,6 +1,8 @@
 /** Requests to shards whose disks are full or nearly full. */
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import type { KvRequest } from '../../../src/kv/node/index.js';
+import { ShardPortAdapter } from '../../../src/kv/reshard/migration/shard-port-adapter.js';
+import { ShardUnavailable } from '../../../src/shardctrl/index.js';
 import { get, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 const remove = (key: string): KvRequest => ({
@@ -56,24 +58,29 @@ it('logs a nearly full disk once, even if the free space hovers around the limit
   expect(warnings()).toHaveLength(2);
 });
 
-it('delays a migration to a shard with nearly full disks', { tags: 'slow' }, async () => {
+it('rejects a migration to a shard with nearly full disks, and delays one that has started', {
+  tags: 'slow',
+}, async () => {
   const cluster = await SimCluster.healthy({ nodes: 6, shards: 2, seed: 38 });
   const { maps, admin } = cluster.node('n1');
   const [from, to] = [maps.shard(1)!, maps.shard(2)!];
-  await setNearlyFull(
-    cluster,
-    to.members.map(({ node }) => node),
-  );
   const slot = from.slots[0]![0];
-  unwrap(await cluster.settle(admin.move({ slots: `${slot}`, to: 's2', dry_run: false }, 5_000)));
+  const nodes = to.members.map(({ node }) => node);
+  const move = (dry_run: boolean) => cluster.settle(admin.move({ slots: `${slot}`, to: 's2', dry_run }, 5_000));
+  await setNearlyFull(cluster, nodes);
+  const error = { code: 'plan_impossible', detail: expect.stringContaining('n4 has too little free disk space') };
+  for (const dryRun of [true, false]) expect(await move(dryRun)).toMatchObject({ error });
+  await setNearlyFull(cluster, nodes, false);
+
+  // The destination does not respond until the disks have filled up.
+  const probe = vi.spyOn(ShardPortAdapter.prototype, 'probeWritable').mockRejectedValue(new ShardUnavailable('busy'));
+  unwrap(await move(false));
+  await setNearlyFull(cluster, nodes);
+  probe.mockRestore();
   await cluster.scheduler.runFor(30_000);
   expect(cluster.controller().latestPlan()).toMatchObject({ status: 'running' });
   expect(maps.ownerOf(slot)).toBe(1);
-  await setNearlyFull(
-    cluster,
-    to.members.map(({ node }) => node),
-    false,
-  );
+  await setNearlyFull(cluster, nodes, false);
   await cluster.untilPlanEnds();
   expect(maps.ownerOf(slot)).toBe(2);
   expect(cluster.errors).toEqual([]);

@@ -34,6 +34,8 @@ class World {
   readonly full = new Set<number>();
   readonly bytes = new Float64Array(SLOT_COUNT);
   obstacle: string | null = null;
+  shortage: string | null = null;
+  downForMs = 0;
   leads = true;
   measurements = 0;
 
@@ -51,6 +53,8 @@ class World {
       },
       event: (_level, text) => this.events.push(text),
       healthy: (node) => !this.unreachable.has(node),
+      downForMs: (node) => (this.unreachable.has(node) ? this.downForMs : null),
+      shortageOf: async () => this.shortage,
       confirm: async () => this.leads,
       prepareSplit: async (spec) => this.obstacle ?? spec,
       explain: () => 's1 was too hot',
@@ -262,6 +266,17 @@ describe('BalanceDriver', () => {
   });
 });
 
+it('starts no balance plan that the disks cannot hold, and says so', async () => {
+  world = await World.make();
+  Object.assign(world, { load: HOT, shortage: 'n1 is full' });
+  world.auto(true);
+  await world.run(200);
+  expect([world.plans, world.driver.obstacles]).toEqual([0, [{ task: 'automatic balancing', reason: 'n1 is full' }]]);
+  world.shortage = null;
+  await world.run(10);
+  expect([world.plans, world.driver.obstacles]).toEqual([1, []]);
+});
+
 describe('automatic splits', () => {
   async function startOversized(): Promise<void> {
     world = await World.make();
@@ -280,7 +295,7 @@ describe('automatic splits', () => {
 
   it.each<[string, () => unknown]>([
     ['a node is unreachable', () => world.unreachable.add('n2')],
-    ['a shard does not report', () => Object.assign(world, { silent: [2] })],
+    ['the shard does not report', () => Object.assign(world, { silent: [1] })],
     ['the shard cannot commit', () => world.full.add(1)],
     ['leadership is lost', () => Object.assign(world, { leads: false })],
     ['a plan runs', () => world.controller.apply({ kind: 'move', slots: [[5, 5]], to: 2 })],
@@ -290,6 +305,26 @@ describe('automatic splits', () => {
     block();
     await world.run(200);
     expect(world.proposals).toEqual([]);
+  });
+
+  it('wait neither for another shard nor for a dead node without replicas', async () => {
+    await startOversized();
+    world.controller.apply({ kind: 'register_node', node: nodeOf('n4') });
+    world.unreachable.add('n4');
+    world.silent = [2];
+    await world.run(135);
+    expect(world.proposals).toEqual(['reshard']);
+  });
+
+  it('name the dead member of the shard', async () => {
+    await startOversized();
+    world.unreachable.add('n2');
+    world.downForMs = 60_000;
+    await world.run(135);
+    expect([world.proposals, world.driver.obstacles]).toEqual([
+      [],
+      [{ task: 'the split of s1', reason: 's1 has a replica on n2, which is unreachable' }],
+    ]);
   });
 
   it('wait for the cooldown after a cancelled plan', async () => {

@@ -32,6 +32,8 @@ async function world() {
     },
     event: () => {},
     healthy: () => true,
+    downForMs: () => null,
+    shortageOf: async () => null,
     confirm: async () => true,
     prepareSplit: async (spec) => spec,
     explain: () => '',

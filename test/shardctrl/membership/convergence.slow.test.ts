@@ -111,7 +111,14 @@ class RandomRun {
     const { draining, shards, controller, nodes } = this.#controller.map;
     if (draining.length > 0) this.#fail(`${draining} are never empty`);
     for (const shard of shards) this.#checkShard(shard);
-    const due = nodes.length >= 5 ? 5 : Math.min(3, nodes.length);
+    // Five members survive the loss of a host or zone only if none has more than two of them.
+    const onlyThreeSurvive = ['host', 'zone'].some((label) => {
+      const domains = nodes.map(({ labels }) => labels[label]);
+      const usable = domains.filter((domain, i) => domains.slice(0, i).filter((other) => other === domain).length < 2);
+      return !domains.includes(undefined) && new Set(domains).size >= 3 && usable.length < 5;
+    });
+    const keepsThree = onlyThreeSurvive && shards.every(({ replicas }) => replicas <= 3);
+    const due = nodes.length >= 5 && !keepsThree ? 5 : Math.min(3, nodes.length);
     if (controller.members.length !== due) this.#fail(`the controller has ${controller.members.length} members`);
   }
 

@@ -98,8 +98,32 @@ describe('MemberDriver', () => {
     // The controller and the shard may both try it before the backoff starts.
     expect(triesOn(world, 'n4')).toBeLessThanOrEqual(2);
     world.broken.clear();
+    // With five nodes, the controller needs all of them.
+    world.comeBack('n3');
     await world.until(() => world.nodesOf(0).includes('n4') && world.isSettled(), 'n4 is not tried again');
     expect(world.holds('n4', 0)).toBe(true);
+  });
+
+  it('deletes a learner whose node reaches the write limit during the copy', async () => {
+    const world = await MemberWorld.make(3, 1, 1, SETTINGS);
+    world.shardBytes.set(1, 100);
+    world.elect();
+    lose(world, 'n3');
+    await world.until(() => world.holds('n4', 1), 'the rebuild does not start');
+    world.limits.set('n4', { bytes: 99, replicas: 10 });
+    await untilSettled(world);
+    expect([world.nodesOf(1), world.holds('n4', 1)]).toEqual([['n1', 'n2', 'n3'], false]);
+    world.limits.clear();
+    await world.until(() => world.nodesOf(1).includes('n4'), 'the rebuild does not resume');
+  });
+
+  it('does not fill a small disk to even out replica counts', async () => {
+    const world = await MemberWorld.make(3, 8, 1, SETTINGS);
+    for (const { id } of world.controller.map.shards) world.shardBytes.set(id, 100);
+    world.limits.set('n4', { bytes: 700, replicas: 10 });
+    world.elect();
+    await world.scheduler.runFor(10_000);
+    expect(world.usedBytes('n4')).toBe(300);
   });
 
   it('completes a drain although replicas fail on the best destination', async () => {

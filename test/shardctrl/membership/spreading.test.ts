@@ -75,7 +75,40 @@ it('spreads replicas to a new host', async () => {
   expect(fragile(controller.map, 'host')).toEqual([]);
 });
 
-it.each([{ zone: 'c' }, {}])('does not overload a single node with labels %j', async (labels) => {
+it('gives the only node of a zone a replica of every shard when it returns', async () => {
+  const controller = await MemoryController.open();
+  const nodes = labelled(5, (i) => ({ zone: 'abc'[i % 3]! }));
+  controller.apply({ kind: 'init', clusterId: 'c', nodes, shards: 12, replicas: 3 });
+  controller.apply({ kind: 'change_settings', rebuildAfterMs: 600_000 });
+  settle(controller, ['n3']);
+  settle(controller);
+  expect(fragile(controller.map, 'zone')).toEqual([]);
+});
+
+it('keeps three controller members if five would depend on one zone', async () => {
+  const controller = await MemoryController.open();
+  const nodes = labelled(5, (i) => ({ zone: 'aaabc'[i]! }));
+  controller.apply({ kind: 'init', clusterId: 'c', nodes, shards: 4, replicas: 3 });
+  settle(controller);
+  expect(placeOf(controller.map, 'zone', controller.map.controller.members)).toEqual([...'abc']);
+  controller.apply({ kind: 'register_node', node: nodeOf('n6', { zone: 'b' }) });
+  settle(controller);
+  expect(placeOf(controller.map, 'zone', controller.map.controller.members)).toEqual([...'aabbc']);
+});
+
+it.each([600_000, null])('fills a new node while another is dead, with rebuild-after %s', async (rebuildAfterMs) => {
+  const controller = await MemoryController.cluster(4, 8);
+  controller.apply({ kind: 'change_settings', rebuildAfterMs });
+  settle(controller, ['n4']);
+  controller.apply({ kind: 'register_node', node: nodeOf('n5') });
+  settle(controller, ['n4']);
+  const held = controller.map.shards.filter(({ members }) => members.some(({ node }) => node === 'n5'));
+  // Without rebuilds, only the two shards that have all their members move.
+  expect(held).toHaveLength(rebuildAfterMs === null ? 2 : 6);
+  expect(controller.map.controller.members).toHaveLength(3);
+});
+
+it('does not overload a single node without labels', async () => {
   const controller = await MemoryController.open();
   controller.apply({
     kind: 'init',
@@ -84,7 +117,7 @@ it.each([{ zone: 'c' }, {}])('does not overload a single node with labels %j', a
     shards: 60,
     replicas: 3,
   });
-  controller.apply({ kind: 'register_node', node: nodeOf('n7', { ...labels }) });
+  controller.apply({ kind: 'register_node', node: nodeOf('n7') });
   settle(controller);
   const held = controller.map.shards.filter(({ members }) => members.some(({ node }) => node === 'n7')).length;
   // 180 replicas on seven nodes.

@@ -14,6 +14,7 @@ import {
   term,
 } from '../../../src/raft/index.js';
 import {
+  type Capacity,
   type ControllerCommand,
   type ControllerPort,
   type ControllerProposalOutcome,
@@ -27,6 +28,7 @@ import {
   type MemberStep,
   type MemberStepResponse,
   type Membership,
+  type ShardMap,
   type ShardMember,
   type ShardPort,
   ShardUnavailable,
@@ -96,23 +98,33 @@ export class MemberWorld {
   /** Progress of a working learner of the given age. */
   progress: (node: NodeId, ageMs: number) => Omit<LearnerProgress, 'id'> = (_, ageMs) =>
     ageMs < CATCH_UP_MS ? { match: 0, behind: 100, frames: 0 } : { match: 100, behind: 0, frames: 0 };
+  /** The size of a replica of each shard. Default: 0. */
+  readonly shardBytes = new Map<GroupId, number>();
+  /** What each node can hold. Default: unlimited. */
+  readonly limits = new Map<NodeId, { readonly bytes: number; readonly replicas: number }>();
+  /** Called when a node has created a replica, which takes its full size at once. */
+  onReplica: (node: NodeId, group: GroupId) => void = () => {};
   readonly #settings: Partial<DriverSettings>;
   readonly #downSinceMs = new Map<NodeId, number>();
   readonly #replicas = new Map<NodeId, Map<GroupId, FakeReplica>>();
   #number = 0;
   #index = 100;
 
-  private constructor(controller: MemoryController, settings: Partial<DriverSettings>) {
+  constructor(controller: MemoryController, settings: Partial<DriverSettings>) {
     this.controller = controller;
     this.#settings = settings;
     for (const { id } of controller.map.nodes) this.#replicas.set(id, new Map());
-    for (const [group, { members }] of groupsOf(controller.map)) {
-      const voters = members.map(({ node, replica }) => ({ node, id: replica }));
-      const conf = { voters, outgoing: [], learners: [], learnersNext: [], autoLeave: false };
-      this.groups.set(group, { id: group, conf, confIndex: 1, leader: voters[0]!.id, term: 1, left: new Set() });
-      for (const { node, replica } of members) this.#hold(node, group, replica, -CATCH_UP_MS);
-    }
+    for (const [group] of groupsOf(controller.map)) this.formGroup(group);
     controller.machine.onChange(() => this.#follow());
+  }
+
+  /** Starts a group on the members that the map lists. */
+  formGroup(group: GroupId): void {
+    const { members } = groupOf(this.controller.map, group)!;
+    const voters = members.map(({ node, replica }) => ({ node, id: replica }));
+    const conf = { voters, outgoing: [], learners: [], learnersNext: [], autoLeave: false };
+    this.groups.set(group, { id: group, conf, confIndex: 1, leader: voters[0]!.id, term: 1, left: new Set() });
+    for (const { node, replica } of members) this.#hold(node, group, replica, -CATCH_UP_MS);
   }
 
   /** Creates `nodes` nodes that host `shards` shards, and `spareNodes` empty nodes. */
@@ -156,6 +168,36 @@ export class MemberWorld {
     const held = this.#replicas.get(node) ?? new Map<GroupId, FakeReplica>();
     this.#replicas.set(node, held);
     held.set(group, { id, sinceMs, working: !this.broken.has(node) });
+    this.onReplica(node, group);
+  }
+
+  groupsOn(node: NodeId): GroupId[] {
+    return [...(this.#replicas.get(node)?.keys() ?? [])];
+  }
+
+  usedBytes(node: NodeId): number {
+    return this.groupsOn(node).reduce((sum, group) => sum + (this.shardBytes.get(group) ?? 0), 0);
+  }
+
+  spareBytes(node: NodeId): number {
+    return (this.limits.get(node)?.bytes ?? 2 ** 50) - this.usedBytes(node);
+  }
+
+  measure(map: ShardMap): Capacity {
+    const diskOf = (node: NodeId) => ({
+      spareBytes: this.spareBytes(node),
+      replicas: this.groupsOn(node).map((group) => ({
+        group,
+        bytes: this.shardBytes.get(group) ?? 0,
+        copyBytes: this.shardBytes.get(group) ?? 0,
+      })),
+    });
+    return {
+      map,
+      disks: new Map(map.nodes.filter(({ id }) => this.#isReachable(id)).map(({ id }) => [id, diskOf(id)])),
+      maxReplicas: (node) => this.limits.get(node)?.replicas ?? Number.POSITIVE_INFINITY,
+      describeExcess: (node, replicas) => `${node} would host ${replicas} replicas`,
+    };
   }
 
   /** Creates and removes replicas to match the map, as nodes would. */
@@ -167,12 +209,12 @@ export class MemberWorld {
     this.scheduler.after(FOLLOW_MS, () => {
       const { map } = this.controller;
       if (!this.isUp(node) || map.gone.includes(node)) return;
-      for (const [group, { members, joining }] of groupsOf(map)) {
-        const own = [...joining, ...members].find((member) => member.node === node);
-        const held = this.#replicas.get(node)?.get(group);
-        if (held !== undefined && held.id !== own?.replica) this.#replicas.get(node)!.delete(group);
-        if (own !== undefined && held?.id !== own.replica) this.#hold(node, group, own.replica, this.scheduler.nowMs);
-      }
+      const wanted = new Map<GroupId, ReplicaId>();
+      for (const [group, { members, joining }] of groupsOf(map))
+        for (const member of [...members, ...joining]) if (member.node === node) wanted.set(group, member.replica);
+      const held = this.#replicas.get(node);
+      for (const [group, { id }] of held ?? []) if (id !== wanted.get(group)) held!.delete(group);
+      for (const [group, id] of wanted) if (!this.holds(node, group)) this.#hold(node, group, id, this.scheduler.nowMs);
     });
   }
 
@@ -312,7 +354,7 @@ export class MemberWorld {
     if (this.leader !== null) this.crash();
     const handle = { cutOff: null } as MemberDriverHandle & { driver: MemberDriver };
     handle.driver = new MemberDriver({
-      fullNodes: () => [],
+      isStopping: () => false,
       clock: this.clock,
       shards: this.#shardPort(handle),
       controller: this.#controllerPort(handle),
@@ -322,7 +364,8 @@ export class MemberWorld {
       corruptReplicas: () => [],
       unfitReplicas: () => [],
       keepsUp: () => true,
-      fits: async () => true,
+      measure: async (map) => this.measure(map),
+      isNearlyFull: (node) => this.spareBytes(node) < 0,
       claimants: () => [],
       servesClients: () => false,
       steady: (node) => this.#isReachable(node),

@@ -13,7 +13,6 @@ import {
   fastWorkOf,
   type ShardMap,
 } from '../../../shardctrl/index.js';
-import type { ClusterCapacity } from '../../config/resources/cluster-capacity.js';
 import type { Rpc } from '../rpc/rpc.js';
 import { pack } from '../rpc/typed-rpc.js';
 import { propose, readBarrier } from '../rpc/waiting.js';
@@ -35,7 +34,8 @@ const BARRIER_MS = 2_000;
 export interface ControllerServiceOptions {
   readonly clock: Clock;
   readonly host: Pick<ReplicaHost, 'get'>;
-  readonly capacity: ClusterCapacity;
+  /** Says which resources the nodes lack for a command, or returns null. */
+  readonly shortageOf: (state: ControllerStateMachine, command: ControllerCommand) => Promise<string | null>;
   readonly rpc: Rpc;
   readonly clusterClock: ClusterClock;
   readonly proposalClock: ProposalClock;
@@ -46,7 +46,7 @@ export const controllerMachineOf = (replica: Replica): ControllerStateMachine =>
   replica.machine as ControllerStateMachine;
 
 export function serveController(options: ControllerServiceOptions): void {
-  const { clock, host, rpc, clusterClock, proposalClock, capacity } = options;
+  const { clock, host, rpc, clusterClock, proposalClock, shortageOf } = options;
 
   function serveQuery<Request, T>(
     method: LeaderMethod<Request, T>,
@@ -89,8 +89,9 @@ export function serveController(options: ControllerServiceOptions): void {
     const replica = host.get(CONTROLLER_GROUP);
     if (replica?.failure !== null) return redirect(null);
     if (!replica.isReadyLeader) return redirect(replica);
+    const missing = await shortageOf(controllerMachineOf(replica), command);
+    if (!replica.isReadyLeader) return redirect(replica);
     if (clusterClock.nowMs() >= deadlineMs) return { ok: true, value: { lateAtMs: clusterClock.nowMs() } };
-    const missing = capacity.checkCommand(controllerMachineOf(replica), command);
     if (missing !== null) return { ok: true, value: { result: { kind: 'plan_impossible', missing }, report: null } };
     const outcome = await proposeToController(replica, proposalClock, command);
     if (outcome.kind !== 'applied') return redirect(replica, outcome.kind === 'unknown');

@@ -5,9 +5,11 @@
 import type { GroupId, NodeId } from '../../../raft/index.js';
 import {
   CONTROLLER_GROUP,
+  type DemandView,
   DRIVER_DEFAULTS,
   groupName,
   groupsOf,
+  Headroom,
   hasMajority,
   isFormed,
   type MemberFault,
@@ -53,9 +55,10 @@ export function reportedFault(health: NodeHealth, node: NodeId, group: GroupId):
 }
 
 interface StopGuardOptions
-  extends Components<'self' | 'clock' | 'maps' | 'controller' | 'liveness' | 'health' | 'capacity' | 'event'> {
+  extends Components<'self' | 'clock' | 'maps' | 'controller' | 'liveness' | 'health' | 'event'> {
   readonly shards: Pick<ShardPort, 'membership'>;
   readonly diskGuard: DiskSpaceGuard;
+  readonly diskUse: { measure(map: ShardMap, timeoutMs: number): Promise<DemandView> };
 }
 
 interface Assessment {
@@ -122,22 +125,20 @@ export class StopGuard {
    * nodes that begin to stop together, at least one thus learns of the other.
    */
   async #probeNodes(stopping: NodeId, map: ShardMap, deadline: Deadline) {
-    const { self, clock, liveness, health, capacity, diskGuard } = this.#options;
+    const { self, clock, liveness, health, diskGuard } = this.#options;
     const responded = new Set([self]);
     const peers = map.nodes.filter(({ id }) => id !== self && liveness.isReachable(id));
     const probes = peers.map(async ({ id }) => {
       if (liveness.relaysTo(id).length > 0 || (await liveness.probe(id))) responded.add(id);
     });
     await withTimeout(clock, Promise.all(probes), deadline.limit(CALL_TIMEOUT_MS), []);
-    const full = capacity.fullNodes(map);
     const isStopping = (id: NodeId): boolean => id === stopping || liveness.isStopping(id);
     // One late heartbeat must not end a repair, unless its sender was about to exit.
     const isRunning = (id: NodeId): boolean => responded.has(id) || (liveness.isReachable(id) && !isStopping(id));
     return {
       isRunning,
       linked: (a: NodeId, b: NodeId) => liveness.hasLink(a, b),
-      acceptsReplicas: (id: NodeId) =>
-        isRunning(id) && !isStopping(id) && !full.includes(id) && !diskGuard.isNearlyFull(id),
+      acceptsReplicas: (id: NodeId) => isRunning(id) && !isStopping(id) && !diskGuard.isNearlyFull(id),
       faultOf(id: NodeId, group: GroupId): MemberFault | null {
         if (!responded.has(id)) return 'unreachable';
         if (isStopping(id)) return 'stopping';
@@ -163,15 +164,17 @@ export class StopGuard {
       const fields = { groups: risks.length, reasons: risks.slice(0, MAX_LOGGED_REASONS).map(({ reason }) => reason) };
       const warn = (cause: string): void =>
         event('warn', `stopping although a majority depends on ${self}: ${cause}`, { event: 'stop_unsafe', ...fields });
+      const { capacity } = await this.#options.diskUse.measure(view.map, deadline.limit(CALL_TIMEOUT_MS));
+      const measured = { ...view, headroom: new Headroom(view.map, capacity) };
       const repairable = risks.flatMap(({ group, isLeaderless }) =>
-        isLeaderless || stopRepair(view, group, NO_LIMITS) === null ? [] : group,
+        isLeaderless || stopRepair(measured, group, NO_LIMITS) === null ? [] : group,
       );
       if (repairable.length > 0) election = new Deadline(clock, LEADERLESS_MS);
       else if (election.isExpired() || !risks.some(({ isLeaderless }) => isLeaderless))
         return warn('a repair needs a spare node and a working majority');
       if (round === 1)
         event('info', `${self} will stop once no majority depends on it`, { event: 'stop_delayed', ...fields });
-      if (settling.isExpired()) await this.#repairOne(view, repairable, deadline);
+      if (settling.isExpired()) await this.#repairOne(measured, repairable, deadline);
       // An assessment with too little time would report healthy peers as unreachable.
       if (!(await deadline.wait(POLL_MS, CALL_TIMEOUT_MS)))
         return warn('the repair did not finish within shutdown.grace_ms');

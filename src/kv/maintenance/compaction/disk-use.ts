@@ -1,20 +1,31 @@
-/** Asks the nodes how much disk space they have, and how much their replicas take. */
+/** Asks the nodes how much disk space they have and how much their replicas take, and checks commands against that. */
 import * as z from 'zod';
 import { type DiskSpace, type GroupId, type NodeId, spareBytes } from '../../../raft/index.js';
-import { CONTROLLER_GROUP, groupsOf, type ShardMap } from '../../../shardctrl/index.js';
+import {
+  CONTROLLER_GROUP,
+  type ControllerCommand,
+  type ControllerStateMachine,
+  commandCheck,
+  type DemandView,
+  type ShardMap,
+} from '../../../shardctrl/index.js';
 import type { DiskSpaceGuard } from '../../cluster/map/disk-space-guard.js';
 import type { Components } from '../../cluster/replica/components.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
+import { withTimeout } from '../../cluster/rpc/waiting.js';
 import { stateBytesOf } from './compactor.js';
 
 const TIMEOUT_MS = 1_000;
-/** A replica that only just fits would soon be given up again. */
-const GROWTH_FACTOR = 1.1;
+/** Leaves time for the proposal within the timeout of a caller such as a stopping node. */
+const COMMAND_TIMEOUT_MS = 600;
+/** A busy disk must not keep its node from responding, or its shards could not be repaired. */
+const FILES_TIMEOUT_MS = 400;
 /** Bounds the index rows and the framing of a key. */
 const KEY_OVERHEAD_BYTES = 64;
 
 const diskUse = z.object({
+  /** Release 0.4.0 requires it. */
   freeBytes: z.number(),
   /** What can be written before the disk is nearly full. */
   spareBytes: z.number(),
@@ -23,9 +34,7 @@ const diskUse = z.object({
 });
 const diskUseMethod = defineMethod(Method.DiskUse, z.object({}), diskUse);
 
-export type Disks = ReadonlyMap<NodeId, z.infer<typeof diskUse>>;
-
-interface DiskUseOptions extends Components<'self' | 'liveness' | 'host' | 'rpc'> {
+interface DiskUseOptions extends Components<'self' | 'clock' | 'capacity' | 'liveness' | 'host' | 'rpc'> {
   readonly diskGuard: DiskSpaceGuard;
   readonly diskSpace: () => DiskSpace;
 }
@@ -36,48 +45,52 @@ export class DiskUse {
   constructor(options: DiskUseOptions) {
     const { self, host, rpc, diskGuard, diskSpace } = options;
     this.#options = options;
-    rpc.serve(diskUseMethod, async () => ({
-      freeBytes: diskSpace().freeBytes,
-      spareBytes: diskGuard.isNearlyFull(self) ? 0 : spareBytes(diskSpace()),
-      replicas: await Promise.all(host.groups().map((group) => this.#sizeOf(group))),
-    }));
+    rpc.serve(diskUseMethod, async () => {
+      const replicas = await Promise.all(host.groups().map((group) => this.#sizeOf(group)));
+      // A quota makes a disk full without showing in its free space.
+      const limitBytes = diskGuard.isNearlyFull(self) ? 0 : Number.POSITIVE_INFINITY;
+      const cleanupBytes = replicas.reduce((sum, replica) => sum + (replica.cleanupBytes ?? 0), 0);
+      const space = diskSpace();
+      return {
+        freeBytes: space.freeBytes,
+        spareBytes: Math.min(limitBytes, spareBytes(space) - cleanupBytes),
+        replicas,
+      };
+    });
   }
 
   async #sizeOf(group: GroupId) {
-    const { host } = this.#options;
-    const bytes = await stateBytesOf(host, group);
+    const { host, clock } = this.#options;
     const replica = host.get(group);
-    if (group === CONTROLLER_GROUP || replica?.failure !== null) return { group, bytes, copyBytes: bytes };
+    if (group === CONTROLLER_GROUP || replica?.failure !== null) return { group, bytes: 0, copyBytes: 0 };
     // The files still hold deleted data for a while, and the records' size ignores compression. Both are upper bounds.
     const machine = kvMachineOf(replica);
     const served = machine.servedTotals();
-    const recordBytes = 2 * (served.bytes + machine.history.bytes) + KEY_OVERHEAD_BYTES * served.keys;
-    return { group, bytes, copyBytes: Math.min(bytes, recordBytes) };
+    const { phase, bytes: unownedBytes } = machine.unowned;
+    const recordBytes = 2 * (served.bytes + unownedBytes + machine.history.bytes) + KEY_OVERHEAD_BYTES * served.keys;
+    const bytes = await withTimeout(clock, stateBytesOf(host, group), FILES_TIMEOUT_MS, recordBytes);
+    // After a split, each shard rewrites the rows that it keeps, and the files that both share are freed only at the end.
+    // That space is still free, but the next split or repair must not count on it.
+    const cleanupBytes = phase === null ? 0 : Math.min(bytes / 2, served.bytes, unownedBytes);
+    return { group, bytes, copyBytes: Math.min(bytes, recordBytes), cleanupBytes };
   }
 
-  /** Omits the nodes that do not respond in time. */
-  async gather(map: ShardMap, timeoutMs = TIMEOUT_MS): Promise<Disks> {
-    const { self, liveness, rpc } = this.#options;
-    const nodes = map.nodes.map(({ id }) => id).filter((id) => id === self || liveness.isReachable(id));
-    const limitMs = Math.min(timeoutMs, TIMEOUT_MS);
-    const results = await Promise.all(nodes.map((node) => rpc.request(node, diskUseMethod, {}, limitMs)));
-    return new Map(results.flatMap((result, i) => (result.kind === 'reply' ? [[nodes[i]!, result.value]] : [])));
+  /** Measures the resources of the nodes that respond in time. */
+  async measure(map: ShardMap, timeoutMs = TIMEOUT_MS): Promise<DemandView> {
+    const { self, liveness, rpc, capacity } = this.#options;
+    const healthy = (node: NodeId): boolean => node === self || liveness.isReachable(node);
+    const disks = map.nodes.map(async ({ id }) => {
+      const result = healthy(id) ? await rpc.request(id, diskUseMethod, {}, Math.min(timeoutMs, TIMEOUT_MS)) : null;
+      return result?.kind === 'reply' ? [[id, result.value] as const] : [];
+    });
+    return { map, healthy, capacity: capacity.with(map, new Map((await Promise.all(disks)).flat())) };
   }
 
-  /** Whether the node has space for a replica of the group and for those that it is receiving. Null if unknown. */
-  async fits(map: ShardMap, group: GroupId, node: NodeId): Promise<boolean | null> {
-    const disks = await this.gather(map);
-    let neededBytes = 0;
-    for (const [id, { members, joining }] of groupsOf(map)) {
-      if (id !== group && !joining.some((learner) => learner.node === node)) continue;
-      const sizes = members.flatMap(
-        (member) => disks.get(member.node)?.replicas.find((replica) => replica.group === id)?.copyBytes ?? [],
-      );
-      if (sizes.length === 0) return null;
-      // A member that lags may have much less.
-      neededBytes += Math.max(...sizes);
-    }
-    const disk = disks.get(node);
-    return disk === undefined ? null : GROWTH_FACTOR * neededBytes < disk.spareBytes;
+  /** Says which resources the nodes lack for a command, or returns null. Other faults are left to the state machine. */
+  async shortageOf(state: ControllerStateMachine, command: ControllerCommand): Promise<string | null> {
+    const [map, check] = [state.map(), commandCheck(state, command)];
+    if (map === null || check === null) return null;
+    // Other commands may have been applied during the measurement.
+    return check({ ...(await this.measure(map, COMMAND_TIMEOUT_MS)), map: state.map()! });
   }
 }

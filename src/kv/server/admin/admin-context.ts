@@ -2,6 +2,7 @@
 
 import type { NodeId } from '../../../raft/index.js';
 import {
+  type AutomationStatus,
   type ControllerCommand,
   type ControllerResult,
   controllerCommandSchema,
@@ -22,12 +23,12 @@ import type { ServiceState } from '../../cluster/peers/service-state.js';
 import type { NodeComponents } from '../../cluster/replica/components.js';
 import type { StopGuard } from '../../cluster/replica/stop-guard.js';
 import type { CutCoordinator } from '../../maintenance/backup/cut-coordinator.js';
+import type { DiskUse } from '../../maintenance/compaction/disk-use.js';
 import type { VerifyService } from '../../maintenance/verify/verify-service.js';
 import type { BalanceService } from '../../reshard/load/balance-service.js';
 import type { LoadMeter } from '../../reshard/load/load-meter.js';
 import type { LoadService } from '../../reshard/load/load-service.js';
 import type { Monitor } from '../../telemetry/monitor/monitor.js';
-import type { SplitSpace } from './plans/split-space.js';
 
 export interface AdminContext extends NodeComponents {
   readonly secretBytes: (length: number) => Buffer;
@@ -36,7 +37,8 @@ export interface AdminContext extends NodeComponents {
   readonly auth: Pick<Authenticator, 'tokensLeftMs'>;
   readonly losses: LossReports;
   readonly diskSpace: DiskSpaceGuard;
-  readonly splitSpace: SplitSpace;
+  readonly diskUse: DiskUse;
+  readonly automation: () => AutomationStatus;
   readonly shards: ShardPort;
   readonly stopGuard: StopGuard;
   readonly registrar: JoinRegistrar;

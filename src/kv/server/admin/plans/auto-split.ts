@@ -1,5 +1,5 @@
 /** Prepares an automatic split with the same checks as an operator's reshard. */
-import { mapDuringReshard, type ReshardSpec } from '../../../../shardctrl/index.js';
+import { mapDuringReshard, type ReshardSpec, shortageWithout } from '../../../../shardctrl/index.js';
 import { Deadline } from '../../../cluster/rpc/deadline.js';
 import type { AdminContext } from '../admin-context.js';
 import { draftWithinCapacity, prepareReshard } from './dry-run.js';
@@ -11,15 +11,20 @@ export async function prepareAutoSplit(context: AdminContext, spec: ReshardSpec)
   const request = { shards: spec.shards, method: 'auto', dry_run: false } as const;
   const prepared = await prepareReshard(context, spec, request, new Deadline(context.clock, TIMEOUT_MS));
   if (!prepared.ok) return prepared.error.detail;
-  const result = draftWithinCapacity(context, prepared.value);
+  const { map, healthy, capacity, unsplittable } = prepared.value;
+  if (unsplittable[0] !== undefined) return unsplittable[0][1];
+  const result = draftWithinCapacity(prepared.value);
   if (!result.ok) return result.missing;
-  // An automatic split must not use up the capacity for draining or rebuilding a node.
-  const after = mapDuringReshard(prepared.value.map, result.draft, spec.replicas);
-  for (const { id } of after.nodes) {
-    const missing = context.capacity.checkChange(after, { ...after, draining: [...after.draining, id] });
+  // An automatic split must not use up the replica capacity for draining or rebuilding a node. Disks do not count here:
+  // a split gives its space back, and smaller shards are easier to place.
+  const after = {
+    map: mapDuringReshard(map, result.draft, null),
+    healthy,
+    capacity: { ...capacity, disks: new Map() },
+  };
+  for (const { id } of map.nodes) {
+    const missing = shortageWithout(after, id);
     if (missing !== null) return `if ${id} were drained or lost, ${missing}`;
   }
-  if (result.draft.moves.some(({ split }) => split)) return prepared.value.spec;
-  const [, reason] = prepared.value.unsplittable[0] ?? [];
-  return reason ?? 'its nodes lack the disk space or capacity for a checkpoint';
+  return result.draft.moves.some(({ split }) => split) ? prepared.value.spec : 'its nodes cannot take a checkpoint';
 }

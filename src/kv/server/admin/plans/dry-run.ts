@@ -1,13 +1,13 @@
 /** Computes a plan without starting it, using the controller's planner on the latest map and slot statistics. */
 
 import {
+  type DemandView,
   type DraftResult,
   draftBalance,
   draftMove,
   draftReshard,
   forecastDraft,
   intersectSlots,
-  mapDuringReshard,
   nextShardId,
   type PlanLimits,
   type ReshardSpec,
@@ -18,6 +18,7 @@ import {
   SlotSizes,
   type SlotStatsSnapshot,
   shardName,
+  shortageOfPlan,
   THROUGHPUT_DEFAULT,
 } from '../../../../shardctrl/index.js';
 import type { PlanView, ReshardRequest } from '../../../api/index.js';
@@ -28,14 +29,13 @@ import { Deadline } from '../../../cluster/rpc/deadline.js';
 import { type AdminContext, controllerTimeout, downNodes, noMap } from '../admin-context.js';
 import { draftView } from './plan-view.js';
 import { collectSlotStats } from './slot-stats-collector.js';
-import { NO_SPLIT_SOURCES, type SplitSources } from './split-space.js';
+import { findSplitSources, NO_SPLIT_SOURCES, type SplitSources } from './split-space.js';
 
 /** Timeout for data that only improves the estimates. */
 const OPTIONAL_DATA_MS = 2_000;
 
 /** A reshard request together with the inputs that the controller's log does not have. */
-interface PreparedReshard {
-  readonly map: ShardMap;
+interface PreparedReshard extends DemandView {
   readonly nextShard: number;
   readonly spec: ReshardSpec;
   readonly unsplittable: SplitSources['unsplittable'];
@@ -55,19 +55,19 @@ export async function prepareReshard(
   if (!stats.ok) return stats;
   const nextShard = nextShardId(map, retired);
   const spec = { ...requested, downNodes: downNodes(context), figures: stats.value };
-  const { splitSources, unsplittable } =
-    method === 'copy' ? NO_SPLIT_SOURCES : await context.splitSpace.sources(map, nextShard, spec, halfOf(deadline));
-  return ok({ map, nextShard, spec: { ...spec, splitSources }, unsplittable });
+  const view = await context.diskUse.measure(map, halfOf(deadline));
+  const { splitSources, unsplittable } = method === 'copy' ? NO_SPLIT_SOURCES : findSplitSources(view, nextShard, spec);
+  return ok({ ...view, nextShard, spec: { ...spec, splitSources }, unsplittable });
 }
 
-export function draftWithinCapacity(
-  { capacity }: AdminContext,
-  { map, nextShard, spec }: PreparedReshard,
-): DraftResult {
-  const result = draftReshard(map, nextShard, spec);
-  const missing = result.ok ? capacity.checkChange(map, mapDuringReshard(map, result.draft, spec.replicas)) : null;
+/** Rejects a draft for which the nodes lack the resources. */
+function withinCapacity(view: DemandView, result: DraftResult, spec?: ReshardSpec): DraftResult {
+  const missing = result.ok ? shortageOfPlan(view, result.draft, spec) : null;
   return missing === null ? result : { ok: false, missing };
 }
+
+export const draftWithinCapacity = (prepared: PreparedReshard): DraftResult =>
+  withinCapacity(prepared, draftReshard(prepared.map, prepared.nextShard, prepared.spec), prepared.spec);
 
 export async function dryRunReshard(
   context: AdminContext,
@@ -76,7 +76,7 @@ export async function dryRunReshard(
   deadline: Deadline,
 ): Promise<Result<PlanView>> {
   const { map, spec } = prepared;
-  const draft = draftWithinCapacity(context, prepared);
+  const draft = draftWithinCapacity(prepared);
   return withForecast(context, draft, { map, stats: spec.figures!, limits }, deadline);
 }
 
@@ -93,7 +93,9 @@ export async function dryRunMove(
   const { map } = latest.value;
   if (!map.shards.some((shard) => shard.id === to)) return noShard(shardName(to), map);
   const stats = await collectStats(context, map, 'slots', deadline);
-  return withForecast(context, draftMove(map, slots, to, downNodes(context), stats), { map, stats, limits }, deadline);
+  const view = await context.diskUse.measure(map, halfOf(deadline));
+  const draft = withinCapacity(view, draftMove(map, slots, to, downNodes(context), stats));
+  return withForecast(context, draft, { map, stats, limits }, deadline);
 }
 
 /** Previews the moves proposed by the balancer, except for slots that have changed owner since. */
@@ -112,7 +114,13 @@ export async function dryRunBalance(
   const valid = moves
     .map((move) => ({ ...move, slots: intersectSlots(move.slots, owned.get(move.from) ?? []) }))
     .filter(({ to, slots }) => owned.has(to) && slots.length > 0);
-  return withForecast(context, draftBalance(map, valid, downNodes(context), stats), { map, stats, limits }, deadline);
+  const view = await context.diskUse.measure(map, halfOf(deadline));
+  const result = draftBalance(map, valid, downNodes(context), stats);
+  // The preview is part of the balance report, which must not fail because a disk is full.
+  const missing = result.ok ? shortageOfPlan(view, result.draft) : null;
+  const plan = await withForecast(context, result, { map, stats, limits }, deadline);
+  if (!plan.ok || missing === null) return plan;
+  return ok({ ...plan.value, warnings: [...(plan.value.warnings ?? []), `this plan cannot start: ${missing}`] });
 }
 
 async function latestMap(

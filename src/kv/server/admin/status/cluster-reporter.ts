@@ -21,7 +21,7 @@ import {
 import { lastBackup, lastRestorePoint } from '../../../api/admin/backup.js';
 import { balanceSummary } from '../../../api/admin/balance.js';
 import { snapshotTransfer } from '../../../api/admin/cluster.js';
-import type { FindingCode } from '../../../api/admin/findings.js';
+import { type FindingCode, finding } from '../../../api/admin/findings.js';
 import { verificationStatus } from '../../../api/admin/verification.js';
 import type {
   ClusterAssessment,
@@ -40,7 +40,7 @@ import { verificationStatusOf } from '../../../maintenance/verify/schedule.js';
 import { balanceLine, roundedRate } from '../../../reshard/load/balance-view.js';
 import type { AdminContext } from '../admin-context.js';
 import { restoreView } from '../restore-handlers.js';
-import { assessCluster, type Observation } from './findings.js';
+import { assessCluster, automationFindings, type Observation } from './findings.js';
 import { anyDown, missingReplicas } from './missing-replicas.js';
 import { nodeView } from './node-view.js';
 import { upgradeView } from './upgrade-view.js';
@@ -66,6 +66,8 @@ const replicaSchema = z.object({
   transfers: z.array(snapshotTransfer).optional(),
   /** Set only by the controller's leader. */
   balance: balanceSummary.nullable(),
+  /** Empty except on the controller's leader. Not sent by releases up to 0.4.0. */
+  automation: z.array(finding).optional(),
   /** Set only by controller replicas, after the first backup. */
   last_backup: lastBackup.optional(),
   last_restore_point: lastRestorePoint.optional(),
@@ -117,6 +119,7 @@ export class ClusterReporter {
       ...(report.group === CONTROLLER_GROUP && backup && { last_backup: backup }),
       ...(report.group === CONTROLLER_GROUP && point && { last_restore_point: point }),
       ...(report.group === CONTROLLER_GROUP && verification && { verification }),
+      ...(report.group === CONTROLLER_GROUP && { automation: automationFindings(this.#context) }),
       unsupported: host.failed(report.group)?.unsupported === true,
       ...(host.failed(report.group)?.diverged && { diverged: host.failed(report.group)!.reason }),
     }));
@@ -174,6 +177,7 @@ export class ClusterReporter {
     const pendingPlan = controller.planShards(reportTimeoutMs);
     const missing = anyDown(map, liveness, self);
     const pendingMembers = missing ? controller.members(reportTimeoutMs) : null;
+    const pendingDisks = missing ? this.#context.diskUse.measure(map, reportTimeoutMs) : null;
     await Promise.all(
       map.nodes.map(async ({ id }) => {
         if (id === self) {
@@ -201,6 +205,7 @@ export class ClusterReporter {
     const transfers = map.nodes.flatMap(({ id }) => reports.get(id) ?? []).flatMap((report) => report.transfers ?? []);
     const verification = newestVerification(reports);
     const members = await pendingMembers;
+    const measured = await pendingDisks;
     const removed = this.#context.removedIds.running();
     const led = new Set(map.shards.flatMap(({ id }, i) => (shards[i]!.leader === null ? [] : id)));
     const seen: Observation = {
@@ -211,6 +216,7 @@ export class ClusterReporter {
       replicaState: (node, group) => reports.get(node)?.find((report) => report.group === group)?.state,
       resharding: map.shards.flatMap(({ id }, i) => (['creating', 'retiring'].includes(shards[i]!.state) ? id : [])),
       autoReplace: members?.settings.autoReplace === true,
+      automation: leading?.automation ?? [],
       diverged,
       verification,
       lastBackup: leading?.last_backup,
@@ -243,7 +249,7 @@ export class ClusterReporter {
       ...(verification && { verification }),
       ...(upgrade.state === 'finalized' ? {} : { upgrade }),
       ...(isRestoring(map) && { restore: restoreView(map.restore!) }),
-      missing_replicas: missing ? missingReplicas(map, members, plan, this.#context) : [],
+      missing_replicas: measured ? missingReplicas(map, members, plan, measured.capacity, this.#context) : [],
       rebuilds: rebuildsOf(map).map(({ group, node, cause }) => ({ group: groupLabel(group), node, cause })),
     };
   }
@@ -273,6 +279,7 @@ export class ClusterReporter {
       replicaState: (node, group) => (!responds(node) ? undefined : hasFailed(node, group) ? 'damaged' : 'ok'),
       resharding: map.shards.flatMap((shard) => (isFormed(shard) ? [] : shard.id)),
       autoReplace: false,
+      automation: automationFindings(this.#context),
       diverged: host.diverged().map(({ group, reason }) => ({ group: groupLabel(group), node: self, cause: reason })),
       verification: isCurrent ? verificationStatusOf(host, clusterClock) : undefined,
       lastBackup: isCurrent ? lastBackupOf(host) : undefined,

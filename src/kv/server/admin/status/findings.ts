@@ -6,6 +6,7 @@ import type { GroupId, NodeId } from '../../../../raft/index.js';
 import {
   activeNodes,
   CONTROLLER_GROUP,
+  compareNodeIds,
   desiredSize,
   groupName,
   groupOf,
@@ -34,6 +35,8 @@ import type { AdminContext } from '../admin-context.js';
 const MAX_NAMES = 8;
 /** More nodes than this in the same state share one finding. */
 const MAX_SEPARATE_NODES = 3;
+/** Hashed shards reach the size for a split together, so one full disk can block dozens of splits. */
+const MAX_OBSTACLES = 4;
 /** Allows for a daily backup that takes an hour. The alert uses the same age. */
 const MAX_BACKUP_AGE_MS = 25 * 3_600_000;
 
@@ -49,6 +52,8 @@ export interface Observation {
   /** The shards that a plan is creating or retiring, unless they have a fault. */
   readonly resharding: readonly GroupId[];
   readonly autoReplace: boolean;
+  /** The controller leader's `automationFindings`. */
+  readonly automation: readonly Finding[];
   readonly diverged: NonNullable<ClusterView['diverged_replicas']>;
   readonly verification: ClusterView['verification'];
   readonly lastBackup: ClusterView['last_backup'];
@@ -64,6 +69,7 @@ export function assessCluster(seen: Observation, context: AdminContext): Cluster
   if (!seen.hasLeader(CONTROLLER_GROUP)) findings.push(...controllerOutage(seen, context, servesKeys));
   const isOpen = !findings.some(({ code }) => code === 'tokens_expired' || code === 'restore_in_progress');
   findings.push(...redundancyFindings(seen, context, isOpen));
+  findings.push(...seen.automation);
   findings.sort((a, b) => FINDING_CODES.indexOf(a.code) - FINDING_CODES.indexOf(b.code));
   const tolerates = toleranceOf(map, {
     counts: (node, group) =>
@@ -77,6 +83,23 @@ export function assessCluster(seen: Observation, context: AdminContext): Cluster
   const serving = map.shards.length === 1 ? 'the only shard serves' : `all ${map.shards.length} shards serve`;
   if (hasHealthyMembers(findings)) summary.push(`${serving} on ${map.nodes.length} healthy nodes`);
   return { health: summary.join('; '), tolerates, findings };
+}
+
+/** What the controller's drivers wait for, and which losses they could not repair. Empty except on the controller leader. */
+export function automationFindings({ automation }: AdminContext): Finding[] {
+  const { obstacles, irreplaceable } = automation();
+  const findings = obstacles.slice(0, MAX_OBSTACLES).map(({ task, reason }, i) => {
+    const more = i === MAX_OBSTACLES - 1 ? obstacles.length - MAX_OBSTACLES : 0;
+    return findingOf(
+      'automation_blocked',
+      `${task} is waiting: ${reason}${more > 0 ? ` (${more} more are waiting)` : ''}`,
+    );
+  });
+  const [first, ...others] = [...irreplaceable.keys()].sort(compareNodeIds);
+  if (first === undefined) return findings;
+  const rest = others.length === 0 ? '' : ` (nor of ${listed(others)})`;
+  const text = `the cluster could not absorb the loss of ${first}${rest}: ${irreplaceable.get(first)}`;
+  return [...findings, findingOf('no_spare_capacity', text)];
 }
 
 /** Lists groups, or any texts, as `s1, s2 and 40 more`. */
@@ -190,13 +213,13 @@ function* redundancyFindings(
   }
 
   // A group that is about to grow is worth waiting for. A group that is meant to be this small is not.
-  const nodes = activeNodes(map).length;
+  const nodes = activeNodes(map);
   for (const [size, text] of [
     [1, 'only one replica'],
     [2, 'two replicas: writes stop if one node fails'],
   ] as const) {
     const small = groupsOf(map).filter(([, { members }]) => members.length === size);
-    const growing = small.flatMap(([group, entry]) => (desiredSize(group, entry, nodes) > size ? group : []));
+    const growing = small.flatMap(([group, entry]) => (desiredSize(map, group, entry, nodes) > size ? group : []));
     const staying = small.flatMap(([group]) => (group === CONTROLLER_GROUP || growing.includes(group) ? [] : group));
     yield* about('replica_missing', growing, `has|have ${text}`);
     yield* about('few_replicas', staying, `has|have ${text}`);

@@ -1,6 +1,7 @@
 /** Lists the replicas on nodes that are down, and explains whether and when each will be rebuilt. */
 import type { NodeId } from '../../../../raft/index.js';
 import {
+  type Capacity,
   groupLabel,
   groupsOf,
   isFinished,
@@ -27,7 +28,8 @@ export function missingReplicas(
   map: ShardMap,
   response: MembersResponse | null,
   plan: PlanShards | null,
-  { liveness, self, capacity }: AdminContext,
+  capacity: Capacity,
+  { liveness, self }: AdminContext,
 ): MissingReplicaView[] {
   const view = rebuildView({
     map: response?.map ?? map,
@@ -36,7 +38,7 @@ export function missingReplicas(
     settings: response?.settings ?? SETTINGS_DEFAULT,
     healthy: (node) => node === self || liveness.isReachable(node),
     downForMs: (node) => (node === self ? null : liveness.downForMs(node)),
-    backedOff: new Set(capacity.fullNodes(map)),
+    capacity,
   });
   const lost = lostReplicas(view);
   // Computed once per node, because two computations may differ by a millisecond.
@@ -84,7 +86,10 @@ function explain(status: RebuildStatus): Explanation {
     case 'no_place':
       return {
         state: 'blocked',
-        reason: 'no node can take it: every healthy node has a replica, is full, is draining or is excluded',
+        reason:
+          status.shortage === undefined
+            ? 'no node can take it: every healthy node has a replica, is draining or is excluded'
+            : `every node that could take it is full: ${status.shortage}`,
       };
     case 'no_majority': {
       const { healthy, needed } = status;

@@ -65,6 +65,7 @@ async function bytesFor(controller: MemoryController): Promise<number> {
     losses: { corruptReplicas: () => [] },
     removedIds: { running: () => [] },
     levels: { supported: 1, min: 1 },
+    automation: () => ({ obstacles: [], irreplaceable: new Map() }),
     diskSpace: { isNearlyFull: () => false, acceptsWrites: () => true },
     controllerNodes: () => ['n1'],
   } as unknown as AdminContext);

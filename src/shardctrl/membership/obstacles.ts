@@ -1,0 +1,104 @@
+/** Explains why membership changes that are due cannot start, and warns of a node whose loss could not be repaired. */
+
+import type { GroupId, NodeId } from '../../raft/index.js';
+import { type PlanState, pendingResizes } from '../model/plan.js';
+import { groupName, groupsOf, hasMajority, isMember, nodesOf } from '../model/shard-map.js';
+import type { DriverEvents } from '../state/driver-ports.js';
+import { addMissingReplicas, shortageWithout } from './demand.js';
+import { type Capacity, Headroom } from './headroom.js';
+import { lostReplicas, type RebuildView } from './rebuild.js';
+import { colocationMoves } from './spreading.js';
+
+/** Each check of a node's loss places all of its replicas, so the nodes of a large cluster take turns. */
+const MAX_LOSS_CHECKS = 8;
+const MAX_NAMED_GROUPS = 3;
+
+/** Automatic work that cannot proceed without an operator. `task` stays the same while `reason` changes. */
+export interface Obstacle {
+  readonly task: string;
+  readonly reason: string;
+}
+
+export interface AutomationStatus {
+  readonly obstacles: readonly Obstacle[];
+  /** For each node whose replicas would not fit on the others, what those lack. */
+  readonly irreplaceable: ReadonlyMap<NodeId, string>;
+}
+
+function nameGroups(groups: readonly GroupId[]): string {
+  const more = groups.length - MAX_NAMED_GROUPS;
+  return groups.slice(0, MAX_NAMED_GROUPS).map(groupName).join(', ') + (more > 0 ? ` and ${more} more` : '');
+}
+
+/** Assumes that the member driver has started every change that it can. */
+function* findObstacles(view: RebuildView, capacity: Capacity, plan: PlanState | null) {
+  const { map, busy, healthy } = view;
+  const now = new Headroom(map, capacity);
+  const idle = groupsOf(map).filter(([group, members]) => !busy.has(group) && hasMajority(nodesOf(members), healthy));
+  const names = (groups: typeof idle): string => nameGroups(groups.map(([group]) => group));
+  const shortageOf = (groups: typeof idle, leaving: readonly NodeId[] = []): string | null => {
+    if (groups.length === 0) return null;
+    const without = { map: { ...map, draining: [...map.draining, ...leaving] }, capacity, healthy };
+    return addMissingReplicas(without, new Headroom(map, capacity), groups).shortageSince(now);
+  };
+
+  const lost = lostReplicas(view).filter(({ status }) => status.kind === 'no_place' && status.shortage !== undefined);
+  const unbuilt = idle.filter(([id]) => lost.some(({ group }) => group === id));
+  const down = [...new Set(lost.map(({ node }) => node))];
+  yield { task: `the rebuild of ${names(unbuilt)}`, reason: shortageOf(unbuilt, down) };
+
+  for (const node of map.draining) {
+    const left = idle.filter(([, members]) => isMember(members, node));
+    const reason = shortageOf(left) ?? `no other healthy node can take ${names(left)} now`;
+    if (left.length > 0) yield { task: `the drain of ${node}`, reason };
+  }
+
+  const planned = new Map(pendingResizes(plan).map(({ shard, after }) => [shard, after.length]));
+  const short = idle
+    .map(([group, members]) => [group, { ...members, replicas: planned.get(group) ?? members.replicas }] as const)
+    .filter(([, { members, replicas }]) => members.length < replicas);
+  const isPlanned = plan?.status === 'running' && short.some(([group]) => planned.has(group));
+  const tooFew = isPlanned && map.nodes.some(({ id }) => !healthy(id)) ? 'too few nodes are healthy' : null;
+  yield { task: `adding replicas to ${names(short)}`, reason: shortageOf(short) ?? tooFew };
+
+  // These are the moves that unlimited resources would allow.
+  const moves = [...colocationMoves({ ...view, headroom: undefined })];
+  const possible = moves.length === 0 ? [] : [...colocationMoves(view)].map(({ group }) => group);
+  const blocked = moves.filter(({ group }) => !possible.includes(group));
+  const spread = new Headroom(map, capacity);
+  for (const { group, add } of blocked) spread.add(add[0]!, spread.bytesOf(group), 1);
+  const task = (groups: readonly GroupId[]): string => `spreading ${nameGroups(groups)} over hosts and zones`;
+  yield { task: task(blocked.map(({ group }) => group)), reason: spread.shortageSince(now) };
+  if (possible.length > 0 && plan?.status === 'paused')
+    yield { task: task(possible), reason: `plan ${plan.id} is paused` };
+}
+
+export class ObstacleTracker implements AutomationStatus {
+  obstacles: readonly Obstacle[] = [];
+  readonly irreplaceable = new Map<NodeId, string>();
+  readonly #event: DriverEvents;
+  #unchecked: NodeId[] = [];
+
+  constructor(event: DriverEvents) {
+    this.#event = event;
+  }
+
+  /** Call this only while no replica is being copied, because `Headroom` overestimates the space of those. */
+  update(view: RebuildView, capacity: Capacity, plan: PlanState | null): void {
+    const { map, healthy } = view;
+    const before = this.obstacles;
+    this.obstacles = [...findObstacles(view, capacity, plan)].filter((found): found is Obstacle => !!found.reason);
+    for (const { task, reason } of this.obstacles) {
+      if (before.some((known) => known.task === task)) continue;
+      this.#event('warn', `${task} is waiting: ${reason}`, { event: 'automation_blocked' });
+    }
+
+    if (this.#unchecked.length === 0)
+      this.#unchecked = [...new Set([...this.irreplaceable.keys(), ...map.nodes.map(({ id }) => id)])];
+    for (const node of this.#unchecked.splice(0, MAX_LOSS_CHECKS)) {
+      const shortage = shortageWithout({ map, capacity, healthy }, node);
+      if (shortage === null) this.irreplaceable.delete(node);
+      else this.irreplaceable.set(node, shortage);
+    }
+  }
+}
