@@ -1,7 +1,7 @@
 /** On real nodes, automatic repair fills no disk, restores the spread over zones, and does not wait for a dead node. */
 import { randomBytes } from 'node:crypto';
-import { rmSync, statfsSync, writeFileSync } from 'node:fs';
-import { afterEach, describe, expect, it } from 'vitest';
+import { mkdirSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
+import { afterEach, describe, expect, it, onTestFinished } from 'vitest';
 import type { ClusterView } from '../../src/kv/client/index.js';
 import { spaceOf, spareBytes } from '../../src/raft/index.js';
 import { fillWithData, joinNode } from '../bench/support/new-member.js';
@@ -101,6 +101,23 @@ describe.skipIf(!MAY_MOUNT)('four nodes that each have room for a fifth more dat
     );
     expect((await cluster.clusterView()).shards).toHaveLength(4);
   });
+});
+
+it.skipIf(!MAY_MOUNT)('counts the space of a separate volume for state/', async () => {
+  const disks = new PrivateMounts();
+  onTestFinished(() => disks.close());
+  const cluster = await clusterForTest({
+    nodes: 4,
+    shards: 1,
+    prepare: ({ id, dataDir }) => {
+      mkdirSync(`${dataDir}/state`);
+      if (id === 'n4') disks.mount(`${dataDir}/state`, 'size=16m');
+    },
+    launch: () => ({ prefix: disks.prefix }),
+  });
+  await fillWithData(cluster, { mib: 24, valueBytes: 64 * 1024 });
+  const result = await runOn(cluster, ['nodes', 'drain', 'n3', '--no-wait']);
+  expect(result).toMatchObject(failure('n4 has too little free disk space'));
 });
 
 it('gives every shard a replica in a zone of one node again when that zone returns', async () => {

@@ -2,7 +2,7 @@
  * Keeps the free space of the data directory and its reserve up to date, and tests the disk while the log is idle. All
  * of it runs off the event loop, which must be able to report a file system that hangs.
  */
-import { constants } from 'node:fs';
+import { constants, existsSync, statSync } from 'node:fs';
 import { open, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import {
@@ -15,6 +15,7 @@ import {
   type LogStorage,
   type ReplicaHost,
   spaceOf,
+  spareBytes,
 } from '../../raft/index.js';
 import type { DiskReserve } from './disk-reserve.js';
 
@@ -43,21 +44,26 @@ async function writeAndSync(dataDir: string, flags: number, durations?: Duration
 /** Resolves once the disk has responded, even with an error. Changes nothing in a directory that no node has used. */
 export const diskResponds = (dataDir: string): Promise<void> => writeAndSync(dataDir, 0).catch(() => undefined);
 
+const fullest = (spaces: readonly DiskSpace[]): DiskSpace =>
+  spaces.reduce((a, b) => (spareBytes(b) < spareBytes(a) ? b : a));
+
 export class DiskProbe {
-  /** Of the file system that holds the log. */
+  /** Of the file system that holds the log or, if `state/` is on one that is closer to its write limit, of that one. */
   space: DiskSpace;
   readonly syncDurations = new DurationHistogram();
   readonly #dataDir: string;
-  readonly #logDirectory: string;
+  /** One directory on each file system. */
+  readonly #volumes: readonly string[];
   readonly #clock: Clock;
   readonly #running = new Set<Promise<void>>();
   #closed = false;
 
   constructor(dataDir: string, logDirectory: string, clock: Clock) {
     this.#dataDir = dataDir;
-    this.#logDirectory = logDirectory;
+    const state = existsSync(join(dataDir, 'state')) ? join(dataDir, 'state') : dataDir;
+    this.#volumes = statSync(state).dev === statSync(logDirectory).dev ? [logDirectory] : [logDirectory, state];
     this.#clock = clock;
-    this.space = diskSpace(logDirectory);
+    this.space = fullest(this.#volumes.map(diskSpace));
   }
 
   /** @param fatal called if the disk reports an I/O error */
@@ -65,7 +71,8 @@ export class DiskProbe {
     let last = { syncs: -1, atMs: 0 };
     const readSpace = async (): Promise<void> => {
       last = { syncs: log.stats().syncs, atMs: this.#clock.monotonicMs() };
-      this.space = spaceOf(await disk.track('state', statfs(this.#logDirectory)));
+      const volumes = await disk.track('state', Promise.all(this.#volumes.map((directory) => statfs(directory))));
+      this.space = fullest(volumes.map(spaceOf));
     };
     this.#repeat(SPACE_INTERVAL_MS, fatal, () => {
       const isQuiet = log.stats().syncs === last.syncs && hasAmpleSpace(this.space);
