@@ -28,6 +28,8 @@ export class PeerOutbox {
   #urgent = new Set<NodeId>();
   #flushTimer: Timer | null = null;
   #hasNewNotice = false;
+  /** The commit index in the last notice of any group. */
+  #noticedCommit = -1;
   /** The end of the last turn that had a commit notice. */
   #noticedMs = Number.NEGATIVE_INFINITY;
   #closed = false;
@@ -41,7 +43,10 @@ export class PeerOutbox {
     if (waiting === undefined) this.#outgoing.set(to, [{ group, message }]);
     else waiting.push({ group, message });
     if (isCommitNotice(message)) {
-      this.#hasNewNotice = true;
+      // A heartbeat response that overtakes an acknowledgement also causes an empty Append, which repeats the last commit
+      // index. That is no sign of load, and must not delay the notice that follows it.
+      if (message.commit !== this.#noticedCommit) this.#hasNewNotice = true;
+      this.#noticedCommit = message.commit;
       if (this.#options.clock.monotonicMs() - this.#noticedMs < QUIET_MS) return this.#flushLater();
     }
     this.#urgent.add(to);
