@@ -129,12 +129,14 @@ it('omits slots from a balance preview that a running plan has already moved', a
       { ...s2!, slots: [[0, 19]] as const },
     ],
   };
+  const capacity = { map: moved, disks: new Map(), maxReplicas: () => 10 };
   const context = {
     clock: new SimClock(new SimScheduler()),
     clusterClock: { unixMs: () => 0 },
     shards: { slotStats: async () => [] },
     controller: { pace: async () => null, map: async () => ({ map: moved, retired: [], histories: [] }) },
     maps: { map: null },
+    diskUse: { measure: async () => ({ map: moved, healthy: () => true, capacity }) },
     throttle: { isLimiting: false, forecast: () => ({ expectedMs: 0, longestMs: 0 }) },
   } as unknown as AdminContext;
   const limits = { maxPauseMs: 5_000, maxRate: null };
