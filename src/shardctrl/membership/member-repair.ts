@@ -174,8 +174,15 @@ function* resizes(view: RepairView): Generator<MemberProposal> {
       return desiredSize(map, group, members, activeNodes(map).filter(mayHost));
     };
     // The controller must not count on a fifth node that is gone. Four members tolerate no more failures than three, and
-    // cannot be spread so that they survive the loss of one of three zones.
-    const size = sizeWith((node) => !lost.includes(node));
+    // cannot be spread so that they survive the loss of one of three zones. Lost nodes never take it below three.
+    const minSize = Math.min(
+      REPLICAS_DEFAULT,
+      sizeWith(() => true),
+    );
+    const size = Math.max(
+      minSize,
+      sizeWith((node) => !lost.includes(node)),
+    );
     if (members.members.length < Math.min(size, sizeWith(healthy))) {
       const to = placeReplica(view, group, members, null);
       if (to !== null)
