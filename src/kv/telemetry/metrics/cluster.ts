@@ -51,9 +51,11 @@ export const clusterMetrics = (
   gauge('quorate_peer_up', "1 if the peer's last heartbeat is less than 3 s old", () =>
     monitor.health.peers().map(({ peer, up }): Series => [{ peer }, Number(up)]),
   ),
-  gauge('quorate_shard_outage_seconds', 'How long a lost shard has been without a leader', () =>
-    outages.lost.map((shard): Series => [{ group: shardName(shard) }, outages.durationMs(shard) / 1_000]),
-  ),
+  gauge('quorate_shard_outage_seconds', 'How long a lost shard has been without a leader', () => {
+    const lost = new Set(outages.lost);
+    const secondsOf = (shard: number): number => (lost.has(shard) ? outages.durationMs(shard) / 1_000 : 0);
+    return (maps.map?.shards ?? []).map(({ id }): Series => [{ group: shardName(id) }, secondsOf(id)]);
+  }),
   gauge(
     'quorate_clock_offset_seconds',
     "How far this node's clock is ahead of the cluster's time",
