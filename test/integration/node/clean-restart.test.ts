@@ -7,6 +7,9 @@ const VALUE = 'v'.repeat(1_000);
 it('shortens its log, but keeps the entries that a slightly slower follower needs', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, raft: { snapshotLogBytes: 640_000 } });
   for (let i = 0; i < 50; i++) await cluster.put('n1', `key${i}`, VALUE);
+  // Followers may apply entries only with the next heartbeat, and a log keeps all entries that are not applied.
+  const applied = () => new Set(['n1', 'n2', 'n3'].map((node) => cluster.replica(node, 1).applied));
+  await cluster.until(() => applied().size === 1, 'the followers to apply');
   const behind = cluster.replica('n3', 1).applied;
   for (let i = 0; i < 3; i++) await cluster.put('n1', 'last', VALUE);
   await cluster.settle(cluster.node('n2').close());
