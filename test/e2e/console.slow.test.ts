@@ -23,6 +23,8 @@ describe.skipIf(!HAS_CHROMIUM)('the web console', () => {
     tab.provoked = /404.*app\/config/;
     await visit('keys');
     await tab.press('New key');
+    // The form appears on a later event than the click, and keystrokes before that are lost.
+    await tab.labelled('Key').and(tab.page.locator(':focus')).waitFor();
     await tab.page.keyboard.type('app/config');
     await tab.labelled('Value').fill('1');
     await tab.labelled('TTL').fill('1h');
