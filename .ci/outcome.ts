@@ -10,7 +10,19 @@ export interface Outcome {
 export interface FileReport {
   readonly name: string;
   readonly status: string;
-  readonly assertionResults: readonly { readonly fullName: string; readonly status: string }[];
+  readonly assertionResults: readonly TestReport[];
+}
+
+interface TestReport {
+  readonly fullName: string;
+  readonly status: string;
+  readonly failureMessages?: readonly string[];
+}
+
+/** Includes the start of the error, because the summary is often all that is kept of a CI log. */
+function describeFailure({ fullName, status, failureMessages = [] }: TestReport): string {
+  const errors = failureMessages.slice(0, 1).map((message) => message.replace(/\s+/g, ' ').slice(0, 500));
+  return [`${fullName} (${status})`, ...errors].join(': ');
 }
 
 /**
@@ -24,7 +36,7 @@ export function outcomeOfTests(files: readonly FileReport[], exitCode: number | 
     const path = relative('.', name);
     const notPassed = tests.filter((test) => test.status !== 'passed');
     passed += tests.length - notPassed.length;
-    failures.push(...notPassed.map((test) => `${path}: ${test.fullName} (${test.status})`));
+    failures.push(...notPassed.map((test) => `${path}: ${describeFailure(test)}`));
     if (status === 'failed' && notPassed.length === 0) failures.push(`${path}: failed on import or in a hook`);
   }
   // An unhandled rejection or a crashed worker shows only in the exit code.

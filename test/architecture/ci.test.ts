@@ -31,3 +31,10 @@ it.each([
   const assertionResults = tests.map((status) => ({ fullName: 'test', status }));
   expect(outcomeOfTests([{ name: 'file', status, assertionResults }], exitCode).failures).toEqual(failures);
 });
+
+it('reports the error of a failed test in one line', () => {
+  const assertionResults = [{ fullName: 'test', status: 'failed', failureMessages: ['Error: late\n    at file:3'] }];
+  expect(outcomeOfTests([{ name: 'file', status: 'failed', assertionResults }], 1).failures).toEqual([
+    'file: test (failed): Error: late at file:3',
+  ]);
+});
