@@ -125,3 +125,15 @@ it('keeps a TTL whose slot moves to a shard with a right clock', async () => {
     await cluster.until(() => cluster.shard(1).serves(slotOfKey(stored('{a}'))), 'the slot to move');
   });
 });
+
+it('replays a write for ten minutes if the node has recorded it with a clock that was behind', async () => {
+  const { cluster, speedUp } = await restarted(-2_000, 600, 0);
+  await lead(cluster, 'n1');
+  const endMs = cluster.scheduler.nowMs + 600_000;
+  await cluster.put('n1', 'k', 'first', { idempotencyKey: 'once' });
+  speedUp();
+  await cluster.put('n1', 'k', 'second');
+  await cluster.scheduler.runFor(endMs - PRECISION_MS - cluster.scheduler.nowMs);
+  await cluster.put('n1', 'k', 'first', { idempotencyKey: 'once' });
+  expect(await cluster.value('n1', 'k')).toBe('second');
+});

@@ -4,11 +4,9 @@
  * monotonic clock, so that an unconfirmed estimate cannot expire keys.
  */
 import type { NodeId } from '../../../raft/index.js';
-import { hasExpiryTime, hasIdempotencyKey, hasTtl } from '../../storage/store/index.js';
+import { hasExpiryTime, hasIdempotencyKey, hasTtl, MAX_TIMESTAMP_LAG_MS } from '../../storage/store/index.js';
 import type { ClusterClock } from './cluster-clock.js';
 
-/** The most that a forward jump may take from the ten-minute lifetime of an idempotency record. */
-const MAX_JUMP_MS = 60_000;
 /** A leader calls `next` ten times a second, so after a longer gap another node may have led the group meanwhile. */
 const MAX_GAP_MS = 1_000;
 
@@ -54,7 +52,7 @@ export class ProposalClock {
     const expires = hasTtl(write);
     if (expires && !this.#cluster.hasUnixTime && hasExpiryTime(write)) return true;
     if ((!expires && !hasIdempotencyKey(write)) || this.#followCluster()) return false;
-    return expires || this.#cluster.latestMs() - this.next(appliedMs) > MAX_JUMP_MS;
+    return expires || this.#cluster.latestMs() - this.next(appliedMs) > MAX_TIMESTAMP_LAG_MS;
   }
 
   /**

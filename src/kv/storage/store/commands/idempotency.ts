@@ -3,6 +3,7 @@
  * so it survives leader changes and migrates with the slot.
  */
 import { asBuffer } from '../../../../raft/byte-reader.js';
+import { LEVEL_3 } from '../../../../shardctrl/index.js';
 import type { WriteResult } from '../../../api/data/keys.js';
 import {
   encodeIdempotency,
@@ -22,8 +23,17 @@ import {
 } from '../state/record-table.js';
 import { type StoreState, timeAfter } from '../state/store-state.js';
 
-/** How long a result is recorded, on the replicated clock. */
-export const IDEMPOTENCY_TTL_MS = 600_000;
+/** How long a client may retry a write. */
+export const RETRY_PERIOD_MS = 600_000;
+/** A leader defers a write with an idempotency key if its timestamp could be further behind the cluster time. */
+export const MAX_TIMESTAMP_LAG_MS = 60_000;
+/** Covers the error of a leader's copy of the cluster time, which is a round trip to its peers. */
+const CLOCK_ERROR_MS = 5_000;
+/**
+ * How long a result is recorded, on the replicated clock. That clock jumps ahead after a lagging timestamp, which must
+ * not shorten the retry period. Below feature level 3, a result is recorded for the retry period only.
+ */
+export const IDEMPOTENCY_TTL_MS = RETRY_PERIOD_MS + MAX_TIMESTAMP_LAG_MS + CLOCK_ERROR_MS;
 
 /** The idempotency key was already used for a different request. */
 export interface Conflict {
@@ -68,7 +78,8 @@ export class IdempotencyHandle<Result extends RecordedResult = WriteResult> {
   }
 
   save(fingerprint: Uint8Array, result: Result): void {
-    const expiresMs = timeAfter(IDEMPOTENCY_TTL_MS, this.#state.clockMs);
+    const { level, clockMs } = this.#state;
+    const expiresMs = timeAfter(level >= LEVEL_3 ? IDEMPOTENCY_TTL_MS : RETRY_PERIOD_MS, clockMs);
     const row = encodeIdempotency(this.#place.id, this.#place.slot, fingerprint, expiresMs, result);
     putIdempotency(this.#state, this.#place, this.#row, row);
     this.#markDirty(expiresMs);

@@ -3,7 +3,7 @@ import { beforeEach, describe, expect, it, vi } from 'vitest';
 import type { Condition } from '../../../../../src/kv/api/data/keys.js';
 import { CorruptStateError } from '../../../../../src/kv/api/format/corrupt-state-error.js';
 import { keyExpiryKey, Table, timeOfExpiry } from '../../../../../src/kv/storage/store/format/key-layout.js';
-import { IDEMPOTENCY_TTL_MS, type KvResult } from '../../../../../src/kv/storage/store/index.js';
+import { type KvResult, RETRY_PERIOD_MS } from '../../../../../src/kv/storage/store/index.js';
 import { type SlotRanges, slotOfKey } from '../../../../../src/shardctrl/index.js';
 import { del, EVERYTHING, idempotencyOf, put, SWEPT_MS } from '../support/commands.js';
 import { A } from '../support/few-slots.js';
@@ -219,10 +219,10 @@ describe('expire command', () => {
   const idempotentPut = (key: string, ttlMs = 0) => put(key, 'v', { ttlMs, idempotency: idempotencyOf('t', 1) });
 
   it('includes a key that becomes due after a restart', async () => {
-    await shard.run(put('a', 'v', { ttlMs: IDEMPOTENCY_TTL_MS }));
+    await shard.run(put('a', 'v', { ttlMs: RETRY_PERIOD_MS }));
     await shard.reopen();
     expect([await due(), await due()]).toEqual([null, null]);
-    shard.nowMs += IDEMPOTENCY_TTL_MS;
+    shard.nowMs += RETRY_PERIOD_MS;
     expect([shard.machine.mayBeDue(shard.nowMs - 1), shard.machine.mayBeDue(shard.nowMs)]).toEqual([false, true]);
     expect(await shard.run((await due())!)).toEqual({ kind: 'expired', keys: 1 });
   });

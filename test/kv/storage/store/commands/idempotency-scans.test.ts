@@ -2,7 +2,7 @@
 import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { CorruptStateError } from '../../../../../src/kv/api/format/corrupt-state-error.js';
 import { idempotencyRowKeyOf, Table } from '../../../../../src/kv/storage/store/format/key-layout.js';
-import { IDEMPOTENCY_SWEEP_MS, IDEMPOTENCY_TTL_MS } from '../../../../../src/kv/storage/store/index.js';
+import { IDEMPOTENCY_SWEEP_MS, RETRY_PERIOD_MS } from '../../../../../src/kv/storage/store/index.js';
 import type { ThrottledJob } from '../../../../../src/raft/index.js';
 import { EVERYTHING, idempotencyOf, put, SWEPT_MS } from '../support/commands.js';
 import { A } from '../support/few-slots.js';
@@ -108,7 +108,7 @@ describe('the sweep', () => {
   ])('deletes every record in time and evenly, with %s', async (_, between) => {
     for (let i = 0; i < 400; i++) shard.apply(keyed(`k${i}`));
     await shard.endRound();
-    await sweep(IDEMPOTENCY_TTL_MS - 1, 1);
+    await sweep(RETRY_PERIOD_MS - 1, 1);
     await shard.run(put('clock', 'v'));
     expect(records()).toBe(400);
     const deleted = await sweep(IDEMPOTENCY_SWEEP_MS + 20, 20, between);
@@ -129,7 +129,7 @@ describe('the sweep', () => {
     await shard.run(keyed('a'));
     await sweep(1, 1);
     const range = vi.spyOn(shard.engine, 'range');
-    await sweep(IDEMPOTENCY_TTL_MS - 100, 10);
+    await sweep(RETRY_PERIOD_MS - 100, 10);
     expect(range).not.toHaveBeenCalled();
   });
 });

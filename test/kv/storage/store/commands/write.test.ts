@@ -155,14 +155,19 @@ describe('idempotency keys', () => {
     expect(textOf('a')).toBe('1');
   });
 
-  it('keeps a result for exactly ten minutes of the replicated clock', async () => {
+  it.each([
+    [1, 600_000],
+    [2, 600_000],
+    [3, 665_000],
+  ])('keeps a result at feature level %i for exactly %i ms of the replicated clock', async (level, lifetimeMs) => {
+    if (level > 1) await shard.run({ kind: 'set_level', level });
     const write = put('a', '1', { idempotency: idempotencyOf('t', 1) });
     await shard.run(write);
-    shard.nowMs += 600_000 - 1;
+    shard.nowMs += lifetimeMs - 1;
     expect(await shard.run(write)).toMatchObject({ revision: 1 });
     shard.nowMs += 1;
     expect(await shard.run(write)).toMatchObject({ revision: 2 });
-    shard.nowMs += 600_000 - 1;
+    shard.nowMs += lifetimeMs - 1;
     expect(await shard.run(write)).toMatchObject({ revision: 2 });
   });
 

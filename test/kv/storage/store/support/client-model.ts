@@ -2,7 +2,7 @@
 import { expect } from 'vitest';
 import type { Condition, PutCommand, WriteCommand } from '../../../../../src/kv/api/data/keys.js';
 import type { KvRecord, KvResult, KvStateMachine } from '../../../../../src/kv/storage/store/index.js';
-import { IDEMPOTENCY_TTL_MS } from '../../../../../src/kv/storage/store/index.js';
+import { RETRY_PERIOD_MS } from '../../../../../src/kv/storage/store/index.js';
 
 interface RecordedResult {
   readonly fingerprint: Uint8Array;
@@ -36,7 +36,7 @@ export class ClientModel {
         expect(result).toEqual(same ? first.result : { kind: 'conflict' });
         return;
       }
-      const untilMs = clockMs + IDEMPOTENCY_TTL_MS;
+      const untilMs = clockMs + RETRY_PERIOD_MS;
       this.#results.set(place, { fingerprint: idempotency.fingerprint, result, untilMs });
     }
     this.#checkEffect(command, result, clockMs);

@@ -1,13 +1,13 @@
 /** Builds commands for tests. */
 
 import type { Condition, DeleteCommand, Idempotency, PutCommand } from '../../../../../src/kv/api/data/keys.js';
-import { IDEMPOTENCY_SWEEP_MS, IDEMPOTENCY_TTL_MS, type TxnPart } from '../../../../../src/kv/storage/store/index.js';
+import { IDEMPOTENCY_SWEEP_MS, RETRY_PERIOD_MS, type TxnPart } from '../../../../../src/kv/storage/store/index.js';
 import { ALL_SLOTS, type SlotRanges } from '../../../../../src/shardctrl/index.js';
 
 export const EVERYTHING: SlotRanges = ALL_SLOTS;
 
 /** By this time after its write, the sweep has come across an expired idempotency record. */
-export const SWEPT_MS = IDEMPOTENCY_TTL_MS + IDEMPOTENCY_SWEEP_MS;
+export const SWEPT_MS = RETRY_PERIOD_MS + IDEMPOTENCY_SWEEP_MS;
 
 interface Options {
   readonly condition?: Condition;
