@@ -164,6 +164,19 @@ describe.each(['kill', 'isolate'] as const)('after the fault "%s" on two members
   });
 });
 
+it.each(['set $lost 1; set $last 0', 'incr $lost; get $last', 'get $last; get $lost; append $lost x; get $last'])(
+  'serves the healthy key of the pipeline "%s", whenever the shard is lost',
+  async (text) => {
+    for (let delayMs = 0; delayMs <= 20; delayMs += 2) {
+      const { cluster, survivor, lost, last, pipeline, lose, pass } = await start('kill');
+      cluster.scheduler.after(delayMs, lose);
+      await pipeline(survivor, ...text.replaceAll('$lost', lost).replaceAll('$last', last).split('; '));
+      await pass(delayMs);
+      expect(await pipeline(survivor, `get ${last}`), `lost after ${delayMs} ms`).toEqual(['0']);
+    }
+  },
+);
+
 it('lets requests wait for the election once a majority is back', async () => {
   const { cluster, outsider, lost, pass, lose, restore } = await start('kill');
   lose();

@@ -36,6 +36,7 @@ import { SessionScripts } from '../scripts/session-scripts.js';
 import type { SharedScripts } from '../scripts/shared-scripts.js';
 import type { Executor } from '../steps/executor.js';
 import { MAX_SHARED_BYTES, type Requester } from '../steps/jobs.js';
+import { firstSegmentOrAll } from '../steps/segments.js';
 import type { Step, StepResult } from '../steps/step.js';
 import { contextOf } from '../steps/store.js';
 import { Block, type Call, callOf, checkKeyCount, isDeletion, requirementsOf, stepOf } from './block.js';
@@ -285,7 +286,7 @@ export class ClientSession implements Session {
       this.accept(this.#awaitingScript, this.#arrivedMs);
       this.#awaitingScript = null;
     }
-    const steps = this.#nextSteps();
+    const steps = firstSegmentOrAll(this.#nextSteps(), this.node.kv);
     const results = steps.length === 0 ? [] : await this.#runSteps(steps, requester);
     let [answered, next] = [0, 0];
     for (const { command, arrivedMs, bytes, reply, step, calls, database, isPartial } of this.#pending) {
