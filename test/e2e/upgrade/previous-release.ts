@@ -1,29 +1,37 @@
-/** Builds the previous release from the Git history, with the libraries of its own lock file. */
+/** Builds an earlier release from the Git history, with the libraries of its own lock file. */
 import { execFile, spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import type { NodeLaunch } from '../support/local-cluster.js';
 
-export const PREVIOUS = { version: '0.3.0', commit: '794c47fbddefe028a5abc6b3a6c9a4c43771ab33', level: 1 };
+export interface Release {
+  readonly commit: string;
+  readonly level: number;
+}
+
+export const RELEASES = {
+  '0.3.0': { commit: '794c47fbddefe028a5abc6b3a6c9a4c43771ab33', level: 1 },
+  '0.4.0': { commit: 'cb7d215862df3ee9fdf85ec3f0ff3bf522ce2829', level: 2 },
+} satisfies Record<string, Release>;
 
 const ROOT = join(import.meta.dirname, '../../..');
 const CACHE = join(ROOT, '.tmp/releases');
 const run = promisify(execFile);
 
-export const NEEDS_HISTORY = `needs the commit of release ${PREVIOUS.version}; in a shallow clone, run git fetch --unshallow`;
-export const hasHistory = (): boolean =>
-  spawnSync('git', ['cat-file', '-e', PREVIOUS.commit], { cwd: ROOT }).status === 0;
+export const NEEDS_HISTORY = 'needs the commit of the release; in a shallow clone, run git fetch --unshallow';
+export const hasHistory = ({ commit }: Release): boolean =>
+  spawnSync('git', ['cat-file', '-e', commit], { cwd: ROOT }).status === 0;
 
 /** Builds the release unless an earlier run has, and returns how to start a node with it. */
-export async function buildPreviousRelease(): Promise<NodeLaunch> {
-  const directory = join(CACHE, PREVIOUS.commit);
+export async function buildRelease({ commit }: Release): Promise<NodeLaunch> {
+  const directory = join(CACHE, commit);
   if (!existsSync(directory)) {
     mkdirSync(CACHE, { recursive: true });
     // The directory gets its name last, so that an interrupted build is never used.
     const cwd = mkdtempSync(join(CACHE, 'building-'));
     try {
-      await run('git', ['archive', '--output', join(cwd, 'source.tar'), PREVIOUS.commit], { cwd: ROOT });
+      await run('git', ['archive', '--output', join(cwd, 'source.tar'), commit], { cwd: ROOT });
       await run('tar', ['-xf', 'source.tar'], { cwd });
       await run('npm', ['ci', '--include=dev', '--ignore-scripts', '--prefer-offline'], { cwd });
       await run('npm', ['run', 'build'], { cwd });
@@ -34,6 +42,6 @@ export async function buildPreviousRelease(): Promise<NodeLaunch> {
       rmSync(cwd, { recursive: true, force: true });
     }
   }
-  // Release 0.3.0 rejects this variable as an unknown setting.
+  // This build has no patched LevelDB to select, and release 0.3.0 rejects the variable as an unknown setting.
   return { main: join(directory, 'dist/kv/cli/main.js'), environment: { QUORATE_LEVELDB: undefined } };
 }

@@ -1,4 +1,4 @@
-/** The features that this release adds to the previous one, before and after the upgrade is finalized. */
+/** The features that release 0.4.0 added, below and from feature level 2. */
 import { join } from 'node:path';
 import { expect, onTestFinished } from 'vitest';
 import { OK, RespClient } from '../../support/resp-client.js';
@@ -10,7 +10,7 @@ import { codeOf, rawRequest } from '../support/raw-http.js';
 import { failure, outputOf, runOn } from '../support/test-cluster.js';
 import { http, redis, WAIT_MS } from './traffic.js';
 
-/** Settings that the previous release rejects. */
+/** Settings that release 0.3.0 rejects. */
 export const NEW_SETTINGS = { QUORATE_DEFAULTS_REBUILD_AFTER_MS: '300000', QUORATE_HTTP_UNREADY_DELAY_MS: '4000' };
 
 const ADVICE = "run 'quorate upgrade finalize'";
@@ -31,7 +31,7 @@ async function importCommands(): Promise<string[]> {
   return [0, 1].map((database) => `import --from ${valkey.url}/${database}`);
 }
 
-/** Checks that each feature of the new level tells the user to finalize. `node` must run this build. */
+/** Checks that each feature of level 2 tells the user to finalize. `node` must run this build. */
 export async function expectFeaturesRejected(cluster: LocalCluster, node: LocalNode): Promise<void> {
   expect(await redis(cluster, node.redis!, ...REDIS_COMMANDS)).toEqual(
     REDIS_COMMANDS.map(() => ({ '-': expect.stringContaining(ADVICE) })),
@@ -56,7 +56,7 @@ export async function expectToolsRejected(cluster: LocalCluster, node: LocalNode
   expect(await redis(cluster, node.redis!, 'EXISTS imported', 'SELECT 1', 'EXISTS imported')).toEqual([0, OK, 0]);
 }
 
-/** Uses the additions that need an upgraded `node`, but not the new level. */
+/** Uses the additions that need an upgraded `node`, but not level 2. */
 export async function useUngatedFeatures(cluster: LocalCluster, node: LocalNode): Promise<void> {
   const replies = await redis(cluster, node.redis!, 'SADD left a b', 'SADD right b c', 'SINTER left right');
   expect(replies.at(-1)).toEqual(['b']);

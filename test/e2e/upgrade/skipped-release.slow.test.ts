@@ -1,0 +1,8 @@
+/** A rolling upgrade that skips a release, and so raises the feature level by two. */
+import { it } from 'vitest';
+import { RELEASES } from './previous-release.js';
+import { TIMEOUT_MS, upgradeFrom } from './procedure.js';
+
+it('upgrades from 0.3.0 without a failed request or a lost write', { timeout: TIMEOUT_MS }, ({ skip }) =>
+  upgradeFrom(RELEASES['0.3.0'], { skip }),
+);
