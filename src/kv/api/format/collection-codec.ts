@@ -28,15 +28,20 @@ export const encodedItemBytes = (item: string): number => String(item.length).le
 export const encodeItems = (items: readonly string[]): string =>
   items.map((item) => `${item.length}:${item},`).join('');
 
-/** Returns null if the value is malformed. Any HTTP client can store a value with these content types. */
-export function decodeItems(value: string, type: CollectionType): string[] | null {
+/**
+ * Returns null if the value is malformed. Any HTTP client can store a value with these content types.
+ * @param onItem may throw to stop the decoding
+ */
+export function decodeItems(value: string, type: CollectionType, onItem?: (item: string) => void): string[] | null {
   const items: string[] = [];
   for (let at = 0; at < value.length; ) {
     const start = value.indexOf(':', at) + 1;
     const digits = value.slice(at, start - 1);
     const length = Number(digits) >>> 0;
     if (start === 0 || String(length) !== digits || value[start + length] !== ',') return null;
-    items.push(value.slice(start, start + length));
+    const item = value.slice(start, start + length);
+    onItem?.(item);
+    items.push(item);
     at = start + length + 1;
   }
   return hasPairs(type) && items.length % 2 === 1 ? null : items;

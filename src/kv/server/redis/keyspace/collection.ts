@@ -12,8 +12,12 @@ import { checkValueBytes } from './limits.js';
 
 /** A smaller collection is fetched and decoded about as fast as it is looked up in a cache. */
 export const MIN_CACHED_BYTES = 4_096;
+/** A decoded set takes at most this many times the memory of its value. */
+export const DECODED_FACTOR = 14;
 /** The default limit on one thread's decoded collections. It holds the largest set at the default value limit. */
-const MIN_DECODED_BYTES = 14 * 1_048_576;
+const MIN_DECODED_BYTES = DECODED_FACTOR * 1_048_576;
+/** A collection is huge if its items cost more. Building or encoding it takes about 200 ms, and cannot be interrupted. */
+const HUGE_COST = 250_000 * ELEMENT_BYTES;
 /** The memory of a decoded member besides its bytes. */
 const MEMBER_BYTES = { list: 32, set: 72, hash: 96, zset: 144 } as const;
 /** A change to more members than this rebuilds an array once, instead of shifting it for each. */
@@ -289,15 +293,24 @@ export function resetCollectionCache(maxBytes = 0): void {
   decoded = newCache(maxBytes);
 }
 
-/** @throws CommandError if the value is malformed */
-export function decodeCollection(name: Bytes, value: Bytes, type: CollectionType): Collection {
+/**
+ * @param onHuge is called before the work on a huge collection, and must throw
+ * @throws CommandError if the value is malformed
+ */
+export function decodeCollection(name: Bytes, value: Bytes, type: CollectionType, onHuge?: () => never): Collection {
   const cached = decoded.get(name);
   if (cached?.type === type && cached.encoded === value) {
+    // A cached collection can become huge by growing.
+    if (ELEMENT_BYTES * cached.size > HUGE_COST) onHuge?.();
     // With the same string instead of an equal one, the next comparison takes constant time.
     cached.encoded = value;
     return cached;
   }
-  const items = decodeItems(value, type);
+  let cost = 0;
+  const items = decodeItems(value, type, (item) => {
+    cost += memberCost(item);
+    if (cost > HUGE_COST) onHuge?.();
+  });
   if (items === null) throw malformed(type);
   const collection = emptyCollection(type);
   collection.load(items);

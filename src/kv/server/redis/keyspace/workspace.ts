@@ -125,15 +125,15 @@ export class Workspace {
   readonly #snapshot: Snapshot['keys'];
   readonly #receivers: Snapshot['receivers'];
   readonly #states = new Map<Bytes, KeyState>();
-  readonly #isOverdue: () => boolean;
+  readonly #isOverdue: (() => boolean) | undefined;
   #uncheckedBytes = 0;
   #writtenBytes = 0;
   #decodedBytes = 0;
   #use: 'read' | 'write' = 'read';
   #seed: number;
 
-  /** @param isOverdue once it returns true, the run fails with `INTERRUPTED` */
-  constructor({ keys, nowMs, valueBytes, receivers, seed = 0 }: Snapshot, isOverdue = () => false) {
+  /** @param isOverdue if given, the run fails with `INTERRUPTED` once it returns true, or at a huge collection */
+  constructor({ keys, nowMs, valueBytes, receivers, seed = 0 }: Snapshot, isOverdue?: () => boolean) {
     this.#isOverdue = isOverdue;
     this.#seed = seed;
     this.#receivers = receivers;
@@ -192,7 +192,7 @@ export class Workspace {
         error: `ERR too much data: the limit for the collections of one atomic step is ${limit} bytes; nothing was applied`,
       });
     this.progress(value.length);
-    state.value = decodeCollection(state.name, value, type);
+    state.value = decodeCollection(state.name, value, type, this.#isOverdue && (() => this.fail(INTERRUPTED)));
     return state.value as CollectionOf<T>;
   }
 
@@ -289,7 +289,7 @@ export class Workspace {
     this.#uncheckedBytes += bytes;
     if (this.#uncheckedBytes < CHECKED_COST_BYTES) return;
     this.#uncheckedBytes = 0;
-    if (this.#isOverdue()) this.fail(INTERRUPTED);
+    if (this.#isOverdue?.()) this.fail(INTERRUPTED);
   }
 
   /** Returns the names on whose stored state the results depend. */

@@ -5,6 +5,7 @@
  */
 
 import { REQUEST_TIMEOUT_MS } from '../../../api/limits/cluster-limits.js';
+import { DECODED_FACTOR } from '../keyspace/collection.js';
 import { stepBytesMax } from '../keyspace/limits.js';
 import { type Snapshot, Workspace } from '../keyspace/workspace.js';
 import { type ErrorReply, errorReply } from '../protocol/reply.js';
@@ -105,7 +106,9 @@ export class ScriptPool implements ScriptRunner {
     // A value exists several times on its way through a script, and garbage takes as much again.
     const memoryBytes = 12 * stepBytesMax(options.valueBytes);
     this.#errors = stopErrors(memoryBytes);
-    this.#tiers = [FAST_ENGINES, { memoryBytes, enginesMax: 0 }, FAST_ENGINES].map((engines, i) => ({
+    // Every command on a huge collection is a long one, and would decode it again unless the cache can hold it.
+    const longCommands = { ...FAST_ENGINES, collectionBytes: DECODED_FACTOR * options.valueBytes };
+    this.#tiers = [FAST_ENGINES, { memoryBytes, enginesMax: 0 }, longCommands].map((engines, i) => ({
       isSlow: i > 0,
       thread: options.createThread(engines),
       queues: new Map(),

@@ -20,6 +20,8 @@ export interface ScriptWorkerData {
   readonly memoryBytes: number;
   /** How many tokens keep their engine between requests. */
   readonly enginesMax: number;
+  /** Raises the limit on the thread's decoded collections. */
+  readonly collectionBytes?: number;
 }
 
 export interface WorkerRequest {
@@ -56,7 +58,8 @@ const RUNTIME_BYTES = Buffer.from(RUNTIME);
 const runRuntime = (engine: LuaEngine): ReplyValue =>
   engine.evalWithArgs('return loadstring(KEYS[1], "=runtime")()', [RUNTIME_BYTES], [session.secret]);
 
-const { memoryBytes, enginesMax }: ScriptWorkerData = workerData;
+const { memoryBytes, enginesMax, collectionBytes }: ScriptWorkerData = workerData;
+resetCollectionCache(collectionBytes);
 const wasmBytes = resizeModule(readFileSync(new URL(LuaWasmModule.defaultWasmPath())), memoryBytes);
 
 /**
@@ -143,7 +146,7 @@ async function runJobs({ token, jobs, windowMs, timeoutMs }: WorkerRequest): Pro
     engines.set(token, engine);
     if (engines.size > enginesMax) engines.delete(engines.keys().next().value!);
   } catch (error) {
-    resetCollectionCache();
+    resetCollectionCache(collectionBytes);
     const run = session.stopped();
     stop = run && { cause: causeOf(error), run };
   }
