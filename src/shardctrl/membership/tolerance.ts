@@ -1,15 +1,8 @@
 /** Computes how many nodes, hosts and zones can fail before some group loses its majority. */
 
 import type { GroupId, NodeId } from '../../raft/index.js';
-import {
-  activeNodes,
-  groupsOf,
-  hasMajority,
-  isFormed,
-  type NodeEntry,
-  nodesOf,
-  type ShardMap,
-} from '../model/shard-map.js';
+import { activeNodes, groupsOf, hasMajority, isFormed, nodesOf, type ShardMap } from '../model/shard-map.js';
+import { domainOf } from '../planner/placement.js';
 
 /** True if two different nodes have a direct link that works in both directions. */
 export type Linked = (a: NodeId, b: NodeId) => boolean;
@@ -26,9 +19,6 @@ interface Tolerance {
   readonly hosts: number | null;
   readonly zones: number | null;
 }
-
-/** As in placement, a node without the label is a failure domain of its own. */
-const domainOf = ({ id, labels }: NodeEntry, label: 'host' | 'zone'): string => labels[label] ?? `node ${id}`;
 
 /** The pairs of the nodes that have no link. */
 export const missingLinks = (nodes: readonly NodeId[], linked: Linked): (readonly [NodeId, NodeId])[] =>

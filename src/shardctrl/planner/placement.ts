@@ -104,8 +104,9 @@ function checkQuorum({ nodes, newShards }: PlacementRequest, replicas: number, d
 }
 
 /** An unlabelled node is its own host and zone. */
-const hostOf = (node: NodeEntry): string => node.labels['host'] ?? `node ${node.id}`;
-const zoneOf = (node: NodeEntry): string => node.labels['zone'] ?? `node ${node.id}`;
+export const domainOf = ({ id, labels }: NodeEntry, label: 'host' | 'zone'): string => labels[label] ?? `node ${id}`;
+const hostOf = (node: NodeEntry): string => domainOf(node, 'host');
+const zoneOf = (node: NodeEntry): string => domainOf(node, 'zone');
 
 function chooseNodes(
   nodes: readonly NodeEntry[],
