@@ -1122,7 +1122,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'in a list, the balances',
     faults: ['slow_network'],
     seconds: 30,
-    seed: 2,
+    seed: 19,
   },
   {
     name: 'list-not-serializable',
@@ -1159,7 +1159,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'redis: ',
     scenario: 'pipelinesDuringOutage',
     seconds: 1,
-    seed: 1,
+    seed: 4,
   },
   {
     name: 'redis-unsafe-tryagain',
@@ -1181,7 +1181,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'late reply',
     scenario: 'pipelinesDuringOutage',
     seconds: 1,
-    seed: 3,
+    seed: 10,
   },
   {
     name: 'read-only-not-confirmed',
