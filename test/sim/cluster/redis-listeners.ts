@@ -97,11 +97,12 @@ class SimSocket extends EventEmitter {
 }
 
 /** Admission control waits on real time, which no seed reproduces. This gate never makes a connection wait. */
-function openGate(): ClientGate {
+export function openGate(): ClientGate {
   const gate = new ClientGate(2 ** 40, false);
   gate.admit = () => true;
   gate.clients.scheduler.quantumOf = () => Number.POSITIVE_INFINITY;
   gate.clients.scheduler.soon = () => {};
+  Object.defineProperty(gate.clients.scheduler, 'isTurnOver', { value: false });
   return gate;
 }
 
