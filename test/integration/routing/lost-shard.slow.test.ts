@@ -1,8 +1,10 @@
 /** One of six shards has no majority: its requests fail at once, and the other shards are served as usual. */
 import { describe, expect, it } from 'vitest';
+import { leaseKey } from '../../../src/kv/api/format/lease-codec.js';
 import { scraperOf } from '../../support/scrape.js';
 import { errorOf, get, put, SimCluster } from '../../support/sim-cluster.js';
 import { SimRedis } from '../../support/sim-redis.js';
+import { dropMessages } from '../../support/transport/raft-frames.js';
 import { error, times } from '../redis/helpers.js';
 import { sleep } from '../snapshot/helpers.js';
 import { afterFirst, keyOn, readAll, send, transfer } from '../txn/helpers.js';
@@ -185,6 +187,16 @@ it('lets requests wait for the election once a majority is back', async () => {
   await cluster.until(() => !cluster.node(outsider).kv.unreachableShards().includes(LOST), 'a heartbeat');
   expect(cluster.leaderOf(LOST)).toBeNull();
   expect(await cluster.value(outsider, lost)).toBe('0');
+});
+
+it('places a lease near its key as soon as the shard has a leader again', async () => {
+  const { cluster, outsider, lost, pass } = await start('isolate');
+  cluster.network.filterRaft((frame) => dropMessages(frame, LOST, () => true));
+  await pass(13_000);
+  cluster.network.filterRaft(null);
+  await cluster.until(() => cluster.leaderOf(LOST) !== null, 'a leader');
+  const { id } = (await call(cluster, outsider, `POST /v1/leases?near=${lost}`, { ttl: '60s' })).json();
+  expect(cluster.node(outsider).kv.shardOf(leaseKey(id))).toBe(LOST);
 });
 
 it('fails at once if the members are reachable, but do not reach each other', async () => {

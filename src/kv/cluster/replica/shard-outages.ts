@@ -100,6 +100,11 @@ export class ShardOutages {
     return this.#hasExited(shard) || this.durationMs(shard) > MIN_OUTAGE_MS;
   }
 
+  /** Resolves once a probe has shown whether the shard is back. Heartbeats show that only a second or two later. */
+  async refresh(shard: GroupId): Promise<void> {
+    await this.#outages.get(shard)?.probe();
+  }
+
   /** Returns the lost shards whose transactions have locked any of these keys, which are given by `lockName`. */
   lockersOf(names: readonly string[]): GroupId[] {
     return names.flatMap((name) => this.#lockedKeys.get(name) ?? []);

@@ -36,7 +36,10 @@ export class Leases {
   }
 
   async #grant(request: GrantRequest, calls: StoreCalls): Promise<Result<string>> {
-    const { ttlMs, scope } = request;
+    const { ttlMs, scope, near } = request;
+    const { outages, shardOf } = this.#options;
+    // A lease on another shard makes its keys depend on two shards for its whole life, so check the outage first.
+    if (near !== undefined && this.#shouldAvoid(near)) await outages.refresh(shardOf(near)!);
     const id = this.#newId(request);
     const success = [
       { ...EMPTY_PUT, key: leaseKey(id + scope), ttlMs },
