@@ -120,9 +120,20 @@ it.skipIf(!MAY_MOUNT)('counts the space of a separate volume for state/', async 
   expect(result).toMatchObject(failure('n4 has too little free disk space'));
 });
 
+const zoneOf = (id: string): string => 'abcab'[Number(id.slice(1)) - 1]!;
+const launch = (id: string) => ({ environment: { QUORATE_LABELS: `zone=${zoneOf(id)}` } });
+
+it('keeps the controller through the loss of a zone after one of five nodes has died', async () => {
+  const cluster = await clusterForTest({ nodes: 5, shards: 3, launch });
+  await enableRebuilds(cluster);
+  await cluster.kill(cluster.node('n4'));
+  await untilView(cluster, 'the rebuild', (view) => shardsOn(view, 'n4') === 0 && view.tolerates?.zones === 1);
+  await Promise.all(['n2', 'n5'].map((id) => cluster.kill(cluster.node(id))));
+  await cluster.whenHealthy();
+  await outputOf(cluster, ['settings', 'rebuild-after=1h']);
+});
+
 it('gives every shard a replica in a zone of one node again when that zone returns', async () => {
-  const zoneOf = (id: string): string => 'abcab'[Number(id.slice(1)) - 1]!;
-  const launch = (id: string) => ({ environment: { QUORATE_LABELS: `zone=${zoneOf(id)}` } });
   const cluster = await clusterForTest({ nodes: 5, shards: 6, launch });
   await enableRebuilds(cluster);
   await cluster.kill(cluster.node('n3'));

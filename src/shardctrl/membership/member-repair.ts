@@ -32,6 +32,8 @@ export interface RepairView extends PlacementView {
   readonly busy: ReadonlySet<GroupId>;
   /** See `lostAfter`. By default, every node is expected back. */
   readonly isLost?: (node: NodeId) => boolean;
+  /** True if the node has been down for `rebuild-after`, so that its replicas may be removed. */
+  readonly isPastRebuild?: (node: NodeId) => boolean;
   readonly noPlanRunning: boolean;
   /** Changes that exceed these limits are not proposed. */
   readonly limits?: MoveLimits;
@@ -164,26 +166,20 @@ function* drainSteps(view: RepairView): Generator<MemberProposal> {
 }
 
 function* resizes(view: RepairView): Generator<MemberProposal> {
-  const { map, busy, healthy, isLost } = view;
-  const lost = map.nodes.filter(({ id }) => !healthy(id) && isLost?.(id)).map(({ id }) => id);
+  const { map, busy, healthy, isLost, isPastRebuild } = view;
   for (const [group, members] of groupsOf(map)) {
     if (busy.has(group) || !hasMajority(nodesOf(members), healthy)) continue;
     if (group !== CONTROLLER_GROUP && members.members.length >= members.replicas) continue;
-    const sizeWith = (mayJoin: (node: NodeId) => boolean): number => {
-      const mayHost = ({ id }: NodeEntry) => hasReplicaOn(members, id) || (!members.avoids.includes(id) && mayJoin(id));
-      return desiredSize(map, group, members, activeNodes(map).filter(mayHost));
-    };
-    // The controller must not count on a fifth node that is gone. Four members tolerate no more failures than three, and
-    // cannot be spread so that they survive the loss of one of three zones. Lost nodes never take it below three.
-    const minSize = Math.min(
-      REPLICAS_DEFAULT,
-      sizeWith(() => true),
-    );
-    const size = Math.max(
-      minSize,
-      sizeWith((node) => !lost.includes(node)),
-    );
-    if (members.members.length < Math.min(size, sizeWith(healthy))) {
+    const hosts = activeNodes(map).filter(({ id }) => hasReplicaOn(members, id) || !members.avoids.includes(id));
+    // The controller must not count on a fifth node that is gone. Four working members tolerate no more failures than
+    // three, and cannot be spread so that they survive the loss of one of three zones. It never shrinks below three.
+    const isGone = (node: NodeId) =>
+      hasReplicaOn(members, node) ? group === CONTROLLER_GROUP && isPastRebuild?.(node) : isLost?.(node);
+    const expected = hosts.filter(({ id }) => healthy(id) || !isGone(id));
+    const available = hosts.filter(({ id }) => healthy(id) || hasReplicaOn(members, id));
+    const sizeOn = (nodes: readonly NodeEntry[]): number => desiredSize(map, group, members, nodes);
+    const size = Math.max(Math.min(REPLICAS_DEFAULT, sizeOn(hosts)), sizeOn(expected));
+    if (members.members.length < Math.min(size, sizeOn(available))) {
       const to = placeReplica(view, group, members, null);
       if (to !== null)
         yield {
@@ -194,7 +190,8 @@ function* resizes(view: RepairView): Generator<MemberProposal> {
         };
     }
     if (group === CONTROLLER_GROUP && members.members.length > size) {
-      const leaves = nodesOf(members).find((node) => !healthy(node)) ?? mostCrowded(map, members);
+      const down = nodesOf(members).filter((node) => !healthy(node));
+      const leaves = down.find(isGone) ?? down[0] ?? mostCrowded(map, members);
       const rest = nodesOf(members).filter((node) => node !== leaves);
       if (hasMajority(rest, healthy)) yield { group, add: [], remove: [leaves], cause: `shrinking to ${size} members` };
     }

@@ -69,6 +69,7 @@ export function rebuildView(input: {
     healthy,
     downForMs,
     isLost: lostAfter(settings.rebuildAfterMs, downForMs),
+    isPastRebuild: (node) => settings.rebuildAfterMs !== null && (downForMs(node) ?? -1) >= settings.rebuildAfterMs,
     backedOff,
     headroom: capacity && new Headroom(map, capacity),
     rebuildAfterMs: settings.rebuildAfterMs,

@@ -246,6 +246,7 @@ class Run {
     const what = `group ${group} on ${members}`;
     if (!members.every(stays) || (group !== 0 && members.length < replicas)) {
       expect(fitting, `${what} could be repaired`).toEqual([]);
+      if (group === 0) expect(members.length, `${what} could shrink`).toBeLessThanOrEqual(3);
       if (others.length > 0) expect(obstacles, `${what} waits without a reason`).not.toEqual([]);
       return;
     }

@@ -96,6 +96,27 @@ it('keeps three controller members if five would depend on one zone', async () =
   expect(placeOf(controller.map, 'zone', controller.map.controller.members)).toEqual([...'aabbc']);
 });
 
+it.each([
+  [['n4'], 600_000, 'abc'],
+  [['n4', 'n5'], 600_000, 'abc'],
+  [['n3'], 600_000, 'aab'],
+  [['n4'], 7_200_000, 'aabbc'],
+  [['n4'], null, 'aabbc'],
+])(
+  'with %j of five nodes down for an hour and rebuild-after %s, has the controller in zones %s',
+  async (down, rebuildAfterMs, zones) => {
+    const controller = await MemoryController.open();
+    const nodes = labelled(5, (i) => ({ zone: 'abc'[i % 3]! }));
+    controller.apply({ kind: 'init', clusterId: 'c', nodes, shards: 4, replicas: 3 });
+    controller.apply({ kind: 'change_settings', rebuildAfterMs });
+    settle(controller);
+    settle(controller, down);
+    expect(placeOf(controller.map, 'zone', controller.map.controller.members)).toEqual([...zones]);
+    settle(controller);
+    expect(controller.map.controller.members).toHaveLength(5);
+  },
+);
+
 it.each([600_000, null])('fills a new node while another is dead, with rebuild-after %s', async (rebuildAfterMs) => {
   const controller = await MemoryController.cluster(4, 8);
   controller.apply({ kind: 'change_settings', rebuildAfterMs });
