@@ -46,10 +46,12 @@ export class AutoSplitter {
     }
   }
 
-  get obstacles(): Obstacle[] {
-    return [...this.#candidates].flatMap(([shard, { obstacle: reason }]) =>
-      reason === null ? [] : { task: `the split of ${shardName(shard)}`, reason },
-    );
+  /** @param sharedReason what keeps every split from starting, if anything */
+  obstacles(sharedReason: string | null): Obstacle[] {
+    return [...this.#candidates].flatMap(([shard, { obstacle }]) => {
+      const reason = sharedReason ?? obstacle;
+      return reason === null ? [] : { task: `the split of ${shardName(shard)}`, reason };
+    });
   }
 
   /** Yields a request for each shard that has been oversized for `holdMs` and can be split. */

@@ -136,7 +136,9 @@ export class BalanceDriver {
   /** Why the splits and the balance plan that are due do not start. */
   get obstacles(): Obstacle[] {
     const reason = this.#balanceObstacle;
-    return [...this.#splitter.obstacles, ...(reason === null ? [] : [{ task: 'automatic balancing', reason }])];
+    const plan = this.#options.state().runningPlan();
+    const splits = this.#splitter.obstacles(plan?.status === 'paused' ? `plan ${plan.id} is paused` : null);
+    return [...splits, ...(reason === null ? [] : [{ task: 'automatic balancing', reason }])];
   }
 
   #schedule(generation: number): void {

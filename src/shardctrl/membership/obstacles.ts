@@ -6,8 +6,9 @@ import { groupName, groupsOf, hasMajority, isMember, nodesOf } from '../model/sh
 import type { DriverEvents } from '../state/driver-ports.js';
 import { addMissingReplicas, shortageWithout } from './demand.js';
 import { type Capacity, Headroom } from './headroom.js';
+import { NO_LIMITS } from './move-limits.js';
 import { lostReplicas, type RebuildView } from './rebuild.js';
-import { colocationMoves } from './spreading.js';
+import { colocationMoves, nextSpreadMove } from './spreading.js';
 
 /** Each check of a node's loss places all of its replicas, so the nodes of a large cluster take turns. */
 const MAX_LOSS_CHECKS = 8;
@@ -69,8 +70,12 @@ function* findObstacles(view: RebuildView, capacity: Capacity, plan: PlanState |
   for (const { group, add } of blocked) spread.add(add[0]!, spread.bytesOf(group), 1);
   const task = (groups: readonly GroupId[]): string => `spreading ${nameGroups(groups)} over hosts and zones`;
   yield { task: task(blocked.map(({ group }) => group)), reason: spread.shortageSince(now) };
-  if (possible.length > 0 && plan?.status === 'paused')
-    yield { task: task(possible), reason: `plan ${plan.id} is paused` };
+  const next = plan?.status === 'paused' ? nextSpreadMove(view, NO_LIMITS) : null;
+  if (next !== null)
+    yield {
+      task: possible.length > 0 ? task(possible) : `moving replicas to ${next.add.join(', ')}`,
+      reason: `plan ${plan!.id} is paused`,
+    };
 }
 
 export class ObstacleTracker implements AutomationStatus {

@@ -327,6 +327,14 @@ describe('automatic splits', () => {
     ]);
   });
 
+  it('name the paused plan that they wait for', async () => {
+    await startOversized();
+    world.controller.apply({ kind: 'move', slots: [[0, 9]], to: 2 });
+    world.controller.apply({ kind: 'plan_control', plan: 'p1', action: 'pause' });
+    await world.run(135);
+    expect(world.driver.obstacles).toContainEqual({ task: 'the split of s1', reason: 'plan p1 is paused' });
+  });
+
   it('wait for the cooldown after a cancelled plan', async () => {
     await startOversized();
     const { controller, clock } = world;
