@@ -97,6 +97,12 @@ describe("a connection's state", () => {
   });
 });
 
+it('reports the increments of a short pipeline as not applied on a node that is cut off', async () => {
+  const { client, keysOn, cutOff } = await start();
+  cutOff(60_000);
+  expect(await client.run(`incr ${keysOn(1)[0]}`, `incr ${keysOn(2)[0]}`)).toEqual([TRY_AGAIN, TRY_AGAIN]);
+});
+
 it('lets no write follow one of the same key that may still arrive', async () => {
   const { kv, client } = await start();
   vi.spyOn(kv, 'execute').mockImplementationOnce((_request, _context, done) =>

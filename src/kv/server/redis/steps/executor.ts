@@ -78,6 +78,8 @@ export class Executor {
     if (job.steps.length > 1 || !job.mayRunDirectly) return false;
     job.mayRunDirectly = false;
     const step = job.steps[0]!;
+    // A pipeline reads before it writes, so that an outage ends in "not applied" instead of an unknown outcome.
+    if (step.isSegmented && !step.isReadOnly) return false;
     const timeoutMs = this.#leftMs(job);
     if (step.watched !== null || step.failure !== null || timeoutMs <= 0) return false;
     const { store, valueBytes } = this.#services;

@@ -8,25 +8,37 @@ import type { KvService } from '../../../api/index.js';
 import { toBuffer } from '../protocol/reply.js';
 import { hasFailed, type Step } from './step.js';
 
-/** A two-phase commit waits for this many log entries in turn, so as many segments in turn take about as long. */
+/** Between distant nodes, this many segments in turn take about as long as one two-phase commit. */
 const MAX_SEGMENTS = 3;
+const MAX_WRITING_SEGMENTS = 2;
 
-/** Returns the steps to submit together: the first segment if there are few segments, and otherwise all steps. */
+interface Segment {
+  /** The index of its first step. */
+  readonly start: number;
+  readonly shards: ReadonlySet<number | null>;
+  readonly writes: boolean;
+}
+
+/**
+ * Returns the steps to submit together: the first segment if there are few segments, and otherwise all steps. In the
+ * first case, it sets `isSegmented` on all steps.
+ */
 export function firstSegmentOrAll(steps: readonly Step[], kv: Pick<KvService, 'shardOf'>): readonly Step[] {
   if (steps.length === 1 || steps.every(({ isReadOnly }) => isReadOnly)) return steps;
-  const starts = [0];
-  let segment = { shards: new Set<number | null>(), writes: false };
-  for (const [i, step] of steps.entries()) {
+  const segments: Segment[] = [{ start: 0, shards: new Set(), writes: false }];
+  for (const [start, step] of steps.entries()) {
     if (hasFailed(step) || step.names.length === 0) continue;
     const shards = new Set(step.names.map((name) => kv.shardOf(toBuffer(name))));
-    // This step needs a two-phase commit in any case.
-    if (!step.isReadOnly && shards.size > 1) return steps;
-    for (const shard of shards) segment.shards.add(shard);
-    segment.writes ||= !step.isReadOnly;
-    if (!segment.writes || segment.shards.size === 1) continue;
-    if (starts.length === MAX_SEGMENTS) return steps;
-    starts.push(i);
-    segment = { shards, writes: !step.isReadOnly };
+    const alone = { start, shards, writes: !step.isReadOnly };
+    if (needsTwoPhases(alone)) return steps;
+    const last = segments.pop()!;
+    const joined = { ...last, shards: new Set([...last.shards, ...shards]), writes: last.writes || alone.writes };
+    segments.push(...(needsTwoPhases(joined) ? [last, alone] : [joined]));
+    if (segments.length > MAX_SEGMENTS) return steps;
   }
-  return steps.slice(0, starts[1]);
+  if (segments.length === 1 || segments.filter(({ writes }) => writes).length > MAX_WRITING_SEGMENTS) return steps;
+  for (const step of steps) step.isSegmented = true;
+  return steps.slice(0, segments[1]!.start);
 }
+
+const needsTwoPhases = ({ shards, writes }: Segment): boolean => writes && shards.size > 1;

@@ -82,7 +82,8 @@ export class SharedCommit {
     if (this.#guessesValues) this.#namesToRead = [...jobs.names];
     // A commit that times out leaves the outcome of all its steps unknown, whereas a read fails only those on its shard.
     // So steps that only write wait for an unreachable shard by reading one of its keys.
-    else if (jobs.steps.length > 1) this.#namesToRead = this.#unreachable().map(({ name }) => name);
+    else if (jobs.steps.length > 1 || jobs.steps[0]!.isSegmented)
+      this.#namesToRead = this.#unreachable().map(({ name }) => name);
   }
 
   /** Resolves once each job is settled, or is waiting in the queue again. */

@@ -64,6 +64,8 @@ export interface Step {
   readonly hasScript: boolean;
   /** A script of the step is too slow to make other steps wait, so the step runs alone in the slow thread. */
   isSlow: boolean;
+  /** True if the step arrived in a batch that runs in segments. See `firstSegmentOrAll`. */
+  isSegmented?: boolean;
   /** Once set, it is the step's reply, and the step does not run. */
   failure: ErrorReply | null;
 }
