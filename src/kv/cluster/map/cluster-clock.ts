@@ -217,6 +217,7 @@ export class ClusterClock {
     this.#uncertaintyMs = 0;
     this.#tieEndsMs = null;
     this.#raiseFloor(this.#baseMs < beforeMs - MAX_LEAD_MS ? this.#options.highestMs() : 0);
+    if (this.#baseMs < beforeMs) this.deadlines.onSetback(beforeMs - this.#baseMs);
   }
 
   /**

@@ -91,7 +91,8 @@ export function serveController(options: ControllerServiceOptions): void {
     if (!replica.isReadyLeader) return redirect(replica);
     const missing = await shortageOf(controllerMachineOf(replica), command);
     if (!replica.isReadyLeader) return redirect(replica);
-    if (clusterClock.nowMs() >= deadlineMs) return { ok: true, value: { lateAtMs: clusterClock.nowMs() } };
+    const nowMs = clusterClock.deadlines.nowMs();
+    if (nowMs >= deadlineMs) return { ok: true, value: { lateAtMs: nowMs } };
     if (missing !== null) return { ok: true, value: { result: { kind: 'plan_impossible', missing }, report: null } };
     const outcome = await proposeToController(replica, proposalClock, command);
     if (outcome.kind !== 'applied') return redirect(replica, outcome.kind === 'unknown');

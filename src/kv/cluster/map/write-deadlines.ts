@@ -15,6 +15,8 @@ const MAX_MARGIN_SHARE = 1 / 8;
 /** How fast two monotonic clocks are assumed to drift apart. */
 export const MAX_DRIFT = 0.001;
 const READING_TTL_MS = 10_000;
+/** Covers the wait for a sender's next heartbeat, and the timeouts that are too short to get the whole margin. */
+const SETBACK_TTL_MS = 3_000;
 
 interface LocalClock {
   monotonicMs(): number;
@@ -26,6 +28,8 @@ export class WriteDeadlines {
   readonly #clock: LocalClock;
   /** `baseMs` is a lower bound on the peer's copy minus the local monotonic clock, as of `atMs`. */
   readonly #readings = new Map<NodeId, { readonly baseMs: number; readonly atMs: number }>();
+  /** The recent corrections that have moved this node's copy back. `untilMs` is monotonic. */
+  #setbacks: { readonly ms: number; readonly untilMs: number }[] = [];
 
   constructor(clock: LocalClock) {
     this.#clock = clock;
@@ -56,8 +60,27 @@ export class WriteDeadlines {
     return Math.max(0, Math.floor(deadlineMs + baseMs - marginMs));
   }
 
+  /** Call when this node's copy is moved back by `ms`. */
+  onSetback(ms: number): void {
+    const nowMs = this.#clock.monotonicMs();
+    this.#setbacks = [
+      ...this.#setbacks.filter(({ untilMs }) => untilMs > nowMs),
+      { ms, untilMs: nowMs + SETBACK_TTL_MS },
+    ];
+  }
+
+  /**
+   * The time by which this node judges deadlines, and which it reports in a rejection. It ignores recent setbacks of the
+   * copy: a sender may not have seen them yet, and the margin of a short timeout does not cover them.
+   */
+  nowMs(): number {
+    const nowMs = this.#clock.monotonicMs();
+    const setbackMs = this.#setbacks.reduce((sum, { ms, untilMs }) => (untilMs > nowMs ? sum + ms : sum), 0);
+    return this.#clock.nowMs() + Math.min(CLOCK_ERROR_MS, Math.ceil(setbackMs));
+  }
+
   /** Converts a deadline that a peer has sent to the monotonic clock. */
   fromPeer(deadlineMs: number): number {
-    return deadlineMs - this.#clock.nowMs() + this.#clock.monotonicMs();
+    return deadlineMs - this.nowMs() + this.#clock.monotonicMs();
   }
 }

@@ -59,7 +59,11 @@ function write(options: ForwardServiceOptions, body: Buffer, reply: Reply, span:
       reply(encodeResultReply(machine.clockMs, encodeResult(result), positionOf(replica, maps)));
     },
     rejected: (reason) =>
-      reply(reason === 'late' ? encodeLateReply(clusterClock.nowMs()) : encodeRejection(reason, replica.leaderNode)),
+      reply(
+        reason === 'late'
+          ? encodeLateReply(clusterClock.deadlines.nowMs())
+          : encodeRejection(reason, replica.leaderNode),
+      ),
     unknown: () => reply(UNKNOWN_REPLY),
   });
 }

@@ -314,3 +314,17 @@ it('is not synced on its own estimate until a peer with a later time has followe
   expect([hearOf(0), time.hasTime]).toEqual([false, true]);
   expect(hearOf(-1_000)).toBe(true);
 });
+
+it('accepts no late write while the copy of a leader with a fast clock is set back', async () => {
+  const world = await World.of(0, 0, 0);
+  const [sender, leader] = [world.up.get('n1')!, world.up.get('n2')!];
+  leader.clock.setRate(1.03);
+  for (let round = 0; round < 20; round++) {
+    await world.scheduler.runFor(300);
+    sender.time.addSample('n2', leader.time.report(), 0);
+    const sent = sender.time.deadlines.forPeer('n2', sender.clock.monotonicMs() + 300);
+    await world.scheduler.runFor(300);
+    for (const id of ['n1', 'n3']) leader.time.addSample(id, world.up.get(id)!.time.report(), 0);
+    expect(leader.time.deadlines.fromPeer(sent)).toBeLessThanOrEqual(leader.clock.monotonicMs());
+  }
+});
