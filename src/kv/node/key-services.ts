@@ -48,6 +48,7 @@ export class KeyServices {
       context;
     const recordLatency = (latencyMs: number): void => context.rateController.recordRequest(latencyMs);
     this.meter = new LoadMeter(clock, random);
+    context.lockQueues.onWait = (key) => this.meter.countWait(key);
     const executor = new LocalExecutor({
       diskGuard,
       proposalClockOf,

@@ -7,6 +7,7 @@ import { slotOfKey } from '../../../src/shardctrl/index.js';
 import { mapOf } from '../../shardctrl/support/map-of.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 import { errorOf, SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { keyOn, send, transfer } from '../txn/helpers.js';
 import { balance, sendLoad, tagsOf } from './helpers.js';
 
 const hot = async (cluster: SimCluster, id: string, limit = 10) =>
@@ -53,6 +54,20 @@ describe('hot slots and keys', () => {
     const charted = samples.reduce((sum, sample) => sum + sample.key_writes_per_s, 0) / samples.length;
     for (const rate of [shards[0]!.writes_per_s!, slots[0]!.writes_per_s, charted])
       expect(Math.abs(rate - 10)).toBeLessThan(1);
+  });
+
+  it('name the key that transactions wait for, until the waits have ended', async () => {
+    const cluster = await SimCluster.healthy({ nodes: 3, shards: 3 });
+    const stock = keyOn(cluster, 3, 'stock');
+    const orders = Array.from({ length: 12 }, (_, i) => keyOn(cluster, 1 + (i % 2), `order-${i}-`));
+    await cluster.settle(Promise.all(orders.map((order) => send(cluster, transfer(order, stock)))));
+    const contended = async (id: string, recent: boolean) =>
+      unwrap(await cluster.settle(cluster.node(id).admin.hot({ limit: 10, recent }, 3_000))).contended_keys;
+    const expected = [{ key: stock, shard: 's3' }];
+    for (const id of ['n1', 'n2', 'n3']) expect(await contended(id, true)).toMatchObject(expected);
+    await cluster.scheduler.runFor(11_000);
+    expect(await contended('n1', true)).toEqual([]);
+    expect(await contended('n1', false)).toMatchObject(expected);
   });
 
   it('list unresponsive nodes and leaderless shards', async () => {

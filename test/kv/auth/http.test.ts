@@ -78,13 +78,13 @@ it('authenticates each pipelined request by itself, also after a half-close', as
   expect(await socket.untilClosed()).toMatch(/^HTTP\/1.1 201.*HTTP\/1.1 401/s);
 });
 
-it('shows only the hot keys that the caller may read', async () => {
+it.each(['keys', 'contended_keys'])('shows only the hot %s that the caller may read', async (list) => {
   const keys = [
     { key: 'app/k', key_encoding: 'utf8' },
     { key: 'app/', key_encoding: 'base64' },
   ];
-  api.admin.result = ok({ keys });
-  const seen = async (...roles: string[]) => (await api.callAs(api.issue(roles), 'GET /v1/cluster/hot')).json()['keys'];
+  api.admin.result = ok({ keys, contended_keys: keys });
+  const seen = async (...roles: string[]) => (await api.callAs(api.issue(roles), 'GET /v1/cluster/hot')).json()[list];
   expect(await seen('admin')).toEqual(keys);
   expect(await seen('monitor', 'reader')).toEqual([keys[0]]);
   expect(await seen('monitor')).toEqual([]);

@@ -52,13 +52,16 @@ const rates = {
 
 const slotLoad = z.object({ slot: z.int(), shard: z.string(), ...rates });
 
-const keyLoad = z.object({
-  key: z.string(),
-  key_encoding: keyEncoding,
-  slot: z.int(),
-  shard: z.string(),
+const locatedKey = z.object({ key: z.string(), key_encoding: keyEncoding, slot: z.int(), shard: z.string() });
+
+const keyLoad = locatedKey.extend({
   requests_per_s: z.number(),
   error_per_s: z.number().describe('Probable error bound of requests_per_s'),
+});
+
+const keyWaits = locatedKey.extend({
+  waits_per_s: z.number().describe('How often a transaction or a write had to wait for the lock of the key'),
+  error_per_s: z.number().describe('Error bound of waits_per_s'),
 });
 
 const hot = component('Hot', {
@@ -67,6 +70,7 @@ const hot = component('Hot', {
   shards: z.array(z.object({ id: z.string(), ...rates })),
   slots: z.array(slotLoad),
   keys: z.array(keyLoad).describe('Only keys that the caller may read'),
+  contended_keys: z.array(keyWaits).optional().describe('Only keys that the caller may read. Absent from 0.4.0'),
   silent_shards: strings.describe('Shards whose leader did not report'),
   silent_nodes: strings,
 });
@@ -75,20 +79,21 @@ export const balanceRoutes = {
   hot: {
     method: 'GET',
     path: '/v1/cluster/hot',
-    summary: 'List the most requested slots and keys, hottest first',
+    summary: 'List the most requested slots and keys, and the keys that transactions wait for, hottest first',
     permission: 'monitor',
     query: z.object({
-      limit: integerIn(1, 1_000).default(10).describe('Maximum number of slots, and of keys'),
+      limit: integerIn(1, 1_000).default(10).describe('Maximum number of slots, and of keys in each list'),
       recent: z
         .boolean()
         .optional()
         .describe('Report the last 10 s instead of the sustained load that the balancer uses'),
     }),
     response: hot,
-    redact: (view: HotView, principal: Principal) => ({
-      ...view,
-      keys: view.keys.filter(({ key, key_encoding }) => principal.allows(toRead(Buffer.from(key, key_encoding)))),
-    }),
+    redact: (view: HotView, principal: Principal) => {
+      const mayRead = ({ key, key_encoding }: Infer<typeof locatedKey>) =>
+        principal.allows(toRead(Buffer.from(key, key_encoding)));
+      return { ...view, keys: view.keys.filter(mayRead), contended_keys: view.contended_keys?.filter(mayRead) };
+    },
   },
   balance: {
     method: 'GET',

@@ -9,6 +9,7 @@ const KEY_WIDTH = 48;
 const SHARDS = ['SHARD', numeric('READS/S'), numeric('WRITES/S'), numeric('SHARE')];
 const SLOTS = [numeric('SLOT'), ...SHARDS];
 const KEYS = ['KEY', numeric('SLOT'), 'SHARD', numeric('REQ/S'), numeric('±')];
+const WAITS = ['CONTENDED KEY', numeric('SLOT'), 'SHARD', numeric('WAITS/S'), numeric('±')];
 
 /** Rates are estimates, so more digits would mislead. */
 const rateText = (rate: number): string => rate.toFixed(rate < 10 ? 1 : 0);
@@ -19,20 +20,16 @@ const loadCells = (load: HotView['shards' | 'slots'][number]): string[] => [
   percentText(load.share),
 ];
 
-function keyText({ key, key_encoding }: HotView['keys'][number]): string {
-  return shorten(printable(Buffer.from(key, key_encoding)), KEY_WIDTH);
+function keyCells(key: Omit<HotView['keys'][number], 'requests_per_s'>, rate: number): string[] {
+  const name = shorten(printable(Buffer.from(key.key, key.key_encoding)), KEY_WIDTH);
+  return [name, String(key.slot), key.shard, rateText(rate), rateText(key.error_per_s)];
 }
 
 export async function renderHot(colors: Colors, view: HotView): Promise<string> {
   const shards = view.shards.map((shard) => [shard.id, ...loadCells(shard)]);
   const slots = view.slots.map((slot) => [String(slot.slot), slot.shard, ...loadCells(slot)]);
-  const keys = view.keys.map((key) => [
-    keyText(key),
-    String(key.slot),
-    key.shard,
-    rateText(key.requests_per_s),
-    rateText(key.error_per_s),
-  ]);
+  const keys = view.keys.map((key) => keyCells(key, key.requests_per_s));
+  const waits = (view.contended_keys ?? []).map((key) => keyCells(key, key.waits_per_s));
   const averaging =
     view.rate_window_s === undefined
       ? `moving average, half-life ${view.half_life_s}s`
@@ -45,5 +42,6 @@ export async function renderHot(colors: Colors, view: HotView): Promise<string> 
     await renderTable(colors, SHARDS, shards),
     ...(slots.length === 0 ? [] : ['', await renderTable(colors, SLOTS, slots)]),
     ...(keys.length === 0 ? [] : ['', await renderTable(colors, KEYS, keys)]),
+    ...(waits.length === 0 ? [] : ['', await renderTable(colors, WAITS, waits)]),
   ].join('\n');
 }

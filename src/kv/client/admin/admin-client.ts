@@ -215,7 +215,7 @@ export class AdminClient {
   }
 
   /**
-   * Returns the most requested slots and keys.
+   * Returns the most requested slots and keys, and the keys that transactions wait for.
    * @param options.limit maximum number of each; default 10
    * @param options.recent average over the last 10 s, instead of with a half-life of 60 s
    * @throws QuorateError if the cluster is unavailable until the deadline

@@ -57,6 +57,7 @@ export class LockQueue {
   readonly brake: WriteBrake;
   readonly #clock: Clock;
   readonly #txns: TxnView;
+  readonly #onWait: (key: LockKey) => void;
   #waiting: Waiting[] = [];
   /** The slot of each key whose prepare is proposed but not applied. */
   readonly #claimed = new Map<string, number>();
@@ -64,9 +65,10 @@ export class LockQueue {
   #reading = 0;
   readonly #drains = new Set<Drain>();
 
-  constructor(clock: Clock, txns: TxnView) {
+  constructor(clock: Clock, txns: TxnView, onWait: (key: LockKey) => void = () => {}) {
     this.#clock = clock;
     this.#txns = txns;
+    this.#onWait = onWait;
     this.brake = new WriteBrake(clock);
   }
 
@@ -87,6 +89,8 @@ export class LockQueue {
     this.#waiting.splice(after + 1, 0, entry);
     this.#advance();
     if (!this.#waiting.includes(entry)) return;
+    const blocking = request.keys.find(({ name }) => this.isLocked(name));
+    if (blocking !== undefined) this.#onWait(blocking);
     if (!mayWait) return this.#evict(entry);
     entry.timer = this.#clock.after(LOCK_WAIT_MS, () => this.#timeOut(entry));
     for (let excess = this.#excess(request); excess !== undefined; excess = this.#excess(request)) this.#evict(excess);
@@ -215,6 +219,8 @@ export class LockQueue {
 
 /** The lock queue of each local replica. Installing a snapshot starts a new one. */
 export class LockQueues {
+  /** Called on a shard's leader with the key that blocks a request. */
+  onWait: (key: LockKey) => void = () => {};
   readonly #clock: Clock;
   readonly #queues = new WeakMap<TxnView, LockQueue>();
 
@@ -226,7 +232,7 @@ export class LockQueues {
     const { txns } = kvMachineOf(replica);
     let queue = this.#queues.get(txns);
     if (queue === undefined) {
-      queue = new LockQueue(this.#clock, txns);
+      queue = new LockQueue(this.#clock, txns, (key) => this.onWait(key));
       this.#queues.set(txns, queue);
     }
     return queue;

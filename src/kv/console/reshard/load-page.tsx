@@ -1,4 +1,4 @@
-/** The slots and keys that receive the most requests. */
+/** The slots and keys that receive the most requests, and the keys that transactions wait for. */
 import { useState } from 'preact/hooks';
 import type { HotView } from '../../client/index.js';
 import { percentText, rateText, sentence } from '../lib/format.js';
@@ -14,8 +14,9 @@ import { type Column, numeric, Table } from '../ui/table.js';
 import { SlotMap } from './slot-map.js';
 
 type HotKey = HotView['keys'][number];
+type ContendedKey = NonNullable<HotView['contended_keys']>[number];
 
-const nameOf = ({ key, key_encoding }: HotKey): string => keyText(Buffer.from(key, key_encoding));
+const nameOf = ({ key, key_encoding }: HotKey | ContendedKey): string => keyText(Buffer.from(key, key_encoding));
 
 const LOCATION: Column<{ readonly slot: number; readonly shard: string }>[] = [
   { title: 'Slot', cell: ({ slot }) => slot },
@@ -27,7 +28,7 @@ const SLOT_COLUMNS: Column<HotView['slots'][number]>[] = [
   numeric('Writes/s', (slot) => slot.writes_per_s, rateText),
   numeric('Share', (slot) => slot.share, percentText),
 ];
-const KEY_COLUMNS: Column<HotKey>[] = [
+const LOCATED_KEY: Column<HotKey | ContendedKey>[] = [
   {
     title: 'Key',
     cell: (key) => (
@@ -37,8 +38,9 @@ const KEY_COLUMNS: Column<HotKey>[] = [
     ),
   },
   ...LOCATION,
-  numeric('Requests/s', (key) => key.requests_per_s, rateText),
 ];
+const KEY_COLUMNS: Column<HotKey>[] = [...LOCATED_KEY, numeric('Requests/s', (key) => key.requests_per_s, rateText)];
+const WAIT_COLUMNS: Column<ContendedKey>[] = [...LOCATED_KEY, numeric('Waits/s', (key) => key.waits_per_s, rateText)];
 
 export function LoadPage() {
   const { client } = useSession();
@@ -49,7 +51,7 @@ export function LoadPage() {
   return (
     <Page
       title="Hot spots"
-      subtitle="The slots and keys that receive the most requests."
+      subtitle="The slots and keys that receive the most requests, and the keys that transactions wait for."
       actions={<Segments label="Period" options={['Current', 'Sustained']} value={period} onChange={setPeriod} />}
     >
       <Loaded query={query} what="the request rates">
@@ -64,12 +66,16 @@ function HotSpots({ hot }: { hot: HotView }) {
   const { shards, balance } = useCluster().cluster;
   const silent = [...hot.silent_nodes, ...hot.silent_shards];
   const keys = hot.keys.toSorted((a, b) => b.requests_per_s - a.requests_per_s);
+  const contended = hot.contended_keys ?? [];
   const averaging =
     hot.rate_window_s === undefined
       ? `Moving average with a half-life of ${hot.half_life_s} s`
       : `Average of the last ${hot.rate_window_s} s`;
   const idle = <Empty icon="load" title="No recent requests" />;
   const noKeys = admin ? idle : <Empty icon="lock" title="No hot keys that your token can read" />;
+  const noWaits = (
+    <Empty icon="lock" title={admin ? 'No recent waits' : 'No waits for keys that your token can read'} />
+  );
   return (
     <>
       {silent.length > 0 && (
@@ -93,6 +99,9 @@ function HotSpots({ hot }: { hot: HotView }) {
           {keys.length === 0 ? noKeys : <Table columns={KEY_COLUMNS} rows={keys} rowKey={nameOf} />}
         </Card>
       </div>
+      <Card title="Keys that transactions wait for" subtitle={averaging}>
+        {contended.length === 0 ? noWaits : <Table columns={WAIT_COLUMNS} rows={contended} rowKey={nameOf} />}
+      </Card>
     </>
   );
 }

@@ -1,4 +1,4 @@
-/** Builds the API report of the most requested slots and keys. */
+/** Builds the API report of the most requested slots and keys, and of the keys that requests wait for. */
 import { type ShardMap, shardName, slotOfKey } from '../../../shardctrl/index.js';
 import type { HotView, SlotLoadView } from '../../api/index.js';
 import { encodedKey } from '../../api/text/key-json.js';
@@ -6,7 +6,7 @@ import { roundedRate, roundedShare } from './balance-view.js';
 import { HALF_LIFE_S } from './load-meter.js';
 import type { ClusterLoad } from './load-service.js';
 
-/** Reports at most `limit` slots and `limit` keys. */
+/** Reports at most `limit` slots, and `limit` keys in each list. */
 export function hotReport(map: ShardMap, load: ClusterLoad, limit: number): HotView {
   const { reads, writes } = load;
   const owners = ownersOf(map);
@@ -46,6 +46,12 @@ export function hotReport(map: ShardMap, load: ClusterLoad, limit: number): HotV
         requests_per_s: roundedRate(Math.min(rate, reads[slot]! + writes[slot]!)),
         error_per_s: roundedRate(error),
       };
+    }),
+    contended_keys: load.waits.slice(0, limit).flatMap(({ key, rate, error }) => {
+      const slot = slotOfKey(key);
+      const rates = { waits_per_s: roundedRate(rate), error_per_s: roundedRate(error) };
+      // A decayed rate never reaches zero, so without rounding a single wait would be listed forever.
+      return rates.waits_per_s === 0 ? [] : { ...encodedKey(key), slot, shard: nameOf(slot), ...rates };
     }),
     silent_shards: load.silentShards.map(shardName),
     silent_nodes: load.silentNodes,

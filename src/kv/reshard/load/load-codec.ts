@@ -78,6 +78,13 @@ export const loadRequestSchema = z.object({
 
 const bytes = z.custom<Uint8Array>((value) => value instanceof Uint8Array);
 const rate = z.number().min(0);
+const heavyKeys = z.object({
+  keys: z
+    .array(z.object({ key: bytes, rate, excess: rate, deviation: rate }))
+    .max(MAX_KEYS)
+    .readonly(),
+  floor: rate,
+});
 
 export const loadResponseSchema = z.object({
   rates: bytes.refine(isValidRateTable, 'invalid rate table'),
@@ -85,10 +92,8 @@ export const loadResponseSchema = z.object({
   leads: z.array(
     z.object({ shard: z.number(), term: z.number(), sizes: bytes.refine(isValidSizeTable, 'invalid size table') }),
   ),
-  keys: z
-    .array(z.object({ key: bytes, rate, excess: rate, deviation: rate }))
-    .max(MAX_KEYS)
-    .readonly(),
-  floor: rate,
+  ...heavyKeys.shape,
+  /** The keys whose locks requests wait for. Nodes of 0.4.0 do not report them. */
+  waits: heavyKeys.optional(),
 });
 export type LoadResponse = z.infer<typeof loadResponseSchema>;

@@ -1,5 +1,6 @@
 /**
- * Measures this node's sustained read and write rates per slot, and its most requested keys. In memory only.
+ * Measures this node's sustained read and write rates per slot, its most requested keys, and the keys whose locks
+ * requests wait for. In memory only.
  *
  * Only requests executed by a local replica count, never forwarded ones, so the reports of all nodes add up to the
  * cluster's load.
@@ -15,8 +16,10 @@ import { type Clock, every, type Random, type Timer } from '../../../raft/index.
 import { LOAD_HALF_LIFE_MS, SLOT_COUNT, type SlotRanges } from '../../../shardctrl/index.js';
 import { isReserved } from '../../api/data/reserved-keys.js';
 import type { RequestCounter } from '../../cluster/replica/local-executor.js';
+import type { LockKey } from '../../storage/store/index.js';
 import {
   type HeavyKeys,
+  type KeyMeasure,
   type KeyRate,
   type LoadRates,
   type SlotCounts,
@@ -28,7 +31,7 @@ import { RecentLoad } from './recent-load.js';
 import { SpaceSaving } from './space-saving.js';
 
 export const HALF_LIFE_S = LOAD_HALF_LIFE_MS / 1_000;
-/** With 1 KiB keys the sketch takes about 300 KiB. */
+/** With 1 KiB keys each sketch takes about 300 KiB. */
 const SKETCH_CAPACITY = 256;
 /** On average one request in this many has its key sampled. */
 const SAMPLE_INTERVAL = 16;
@@ -43,7 +46,7 @@ export class LoadMeter implements RequestCounter, LoadRates {
   readonly #random: Random;
   readonly #reads = new Float64Array(SLOT_COUNT);
   readonly #writes = new Float64Array(SLOT_COUNT);
-  readonly #keys = new SpaceSaving(SKETCH_CAPACITY);
+  readonly #sketches = { requests: new SpaceSaving(SKETCH_CAPACITY), waits: new SpaceSaving(SKETCH_CAPACITY) };
   readonly #startedMs: number;
   /** The time at which a request had weight 1. */
   #landmarkMs: number;
@@ -85,8 +88,15 @@ export class LoadMeter implements RequestCounter, LoadRates {
   sampleKey(key: Uint8Array): void {
     if (isReserved(key)) return;
     const text = Buffer.from(key.buffer, key.byteOffset, key.byteLength).toString('latin1');
-    this.#keys.add(text, SAMPLE_INTERVAL * this.#weight);
+    this.#sketches.requests.add(text, SAMPLE_INTERVAL * this.#weight);
     this.recent.sampleKey(text);
+  }
+
+  /** Counts a request that has to wait for a key's lock. Waits are not sampled, because even a few add latency. */
+  countWait({ key, name }: LockKey): void {
+    if (isReserved(key)) return;
+    this.#sketches.waits.add(name, this.#weight);
+    this.recent.countWait(name);
   }
 
   #tick(): void {
@@ -105,7 +115,7 @@ export class LoadMeter implements RequestCounter, LoadRates {
       this.#reads[slot]! *= factor;
       this.#writes[slot]! *= factor;
     }
-    this.#keys.scale(factor);
+    for (const sketch of Object.values(this.#sketches)) sketch.scale(factor);
     this.#landmarkMs = this.#clock.monotonicMs();
     this.#weight = 1;
   }
@@ -138,13 +148,15 @@ export class LoadMeter implements RequestCounter, LoadRates {
     return totalRate(this.#slotCounts(), ranges);
   }
 
-  keys(): HeavyKeys {
+  keys(measure: KeyMeasure = 'requests'): HeavyKeys {
+    const sketch = this.#sketches[measure];
     const scale = this.#scale();
-    const keys = this.#keys.entries().map(({ key, count, error }): KeyRate => {
+    const keys = sketch.entries().map(({ key, count, error }): KeyRate => {
       const rate = count * scale;
-      return { key: Buffer.from(key, 'latin1'), rate, excess: error * scale, deviation: this.#deviation(rate) };
+      const deviation = measure === 'waits' ? 0 : this.#deviation(rate);
+      return { key: Buffer.from(key, 'latin1'), rate, excess: error * scale, deviation };
     });
-    return { keys, floor: this.#keys.floor * scale };
+    return { keys, floor: sketch.floor * scale };
   }
 
   #deviation(rate: number): number {

@@ -27,11 +27,14 @@ export interface HeavyKeys {
   readonly floor: number;
 }
 
+/** What is counted per key: a sample of its requests, or every wait for its lock. */
+export type KeyMeasure = 'requests' | 'waits';
+
 export interface LoadRates {
   /** Rates of the slots with any load, ascending by slot. */
   slots(): readonly SlotRate[];
-  /** The most requested keys, unordered. */
-  keys(): HeavyKeys;
+  /** The keys with the highest rates, unordered. The default measure is `requests`. */
+  keys(measure?: KeyMeasure): HeavyKeys;
 }
 
 /** Request counts, indexed by slot. */

@@ -57,6 +57,8 @@ export interface ClusterLoad {
   readonly bytes: Float64Array;
   /** The most requested keys, hottest first. */
   readonly keys: readonly KeyLoad[];
+  /** The keys whose locks requests wait for, most waits first. */
+  readonly waits: readonly KeyLoad[];
   readonly silentNodes: readonly NodeId[];
   /** Shards whose leader did not report. */
   readonly silentShards: readonly GroupId[];
@@ -74,7 +76,13 @@ export class LoadService implements LoadPort {
   #localReport({ sizes, recent }: LoadRequest): LoadResponse {
     const meter = recent ? this.#options.meter.recent : this.#options.meter;
     const { keys, floor } = meter.keys();
-    return { rates: encodeRates(meter.slots()), leads: this.#ledShards(sizes), keys, floor };
+    return {
+      rates: encodeRates(meter.slots()),
+      leads: this.#ledShards(sizes),
+      keys,
+      floor,
+      waits: meter.keys('waits'),
+    };
   }
 
   #ledShards(sizes: boolean): LoadResponse['leads'] {
@@ -130,7 +138,8 @@ function mergeReports(map: ShardMap, reports: readonly LoadResponse[], silentNod
     .filter(isFormed)
     .map(({ id }) => id)
     .filter((id) => !leaders.has(id));
-  return { reads, writes, bytes, keys: mergeKeys(reports), silentNodes, silentShards };
+  const waits = mergeKeys(reports.flatMap((report) => report.waits ?? []));
+  return { reads, writes, bytes, keys: mergeKeys(reports), waits, silentNodes, silentShards };
 }
 
 /** If two nodes claim to lead a shard, the higher term wins. */
@@ -144,7 +153,7 @@ function leadersOf(reports: readonly LoadResponse[]): ReadonlyMap<GroupId, LoadR
 }
 
 /** A key missing from a node's report may have up to that node's `floor` there, which adds to its error. */
-function mergeKeys(reports: readonly LoadResponse[]): KeyLoad[] {
+function mergeKeys(reports: readonly Pick<LoadResponse, 'keys' | 'floor'>[]): KeyLoad[] {
   const sums = new Map<string, { rate: number; excess: number; variance: number }>();
   const floors = reports.reduce((sum, { floor }) => sum + floor, 0);
   for (const { keys, floor } of reports) {

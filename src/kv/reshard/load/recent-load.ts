@@ -5,10 +5,18 @@
 import type { Clock } from '../../../raft/index.js';
 import { SLOT_COUNT, type SlotRanges } from '../../../shardctrl/index.js';
 import { RATE_WINDOW_S } from '../../api/limits/cluster-limits.js';
-import { type HeavyKeys, type LoadRates, type SlotCounts, type SlotRate, slotRates, totalRate } from './load-rates.js';
+import {
+  type HeavyKeys,
+  type KeyMeasure,
+  type LoadRates,
+  type SlotCounts,
+  type SlotRate,
+  slotRates,
+  totalRate,
+} from './load-rates.js';
 import { SpaceSaving } from './space-saving.js';
 
-/** Per second. With 1 KiB keys the window's sketches take about 700 KiB. */
+/** Per second. With 1 KiB keys the window's sketches take about 700 KiB for each measure. */
 const SKETCH_CAPACITY = 64;
 /** Counts are kept in cells: the reads of all slots, then their writes. */
 const CELLS = 2 * SLOT_COUNT;
@@ -17,7 +25,7 @@ interface Second {
   readonly startMs: number;
   /** Null while there has been no request. */
   counts: Uint32Array | null;
-  readonly samples: SpaceSaving;
+  readonly sketches: Readonly<Record<KeyMeasure, SpaceSaving>>;
 }
 
 export class RecentLoad implements LoadRates {
@@ -56,7 +64,12 @@ export class RecentLoad implements LoadRates {
 
   /** @param key the key's bytes as Latin-1 */
   sampleKey(key: string): void {
-    this.#current.samples.add(key, this.#sampleInterval);
+    this.#current.sketches.requests.add(key, this.#sampleInterval);
+  }
+
+  /** @param key the key's bytes as Latin-1 */
+  countWait(key: string): void {
+    this.#current.sketches.waits.add(key, 1);
   }
 
   /** Call once a second. */
@@ -70,7 +83,8 @@ export class RecentLoad implements LoadRates {
   }
 
   #beginSecond(): Second {
-    const second = { startMs: this.#clock.monotonicMs(), counts: null, samples: new SpaceSaving(SKETCH_CAPACITY) };
+    const sketches = { requests: new SpaceSaving(SKETCH_CAPACITY), waits: new SpaceSaving(SKETCH_CAPACITY) };
+    const second = { startMs: this.#clock.monotonicMs(), counts: null, sketches };
     this.#seconds.push(second);
     return second;
   }
@@ -95,21 +109,22 @@ export class RecentLoad implements LoadRates {
   }
 
   /** A key missing from a second's sketch may have had up to that sketch's floor, which adds to its error. */
-  keys(): HeavyKeys {
+  keys(measure: KeyMeasure = 'requests'): HeavyKeys {
+    const sketches = this.#seconds.map((second) => second.sketches[measure]);
     const coveredS = this.#coveredS();
-    const floors = this.#seconds.reduce((sum, { samples }) => sum + samples.floor, 0);
+    const floors = sketches.reduce((sum, { floor }) => sum + floor, 0);
     const sums = new Map<string, { count: number; error: number }>();
-    for (const { samples } of this.#seconds) {
-      for (const { key, count, error } of samples.entries()) {
+    for (const sketch of sketches) {
+      for (const { key, count, error } of sketch.entries()) {
         const sum = sums.get(key) ?? { count: 0, error: floors };
-        sums.set(key, { count: sum.count + count, error: sum.error + error - samples.floor });
+        sums.set(key, { count: sum.count + count, error: sum.error + error - sketch.floor });
       }
     }
     const keys = [...sums].map(([key, { count, error }]) => ({
       key: Buffer.from(key, 'latin1'),
       rate: count / coveredS,
       excess: error / coveredS,
-      deviation: Math.sqrt((this.#sampleInterval - 1) * count) / coveredS,
+      deviation: measure === 'waits' ? 0 : Math.sqrt((this.#sampleInterval - 1) * count) / coveredS,
     }));
     return { keys, floor: floors / coveredS };
   }

@@ -56,6 +56,15 @@ describe('status --hot', () => {
     expect(out.split('\n')[0]).toContain(averaging);
   });
 
+  test('shows the keys that transactions wait for', async () => {
+    const stock = { key: 'stock', key_encoding: 'utf8', slot: 12, shard: 's2', waits_per_s: 41.2, error_per_s: 0 };
+    const { out } = await runAgainst(() => json(200, { ...HOT, contended_keys: [stock] }), ['status', '--hot']);
+    expect(out).toBe(`${HOT_TABLE}
+CONTENDED KEY  SLOT  SHARD  WAITS/S    ±
+stock            12  s2          41  0.0
+`);
+  });
+
   test('names unresponsive nodes and omits empty tables', async () => {
     const quiet = { ...HOT, slots: [], keys: [], silent_nodes: ['n3'], silent_shards: ['s2'] };
     const { out } = await runAgainst(() => json(200, quiet), ['status', '--hot']);

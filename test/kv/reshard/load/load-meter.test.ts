@@ -1,8 +1,10 @@
 /** Decaying slot rates and key sampling. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
+import { RESERVED_START } from '../../../../src/kv/api/data/reserved-keys.js';
 import { HALF_LIFE_S, LoadMeter } from '../../../../src/kv/reshard/load/load-meter.js';
 import type { KeyRate } from '../../../../src/kv/reshard/load/load-rates.js';
+import { lockKey } from '../../../../src/kv/storage/store/index.js';
 import { SimClock, SimScheduler } from '../../../support/clock.js';
 import { SimRandom } from '../../../support/random.js';
 
@@ -109,6 +111,21 @@ describe('recent rates', () => {
     await world.send(9, 100, 2);
     expect(world.meter.recent.sum([[9, 9]]).reads).toBeCloseTo(100);
   });
+});
+
+it('counts every wait for a lock, apart from the requests and except for reserved keys', async () => {
+  const { meter, scheduler } = new World();
+  // Long enough to include a reset of the weight.
+  for (let second = 0; second < HOUR_S + 30; second++) {
+    for (const key of [Buffer.from('stock'), RESERVED_START]) meter.countWait(lockKey(key));
+    await scheduler.runFor(1_000);
+  }
+  for (const rates of [meter, meter.recent]) {
+    expect(rates.keys('waits').keys).toEqual([
+      { key: Buffer.from('stock'), rate: expect.closeTo(1, 1), excess: 0, deviation: 0 },
+    ]);
+    expect(rates.keys('requests').keys).toEqual([]);
+  }
 });
 
 describe('hot keys', () => {

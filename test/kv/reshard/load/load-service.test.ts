@@ -71,6 +71,16 @@ describe('LoadService', () => {
     expect(queried).toEqual(['n2', 'n3']);
   });
 
+  it('sums the waits, and accepts the report of a 0.4.0 node, which has none', async () => {
+    const { load } = await gathered({
+      n2: { ...NOTHING, waits: { keys: [key('a', 3), key('b', 2)], floor: 0 } },
+      n3: { ...NOTHING, waits: { keys: [key('b', 2)], floor: 0 } },
+      n4: NOTHING,
+    });
+    expect(load.waits.map((one) => `${one.key} ${one.rate}`)).toEqual(['b 4', 'a 3']);
+    expect(load.silentNodes).toEqual([]);
+  });
+
   it('combines key errors, including the floors of nodes that omit a key', async () => {
     const { load } = await gathered({
       n2: { ...NOTHING, keys: [key('a', 10, 1, 3), key('b', 6)], floor: 0 },
