@@ -9,8 +9,8 @@ export interface TakenBackup {
   readonly to: number;
 }
 
-/** Transfers keep the sum of each bank's accounts at zero. */
-const BANK = /^(moving-)?bank[^/]*/;
+/** Transfers keep the sum of each bank's accounts at zero. A busy key and its receipts add up to zero too. */
+const BANK = /^(moving-)?(bank|busy-key)[^/]*/;
 
 export function bankViolation({ records }: TakenBackup): string | null {
   const totals = new Map<string, number>();
@@ -27,7 +27,7 @@ const isSame = (change: Change | undefined, record: KvRecord | undefined): boole
     ? record === undefined
     : record?.revision === change.revision && record.value.equals(change.value);
 
-/** Call it once all transactions have finished, because a backup may be ahead of a participant by one change. */
+/** Call it once all transactions have finished, because a backup may be ahead of a participant by one commit. */
 export function instantViolation({ records, from, to }: TakenBackup, { byKey }: CommittedChanges): string | null {
   let instants = Array.from({ length: to - from + 1 }, (_, i) => from + i);
   for (const key of new Set([...byKey.keys(), ...records.keys()])) {
@@ -35,8 +35,11 @@ export function instantViolation({ records, from, to }: TakenBackup, { byKey }: 
     const record = records.get(key);
     instants = instants.filter((instant) => {
       const last = changes.findLastIndex(({ sequence }) => sequence < instant);
-      const next = changes[last + 1];
-      return isSame(changes[last], record) || (next?.finishesTxn === true && isSame(next, record));
+      if (isSame(changes[last], record)) return true;
+      // A shared commit can write a key several times, and the backup must then have the last of these writes.
+      const finish = changes[last + 1]?.finish ?? null;
+      const ahead = finish === null ? undefined : changes.findLast((change) => change.finish === finish);
+      return ahead !== undefined && isSame(ahead, record);
     });
     if (instants.length === 0)
       return `${key} at revision ${record?.revision ?? 'none'} was not current with the other keys`;

@@ -21,8 +21,8 @@ export interface Change {
   readonly revision: number;
   /** Null for a removal. */
   readonly value: Buffer | null;
-  /** A participant made the change, so it was committed earlier, on another shard. */
-  readonly finishesTxn: boolean;
+  /** Identifies the `txn_finish` that made the change, if any. It was then committed earlier, on another shard. */
+  readonly finish: number | null;
 }
 
 export class CommittedChanges {
@@ -30,28 +30,28 @@ export class CommittedChanges {
   count = 0;
 
   /** Every replica reports each change. The first report of each is in the order of the key's changes. */
-  record(key: string, revision: number, value: Buffer | null, finishesTxn = false): void {
+  record(key: string, revision: number, value: Buffer | null, finish: number | null = null): void {
     const changes = this.byKey.get(key) ?? [];
     this.byKey.set(key, changes);
     const last = changes.at(-1);
     const isNew =
       value === null ? last?.revision === revision && last.value !== null : revision > (last?.revision ?? 0);
-    if (isNew) changes.push({ sequence: this.count++, revision, value, finishesTxn });
+    if (isNew) changes.push({ sequence: this.count++, revision, value, finish });
   }
 
   during(run: () => Promise<void>): Promise<void> {
     let migrating = false;
-    let finishing = false;
+    let finish: number | null = null;
     const machines = new WeakMap<object, KvStateMachine>();
     const isChange = (row: Uint8Array): boolean => row[0] === Table.Record && !migrating;
     const record = (row: Uint8Array, revision: number, value: Buffer | null): void =>
-      this.record(Buffer.from(row).toString('utf8', 1), revision, value, finishing);
+      this.record(Buffer.from(row).toString('utf8', 1), revision, value, finish);
     return withSpies(run, [
       beforeCall(KvStateMachine.prototype, 'open', function (_, rows) {
         machines.set(rows, this);
       }),
       beforeCall(KvStateMachine.prototype, 'apply', ({ data }) => {
-        finishing = data[TAG_AT] === txnFinish.tag;
+        finish = data[TAG_AT] === txnFinish.tag ? this.count : null;
         migrating = data[TAG_AT] === page.tag;
       }),
       beforeCall(AppliedState.prototype, 'put', (row, bytes) => {
