@@ -65,7 +65,11 @@ class Disaster {
     await cluster.settle(Promise.all(Array.from({ length: 40 }, () => ledger.transfer())));
     const lags = this.#lost.length > 1 && random.chance(0.5);
     const endLag = lags ? await this.#startLag() : null;
-    const clients = Promise.all([1, 2, 3].map(() => ledger.run(() => random.int(0, 40))));
+    const pauseMs = (): number => random.int(0, 40);
+    const clients = Promise.all([
+      ...[1, 2].map(() => ledger.run(() => ledger.transfer(), pauseMs)),
+      ledger.run(() => ledger.burst(random), pauseMs),
+    ]);
     const shards = random.pick([2, 4, 6]);
     await this.#reshard(this.#lost[0]!, shards);
     // Doubling consists of three splits, each applied by up to three replicas.

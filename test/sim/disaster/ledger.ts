@@ -1,11 +1,29 @@
-/** Transfers that each write a new debit key and a new credit key, and their checks after a recovery. */
+/**
+ * Transfers that each write a new debit key and a new credit key, and their checks after a recovery. The transfers of
+ * a burst also add to a shared key, each to its own decimal digit, so that its value shows which of them it has.
+ */
 import type { RecoveryView } from '../../../src/kv/api/index.js';
 import { type QuorateClient, QuorateError } from '../../../src/kv/client/index.js';
 import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.js';
 import { containsSlot, parseSlots, slotOfKey } from '../../../src/shardctrl/index.js';
+import type { SimRandom } from '../../support/random.js';
 import type { SimCluster } from '../../support/sim-cluster.js';
 
-type Transfer = readonly [debit: string, credit: string];
+/** An increment by a power of ten, or by its negative. */
+interface Write {
+  readonly key: string;
+  readonly by: number;
+}
+
+type Transfer = readonly Write[];
+
+/** With this many more keys, a transaction is wide and uses the three-commit protocol. */
+const WIDE_KEYS = 100;
+
+/** Returns how often the write is included in its key's value. */
+const timesApplied = ({ by }: Write, value: unknown): number => Math.floor(Number(String(value ?? 0)) / by) % 10;
+
+const describe = (writes: readonly Write[]): string => writes.map(({ key, by }) => `${key} by ${by}`).join(', ');
 
 const clientOf = (cluster: SimCluster): QuorateClient =>
   cluster.http.client({
@@ -26,8 +44,8 @@ export class Ledger {
   readonly client: QuorateClient;
   readonly #cluster: SimCluster;
   readonly #transfers: Transfer[] = [];
-  /** Keys that some survivor has served. */
-  readonly #applied = new Set<string>();
+  /** Writes that some survivor has served. */
+  readonly #applied = new Set<Write>();
   #running = true;
 
   constructor(cluster: SimCluster) {
@@ -35,15 +53,34 @@ export class Ledger {
     this.client = clientOf(cluster);
   }
 
-  async transfer(): Promise<void> {
-    const keys = [`debit-${this.#transfers.length}`, `credit-${this.#transfers.length}`] as const;
-    this.#transfers.push(keys);
-    await this.client.txn().incr(keys[0], -1).incr(keys[1], 1).commit();
+  transfer(): Promise<void> {
+    return this.#transfer('', [], false);
   }
 
-  async run(pauseMs: () => number): Promise<void> {
+  /** Runs concurrent transfers that share a key and a home, and therefore commits. */
+  async burst(random: SimRandom): Promise<void> {
+    const number = this.#transfers.length;
+    // `busy` sorts first and is the anchor. Otherwise the credit keys are, which have one hash tag.
+    const key = `${random.pick(['busy', 'total', 'total'])}-${number}`;
+    const transfers = Array.from({ length: random.int(3, 5) }, (_, digit) =>
+      this.#transfer(`{${number}}`, [{ key, by: 10 ** digit }], random.chance(0.1)),
+    );
+    for (const ended of await Promise.allSettled(transfers)) if (ended.status === 'rejected') throw ended.reason;
+  }
+
+  async #transfer(creditTag: string, shared: readonly Write[], isWide: boolean): Promise<void> {
+    const number = this.#transfers.length;
+    const writes = [{ key: `debit-${number}`, by: -1 }, { key: `credit-${number}${creditTag}`, by: 1 }, ...shared];
+    this.#transfers.push(writes);
+    const txn = this.client.txn();
+    for (const { key, by } of writes) txn.incr(key, by);
+    if (isWide) for (let i = 0; i < WIDE_KEYS; i++) txn.ifAbsent(`unused-{debit-${number}}-${i}`);
+    await txn.commit();
+  }
+
+  async run(step: () => Promise<void>, pauseMs: () => number): Promise<void> {
     while (this.#running) {
-      await this.transfer().catch((error: unknown) => check(error instanceof QuorateError, String(error)));
+      await step().catch((error: unknown) => check(error instanceof QuorateError, String(error)));
       await new Promise<void>((resolve) => this.#cluster.scheduler.after(pauseMs(), resolve));
     }
   }
@@ -55,27 +92,29 @@ export class Ledger {
   /** Records what the running nodes have applied, all of which must outlive the recovery. */
   noteApplied(): void {
     const machines = shardReplicas(this.#cluster).map(kvMachineOf);
-    for (const key of this.#transfers.flat()) {
-      if (machines.some((machine) => machine.lookup(Buffer.from(key)).kind === 'found')) this.#applied.add(key);
+    for (const write of this.#transfers.flat()) {
+      for (const found of machines.map((machine) => machine.lookup(Buffer.from(write.key))))
+        if (found.kind === 'found' && timesApplied(write, found.record.value) > 0) this.#applied.add(write);
     }
   }
 
-  /** Checks that nothing applied is lost, and that each transfer is whole, absent or reported with both keys. */
+  /** Checks that nothing applied is lost, and that each transfer is whole, absent or reported with all its keys. */
   async audit(reports: readonly RecoveryView[]): Promise<void> {
-    const present = new Set<string>();
-    for await (const { key } of this.client.list({ prefix: '' })) present.add(String(key));
+    const values = new Map<string, unknown>();
+    for await (const { key, value } of this.client.list({ prefix: '' })) values.set(String(key), value);
+    const times = (write: Write): number => timesApplied(write, values.get(write.key));
     const incomplete = reports.flatMap(({ slots }) => slots.filter(({ data }) => data !== 'complete'));
     const ranges = incomplete.map(({ slots }) => parseSlots(slots));
-    const isLost = (key: string): boolean =>
-      !present.has(key) &&
-      !ranges.some((parsed) => parsed.ok && containsSlot(parsed.slots, slotOfKey(Buffer.from(key))));
+    const isLost = (write: Write): boolean =>
+      times(write) === 0 &&
+      !ranges.some((parsed) => parsed.ok && containsSlot(parsed.slots, slotOfKey(Buffer.from(write.key))));
     const lost = [...this.#applied].filter(isLost);
-    check(lost.length === 0, `keys that a survivor had applied are lost: ${lost}`);
+    check(lost.length === 0, `writes that a survivor had applied are lost: ${describe(lost)}`);
     if (reports.some((report) => !report.transactions_complete)) return;
-    const halves = this.#transfers.filter((keys) => keys.some(isLost) && keys.some((key) => present.has(key)));
+    const halves = this.#transfers.filter((writes) => writes.some(isLost) && writes.some((write) => times(write) > 0));
     const reported = reports.flatMap(({ transactions }) => transactions);
     const named = new Set(reported.flatMap(({ keys }) => keys.map(({ key }) => key)));
-    const unnamed = halves.filter((keys) => !keys.every((key) => named.has(key)));
-    check(unnamed.length === 0, `half-applied transfers were not reported: ${unnamed.join('; ')}`);
+    const unnamed = halves.filter((writes) => !writes.every(({ key }) => named.has(key)));
+    check(unnamed.length === 0, `half-applied transfers were not reported: ${unnamed.map(describe).join('; ')}`);
   }
 }
