@@ -5,7 +5,9 @@
 
 import { setMaxListeners } from 'node:events';
 import { availableParallelism, loadavg } from 'node:os';
+import { slotOfKey } from '../../src/shardctrl/index.js';
 import { SimRandom } from '../support/random.js';
+import { busyKeyOf } from '../workloads/busy-key/workload.js';
 import { type ChaosOptions, commandOf } from './arguments.js';
 import { connect } from './connect.js';
 import { runFaults } from './drivers/fault-driver.js';
@@ -158,6 +160,7 @@ class ChaosRun {
       ...common,
       endpoints: this.#endpoints,
       monitor: this.#monitor,
+      busySlot: slotOfKey(Buffer.from(busyKeyOf(`${this.#prefix}busy-key/`))),
       restore: this.#ports.testbed === null,
       nodeLost: () => (this.#ports.testbed?.lost.size ?? 0) > 0,
     });

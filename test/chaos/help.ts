@@ -6,7 +6,7 @@ export const HELP = `npm run chaos -- [options]: inject faults into a real clust
 
   --time 1m              how long to inject faults (30s, 5m, 1h)
   --nemesis kill,...     which faults: a family, a variant like kill:all, all, or none (default all)
-  --workload all         which clients: register, append, counter, list, bank, txn, watch, locks, leases
+  --workload all         which clients: register, append, counter, list, bank, txn, busy-key, watch, locks, leases, redis
   --seed 7               seed for faults, targets, timing and client operations
   --nodes 3 --shards 2 --replicas 3
   --network auto         peer network: proxy, namespaces (Linux, root) or auto

@@ -69,13 +69,13 @@ describe('npm run chaos', () => {
       stdout: true,
       stderr: '',
     });
-    expect(stdout).toContain('safety checks: all 11 passed');
+    expect(stdout).toContain('safety checks: all 12 passed');
     expect(stdout).toMatch(/kill:one: kill -9 n\d/);
     expect(stdout).toMatch(/reshard:(split|merge|copy): (grow|shrink|move)/);
     expect(stdout).toContain('members:join: n4 joins');
     expect(readFileSync(join(out, 'timeline.html'), 'utf8')).toContain('OK: no violations');
     const names = ['append', 'counter', 'list', 'register'];
-    const multiKey = ['bank', 'txn', 'watch', 'locks', 'leases', 'redis'];
+    const multiKey = ['bank', 'txn', 'busy-key', 'watch', 'locks', 'leases', 'redis'];
     expect(readdirSync(out).sort()).toEqual(
       [
         'events.json',

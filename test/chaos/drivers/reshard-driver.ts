@@ -23,6 +23,8 @@ export interface ReshardDriverOptions {
   readonly journal: Journal;
   readonly random: SimRandom;
   readonly signal: AbortSignal;
+  /** The slot of the busy key. Half of the moves of a slot range include it. */
+  readonly busySlot: number;
   /** Restore the original shard count at the end. */
   readonly restore: boolean;
   /**
@@ -98,8 +100,8 @@ export class ReshardDriver {
     const now = this.#options.monitor.shards.map(({ id }) => id);
     if (now.length >= 2 && random.chance(0.3)) {
       const to = random.pick(now);
-      const first = random.int(0, SLOT_COUNT - MAX_MOVED_SLOTS);
-      const slots = `${first}-${first + random.int(1, MAX_MOVED_SLOTS - 1)}`;
+      const first = random.chance(0.5) ? this.#options.busySlot : random.int(0, SLOT_COUNT - MAX_MOVED_SLOTS);
+      const slots = `${first}-${Math.min(SLOT_COUNT - 1, first + random.int(1, MAX_MOVED_SLOTS - 1))}`;
       return this.#start(`move slots ${slots} to ${to}`, () => this.#client.move({ slots, to }));
     }
     const others = Array.from({ length: MAX_SHARDS }, (_, i) => i + 1).filter((count) => count !== now.length);

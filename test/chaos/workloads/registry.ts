@@ -1,6 +1,7 @@
 /** Registry of workloads. */
 
 import { bank } from '../../workloads/bank.js';
+import { busyKey } from '../../workloads/busy-key/workload.js';
 import { leases } from '../../workloads/leases.js';
 import { locks } from '../../workloads/locks.js';
 import { multiKey } from '../../workloads/multi-key.js';
@@ -20,6 +21,7 @@ export const WORKLOADS: readonly Workload[] = [
   LIST,
   clientWorkload('bank', 'transfers across shards; the total must stay constant', bank),
   clientWorkload('txn', 'multi-key transactions; the history must be strictly serializable', multiKey),
+  clientWorkload('busy-key', 'bursts of transactions on one counter; each applies once, in one order', busyKey),
   clientWorkload('watch', 'watched writes; the events must equal the committed writes', watch),
   clientWorkload('locks', 'contended locks; one holder at a time, in order of arrival, with rising tokens', locks),
   clientWorkload('leases', 'leases that expire or are revoked; their keys must vanish together and not early', leases),

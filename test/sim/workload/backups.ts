@@ -31,6 +31,20 @@ const isExpected = (error: unknown): boolean =>
     ? error.code === 'unavailable'
     : error instanceof BackupError && error.message.startsWith('giving up');
 
+/** The share of cuts during which the transfers are concurrent instead of consecutive. */
+export const TOGETHER_PROBABILITY = 0.3;
+
+/** Starts several transfers between two accounts at once, so that a cut can find a commit that writes a key repeatedly. */
+export async function transferTogether(
+  client: QuorateClient,
+  accounts: readonly string[],
+  random: SimRandom,
+): Promise<void> {
+  const [from, to] = random.shuffle(accounts) as [string, string];
+  const transfers = [1, 2, 4, 8].map((amount) => client.txn().incr(from, -amount).incr(to, amount).commit());
+  for (const ended of await Promise.allSettled(transfers)) if (ended.status === 'rejected') throw ended.reason;
+}
+
 export class Backups {
   readonly #options: BackupsOptions;
   readonly #taken: TakenBackup[] = [];
@@ -74,6 +88,8 @@ export class Backups {
   /** The other workloads hardly ever write during the few milliseconds of a cut. */
   async #transfer(client: QuorateClient): Promise<void> {
     try {
+      if (this.#options.random.chance(TOGETHER_PROBABILITY))
+        return await transferTogether(client, ACCOUNTS, this.#options.random);
       for (let i = 1; i <= TRANSFERS; i++) {
         const [from, to] = this.#options.random.shuffle(ACCOUNTS) as [string, string];
         await client.txn().incr(from, -i).incr(to, i).commit();

@@ -1,11 +1,12 @@
 /** Runs the transaction, lock and lease workloads from `test/workloads` on simulated time. */
 
 import type { QuorateClient } from '../../../src/kv/client/index.js';
-import type { SlotRanges } from '../../../src/shardctrl/index.js';
+import { type SlotRanges, slotOfKey } from '../../../src/shardctrl/index.js';
 import { keysIn } from '../../kv/storage/store/support/moves.js';
 import type { SimScheduler } from '../../support/clock.js';
 import type { SimRandom } from '../../support/random.js';
 import { bank } from '../../workloads/bank.js';
+import { busyKey } from '../../workloads/busy-key/workload.js';
 import { leases } from '../../workloads/leases.js';
 import { locks } from '../../workloads/locks.js';
 import { multiKey } from '../../workloads/multi-key.js';
@@ -14,9 +15,14 @@ import type { Trace } from '../common/trace.js';
 
 const WORKLOADS = { bank, 'multi-key': multiKey, locks, leases };
 /** Workloads whose steps make many requests have fewer than three clients. */
-const CLIENTS: Readonly<Record<string, number>> = { locks: 2, leases: 1 };
+const CLIENTS: Readonly<Record<string, number>> = { locks: 2, leases: 1, 'busy-key': 2 };
+const PERIODS_MS = [1_000, 3_000, 5_000];
+/** A step on the busy key is a burst of about eight requests. */
+const BUSY_PERIODS_MS = [7_000, 10_000, 15_000];
 /** Enough consecutive steps to last from the start of a small move until its cutover. */
 const BURST_STEPS = 6;
+/** One in this many bursts also has a busy key in the moving slots. */
+const BUSY_BURST_EVERY = 3;
 
 interface Options {
   readonly scheduler: SimScheduler;
@@ -32,7 +38,8 @@ export class ClientWorkloads {
   readonly #bursts: Promise<void>[] = [];
   #lastMs = 0;
 
-  constructor(options: Options) {
+  /** @param movingKey a key whose slot the nemesis often moves. The busy key gets the same slot. */
+  constructor(options: Options, movingKey: string) {
     this.#options = options;
     // Varies the slots, and with them the shards, from seed to seed.
     const salt = options.random.fork('client workload keys').int(0, 999);
@@ -40,6 +47,14 @@ export class ClientWorkloads {
       name,
       create(this.#environment(name, `${name}${salt}/`)),
     ]);
+    const slot = slotOfKey(Buffer.from(movingKey));
+    this.#addBusyKey('busy-key', [[slot, slot]]);
+  }
+
+  #addBusyKey(name: string, slots: SlotRanges): ClientWorkload {
+    const workload = busyKey(this.#environment(name, keysIn(slots, 1, `${name}/`)[0]!));
+    this.#workloads.push([name, workload]);
+    return workload;
   }
 
   #environment(name: string, prefix: string): Environment {
@@ -58,7 +73,9 @@ export class ClientWorkloads {
   /** Resolves once `running` returns false and the last step has ended. */
   async run(createClient: (name: string) => QuorateClient, running: () => boolean): Promise<void> {
     const loops = this.#workloads.flatMap(([name, workload]) => {
-      const periodMs = this.#options.random.fork(`${name} period`).pick([1_000, 3_000, 5_000]);
+      const periodMs = this.#options.random
+        .fork(`${name} period`)
+        .pick(name === 'busy-key' ? BUSY_PERIODS_MS : PERIODS_MS);
       return Array.from({ length: CLIENTS[name] ?? 3 }, async (_, i) => {
         const client = createClient(`${name}-${i}`);
         const random = this.#options.random.fork(`${name} steps ${i}`);
@@ -92,8 +109,12 @@ export class ClientWorkloads {
     // Unlike a random step, this is certain to lock a key in the slots.
     const locking = client.txn().delete(`${env.prefix}unused`);
     for (const key of keysOf(env, 6)) locking.get(key);
+    const busy =
+      number % BUSY_BURST_EVERY === 1 &&
+      this.#addBusyKey(`moving-busy-key-${number}`, slots).step(client, random.fork('busy key'));
     await call(env, 'lock all keys', () => locking.commit());
     for (let step = 0; step < BURST_STEPS && running(); step++) await workload.step(client, random);
+    await busy;
   }
 
   async finish(client: QuorateClient): Promise<void> {

@@ -8,7 +8,7 @@ import { NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
 import { MemoryTarget } from '../../kv/tools/backup/memory-target.js';
 import { recordsOf, startFollowing } from '../../support/sim-follow.js';
 import { bankViolation, instantViolation } from '../invariants/backup/consistent-cut.js';
-import type { BackupsOptions } from './backups.js';
+import { type BackupsOptions, TOGETHER_PROBABILITY, transferTogether } from './backups.js';
 
 /** Seeds from this one on have a continuous backup. Lower ones keep the schedules on which recorded seeds rely. */
 export const FIRST_POINTS_SEED = 1_000;
@@ -100,6 +100,7 @@ export class FollowedBackup {
 
   async #write(client: QuorateClient): Promise<void> {
     const { random } = this.#options;
+    if (random.chance(TOGETHER_PROBABILITY)) return transferTogether(client, ACCOUNTS, random);
     for (let i = 1; i <= 2; i++) {
       const [from, to] = random.shuffle(ACCOUNTS) as [string, string];
       const [large, brief, deleted] = random.shuffle(KEYS) as [string, string, string];

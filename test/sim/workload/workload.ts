@@ -189,7 +189,7 @@ export class Workload {
   }
 
   async #runClientWorkloads(): Promise<void> {
-    const workloads = new ClientWorkloads(this.#options);
+    const workloads = new ClientWorkloads(this.#options, this.contended[0]!);
     this.#clientWorkloads = workloads;
     this.#open++;
     await workloads.run(

@@ -1,0 +1,142 @@
+/** Bursts of transactions across shards that all name one counter, so that they share commits and contend for its lock. */
+import type { GetResult, IncrResult, ListedKey, QuorateClient } from '../../../src/kv/client/index.js';
+import type { SimRandom } from '../../support/random.js';
+import { type ClientWorkload, call, type Environment } from '../workload.js';
+import {
+  type Branch,
+  type Comparison,
+  checkBusyKey,
+  type FinalState,
+  MISSING,
+  type Request,
+  type Result,
+  type State,
+} from './history.js';
+
+type Transaction = ReturnType<QuorateClient['txn']>;
+
+/** With this many more keys, a transaction is wide and uses the three-commit protocol. */
+const WIDE_KEYS = 100;
+/** Not an integer, so an increment fails. A backup's check of the total still counts it as 0. */
+const TEXT = '0.0';
+/** Short enough to end while a request waits for a lock or a commit. */
+const SHORT_TIMEOUTS_MS = [10, 40, 150, 600];
+/** Every burst leaves receipts, so a pause after it limits the data of a long run. */
+const PAUSE_MS = 300;
+
+/** The counter. Its slot is that of the prefix. */
+export const busyKeyOf = (prefix: string): string => `${prefix}counter{${prefix}}`;
+
+const stateOf = (found: GetResult | IncrResult | ListedKey | null | undefined): State =>
+  found ? { value: Number(String(found.value)), revision: Number(found.revision) } : MISSING;
+
+export function busyKey(env: Environment): ClientWorkload {
+  const counter = busyKeyOf(env.prefix);
+  const text = `${env.prefix}text`;
+  const failingEnv = { ...env, rejections: new Set([...env.rejections, 'not_a_number']) };
+  const requests: Request[] = [];
+  const clients = new Set<QuorateClient>();
+  /** The states of the counter that responses have shown, in ascending order. */
+  const seen = [MISSING];
+  let hasText = false;
+
+  function drawComparison(random: SimRandom): Comparison {
+    if (random.chance(0.2)) return { exists: random.chance(0.6) };
+    // A value that is ahead holds only after other transactions of the burst, which may be in the same commit.
+    if (random.chance(0.5)) return { value: seen.at(-1)!.value + random.int(0, 2) };
+    return { revision: (random.chance(0.5) ? seen.at(-1)! : random.pick(seen.slice(-5))).revision };
+  }
+
+  function drawBranches(random: SimRandom): Pick<Request, 'comparison' | 'success' | 'failure'> {
+    if (random.chance(0.45))
+      return { comparison: null, success: hasText && random.chance(0.2) ? 'fail' : 'increment', failure: 'empty' };
+    const [success, other] = random.chance(0.7) ? (['increment', 'note'] as const) : (['note', 'increment'] as const);
+    return { comparison: drawComparison(random), success, failure: random.pick(['empty', 'read', 'read', other]) };
+  }
+
+  function addComparison(txn: Transaction, comparison: Comparison): Transaction {
+    if ('exists' in comparison) return comparison.exists ? txn.ifExists(counter) : txn.ifAbsent(counter);
+    if ('value' in comparison) return txn.ifValue(counter, `${comparison.value}`);
+    return txn.ifRevision(counter, `${comparison.revision}`);
+  }
+
+  function addBranch(txn: Transaction, branch: Branch, receipt: string): Transaction {
+    if (branch === 'increment' || branch === 'fail') txn.incr(counter).incr(receipt, -1);
+    if (branch === 'fail') txn.incr(text);
+    if (branch === 'note') txn.incr(receipt, 0);
+    if (branch === 'read') txn.get(counter);
+    return txn;
+  }
+
+  /** @param unused keys that never exist, which the transaction compares only to involve their shards */
+  function build(client: QuorateClient, request: Request, unused: readonly string[]): Transaction {
+    const txn = addBranch(client.txn(), request.success, request.name);
+    txn.else((otherwise) => addBranch(otherwise, request.failure, request.name));
+    for (const key of unused) txn.ifAbsent(key);
+    return request.comparison === null ? txn : addComparison(txn, request.comparison);
+  }
+
+  function resultOf(request: Request, { succeeded, results }: Awaited<ReturnType<Transaction['commit']>>): Result {
+    const branch = succeeded ? request.success : request.failure;
+    const [first, second] = (results as (GetResult | IncrResult | null)[]).map(stateOf) as [State, State];
+    if (branch === 'empty') return { succeeded };
+    if (branch === 'note') return { succeeded, receipt: first };
+    if (first.value > seen.at(-1)!.value) seen.push(first);
+    return branch === 'read' ? { succeeded, counter: first } : { succeeded, counter: first, receipt: second };
+  }
+
+  /** Sends a new request, and sometimes repeats it through any client, during the first call or after it. */
+  async function submit(client: QuorateClient, random: SimRandom, stem: string): Promise<void> {
+    const request: Request = { name: `${stem}${requests.length}`, ...drawBranches(random), calls: [] };
+    const { name, comparison, success, failure, calls } = request;
+    const description = `${name}: ${comparison ? `if ${JSON.stringify(comparison)} ${success} else ${failure}` : success}`;
+    const idempotencyKey = random.chance(0.85) && `request-${requests.length}`;
+    requests.push(request);
+    const length = random.chance(0.04) ? WIDE_KEYS : random.pick([0, 0, 0, 2]);
+    const unused = Array.from({ length }, (_, i) => `${env.prefix}unused${i}`);
+    const send = async (sender: QuorateClient): Promise<void> => {
+      const options = { idempotencyKey, ...(random.chance(0.15) && { timeoutMs: random.pick(SHORT_TIMEOUTS_MS) }) };
+      const run = async () => resultOf(request, await build(sender, request, unused).commit(options));
+      calls.push(await call(success === 'fail' ? failingEnv : env, description, run));
+    };
+    if (idempotencyKey === false) return send(client);
+    const repeat = () => send(random.pick([client, ...clients]));
+    await Promise.all([send(client), random.chance(0.25) && env.sleep(random.pick([0, 0, 5, 30])).then(repeat)]);
+    if (random.chance(calls.some(({ outcome }) => outcome === 'unknown') ? 0.5 : 0.1)) await repeat();
+  }
+
+  /** Reads again if a request that got no response takes effect between the pages of the list. */
+  async function readFinalState(client: QuorateClient): Promise<FinalState> {
+    for (;;) {
+      const before = stateOf(await client.get(counter));
+      const receipts = new Map<string, State & { version: number }>();
+      for await (const item of client.list({ prefix: env.prefix }))
+        receipts.set(String(item.key), { ...stateOf(item), version: item.version });
+      for (const key of [counter, text]) receipts.delete(key);
+      if (stateOf(await client.get(counter)).revision === before.revision) return { counter: before, receipts };
+    }
+  }
+
+  return {
+    needsFinish: true,
+    async step(client, random) {
+      clients.add(client);
+      if (!hasText && (await call(env, `put ${text}`, () => client.put(text, TEXT))).result) hasText = true;
+      // The smallest key determines the home, and only transactions with one home share a commit. Receipts in `a` sort
+      // before the counter, and a hash tag gives them one home. With receipts in `z`, the counter is the anchor.
+      const tag = `{${random.int(0, 99)}}`;
+      const stem = `${env.prefix}${random.pick([`a${tag}`, `a${tag}`, 'a', 'z'])}/`;
+      const burst = Array.from({ length: random.int(3, 6) }, async () => {
+        await submit(client, random, stem);
+        // The client is answered before the counter's shard has written, so this request finds the lock still held.
+        if (random.chance(0.3)) await submit(client, random, `${env.prefix}a/`);
+      });
+      await Promise.all(burst);
+      await env.sleep(PAUSE_MS);
+    },
+    async finish(client) {
+      const anomaly = checkBusyKey(requests, await readFinalState(client));
+      if (anomaly !== null) env.fail(anomaly);
+    },
+  };
+}
