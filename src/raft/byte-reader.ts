@@ -86,6 +86,11 @@ export class ByteReader {
     return this.raw(this.u16(field), field);
   }
 
+  /** Like `bytes16`, but returns one character for each byte. */
+  latin1(field: string): string {
+    return this.#buffer.toString('latin1', this.skip(this.u16(field), field), this.offset);
+  }
+
   bytes32(field: string): Buffer {
     return this.raw(this.u32(field), field);
   }

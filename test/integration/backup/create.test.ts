@@ -8,7 +8,7 @@ import { SlotState } from '../../../src/shardctrl/index.js';
 import { spyOn } from '../../sim/common/spy.js';
 import { type CollectedBackup, type CollectOptions, collectBackup } from '../../support/collect-backup.js';
 import { errorOf, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { expectNoLeftovers, keyOn, run, send, startMove, transfer } from '../txn/helpers.js';
+import { expectNoLeftovers, keyOn, run, send, startMove, together, transfer, useSoloCommits } from '../txn/helpers.js';
 import { Gate, gateCommand, gatePause, gateRequests } from './gates.js';
 
 const TIMEOUT_MS = 8_000;
@@ -159,8 +159,40 @@ describe('transactions', () => {
     expect([...early.records.keys()].sort()).toEqual([x, y, created, touched]);
   });
 
+  it('computes the writes of a shared commit in order', async () => {
+    const { cluster, x, y, start } = await setUp();
+    const gate = gateCommand('txn_finish');
+    const writes = [
+      { op: 'incr' },
+      { op: 'delete' },
+      { op: 'put', value: 'text' },
+      { op: 'incr' },
+      { op: 'put', value: '7', ttl: '1h' },
+      { op: 'incr' },
+    ];
+    const replies = await together(
+      cluster,
+      writes.map((write) => [
+        {
+          success: [
+            { op: 'incr', key: x },
+            { ...write, key: y },
+          ],
+        },
+      ]),
+    );
+    expect(replies.map(({ status }) => status)).toEqual([200, 200, 200, 409, 200, 200]);
+    const early = await cluster.settle(start());
+    expect(cluster.shard(2).txns.locks.size).toBe(1);
+    gate.open();
+    await expectNoLeftovers(cluster);
+    expect([x, y].map((key) => String(early.records.get(key)?.value))).toEqual(['5', '8']);
+    expect(early.records).toEqual((await cluster.settle(start())).records);
+  });
+
   it('leaves out an undecided transaction', async () => {
     const { cluster, x, y, start, values, reach } = await setUp();
+    useSoloCommits();
     const gate = gateCommand('txn_prepare');
     void send(cluster, transfer(x, y));
     await reach(gate);

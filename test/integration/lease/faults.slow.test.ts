@@ -7,7 +7,7 @@ import { backupOf, Destination } from '../../sim/restore/destination.js';
 import { collectBackup } from '../../support/collect-backup.js';
 import { dropMessages } from '../../support/transport/raft-frames.js';
 import { reshard } from '../scenarios/helpers.js';
-import { afterFirst, keyOn } from '../txn/helpers.js';
+import { afterFirst, keyOn, SOLO_STEPS, useSoloCommits } from '../txn/helpers.js';
 import { LeaseCluster } from './lease-cluster.js';
 
 /** Returns a lease of s1 with a key on each shard. */
@@ -103,12 +103,13 @@ it('deletes none of its keys while the shard of one is down, and delays no other
   await cluster.untilStored(0);
 });
 
-it.each(['txn', 'txn_begin', 'txn_prepare', 'txn_decide'] as const)(
+it.each(['txn', 'txn_lock', 'txn_commit', ...SOLO_STEPS] as const)(
   'deletes its keys although its leader dies after %s',
   async (step) => {
     const cluster = await LeaseCluster.start();
     await leaseWithKeys(cluster, '1s');
     await cluster.sim.scheduler.runFor(100);
+    if (SOLO_STEPS.includes(step)) useSoloCommits();
     afterFirst(cluster.sim, step, () => cluster.sim.kill(cluster.sim.leaderOf(1)!));
     await cluster.untilStored(0);
     expect(cluster.sim.nodes).toHaveLength(2);

@@ -5,7 +5,7 @@ import { ReplicaCorruptError } from '../../../src/raft/index.js';
 import { isRecovering, rebuildsOf } from '../../../src/shardctrl/index.js';
 import { errorOf, get, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
 import { causesOf, expectRestored, mapOf } from '../replacement/helpers.js';
-import { keyOn, onApply, run, send, startMove, transfer } from '../txn/helpers.js';
+import { keyOn, onApply, run, send, startMove, together, transfer, useSoloCommits } from '../txn/helpers.js';
 import { keyOf, populatedCluster, slotOf } from '../verify/verify-helpers.js';
 
 const LOST = ['n2', 'n3'];
@@ -161,7 +161,7 @@ describe('recover', () => {
 
   it.each([
     { lagging: 2, outcome: 'committed', at: 'txn_finish', values: ['-1', null] },
-    { lagging: 1, outcome: 'aborted', at: 'txn_decide', values: [null, null] },
+    { lagging: 1, outcome: 'aborted', at: 'txn_commit', values: [null, null] },
   ])(
     'reports a transaction that s$lagging has missed as $outcome',
     { tags: 'slow' },
@@ -194,7 +194,8 @@ describe('recover', () => {
     expect(await recover(cluster)).toMatchObject({ transactions, transactions_complete: true });
   });
 
-  it.each([1, 2])('completes a finished transaction that s%i has only prepared', { tags: 'slow' }, async (lagging) => {
+  it.each([1, 2])('completes a solo commit that s%i has only prepared', { tags: 'slow' }, async (lagging) => {
+    useSoloCommits();
     const cluster = await populatedCluster();
     const keys = [keyOn(cluster, 1, 'a'), keyOn(cluster, 2, 'b')] as const;
     const replica = cluster.replica('n1', lagging);
@@ -210,6 +211,44 @@ describe('recover', () => {
       lagging === 1 ? [expect.stringContaining('is whole')] : [],
     );
     expect([await cluster.value('n1', keys[0]), await cluster.value('n1', keys[1])]).toEqual(['-1', '1']);
+  });
+
+  it.each([1, 2])('completes a shared commit of which s%i has one entry', { tags: 'slow' }, async (lagging) => {
+    const cluster = await populatedCluster();
+    const [a, b] = [keyOn(cluster, 1, 'a'), keyOn(cluster, 2, 'b')];
+    const replica = cluster.replica('n1', lagging);
+    if (replica.isLeader) replica.transferLeader('n2');
+    await cluster.scheduler.runFor(300);
+    const [step, { lastIndex }] = [replica.step.bind(replica), replica];
+    replica.step = (from, message) => void (replica.lastIndex === lastIndex && step(from, message));
+    const reset = { compare: [{ key: a, value: '-1' }], success: [{ op: 'put', key: b, value: '10' }] };
+    await together(
+      cluster,
+      [transfer(a, b), reset, transfer(a, b), reset].map((body) => [
+        { ...body, failure: [{ op: 'incr', key: b, by: 100 }] },
+        { node: 'n2' },
+      ]),
+    );
+    await cluster.scheduler.runFor(500);
+    expect([replica.lastIndex, cluster.shard(1).txns.bytes]).toEqual([lastIndex + 1, 0]);
+    for (const id of LOST) cluster.kill(id);
+    await cluster.scheduler.runFor(5_000);
+    expect(unwrap(await request(cluster, { lost: LOST })).transactions).toEqual([]);
+    expect((await recover(cluster)).transactions).toEqual([]);
+    expect([await cluster.value('n1', a), await cluster.value('n1', b)]).toEqual(['-2', '111']);
+  });
+
+  it('names only those members of a shared commit that have lost a write', { tags: 'slow' }, async () => {
+    const cluster = await SimCluster.healthy({ nodes: 3, shards: 3 });
+    const pairs = [2, 3, 2].map((shard, i) => [keyOn(cluster, 1, `a${i}`), keyOn(cluster, shard, 'b')] as const);
+    await cutOff(cluster, 2);
+    await together(
+      cluster,
+      pairs.map((pair) => [transfer(...pair), { node: 'n2' }]),
+    );
+    await cluster.scheduler.runFor(500);
+    const { transactions } = await recover(cluster);
+    expect(transactions.map(({ keys }) => keys.map(({ key }) => key))).toEqual([pairs[0], pairs[2]]);
   });
 
   it('keeps the evidence on an intact shard beyond the retention of its history', { tags: 'slow' }, async () => {

@@ -149,9 +149,17 @@ describe.each(['kill', 'isolate'] as const)('after the fault "%s" on two members
     await promptly(() => call(cluster, outsider, `POST /v1/leases?near=${lost}`, { ttl: '60s' }));
   });
 
+  it('locks no key elsewhere for a leader that has yet to notice the loss', async () => {
+    const { cluster, survivor, lost, last, lose } = await start(fault);
+    expect(cluster.leaderOf(LOST)).toBe(survivor);
+    lose();
+    await cluster.settle(send(cluster, transfer(lost, last), { node: survivor }));
+    expect(await cluster.value(survivor, last)).toBe('0');
+  });
+
   it('fails a key that the shard has locked elsewhere at once, and no other key of the pipeline', async () => {
     const { cluster, nodes, survivor, first, lost, last, pipeline, pass, lose, restore, promptly } = await start(fault);
-    afterFirst(cluster, 'txn_prepare', lose);
+    afterFirst(cluster, 'txn_lock', lose);
     await cluster.settle(send(cluster, transfer(lost, last), { node: survivor }));
     await pass(12_000);
     for (const node of nodes) {

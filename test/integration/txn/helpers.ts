@@ -1,6 +1,7 @@
 /** Sends transactions to a simulated cluster over HTTP, and observes the entries that they produce. */
 import { expect, onTestFinished } from 'vitest';
 import type { Op, OpResult } from '../../../src/kv/api/index.js';
+import { Coordinator } from '../../../src/kv/data/txn/coordinator.js';
 import { decodeCommand, type KvCommand, type KvResult, KvStateMachine } from '../../../src/kv/storage/store/index.js';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
 import { keysIn } from '../../kv/storage/store/support/moves.js';
@@ -38,6 +39,34 @@ export async function send(
 export const run = (cluster: SimCluster, body: object, options?: Options): Promise<Reply> =>
   cluster.settle(send(cluster, body, options));
 
+/** Lets the transactions reach their homes at one instant and in this order. `endedMs` counts from that instant. */
+export async function together(
+  cluster: SimCluster,
+  requests: readonly (readonly [body: object, options?: Options])[],
+): Promise<(Reply & { readonly endedMs: number })[]> {
+  const held: (() => void)[] = [];
+  const restore = spyOn(
+    Coordinator.prototype,
+    'execute',
+    (execute) =>
+      function (this: Coordinator, home, txn, waiter) {
+        held.push(() => execute.call(this, home, { ...txn, startedMs: 1 }, waiter));
+      },
+  );
+  onTestFinished(restore);
+  const replies = [];
+  for (const [body, options] of requests) {
+    const count = replies.push(
+      send(cluster, body, options).then((reply) => ({ ...reply, endedMs: cluster.scheduler.nowMs })),
+    );
+    await cluster.until(() => held.length === count, 'the transaction to arrive');
+  }
+  restore();
+  const startMs = cluster.scheduler.nowMs;
+  for (const execute of held) execute();
+  return (await cluster.settle(Promise.all(replies))).map((reply) => ({ ...reply, endedMs: reply.endedMs - startMs }));
+}
+
 /** Returns a key of the shard. Among several, the one with the smallest prefix is the anchor. */
 export const keyOn = (cluster: SimCluster, shard: number, prefix: string): string =>
   keysIn(cluster.nodes[0]!.maps.shard(shard)!.slots, 1, prefix)[0]!;
@@ -73,6 +102,22 @@ export function onApply(listener: (command: KvCommand, result: KvResult) => void
   );
   onTestFinished(restore);
 }
+
+/** Treats every transaction as wide until the test ends, so that it gets a solo commit. */
+export function useSoloCommits(): void {
+  const restore = spyOn(
+    Coordinator.prototype,
+    'execute',
+    (execute) =>
+      function (this: Coordinator, home, txn, waiter) {
+        execute.call(this, home, { ...txn, limitsStoredBytes: true }, waiter);
+      },
+  );
+  onTestFinished(restore);
+}
+
+/** The commands that only a solo commit has. */
+export const SOLO_STEPS: readonly KvCommand['kind'][] = ['txn_begin', 'txn_prepare', 'txn_decide'];
 
 /** Runs `fault` once, right after the first replica has applied a command of this kind. */
 export function afterFirst(cluster: SimCluster, kind: KvCommand['kind'], fault: () => void): void {

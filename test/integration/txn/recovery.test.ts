@@ -3,7 +3,18 @@ import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { RemoteShards } from '../../../src/kv/data/txn/txn-rpc.js';
 import { errorOf, get, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
 import { differences, verify } from '../verify/verify-helpers.js';
-import { afterFirst, expectNoLeftovers, keyOn, onApply, run, send, startMove, transfer } from './helpers.js';
+import {
+  afterFirst,
+  expectNoLeftovers,
+  keyOn,
+  onApply,
+  run,
+  SOLO_STEPS,
+  send,
+  startMove,
+  transfer,
+  useSoloCommits,
+} from './helpers.js';
 
 const HOME = 1;
 const OTHER = 2;
@@ -44,11 +55,12 @@ const values = async () => [await cluster.value(node, a), await cluster.value(no
 const httpGet = (path: string, headers = {}) =>
   cluster.http.send({ method: 'GET', url: `http://${node}:80${path}`, headers, timeoutMs: 9_000 });
 
-const STEPS = ['txn_begin', 'txn_prepare', 'txn_decide', 'txn_finish'] as const;
+const STEPS = [...SOLO_STEPS, 'txn_lock', 'txn_commit', 'txn_finish'] as const;
 
 it.each(STEPS.flatMap((step) => [HOME, OTHER].map((shard) => [shard, step] as const)))(
   'applies once if the leader of s%i dies after %s',
   async (shard, step) => {
+    if (SOLO_STEPS.includes(step)) useSoloCommits();
     afterFirst(cluster, step, () => cluster.kill(cluster.leaderOf(shard)!));
     const { results } = await run(cluster, transfer(a, b), { node, idempotencyKey: 't' });
     expect(results).toMatchObject([{ value: '-1' }, { value: '1' }]);
@@ -65,20 +77,26 @@ it('applies concurrent duplicates once', { tags: 'slow' }, async () => {
   expect(await values()).toEqual(['-1', '1']);
 });
 
-it('responds 504 if the outcome of the decision is unknown, and does not abort the participant', async () => {
-  const leader = cluster.leaderOf(HOME)!;
-  const replica = cluster.replica(leader, HOME);
-  const propose = replica.propose.bind(replica);
-  vi.spyOn(replica, 'propose').mockImplementation((data, waiter) =>
-    propose(data, {
-      ...waiter,
-      applied: (result, index) =>
-        (result as { kind: string }).kind === 'resolved' ? waiter.unknown() : waiter.applied(result, index),
-    }),
-  );
-  expect((await run(cluster, transfer(a, b), { node })).status).toBe(504);
-  expect(await values()).toEqual(['-1', '1']);
-});
+it.each(['shared', 'solo'])(
+  'responds 504 if the outcome of a %s commit is unknown, and does not abort the participant',
+  async (kind) => {
+    if (kind === 'solo') useSoloCommits();
+    const leader = cluster.leaderOf(HOME)!;
+    const replica = cluster.replica(leader, HOME);
+    const propose = replica.propose.bind(replica);
+    vi.spyOn(replica, 'propose').mockImplementation((data, waiter) =>
+      propose(data, {
+        ...waiter,
+        applied: (result, index) =>
+          ['resolved', 'decided'].includes((result as { kind: string }).kind)
+            ? waiter.unknown()
+            : waiter.applied(result, index),
+      }),
+    );
+    expect((await run(cluster, transfer(a, b), { node })).status).toBe(504);
+    expect(await values()).toEqual(['-1', '1']);
+  },
+);
 
 it('responds 503 and leaves other keys usable while a participant is down', { tags: 'slow' }, async () => {
   cluster = await SimCluster.healthy({ nodes: 6, shards: 2 });
@@ -110,11 +128,11 @@ it.each(['absent', 'due'])('makes requests wait for a participant whose key is %
   expect(await cluster.value(node, b)).toBe('new');
 });
 
-it.each(['txn_prepare', 'txn_finish'])(
+it.each(['txn_lock', 'txn_finish'])(
   'shows a session its own write on a follower that lacks %s',
   { tags: 'slow' },
   async (step) => {
-    if (step === 'txn_prepare') vi.spyOn(cluster.replica(node, OTHER), 'step').mockImplementation(() => {});
+    if (step === 'txn_lock') vi.spyOn(cluster.replica(node, OTHER), 'step').mockImplementation(() => {});
     drop('txn_finish');
     const body = Buffer.from(JSON.stringify(transfer(a, b)));
     const { headers } = await cluster.settle(

@@ -29,7 +29,7 @@ const SHAPES = [
   [4, 3],
 ] as const;
 const EXPECTED_ERRORS = /wrong_incarnation|ended by the recovery/;
-const TRIGGERS = ['begin_export', 'page', 'freeze', 'install', 'release', 'txn_prepare', 'txn_decide', 'txn_finish'];
+const TRIGGERS = ['begin_export', 'page', 'freeze', 'install', 'release', 'txn_lock', 'txn_commit', 'txn_finish'];
 const SPLIT_TRIGGERS = ['split', 'split', 'fence', 'release'];
 
 const mapOf = ({ nodes }: SimCluster) => nodes.sort((a, b) => b.maps.epoch - a.maps.epoch)[0]!.maps.map!;

@@ -53,8 +53,8 @@ export class ByteWriter {
     return this;
   }
 
-  /** Writes a short ASCII string, for which a loop is faster than a native call. */
-  ascii(text: string): this {
+  /** Writes a short string of one-byte characters, for which a loop is faster than a native call. */
+  latin1(text: string): this {
     const at = this.#reserve(text.length);
     const buffer = this.#buffer;
     for (let i = 0; i < text.length; i++) buffer[at + i] = text.charCodeAt(i);

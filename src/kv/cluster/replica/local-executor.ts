@@ -29,6 +29,7 @@ import type { ProposalClock } from '../map/proposal-clock.js';
 import { withCommitSpan } from './commit-span.js';
 import type { Components } from './components.js';
 import { type AdmittedWrite, proposeJoined, type StepProposer, type WriteRejection } from './joined-writes.js';
+import { waitBudgetMs } from './lock-queue.js';
 import { awaitUnlock } from './locked-reads.js';
 import { hasReached } from './session-position.js';
 import { kvMachineOf, readStateSync } from './state-access.js';
@@ -103,7 +104,7 @@ export class LocalExecutor {
     this.#options = options;
     this.#proposer = {
       clock: options.clock,
-      recheck: (replica, command, deadlineMs) => this.#check(replica, command, deadlineMs),
+      recheck: (replica, command, deadlineMs) => this.check(replica, command, deadlineMs),
       append: (replica, entry, waiter) => this.#append(replica, entry, waiter),
     };
   }
@@ -145,7 +146,9 @@ export class LocalExecutor {
     if (key === null || !queue.isLocked(key.name)) return this.propose(replica, command, buffer, waiter, slot);
     // A single write takes no lock and so delays nobody. It goes ahead of all transactions.
     const proceed = (): void => this.propose(replica, command, buffer, waiter);
-    queue.enter({ keys: [key], startedMs: 0, takesLocks: false, proceed, giveUp: () => waiter.applied(LOCKED) }, true);
+    const giveUp = (): void => waiter.applied(LOCKED);
+    const maxWaitMs = waitBudgetMs(this.#options.clock, waiter.deadlineMs);
+    queue.enter({ keys: [key], startedMs: 0, takesLocks: false, maxWaitMs, proceed, giveUp }, true);
   }
 
   #transact(replica: Replica, bytes: Buffer, waiter: KeyWriteWaiter): void {
@@ -162,7 +165,7 @@ export class LocalExecutor {
    */
   propose(replica: Replica, command: Buffer, buffer: 'owned' | 'shared', waiter: KeyWriteWaiter, slot?: number): void {
     const { deadlineMs } = waiter;
-    const rejection = this.#check(replica, command, deadlineMs);
+    const rejection = this.check(replica, command, deadlineMs);
     if (rejection !== null) return waiter.rejected(rejection);
     const traced = waiter.span === undefined ? waiter : withCommitSpan(waiter.span, replica, waiter);
     // An absolute expiry is converted from Unix time to cluster time here, because the leader has just checked that its
@@ -180,7 +183,8 @@ export class LocalExecutor {
     }
   }
 
-  #check(replica: Replica, command: Buffer, deadlineMs = Number.POSITIVE_INFINITY): WriteRejection | null {
+  /** Returns why `propose` would reject the command now, or null. */
+  check(replica: Replica, command: Buffer, deadlineMs = Number.POSITIVE_INFINITY): WriteRejection | null {
     const { clock, diskGuard, proposalClockOf } = this.#options;
     if (!replica.isLeader) return 'not_leader';
     // A client that was told of its timeout may have sent further writes, which this one would undo. No check is needed

@@ -27,14 +27,30 @@ const MAX_WAITING_KEYS = 4_096;
 /** Limit on the proposals in flight that read values. Their entries are small, but a result can take megabytes. */
 const MAX_READING = 32;
 
+/** The time before its deadline at which a request stops waiting, unless that is more than a quarter of its time. */
+const RESPONSE_MS = 500;
+
+/**
+ * Returns how long a write may wait for locks. It needs the rest of its time to commit, or to report that it was not
+ * applied: a router without a response at the deadline has to report an unknown outcome.
+ */
+export function waitBudgetMs(clock: Clock, deadlineMs = Number.POSITIVE_INFINITY): number {
+  const remainingMs = Math.max(0, deadlineMs - clock.monotonicMs());
+  return remainingMs - Math.min(RESPONSE_MS, remainingMs / 4);
+}
+
 export interface LockRequest {
   readonly keys: readonly LockKey[];
   /** Orders the queue, lowest first; 0 for a single write. Retries keep it, so a transaction cannot starve. */
   readonly startedMs: number;
   /** The proposal locks its keys. */
   readonly takesLocks: boolean;
+  /** Nobody else may lock the keys until the request is settled. Writes that take no lock still pass. */
+  readonly pinsKeys?: boolean;
   readonly readsValues?: boolean;
-  /** Must propose synchronously. If it takes locks or reads values, call `LockQueue.settled` after the result. */
+  /** Shortens the wait. */
+  readonly maxWaitMs?: number | undefined;
+  /** Must propose synchronously, unless it pins keys. With any of the three flags, call `LockQueue.settled` later. */
   proceed(): void;
   giveUp(): void;
 }
@@ -61,6 +77,8 @@ export class LockQueue {
   #waiting: Waiting[] = [];
   /** The slot of each key whose prepare is proposed but not applied. */
   readonly #claimed = new Map<string, number>();
+  /** The number of requests that have pinned each key. */
+  readonly #pinned = new Map<string, number>();
   readonly #releasing = new Set<Prepared>();
   #reading = 0;
   readonly #drains = new Set<Drain>();
@@ -92,7 +110,9 @@ export class LockQueue {
     const blocking = request.keys.find(({ name }) => this.isLocked(name));
     if (blocking !== undefined) this.#onWait(blocking);
     if (!mayWait) return this.#evict(entry);
-    entry.timer = this.#clock.after(LOCK_WAIT_MS, () => this.#timeOut(entry));
+    entry.timer = this.#clock.after(Math.min(LOCK_WAIT_MS, request.maxWaitMs ?? LOCK_WAIT_MS), () =>
+      this.#timeOut(entry),
+    );
     for (let excess = this.#excess(request); excess !== undefined; excess = this.#excess(request)) this.#evict(excess);
   }
 
@@ -105,12 +125,21 @@ export class LockQueue {
   }
 
   /** Reports that the request's proposal was applied or has failed. */
-  settled({ keys, takesLocks, readsValues }: LockRequest): void {
+  settled({ keys, takesLocks, pinsKeys, readsValues }: LockRequest): void {
+    if (pinsKeys) this.#pin(keys, -1);
     if (readsValues) this.#reading--;
     if (this.#reading < 0 || (takesLocks && !keys.every(({ name }) => this.#claimed.delete(name)))) {
       throw new Error('invariant: a lock request is settled without being in flight');
     }
     this.#advance();
+  }
+
+  #pin(keys: readonly LockKey[], change: 1 | -1): void {
+    for (const { name } of keys) {
+      const count = (this.#pinned.get(name) ?? 0) + change;
+      if (count === 0) this.#pinned.delete(name);
+      else this.#pinned.set(name, count);
+    }
   }
 
   /** Treats the keys of `prepared` as free while `proposal`, which unlocks them, is in flight. */
@@ -157,8 +186,9 @@ export class LockQueue {
     const first = this.#waiting.find(
       ({ request }) => request.startedMs > 0 && request.keys.some(({ name }) => names.has(name)),
     );
-    if (names.size === 1 || first !== entry) return this.#evict(entry);
-    entry.timer = this.#clock.after(LONG_WAIT_MS - LOCK_WAIT_MS, () => this.#evict(entry));
+    const extraMs = Math.min(LONG_WAIT_MS, entry.request.maxWaitMs ?? LONG_WAIT_MS) - LOCK_WAIT_MS;
+    if (names.size === 1 || first !== entry || extraMs <= 0) return this.#evict(entry);
+    entry.timer = this.#clock.after(extraMs, () => this.#evict(entry));
   }
 
   #evict(entry: Waiting): void {
@@ -191,13 +221,14 @@ export class LockQueue {
     const runnable: Waiting[] = [];
     const reserved = new Set<string>();
     for (const entry of this.#waiting.splice(0)) {
-      const { keys, takesLocks, readsValues } = entry.request;
+      const { keys, takesLocks, pinsKeys, readsValues } = entry.request;
       if (this.#mustWait(entry.request, reserved)) {
         for (const { name } of keys) reserved.add(name);
         this.#waiting.push(entry);
         continue;
       }
       if (readsValues) this.#reading++;
+      if (pinsKeys) this.#pin(keys, 1);
       if (takesLocks) for (const { name, slot } of keys) this.#claimed.set(name, slot);
       runnable.push(entry);
     }
@@ -206,12 +237,25 @@ export class LockQueue {
 
   #mustWait({ keys, takesLocks, readsValues }: LockRequest, reserved: ReadonlySet<string>): boolean {
     if (readsValues && this.#reading >= MAX_READING) return true;
-    return keys.some(
-      ({ name, slot }) => reserved.has(name) || this.isLocked(name) || (takesLocks && this.#isDraining(slot)),
+    return keys.some((key) => this.#isBlocked(key, takesLocks, reserved));
+  }
+
+  #isBlocked({ name, slot }: LockKey, takesLocks: boolean, reserved: ReadonlySet<string>): boolean {
+    return (
+      reserved.has(name) || this.isLocked(name) || (takesLocks && (this.#pinned.has(name) || this.isDraining(slot)))
     );
   }
 
-  #isDraining(slot: number): boolean {
+  /** Returns a test for the keys that such a request would have to wait for. It is valid until the queue changes. */
+  blocks({ startedMs, takesLocks }: Pick<LockRequest, 'startedMs' | 'takesLocks'>): (key: LockKey) => boolean {
+    const reserved = new Set<string>();
+    for (const { request } of this.#waiting)
+      if (request.startedMs <= startedMs) for (const { name } of request.keys) reserved.add(name);
+    return (key) => this.#isBlocked(key, takesLocks, reserved);
+  }
+
+  /** True while `withoutLocks` applies to the slot. */
+  isDraining(slot: number): boolean {
     for (const { slots } of this.#drains) if (containsSlot(slots, slot)) return true;
     return false;
   }

@@ -18,6 +18,8 @@ const SLOW_RETRY_MS = 100;
 const RESEND_BACKOFF = 4;
 /** How long the retry of a blocked attempt may take, relative to that attempt. */
 const ATTEMPT_MARGIN = 1.25;
+/** An attempt with this much time can wait for locks and still respond in time. */
+const LOCKED_ATTEMPT_MS = 1_000;
 
 export interface PendingOperationsOptions extends Components<'self' | 'clock' | 'maps' | 'leaders'> {
   /** How long to wait for an attempt before retrying an idempotent operation. */
@@ -138,7 +140,12 @@ export class PendingOperations {
     const { operation } = attempt;
     this.retryLater(attempt, reason);
     const nowMs = this.#options.clock.monotonicMs();
-    const nextEndsMs = operation.retryAtMs + SWEEP_MS + ATTEMPT_MARGIN * (nowMs - attempt.sentMs);
+    // A leader ends a wait for locks before the deadline, so a long wait does not rule out a shorter one.
+    const attemptMs = Math.min(
+      nowMs - attempt.sentMs,
+      reason.kind === 'locked' ? LOCKED_ATTEMPT_MS : Number.POSITIVE_INFINITY,
+    );
+    const nextEndsMs = operation.retryAtMs + SWEEP_MS + ATTEMPT_MARGIN * attemptMs;
     if (!attempt.current || nextEndsMs < operation.deadlineMs) return;
     this.#waiting.delete(operation);
     operation.retryAtMs = operation.deadlineMs;

@@ -2,28 +2,52 @@
  * Runs a transaction on the leader of its anchor key: as one log entry if that shard serves all keys, and otherwise by
  * two-phase commit. The router that sent it retries a result of `blocked`. See docs/design/transactions.md.
  */
-import type { Clock, Replica } from '../../../raft/index.js';
+import type { GroupId, Replica, ReplicaHost } from '../../../raft/index.js';
+import { LEVEL_3, slotOfKey } from '../../../shardctrl/index.js';
 import { inSpan, type Span } from '../../api/telemetry/tracing.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import type { KeyWriteWaiter } from '../../cluster/replica/local-executor.js';
-import { kvMachineOf } from '../../cluster/replica/state-access.js';
+import { kvMachineOf, readState } from '../../cluster/replica/state-access.js';
 import type { KeyMatcher } from '../../cluster/replica/write-barriers.js';
-import { MAX_REQUEST_AGE_MS } from '../../cluster/rpc/deadline.js';
-import { keysOf, type TxnId, type TxnPart } from '../../storage/store/index.js';
-import type { Proposed } from './participant.js';
-import { split } from './split.js';
-import { type CommitServices, isBlocked, type Locking, type Transaction, TwoPhaseCommit } from './two-phase-commit.js';
+import {
+  isRefutable,
+  keysOf,
+  LOCKED,
+  type LockKey,
+  type ShardPart,
+  split,
+  type TxnId,
+  type TxnPart,
+  txnName,
+} from '../../storage/store/index.js';
+import { CommitQueues, mayShare } from './commit-queues.js';
+import { BusyKeys, SlowShards } from './obstacles.js';
+import { LEADERSHIP_LOST, MAX_UNFINISHED_BYTES, type Proposed, seemsRefuted } from './participant.js';
+import {
+  isRetriable,
+  type Member,
+  type MemberResult,
+  type Plan,
+  SharedCommit,
+  type SharedCommitServices,
+} from './shared-commit.js';
+import { type Locking, SoloCommit } from './solo-commit.js';
+import { Transaction } from './transaction.js';
 
 /** Limit on the transactions across shards that this node coordinates at once. */
 const MAX_RUNNING = 4_096;
+/** After this many conflicts, a transaction waits for its locks on every shard, so that it cannot starve. */
+const MAX_CONFLICTS = 3;
+/** A transaction that is still blocked after this time returns to its router, which notices cancellations and outages. */
+const MAX_RETRY_MS = 1_500;
+const OVERLOADED: Proposed = { kind: 'rejected', reason: 'overloaded' };
 
-export interface CoordinatorOptions extends CommitServices {
-  readonly clock: Clock;
+export interface CoordinatorOptions extends Omit<SharedCommitServices, 'split' | 'slowShards'> {
+  readonly host: ReplicaHost;
   readonly maps: ShardMapCache;
-  readonly failed: (error: unknown) => void;
+  /** Returns the cluster time. */
+  readonly nowMs: () => number;
 }
-
-const nameOf = ({ home, index }: TxnId): string => `${home}/${index}`;
 
 const NO_ATTEMPTS = {
   committed: 0,
@@ -33,30 +57,39 @@ const NO_ATTEMPTS = {
   overloaded: 0,
   disk_full: 0,
   clock_unsynced: 0,
+  deferred: 0,
   rejected: 0,
   unknown: 0,
 };
 
-function outcomeOf(result: Proposed): keyof typeof NO_ATTEMPTS {
+function outcomeOf(result: MemberResult): keyof typeof NO_ATTEMPTS {
   if (result.kind === 'blocked') return result.cause;
+  if (result.kind === 'deferred' || result.kind === 'too_large') return 'deferred';
   return result.kind === 'committed' || result.kind === 'unknown' ? result.kind : 'rejected';
 }
 
 export class Coordinator {
   /** Counts attempts by mode and outcome. */
   readonly attempts = { single: { ...NO_ATTEMPTS }, parallel: { ...NO_ATTEMPTS }, ordered: { ...NO_ATTEMPTS } };
-  readonly #options: CoordinatorOptions;
+  /** Counts the shared commits, and their members. */
+  readonly shared = { commits: 0, members: 0 };
+  readonly #options: CoordinatorOptions & SharedCommitServices;
+  readonly #busyKeys: BusyKeys;
+  readonly #queues: CommitQueues;
   readonly #running = new Set<string>();
   /** The transactions across shards, from their arrival to their result. */
   readonly #results = new Map<TxnPart, Promise<Proposed>>();
 
   constructor(options: CoordinatorOptions) {
-    this.#options = options;
+    const { clock } = options;
+    this.#options = { ...options, slowShards: new SlowShards(clock), split: (transaction) => this.#split(transaction) };
+    this.#busyKeys = new BusyKeys(clock);
+    this.#queues = new CommitQueues(clock, (plan, members) => this.#runShared(plan, members));
   }
 
   /** True while this node coordinates the attempt. Recovery aborts a pending record for which this is false. */
   isRunning(id: TxnId): boolean {
-    return this.#running.has(nameOf(id));
+    return this.#running.has(txnName(id));
   }
 
   /** Resolves once the transactions across shards that are now running on matching keys have their results. */
@@ -67,7 +100,7 @@ export class Coordinator {
 
   /** Completes the waiter exactly once. `home` must be a ready leader that serves the anchor. */
   execute(home: Replica, txn: TxnPart, waiter: KeyWriteWaiter): void {
-    const { failed } = this.#options;
+    const { clock, failed } = this.#options;
     const respond = (result: Proposed): void => {
       if (result.kind === 'unknown') waiter.unknown();
       else if (result.kind === 'rejected') waiter.rejected(result.reason);
@@ -77,46 +110,175 @@ export class Coordinator {
       failed(error);
       waiter.unknown();
     };
-    inSpan(waiter.span?.child('txn'), (span) => this.#run(home, txn, span, waiter.deadlineMs))
-      .then(respond, onError)
-      .catch(failed);
+    const run = (span: Span | undefined) =>
+      new Promise<Proposed>((resolve, reject) => {
+        this.#run(new Transaction(clock, { home, txn, span, deadlineMs: waiter.deadlineMs }, resolve)).then(
+          resolve,
+          reject,
+        );
+      });
+    inSpan(waiter.span?.child('txn'), run).then(respond, onError).catch(failed);
   }
 
-  async #run(home: Replica, txn: TxnPart, span: Span | undefined, deadlineMs: number | undefined): Promise<Proposed> {
-    const { clock, maps, participant } = this.#options;
-    const machine = kvMachineOf(home);
-    // The home's own state is more recent than the map, which may not show the anchor here yet.
-    const ownerOf = (slot: number) => (machine.serves(slot) ? home.group : maps.ownerOf(slot) || home.group);
-    const parts = split(txn, home.group, ownerOf);
-    // Wall time, because the monotonic clock stops during a host suspend.
-    const arrivedMs = clock.wallMs();
-    const isTooOld = (): boolean => clock.wallMs() - arrivedMs > MAX_REQUEST_AGE_MS;
-    const isLocal = parts.length === 1;
-    const running = isLocal
-      ? participant.acquire(home, { kind: 'txn', part: txn, shard: home.group }, true, { span, deadlineMs })
-      : this.#runAcrossShards({ home, txn, parts, isTooOld, span, deadlineMs });
-    if (!isLocal) this.#results.set(txn, running);
-    const result = await running.finally(() => this.#results.delete(txn));
-    if (isLocal) this.attempts.single[outcomeOf(result)]++;
+  /** The anchor's slot counts as the home's even if it has left since the request arrived. The home then declines it. */
+  #ownerOf({ home, txn }: Transaction, slot: number): GroupId {
+    // The home's own state is more recent than the map, which may not show a slot here yet.
+    if (slot === keysOf(txn)[0]!.slot || kvMachineOf(home).serves(slot)) return home.group;
+    return this.#options.maps.ownerOf(slot) || home.group;
+  }
+
+  #split(transaction: Transaction): ShardPart[] {
+    return split(transaction.txn, transaction.home.group, (key) => this.#ownerOf(transaction, slotOfKey(key)));
+  }
+
+  async #run(transaction: Transaction): Promise<Proposed> {
+    const { maps, participant } = this.#options;
+    const { home, txn } = transaction;
+    const isLocal = keysOf(txn).every(({ slot }) => this.#ownerOf(transaction, slot) === home.group);
+    const runAtHome = async (isRefuted: boolean): Promise<Proposed> => {
+      const result = await participant.acquire(
+        home,
+        { kind: 'txn', part: txn, shard: home.group },
+        true,
+        transaction,
+        isRefuted,
+      );
+      this.attempts.single[outcomeOf(result)]++;
+      return result;
+    };
+    const mayWait = !isLocal || kvMachineOf(home).txns.locks.size > 0;
+    let result = mayWait && maps.level >= LEVEL_3 && seemsRefuted(home, txn) ? await runAtHome(true) : LOCKED;
+    if (result.kind !== 'blocked') return result;
+    result = await (isLocal ? runAtHome(false) : this.#runAcrossShards(transaction));
     if (result.kind === 'blocked' && result.slot !== undefined) maps.dropHint(result.slot, result.shard ?? home.group);
     return result;
   }
 
   async #runAcrossShards(transaction: Transaction): Promise<Proposed> {
-    if (this.#running.size >= MAX_RUNNING) return { kind: 'rejected', reason: 'overloaded' };
-    // An attempt holds its other locks while it waits for an unreachable shard. Probe such a shard before locking
-    // anything, or retries would keep the keys of healthy shards locked throughout the outage.
-    const shard = await this.#options.remote.findUnreachable(transaction.parts.map((part) => part.shard));
-    if (shard !== null) return { kind: 'blocked', cause: 'unreachable', shard };
-    const result = await this.#attempt(transaction, 'parallel');
-    return isBlocked(result, 'locked') ? this.#attempt(transaction, 'ordered') : result;
+    const { txn } = transaction;
+    if (this.#results.size >= MAX_RUNNING) return OVERLOADED;
+    const running =
+      this.#options.maps.level >= LEVEL_3 && mayShare(txn) ? this.#share(transaction) : this.#runSolo(transaction);
+    this.#results.set(txn, running);
+    try {
+      return await running;
+    } finally {
+      this.#results.delete(txn);
+      transaction.stopWaiting();
+    }
   }
 
-  async #attempt(transaction: Transaction, locking: Locking): Promise<Proposed> {
-    const commit = new TwoPhaseCommit(this.#options, transaction, locking);
+  async #share(transaction: Transaction): Promise<Proposed> {
+    const { clock, host, nowMs } = this.#options;
+    const { home, txn, deadlineMs = Number.POSITIVE_INFINITY } = transaction;
+    const startedMs = clock.monotonicMs();
+    if (startedMs >= deadlineMs) return { kind: 'rejected', reason: 'late' };
+    // The retry of a committed transaction gets its result even if its other shards are now unavailable or full.
+    const recorded =
+      txn.idempotency && (await readState(host, home, (machine) => machine.recordedResult(txn, nowMs())));
+    if (recorded) return recorded;
+    const asked = new Set([home.group]);
+    for (let conflicts = 0; ; ) {
+      const refuter = this.#findRefuter(transaction, asked);
+      if (refuter !== undefined) asked.add(refuter);
+      transaction.startWaiting();
+      const result = await this.#join(transaction, refuter, conflicts);
+      if (transaction.hasGivenUp) return transaction.obstacle;
+      if (result.kind === 'too_large') return this.#runSolo(transaction);
+      if (result.kind === 'deferred') continue;
+      if (result.kind !== 'blocked' || !isRetriable(result)) return result;
+      conflicts++;
+      if (result.key !== undefined) this.#busyKeys.recordConflict(result.key, result.isStuck);
+      if (clock.monotonicMs() - startedMs >= MAX_RETRY_MS) return result;
+    }
+  }
+
+  /**
+   * For a transaction that would have to wait, returns a shard that may refute it instead. A local replica predicts that.
+   * Without one, the extra round trip is only worthwhile if the wait would be long.
+   */
+  #findRefuter(transaction: Transaction, asked: ReadonlySet<GroupId>): GroupId | undefined {
+    const { txn } = transaction;
+    const states = isRefutable(txn) ? keysOf(txn).flatMap(({ name }) => this.#busyKeys.stateOf(name) ?? []) : [];
+    if (states.length === 0) return undefined;
+    return this.#split(transaction).find(({ shard, part }) => {
+      if (asked.has(shard) || part.compare.length === 0) return false;
+      const replica = this.#options.host.get(shard);
+      return replica === undefined ? states.includes('stuck') : seemsRefuted(replica, txn);
+    })?.shard;
+  }
+
+  /** Queues the transaction with those that face the same obstacles, so that none waits for an obstacle of another. */
+  async #join(transaction: Transaction, refuter: GroupId | undefined, conflicts: number): Promise<MemberResult> {
+    const { remote, slowShards } = this.#options;
+    const { home, txn } = transaction;
+    const shardsOf = (keys: readonly LockKey[]): GroupId[] =>
+      [...new Set(keys.map(({ slot }) => this.#ownerOf(transaction, slot)))].sort((a, b) => a - b);
+    const shards = refuter === undefined ? shardsOf(keysOf(txn)) : [refuter];
+    const busy =
+      refuter === undefined
+        ? keysOf(txn).filter(({ name }) => (this.#busyKeys.stateOf(name) ?? 'conflicted') !== 'conflicted')
+        : [];
+    const contended = conflicts >= MAX_CONFLICTS ? shards : shardsOf(busy);
+    // With a short timeout, there is no time to find out that the shard of another member is slow.
+    const isUrgent = transaction.remainingMs < 2 * slowShards.timeoutMs;
+    const awaited = shards.filter(
+      (shard) => shard !== home.group && (isUrgent || slowShards.has(shard) || remote.isSuspect(shard)),
+    );
+    const isStuck = busy.some(({ name }) => this.#busyKeys.stateOf(name) === 'stuck');
+    const queue = `${home.group} ${contended} ${awaited} ${isStuck} ${isUrgent}`;
+    transaction.obstacle = {
+      kind: 'blocked',
+      cause: contended.length > 0 ? 'locked' : 'unreachable',
+      shard: contended[0] ?? awaited[0] ?? home.group,
+    };
+    const result = await new Promise<MemberResult>((settle) => {
+      const mustWait = this.#queues.add(queue, { contended, awaited }, { transaction, refuter, settle });
+      if (mustWait) for (const { name } of busy) this.#busyKeys.renew(name);
+    });
+    this.attempts[contended.length > 0 ? 'ordered' : 'parallel'][
+      outcomeOf(transaction.hasGivenUp ? transaction.obstacle : result)
+    ]++;
+    return result;
+  }
+
+  async #runShared(plan: Plan, members: readonly Member[]): Promise<void> {
+    const { home } = members[0]!.transaction;
+    const settleAll = (result: Proposed): void => {
+      for (const { settle } of members) settle(result);
+    };
+    // A ready leader has applied an entry of its own term. No other process can use that index for an id.
+    if (!home.isReadyLeader) return settleAll(LEADERSHIP_LOST);
+    if (kvMachineOf(home).txns.bytes > MAX_UNFINISHED_BYTES) return settleAll(OVERLOADED);
+    const id = { home: home.group, index: home.applied, serial: this.shared.commits++ % 2 ** 32 };
+    this.shared.members += members.length;
+    this.#running.add(txnName(id));
+    try {
+      await new SharedCommit(this.#options, home, id, plan, members).run();
+    } catch (error) {
+      this.#options.failed(error);
+      settleAll({ kind: 'unknown' });
+    }
+    this.#running.delete(txnName(id));
+  }
+
+  async #runSolo(transaction: Transaction): Promise<Proposed> {
+    const { remote } = this.#options;
+    const parts = this.#split(transaction);
+    const shard = await remote.findUnreachable(parts.map((part) => part.shard).filter((id) => remote.isSuspect(id)));
+    if (shard !== null) return { kind: 'blocked', cause: 'unreachable', shard };
+    const result = await this.#attempt(transaction, parts, 'parallel');
+    if (result.kind !== 'blocked' || result.cause !== 'locked') return result;
+    transaction.obstacle = result;
+    transaction.startWaiting();
+    return this.#attempt(transaction, parts, 'ordered');
+  }
+
+  async #attempt(transaction: Transaction, parts: readonly ShardPart[], locking: Locking): Promise<Proposed> {
+    const commit = new SoloCommit(this.#options, transaction, parts, locking);
     let result = await commit.begin();
     if (result.kind === 'begun') {
-      const name = nameOf(result.id);
+      const name = txnName(result.id);
       this.#running.add(name);
       result = await commit.complete(result.id).finally(() => this.#running.delete(name));
     }

@@ -24,7 +24,9 @@ import {
   type LockKey,
   lockKey,
   type ReadPart,
+  type ShardPart,
   type StepResult,
+  split,
   type TxnPart,
 } from '../../storage/store/index.js';
 import { lockedError, overdueError } from '../routing/operation.js';
@@ -33,7 +35,6 @@ import { conflictError, readShard, unavailableError } from '../snapshot/replica-
 import type { Conflict } from '../snapshot/snapshot-methods.js';
 import { SnapshotRead } from '../snapshot/snapshot-read.js';
 import { isFresh, type SnapshotService } from '../snapshot/snapshot-service.js';
-import { type ShardPart, split } from './split.js';
 
 /** The timeout doubles after every second timeout, by which time more than one replica has been tried. */
 const RETRY: RetryPolicy = {
@@ -128,7 +129,7 @@ export class ReadOnlyTransactions {
     const parts = new Map<string, ShardPart & ReadPart>();
     const error = await this.#read(context, () => {
       parts.clear();
-      return split(txn, 0, (slot) => this.#snapshots.options.maps.ownerOf(slot)).map(({ shard, part }) => {
+      return split(txn, 0, (key) => this.#snapshots.options.maps.ownerOf(slotOfKey(key))).map(({ shard, part }) => {
         const keys = keysOf(part);
         return {
           shard,

@@ -1,5 +1,6 @@
 /** Assembles a node's roles in transactions: coordinator, participant and recovery. */
 import type { Clock, ReplicaHost } from '../../../raft/index.js';
+import type { ClusterClock } from '../../cluster/map/cluster-clock.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import type { LocalExecutor } from '../../cluster/replica/local-executor.js';
 import type { LockQueues } from '../../cluster/replica/lock-queue.js';
@@ -15,6 +16,7 @@ import { RemoteShards, serveTxnCommands } from './txn-rpc.js';
 
 interface TransactionsOptions {
   readonly clock: Clock;
+  readonly clusterClock: ClusterClock;
   readonly host: ReplicaHost;
   readonly rpc: Rpc;
   readonly maps: ShardMapCache;
@@ -29,13 +31,16 @@ export class Transactions {
   readonly recovery: RecoveryTask;
 
   constructor(
-    { clock, host, rpc, maps, shardClient, outages, lockQueues, failed }: TransactionsOptions,
+    { clock, clusterClock, host, rpc, maps, shardClient, outages, lockQueues, failed }: TransactionsOptions,
     executor: LocalExecutor,
     beforePart: BeforePart,
   ) {
-    const participant = new Participant(executor, lockQueues, beforePart);
+    const nowMs = (): number => clusterClock.nowMs();
+    const participant = new Participant({ clock, executor, queues: lockQueues, beforePart, nowMs });
     const remote = new RemoteShards(shardClient, outages);
-    const services = { clock, maps, participant, remote, finisher: new Finisher({ remote, maps, failed }), failed };
+    const finisher = new Finisher({ remote, maps, failed });
+    const recordKeys = executor.recordKeys.bind(executor);
+    const services = { clock, host, maps, participant, remote, finisher, nowMs, recordKeys, failed };
     const isRunning = (id: TxnId): boolean => this.coordinator.isRunning(id);
     this.coordinator = new Coordinator(services);
     this.recovery = new RecoveryTask({ ...services, isRunning });

@@ -19,7 +19,7 @@ import {
   LOCKED,
   type TxnId,
 } from '../../storage/store/index.js';
-import type { Command, Participant, Proposed } from './participant.js';
+import { type Command, lastingRejection, type Participant, type Proposed } from './participant.js';
 
 /**
  * The timeout of a call: enough for a lock wait and a commit, or for an election. It is no longer than that because the
@@ -30,8 +30,6 @@ const CALL_MS = 2_000;
 const BYTES_PER_MS = 1_000;
 const OPERATIONS_PER_MS = 2;
 const UNREACHABLE: Blocked = { kind: 'blocked', cause: 'unreachable' };
-/** The rejections that another attempt at the same shard would only repeat. */
-const LASTING_REJECTIONS = ['overloaded', 'disk_full', 'clock_unsynced'] as const;
 
 const bytes: z.ZodType<Uint8Array> = z.instanceof(Uint8Array);
 const txnMethod = defineLeaderMethod(
@@ -54,7 +52,7 @@ export class RemoteShards {
   /** After the result `blocked` with the cause `unreachable`, the command may still be applied. */
   async send(
     shard: GroupId,
-    command: Command<'txn_prepare' | 'txn_finish' | 'txn_resolve'>,
+    command: Command<'txn_lock' | 'txn_prepare' | 'txn_finish' | 'txn_resolve'>,
     wait = false,
     span?: Span,
   ): Promise<KvResult> {
@@ -69,9 +67,17 @@ export class RemoteShards {
     return result.kind === 'undecodable' ? UNREACHABLE : result;
   }
 
-  /** Probes those of `shards` that failed recently or seem lost, and returns one that does not respond. */
+  /** True if the shard failed recently or seems lost. */
+  isSuspect(shard: GroupId): boolean {
+    return this.#unreachable.has(shard) || this.#outages.isSuspect(shard);
+  }
+
+  /**
+   * Probes the shards, and returns one that does not respond. An attempt holds its other locks while it waits for a
+   * shard, so without a probe, retries would keep the keys of healthy shards locked throughout an outage.
+   */
   async findUnreachable(shards: readonly GroupId[]): Promise<GroupId | null> {
-    for (const shard of shards.filter((id) => this.#unreachable.has(id) || this.#outages.isSuspect(id))) {
+    for (const shard of shards) {
       const probe = this.#client.call(shard, shardMethods.ready, { kind: 'ready', shard }, CALL_MS);
       if ((await this.#track(shard, probe)) === null) return shard;
     }
@@ -122,12 +128,15 @@ async function execute(
   const decoded = decodeCommand(data);
   const command = 'command' in decoded ? decoded.command : null;
   switch (command?.kind) {
+    case 'txn_lock':
+      return participant.lock(replica, command, wait, { span });
     case 'txn_prepare':
       return participant.acquire(replica, command, wait, { span });
     case 'txn_finish':
       return participant.release(replica, command, { span });
     case 'txn_resolve':
       // A participant asks about any old lock. Resolving would abort an attempt that is only waiting for other locks.
+      // A shared commit has no pending record to abort, and could still commit after the participant has unlocked.
       return isRunning(command.id) ? LOCKED : participant.release(replica, command, { span });
     default:
       throw new Error('invalid transaction command');
@@ -137,7 +146,5 @@ async function execute(
 /** Returns null if the caller should retry at the leader, which is safe even after an unknown outcome. */
 function replyTo(proposed: Proposed): KvResult | null {
   if (proposed.kind === 'unknown') return null;
-  if (proposed.kind !== 'rejected') return proposed;
-  const cause = LASTING_REJECTIONS.find((reason) => reason === proposed.reason);
-  return cause === undefined ? null : { kind: 'blocked', cause };
+  return proposed.kind === 'rejected' ? lastingRejection(proposed.reason) : proposed;
 }

@@ -6,7 +6,7 @@ import { bytes } from '../../data/routing/page-reader.js';
 
 const count = z.int().nonnegative();
 const pairs = z.array(z.tuple([count, count]).readonly()).readonly();
-const outcome = { succeeded: z.boolean(), revision: count };
+const outcome = { succeeded: z.union([z.boolean(), z.array(z.boolean().nullable()).readonly()]), revision: count };
 
 /** A shard's state at the log index `index`, which is pinned on `node`. */
 const sample = z.object({

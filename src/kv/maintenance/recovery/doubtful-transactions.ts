@@ -7,10 +7,9 @@ import type { GroupId } from '../../../raft/index.js';
 import { includesSlots, shardName } from '../../../shardctrl/index.js';
 import type { RecoveryView } from '../../api/index.js';
 import { encodedKey } from '../../api/text/key-json.js';
-import type { CommittedTxn, KvCommand, WrittenPart } from '../../storage/store/index.js';
+import { type CommittedTxn, type KvCommand, type TxnId, txnName, type WrittenPart } from '../../storage/store/index.js';
 import type { CommitEvidence } from './commit-evidence.js';
 import type { Ownership, Shard } from './ownership.js';
-import { nameOf } from './unapplied-transactions.js';
 
 type Finding = RecoveryView['transactions'][number];
 
@@ -25,6 +24,16 @@ export interface TransactionPlan {
 const keysOf = (parts: readonly Pick<WrittenPart, 'keys'>[]): Finding['keys'] =>
   parts.flatMap(({ keys }) => keys.map((key) => encodedKey(Buffer.from(key, 'latin1'))));
 
+/** Groups parts by the name of their transaction. Each member of a shared commit is a transaction of its own. */
+function byTransaction<Part extends Pick<WrittenPart, 'member'>>(parts: readonly Part[], idOf: (part: Part) => TxnId) {
+  const groups = new Map<string, Part[]>();
+  for (const part of parts) {
+    const name = txnName(idOf(part)) + (part.member === undefined ? '' : `#${part.member}`);
+    groups.set(name, [...(groups.get(name) ?? []), part]);
+  }
+  return groups;
+}
+
 export function planTransactions(
   shards: readonly Shard[],
   { slots }: Ownership,
@@ -32,22 +41,22 @@ export function planTransactions(
 ): TransactionPlan {
   const byGroup = new Map(shards.map((shard) => [shard.group, shard]));
   const prepared = shards.flatMap(({ group, prepared }) => prepared.map((part) => ({ ...part, shard: group })));
-  const preparedAt = new Map(prepared.map((part) => [`${part.shard}@${part.index}`, part]));
+  const preparedAt = new Map(prepared.map((part) => [`${part.shard}@${part.index}#${part.member}`, part]));
   const applied = new Set(
-    [...scans].flatMap(([shard, { commits }]) => commits.map(({ id }) => `${shard} ${nameOf(id)}`)),
+    [...scans].flatMap(([shard, { commits }]) => commits.map(({ id }) => `${shard} ${txnName(id)}`)),
   );
   const decided = shards.flatMap(({ records }) =>
     records.flatMap(({ id, decision }) => (decision === null ? [] : { ...decision, id })),
   );
   const committed = new Map<string, CommittedTxn>(
-    [...decided, ...[...scans.values()].flatMap(({ commits }) => commits)].map((txn) => [nameOf(txn.id), txn]),
+    [...decided, ...[...scans.values()].flatMap(({ commits }) => commits)].map((txn) => [txnName(txn.id), txn]),
   );
 
-  function stateOf({ id, manifest }: CommittedTxn, { shard, index, keys }: WrittenPart) {
-    if (applied.has(`${shard} ${nameOf(id)}`)) return 'applied';
-    const part = preparedAt.get(`${shard}@${index}`);
+  function stateOf({ id, manifest }: CommittedTxn, { shard, index, keys, member }: WrittenPart) {
+    if (applied.has(`${shard} ${txnName(id)}`)) return 'applied';
+    const part = preparedAt.get(`${shard}@${index}#${member}`);
     // A surviving log can end in entries that its group had overwritten, so the position alone identifies no part.
-    const isSame = part !== undefined && nameOf(part.id) === nameOf(id) && part.startedMs === manifest?.startedMs;
+    const isSame = part !== undefined && txnName(part.id) === txnName(id) && part.startedMs === manifest?.startedMs;
     if (isSame && keys.every((key) => part.keys.includes(key))) {
       return includesSlots(slots.get(shard)!, part.slots) ? 'prepared' : 'lost';
     }
@@ -60,26 +69,26 @@ export function planTransactions(
   const findings: Finding[] = [];
   const finishes: TransactionPlan['finishes'][number][] = [];
   const isIntact = (shard: GroupId): boolean => byGroup.get(shard)?.state === 'intact';
-  for (const [name, txn] of committed) {
+  for (const txn of committed.values()) {
     const { id, succeeded, revision, manifest } = txn;
-    const parts = manifest?.parts ?? [];
-    const remaining = parts.filter((part) => stateOf(txn, part) === 'prepared');
-    for (const { shard, index } of remaining) {
+    const written = manifest?.parts ?? [];
+    const remaining = written.filter((part) => stateOf(txn, part) === 'prepared');
+    for (const [shard, index] of new Map(remaining.map((part) => [part.shard, part.index]))) {
       const commit = { prepareIndex: index, succeeded, revision, manifest };
       finishes.push({ shard, command: { kind: 'txn_finish', id, commit } });
     }
-    const lost = parts.filter((part) => stateOf(txn, part) === 'lost').map(({ shard }) => shardName(shard));
-    const report = (detail: string) => findings.push({ id: name, outcome: 'committed', detail, keys: keysOf(parts) });
-    if (lost.length > 0) report(`its writes on ${lost.join(', ')} are lost`);
-    else if (remaining.some(({ shard }) => shard === id.home)) report('it is whole, but a retry would apply it again');
+    for (const [name, parts] of byTransaction(written, () => id)) {
+      const lost = parts.filter((part) => stateOf(txn, part) === 'lost').map(({ shard }) => shardName(shard));
+      const report = (detail: string) => findings.push({ id: name, outcome: 'committed', detail, keys: keysOf(parts) });
+      if (lost.length > 0) report(`its writes on ${lost.join(', ')} are lost`);
+      else if (remaining.some(({ shard }) => shard === id.home))
+        report('it is whole, but a retry would apply it again');
+    }
   }
 
   // The commit may have left no evidence: on a shard without a survivor, or in a history that has been trimmed since.
-  const undecided = new Map<string, typeof prepared>();
-  for (const part of prepared.filter(({ id }) => !committed.has(nameOf(id)))) {
-    undecided.set(nameOf(part.id), [...(undecided.get(nameOf(part.id)) ?? []), part]);
-  }
-  for (const [name, parts] of undecided) {
+  const undecided = prepared.filter(({ id }) => !committed.has(txnName(id)));
+  for (const [name, parts] of byTransaction(undecided, ({ id }) => id)) {
     if (isIntact(parts[0]!.id.home) && parts.some(({ shard }) => isIntact(shard))) continue;
     const detail = 'no decision has survived, although it may have been acknowledged';
     findings.push({ id: name, outcome: 'aborted', detail, keys: keysOf(parts) });

@@ -43,6 +43,8 @@ export interface ShardContents {
     readonly index: number;
     readonly clockMs: number;
     readonly startedMs: number;
+    /** A shared commit is listed once for each member, always with the slots of all members. */
+    readonly member?: number;
     readonly slots: SlotRanges;
     /** In the form of `LockKey.name`. */
     readonly keys: readonly string[];

@@ -6,7 +6,7 @@ import type { Components } from '../../cluster/replica/components.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';
 import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';
 import { propose, readBarrier } from '../../cluster/rpc/waiting.js';
-import { type CommittedTxn, decodeCommits, decodePart, keysOf } from '../../storage/store/index.js';
+import { type CommittedTxn, decodeCommits, keysOf, membersOf, unionOfKeys } from '../../storage/store/index.js';
 import {
   type CommitPage,
   type NodeReport,
@@ -128,7 +128,7 @@ async function readCommits(replica: Replica, request: RequestOf<typeof recoveryM
 function contentsOf(replica: Replica): ShardContents {
   const machine = kvMachineOf(replica);
   const prepared = [
-    ...machine.txns.allPrepared().map((each) => ({ ...each, part: decodePart(each.part) })),
+    ...machine.txns.allPrepared().map((each) => ({ ...each, ...membersOf(each) })),
     ...unappliedTransactions(replica).prepared.map((each) => ({ ...each, clockMs: machine.clockMs })),
   ];
   return {
@@ -137,10 +137,13 @@ function contentsOf(replica: Replica): ShardContents {
     clockMs: machine.clockMs,
     copies: machine.slotCopies(),
     sources: [...machine.handoffs],
-    prepared: prepared.map(({ id, index, clockMs, part }) => {
-      const keys = keysOf(part);
-      const slots = slotsOf(keys.map(({ slot }) => slot));
-      return { id, index, clockMs, startedMs: part.startedMs, slots, keys: keys.map(({ name }) => name) };
+    prepared: prepared.flatMap(({ id, index, clockMs, parts }) => {
+      const slots = slotsOf(unionOfKeys(parts).map(({ slot }) => slot));
+      return parts.flatMap((part, member) => {
+        if (part === null) return [];
+        const identity = id.serial === undefined ? { startedMs: part.startedMs } : { startedMs: 0, member };
+        return { id, index, clockMs, ...identity, slots, keys: keysOf(part).map(({ name }) => name) };
+      });
     }),
     records: machine.txns.allRecords(),
   };

@@ -3,13 +3,23 @@
  * preview must not, and after a restart they can include some that were committed long before.
  */
 import { EntryKind, index, type Replica } from '../../../raft/index.js';
-import { shardName } from '../../../shardctrl/index.js';
-import { type CommittedTxn, decodeCommand, keysOf, type TxnId, type TxnPart } from '../../storage/store/index.js';
+import {
+  type CommittedTxn,
+  decodeCommand,
+  type KvCommand,
+  lockName,
+  type MemberParts,
+  split,
+  type TxnId,
+  txnName,
+  unionOfKeys,
+  writtenNames,
+} from '../../storage/store/index.js';
 
 interface UnappliedPart {
   readonly id: TxnId;
   readonly index: number;
-  readonly part: TxnPart;
+  readonly parts: MemberParts;
 }
 
 /** Assumes that every command takes effect. Finds nothing on a leader, whose shard is not forced. */
@@ -21,12 +31,14 @@ export function unappliedTransactions(replica: Replica): { prepared: UnappliedPa
     const decoded = decodeCommand(entry.data);
     if (!('command' in decoded)) continue;
     const { command } = decoded;
-    if (command.kind === 'txn_begin' || command.kind === 'txn_prepare') {
+    if (command.kind === 'txn_begin' || command.kind === 'txn_prepare' || command.kind === 'txn_lock') {
       const id = 'id' in command ? command.id : { home: command.home, index: entry.index };
-      const part = { id, index: entry.index, part: command.part };
-      if (keysOf(command.part).length > 0 && !prepared.has(nameOf(id))) prepared.set(nameOf(id), part);
+      const part = { id, index: entry.index, parts: 'parts' in command ? command.parts : [command.part] };
+      if (unionOfKeys(part.parts).length > 0 && !prepared.has(txnName(id))) prepared.set(txnName(id), part);
+    } else if (command.kind === 'txn_commit') {
+      commits.push(assumedCommit(command, entry.index));
     } else if (command.kind === 'txn_decide' || command.kind === 'txn_finish' || command.kind === 'txn_resolve') {
-      prepared.delete(nameOf(command.id));
+      prepared.delete(txnName(command.id));
       const outcome = 'decision' in command ? command.decision : 'commit' in command ? command.commit : null;
       if (outcome !== null) commits.push({ ...outcome, id: command.id });
     }
@@ -34,4 +46,23 @@ export function unappliedTransactions(replica: Replica): { prepared: UnappliedPa
   return { prepared: [...prepared.values()], commits };
 }
 
-export const nameOf = ({ home, index }: TxnId): string => `${shardName(home)}/${index}`;
+/** The branches of a shared commit are only chosen when its entry is applied. This assumes that all members succeed. */
+function assumedCommit(
+  { id, parts, votes, refuted }: Extract<KvCommand, { kind: 'txn_commit' }>,
+  index: number,
+): CommittedTxn {
+  const owners = new Map(votes.flatMap(({ shard, records }) => records.map(([name]) => [name, shard])));
+  const written = parts.flatMap((txn, member) => {
+    if (txn === null || refuted.some(([other]) => other === member)) return [];
+    return split(txn, id.home, (key) => owners.get(lockName(key)) ?? id.home).map(({ shard, part }) => {
+      const vote = votes.find((each) => each.shard === shard);
+      return { shard, index: vote?.index ?? index, keys: writtenNames(part.success), member };
+    });
+  });
+  return {
+    id,
+    succeeded: [],
+    revision: 0,
+    manifest: { startedMs: 0, parts: written.filter(({ keys }) => keys.length > 0) },
+  };
+}

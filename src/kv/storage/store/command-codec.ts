@@ -2,7 +2,7 @@
 
 import { asBuffer, DecodeError, wholeNumber } from '../../../raft/byte-reader.js';
 import { FIRST_LEVEL } from '../../../shardctrl/index.js';
-import type { Idempotency, TxnOp } from '../../api/data/keys.js';
+import type { Idempotency } from '../../api/data/keys.js';
 import { WRITES } from './commands/apply-write.js';
 import {
   COMMAND_HEAD_BYTES,
@@ -15,6 +15,7 @@ import {
 import type { Malformed } from './format/types.js';
 import { writeHasExpiryTime, writeHasIdempotencyKey, writeHasTtl } from './format/write-codec.js';
 import { type AnyDefinition, definitionOf, definitionOfTag, isWrite, type KvCommand } from './registry.js';
+import { shiftOp, shiftPart } from './txn/members.js';
 
 interface TimestampedCommand {
   /** The leader's Unix time when it proposed the command. */
@@ -65,9 +66,10 @@ const traitsOf = (command: Uint8Array): AnyDefinition | undefined => definitionO
 /** The feature level that a command needs. A transaction needs that of every write in both of its branches. */
 export function levelOfCommand(command: KvCommand): number {
   let level = definitionOf(command).level ?? FIRST_LEVEL;
-  if (!('part' in command)) return level;
-  for (const branch of [command.part.success, command.part.failure])
-    for (const op of branch) if (op.kind !== 'get') level = Math.max(level, levelOfCommand(op));
+  if (!('part' in command || 'parts' in command)) return level;
+  for (const part of 'part' in command ? [command.part] : command.parts)
+    for (const branch of part === null ? [] : [part.success, part.failure])
+      for (const op of branch) if (op.kind !== 'get') level = Math.max(level, levelOfCommand(op));
   return level;
 }
 
@@ -111,15 +113,12 @@ export function toClusterTime(data: Buffer, unixOffsetMs: number, ttlMarginMs: n
   // The replica rejects it.
   if (!('command' in decoded)) return Buffer.from(data);
   const { command, timestampMs } = decoded;
-  const convert = <Op extends TxnOp>(op: Op): Op => {
-    if ('expiresAtMs' in op) return { ...op, expiresAtMs: Math.max(1, op.expiresAtMs - unixOffsetMs) };
-    return 'ttlMs' in op && op.ttlMs > 0 ? { ...op, ttlMs: op.ttlMs + ttlMarginMs } : op;
-  };
-  if (isWrite(command)) return encodeCommand(convert(command), timestampMs);
+  const shift = { unixOffsetMs, ttlMarginMs };
+  if (isWrite(command)) return encodeCommand(shiftOp(command, shift), timestampMs);
+  // The home of a shared commit evaluates the writes of other shards too, so it has to learn how those are converted.
+  if ('shift' in command) return encodeCommand({ ...command, shift }, timestampMs);
   if (!('part' in command)) throw new Error(`invariant: ${command.kind} has an expiry time`);
-  const { part } = command;
-  const converted = { ...part, success: part.success.map(convert), failure: part.failure.map(convert) };
-  return encodeCommand({ ...command, part: converted }, timestampMs);
+  return encodeCommand({ ...command, part: shiftPart(command.part, shift) }, timestampMs);
 }
 
 export const hasIdempotencyKey = (command: Buffer): boolean =>

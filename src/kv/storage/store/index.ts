@@ -26,14 +26,27 @@ export { IDEMPOTENCY_SWEEP_MS } from './commands/idempotency-scans.js';
 export type { PinnedRecords } from './commands/list.js';
 export { COMMAND_HEAD_BYTES, TIMESTAMP_AT } from './format/command-fields.js';
 export { decodeChanges, decodeCommits, decodeEvents, type HistoryEvent } from './format/event-codec.js';
-export { keysOf, keysOfOp, type LockKey, lockKey, lockName } from './format/txn-keys.js';
+export { txnName } from './format/txn-codec.js';
+export {
+  keysOf,
+  keysOfOp,
+  type LockKey,
+  lockKey,
+  lockName,
+  readNames,
+  unionOfKeys,
+  writtenNames,
+} from './format/txn-keys.js';
 export type {
   Committed,
   CommittedTxn,
   Decision,
+  Declined,
+  MemberParts,
   StepResult,
   TxnId,
   TxnPart,
+  Verdict,
   Vote,
   WrittenPart,
 } from './format/txn-types.js';
@@ -49,10 +62,15 @@ export type { HistoryLimits } from './state/history.js';
 export { IdempotencyChecks } from './state/store-state.js';
 export type { JournalSize } from './state/totals-table.js';
 export type { Prepared, TxnView } from './state/txn-table.js';
-export { commitRevision, conclude } from './txn/conclude.js';
-export { decodePart, encodePart } from './txn/part-codec.js';
+export type { ShardVote } from './txn/commit-command.js';
+export { commitRevision, conclude, positionsOf } from './txn/conclude.js';
+export { DEFERRED } from './txn/member-loading.js';
+export { membersOf, NO_SHIFT } from './txn/members.js';
+export { decodePart, encodePart, traitsOf, traitsOfAll } from './txn/part-codec.js';
 export type { Commit } from './txn/participant-commands.js';
 export type { ReadPart } from './txn/read-part.js';
+export { isRefutable } from './txn/refute.js';
+export { emptyPart, type ShardPart, split } from './txn/split.js';
 export type { Checkpoint, CheckpointReport, CheckpointRequest } from './verify/checkpoint.js';
 export type { AfterPage } from './verify/each-row.js';
 export type { Finding } from './verify/findings.js';

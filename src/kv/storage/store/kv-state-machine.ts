@@ -65,9 +65,12 @@ import { slotsWhere } from './state/slot-sets.js';
 import { checkStoredLevel, type StoreOptions, StoreState } from './state/store-state.js';
 import type { TxnView } from './state/txn-table.js';
 import { replicatedRowFilter, type UnownedRows } from './state/unowned-rows.js';
+import { txnCommit } from './txn/commit-command.js';
 import { txnBegin, txnDecide, txnForget } from './txn/home-commands.js';
+import { txnLock } from './txn/lock-command.js';
 import { txnFinish, txnPrepare } from './txn/participant-commands.js';
-import { type ReadPart, readKeys, readPart, withRecords } from './txn/read-part.js';
+import { type ReadPart, readKeys, readPart, recordedResult, withRecords } from './txn/read-part.js';
+import { seemsRefuted } from './txn/refute.js';
 import { txn } from './txn/txn-command.js';
 import { Checkpoint } from './verify/checkpoint.js';
 import { copyMemoryState } from './verify/memory-state.js';
@@ -75,9 +78,11 @@ import { copyMemoryState } from './verify/memory-state.js';
 type CheckpointCallback = (checkpoint: Checkpoint | null) => void;
 
 const MISSING: LookupResult = { kind: 'missing' };
-const TXN_TAGS = [txn, txnBegin, txnPrepare, txnDecide, txnFinish].map(({ tag }) => tag);
+const TXN_TAGS = [txn, txnBegin, txnPrepare, txnDecide, txnFinish, txnLock, txnCommit].map(({ tag }) => tag);
 /** These neither release the locks of a transaction nor change the owner of a slot, for which followers may wait. */
-const ROUTINE_TAGS = [batch, txn, txnBegin, txnPrepare, txnForget, expire, trim].map(({ tag }) => tag);
+const ROUTINE_TAGS = [batch, txn, txnBegin, txnPrepare, txnLock, txnCommit, txnForget, expire, trim].map(
+  ({ tag }) => tag,
+);
 const TXN_BYTES_PER_WEIGHT = 128;
 
 export class KvStateMachine implements StateMachine {
@@ -158,7 +163,7 @@ export class KvStateMachine implements StateMachine {
     state.history.beginEntry(entry.index, state.clockMs);
     state.recent.beginEntry(entry.index);
     if (!definition.ignoresTimestamp) state.clockMs = Math.max(state.clockMs, timestampOf(asBuffer(entry.data)));
-    return definition.apply(state, command, entry.index);
+    return definition.apply(state, command, entry.index, entry.term);
   }
 
   /** Only the first `mark` with a given id counts, so all replicas that expect it use the same index. */
@@ -253,6 +258,16 @@ export class KvStateMachine implements StateMachine {
   /** Call from `withRecords`. Throws `CorruptStateError`. */
   readPart(part: TxnPart, keys: readonly LockKey[], knownRevisions?: readonly number[]): ReadPart | Invalid {
     return knownRevisions ? readKeys(this.#opened, keys, knownRevisions) : readPart(this.#opened, part, keys);
+  }
+
+  /** See `seemsRefuted` in txn/refute.ts. Throws `CorruptStateError`. */
+  seemsRefuted(part: TxnPart): boolean {
+    return seemsRefuted(this.#opened, part);
+  }
+
+  /** See `recordedResult` in txn/read-part.ts. */
+  recordedResult(part: TxnPart, nowMs: number): Promise<KvResult | null> {
+    return recordedResult(this.#opened, part, nowMs);
   }
 
   get recent(): Pick<RecentChanges, 'start' | 'stop' | 'find'> {

@@ -28,7 +28,9 @@ import {
   unfreeze,
 } from './migration/slot-commands.js';
 import { fenceMoves, reassign } from './recovery/recovery-commands.js';
+import { txnCommit } from './txn/commit-command.js';
 import { txnBegin, txnDecide, txnForget, txnResolve } from './txn/home-commands.js';
+import { txnLock } from './txn/lock-command.js';
 import { txnFinish, txnPrepare } from './txn/participant-commands.js';
 import { txn } from './txn/txn-command.js';
 import { mark } from './verify/mark-command.js';
@@ -71,6 +73,8 @@ const COMMANDS = [
   fenceMoves,
   reassign,
   batch,
+  txnLock,
+  txnCommit,
 ] as const;
 
 type Registered = (typeof COMMANDS)[number];

@@ -38,6 +38,16 @@ export function transactionMetrics(node: MetricSources): Metric[] {
         Object.entries(outcomes).map(([outcome, count]): Series => [{ mode, outcome }, count]),
       ),
     ),
+    counter(
+      'quorate_txn_shared_commits_total',
+      'Shared commits that this node began',
+      () => coordinator.shared.commits,
+    ),
+    counter(
+      'quorate_txn_shared_members_total',
+      'Transactions in those shared commits',
+      () => coordinator.shared.members,
+    ),
     counter('quorate_txn_recovered_total', 'Prepared transactions finished by recovery', () => recovery.recovered),
     gauge(
       'quorate_txn_locked_keys',

@@ -5,11 +5,14 @@
  *                     own proposal, as when a snapshot skips the entry; a follower learns of a prepare late; or calls
  *                     are lost so that locks are still held when a split begins
  *   txn_interruption  the coordinator or a participant fails just before or after a step commits
+ *
+ * With either fault, some runs treat a share of the transactions as wide, so that solo commits meet the faults too.
  */
 import { Rpc } from '../../../../src/kv/cluster/rpc/rpc.js';
 import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
 import { delay, withTimeout } from '../../../../src/kv/cluster/rpc/waiting.js';
-import type { KvCommand } from '../../../../src/kv/storage/store/index.js';
+import { Coordinator } from '../../../../src/kv/data/txn/coordinator.js';
+import { type KvCommand, txnName } from '../../../../src/kv/storage/store/index.js';
 import type { Clock } from '../../../../src/raft/index.js';
 import { Replica } from '../../../../src/raft/runtime/replica.js';
 import { CONTROLLER_GROUP, type SlotCommand } from '../../../../src/shardctrl/index.js';
@@ -19,7 +22,16 @@ import { commandOf } from '../../invariants/migration/slot-model.js';
 import type { InterruptionOptions } from '../migration/triggered-faults.js';
 
 /** `txn_resolve` is both the home's abort and the recovery task's query. */
-const STEPS = ['txn_begin', 'txn_prepare', 'txn_decide', 'txn_finish', 'txn_resolve', 'txn_forget'] as const;
+const STEPS = [
+  'txn_lock',
+  'txn_commit',
+  'txn_begin',
+  'txn_prepare',
+  'txn_decide',
+  'txn_finish',
+  'txn_resolve',
+  'txn_forget',
+] as const;
 type Step = Extract<KvCommand, { kind: (typeof STEPS)[number] }>;
 type RemoteStep = Extract<Step, { id: unknown }>;
 const isStep = (command: KvCommand | null): command is Step => STEPS.some((kind) => kind === command?.kind);
@@ -37,6 +49,7 @@ export class InterruptedCommit {
   readonly #options: InterruptionOptions;
   /** Probability that a call or a result is disturbed. It varies by step, so that some runs reach the later ones. */
   readonly #probability: ReadonlyMap<Step['kind'], number>;
+  readonly #soloShare: number;
   /** Every call so far. A name stands for one attempt and one shard, and a clock for the calling process. */
   readonly #calls: { readonly name: string; readonly clock: Clock; readonly send: Send }[] = [];
   readonly #seenSplits = new Set<number>();
@@ -50,12 +63,14 @@ export class InterruptedCommit {
     this.#options = options;
     const choices = options.faults.has('txn_messages') ? [0.02, 0.1, 0.25] : [0];
     this.#probability = new Map(STEPS.map((kind) => [kind, options.random.pick(choices)]));
+    const isActive = options.faults.has('txn_messages') || options.faults.has('txn_interruption');
+    this.#soloShare = isActive ? options.random.pick([0, 0.2, 0.7]) : 0;
   }
 
   /** Chooses the step whose next occurrence is interrupted. Choosing first gives rare steps an equal share. */
   begin(): void {
     const { random } = this.#options;
-    this.#armed = `${random.pick(['proposed', 'applied'] as const)} ${random.pick([...STEPS, 'txn_decide'] as const)}`;
+    this.#armed = `${random.pick(['proposed', 'applied'] as const)} ${random.pick([...STEPS, 'txn_commit'] as const)}`;
   }
 
   applied(command: KvCommand, group: number): void {
@@ -74,7 +89,7 @@ export class InterruptedCommit {
           const command = this.group === CONTROLLER_GROUP ? null : commandOf(data);
           if (!isStep(command)) return propose.call(this, data, waiter);
           self.#reached('proposed', command, this.group);
-          if (command.kind === 'txn_prepare' && self.#disturbs(command)) self.#delayFollower(this);
+          if (['txn_lock', 'txn_prepare'].includes(command.kind) && self.#disturbs(command)) self.#delayFollower(this);
           if (!self.#disturbs(command)) return propose.call(this, data, waiter);
           trace.add('nemesis', `s${this.group} loses the result of ${command.kind}`);
           const unknown = (): void => waiter.unknown();
@@ -101,7 +116,16 @@ export class InterruptedCommit {
           return withTimeout(clock, call, args[3], LOST) as Promise<never>;
         },
     );
-    return [proposals, calls];
+    const arrivals = spyOn(
+      Coordinator.prototype,
+      'execute',
+      (execute) =>
+        function (this: Coordinator, home, txn, waiter) {
+          const isSolo = self.#options.random.chance(self.#soloShare);
+          execute.call(this, home, isSolo ? { ...txn, limitsStoredBytes: true } : txn, waiter);
+        },
+    );
+    return [proposals, calls, arrivals];
   }
 
   #disturbs({ kind }: Step): boolean {
@@ -139,7 +163,7 @@ export class InterruptedCommit {
 
   async #call(clock: Clock, shard: number, step: RemoteStep, send: Send): Promise<unknown> {
     const { random, scheduler, trace } = this.#options;
-    const attempt = `s${step.id.home}/${step.id.index}`;
+    const attempt = txnName(step.id);
     const name = `${attempt} to s${shard}`;
     this.#calls.push({ name, clock, send });
     // A single lost finish is made up for by a retry, or by the participant's query.

@@ -8,8 +8,8 @@ import {
   isWriteResult,
   type KvCommand,
   type KvResult,
-  type TxnId,
   type TxnPart,
+  txnName,
 } from '../../../../src/kv/storage/store/index.js';
 import { containsSlot, type SlotRanges, slotOfKey } from '../../../../src/shardctrl/index.js';
 import type { CommandInvariant } from '../migration/command-checker.js';
@@ -23,7 +23,8 @@ interface PreparedPart {
   decision?: Decision;
 }
 
-const nameOf = ({ home, index }: TxnId): string => `s${home}/${index}`;
+const keysOf = ({ compare, success, failure }: TxnPart): Buffer[] =>
+  [...compare, ...success, ...failure].map(({ key }) => Buffer.from(key));
 
 export class AtomicCommit implements CommandInvariant {
   #parts: PreparedPart[] = [];
@@ -42,20 +43,30 @@ export class AtomicCommit implements CommandInvariant {
         return this.#freeze(command.slots, result, group);
       case 'txn_begin':
         if (result.kind !== 'begun') return null;
-        this.#pending.add(nameOf(result.id));
-        return result.vote && this.#lock(nameOf(result.id), group, result.vote.index, command.part);
+        this.#pending.add(txnName(result.id));
+        return result.vote && this.#lock(txnName(result.id), group, result.vote.index, [command.part]);
       case 'txn_prepare':
-        return result.kind === 'voted' ? this.#lock(nameOf(command.id), group, result.index, command.part) : null;
+        return result.kind === 'voted' ? this.#lock(txnName(command.id), group, result.index, [command.part]) : null;
+      case 'txn_lock': {
+        if (result.kind !== 'verdicts') return null;
+        // The command of a repeat may lack members that the first entry admitted, but a repeat is not checked further.
+        const admitted = command.parts.flatMap((part, i) =>
+          part && result.verdicts[i]!.kind === 'admitted' ? part : [],
+        );
+        return admitted.length === 0 ? null : this.#lock(txnName(command.id), group, result.vote!.index, admitted);
+      }
+      case 'txn_commit':
+        return result.kind === 'decided' ? this.#commit(command, result) : null;
       case 'txn_decide':
         if (result.kind === 'resolved' && result.decision)
-          return this.#decide(nameOf(command.id), group, result.decision);
-        return this.#finish(nameOf(command.id), group, null);
+          return this.#decide(txnName(command.id), group, result.decision);
+        return this.#finish(txnName(command.id), group, null);
       case 'txn_resolve':
-        return this.#finish(nameOf(command.id), group, null);
+        return this.#finish(txnName(command.id), group, null);
       case 'txn_finish':
-        return this.#finish(nameOf(command.id), group, command.commit);
+        return this.#finish(txnName(command.id), group, command.commit);
       case 'txn_forget':
-        return this.#forget(command.ids.map(nameOf));
+        return this.#forget(command.ids.map(txnName));
       default:
         return null;
     }
@@ -65,8 +76,10 @@ export class AtomicCommit implements CommandInvariant {
     return this.#parts.find((part) => part.txn === txn && part.group === group);
   }
 
-  #conflict(keys: readonly Uint8Array[], action: string): string | null {
-    const holder = this.#parts.find((part) => part.keys.some((held) => keys.some((key) => held.equals(key))));
+  #conflict(keys: readonly Uint8Array[], action: string, by?: string): string | null {
+    const holder = this.#parts.find(
+      (part) => part.txn !== by && part.keys.some((held) => keys.some((key) => held.equals(key))),
+    );
     return holder === undefined ? null : `a key was ${action} while ${holder.txn} held it`;
   }
 
@@ -79,9 +92,9 @@ export class AtomicCommit implements CommandInvariant {
       : null;
   }
 
-  #lock(txn: string, group: number, index: number, { compare, success, failure }: TxnPart): string | null {
+  #lock(txn: string, group: number, index: number, parts: readonly TxnPart[]): string | null {
     if (this.#find(txn, group)?.index === index) return null;
-    const keys = [...compare, ...success, ...failure].map(({ key }) => Buffer.from(key));
+    const keys = parts.flatMap(keysOf);
     const violation = this.#conflict(keys, 'locked');
     this.#parts.push({ txn, group, index, keys });
     return violation;
@@ -97,6 +110,26 @@ export class AtomicCommit implements CommandInvariant {
     return this.#finish(txn, home, null);
   }
 
+  /** Also a shard that writes nothing must hold its locks, because the members were evaluated on its vote. */
+  #commit(
+    { id, votes, parts }: Extract<KvCommand, { kind: 'txn_commit' }>,
+    { results, decision }: Extract<KvResult, { kind: 'decided' }>,
+  ): string | null {
+    if (!results.some(({ kind }) => kind === 'committed')) return null;
+    const txn = txnName(id);
+    for (const { shard, index } of votes) {
+      const part = this.#find(txn, shard);
+      if (part?.index !== index) return `${txn} committed without its locks on s${shard}`;
+      if (decision?.participants.some(([group]) => group === shard)) part.decision = decision;
+    }
+    const branches = [decision?.succeeded ?? []].flat();
+    return this.#conflict(
+      branches.flatMap((branch, i) => (branch === null ? [] : keysOf(parts[i]!))),
+      'used',
+      txn,
+    );
+  }
+
   #finish(txn: string, group: number, commit: Extract<KvCommand, { kind: 'txn_finish' }>['commit']): string | null {
     this.#pending.delete(txn);
     const part = this.#find(txn, group);
@@ -104,7 +137,9 @@ export class AtomicCommit implements CommandInvariant {
     this.#parts = this.#parts.filter((other) => other !== part);
     const [decided, applied] = [part.decision, commit?.prepareIndex === part.index ? commit : undefined].map(
       (outcome) =>
-        outcome === undefined ? 'abort' : `${outcome.succeeded ? 'success' : 'failure'} at ${outcome.revision}`,
+        outcome === undefined
+          ? 'abort'
+          : `${[outcome.succeeded].flat().map((branch) => (branch === null ? 'nothing' : branch ? 'success' : 'failure'))} at ${outcome.revision}`,
     );
     return decided === applied ? null : `${txn} was finished with ${applied} instead of ${decided}`;
   }

@@ -33,7 +33,7 @@ export function renderListOutcome(head: ListHead, outcome: ListOutcome, epoch: n
   let next = outcome.next;
   let bytes = 0;
   const expectedBytes = outcome.items.reduce((sum, { key, value }) => sum + ITEM_BYTES + key.length + value.length, 0);
-  const out = new ByteWriter(ITEM_BYTES + Math.min(expectedBytes, MAX_PAGE_BYTES)).ascii('{"items":[');
+  const out = new ByteWriter(ITEM_BYTES + Math.min(expectedBytes, MAX_PAGE_BYTES)).latin1('{"items":[');
   for (const item of outcome.items) {
     bytes += item.key.length + (keysOnly ? 0 : item.value.length);
     // Always include the first item, so that paging makes progress.
@@ -41,10 +41,10 @@ export function renderListOutcome(head: ListHead, outcome: ListOutcome, epoch: n
       next = boundBefore(item.key, reverse);
       break;
     }
-    if (item !== outcome.items[0]) out.ascii(',');
+    if (item !== outcome.items[0]) out.latin1(',');
     writeItem(out, item, !keysOnly);
   }
-  return jsonResponse(200, out.ascii(`]${cursorAt(next)}}`).done(), epoch);
+  return jsonResponse(200, out.latin1(`]${cursorAt(next)}}`).done(), epoch);
 }
 
 /** True for short ASCII text that needs no escaping in JSON. */
@@ -61,10 +61,10 @@ function writeItem(out: ByteWriter, item: ListedItem, withValue: boolean): void 
     out.raw(Buffer.from(`{${keyMembers(key)},${recordMembers(item, withValue)}}`));
     return;
   }
-  out.ascii('{"key":"').raw(key).raw(AFTER_KEY);
-  if (withValue) out.ascii('value":"').raw(value).raw(AFTER_VALUE);
-  out.ascii('revision":"').ascii(String(item.revision)).ascii('","version":').ascii(String(item.version));
-  out.raw(typeMemberOf(contentType)).ascii(expiryMember(item)).ascii('}');
+  out.latin1('{"key":"').raw(key).raw(AFTER_KEY);
+  if (withValue) out.latin1('value":"').raw(value).raw(AFTER_VALUE);
+  out.latin1('revision":"').latin1(String(item.revision)).latin1('","version":').latin1(String(item.version));
+  out.raw(typeMemberOf(contentType)).latin1(expiryMember(item)).latin1('}');
 }
 
 /** Caches the last content type's encoding, because most keys of a page have the same type. */

@@ -99,7 +99,7 @@ export class BackupView {
       const { before, after } = await rowChange(write, this.#rowOf);
       count(write.key, before, -1);
       count(write.key, after, 1);
-      revision = Math.max(revision, write.revision);
+      revision = Math.max(revision, write.steps.at(-1)!.revision);
     }
     return { ...asTotals(sum), revision, clockMs: state.clockMs };
   }
@@ -143,8 +143,8 @@ export class BackupView {
     for (let bytes = 0; at < end && bytes < limit.bytes; at++) {
       const write = this.#writes[at]!;
       if (only && isReserved(write.key) !== (only === 'leases')) continue;
-      const { before, after: row } = await rowChange(write, this.#rowOf);
-      if (only === 'unfinished' && before && !row) records.push(encodeRemoval(write.key, '', write.revision));
+      const { before, after: row, revision } = await rowChange(write, this.#rowOf);
+      if (only === 'unfinished' && before && !row) records.push(encodeRemoval(write.key, '', revision));
       if (row === undefined) continue;
       records.push(encodePageRecord(PageKind.Key, write.key, '', row));
       bytes += write.key.length + row.length;

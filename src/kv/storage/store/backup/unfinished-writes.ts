@@ -5,70 +5,69 @@ import { slotOfKey } from '../../../../shardctrl/index.js';
 import type { WriteCommand } from '../../../api/data/keys.js';
 import { decodeCheckedRecord, encodeRecord } from '../../../api/format/record-codec.js';
 import { applyWrite } from '../commands/apply-write.js';
-import type { KeyAccess } from '../commands/write.js';
 import { keysOfOp, lockName } from '../format/txn-keys.js';
 import type { TxnView } from '../state/txn-table.js';
-import { decodePart } from '../txn/part-codec.js';
+import { DetachedKey, type DetachedRecords } from '../txn/detached-keys.js';
+import { branchesOf, membersOf } from '../txn/members.js';
 import type { Commit } from '../txn/participant-commands.js';
 
 export interface UnfinishedWrite {
   readonly key: Buffer;
-  readonly op: WriteCommand;
-  readonly revision: number;
+  /** The commit's writes that can influence the key, in order. */
+  readonly steps: readonly { readonly op: WriteCommand; readonly revision: number }[];
   /** The clock of the prepare, from which a TTL counts. */
   readonly clockMs: number;
 }
 
-/** Returns the writes of the prepared parts that `commits` name. Their keys are locked, and therefore distinct. */
+/** Returns each key that the prepared parts named by `commits` write, once. */
 export function unfinishedWrites(
   prepared: ReturnType<TxnView['allPrepared']>,
   commits: readonly Commit[],
 ): UnfinishedWrite[] {
   const byIndex = new Map(commits.map((commit) => [commit.prepareIndex, commit]));
-  return prepared.flatMap(({ index, part, clockMs }) => {
-    const commit = byIndex.get(index);
+  return prepared.flatMap((part) => {
+    const commit = byIndex.get(part.index);
     if (commit === undefined) return [];
-    const ops = decodePart(part)[commit.succeeded ? 'success' : 'failure'];
-    const { revision } = commit;
-    return ops.flatMap((op) =>
-      op.kind === 'get' ? [] : keysOfOp(op).map((key) => ({ key: asBuffer(key), op, revision, clockMs })),
-    );
+    const byName = new Map<string, UnfinishedWrite>();
+    for (const { ops, revision } of branchesOf(membersOf(part), commit)) {
+      for (const op of ops) {
+        if (op.kind === 'get') continue;
+        // An operation on a lock has two keys, and what it writes to either depends on the earlier writes to both.
+        const keys = keysOfOp(op);
+        const earlier = new Set(keys.flatMap((key) => byName.get(lockName(key))?.steps ?? []));
+        const steps = [...earlier, { op, revision }].sort((a, b) => a.revision - b.revision);
+        for (const key of keys) byName.set(lockName(key), { key: asBuffer(key), steps, clockMs: part.clockMs });
+      }
+    }
+    return [...byName.values()];
   });
 }
 
 /**
- * Returns the key's row before and after `txn_finish`, each undefined if there is none. Stored rows are live, because a
- * prepare removes expired keys. Rejects with `CorruptStateError`.
+ * Returns the key's row before and after `txn_finish`, each undefined if there is none, and the revision of its last
+ * change, or 0. Rejects with `CorruptStateError`.
  */
 export async function rowChange(
-  { key, op, revision, clockMs }: UnfinishedWrite,
+  { key, steps, clockMs }: UnfinishedWrite,
   rowOf: (key: Buffer) => Promise<Buffer | undefined>,
-): Promise<{ readonly before: Buffer | undefined; readonly after: Buffer | undefined }> {
-  const rows = new Map<string, Buffer | undefined>();
-  for (const each of keysOfOp(op)) rows.set(lockName(each), await rowOf(asBuffer(each)));
-  const before = rows.get(lockName(key));
-  const open = (opened: Uint8Array): KeyAccess => {
-    const row = rows.get(lockName(opened));
-    const record = row === undefined ? null : decodeCheckedRecord(opened, row);
-    const version = record?.version ?? 0;
-    return {
-      revision: record?.revision ?? null,
-      version,
-      lease: record?.lease,
-      clockMs,
-      open,
-      read: () => record,
-      put(value, contentType, expiresMs, lease) {
-        const fields = { slot: slotOfKey(opened), contentType, revision, version: version + 1, expiresMs, lease };
-        rows.set(lockName(opened), encodeRecord(opened, fields, value));
-        return revision;
-      },
-      delete() {
-        rows.set(lockName(opened), undefined);
-        return revision;
-      },
-    };
+): Promise<{ readonly before: Buffer | undefined; readonly after: Buffer | undefined; readonly revision: number }> {
+  const name = lockName(key);
+  const before = await rowOf(key);
+  const records: DetachedRecords = new Map([[name, before ? decodeCheckedRecord(key, before) : null]]);
+  let revision = 0;
+  for (const step of steps) {
+    for (const other of keysOfOp(step.op).filter((each) => !records.has(lockName(each)))) {
+      const row = await rowOf(asBuffer(other));
+      records.set(lockName(other), row ? decodeCheckedRecord(other, row) : null);
+    }
+    const previous = records.get(name);
+    applyWrite(new DetachedKey(records, step.op.key, clockMs, step.revision), step.op);
+    if (records.get(name) !== previous) revision = step.revision;
+  }
+  const record = records.get(name);
+  return {
+    before,
+    after: record ? encodeRecord(key, { ...record, slot: slotOfKey(key) }, record.value) : undefined,
+    revision,
   };
-  applyWrite(open(op.key), op);
-  return { before, after: rows.get(lockName(key)) };
 }

@@ -42,8 +42,8 @@ export interface CommandDefinition<Command extends Tagged, Result extends Tagged
   reads?(state: StoreState, command: Command): readonly Buffer[];
   /** Loads rows that depend on the exact state into `pins`. Called right before `apply`, until it returns null. */
   load?(state: StoreState, command: Command, pins: RowPins): Promise<void> | null;
-  /** Applies the command at log position `index`. Must be deterministic, and may throw only `CorruptStateError`. */
-  apply(state: StoreState, command: Command, index: number): Result;
+  /** Applies the command of the entry at `index` and `term`. Must be deterministic, and may throw only `CorruptStateError`. */
+  apply(state: StoreState, command: Command, index: number, term: number): Result;
 }
 
 export interface BodyCodec<Command> {

@@ -64,13 +64,13 @@ export class IdempotencyHandle<Result extends RecordedResult = WriteResult> {
   }
 
   /** Returns the result for a retry, or null if the request is new. An expired record counts as absent. */
-  replay(fingerprint: Uint8Array, request: 'write' | 'txn'): Result | Conflict | null {
+  replay(fingerprint: Uint8Array, request: 'write' | 'txn', clockMs = this.#state.clockMs): Result | Conflict | null {
     const row = this.#row;
     const { idempotencyChecks: checks, idempotencyFilter: filter } = this.#state;
     if (row !== undefined) checks.found++;
     else if (filter.mayContain(this.#place.key, this.#place.idempotencyKey)) checks.missing++;
     else checks.filtered++;
-    if (row === undefined || idempotencyExpires(row) <= this.#state.clockMs) return null;
+    if (row === undefined || idempotencyExpires(row) <= clockMs) return null;
     if (!sameFingerprint(row, fingerprint)) return { kind: 'conflict' };
     const result = recordedResult(row);
     // The fingerprint covers the kind of request, but a forged backup can pair it with any result.

@@ -24,7 +24,14 @@ export const COMMAND_HEAD_BYTES = 10;
 export const POSITION_BYTES = 16;
 
 /** Bits of a `traits` byte, from which the leader decides whether to admit a command without decoding it. */
-export const Trait = { AddsData: 1, HasTtl: 2, HasIdempotencyKey: 4, HasExpiryTime: 8, LimitsStoredBytes: 16 } as const;
+export const Trait = {
+  AddsData: 1,
+  HasTtl: 2,
+  HasIdempotencyKey: 4,
+  HasExpiryTime: 8,
+  LimitsStoredBytes: 16,
+  HasWholeFailure: 32,
+} as const;
 
 /** Converts a `DecodeError` to a command result. Rethrows any other error. */
 export function malformed(error: unknown): Malformed {

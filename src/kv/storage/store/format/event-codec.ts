@@ -7,7 +7,7 @@
  *   delete, expire := key revision:f64
  *   arrived        := freeze:position
  *   departed       := slots install:position
- *   committed      := length:u32 id succeeded:u8 revision:f64 manifest    -- see txn-codec.ts; not for watchers
+ *   committed      := length:u32 id outcome manifest    -- see txn-codec.ts; not for watchers
  */
 
 import { ByteReader, DecodeError } from '../../../../raft/byte-reader.js';
@@ -17,7 +17,7 @@ import { ByteWriter } from '../../../api/format/byte-writer.js';
 import { encodePageRecord, encodeRemoval, PageKind, type PageRecord } from '../../../api/format/page-codec.js';
 import { decodeRecord, encodeRecord, slotOf } from '../../../api/format/record-codec.js';
 import { readKey, readPosition, readSlots, writePosition, writeSlots } from './command-fields.js';
-import { readId, readManifest, writeId, writeManifest } from './txn-codec.js';
+import { readCommit, readId, writeCommit, writeId } from './txn-codec.js';
 import type { CommittedTxn } from './txn-types.js';
 
 const Kind = {
@@ -91,9 +91,9 @@ export function writeEvent(writer: ByteWriter, index: number, event: NewEvent): 
   }
 }
 
-function encodeCommit({ id, succeeded, revision, manifest }: CommittedTxn): Buffer {
-  const writer = writeId(new ByteWriter(), id).u8(Number(succeeded)).f64(revision);
-  writeManifest(writer, manifest);
+function encodeCommit(txn: CommittedTxn): Buffer {
+  const writer = writeId(new ByteWriter(), txn.id);
+  writeCommit(writer, txn);
   return writer.done();
 }
 
@@ -123,13 +123,7 @@ export function decodeCommits(bytes: Uint8Array): CommittedTxn[] {
     const event = readEvent(events);
     if (event.kind !== 'committed') continue;
     const reader = new ByteReader(event.body);
-    const id = readId(reader);
-    commits.push({
-      id,
-      succeeded: reader.u8('branch') === 1,
-      revision: reader.count('revision'),
-      ...readManifest(reader),
-    });
+    commits.push({ id: readId(reader), ...readCommit(reader) });
   }
   return commits;
 }

@@ -19,16 +19,18 @@
  *   0x15 subject            dirty key; value revision:f64 crc:u32 (change-table.ts)
  *   0x16 subject            tombstone; same value
  *   0x17 home:u32 index:u64 prepared part of a transaction (txn-table.ts)
- *   0x18 home:u32 index:u64 transaction record (txn-table.ts)
+ *   0x18 home:u32 index:u64 transaction record (txn-table.ts). For a shared commit, both keys end in serial:u32.
  *   0x1b [number:u64]       change history (history.ts)
  *
  *   id      := slot:u16 key_length:u16 key idempotency_key
  *   subject := slot:u16 kind:u8 key_length:u16 key idempotency_key
  *   idempotency_key := ascii
  */
+
 import { slotOfKey } from '../../../../shardctrl/index.js';
 import { reservedKindOf } from '../../../api/data/reserved-keys.js';
 import { idempotencyId } from '../../../api/format/idempotency-codec.js';
+import type { TxnId } from './txn-types.js';
 
 export const LAYOUT_VERSION = 2;
 
@@ -76,11 +78,12 @@ export const receiptKey = (move: number): Buffer => numberedKey(Table.Receipt, m
 
 export const historyKey = (number: number): Buffer => numberedKey(Table.History, number);
 
-export function txnKey(table: Table, { home, index }: { readonly home: number; readonly index: number }): Buffer {
-  const row = Buffer.allocUnsafe(13);
+export function txnKey(table: Table, { home, index, serial }: TxnId): Buffer {
+  const row = Buffer.allocUnsafe(serial === undefined ? 13 : 17);
   row[0] = table;
   row.writeUInt32BE(home, 1);
   writeCount(row, 5, index);
+  if (serial !== undefined) row.writeUInt32BE(serial, 13);
   return row;
 }
 

@@ -1,43 +1,95 @@
 /**
  * The fields that transaction commands and rows share. Readers throw `DecodeError`.
  *
- *   id       := home:u32 index:f64
- *   decision := succeeded:u8 revision:f64 list(position) manifest
- *   manifest := list(position list(key)) [started_ms:f64]    -- absent if the list is empty
+ *   id       := home:u32 index:f64 [serial:u32]    -- the top bit of `home` is set if there is a serial
+ *   outcome  := (0 | 1 | 2 list(branch:u8)) revision:f64    -- 0: failure, 1: success, 2: shared commit, or no effect
+ *   decision := outcome list(position) manifest
+ *   manifest := list(position list(key) [member:u16]) [started_ms:f64]    -- the time is absent if the list is empty
+ *
+ * Only a shared commit has a serial, a list of branches and members. It needs feature level 3.
  */
-import type { ByteReader } from '../../../../raft/byte-reader.js';
+import { type ByteReader, DecodeError } from '../../../../raft/byte-reader.js';
+import { shardName } from '../../../../shardctrl/index.js';
 import type { ByteWriter } from '../../../api/format/byte-writer.js';
 import { readList, readPosition, writeList, writePosition } from './command-fields.js';
-import type { Decision, Manifest, TxnId } from './txn-types.js';
+import type { Decision, TxnId } from './txn-types.js';
 
-export const writeId = (writer: ByteWriter, { home, index }: TxnId): ByteWriter => writer.u32(home).f64(index);
+type Outcome = Omit<Decision, 'participants'>;
 
-export const readId = (reader: ByteReader): TxnId => ({ home: reader.u32('home'), index: reader.count('index') });
+const HAS_SERIAL = 2 ** 31;
+const SHARED = 2;
+const BRANCHES = [false, true, null];
 
-export function writeDecision(writer: ByteWriter, { succeeded, revision, participants, manifest }: Decision): void {
-  writer.u8(Number(succeeded)).f64(revision);
-  writeList(writer, participants, (position) => writePosition(writer, position));
-  writeManifest(writer, manifest);
+/** Returns a unique name, such as `s1/380` or `s1/380.7`. */
+export const txnName = ({ home, index, serial }: TxnId): string =>
+  `${shardName(home)}/${index}${serial === undefined ? '' : `.${serial}`}`;
+
+export const writeId = (writer: ByteWriter, { home, index, serial }: TxnId): ByteWriter =>
+  serial === undefined
+    ? writer.u32(home).f64(index)
+    : writer
+        .u32(home + HAS_SERIAL)
+        .f64(index)
+        .u32(serial);
+
+export function readHome(reader: ByteReader): number {
+  const home = reader.u32('home');
+  if (home >= HAS_SERIAL) throw new DecodeError('has an invalid home');
+  return home;
 }
 
-export const readDecision = (reader: ByteReader): Decision => ({
-  succeeded: reader.u8('branch') === 1,
-  revision: reader.count('revision'),
-  participants: readList(reader, () => readPosition(reader)),
-  ...readManifest(reader),
-});
+/** @param kind the kind of commit that the id must belong to. It determines the format of a prepared part. */
+export function readId(reader: ByteReader, kind?: 'solo' | 'shared'): TxnId {
+  const home = reader.u32('home');
+  const index = reader.count('index');
+  if (kind === (home < HAS_SERIAL ? 'shared' : 'solo')) throw new DecodeError(`lacks the id of a ${kind} commit`);
+  return home < HAS_SERIAL ? { home, index } : { home: home % HAS_SERIAL, index, serial: reader.u32('serial') };
+}
 
-export function writeManifest(writer: ByteWriter, manifest: Manifest | undefined): void {
-  writeList(writer, manifest?.parts ?? [], ({ shard, index, keys }) => {
-    writeList(writePosition(writer, [shard, index]), keys, (key) => writer.bytes16(Buffer.from(key, 'latin1')));
+/** Writes a `LockKey.name` like the key itself. */
+export const writeName = (writer: ByteWriter, name: string): ByteWriter => writer.u16(name.length).latin1(name);
+
+function writeOutcome(writer: ByteWriter, { succeeded, revision }: Outcome): ByteWriter {
+  if (typeof succeeded === 'boolean') writer.u8(Number(succeeded));
+  else writeList(writer.u8(SHARED), succeeded, (branch) => writer.u8(BRANCHES.indexOf(branch)));
+  return writer.f64(revision);
+}
+
+function readOutcome(reader: ByteReader): Outcome {
+  const code = reader.u8('branch');
+  const succeeded = code === SHARED ? readList(reader, () => BRANCHES[reader.u8('branch')] ?? null) : code === 1;
+  return { succeeded, revision: reader.count('revision') };
+}
+
+export function writeDecision(writer: ByteWriter, decision: Decision): void {
+  writeList(writeOutcome(writer, decision), decision.participants, (position) => writePosition(writer, position));
+  writeManifest(writer, decision);
+}
+
+export const readDecision = (reader: ByteReader): Decision =>
+  withManifest(reader, { ...readOutcome(reader), participants: readList(reader, () => readPosition(reader)) });
+
+/** Writes a decision without its participants. */
+export const writeCommit = (writer: ByteWriter, commit: Outcome): void =>
+  writeManifest(writeOutcome(writer, commit), commit);
+
+export const readCommit = (reader: ByteReader): Outcome => withManifest(reader, readOutcome(reader));
+
+function writeManifest(writer: ByteWriter, { succeeded, manifest }: Outcome): void {
+  writeList(writer, manifest?.parts ?? [], ({ shard, index, keys, member = 0 }) => {
+    writeList(writePosition(writer, [shard, index]), keys, (name) => writeName(writer, name));
+    if (typeof succeeded !== 'boolean') writer.u16(member);
   });
   if (manifest !== undefined) writer.f64(manifest.startedMs);
 }
 
-export function readManifest(reader: ByteReader): Pick<Decision, 'manifest'> {
+function withManifest<T extends Outcome>(reader: ByteReader, outcome: T): T {
   const parts = readList(reader, () => {
     const [shard, index] = readPosition(reader);
-    return { shard, index, keys: readList(reader, () => reader.bytes16('key').toString('latin1')) };
+    const keys = readList(reader, () => reader.latin1('key'));
+    return typeof outcome.succeeded === 'boolean'
+      ? { shard, index, keys }
+      : { shard, index, keys, member: reader.u16('member') };
   });
-  return parts.length === 0 ? {} : { manifest: { parts, startedMs: reader.count('start time') } };
+  return parts.length === 0 ? outcome : { ...outcome, manifest: { parts, startedMs: reader.count('start time') } };
 }

@@ -4,30 +4,50 @@ import type { GroupId } from '../../../../raft/index.js';
 import type { LogPosition } from '../../../../shardctrl/index.js';
 import type { KvRecord, TxnRequest, WriteResult } from '../../../api/data/keys.js';
 import type { ErrorCode } from '../../../api/errors.js';
+import type { Blocked } from './types.js';
 
 /** A transaction, or the part of one that concerns one shard. Only the home's part has the idempotency key. */
 export interface TxnPart extends TxnRequest {
   /** The cluster time at which the request arrived. Older transactions get contended locks first. */
   readonly startedMs: number;
+  /** The other parts have no failure branch, so a false comparison in this part determines the whole result. */
+  readonly hasWholeFailure?: boolean;
 }
 
-/** Identifies one attempt to commit across shards: the home shard and the log index of its `txn_begin`. */
+/** The members of a shared commit, or their parts on one shard. A member keeps its position, and is null if absent. */
+export type MemberParts = readonly (TxnPart | null)[];
+
+/** Identifies one attempt to commit across shards. */
 export interface TxnId {
   readonly home: GroupId;
+  /** The log index of its `txn_begin`. For a shared commit, that of any applied entry of its coordinator's term. */
   readonly index: number;
+  /** Only set for a shared commit. Distinguishes those with the same index. */
+  readonly serial?: number;
+}
+
+/** Converts the expiry times of a client's writes to the clock of a shard. Its leader sets both fields. */
+export interface TimeShift {
+  /** Unix time minus cluster time. */
+  readonly unixOffsetMs: number;
+  /** Is added to each TTL. */
+  readonly ttlMarginMs: number;
 }
 
 /** What a committed transaction writes on one shard. */
 export interface WrittenPart {
   readonly shard: GroupId;
-  /** The log index of the entry that took the locks. */
+  /** The log index of the entry that took the locks or, on the home of a shared commit, that wrote the keys. */
   readonly index: number;
   /** In the form of `LockKey.name`. */
   readonly keys: readonly string[];
+  /** The position of the transaction in a shared commit. */
+  readonly member?: number;
 }
 
 /** Lets the recovery from a lost majority find all parts of a committed transaction from any one of them. */
 export interface Manifest {
+  /** 0 for a shared commit. */
   readonly startedMs: number;
   readonly parts: readonly WrittenPart[];
 }
@@ -39,9 +59,9 @@ export interface CommittedTxn extends Omit<Decision, 'participants'> {
 
 /** The decision to commit. An abort is never stored. */
 export interface Decision {
-  /** Selects the branch. */
-  readonly succeeded: boolean;
-  /** The revision of all writes. */
+  /** Selects the branch. A shared commit has one value for each member, which is null if the member has no effect. */
+  readonly succeeded: boolean | readonly (boolean | null)[];
+  /** The revision of all writes. Each member of a shared commit adds its position. */
   readonly revision: number;
   /** The shards other than the home, each with the index of the prepare whose vote counted. */
   readonly participants: readonly LogPosition[];
@@ -89,4 +109,34 @@ export interface Invalid {
   readonly kind: 'txn_invalid';
   readonly code: ErrorCode;
   readonly detail: string;
+}
+
+/** A member was left out of a shared commit. `deferred` needs another shared commit, and `too_large` one of its own. */
+export type Declined = Blocked | { readonly kind: 'deferred' } | { readonly kind: 'too_large' };
+
+/** What a shard has done with one member of a shared commit. See refute.ts for `refuted`. */
+export type Verdict =
+  | { readonly kind: 'admitted' }
+  | { readonly kind: 'refuted'; readonly vote: Evaluation }
+  | Declined;
+
+/** A locked key's record, or only its name if it is missing. Type and value are empty unless a member reads them. */
+export type VotedRecord =
+  | readonly [name: string]
+  | readonly [
+      name: string,
+      revision: number,
+      version: number,
+      expiresMs: number,
+      lease: string,
+      type: string,
+      base64: string,
+    ];
+
+/** The state of the keys that a shard has locked for a shared commit, on which the home evaluates the members. */
+export interface SharedVote extends Pick<Vote, 'index' | 'revision' | 'handoff'> {
+  /** The shard's clock when it took the locks. */
+  readonly clockMs: number;
+  readonly shift: TimeShift;
+  readonly records: readonly VotedRecord[];
 }

@@ -24,6 +24,10 @@ export interface Blocked {
   readonly shard?: number;
   /** The slot that the shard does not serve. */
   readonly slot?: number;
+  /** The name of a key that a member of a shared commit found locked. */
+  readonly key?: string;
+  /** That key is unlikely to be free soon. */
+  readonly isStuck?: boolean;
 }
 
 export const LOCKED: Blocked = { kind: 'blocked', cause: 'locked' };

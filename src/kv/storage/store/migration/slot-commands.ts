@@ -59,11 +59,11 @@ function defineStep<Command extends SlotCommand>(spec: StepSpec<Command>): Comma
     tag: spec.tag,
     results: SLOT_RESULTS,
     ...spec.codec,
-    apply(state, command, index) {
+    apply(state, command, index, term) {
       const round = 'round' in command ? command.round : 0;
       const { control } = state.slots;
       const verdict = checkSlots(control, command.slots, (slot) => spec.guard(control, slot, command.move, round));
-      return verdict === 'do' ? spec.apply(state, command, index) : resultOf(state, command.move, verdict);
+      return verdict === 'do' ? spec.apply(state, command, index, term) : resultOf(state, command.move, verdict);
     },
   });
 }

@@ -22,7 +22,7 @@ export interface Prepared {
   readonly clockMs: number;
   /** In byte order. */
   readonly keys: readonly LockKey[];
-  /** The encoded part. */
+  /** The encoded part or, for a shared commit, the encoded members. See `membersOf`. */
   readonly part: Buffer;
 }
 

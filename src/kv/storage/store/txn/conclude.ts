@@ -3,7 +3,7 @@ import type { GroupId } from '../../../../raft/index.js';
 import { type LogPosition, shardName } from '../../../../shardctrl/index.js';
 import type { TxnOp, TxnRequest } from '../../../api/data/keys.js';
 import { MAX_TXN_RESULT_BYTES, txnRecordedBytesMax } from '../../../api/limits/cluster-limits.js';
-import type { Committed, Evaluation, Invalid, StepResult } from '../format/txn-types.js';
+import type { Committed, Evaluation, Invalid, StepResult, Vote } from '../format/txn-types.js';
 
 /** A part with its evaluation. Results are matched by identity, so it must hold the transaction's own operations. */
 interface EvaluatedPart {
@@ -28,10 +28,10 @@ export function conclude(
   txn: TxnRequest,
   parts: readonly EvaluatedPart[],
   positions: readonly LogPosition[],
+  revision = commitRevision(parts),
 ): Committed | Invalid {
   const succeeded = parts.every(({ vote }) => vote.holds);
   const branch = succeeded ? 'success' : 'failure';
-  const revision = commitRevision(parts);
   const gets = txn[branch].filter(({ kind }) => kind === 'get').length;
   const maxBytes = txn.idempotency === null ? MAX_TXN_RESULT_BYTES : txnRecordedBytesMax(gets);
   const byOp = new Map<TxnOp, Committed['results'][number]>();
@@ -49,6 +49,14 @@ export function conclude(
   if (failed >= 0) return invalid('not_a_number', `${branch}[${failed}]: the value or the sum is not a decimal int64`);
   if (results.reduce((sum, result) => sum + resultBytes(result), 0) > maxBytes) return tooLarge(branch, maxBytes);
   return { kind: 'committed', succeeded, results, positions };
+}
+
+/** Returns what a session must have seen of the shards that have voted: the highest position of each shard. */
+export function positionsOf(
+  votes: readonly ({ readonly shard: GroupId } & Pick<Vote, 'index' | 'handoff'>)[],
+): LogPosition[] {
+  const positions = votes.flatMap(({ shard, index, handoff }): LogPosition[] => [[shard, index], ...handoff]);
+  return [...new Map(positions.sort(([, a], [, b]) => a - b))];
 }
 
 const atRevision = (result: StepResult, revision: number): StepResult =>

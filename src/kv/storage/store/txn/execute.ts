@@ -12,11 +12,13 @@ import { KeyHandle } from '../commands/key-handle.js';
 import type { KeyAccess } from '../commands/write.js';
 import { recordKey } from '../format/key-layout.js';
 import { keysOf, keysOfOp, type LockKey, lockName } from '../format/txn-keys.js';
-import type { Committed, Decision, Evaluation, Invalid, StepResult, TxnPart } from '../format/txn-types.js';
+import type { Committed, Evaluation, Invalid, StepResult, TxnPart } from '../format/txn-types.js';
 import { type Blocked, LOCKED } from '../format/types.js';
 import { loadInSteps, ROWS_PER_LOAD } from '../state/row-queries.js';
 import type { StoreState } from '../state/store-state.js';
 import { invalid, resultBytes } from './conclude.js';
+import { DetachedKey, type DetachedRecords } from './detached-keys.js';
+import type { Branch } from './members.js';
 
 /** The result of a part that was not evaluated. `Committed` is the replayed result of an earlier request. */
 export type NotAdmitted = Blocked | Conflict | Committed | Invalid;
@@ -53,16 +55,11 @@ export const partLoading = {
 
 /** Returns null if the part may run, after removing those of its keys that have expired. */
 export function admit(state: StoreState, part: TxnPart, keys: readonly LockKey[]): NotAdmitted | null {
-  const { idempotency, limitsStoredBytes } = part;
-  const unserved = keys.find(({ slot }) => !state.slots.control.serves(slot));
+  const { limitsStoredBytes } = part;
   // The idempotency record is stored with the anchor, which is the first key. Look for it before any other check, so
   // that the retry of a committed transaction gets its result even if other keys are now locked or have moved.
-  if (idempotency !== null && unserved !== keys[0]) {
-    const replayed = recordOf(state, keys[0]!, idempotency.key).replay(idempotency.fingerprint, 'txn');
-    if (replayed !== null) return replayed;
-  }
-  if (unserved !== undefined) return { kind: 'blocked', cause: 'slot_moving', slot: unserved.slot };
-  if (keys.some(({ name }) => state.txns.locks.has(name))) return LOCKED;
+  const notAdmitted = replay(state, part, keys[0]!) ?? obstacle(state, keys);
+  if (notAdmitted !== null) return notAdmitted;
   let storedBytes = 0;
   for (const { slot, key } of keys) {
     const handle = new KeyHandle(state, slot, key);
@@ -71,6 +68,27 @@ export function admit(state: StoreState, part: TxnPart, keys: readonly LockKey[]
     handle.removeIfExpired();
   }
   return null;
+}
+
+/** Returns null if all keys are served and unlocked. */
+export function obstacle({ slots, txns }: StoreState, keys: readonly LockKey[]): Blocked | null {
+  const unserved = keys.find(({ slot }) => !slots.control.serves(slot));
+  if (unserved !== undefined) return { kind: 'blocked', cause: 'slot_moving', slot: unserved.slot };
+  return keys.some(({ name }) => txns.locks.has(name)) ? LOCKED : null;
+}
+
+/**
+ * Returns the result for a retry, or null if the request is new or its anchor is not served.
+ * @param clockMs the time against which the idempotency record expires
+ */
+export function replay(
+  state: StoreState,
+  { idempotency }: TxnPart,
+  anchor: LockKey,
+  clockMs = state.clockMs,
+): Committed | Conflict | null {
+  if (idempotency === null || !state.slots.control.serves(anchor.slot)) return null;
+  return recordOf(state, anchor, idempotency.key).replay(idempotency.fingerprint, 'txn', clockMs);
 }
 
 /** Records the result for retries, if the part has an idempotency key. */
@@ -84,10 +102,12 @@ const recordOf = (state: StoreState, { slot, key }: LockKey, idempotencyKey: str
 /**
  * Computes the results of both branches without changing anything, since other shards' comparisons decide between them.
  * Every operation sees the state before the transaction. That matches `write` because a branch writes a key only once.
+ * @param copies the records to use instead of this shard's, for the part of another shard
  */
-export function evaluate(state: StoreState, part: TxnPart, clockMs: number): Evaluation {
+export function evaluate(state: StoreState, part: TxnPart, clockMs: number, copies?: DetachedRecords): Evaluation {
   // Handles are not kept, because each holds its value, and a transaction can name a hundred of the largest.
-  const open = (key: Uint8Array): KeyHandle => new KeyHandle(state, slotOfKey(key), key, clockMs);
+  const open = (key: Uint8Array): KeyAccess =>
+    copies ? new DetachedKey(copies, key, clockMs) : new KeyHandle(state, slotOfKey(key), key, clockMs);
   const run = (ops: readonly TxnOp[]): StepResult[] | null => {
     const results: StepResult[] = [];
     let bytes = 0;
@@ -116,13 +136,8 @@ export function evaluate(state: StoreState, part: TxnPart, clockMs: number): Eva
 }
 
 /** Applies the writes of the chosen branch. */
-export function write(
-  state: StoreState,
-  part: TxnPart,
-  clockMs: number,
-  { succeeded, revision }: Pick<Decision, 'succeeded' | 'revision'>,
-): void {
-  for (const op of succeeded ? part.success : part.failure) {
+export function write(state: StoreState, { ops, revision }: Branch, clockMs: number): void {
+  for (const op of ops) {
     if (op.kind !== 'get') applyWrite(new KeyHandle(state, slotOfKey(op.key), op.key, clockMs, revision), op);
   }
 }
@@ -135,7 +150,7 @@ export function getResult(record: KvRecord | null, clockMs: number): StepResult 
 }
 
 /** Lets one write compute its result without storing anything. Its revision is 0 until `conclude` sets it. */
-function dryRun(key: KeyHandle): KeyAccess {
+function dryRun(key: KeyAccess): KeyAccess {
   const access = {
     revision: key.revision,
     version: key.version,

@@ -1,6 +1,7 @@
 /**
  * The commands of two-phase commit that change a transaction's record on its home shard. Of `txn_decide` and
- * `txn_resolve`, the first in the log determines the outcome. See docs/design/transactions.md.
+ * `txn_resolve`, the first in the log determines the outcome. A shared commit has `txn_commit` instead of the first two.
+ * See docs/design/transactions.md.
  *
  *   txn_begin   := part home:u32
  *   txn_decide  := id decision [json]    -- the result to record for retries
@@ -8,15 +9,16 @@
  *   txn_forget  := list(id)
  */
 
-import { type ByteReader, DecodeError } from '../../../../raft/byte-reader.js';
+import { DecodeError } from '../../../../raft/byte-reader.js';
 import type { GroupId } from '../../../../raft/index.js';
 import { defineCommand } from '../commands/definition.js';
 import { readList, writeList } from '../format/command-fields.js';
-import { readDecision, readId, writeDecision, writeId } from '../format/txn-codec.js';
+import { readDecision, readHome, readId, writeDecision, writeId } from '../format/txn-codec.js';
 import { isEmpty } from '../format/txn-keys.js';
 import type { Committed, Decision, TxnId, TxnPart, Vote } from '../format/txn-types.js';
 import type { StoreState } from '../state/store-state.js';
 import { type NotAdmitted, partLoading, remember, rowsOfPart } from './execute.js';
+import { NO_SHIFT } from './members.js';
 import { decodePart, readPart, writePart } from './part-codec.js';
 import { commitPart, prepare } from './participant-commands.js';
 
@@ -57,7 +59,7 @@ export const txnBegin = defineCommand<BeginCommand, Begun | NotAdmitted>({
   results: ['begun', 'committed', 'txn_invalid', 'blocked', 'conflict'],
   hasTraits: true,
   write: (writer, { home, part }) => writePart(writer, part).u32(home),
-  read: (reader) => ({ part: readPart(reader), home: reader.u32('home') }),
+  read: (reader) => ({ part: readPart(reader), home: readHome(reader) }),
   ...partLoading,
   apply(state, { home, part }, index) {
     const id = { home, index };
@@ -77,7 +79,11 @@ export const txnDecide = defineCommand<DecideCommand, Resolved>({
     writeDecision(writeId(writer, id), decision);
     if (result !== null) writer.raw(Buffer.from(JSON.stringify(result)));
   },
-  read: (reader) => ({ id: readId(reader), decision: readDecision(reader), result: readResult(reader) }),
+  read: (reader) => ({
+    id: readId(reader, 'solo'),
+    decision: readDecision(reader),
+    result: reader.remaining === 0 ? null : readResult(reader.raw(reader.remaining, 'result')),
+  }),
   reads(state, { id }) {
     const prepared = state.txns.prepared(id);
     return prepared === undefined ? [] : rowsOfPart(state, decodePart(prepared.part));
@@ -90,7 +96,7 @@ export const txnDecide = defineCommand<DecideCommand, Resolved>({
     if (txns.record(id)?.decision !== null || prepared === undefined) return resolve(state, id);
     const part = decodePart(prepared.part);
     const anchor = prepared.keys[0]!;
-    commitPart(state, prepared, part, decision);
+    commitPart(state, prepared, { parts: [part], shift: NO_SHIFT }, decision);
     if (result !== null) remember(state, part, anchor, result);
     txns.unlock(rows, prepared);
     const record = txns.putRecord(rows, { id, decision, anchorSlot: anchor.slot });
@@ -133,10 +139,10 @@ function resolve({ txns, rows }: StoreState, id: TxnId): Resolved {
   return { kind: 'resolved', decision: decision ?? null, wasPending: decision === null };
 }
 
-function readResult(reader: ByteReader): Committed | null {
-  if (reader.remaining === 0) return null;
+/** Throws `DecodeError`. */
+export function readResult(json: Buffer): Committed {
   try {
-    return { ...JSON.parse(reader.raw(reader.remaining, 'result').toString()), kind: 'committed' };
+    return { ...JSON.parse(json.toString()), kind: 'committed' };
   } catch {
     throw new DecodeError('has an invalid result');
   }

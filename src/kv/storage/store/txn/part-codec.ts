@@ -5,6 +5,8 @@
  *   part    := traits:u8 started_ms:f64 [idempotency_key fingerprint:16] list(compare) list(op) list(op)
  *   compare := key (0 exists:u8 | 1 revision:f64 | 2 length:u32 value)
  *   op      := 0 key | tag:u8 length:u32 command    -- a get, or a write encoded as on its own, with a zeroed header
+ *   members := shift list(0 | 1 part)
+ *   shift   := unix_offset_ms:f64 ttl_margin_ms:f64    -- the offset may be negative
  */
 
 import { ByteReader, DecodeError } from '../../../../raft/byte-reader.js';
@@ -22,7 +24,7 @@ import {
   writeList,
 } from '../format/command-fields.js';
 import { isEmpty } from '../format/txn-keys.js';
-import type { TxnPart } from '../format/txn-types.js';
+import type { MemberParts, TimeShift, TxnPart } from '../format/txn-types.js';
 
 const GET_TAG = 0;
 const WRITE_BY_TAG = new Map(Object.values(WRITES).map((definition) => [definition.tag, definition]));
@@ -33,7 +35,7 @@ export const decodePart = (bytes: Buffer): TxnPart => readPart(new ByteReader(by
 
 export function writePart(writer: ByteWriter, part: TxnPart): ByteWriter {
   const { idempotency } = part;
-  writer.u8(traitsOf(part)).f64(part.startedMs);
+  writer.u8(traitsOf(part) | (part.hasWholeFailure ? Trait.HasWholeFailure : 0)).f64(part.startedMs);
   if (idempotency !== null) writeIdempotencyKey(writer, idempotency.key).raw(idempotency.fingerprint);
   writeList(writer, part.compare, (compare) => writeCompare(writer, compare));
   for (const branch of [part.success, part.failure]) writeList(writer, branch, (op) => writeOp(writer, op));
@@ -52,6 +54,7 @@ export function readPart(reader: ByteReader): TxnPart {
     success: readList(reader, () => readOp(reader)),
     failure: readList(reader, () => readOp(reader)),
     ...((traits & Trait.LimitsStoredBytes) !== 0 && { limitsStoredBytes: true }),
+    ...((traits & Trait.HasWholeFailure) !== 0 && { hasWholeFailure: true }),
   };
 }
 
@@ -61,8 +64,33 @@ export function readNonEmptyPart(reader: ByteReader): TxnPart {
   return part;
 }
 
+/** What one shard executes of a shared commit. */
+export interface Members {
+  readonly parts: MemberParts;
+  readonly shift: TimeShift;
+}
+
+export function writeMembers(writer: ByteWriter, { parts, shift }: Members): ByteWriter {
+  writeList(writeShift(writer, shift), parts, (part) => (part === null ? writer.u8(0) : writePart(writer.u8(1), part)));
+  return writer;
+}
+
+export const readMembers = (reader: ByteReader): Members => ({
+  shift: readShift(reader),
+  parts: readList(reader, () => (reader.u8('member') === 0 ? null : readNonEmptyPart(reader))),
+});
+
+export const writeShift = (writer: ByteWriter, { unixOffsetMs, ttlMarginMs }: TimeShift): ByteWriter =>
+  writer.f64(unixOffsetMs).f64(ttlMarginMs);
+
+export function readShift(reader: ByteReader): TimeShift {
+  const unixOffsetMs = reader.raw(8, 'clock offset').readDoubleLE();
+  if (!Number.isSafeInteger(unixOffsetMs)) throw new DecodeError('has an invalid clock offset');
+  return { unixOffsetMs, ttlMarginMs: reader.count('TTL margin') };
+}
+
 /** Lets the leader check disk space and its clock before proposing, without decoding the operations. */
-function traitsOf({ success, failure, idempotency, limitsStoredBytes }: TxnPart): number {
+export function traitsOf({ success, failure, idempotency, limitsStoredBytes }: TxnPart): number {
   let traits = (idempotency === null ? 0 : Trait.HasIdempotencyKey) | (limitsStoredBytes ? Trait.LimitsStoredBytes : 0);
   for (const op of [...success, ...failure]) {
     if (op.kind !== 'get' && WRITES[op.kind].addsData) traits |= Trait.AddsData;
@@ -71,6 +99,9 @@ function traitsOf({ success, failure, idempotency, limitsStoredBytes }: TxnPart)
   }
   return traits;
 }
+
+export const traitsOfAll = (parts: MemberParts): number =>
+  parts.reduce((traits, part) => traits | (part === null ? 0 : traitsOf(part)), 0);
 
 function writeCompare(writer: ByteWriter, compare: Compare): void {
   writer.bytes16(compare.key);

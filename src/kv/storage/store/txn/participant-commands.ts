@@ -2,17 +2,18 @@
  * The commands of two-phase commit that take and release locks. See docs/design/transactions.md.
  *
  *   txn_prepare := part id
- *   txn_finish  := id [prepare_index:f64 succeeded:u8 revision:f64 manifest]
+ *   txn_finish  := id [prepare_index:f64 outcome manifest]
  */
 import { defineCommand } from '../commands/definition.js';
 import { recordKey } from '../format/key-layout.js';
-import { readId, readManifest, writeId, writeManifest } from '../format/txn-codec.js';
+import { readCommit, readId, writeCommit, writeId } from '../format/txn-codec.js';
 import { keysOf } from '../format/txn-keys.js';
 import type { Decision, TxnId, TxnPart, Vote } from '../format/txn-types.js';
 import type { StoreState } from '../state/store-state.js';
 import type { Prepared } from '../state/txn-table.js';
 import { admit, evaluate, type NotAdmitted, partLoading, write } from './execute.js';
-import { decodePart, encodePart, readNonEmptyPart, writePart } from './part-codec.js';
+import { branchesOf, membersOf } from './members.js';
+import { encodePart, type Members, readNonEmptyPart, writePart } from './part-codec.js';
 
 interface PrepareCommand {
   readonly kind: 'txn_prepare';
@@ -49,10 +50,10 @@ export function prepare(state: StoreState, id: TxnId, part: TxnPart, entryIndex:
 export function commitPart(
   state: StoreState,
   { id, clockMs }: Prepared,
-  part: TxnPart,
+  members: Members,
   outcome: Omit<Decision, 'participants'>,
 ): void {
-  write(state, part, clockMs, outcome);
+  for (const branch of branchesOf(members, outcome)) write(state, branch, clockMs);
   if (outcome.manifest !== undefined) state.history.append({ kind: 'committed', txn: { ...outcome, id } });
 }
 
@@ -62,7 +63,7 @@ export const txnPrepare = defineCommand<PrepareCommand, Vote | NotAdmitted>({
   results: ['voted', 'committed', 'txn_invalid', 'blocked', 'conflict'],
   hasTraits: true,
   write: (writer, { id, part }) => writeId(writePart(writer, part), id),
-  read: (reader) => ({ part: readNonEmptyPart(reader), id: readId(reader) }),
+  read: (reader) => ({ part: readNonEmptyPart(reader), id: readId(reader, 'solo') }),
   ...partLoading,
   apply: (state, { id, part }, index) => prepare(state, id, part, index),
 });
@@ -74,16 +75,12 @@ export const txnFinish = defineCommand<FinishCommand, { readonly kind: 'ok' }>({
   results: ['ok'],
   write(writer, { id, commit }) {
     writeId(writer, id);
-    if (commit === null) return;
-    writer.f64(commit.prepareIndex).u8(Number(commit.succeeded)).f64(commit.revision);
-    writeManifest(writer, commit.manifest);
+    if (commit !== null) writeCommit(writer.f64(commit.prepareIndex), commit);
   },
   read(reader) {
     const id = readId(reader);
     if (reader.remaining === 0) return { id, commit: null };
-    const prepareIndex = reader.count('index');
-    const succeeded = reader.u8('branch') === 1;
-    return { id, commit: { prepareIndex, succeeded, revision: reader.count('revision'), ...readManifest(reader) } };
+    return { id, commit: { prepareIndex: reader.count('index'), ...readCommit(reader) } };
   },
   reads: ({ txns }, { id }) => txns.prepared(id)?.keys.map(({ key }) => recordKey(key)) ?? [],
   apply(state, { id, commit }) {
@@ -91,7 +88,7 @@ export const txnFinish = defineCommand<FinishCommand, { readonly kind: 'ok' }>({
     if (prepared === undefined) return { kind: 'ok' };
     // A delayed duplicate of a prepare can lock the keys again after the transaction has finished here. The decision
     // names the prepare whose vote counted, so any other is only unlocked. Writing it would apply the part twice.
-    if (commit?.prepareIndex === prepared.index) commitPart(state, prepared, decodePart(prepared.part), commit);
+    if (commit?.prepareIndex === prepared.index) commitPart(state, prepared, membersOf(prepared), commit);
     state.txns.unlock(state.rows, prepared);
     return { kind: 'ok' };
   },

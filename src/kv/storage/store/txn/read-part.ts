@@ -3,11 +3,12 @@
 import { expiresOf } from '../../../api/format/record-codec.js';
 import { MAX_NARROW_TXN_KEYS, MAX_TXN_RESULT_BYTES, MAX_TXN_STORED_BYTES } from '../../../api/limits/cluster-limits.js';
 import { recordKey } from '../format/key-layout.js';
-import type { LockKey } from '../format/txn-keys.js';
+import { keysOf, type LockKey } from '../format/txn-keys.js';
 import type { Evaluation, Invalid, StepResult, TxnPart } from '../format/txn-types.js';
 import { queryRecord, readRecord } from '../state/record-table.js';
+import { queryRows } from '../state/row-queries.js';
 import type { StoreState } from '../state/store-state.js';
-import { evaluate, getResult, partLoading, TOO_MUCH_STORED } from './execute.js';
+import { evaluate, getResult, type NotAdmitted, partLoading, replay, TOO_MUCH_STORED } from './execute.js';
 
 export interface ReadPart {
   readonly kind: 'read';
@@ -72,4 +73,11 @@ export function readKeys(
   }
   const success = valueBytes > MAX_TXN_RESULT_BYTES ? null : results;
   return { kind: 'read', vote: { holds: true, success, failure: [], revision: state.revision }, clockMs, expiresMs };
+}
+
+/** Looks up the result for a retry. Null proves nothing, since the log may have more. Rejects with `CorruptStateError`. */
+export async function recordedResult(state: StoreState, txn: TxnPart, nowMs: number): Promise<NotAdmitted | null> {
+  const anchor = keysOf(txn)[0]!;
+  if (txn.idempotency === null || !state.idempotencyFilter.mayContain(anchor.key, txn.idempotency.key)) return null;
+  return queryRows(state.rows, () => replay(state, txn, anchor, Math.max(nowMs, state.clockMs)));
 }

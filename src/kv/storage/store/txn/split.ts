@@ -1,8 +1,7 @@
 /** Divides a transaction among the shards that own its keys. */
-import type { GroupId } from '../../../raft/index.js';
-import { slotOfKey } from '../../../shardctrl/index.js';
-import type { Compare, TxnOp } from '../../api/data/keys.js';
-import type { TxnPart } from '../../storage/store/index.js';
+import type { GroupId } from '../../../../raft/index.js';
+import type { Compare, TxnOp } from '../../../api/data/keys.js';
+import type { TxnPart } from '../format/txn-types.js';
 
 export interface ShardPart {
   readonly shard: GroupId;
@@ -22,10 +21,10 @@ export const emptyPart = ({ startedMs, limitsStoredBytes = false }: TxnPart) => 
  * Returns the parts in ascending order of shard, the order in which they can be locked without deadlock. Only the
  * home's part carries the idempotency key, because the record of it is stored with the anchor.
  */
-export function split(txn: TxnPart, home: GroupId, ownerOf: (slot: number) => GroupId): ShardPart[] {
+export function split(txn: TxnPart, home: GroupId, ownerOf: (key: Uint8Array) => GroupId): ShardPart[] {
   const parts = new Map<GroupId, ReturnType<typeof emptyPart>>();
   const partOf = (key: Uint8Array) => {
-    const shard = ownerOf(slotOfKey(key));
+    const shard = ownerOf(key);
     const part = parts.get(shard) ?? emptyPart(txn);
     parts.set(shard, part);
     return part;

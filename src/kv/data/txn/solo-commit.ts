@@ -1,25 +1,28 @@
 /**
- * One attempt to commit a transaction across shards, run by the leader of its home shard. Only this object ever
- * proposes the attempt's decision, and only once, so it may abort the participants whenever that did not happen.
+ * One attempt to commit a single transaction across shards, in three commits. Each shard evaluates its own part, so that
+ * stored values need not pass through the home's log. This serves transactions that are too wide or too large for a
+ * shared commit, and all of them below feature level 3. Only this object ever proposes the attempt's decision, and only
+ * once, so it may abort the participants whenever that did not happen.
  */
 
-import type { GroupId, Replica } from '../../../raft/index.js';
+import type { GroupId } from '../../../raft/index.js';
 import { type LogPosition, shardName } from '../../../shardctrl/index.js';
 import { inSpan, type Span } from '../../api/telemetry/tracing.js';
 import {
   type Blocked,
   commitRevision,
   conclude,
-  keysOfOp,
-  lockName,
+  emptyPart,
+  positionsOf,
+  type ShardPart,
   type TxnId,
-  type TxnPart,
   type Vote,
   type WrittenPart,
+  writtenNames,
 } from '../../storage/store/index.js';
 import type { Finisher } from './finisher.js';
-import type { Participant, Proposed } from './participant.js';
-import { emptyPart, type ShardPart } from './split.js';
+import { LEADERSHIP_LOST, type Participant, type Proposed } from './participant.js';
+import type { Transaction } from './transaction.js';
 import type { RemoteShards } from './txn-rpc.js';
 
 /**
@@ -34,46 +37,36 @@ export interface CommitServices {
   readonly finisher: Finisher;
 }
 
-export interface Transaction {
-  readonly home: Replica;
-  readonly txn: TxnPart;
-  /** In ascending order of shard. */
-  readonly parts: readonly ShardPart[];
-  readonly span: Span | undefined;
-  /** The monotonic time from which the transaction is neither begun nor decided. */
-  readonly deadlineMs: number | undefined;
-  /** True if the request may have outlived the idempotency record of a duplicate. */
-  isTooOld(): boolean;
-}
-
-const LEADERSHIP_LOST: Proposed = { kind: 'rejected', reason: 'not_leader' };
-
 /**
  * A begin or prepare with an unknown outcome may have taken locks, which recovery releases, but it cannot have
  * committed anything. Report it as a rejection, so that the router may retry even without an idempotency key.
  */
 const beforeDecision = (result: Proposed): Proposed => (result.kind === 'unknown' ? LEADERSHIP_LOST : result);
 
-export const isBlocked = (result: Proposed, cause: Blocked['cause']): boolean =>
+const isBlocked = (result: Proposed, cause: Blocked['cause']): boolean =>
   result.kind === 'blocked' && result.cause === cause;
 
-export class TwoPhaseCommit {
+export class SoloCommit {
   readonly #services: CommitServices;
   readonly #transaction: Transaction;
+  /** In ascending order of shard. */
+  readonly #parts: readonly ShardPart[];
   readonly #isOrdered: boolean;
   readonly #votes = new Map<GroupId, Vote>();
   /** The other shards that may hold locks. */
   readonly #locked: GroupId[] = [];
 
-  constructor(services: CommitServices, transaction: Transaction, locking: Locking) {
+  constructor(services: CommitServices, transaction: Transaction, parts: readonly ShardPart[], locking: Locking) {
     this.#services = services;
     this.#transaction = transaction;
+    this.#parts = parts;
     this.#isOrdered = locking === 'ordered';
   }
 
   /** Creates the record. If the result is `begun`, call `complete` with its id. */
   async begin(): Promise<Proposed> {
-    const { home, txn, parts, deadlineMs } = this.#transaction;
+    const { home, txn, deadlineMs } = this.#transaction;
+    const parts = this.#parts;
     const at = parts.findIndex(({ shard }) => shard === home.group);
     if (at < 0) throw new Error('invariant: the home of a transaction has none of its keys');
     // Ordered locking must not lock the home before a lower shard. The id is needed first, so begin without keys.
@@ -88,14 +81,14 @@ export class TwoPhaseCommit {
 
   async complete(id: TxnId): Promise<Proposed> {
     const failure = await this.#prepareAll(id);
-    if (failure === null && !this.#transaction.isTooOld()) return this.#decide(id);
+    if (failure === null && this.#transaction.mayDecide()) return this.#decide(id);
     await this.#abort(id);
     return failure ?? LEADERSHIP_LOST;
   }
 
   /** Returns null once every shard has voted, or else the result of one that did not. */
   async #prepareAll(id: TxnId): Promise<Proposed | null> {
-    const parts = this.#transaction.parts.filter(({ shard }) => !this.#votes.has(shard));
+    const parts = this.#parts.filter(({ shard }) => !this.#votes.has(shard));
     for (const step of this.#isOrdered ? parts.map((part) => [part]) : [parts]) {
       const results = await Promise.all(step.map((part) => this.#prepare(id, part)));
       const failures = results.filter(({ kind }) => kind !== 'voted');
@@ -123,12 +116,13 @@ export class TwoPhaseCommit {
 
   async #decide(id: TxnId): Promise<Proposed> {
     const { participant, finisher } = this.#services;
-    const { home, txn, parts, deadlineMs } = this.#transaction;
+    const { home, txn, deadlineMs } = this.#transaction;
+    const parts = this.#parts;
     if (this.#votes.size !== parts.length) throw new Error('invariant: a transaction is decided without all votes');
     const voted = parts.map((part) => ({ ...part, vote: this.#votes.get(part.shard)! }));
     const others = voted.filter(({ shard }) => shard !== home.group);
     const participants = others.map(({ shard, vote }): LogPosition => [shard, vote.index]);
-    const result = conclude(txn, voted, latest([...participants, ...others.flatMap(({ vote }) => vote.handoff)]));
+    const result = conclude(txn, voted, positionsOf(others.map(({ shard, vote }) => ({ shard, ...vote }))));
     if (result.kind !== 'committed') return (await this.#abort(id)) ? result : LEADERSHIP_LOST;
 
     const written = voted.flatMap((part) => writtenPart(part, result.succeeded));
@@ -171,11 +165,6 @@ export class TwoPhaseCommit {
 
 /** Returns nothing for a part that only compares or reads. */
 function writtenPart({ shard, part, vote }: ShardPart & { readonly vote: Vote }, succeeded: boolean): WrittenPart[] {
-  const keys = (succeeded ? part.success : part.failure).flatMap((op) =>
-    op.kind === 'get' ? [] : keysOfOp(op).map(lockName),
-  );
+  const keys = writtenNames(succeeded ? part.success : part.failure);
   return keys.length === 0 ? [] : [{ shard, index: vote.index, keys }];
 }
-
-/** Keeps the highest position of each shard. */
-const latest = (positions: LogPosition[]): LogPosition[] => [...new Map(positions.sort(([, a], [, b]) => a - b))];

@@ -1,0 +1,77 @@
+/**
+ * Collects concurrent transactions into shared commits (Lu et al., "Epoch-based Commit and Replication in Distributed
+ * OLTP Databases", VLDB 2021). A transaction starts at once if its queue is idle. Otherwise it joins the next commit.
+ */
+import type { Clock } from '../../../raft/index.js';
+import { withTimeout } from '../../cluster/rpc/waiting.js';
+import type { TxnPart } from '../../storage/store/index.js';
+import type { Member, Plan } from './shared-commit.js';
+
+const MAX_MEMBERS = 128;
+/** Limit on the weight of a commit: its comparisons and operations, plus the KiB of their keys and values. */
+const MAX_WEIGHT = 1_024;
+const MAX_MEMBER_WEIGHT = MAX_WEIGHT / 4;
+/** An `attach` rewrites the list of a lease's keys, and often comes with a rewrite of a lock's queue. */
+const ATTACH_WEIGHT = 32;
+/** Without contention, sharing only saves work, so the next commit does not wait longer than this for the last. */
+const MAX_DELAY_MS = 50;
+
+function weightOf({ compare, success, failure }: TxnPart): number {
+  let weight = 0;
+  for (const list of [compare, success, failure])
+    for (const op of list)
+      weight += ('members' in op ? ATTACH_WEIGHT : 1) + (op.key.length + ('value' in op ? op.value.length : 0)) / 1024;
+  return weight;
+}
+
+/** False for a wide or large transaction, which would delay the other members. */
+export const mayShare = (txn: TxnPart): boolean => !txn.limitsStoredBytes && weightOf(txn) <= MAX_MEMBER_WEIGHT;
+
+/** Settles all members, and never rejects. */
+type Run = (plan: Plan, members: readonly Member[]) => Promise<void>;
+
+export class CommitQueues {
+  readonly #clock: Clock;
+  readonly #run: Run;
+  /** The waiting members of each queue that is not idle. */
+  readonly #queues = new Map<string, Member[]>();
+
+  constructor(clock: Clock, run: Run) {
+    this.#clock = clock;
+    this.#run = run;
+  }
+
+  /**
+   * Returns false if the queue was idle.
+   * @param name is the same for members that may share a commit. They must have the same home and plan.
+   */
+  add(name: string, plan: Plan, member: Member): boolean {
+    if (this.#queues.get(name)?.push(member)) return true;
+    const waiting = [member];
+    this.#queues.set(name, waiting);
+    void this.#drain(name, plan, waiting);
+    return false;
+  }
+
+  async #drain(name: string, plan: Plan, waiting: Member[]): Promise<void> {
+    // Lets the requests join that have arrived in the same turn of the event loop.
+    await new Promise<void>((resolve) => this.#clock.soon(resolve));
+    while (waiting.length > 0) {
+      const commit = this.#run(plan, takeMembers(waiting));
+      if (plan.contended.length > 0) await commit;
+      else if (waiting.length === 0) await withTimeout(this.#clock, commit, MAX_DELAY_MS, undefined);
+    }
+    this.#queues.delete(name);
+  }
+}
+
+/** Removes the oldest members that fit into one commit. */
+function takeMembers(waiting: Member[]): Member[] {
+  waiting.sort((a, b) => a.transaction.txn.startedMs - b.transaction.txn.startedMs);
+  let weight = 0;
+  const count = waiting.findIndex(({ transaction }, i) => {
+    weight += weightOf(transaction.txn);
+    return i === MAX_MEMBERS || (i > 0 && weight > MAX_WEIGHT);
+  });
+  return waiting.splice(0, count < 0 ? waiting.length : count);
+}

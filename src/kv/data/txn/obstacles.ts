@@ -1,0 +1,70 @@
+/** Remembers what has recently held up this node's shared commits. It only affects which transactions share one. */
+import type { Clock, GroupId } from '../../../raft/index.js';
+
+const BUSY_MS = 2_000;
+const MAX_KEYS = 4_096;
+const SLOW_MS = 5_000;
+const MIN_TIMEOUT_MS = 250;
+/** A call to another shard takes about two commits: the round trip, and the commit itself. */
+const COMMITS_PER_TIMEOUT = 5;
+const SMOOTHING = 1 / 8;
+
+/** One conflict on a key is likely to be chance, and only a second makes it `busy`. See `Blocked.isStuck` for `stuck`. */
+type KeyState = 'conflicted' | 'busy' | 'stuck';
+
+export class BusyKeys {
+  readonly #clock: Clock;
+  /** By `LockKey.name`, in order of their latest conflict. */
+  readonly #keys = new Map<string, { readonly state: KeyState; untilMs: number }>();
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  stateOf(name: string): KeyState | undefined {
+    const known = this.#keys.get(name);
+    return known !== undefined && known.untilMs > this.#clock.monotonicMs() ? known.state : undefined;
+  }
+
+  recordConflict(name: string, isStuck = false): void {
+    const state = isStuck ? 'stuck' : this.stateOf(name) === undefined ? 'conflicted' : 'busy';
+    this.#keys.delete(name);
+    this.#keys.set(name, { state, untilMs: this.#clock.monotonicMs() + BUSY_MS });
+    if (this.#keys.size > MAX_KEYS) this.#keys.delete(this.#keys.keys().next().value!);
+  }
+
+  /** Keeps a key busy. Transactions that wait for a key have no further conflicts on it. */
+  renew(name: string): void {
+    const known = this.#keys.get(name);
+    if (known?.state === 'busy') known.untilMs = this.#clock.monotonicMs() + BUSY_MS;
+  }
+}
+
+export class SlowShards {
+  readonly #clock: Clock;
+  readonly #untilMs = new Map<GroupId, number>();
+  /** The moving average of the homes' commit times, which an unavailable participant does not affect. */
+  #commitMs = 0;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** A shard is slow if it takes longer than this to lock free keys. */
+  get timeoutMs(): number {
+    return Math.max(MIN_TIMEOUT_MS, COMMITS_PER_TIMEOUT * this.#commitMs);
+  }
+
+  recordCommit(durationMs: number): void {
+    this.#commitMs += SMOOTHING * (durationMs - this.#commitMs);
+  }
+
+  add(shard: GroupId): void {
+    this.#untilMs.set(shard, this.#clock.monotonicMs() + SLOW_MS);
+  }
+
+  has(shard: GroupId): boolean {
+    if (this.#untilMs.has(shard) && this.#untilMs.get(shard)! <= this.#clock.monotonicMs()) this.#untilMs.delete(shard);
+    return this.#untilMs.has(shard);
+  }
+}

@@ -1,0 +1,135 @@
+/**
+ * The `txn_lock` command: prepares a shared commit on a shard other than its home. It admits or declines each member by
+ * itself, locks the keys of those admitted, and votes with the records of these keys. It cannot evaluate the members,
+ * because each depends on the branches that the earlier ones take. See docs/design/transactions.md.
+ *
+ *   body := traits:u8 id max_value_bytes:u32 members
+ */
+import { LEVEL_3 } from '../../../../shardctrl/index.js';
+import { ByteWriter } from '../../../api/format/byte-writer.js';
+import { decodeCheckedRecord, expiresOf, leaseOf, revisionOf, versionOf } from '../../../api/format/record-codec.js';
+import { defineCommand } from '../commands/definition.js';
+import { KeyHandle } from '../commands/key-handle.js';
+import { recordKey } from '../format/key-layout.js';
+import { readId, writeId } from '../format/txn-codec.js';
+import { keysOf, type LockKey, readNames, unionOfKeys } from '../format/txn-keys.js';
+import type { Declined, SharedVote, TxnId, Verdict, VotedRecord } from '../format/txn-types.js';
+import { readRecord } from '../state/record-table.js';
+import type { StoreState } from '../state/store-state.js';
+import type { Prepared } from '../state/txn-table.js';
+import { resultBytes } from './conclude.js';
+import { obstacle } from './execute.js';
+import { DEFERRED, memberLoading, storedBytesCheck, TOO_LARGE } from './member-loading.js';
+import { membersOf } from './members.js';
+import { type Members, readMembers, traitsOfAll, writeMembers } from './part-codec.js';
+import { refute } from './refute.js';
+
+interface LockCommand extends Members {
+  readonly kind: 'txn_lock';
+  readonly id: TxnId;
+  /** Limit on the values in the result, which pass through the home's log. */
+  readonly maxValueBytes: number;
+}
+
+interface Verdicts {
+  readonly kind: 'verdicts';
+  /** By member. */
+  readonly verdicts: readonly Verdict[];
+  /** Absent if the leader declined all members without a log entry. */
+  readonly vote?: SharedVote;
+}
+
+const ADMITTED: Verdict = { kind: 'admitted' };
+
+export const txnLock = defineCommand<LockCommand, Verdicts>({
+  kind: 'txn_lock',
+  tag: 53,
+  level: LEVEL_3,
+  results: ['verdicts'],
+  hasTraits: true,
+  write: (writer, command) =>
+    writeMembers(writeId(writer.u8(traitsOfAll(command.parts)), command.id).u32(command.maxValueBytes), command),
+  read(reader) {
+    reader.u8('traits');
+    return { id: readId(reader, 'shared'), maxValueBytes: reader.u32('limit'), ...readMembers(reader) };
+  },
+  ...memberLoading(({ txns }, { id, parts }: LockCommand) => {
+    const prepared = txns.prepared(id);
+    return prepared === undefined ? parts : membersOf(prepared).parts;
+  }),
+  apply(state, command, index) {
+    const { id, shift } = command;
+    const prepared = state.txns.prepared(id);
+    // A repeat must describe what the first entry has locked, even if more members could be admitted by now.
+    if (prepared !== undefined) {
+      const members = membersOf(prepared);
+      const verdicts = members.parts.map((part) => (part === null ? DEFERRED : ADMITTED));
+      return { kind: 'verdicts', verdicts, vote: voteOf(state, prepared, members) };
+    }
+    const verdicts = judge(state, command);
+    const members = { shift, parts: command.parts.map((part, i) => (verdicts[i] === ADMITTED ? part : null)) };
+    const locks = { index, clockMs: state.clockMs, keys: unionOfKeys(members.parts) };
+    for (const { slot, key } of locks.keys) {
+      new KeyHandle(state, slot, key).removeIfExpired();
+      state.recent.addKey('locked', key);
+    }
+    if (locks.keys.length > 0)
+      state.txns.lock(state.rows, { id, ...locks, part: writeMembers(new ByteWriter(), members).done() });
+    return { kind: 'verdicts', verdicts, vote: voteOf(state, locks, members) };
+  },
+});
+
+function judge(state: StoreState, { parts, maxValueBytes }: LockCommand): Verdict[] {
+  const unloaded = storedBytesCheck(state, parts);
+  const counted = new Set<string>();
+  let totalBytes = 0;
+  const charge = (bytes: number): Declined | null => {
+    if (totalBytes + bytes > maxValueBytes) return bytes > maxValueBytes ? TOO_LARGE : DEFERRED;
+    totalBytes += bytes;
+    return null;
+  };
+  return parts.map((part, i) => {
+    if (part === null || unloaded[i]) return unloaded[i] ?? DEFERRED;
+    const vote = part.hasWholeFailure ? refute(state, part) : null;
+    if (vote !== null)
+      return charge(vote.failure?.reduce((sum, step) => sum + resultBytes(step), 0) ?? 0) ?? { kind: 'refuted', vote };
+    const keys = keysOf(part);
+    const read = readNames(part);
+    const added = keys.filter(({ name }) => !counted.has(name) && read.includes(name));
+    const declined =
+      obstacle(state, keys) ??
+      charge(added.reduce((sum, { key }) => sum + (state.rows.get(recordKey(key))?.length ?? 0), 0));
+    if (declined === null) for (const { name } of added) counted.add(name);
+    return declined ?? ADMITTED;
+  });
+}
+
+function voteOf(
+  state: StoreState,
+  { index, clockMs, keys }: Pick<Prepared, 'index' | 'clockMs' | 'keys'>,
+  { parts, shift }: Members,
+): SharedVote {
+  const read = new Set(parts.flatMap((part) => (part === null ? [] : readNames(part))));
+  const recordOf = ({ key, name }: LockKey): VotedRecord => {
+    const row = readRecord(state, key, recordKey(key));
+    if (row === undefined) return [name];
+    const { contentType = '', value } = read.has(name) ? decodeCheckedRecord(key, row) : {};
+    return [
+      name,
+      revisionOf(row),
+      versionOf(row),
+      expiresOf(row),
+      leaseOf(row) ?? '',
+      contentType,
+      value?.toString('base64') ?? '',
+    ];
+  };
+  return {
+    index,
+    clockMs,
+    shift,
+    revision: state.revision,
+    handoff: [...state.handoffs.vector],
+    records: keys.map(recordOf),
+  };
+}

@@ -1,0 +1,200 @@
+/** `txn_lock` and `txn_commit` on a home and a participant. */
+import fc from 'fast-check';
+import { assert, beforeEach, expect, it } from 'vitest';
+import type { Compare, TxnOp } from '../../../../../src/kv/api/data/keys.js';
+import { queueKey } from '../../../../../src/kv/api/format/lease-codec.js';
+import { decodeRecord } from '../../../../../src/kv/api/format/record-codec.js';
+import { finishCommand } from '../../../../../src/kv/data/txn/finisher.js';
+import { rowChange, unfinishedWrites } from '../../../../../src/kv/storage/store/backup/unfinished-writes.js';
+import { recordKey } from '../../../../../src/kv/storage/store/format/key-layout.js';
+import {
+  decodeEvents,
+  LOCKED,
+  type MemberParts,
+  NO_SHIFT,
+  split,
+  type TxnPart,
+} from '../../../../../src/kv/storage/store/index.js';
+import { shiftPart } from '../../../../../src/kv/storage/store/txn/members.js';
+import { LEVEL_3, type SlotRanges, slotOfKey, slotsOf, subtractSlots } from '../../../../../src/shardctrl/index.js';
+import { del, EVERYTHING, idempotencyOf, part, put } from '../support/commands.js';
+import { Machine } from '../support/machine.js';
+
+const id = { home: 1, index: 2, serial: 0 };
+const ANCHOR = Buffer.from('a');
+const HOME_SLOTS = slotsOf([slotOfKey(ANCHOR)]);
+const COMMIT = { kind: 'txn_commit', traits: 0, id, term: 1, shift: NO_SHIFT, votes: [], refuted: [] } as const;
+const get = (key: string): TxnOp => ({ kind: 'get', key: Buffer.from(key) });
+
+let home: Machine;
+let other: Machine;
+
+async function shardWith(slots: SlotRanges): Promise<Machine> {
+  const shard = await Machine.create();
+  await shard.run({ kind: 'set_level', level: LEVEL_3 });
+  await shard.run({ kind: 'init', slots });
+  return shard;
+}
+
+async function start(): Promise<void> {
+  [home, other] = [await shardWith(HOME_SLOTS), await shardWith(subtractSlots(EVERYTHING, HOME_SLOTS))];
+}
+
+beforeEach(start);
+
+async function lock(parts: MemberParts, serial = 0, shift = NO_SHIFT) {
+  const result = await other.run({ kind: 'txn_lock', id: { ...id, serial }, parts, shift, maxValueBytes: 10_000 });
+  assert(result.kind === 'verdicts');
+  return { kinds: result.verdicts.map(({ kind }) => kind), vote: { ...result.vote!, shard: 2 } };
+}
+
+const opsOn = (key: string): TxnOp[] => [
+  get(key),
+  del(key),
+  put(key, '1'),
+  put(key, 'text', { contentType: 'a/b', ttlMs: 1_000 }),
+  put(key, '2', { condition: { kind: 'absent' } }),
+  { ...put(key, '3'), expiresAtMs: 1 },
+  { ...put(key, '4'), keepsExpiry: true },
+  { ...del(key), kind: 'incr', by: 1n, ttlMs: 2_000 },
+  { ...del(key), kind: 'touch', ttlMs: 3_000 },
+  ...['x', 'y'].flatMap((lease): TxnOp[] => [
+    { ...del(key), kind: 'acquire', lease, holder: '', sequence: 0, keepsPlace: false, ttlMs: 4_000 },
+    { ...del(key), kind: 'release_key', lease, isLock: true },
+  ]),
+];
+const KEYS = ['a', 'b', 'c'];
+const branch = fc.tuple(...KEYS.map((key) => fc.constantFrom(...opsOn(key))));
+const comparisons = KEYS.map((name) => Buffer.from(name)).flatMap((key): Compare[] => [
+  { key, exists: true },
+  { key, revision: 0 },
+  { key, value: Buffer.from('1') },
+]);
+const transaction = fc
+  .record({ compare: fc.subarray(comparisons, { maxLength: 1 }), success: branch, failure: branch })
+  .map((txn): TxnPart => ({ ...part([]), ...txn }));
+
+/** Drops what may differ between two ways of running the same transactions. */
+const essence = (value: unknown): unknown =>
+  JSON.parse(
+    JSON.stringify(value, (name, field) =>
+      ['revision', 'token', 'shard', 'positions', 'index'].includes(name) ? undefined : field,
+    ),
+  );
+
+function recordOf(shard: Machine, key: Buffer) {
+  const found = shard.machine.lookup(key);
+  return found.kind === 'found' ? found.record : null;
+}
+
+it('has the results, records and events of its members run one by one', { tags: 'slow' }, async () => {
+  const shift = { unixOffsetMs: -5, ttlMarginMs: 7 };
+  const property = fc.asyncProperty(
+    fc.array(fc.array(transaction, { minLength: 1 }), { maxLength: 3 }),
+    async (commits) => {
+      await start();
+      const single = await shardWith(EVERYTHING);
+      const reported: number[] = [];
+      for (const [serial, parts] of commits.entries()) {
+        const { vote } = await lock(
+          parts.map((txn) => split(txn, 1, (key) => (ANCHOR.equals(key) ? 1 : 2))[1]!.part),
+          serial,
+          shift,
+        );
+        const outcome = await home.run({ ...COMMIT, id: { ...id, serial }, shift, parts, votes: [vote] });
+        assert(outcome.kind === 'decided');
+        for (const [i, result] of outcome.results.entries()) {
+          expect(essence(result)).toEqual(
+            essence(await single.run({ kind: 'txn', shard: 1, part: shiftPart(parts[i]!, shift) })),
+          );
+          if (result.kind === 'committed' && result.results[1]!.kind === 'stored')
+            reported.push(result.results[1]!.revision);
+        }
+        await Promise.all([home.reopen(), other.reopen()]);
+        const finish = finishCommand(
+          { ...id, serial },
+          home.machine.txns.record({ ...id, serial })?.decision ?? null,
+          2,
+        );
+        const writes = unfinishedWrites(other.machine.txns.allPrepared(), finish.commit ? [finish.commit] : []);
+        const rowOf = async (key: Buffer) => other.engine.get(recordKey(key));
+        const backedUp = await Promise.all(writes.map((write) => rowChange(write, rowOf)));
+        await other.run(finish);
+        await other.reopen();
+        const stored = await Promise.all(writes.map(({ key }) => rowOf(key)));
+        expect(backedUp.map(({ after }) => after && decodeRecord(after))).toEqual(
+          stored.map((row) => row && decodeRecord(row)),
+        );
+        for (const name of KEYS)
+          for (const key of [Buffer.from(name), queueKey(Buffer.from(name))])
+            expect(essence(recordOf(name === 'a' ? home : other, key))).toEqual(essence(recordOf(single, key)));
+      }
+      const putsOf = ({ machine }: Machine) =>
+        decodeEvents(machine.history.read(0, 1e6).events).flatMap((event) =>
+          event.kind === 'put' && `${event.key}` === 'b' ? event.record : [],
+        );
+      expect(essence(putsOf(other))).toEqual(essence(putsOf(single)));
+      const revisions = putsOf(other).map(({ revision }) => revision);
+      expect(revisions).toEqual([...new Set([...revisions, ...reported])].sort((x, y) => x - y));
+    },
+  );
+  await fc.assert(property, { numRuns: 150 });
+});
+
+it('declines only the members whose keys are locked or not served, and repeats its vote', async () => {
+  await lock([part([del('b')])], 1);
+  const parts = ['a', 'b', 'c'].map((key) => part([del(key), del('d')]));
+  const first = await lock(parts);
+  expect(first.kinds).toEqual(['blocked', 'blocked', 'admitted']);
+  await other.run({ kind: 'txn_finish', id: { ...id, serial: 1 }, commit: null });
+  expect(await lock(parts)).toEqual({ kinds: ['deferred', 'deferred', 'admitted'], vote: first.vote });
+  expect([...other.machine.txns.locks.keys()]).toEqual(['c', 'd']);
+});
+
+it('declines only the members whose keys the home has locked or does not serve', async () => {
+  await home.run({ kind: 'txn_prepare', id: { home: 2, index: 1 }, part: part([del('{a}locked')]) });
+  const parts = ['{a}locked', 'b', '{a}free'].map((key) => part([put('a', key), del(key)]));
+  expect(await home.run({ ...COMMIT, parts })).toMatchObject({
+    results: [LOCKED, { cause: 'slot_moving' }, { succeeded: true }],
+  });
+  expect(recordOf(home, ANCHOR)).toMatchObject({ version: 1 });
+});
+
+it('limits the values in a vote, and counts each once', async () => {
+  for (const key of ['b', 'c']) await other.run(put(key, 'v'.repeat(6_000)));
+  const { kinds, vote } = await lock([[get('b'), get('c')], [get('b')], [get('c')], [get('b'), del('c')]].map(part));
+  expect(kinds).toEqual(['too_large', 'admitted', 'deferred', 'admitted']);
+  expect(JSON.stringify(vote).length).toBeLessThan(9_000);
+});
+
+it('limits the records that an entry loads, and the values that it returns', async () => {
+  await other.run(put('b', 'v'.repeat(1024 * 1024)));
+  expect((await lock(Array(20).fill(part([del('b')])))).kinds.indexOf('deferred')).toBe(15);
+  await home.run(put('a', 'v'.repeat(1024 * 1024)));
+  const outcome = await home.run({ ...COMMIT, parts: Array(3).fill(part([get('a'), get('a')])) });
+  expect(outcome.kind === 'decided' && outcome.results.map(({ kind }) => kind)).toEqual([
+    'committed',
+    'committed',
+    'deferred',
+  ]);
+});
+
+it('takes no lock for a refuted member', async () => {
+  const refutable = { ...part([del('c')]), compare: [{ key: Buffer.from('b'), exists: true }], hasWholeFailure: true };
+  expect([(await lock([refutable])).kinds, other.machine.txns.bytes]).toEqual([['refuted'], 0]);
+  expect(
+    (
+      await lock([
+        { ...refutable, failure: [del('d')] },
+        { ...refutable, hasWholeFailure: false },
+      ])
+    ).kinds,
+  ).toEqual(['admitted', 'admitted']);
+});
+
+it('does not report a refuted member while a solo commit holds its anchor', async () => {
+  const txn = { ...part([del('a')]), idempotency: idempotencyOf('t', 1) };
+  await home.run({ kind: 'txn_begin', home: 1, part: txn });
+  const refuted = [[0, { kind: 'committed', succeeded: false, results: [], positions: [] }]] as const;
+  expect(await home.run({ ...COMMIT, parts: [txn], refuted })).toMatchObject({ results: [LOCKED] });
+});
