@@ -4,6 +4,7 @@ import { DiskSpaceGuard } from '../../../src/kv/cluster/map/disk-space-guard.js'
 import { RemoteShards } from '../../../src/kv/data/txn/txn-rpc.js';
 import { type KvCommand, txnName } from '../../../src/kv/storage/store/index.js';
 import { errorOf, put, SimCluster } from '../../support/sim-cluster.js';
+import { call } from '../routing/http-calls.js';
 import { sleep } from '../snapshot/helpers.js';
 import { expectNoLeftovers, keyOn, onApply, run, send, together, transfer, useSoloCommits } from './helpers.js';
 
@@ -61,6 +62,13 @@ describe('a shared commit', () => {
     );
     expect(new Set(replies.flatMap(({ results }) => results.map(({ revision }) => revision))).size).toBe(20);
     expect(await values()).toEqual(['-20', '20', '0']);
+  });
+
+  it('takes the puts of one lease that have idempotency keys', async () => {
+    const lease = (await call(cluster, 'n1', `POST /v1/leases?near=${b}`, { ttl: '60s' })).json().id;
+    const ops = times(20, (i) => ({ op: 'put', key: `{${a}}${i}`, value: 'v', lease, idempotency_key: `t${i}` }));
+    const { results } = (await call(cluster, 'n1', 'POST /v1/batch', { ops })).json();
+    expect([statuses(results), [...commits.values()]]).toEqual([times(20, () => 201), [20]]);
   });
 
   it('passes on a value that a later member reads', async () => {

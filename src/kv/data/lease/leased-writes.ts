@@ -1,6 +1,7 @@
 /** Runs the writes that name a lease. Each becomes a transaction that also adds its key to the lease's members. */
 import { asBuffer } from '../../../raft/byte-reader.js';
 import type { Timer } from '../../../raft/index.js';
+import { LEVEL_3 } from '../../../shardctrl/index.js';
 import { membersKey } from '../../api/format/lease-codec.js';
 import type {
   ApiError,
@@ -14,6 +15,7 @@ import type {
   TxnRequest,
 } from '../../api/index.js';
 import { MAX_NARROW_TXN_KEYS } from '../../api/limits/cluster-limits.js';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { lockName } from '../../storage/store/index.js';
 import { prune } from './members.js';
@@ -22,6 +24,7 @@ import { observingSession, StoreCalls, type StoreOptions, UNCONDITIONAL } from '
 /** The share of its timeout for which a put waits for its turn. The rest is for its transaction. */
 const TURN_SHARE = 3 / 4;
 const BYTES_PER_TXN = 1024 * 1024;
+const MAX_CONCURRENT_TXNS = 32;
 const NO_TURN: ApiError = {
   code: 'overloaded',
   detail: 'too many writes are waiting to attach keys to this lease; attach many keys with one transaction',
@@ -64,6 +67,7 @@ const isFull = (outcome: TxnOutcome): boolean => outcome.kind === 'failed' && ou
 
 interface LeasedWritesOptions extends StoreOptions {
   readonly failed: (error: unknown) => void;
+  readonly maps: Pick<ShardMapCache, 'level'>;
 }
 
 export class LeasedWrites {
@@ -110,8 +114,8 @@ export class LeasedWrites {
   }
 
   /**
-   * Like `KvService.execute`. All transactions of a lease lock its members, so running them at once would only make them
-   * abort each other. Its puts therefore queue, and those that have waited together share a transaction.
+   * Like `KvService.execute`. Each transaction of a lease rewrites the list of its members, which can be long.
+   * Its puts therefore queue, and those that have waited together share a transaction.
    */
   execute(put: LeasedPut, context: RequestContext, done: Done): void {
     const { clock, shardOf } = this.#options;
@@ -129,11 +133,26 @@ export class LeasedWrites {
   }
 
   async #drain(queueName: string, queue: Set<QueuedPut>): Promise<void> {
-    while (queue.size > 0) await this.#putAll(takePuts(queue)).catch(this.#options.failed);
+    while (queue.size > 0) await this.#runRound(queue).catch(this.#options.failed);
     this.#queues.delete(queueName);
   }
 
-  async #putAll(puts: readonly QueuedPut[], mayPrune = true): Promise<void> {
+  /** Puts with idempotency keys need a transaction each. From feature level 3 on, those run at once and share a commit. */
+  async #runRound(queue: Set<QueuedPut>): Promise<void> {
+    const keyed = this.#options.maps.level < LEVEL_3 ? [] : takeKeyedPuts(queue);
+    if (keyed.length <= 1) return this.#putAll(keyed.length === 0 ? takePuts(queue) : keyed);
+    const outcomes = await Promise.all(
+      keyed.map(async (queued) => {
+        const outcome = await this.#attempt([queued], false);
+        if (!isFull(outcome)) complete([queued], outcome);
+        return outcome;
+      }),
+    );
+    // Pruning a full lease fails if keys are attached meanwhile, so these take turns.
+    for (const [i, queued] of keyed.entries()) if (isFull(outcomes[i]!)) await this.#putAll([queued]);
+  }
+
+  #attempt(puts: readonly QueuedPut[], mayPrune: boolean): Promise<TxnOutcome> {
     const { clock, failed } = this.#options;
     const { put: first, context } = puts[0]!;
     const timeoutMs = Math.min(...puts.map(({ deadlineMs }) => deadlineMs)) - clock.monotonicMs();
@@ -148,18 +167,44 @@ export class LeasedWrites {
     });
     const success = puts.map(({ put }) => ({ ...put, idempotency: null }));
     const txn = { compare: [], success, failure: [], idempotency: first.idempotency };
-    const outcome = await this.#transact(calls, txn, mayPrune).catch((error: unknown): TxnOutcome => {
+    return this.#transact(calls, txn, mayPrune).catch((error: unknown): TxnOutcome => {
       failed(error);
       return { kind: 'failed', error: { code: 'internal', detail: 'the write failed; see the log of this node' } };
     });
+  }
+
+  async #putAll(puts: readonly QueuedPut[], mayPrune = true): Promise<void> {
+    const outcome = await this.#attempt(puts, mayPrune);
     if (isFull(outcome) && puts.length > 1) {
       // Some of the keys may still fit.
       const half = puts.length >> 1;
       await this.#putAll(puts.slice(0, half), false);
       return this.#putAll(puts.slice(half), false);
     }
-    for (const [i, { done }] of puts.entries()) done(outcome.kind === 'failed' ? outcome : outcome.results[i]!);
+    complete(puts, outcome);
   }
+}
+
+function complete(puts: readonly QueuedPut[], outcome: TxnOutcome): void {
+  for (const [i, { done }] of puts.entries()) done(outcome.kind === 'failed' ? outcome : outcome.results[i]!);
+}
+
+/** Removes the first puts that have idempotency keys. It stops at a repeated key, whose writes must stay in order. */
+function takeKeyedPuts(queue: Set<QueuedPut>): QueuedPut[] {
+  const puts = new Map<string, QueuedPut>();
+  let bytes = 0;
+  for (const { put } of queue) {
+    bytes += put.value.length;
+    if (
+      put.idempotency === null ||
+      puts.has(lockName(put.key)) ||
+      puts.size === MAX_CONCURRENT_TXNS ||
+      bytes > BYTES_PER_TXN
+    )
+      break;
+    puts.set(lockName(put.key), takePuts(queue)[0]!);
+  }
+  return [...puts.values()];
 }
 
 /**

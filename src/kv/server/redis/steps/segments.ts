@@ -8,7 +8,7 @@ import type { KvService } from '../../../api/index.js';
 import { toBuffer } from '../protocol/reply.js';
 import { hasFailed, type Step } from './step.js';
 
-/** Between distant nodes, this many segments in turn take about as long as one two-phase commit. */
+/** Between distant nodes, more segments in turn would take much longer than one two-phase commit. */
 const MAX_SEGMENTS = 3;
 const MAX_WRITING_SEGMENTS = 2;
 
