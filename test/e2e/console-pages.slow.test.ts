@@ -160,6 +160,24 @@ describe.skipIf(!HAS_CHROMIUM)('the web console', () => {
     await tab.sees('expired or was revoked');
   });
 
+  it('names the key that transactions wait for', async () => {
+    const order = (i: number) =>
+      client.rawTxn({ success: [`bulk/${i}`, 'stock'].map((key) => ({ op: 'put', key, value: 'x' })) });
+    await expect
+      .poll(
+        async () => {
+          await Promise.all(Array.from({ length: 32 }, (_, i) => order(i)));
+          return (await client.hot()).contended_keys?.[0]?.key;
+        },
+        { timeout: 60_000 },
+      )
+      .toBe('stock');
+    await visit('load');
+    await tab.page.getByText('Sustained').click();
+    await tab.page.getByRole('table').filter({ hasText: 'Waits/s' }).getByRole('link', { name: 'stock' }).waitFor();
+    await expectAccessible();
+  });
+
   it('offers a monitor token no keys and no actions', async () => {
     await visit('keys', (await client.createToken({ name: 'monitor', roles: ['monitor'] })).token);
     await tab.sees('may not read the keys');
