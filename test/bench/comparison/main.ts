@@ -19,8 +19,11 @@ import { type Row, replaceGenerated, tableRow, tables } from './report.js';
 import { buildGenerator, etcdLauncher, quorateLauncher, redisLauncher, valkeyLauncher } from './systems.js';
 
 const PART_NAMES = Object.keys(PARTS) as (keyof typeof PARTS)[];
-const NEED_GO: typeof PART_NAMES = ['light', 'recovery', 'batches', 'redis', 'nodes', 'ycsb'];
+/** Transactions have their own tables on the page, so that they can be measured and published alone. */
+const CHARTED_PARTS = PART_NAMES.filter((part) => part !== 'transactions');
+const NEED_GO: typeof PART_NAMES = ['light', 'recovery', 'batches', 'redis', 'nodes', 'ycsb', 'transactions'];
 const DEFAULT_SHARDS = 2;
+const PAGE = join(CHECKOUT, 'docs/operators/benchmarks.md');
 const CHART = '../images/benchmarks.svg';
 const RESULTS = join(CHECKOUT, '.tmp/bench.json');
 
@@ -28,7 +31,11 @@ const flags = readFlags(
   {
     script: 'bench',
     about: 'Measure three local nodes. A run of all parts with --etcd updates docs/operators/benchmarks.md.',
-    examples: { '--etcd .tmp/etcd': 'the whole comparison, in about 45 minutes', '--parts basic': 'PUT and GET alone' },
+    examples: {
+      '--etcd .tmp/etcd': 'the whole comparison, in about 55 minutes',
+      '--etcd .tmp/etcd --parts transactions': 'update only the tables of transactions, locks and watches',
+      '--parts basic': 'PUT and GET alone',
+    },
   },
   {
     etcd: valued('the etcd 3.7 program to compare with', checkEtcd),
@@ -43,9 +50,10 @@ const { etcd } = flags;
 const valkey = valkeyVersion();
 const others = [etcd && `etcd ${etcd.version}`, valkey && `Valkey ${valkey}`].filter(Boolean).join(' and ');
 const keys = { large: flags.keys, ycsb: Math.round(flags.keys / 10), small: Math.round(flags.keys / 100) };
+const rounds = `in ${ROUNDS} rounds of ${flags.seconds} s, with ${figure(keys.small)} keys`;
 const conditions = [
   `Measured ${others && `beside ${others} `}on ${MACHINE},`,
-  `in ${ROUNDS} rounds of ${flags.seconds} s, with ${figure(keys.small)} keys (YCSB: ${figure(keys.ycsb)}).`,
+  `${rounds} (YCSB: ${figure(keys.ycsb)}).`,
 ].join('\n');
 
 function earlierResults(): Record<string, Row[]> {
@@ -55,19 +63,24 @@ function earlierResults(): Record<string, Row[]> {
   return earlier.results;
 }
 
+function updatePage(marker: string, text: string): void {
+  writeFileSync(PAGE, replaceGenerated(readFileSync(PAGE, 'utf8'), marker, text));
+  console.log(`Updated the results of "${marker}" in ${PAGE}.`);
+}
+
+function publishTransactions(etcdVersion: string, rows: readonly Row[]): void {
+  const measured = `Measured beside etcd ${etcdVersion} on ${MACHINE},\n${rounds}.`;
+  updatePage('npm run bench, transactions', `${measured}\n\n${tables(rows)}`);
+}
+
 function publish(title: string, allRows: readonly Row[]): void {
   // The page does not say what the baseline was.
   const rows = allRows.filter(({ section }) => section !== 'baseline');
-  const page = join(CHECKOUT, 'docs/operators/benchmarks.md');
   writeFileSync(
-    join(dirname(page), CHART),
+    join(dirname(PAGE), CHART),
     chart(title, `Three nodes each unless stated, 100-byte values, ${MACHINE}`, rows),
   );
-  writeFileSync(
-    page,
-    replaceGenerated(readFileSync(page, 'utf8'), `![${title}](${CHART})\n\n${conditions}\n\n${tables(rows)}`),
-  );
-  console.log(`Updated ${page} and its chart.`);
+  updatePage('npm run bench', `![${title}](${CHART})\n\n${conditions}\n\n${tables(rows)}`);
 }
 
 mkdirSync(dirname(RESULTS), { recursive: true });
@@ -108,6 +121,9 @@ for (const part of flags.parts.filter((name) => hasGo || !NEED_GO.includes(name)
   writeFileSync(RESULTS, JSON.stringify({ conditions, results }));
 }
 
-const allRows = PART_NAMES.flatMap((part) => results[part] ?? []);
-console.log(`\n${conditions}\n\n${tables(allRows)}`);
-if (etcd && PART_NAMES.every((part) => part in results)) publish(`Quorate compared with etcd ${etcd.version}`, allRows);
+const rowsOf = (parts: typeof PART_NAMES): Row[] => parts.flatMap((part) => results[part] ?? []);
+console.log(`\n${conditions}\n\n${tables(rowsOf(PART_NAMES))}`);
+if (etcd && 'transactions' in results) publishTransactions(etcd.version, rowsOf(['transactions']));
+if (etcd && CHARTED_PARTS.every((part) => part in results)) {
+  publish(`Quorate compared with etcd ${etcd.version}`, rowsOf(CHARTED_PARTS));
+}

@@ -7,6 +7,7 @@ import { alternate, medianBy } from '../support/compare.js';
 import { type LoadResult, WARMUP_MS } from '../support/http-load.js';
 import { figure, printLoad } from '../support/output.js';
 import { counting, cpuTimeMs, ioOf, memoryOf, wakeupsOf, whenIdle } from '../support/process-usage.js';
+import { CLIENTS } from '../support/workload.js';
 import { measureRecovery } from './recovery.js';
 import type { Row } from './report.js';
 import { type Job, type Launcher, type System, withSystems } from './systems.js';
@@ -16,6 +17,14 @@ const IDLE_WAIT_MS = 10_000;
 const OPERATIONS = [
   ['put', 'PUT'],
   ['get', 'Linearizable GET'],
+] as const;
+const TRANSACTIONS = [
+  ['txn-two', 'Transaction, two random keys'],
+  ['txn-ten', 'Transaction, ten random keys'],
+  ['txn-shared', 'Transaction, a random key and a shared key'],
+  ['transfer', 'Read-modify-write transfer'],
+  ['lock', 'Lock handover'],
+  ['watch', `PUT delivered to ${CLIENTS} watchers`],
 ] as const;
 const YCSB = { a: '50% updates', b: '5% updates', c: 'reads only', e: 'short scans', f: 'read-modify-write' };
 /** Requests per second, far below the peak. */
@@ -68,7 +77,9 @@ async function sample(system: System, job: Job, label: string): Promise<Sample> 
   const calls = counting(system.pids, (pid) => ioOf(pid).writeCalls);
   const result = await system.run(job);
   const keys =
-    (job.workload.endsWith('batch') ? BATCH.keys : 1) * result.perSecond * ((WARMUP_MS + job.durationMs) / 1000);
+    (job.workload.endsWith('batch') ? BATCH.keys : 1) *
+    result.perSecond *
+    (((job.warmupMs ?? WARMUP_MS) + job.durationMs) / 1000);
   const cpu = system.pids.map((pid, i) => (1000 * (cpuTimeMs(pid) - beforeMs[i]!)) / keys);
   const [busiestUs, cpuUs] = [Math.max(...cpu), cpu.reduce((sum, each) => sum + each)];
   const writeCalls = calls() / keys;
@@ -291,4 +302,15 @@ export const PARTS = {
         }
       },
     ),
+
+  transactions: ({ withShards, contenders, keys, durationMs, report }) =>
+    withSystems([withShards(1), withShards(3), ...contenders.slice(1)], keys.small, async (systems) => {
+      for (const [workload, name] of TRANSACTIONS) {
+        // Handovers are slower while all clients join the lock's queue at once.
+        const warmupMs = workload === 'lock' ? 3 * WARMUP_MS : WARMUP_MS;
+        const [one, three, ...etcd] = await measure(systems, { workload, durationMs, warmupMs });
+        report({ ...rowOf(name, [one!, ...etcd]), section: 'oneShard' });
+        report({ ...rowOf(name, [three!, ...etcd]), section: 'threeShards' });
+      }
+    }),
 } satisfies Record<string, (setup: Setup) => Promise<void>>;

@@ -13,9 +13,9 @@ const SECTIONS = {
   baseline: { title: 'CPU against another build', against: 'baseline', better: 'lower' },
   shards: { title: 'Many shards', against: 'one shard', better: 'higher' },
   scripts: { title: 'Scripts', against: 'SET', better: 'higher' },
+  oneShard: { title: 'One shard', against: 'etcd', better: 'higher' },
+  threeShards: { title: 'Three shards', against: 'etcd', better: 'higher' },
 } as const;
-
-const GENERATED = /(?<=<!-- npm run bench: begin -->\n).*(?=<!-- npm run bench: end -->)/s;
 
 interface Side {
   /** One per round. */
@@ -73,8 +73,9 @@ export function tables(allRows: readonly Row[]): string {
   return [...texts, errors ? '**Some requests failed.**' : 'No request failed.'].join('\n\n');
 }
 
-/** Replaces the text between the page's markers. */
-export function replaceGenerated(page: string, text: string): string {
-  if (!GENERATED.test(page)) throw new Error('the page has no markers for the results');
-  return page.replace(GENERATED, () => `\n${text}\n\n`);
+/** Replaces the text between the page's markers `<!-- NAME: begin -->` and `<!-- NAME: end -->`. */
+export function replaceGenerated(page: string, name: string, text: string): string {
+  const generated = new RegExp(`(?<=<!-- ${name}: begin -->\n).*(?=<!-- ${name}: end -->)`, 's');
+  if (!generated.test(page)) throw new Error('the page has no markers for the results');
+  return page.replace(generated, () => `\n${text}\n\n`);
 }

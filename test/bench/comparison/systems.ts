@@ -6,7 +6,7 @@ import type { QuorateClient } from '../../../src/kv/client/index.js';
 import type { LocalClusterOptions } from '../../e2e/support/local-cluster.js';
 import { CALLERS, CHECKOUT, runClientLoad } from '../support/client-load.js';
 import { withCluster } from '../support/cluster.js';
-import { type LoadResult, runLoad } from '../support/http-load.js';
+import { type LoadResult, runLoad, WARMUP_MS } from '../support/http-load.js';
 import { pidOf } from '../support/process-usage.js';
 import { CLIENTS, fill, randomKey, randomValue, uniformLoad } from '../support/workload.js';
 import { type Etcd, withEtcd } from './etcd.js';
@@ -16,8 +16,20 @@ const GENERATOR = join(CHECKOUT, '.tmp/kvload');
 const FILL_CLIENTS = 24;
 
 export interface Job {
-  readonly workload: 'put' | 'get' | 'batch' | 'keyed-batch' | 'rate-limit' | `ycsb-${string}`;
+  readonly workload:
+    | 'put'
+    | 'get'
+    | 'batch'
+    | 'keyed-batch'
+    | 'rate-limit'
+    | `ycsb-${string}`
+    | `txn-${string}`
+    | 'transfer'
+    | 'lock'
+    | 'watch';
   readonly durationMs: number;
+  /** Load before the measurement. Default: `WARMUP_MS`. */
+  readonly warmupMs?: number;
   /** Scheduled operations per second. */
   readonly rate?: number;
   /** Makes concurrent calls on one instance of the system's client library. */
@@ -59,7 +71,8 @@ export async function goGenerator(
   await generate({ workload: 'fill', clients: FILL_CLIENTS });
   return async (job) => {
     const { workload, rate = 0, library: shared = false, clients = shared ? CALLERS : CLIENTS } = job;
-    return JSON.parse(await generate({ workload, rate, shared, clients, duration: `${job.durationMs}ms` }));
+    const warmup = `${job.warmupMs ?? WARMUP_MS}ms`;
+    return JSON.parse(await generate({ workload, rate, shared, clients, warmup, duration: `${job.durationMs}ms` }));
   };
 }
 

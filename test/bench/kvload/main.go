@@ -25,7 +25,7 @@ type store interface {
 var (
 	system    = flag.String("system", "quorate", "quorate, etcd or redis")
 	endpoints = flag.String("endpoints", "http://127.0.0.1:7001", "comma-separated URLs")
-	name      = flag.String("workload", "put", "fill, put, get, batch, keyed-batch, rate-limit, or ycsb- and a, b, c, e or f")
+	name      = flag.String("workload", "put", "fill, put, get, batch, keyed-batch, rate-limit, txn-two, txn-ten, txn-shared, transfer, lock, watch, or ycsb- and a, b, c, e or f")
 	keys      = flag.Int("keys", 10_000, "number of keys; write them first with the fill workload")
 	clients   = flag.Int("clients", 64, "concurrent clients, each bound to one endpoint")
 	shared    = flag.Bool("shared", false, "share one etcd client that balances over all endpoints instead")
@@ -50,11 +50,38 @@ func run() error {
 	if *name == "fill" {
 		return fill(stores, *keys)
 	}
-	work, known := workloads[*name]
-	if !known {
-		return fmt.Errorf("unknown workload %q", *name)
+	work, err := prepare(stores)
+	if err != nil {
+		return err
 	}
-	return json.NewEncoder(os.Stdout).Encode(measure(stores, work.over(*keys), *rate, *warmup, *duration))
+	measured := measure(len(stores), work.operate, *rate, *warmup, *duration)
+	if work.finish != nil {
+		if err := work.finish(); err != nil {
+			log.Print("after the run: ", err)
+			measured.Errors++
+		}
+	}
+	return json.NewEncoder(os.Stdout).Encode(measured)
+}
+
+// prepare sets up the workload that the flags name.
+func prepare(stores []store) (scenario, error) {
+	if mix, known := workloads[*name]; known {
+		operate := mix.over(*keys)
+		return scenario{operate: func(client int) error { return operate(stores[client]) }}, nil
+	}
+	setUp, known := scenarios[*name]
+	if !known {
+		return scenario{}, fmt.Errorf("unknown workload %q", *name)
+	}
+	txnStores := make([]txnStore, len(stores))
+	for i, s := range stores {
+		var supported bool
+		if txnStores[i], supported = s.(txnStore); !supported {
+			return scenario{}, fmt.Errorf("workload %q needs etcd or Quorate's HTTP API", *name)
+		}
+	}
+	return setUp(txnStores, *keys)
 }
 
 func connect(urls []string) (stores []store, err error) {

@@ -21,9 +21,9 @@ type result struct {
 	Errors    int64   `json:"errors"`
 }
 
-// measure runs one client per store. With a rate, operations are due at fixed times and their latency counts from then,
+// measure runs concurrent clients. With a rate, operations are due at fixed times and their latency counts from then,
 // so that a stall is charged to every operation it delays. Errors during the warm-up count too.
-func measure(stores []store, operate func(store) error, rate float64, warmup, duration time.Duration) result {
+func measure(clients int, operate func(client int) error, rate float64, warmup, duration time.Duration) result {
 	var issued, failed atomic.Int64
 	start := time.Now()
 	nextDue := func() time.Duration {
@@ -32,13 +32,13 @@ func measure(stores []store, operate func(store) error, rate float64, warmup, du
 		}
 		return time.Duration(float64(issued.Add(1)-1) * float64(time.Second) / rate)
 	}
-	latencies := make([][]time.Duration, len(stores))
+	latencies := make([][]time.Duration, clients)
 	var running sync.WaitGroup
-	for i, s := range stores {
+	for i := range clients {
 		running.Go(func() {
 			for due := nextDue(); due < warmup+duration; due = nextDue() {
 				time.Sleep(due - time.Since(start))
-				if err := operate(s); err != nil {
+				if err := operate(i); err != nil {
 					if failed.Add(1) == 1 {
 						log.Print("first error: ", err)
 					}

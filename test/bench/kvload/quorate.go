@@ -87,17 +87,17 @@ func (q *quorate) scan(start, end string, limit int) (found int, err error) {
 }
 
 func (q *quorate) putAll(values map[string]string) error {
-	var ops []putOp
+	var ops []keyOp
 	for key, value := range values {
-		ops = append(ops, putOp{Op: "put", Key: key, Value: value})
+		ops = append(ops, keyOp{Op: "put", Key: key, Value: value})
 	}
 	return q.batch(ops)
 }
 
-type putOp struct {
+type keyOp struct {
 	Op             string `json:"op"`
 	Key            string `json:"key"`
-	Value          string `json:"value"`
+	Value          string `json:"value,omitempty"`
 	IdempotencyKey string `json:"idempotency_key,omitempty"`
 }
 
@@ -108,9 +108,9 @@ func putBatch(isKeyed bool) operation {
 		if !isQuorate {
 			return errors.New("batches need Quorate's HTTP API")
 		}
-		ops := make([]putOp, batchKeys)
+		ops := make([]keyOp, batchKeys)
 		for i := range ops {
-			ops[i] = putOp{Op: "put", Key: keyAt((index + i) % keys), Value: randomValue()}
+			ops[i] = keyOp{Op: "put", Key: keyAt((index + i) % keys), Value: randomValue()}
 			if isKeyed {
 				ops[i].IdempotencyKey = rand.Text()
 			}
@@ -119,7 +119,7 @@ func putBatch(isKeyed bool) operation {
 	}
 }
 
-func (q *quorate) batch(ops []putOp) error {
+func (q *quorate) batch(ops []keyOp) error {
 	body, _ := json.Marshal(map[string]any{"ops": ops}) // Strings always encode.
 	var reply struct{ Results []struct{ Status int } }
 	err := q.requestJSON("POST", "/v1/batch", string(body), &reply)
@@ -129,4 +129,112 @@ func (q *quorate) batch(ops []putOp) error {
 		}
 	}
 	return err
+}
+
+type comparison struct {
+	Key      string `json:"key"`
+	Revision int64  `json:"revision,string"`
+}
+
+type txnRequest struct {
+	Compare []comparison `json:"compare,omitempty"`
+	Success []keyOp      `json:"success"`
+}
+
+type txnReply struct {
+	Succeeded bool
+	Results   []struct {
+		Status     int
+		Key, Value string
+		Revision   int64 `json:",string"`
+	}
+}
+
+func (q *quorate) txn(request txnRequest) (reply txnReply, err error) {
+	body, _ := json.Marshal(request) // Strings and integers always encode.
+	err = q.requestJSON("POST", "/v1/txn", string(body), &reply)
+	for _, result := range reply.Results {
+		if result.Status >= 300 {
+			return reply, fmt.Errorf("an operation in a transaction failed with status %d", result.Status)
+		}
+	}
+	return reply, err
+}
+
+func (q *quorate) snapshot(keys []string) (records []record, err error) {
+	var request txnRequest
+	for _, key := range keys {
+		request.Success = append(request.Success, keyOp{Op: "get", Key: key})
+	}
+	reply, err := q.txn(request)
+	for _, result := range reply.Results {
+		records = append(records, record{result.Key, result.Value, result.Revision})
+	}
+	return records, err
+}
+
+func (q *quorate) commit(records []record) (bool, error) {
+	var request txnRequest
+	for _, r := range records {
+		if r.revision != 0 {
+			request.Compare = append(request.Compare, comparison{r.key, r.revision})
+		}
+		request.Success = append(request.Success, keyOp{Op: "put", Key: r.key, Value: r.value})
+	}
+	reply, err := q.txn(request)
+	return reply.Succeeded, err
+}
+
+type quorateMutex struct {
+	client      *quorate
+	name, lease string
+	token       int64
+}
+
+// newMutex asks for a lease in the lock's shard, as Quorate's own client does.
+func (q *quorate) newMutex(name string) (mutex, error) {
+	var lease struct{ ID string }
+	err := q.requestJSON("POST", "/v1/leases?near="+name, fmt.Sprintf(`{"ttl":"%ds"}`, leaseSeconds), &lease)
+	return &quorateMutex{client: q, name: name, lease: lease.ID}, err
+}
+
+func (m *quorateMutex) lock() (int64, error) {
+	var reply struct {
+		Token int64 `json:",string"`
+	}
+	path := fmt.Sprintf("/v1/locks/%s?lease=%s&wait=%s", m.name, m.lease, requestTimeout)
+	err := m.client.requestJSON("POST", path, "", &reply)
+	m.token = reply.Token
+	return m.token, err
+}
+
+func (m *quorateMutex) unlock() error {
+	return m.client.request("DELETE", fmt.Sprintf("/v1/locks/%s?lease=%s&token=%d", m.name, m.lease, m.token), "")
+}
+
+func (m *quorateMutex) close() error { return m.client.request("DELETE", "/v1/leases/"+m.lease, "") }
+
+// watch uses a connection of its own. It decodes the events, because etcd's client does too.
+func (q *quorate) watch(prefix string, onPut func(key, value string)) error {
+	response, err := http.Get("http://" + q.address + "/v1/watch?prefix=" + prefix)
+	if err != nil {
+		return err
+	}
+	lines := bufio.NewScanner(response.Body)
+	skipTo := func(start string) (found bool) {
+		for !found && lines.Scan() {
+			found = bytes.HasPrefix(lines.Bytes(), []byte(start))
+		}
+		return found
+	}
+	if !skipTo("event: synced") {
+		return fmt.Errorf("the watch was not established: %s", response.Status)
+	}
+	go func() {
+		var item struct{ Key, Value string }
+		for skipTo("event: put") && skipTo("data:") && json.Unmarshal(lines.Bytes()[len("data:"):], &item) == nil {
+			onPut(item.Key, item.Value)
+		}
+	}()
+	return nil
 }
