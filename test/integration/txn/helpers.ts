@@ -44,13 +44,15 @@ export async function together(
   cluster: SimCluster,
   requests: readonly (readonly [body: object, options?: Options])[],
 ): Promise<(Reply & { readonly endedMs: number })[]> {
+  let startedMs = 0;
   const held: (() => void)[] = [];
   const restore = spyOn(
     Coordinator.prototype,
     'execute',
     (execute) =>
       function (this: Coordinator, home, txn, waiter) {
-        held.push(() => execute.call(this, home, { ...txn, startedMs: 1 }, waiter));
+        startedMs = txn.startedMs;
+        held.push(() => execute.call(this, home, { ...txn, startedMs }, waiter));
       },
   );
   onTestFinished(restore);

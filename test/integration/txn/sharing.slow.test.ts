@@ -201,6 +201,18 @@ describe('contention', () => {
     },
   );
 
+  it('keeps sharing when every shard is 160 ms away', async () => {
+    cluster = await SimCluster.healthy({ nodes: 3, shards: 4, raft: { electionTimeoutMs: 1_000, heartbeatMs: 100 } });
+    cluster.network.setFaults({ delayMinMs: 80, delayMaxMs: 81 });
+    const client = async (i: number): Promise<void> => {
+      for (let round = 0; round < 4; round++) {
+        const success = [`order/${i}/${round}`, `payment/${i}/${round}`, 'stock'].map((key) => ({ op: 'incr', key }));
+        expect((await send(cluster, { success }, { node: `n${(i % 3) + 1}` })).status).toBe(200);
+      }
+    };
+    await cluster.settle(Promise.all(times(30, client)));
+  });
+
   it.each([100, 400, 1_300, 5_000])(
     'ends a wait for a lock as not applied with a timeout of %i ms',
     async (timeoutMs) => {

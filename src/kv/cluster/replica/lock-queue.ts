@@ -49,7 +49,9 @@ export interface LockRequest {
   readonly pinsKeys?: boolean;
   readonly readsValues?: boolean;
   /** Shortens the wait. */
-  readonly maxWaitMs?: number | undefined;
+  readonly maxWaitMs?: number;
+  /** Whether to stay after `LOCK_WAIT_MS` if the request is first in line. By default, if it has several keys. */
+  mayWaitLonger?(): boolean;
   /** Must propose synchronously, unless it pins keys. With any of the three flags, call `LockQueue.settled` later. */
   proceed(): void;
   giveUp(): void;
@@ -187,7 +189,8 @@ export class LockQueue {
       ({ request }) => request.startedMs > 0 && request.keys.some(({ name }) => names.has(name)),
     );
     const extraMs = Math.min(LONG_WAIT_MS, entry.request.maxWaitMs ?? LONG_WAIT_MS) - LOCK_WAIT_MS;
-    if (names.size === 1 || first !== entry || extraMs <= 0) return this.#evict(entry);
+    if (!(entry.request.mayWaitLonger?.() ?? names.size > 1) || first !== entry || extraMs <= 0)
+      return this.#evict(entry);
     entry.timer = this.#clock.after(extraMs, () => this.#evict(entry));
   }
 

@@ -23,14 +23,7 @@ import {
 import { CommitQueues, mayShare } from './commit-queues.js';
 import { BusyKeys, SlowShards } from './obstacles.js';
 import { LEADERSHIP_LOST, MAX_UNFINISHED_BYTES, type Proposed, seemsRefuted } from './participant.js';
-import {
-  isRetriable,
-  type Member,
-  type MemberResult,
-  type Plan,
-  SharedCommit,
-  type SharedCommitServices,
-} from './shared-commit.js';
+import { type Member, type MemberResult, type Plan, SharedCommit, type SharedCommitServices } from './shared-commit.js';
 import { type Locking, SoloCommit } from './solo-commit.js';
 import { Transaction } from './transaction.js';
 
@@ -38,7 +31,7 @@ import { Transaction } from './transaction.js';
 const MAX_RUNNING = 4_096;
 /** After this many conflicts, a transaction waits for its locks on every shard, so that it cannot starve. */
 const MAX_CONFLICTS = 3;
-/** A transaction that is still blocked after this time returns to its router, which notices cancellations and outages. */
+/** A transaction that has waited this long for a stuck key returns to its router, which notices cancellations and outages. */
 const MAX_RETRY_MS = 1_500;
 const OVERLOADED: Proposed = { kind: 'rejected', reason: 'overloaded' };
 
@@ -186,10 +179,11 @@ export class Coordinator {
       if (transaction.hasGivenUp) return transaction.obstacle;
       if (result.kind === 'too_large') return this.#runSolo(transaction);
       if (result.kind === 'deferred') continue;
-      if (result.kind !== 'blocked' || !isRetriable(result)) return result;
-      conflicts++;
+      if (result.kind !== 'blocked' || result.cause !== 'locked') return result;
+      // A wait for a busy key that has timed out is no reason to wait on the other shards too.
+      if (result.key === undefined || !this.#busyKeys.isBusy(result.key)) conflicts++;
       if (result.key !== undefined) this.#busyKeys.recordConflict(result.key, result.isStuck);
-      if (clock.monotonicMs() - startedMs >= MAX_RETRY_MS) return result;
+      if (result.isStuck && clock.monotonicMs() - startedMs >= MAX_RETRY_MS) return result;
     }
   }
 
@@ -210,18 +204,15 @@ export class Coordinator {
 
   /** Queues the transaction with those that face the same obstacles, so that none waits for an obstacle of another. */
   async #join(transaction: Transaction, refuter: GroupId | undefined, conflicts: number): Promise<MemberResult> {
-    const { remote, slowShards } = this.#options;
+    const { remote, slowShards, nowMs } = this.#options;
     const { home, txn } = transaction;
     const shardsOf = (keys: readonly LockKey[]): GroupId[] =>
       [...new Set(keys.map(({ slot }) => this.#ownerOf(transaction, slot)))].sort((a, b) => a - b);
     const shards = refuter === undefined ? shardsOf(keysOf(txn)) : [refuter];
-    const busy =
-      refuter === undefined
-        ? keysOf(txn).filter(({ name }) => (this.#busyKeys.stateOf(name) ?? 'conflicted') !== 'conflicted')
-        : [];
+    const busy = refuter === undefined ? keysOf(txn).filter(({ name }) => this.#busyKeys.isBusy(name)) : [];
     const contended = conflicts >= MAX_CONFLICTS ? shards : shardsOf(busy);
     // With a short timeout, there is no time to find out that the shard of another member is slow.
-    const isUrgent = transaction.remainingMs < 2 * slowShards.timeoutMs;
+    const isUrgent = nowMs() - txn.startedMs + transaction.remainingMs < 2 * slowShards.timeoutMs;
     const awaited = shards.filter(
       (shard) => shard !== home.group && (isUrgent || slowShards.has(shard) || remote.isSuspect(shard)),
     );

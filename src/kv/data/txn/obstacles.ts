@@ -7,7 +7,9 @@ const SLOW_MS = 5_000;
 const MIN_TIMEOUT_MS = 250;
 /** A call to another shard takes about two commits: the round trip, and the commit itself. */
 const COMMITS_PER_TIMEOUT = 5;
-const SMOOTHING = 1 / 8;
+const MAX_TIMEOUT_MS = 1_500;
+/** The estimate rises faster than it falls. A timeout that is too short splits commits, which makes matters worse. */
+const SMOOTHING = { up: 1 / 2, down: 1 / 8 };
 
 /** One conflict on a key is likely to be chance, and only a second makes it `busy`. See `Blocked.isStuck` for `stuck`. */
 type KeyState = 'conflicted' | 'busy' | 'stuck';
@@ -24,6 +26,11 @@ export class BusyKeys {
   stateOf(name: string): KeyState | undefined {
     const known = this.#keys.get(name);
     return known !== undefined && known.untilMs > this.#clock.monotonicMs() ? known.state : undefined;
+  }
+
+  /** True if transactions should wait for the key, because an attempt without waiting would probably fail. */
+  isBusy(name: string): boolean {
+    return (this.stateOf(name) ?? 'conflicted') !== 'conflicted';
   }
 
   recordConflict(name: string, isStuck = false): void {
@@ -52,15 +59,21 @@ export class SlowShards {
 
   /** A shard is slow if it takes longer than this to lock free keys. */
   get timeoutMs(): number {
-    return Math.max(MIN_TIMEOUT_MS, COMMITS_PER_TIMEOUT * this.#commitMs);
+    return Math.min(MAX_TIMEOUT_MS, Math.max(MIN_TIMEOUT_MS, COMMITS_PER_TIMEOUT * this.#commitMs));
   }
 
+  /** Takes the time that a home needed for a round trip to its majority. */
   recordCommit(durationMs: number): void {
-    this.#commitMs += SMOOTHING * (durationMs - this.#commitMs);
+    this.#commitMs += SMOOTHING[durationMs > this.#commitMs ? 'up' : 'down'] * (durationMs - this.#commitMs);
   }
 
   add(shard: GroupId): void {
     this.#untilMs.set(shard, this.#clock.monotonicMs() + SLOW_MS);
+  }
+
+  /** Call when the shard has responded in time. */
+  delete(shard: GroupId): void {
+    this.#untilMs.delete(shard);
   }
 
   has(shard: GroupId): boolean {

@@ -1,13 +1,7 @@
 /** Proposes transaction commands on the shards that this node leads, in the order that their lock queues grant. */
 import type { Clock, Replica } from '../../../raft/index.js';
 import type { KeyWriteWaiter, LocalExecutor, Rejection } from '../../cluster/replica/local-executor.js';
-import {
-  LOCK_WAIT_MS,
-  type LockQueue,
-  type LockQueues,
-  type LockRequest,
-  waitBudgetMs,
-} from '../../cluster/replica/lock-queue.js';
+import { type LockQueue, type LockQueues, type LockRequest, waitBudgetMs } from '../../cluster/replica/lock-queue.js';
 import { kvMachineOf, readStateSync } from '../../cluster/replica/state-access.js';
 import {
   type Blocked,
@@ -228,7 +222,8 @@ export class Participant {
         startedMs,
         takesLocks,
         pinsKeys: !takesLocks,
-        maxWaitMs: present.length > 1 ? LOCK_WAIT_MS : undefined,
+        // Leaving only helps members that could proceed. The others might miss their turn on the way to their home and back.
+        mayWaitLonger: () => present.every((part) => keysOf(part).some(queue.blocks({ startedMs: -1, takesLocks }))),
         proceed: () => proceed(obstacles, () => queue.settled(request)),
         giveUp: () => (waits ? enter(findObstacles(), false) : declineAll()),
       };

@@ -79,7 +79,7 @@ interface Entry extends Member {
 const isActive = ({ result, refuted, transaction }: Entry): boolean => !result && !refuted && !transaction.hasGivenUp;
 
 /** True if another shared commit may succeed at once. */
-export const isRetriable = (result: MemberResult): boolean =>
+const isRetriable = (result: MemberResult): boolean =>
   result.kind === 'deferred' || (result.kind === 'blocked' && result.cause === 'locked');
 
 export class SharedCommit {
@@ -128,7 +128,9 @@ export class SharedCommit {
     // A leader takes an election timeout to notice that it has lost its majority. A decision that it proposes meanwhile
     // would keep keys of healthy shards locked until the home returns. So it confirms its majority while it takes the
     // locks, or first if that was slow last time. Safety does not depend on this.
+    const startedMs = clock.monotonicMs();
     const isLeader = readBarrier(this.#home, clock, LEADER_CHECK_MS);
+    void isLeader.then((isConfirmed) => isConfirmed && slowShards.recordCommit(clock.monotonicMs() - startedMs));
     try {
       if (!slowShards.has(home) || (await isLeader)) await this.#lockAll();
       if (!(await withTimeout(clock, isLeader, slowShards.timeoutMs, false))) {
@@ -168,13 +170,14 @@ export class SharedCommit {
       this.#others.filter((shard) => !contended.includes(shard)).map((shard) => [shard, this.#lock(shard, false)]),
     );
     if (this.#pending.size === 0) return;
+    const called = [...this.#pending];
     await withTimeout(clock, Promise.all(calls.values()), slowShards.timeoutMs, null);
     // A shard that is slow to respond must not delay the members that do not need it, nor the commits that wait for
     // this one's busy keys. Its members are deferred to a commit in which all members need it.
     const delaysOthers = (shard: GroupId): boolean =>
       contended.length > 0 ||
       this.#entries.some((entry) => entry.refuted || (isActive(entry) && !entry.parts.has(shard)));
-    for (const shard of this.#pending) slowShards.add(shard);
+    for (const shard of called) slowShards[this.#pending.has(shard) ? 'add' : 'delete'](shard);
     for (const shard of [...this.#pending].filter((each) => !awaited.includes(each) && delaysOthers(each))) {
       this.#pending.delete(shard);
       this.#declineAll(shard, DEFERRED);
