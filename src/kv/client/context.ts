@@ -7,6 +7,7 @@ import { Dispatcher } from './calls/dispatcher.js';
 import { LeaderDirectory } from './calls/leader-directory.js';
 import { checkTimeout, RetryingCaller } from './calls/retrying-caller.js';
 import { Session } from './calls/session.js';
+import { Turns } from './calls/turns.js';
 import { type ClientClock, type ClientRandom, idGenerator, systemClock, systemRandom } from './system-ports.js';
 import { createAxiosSend } from './transport/axios-send.js';
 import { type HttpSend, NotSent } from './transport/http-send.js';
@@ -17,10 +18,13 @@ export interface ClientContext {
   readonly directory: LeaderDirectory;
   readonly identity: ClusterIdentity;
   readonly session: Session;
+  readonly turns: Turns;
   readonly clock: ClientClock;
   readonly random: ClientRandom;
   /** The default timeout of a call. */
   readonly timeoutMs: number;
+  /** True if the application has chosen `timeoutMs`. */
+  readonly isTimeoutSet: boolean;
   /** See `QuorateClientOptions.coalesce`. */
   readonly coalesce: boolean;
   /** Aborts when the client is closed. */
@@ -105,7 +109,9 @@ export function createContext(options: QuorateClientOptions): ClientContext {
     session,
     clock,
     random,
+    turns: new Turns(),
     timeoutMs,
+    isTimeoutSet: options.timeoutMs !== undefined,
     coalesce,
     closed,
     newId: idGenerator(options.random),

@@ -44,10 +44,20 @@ export class OutcomeUnknown extends QuorateError {
   override readonly name = 'OutcomeUnknown';
   /** Makes a retry safe for ten minutes. Null if the call had no key, or after a long suspend or a change of cluster. */
   readonly idempotencyKey: string | null;
+  /**
+   * Settles the commit of a `transact` or `update` by sending it again, which applies it at most once. Resolves to true
+   * if it has now been applied, and to false if it never will be. Null for other calls, and if resending is not safe.
+   * @throws OutcomeUnknown if there is still no answer. From eight minutes after the commit, its `resolve` is null.
+   * @example const applied = await error.resolve?.({ timeoutMs: 60_000 });
+   */
+  readonly resolve:
+    | ((options?: { timeoutMs?: number | undefined; signal?: AbortSignal | undefined }) => Promise<boolean>)
+    | null;
 
-  constructor(detail: string, idempotencyKey: string | null) {
+  constructor(detail: string, idempotencyKey: string | null, resolve: OutcomeUnknown['resolve'] = null) {
     super({ code: 'outcome_unknown', status: 504, detail, retryable: idempotencyKey !== null });
     this.idempotencyKey = idempotencyKey;
+    this.resolve = resolve;
   }
 }
 

@@ -63,6 +63,7 @@ export class QuorateClient extends KeyClient {
    * Atomically replaces a value with a function of it. Keeps the key's expiry and content type by default.
    * @param updater runs again if another writer changes the key first; throw from it to write nothing
    * @throws QuorateError `precondition_failed` if conflicts continue until the timeout
+   * @throws OutcomeUnknown if the value may have been written; its `resolve()` finds out
    * @example await client.update('log', (text) => `${text ?? ''}started\n`);
    */
   async update(
@@ -99,9 +100,10 @@ export class QuorateClient extends KeyClient {
   /**
    * Runs `work` as a strictly serializable transaction over up to 1,000 keys, and returns its result. If a key that it
    * read has changed by the commit, nothing is written and `work` runs again, so it should have no other effects.
+   * Conflicting calls of this client take turns. The wait counts towards the timeout only if you have set `timeoutMs`.
    * @param work may see keys as of different times, but its result or error counts only if they were consistent
    * @throws QuorateError `precondition_failed` if conflicts continue until the timeout
-   * @throws OutcomeUnknown if the writes may have been applied, as a whole
+   * @throws OutcomeUnknown if the writes may have been applied, as a whole; its `resolve()` finds out
    * @example await client.transact(async (tx) => { if (!(await tx.get('owner'))) tx.put('owner', 'ada'); });
    */
   async transact<T>(work: (tx: TransactScope) => T | Promise<T>, options: CallOptions = {}): Promise<T> {

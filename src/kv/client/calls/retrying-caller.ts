@@ -45,9 +45,15 @@ const MAX_INTERNAL_ERRORS = 3;
  * shows as a wall clock jump. A process pause shows as monotonic time far past the deadline.
  */
 const MAX_SUSPEND_MS = 60_000;
+/** How long after its start a call can be resumed: a record's ten minutes, less a suspend and a margin for clocks. */
+const MAX_RESUME_MS = 480_000;
+
+type Decoder<T> = (response: CallResponse, base: string) => T;
 
 /** Accumulated over all attempts of one call. */
 interface CallState {
+  readonly decode: Decoder<unknown>;
+  readonly startMs: number;
   readonly deadlineMs: number;
   /** The result of `wallOffsetMs` at the start of the call, for detecting a host suspend. */
   readonly wallOffsetMs: number;
@@ -96,6 +102,8 @@ export function checkTimeout(timeoutMs: number): number {
 
 export class RetryingCaller {
   readonly #ports: CallerPorts;
+  /** What `resume` needs, for as long as the application keeps the error. */
+  readonly #unsettled = new WeakMap<OutcomeUnknown, { readonly call: Call; readonly state: CallState }>();
 
   constructor(ports: CallerPorts) {
     this.#ports = ports;
@@ -104,6 +112,7 @@ export class RetryingCaller {
   /**
    * Resolves with the decoded 2xx response.
    * @param decode gets the response and its node. If it throws `QuorateError`, the attempt counts as failed.
+   * @param uncertain the failure after which an earlier call may have applied this request
    * @throws QuorateError if the call was not applied
    * @throws OutcomeUnknown if a write may have been applied
    * @throws the signal's reason, after which a write may still be applied
@@ -112,23 +121,26 @@ export class RetryingCaller {
   async call<T>(
     original: Call,
     { timeoutMs = this.#ports.timeoutMs, signal }: CallOptions,
-    decode: (response: CallResponse, base: string) => T,
+    decode: Decoder<T>,
+    uncertain: Problem | null = null,
   ): Promise<T> {
     const { clock, directory, identity, sender, closed } = this.#ports;
     let call = original;
     checkTimeout(timeoutMs);
     signal?.throwIfAborted();
     closed.throwIfAborted();
-    const deadlineMs = clock.monotonicMs() + timeoutMs;
+    const startMs = clock.monotonicMs();
     const shareMs = Math.max(ATTEMPT_MS.min, Math.min(ATTEMPT_MS.max, timeoutMs / ATTEMPTS_PER_CALL));
     const attemptMs = call.safety === 'once' ? timeoutMs : shareMs;
     const state: CallState = {
-      deadlineMs,
+      decode,
+      startMs,
+      deadlineMs: startMs + timeoutMs,
       wallOffsetMs: wallOffsetMs(clock),
       attemptMs,
       moved: identity.moved,
       avoid: call.avoid ?? null,
-      uncertain: null,
+      uncertain,
       lastServerError: null,
       lastError: null,
       internalErrors: 0,
@@ -176,6 +188,24 @@ export class RetryingCaller {
       this.#checkDeadline(call, state);
       if (state.moved.aborted) call = this.#carryOver(call, state);
     }
+  }
+
+  /**
+   * Continues to retry the call that threw `error`, which must have an idempotency key. Settles like `call`.
+   * @throws OutcomeUnknown without a key if the idempotency record may be gone
+   */
+  async resume(error: OutcomeUnknown, { timeoutMs = this.#ports.timeoutMs, signal }: CallOptions): Promise<unknown> {
+    const { clock } = this.#ports;
+    const { call, state } = this.#unsettled.get(error)!;
+    const checkTimeLeft = (): number => {
+      const sleptMs = Math.max(0, wallOffsetMs(clock) - state.wallOffsetMs);
+      const leftMs = state.startMs + MAX_RESUME_MS - clock.monotonicMs() - sleptMs;
+      if (leftMs > 0 && !state.moved.aborted) return leftMs;
+      throw new OutcomeUnknown(`${error.detail}; the cluster may no longer have a record of the write`, null);
+    };
+    const options = { timeoutMs: Math.min(checkTimeout(timeoutMs), checkTimeLeft()), signal };
+    // Check again afterwards: a request that was held up until the record expired conflicts with its own first attempt.
+    return this.call(call, options, state.decode, state.uncertain).finally(checkTimeLeft);
   }
 
   /** Resolves after the delay, or when the client is closed or `until` aborts. Rejects with the reason of `signal`. */
@@ -311,8 +341,10 @@ export class RetryingCaller {
     const suffix = first === lastError ? '' : `; last error: ${lastError.detail}`;
     const detail = `outcome unknown: ${first.detail}${suffix}`;
     if (state.moved.aborted) return new OutcomeUnknown(detail, null);
-    return this.#wasSuspended(state)
+    const error = this.#wasSuspended(state)
       ? new OutcomeUnknown(`${detail}; the client was suspended for too long to retry safely`, null)
       : new OutcomeUnknown(detail, call.headers?.['Idempotency-Key'] ?? null);
+    this.#unsettled.set(error, { call, state });
+    return error;
   }
 }

@@ -9,10 +9,10 @@
 import { slotOfKey } from '../../../shardctrl/model/slots.js';
 import { isInt64, parseInt64 } from '../../api/data/counter.js';
 import { MAX_TXN_KEYS } from '../../api/limits/cluster-limits.js';
-import { abortable, childController, sleep } from '../abort.js';
+import { abortable } from '../abort.js';
 import { checkedKey, checkNoOptions, checkOptions, FUNCTION, type KeyInput, type ValueInput } from '../arguments.js';
-import { backoffMs } from '../calls/backoff.js';
-import { checkTimeout } from '../calls/retrying-caller.js';
+import { OptimisticCall, type Run, resolverOf } from '../calls/optimistic-call.js';
+import type { KeyModes } from '../calls/turns.js';
 import type { ClientContext } from '../context.js';
 import { clientError, hasCode, OutcomeUnknown } from '../errors.js';
 import { asJson, decodeJson, encodeJson } from '../keys/json.js';
@@ -20,7 +20,7 @@ import { VALUE_OPTIONS } from '../keys/key-calls.js';
 import type { KeyClient } from '../keys/key-client.js';
 import { EXPIRY_OPTIONS, keyJson, type Operation, operationJson, operations } from '../keys/operations.js';
 import type { CallOptions, ExpiryOptions, GetResult, NewExpiry, ParseOptions, ValueOptions } from '../types.js';
-import { sendTxn } from './transaction.js';
+import { sendTxn, type TxnResultJson } from './transaction.js';
 
 /** A key as the function sees it, including its own writes. */
 export interface TransactValue<T = Buffer> {
@@ -42,12 +42,6 @@ export interface TransactScope {
   /** Sets or removes the expiry if the key exists. */
   touch(key: KeyInput, expiry: NewExpiry): void;
 }
-
-/**
- * Stops the delay at about 300 ms. A longer one would leave a transaction on a busy key too few attempts against others
- * that have just started, and have no delay yet.
- */
-const MAX_BACKOFF_DOUBLINGS = 4;
 
 interface KeyUse {
   readonly key: Buffer;
@@ -131,8 +125,8 @@ class Attempt {
     this.#options = options;
   }
 
-  /** Resolves to null after a conflict, in which case nothing was written. */
-  async run<T>(work: (tx: TransactScope) => T | Promise<T>): Promise<{ readonly result: T } | null> {
+  /** Runs the function, and writes nothing yet. */
+  async run<T>(work: (tx: TransactScope) => T | Promise<T>): Promise<Run<T>> {
     let result: T;
     let writes: Operation[];
     try {
@@ -148,10 +142,22 @@ class Attempt {
       // of a write that the function made outside the transaction, which another run could apply twice.
       if (this.#readErrors.has(error) || error instanceof OutcomeUnknown) throw error;
       this.#options.signal?.throwIfAborted();
-      if (await this.#commit([])) throw error;
-      return null;
+      const validate = async () => {
+        if (await this.#commit([])) throw error;
+        return { conflict: null };
+      };
+      return { keys: this.#keyModes([]), commit: validate };
     }
-    return (await this.#commit(writes)) ? { result } : null;
+    return {
+      keys: this.#keyModes(writes),
+      commit: async () => ((await this.#commit(writes)) ? { result } : { conflict: null }),
+    };
+  }
+
+  #keyModes(writes: readonly Operation[]): KeyModes {
+    const written = new Set(writes.map(({ key }) => key.toString('latin1')));
+    const used = [...this.#uses].filter(([name, { seen }]) => seen || written.has(name));
+    return new Map(used.map(([name, { seen }]) => [name, !seen ? 'write' : written.has(name) ? 'update' : 'read']));
   }
 
   #use(key: Buffer): KeyUse {
@@ -221,8 +227,11 @@ class Attempt {
       const txn = { compare, success: writes.map(operationJson) };
       return (await sendTxn(this.#context, txn, this.#options, slotOfKey(anchor!))).succeeded;
     } catch (error) {
-      // Omit the idempotency key: the caller cannot resend this commit, and another run could apply the writes twice.
-      if (error instanceof OutcomeUnknown) throw new OutcomeUnknown(error.detail, null);
+      if (error instanceof OutcomeUnknown) {
+        const resolve = resolverOf(this.#context, error, ({ succeeded }: TxnResultJson) => succeeded);
+        // Omit the idempotency key, which would invite a retry: another run could apply the writes twice.
+        throw new OutcomeUnknown(error.detail, null, resolve);
+      }
       if (hasMoved() && hasCode(error, 'wrong_cluster')) return false;
       throw error;
     }
@@ -233,22 +242,8 @@ export async function transact<T>(
   context: ClientContext,
   client: KeyClient,
   work: (tx: TransactScope) => T | Promise<T>,
-  { timeoutMs = context.timeoutMs, signal }: CallOptions,
+  options: CallOptions,
 ): Promise<T> {
-  const { clock, random, closed } = context;
-  const deadlineMs = clock.monotonicMs() + checkTimeout(timeoutMs);
-  for (let conflicts = 0; ; conflicts++) {
-    signal?.throwIfAborted();
-    closed.throwIfAborted();
-    // Each request gets the full timeout: cutting the commit short would turn a conflict into an unknown outcome.
-    const outcome = await new Attempt(context, client, { timeoutMs, signal }).run(work);
-    if (outcome !== null) return outcome.result;
-    const delayMs = backoffMs(Math.min(conflicts, MAX_BACKOFF_DOUBLINGS), random);
-    if (clock.monotonicMs() + delayMs >= deadlineMs) {
-      const detail = `the keys that the transaction read changed in each of ${conflicts + 1} attempts; nothing was written`;
-      throw clientError('precondition_failed', detail);
-    }
-    const stop = childController(signal, closed);
-    await sleep(clock, delayMs, stop.signal).finally(() => stop.abort());
-  }
+  // Each request gets the full timeout: cutting the commit short would turn a conflict into an unknown outcome.
+  return new OptimisticCall(context, options).run(() => new Attempt(context, client, options).run(work));
 }

@@ -1,9 +1,9 @@
 /** Read-modify-write with optimistic concurrency. */
-import { abortable, childController, sleep } from '../abort.js';
+import { abortable } from '../abort.js';
 import { CALL_OPTIONS, type KeyInput, type OptionTypes, toBuffer, type ValueInput } from '../arguments.js';
-import { backoffMs } from '../calls/backoff.js';
+import { OptimisticCall, resolverOf } from '../calls/optimistic-call.js';
 import type { ClientContext } from '../context.js';
-import { clusterReplaced, hasCode } from '../errors.js';
+import { clusterReplaced, hasCode, OutcomeUnknown } from '../errors.js';
 import type { GetResult, PutOptions, UpdateOptions, UpdateResult } from '../types.js';
 import { VALUE_OPTIONS } from './key-calls.js';
 import type { KeyClient } from './key-client.js';
@@ -30,24 +30,25 @@ export async function update(
   options: UpdateOptions,
 ): Promise<UpdateResult<Buffer>> {
   // Rejects an invalid expiry before the key is read and the updater runs.
-  operations.put(key, '', options);
-  const { clock, random, closed } = context;
-  const { timeoutMs = context.timeoutMs, signal } = options;
-  const deadlineMs = clock.monotonicMs() + timeoutMs;
-  for (let conflicts = 0; ; conflicts++) {
+  const name = operations.put(key, '', options).key.toString('latin1');
+  const { timeoutMs, signal } = options;
+  return new OptimisticCall(context, options).run<UpdateResult<Buffer>>(async () => {
     const current = await client.get(key, { timeoutMs, signal });
     const { moved } = context.identity;
     const value = await abortable(Promise.resolve(updater(current?.value)), signal);
-    try {
-      if (moved.aborted) throw clusterReplaced();
-      // The write gets the full timeout: cutting it short would turn a conflict into an unknown outcome.
-      return { ...(await client.put(key, value, replacing(current, options))), value: toBuffer(value) };
-    } catch (error) {
-      const delayMs = backoffMs(conflicts, random);
-      const isOutdated = hasCode(error, 'precondition_failed') || (moved.aborted && hasCode(error, 'wrong_cluster'));
-      if (!isOutdated || clock.monotonicMs() + delayMs >= deadlineMs) throw error;
-      const stop = childController(signal, closed);
-      await sleep(clock, delayMs, stop.signal).finally(() => stop.abort());
-    }
-  }
+    const commit = async () => {
+      try {
+        if (moved.aborted) throw clusterReplaced();
+        // The write gets the full timeout: cutting it short would turn a conflict into an unknown outcome.
+        return { result: { ...(await client.put(key, value, replacing(current, options))), value: toBuffer(value) } };
+      } catch (error) {
+        const isOutdated = hasCode(error, 'precondition_failed') || (moved.aborted && hasCode(error, 'wrong_cluster'));
+        if (isOutdated) return { conflict: error };
+        if (!(error instanceof OutcomeUnknown)) throw error;
+        const resolve = resolverOf(context, error, () => true);
+        throw new OutcomeUnknown(error.detail, error.idempotencyKey, resolve);
+      }
+    };
+    return { keys: new Map([[name, 'update']]), commit };
+  });
 }
