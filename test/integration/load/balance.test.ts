@@ -60,7 +60,11 @@ describe('hot slots and keys', () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 3 });
     const stock = keyOn(cluster, 3, 'stock');
     const orders = Array.from({ length: 12 }, (_, i) => keyOn(cluster, 1 + (i % 2), `order-${i}-`));
-    await cluster.settle(Promise.all(orders.map((order) => send(cluster, transfer(order, stock)))));
+    // A single burst takes so few shared commits that they need not overlap.
+    const keepOrdering = async (order: string): Promise<void> => {
+      for (let i = 0; i < 10; i++) await send(cluster, transfer(order, stock));
+    };
+    await cluster.settle(Promise.all(orders.map(keepOrdering)));
     const contended = async (id: string, recent: boolean) =>
       unwrap(await cluster.settle(cluster.node(id).admin.hot({ limit: 10, recent }, 3_000))).contended_keys;
     const expected = [{ key: stock, shard: 's3' }];
