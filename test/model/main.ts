@@ -1,5 +1,6 @@
 /** `npm run model`: verifies the Promela models, and checks that removing any guard yields a counterexample. */
 import { readFlags, whole } from '../command-line.js';
+import { SHARED_COMMIT_VARIANTS } from './shared-commit-variants.js';
 import { check, type Limits, missingTools } from './spin.js';
 import { TXN_VARIANTS } from './txn-variants.js';
 import { VARIANTS, type Variant } from './variants.js';
@@ -23,7 +24,9 @@ const WIDTHS = [44, 13, 13, 12] as const;
 const row = (cells: readonly string[]): string => cells.map((cell, i) => cell.padEnd(WIDTHS[i] ?? 0)).join(' ');
 
 function wanted(): readonly Variant[] {
-  const among = [...VARIANTS, ...TXN_VARIANTS].filter((variant) => variant.quick || !flags.quick);
+  const among = [...VARIANTS, ...TXN_VARIANTS, ...SHARED_COMMIT_VARIANTS].filter(
+    (variant) => variant.quick || !flags.quick,
+  );
   if (flags.names.length === 0) return among;
   return among.filter((variant) => flags.names.some((part) => variant.name.includes(part)));
 }
