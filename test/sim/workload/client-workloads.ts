@@ -17,8 +17,8 @@ const WORKLOADS = { bank, 'multi-key': multiKey, locks, leases };
 /** Workloads whose steps make many requests have fewer than three clients. */
 const CLIENTS: Readonly<Record<string, number>> = { locks: 2, leases: 1, 'busy-key': 2 };
 const PERIODS_MS = [1_000, 3_000, 5_000];
-/** A step on the busy key is a burst of about eight requests. */
-const BUSY_PERIODS_MS = [7_000, 10_000, 15_000];
+/** A step on the busy key is a burst of about ten requests. */
+const BUSY_PERIODS_MS = [10_000, 15_000, 20_000];
 /** Enough consecutive steps to last from the start of a small move until its cutover. */
 const BURST_STEPS = 6;
 /** One in this many bursts also has a busy key in the moving slots. */

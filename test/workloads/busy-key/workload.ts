@@ -86,13 +86,13 @@ export function busyKey(env: Environment): ClientWorkload {
   }
 
   /** Sends a new request, and sometimes repeats it through any client, during the first call or after it. */
-  async function submit(client: QuorateClient, random: SimRandom, stem: string): Promise<void> {
+  async function submit(client: QuorateClient, random: SimRandom, stem: string, unusedKeys: number): Promise<void> {
     const request: Request = { name: `${stem}${requests.length}`, ...drawBranches(random), calls: [] };
     const { name, comparison, success, failure, calls } = request;
     const description = `${name}: ${comparison ? `if ${JSON.stringify(comparison)} ${success} else ${failure}` : success}`;
     const idempotencyKey = random.chance(0.85) && `request-${requests.length}`;
     requests.push(request);
-    const length = random.chance(0.04) ? WIDE_KEYS : random.pick([0, 0, 0, 2]);
+    const length = random.chance(0.03) ? WIDE_KEYS : unusedKeys;
     const unused = Array.from({ length }, (_, i) => `${env.prefix}unused${i}`);
     const send = async (sender: QuorateClient): Promise<void> => {
       const options = { idempotencyKey, ...(random.chance(0.15) && { timeoutMs: random.pick(SHORT_TIMEOUTS_MS) }) };
@@ -122,14 +122,15 @@ export function busyKey(env: Environment): ClientWorkload {
     async step(client, random) {
       clients.add(client);
       if (!hasText && (await call(env, `put ${text}`, () => client.put(text, TEXT))).result) hasText = true;
-      // The smallest key determines the home, and only transactions with one home share a commit. Receipts in `a` sort
-      // before the counter, and a hash tag gives them one home. With receipts in `z`, the counter is the anchor.
-      const tag = `{${random.int(0, 99)}}`;
-      const stem = `${env.prefix}${random.pick([`a${tag}`, `a${tag}`, 'a', 'z'])}/`;
-      const burst = Array.from({ length: random.int(3, 6) }, async () => {
-        await submit(client, random, stem);
+      // Transactions share a commit if they have the same shards, so the receipts of a burst mostly have one hash tag.
+      // The smallest key determines the home: a receipt in `a`, or the counter if the receipts are in `z`.
+      const tag = random.chance(0.85) ? `{${random.int(0, 99)}}` : '';
+      const unusedKeys = random.pick([0, 0, 2]);
+      const stem = `${env.prefix}${random.pick(['a', 'a', 'z'])}${tag}/`;
+      const burst = Array.from({ length: random.int(4, 8) }, async () => {
+        await submit(client, random, stem, unusedKeys);
         // The client is answered before the counter's shard has written, so this request finds the lock still held.
-        if (random.chance(0.3)) await submit(client, random, `${env.prefix}a/`);
+        if (random.chance(0.25)) await submit(client, random, `${env.prefix}a/`, 0);
       });
       await Promise.all(burst);
       await env.sleep(PAUSE_MS);

@@ -1,0 +1,54 @@
+/** Runs the workload continuously, which yields many more shared commits than a simulator seed does. */
+import { expect, it } from 'vitest';
+import { SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { REJECTIONS } from '../workload.js';
+import { busyKey } from './workload.js';
+
+it.each([1, 2, 3])('keeps a busy key exact through a split, a power cut and a merge, seed %i', async (seed) => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 3, seed });
+  const { scheduler } = cluster;
+  const random = cluster.random.fork('busy key');
+  const violations: string[] = [];
+  let [results, lastMs, isRunning] = [0, 0, true];
+  const workload = busyKey({
+    prefix: `busy${seed}/`,
+    rejections: REJECTIONS,
+    now() {
+      // A call made at the instant of a response must count as later.
+      lastMs = Math.max(scheduler.nowMs, lastMs + 1e-6);
+      return lastMs;
+    },
+    earlyMs: () => 0,
+    sleep: (ms) => new Promise((resolve) => scheduler.after(ms, resolve)),
+    log({ outcome }) {
+      if (outcome === 'committed') results++;
+    },
+    fail: (violation) => violations.push(violation),
+  });
+  const clients = [...cluster.machines.keys()].map((id) =>
+    cluster.http.client({ endpoints: [`http://${id}:80`], timeoutMs: 5_000, direct: false, random: random.fork(id) }),
+  );
+  const loops = clients.map(async (client) => {
+    while (isRunning) await workload.step(client, random);
+  });
+  const progress = (wanted = results + 150) => cluster.until(() => results >= wanted, 'more results');
+  async function reshard(shards: number): Promise<void> {
+    unwrap(await cluster.settle(cluster.node('n1').admin.reshard({ shards, dry_run: false }, 20_000)));
+    await cluster.untilPlanEnds();
+    expect(cluster.controller().latestPlan()!.status).toBe('done');
+  }
+
+  await progress();
+  await reshard(6);
+  await progress();
+  cluster.kill(`n${seed}`, 'power-cut');
+  await progress();
+  await cluster.start(`n${seed}`);
+  await cluster.untilHealthy();
+  await reshard(2);
+  isRunning = false;
+  await cluster.settle(Promise.all(loops));
+  await cluster.settle(workload.finish(clients[0]!));
+  for (const client of clients) client.close();
+  expect(violations).toEqual([]);
+});
