@@ -13,7 +13,7 @@ test.each([
   await cluster.scheduler.runFor(5_000);
   const statuses: number[] = [];
   const clients = Array.from({ length: 30 }, async (_, client) => {
-    const options = { node: `n${1 + (client % 3)}` };
+    const options = { node: `n${1 + (client % 3)}`, timeout: '5s' };
     for (let i = 0; i < 10; i++)
       statuses.push((await send(cluster, transfer(shared, `orders/${client}/${i}`), options)).status);
   });
