@@ -1,5 +1,8 @@
 /** Runs the workload continuously, which yields many more shared commits than a simulator seed does. */
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
+import { TAG_AT } from '../../../src/kv/storage/store/format/command-fields.js';
+import { txnFinish } from '../../../src/kv/storage/store/txn/participant-commands.js';
+import { Replica } from '../../../src/raft/runtime/replica.js';
 import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 import { REJECTIONS } from '../workload.js';
 import { busyKey } from './workload.js';
@@ -8,6 +11,15 @@ it.each([1, 2, 3])('keeps a busy key exact through a split, a power cut and a me
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 3, seed });
   const { scheduler } = cluster;
   const random = cluster.random.fork('busy key');
+  // A participant normally writes before the client's next request arrives. With a delay, that request finds a locked
+  // key whose stored value is older than an acknowledged write.
+  let delaysFinish = true;
+  const { propose } = Replica.prototype;
+  const spy = vi.spyOn(Replica.prototype, 'propose').mockImplementation(function (this: Replica, data, waiter) {
+    if (data[TAG_AT] !== txnFinish.tag || !delaysFinish) propose.call(this, data, waiter);
+    else scheduler.after(random.between(0, 40), () => propose.call(this, data, waiter));
+  });
+  onTestFinished(() => spy.mockRestore());
   const violations: string[] = [];
   let [results, lastMs, isRunning] = [0, 0, true];
   const workload = busyKey({
@@ -38,7 +50,8 @@ it.each([1, 2, 3])('keeps a busy key exact through a split, a power cut and a me
     expect(cluster.controller().latestPlan()!.status).toBe('done');
   }
 
-  await progress();
+  await progress(300);
+  delaysFinish = false;
   await reshard(6);
   await progress();
   cluster.kill(`n${seed}`, 'power-cut');
