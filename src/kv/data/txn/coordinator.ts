@@ -11,7 +11,6 @@ import { kvMachineOf, readState } from '../../cluster/replica/state-access.js';
 import type { KeyMatcher } from '../../cluster/replica/write-barriers.js';
 import {
   isRefutable,
-  keysOf,
   LOCKED,
   type LockKey,
   type ShardPart,
@@ -30,7 +29,7 @@ import { Transaction } from './transaction.js';
 /** Limit on the transactions across shards that this node coordinates at once. */
 const MAX_RUNNING = 4_096;
 /** After this many conflicts, a transaction waits for its locks on every shard, so that it cannot starve. */
-const MAX_CONFLICTS = 3;
+const MAX_CONFLICTS = 4;
 /** A transaction that has waited this long for a stuck key returns to its router, which notices cancellations and outages. */
 const MAX_RETRY_MS = 1_500;
 const OVERLOADED: Proposed = { kind: 'rejected', reason: 'overloaded' };
@@ -38,6 +37,7 @@ const OVERLOADED: Proposed = { kind: 'rejected', reason: 'overloaded' };
 export interface CoordinatorOptions extends Omit<SharedCommitServices, 'split' | 'slowShards'> {
   readonly host: ReplicaHost;
   readonly maps: ShardMapCache;
+  readonly failed: (error: unknown) => void;
   /** Returns the cluster time. */
   readonly nowMs: () => number;
 }
@@ -71,7 +71,7 @@ export class Coordinator {
   readonly #queues: CommitQueues;
   readonly #running = new Set<string>();
   /** The transactions across shards, from their arrival to their result. */
-  readonly #results = new Map<TxnPart, Promise<Proposed>>();
+  readonly #results = new Map<Transaction, Promise<Proposed>>();
 
   constructor(options: CoordinatorOptions) {
     const { clock } = options;
@@ -87,7 +87,7 @@ export class Coordinator {
 
   /** Resolves once the transactions across shards that are now running on matching keys have their results. */
   ended(matches: KeyMatcher): Promise<unknown> {
-    const matching = [...this.#results].filter(([txn]) => keysOf(txn).some(({ name }) => matches(name)));
+    const matching = [...this.#results].filter(([{ keys }]) => keys.some(({ name }) => matches(name)));
     return Promise.allSettled(matching.map(([, result]) => result));
   }
 
@@ -114,9 +114,9 @@ export class Coordinator {
   }
 
   /** The anchor's slot counts as the home's even if it has left since the request arrived. The home then declines it. */
-  #ownerOf({ home, txn }: Transaction, slot: number): GroupId {
+  #ownerOf({ home, keys }: Transaction, slot: number): GroupId {
     // The home's own state is more recent than the map, which may not show a slot here yet.
-    if (slot === keysOf(txn)[0]!.slot || kvMachineOf(home).serves(slot)) return home.group;
+    if (slot === keys[0]!.slot || kvMachineOf(home).serves(slot)) return home.group;
     return this.#options.maps.ownerOf(slot) || home.group;
   }
 
@@ -126,8 +126,8 @@ export class Coordinator {
 
   async #run(transaction: Transaction): Promise<Proposed> {
     const { maps, participant } = this.#options;
-    const { home, txn } = transaction;
-    const isLocal = keysOf(txn).every(({ slot }) => this.#ownerOf(transaction, slot) === home.group);
+    const { home, txn, keys } = transaction;
+    const isLocal = keys.every(({ slot }) => this.#ownerOf(transaction, slot) === home.group);
     const runAtHome = async (isRefuted: boolean): Promise<Proposed> => {
       const result = await participant.acquire(
         home,
@@ -152,23 +152,23 @@ export class Coordinator {
     if (this.#results.size >= MAX_RUNNING) return OVERLOADED;
     const running =
       this.#options.maps.level >= LEVEL_3 && mayShare(txn) ? this.#share(transaction) : this.#runSolo(transaction);
-    this.#results.set(txn, running);
+    this.#results.set(transaction, running);
     try {
       return await running;
     } finally {
-      this.#results.delete(txn);
+      this.#results.delete(transaction);
       transaction.stopWaiting();
     }
   }
 
   async #share(transaction: Transaction): Promise<Proposed> {
     const { clock, host, nowMs } = this.#options;
-    const { home, txn, deadlineMs = Number.POSITIVE_INFINITY } = transaction;
+    const { home, txn, keys, deadlineMs = Number.POSITIVE_INFINITY } = transaction;
     const startedMs = clock.monotonicMs();
     if (startedMs >= deadlineMs) return { kind: 'rejected', reason: 'late' };
     // The retry of a committed transaction gets its result even if its other shards are now unavailable or full.
     const recorded =
-      txn.idempotency && (await readState(host, home, (machine) => machine.recordedResult(txn, nowMs())));
+      txn.idempotency && (await readState(host, home, (machine) => machine.recordedResult(txn, keys[0]!, nowMs())));
     if (recorded) return recorded;
     const asked = new Set([home.group]);
     for (let conflicts = 0; ; ) {
@@ -192,8 +192,8 @@ export class Coordinator {
    * Without one, the extra round trip is only worthwhile if the wait would be long.
    */
   #findRefuter(transaction: Transaction, asked: ReadonlySet<GroupId>): GroupId | undefined {
-    const { txn } = transaction;
-    const states = isRefutable(txn) ? keysOf(txn).flatMap(({ name }) => this.#busyKeys.stateOf(name) ?? []) : [];
+    const { txn, keys } = transaction;
+    const states = isRefutable(txn) ? keys.flatMap(({ name }) => this.#busyKeys.stateOf(name) ?? []) : [];
     if (states.length === 0) return undefined;
     return this.#split(transaction).find(({ shard, part }) => {
       if (asked.has(shard) || part.compare.length === 0) return false;
@@ -205,11 +205,11 @@ export class Coordinator {
   /** Queues the transaction with those that face the same obstacles, so that none waits for an obstacle of another. */
   async #join(transaction: Transaction, refuter: GroupId | undefined, conflicts: number): Promise<MemberResult> {
     const { remote, slowShards, nowMs } = this.#options;
-    const { home, txn } = transaction;
-    const shardsOf = (keys: readonly LockKey[]): GroupId[] =>
-      [...new Set(keys.map(({ slot }) => this.#ownerOf(transaction, slot)))].sort((a, b) => a - b);
-    const shards = refuter === undefined ? shardsOf(keysOf(txn)) : [refuter];
-    const busy = refuter === undefined ? keysOf(txn).filter(({ name }) => this.#busyKeys.isBusy(name)) : [];
+    const { home, txn, keys } = transaction;
+    const shardsOf = (some: readonly LockKey[]): GroupId[] =>
+      [...new Set(some.map(({ slot }) => this.#ownerOf(transaction, slot)))].sort((a, b) => a - b);
+    const shards = refuter === undefined ? shardsOf(keys) : [refuter];
+    const busy = refuter === undefined ? keys.filter(({ name }) => this.#busyKeys.isBusy(name)) : [];
     const contended = conflicts >= MAX_CONFLICTS ? shards : shardsOf(busy);
     // With a short timeout, there is no time to find out that the shard of another member is slow.
     const isUrgent = nowMs() - txn.startedMs + transaction.remainingMs < 2 * slowShards.timeoutMs;

@@ -2,6 +2,8 @@
 import type { Clock, GroupId } from '../../../raft/index.js';
 
 const BUSY_MS = 2_000;
+/** Fewer conflicts on a key are likely to be chance: one transaction meets a holder, and so does its retry. */
+const BUSY_CONFLICTS = 3;
 const MAX_KEYS = 4_096;
 const SLOW_MS = 5_000;
 const MIN_TIMEOUT_MS = 250;
@@ -11,13 +13,13 @@ const MAX_TIMEOUT_MS = 1_500;
 /** The estimate rises faster than it falls. A timeout that is too short splits commits, which makes matters worse. */
 const SMOOTHING = { up: 1 / 2, down: 1 / 8 };
 
-/** One conflict on a key is likely to be chance, and only a second makes it `busy`. See `Blocked.isStuck` for `stuck`. */
+/** See `Blocked.isStuck` for `stuck`. */
 type KeyState = 'conflicted' | 'busy' | 'stuck';
 
 export class BusyKeys {
   readonly #clock: Clock;
   /** By `LockKey.name`, in order of their latest conflict. */
-  readonly #keys = new Map<string, { readonly state: KeyState; untilMs: number }>();
+  readonly #keys = new Map<string, { readonly state: KeyState; readonly conflicts: number; untilMs: number }>();
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -34,9 +36,10 @@ export class BusyKeys {
   }
 
   recordConflict(name: string, isStuck = false): void {
-    const state = isStuck ? 'stuck' : this.stateOf(name) === undefined ? 'conflicted' : 'busy';
+    const conflicts = this.stateOf(name) === undefined ? 1 : this.#keys.get(name)!.conflicts + 1;
+    const state = isStuck ? 'stuck' : conflicts < BUSY_CONFLICTS ? 'conflicted' : 'busy';
     this.#keys.delete(name);
-    this.#keys.set(name, { state, untilMs: this.#clock.monotonicMs() + BUSY_MS });
+    this.#keys.set(name, { state, conflicts, untilMs: this.#clock.monotonicMs() + BUSY_MS });
     if (this.#keys.size > MAX_KEYS) this.#keys.delete(this.#keys.keys().next().value!);
   }
 

@@ -6,17 +6,18 @@ import { kvMachineOf, readStateSync } from '../../cluster/replica/state-access.j
 import {
   type Blocked,
   DEFERRED,
+  distinctKeys,
   encodeCommand,
   type KvCommand,
   type KvResult,
   keysOf,
+  keysOfMembers,
   LOCKED,
   type LockKey,
   type MemberParts,
   NO_SHIFT,
   type TxnPart,
   traitsOf,
-  unionOfKeys,
 } from '../../storage/store/index.js';
 
 /** A shard takes no new locks while its unfinished transactions, which every replica holds in memory, exceed this. */
@@ -158,7 +159,6 @@ export class Participant {
         return { kind: 'verdicts', verdicts: declined.map((each) => each ?? DEFERRED) };
       const result = await this.propose(replica, { ...command, parts }, origin);
       if (result.kind !== 'verdicts') return result;
-      for (const part of parts) if (part !== null) this.#options.executor.recordKeys(keysOf(part));
       return { ...result, verdicts: result.verdicts.map((verdict, i) => declined[i] ?? verdict) };
     };
     return new Promise((resolve) =>
@@ -194,18 +194,19 @@ export class Participant {
     mayWait: boolean,
     proceed: (obstacles: Obstacles, settle: () => void) => void,
   ): void {
-    const { queues, nowMs } = this.#options;
+    const { executor, queues, nowMs } = this.#options;
     const queue = queues.of(replica);
     const { locks } = kvMachineOf(replica).txns;
     const present = parts.filter((part) => part !== null);
     const startedMs = Math.min(...present.map((part) => part.startedMs));
+    const keys = keysOfMembers(parts);
     const takesLocks = purpose === 'lock';
     const isStuck = ({ name, slot }: LockKey): boolean =>
       queue.isDraining(slot) || (locks.has(name) && nowMs() - locks.get(name)!.clockMs > STUCK_LOCK_MS);
     const findObstacles = (): Obstacles => {
       const blocks = queue.blocks({ startedMs, takesLocks });
-      return parts.map((part) => {
-        const blocking = part === null ? [] : keysOf(part).filter(blocks);
+      return keys.map((own) => {
+        const blocking = own.filter(blocks);
         const key = blocking.find(isStuck) ?? blocking[0];
         if (key !== undefined) queues.onWait(key);
         return key === undefined ? null : { ...LOCKED, key: key.name, isStuck: isStuck(key) };
@@ -218,18 +219,22 @@ export class Participant {
       );
     const enter = (obstacles: Obstacles, waits: boolean): void => {
       const request: LockRequest = {
-        keys: unionOfKeys(parts.filter((_, i) => obstacles[i] === null)),
+        keys: distinctKeys(keys.flatMap((own, i) => (obstacles[i] === null ? own : []))),
         startedMs,
         takesLocks,
         pinsKeys: !takesLocks,
         // Leaving only helps members that could proceed. The others might miss their turn on the way to their home and back.
-        mayWaitLonger: () => present.every((part) => keysOf(part).some(queue.blocks({ startedMs: -1, takesLocks }))),
-        proceed: () => proceed(obstacles, () => queue.settled(request)),
+        mayWaitLonger: () =>
+          keys.every((own) => own.length === 0 || own.some(queue.blocks({ startedMs: -1, takesLocks }))),
+        proceed: () => {
+          for (const [i, own] of keys.entries()) if (obstacles[i] === null) executor.recordKeys(own);
+          proceed(obstacles, () => queue.settled(request));
+        },
         giveUp: () => (waits ? enter(findObstacles(), false) : declineAll()),
       };
       queue.enter(request, waits);
     };
-    afterBrake(queue, present.flatMap(keysOf), (isFresh) => {
+    afterBrake(queue, keys.flat(), (isFresh) => {
       if (!isFresh) return declineAll();
       const obstacles = findObstacles();
       if (!mayWait) return enter(obstacles, false);

@@ -15,8 +15,6 @@ import {
   type Declined,
   emptyPart,
   isRefutable,
-  keysOf,
-  type LockKey,
   lockName,
   NO_SHIFT,
   positionsOf,
@@ -59,11 +57,8 @@ export interface Plan {
 
 export interface SharedCommitServices extends CommitServices {
   readonly clock: Clock;
-  readonly failed: (error: unknown) => void;
   /** Divides a transaction by the current owners of its keys. */
   readonly split: (transaction: Transaction) => ShardPart[];
-  /** Counts keys as load. */
-  readonly recordKeys: (keys: readonly LockKey[]) => void;
   readonly slowShards: SlowShards;
 }
 
@@ -268,7 +263,7 @@ export class SharedCommit {
   }
 
   async #commit(): Promise<void> {
-    const { clock, participant, finisher, slowShards, recordKeys } = this.#services;
+    const { clock, participant, finisher, slowShards } = this.#services;
     const { home } = this.#id;
     this.#dismiss();
     for (const entry of this.#entries.filter(({ hasLeft }) => !hasLeft)) {
@@ -304,10 +299,8 @@ export class SharedCommit {
     // The entry may still commit under the next leader. The participants then keep their locks until recovery has found
     // the outcome in the home's log.
     if (outcome.kind !== 'unknown') this.#abort();
-    for (const [i, { hasLeft, settle, parts }] of this.#entries.entries()) {
-      if (hasLeft) continue;
-      settle(outcome.kind === 'decided' ? outcome.results[i]! : outcome);
-      recordKeys(keysOf(parts.get(home)!));
+    for (const [i, { hasLeft, settle }] of this.#entries.entries()) {
+      if (!hasLeft) settle(outcome.kind === 'decided' ? outcome.results[i]! : outcome);
     }
   }
 
@@ -318,11 +311,11 @@ export class SharedCommit {
     for (const { transaction } of deciding) for (const name of readNames(transaction.txn)) unread.delete(name);
     const trim = (op: TxnOp): TxnOp =>
       op.kind === 'put' && unread.has(lockName(op.key)) ? { ...op, value: NO_VALUE } : op;
-    const parts = this.#entries.map(({ hasLeft, refuted, transaction: { txn } }): TxnPart | null => {
+    const parts = this.#entries.map(({ hasLeft, refuted, transaction: { txn, keys } }): TxnPart | null => {
       if (hasLeft) return null;
       if (!refuted) return { ...txn, success: txn.success.map(trim), failure: txn.failure.map(trim) };
       // Only names the anchor, with which the result is recorded.
-      return { ...emptyPart(txn), idempotency: txn.idempotency, compare: [{ key: keysOf(txn)[0]!.key, exists: true }] };
+      return { ...emptyPart(txn), idempotency: txn.idempotency, compare: [{ key: keys[0]!.key, exists: true }] };
     });
     const refuted = this.#entries.flatMap((entry, i) => (entry.refuted ? [[i, entry.refuted] as const] : []));
     const traits = traitsOfAll(deciding.map((entry) => entry.parts.get(id.home)!));

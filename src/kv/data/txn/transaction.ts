@@ -3,11 +3,13 @@ import type { Clock, Replica, Timer } from '../../../raft/index.js';
 import type { Span } from '../../api/telemetry/tracing.js';
 import { waitBudgetMs } from '../../cluster/replica/lock-queue.js';
 import { MAX_REQUEST_AGE_MS } from '../../cluster/rpc/deadline.js';
-import { type Blocked, LOCKED, type TxnPart } from '../../storage/store/index.js';
+import { type Blocked, keysOf, LOCKED, type LockKey, type TxnPart } from '../../storage/store/index.js';
 
 export class Transaction {
   readonly home: Replica;
   readonly txn: TxnPart;
+  /** In byte order. The first is the anchor. */
+  readonly keys: readonly LockKey[];
   readonly span: Span | undefined;
   /** The monotonic time from which the transaction is neither begun nor decided. */
   readonly deadlineMs: number | undefined;
@@ -28,6 +30,7 @@ export class Transaction {
   ) {
     this.home = home;
     this.txn = txn;
+    this.keys = keysOf(txn);
     this.span = span;
     this.deadlineMs = deadlineMs;
     this.#clock = clock;

@@ -39,8 +39,7 @@ export class Transactions {
     const participant = new Participant({ clock, executor, queues: lockQueues, beforePart, nowMs });
     const remote = new RemoteShards(shardClient, outages);
     const finisher = new Finisher({ remote, maps, failed });
-    const recordKeys = executor.recordKeys.bind(executor);
-    const services = { clock, host, maps, participant, remote, finisher, nowMs, recordKeys, failed };
+    const services = { clock, host, maps, participant, remote, finisher, nowMs, failed };
     const isRunning = (id: TxnId): boolean => this.coordinator.isRunning(id);
     this.coordinator = new Coordinator(services);
     this.recovery = new RecoveryTask({ ...services, isRunning });

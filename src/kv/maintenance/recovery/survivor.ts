@@ -6,7 +6,7 @@ import type { Components } from '../../cluster/replica/components.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';
 import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';
 import { propose, readBarrier } from '../../cluster/rpc/waiting.js';
-import { type CommittedTxn, decodeCommits, keysOf, membersOf, unionOfKeys } from '../../storage/store/index.js';
+import { type CommittedTxn, decodeCommits, keysOf, keysOfMembers, membersOf } from '../../storage/store/index.js';
 import {
   type CommitPage,
   type NodeReport,
@@ -138,7 +138,11 @@ function contentsOf(replica: Replica): ShardContents {
     copies: machine.slotCopies(),
     sources: [...machine.handoffs],
     prepared: prepared.flatMap(({ id, index, clockMs, parts }) => {
-      const slots = slotsOf(unionOfKeys(parts).map(({ slot }) => slot));
+      const slots = slotsOf(
+        keysOfMembers(parts)
+          .flat()
+          .map(({ slot }) => slot),
+      );
       return parts.flatMap((part, member) => {
         if (part === null) return [];
         const identity = id.serial === undefined ? { startedMs: part.startedMs } : { startedMs: 0, member };

@@ -7,12 +7,12 @@ import {
   type CommittedTxn,
   decodeCommand,
   type KvCommand,
+  keysOfMembers,
   lockName,
   type MemberParts,
   split,
   type TxnId,
   txnName,
-  unionOfKeys,
   writtenNames,
 } from '../../storage/store/index.js';
 
@@ -34,7 +34,7 @@ export function unappliedTransactions(replica: Replica): { prepared: UnappliedPa
     if (command.kind === 'txn_begin' || command.kind === 'txn_prepare' || command.kind === 'txn_lock') {
       const id = 'id' in command ? command.id : { home: command.home, index: entry.index };
       const part = { id, index: entry.index, parts: 'parts' in command ? command.parts : [command.part] };
-      if (unionOfKeys(part.parts).length > 0 && !prepared.has(txnName(id))) prepared.set(txnName(id), part);
+      if (keysOfMembers(part.parts).flat().length > 0 && !prepared.has(txnName(id))) prepared.set(txnName(id), part);
     } else if (command.kind === 'txn_commit') {
       commits.push(assumedCommit(command, entry.index));
     } else if (command.kind === 'txn_decide' || command.kind === 'txn_finish' || command.kind === 'txn_resolve') {

@@ -28,13 +28,13 @@ export { COMMAND_HEAD_BYTES, TIMESTAMP_AT } from './format/command-fields.js';
 export { decodeChanges, decodeCommits, decodeEvents, type HistoryEvent } from './format/event-codec.js';
 export { txnName } from './format/txn-codec.js';
 export {
+  distinctKeys,
   keysOf,
-  keysOfOp,
+  keysOfMembers,
   type LockKey,
   lockKey,
   lockName,
   readNames,
-  unionOfKeys,
   writtenNames,
 } from './format/txn-keys.js';
 export type {

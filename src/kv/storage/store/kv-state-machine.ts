@@ -266,8 +266,8 @@ export class KvStateMachine implements StateMachine {
   }
 
   /** See `recordedResult` in txn/read-part.ts. */
-  recordedResult(part: TxnPart, nowMs: number): Promise<KvResult | null> {
-    return recordedResult(this.#opened, part, nowMs);
+  recordedResult(part: TxnPart, anchor: LockKey, nowMs: number): Promise<KvResult | null> {
+    return recordedResult(this.#opened, part, anchor, nowMs);
   }
 
   get recent(): Pick<RecentChanges, 'start' | 'stop' | 'find'> {

@@ -26,28 +26,37 @@ export function keysOfOp(op: TxnOp | Compare): Uint8Array[] {
   return isLock ? [op.key, queueKey(op.key)] : [op.key];
 }
 
-/** Several steps need the keys of a transaction, which take long to hash and sort. */
+/** The keys of wide transactions, which several steps need and which take long to sort. */
 const sortedKeys = new WeakMap<TxnRequest, readonly LockKey[]>();
 
 /** Returns the distinct keys of the comparisons and both branches in byte order. The first is the anchor. */
 export function keysOf(txn: TxnRequest): readonly LockKey[] {
-  const known = sortedKeys.get(txn);
+  const known = txn.limitsStoredBytes ? sortedKeys.get(txn) : undefined;
   if (known !== undefined) return known;
-  const byName = new Map<string, Buffer>();
-  for (const op of [...txn.compare, ...txn.success, ...txn.failure])
-    for (const key of keysOfOp(op)) byName.set(lockName(key), asBuffer(key));
-  const keys = [...byName.keys()]
-    .sort()
-    .map((name) => ({ key: byName.get(name)!, name, slot: slotOfKey(byName.get(name)!) }));
-  sortedKeys.set(txn, keys);
+  const named: LockKey[] = [];
+  for (const list of [txn.compare, txn.success, txn.failure])
+    for (const op of list) for (const key of keysOfOp(op)) named.push(lockKey(key));
+  const keys = distinctKeys(named);
+  if (txn.limitsStoredBytes) sortedKeys.set(txn, keys);
   return keys;
 }
 
-/** Like `keysOf`, for the members of a shared commit. */
-export function unionOfKeys(parts: readonly (TxnRequest | null)[]): LockKey[] {
-  const byName = new Map<string, LockKey>();
-  for (const part of parts) for (const key of part === null ? [] : keysOf(part)) byName.set(key.name, key);
-  return [...byName.keys()].sort().map((name) => byName.get(name)!);
+/** Sorts `keys` in byte order, and returns them without duplicates. */
+export const distinctKeys = (keys: LockKey[]): LockKey[] =>
+  keys
+    .sort((a, b) => (a.name < b.name ? -1 : Number(a.name > b.name)))
+    .filter(({ name }, i) => i === 0 || name !== keys[i - 1]!.name);
+
+const memberKeys = new WeakMap<object, readonly (readonly LockKey[])[]>();
+
+/** Returns `keysOf` each member of a shared commit. Several steps need them, so they are computed once for each list. */
+export function keysOfMembers(parts: readonly (TxnRequest | null)[]): readonly (readonly LockKey[])[] {
+  if (!memberKeys.has(parts))
+    memberKeys.set(
+      parts,
+      parts.map((part) => (part === null ? [] : keysOf(part))),
+    );
+  return memberKeys.get(parts)!;
 }
 
 export const isEmpty = ({ compare, success, failure }: TxnRequest): boolean =>

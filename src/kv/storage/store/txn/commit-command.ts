@@ -18,7 +18,7 @@ import { applyWrite } from '../commands/apply-write.js';
 import { defineCommand } from '../commands/definition.js';
 import { readList, readPosition, writeList, writePosition } from '../format/command-fields.js';
 import { readId, writeId, writeName } from '../format/txn-codec.js';
-import { keysOf, lockName, writtenNames } from '../format/txn-keys.js';
+import { keysOfMembers, lockName, writtenNames } from '../format/txn-keys.js';
 import type {
   Committed,
   Decision,
@@ -132,7 +132,7 @@ class Execution {
     let returnedBytes = 0;
     const results = parts.map((txn, member): MemberResult => {
       if (txn === null || returnedBytes > MAX_TXN_RESULT_BYTES) return DEFERRED;
-      const anchor = keysOf(txn)[0]!;
+      const anchor = keysOfMembers(parts)[member]![0]!;
       // The record comes first, because a request's own commit makes the comparisons of its retry false. It may stem
       // from an earlier member of this entry.
       const replayed = replay(state, txn, anchor);
@@ -152,11 +152,10 @@ class Execution {
   #execute(txn: TxnPart, member: number): MemberResult {
     const state = this.#state;
     const { id, shift } = this.#command;
+    const keys = keysOfMembers(this.#command.parts)[member]!;
     // The anchor must be served in any case, because the idempotency record and the decision are stored with it.
-    const blocked = obstacle(
-      state,
-      keysOf(txn).filter(({ name }, i) => i === 0 || !this.#owners.has(name)),
-    );
+    const local = keys.filter(({ name }, i) => i === 0 || !this.#owners.has(name));
+    const blocked = obstacle(state, local);
     if (blocked !== null) return blocked;
     const parts = split(txn, id.home, (key) => this.#owners.get(lockName(key)) ?? id.home).map(({ shard, part }) => {
       const remote = this.#votes.get(shard);
@@ -192,7 +191,7 @@ class Execution {
     const decision = { succeeded: this.#branches, revision: this.#revision, participants, manifest };
     if (manifest !== undefined) history.append({ kind: 'committed', txn: { ...decision, id } });
     // Any served slot keeps the home from retiring while it has the decision.
-    const anchorSlot = keysOf(parts[this.#written[0]!.member!]!)[0]!.slot;
+    const anchorSlot = keysOfMembers(parts)[this.#written[0]!.member!]![0]!.slot;
     return txns.putRecord(rows, { id, decision, anchorSlot }).decision;
   }
 }

@@ -12,14 +12,14 @@ import { defineCommand } from '../commands/definition.js';
 import { KeyHandle } from '../commands/key-handle.js';
 import { recordKey } from '../format/key-layout.js';
 import { readId, writeId } from '../format/txn-codec.js';
-import { keysOf, type LockKey, readNames, unionOfKeys } from '../format/txn-keys.js';
+import { distinctKeys, keysOfMembers, type LockKey, readNames } from '../format/txn-keys.js';
 import type { Declined, SharedVote, TxnId, Verdict, VotedRecord } from '../format/txn-types.js';
 import { readRecord } from '../state/record-table.js';
 import type { StoreState } from '../state/store-state.js';
 import type { Prepared } from '../state/txn-table.js';
 import { resultBytes } from './conclude.js';
 import { obstacle } from './execute.js';
-import { DEFERRED, memberLoading, storedBytesCheck, TOO_LARGE } from './member-loading.js';
+import { DEFERRED, memberLoading, storedBytes, storedBytesCheck, TOO_LARGE } from './member-loading.js';
 import { membersOf } from './members.js';
 import { type Members, readMembers, traitsOfAll, writeMembers } from './part-codec.js';
 import { refute } from './refute.js';
@@ -68,12 +68,13 @@ export const txnLock = defineCommand<LockCommand, Verdicts>({
     }
     const verdicts = judge(state, command);
     const members = { shift, parts: command.parts.map((part, i) => (verdicts[i] === ADMITTED ? part : null)) };
-    const locks = { index, clockMs: state.clockMs, keys: unionOfKeys(members.parts) };
-    for (const { slot, key } of locks.keys) {
+    const keys = distinctKeys(keysOfMembers(command.parts).flatMap((own, i) => (verdicts[i] === ADMITTED ? own : [])));
+    const locks = { index, clockMs: state.clockMs, keys };
+    for (const { slot, key } of keys) {
       new KeyHandle(state, slot, key).removeIfExpired();
       state.recent.addKey('locked', key);
     }
-    if (locks.keys.length > 0)
+    if (keys.length > 0)
       state.txns.lock(state.rows, { id, ...locks, part: writeMembers(new ByteWriter(), members).done() });
     return { kind: 'verdicts', verdicts, vote: voteOf(state, locks, members) };
   },
@@ -93,12 +94,10 @@ function judge(state: StoreState, { parts, maxValueBytes }: LockCommand): Verdic
     const vote = part.hasWholeFailure ? refute(state, part) : null;
     if (vote !== null)
       return charge(vote.failure?.reduce((sum, step) => sum + resultBytes(step), 0) ?? 0) ?? { kind: 'refuted', vote };
-    const keys = keysOf(part);
+    const keys = keysOfMembers(parts)[i]!;
     const read = readNames(part);
     const added = keys.filter(({ name }) => !counted.has(name) && read.includes(name));
-    const declined =
-      obstacle(state, keys) ??
-      charge(added.reduce((sum, { key }) => sum + (state.rows.get(recordKey(key))?.length ?? 0), 0));
+    const declined = obstacle(state, keys) ?? charge(added.reduce((sum, { key }) => sum + storedBytes(state, key), 0));
     if (declined === null) for (const { name } of added) counted.add(name);
     return declined ?? ADMITTED;
   });

@@ -2,8 +2,8 @@
 import type { RowPins } from '../../../../raft/index.js';
 import { idempotencyRows } from '../commands/idempotency.js';
 import { recordKey } from '../format/key-layout.js';
-import { keysOf } from '../format/txn-keys.js';
-import type { Declined, MemberParts, TxnPart } from '../format/txn-types.js';
+import { keysOfMembers } from '../format/txn-keys.js';
+import type { Declined, MemberParts } from '../format/txn-types.js';
 import { loadInSteps, ROWS_PER_LOAD } from '../state/row-queries.js';
 import type { StoreState } from '../state/store-state.js';
 
@@ -15,17 +15,13 @@ const MAX_LOADED_BYTES = 2 * MAX_STORED_BYTES;
 export const DEFERRED: Declined = { kind: 'deferred' };
 export const TOO_LARGE: Declined = { kind: 'too_large' };
 
-/** Rows of slots that are not served differ between replicas, so they must not be read. */
-const servedRows = ({ slots }: StoreState, part: TxnPart): Buffer[] =>
-  keysOf(part)
-    .filter(({ slot }) => slots.control.serves(slot))
-    .map(({ key }) => recordKey(key));
-
 function rowsOf(state: StoreState, parts: MemberParts): Buffer[] {
   const rows: Buffer[] = [];
-  for (const part of parts)
-    if (part?.idempotency) idempotencyRows(state, keysOf(part)[0]!.key, part.idempotency.key, rows);
-  for (const part of parts) if (part !== null) rows.push(...servedRows(state, part));
+  const keys = keysOfMembers(parts);
+  for (const [i, part] of parts.entries())
+    if (part?.idempotency) idempotencyRows(state, keys[i]![0]!.key, part.idempotency.key, rows);
+  for (const own of keys)
+    for (const { key, slot } of own) if (state.slots.control.serves(slot)) rows.push(recordKey(key));
   return rows;
 }
 
@@ -41,11 +37,17 @@ export const memberLoading = <Command extends object>(
 /** Returns null for each member whose records are loaded. The first member is never deferred, which ensures progress. */
 export function storedBytesCheck(state: StoreState, parts: MemberParts): (Declined | null)[] {
   let bytes = 0;
-  return parts.map((part) => {
+  return keysOfMembers(parts).map((keys) => {
     const isFirst = bytes === 0;
-    for (const row of part === null ? [] : servedRows(state, part))
-      if (bytes <= MAX_STORED_BYTES) bytes += state.rows.get(row)?.length ?? 0;
+    // The rows of slots that are not served differ between replicas, so they must not count.
+    for (const { key, slot } of keys)
+      if (bytes <= MAX_STORED_BYTES && state.slots.control.serves(slot)) bytes += storedBytes(state, key);
     if (bytes <= MAX_STORED_BYTES) return null;
     return isFirst ? TOO_LARGE : DEFERRED;
   });
+}
+
+export function storedBytes({ rows }: StoreState, key: Buffer): number {
+  const rowKey = recordKey(key);
+  return (rows.loader?.borrow(rowKey) ?? rows.get(rowKey))?.length ?? 0;
 }

@@ -3,7 +3,7 @@
 import { expiresOf } from '../../../api/format/record-codec.js';
 import { MAX_NARROW_TXN_KEYS, MAX_TXN_RESULT_BYTES, MAX_TXN_STORED_BYTES } from '../../../api/limits/cluster-limits.js';
 import { recordKey } from '../format/key-layout.js';
-import { keysOf, type LockKey } from '../format/txn-keys.js';
+import type { LockKey } from '../format/txn-keys.js';
 import type { Evaluation, Invalid, StepResult, TxnPart } from '../format/txn-types.js';
 import { queryRecord, readRecord } from '../state/record-table.js';
 import { queryRows } from '../state/row-queries.js';
@@ -76,8 +76,12 @@ export function readKeys(
 }
 
 /** Looks up the result for a retry. Null proves nothing, since the log may have more. Rejects with `CorruptStateError`. */
-export async function recordedResult(state: StoreState, txn: TxnPart, nowMs: number): Promise<NotAdmitted | null> {
-  const anchor = keysOf(txn)[0]!;
+export async function recordedResult(
+  state: StoreState,
+  txn: TxnPart,
+  anchor: LockKey,
+  nowMs: number,
+): Promise<NotAdmitted | null> {
   if (txn.idempotency === null || !state.idempotencyFilter.mayContain(anchor.key, txn.idempotency.key)) return null;
   return queryRows(state.rows, () => replay(state, txn, anchor, Math.max(nowMs, state.clockMs)));
 }
