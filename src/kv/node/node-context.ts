@@ -40,6 +40,7 @@ const FAST_WORK_TIMEOUT_MS = 2_000;
 
 /** For the wiring in this folder only. The options type of each service names the members that it needs. */
 export interface NodeContext extends NodeComponents {
+  readonly busyMs: NodePorts['busyMs'];
   /** Logs an unexpected error of a background task. */
   readonly failed: (error: unknown) => void;
   readonly idempotencyChecks: IdempotencyChecks;
@@ -219,6 +220,7 @@ export async function openNodeContext(
     writeBarriers: new WriteBarriers(clock),
     throttle,
     rateController,
+    busyMs,
     isDown: (node) => liveness.isDown(node),
     controllerNodes,
     proposalClockOf,

@@ -163,6 +163,14 @@ export const SHARED_COMMIT_MUTANTS: readonly TestedMutant[] = [
     test: ['test/integration/txn/sharing.slow.test.ts', 'is not inferred'],
   },
   {
+    name: 'refutation-reads-locked-key',
+    property: 'the failure branch of a refuted transaction reads no locked key',
+    file: 'src/kv/storage/store/txn/refute.ts',
+    find: 'obstacle(state, read)',
+    replace: 'null',
+    test: ['test/integration/txn/sharing.slow.test.ts', 'is not inferred'],
+  },
+  {
     name: 'commit-in-later-term',
     property: 'no decision follows an abort',
     file: 'src/kv/storage/store/txn/commit-command.ts',

@@ -13,8 +13,8 @@ const MAX_WEIGHT = 1_024;
 const MAX_MEMBER_WEIGHT = MAX_WEIGHT / 4;
 /** An `attach` rewrites the list of a lease's keys, and often comes with a rewrite of a lock's queue. */
 const ATTACH_WEIGHT = 32;
-/** Without contention, sharing only saves work, so the next commit does not wait longer than this for the last. */
-const MAX_DELAY_MS = 50;
+/** See `#delayNext`. */
+const DELAY = { stepMs: 50, maxMs: 250, minBusyShare: 0.5 } as const;
 
 function weightOf({ compare, success, failure }: TxnPart): number {
   let weight = 0;
@@ -32,11 +32,14 @@ type Run = (plan: Plan, members: readonly Member[]) => Promise<void>;
 
 export class CommitQueues {
   readonly #clock: Clock;
+  readonly #busyMs: () => number;
   readonly #run: Run;
   /** The waiting members of each queue that is not idle. */
   readonly #queues = new Map<string, Member[]>();
 
-  constructor(clock: Clock, run: Run) {
+  /** @param busyMs returns the total time for which the event loop has been busy */
+  constructor(clock: Clock, busyMs: () => number, run: Run) {
+    this.#busyMs = busyMs;
     this.#clock = clock;
     this.#run = run;
   }
@@ -54,14 +57,26 @@ export class CommitQueues {
   }
 
   async #drain(name: string, plan: Plan, waiting: Member[]): Promise<void> {
-    // Lets the requests join that have arrived in the same turn of the event loop.
-    await new Promise<void>((resolve) => this.#clock.soon(resolve));
-    while (waiting.length > 0) {
+    do {
+      // Lets the requests and retries join that arrive in the same turn of the event loop.
+      await new Promise<void>((resolve) => this.#clock.soon(resolve));
       const commit = this.#run(plan, takeMembers(waiting));
       if (plan.contended.length > 0) await commit;
-      else if (waiting.length === 0) await withTimeout(this.#clock, commit, MAX_DELAY_MS, undefined);
-    }
+      else if (waiting.length === 0) await this.#delayNext(commit);
+    } while (waiting.length > 0);
     this.#queues.delete(name);
+  }
+
+  /**
+   * Without a busy key, sharing only saves CPU time. So the next commit waits long for this one only while the node is
+   * busy. If this one is slow because of the network, waiting would just add latency.
+   */
+  async #delayNext(commit: Promise<void>): Promise<void> {
+    for (let waitedMs = 0; waitedMs < DELAY.maxMs; waitedMs += DELAY.stepMs) {
+      const busyMs = this.#busyMs();
+      const isRunning = await withTimeout(this.#clock, commit, DELAY.stepMs, true);
+      if (!isRunning || this.#busyMs() - busyMs < DELAY.minBusyShare * DELAY.stepMs) return;
+    }
   }
 }
 

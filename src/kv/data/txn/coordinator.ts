@@ -38,6 +38,7 @@ export interface CoordinatorOptions extends Omit<SharedCommitServices, 'split' |
   readonly host: ReplicaHost;
   readonly maps: ShardMapCache;
   readonly failed: (error: unknown) => void;
+  readonly busyMs: () => number;
   /** Returns the cluster time. */
   readonly nowMs: () => number;
 }
@@ -77,7 +78,7 @@ export class Coordinator {
     const { clock } = options;
     this.#options = { ...options, slowShards: new SlowShards(clock), split: (transaction) => this.#split(transaction) };
     this.#busyKeys = new BusyKeys(clock);
-    this.#queues = new CommitQueues(clock, (plan, members) => this.#runShared(plan, members));
+    this.#queues = new CommitQueues(clock, options.busyMs, (plan, members) => this.#runShared(plan, members));
   }
 
   /** True while this node coordinates the attempt. Recovery aborts a pending record for which this is false. */

@@ -17,6 +17,7 @@ import { RemoteShards, serveTxnCommands } from './txn-rpc.js';
 interface TransactionsOptions {
   readonly clock: Clock;
   readonly clusterClock: ClusterClock;
+  readonly busyMs: () => number;
   readonly host: ReplicaHost;
   readonly rpc: Rpc;
   readonly maps: ShardMapCache;
@@ -31,7 +32,7 @@ export class Transactions {
   readonly recovery: RecoveryTask;
 
   constructor(
-    { clock, clusterClock, host, rpc, maps, shardClient, outages, lockQueues, failed }: TransactionsOptions,
+    { clock, busyMs, clusterClock, host, rpc, maps, shardClient, outages, lockQueues, failed }: TransactionsOptions,
     executor: LocalExecutor,
     beforePart: BeforePart,
   ) {
@@ -39,7 +40,7 @@ export class Transactions {
     const participant = new Participant({ clock, executor, queues: lockQueues, beforePart, nowMs });
     const remote = new RemoteShards(shardClient, outages);
     const finisher = new Finisher({ remote, maps, failed });
-    const services = { clock, host, maps, participant, remote, finisher, nowMs, failed };
+    const services = { clock, busyMs, host, maps, participant, remote, finisher, nowMs, failed };
     const isRunning = (id: TxnId): boolean => this.coordinator.isRunning(id);
     this.coordinator = new Coordinator(services);
     this.recovery = new RecoveryTask({ ...services, isRunning });

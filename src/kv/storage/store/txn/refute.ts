@@ -16,14 +16,8 @@ export const isRefutable = ({ compare, failure, limitsStoredBytes }: TxnPart): b
   compare.length > 0 && !limitsStoredBytes && failure.every(({ kind }) => kind === 'get');
 
 function isRefuted(state: StoreState, part: TxnPart): boolean {
-  if (
-    !isRefutable(part) ||
-    obstacle(
-      state,
-      part.failure.map(({ key }) => lockKey(key)),
-    ) !== null
-  )
-    return false;
+  const read = part.failure.map(({ key }) => lockKey(key));
+  if (!isRefutable(part) || obstacle(state, read) !== null) return false;
   const unlocked: Compare[] = [];
   for (const compare of part.compare) {
     const { key, name, slot } = lockKey(compare.key);
