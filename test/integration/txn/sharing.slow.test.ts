@@ -1,6 +1,7 @@
 /** Transactions that share a commit, in simulated time. Each keeps its own outcome, whatever happens to the others. */
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { DiskSpaceGuard } from '../../../src/kv/cluster/map/disk-space-guard.js';
+import { LockQueue } from '../../../src/kv/cluster/replica/lock-queue.js';
 import { RemoteShards } from '../../../src/kv/data/txn/txn-rpc.js';
 import { type KvCommand, txnName } from '../../../src/kv/storage/store/index.js';
 import { errorOf, put, SimCluster } from '../../support/sim-cluster.js';
@@ -229,6 +230,14 @@ describe('contention', () => {
       expect(errorOf(await cluster.execute('n1', put(b, 'v'), { timeoutMs }))).toMatchObject(locked);
     },
   );
+
+  it('retries with a delay if the lock queue declines at once', async () => {
+    const enter = vi.spyOn(LockQueue.prototype, 'enter');
+    for (let i = 0; i < 100; i++) enter.mockImplementationOnce((request) => request.giveUp());
+    const [reply] = await together(cluster, [[transfer(a, b)]]);
+    expect(reply!.status).toBe(200);
+    expect(reply!.endedMs).toBeGreaterThan(60);
+  });
 
   it('does not delay the transactions on a busy key for a stuck key of the same shard', async () => {
     await holdLock(b);

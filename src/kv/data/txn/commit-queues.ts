@@ -61,8 +61,7 @@ export class CommitQueues {
       // Lets the requests and retries join that arrive in the same turn of the event loop.
       await new Promise<void>((resolve) => this.#clock.soon(resolve));
       const commit = this.#run(plan, takeMembers(waiting));
-      if (plan.contended.length > 0) await commit;
-      else if (waiting.length === 0) await this.#delayNext(commit);
+      await (plan.contended.length > 0 ? commit : this.#delayNext(commit));
     } while (waiting.length > 0);
     this.#queues.delete(name);
   }

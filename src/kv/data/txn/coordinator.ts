@@ -32,6 +32,8 @@ const MAX_RUNNING = 4_096;
 const MAX_CONFLICTS = 4;
 /** A transaction that has waited this long for a stuck key returns to its router, which notices cancellations and outages. */
 const MAX_RETRY_MS = 1_500;
+/** A full lock queue declines at once. After this many attempts, the router takes over and retries with a delay. */
+const MAX_ATTEMPTS = 16;
 const OVERLOADED: Proposed = { kind: 'rejected', reason: 'overloaded' };
 
 export interface CoordinatorOptions extends Omit<SharedCommitServices, 'split' | 'slowShards'> {
@@ -172,7 +174,7 @@ export class Coordinator {
       txn.idempotency && (await readState(host, home, (machine) => machine.recordedResult(txn, keys[0]!, nowMs())));
     if (recorded) return recorded;
     const asked = new Set([home.group]);
-    for (let conflicts = 0; ; ) {
+    for (let attempt = 1, conflicts = 0; ; attempt++) {
       const refuter = this.#findRefuter(transaction, asked);
       if (refuter !== undefined) asked.add(refuter);
       transaction.startWaiting();
@@ -184,7 +186,7 @@ export class Coordinator {
       // A wait for a busy key that has timed out is no reason to wait on the other shards too.
       if (result.key === undefined || !this.#busyKeys.isBusy(result.key)) conflicts++;
       if (result.key !== undefined) this.#busyKeys.recordConflict(result.key, result.isStuck);
-      if (result.isStuck && clock.monotonicMs() - startedMs >= MAX_RETRY_MS) return result;
+      if (attempt >= MAX_ATTEMPTS || (result.isStuck && clock.monotonicMs() - startedMs >= MAX_RETRY_MS)) return result;
     }
   }
 

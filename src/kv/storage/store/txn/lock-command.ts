@@ -39,6 +39,8 @@ interface Verdicts {
   readonly vote?: SharedVote;
 }
 
+/** If fewer members of a size fit into one vote, solo commits in parallel are faster than shared commits in turn. */
+const MIN_READERS = 16;
 const ADMITTED: Verdict = { kind: 'admitted' };
 
 export const txnLock = defineCommand<LockCommand, Verdicts>({
@@ -85,7 +87,7 @@ function judge(state: StoreState, { parts, maxValueBytes }: LockCommand): Verdic
   const counted = new Set<string>();
   let totalBytes = 0;
   const charge = (bytes: number): Declined | null => {
-    if (totalBytes + bytes > maxValueBytes) return bytes > maxValueBytes ? TOO_LARGE : DEFERRED;
+    if (totalBytes + bytes > maxValueBytes) return bytes > maxValueBytes / MIN_READERS ? TOO_LARGE : DEFERRED;
     totalBytes += bytes;
     return null;
   };

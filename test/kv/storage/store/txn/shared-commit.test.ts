@@ -163,8 +163,12 @@ it('declines only the members whose keys the home has locked or does not serve',
 it('limits the values in a vote, and counts each once', async () => {
   for (const key of ['b', 'c']) await other.run(put(key, 'v'.repeat(6_000)));
   const { kinds, vote } = await lock([[get('b'), get('c')], [get('b')], [get('c')], [get('b'), del('c')]].map(part));
-  expect(kinds).toEqual(['too_large', 'admitted', 'deferred', 'admitted']);
+  expect(kinds).toEqual(['too_large', 'admitted', 'too_large', 'admitted']);
   expect(JSON.stringify(vote).length).toBeLessThan(9_000);
+  const small = Array.from({ length: 20 }, (_, i) => `small${i}`);
+  for (const key of small) await other.run(put(key, 'v'.repeat(500)));
+  const reads = small.map((key) => part([get(key)]));
+  expect((await lock(reads, 1)).kinds.slice(17)).toEqual(['admitted', 'deferred', 'deferred']);
 });
 
 it('limits the records that an entry loads, and the values that it returns', async () => {
