@@ -7,7 +7,7 @@ import type { DueRecord } from '../../../src/kv/storage/store/index.js';
 import { CONTROLLER_GROUP } from '../../../src/shardctrl/index.js';
 import { dropMessages } from '../../support/transport/raft-frames.js';
 import { requestedMethod } from '../../support/transport/rpc-frames.js';
-import { afterFirst, keyOn, transfer } from '../txn/helpers.js';
+import { afterFirst, keyOn, transfer, useSoloCommits } from '../txn/helpers.js';
 import { LeaseCluster } from './lease-cluster.js';
 
 const followerOf = ({ sim }: LeaseCluster, group: number): string =>
@@ -50,9 +50,11 @@ it('discards a transaction that times out before its decision, and a write that 
   const cluster = await LeaseCluster.start();
   const { sim } = cluster;
   const [a, b] = [keyOn(sim, 1, 'a'), keyOn(sim, 2, 'b')];
+  // Only a solo commit locks the home's key. sharing.slow.test.ts has the case of a shared commit.
+  useSoloCommits();
   sim.replica(sim.leaderOf(2)!, 2).pauseProposals('test', 400);
   expect(await cluster.status('POST /v1/txn?timeout=100ms', { body: transfer(a, b) })).toBe(504);
-  expect(await cluster.status(`PUT /v1/kv/${a}?timeout=100ms`, { node: sim.leaderOf(1)! })).toBe(504);
+  expect(await cluster.status(`PUT /v1/kv/${a}?timeout=100ms`, { node: sim.leaderOf(1)! })).toBe(503);
   await sim.scheduler.runFor(1_000);
   expect(await cluster.keys()).toEqual([]);
 });
