@@ -52,7 +52,7 @@ test('one trace spans two nodes, and is exported at shutdown', async () => {
     { traceId, node: leader.id, name: 'serve Write' },
     { traceId, node: leader.id, name: 'raft commit' },
   ]);
-  const phases = ['begin', 'prepare', 'decide', 'finish'].flatMap((phase) => [`txn ${phase}`, 'raft commit']);
+  const phases = ['prepare', 'decide', 'finish'].flatMap((phase) => [`txn ${phase}`, 'raft commit']);
   const names = below(txn).map(({ name }) => name);
   expect(names.filter((name) => !/^(forward|serve) /.test(name))).toEqual(['POST /v1/txn', 'txn', ...phases]);
   expect(below(admin)).toMatchObject([{ name: 'GET /v1/cluster' }]);
