@@ -202,6 +202,18 @@ describe('contention', () => {
     },
   );
 
+  it('wastes few attempts when conflicts are spread over many keys', async () => {
+    const client = async (): Promise<void> => {
+      for (let round = 0; round < 4; round++) {
+        const keys = new Set(times(10, () => `key-${Math.floor(cluster.random.between(0, 500))}`));
+        expect((await send(cluster, { success: [...keys].map((key) => ({ op: 'incr', key })) })).status).toBe(200);
+      }
+    };
+    await cluster.settle(Promise.all(times(64, client)));
+    const attempts = cluster.nodes.reduce((sum, node) => sum + node.transactions.coordinator.shared.members, 0);
+    expect(attempts / (4 * 64)).toBeLessThan(2.2);
+  });
+
   it('keeps sharing when every shard is 160 ms away', async () => {
     cluster = await SimCluster.healthy({ nodes: 3, shards: 4, raft: { electionTimeoutMs: 1_000, heartbeatMs: 100 } });
     cluster.network.setFaults({ delayMinMs: 80, delayMaxMs: 81 });

@@ -28,15 +28,13 @@ import { Transaction } from './transaction.js';
 
 /** Limit on the transactions across shards that this node coordinates at once. */
 const MAX_RUNNING = 4_096;
-/** After this many conflicts, a transaction waits for its locks on every shard, so that it cannot starve. */
-const MAX_CONFLICTS = 4;
 /** A transaction that has waited this long for a stuck key returns to its router, which notices cancellations and outages. */
 const MAX_RETRY_MS = 1_500;
 /** A full lock queue declines at once. After this many attempts, the router takes over and retries with a delay. */
 const MAX_ATTEMPTS = 16;
 const OVERLOADED: Proposed = { kind: 'rejected', reason: 'overloaded' };
 
-export interface CoordinatorOptions extends Omit<SharedCommitServices, 'split' | 'slowShards'> {
+export interface CoordinatorOptions extends Omit<SharedCommitServices, 'split' | 'busyKeys' | 'slowShards'> {
   readonly host: ReplicaHost;
   readonly maps: ShardMapCache;
   readonly failed: (error: unknown) => void;
@@ -78,8 +76,13 @@ export class Coordinator {
 
   constructor(options: CoordinatorOptions) {
     const { clock } = options;
-    this.#options = { ...options, slowShards: new SlowShards(clock), split: (transaction) => this.#split(transaction) };
     this.#busyKeys = new BusyKeys(clock);
+    this.#options = {
+      ...options,
+      busyKeys: this.#busyKeys,
+      slowShards: new SlowShards(clock),
+      split: (transaction) => this.#split(transaction),
+    };
     this.#queues = new CommitQueues(clock, options.busyMs, (plan, members) => this.#runShared(plan, members));
   }
 
@@ -174,18 +177,15 @@ export class Coordinator {
       txn.idempotency && (await readState(host, home, (machine) => machine.recordedResult(txn, keys[0]!, nowMs())));
     if (recorded) return recorded;
     const asked = new Set([home.group]);
-    for (let attempt = 1, conflicts = 0; ; attempt++) {
+    for (let attempt = 1; ; attempt++) {
       const refuter = this.#findRefuter(transaction, asked);
       if (refuter !== undefined) asked.add(refuter);
       transaction.startWaiting();
-      const result = await this.#join(transaction, refuter, conflicts);
+      const result = await this.#join(transaction, refuter);
       if (transaction.hasGivenUp) return transaction.obstacle;
       if (result.kind === 'too_large') return this.#runSolo(transaction);
       if (result.kind === 'deferred') continue;
       if (result.kind !== 'blocked' || result.cause !== 'locked') return result;
-      // A wait for a busy key that has timed out is no reason to wait on the other shards too.
-      if (result.key === undefined || !this.#busyKeys.isBusy(result.key)) conflicts++;
-      if (result.key !== undefined) this.#busyKeys.recordConflict(result.key, result.isStuck);
       if (attempt >= MAX_ATTEMPTS || (result.isStuck && clock.monotonicMs() - startedMs >= MAX_RETRY_MS)) return result;
     }
   }
@@ -206,14 +206,18 @@ export class Coordinator {
   }
 
   /** Queues the transaction with those that face the same obstacles, so that none waits for an obstacle of another. */
-  async #join(transaction: Transaction, refuter: GroupId | undefined, conflicts: number): Promise<MemberResult> {
+  async #join(transaction: Transaction, refuter: GroupId | undefined): Promise<MemberResult> {
     const { remote, slowShards, nowMs } = this.#options;
     const { home, txn, keys } = transaction;
     const shardsOf = (some: readonly LockKey[]): GroupId[] =>
       [...new Set(some.map(({ slot }) => this.#ownerOf(transaction, slot)))].sort((a, b) => a - b);
     const shards = refuter === undefined ? shardsOf(keys) : [refuter];
-    const busy = refuter === undefined ? keys.filter(({ name }) => this.#busyKeys.isBusy(name)) : [];
-    const contended = conflicts >= MAX_CONFLICTS ? shards : shardsOf(busy);
+    const conflicted = refuter === undefined ? keys.filter(({ name }) => this.#busyKeys.stateOf(name)) : [];
+    // With conflicts on several keys, the remaining keys are likely to have some too. Finding those one by one would
+    // waste an attempt each.
+    const waitsEverywhere = conflicted.length > 1;
+    const busy = conflicted.filter(({ name }) => waitsEverywhere || this.#busyKeys.isBusy(name));
+    const contended = waitsEverywhere ? shards : shardsOf(busy);
     // With a short timeout, there is no time to find out that the shard of another member is slow.
     const isUrgent = nowMs() - txn.startedMs + transaction.remainingMs < 2 * slowShards.timeoutMs;
     const awaited = shards.filter(

@@ -43,10 +43,10 @@ export class BusyKeys {
     if (this.#keys.size > MAX_KEYS) this.#keys.delete(this.#keys.keys().next().value!);
   }
 
-  /** Keeps a key busy. Transactions that wait for a key have no further conflicts on it. */
+  /** Keeps a key's state. Transactions that wait for a key have no further conflicts on it. */
   renew(name: string): void {
     const known = this.#keys.get(name);
-    if (known?.state === 'busy') known.untilMs = this.#clock.monotonicMs() + BUSY_MS;
+    if (known !== undefined && known.state !== 'stuck') known.untilMs = this.#clock.monotonicMs() + BUSY_MS;
   }
 }
 

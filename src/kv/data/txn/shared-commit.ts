@@ -26,7 +26,7 @@ import {
   traitsOfAll,
   type Verdict,
 } from '../../storage/store/index.js';
-import type { SlowShards } from './obstacles.js';
+import type { BusyKeys, SlowShards } from './obstacles.js';
 import { type Command, LEADERSHIP_LOST, type Proposed } from './participant.js';
 import type { CommitServices } from './solo-commit.js';
 import type { Transaction } from './transaction.js';
@@ -59,6 +59,7 @@ export interface SharedCommitServices extends CommitServices {
   readonly clock: Clock;
   /** Divides a transaction by the current owners of its keys. */
   readonly split: (transaction: Transaction) => ShardPart[];
+  readonly busyKeys: BusyKeys;
   readonly slowShards: SlowShards;
 }
 
@@ -244,6 +245,8 @@ export class SharedCommit {
 
   /** Of several obstacles, one that another attempt would meet again takes precedence. */
   #decline(entry: Entry, shard: GroupId, result: MemberResult): void {
+    if (result.kind === 'blocked' && result.key !== undefined)
+      this.#services.busyKeys.recordConflict(result.key, result.isStuck);
     if (entry.result === undefined || isRetriable(entry.result))
       entry.result = result.kind === 'blocked' ? { ...result, shard } : result;
   }
