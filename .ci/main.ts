@@ -2,13 +2,14 @@
 import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync, rmSync } from 'node:fs';
 import { resolve } from 'node:path';
+import { SUBCOMMANDS } from '../test/bench/subcommands.js';
 import { jobShare, readFlags, someOf, valued } from '../test/command-line.js';
 import { commitNumber } from '../test/commit.js';
 import { type Outcome, outcomeOfTests } from './outcome.js';
 import { ENGINE, fixedFiles, gateFiles, ROTATING_SHARES, shareOf, testFiles } from './selection.js';
 
 const GATE_PARTS = ['static', 'fast', 'sim', 'node24'] as const;
-const ALL_PARTS = [...GATE_PARTS, 'slow', 'model', 'mutants'] as const;
+const ALL_PARTS = [...GATE_PARTS, 'slow', 'model', 'mutants', 'bench'] as const;
 type Part = (typeof ALL_PARTS)[number];
 
 const TOOLS = resolve('.tmp/ci-tools');
@@ -94,6 +95,11 @@ function stepsOf(part: Part): Step[] {
       const share = shard ? ['--', '--shard', `${shard.index}/${shard.count}`] : [];
       return [{ name: part, command: ['npm', 'run', 'sim:mutants', ...share] }];
     }
+    case 'bench':
+      return Object.keys(SUBCOMMANDS).map((name) => ({
+        name: `${part} ${name}`,
+        command: ['npm', 'run', 'bench', '--', name, '--tiny'],
+      }));
   }
 }
 

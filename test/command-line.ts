@@ -4,7 +4,7 @@ import { hideBin } from 'yargs/helpers';
 
 /** `names` labels the positional arguments; omit it if the script takes none. */
 export interface Program {
-  /** The name of an npm script, or the path of an executable. */
+  /** The name of an npm script, optionally followed by a subcommand, or the path of an executable. */
   readonly script: string;
   readonly about: string;
   readonly names?: string;
@@ -18,8 +18,9 @@ type Flags<O extends Readonly<Record<string, Options>>> = InferredOptionTypes<O>
 /** Parses `process.argv`. Exits after `--help`, or with code 2 and a one-line message on a usage error. */
 export function readFlags<O extends Readonly<Record<string, Options>>>(program: Program, options: O): Flags<O> {
   const { script, about, names, examples = {} } = program;
+  const [command, ...subcommand] = script.split(' ');
   const parsed = yargs(hideBin(process.argv))
-    .scriptName(script.includes('/') ? script : `npm run ${script} --`)
+    .scriptName(script.includes('/') ? script : ['npm run', command, '--', ...subcommand].join(' '))
     .usage(`$0${names === undefined ? '' : ` [${names}…]`} [options]\n\n${about}`)
     .parserConfiguration({ 'duplicate-arguments-array': false, 'parse-positional-numbers': false })
     .locale('en')

@@ -1,6 +1,7 @@
 /**
  * Bundles the program's own sources and the Lua engine into `dist/kv/lib/`, because loading hundreds of modules one by
- * one slows a node's startup (`npm run bench:restart`). The output is not minified, so that stack traces stay readable.
+ * one slows a node's startup (`npm run bench -- restart`). The output is not minified, so that stack traces stay
+ * readable.
  */
 import { chmodSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';

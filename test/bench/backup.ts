@@ -1,4 +1,4 @@
-/** `npm run bench:backup`: measures backup and restore relative to single PUTs, and the commands' memory. */
+/** `npm run bench -- backup`: measures backup and restore relative to single PUTs, and the commands' memory. */
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
@@ -11,7 +11,7 @@ import { fillWithPuts } from './support/workload.js';
 const PRINT_PEAK_KIB = 'data:text/javascript,process.on("exit",()=>console.error(process.resourceUsage().maxRSS))';
 
 const { keys } = readFlags(
-  { script: 'bench:backup', about: 'Measure backup and restore relative to single PUTs.' },
+  { script: 'bench backup', about: 'Measure backup and restore relative to single PUTs.' },
   { keys: { ...whole('number of keys with 100-byte values'), default: '1000000' } },
 );
 

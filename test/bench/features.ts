@@ -1,4 +1,4 @@
-/** `npm run bench:features`: measures batches, transactions, watch and the client, each relative to a plain PUT. */
+/** `npm run bench -- features`: measures batches, transactions, watch and the client, each relative to a plain PUT. */
 import { get } from 'node:http';
 import { build } from 'hdr-histogram-js';
 import { QuorateClient } from '../../src/kv/client/index.js';
@@ -15,7 +15,7 @@ const BATCH_OPS = 100;
 const VALUE = 'v'.repeat(100);
 
 const flags = readFlags(
-  { script: 'bench:features', about: 'Measure batches, transactions, watch and the client relative to a plain PUT.' },
+  { script: 'bench features', about: 'Measure batches, transactions, watch and the client relative to a plain PUT.' },
   {
     seconds: { ...whole('duration of each case in each round'), default: '3' },
     baseline: { type: 'string', default: CHECKOUT, describe: 'a built checkout to compare PUT and the client with' },

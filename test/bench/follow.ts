@@ -1,4 +1,4 @@
-/** `npm run bench:follow`: measures what a restore point reads and stores, and what `--follow` costs the writers. */
+/** `npm run bench -- follow`: measures what a restore point reads and stores, and what `--follow` costs the writers. */
 import { execFile } from 'node:child_process';
 import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
@@ -14,13 +14,11 @@ import { figure, mib, print, times } from './support/output.js';
 import { memoryOf, pidOf, whenIdle } from './support/process-usage.js';
 import { fill, randomKey, randomValue, scheduled, uniformLoad } from './support/workload.js';
 
-/** Two intervals. */
-const ROUND_MS = 20_000;
-
-const { keys, rounds } = readFlags(
-  { script: 'bench:follow', about: 'Measure the cost of a continuous backup.' },
+const { keys, rounds, seconds } = readFlags(
+  { script: 'bench follow', about: 'Measure the cost of a continuous backup.' },
   {
     keys: { ...whole('number of keys with 100-byte values'), default: '1000000' },
+    seconds: { ...whole('duration of a round; the default covers two restore points'), default: '20' },
     rounds: { ...whole('rounds of each comparison'), default: '5' },
   },
 );
@@ -44,7 +42,7 @@ async function compare(name: string, load: LoadOptions, field: 'perSecond' | 'p9
     await whenIdle(cluster.nodes.map(pidOf), 10_000);
     if (!follows) process.kill(follower.pid, 'SIGSTOP');
     // After a whole interval under load, both points of the round have their full size.
-    const result = await runLoad(load, ROUND_MS, ROUND_MS / 2);
+    const result = await runLoad(load, seconds * 1_000, seconds * 500);
     process.kill(follower.pid, 'SIGCONT');
     if (result.errors > 0) throw new Error(`${result.errors} requests failed`);
     return result[field];

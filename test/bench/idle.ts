@@ -1,16 +1,18 @@
 /**
- * `npm run bench:idle`: measures CPU and memory of three idle nodes with 64 shards. Exits with 1 if a node uses 5% of a
- * core or more.
+ * `npm run bench -- idle`: measures CPU and memory of three idle nodes with 64 shards. Exits with 1 if a node uses 5%
+ * of a core or more.
  */
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ClusterView } from '../../src/kv/client/index.js';
 import { readFlags, whole } from '../command-line.js';
 import { LocalCluster, until } from '../e2e/support/local-cluster.js';
 import { mib } from './support/output.js';
 import { cpuShares, memoryOf, pidOf } from './support/process-usage.js';
+import { IS_TINY } from './support/tiny.js';
 
 const flags = readFlags(
-  { script: 'bench:idle', about: 'Measure the CPU and memory usage of three idle nodes.' },
+  { script: 'bench idle', about: 'Measure the CPU and memory usage of three idle nodes.' },
   {
     shards: { ...whole('number of shards, with three replicas each'), default: '64' },
     seconds: { ...whole('measurement duration'), default: '60' },
@@ -66,7 +68,7 @@ try {
   const busy = cluster.nodes.filter((_, i) => shares[i]! >= LIMIT).map(({ id }) => id);
   const limit = `${100 * LIMIT} % of a core`;
   console.log(busy.length === 0 ? `every node: less than ${limit}` : `at or above ${limit}: ${busy.join(', ')}`);
-  if (busy.length > 0) process.exitCode = 1;
+  if (busy.length > 0 && !IS_TINY) process.exitCode = 1;
 } finally {
   await cluster.close();
 }

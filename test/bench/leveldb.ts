@@ -1,4 +1,4 @@
-/** `npm run bench:leveldb`: compares a cluster on the patched LevelDB with one on the published build. */
+/** `npm run bench -- leveldb`: compares a cluster on the patched LevelDB with one on the published build. */
 import { readFileSync } from 'node:fs';
 import { readFlags, whole } from '../command-line.js';
 import type { LocalCluster } from '../e2e/support/local-cluster.js';
@@ -12,7 +12,7 @@ import { fill, READ_SHARES, uniformLoad } from './support/workload.js';
 const SETTLE_MS = 60_000;
 
 const flags = readFlags(
-  { script: 'bench:leveldb', about: 'Compare the patched LevelDB with the published one, on uniformly random keys.' },
+  { script: 'bench leveldb', about: 'Compare the patched LevelDB with the published one, on uniformly random keys.' },
   {
     keys: { ...whole('number of keys with 100-byte values'), default: '1000000' },
     'memory-mib': {

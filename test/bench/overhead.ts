@@ -1,4 +1,4 @@
-/** `npm run bench:overhead`: compares a secure cluster with an open one, and this build with another. */
+/** `npm run bench -- overhead`: compares a secure cluster with an open one, and this build with another. */
 import { QuorateClient } from '../../src/kv/client/index.js';
 import { readFlags, whole } from '../command-line.js';
 import { LocalCluster } from '../e2e/support/local-cluster.js';
@@ -10,7 +10,7 @@ const KEYS = 5_000;
 const BODIES = { PUT: 'v'.repeat(100), GET: '' };
 
 const flags = readFlags(
-  { script: 'bench:overhead', about: 'Measure the cost of TLS with tokens, or compare two builds.' },
+  { script: 'bench overhead', about: 'Measure the cost of TLS with tokens, or compare two builds.' },
   {
     seconds: { ...whole('duration of each case in each round'), default: '3' },
     baseline: { type: 'string', describe: 'compare with this built checkout instead, both without TLS' },

@@ -1,4 +1,4 @@
-/** `npm run bench:redis`: what large collections and scripts cost, relative to simpler commands in the same run. */
+/** `npm run bench -- redis`: what large collections and scripts cost, relative to simpler commands in the same run. */
 import { readFlags, whole } from '../command-line.js';
 import { type Resp, RespClient } from '../support/resp-client.js';
 import { withCluster } from './support/cluster.js';
@@ -6,7 +6,7 @@ import { figure, MACHINE, print, times } from './support/output.js';
 
 const flags = readFlags(
   {
-    script: 'bench:redis',
+    script: 'bench redis',
     about: 'Measure large collections and scripts over the Redis protocol.',
     examples: { '--clients 48': 'with more connections' },
   },

@@ -1,7 +1,7 @@
 /**
- * `npm run bench:restart`: kills a leader under load, and measures the time until its shard accepts a write. Then kills
- * and restarts all nodes, and measures the time until they listen and until every group has a leader. Set `E2E_PROGRAM`
- * to measure another build.
+ * `npm run bench -- restart`: kills a leader under load, and measures the time until its shard accepts a write. Then
+ * kills and restarts all nodes, and measures the time until they listen and until every group has a leader. Set
+ * `E2E_PROGRAM` to measure another build.
  */
 import { readFlags, whole } from '../command-line.js';
 import { keyOfShard, keysNamed } from '../e2e/support/keys.js';
@@ -9,7 +9,7 @@ import { Load } from '../e2e/support/load.js';
 import { LocalCluster, type LocalNode, until } from '../e2e/support/local-cluster.js';
 
 const flags = readFlags(
-  { script: 'bench:restart', about: 'Measure recovery time after kill -9 of a leader and of all nodes.' },
+  { script: 'bench restart', about: 'Measure recovery time after kill -9 of a leader and of all nodes.' },
   {
     nodes: { ...whole('number of nodes'), default: '4' },
     runs: { ...whole('number of runs'), default: '3' },

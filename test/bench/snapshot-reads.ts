@@ -1,4 +1,4 @@
-/** `npm run bench:reads`: measures atomic list pages and read-only transactions. */
+/** `npm run bench -- reads`: measures atomic list pages and read-only transactions. */
 import { QuorateClient } from '../../src/kv/client/index.js';
 import { readFlags, whole } from '../command-line.js';
 import { LocalCluster } from '../e2e/support/local-cluster.js';
@@ -13,7 +13,7 @@ const READERS = 32;
 const ACCOUNTS = ['b', 'c', 'a'].flatMap((tag) => [`{${tag}}1`, `{${tag}}2`]);
 
 const flags = readFlags(
-  { script: 'bench:reads', about: 'Measure atomic list pages and read-only transactions.' },
+  { script: 'bench reads', about: 'Measure atomic list pages and read-only transactions.' },
   {
     seconds: { ...whole('duration of each case in each round'), default: '2' },
     baseline: { type: 'string', default: CHECKOUT, describe: 'a built checkout to compare transactions with' },

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:snapshot`: adds a fourth member to a large shard under client load. Reports transfer speed, client
+ * `npm run bench -- snapshot`: adds a fourth member to a large shard under client load. Reports transfer speed, client
  * latency and peak memory. `resident` includes mapped files; `own` excludes them.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -13,7 +13,7 @@ import { type Memory, pidOf, watchMemory, whenIdle } from './support/process-usa
 import { fill, scheduled, uniformLoad } from './support/workload.js';
 
 const flags = readFlags(
-  { script: 'bench:snapshot', about: 'Measure a snapshot transfer to a new member under client load.' },
+  { script: 'bench snapshot', about: 'Measure a snapshot transfer to a new member under client load.' },
   {
     mib: { ...whole('total data size'), default: '1024' },
     'value-kib': { ...whole('size of each value'), default: '64' },

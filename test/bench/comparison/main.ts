@@ -3,6 +3,7 @@
  * describes the method. Without etcd it measures Quorate alone. Exits with 1 if a request fails,
  * or if a count exceeds its limit.
  */
+
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { readFlags, someOf, valued, whole } from '../../command-line.js';
@@ -12,6 +13,7 @@ import { CHECKOUT } from '../support/client-load.js';
 import { buildIn } from '../support/cluster.js';
 import { medianBy } from '../support/compare.js';
 import { figure, MACHINE } from '../support/output.js';
+import { IS_TINY } from '../support/tiny.js';
 import { chart } from './chart.js';
 import { checkEtcd } from './etcd.js';
 import { PARTS, ROUNDS } from './parts.js';
@@ -29,7 +31,7 @@ const RESULTS = join(CHECKOUT, '.tmp/bench.json');
 
 const flags = readFlags(
   {
-    script: 'bench',
+    script: 'bench compare',
     about: 'Measure three local nodes. A run of all parts with --etcd updates docs/operators/benchmarks.md.',
     examples: {
       '--etcd .tmp/etcd': 'the whole comparison, in about 55 minutes',
@@ -112,18 +114,18 @@ for (const part of flags.parts.filter((name) => hasGo || !NEED_GO.includes(name)
     report: (row) => {
       rows.push(row);
       console.log(tableRow(row));
-      if (row.limit === undefined || medianBy(row.subject.values, Number) <= row.limit) return;
+      if (IS_TINY || row.limit === undefined || medianBy(row.subject.values, Number) <= row.limit) return;
       console.error(`${row.name}: above the limit of ${row.limit}`);
       process.exitCode = 1;
     },
   });
   results[part] = rows;
-  writeFileSync(RESULTS, JSON.stringify({ conditions, results }));
+  if (!IS_TINY) writeFileSync(RESULTS, JSON.stringify({ conditions, results }));
 }
 
 const rowsOf = (parts: typeof PART_NAMES): Row[] => parts.flatMap((part) => results[part] ?? []);
 console.log(`\n${conditions}\n\n${tables(rowsOf(PART_NAMES))}`);
-if (etcd && 'transactions' in results) publishTransactions(etcd.version, rowsOf(['transactions']));
-if (etcd && CHARTED_PARTS.every((part) => part in results)) {
+if (etcd && !IS_TINY && 'transactions' in results) publishTransactions(etcd.version, rowsOf(['transactions']));
+if (etcd && !IS_TINY && CHARTED_PARTS.every((part) => part in results)) {
   publish(`Quorate compared with etcd ${etcd.version}`, rowsOf(CHARTED_PARTS));
 }

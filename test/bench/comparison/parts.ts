@@ -7,12 +7,13 @@ import { alternate, medianBy } from '../support/compare.js';
 import { type LoadResult, WARMUP_MS } from '../support/http-load.js';
 import { figure, printLoad } from '../support/output.js';
 import { counting, cpuTimeMs, ioOf, memoryOf, wakeupsOf, whenIdle } from '../support/process-usage.js';
+import { IS_TINY } from '../support/tiny.js';
 import { CLIENTS } from '../support/workload.js';
 import { measureRecovery } from './recovery.js';
 import type { Row } from './report.js';
 import { type Job, type Launcher, type System, withSystems } from './systems.js';
 
-export const ROUNDS = 3;
+export const ROUNDS = IS_TINY ? 1 : 3;
 const IDLE_WAIT_MS = 10_000;
 const OPERATIONS = [
   ['put', 'PUT'],
@@ -107,7 +108,7 @@ const warmed = new WeakSet<System>();
  */
 async function measure(systems: readonly System[], job: Job, stretch = 1): Promise<Series[]> {
   const warmups = await alternate(systems, 1, (system) => {
-    const durationMs = job.durationMs * (warmed.has(system) ? 1 : 4);
+    const durationMs = job.durationMs * (IS_TINY || warmed.has(system) ? 1 : 4);
     warmed.add(system);
     return sample(system, { ...job, durationMs }, `${job.workload}, ${system.name}, warm-up`);
   });

@@ -1,6 +1,6 @@
 /**
- * `npm run bench:large`: measures the operations whose cost grows with the data, on another build, this build and etcd
- * in turn. Each loads its keys once. Needs Go. Exits with 1 if a request or a part fails.
+ * `npm run bench -- large`: measures the operations whose cost grows with the data, on another build, this build and
+ * etcd in turn. Each loads its keys once. Needs Go. Exits with 1 if a request or a part fails.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { readFlags, someOf, valued, whole } from '../../command-line.js';
@@ -20,7 +20,7 @@ const SLOW_MS = 100;
 
 const flags = readFlags(
   {
-    script: 'bench:large',
+    script: 'bench large',
     about: 'Compare loading, writing, counting, restarting, rebuilding and growing with millions of keys.',
     examples: { '--etcd .tmp/etcd --parts rebuild': 'the load and a rebuild, against etcd' },
   },

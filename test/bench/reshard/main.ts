@@ -1,7 +1,8 @@
 /**
- * `npm run bench:reshard`: changes the number of shards and nodes under a scheduled load of equal reads and writes, and
- * draws the README's chart. Exits with 1 if a request fails, or if splits pause more than twice as long as copies.
+ * `npm run bench -- reshard`: changes the number of shards and nodes under a scheduled load of equal reads and writes,
+ * and draws the README's chart. Exits with 1 if a request fails, or if splits pause more than twice as long as copies.
  */
+
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -10,6 +11,7 @@ import { CHECKOUT } from '../support/client-load.js';
 import { buildIn, withCluster } from '../support/cluster.js';
 import { type Load, runLoad, WARMUP_MS, withLoad } from '../support/http-load.js';
 import { figure, MACHINE, print, printLoad, seconds, stopwatch, times } from '../support/output.js';
+import { IS_TINY } from '../support/tiny.js';
 import { fill, scheduled, uniformLoad } from '../support/workload.js';
 import { addNodes, reshard, type Subject } from './changes.js';
 import { chart } from './chart.js';
@@ -22,7 +24,7 @@ const PAUSES_SHARE = 0.1;
 
 const flags = readFlags(
   {
-    script: 'bench:reshard',
+    script: 'bench reshard',
     about: 'Measure how changes of the number of shards and nodes affect clients, and how long they take.',
     examples: {
       '--parts timeline': '2 → 4 → 2 shards and 3 → 6 nodes on one cluster; updates the chart',
@@ -103,7 +105,7 @@ const PARTS = {
     withClients({ title: 'Timeline', shards: 2, keys: flags.keys }, flags.share, async (subject, load) => {
       const timeline = await recordTimeline(subject, load, restMs);
       splitMs = timeline.phases[0]!.doneMs - timeline.phases[0]!.startMs;
-      if (flags.build) return;
+      if (flags.build || IS_TINY) return;
       const requests = `${figure(rates.get(flags.share)!)} requests/s, ${load.errors || 'none'} failed`;
       const conditions = `${figure(flags.keys)} keys, ${requests}; nodes and clients on ${MACHINE}`;
       mkdirSync(dirname(SAMPLES), { recursive: true });

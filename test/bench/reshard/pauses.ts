@@ -1,10 +1,12 @@
 /** Compares the pauses of splits and copies, by splitting one shard in two and merging it again several times. */
+
 import { medianBy } from '../support/compare.js';
 import type { Load } from '../support/http-load.js';
 import { figure, print, times } from '../support/output.js';
+import { IS_TINY } from '../support/tiny.js';
 import { reshard, type Subject } from './changes.js';
 
-const ROUNDS = 5;
+const ROUNDS = IS_TINY ? 1 : 5;
 const MAX_RATIO = 2;
 
 const MEASURES = { pauseMs: 'median pause', latencyMs: 'median of the longest latencies' } as const;
@@ -38,6 +40,6 @@ export async function comparePauses(subject: Subject, load: Load): Promise<void>
     const holds = splitMs <= MAX_RATIO * copyMs;
     const verdict = `${times(splitMs / copyMs)} (${holds ? 'required' : 'FAILED, required'}: at most ${MAX_RATIO})`;
     print(MEASURES[measure], `splits ${figure(splitMs)} ms`, `copies ${figure(copyMs)} ms`, verdict);
-    if (!holds) process.exitCode = 1;
+    if (!holds && !IS_TINY) process.exitCode = 1;
   }
 }

@@ -1,7 +1,7 @@
 /**
- * `npm run bench:scale`: measures a data set far larger than the nodes' memory setting, and how the cost of a request
- * changes with the number of nodes. Exits with 1 if an acknowledged write is lost, a node crashes or exceeds its memory
- * setting, the verification is not clean, or a request fails in a throughput measurement.
+ * `npm run bench -- scale`: measures a data set far larger than the nodes' memory setting, and how the cost of a
+ * request changes with the number of nodes. Exits with 1 if an acknowledged write is lost, a node crashes or exceeds
+ * its memory setting, the verification is not clean, or a request fails in a throughput measurement.
  */
 import { readFlags, someOf, valued, whole, wholeNumber } from '../../command-line.js';
 import { measureLargeData, STEP_NAMES } from './large-data.js';
@@ -9,7 +9,7 @@ import { measureNodeCounts } from './node-counts.js';
 
 const flags = readFlags(
   {
-    script: 'bench:scale',
+    script: 'bench scale',
     about: 'Operate a cluster with far more data than memory, and measure CPU per request by cluster size.',
     examples: { '--keys 10000000 --value-bytes 100 --memory-mib 512': 'many small keys' },
   },

@@ -1,5 +1,7 @@
 /** Compares measurements on a noisy machine, by alternating them and taking the median ratio. */
+
 import { figure, print, times } from './output.js';
+import { IS_TINY } from './tiny.js';
 
 /** A measurement and its reference from the same round. */
 export type Pair = readonly [value: number, reference: number];
@@ -12,7 +14,7 @@ export interface Ratio {
   readonly max: number;
 }
 
-const ROUNDS = 5;
+const ROUNDS = IS_TINY ? 1 : 5;
 
 /** The middle item by `rank`, or the lower of two. */
 export const medianBy = <T>(items: readonly T[], rank: (item: T) => number): T =>

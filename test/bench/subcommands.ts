@@ -1,0 +1,32 @@
+/** The subcommands of `npm run bench`. A new one also gets a row in docs/operators/benchmarks.md. */
+
+interface Subcommand {
+  /** Relative to this folder. The module reads its own options, and runs when it is imported. */
+  readonly module: string;
+  readonly about: string;
+  /** The options that `--tiny` stands for. `.ci/run --full` runs every subcommand with them. */
+  readonly tiny: string;
+}
+
+export const DEFAULT_SUBCOMMAND = 'compare';
+
+export const SUBCOMMANDS: Readonly<Record<string, Subcommand>> = {
+  compare: { module: 'comparison/main', about: 'Quorate beside etcd and Valkey', tiny: '--keys 10000 --seconds 1' },
+  features: { module: 'features', about: 'batches, transactions, watches and the client', tiny: '--seconds 1' },
+  reads: { module: 'snapshot-reads', about: 'atomic list pages and read-only transactions', tiny: '--seconds 1' },
+  redis: { module: 'redis', about: 'large collections and scripts', tiny: '--seconds 1 --rounds 1' },
+  overhead: { module: 'overhead', about: 'TLS and tokens, or another build', tiny: '--seconds 1' },
+  backup: { module: 'backup', about: 'backup and restore', tiny: '--keys 1000' },
+  follow: { module: 'follow', about: 'a continuous backup', tiny: '--keys 1000 --seconds 1 --rounds 1' },
+  reshard: {
+    module: 'reshard/main',
+    about: 'changes of shards and nodes under load',
+    tiny: '--keys 1000 --seconds 2 --rate 20 --shards 2',
+  },
+  large: { module: 'large/main', about: 'millions of keys', tiny: '--keys 1000 --seconds 1' },
+  scale: { module: 'scale/main', about: 'far more data than memory', tiny: '--keys 1000 --seconds 1 --rate 20' },
+  snapshot: { module: 'snapshot', about: 'adding a replica to a large shard', tiny: '--mib 4 --seconds 1' },
+  restart: { module: 'restart', about: 'recovery after kill -9', tiny: '--nodes 3 --runs 1' },
+  idle: { module: 'idle', about: 'CPU and memory of idle shards', tiny: '--shards 3 --seconds 1' },
+  leveldb: { module: 'leveldb', about: 'the two builds of LevelDB', tiny: '--keys 1000 --seconds 1 --rounds 1' },
+};
