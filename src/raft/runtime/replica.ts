@@ -25,12 +25,11 @@ import {
 } from '../core/index.js';
 import type { RecoveredGroup, StateEngine, StateMachine } from '../ports.js';
 import { Applier } from './apply/applier.js';
-import { ApplyDemand } from './apply/apply-demand.js';
 import { createState, type OpenState } from './apply/open-state.js';
 import { PendingProposals, type ProposalWaiter } from './apply/pending-proposals.js';
 import type { RowCache } from './apply/row-cache.js';
 import { asCorruption, asError } from './context/corruption.js';
-import type { EventLevel, ReplicaEnvironment } from './context/environment.js';
+import { type EventLevel, type ReplicaEnvironment, TICKS_PER_HEARTBEAT } from './context/environment.js';
 import type { ReplicaContext } from './context/replica-context.js';
 import { ReplicaLifecycle } from './context/replica-lifecycle.js';
 import { EntryBlocks } from './entry-blocks.js';
@@ -82,6 +81,8 @@ interface ReplicaOptions {
 const UNUSED_CONTEXT = 0;
 /** A stale read must stay fast without the leader. */
 const MAX_CATCH_UP_MS = 50;
+/** How long `keepCurrent` lasts. Longer than any poll that relies on it. */
+const KEEP_CURRENT_MS = 10_000;
 
 export class Replica {
   readonly group: GroupId;
@@ -99,7 +100,6 @@ export class Replica {
   readonly #reads: PendingReads;
   readonly #senders: SnapshotSenders;
   readonly #applier: Applier;
-  readonly #demand: ApplyDemand;
   readonly #compaction: LogCompaction;
   readonly #catchUps: CatchUpTracker;
   readonly #catchUpReader: CatchUpReader;
@@ -109,6 +109,8 @@ export class Replica {
   readonly #roles = new RoleTracker();
   /** The commit bound in the last heartbeat that had one. */
   #heardBound = 0;
+  /** The ticks until the last `keepCurrent` ends. */
+  #currentTicks = 0;
   /** See `keepCurrent`. */
   #catchingUp: Promise<void> | null = null;
   #sealed = false;
@@ -148,8 +150,7 @@ export class Replica {
     this.#leaderContact = new LeaderContact(this.#core, shared.pauseDetector);
     this.#peers = new GroupPeers(context, this.#leaderContact, shared.pauseDetector);
     const logWriter = new LogWriter(context, this.#peers);
-    this.#demand = new ApplyDemand(this.#core, environment.settings.heartbeatMs);
-    this.#applier = new Applier(context, this.#proposals, this.#demand, state);
+    this.#applier = new Applier(context, this.#proposals, state);
     this.#catchUps = new CatchUpTracker(context, {
       stateBytes: () => this.machine.sizeBytes?.() ?? 0,
       nodeOf: (id) => this.nodeOf(id),
@@ -418,7 +419,6 @@ export class Replica {
   }
 
   read(waiter: ReadWaiter): void {
-    this.#demand.onRead();
     if (this.#lifecycle.active && this.#reads.add(waiter)) this.#schedule();
     else waiter.rejected();
   }
@@ -429,7 +429,10 @@ export class Replica {
    * resolves when it has, or after a short time if the leader does not respond.
    */
   keepCurrent(): Promise<void> | null {
-    if (!this.#demand.keepCurrent() || this.isLeader) return this.#catchingUp;
+    const wasCurrent = this.#currentTicks > 0 || this.isLeader;
+    this.#currentTicks = Math.ceil((KEEP_CURRENT_MS / this.#env.settings.heartbeatMs) * TICKS_PER_HEARTBEAT);
+    this.#core.deferCommits(false);
+    if (wasCurrent) return this.#catchingUp;
     // The next acknowledgement would tell the leader only after another write. A ReadIndex request does so now.
     if (this.applied === this.lastIndex || this.leaderNode === null) {
       this.#core.readIndex(UNUSED_CONTEXT);
@@ -469,8 +472,6 @@ export class Replica {
   }
 
   #noteHeartbeat(message: Message): void {
-    // The bound on staleness advances only once the heartbeat's commit index is applied.
-    this.#demand.endBatch(message.index === UNKNOWN_BOUND ? this.commit : message.index);
     if (message.index !== UNKNOWN_BOUND) this.#heardBound = message.index;
     const asOfMs = this.#peers.heartbeatSentAfterMs(message);
     if (asOfMs !== null) this.#leaderContact.heartbeat(message.index, asOfMs);
@@ -499,7 +500,8 @@ export class Replica {
   tick(beat: boolean): void {
     if (!this.#lifecycle.active || this.#sealed) return;
     this.#firstCampaign.tick();
-    if (this.#demand.tick()) this.#schedule();
+    if (this.#currentTicks > 0) this.#currentTicks--;
+    this.#core.deferCommits(this.#currentTicks === 0);
     try {
       this.#core.tick(beat);
       this.#catchUps.tick();
@@ -553,7 +555,6 @@ export class Replica {
     if (this.isLeader) return false;
     this.#sealed = true;
     this.#core.commitAll();
-    this.#demand.endBatch(this.lastIndex);
     this.#schedule();
     return this.applied === this.lastIndex;
   }

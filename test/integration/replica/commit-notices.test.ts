@@ -1,5 +1,5 @@
 /** Followers learn of commits with the next message, or at once if something waits for them. */
-import { expect, it, vi } from 'vitest';
+import { expect, it } from 'vitest';
 import { decodeMessages, MessageType } from '../../../src/raft/index.js';
 import { LeaseCluster } from '../lease/lease-cluster.js';
 import { ownerOf, TestWatch } from '../watch/test-watch.js';
@@ -106,17 +106,15 @@ it('needs one round for a list after a write, on a follower that serves lists', 
   expect(await slowestMs(writeAndWait, () => cluster.call('GET /v1/kv', { node: follower }))).toBeLessThanOrEqual(3);
 });
 
-it('applies a stream of writes in few rounds on a follower, whose staleness stays bounded', async () => {
+it('applies a stream of writes without delay on a follower, whose staleness stays bounded', async () => {
   const { sim, follower, write, caughtUp } = await start();
   const replica = sim.replica(follower, 1);
-  const rounds = vi.spyOn(replica.machine, 'endRound');
   for (let i = 0; i < 200; i++) {
     await write(i);
     expect(replica.stalenessMs()).toBeLessThan(2 * sim.raft.heartbeatMs + 10);
-    expect(replica.commit - replica.applied).toBeLessThanOrEqual(32);
+    expect(replica.commit - replica.applied).toBeLessThanOrEqual(1);
   }
   await caughtUp();
-  expect(rounds.mock.calls.length).toBeLessThan(50);
 });
 
 it('shows a recent write to the first stale reads on a follower', async () => {

@@ -6,7 +6,6 @@ import { type Entry, EntryKind, index } from '../../core/index.js';
 import type { Fork, StateEngine } from '../../ports.js';
 import { asError } from '../context/corruption.js';
 import type { ReplicaContext } from '../context/replica-context.js';
-import type { ApplyDemand } from './apply-demand.js';
 import { ApplyQueue } from './apply-queue.js';
 import type { OpenState } from './open-state.js';
 import type { PendingProposals } from './pending-proposals.js';
@@ -24,7 +23,6 @@ const BACKLOG_BYTES = { min: 1024 * 1024, max: 8 * 1024 * 1024 };
 export class Applier {
   readonly #context: ReplicaContext;
   readonly #proposals: PendingProposals;
-  readonly #demand: ApplyDemand;
   readonly #queue = new ApplyQueue();
   #state: OpenState;
   /** The state whose machine is preparing for the next entry. A snapshot may replace it meanwhile. */
@@ -35,8 +33,7 @@ export class Applier {
   /** As of the last applied entry. */
   #terms: TermHistory;
 
-  constructor(context: ReplicaContext, proposals: PendingProposals, demand: ApplyDemand, state: OpenState) {
-    this.#demand = demand;
+  constructor(context: ReplicaContext, proposals: PendingProposals, state: OpenState) {
     this.#context = context;
     this.#proposals = proposals;
     this.#state = state;
@@ -69,8 +66,6 @@ export class Applier {
     if (first === undefined) return;
     // After a change of leader, the entries may replace others.
     this.#prefetchedIndex = Math.min(this.#prefetchedIndex, first.index - 1);
-    this.#demand.onAppended(entries, this.#state.machine);
-    if (this.#demand.mayPostpone) return;
     const { core } = this.#context;
     const next = Math.max(this.#prefetchedIndex, core.appliedIndex) + 1;
     if (next === first.index) this.#prefetch(entries);
@@ -117,7 +112,7 @@ export class Applier {
    * false if applying is paused until the engine catches up.
    */
   apply(): boolean {
-    if (this.#queue.empty || this.#isWaiting || this.#demand.mayPostpone) return true;
+    if (this.#queue.empty || this.#isWaiting) return true;
     const { rows } = this.#state;
     if (rows.saturated) {
       // Under a bulk load the replicas delay their writes in turn, which does not make any of them a slow node.
