@@ -11,7 +11,6 @@ import {
   DurationHistogram,
   diskSpace,
   every,
-  hasAmpleSpace,
   type LogStorage,
   type ReplicaHost,
   spaceOf,
@@ -20,7 +19,8 @@ import {
 import type { DiskReserve } from './disk-reserve.js';
 
 const SPACE_INTERVAL_MS = 100;
-/** Replaces `SPACE_INTERVAL_MS` while the log is idle and space is ample. */
+/** With this much spare space and an idle log, the free space is read only every `QUIET_INTERVAL_MS`. */
+const AMPLE_BYTES = 1024 ** 3;
 const QUIET_INTERVAL_MS = 1_000;
 const SYNC_INTERVAL_MS = 2_000;
 /** Measuring the engines reads the size of every file, so it may take only this share of the time. */
@@ -75,7 +75,7 @@ export class DiskProbe {
       this.space = fullest(volumes.map(spaceOf));
     };
     this.#repeat(SPACE_INTERVAL_MS, fatal, () => {
-      const isQuiet = log.stats().syncs === last.syncs && hasAmpleSpace(this.space);
+      const isQuiet = log.stats().syncs === last.syncs && spareBytes(this.space) > AMPLE_BYTES;
       return isQuiet && this.#clock.monotonicMs() - last.atMs < QUIET_INTERVAL_MS ? null : readSpace();
     });
     let syncs = -1;
@@ -99,7 +99,7 @@ export class DiskProbe {
       if (startMs >= data.untilMs) {
         const bytes = await dataBytes();
         const pauseMs = Math.min((performance.now() - startMs) / MEASURE_SHARE, AMPLE_MEASURE_MS);
-        const minPauseMs = hasAmpleSpace(this.space) ? AMPLE_MEASURE_MS : SYNC_INTERVAL_MS;
+        const minPauseMs = spareBytes(this.space) > AMPLE_BYTES ? AMPLE_MEASURE_MS : SYNC_INTERVAL_MS;
         data = { bytes, untilMs: startMs + Math.max(minPauseMs, pauseMs) };
       }
       await reserve.update(this.space, data.bytes, outOfSpace());

@@ -26,7 +26,6 @@ import { isDiskFull, type LogFile, type LogFiles } from './segments/log-files.js
 const MIB = 1024 * 1024;
 /** With fewer inodes left, no database can be opened. */
 const MIN_FREE_INODES = 8;
-const AMPLE_FOR_MS = 100;
 
 /** Calls `overwrite` until it returns true, or throws. */
 type Retry = (overwrite: () => boolean) => void;
@@ -59,9 +58,6 @@ export const isNearlyFull = (space: DiskSpace): boolean => spareBytes(space) < 0
 
 /** True if space should be reclaimed urgently, so that the disk does not become nearly full. */
 export const isShortOfSpace = (space: DiskSpace): boolean => freeSpaceRatio(space) < 4;
-
-/** True if the disk is so far from full that its free space need not be watched closely. */
-export const hasAmpleSpace = (space: DiskSpace): boolean => spareBytes(space) > 1024 * MIB;
 
 class NodeLogFile implements LogFile {
   readonly #fd: number;
@@ -213,7 +209,6 @@ export class NodeLogFiles implements LogFiles {
   readonly #endMarkFile: string;
   readonly #segments = new Set<SegmentFile>();
   #retry: Retry | null = null;
-  #ampleUntilMs = 0;
   readonly #syncDurations: DurationHistogram;
 
   /** Creates the directory if it does not exist. */
@@ -270,12 +265,7 @@ export class NodeLogFiles implements LogFiles {
   }
 
   isLowOnSpace(reserveShare: number): boolean {
-    // The log asks before every write. If the disk fills up meanwhile, it still finds out when it extends a segment.
-    const nowMs = performance.now();
-    if (nowMs < this.#ampleUntilMs) return false;
-    const space = diskSpace(this.directory);
-    if (hasAmpleSpace(space)) this.#ampleUntilMs = nowMs + AMPLE_FOR_MS;
-    return freeSpaceRatio(space) < reserveShare;
+    return freeSpaceRatio(diskSpace(this.directory)) < reserveShare;
   }
 
   freeBytes(): number {
