@@ -1,6 +1,7 @@
 /** How commands become reads and commits: order, atomicity, limits, expiry and failures. */
 
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { Store } from '../../../src/kv/server/redis/steps/store.js';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
 import { OK, type Resp } from '../../support/resp-client.js';
 import { SimCluster } from '../../support/sim-cluster.js';
@@ -324,5 +325,31 @@ describe('a token', () => {
     await cluster.settle(sleep(cluster, 1_000));
     expect(await client.run('exec', 'get app:k')).toEqual([error(/^EXECABORT.*NOPERM/), error(/^NOPERM/)]);
     expect(await cluster.value('n1', 'redis/0/app:k')).toBeNull();
+  });
+});
+
+describe('blocks with a common key and keys on various shards', () => {
+  const order = (name: string): string[] => ['multi', 'incr stock', `set ${name} x`, 'del none', 'exec'];
+
+  it('keep their own replies, and do not conflict', async () => {
+    const { cluster, redis, client } = await start({ shards: 4 });
+    const clients = times(30, (i) => redis.connect(`n${(i % 3) + 1}`));
+    const placeAll = (prefix: string) =>
+      cluster.settle(Promise.all(clients.map((each, i) => each.send(...order(prefix + i)))));
+    await placeAll('first');
+    const commit = vi.spyOn(Store.prototype, 'commit');
+    onTestFinished(() => commit.mockRestore());
+    const replies = (await placeAll('second')).map((each) => each.at(-1));
+    expect(replies).toEqual(expect.arrayContaining(times(30, (i) => [31 + i, OK, 0])));
+    expect([commit.mock.calls.length, await client.run('dbsize')]).toEqual([0, [61]]);
+  });
+
+  it('apply their other commands if the increment fails', async () => {
+    const { client } = await start({ shards: 4 });
+    await client.run('set stock text');
+    for (const name of times(10, (i) => `order${i}`)) {
+      expect((await client.run(...order(name))).at(-1)).toEqual([error(/not an integer/), OK, 0]);
+      expect(await client.run(`get ${name}`)).toEqual(['x']);
+    }
   });
 });

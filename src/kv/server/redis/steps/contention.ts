@@ -47,20 +47,25 @@ export class HotKeys {
   }
 }
 
+export interface ContentionServices {
+  readonly store: Store;
+  readonly hotKeys: HotKeys;
+  /** The keys that blocks have recently written together with keys on various other shards. */
+  readonly scatteredKeys: HotKeys;
+}
+
 /** The conflicts of one shared commit, and the keys that it has reserved to avoid another. */
 export class Contention {
-  readonly #store: Store;
-  readonly #hotKeys: HotKeys;
+  readonly #services: ContentionServices;
   readonly #jobs: JobQueue;
   #conflicts = 0;
   #reserved: { readonly idempotency: Idempotency; readonly release: () => void } | null = null;
   /** The duration of the last round that tried to commit, and of those since. */
   roundMs = 0;
 
-  constructor(store: Store, hotKeys: HotKeys, jobs: JobQueue) {
+  constructor(services: ContentionServices, jobs: JobQueue) {
     this.#jobs = jobs;
-    this.#store = store;
-    this.#hotKeys = hotKeys;
+    this.#services = services;
   }
 
   get hasConflicted(): boolean {
@@ -68,7 +73,7 @@ export class Contention {
   }
 
   shouldReserve(names: readonly Bytes[], steps: readonly Step[]): boolean {
-    if (this.#reserved !== null || !this.#hotKeys.includesAny(names)) return false;
+    if (this.#reserved !== null || !this.#services.hotKeys.includesAny(names)) return false;
     if (steps.every(({ isReadOnly }) => isReadOnly)) return false;
     // A slow script may never end, so it may delay other writers only after it has run to its end and lost a race.
     return this.#conflicts > 0 || !steps.every(mayBeSlow);
@@ -76,18 +81,19 @@ export class Contention {
 
   async reserve(names: readonly Bytes[], context: RequestContext): Promise<void> {
     const { rounds, minMs, maxMs } = RESERVED_FOR;
-    const idempotency = this.#store.nextIdempotency();
+    const idempotency = this.#services.store.nextIdempotency();
     const durationMs = Math.min(maxMs, Math.max(minMs, rounds * this.roundMs));
-    const isOnAllShards = this.#conflicts >= CONFLICTS_BEFORE_ALL_SHARDS;
+    const isOnAllShards =
+      this.#conflicts >= CONFLICTS_BEFORE_ALL_SHARDS || this.#services.scatteredKeys.includesAny(names);
     const request = { keys: names.map(toBuffer), idempotencyKey: idempotency.key, durationMs, isOnAllShards };
-    const { hasWaited, release } = await this.#store.kv.reserve(request, context);
+    const { hasWaited, release } = await this.#services.store.kv.reserve(request, context);
     this.#reserved = { idempotency, release };
     if (hasWaited) this.#markHot(names);
   }
 
   /** Returns the idempotency key for the commit. Leaders recognize by it the write that the keys are reserved for. */
   idempotency(): Idempotency {
-    return this.#reserved?.idempotency ?? this.#store.nextIdempotency();
+    return this.#reserved?.idempotency ?? this.#services.store.nextIdempotency();
   }
 
   onConflict(names: readonly Bytes[]): void {
@@ -96,8 +102,8 @@ export class Contention {
   }
 
   #markHot(names: readonly Bytes[]): void {
-    this.#hotKeys.add(names);
-    if (names.some((name) => !this.#jobs.names.has(name))) this.#hotKeys.add(scriptsOf(this.#jobs.steps));
+    this.#services.hotKeys.add(names);
+    if (names.some((name) => !this.#jobs.names.has(name))) this.#services.hotKeys.add(scriptsOf(this.#jobs.steps));
   }
 
   release(): void {

@@ -4,17 +4,20 @@
  * of its keys, because the two would make each other fail. See docs/design/redis.md.
  */
 
-import type { KvOutcome, KvService } from '../../../api/index.js';
-import { type Allowance, UNCOUNTED_BYTES } from '../../../api/limits/allowance.js';
+import { LRUCache } from 'lru-cache';
+import { LEVEL_3 } from '../../../../shardctrl/index.js';
+import type { KvService } from '../../../api/index.js';
 import { MAX_TXN_KEYS, REQUEST_TIMEOUT_MS } from '../../../api/limits/cluster-limits.js';
 import type { DirectCall } from '../commands/definition.js';
 import { findCommand } from '../commands/table.js';
-import { errorReply, type Reply, replyOf, toBuffer } from '../protocol/reply.js';
+import type { Snapshot } from '../keyspace/workspace.js';
+import { type Bytes, errorReply, replyOf, toBuffer } from '../protocol/reply.js';
 import { HotKeys, scriptsOf } from './contention.js';
+import { directBlock, directReply } from './direct.js';
 import { DEADLINE_SLACK_MS, extraTimeoutMs, type Job, JobQueue, namesOf, type Requester } from './jobs.js';
 import { SharedCommit, type SharedCommitServices } from './shared-commit.js';
 import { mayBeSlow, plainResult, type Step, type StepResult } from './step.js';
-import { bytesFound, contextOf, Store } from './store.js';
+import { contextOf, Store } from './store.js';
 
 interface ExecutorOptions extends Pick<SharedCommitServices, 'scripts' | 'valueBytes' | 'monotonicMs' | 'random'> {
   readonly kv: KvService;
@@ -30,11 +33,14 @@ export class Executor {
   readonly #services: SharedCommitServices;
   /** For each id from `#queueIdsOf`, the queue of the latest shared commit that is running with it. */
   readonly #queues = new Map<string, JobQueue>();
+  /** The shards of the latest block on each key. */
+  readonly #latestShards = new LRUCache<Bytes, string>({ max: 1_024 });
 
   constructor({ kv, uniqueId, ...services }: ExecutorOptions) {
     this.store = new Store(kv, uniqueId, services.monotonicMs, services.valueBytes);
+    const scatteredKeys = new HotKeys(services.monotonicMs);
     const hotKeys = new HotKeys(services.monotonicMs);
-    this.#services = { ...services, store: this.store, commits: this.commits, hotKeys };
+    this.#services = { ...services, store: this.store, commits: this.commits, hotKeys, scatteredKeys };
   }
 
   /**
@@ -73,7 +79,7 @@ export class Executor {
     return true;
   }
 
-  /** If the job is one command that needs no snapshot, sends it to the store and returns true. */
+  /** If the job is one step that needs no snapshot, sends it to the store and returns true. */
   #tryStartDirect(job: Job): boolean {
     if (job.steps.length > 1 || !job.mayRunDirectly) return false;
     job.mayRunDirectly = false;
@@ -81,12 +87,14 @@ export class Executor {
     // A pipeline reads before it writes, so that an outage ends in "not applied" instead of an unknown outcome.
     if (step.isSegmented && !step.isReadOnly) return false;
     const timeoutMs = this.#leftMs(job);
-    if (step.watched !== null || step.failure !== null || timeoutMs <= 0) return false;
+    if (step.failure !== null || timeoutMs <= 0) return false;
     const { store, valueBytes } = this.#services;
     const args = step.calls[0]!;
+    const snapshot = { nowMs: store.kv.unixMs(), valueBytes };
     let call: DirectCall | null | undefined;
     try {
-      call = findCommand(args).direct?.(args, { nowMs: store.kv.unixMs(), valueBytes });
+      call =
+        step.watched === null ? findCommand(args).direct?.(args, snapshot) : this.#directIfScattered(step, snapshot);
     } catch (error) {
       job.resolve([plainResult(step, replyOf(error))]);
       return true;
@@ -104,6 +112,24 @@ export class Executor {
   }
 
   /**
+   * Blocks that write a common key and keys on various other shards would be in different queues, whose commits take
+   * turns on that key. As direct calls, they share the store's commits. Blocks with equal shards are faster in a queue.
+   */
+  #directIfScattered(step: Step, snapshot: Omit<Snapshot, 'keys'>): DirectCall | null {
+    const call = directBlock(step, snapshot);
+    if (call === null || this.store.kv.requireLevel(LEVEL_3, 'shared commits') !== null) return null;
+    const shards = this.#shardsOf(step.names);
+    const { scatteredKeys } = this.#services;
+    scatteredKeys.add(step.names.filter((name) => (this.#latestShards.get(name) ?? shards) !== shards));
+    for (const name of step.names) this.#latestShards.set(name, shards);
+    return scatteredKeys.includesAny(step.names) ? call : null;
+  }
+
+  #shardsOf(names: readonly Bytes[]): string {
+    return [...new Set(names.map((name) => this.store.kv.shardOf(toBuffer(name))))].sort().join();
+  }
+
+  /**
    * Returns an id for each key of a job that writes. Jobs with a common id may share a commit, so the id includes the
    * token and all shards of the job. Otherwise one job could fail because of another's grants or unavailable shard.
    */
@@ -113,7 +139,7 @@ export class Executor {
     const names = namesOf(job);
     // A job with more keys shares no commit.
     if (names.length > MAX_TXN_KEYS) return [];
-    const shards = [...new Set(names.map((name) => this.store.kv.shardOf(toBuffer(name))))].sort();
+    const shards = this.#shardsOf(names);
     // The calls of a script that competes for undeclared keys probably have one of those in common.
     const scripts = scriptsOf(steps).filter((sha) => this.#services.hotKeys.includesAny([sha]));
     return [...names, ...scripts].map((name) => `${requester.caller.idempotencyScope}${shards} ${name}`);
@@ -136,19 +162,4 @@ export class Executor {
     const queueIds = jobs.flatMap((job) => this.#queueIdsOf(job));
     if (jobs.length > 0) this.#startCommit(jobs, queueIds);
   }
-}
-
-/**
- * Returns the reply to a direct call, or undefined if the command has changed nothing and must run in a shared commit:
- * either the outcomes do not determine the reply, or the values do not fit in memory, which only a commit waits for.
- */
-function directReply(call: DirectCall, outcomes: readonly KvOutcome[], allowance: Allowance): Reply | undefined {
-  if (outcomes.length === 0) return undefined;
-  const bytes = bytesFound(outcomes);
-  if (bytes <= UNCOUNTED_BYTES) return call.reply(outcomes);
-  const memory = allowance.reservation('redis');
-  memory.record(bytes);
-  const reply = memory.trySet(bytes) ? call.reply(outcomes) : undefined;
-  if (reply === undefined) memory.set(0);
-  return reply;
 }

@@ -15,12 +15,12 @@ import { requirementsFor } from '../keyspace/grants.js';
 import { KEY_BYTES } from '../keyspace/limits.js';
 import { INTERRUPTED, type Snapshot } from '../keyspace/workspace.js';
 import { type Bytes, errorReply, toBuffer } from '../protocol/reply.js';
-import { Contention, type HotKeys } from './contention.js';
+import { Contention, type ContentionServices } from './contention.js';
 import { DEADLINE_SLACK_MS, type JobQueue, MIN_ATTEMPT_MS, type Requester } from './jobs.js';
 import { countReceivers, probesOf } from './receivers.js';
 import type { CompletedRun, Run, ScriptRunner, Step, StoppedRun } from './step.js';
 import { hasFailed, plainResult, runSteps, usesKeys } from './step.js';
-import { contextOf, isOnShard, type Store, typicalBytes, unreachableError, waitForRoom } from './store.js';
+import { contextOf, isOnShard, typicalBytes, unreachableError, waitForRoom } from './store.js';
 
 /** A value that was read exists as a buffer, as a string, and perhaps decoded or in another thread. */
 const COPIES = 3;
@@ -28,10 +28,8 @@ const COPIES = 3;
 const MAX_ON_LOOP = { ms: 100, msPerKey: 0.003 } as const;
 const TIMED_OUT = `the command could not be completed within ${REQUEST_TIMEOUT_MS} ms`;
 
-export interface SharedCommitServices {
-  readonly store: Store;
+export interface SharedCommitServices extends ContentionServices {
   readonly scripts: ScriptRunner;
-  readonly hotKeys: HotKeys;
   readonly valueBytes: number;
   readonly monotonicMs: () => number;
   readonly random: () => number;
@@ -74,7 +72,7 @@ export class SharedCommit {
     this.#services = services;
     this.#jobs = jobs;
     this.#requester = jobs.active[0]!.requester;
-    this.#contention = new Contention(services.store, services.hotKeys, jobs);
+    this.#contention = new Contention(services, jobs);
     this.#memory = this.#requester.allowance.reservation('redis');
     this.#seed = Math.floor(services.random() * 2 ** 32);
     this.#guessesValues = jobs.steps.some(({ hasScript }) => hasScript);

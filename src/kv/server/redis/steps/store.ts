@@ -292,10 +292,9 @@ export class Store {
 
   #execute(request: KvRequest, context: RequestContext): Promise<Result<readonly KvOutcome[]>> {
     return new Promise((resolve) => {
-      this.kv.execute(request, context, (outcome) => {
-        if (outcome.kind !== 'failed') resolve(ok([outcome]));
-        else resolve(outcome.error.code === 'not_a_number' ? ok([]) : { ok: false, error: outcome.error });
-      });
+      this.kv.execute(request, context, (outcome) =>
+        resolve(outcome.kind === 'failed' ? failureOf(outcome.error) : ok([outcome])),
+      );
     });
   }
 
@@ -311,4 +310,7 @@ function conditionOf(revision: number | undefined): Condition {
 }
 
 const resultsOf = (outcome: TxnOutcome): Result<readonly KvOutcome[]> =>
-  outcome.kind === 'failed' ? { ok: false, error: outcome.error } : ok(outcome.results);
+  outcome.kind === 'failed' ? failureOf(outcome.error) : ok(outcome.results);
+
+const failureOf = (error: ApiError): Result<readonly KvOutcome[]> =>
+  error.code === 'not_a_number' ? ok([]) : { ok: false, error };
