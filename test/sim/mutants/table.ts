@@ -617,7 +617,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'Math.max(state.clockMs, timestampOf(asBuffer(entry.data)))',
     replace: 'timestampOf(asBuffer(entry.data))',
     faults: ['slot_moves', 'leader_transfer', 'clock_rate', 'slow_disk'],
-    seed: 28,
+    seed: 19,
   },
 
   // Migration
@@ -960,7 +960,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: "if (outcome.kind === 'unknown') return this.#abort(id).then(() => outcome);",
     faults: ['txn_messages'],
     seconds: 30,
-    seed: 23,
+    seed: 6,
   },
   {
     name: 'unknown-decision-rejected',
@@ -970,7 +970,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: "if (outcome.kind === 'unknown') return LEADERSHIP_LOST;",
     faults: ['txn_messages'],
     seconds: 15,
-    seed: 23,
+    seed: 40,
   },
   {
     name: 'participant-presumes-abort',
@@ -990,7 +990,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: 'true ?',
     faults: ['txn_messages'],
     seconds: 15,
-    seed: 7,
+    seed: 1,
   },
   {
     name: 'repeated-prepare-commits',
@@ -1000,7 +1000,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: 'commit !== null',
     faults: ['txn_messages'],
     seconds: 30,
-    seed: 23,
+    seed: 1,
   },
   {
     name: 'pending-record-kept',
@@ -1032,7 +1032,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'a session read after',
     faults: ['txn_messages'],
     seconds: 30,
-    seed: 23,
+    seed: 6,
   },
   {
     name: 'decision-forgotten-early',
@@ -1090,7 +1090,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: 'throw error;',
     faults: ['slow_network'],
     seconds: 30,
-    seed: 23,
+    seed: 10,
   },
   {
     name: 'decision-never-forgotten',
@@ -1192,7 +1192,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'in a transaction, the balances',
     faults: ['slow_network'],
     seconds: 30,
-    seed: 2,
+    seed: 7,
   },
   {
     name: 'confirmation-ignores-locks',
