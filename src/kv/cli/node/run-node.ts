@@ -10,6 +10,7 @@ import { describeError } from '../common/errors.js';
 import { makeDirectory } from '../common/make-directory.js';
 import { info } from '../common/output.js';
 import { waitForSignal } from '../common/stop-signals.js';
+import { lowerBackgroundThreads } from './background-threads.js';
 import { limitGarbage } from './garbage-limit.js';
 import { DEV_CHILD_VARIABLE } from './runtime-flags.js';
 import { killProcess, startWatchdog } from './watchdog.js';
@@ -58,6 +59,8 @@ async function checkDisk({ id, dataDir, disk: { stallTimeoutMs } }: NodeConfig):
 async function start(config: NodeConfig): ReturnType<typeof startNode> {
   await checkDisk(config);
   makeDirectory(config.dataDir, DATA_DIR_MODE);
+  // Without lower priorities, a node only has higher latency during background work.
+  await lowerBackgroundThreads().catch(() => undefined);
   return startNode(config, { isDevelopment: process.env[DEV_CHILD_VARIABLE] === '1' });
 }
 

@@ -5,6 +5,7 @@
 import { once } from 'node:events';
 import { basename } from 'node:path';
 import { parentPort, Worker } from 'node:worker_threads';
+import { lowerPriority } from '../background-priority.js';
 import type { TableFile } from '../compression-ratio.js';
 import { LevelFileError } from '../errors.js';
 import { checkTable } from '../recovery/table-check.js';
@@ -17,6 +18,7 @@ const WORKER_LIMITS = { maxYoungGenerationSizeMb: 3 };
 
 /** Runs on the worker. Responds to each table with its fault, or null. Any other error ends the thread. */
 export function serveTableChecks(checkRow: RowCheck): void {
+  lowerPriority('tableCheck');
   parentPort!.on('message', async (table: TableFile) => {
     const faultOf = (error: unknown) => (error instanceof LevelFileError ? error.reason : Promise.reject(error));
     parentPort!.postMessage(await checkTable(table, { checkRow }).then(() => null, faultOf));

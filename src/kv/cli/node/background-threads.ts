@@ -1,0 +1,55 @@
+/**
+ * Finds V8's workers and LevelDB's compaction thread, which no throttle reaches, and lowers their priority. They belong
+ * to the whole process, so a cluster that an application embeds leaves them alone. See docs/design/throttle.md.
+ */
+import { mkdtempSync, opendirSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { ClassicLevel } from 'classic-level';
+import { levelBuild, lowerPriority } from '../../storage/engine/index.js';
+
+const THREADS = '/proc/self/task';
+const DEFAULT_V8_WORKERS = 4;
+
+/** Returns the ids of the threads in the order of their creation. `readdirSync` would sort them. */
+function threadIds(): number[] {
+  const directory = opendirSync(THREADS);
+  const ids: number[] = [];
+  for (let entry = directory.readSync(); entry !== null; entry = directory.readSync()) ids.push(Number(entry.name));
+  directory.closeSync();
+  return ids;
+}
+
+function v8Workers(): number[] {
+  const ids = threadIds();
+  const named = ids.filter((id) => readFileSync(`${THREADS}/${id}/comm`, 'utf8').includes('V8Worker'));
+  if (named.length > 0) return named;
+  // Node.js 20 and 22 do not name their threads. They start the workers after the main thread and a timer thread.
+  const flags = [process.env['NODE_OPTIONS'], ...process.execArgv].join(' ');
+  const count = Number(/.*--v8[-_]pool[-_]size[= ](\d+)/.exec(flags)?.[1] ?? DEFAULT_V8_WORKERS);
+  return ids.slice(2, 2 + Math.max(1, count));
+}
+
+/** LevelDB starts one thread for all databases at its first compaction. This causes one, and returns the new thread. */
+async function startCompactionThread(parent: string): Promise<number | undefined> {
+  const directory = mkdtempSync(join(parent, 'quorate-'));
+  try {
+    const db = new (levelBuild().Level)(directory) as ClassicLevel;
+    await db.open();
+    const before = threadIds();
+    await db.compactRange('', '').finally(() => db.close());
+    const started = threadIds().filter((id) => !before.includes(id));
+    return started.length === 1 ? started[0] : undefined;
+  } finally {
+    rmSync(directory, { recursive: true });
+  }
+}
+
+/** Call before the node starts. Rejects if `/proc` or a temporary directory is unavailable. */
+export async function lowerBackgroundThreads(): Promise<void> {
+  if (process.platform !== 'linux') return;
+  for (const id of v8Workers()) lowerPriority('v8', id);
+  // Shared memory works even with a read-only root file system, or a full or stalled disk.
+  const id = await startCompactionThread('/dev/shm').catch(() => startCompactionThread(tmpdir()));
+  if (id !== undefined) lowerPriority('compaction', id);
+}

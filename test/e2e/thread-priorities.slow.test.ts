@@ -1,0 +1,36 @@
+/** Which threads of a node have a lower priority. Needs /proc. */
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { getPriority } from 'node:os';
+import { describe, expect, it } from 'vitest';
+import { fill } from '../bench/support/workload.js';
+import { clusterForTest } from './support/test-cluster.js';
+
+/** The threads with another priority than the main thread, in order of how much lower it is. */
+const loweredThreads = (pid: number) =>
+  readdirSync(`/proc/${pid}/task`)
+    .map((id) => ({ path: `/proc/${pid}/task/${id}`, by: getPriority(Number(id)) - getPriority(pid) }))
+    .filter(({ by }) => by !== 0)
+    .sort((a, b) => a.by - b.by);
+
+const writtenBytes = (path: string): number => Number(/wchar: (\d+)/.exec(readFileSync(`${path}/io`, 'utf8'))![1]);
+const userTicks = (path: string): number => Number(readFileSync(`${path}/stat`, 'utf8').split(' ')[13]);
+
+describe.skipIf(!existsSync('/proc/self/io') || getPriority() > 9)('background threads', () => {
+  it.for(['', 'published'])('have a lower priority with QUORATE_LEVELDB=%s', async (build) => {
+    const cluster = await clusterForTest({
+      nodes: 2,
+      shards: 1,
+      launch: () => ({ environment: { QUORATE_LEVELDB: build } }),
+    });
+    const threads = loweredThreads(cluster.nodes[0]!.process!.pid!);
+    expect(threads.map(({ by }) => by)).toEqual([5, 10]);
+    // The threads have no names, so their work identifies them: one compiles code, and the other writes tables.
+    await fill(cluster, 30_000, 0, 1_000);
+    await expect.poll(() => userTicks(threads[0]!.path), { timeout: 60_000 }).toBeGreaterThan(5);
+    await expect.poll(() => writtenBytes(threads[1]!.path), { timeout: 60_000 }).toBeGreaterThan(1_000_000);
+
+    await cluster.join('n3');
+    const withTableChecker = () => loweredThreads(cluster.node('n3').process!.pid!).map(({ by }) => by);
+    await expect.poll(withTableChecker, { timeout: 60_000 }).toEqual([5, 5, 10]);
+  });
+});
