@@ -66,8 +66,22 @@ export const isSlotRanges = (value: unknown): value is SlotRanges =>
   Array.isArray(value) && value.every(Array.isArray) && isNormalized(value);
 
 /** Builds a set from individual slots, in any order and possibly repeated. */
-export const slotsOf = (slots: Iterable<number>): SlotRanges =>
-  normalizeSlots(Array.from(slots, (slot): SlotRange => [slot, slot]));
+export function slotsOf(slots: Iterable<number>): SlotRanges {
+  const runs: [number, number][] = [];
+  for (const slot of slots) {
+    const run = runs[runs.length - 1];
+    if (run?.[1] === slot - 1) run[1] = slot;
+    else runs.push([slot, slot]);
+  }
+  return normalizeSlots(runs);
+}
+
+/** Returns the matching slots. In code that runs too rarely to be optimised, this is much faster than `eachSlot`. */
+export function filterSlots(slots: SlotRanges, matches: (slot: number) => boolean): number[] {
+  const found: number[] = [];
+  for (const [first, last] of slots) for (let slot = first; slot <= last; slot++) if (matches(slot)) found.push(slot);
+  return found;
+}
 
 export function countSlots(slots: SlotRanges): number {
   let count = 0;

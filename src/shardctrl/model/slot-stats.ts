@@ -4,7 +4,7 @@
  */
 
 import type { SlotStats } from './shard-port.js';
-import { eachSlot, intersectSlots, SLOT_COUNT, type SlotRanges, slotsOf } from './slot-ranges.js';
+import { intersectSlots, SLOT_COUNT, type SlotRanges, slotsOf } from './slot-ranges.js';
 
 /** The quantities a reshard can equalize. */
 export const SHARE_BY = ['slots', 'bytes', 'keys'] as const;
@@ -39,6 +39,8 @@ export function snapshotSlotStats(epoch: number, stats: readonly SlotStats[], un
   };
 }
 
+const add = (a: number, b: number): number => a + b;
+
 /** Indexes a snapshot by slot. */
 export class SlotSizes {
   readonly unknown: SlotRanges;
@@ -48,10 +50,11 @@ export class SlotSizes {
   constructor({ slots, keys, bytes, unknown }: SlotStatsSnapshot) {
     this.unknown = unknown;
     let i = 0;
-    for (const slot of eachSlot(slots)) {
-      this.#keys[slot] = keys[i] ?? 0;
-      this.#bytes[slot] = bytes[i] ?? 0;
-      i++;
+    for (const [first, last] of slots) {
+      const end = i + last - first + 1;
+      this.#keys.set(keys.slice(i, end), first);
+      this.#bytes.set(bytes.slice(i, end), first);
+      i = end;
     }
   }
 
@@ -64,9 +67,9 @@ export class SlotSizes {
   sum(slots: SlotRanges): DataSize | null {
     if (intersectSlots(slots, this.unknown).length > 0) return null;
     let [keys, bytes] = [0, 0];
-    for (const slot of eachSlot(slots)) {
-      keys += this.#keys[slot]!;
-      bytes += this.#bytes[slot]!;
+    for (const [first, last] of slots) {
+      keys = this.#keys.subarray(first, last + 1).reduce(add, keys);
+      bytes = this.#bytes.subarray(first, last + 1).reduce(add, bytes);
     }
     return { keys, bytes };
   }

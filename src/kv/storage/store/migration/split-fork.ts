@@ -6,7 +6,7 @@ import type { Fork, StateRows } from '../../../../raft/index.js';
 import {
   ALL_SLOTS,
   type BeginExportCommand,
-  eachSlot,
+  filterSlots,
   intersectSlots,
   SLOT_COUNT,
   type SlotRanges,
@@ -68,7 +68,7 @@ async function writeTotals(totals: SlotArrays, slots: SlotRanges, rows: StateRow
 }
 
 function disownTheRest(child: StoreState, { keys, idempotency, bytes }: SlotArrays, rest: SlotRanges): void {
-  const filled = [...eachSlot(rest)].filter((slot) => keys[slot]! + idempotency[slot]! > 0);
+  const filled = filterSlots(rest, (slot) => keys[slot]! + idempotency[slot]! > 0);
   const sourceHistory = new History(child.rows);
   sourceHistory.open();
   child.unowned.open();

@@ -71,11 +71,10 @@ export class SlotTable {
       const fault = this.control.decodeBlock(key[1]!, value);
       if (fault !== null) throw new CorruptStateError(`${fault} (block ${key[1]})`);
     }
-    this.#totals.open(blocks, journal);
+    for (const block of this.#totals.open(blocks, journal)) this.#sumBlock(block);
     this.#slotsInState.fill(0);
     this.#moveRefCounts.clear();
     this.control.eachRun(0, SLOT_COUNT, (first, end) => this.#countRun(first, end, 1));
-    for (let block = 0; block < BLOCKS; block++) this.#sumBlock(block);
     this.#unhashedBlocks.fill(1);
   }
 

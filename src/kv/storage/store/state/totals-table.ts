@@ -57,19 +57,22 @@ export class TotalsTable {
     this.#tailView = new DataView(this.#tail.buffer);
   }
 
-  /** Loads the rows of both tables, given in key order. Throws `CorruptStateError`. */
-  open(blocks: readonly EngineRow[], journal: readonly EngineRow[]): void {
+  /** Loads the rows of both tables, given in key order. Returns the blocks that have entries. Throws `CorruptStateError`. */
+  open(blocks: readonly EngineRow[], journal: readonly EngineRow[]): number[] {
     // Newest first, so that each slot is decoded only once.
     const loaded = new Uint8Array(SLOT_COUNT);
     for (const row of journal.toReversed()) this.#read(row, loaded);
-    for (let block = 0; block < BLOCKS; block++) {
-      this.#staleBlocks[block] = Number(loaded.subarray(block * BLOCK_SLOTS, (block + 1) * BLOCK_SLOTS).includes(1));
-    }
+    const loadedBlocks = (): number[] =>
+      [...this.#staleBlocks.keys()].filter((block) =>
+        loaded.subarray(block * BLOCK_SLOTS, (block + 1) * BLOCK_SLOTS).includes(1),
+      );
+    for (const block of loadedBlocks()) this.#staleBlocks[block] = 1;
     for (const row of blocks) this.#read(row, loaded);
-    const [first, last] = [journal.at(0), journal.at(-1)];
-    if (first === undefined || last === undefined) return;
-    this.#first = numberOfJournal(first.key);
-    this.#tailNumber = numberOfJournal(last.key) + 1;
+    if (journal.length > 0) {
+      this.#first = numberOfJournal(journal[0]!.key);
+      this.#tailNumber = numberOfJournal(journal.at(-1)!.key) + 1;
+    }
+    return loadedBlocks();
   }
 
   isEmpty(slot: number): boolean {
