@@ -22,8 +22,10 @@ export const WORK_KINDS = {
   verify: { weight: 1 / 16, share: 2 },
   /** The rebuild of an idempotency filter. Keyed writes cost more until it has ended. */
   filter: { weight: 1 / 16, share: 4 },
-  cleanup: { weight: 1 / 8, share: 1 },
-  /** Cleanup for which an import is waiting. Charged below its cost, so that the plan does not stall. */
+  /** Deleting the dirty keys and tombstones of a move, through the shard's log. */
+  forget: { weight: 1 / 8, share: 1 },
+  cleanup: { weight: 1 / 16, share: 1 },
+  /** Cleanup for which an import is waiting. */
   expedited_cleanup: { weight: 1 / 16, share: 4 },
   reclaim: { weight: 1 / 4, share: 1 },
 } as const satisfies Record<string, KindPolicy>;

@@ -8,7 +8,7 @@ const FORGET_ROWS = 256;
 export const forgetTask = (throttle: Throttle): MaintenanceTask => ({
   isDue: ({ machine }) => machine.nextForgetCommand(1) !== null,
   async run(shard) {
-    const job = throttle.start('cleanup', { group: shard.id });
+    const job = throttle.start('forget', { group: shard.id });
     while (shard.isCurrent()) {
       const command = shard.machine.nextForgetCommand(FORGET_ROWS);
       if (command === null || !(await shard.propose(command))) return;

@@ -3,7 +3,7 @@
  * when it began, and unmarks them last. A pass that a crash interrupts is therefore repeated.
  */
 import type { EngineRow, ViewableRows, Work } from '../../../../raft/index.js';
-import { ALL_SLOTS, eachSlot, type SlotRanges, slotsOf } from '../../../../shardctrl/index.js';
+import { ALL_SLOTS, filterSlots, type SlotRanges, slotOfKey, slotsOf } from '../../../../shardctrl/index.js';
 import {
   historyKey,
   idempotencyStart,
@@ -14,11 +14,14 @@ import {
   Table,
   tableStart,
 } from '../format/key-layout.js';
+import { SLOT_INDEX_ROWS } from '../state/record-table.js';
 import type { StoreState } from '../state/store-state.js';
 import type { RowSet } from '../state/unowned-rows.js';
 import type { RowRange } from './record-export.js';
 
 const UNTHROTTLED_STEP: Work = { rows: 2_048, bytes: 1024 * 1024 };
+/** Several pages share a write to the engine, which costs as much as some hundreds of rows. */
+const ROWS_PER_WRITE = 2_048;
 
 interface Pass {
   readonly unowned: RowSet;
@@ -31,6 +34,7 @@ export class RowSweeper {
   readonly #rows: ViewableRows;
   #pass: Pass | null = null;
   #step: Promise<Work> | null = null;
+  #unwrittenRows = 0;
 
   constructor(state: StoreState, rows: ViewableRows) {
     this.#state = state;
@@ -80,7 +84,11 @@ export class RowSweeper {
       this.#state.unowned.unmark(pass.unowned);
       this.#pass = null;
     }
-    if (keys.length > 0 || this.#pass === null) await this.#rows.writeNow();
+    this.#unwrittenRows += keys.length;
+    if (this.#unwrittenRows >= ROWS_PER_WRITE || this.#pass === null) {
+      this.#unwrittenRows = 0;
+      await this.#rows.writeNow();
+    }
     const bytes = page.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
     return { rows: page.length + keys.length, bytes };
   }
@@ -89,7 +97,7 @@ export class RowSweeper {
     const unowned = this.#state.unowned.marked;
     // The scan sees only rows that have reached the engine.
     await this.#rows.writeNow();
-    const slots = slotsOf([...eachSlot(ALL_SLOTS)].filter((slot) => unowned.hasSlot(slot)));
+    const slots = slotsOf(filterSlots(ALL_SLOTS, (slot) => unowned.hasSlot(slot)));
     const whole = (table: Table): RowRange[] => [{ gte: tableStart(table), lt: tableStart(table + 1) }];
     const bySlot = (startOf: (slot: number) => Buffer): RowRange[] =>
       slots.map(([first, last]) => ({ gte: startOf(first), lt: startOf(last + 1) }));
@@ -104,9 +112,14 @@ export class RowSweeper {
   }
 
   /** A page may span several ranges, since there can be thousands of short ones. */
-  async #readPage({ tables }: Pass, { rows: limit, bytes: maxBytes }: Work): Promise<EngineRow[]> {
+  async #readPage({ tables }: Pass, { rows, bytes: maxBytes }: Work): Promise<EngineRow[]> {
     const ranges = tables[0]!;
-    const page = await this.#state.engine.range({ gte: ranges[0]!.gte, lt: ranges.at(-1)!.lt, limit, maxBytes });
+    const { gte } = ranges[0]!;
+    // The other tables' values are read although they are not needed, so that large ones count towards `maxBytes`.
+    const keysOnly = gte[0] === Table.SlotIndex && SLOT_INDEX_ROWS;
+    // Most rows that are read cause two deletions.
+    const limit = Math.ceil(rows / 2);
+    const page = await this.#state.engine.range({ ...keysOnly, gte, lt: ranges.at(-1)!.lt, limit, maxBytes });
     const next = page.length === 0 ? ranges.at(-1)!.lt : keyAfter(page.at(-1)!.key);
     while (ranges.length > 0 && ranges[0]!.lt.compare(next) <= 0) ranges.shift();
     const [range] = ranges;
@@ -118,7 +131,11 @@ export class RowSweeper {
 
 /** Tests every key itself, so that not even a corrupt index row can cause the deletion of a live record. */
 function unownedKeys(unowned: RowSet, page: readonly EngineRow[]): Buffer[] {
-  const keys = page.map(({ key }) => key);
-  const records = keys.filter((key) => key[0] === Table.SlotIndex).map((key) => recordKey(keyOfSlotIndex(key)));
-  return [...records, ...keys].filter((key) => unowned.hasRow(key));
+  const keys: Buffer[] = [];
+  for (const { key } of page) if (unowned.hasRow(key)) keys.push(key);
+  for (const row of page) {
+    const key = row.key[0] === Table.SlotIndex && keyOfSlotIndex(row.key);
+    if (key && unowned.hasSlot(slotOfKey(key))) keys.push(recordKey(key));
+  }
+  return keys;
 }
