@@ -18,8 +18,9 @@ import { chart } from './chart.js';
 import { comparePauses } from './pauses.js';
 import { recordTimeline } from './timeline.js';
 
-const CHART = join(CHECKOUT, 'docs/images/resharding.svg');
-const SAMPLES = join(CHECKOUT, '.tmp/bench-reshard.json');
+/** The file names of the charts, by the part that draws each. */
+const CHARTS = { timeline: 'resharding', saturated: 'resharding-saturated' } as const;
+const SATURATED_SHARE = 1 / 3;
 const PAUSES_SHARE = 0.1;
 
 const flags = readFlags(
@@ -28,21 +29,22 @@ const flags = readFlags(
     about: 'Measure how changes of the number of shards and nodes affect clients, and how long they take.',
     examples: {
       '--parts timeline': '2 → 4 → 2 shards and 3 → 6 nodes on one cluster; updates the chart',
+      '--parts saturated': 'the same at a third of the peak load; updates the second chart',
       '--parts tenth': '2 → 4 shards with all keys against a tenth of them',
       '--parts nodes --baseline DIR': '3 → 6 nodes without clients, against another build',
       '--parts pauses': 'five splits against five copies, with a tenth of the keys and a tenth of the peak load',
     },
   },
   {
-    parts: someOf('what to measure', ['timeline', 'tenth', 'nodes', 'pauses']),
-    keys: { ...whole('number of keys with 100-byte values', 10), default: '1000000' },
-    share: { ...share('client load in the timeline and tenth parts, as a fraction of the peak'), default: '0.333' },
+    parts: someOf('what to measure', ['timeline', 'saturated', 'tenth', 'nodes', 'pauses']),
+    keys: { ...whole('number of keys with 100-byte values', 10), default: '300000' },
+    share: { ...share('client load in the timeline and tenth parts, as a fraction of the peak'), default: '0.06' },
     rate: whole('client load in requests per second, instead of a fraction of the peak'),
-    seconds: { ...whole('duration of each measurement at rest'), default: '20' },
+    seconds: { ...whole('duration of each measurement at rest'), default: '120' },
     shards: { ...whole('number of shards in the nodes part'), default: '8' },
     baseline: { type: 'string', describe: 'a built checkout on which to repeat the nodes part' },
     build: { type: 'string', describe: 'a built checkout to measure instead of this one; leaves the chart alone' },
-    redraw: { type: 'boolean', describe: 'only draw the chart again, from the samples of the last timeline' },
+    redraw: { type: 'boolean', describe: 'only draw the charts again, from the samples of their last runs' },
   },
 );
 const restMs = flags.seconds * 1000;
@@ -74,13 +76,14 @@ function withClients<T>(setup: Setup, share: number, work: (subject: Subject, lo
     const { cluster } = subject;
     const requests = uniformLoad(cluster, setup.keys);
     // This also warms the nodes up, so it runs even if the rate is given.
-    const peak = await runLoad(requests, restMs / 4, restMs / 4);
+    const peak = await runLoad(requests, restMs / 8, restMs / 8);
     printLoad('peak', peak);
     const rate = flags.rate ?? rates.get(share) ?? Math.max(1, Math.round(share * peak.perSecond));
     rates.set(share, rate);
     print('scheduled load', `${rate}/s`, `${times(rate / peak.perSecond)} peak`);
     return withLoad(scheduled(requests, rate), async (load) => {
-      await sleep(WARMUP_MS);
+      // Compactions from the peak would raise the p99 at rest, and flatter the first change.
+      await sleep(WARMUP_MS + restMs / 8);
       const result = await work(subject, load);
       print('failed requests in total', String(load.errors));
       if (load.errors === 0) return result;
@@ -91,27 +94,35 @@ function withClients<T>(setup: Setup, share: number, work: (subject: Subject, lo
   });
 }
 
-function drawChart(): void {
-  const { conditions, timeline } = JSON.parse(readFileSync(SAMPLES, 'utf8'));
-  writeFileSync(CHART, chart(conditions, timeline));
-  console.log(`Drew ${CHART} from ${SAMPLES}.`);
+type Chart = keyof typeof CHARTS;
+const samplesOf = (part: Chart): string => join(CHECKOUT, `.tmp/${CHARTS[part]}.json`);
+
+function drawChart(part: Chart): void {
+  const { conditions, timeline } = JSON.parse(readFileSync(samplesOf(part), 'utf8'));
+  const path = join(CHECKOUT, `docs/images/${CHARTS[part]}.svg`);
+  writeFileSync(path, chart(conditions, timeline));
+  console.log(`Drew ${path} from ${samplesOf(part)}.`);
 }
 
 /** The duration of 2 → 4 shards with all keys, once a part has measured it. */
 let splitMs: number | undefined;
 
+function measureTimeline(part: Chart, share: number): Promise<void> {
+  return withClients({ title: 'Timeline', shards: 2, keys: flags.keys }, share, async (subject, load) => {
+    const timeline = await recordTimeline(subject, load, restMs);
+    if (share === flags.share) splitMs = timeline.phases[0]!.doneMs - timeline.phases[0]!.startMs;
+    if (flags.build || IS_TINY) return;
+    const requests = `${figure(rates.get(share)!)} requests/s, ${load.errors || 'none'} failed`;
+    const conditions = `${figure(flags.keys)} keys, ${requests}; all on ${MACHINE}; ${timeline.idleCores.toFixed(1)} cores idle`;
+    mkdirSync(dirname(samplesOf(part)), { recursive: true });
+    writeFileSync(samplesOf(part), JSON.stringify({ conditions, timeline }));
+    drawChart(part);
+  });
+}
+
 const PARTS = {
-  timeline: () =>
-    withClients({ title: 'Timeline', shards: 2, keys: flags.keys }, flags.share, async (subject, load) => {
-      const timeline = await recordTimeline(subject, load, restMs);
-      splitMs = timeline.phases[0]!.doneMs - timeline.phases[0]!.startMs;
-      if (flags.build || IS_TINY) return;
-      const requests = `${figure(rates.get(flags.share)!)} requests/s, ${load.errors || 'none'} failed`;
-      const conditions = `${figure(flags.keys)} keys, ${requests}; nodes and clients on ${MACHINE}`;
-      mkdirSync(dirname(SAMPLES), { recursive: true });
-      writeFileSync(SAMPLES, JSON.stringify({ conditions, timeline }));
-      drawChart();
-    }),
+  timeline: () => measureTimeline('timeline', flags.share),
+  saturated: () => measureTimeline('saturated', SATURATED_SHARE),
 
   async tenth() {
     const split = async (keys: number): Promise<number> =>
@@ -131,5 +142,7 @@ const PARTS = {
   pauses: () => withClients({ title: 'Pauses', shards: 1, keys: tenthOfKeys }, PAUSES_SHARE, comparePauses),
 };
 
-if (flags.redraw) drawChart();
-else for (const part of flags.parts) await PARTS[part]();
+for (const part of flags.parts) {
+  if (!flags.redraw) await PARTS[part]();
+  else if (part === 'timeline' || part === 'saturated') drawChart(part);
+}

@@ -1,4 +1,5 @@
 /** Records the latency of every request while one cluster goes through 2 → 4 → 2 shards and 3 → 6 nodes. */
+import { cpus } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { diskBytes } from '../support/cluster.js';
 import type { Load } from '../support/http-load.js';
@@ -21,10 +22,14 @@ export interface Phase {
 
 export interface Timeline {
   readonly durationMs: number;
+  /** The host's unused CPU before the first change, in cores. */
+  readonly idleCores: number;
   readonly phases: readonly Phase[];
   /** One for each successful request. */
   readonly samples: readonly (readonly [dueMs: number, latencyMs: number])[];
 }
+
+const idleMs = (): number => cpus().reduce((sum, { times }) => sum + times.idle, 0);
 
 /** @param restMs how long to measure before each change, and after the last */
 export async function recordTimeline(subject: Subject, load: Load, restMs: number): Promise<Timeline> {
@@ -43,7 +48,10 @@ export async function recordTimeline(subject: Subject, load: Load, restMs: numbe
     return rest.p99Ms;
   }
 
+  const idleBeforeMs = idleMs();
   let restP99Ms = await atRest();
+  const idleCores = (idleMs() - idleBeforeMs) / nowMs();
+  print('idle cores at rest', figure(idleCores));
 
   async function phase<T extends { tookMs: number }>(
     title: string,
@@ -80,5 +88,5 @@ export async function recordTimeline(subject: Subject, load: Load, restMs: numbe
     await phase('4 → 2 shards', () => reshard(subject, 2), finishPlan),
     await phase('3 → 6 nodes', () => addNodes(subject, 6)),
   ];
-  return { durationMs: nowMs(), phases, samples };
+  return { durationMs: nowMs(), idleCores, phases, samples };
 }
