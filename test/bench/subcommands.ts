@@ -12,6 +12,11 @@ export const DEFAULT_SUBCOMMAND = 'compare';
 
 export const SUBCOMMANDS: Readonly<Record<string, Subcommand>> = {
   compare: { module: 'comparison/main', about: 'Quorate beside etcd and Valkey', tiny: '--keys 10000 --seconds 1' },
+  'scale-out': {
+    module: 'scale-out/main',
+    about: 'throughput by the number of nodes, under CPU quotas',
+    tiny: '--nodes 3,4 --quota 0.4 --seconds 1 --rounds 1 --warmup 1',
+  },
   features: { module: 'features', about: 'batches, transactions, watches and the client', tiny: '--seconds 1' },
   reads: { module: 'snapshot-reads', about: 'atomic list pages and read-only transactions', tiny: '--seconds 1' },
   redis: { module: 'redis', about: 'large collections and scripts', tiny: '--seconds 1 --rounds 1' },

@@ -17,15 +17,14 @@ import { IS_TINY } from '../support/tiny.js';
 import { chart } from './chart.js';
 import { checkEtcd } from './etcd.js';
 import { PARTS, ROUNDS } from './parts.js';
-import { type Row, replaceGenerated, tableRow, tables } from './report.js';
+import { PAGE, type Row, tableRow, tables, updatePage } from './report.js';
 import { buildGenerator, etcdLauncher, quorateLauncher, redisLauncher, valkeyLauncher } from './systems.js';
 
 const PART_NAMES = Object.keys(PARTS) as (keyof typeof PARTS)[];
 /** Transactions have their own tables on the page, so that they can be measured and published alone. */
 const CHARTED_PARTS = PART_NAMES.filter((part) => part !== 'transactions');
-const NEED_GO: typeof PART_NAMES = ['light', 'recovery', 'batches', 'redis', 'nodes', 'ycsb', 'transactions'];
+const NEED_GO: typeof PART_NAMES = ['light', 'recovery', 'batches', 'redis', 'ycsb', 'transactions'];
 const DEFAULT_SHARDS = 2;
-const PAGE = join(CHECKOUT, 'docs/operators/benchmarks.md');
 const CHART = '../images/benchmarks.svg';
 const RESULTS = join(CHECKOUT, '.tmp/bench.json');
 
@@ -65,11 +64,6 @@ function earlierResults(): Record<string, Row[]> {
   return earlier.results;
 }
 
-function updatePage(marker: string, text: string): void {
-  writeFileSync(PAGE, replaceGenerated(readFileSync(PAGE, 'utf8'), marker, text));
-  console.log(`Updated the results of "${marker}" in ${PAGE}.`);
-}
-
 function publishTransactions(etcdVersion: string, rows: readonly Row[]): void {
   const measured = `Measured beside etcd ${etcdVersion} on ${MACHINE},\n${rounds}.`;
   updatePage('npm run bench, transactions', `${measured}\n\n${tables(rows)}`);
@@ -78,10 +72,7 @@ function publishTransactions(etcdVersion: string, rows: readonly Row[]): void {
 function publish(title: string, allRows: readonly Row[]): void {
   // The page does not say what the baseline was.
   const rows = allRows.filter(({ section }) => section !== 'baseline');
-  writeFileSync(
-    join(dirname(PAGE), CHART),
-    chart(title, `Three nodes each unless stated, 100-byte values, ${MACHINE}`, rows),
-  );
+  writeFileSync(join(dirname(PAGE), CHART), chart(title, `Three nodes each, 100-byte values, ${MACHINE}`, rows));
   updatePage('npm run bench', `![${title}](${CHART})\n\n${conditions}\n\n${tables(rows)}`);
 }
 
@@ -108,7 +99,7 @@ for (const part of flags.parts.filter((name) => hasGo || !NEED_GO.includes(name)
     baseline: flags.baseline
       ? quorateLauncher('baseline', { shards: DEFAULT_SHARDS, ...buildIn(flags.baseline) }, hasGo)
       : undefined,
-    withShards: (shards, nodes = 3) => quorateLauncher(`${shards}-shard cluster`, { shards, nodes }, hasGo),
+    withShards: (shards) => quorateLauncher(`${shards}-shard cluster`, { shards }, hasGo),
     keys,
     durationMs: flags.seconds * 1000,
     report: (row) => {

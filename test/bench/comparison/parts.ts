@@ -33,9 +33,6 @@ const LIGHT_RATE = 200;
 /** Over three nodes. These counts depend little on the machine, so the benchmark fails if they are exceeded. */
 const LIMITS = { writeCalls: 20, wakeupsPerS: 250 };
 const SHARD_COUNTS = [16, 64];
-const NODE_COUNTS = [3, 9];
-/** Enough for every node of the largest cluster to combine writes in its messages. */
-const SCALING_CLIENTS = 576;
 /** `keys` is fixed in the load generator. */
 const BATCH = { keys: 100, clients: 8 };
 
@@ -49,7 +46,7 @@ export interface Setup {
   readonly valkey: Launcher | undefined;
   /** Another build of Quorate. */
   readonly baseline: Launcher | undefined;
-  readonly withShards: (count: number, nodes?: number) => Launcher;
+  readonly withShards: (count: number) => Launcher;
   readonly keys: { readonly small: number; readonly ycsb: number; readonly large: number };
   /** The length of a round. */
   readonly durationMs: number;
@@ -60,8 +57,7 @@ interface Sample extends LoadResult {
   /** The mean over the nodes at the end of the round. */
   readonly residentMib: number;
   readonly ownMib: number;
-  /** CPU time per key, on the node that used most and on all nodes. */
-  readonly busiestUs: number;
+  /** CPU time per key, on all nodes. */
   readonly cpuUs: number;
   /** System calls that write to a file, a socket or another thread, per key and on all nodes. */
   readonly writeCalls: number;
@@ -74,15 +70,14 @@ interface Series {
 }
 
 async function sample(system: System, job: Job, label: string): Promise<Sample> {
-  const beforeMs = system.pids.map(cpuTimeMs);
+  const cpuMs = counting(system.pids, cpuTimeMs);
   const calls = counting(system.pids, (pid) => ioOf(pid).writeCalls);
   const result = await system.run(job);
   const keys =
     (job.workload.endsWith('batch') ? BATCH.keys : 1) *
     result.perSecond *
     (((job.warmupMs ?? WARMUP_MS) + job.durationMs) / 1000);
-  const cpu = system.pids.map((pid, i) => (1000 * (cpuTimeMs(pid) - beforeMs[i]!)) / keys);
-  const [busiestUs, cpuUs] = [Math.max(...cpu), cpu.reduce((sum, each) => sum + each)];
+  const cpuUs = (1000 * cpuMs()) / keys;
   const writeCalls = calls() / keys;
   printLoad(label, result);
   const memory = system.pids.map(memoryOf);
@@ -93,7 +88,6 @@ async function sample(system: System, job: Job, label: string): Promise<Sample> 
   return {
     ...result,
     writeCalls,
-    busiestUs,
     cpuUs,
     residentMib: meanMib('residentBytes'),
     ownMib: meanMib('ownBytes'),
@@ -129,7 +123,6 @@ const UNITS = {
   writeCalls: '',
   residentMib: ' MiB',
   ownMib: ' MiB',
-  busiestUs: ' µs',
   cpuUs: ' µs',
 };
 
@@ -258,27 +251,6 @@ export const PARTS = {
       const [script] = await measure(systems.slice(0, 1), { workload: 'rate-limit', durationMs });
       report({ ...rowOf('Rate-limit script on one key', [script!, sets]), section: 'scripts' });
     }),
-
-  /** Nodes on one host share its cores, so throughput says little. On separate hosts, the busiest node is the limit. */
-  nodes: ({ withShards, contenders, keys, durationMs, report }) =>
-    withSystems(
-      [...NODE_COUNTS.map((count) => withShards(count, count)), ...contenders.slice(1)],
-      keys.small,
-      async (systems) => {
-        const job = { workload: 'put', durationMs, clients: SCALING_CLIENTS } as const;
-        // With more nodes, each takes longer to get enough requests for its JIT compiler.
-        await sample(systems[NODE_COUNTS.length - 1]!, { ...job, durationMs: 8 * durationMs }, 'put, warm-up');
-        const series = await measure(systems, job);
-        for (const [i, count] of NODE_COUNTS.entries()) {
-          const row = rowOf(
-            `${count} nodes with ${count} shards`,
-            [series[i]!, ...series.slice(NODE_COUNTS.length)],
-            'busiestUs',
-          );
-          report({ ...row, section: 'nodes' });
-        }
-      },
-    ),
 
   ycsb: ({ contenders, keys, durationMs, report }) =>
     withSystems(contenders, keys.ycsb, async (systems) => {

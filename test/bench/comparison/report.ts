@@ -1,13 +1,17 @@
 /** Turns the measurements of the comparison into the tables of docs/operators/benchmarks.md. */
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { CHECKOUT } from '../support/client-load.js';
 import { medianBy, type Ratio, rangeOf, ratioOf } from '../support/compare.js';
 import { figure, times } from '../support/output.js';
+
+export const PAGE = join(CHECKOUT, 'docs/operators/benchmarks.md');
 
 const SECTIONS = {
   throughput: { title: 'Throughput', against: 'etcd', better: 'higher' },
   cost: { title: 'Latency and memory', against: 'etcd', better: 'lower' },
   light: { title: 'Light load', against: 'etcd', better: 'lower' },
   recovery: { title: 'Recovery', against: 'etcd', better: 'lower' },
-  nodes: { title: 'CPU per PUT on the busiest node', against: 'etcd', better: 'lower' },
   valkey: { title: 'Redis protocol', against: 'Valkey', better: 'higher' },
   keyed: { title: 'CPU with idempotency keys', against: 'without', better: 'lower' },
   baseline: { title: 'CPU against another build', against: 'baseline', better: 'lower' },
@@ -52,7 +56,7 @@ export const sectionsOf = (rows: readonly Row[]) =>
     .map(([id, section]) => ({ ...section, rows: rows.filter((row) => row.section === id) }))
     .filter((section) => section.rows.length > 0);
 
-const line = (cells: readonly string[]): string => `| ${cells.join(' | ')} |`;
+export const line = (cells: readonly string[]): string => `| ${cells.join(' | ')} |`;
 
 export function tableRow(row: Row): string {
   const { name, unit, subject, reference } = row;
@@ -74,8 +78,13 @@ export function tables(allRows: readonly Row[]): string {
 }
 
 /** Replaces the text between the page's markers `<!-- NAME: begin -->` and `<!-- NAME: end -->`. */
-export function replaceGenerated(page: string, name: string, text: string): string {
+export function updatePage(name: string, text: string): void {
+  const page = readFileSync(PAGE, 'utf8');
   const generated = new RegExp(`(?<=<!-- ${name}: begin -->\n).*(?=<!-- ${name}: end -->)`, 's');
   if (!generated.test(page)) throw new Error('the page has no markers for the results');
-  return page.replace(generated, () => `\n${text}\n\n`);
+  writeFileSync(
+    PAGE,
+    page.replace(generated, () => `\n${text}\n\n`),
+  );
+  console.log(`Updated the results of "${name}" in ${PAGE}.`);
 }

@@ -1,0 +1,103 @@
+/**
+ * `npm run bench -- scale-out`: measures throughput by the number of nodes. Each node gets the same CPU quota, in place
+ * of a host of its own. docs/operators/benchmarks.md describes the method. Needs Go. Does nothing without permission to
+ * create cgroups. Exits with 1 if a request fails.
+ */
+import { writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { readFlags, share, someOf, valued, whole, wholeNumber } from '../../command-line.js';
+import { checkEtcd } from '../comparison/etcd.js';
+import { PAGE, updatePage } from '../comparison/report.js';
+import { buildGenerator, etcdLauncher, quorateLauncher, withSystems } from '../comparison/systems.js';
+import { buildIn } from '../support/cluster.js';
+import { figure, MACHINE } from '../support/output.js';
+import { IS_TINY } from '../support/tiny.js';
+import { CpuQuotas, PERIOD_US } from './cpu-quota.js';
+import { measure, quotaUsed } from './measure.js';
+import { chart, type Results, table } from './report.js';
+
+const KEYS = 10_000;
+const WORKLOADS = { put: 'PUT', get: 'Linearizable GET', 'txn-two': 'Transaction, two random keys' };
+const PARTS = Object.keys(WORKLOADS) as (keyof typeof WORKLOADS)[];
+const TITLE = 'Throughput by the number of nodes';
+const CHART = '../images/scale-out.svg';
+
+const flags = readFlags(
+  {
+    script: 'bench scale-out',
+    about: 'Measure throughput by the number of nodes, with the same CPU quota for each node.',
+    examples: { '--etcd .tmp/etcd': 'all parts beside etcd; updates docs/operators/benchmarks.md' },
+  },
+  {
+    etcd: valued('the etcd 3.7 program to compare with', checkEtcd),
+    parts: someOf('what to measure', PARTS),
+    nodes: {
+      ...valued('cluster sizes', (text) =>
+        text
+          .split(',')
+          .map((count) => wholeNumber(count, 3))
+          .sort((a, b) => a - b),
+      ),
+      default: '3,6,9',
+    },
+    shards: whole('number of shards; default: one per node'),
+    quota: { ...share("each node's fraction of a core, from 0.1; leave time for the clients"), default: '0.14' },
+    seconds: { ...whole('duration of a round'), default: '3' },
+    rounds: { ...whole('number of rounds'), default: '5' },
+    warmup: { ...whole('seconds of warm-up per node and part; reads take a quarter'), default: '6' },
+    build: valued('a built checkout to measure instead of this one; leaves the documents alone', String),
+  },
+);
+const { etcd, quota, rounds, build } = flags;
+
+function quotasOrExit(): CpuQuotas {
+  try {
+    return new CpuQuotas();
+  } catch (error) {
+    console.log(`Skipped: cannot set CPU quotas (${(error as Error).message}).`);
+    console.log('Run this on Linux as root, or under `systemd-run --user --scope --property Delegate=cpu`.');
+    process.exit(0);
+  }
+}
+
+const setup = { quotas: quotasOrExit(), quota, rounds, durationMs: flags.seconds * 1000 };
+if (!buildGenerator()) throw new Error('could not build the load generator, which needs Go 1.26 or newer');
+const launchers = flags.nodes.map((nodes) =>
+  quorateLauncher(`${nodes} nodes`, { nodes, shards: flags.shards ?? nodes, ...(build && buildIn(build)) }, true),
+);
+
+const results = await withSystems(
+  [...launchers, ...(etcd ? [etcdLauncher(etcd)] : [])],
+  KEYS,
+  async (systems): Promise<Results> => {
+    const workloads = [];
+    for (const part of flags.parts) {
+      // Reads are several times as fast, so their code is compiled sooner.
+      const warmupMsPerNode = flags.warmup * (part === 'get' ? 250 : 1000);
+      workloads.push({ name: WORKLOADS[part], rounds: await measure(systems, part, warmupMsPerNode, setup) });
+    }
+    // Compactions continue after the load.
+    await sleep(setup.durationMs);
+    return {
+      systems: systems.map(({ name, pids }, i) => (i < launchers.length ? name : `${name}, ${pids.length} members`)),
+      largest: launchers.length - 1,
+      idle: await Promise.all(systems.map((system) => quotaUsed(system, setup))),
+      workloads,
+    };
+  },
+);
+
+const report = [
+  `Measured ${etcd ? `beside etcd ${etcd.version} ` : ''}on ${MACHINE},`,
+  `in ${rounds} rounds of ${flags.seconds} s, with ${figure(KEYS)} keys.`,
+  `Each node may use ${figure((quota * PERIOD_US) / 1000)} ms of CPU time in every ${PERIOD_US / 1000} ms.\n`,
+  table(results),
+  process.exitCode ? '\n**Some requests failed.**' : '\nNo request failed.',
+].join('\n');
+const image = chart(TITLE, `Each node is limited to ${quota} of a core, on ${MACHINE}`, results);
+console.log(`\n${report}`);
+if (etcd && !IS_TINY && !build && !flags.shards && flags.parts.length === PARTS.length) {
+  writeFileSync(join(dirname(PAGE), CHART), image);
+  updatePage('npm run bench, scale-out', `![${TITLE}](${CHART})\n\n${report}`);
+}
