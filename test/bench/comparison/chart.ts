@@ -42,7 +42,10 @@ export function chart(title: string, subtitle: string, allRows: readonly Row[]):
     .map((ratio) => Math.abs(Math.log2(ratio)));
   const doublings = Math.ceil(Math.max(1, ...extents.filter(Number.isFinite)));
   const xOf: Scale = (ratio) => Math.round(PLOT.center + (PLOT.halfWidth * Math.log2(ratio)) / doublings);
-  const ticks = Array.from({ length: 2 * doublings + 1 }, (_, i) => 2 ** (i - doublings));
+  // The labels of more than three ticks on each side would overlap.
+  const step = Math.ceil(doublings / 3);
+  const perSide = Math.floor(doublings / step);
+  const ticks = Array.from({ length: 2 * perSide + 1 }, (_, i) => 2 ** (step * (i - perSide)));
   const shapes: string[] = [];
   let y = PLOT.top;
   for (const { title: heading, against, better, rows } of sectionsOf(allRows)) {
