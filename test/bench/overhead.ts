@@ -35,7 +35,7 @@ async function meterFor(cluster: LocalCluster): Promise<(method: keyof typeof BO
   const header = await authorization(cluster);
   const target = { endpoints: cluster.endpoints, ca: cluster.access.ca, connections: 64 };
   let next = 0;
-  return async (method) => {
+  const measure = async (method: keyof typeof BODIES): Promise<number> => {
     const requests = Array.from({ length: KEYS }, (_, i) =>
       httpRequest(`${method} /v1/kv/k/${i}`, BODIES[method], header),
     );
@@ -44,6 +44,9 @@ async function meterFor(cluster: LocalCluster): Promise<(method: keyof typeof BO
     if (errors > 0) throw new Error(`${errors} requests failed`);
     return perSecond;
   };
+  // Short rounds may not write every key, and a GET of a missing key would count as failed.
+  while (next < KEYS) await measure('PUT');
+  return measure;
 }
 
 const { baseline } = flags;
