@@ -3,6 +3,8 @@ export const REDIS_DATABASES = 16;
 export const REDIS_PREFIX = 'redis/';
 /** The feature level of lists, sorted sets, steps that write over 1,000 keys, and queries between listeners. */
 export const REDIS_LEVEL = 2;
+/** The feature level from which concurrent transactions share a commit. */
+export const SHARED_COMMIT_LEVEL = 3;
 
 const PREFIXES = Array.from({ length: REDIS_DATABASES }, (_, database) => `${REDIS_PREFIX}${database}/`);
 

@@ -5,9 +5,9 @@
  */
 
 import { LRUCache } from 'lru-cache';
-import { LEVEL_3 } from '../../../../shardctrl/index.js';
 import type { KvService } from '../../../api/index.js';
 import { MAX_TXN_KEYS, REQUEST_TIMEOUT_MS } from '../../../api/limits/cluster-limits.js';
+import { SHARED_COMMIT_LEVEL } from '../../../api/redis/redis-keys.js';
 import type { DirectCall } from '../commands/definition.js';
 import { findCommand } from '../commands/table.js';
 import type { Snapshot } from '../keyspace/workspace.js';
@@ -117,7 +117,7 @@ export class Executor {
    */
   #directIfScattered(step: Step, snapshot: Omit<Snapshot, 'keys'>): DirectCall | null {
     const call = directBlock(step, snapshot);
-    if (call === null || this.store.kv.requireLevel(LEVEL_3, 'shared commits') !== null) return null;
+    if (call === null || this.store.kv.requireLevel(SHARED_COMMIT_LEVEL, 'shared commits') !== null) return null;
     const shards = this.#shardsOf(step.names);
     const { scatteredKeys } = this.#services;
     scatteredKeys.add(step.names.filter((name) => (this.#latestShards.get(name) ?? shards) !== shards));
