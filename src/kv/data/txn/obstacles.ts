@@ -1,4 +1,5 @@
 /** Remembers what has recently held up this node's shared commits. It only affects which transactions share one. */
+import { LRUCache } from 'lru-cache';
 import type { Clock, GroupId } from '../../../raft/index.js';
 
 const BUSY_MS = 2_000;
@@ -18,8 +19,10 @@ type KeyState = 'conflicted' | 'busy' | 'stuck';
 
 export class BusyKeys {
   readonly #clock: Clock;
-  /** By `LockKey.name`, in order of their latest conflict. */
-  readonly #keys = new Map<string, { readonly state: KeyState; readonly conflicts: number; untilMs: number }>();
+  /** By `LockKey.name`. */
+  readonly #keys = new LRUCache<string, { readonly state: KeyState; readonly conflicts: number; untilMs: number }>({
+    max: MAX_KEYS,
+  });
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -38,9 +41,7 @@ export class BusyKeys {
   recordConflict(name: string, isStuck = false): void {
     const conflicts = this.stateOf(name) === undefined ? 1 : this.#keys.get(name)!.conflicts + 1;
     const state = isStuck ? 'stuck' : conflicts < BUSY_CONFLICTS ? 'conflicted' : 'busy';
-    this.#keys.delete(name);
     this.#keys.set(name, { state, conflicts, untilMs: this.#clock.monotonicMs() + BUSY_MS });
-    if (this.#keys.size > MAX_KEYS) this.#keys.delete(this.#keys.keys().next().value!);
   }
 
   /** Keeps a key's state. Transactions that wait for a key have no further conflicts on it. */
