@@ -51,6 +51,15 @@ describe('unowned rows', () => {
     expect(findings.map(({ kind }) => kind)).toContain('remains');
   });
 
+  it('are deleted in a few bounded writes, however small the pages are', async () => {
+    const shard = await shardAfter(...puts('{a}', 600), ...release(A));
+    const { sweeper, unowned } = shard.machine;
+    await sweeper.step({ rows: 32, bytes: 1e6 });
+    const write = vi.spyOn(shard.engine, 'write');
+    while (unowned.phase === 'deleting') await sweeper.step({ rows: 32, bytes: 1e6 });
+    expect([write.mock.calls.length, await storedRows(shard, A)]).toEqual([2, 0]);
+  });
+
   it('are left out of a snapshot, which has the same hash', async () => {
     const shard = await released();
     const copy = await Machine.restoredFrom(shard);
