@@ -30,6 +30,16 @@ export const SUBCOMMANDS: Readonly<Record<string, Subcommand>> = {
   },
   large: { module: 'large/main', about: 'millions of keys', tiny: '--keys 1000 --seconds 1' },
   scale: { module: 'scale/main', about: 'far more data than memory', tiny: '--keys 1000 --seconds 1 --rate 20' },
+  nodes: {
+    module: 'nodes/main',
+    about: '24 nodes, and the loss of a zone',
+    tiny: '--nodes 7 --shards 3 --seconds 1 --rate 10',
+  },
+  'nodes-sim': {
+    module: 'nodes/sim-main',
+    about: 'the traffic of 100 simulated nodes',
+    tiny: '--nodes 7 --shards 3 --seconds 1 --rate 10',
+  },
   snapshot: { module: 'snapshot', about: 'adding a replica to a large shard', tiny: '--mib 4 --seconds 1' },
   restart: { module: 'restart', about: 'recovery after kill -9', tiny: '--nodes 3 --runs 1' },
   idle: { module: 'idle', about: 'CPU and memory of idle shards', tiny: '--shards 3 --seconds 1' },

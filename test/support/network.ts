@@ -136,6 +136,8 @@ export class SimNetwork {
   /** By node, the latency that its interface adds in each direction. */
   readonly interfaceDelayMs = new Map<NodeId, number>();
   readonly stats: NetworkStats = { delivered: 0, lost: 0, duplicated: 0, reordered: 0, resets: 0 };
+  /** Sees every frame that a connection accepts. */
+  onSend: ((from: NodeId, to: NodeId, channel: Channel, frame: Uint8Array) => void) | null = null;
 
   constructor(scheduler: SimScheduler, random: SimRandom) {
     this.scheduler = scheduler;

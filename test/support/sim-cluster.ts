@@ -24,7 +24,7 @@ import { type CrashKind, SimEngines } from './engine/sim-engine.js';
 import { SimNetwork } from './network.js';
 import { SimRandom } from './random.js';
 import { SimHttp } from './sim-http.js';
-import { SimLog } from './sim-log.js';
+import { SEGMENT_BYTES, SimLog } from './sim-log.js';
 import { addressOf, SimMachine } from './sim-machine.js';
 
 const MIB = 1024 * 1024;
@@ -67,6 +67,8 @@ export class SimCluster {
   readonly warnings: string[] = [];
   /** Audit records of all nodes. */
   readonly audited: object[] = [];
+  /** The size of log segments, used from the next start. */
+  segmentBytes = SEGMENT_BYTES;
   readonly #auth: AuthSettings | undefined;
   #starts = 0;
 
@@ -96,10 +98,11 @@ export class SimCluster {
       replicas: options.replicas === undefined ? Math.min(3, options.nodes) : options.replicas,
     };
     this.http = new SimHttp(this.scheduler, this.machines, this.random);
-    for (const id of ids) this.#add(id, null, options.level);
+    for (const id of ids) this.add(id, null, options.level);
   }
 
-  #add(id: string, joins: readonly string[] | null, supportedLevel = NEWEST_LEVEL): void {
+  /** Adds a machine without starting it. */
+  add(id: string, joins: readonly string[] | null, supportedLevel = NEWEST_LEVEL): void {
     const machine = new Machine(id, this.network);
     machine.disk = new SimDisk({ random: this.random.fork(`disk-${id}`), name: id });
     this.machines.set(id, Object.assign(machine, { joins, supportedLevel, auth: this.#auth }));
@@ -107,7 +110,7 @@ export class SimCluster {
 
   /** Adds and starts a node that joins through `others`. */
   async join(id: string, others: readonly string[], level?: number): Promise<ClusterNode> {
-    this.#add(
+    this.add(
       id,
       others.map((other) => addressOf(other)),
       level,
@@ -141,14 +144,15 @@ export class SimCluster {
 
   /** Starts a node. Rejects with its startup error. */
   async start(id: string): Promise<ClusterNode> {
-    await this.settle(this.#boot(id)).catch((error: unknown) => {
+    await this.settle(this.boot(id)).catch((error: unknown) => {
       this.kill(id);
       throw error;
     });
     return this.node(id);
   }
 
-  #boot(id: string): Promise<void> {
+  /** Like `start`, for a caller that is already advancing the time. */
+  boot(id: string): Promise<void> {
     const machine = this.machine(id);
     if (machine.isDrained) {
       this.wipe(id, 'log and states');
@@ -163,11 +167,11 @@ export class SimCluster {
     });
     const reopen = (): void => {
       this.kill(id);
-      void this.#boot(id);
+      void this.boot(id);
     };
     return machine.boot({
       clock,
-      log: new SimLog({ disk: machine.disk, clock, random: random.fork('log') }),
+      log: new SimLog({ disk: machine.disk, clock, random: random.fork('log'), segmentBytes: this.segmentBytes }),
       random,
       setup: {
         // Copied, because a test may change it before starting the next node.

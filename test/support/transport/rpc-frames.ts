@@ -29,3 +29,8 @@ export function isStepOf(frame: Uint8Array, move: number, kinds: readonly KvComm
     return kinds.includes(command.kind) && 'move' in command && command.move === move;
   });
 }
+
+const METHOD_NAMES = new Map<number, string>(Object.entries(Method).map(([name, id]) => [id, name]));
+
+/** The name in `Method` of a request or its response. */
+export const methodNameOf = (frame: Uint8Array): string => METHOD_NAMES.get(frame[METHOD_AT]!)!;

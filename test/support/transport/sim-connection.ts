@@ -57,6 +57,7 @@ export class SimConnection {
     this.#inFlightBytes[channel] = waiting + bytes;
     this.#watchStall();
     const network = this.#network;
+    network.onSend?.(this.from.self, this.to.self, channel, frame);
     const { faults, stats } = network;
     const { random } = this.#forward;
     const unordered = faults.unordered.includes(channel);

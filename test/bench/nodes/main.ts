@@ -1,0 +1,13 @@
+/** `npm run bench -- nodes`: runs the scenario of a large cluster on real processes. */
+import { readFlags } from '../../command-line.js';
+import { MACHINE } from '../support/output.js';
+import { withProcesses } from './processes.js';
+import { reportScenario, scenarioFlags } from './report.js';
+
+const flags = readFlags(
+  { script: 'bench nodes', about: 'Grow a cluster in three zones, lose a zone, get it back, and shrink to six nodes.' },
+  scenarioFlags({ nodes: '24', shards: '48', seconds: '20' }),
+);
+
+console.log(`${flags.nodes} nodes, ${flags.shards} shards and ${flags.rate} requests/s on ${MACHINE}`);
+await withProcesses({ shards: flags.shards, logDir: flags.out }, (bed) => reportScenario(bed, flags));
