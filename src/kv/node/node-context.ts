@@ -160,6 +160,7 @@ export async function openNodeContext(
     degradation: (node, group) => health.degradation(node, group),
     needsRelay: (node) => liveness.relaysTo(node).length > 0,
   });
+  maps.onChange(() => leaders.dropFormerMembers((group) => maps.replicasOf(group)));
   const controller = new ControllerClient({
     clock,
     rpc,

@@ -1,7 +1,7 @@
-/** A node learns of its removal when it returns from an outage. */
+/** A node learns of its removal when it returns from an outage, and its peers stop sending it requests. */
 import { describe, expect, it } from 'vitest';
 import { fill, joined } from '../../support/membership.js';
-import { SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { put, SimCluster, unwrap } from '../../support/sim-cluster.js';
 import { drain, expectNothingServed, REMOVED, removalWarnings, untilDecommissioned } from './decommission-helpers.js';
 
 describe('a node removed permanently while unreachable', () => {
@@ -63,4 +63,16 @@ describe('a node removed permanently while unreachable', () => {
     await cluster.scheduler.runFor(30_000);
     expect([...cluster.node(gone).host.groups()].sort()).toEqual([...held].sort());
   });
+});
+
+it('fails no write on the nodes that last saw a drained node as the leader', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 8, shards: 1 });
+  const leader = cluster.leaderOf(1)!;
+  const others = ['n6', 'n7', 'n8'];
+  for (const id of others) await cluster.put(id, 'key', 'before');
+  unwrap(await cluster.settle(cluster.node('n5').admin.removeNode({ id: leader }, 8_000)));
+  // Stops at the very event in which the node disconnects, so that its peers have not noticed yet.
+  await cluster.scheduler.runWhile(() => cluster.machine(leader).transport!.isUp('n8'), 60_000);
+  const outcomes = await cluster.settle(Promise.all(others.map((id) => cluster.send(id, put('key', 'after')))));
+  expect(outcomes).toMatchObject(others.map(() => ({ kind: 'stored' })));
 });

@@ -42,6 +42,14 @@ export class LeaderCache {
     if (this.#hints.get(group)?.node === node) this.#hints.delete(group);
   }
 
+  /**
+   * Drops the hints that name a node without a replica. Call it for each new map. Such a node may be about to leave the
+   * cluster, and a write that is forwarded while it disconnects would fail with an unknown outcome.
+   */
+  dropFormerMembers(replicasOf: (group: GroupId) => readonly NodeId[]): void {
+    for (const [group, { node }] of this.#hints) if (!replicasOf(group).includes(node)) this.#hints.delete(group);
+  }
+
   leaderOf(group: GroupId): NodeId | null {
     const local = this.#localView(group);
     if (local !== null) {
