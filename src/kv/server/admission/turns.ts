@@ -10,6 +10,8 @@ const CONTENDED_MS = 0.5;
 const RECENT_MS = 20;
 /** A garbage collection or a process pause is charged to whichever client is running. This limits the penalty. */
 const MAX_DEBT_MS = 100;
+/** Debt is paid per turn, which takes many seconds on a node that is short of CPU. It is forgiven after this long. */
+const MAX_DEBT_AGE_MS = 1_000;
 /** The quantum that all connections without a token share. Several TLS handshakes fit in it. */
 const ANONYMOUS_MS = 2;
 /** Work cannot be interrupted, so each client may overrun its quantum. Once a turn is this long, all others wait. */
@@ -26,7 +28,8 @@ export class TurnScheduler {
   #running = 0;
   /** The last two clients that ran without waiting, the most recent first. */
   readonly #light: [Turns | null, Turns | null] = [null, null];
-  #nowMs = 0;
+  /** `performance.now()` when the turn began, or when a client last ran without waiting. */
+  nowMs = 0;
 
   get isTurnOver(): boolean {
     return this.spentMs >= MAX_TURN_MS;
@@ -35,15 +38,15 @@ export class TurnScheduler {
   quantumOf(turns: Turns): number {
     if (turns === this.anonymous) return ANONYMOUS_MS;
     const other = this.#light[this.#light[0] === turns ? 1 : 0];
-    if (other !== null && this.#nowMs - other.ranMs < RECENT_MS) return CONTENDED_MS;
+    if (other !== null && this.nowMs - other.ranMs < RECENT_MS) return CONTENDED_MS;
     // Node.js accepts one connection per turn, so long turns would keep new connections waiting in the kernel's queue.
-    const turnMs = this.#nowMs - this.anonymous.ranMs < RECENT_MS ? ANONYMOUS_MS : TURN_MS;
+    const turnMs = this.nowMs - this.anonymous.ranMs < RECENT_MS ? ANONYMOUS_MS : TURN_MS;
     return Math.max(CONTENDED_MS, turnMs / Math.max(1, this.#running, this.#due.length));
   }
 
   /** Records that a client has run without waiting, which shows that its load is light. */
   markLight(turns: Turns, nowMs: number): void {
-    turns.ranMs = this.#nowMs = nowMs;
+    turns.ranMs = this.nowMs = nowMs;
     if (turns === this.anonymous || turns === this.#light[0]) return;
     this.#light[1] = this.#light[0];
     this.#light[0] = turns;
@@ -54,8 +57,8 @@ export class TurnScheduler {
   }
 
   readonly #beginTurn = (): void => {
-    this.#nowMs = performance.now();
-    if (this.anonymous.isActive) this.anonymous.ranMs = this.#nowMs;
+    this.nowMs = performance.now();
+    if (this.anonymous.isActive) this.anonymous.ranMs = this.nowMs;
     this.spentMs = 0;
     const due = this.#due;
     this.#due = [];
@@ -70,6 +73,7 @@ export class Turns extends TurnBudget {
   readonly #scheduler: TurnScheduler;
   /** `performance.now()` when the client last ran without waiting. Set by the scheduler. */
   ranMs = Number.NEGATIVE_INFINITY;
+  #spentAtMs = 0;
 
   constructor(scheduler: TurnScheduler, maxDebtMs = MAX_DEBT_MS) {
     super(scheduler, maxDebtMs);
@@ -77,7 +81,8 @@ export class Turns extends TurnBudget {
   }
 
   protected override get quantumMs(): number {
-    return this.#scheduler.quantumOf(this);
+    const isOverdue = this.hasWaiters && this.#scheduler.nowMs - this.#spentAtMs >= MAX_DEBT_AGE_MS;
+    return isOverdue ? MAX_DEBT_MS : this.#scheduler.quantumOf(this);
   }
 
   override get hasTime(): boolean {
@@ -86,6 +91,7 @@ export class Turns extends TurnBudget {
 
   override spend(ms: number): void {
     this.#scheduler.spentMs += ms;
+    this.#spentAtMs = this.#scheduler.nowMs;
     super.spend(ms);
   }
 

@@ -59,3 +59,14 @@ it('serves connections without a token in every turn, from a quantum of their ow
   await nextTurn();
   expect(flood.done).toBe(3);
 });
+
+it('does not keep a client waiting for its debt for over a second when turns are slow', async () => {
+  // The operating system suspends the process during the client's first task, and then in every turn.
+  const client = submit(new Turns(scheduler), 3, 100);
+  for (let turn = 0; turn < 4; turn++) {
+    submit(scheduler.anonymous, 1, 0.1);
+    vi.advanceTimersByTime(250);
+    await nextTurn();
+  }
+  expect(client.done).toBe(2);
+});
