@@ -13,6 +13,8 @@ import { MAX_DRIFT, WriteDeadlines } from './write-deadlines.js';
 const SAMPLE_TTL_MS = 10_000;
 /** Samples with a longer round trip are too imprecise. */
 const MAX_ROUND_TRIP_MS = 1_000;
+/** With more peers, a sample that only confirms the previous one is evaluated at the next tick. */
+const MAX_EAGER_SAMPLES = 8;
 /** Smaller differences from the peers are not corrected, or sampling errors would add up to a drift. */
 const TOLERANCE_MS = 100;
 /** If wall time minus monotonic time changes by this much between two readings, one of the clocks has jumped. */
@@ -165,6 +167,12 @@ export class ClusterClock {
     const narrowed = narrow(bounds, this.#samples.get(node), now);
     const wall = { wallMs: wallMs + roundTripMs / 2 - now, wallOffsetMs: wallMs - clusterMs };
     this.#samples.set(node, { ...bounds, narrowed, ...wall, hasTime, receivedMs: now });
+    // Taking the median of all samples for each sample costs quadratic time. A peer that still agrees with its earlier
+    // samples and with this copy cannot move this copy.
+    const agrees =
+      narrowed !== bounds && pulledInto(this.#baseMs, bounds.lowMs, bounds.highMs, TOLERANCE_MS) === this.#baseMs;
+    const isRoutine = agrees && hasTime && this.#hasTime && floorMs <= this.nowMs() + MAX_LEAD_MS;
+    if (isRoutine && this.#samples.size > MAX_EAGER_SAMPLES) return this.#raiseFloor(floorMs);
     const confirmed = [...this.#samples.values()].filter((sample) => sample.hasTime);
     if (confirmed.length > 0 && (this.#hasTime || this.#canAdopt(confirmed))) this.#follow(confirmed, this.#hasTime);
     this.#raiseFloor(floorMs);

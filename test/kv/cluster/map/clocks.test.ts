@@ -1,5 +1,5 @@
 /** Cluster time and proposal timestamps, on nodes that exchange clock reports directly. */
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { ClusterClock } from '../../../../src/kv/cluster/map/cluster-clock.js';
 import { ProposalClock } from '../../../../src/kv/cluster/map/proposal-clock.js';
 import { encodeCommand } from '../../../../src/kv/storage/store/index.js';
@@ -327,4 +327,16 @@ it('accepts no late write while the copy of a leader with a fast clock is set ba
     for (const id of ['n1', 'n3']) leader.time.addSample(id, world.up.get(id)!.time.report(), 0);
     expect(leader.time.deadlines.fromPeer(sent)).toBeLessThanOrEqual(leader.clock.monotonicMs());
   }
+});
+
+it('keeps drifting clocks together in a large cluster, without taking a median for each sample', async () => {
+  const world = await World.of(...Array<number>(24).fill(0));
+  const drifting = [world.start('n1', 0, 1.0009), world.start('n2', 0, 0.99)];
+  await world.run(150);
+  for (const { time } of drifting) expect(Math.abs(time.nowMs() - world.trueMs)).toBeLessThanOrEqual(101);
+  const sorts = vi.spyOn(Array.prototype, 'toSorted');
+  await world.run(1);
+  const sortsPerNode = sorts.mock.calls.length / world.up.size;
+  sorts.mockRestore();
+  expect(sortsPerNode).toBeLessThan(world.up.size);
 });
