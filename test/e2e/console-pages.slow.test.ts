@@ -1,11 +1,12 @@
 /** Uses every page of the web console in Chromium on a real, secure cluster. The tests run in order and share it. */
 import { describe, expect, it, onTestFinished } from 'vitest';
+import { findingOf } from '../../src/kv/api/admin/findings.js';
 import {
   COLLECTION_CONTENT_TYPES,
   type CollectionType,
   encodeItems,
 } from '../../src/kv/api/format/collection-codec.js';
-import type { StatsView } from '../../src/kv/client/index.js';
+import type { ClusterView, StatsView } from '../../src/kv/client/index.js';
 import { HAS_CHROMIUM } from './support/browser.js';
 import { client, cluster, expectAccessible, tab, useConsole, visit } from './support/console-fixture.js';
 import { startCluster } from './support/embedded.js';
@@ -273,6 +274,27 @@ describe.skipIf(!HAS_CHROMIUM)('the web console', () => {
     await tab.sees('different versions: 0.0.9 on n2');
     await resources.getByRole('row', { name: /^n2 Warning: 0\.0\.9 .* Critical: 3 s behind$/ }).waitFor();
     await expectAccessible();
+    await tab.page.unrouteAll({ behavior: 'wait' });
+  });
+
+  it('stays compact with 100 nodes and 200 shards', async () => {
+    const view = await client.cluster();
+    const nodes = Array.from({ length: 100 }, (_, i) => ({ ...view.nodes[0]!, id: `n${i + 1}` }));
+    const shards = Array.from({ length: 200 }, (_, i) => {
+      const members = view.shards[0]!.members.map((member, j) => ({ ...member, node: nodes[(i + j) % 100]!.id }));
+      return { ...view.shards[0]!, id: `s${i + 1}`, members };
+    });
+    const message = 's1, s2, s3, s4, s5, s6, s7, s8 and 192 more are degraded';
+    const json: ClusterView = { ...view, nodes, shards, findings: [findingOf('shard_degraded', message)] };
+    await tab.page.route(/\/v1\/cluster(\?|$)/, async (route) =>
+      route.fulfill({ response: await route.fetch(), json }),
+    );
+    await visit('overview');
+    await tab.sees(message, 'Health');
+    expect((await tab.page.getByRole('main').boundingBox())!.height).toBeLessThan(5_000);
+    await expectAccessible();
+    await tab.link('n99').click();
+    expect((await tab.labelled('Node n99').boundingBox())!.y).toBeLessThan(300);
     await tab.page.unrouteAll({ behavior: 'wait' });
   });
 

@@ -1,6 +1,8 @@
 /** Reads the cluster status for the CLI and the console, so that both say the same. */
+
 import type { ClusterView } from '../admin/cluster.js';
 import type { Finding } from '../admin/findings.js';
+import { listText } from '../text/list.js';
 
 const MAX_FINDINGS_PER_CODE = 5;
 
@@ -41,6 +43,17 @@ export const abridged = (findings: readonly Finding[]): Finding[] =>
       ? { ...finding, message: `${more} more like this: see 'quorate status -o json'` }
       : [];
   });
+
+/** Describes the missing replicas with a line per reason, or per state if there are many, as when a zone is rebuilt. */
+export function missingReplicaLines({ missing_replicas: missing }: ClusterView, { withTime = false } = {}): string[] {
+  const by = new Set(missing.map(({ reason }) => reason)).size > MAX_FINDINGS_PER_CODE ? 'state' : 'reason';
+  return [...new Set(missing.map((replica) => replica[by]))].map((text) => {
+    const alike = missing.filter((replica) => replica[by] === text);
+    const all = (field: 'group' | 'node') => [...new Set(alike.map((replica) => replica[field]))];
+    const since = withTime && all('node').length === 1 ? ` since ${alike[0]!.since}` : '';
+    return `missing replica of ${listText(all('group'))}: ${listText(all('node'), 3)} down${since}; ${text}`;
+  });
+}
 
 /** Returns text such as `tolerates the failure of 1 node, 1 host, 0 zones`. */
 export function toleranceText({ nodes, hosts, zones }: NonNullable<ClusterView['tolerates']>): string {

@@ -1,5 +1,7 @@
 /** Decides which of a node's figures need attention, so that the console and the CLI highlight the same ones. */
+
 import type { NodeStats } from '../admin/monitoring.js';
+import { listText } from '../text/list.js';
 
 /** Exceeds the error of a clock sample. */
 export const CLOCK_WARNING_MS = 1_000;
@@ -33,6 +35,6 @@ export function concernsOf(node: NodeStats, nodes: readonly NodeStats[]) {
 /** Names the nodes of each version, or returns null if all run the same. */
 export function mixedVersions(nodes: readonly NodeStats[]): string | null {
   const idsOf = (version: string) => nodes.flatMap((node) => (node.version === version ? node.id : []));
-  const groups = versionsOf(nodes).map((version) => `${version} on ${idsOf(version).join(', ')}`);
+  const groups = versionsOf(nodes).map((version) => `${version} on ${listText(idsOf(version))}`);
   return groups.length > 1 ? `the nodes run different versions: ${groups.join('; ')}` : null;
 }

@@ -37,18 +37,6 @@ export function replicasOn(node: string, { shards, controller }: ClusterView): N
   };
 }
 
-type Missing = ClusterView['missing_replicas'][number];
-
-/** Describes missing replicas, one line per node and reason. */
-export function missingReplicaLines(missing: readonly Missing[]): string[] {
-  const groups = new Map<string, string[]>();
-  for (const { group, node, since, reason } of missing) {
-    const cause = `${node} down since ${since}; ${reason}`;
-    groups.set(cause, [...(groups.get(cause) ?? []), group]);
-  }
-  return [...groups].map(([cause, names]) => `missing replica of ${names.join(', ')}: ${cause}`);
-}
-
 /** Describes a transfer as `s1 to n4: 1.0 GiB of 4.0 GiB, ETA 1m05s`. */
 export const transferText = ({ group, to, bytes, total_bytes: total, eta_ms: etaMs }: SnapshotTransferView): string =>
   `${group} to ${to}: ${byteText(bytes)} of ${byteText(total)}${etaMs === null ? '' : `, ETA ${durationText(etaMs)}`}`;

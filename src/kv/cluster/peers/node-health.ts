@@ -4,6 +4,7 @@
  *
  * Durations are counted in polls, not read from a clock: a process pause or a clock jump must not look like a problem.
  */
+
 import {
   type Clock,
   type EventSink,
@@ -16,6 +17,7 @@ import {
 } from '../../../raft/index.js';
 import { groupLabel, groupsOf } from '../../../shardctrl/index.js';
 import type { ProblemCause } from '../../api/admin/cluster.js';
+import { listText } from '../../api/text/list.js';
 import type { ShardMapCache } from '../map/shard-map-cache.js';
 import { type DelaySources, delayMeter, type Resource } from './delay-meter.js';
 import type { Heartbeat, NodeLiveness, Problem } from './node-liveness.js';
@@ -56,8 +58,7 @@ const DESCRIPTIONS: Readonly<Record<Problem['cause'], string>> = {
 /** Returns text such as `replica lags behind its leader (s1, s2)`. */
 export function describeProblem({ cause, groups }: Problem): string {
   if (groups === null) return DESCRIPTIONS[cause];
-  const more = groups.length > MAX_NAMED_GROUPS ? ` and ${groups.length - MAX_NAMED_GROUPS} more` : '';
-  return `${DESCRIPTIONS[cause]} (${groups.slice(0, MAX_NAMED_GROUPS).map(groupLabel).join(', ')}${more})`;
+  return `${DESCRIPTIONS[cause]} (${listText(groups.map(groupLabel), MAX_NAMED_GROUPS)})`;
 }
 
 const DELAYS: Readonly<Record<Resource, string>> = {

@@ -12,10 +12,12 @@ export function useStats(): Query<StatsView> {
   return useQuery((options) => client.stats(options));
 }
 
+export const usedShare = (disk: StatsView['nodes'][number]['disk']): number => 1 - disk.free_bytes / disk.total_bytes;
+
 export function DiskUse({ node, stats }: { node: string; stats: StatsView | undefined }) {
   const disk = stats?.nodes.find(({ id }) => id === node)?.disk;
   if (disk === undefined) return <small>{stats && 'No response'}</small>;
-  const share = 1 - disk.free_bytes / disk.total_bytes;
+  const share = usedShare(disk);
   return (
     <div class="field">
       <Bar

@@ -1,4 +1,5 @@
 /** The table of nodes, and the details of the selected one. */
+import { useEffect } from 'preact/hooks';
 import type { NodeView } from '../../client/index.js';
 import type { Params } from '../lib/route.js';
 import { useCluster, useSession } from '../lib/session.js';
@@ -12,6 +13,8 @@ import { NodeResources } from './node-resources.js';
 import type { Shard } from './replica.js';
 import { ShardTable } from './shards-page.js';
 
+const MAX_SHORT_ROWS = 7;
+
 const shardsOn = (id: string, shards: readonly Shard[]) =>
   shards.filter(({ members }) => members.some(({ node }) => node === id));
 
@@ -20,8 +23,17 @@ export function NodesPage({ params }: { params: Params }) {
   const { nodes, shards, rate_window_s } = useCluster().cluster;
   const stats = useStats();
   const selected = params.node ? nodes.find(({ id }) => id === params.node) : nodes[0];
+  // Below two long tables, the details of the node that the user has just selected would be out of sight.
+  const isOnTop = params.node !== undefined && nodes.length > MAX_SHORT_ROWS;
+  useEffect(() => void (params.node && isOnTop && scrollTo(0, 0)), [params.node, isOnTop]);
+  const detail = selected ? (
+    <NodeDetail node={selected} />
+  ) : (
+    <Notice tone="info">{params.node} is not in this cluster.</Notice>
+  );
   return (
     <Page title="Nodes" subtitle="Select a node to see its replicas.">
+      {isOnTop && detail}
       <section class="card" aria-label="All nodes">
         <Table<NodeView>
           rows={nodes}
@@ -45,7 +57,7 @@ export function NodesPage({ params }: { params: Params }) {
           {(view) => <NodeResources stats={view} />}
         </Loaded>
       </Card>
-      {selected ? <NodeDetail node={selected} /> : <Notice tone="info">{params.node} is not in this cluster.</Notice>}
+      {!isOnTop && detail}
     </Page>
   );
 }

@@ -23,15 +23,15 @@ function appearanceOf({ state, role, lag }: Member) {
   return { tone, text: `${role}, lag`, icon: null };
 }
 
-/** With `named`, shows the node's id instead of the role and lag. */
-export function Replica({ member, named = false }: { member: Member; named?: boolean }) {
+/** Shows `name`, if it is given, instead of the role and lag. */
+export function Replica({ member, name }: { member: Member; name?: string }) {
   const { tone, text, icon } = appearanceOf(member);
-  const description = `${member.node}: ${text}${icon ? '' : ` ${countText(member.lag)}`}`;
+  const description = `${name ?? member.node}: ${text}${icon ? '' : ` ${countText(member.lag)}`}`;
   return (
     <span class={`replica ${tone}`} role="img" aria-label={description} title={description}>
       {icon && <Icon name={icon} />}
-      <span>{named ? member.node : text}</span>
-      {!named && !icon && rateText(member.lag)}
+      <span>{name ?? text}</span>
+      {!name && !icon && rateText(member.lag)}
     </span>
   );
 }

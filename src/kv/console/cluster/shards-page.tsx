@@ -17,7 +17,7 @@ const COLUMNS: readonly Column<Shard>[] = [
     cell: ({ members }) =>
       members
         .toSorted((a, b) => a.node.localeCompare(b.node))
-        .map((member) => <Replica key={member.node} member={member} named />),
+        .map((member) => <Replica key={member.node} member={member} name={member.node} />),
   },
   numeric('Lag', ({ leader, members }) => (leader === null ? null : Math.max(...members.map(({ lag }) => lag ?? 0)))),
   numeric('Slots', (shard) => shard.slot_count),

@@ -1,4 +1,5 @@
 /** Formats numbers and times for display. An unknown value shows as a dash. */
+import { listText } from '../../api/text/list.js';
 
 type Quantity = number | null | undefined;
 /** Sizes with their suffixes, ascending. */
@@ -51,12 +52,7 @@ export function relativeText(offsetMs: number): string {
   return period === undefined ? 'now' : relative.format(Math.round(offsetMs / period[1]), period[0]);
 }
 
-/** Abbreviates long lists of shards: `s1, s2, s3 and 61 more`. */
-const shortenShardLists = (text: string): string =>
-  text.replace(
-    /(s\d+, s\d+, s\d+)((?:, s\d+){3,})/g,
-    (_, first, rest) => `${first} and ${rest.split(',').length - 1} more`,
-  );
+const shortenShardLists = (text: string): string => text.replace(/s\d+(, s\d+)+/g, (ids) => listText(ids.split(', ')));
 
 /** Prepares a message of the API for display. Capitalizes it, unless it starts with an id such as `n1`. */
 export const sentence = (text: string): string =>

@@ -1,5 +1,7 @@
 /** The cluster's recent events, as a list and as a page. */
+
 import { useState } from 'preact/hooks';
+import { listText } from '../../api/text/list.js';
 import type { EventView } from '../../client/index.js';
 import { sentence } from '../lib/format.js';
 import { useQuery } from '../lib/query.js';
@@ -43,7 +45,7 @@ export function EventList({ limit, level }: { limit: number; level: EventView['l
               ))}
             </ol>
           )}
-          {missing.length > 0 && <small>Without the events of {missing.join(', ')}, which did not respond.</small>}
+          {missing.length > 0 && <small>Without the events of {listText(missing)}, which did not respond.</small>}
         </>
       )}
     </Loaded>
@@ -54,7 +56,7 @@ function Row({ time, level, message, nodes, fields }: EventView) {
   const tone = level === 'warn' ? 'warning' : level;
   const words = message.split(/[ ,:]+/);
   const addsDetail = (value: string) => value.split(/[ ,:]+/).some((word) => !words.includes(word));
-  const details = Object.entries({ ...fields, on: nodes.join(', ') })
+  const details = Object.entries({ ...fields, on: listText(nodes) })
     .filter(([name, value]) => name !== 'event' && addsDetail(value))
     .map((field) => field.join(' '));
   return (

@@ -4,6 +4,7 @@ import {
   affectsHealth,
   findingsIn,
   hasHealthyMembers,
+  missingReplicaLines,
   toleranceText,
 } from '../../api/telemetry/cluster-status.js';
 import { SnapshotTransfers } from '../cluster/snapshot-transfers.js';
@@ -21,18 +22,14 @@ export function Health() {
   const [headline = '', ...details] = hasHealthyMembers(findings)
     ? cluster.health.split('; ')
     : faults.map(({ message }) => message);
-  const missing = new Set(cluster.missing_replicas.map(({ node, reason }) => `Replicas on ${node}: ${reason}`));
   return (
     <>
       <div class={`notice health ${tone}`} role="status" aria-label="Health">
         <Icon name={tone} />
         <div>
           <strong>{sentence(headline)}</strong>
-          {details.map((detail) => (
+          {[...details, ...missingReplicaLines(cluster)].map((detail) => (
             <p key={detail}>{sentence(detail)}.</p>
-          ))}
-          {[...missing].slice(0, 3).map((line) => (
-            <p key={line}>{line}.</p>
           ))}
           {cluster.tolerates && <p>The cluster {toleranceText(cluster.tolerates)}.</p>}
         </div>

@@ -1,6 +1,6 @@
 /** The start page: health, the active plan, totals, traffic, replicas, disks and recent events. */
 import type { ComponentChildren } from 'preact';
-import { DiskUse, useStats } from '../cluster/disk-use.js';
+import { DiskUse, usedShare, useStats } from '../cluster/disk-use.js';
 import { byteText, countText, plural, rateText, sum, UNKNOWN } from '../lib/format.js';
 import { href } from '../lib/route.js';
 import { useCluster } from '../lib/session.js';
@@ -14,9 +14,13 @@ import { currentRates } from './rates.js';
 import { ReplicaMatrix } from './replica-matrix.js';
 import { Traffic } from './traffic.js';
 
+const MAX_DISKS = 7;
+
 export function OverviewPage() {
   const { cluster } = useCluster();
   const stats = useStats();
+  const fullest = stats.data?.nodes.toSorted((a, b) => usedShare(b.disk) - usedShare(a.disk)).slice(0, MAX_DISKS);
+  const showsAll = cluster.nodes.length <= MAX_DISKS;
   return (
     <Page
       title="Overview"
@@ -32,11 +36,11 @@ export function OverviewPage() {
       <Traffic stats={stats} />
       <ReplicaMatrix />
       <div class="columns">
-        <Card title="Disk use">
+        <Card title={showsAll ? 'Disk use' : 'Fullest disks'}>
           <Loaded query={stats} what="the disk use">
             {(view) => (
               <ul class="list">
-                {cluster.nodes.map(({ id }) => (
+                {(showsAll ? cluster.nodes : fullest)?.map(({ id }) => (
                   <li key={id}>
                     <NodeLink id={id} />
                     <DiskUse node={id} stats={view} />

@@ -6,22 +6,42 @@ import { NodeLink } from '../ui/indicators.js';
 import { Card, Scrollable } from '../ui/layout.js';
 
 const MAX_BLOCK_SHARDS = 22;
+/** With more nodes, most cells of a matrix are empty, so each node gets a list of its replicas instead. */
+const MAX_MATRIX_NODES = 7;
 
 export function ReplicaMatrix() {
-  const { shards } = useCluster().cluster;
+  const { nodes, shards } = useCluster().cluster;
+  const isMatrix = nodes.length <= MAX_MATRIX_NODES;
   const blocks = Math.ceil(shards.length / MAX_BLOCK_SHARDS);
   const width = Math.ceil(shards.length / blocks);
   return (
     <Card
       title="Replicas"
-      subtitle="A crown marks the leader. A number is a follower’s lag, in log entries."
+      subtitle={`A crown marks the leader.${isMatrix ? ' A number is a follower’s lag, in log entries.' : ''}`}
       actions={<a href={href('shards')}>All shards</a>}
     >
-      <Scrollable>
-        {Array.from({ length: blocks }, (_, i) => (
-          <Block key={i} width={width} shards={shards.slice(i * width, (i + 1) * width)} />
-        ))}
-      </Scrollable>
+      {isMatrix ? (
+        <Scrollable>
+          {Array.from({ length: blocks }, (_, i) => (
+            <Block key={i} width={width} shards={shards.slice(i * width, (i + 1) * width)} />
+          ))}
+        </Scrollable>
+      ) : (
+        <ul class="node-grid">
+          {nodes.map(({ id }) => (
+            <li key={id}>
+              <NodeLink id={id} />
+              <div>
+                {shards.flatMap((shard) =>
+                  shard.members.map(
+                    (member) => member.node === id && <Replica key={shard.id} member={member} name={shard.id} />,
+                  ),
+                )}
+              </div>
+            </li>
+          ))}
+        </ul>
+      )}
     </Card>
   );
 }

@@ -1,5 +1,7 @@
 /** Charts of the cluster's throughput and latency. */
+
 import { useState } from 'preact/hooks';
+import { listText } from '../../api/text/list.js';
 import type { StatsView } from '../../client/index.js';
 import { durationText, rateText } from '../lib/format.js';
 import type { Query } from '../lib/query.js';
@@ -31,7 +33,7 @@ export function Traffic({ stats }: { stats: Query<StatsView> }) {
   const [percentile, setPercentile] = useState<keyof typeof LATENCY>('p99');
   const [period, setPeriod] = useState<keyof typeof PERIODS_MS>('1 min');
   const samples = stats.data?.samples.slice(-PERIODS_MS[period] / stats.data.interval_ms) ?? [];
-  const missing = stats.data?.missing_nodes.join(', ');
+  const missing = listText(stats.data?.missing_nodes ?? [], 3);
   const scope = missing ? `without ${missing}` : 'all nodes';
   const { cluster } = useCluster();
   const { reads, writes, requests, errors } = currentRates(cluster, stats.data);

@@ -1,5 +1,7 @@
 /** The slots and keys that receive the most requests, and the keys that transactions wait for. */
+
 import { useState } from 'preact/hooks';
+import { listText } from '../../api/text/list.js';
 import type { HotView } from '../../client/index.js';
 import { percentText, rateText, sentence } from '../lib/format.js';
 import { keyText } from '../lib/key-text.js';
@@ -79,7 +81,7 @@ function HotSpots({ hot }: { hot: HotView }) {
   return (
     <>
       {silent.length > 0 && (
-        <Notice tone="warning">{sentence(`these rates lack ${silent.join(', ')}, which did not report.`)}</Notice>
+        <Notice tone="warning">{sentence(`these rates lack ${listText(silent)}, which did not report.`)}</Notice>
       )}
       {(balance?.state === 'unbalanced' || balance?.state === 'stuck') && (
         <Notice tone="warning">{sentence(balance.detail)}</Notice>

@@ -85,6 +85,27 @@ describe('status', () => {
     expect(out).toMatch(/BYTES +REPLICA 1 +REPLICA 2\ns1 .* n1 leader 9 +n24 follower 8 \(-1\)$/m);
   });
 
+  test.each([
+    ['rebuilds are disabled', () => 'rebuilds are disabled'],
+    ['rebuilding', (i: number) => `it is being rebuilt on n${i}`],
+  ])('sums up a lost zone of 100 nodes above and below the tables: %s', async (text, reasonOf) => {
+    const nodes = Array.from({ length: 100 }, (_, i) => ({ ...CLUSTER.nodes[0], id: `n${i + 1}` }));
+    const missing_replicas = Array.from({ length: 200 }, (_, i) => ({
+      group: `s${i + 1}`,
+      node: `n${(i % 33) + 1}`,
+      since: new Date(i % 33).toISOString(),
+      state: 'rebuilding',
+      reason: reasonOf(i),
+    }));
+    const { out } = await runAgainst(() => json(200, { ...CLUSTER, nodes, missing_replicas }), ['status']);
+    const lines = out.trimEnd().split('\n');
+    const summary = [
+      CLUSTER.health,
+      `missing replica of s1, s2, s3, s4, s5, s6, s7, s8 and 192 more: n1, n2, n3 and 30 more down; ${text}`,
+    ];
+    expect([lines.slice(0, 2), lines.slice(-2)]).toEqual([summary, summary]);
+  });
+
   test('groups missing replicas by cause', async () => {
     const lost = (group: string, reason: string, state = 'blocked') => ({
       group,

@@ -1,6 +1,8 @@
 /** `quorate events`: lists recent changes of peers, leaders and plans, and other events that the nodes logged. */
+
 import type { Argv } from 'yargs';
 import { EVENTS_KEPT } from '../../../api/limits/cluster-limits.js';
+import { listText } from '../../../api/text/list.js';
 import type { EventView } from '../../../client/index.js';
 import { type GlobalOptions, valueOption } from '../../args/options.js';
 import { parseInteger } from '../../args/values.js';
@@ -21,7 +23,12 @@ function render(colors: Colors, events: readonly EventView[]): Promise<string> |
   if (events.length === 0) return 'no events';
   const levels = { info: 'info', warn: colors.yellow('warn'), error: colors.red('error') };
   const columns = ['TIME', 'LEVEL', 'NODES', 'EVENT'];
-  const rows = events.map((event) => [event.time, levels[event.level], event.nodes.join(','), describe(event)]);
+  const rows = events.map((event) => [
+    event.time,
+    levels[event.level],
+    listText(event.nodes, 5).replaceAll(', ', ','),
+    describe(event),
+  ]);
   return renderTable(colors, columns, rows.reverse());
 }
 

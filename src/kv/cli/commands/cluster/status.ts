@@ -5,6 +5,7 @@ import {
   affectsHealth,
   findingsIn,
   hasHealthyMembers,
+  missingReplicaLines,
   toleranceText,
 } from '../../../api/telemetry/cluster-status.js';
 import type { ClusterView, HotView, QuorateClient } from '../../../client/index.js';
@@ -12,7 +13,7 @@ import { booleanOption, type GlobalOptions, valueOption } from '../../args/optio
 import { parseInteger } from '../../args/values.js';
 import { CliError, UsageError } from '../../common/errors.js';
 import { type Colors, print, printAndFail } from '../../common/output.js';
-import { missingReplicaLines, transferText } from '../../render/cluster.js';
+import { transferText } from '../../render/cluster.js';
 import { byteText, countText, durationText, hasWeights, plural } from '../../render/format.js';
 import { renderHot } from '../../render/hot.js';
 import { numeric, renderTable } from '../../render/table.js';
@@ -24,6 +25,8 @@ type Shard = ClusterView['shards'][number];
 const MAX_HOT_ENTRIES = 1_000;
 /** A larger cluster gets a column per replica instead of a column per node. */
 const MAX_NODE_COLUMNS = 7;
+/** Longer tables push the summary off the screen, so it is repeated below them. */
+const MAX_SCREEN_ROWS = 40;
 const GOOD = new Set(['ok', 'healthy', 'leader', 'follower']);
 
 function stateText(colors: Colors, state: string): string {
@@ -112,16 +115,19 @@ async function render(colors: Colors, status: NodeStatus): Promise<string> {
   const faults = findings
     .filter(affectsHealth)
     .map(({ severity, message }) => (severity === 'critical' ? colors.red(message) : colors.yellow(message)));
-  return [
+  const summary = [
     ...(hasHealthyMembers(findings) ? [(faults.length > 0 ? colors.yellow : colors.green)(view.health)] : faults),
     ...(view.tolerates ? [toleranceText(view.tolerates)] : []),
-    ...missingReplicaLines(view.missing_replicas).map((line) => colors.yellow(line)),
-    ...(view.snapshot_transfers ?? []).map((transfer) => `${transfer.from} is sending ${transferText(transfer)}`),
+    ...missingReplicaLines(view, { withTime: true }).map((line) => colors.yellow(line)),
     ...balanceLines(colors, view),
     ...findings.flatMap(({ severity, message }) =>
       severity === 'warning' ? colors.yellow(`warning: ${message}`) : [],
     ),
     ...(view.upgrade === undefined ? [] : [colors.yellow(view.upgrade.detail)]),
+  ];
+  return [
+    ...summary,
+    ...(view.snapshot_transfers ?? []).map((transfer) => `${transfer.from} is sending ${transferText(transfer)}`),
     `cluster ${view.cluster_id}  epoch ${view.epoch}  controller ${controller.leader ?? 'has no leader'}` +
       ` (term ${countText(controller.term)}, members ${controller.members.join(', ')})`,
     ...backupLines(view),
@@ -130,6 +136,7 @@ async function render(colors: Colors, status: NodeStatus): Promise<string> {
     await renderShards(colors, view),
     '',
     await renderNodeStatus(colors, status),
+    ...(view.shards.length + 2 * view.nodes.length > MAX_SCREEN_ROWS ? ['', ...summary] : []),
   ].join('\n');
 }
 

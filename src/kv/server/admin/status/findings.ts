@@ -2,6 +2,7 @@
  * Decides what is wrong with the cluster, and how many failures it would survive. `quorate status`, the console and the
  * metrics only present the result. See docs/design/status.md.
  */
+
 import type { GroupId, NodeId } from '../../../../raft/index.js';
 import {
   activeNodes,
@@ -28,11 +29,10 @@ import type { ClusterAssessment, ClusterView, NodeView } from '../../../api/inde
 import { affectsHealth, hasHealthyMembers } from '../../../api/telemetry/cluster-status.js';
 import { CLOCK_WARNING_MS } from '../../../api/telemetry/node-concerns.js';
 import { formatDuration } from '../../../api/text/duration.js';
+import { listText } from '../../../api/text/list.js';
 import { reportedFault } from '../../../cluster/replica/stop-guard.js';
 import type { AdminContext } from '../admin-context.js';
 
-/** A message names at most this many groups, nodes or links. */
-const MAX_NAMES = 8;
 /** More nodes than this in the same state share one finding. */
 const MAX_SEPARATE_NODES = 3;
 /** Hashed shards reach the size for a split together, so one full disk can block dozens of splits. */
@@ -104,10 +104,7 @@ export function automationFindings({ automation }: AdminContext): Finding[] {
 
 /** Lists groups, or any texts, as `s1, s2 and 40 more`. */
 function listed(items: readonly (GroupId | string)[]): string {
-  const names = [...new Set(items)].map((item) => (typeof item === 'string' ? item : groupName(item)));
-  return (
-    names.slice(0, MAX_NAMES).join(', ') + (names.length > MAX_NAMES ? ` and ${names.length - MAX_NAMES} more` : '')
-  );
+  return listText([...new Set(items)].map((item) => (typeof item === 'string' ? item : groupName(item))));
 }
 
 /** One finding about all the groups or nodes, if there are any. `predicate` gives its verb in both numbers: `is|are`. */
