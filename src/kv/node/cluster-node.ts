@@ -98,8 +98,8 @@ export class ClusterNode {
     const { clusterClock, liveness, diskGuard, shardClient, isDown } = context;
     const proposalClock = context.proposalClockOf(CONTROLLER_GROUP);
     // The log takes precedence, because the configuration may have changed since the replica was created.
-    const initialVoters = () =>
-      (host.get(CONTROLLER_GROUP)?.conf.voters ?? bootstrapVoters(setup)).map(({ node }) => node);
+    const configuredVoters = bootstrapVoters(setup);
+    const initialVoters = () => (host.get(CONTROLLER_GROUP)?.conf.voters ?? configuredVoters).map(({ node }) => node);
 
     installRpcRelay({ clock, host, rpc, liveness });
     transferWhileDegraded(context);

@@ -6,7 +6,14 @@
 import type { GroupId, NodeId } from '../../raft/index.js';
 import { LeaderScope } from '../leader-scope.js';
 import type { MemberChange } from '../model/member-change.js';
-import { CONTROLLER_GROUP, groupName, groupsOf, rebuildsOf, type ShardMap } from '../model/shard-map.js';
+import {
+  CONTROLLER_GROUP,
+  fanOutIntervalMs,
+  groupName,
+  groupsOf,
+  rebuildsOf,
+  type ShardMap,
+} from '../model/shard-map.js';
 import { type ChangeFailure, ChangeRun } from './change-run.js';
 import { GroupChecker } from './group-checker.js';
 import type { Capacity } from './headroom.js';
@@ -120,7 +127,10 @@ class MemberReconciler {
         this.#repairNow = resolve;
       });
       await scope.supervise('membership repair', this.#repair());
-      if (!scope.ended) await Promise.race([moveEnded, scope.sleep(this.#pauseMs())]);
+      if (scope.ended) return;
+      // Each round asks every node for its disk use, so moves that end close together share the next round.
+      const paced = Promise.all([moveEnded, scope.sleep(fanOutIntervalMs(scope.controller.state().map()))]);
+      await Promise.race([paced, scope.sleep(this.#pauseMs())]);
     }
   }
 

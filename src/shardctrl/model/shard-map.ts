@@ -240,3 +240,6 @@ export function sameNode(a: NodeEntry, b: NodeEntry): boolean {
     labels.every((label) => a.labels[label] === b.labels[label])
   );
 }
+
+/** The least time between exchanges of the controller's leader with every node. It allows 200 requests a second. */
+export const fanOutIntervalMs = (map: ShardMap | null): number => (1_000 / 200) * (map?.nodes.length ?? 0);

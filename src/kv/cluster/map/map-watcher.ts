@@ -4,18 +4,13 @@
  */
 
 import { type Clock, every, type ReplicaHost, type Timer } from '../../../raft/index.js';
-import { CONTROLLER_GROUP, type ControllerStateMachine } from '../../../shardctrl/index.js';
+import { CONTROLLER_GROUP, type ControllerStateMachine, fanOutIntervalMs } from '../../../shardctrl/index.js';
 import { delay } from '../rpc/waiting.js';
 import type { ControllerClient } from './controller-client.js';
 import { controllerMachineOf } from './controller-service.js';
 import type { ShardMapCache } from './shard-map-cache.js';
 
 const POLL_MS = 1_000;
-/**
- * Minimum interval between fetches, per node in the cluster. A plan can publish dozens of maps a second; this caps the
- * whole cluster at 200 fetches a second, and ownership hints cover the gap.
- */
-const FETCH_INTERVAL_MS = 5;
 
 export interface MapWatcherOptions {
   readonly clock: Clock;
@@ -93,7 +88,8 @@ export class MapWatcher {
     try {
       for (let before = -1; before < maps.epoch; ) {
         before = maps.epoch;
-        const waitMs = this.#lastFetchMs + FETCH_INTERVAL_MS * (maps.map?.nodes.length ?? 0) - clock.monotonicMs();
+        // A plan can publish dozens of maps a second. Ownership hints cover the gap between fetches.
+        const waitMs = this.#lastFetchMs + fanOutIntervalMs(maps.map) - clock.monotonicMs();
         if (waitMs > 0) await delay(clock, waitMs);
         if (this.#closed) return;
         this.#lastFetchMs = clock.monotonicMs();

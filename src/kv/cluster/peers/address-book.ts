@@ -33,6 +33,8 @@ export class AddressBook {
   readonly #listeners: (() => void)[] = [];
   #reportedControllers: readonly NodeId[] = [];
   #reportedEpoch = 0;
+  /** The result of `peers`, which every heartbeat needs, and the epoch of the map that it was built from. */
+  #cached: { readonly epoch: number; readonly peers: ReadonlyMap<NodeId, PeerAddress> } | null = null;
 
   constructor(options: AddressBookOptions) {
     this.#options = options;
@@ -44,11 +46,13 @@ export class AddressBook {
   }
 
   #notify(): void {
+    this.#cached = null;
     for (const listener of this.#listeners) listener();
   }
 
   peers(): ReadonlyMap<NodeId, PeerAddress> {
     const { self, maps, known } = this.#options;
+    if (this.#cached?.epoch === maps.epoch) return this.#cached.peers;
     const peers = new Map<NodeId, PeerAddress>();
     if (maps.map === null) for (const [node, peer] of known) peers.set(node, peer);
     // A node's address may change, but its incarnation may not.
@@ -63,6 +67,7 @@ export class AddressBook {
     }
     for (const [node, address] of this.#invited) peers.set(node, address);
     peers.delete(self);
+    this.#cached = { epoch: maps.epoch, peers };
     return peers;
   }
 
@@ -85,6 +90,7 @@ export class AddressBook {
   learnControllers(controllers: readonly NodeAddress[], epoch: number): void {
     const { maps } = this.#options;
     if (epoch <= maps.epoch || epoch < this.#reportedEpoch || controllers.length === 0) return;
+    if (!this.isMapStale) this.#cached = null;
     this.#reportedEpoch = epoch;
     this.#reportedControllers = controllers.map(({ id }) => id);
     // Apply each reported address only once, so that repeated reports do not override a newer address received from the
@@ -100,8 +106,9 @@ export class AddressBook {
    */
   updateAddress(node: NodeId, address: string): void {
     if (this.#options.maps.map === null) return this.addDiscovered(node, address);
+    if ((this.peers().get(node)?.address ?? address) === address) return;
     const known = this.#options.maps.map.nodes.find(({ id }) => id === node);
-    if (known === undefined || (this.peers().get(node)?.address ?? address) === address) return;
+    if (known === undefined) return;
     this.#moved.set(node, { address, replaces: known.peer });
     this.#notify();
   }

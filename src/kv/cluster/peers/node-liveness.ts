@@ -1,8 +1,12 @@
 /**
  * Exchanges a heartbeat with every peer once a second and derives each peer's state: healthy, suspect or down.
  * Heartbeats also carry clock samples, the map epoch, controller hints and the identities needed for bootstrap.
+ *
+ * A node handles four heartbeats per peer and second. Neither the size of a heartbeat nor the work for it should grow with
+ * the number of nodes, or the cost per node grows quadratically.
  */
 
+import { crc32 } from '@node-rs/crc32';
 import * as z from 'zod';
 import { type Clock, every, type GroupId, type NodeId, type Timer } from '../../../raft/index.js';
 import { nodeEntrySchema } from '../../../shardctrl/index.js';
@@ -39,13 +43,13 @@ const heartbeatSchema = z.object({
   clusterId: z.string().nullable(),
   epoch: z.number(),
   controllerLeader: z.string().nullable(),
-  /** The controller's members in the sender's map, for receivers with an older map or none. */
+  /** The controller's members in the sender's map, for receivers with an older map or none. Empty for others. */
   controllers: z.array(z.object({ id: z.string(), peer: z.string() })).max(100),
   /** True if the sender wants to join the cluster. */
   joins: z.boolean(),
   /** The sender's initial controller voters. Empty if it does not bootstrap. */
   initialVoters: z.array(z.string()).max(100),
-  /** The members' incarnations, as far as the sender has fixed them. Sent only while a node lacks the cluster id. */
+  /** The members' incarnations, as far as the sender has fixed them. Sent only if either side lacks the cluster id. */
   incarnations: z.record(z.string(), z.string()).optional(),
   /** The sender's process start time on its own clock. */
   startedMs: z.number(),
@@ -54,6 +58,10 @@ const heartbeatSchema = z.object({
   minLevel: z.int().min(1),
   /** Nodes that responded to the sender recently, to which it can relay requests. */
   reaches: z.array(z.string()),
+  /** The checksum of the receiver's `reaches` as the sender has it. Not sent by releases up to 0.4.0. */
+  heldReaches: z.number().optional(),
+  /** If true, `reaches` is left empty, because the receiver's `heldReaches` shows that it has the current list. */
+  sameReaches: z.boolean().optional(),
   /** Where the sender is connected to nodes with a host name that the receiver does not reach. Omitted if empty. */
   ips: z.record(z.string(), z.string()).optional(),
   capacity: capacityReportSchema.optional(),
@@ -89,8 +97,13 @@ const NO_NODES: readonly NodeId[] = [];
 
 type NodeState = 'healthy' | 'suspect' | 'down';
 
+const reachOf = (nodes: readonly NodeId[]) => ({ nodes: new Set(nodes), checksum: crc32(nodes.join()) });
+/** The peers that respond to a node. */
+type Reach = ReturnType<typeof reachOf>;
+
 interface PeerRecord {
   readonly heartbeat: Heartbeat;
+  readonly reach: Reach;
   readonly receivedMs: number;
   readonly healthySinceWallMs: number;
   /** Monotonic. */
@@ -115,6 +128,7 @@ interface NodeLivenessOptions {
 interface HeartbeatDelegate {
   readonly localStatus: (to: NodeId) => LocalStatus;
   readonly peers: () => readonly NodeId[];
+  readonly isPeer: (node: NodeId) => boolean;
   readonly onHeartbeat: (heartbeat: Heartbeat) => void;
   /** Called instead of `onHeartbeat` if the sender is not a peer. */
   readonly onUnknownNode: (heartbeat: Heartbeat) => void;
@@ -134,6 +148,8 @@ export class NodeLiveness {
   #lastTickMs: number;
   /** Observed downtime of the peers that are currently down. */
   #downtimeMs = new Map<NodeId, number>();
+  /** This node's reach, cached until the oldest response in it expires. */
+  #reach: (Reach & { readonly untilMs: number }) | null = null;
   #delegate!: HeartbeatDelegate;
   #timer: Timer | null = null;
   #isStopping = false;
@@ -184,6 +200,7 @@ export class NodeLiveness {
       this.#inflight.set(peer, this.#inflight.get(peer)! - 1);
       if (result.kind !== 'unsent') this.#roundTripMs.set(peer, clock.monotonicMs() - sentMs);
       if (result.kind !== 'reply') return false;
+      if (!this.#reaches(peer)) this.#reach = null;
       this.#lastResponseMs.set(peer, clock.monotonicMs());
       this.#receive(peer, result.value, clock.monotonicMs() - sentMs);
       return true;
@@ -202,6 +219,8 @@ export class NodeLiveness {
 
   #localHeartbeat(to: NodeId): Heartbeat {
     const { certificateExpiresMs, levelDb } = this;
+    const [reach, record] = [this.#localReach(), this.#records.get(to)];
+    const sameReaches = record?.heartbeat.heldReaches === reach.checksum;
     return {
       ...this.#delegate.localStatus(to),
       ...(certificateExpiresMs !== undefined && { certificateExpiresMs }),
@@ -209,28 +228,42 @@ export class NodeLiveness {
       ...(this.#isStopping && { stopping: true }),
       clocks: this.#options.clusterClock.report(),
       throttle: this.#options.rateController?.report(),
-      reaches: [...this.#lastResponseMs.keys()].filter((node) => this.#reaches(node)),
+      reaches: sameReaches ? NO_NODES : [...reach.nodes],
+      heldReaches: record?.reach.checksum,
+      sameReaches,
     };
+  }
+
+  #localReach(): Reach {
+    if (this.#reach === null || this.#options.clock.monotonicMs() >= this.#reach.untilMs) {
+      const nodes = [...this.#lastResponseMs.keys()].filter((node) => this.#reaches(node));
+      const oldestMs = Math.min(...nodes.map((node) => this.#lastResponseMs.get(node)!));
+      this.#reach = { ...reachOf(nodes), untilMs: oldestMs + SUSPECT_AFTER_MS };
+    }
+    return this.#reach;
   }
 
   /** `roundTripMs` is null for an incoming request, whose transit time is unknown. */
   #receive(from: NodeId, heartbeat: Heartbeat, roundTripMs: number | null): void {
     if (this.#closed || heartbeat.node.id !== from) return;
     // An unknown node must not influence liveness or the cluster clock.
-    if (!this.#delegate.peers().includes(from)) return this.#delegate.onUnknownNode(heartbeat);
+    if (!this.#delegate.isPeer(from)) return this.#delegate.onUnknownNode(heartbeat);
     const { clock, clusterClock } = this.#options;
     const before = this.#records.get(from);
-    const previousState = this.state(from);
     const receivedMs = clock.monotonicMs();
     const { healthySinceWallMs, healthySinceMs } =
-      before !== undefined && previousState === 'healthy'
+      before !== undefined && this.isHealthy(from)
         ? before
         : { healthySinceWallMs: clock.wallMs(), healthySinceMs: receivedMs };
     const isSameProcess = before?.heartbeat.startedMs === heartbeat.startedMs;
     const runningSinceMs = isSameProcess ? Math.max(before.runningSinceMs, healthySinceMs) : receivedMs;
-    this.#records.set(from, { heartbeat, receivedMs, healthySinceWallMs, healthySinceMs, runningSinceMs });
+    // If the sender is wrong about what this node holds, as after a restart, the next `heldReaches` corrects that.
+    const reach = heartbeat.sameReaches && before ? before.reach : reachOf(heartbeat.reaches);
+    this.#records.set(from, { heartbeat, reach, receivedMs, healthySinceWallMs, healthySinceMs, runningSinceMs });
     // Reset now: if this process pauses before the next tick, the node would appear to have been down throughout.
-    for (const node of this.#downtimeMs.keys()) if (this.state(node) !== 'down') this.#downtimeMs.delete(node);
+    for (const node of this.#downtimeMs.keys()) {
+      if ((node === from || reach.nodes.has(node)) && this.state(node) !== 'down') this.#downtimeMs.delete(node);
+    }
     if (heartbeat.startedMs !== before?.heartbeat.startedMs) clusterClock.dropSample(from);
     if (roundTripMs !== null) clusterClock.addSample(from, heartbeat.clocks, roundTripMs);
     // Sample a returning peer's clock immediately, since a leader may be waiting for it. Skip this while a heartbeat is
@@ -242,6 +275,11 @@ export class NodeLiveness {
 
   lastHeartbeat(node: NodeId): Heartbeat | null {
     return this.#records.get(node)?.heartbeat ?? null;
+  }
+
+  /** The nodes that respond to the peer, as of its last heartbeat. */
+  reachedBy(peer: NodeId): ReadonlySet<NodeId> | undefined {
+    return this.#records.get(peer)?.reach.nodes;
   }
 
   /** For each healthy peer, how long the last heartbeat took to get a response or to time out. */
@@ -272,7 +310,7 @@ export class NodeLiveness {
   }
 
   isHealthy(node: NodeId): boolean {
-    return this.state(node) === 'healthy';
+    return this.silentForMs(node) < SUSPECT_AFTER_MS;
   }
 
   /** True if the node has been unreachable for so long that callers should not wait for it. */
@@ -297,17 +335,15 @@ export class NodeLiveness {
   hasBrokenLink(node: NodeId): boolean {
     const peers = [...this.#records.keys()];
     if (node === this.#options.rpc.self) return peers.some((peer) => this.relaysTo(peer).length > 0);
-    const reached = this.lastHeartbeat(node)?.reaches ?? NO_NODES;
-    return (
-      !this.#reaches(node) || peers.some((peer) => peer !== node && this.#reaches(peer) && !reached.includes(peer))
-    );
+    const reached = this.reachedBy(node);
+    return !this.#reaches(node) || peers.some((peer) => peer !== node && this.#reaches(peer) && !reached?.has(peer));
   }
 
   /** True if either node reports recent responses from the other, or if this node has a current report from neither. */
   hasLink(a: NodeId, b: NodeId): boolean {
     const reaches = (from: NodeId, to: NodeId): boolean | undefined => {
       if (from === this.#options.rpc.self) return this.#reaches(to);
-      return this.isHealthy(from) ? this.lastHeartbeat(from)!.reaches.includes(to) : undefined;
+      return this.isHealthy(from) ? this.reachedBy(from)!.has(to) : undefined;
     };
     const forward = reaches(a, b);
     return forward === true || (reaches(b, a) ?? forward ?? true);
@@ -330,13 +366,12 @@ export class NodeLiveness {
   /** Treats the direct link as broken until the node responds to a heartbeat again. */
   markLinkBroken(node: NodeId): void {
     this.#lastResponseMs.delete(node);
+    this.#reach = null;
   }
 
   /** The reachable peers that report a direct link to `node`. */
   peersReaching(node: NodeId): readonly NodeId[] {
-    return [...this.#records].flatMap(([by, { heartbeat }]) =>
-      this.#reaches(by) && heartbeat.reaches.includes(node) ? by : [],
-    );
+    return [...this.#records.keys()].filter((by) => this.reachedBy(by)!.has(node) && this.#reaches(by));
   }
 
   /** How long this process has observed the node to be down, excluding its own pauses. Null if the node is not down. */

@@ -16,6 +16,7 @@ import type {
 } from '../../../raft/index.js';
 import {
   CONTROLLER_GROUP,
+  fanOutIntervalMs,
   incarnationOf,
   isIdTaken,
   isKeptOut,
@@ -32,6 +33,8 @@ import type { LeaderCache } from '../map/leader-cache.js';
 import type { MapWatcher } from '../map/map-watcher.js';
 import type { NodeLevels } from '../map/node-levels.js';
 import type { ShardMapCache } from '../map/shard-map-cache.js';
+import { sharedRead } from '../rpc/shared-read.js';
+import { delay } from '../rpc/waiting.js';
 import type { AddressBook, NodeAddress } from './address-book.js';
 import { findControllerNodes } from './controller-nodes.js';
 import { Decommission, DrainedWhileDownError } from './decommission.js';
@@ -102,6 +105,7 @@ export class PeerManager {
   readonly #discovery: SeedDiscovery;
   /** Members whose build lacks the cluster's feature level. Nothing is sent to them. */
   readonly #outdated = new Set<NodeId>();
+  readonly #announceEpoch: () => Promise<void>;
   readonly #startedMs: number;
   #clusterId: string | null;
   /** The cluster's epoch when this process first heard from a peer with a current map. */
@@ -112,6 +116,7 @@ export class PeerManager {
     const { bootstrapAddresses, joinAddresses, requests, store } = options;
     this.#options = options;
     this.#startedMs = clock.wallMs();
+    this.#announceEpoch = sharedRead(clock, 0, () => this.#sendEpoch().catch(failed));
     this.#clusterId = options.clusterId;
     this.#fences = new Fences(options.savedFences, (id, kind) => this.#persist(() => store.saveFence(id, kind)));
     this.initialMembers = new InitialMembers({
@@ -174,8 +179,9 @@ export class PeerManager {
     this.#stopIfFenced();
     this.#discovery.start();
     liveness.start({
-      localStatus: (to) => ({ ...this.#localStatus(), ...this.#ipsFor(to) }),
+      localStatus: (to) => this.#localStatus(to),
       peers: () => [...this.#peers().keys()],
+      isPeer: (node) => this.#isPeer(node),
       onHeartbeat: (heartbeat) => this.#onHeartbeat(heartbeat),
       onUnknownNode: (heartbeat) => this.#onUnknownNode(heartbeat),
     });
@@ -204,6 +210,13 @@ export class PeerManager {
   #peers(): ReadonlyMap<NodeId, PeerAddress> {
     if (this.decommission.disconnected) return new Map();
     return new Map([...this.decommission.peersInGracePeriod, ...this.#options.addressBook.peers()]);
+  }
+
+  #isPeer(node: NodeId): boolean {
+    const { decommission } = this;
+    return (
+      !decommission.disconnected && (decommission.isInGracePeriod(node) || this.#options.addressBook.peers().has(node))
+    );
   }
 
   #updateTransport(): void {
@@ -264,17 +277,18 @@ export class PeerManager {
     this.#updateTransport();
   }
 
-  #localStatus(): LocalStatus {
-    const { self, maps, leaders, diskGuard, initialVoters } = this.#options;
+  #localStatus(to: NodeId): LocalStatus {
+    const { self, maps, leaders, liveness, diskGuard, initialVoters } = this.#options;
+    const hasOurMap = liveness.isHealthy(to) && liveness.lastHeartbeat(to)!.epoch >= maps.epoch;
     const losses = this.losses.refresh();
     const tokensLeftMs = this.#options.tokensLeftMs();
-    const incarnations = this.#incarnationsToReport();
+    const incarnations = this.#incarnationsFor(to);
     return {
       node: self,
       clusterId: this.#clusterId,
       epoch: maps.epoch,
       controllerLeader: leaders.leaderOf(CONTROLLER_GROUP),
-      controllers: controllerAddresses(maps.map),
+      controllers: hasOurMap ? [] : controllerAddresses(maps.map),
       joins: this.#asksToJoin,
       initialVoters: initialVoters(),
       ...(incarnations === undefined ? {} : { incarnations }),
@@ -287,17 +301,17 @@ export class PeerManager {
       ...(tokensLeftMs !== undefined && { tokensLeftMs }),
       ...this.#options.health.report(),
       ...(losses === undefined ? {} : { losses }),
+      ...this.#ipsFor(to),
     };
   }
 
   /**
-   * Returns the members' incarnations while any node lacks the cluster id. An initial member that missed the creation
+   * Returns the members' incarnations if either side lacks the cluster id. An initial member that missed the creation
    * of the cluster needs them before it can vote, and the controller's majority may depend on its vote.
    */
-  #incarnationsToReport(): Heartbeat['incarnations'] {
+  #incarnationsFor(receiver: NodeId): Heartbeat['incarnations'] {
     const { maps, liveness } = this.#options;
-    const isNew = (peer: NodeId): boolean => liveness.lastHeartbeat(peer)?.clusterId === null;
-    if (this.#clusterId !== null && ![...this.#peers().keys()].some(isNew)) return undefined;
+    if (this.#clusterId !== null && liveness.lastHeartbeat(receiver)?.clusterId !== null) return undefined;
     if (maps.map === null) return this.initialMembers.incarnations;
     return Object.fromEntries(maps.map.nodes.map(({ id, incarnation }) => [id, incarnation]));
   }
@@ -305,9 +319,10 @@ export class PeerManager {
   /** Two pods that start at about the same time can both lack the other's DNS record, so that neither can connect. */
   #ipsFor(receiver: NodeId): Pick<Heartbeat, 'ips'> {
     const { maps, liveness, transport } = this.#options;
-    const reached = liveness.lastHeartbeat(receiver)?.reaches;
-    const ips = (maps.map?.nodes ?? []).flatMap(({ id }) => {
-      const ip = id !== receiver && reached?.includes(id) === false ? transport.ipOf?.(id) : undefined;
+    const reached = liveness.reachedBy(receiver);
+    const unreached = (maps.map?.nodes ?? []).filter(({ id }) => id !== receiver && reached?.has(id) === false);
+    const ips = unreached.flatMap(({ id }) => {
+      const ip = transport.ipOf?.(id);
       return ip === undefined ? [] : [[id, ip] as const];
     });
     return ips.length === 0 ? {} : { ips: Object.fromEntries(ips) };
@@ -374,7 +389,7 @@ export class PeerManager {
   }
 
   #onMap(map: ShardMap): void {
-    const { self, host, maps, addressBook, liveness, store } = this.#options;
+    const { self, host, store } = this.#options;
     this.#persist(() => this.#options.levels.raiseMin(targetLevel(map)));
     this.#fences.learnFromMap(map);
     if (this.#stopIfFenced()) return;
@@ -389,10 +404,18 @@ export class PeerManager {
     // as permission to vote with the controller replica that the node was about to delete.
     if (this.#clusterId !== null) this.#persist(() => store.savePeers(peers));
     this.#updateTransport();
-    // Nodes without a controller replica would otherwise learn the new epoch only from the next regular heartbeat.
-    if (host.get(CONTROLLER_GROUP)?.isLeader !== true) return;
+    if (host.get(CONTROLLER_GROUP)?.isLeader) void this.#announceEpoch();
+  }
+
+  /**
+   * Nodes without a controller replica would otherwise learn a new epoch only from the next regular heartbeat. Resolves
+   * when they may fetch a map again: an earlier announcement would be wasted, and there can be dozens of epochs a second.
+   */
+  async #sendEpoch(): Promise<void> {
+    const { clock, host, maps, addressBook, liveness } = this.#options;
     const informed = new Set(findControllerNodes(host, maps, addressBook));
     for (const peer of this.#peers().keys()) if (!informed.has(peer)) liveness.sendHeartbeat(peer);
+    await delay(clock, fanOutIntervalMs(maps.map));
   }
 
   #saveClusterId(clusterId: string): void {

@@ -41,6 +41,8 @@ interface DiskUseOptions extends Components<'self' | 'clock' | 'capacity' | 'liv
 
 export class DiskUse {
   readonly #options: DiskUseOptions;
+  /** The measurements in flight for commands. A scale-down sends a command per node at once, and each needs all nodes. */
+  readonly #measuring = new Map<ShardMap['nodes'], Promise<DemandView>>();
 
   constructor(options: DiskUseOptions) {
     const { self, host, rpc, diskGuard, diskSpace } = options;
@@ -90,7 +92,11 @@ export class DiskUse {
   async shortageOf(state: ControllerStateMachine, command: ControllerCommand): Promise<string | null> {
     const [map, check] = [state.map(), commandCheck(state, command)];
     if (map === null || check === null) return null;
+    const measured =
+      this.#measuring.get(map.nodes) ??
+      this.measure(map, COMMAND_TIMEOUT_MS).finally(() => this.#measuring.delete(map.nodes));
+    this.#measuring.set(map.nodes, measured);
     // Other commands may have been applied during the measurement.
-    return check({ ...(await this.measure(map, COMMAND_TIMEOUT_MS)), map: state.map()! });
+    return check({ ...(await measured), map: state.map()! });
   }
 }

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import type { ClusterClock } from '../../../../src/kv/cluster/map/cluster-clock.js';
 import { type Heartbeat, NodeLiveness } from '../../../../src/kv/cluster/peers/node-liveness.js';
 import type { CallResult, Handler } from '../../../../src/kv/cluster/rpc/rpc.js';
-import { pack } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
+import { pack, unpack } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
 import { SimClock, SimScheduler } from '../../../support/clock.js';
 import { newClusterClock } from '../../../support/cluster-clock.js';
 import { stubRpc } from '../rpc/stub-rpc.js';
@@ -56,6 +56,7 @@ function pair(delayMs: number) {
       }),
       onUnknownNode: () => {},
       peers: () => [other],
+      isPeer: () => true,
       onHeartbeat: () => {},
     });
     return clusterClock;
@@ -63,8 +64,8 @@ function pair(delayMs: number) {
   return { scheduler, stats, start };
 }
 
-/** A node whose heartbeats get no response. */
-function isolatedNode() {
+/** A node with a scripted peer. By default, its heartbeats get no response. */
+function singleNode({ getsResponses = false } = {}) {
   const scheduler = new SimScheduler();
   const clock = new SimClock(scheduler);
   let take: Handler = () => {};
@@ -72,7 +73,8 @@ function isolatedNode() {
     handle: (_method: number, handler: Handler) => {
       take = handler;
     },
-    call: (): Promise<CallResult> => Promise.resolve({ kind: 'lost' }),
+    call: (): Promise<CallResult> =>
+      Promise.resolve(getsResponses ? { kind: 'reply', body: pack(heartbeat('n2')) } : { kind: 'lost' }),
   });
   const heartbeat = (id: string): Heartbeat => ({
     node: { id, http: '', peer: '', labels: {}, incarnation: id },
@@ -101,16 +103,21 @@ function isolatedNode() {
     localStatus: () => heartbeat('n1'),
     onUnknownNode: () => {},
     peers: () => ['n2'],
+    isPeer: () => true,
     onHeartbeat: () => {},
   });
-  return { scheduler, clock, liveness, receive: () => take('n2', Buffer.from(pack(heartbeat('n2'))), () => {}) };
+  const receive = (fields: Partial<Heartbeat> = {}) =>
+    new Promise<Heartbeat>((resolve) =>
+      take('n2', pack({ ...heartbeat('n2'), ...fields }), (reply) => resolve(unpack(reply as Buffer) as Heartbeat)),
+    );
+  return { scheduler, clock, liveness, receive };
 }
 
 describe('downForMs', () => {
   it('counts from the transition to down and resets on a heartbeat', async () => {
-    const { scheduler, liveness, receive } = isolatedNode();
+    const { scheduler, liveness, receive } = singleNode();
     await scheduler.runFor(500);
-    receive();
+    void receive();
     await scheduler.runFor(9_000);
     expect([liveness.state('n2'), liveness.downForMs('n2')]).toEqual(['suspect', null]);
     await scheduler.runFor(2_000);
@@ -118,7 +125,7 @@ describe('downForMs', () => {
     await scheduler.runFor(60_000);
     expect(liveness.downForMs('n2')).toBeGreaterThan(58_000);
     expect(liveness.downForMs('n2')).toBeLessThanOrEqual(61_000);
-    receive();
+    void receive();
     await scheduler.runFor(100);
     expect([liveness.state('n2'), liveness.downForMs('n2')]).toEqual(['healthy', null]);
     await scheduler.runFor(11_500);
@@ -126,9 +133,9 @@ describe('downForMs', () => {
   });
 
   it.each([1_000, 15_000])('excludes a local pause (last heartbeat %i ms earlier)', async (ms) => {
-    const { scheduler, clock, liveness, receive } = isolatedNode();
+    const { scheduler, clock, liveness, receive } = singleNode();
     await scheduler.runFor(500);
-    receive();
+    void receive();
     await scheduler.runFor(ms);
     clock.pause();
     await scheduler.runFor(3_600_000);
@@ -139,15 +146,38 @@ describe('downForMs', () => {
   });
 
   it('does not resume a downtime that ended just before a local pause', async () => {
-    const { scheduler, clock, liveness, receive } = isolatedNode();
+    const { scheduler, clock, liveness, receive } = singleNode();
     await scheduler.runFor(60_500);
     expect(liveness.downForMs('n2')).toBeGreaterThan(45_000);
-    receive();
+    void receive();
     clock.pause();
     await scheduler.runFor(14_000);
     clock.resume();
     await scheduler.runFor(100);
     expect([liveness.state('n2'), liveness.downForMs('n2')]).toEqual(['down', 0]);
+  });
+});
+
+describe('the list of reached nodes', () => {
+  it('is left out only for a peer that holds it, which a peer of release 0.4.0 never reports', async () => {
+    const { scheduler, liveness, receive } = singleNode({ getsResponses: true });
+    await scheduler.runFor(100);
+    for (let i = 0; i < 3; i++) expect((await receive()).reaches).toEqual(['n2']);
+    // The node reports the checksum of what it was sent, which here equals its own list.
+    const { heldReaches } = await receive({ reaches: ['n2'] });
+    expect(await receive({ heldReaches })).toMatchObject({ reaches: [], sameReaches: true });
+    expect((await receive()).reaches).toEqual(['n2']);
+    liveness.markLinkBroken('n2');
+    expect(await receive({ heldReaches })).toMatchObject({ reaches: [], sameReaches: false });
+  });
+
+  it('is kept until the peer sends another', async () => {
+    const { liveness, receive } = singleNode();
+    await receive({ reaches: ['n3'] });
+    await receive({ sameReaches: true });
+    expect(liveness.hasLink('n2', 'n3')).toBe(true);
+    await receive();
+    expect(liveness.hasLink('n2', 'n3')).toBe(false);
   });
 });
 
