@@ -6,7 +6,7 @@ import { reportScenario, scenarioFlags } from './report.js';
 
 const flags = readFlags(
   { script: 'bench nodes', about: 'Grow a cluster in three zones, lose a zone, get it back, and shrink to six nodes.' },
-  scenarioFlags({ nodes: '24', shards: '48', seconds: '20' }),
+  scenarioFlags({ nodes: '24', shards: '48', rate: '20', seconds: '10' }),
 );
 
 console.log(`${flags.nodes} nodes, ${flags.shards} shards and ${flags.rate} requests/s on ${MACHINE}`);

@@ -8,11 +8,11 @@ import type { Testbed } from './testbed.js';
 
 const MAX_PRINTED_FAILURES = 5;
 
-export const scenarioFlags = (defaults: Readonly<Record<'nodes' | 'shards' | 'seconds', string>>) => ({
+export const scenarioFlags = (defaults: Readonly<Record<'nodes' | 'shards' | 'rate' | 'seconds', string>>) => ({
   nodes: { ...whole('number of nodes to grow to', FINAL_NODES), default: defaults.nodes },
   shards: { ...whole('number of shards'), default: defaults.shards },
   reshard: whole('change to this number of shards after growing'),
-  rate: { ...whole('requests per second, half of them writes'), default: '50' },
+  rate: { ...whole('requests per second, half of them writes'), default: defaults.rate },
   seconds: { ...whole('duration of each step in which nothing changes'), default: defaults.seconds },
   out: valued('a directory for the status after each step, and for the logs of real nodes', String),
 });

@@ -7,7 +7,10 @@ import type { Traffic } from './traffic.js';
 
 const flags = readFlags(
   { script: 'bench nodes-sim', about: "Simulate the steps of 'nodes', and count the messages and bytes of each node." },
-  { ...scenarioFlags({ nodes: '100', shards: '200', seconds: '10' }), seed: { ...whole('random seed'), default: '1' } },
+  {
+    ...scenarioFlags({ nodes: '100', shards: '200', rate: '50', seconds: '10' }),
+    seed: { ...whole('random seed'), default: '1' },
+  },
 );
 
 function onTraffic(_step: string, traffic: Traffic): void {
