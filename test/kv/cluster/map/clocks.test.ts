@@ -329,7 +329,9 @@ it('accepts no late write while the copy of a leader with a fast clock is set ba
   }
 });
 
-it('keeps drifting clocks together in a large cluster, without taking a median for each sample', async () => {
+it('keeps drifting clocks together in a large cluster, without a median for each sample', {
+  tags: 'slow',
+}, async () => {
   const world = await World.of(...Array<number>(24).fill(0));
   const drifting = [world.start('n1', 0, 1.0009), world.start('n2', 0, 0.99)];
   await world.run(150);
