@@ -1,7 +1,10 @@
-import { expect, it, vi } from 'vitest';
+import { afterAll, expect, it, vi } from 'vitest';
 import { temporaryDirectory } from '../../support/temporary-directory.js';
 
 const disk = vi.hoisted(() => ({ errorCode: null as string | null }));
+
+// Test files share modules, so later ones would otherwise get those that were loaded with the mock.
+afterAll(() => vi.resetModules());
 
 vi.mock('node:fs', async (original) => {
   const fs = await original<typeof import('node:fs')>();

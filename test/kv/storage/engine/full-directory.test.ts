@@ -2,10 +2,13 @@
 import { readdirSync } from 'node:fs';
 import type * as FsPromises from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { afterEach, expect, it, vi } from 'vitest';
+import { afterAll, afterEach, expect, it, vi } from 'vitest';
 import { EngineSandbox } from './level-image.js';
 
 const full = vi.hoisted(() => ({ directory: '', newDirectory: '' }));
+
+// Test files share modules, so later ones would otherwise get those that were loaded with the mock.
+afterAll(() => vi.resetModules());
 
 vi.mock('node:fs/promises', async (original) => {
   const fs = await original<typeof FsPromises>();

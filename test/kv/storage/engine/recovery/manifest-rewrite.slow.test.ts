@@ -1,7 +1,7 @@
 /** Tests opening a database whose MANIFEST has grown very large. */
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { afterAll, afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { readManifest } from '../../../../../src/kv/storage/engine/recovery/manifest.js';
 import { rewriteLargeManifest } from '../../../../../src/kv/storage/engine/recovery/manifest-rewrite.js';
 import { maskedCrc } from '../../../../../src/kv/storage/engine/recovery/record-format.js';
@@ -9,6 +9,9 @@ import { batchesIn, batchOf, EngineSandbox, manifestOf, readImage, tablesOf } fr
 
 /** Stands in for the 2 GiB limit of `readFile`. */
 const MAX_WHOLE_BYTES = 16 * 1024 * 1024;
+
+// Test files share modules, so later ones would otherwise get those that were loaded with the mock.
+afterAll(() => vi.resetModules());
 
 vi.mock('node:fs/promises', async (original) => {
   const real = await original<typeof import('node:fs/promises')>();
