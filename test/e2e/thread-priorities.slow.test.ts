@@ -1,7 +1,8 @@
 /** Which threads of a node have a lower priority. Needs /proc. */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { getPriority } from 'node:os';
-import { describe, expect, it } from 'vitest';
+import { Worker } from 'node:worker_threads';
+import { describe, expect, it, onTestFinished } from 'vitest';
 import { fill } from '../bench/support/workload.js';
 import { clusterForTest } from './support/test-cluster.js';
 
@@ -16,7 +17,7 @@ const writtenBytes = (path: string): number => Number(/wchar: (\d+)/.exec(readFi
 const userTicks = (path: string): number => Number(readFileSync(`${path}/stat`, 'utf8').split(' ')[13]);
 
 describe.skipIf(!existsSync('/proc/self/io') || getPriority() > 9)('background threads', () => {
-  it.for(['', 'published'])('have a lower priority with QUORATE_LEVELDB=%s', async (build) => {
+  it.for(['', 'published'])('have a lower priority with QUORATE_LEVELDB=%j', async (build) => {
     const cluster = await clusterForTest({
       nodes: 2,
       shards: 1,
@@ -28,9 +29,13 @@ describe.skipIf(!existsSync('/proc/self/io') || getPriority() > 9)('background t
     await fill(cluster, 30_000, 0, 1_000);
     await expect.poll(() => userTicks(threads[0]!.path), { timeout: 60_000 }).toBeGreaterThan(5);
     await expect.poll(() => writtenBytes(threads[1]!.path), { timeout: 60_000 }).toBeGreaterThan(1_000_000);
+  });
 
-    await cluster.join('n3');
-    const withTableChecker = () => loweredThreads(cluster.node('n3').process!.pid!).map(({ by }) => by);
-    await expect.poll(withTableChecker, { timeout: 60_000 }).toEqual([5, 5, 10]);
+  it('include the one that checks the tables of a snapshot', async () => {
+    const before = loweredThreads(process.pid).map(({ path }) => path);
+    const worker = new Worker(new URL('../../dist/kv/lib/table-check-worker.js', import.meta.url), { execArgv: [] });
+    onTestFinished(async () => void (await worker.terminate()));
+    const added = () => loweredThreads(process.pid).filter(({ path }) => !before.includes(path));
+    await expect.poll(added, { timeout: 60_000 }).toMatchObject([{ by: 5 }]);
   });
 });
