@@ -15,7 +15,7 @@ const NICE_INCREMENTS = {
 const MAX_NICE = 19;
 
 /**
- * Lowers the priority of a thread for good. Does nothing outside Linux, where priorities belong to whole processes.
+ * Permanently lowers the priority of a thread. Does nothing outside Linux: other systems would lower the whole process.
  * @param threadId the kernel's id of the thread, or 0 for the calling thread
  */
 export function lowerPriority(work: keyof typeof NICE_INCREMENTS, threadId = 0): void {
