@@ -3,7 +3,7 @@
  * when it began, and unmarks them last. A pass that a crash interrupts is therefore repeated.
  */
 import type { EngineRow, ViewableRows, Work } from '../../../../raft/index.js';
-import { ALL_SLOTS, filterSlots, type SlotRanges, slotOfKey, slotsOf } from '../../../../shardctrl/index.js';
+import { ALL_SLOTS, filterSlots, type SlotRanges, slotsOf } from '../../../../shardctrl/index.js';
 import {
   historyKey,
   idempotencyStart,
@@ -131,11 +131,7 @@ export class RowSweeper {
 
 /** Tests every key itself, so that not even a corrupt index row can cause the deletion of a live record. */
 function unownedKeys(unowned: RowSet, page: readonly EngineRow[]): Buffer[] {
-  const keys: Buffer[] = [];
-  for (const { key } of page) if (unowned.hasRow(key)) keys.push(key);
-  for (const row of page) {
-    const key = row.key[0] === Table.SlotIndex && keyOfSlotIndex(row.key);
-    if (key && unowned.hasSlot(slotOfKey(key))) keys.push(recordKey(key));
-  }
-  return keys;
+  const keys = page.map(({ key }) => key);
+  const records = keys.filter((key) => key[0] === Table.SlotIndex).map((key) => recordKey(keyOfSlotIndex(key)));
+  return [...records, ...keys].filter((key) => unowned.hasRow(key));
 }
