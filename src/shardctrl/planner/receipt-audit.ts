@@ -18,6 +18,7 @@ import {
   ALL_SLOTS,
   eachSlot,
   equalSlots,
+  filterSlots,
   formatSlots,
   includesSlots,
   intersectSlots,
@@ -232,7 +233,7 @@ export class ReceiptAudit {
       }
     }
     for (const { id, slots } of map.shards) {
-      const mismatched = [...eachSlot(slots)].filter((slot) => this.#owner[slot] !== 0 && this.#owner[slot] !== id);
+      const mismatched = filterSlots(slots, (slot) => this.#owner[slot] !== 0 && this.#owner[slot] !== id);
       if (mismatched.length > 0)
         this.#fault(slotsOf(mismatched), `${shardName(id)} owns slots that no plan moved there`);
     }
