@@ -104,7 +104,8 @@ export class ClusterNode {
     installRpcRelay({ clock, host, rpc, liveness });
     transferWhileDegraded(context);
     const diskUse = new DiskUse({ ...context, diskSpace: ports.diskSpace });
-    serveController({ clock, host, rpc, clusterClock, proposalClock, shortageOf: diskUse.shortageOf.bind(diskUse) });
+    const prepareCheck = diskUse.prepareCheck.bind(diskUse);
+    serveController({ clock, host, rpc, clusterClock, proposalClock, prepareCheck });
     const isRemoved = (): boolean => this.#peers.decommission.reason !== null;
     this.service = new ServiceState({ ...context, isRemoved });
     this.auth = createAuthenticator(context, setup, hooks, isRemoved);

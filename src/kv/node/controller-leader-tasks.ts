@@ -256,7 +256,8 @@ export class ControllerLeaderTasks {
       healthy,
       confirm,
       downForMs,
-      shortageOf: (command) => this.#options.diskUse.shortageOf(controllerMachineOf(replica), command),
+      shortageOf: async (command) =>
+        (await this.#options.diskUse.prepareCheck(controllerMachineOf(replica), command))?.() ?? null,
       prepareSplit: this.#options.prepareSplit,
       explain: (status) => `automatic: ${describeBalance(status)}`,
       nowMs: () => proposalClock.next(controllerMachineOf(replica).clockMs),

@@ -47,6 +47,16 @@ it.each([
   expect(cluster.controller().map()).toEqual(before);
 });
 
+it('accepts only one of two concurrent drains that do not fit together', async () => {
+  const cluster = new SimCluster({ nodes: 5, shards: 4, replicas: 2 });
+  for (const machine of cluster.machines.values()) machine.budget = FEW_FILES;
+  for (const id of cluster.machines.keys()) await cluster.start(id);
+  await cluster.untilHealthy();
+  const { admin } = cluster.node('n1');
+  const results = await cluster.settle(Promise.all(['n4', 'n5'].map((id) => admin.removeNode({ id }, 5_000))));
+  expect(results.map((result) => (result.ok ? 'ok' : result.error.code)).sort()).toEqual(['ok', 'plan_impossible']);
+});
+
 it('accepts the plan after a restart with the suggested limit', { tags: 'slow' }, async () => {
   const { cluster, admin, restart } = await start();
   await restart('n3', files(256));

@@ -31,11 +31,14 @@ import type { ProposalClock } from './proposal-clock.js';
 
 const BARRIER_MS = 2_000;
 
+/** Says which resources the nodes lack for a command, or returns null. */
+export type ShortageCheck = () => string | null;
+
 export interface ControllerServiceOptions {
   readonly clock: Clock;
   readonly host: Pick<ReplicaHost, 'get'>;
-  /** Says which resources the nodes lack for a command, or returns null. */
-  readonly shortageOf: (state: ControllerStateMachine, command: ControllerCommand) => Promise<string | null>;
+  /** Resolves to null for a command that needs no resources. */
+  readonly prepareCheck: (state: ControllerStateMachine, command: ControllerCommand) => Promise<ShortageCheck | null>;
   readonly rpc: Rpc;
   readonly clusterClock: ClusterClock;
   readonly proposalClock: ProposalClock;
@@ -46,7 +49,7 @@ export const controllerMachineOf = (replica: Replica): ControllerStateMachine =>
   replica.machine as ControllerStateMachine;
 
 export function serveController(options: ControllerServiceOptions): void {
-  const { clock, host, rpc, clusterClock, proposalClock, shortageOf } = options;
+  const { clock, host, rpc, clusterClock, proposalClock, prepareCheck } = options;
 
   function serveQuery<Request, T>(
     method: LeaderMethod<Request, T>,
@@ -84,12 +87,26 @@ export function serveController(options: ControllerServiceOptions): void {
     machine.auditedReceipts(plan, first, limit),
   );
 
+  let lastChecked: Promise<unknown> = Promise.resolve();
   rpc.serve(controllerMethods.propose, async (request): Promise<LeaderResponse<ProposeResponse | LateResponse>> => {
     const { command, deadlineMs = Number.POSITIVE_INFINITY } = request;
     const replica = host.get(CONTROLLER_GROUP);
     if (replica?.failure !== null) return redirect(null);
     if (!replica.isReadyLeader) return redirect(replica);
-    const missing = await shortageOf(controllerMachineOf(replica), command);
+    const check = await prepareCheck(controllerMachineOf(replica), command);
+    if (check === null) return proposeInTime(replica, command, deadlineMs, null);
+    // Two drains may each fit alone but not together, so a command is checked only once the previous one is applied.
+    const response = lastChecked.then(() => proposeInTime(replica, command, deadlineMs, check()));
+    lastChecked = response.catch(() => {});
+    return response;
+  });
+
+  async function proposeInTime(
+    replica: Replica,
+    command: ControllerCommand,
+    deadlineMs: number,
+    missing: string | null,
+  ): Promise<LeaderResponse<ProposeResponse | LateResponse>> {
     if (!replica.isReadyLeader) return redirect(replica);
     const nowMs = clusterClock.deadlines.nowMs();
     if (nowMs >= deadlineMs) return { ok: true, value: { lateAtMs: nowMs } };
@@ -99,7 +116,7 @@ export function serveController(options: ControllerServiceOptions): void {
     const { result } = outcome;
     const plan = affectedPlan(command, result);
     return { ok: true, value: { result, report: plan === null ? null : reportOf(controllerMachineOf(replica), plan) } };
-  });
+  }
 }
 
 /** Proposes to the local replica. */

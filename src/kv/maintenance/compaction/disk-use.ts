@@ -9,6 +9,7 @@ import {
   type DemandView,
   type ShardMap,
 } from '../../../shardctrl/index.js';
+import type { ShortageCheck } from '../../cluster/map/controller-service.js';
 import type { DiskSpaceGuard } from '../../cluster/map/disk-space-guard.js';
 import type { Components } from '../../cluster/replica/components.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';
@@ -88,15 +89,19 @@ export class DiskUse {
     return { map, healthy, capacity: capacity.with(map, new Map((await Promise.all(disks)).flat())) };
   }
 
-  /** Says which resources the nodes lack for a command, or returns null. Other faults are left to the state machine. */
-  async shortageOf(state: ControllerStateMachine, command: ControllerCommand): Promise<string | null> {
+  /**
+   * Measures the nodes, and returns a function that says which resources they lack for a command, if any. Returns null
+   * for a command that places no data. Other faults are left to the state machine.
+   */
+  async prepareCheck(state: ControllerStateMachine, command: ControllerCommand): Promise<ShortageCheck | null> {
     const [map, check] = [state.map(), commandCheck(state, command)];
     if (map === null || check === null) return null;
     const measured =
       this.#measuring.get(map.nodes) ??
       this.measure(map, COMMAND_TIMEOUT_MS).finally(() => this.#measuring.delete(map.nodes));
     this.#measuring.set(map.nodes, measured);
-    // Other commands may have been applied during the measurement.
-    return check({ ...(await measured), map: state.map()! });
+    const view = await measured;
+    // Other commands may have been applied since the measurement began.
+    return () => check({ ...view, map: state.map()! });
   }
 }
