@@ -344,6 +344,43 @@ describe('blocks with a common key and keys on various shards', () => {
     expect([commit.mock.calls.length, await client.run('dbsize')]).toEqual([0, [61]]);
   });
 
+  it('do not make a block that reads the common key lose races', { tags: 'slow' }, async () => {
+    const { cluster, redis, client } = await start({ shards: 4 });
+    let orders = 0;
+    const writers = times(9, (i) => redis.connect(`n${(i % 3) + 1}`));
+    const stop = keepRunning(
+      cluster,
+      writers.map((each) => () => each.send(...order(`order${orders++}`))),
+    );
+    // The first blocks conflict in the queues, after which their keys count as hot for a second.
+    await cluster.settle(sleep(cluster, 1_500));
+    const commit = vi.spyOn(Store.prototype, 'commit');
+    onTestFinished(() => commit.mockRestore());
+    for (let i = 0; i < 3; i++) await client.run('multi', 'get stock', 'incr stock', 'exec');
+    await stop();
+    expect(commit).toHaveBeenCalledTimes(3);
+  });
+
+  it('stay in the queues of all nodes while blocks that read the common key compete', { tags: 'slow' }, async () => {
+    const { cluster, redis } = await start({ shards: 4 });
+    let orders = 0;
+    const keepOrdering = (node: string, ...reads: string[]) =>
+      keepRunning(
+        cluster,
+        times(4, () => redis.connect(node)).map(
+          (each) => () => each.send(...order(`order${orders++}`).toSpliced(1, 0, ...reads)),
+        ),
+      );
+    const [stopWriters, stopReaders] = [keepOrdering('n1'), keepOrdering('n2', 'get stock')];
+    await cluster.settle(sleep(cluster, 1_500));
+    const direct = vi.spyOn(redis.listener('n1').executor.store, 'run');
+    await cluster.settle(sleep(cluster, 4_000));
+    expect(direct).not.toHaveBeenCalled();
+    await stopReaders();
+    await cluster.until(() => direct.mock.calls.length > 0, 'blocks to be direct calls again');
+    await stopWriters();
+  });
+
   it('apply their other commands if the increment fails', async () => {
     const { client } = await start({ shards: 4 });
     await client.run('set stock text');

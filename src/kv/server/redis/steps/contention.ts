@@ -12,6 +12,8 @@ const HOT_MS = 1_000;
 const MAX_HOT_KEYS = 4_096;
 /** Keys are normally released after the commit, and otherwise after this many times the duration of the last round. */
 const RESERVED_FOR = { rounds: 3, minMs: 100, maxMs: 2_000 } as const;
+/** On all shards, a reservation first waits for the transactions that are queued for its keys. */
+const MIN_MS_ON_ALL_SHARDS = 500;
 /** After this many conflicts, the cause may be transactions that other shards coordinate, so those are delayed too. */
 const CONFLICTS_BEFORE_ALL_SHARDS = 3;
 
@@ -22,15 +24,18 @@ export const scriptsOf = (steps: readonly Step[]): string[] =>
 /** The keys on which this node has recently met other writers. The next step reserves them instead of failing first. */
 export class HotKeys {
   readonly #monotonicMs: () => number;
+  readonly #hotMs: number;
   /** The monotonic time until which each key counts as hot, earliest first. */
   readonly #untilMs = new Map<Bytes, number>();
 
-  constructor(monotonicMs: () => number) {
+  constructor(monotonicMs: () => number, hotMs = HOT_MS) {
+    this.#hotMs = hotMs;
     this.#monotonicMs = monotonicMs;
   }
 
   add(names: readonly Bytes[]): void {
-    const untilMs = this.#monotonicMs() + HOT_MS;
+    this.#prune();
+    const untilMs = this.#monotonicMs() + this.#hotMs;
     for (const name of names) {
       this.#untilMs.delete(name);
       this.#untilMs.set(name, untilMs);
@@ -38,19 +43,23 @@ export class HotKeys {
   }
 
   includesAny(names: readonly Bytes[]): boolean {
+    this.#prune();
+    return names.some((name) => this.#untilMs.has(name));
+  }
+
+  #prune(): void {
     const nowMs = this.#monotonicMs();
     for (const [name, untilMs] of this.#untilMs) {
       if (untilMs > nowMs && this.#untilMs.size <= MAX_HOT_KEYS) break;
       this.#untilMs.delete(name);
     }
-    return names.some((name) => this.#untilMs.has(name));
   }
 }
 
 export interface ContentionServices {
   readonly store: Store;
   readonly hotKeys: HotKeys;
-  /** The keys that blocks have recently written together with keys on various other shards. */
+  /** See `DirectBlocks`. */
   readonly scatteredKeys: HotKeys;
 }
 
@@ -73,7 +82,8 @@ export class Contention {
   }
 
   shouldReserve(names: readonly Bytes[], steps: readonly Step[]): boolean {
-    if (this.#reserved !== null || !this.#services.hotKeys.includesAny(names)) return false;
+    const { hotKeys, scatteredKeys } = this.#services;
+    if (this.#reserved !== null || !(hotKeys.includesAny(names) || scatteredKeys.includesAny(names))) return false;
     if (steps.every(({ isReadOnly }) => isReadOnly)) return false;
     // A slow script may never end, so it may delay other writers only after it has run to its end and lost a race.
     return this.#conflicts > 0 || !steps.every(mayBeSlow);
@@ -82,9 +92,9 @@ export class Contention {
   async reserve(names: readonly Bytes[], context: RequestContext): Promise<void> {
     const { rounds, minMs, maxMs } = RESERVED_FOR;
     const idempotency = this.#services.store.nextIdempotency();
-    const durationMs = Math.min(maxMs, Math.max(minMs, rounds * this.roundMs));
     const isOnAllShards =
       this.#conflicts >= CONFLICTS_BEFORE_ALL_SHARDS || this.#services.scatteredKeys.includesAny(names);
+    const durationMs = Math.min(maxMs, Math.max(isOnAllShards ? MIN_MS_ON_ALL_SHARDS : minMs, rounds * this.roundMs));
     const request = { keys: names.map(toBuffer), idempotencyKey: idempotency.key, durationMs, isOnAllShards };
     const { hasWaited, release } = await this.#services.store.kv.reserve(request, context);
     this.#reserved = { idempotency, release };

@@ -4,7 +4,6 @@
  * of its keys, because the two would make each other fail. See docs/design/redis.md.
  */
 
-import { LRUCache } from 'lru-cache';
 import type { KvService } from '../../../api/index.js';
 import { MAX_TXN_KEYS, REQUEST_TIMEOUT_MS } from '../../../api/limits/cluster-limits.js';
 import { SHARED_COMMIT_LEVEL } from '../../../api/redis/redis-keys.js';
@@ -14,6 +13,7 @@ import type { Snapshot } from '../keyspace/workspace.js';
 import { type Bytes, errorReply, replyOf, toBuffer } from '../protocol/reply.js';
 import { HotKeys, scriptsOf } from './contention.js';
 import { directBlock, directReply } from './direct.js';
+import { DirectBlocks } from './direct-blocks.js';
 import { DEADLINE_SLACK_MS, extraTimeoutMs, type Job, JobQueue, namesOf, type Requester } from './jobs.js';
 import { SharedCommit, type SharedCommitServices } from './shared-commit.js';
 import { mayBeSlow, plainResult, type Step, type StepResult } from './step.js';
@@ -33,12 +33,12 @@ export class Executor {
   readonly #services: SharedCommitServices;
   /** For each id from `#queueIdsOf`, the queue of the latest shared commit that is running with it. */
   readonly #queues = new Map<string, JobQueue>();
-  /** The shards of the latest block on each key. */
-  readonly #latestShards = new LRUCache<Bytes, string>({ max: 1_024 });
+  readonly #blocks: DirectBlocks;
 
   constructor({ kv, uniqueId, ...services }: ExecutorOptions) {
     this.store = new Store(kv, uniqueId, services.monotonicMs, services.valueBytes);
-    const scatteredKeys = new HotKeys(services.monotonicMs);
+    this.#blocks = new DirectBlocks(kv.peers, services.monotonicMs);
+    const { scatteredKeys } = this.#blocks;
     const hotKeys = new HotKeys(services.monotonicMs);
     this.#services = { ...services, store: this.store, commits: this.commits, hotKeys, scatteredKeys };
   }
@@ -62,6 +62,10 @@ export class Executor {
   #submit(job: Job): void {
     if (this.#tryStartSlow(job, isKnownSlow) || this.#tryStartDirect(job)) return;
     const queueIds = this.#queueIdsOf(job);
+    if (queueIds.length > 0 && !job.isPlainBlock) {
+      const hot = namesOf(job).filter((name) => this.#services.hotKeys.includesAny([name]));
+      if (hot.length > 0 && this.#hasSharedCommits) this.#blocks.keepInQueues(hot);
+    }
     const busyId = queueIds.find((id) => this.#queues.has(id));
     // A running commit can take the whole timeout, so a job that has less time cannot wait for it.
     if (busyId === undefined || this.#leftMs(job) < REQUEST_TIMEOUT_MS - DEADLINE_SLACK_MS)
@@ -93,8 +97,7 @@ export class Executor {
     const snapshot = { nowMs: store.kv.unixMs(), valueBytes };
     let call: DirectCall | null | undefined;
     try {
-      call =
-        step.watched === null ? findCommand(args).direct?.(args, snapshot) : this.#directIfScattered(step, snapshot);
+      call = step.watched === null ? findCommand(args).direct?.(args, snapshot) : this.#directBlock(job, snapshot);
     } catch (error) {
       job.resolve([plainResult(step, replyOf(error))]);
       return true;
@@ -111,18 +114,15 @@ export class Executor {
     return true;
   }
 
-  /**
-   * Blocks that write a common key and keys on various other shards would be in different queues, whose commits take
-   * turns on that key. As direct calls, they share the store's commits. Blocks with equal shards are faster in a queue.
-   */
-  #directIfScattered(step: Step, snapshot: Omit<Snapshot, 'keys'>): DirectCall | null {
+  get #hasSharedCommits(): boolean {
+    return this.store.kv.requireLevel(SHARED_COMMIT_LEVEL, 'shared commits') === null;
+  }
+
+  #directBlock(job: Job, snapshot: Omit<Snapshot, 'keys'>): DirectCall | null {
+    const step = job.steps[0]!;
     const call = directBlock(step, snapshot);
-    if (call === null || this.store.kv.requireLevel(SHARED_COMMIT_LEVEL, 'shared commits') !== null) return null;
-    const shards = this.#shardsOf(step.names);
-    const { scatteredKeys } = this.#services;
-    scatteredKeys.add(step.names.filter((name) => (this.#latestShards.get(name) ?? shards) !== shards));
-    for (const name of step.names) this.#latestShards.set(name, shards);
-    return scatteredKeys.includesAny(step.names) ? call : null;
+    job.isPlainBlock = call !== null;
+    return call && this.#hasSharedCommits && this.#blocks.admit(step.names, this.#shardsOf(step.names)) ? call : null;
   }
 
   #shardsOf(names: readonly Bytes[]): string {

@@ -34,6 +34,8 @@ export interface Job {
   readonly requester: Requester;
   /** False once the first step has been offered to `Command.direct`, or is known to be a slow script. */
   mayRunDirectly: boolean;
+  /** True for a MULTI block that could be a direct call, because it only writes. */
+  isPlainBlock?: boolean;
   /** Monotonic time. It includes the wait in a queue. */
   deadlineMs: number;
   /** See `Executor.run`. */
