@@ -66,9 +66,10 @@ export class RespClient {
 
   /** Connects to a `redis://` or `rediss://` URL, and sends AUTH if there is a token. */
   static async connect(url: string, { ca, token }: { ca?: string; token?: string } = {}): Promise<RespClient> {
-    const { protocol, hostname: host, port } = new URL(url);
+    const { protocol, hostname: host, port, pathname: path } = new URL(url);
     const isSecure = protocol === 'rediss:';
-    const socket = isSecure ? connectTls({ host, port: Number(port), ca }) : connect(Number(port), host);
+    const address = protocol === 'unix:' ? { path } : { host, port: Number(port) };
+    const socket = isSecure ? connectTls({ ...address, ca }) : connect(address);
     await once(socket, isSecure ? 'secureConnect' : 'connect');
     const client = new RespClient(socket.setNoDelay());
     const reply = token === undefined ? OK : await client.call('AUTH', token);

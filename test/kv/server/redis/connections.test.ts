@@ -1,6 +1,9 @@
 /** The listener on real sockets, in front of a fake store: hostile input, budgets and shutdown. */
+import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { ANONYMOUS, type Caller } from '../../../../src/kv/api/auth/access.js';
 import type { Tracer } from '../../../../src/kv/api/telemetry/tracing.js';
@@ -19,7 +22,7 @@ const error = (pattern: RegExp) => ({ '-': expect.stringMatching(pattern) });
 const until = (condition: () => boolean) => vi.waitUntil(condition, { timeout: 20_000, interval: 5 });
 
 /** Every token is valid and is its own client. The token `limited` may send two commands a second. */
-async function start({ inflightBytes = 64 * MIB, tracer = undefined as Tracer | undefined } = {}) {
+async function start({ inflightBytes = 64 * MIB, tracer = undefined as Tracer | undefined, socketPath = '' } = {}) {
   const kv = new FakeKv();
   const gate = new ClientGate(inflightBytes, false);
   const recorded: string[] = [];
@@ -48,9 +51,9 @@ async function start({ inflightBytes = 64 * MIB, tracer = undefined as Tracer | 
     valueBytes: MIB,
     version: 'test',
   });
-  await once(api.server.listen(0, '127.0.0.1'), 'listening');
+  await once(api.server.listen(socketPath ? { path: socketPath } : { port: 0, host: '127.0.0.1' }), 'listening');
   onTestFinished(() => api.close(0));
-  const url = `redis://127.0.0.1:${(api.server.address() as AddressInfo).port}`;
+  const url = socketPath ? `unix:${socketPath}` : `redis://127.0.0.1:${(api.server.address() as AddressInfo).port}`;
   const connect = (token = 'app') => RespClient.connect(url, { token });
   return { kv, api, url, gate, pool: gate.clients.pools.data, connect, recorded, logged, revocations };
 }
@@ -120,7 +123,9 @@ it('takes a long pipeline from a client that reads only afterwards', async () =>
 });
 
 it('stops running the commands of clients that do not read, and serves others', async () => {
-  const { kv, pool, connect } = await start({ inflightBytes: 16 * MIB });
+  // With TCP, the kernel may buffer 36 MiB for each client, and the server cannot tell that from a client that reads.
+  const socketPath = join(tmpdir(), `quorate-${randomBytes(6).toString('hex')}.sock`);
+  const { kv, pool, connect } = await start({ inflightBytes: 16 * MIB, socketPath });
   const other = await connect('other');
   await other.call('set', 'big', 'v'.repeat(MIB));
   const clients = await Promise.all([1, 2, 3, 4].map(() => connect('hostile')));
