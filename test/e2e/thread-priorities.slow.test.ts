@@ -1,5 +1,5 @@
 /** Which threads of a node have a lower priority. Needs /proc. */
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, utimesSync } from 'node:fs';
 import { getPriority } from 'node:os';
 import { Worker } from 'node:worker_threads';
 import { describe, expect, it, onTestFinished } from 'vitest';
@@ -29,6 +29,16 @@ describe.skipIf(!existsSync('/proc/self/io') || getPriority() > 9)('background t
     await fill(cluster, 30_000, 0, 1_000);
     await expect.poll(() => userTicks(threads[0]!.path), { timeout: 60_000 }).toBeGreaterThan(5);
     await expect.poll(() => writtenBytes(threads[1]!.path), { timeout: 60_000 }).toBeGreaterThan(1_000_000);
+  });
+
+  it('are found with a temporary database, which a later start deletes if it was abandoned', async () => {
+    const directories = [0, 1].map(() => mkdtempSync('/dev/shm/quorate-compaction-'));
+    for (const path of directories) onTestFinished(() => rmSync(path, { recursive: true, force: true }));
+    utimesSync(directories[0]!, 0, 0);
+    // Stays recent, however long the start takes.
+    utimesSync(directories[1]!, 0, new Date(Date.now() + 3_600_000));
+    await clusterForTest({ nodes: 2, shards: 1 });
+    expect(directories.map(existsSync)).toEqual([false, true]);
   });
 
   it('include the one that checks the tables of a snapshot', async () => {

@@ -2,7 +2,7 @@
  * Finds V8's workers and LevelDB's compaction thread, which no throttle reaches, and lowers their priority. They belong
  * to the whole process, so a cluster that an application embeds leaves them alone. See docs/design/throttle.md.
  */
-import { mkdtempSync, opendirSync, readFileSync, rmSync } from 'node:fs';
+import { lstatSync, mkdtempSync, opendirSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { ClassicLevel } from 'classic-level';
@@ -10,6 +10,8 @@ import { levelBuild, lowerPriority } from '../../storage/engine/index.js';
 
 const THREADS = '/proc/self/task';
 const DEFAULT_V8_WORKERS = 4;
+const TEMPORARY_PREFIX = 'quorate-compaction-';
+const ABANDONED_AFTER_MS = 60_000;
 
 /** Returns the ids of the threads in the order of their creation. `readdirSync` would sort them. */
 function threadIds(): number[] {
@@ -30,9 +32,19 @@ function v8Workers(): number[] {
   return ids.slice(2, 2 + Math.max(1, count));
 }
 
+/** Deletes the temporary databases of this user's nodes that were stopped while they started. */
+function removeAbandoned(parent: string): void {
+  for (const name of readdirSync(parent).filter((each) => each.startsWith(TEMPORARY_PREFIX))) {
+    const stats = lstatSync(join(parent, name), { throwIfNoEntry: false });
+    if (stats?.uid === process.getuid!() && stats.mtimeMs < Date.now() - ABANDONED_AFTER_MS)
+      rmSync(join(parent, name), { recursive: true, force: true });
+  }
+}
+
 /** LevelDB starts one thread for all databases at its first compaction. This causes one, and returns the new thread. */
 async function startCompactionThread(parent: string): Promise<number | undefined> {
-  const directory = mkdtempSync(join(parent, 'quorate-'));
+  removeAbandoned(parent);
+  const directory = mkdtempSync(join(parent, TEMPORARY_PREFIX));
   try {
     const db = new (levelBuild().Level)(directory) as ClassicLevel;
     await db.open();
