@@ -1,5 +1,5 @@
 /** Starts clusters for benchmarks, and waits for them without disturbing the measurement. */
-import { readdirSync, statSync } from 'node:fs';
+import { existsSync, readdirSync, statSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -11,9 +11,11 @@ import { stopwatch } from './output.js';
 const WAIT_MS = 3 * 3_600_000;
 
 /** Options that run the build in another checkout. */
-export const buildIn = (checkout: string): LocalClusterOptions => ({
-  launch: () => ({ main: resolve(checkout, 'dist/kv/cli/main.js') }),
-});
+export function buildIn(checkout: string): LocalClusterOptions {
+  const main = resolve(checkout, 'dist/kv/cli/main.js');
+  if (!existsSync(main)) throw new Error(`${checkout} is not a built checkout: ${main} is missing`);
+  return { launch: () => ({ main }) };
+}
 
 /** Runs `work` on a new cluster. If it fails or a node has exited, prints the ends of the logs and rejects. */
 export async function withCluster<T>(
