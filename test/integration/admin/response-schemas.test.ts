@@ -75,6 +75,9 @@ it('returns responses that match the schemas, without undeclared fields', async 
   for (const change of [admin.renewBackup, admin.releaseBackup]) await call(change, { id: cut.id });
   await call(admin.recordBackup, { created: cut.created, keys: 1, bytes: 1, interval_ms: 1_000 });
   expect(await call(admin.cluster, {})).toHaveProperty('last_restore_point');
+  await call(admin.recordBackupReceipt, { id: cut.id.slice(0, 16), order: 1, check: false });
+  await call(admin.recordBackupCorruption, { restorable: cut.created });
+  expect(await call(admin.cluster, {})).toHaveProperty('backup_corruption');
 
   const cancelled = await call(admin.move, { slots: '0-999', to: 's2', dry_run: false, max_rate_bytes: 1_024 });
   await call(admin.setPlanSpeed, { id: cancelled.id, fast: true });

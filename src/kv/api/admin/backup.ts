@@ -55,6 +55,20 @@ export const lastRestorePoint = component('LastRestorePoint', {
   overdue: z.boolean().describe('Older than three intervals and a minute'),
 });
 
+export const backupCorruption = component('BackupCorruption', {
+  found: timestamp,
+  healed: z.boolean().describe('Whether a later restore point can be restored'),
+});
+
+export const backupReceipt = component('BackupReceipt', {
+  id: z.string().regex(/^[0-9a-f]{16}$/, 'must be 16 hexadecimal digits'),
+  order: integerIn(0),
+});
+
+const withdrawal = component('BackupWithdrawal', {
+  restorable: z.iso.datetime({ offset: true }).nullable().describe('The newest point that is known to be intact'),
+});
+
 export const backupRoutes = {
   startBackup: {
     method: 'POST',
@@ -148,8 +162,28 @@ export const backupRoutes = {
     }),
     response: lastBackup,
   },
+  recordBackupCorruption: {
+    method: 'PUT',
+    path: '/v1/admin/backup-corruption',
+    summary: 'Report for monitoring that the newest restore points cannot be restored',
+    permission: 'backup',
+    audit: 'body',
+    body: z.strictObject(withdrawal.shape),
+    response: withdrawal,
+  },
+  recordBackupReceipt: {
+    method: 'PUT',
+    path: '/v1/admin/backup-receipt',
+    summary: 'Store or check the receipt of a restore point, which an older copy of the cluster lacks',
+    permission: 'backup',
+    audit: 'none',
+    body: z.strictObject({ ...backupReceipt.shape, check: z.boolean().default(false).describe('Store nothing') }),
+    response: backupReceipt,
+    errors: { 409: 'With `check`: no receipt has this id and at least this order' },
+  },
 } as const satisfies Routes;
 
 export type BackupCut = Infer<typeof cut>;
+export type BackupCorruption = Infer<typeof backupCorruption>;
 export type LastBackupView = Infer<typeof lastBackup>;
 export type LastRestorePoint = Infer<typeof lastRestorePoint>;

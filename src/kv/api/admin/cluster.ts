@@ -1,7 +1,7 @@
 /** Routes that read the cluster status and the shard map, and locate a key. */
 
 import * as z from 'zod';
-import { lastBackup, lastRestorePoint } from './backup.js';
+import { backupCorruption, lastBackup, lastRestorePoint } from './backup.js';
 import { balanceSummary } from './balance.js';
 import { finding } from './findings.js';
 import { restore } from './restore.js';
@@ -106,6 +106,7 @@ const cluster = component('Cluster', {
   controller: z.object({ leader: z.string().nullable(), term: z.int().nullable(), members: strings }),
   balance: balanceSummary.nullable().describe("The controller's last balance check; null if unavailable"),
   last_restore_point: lastRestorePoint.exactOptional().describe('Present if a continuous backup has reported one'),
+  backup_corruption: backupCorruption.exactOptional().describe('The last time that restore points were found corrupt'),
   last_backup: lastBackup
     .nullable()
     .optional()

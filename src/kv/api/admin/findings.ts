@@ -45,6 +45,7 @@ const KINDS = {
   poor_spread: RISK,
   automation_blocked: WARNING,
   no_spare_capacity: WARNING,
+  backup_corrupt: WARNING,
   backup_overdue: WARNING,
   verification_overdue: WARNING,
   certificate_expiring: WARNING,

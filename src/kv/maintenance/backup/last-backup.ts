@@ -2,7 +2,7 @@
 
 import type { ReplicaHost } from '../../../raft/index.js';
 import { CONTROLLER_GROUP } from '../../../shardctrl/index.js';
-import { type LastRestorePoint, overdueAfterMs } from '../../api/admin/backup.js';
+import { type BackupCorruption, type LastRestorePoint, overdueAfterMs } from '../../api/admin/backup.js';
 import type { LastBackupView } from '../../api/index.js';
 import { controllerMachineOf } from '../../cluster/map/controller-service.js';
 
@@ -10,6 +10,7 @@ import { controllerMachineOf } from '../../cluster/map/controller-service.js';
 export function lastBackupOf(host: ReplicaHost): LastBackupView | null | undefined {
   const replica = host.get(CONTROLLER_GROUP);
   const last = replica && controllerMachineOf(replica).lastBackup();
+  if (last?.createdMs === 0) return null;
   return last && { created: new Date(last.createdMs).toISOString(), keys: last.keys, bytes: last.bytes };
 }
 
@@ -22,4 +23,11 @@ export function lastPointOf(host: ReplicaHost, unixMs: number): LastRestorePoint
   const ageMs = Math.max(0, Math.round(unixMs - createdMs));
   const overdue = ageMs > overdueAfterMs(intervalMs);
   return { created: new Date(createdMs).toISOString(), age_ms: ageMs, interval_ms: intervalMs, overdue };
+}
+
+/** Returns undefined if no restore point was ever found corrupt, and on a node without a controller replica. */
+export function backupCorruptionOf(host: ReplicaHost): BackupCorruption | undefined {
+  const replica = host.get(CONTROLLER_GROUP);
+  const corruption = replica && controllerMachineOf(replica).lastBackup()?.corruption;
+  return corruption && { found: new Date(corruption.foundMs).toISOString(), healed: corruption.isHealed };
 }

@@ -1,6 +1,6 @@
 /** Handles the routes that take a backup. */
 import { DecodeError } from '../../../raft/byte-reader.js';
-import { isRestoring, LEVEL_2, parseShardName } from '../../../shardctrl/index.js';
+import { type ControllerCommand, isRestoring, LEVEL_2, parseShardName } from '../../../shardctrl/index.js';
 import { LOOKUP_KEYS } from '../../api/admin/backup.js';
 import { splitRecords } from '../../api/format/backup-page.js';
 import { checkKeyLength } from '../../api/format/page-codec.js';
@@ -21,6 +21,13 @@ export function backupHandlers(context: AdminContext): Handlers<typeof backupRou
   function broadcast(kind: 'renew' | 'release', id: string) {
     backups.broadcast(kind, id);
     return ok({ id });
+  }
+
+  async function record<T>(command: ControllerCommand, timeoutMs: number, response: T) {
+    const applied = await propose(context, command, timeoutMs, '/v1/cluster');
+    if (!applied.ok) return applied;
+    const { result } = applied.value;
+    return result.kind === 'ok' ? ok(response) : rejectedCommand(context, result);
   }
 
   return {
@@ -62,15 +69,15 @@ export function backupHandlers(context: AdminContext): Handlers<typeof backupRou
 
     async recordBackup({ created, keys, bytes, interval_ms: intervalMs }, timeoutMs) {
       const command = { kind: 'record_backup', createdMs: Math.max(0, Date.parse(created)), keys, bytes } as const;
-      const applied = await propose(
-        context,
-        { ...command, ...(intervalMs && { intervalMs }) },
-        timeoutMs,
-        '/v1/cluster',
-      );
-      if (!applied.ok) return applied;
-      const { result } = applied.value;
-      return result.kind === 'ok' ? ok({ created, keys, bytes }) : rejectedCommand(context, result);
+      return record({ ...command, ...(intervalMs && { intervalMs }) }, timeoutMs, { created, keys, bytes });
     },
+
+    async recordBackupCorruption({ restorable }, timeoutMs) {
+      const restorableMs = restorable === null ? 0 : Math.max(0, Date.parse(restorable));
+      return record({ kind: 'record_backup_corruption', restorableMs }, timeoutMs, { restorable });
+    },
+
+    recordBackupReceipt: ({ id, order, check }, timeoutMs) =>
+      record({ kind: 'record_backup_receipt', id, order, check }, timeoutMs, { id, order }),
   };
 }

@@ -14,7 +14,7 @@ import { FINDING_CODES } from '../../api/admin/findings.js';
 import type { VerificationStatus } from '../../api/index.js';
 import { controllerMachineOf } from '../../cluster/map/controller-service.js';
 import { RESOURCES } from '../../cluster/peers/delay-meter.js';
-import { lastBackupOf, lastPointOf } from '../../maintenance/backup/last-backup.js';
+import { backupCorruptionOf, lastBackupOf, lastPointOf } from '../../maintenance/backup/last-backup.js';
 import { verificationStatusOf } from '../../maintenance/verify/schedule.js';
 import { progressOf } from '../monitor/plan-observer.js';
 import { gauge, histogram, type Metric, type Reading, type Series } from './metric.js';
@@ -85,6 +85,11 @@ export const clusterMetrics = (
     const last = lastBackupOf(host);
     if (last === undefined) return null;
     return last === null ? 0 : Date.parse(last.created) / 1000;
+  }),
+  gauge('quorate_backup_corruption_timestamp_seconds', 'Unix time when restore points were found corrupt, or 0', () => {
+    if (lastBackupOf(host) === undefined) return null;
+    const corruption = backupCorruptionOf(host);
+    return corruption === undefined ? 0 : Date.parse(corruption.found) / 1000;
   }),
   ...(
     [

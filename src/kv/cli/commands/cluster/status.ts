@@ -103,8 +103,13 @@ function verificationLines(colors: Colors, { verification, upgrade }: ClusterVie
   ];
 }
 
-function backupLines({ last_backup: backup, last_restore_point: point }: ClusterView): string[] {
+const CORRUPTION_SHOWN_MS = 86_400_000;
+
+function backupLines(view: ClusterView): string[] {
+  const { last_backup: backup, last_restore_point: point, backup_corruption: corruption } = view;
   const lines = backup && backup.created !== point?.created ? [`last backup ${backup.created}`] : [];
+  if (corruption?.healed && point && Date.parse(point.created) - Date.parse(corruption.found) < CORRUPTION_SHOWN_MS)
+    lines.push(`backup corruption found ${corruption.found}; a new full backup has healed it`);
   return point ? [...lines, `last restore point ${durationText(point.age_ms)} ago (${point.created})`] : lines;
 }
 

@@ -18,7 +18,7 @@ import {
   type ShardMap,
   shardName,
 } from '../../../../shardctrl/index.js';
-import { lastBackup, lastRestorePoint } from '../../../api/admin/backup.js';
+import { backupCorruption, lastBackup, lastRestorePoint } from '../../../api/admin/backup.js';
 import { balanceSummary } from '../../../api/admin/balance.js';
 import { snapshotTransfer } from '../../../api/admin/cluster.js';
 import { type FindingCode, finding } from '../../../api/admin/findings.js';
@@ -35,7 +35,7 @@ import type { PlanShards } from '../../../cluster/map/controller-methods.js';
 import { kvMachineOf } from '../../../cluster/replica/state-access.js';
 import { defineMethod, Method } from '../../../cluster/rpc/typed-rpc.js';
 import { delay } from '../../../cluster/rpc/waiting.js';
-import { lastBackupOf, lastPointOf } from '../../../maintenance/backup/last-backup.js';
+import { backupCorruptionOf, lastBackupOf, lastPointOf } from '../../../maintenance/backup/last-backup.js';
 import { verificationStatusOf } from '../../../maintenance/verify/schedule.js';
 import { balanceLine, roundedRate } from '../../../reshard/load/balance-view.js';
 import type { AdminContext } from '../admin-context.js';
@@ -69,6 +69,7 @@ const replicaSchema = z.object({
   /** Empty except on the controller's leader. Not sent by releases up to 0.4.0. */
   automation: z.array(finding).optional(),
   /** Set only by controller replicas, after the first backup. */
+  backup_corruption: backupCorruption.optional(),
   last_backup: lastBackup.optional(),
   last_restore_point: lastRestorePoint.optional(),
   /** Set only by controller replicas. */
@@ -112,12 +113,14 @@ export class ClusterReporter {
       return replica === undefined ? [] : [{ ...reportOf(self, group, replica), ...this.#loadOf(group, replica) }];
     });
     const backup = lastBackupOf(host);
+    const corruption = backupCorruptionOf(host);
     const point = lastPointOf(host, clusterClock.unixMs());
     const verification = verificationStatusOf(host, clusterClock);
     return [...hosted, ...host.unopenedGroups().map(unopenedReport)].map((report) => ({
       ...report,
       ...(report.group === CONTROLLER_GROUP && backup && { last_backup: backup }),
       ...(report.group === CONTROLLER_GROUP && point && { last_restore_point: point }),
+      ...(report.group === CONTROLLER_GROUP && corruption && { backup_corruption: corruption }),
       ...(report.group === CONTROLLER_GROUP && verification && { verification }),
       ...(report.group === CONTROLLER_GROUP && { automation: automationFindings(this.#context) }),
       unsupported: host.failed(report.group)?.unsupported === true,
@@ -220,6 +223,7 @@ export class ClusterReporter {
       diverged,
       verification,
       lastBackup: leading?.last_backup,
+      backupCorruption: leading?.backup_corruption,
       lastPoint: leading?.last_restore_point,
     };
     const assessment = assessCluster(seen, this.#context);
@@ -245,6 +249,7 @@ export class ClusterReporter {
       controller: { leader, term: leading?.term ?? null, members: this.#context.controllerNodes() },
       balance: leading?.balance ?? null,
       ...(leading && { last_backup: leading.last_backup ?? null }),
+      ...(leading?.backup_corruption && { backup_corruption: leading.backup_corruption }),
       ...(leading?.last_restore_point && { last_restore_point: leading.last_restore_point }),
       ...(verification && { verification }),
       ...(upgrade.state === 'finalized' ? {} : { upgrade }),
@@ -283,6 +288,7 @@ export class ClusterReporter {
       diverged: host.diverged().map(({ group, reason }) => ({ group: groupLabel(group), node: self, cause: reason })),
       verification: isCurrent ? verificationStatusOf(host, clusterClock) : undefined,
       lastBackup: isCurrent ? lastBackupOf(host) : undefined,
+      backupCorruption: isCurrent ? backupCorruptionOf(host) : undefined,
       lastPoint: isCurrent ? lastPointOf(host, clusterClock.unixMs()) : undefined,
     };
     return assessCluster(seen, this.#context);

@@ -57,6 +57,7 @@ export interface Observation {
   readonly diverged: NonNullable<ClusterView['diverged_replicas']>;
   readonly verification: ClusterView['verification'];
   readonly lastBackup: ClusterView['last_backup'];
+  readonly backupCorruption: ClusterView['backup_corruption'];
   readonly lastPoint: ClusterView['last_restore_point'];
 }
 
@@ -272,7 +273,11 @@ function* linkFindings({ nodes, responds }: Observation, { self, liveness }: Adm
 }
 
 function* maintenanceFindings(seen: Observation, { self, clock, clusterClock, liveness }: AdminContext) {
-  const { nodes, lastBackup, lastPoint, verification } = seen;
+  const { nodes, lastBackup, lastPoint, backupCorruption, verification } = seen;
+  if (backupCorruption?.healed === false) {
+    const text = "recent writes cannot be restored until a new full backup is complete; see 'quorate backup verify'";
+    yield findingOf('backup_corrupt', `the continuous backup has a corrupt or missing file: ${text}`);
+  }
   if (lastPoint?.overdue) {
     const text = `no restore point since ${lastPoint.created}; check 'quorate backup create --follow'`;
     yield findingOf('backup_overdue', `the continuous backup is overdue: ${text}`);
