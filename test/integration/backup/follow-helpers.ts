@@ -2,10 +2,12 @@
 import { expect } from 'vitest';
 import type { StoredPoint } from '../../../src/kv/tools/backup/points/point-file.js';
 import { RestorePoints } from '../../../src/kv/tools/backup/points/restore-points.js';
+import { takeOver as takeOverTarget } from '../../../src/kv/tools/backup/points/take-over.js';
 import { MemoryTarget } from '../../kv/tools/backup/memory-target.js';
 import { collectBackup } from '../../support/collect-backup.js';
 import { SimCluster } from '../../support/sim-cluster.js';
 import { recordsOf, type SimFollowOptions, startFollowing } from '../../support/sim-follow.js';
+import { clientClock } from '../../support/sim-http.js';
 
 export const LARGE = 'v'.repeat(5_000);
 
@@ -30,13 +32,15 @@ export async function setUp(given?: SimCluster, storage = new MemoryTarget(), se
     return points.at(-1)!;
   };
   /** Runs the command for one restorable point. */
-  const once = async (): Promise<StoredPoint> => {
-    const { kill, done } = follow();
+  const once = async (options?: Partial<SimFollowOptions>): Promise<StoredPoint> => {
+    const { kill, done } = follow(options);
     const point = await next();
     kill();
     await cluster.settle(done);
     return point;
   };
+  const takeOver = () =>
+    cluster.settle(takeOverTarget({ client, storage, secret, clock: clientClock(scheduler), log() {} }), 120_000);
   const find = async () => (await RestorePoints.find(storage, secret))!;
   const open = async (point?: StoredPoint) => {
     const reader = await (await find()).open(point ? Date.parse(point.created) : null);
@@ -52,5 +56,5 @@ export async function setUp(given?: SimCluster, storage = new MemoryTarget(), se
       new Map([...all].map(([key, each]) => [key, `${each.revision} ${each.value}`]));
     expect(summary(await recordsOf(await open(point)))).toEqual(summary(records));
   };
-  return { cluster, client, storage, points, logs, follow, next, once, find, open, values, expectCurrent };
+  return { cluster, client, storage, points, logs, follow, next, once, takeOver, find, open, values, expectCurrent };
 }

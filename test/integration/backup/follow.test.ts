@@ -158,15 +158,17 @@ describe('a gap', SLOW, () => {
     expect((await find()).spans).toHaveLength(2);
   });
 
-  it('follows a restore into another cluster, which is rejected until then', async () => {
+  it('follows a restore into another cluster, which is rejected until it takes over', async () => {
     const source = await setUp();
     await source.once();
     await source.cluster.put('n1', 'k', 'v');
     const reader = await source.open(await source.once());
     const destination = await Destination.start({ shards: 3, seed: 7 });
-    const { cluster, follow, once, values, find } = await setUp(destination.cluster, source.storage);
-    await expect(cluster.settle(follow().done)).rejects.toThrow(/holds restore points of cluster .* restore them/);
+    const { cluster, follow, once, takeOver, values, find } = await setUp(destination.cluster, source.storage);
+    await expect(cluster.settle(follow().done)).rejects.toThrow('belongs to cluster');
     await destination.restore(reader);
+    await expect(cluster.settle(follow().done)).rejects.toThrow('belongs to cluster');
+    await takeOver();
     await cluster.scheduler.runFor(5_000);
     expect(await values(await once())).toEqual({ k: 'v' });
     expect((await find()).spans).toHaveLength(2);

@@ -1,5 +1,5 @@
 /** `backup list`, and what the commands that read a backup say about a folder of backups. */
-import { mkdirSync, rmSync, symlinkSync, truncateSync, utimesSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, rmSync, symlinkSync, truncateSync, utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeEach, expect, test } from 'vitest';
 import { DirectoryTarget } from '../../../../src/kv/tools/backup/archive/directory-target.js';
@@ -107,4 +107,11 @@ test('says so if no backup below a location is complete', async () => {
   mkdirSync(join(dir, '20240101T000000Z'));
   const { exit, err } = await runInProcess(['restore', dir]);
   expect([exit, err]).toEqual([1, expect.stringContaining('holds no complete backup, only 1 incomplete')]);
+});
+
+test('shows the cluster of each backup, and suggests none, if several clusters share a folder', async () => {
+  await backup('20200101T000000Z');
+  cpSync(join(import.meta.dirname, '../../../fixtures/data-0.4.0/backup'), join(dir, 'copy'), { recursive: true });
+  expect((await runInProcess(['backup', 'list', dir])).out).toMatch(/CLUSTER\n.* source-cluster\n/);
+  expect((await runInProcess(['restore', dir])).err).toMatch(/of 2 clusters; choose one .*\n$/);
 });

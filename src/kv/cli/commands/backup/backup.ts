@@ -3,12 +3,13 @@ import type { Argv } from 'yargs';
 import type { GlobalOptions } from '../../args/options.js';
 import { backupCreateCommand } from './create.js';
 import { backupListCommand } from './list.js';
+import { backupTakeOverCommand } from './take-over.js';
 import { backupVerifyCommand } from './verify.js';
 
 export const backupCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command('backup', 'Create, list and verify backups', (command) =>
-    backupVerifyCommand(backupListCommand(backupCreateCommand(command))).demandCommand(
+    backupTakeOverCommand(backupVerifyCommand(backupListCommand(backupCreateCommand(command)))).demandCommand(
       1,
-      'missing subcommand: create, list or verify',
+      'missing subcommand: create, list, verify or take-over',
     ),
   );

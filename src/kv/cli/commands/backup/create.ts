@@ -84,9 +84,10 @@ async function follow(
       signal,
       clock: systemClock,
       log: (level, message) => (level === 'warn' ? warn : info)(message),
-      onPoint({ id, created, keys, files, had_base: restorable }) {
+      onPoint({ id, created, keys, files, had_base: hadBase }, restorable) {
         const bytes = files.reduce((sum, file) => sum + file.bytes, 0);
-        const state = restorable ? `${byteText(bytes)} of changes` : 'restorable once the full backup is complete';
+        const awaited = hadBase ? 'the earlier files have been checked' : 'the full backup is complete';
+        const state = restorable ? `${byteText(bytes)} of changes` : `restorable once ${awaited}`;
         const fields = { event: 'point', id, created, keys, stored_bytes: bytes, restorable };
         void printStreamed(args.output, fields, () => `restore point ${created} (${plural(keys, 'key')}, ${state})`);
       },

@@ -43,7 +43,7 @@ export const backupListCommand = (yargs: Argv<GlobalOptions>) =>
     'List the backups and restorable times at a location; needs no cluster',
     (command) => withTarget(command).example('$0 backup list s3://backups/prod', 'List timestamped backups in S3'),
     async (args) => {
-      const { listBackups, targetOfBase } = await import('../../../tools/backup/archive/list-backups.js');
+      const { clustersIn, listBackups, targetOfBase } = await import('../../../tools/backup/archive/list-backups.js');
       const secret = await secretOf(args);
       const storage = await openTarget(args.target);
       const found = await listBackups(storage, secret);
@@ -53,14 +53,21 @@ export const backupListCommand = (yargs: Argv<GlobalOptions>) =>
         warn("the newest points await their full backup, or lack a file; see 'quorate backup verify'");
       for (const target of new Set(points ? [] : found.flatMap(({ location }) => targetOfBase(location) ?? [])))
         info(`${printable(Buffer.from(target))} is a continuous backup; list it to see its restore points`);
+      if (points?.catalog.entries.some(({ chain, span }) => chain.base !== null && span === null))
+        warn("some restore points are corrupt, and are not listed as restorable; see 'quorate backup verify'");
+      const { readOwnerFile } = await import('../../../tools/backup/points/ownership.js');
+      const owner = points && ((await readOwnerFile(storage, warn))?.cluster_id ?? null);
       if (secret !== null) warnOfOtherKeys(found);
       const backups = found.map(fieldsOf);
       const newest = backups.findLast(({ complete }) => complete)?.location ?? null;
-      await print(args.output, { backups, newest, ...timeline }, async (colors) => {
+      await print(args.output, { backups, newest, ...(timeline && { owner, ...timeline }) }, async (colors) => {
         if (backups.length === 0) return `no backups in ${args.target}`;
-        const rows = backups.map((backup) => row(colors, backup));
-        const table = await renderTable(colors, COLUMNS, rows);
-        return [table, ...(timeline ? ['', ...timelineLines(colors, timeline)] : [])].join('\n');
+        // A copy of a cluster may have inherited its scheduled backups, so the newest one may be the copy's.
+        const isMixed = clustersIn(found) > 1;
+        const rows = backups.map((backup) => [...row(colors, backup), ...(isMixed ? [backup.cluster_id ?? '-'] : [])]);
+        const table = await renderTable(colors, isMixed ? [...COLUMNS, 'CLUSTER'] : COLUMNS, rows);
+        const ownerLine = owner ? [`owner       cluster ${owner}`] : [];
+        return [table, ...(timeline ? ['', ...ownerLine, ...timelineLines(colors, timeline)] : [])].join('\n');
       });
     },
   );

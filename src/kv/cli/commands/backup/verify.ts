@@ -26,7 +26,7 @@ export async function withProgress<T>(
 
 /** If the target is a folder of backups, names the newest complete one. Choosing it is left to the user. */
 async function explainMissing(error: NoBackupError, storage: Storage, secret: Buffer | null): Promise<Error> {
-  const { listBackups, targetOfBase } = await import('../../../tools/backup/archive/list-backups.js');
+  const { clustersIn, listBackups, targetOfBase } = await import('../../../tools/backup/archive/list-backups.js');
   const found = await listBackups(storage, secret).catch((failure: unknown) => {
     if (failure instanceof BackupError) return [];
     throw failure;
@@ -40,6 +40,8 @@ async function explainMissing(error: NoBackupError, storage: Storage, secret: Bu
     return new BackupError(`${location} holds no complete backup, only ${unusable}; see 'quorate backup list'`);
   }
   const holds = `${location} is not a backup, but holds ${plural(below.length, 'backup')} (see 'quorate backup list')`;
+  if (clustersIn(below) > 1 && targetOfBase(newest.location) === undefined)
+    return new BackupError(`${holds} of ${clustersIn(below)} clusters; choose one of the cluster that you need`);
   const newer = below.length - 1 - below.indexOf(newest);
   const skipped = newer === 0 ? '' : `, before ${plural(newer, 'incomplete or unreadable one')}`;
   const line = `${holds}; the newest complete one was taken ${newest.created}${skipped}`;

@@ -110,13 +110,19 @@ export class BackupReader implements Restorable {
   }
 }
 
-/** Reads, checks, decrypts and decompresses a file. */
-export async function readDataFile(target: Target, cipher: Cipher | null, file: DataFile): Promise<Buffer> {
+/** Reads a file as it is stored, and checks its size and checksum. */
+export async function readStoredFile(target: Target, file: DataFile): Promise<Buffer> {
   const stored = await target.get(file.name);
   if (stored === null) throw fileError(file, 'is missing');
   if (stored.length < file.bytes) throw fileError(file, `is truncated: ${stored.length} of ${file.bytes} bytes`);
   if (stored.length > file.bytes || sha256(stored) !== file.sha256)
     throw fileError(file, 'is corrupt: checksum mismatch');
+  return stored;
+}
+
+/** Reads, checks, decrypts and decompresses a file. */
+export async function readDataFile(target: Target, cipher: Cipher | null, file: DataFile): Promise<Buffer> {
+  const stored = await readStoredFile(target, file);
   const compressed = cipher === null ? stored : cipher.open(file.name, stored);
   if (compressed === null) throw fileError(file, 'cannot be decrypted');
   try {

@@ -1,6 +1,6 @@
 /** Stores a backup in a local directory, readable only by its owner. */
 import { constants, existsSync, lstatSync } from 'node:fs';
-import { mkdir, open, readdir, rename, rm, rmdir, writeFile } from 'node:fs/promises';
+import { mkdir, open, readdir, rename, rm, rmdir } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { type Folder, MAX_FILE_BYTES, type Storage, StorageError } from './target.js';
 
@@ -11,13 +11,20 @@ export class DirectoryTarget implements Storage {
     this.location = directory;
   }
 
-  async put(name: string, bytes: Buffer): Promise<void> {
+  async put(name: string, bytes: Buffer, { isPublic = false } = {}): Promise<void> {
     const path = join(this.location, name);
     const temporary = `${path}.${process.pid}.tmp`;
     try {
       await createDurably(resolve(dirname(path)));
-      await writeFile(temporary, bytes, { mode: 0o600, flag: 'wx' });
-      await sync(temporary);
+      const handle = await open(temporary, 'wx', 0o600);
+      try {
+        // Some network file systems have no modes, and reject this.
+        if (isPublic) await handle.chmod(0o644).catch(() => undefined);
+        await handle.writeFile(bytes);
+        await handle.sync();
+      } finally {
+        await handle.close();
+      }
       await rename(temporary, path);
       await sync(dirname(path));
     } catch (error) {

@@ -63,6 +63,10 @@ export async function listBackups(storage: Storage, secret: Buffer | null): Prom
   return found.sort((a, b) => timeOf(a) - timeOf(b) || (a.location < b.location ? -1 : 1));
 }
 
+/** Counts the clusters that wrote the backups, as far as their manifests can be read. */
+export const clustersIn = (found: readonly FoundBackup[]): number =>
+  new Set(found.flatMap(({ manifest }) => manifest?.cluster_id ?? [])).size;
+
 /** If the location is the base of a continuous backup, returns that backup's target. */
 export const targetOfBase = (location: string): string | undefined =>
   /^(.*)\/bases\/\d+-[0-9a-f]{16}$/.exec(location)?.[1];

@@ -6,8 +6,8 @@ export const MAX_FILE_BYTES = 64 * 1024 * 1024;
 export interface Target {
   /** The directory or URL, for messages. */
   readonly location: string;
-  /** Stores a file atomically and durably. */
-  put(name: string, bytes: Buffer): Promise<void>;
+  /** Stores a file atomically and durably. With `isPublic`, every user who can enter the directory may read it. */
+  put(name: string, bytes: Buffer, options?: { readonly isPublic: boolean }): Promise<void>;
   /** Returns null if the file does not exist. Rejects if it exceeds `MAX_FILE_BYTES`. */
   get(name: string): Promise<Buffer | null>;
   /** Does nothing if the file does not exist. */

@@ -6,7 +6,7 @@ import { inspect } from '../archive/list-backups.js';
 import { isDamage, MANIFEST_FILE } from '../archive/manifest.js';
 import { type Folder, readAhead, type Storage } from '../archive/target.js';
 import { sumOf } from '../create-backup.js';
-import { baseFolder, parseName, pointFolder } from './point-file.js';
+import { baseFolder, HOUR_MS, MARKER_SUFFIX, parseName, pointFolder, readPoint } from './point-file.js';
 
 const BASE_NAME = /^\d{1,15}-[0-9a-f]{16}$/;
 const DATA_FILE = /^([0-9a-f]{16})-(?:changes|leases)-\d{6,}\.gz(?:\.enc)?$/;
@@ -42,7 +42,7 @@ export interface Entry {
   readonly order: number;
   readonly createdMs: number;
   readonly chain: Chain;
-  /** Null if the point cannot be restored. */
+  /** Null if the point cannot be restored: its chain has no base, or is marked as corrupt here or earlier. */
   readonly span: Span | null;
   /** Null for the first point of a chain. */
   readonly previous: Entry | null;
@@ -62,10 +62,18 @@ export async function listPointFolders(storage: Storage): Promise<string[]> {
   return hours.sort((a, b) => Number(a) - Number(b)).map((hour) => `points/${hour}/`);
 }
 
-/** Needs no key, but cannot tell without one whether an encrypted base has all of its files. */
-export async function readCatalog(storage: Storage, secret: Buffer | null): Promise<Catalog> {
+/** Returns the order in the path of a base, or the hour in the path of a folder of points. */
+export const numberInPath = (path: string): number => Number(/\d+/.exec(path));
+
+/**
+ * Needs no key, but cannot tell without one whether an encrypted base has all of its files.
+ * @param fromOrder skips the bases and the folders of points before this order
+ */
+export async function readCatalog(storage: Storage, secret: Buffer | null, fromOrder = 0): Promise<Catalog> {
   const catalog = { entries: [] as Entry[], chains: [] as Chain[], bases: new Map<string, Base>() };
-  const baseNames = (await storage.list('bases/')).folders.filter((name) => BASE_NAME.test(name));
+  const baseNames = (await storage.list('bases/')).folders.filter(
+    (name) => BASE_NAME.test(name) && numberInPath(name) >= fromOrder,
+  );
   for await (const base of readAhead(baseNames, (name) => readBase(storage, `bases/${name}/`, secret)))
     catalog.bases.set(base.path, base);
   const byId = new Map<string, Entry>();
@@ -76,7 +84,9 @@ export async function readCatalog(storage: Storage, secret: Buffer | null): Prom
     const before = byId.get(point.previousId);
     const previous = (base === null && point.hasFiles && before) || null;
     const chain: Chain = previous?.chain ?? { base, entries: [], storedBytes: 0 };
-    const span = chain.base && ((!point.isLate && before?.span) || { fromMs: createdMs, toMs: createdMs, points: 0 });
+    const isRestorable = chain.base !== null && !point.isMarked && previous?.span !== null;
+    const continued = point.isLate ? null : before?.span;
+    const span = isRestorable ? (continued ?? { fromMs: createdMs, toMs: createdMs, points: 0 }) : null;
     const entry = { name, order, createdMs, chain, span, previous };
     if (previous === null) catalog.chains.push(chain);
     else chain.storedBytes += point.storedBytes;
@@ -85,7 +95,7 @@ export async function readCatalog(storage: Storage, secret: Buffer | null): Prom
     catalog.entries.push(entry);
     byId.set(point.id, entry);
   };
-  const folders = await listPointFolders(storage);
+  const folders = (await listPointFolders(storage)).filter((path) => numberInPath(path) + 1 > fromOrder / HOUR_MS);
   for await (const points of readAhead(folders, (path) => listPoints(storage, path, path === folders.at(-1))))
     points.forEach(add);
   return catalog;
@@ -108,6 +118,18 @@ async function readBase(storage: Storage, path: string, secret: Buffer | null): 
   };
 }
 
+/** Names what the first point of a chain without a base lacks. */
+export async function missingFile(storage: Storage, secret: Buffer | null, { entries }: Chain): Promise<string> {
+  const point = await readPoint(storage, entries[0]!.name, secret);
+  const base = await readBase(storage, baseFolder(point), secret);
+  const { files } = await storage.list(pointFolder(point.order));
+  const lacking = point.files.find((file) => !files.some(({ name }) => name === file.name));
+  if (lacking !== undefined) return `${pointFolder(point.order)}${lacking.name} is missing`;
+  if (!base.hasManifest && base.storedBytes === 0 && point.previous)
+    return `${point.previous.name} is missing (the predecessor of ${point.name})`;
+  return base.path + (base.problem ?? `${MANIFEST_FILE} is missing`);
+}
+
 async function listPoints(storage: Storage, path: string, isGrowing: boolean) {
   const points = pointsIn(path, await storage.list(path));
   if (!isGrowing || points.length === 0) return points;
@@ -122,11 +144,13 @@ function pointsIn(path: string, { files }: Folder) {
     const sum = data.get(id) ?? { files: 0, bytes: 0 };
     data.set(id, { files: sum.files + 1, bytes: sum.bytes + bytes });
   }
+  const markers = new Set(files.flatMap(({ name }) => (name.endsWith(MARKER_SUFFIX) ? name : [])));
   const points = files.flatMap(({ name }) => {
     const point = parseName(name);
     if (point === null || pointFolder(point.order) !== path) return [];
     const { files = 0, bytes = 0 } = data.get(point.id) ?? {};
-    return Object.assign(point, { hasFiles: files >= point.files, storedBytes: bytes });
+    const isMarked = markers.has(name + MARKER_SUFFIX);
+    return Object.assign(point, { isMarked, hasFiles: files >= point.files, storedBytes: bytes });
   });
   return points.sort((a, b) => a.order - b.order);
 }

@@ -1,30 +1,53 @@
 /**
  * Writes a restore point per interval. Beside that, one background task at a time copies a new base and deletes what has
- * expired. All state comes from the target. See "Restore points" in docs/design/backup.md.
+ * expired, and another checks the stored files. All state comes from the target.
+ * See "Restore points" in docs/design/backup.md.
  */
-import { NEWEST_LEVEL } from '../../../../shardctrl/model/feature-level.js';
+import { LEVEL_3, NEWEST_LEVEL } from '../../../../shardctrl/model/feature-level.js';
 import { overdueAfterMs } from '../../../api/admin/backup.js';
 import type { BackupCut } from '../../../api/index.js';
 import { childController, ignore, sleep } from '../../../client/abort.js';
 import { QuorateError } from '../../../client/errors.js';
 import { BackupWriter, type WriterOptions } from '../archive/backup-writer.js';
-import { isDamage, KeyError, MANIFEST_FILE, type Manifest } from '../archive/manifest.js';
-import { BackupError, folderOf, type Storage } from '../archive/target.js';
+import { sha256 } from '../archive/cipher.js';
+import { KeyError, MANIFEST_FILE, type Manifest } from '../archive/manifest.js';
+import { BackupError, folderOf, type Storage, StorageError } from '../archive/target.js';
 import { type CreateOptions, PinnedCut, sumOf } from '../create-backup.js';
-import { type Chain, readCatalog } from './catalog.js';
+import { type Catalog, type Chain, readCatalog } from './catalog.js';
+import { type Corruption, checkChain } from './chain-check.js';
 import { changedRecords, interleave } from './changes.js';
-import { baseFolder, encodePoint, HOUR_MS, pointFolder, readPoint, type StoredPoint } from './point-file.js';
-import { PointReader } from './point-reader.js';
+import {
+  encodeOwner,
+  isSameOwner,
+  OWNER_FILE,
+  type Owner,
+  type Ownership,
+  readOwnerFile,
+  readOwnership,
+  shardBehind,
+  whyNotOwner,
+} from './ownership.js';
+import {
+  baseFolder,
+  corruptionMarker,
+  encodePoint,
+  HOUR_MS,
+  parseName,
+  pointFolder,
+  readPoint,
+  type StoredPoint,
+} from './point-file.js';
 import { prune } from './prune.js';
+import { CONTROLLER_TIMEOUT_MS, StatusReporter } from './status-reporter.js';
 
 /** A chain ends after this many points, or once they take more space than both its base and `bytes`. */
 const CHAIN_LIMITS = { points: 8_640, bytes: 64 * 1024 * 1024 };
 const MAX_RETRY_MS = 5_000;
 const MAX_BASE_RETRY_MS = 600_000;
-/** Points continue while the controller has no majority, so its requests must not hold them up for long. */
-const CONTROLLER_TIMEOUT_MS = 2_000;
-/** The ids of a target's points begin with the same digits, by which a cluster restored from it is recognised. */
-const TARGET_DIGITS = 4;
+/** The first point of a run waits this long for the check of its chain. A longer check continues beside the points. */
+const START_CHECK_MS = 3_000;
+/** The pause between two slow checks. */
+const CHECK_PAUSE_INTERVALS = 10;
 const FATAL_CODES = ['unauthenticated', 'permission_denied', 'wrong_cluster', 'upgrade_required', 'invalid_body'];
 
 export interface FollowOptions extends Pick<CreateOptions, 'client' | 'clock' | 'maxPauseMs' | 'signal'> {
@@ -34,7 +57,7 @@ export interface FollowOptions extends Pick<CreateOptions, 'client' | 'clock' | 
   readonly keepMs: number;
   /** Whether to store roles and token hashes. */
   readonly access: boolean;
-  readonly onPoint: (point: StoredPoint) => void;
+  readonly onPoint: (point: StoredPoint, isRestorable: boolean) => void;
   readonly onBase: (manifest: Manifest, location: string) => void;
   readonly log: (level: 'info' | 'warn', message: string) => void;
   readonly chainLimits?: typeof CHAIN_LIMITS;
@@ -44,23 +67,51 @@ export interface FollowOptions extends Pick<CreateOptions, 'client' | 'clock' | 
 /** The cluster does not fit the target or this build, which no retry can change. */
 class Mismatch extends BackupError {}
 
-const sizeOf = ({ base, entries, storedBytes }: Chain) =>
-  base && { baseOrder: entries[0]!.order, baseBytes: base.storedBytes, points: entries.length, storedBytes };
+/** The chain that the next point extends. */
+interface OpenChain {
+  baseOrder: number;
+  baseBytes: number;
+  points: number;
+  storedBytes: number;
+  /** False until the files that an earlier run has written are checked. */
+  isTrusted: boolean;
+  /** Ends the checks. */
+  readonly stop: AbortController;
+}
+
+const sizeOf = ({ base, entries, storedBytes }: Chain) => ({
+  baseOrder: entries[0]!.order,
+  baseBytes: base?.storedBytes ?? 0,
+  points: entries.length,
+  storedBytes,
+});
+
+const baseRetryMs = (failures: number): number => Math.min(MAX_BASE_RETRY_MS, 500 * 2 ** failures);
 
 export class ContinuousBackup {
   readonly #options: FollowOptions & { readonly signal: AbortSignal };
   readonly #stop: AbortController;
-  /** The newest point. The next one continues it, unless `#isAfterGap`. */
+  readonly #status: StatusReporter;
+  /** Null unless this cluster has been admitted as the owner since the last `#load`. */
+  #owner: Owner | null = null;
+  /** New points sort after all that the target had, whoever wrote those. Null for a new target. */
+  #minOrder: number | null = null;
+  /** The owner's newest point. The next one continues it, unless `#isAfterGap`. */
   #head: StoredPoint | null = null;
   #isAfterGap = true;
   /** Counts the gaps, so that a background task can tell that its findings are outdated. */
   #gaps = 0;
-  /** The size of the head's chain, or null while the head cannot be restored. */
-  #chain: ReturnType<typeof sizeOf> = null;
+  /** Null while the head cannot be restored. */
+  #chain: OpenChain | null = null;
   /** The roles and tokens of the head, if this process has written it. */
   #access: Manifest['access'] | undefined;
+  /** Ends the wait for the next point. */
+  #wake = new AbortController();
   #task: Promise<void> | null = null;
+  #isClusterDown = false;
   #baseFailures = 0;
+  /** The number of chains that were corrupt since a check last passed. */
+  #corruptChains = 0;
   /** True once the target has a point of this cluster. Even if it is full, it is then retried and pruned. */
   #ownsTarget = false;
   /** Monotonic times. */
@@ -69,6 +120,9 @@ export class ContinuousBackup {
   constructor(options: FollowOptions) {
     this.#stop = childController(options.signal);
     this.#options = { ...options, signal: this.#stop.signal };
+    this.#status = new StatusReporter(options.client, this.#stop.signal, (error) =>
+      this.#failed('monitoring may be out of date', error),
+    );
   }
 
   /**
@@ -81,14 +135,15 @@ export class ContinuousBackup {
       const startMs = clock.monotonicMs();
       let delayMs = intervalMs;
       try {
-        if (!(await this.#isHeadStored())) await this.#load();
-        await this.#takePoint();
+        await this.#takePoint((await this.#isTargetUnchanged()) ? null : await this.#load());
       } catch (error) {
         this.#failed('no restore point was written', error);
         delayMs = Math.min(intervalMs, MAX_RETRY_MS);
       }
-      if (this.#ownsTarget && startMs >= this.#dueMs.prune) this.#startTask(async () => {});
-      await sleep(clock, Math.max(0, startMs + delayMs - clock.monotonicMs()), signal).catch(ignore);
+      if (this.#owner !== null && startMs >= this.#dueMs.prune) this.#startTask(async () => {});
+      this.#wake = childController(signal);
+      await sleep(clock, Math.max(0, startMs + delayMs - clock.monotonicMs()), this.#wake.signal).catch(ignore);
+      this.#wake.abort();
     }
     await this.#task;
     if (signal.reason instanceof Fatal) throw signal.reason.cause;
@@ -104,66 +159,187 @@ export class ContinuousBackup {
     if (!this.#stop.signal.aborted) this.#options.log('warn', `${what}; will retry: ${(error as Error).message}`);
   }
 
-  /** Finds the point to continue. */
-  async #load(): Promise<void> {
-    const { storage, secret, log } = this.#options;
+  async #load(): Promise<Ownership> {
+    const { storage, secret } = this.#options;
+    this.#owner = null;
+    this.#beginGap();
+    // Listing a large target is costly, so it is not repeated until the cluster is back.
+    if (this.#isClusterDown) await (await this.#cut()).release();
     if ((await storage.get(MANIFEST_FILE)) !== null)
       throw new Mismatch(`${storage.location} already holds a single backup; choose another location`);
-    const { entries } = await readCatalog(storage, secret);
-    const skipDamage = (error: unknown): null => {
-      if (!isDamage(error)) throw error;
-      log('warn', error.message);
-      return null;
-    };
-    const newest = entries.at(-1);
-    const reader = newest?.chain.base && (await PointReader.open(storage, newest, secret).catch(skipDamage));
-    let head = reader?.point ?? null;
-    // Even a point that cannot be continued shows which cluster and key the target belongs to.
-    for (const { name } of entries.toReversed()) head ??= await readPoint(storage, name, secret).catch(skipDamage);
-    this.#beginGap();
-    this.#head = head;
-    if (!reader) return;
-    this.#isAfterGap = false;
-    this.#chain = sizeOf(newest.chain);
-    log('info', `continuing after the restore point of ${reader.point.created}`);
+    return readOwnership(storage, secret, await readCatalog(storage, secret));
   }
 
-  /** The target may have been emptied or unmounted, or another writer may have pruned it while this one was stalled. */
-  async #isHeadStored(): Promise<boolean> {
+  /**
+   * The target may have been taken over, emptied or unmounted, or another writer may have pruned it while this one was
+   * stalled.
+   */
+  async #isTargetUnchanged(): Promise<boolean> {
     const { storage, log } = this.#options;
-    if (this.#head === null) return false;
-    const isStored = (await storage.get(pointFolder(this.#head.order) + this.#head.name)) !== null;
-    if (!isStored) log('warn', `the newest restore point has disappeared from ${storage.location}`);
-    return isStored;
+    if (this.#head === null || this.#owner === null) return false;
+    const stored = await storage.get(pointFolder(this.#head.order) + this.#head.name);
+    if (stored === null) log('warn', `the newest restore point has disappeared from ${storage.location}`);
+    return stored !== null && sha256(stored) === this.#head.sha256 && this.#isStillOwner();
+  }
+
+  async #isStillOwner(): Promise<boolean> {
+    const { storage, log } = this.#options;
+    return isSameOwner(await readOwnerFile(storage, (problem) => log('warn', problem)), this.#owner!);
+  }
+
+  /** Throws `Mismatch` unless the cluster owns the target or the target is new. Then finds the point to continue. */
+  async #admit(ownership: Ownership, pinned: PinnedCut): Promise<void> {
+    const { storage, access, log } = this.#options;
+    const { owner, newest, lastPoints, catalog } = ownership;
+    const { id, cluster_id } = pinned.cut;
+    const reason = await whyNotOwner(ownership, pinned).catch((error: unknown) => {
+      // A backup without roles and tokens must be possible while the controller has no majority.
+      if (access || !(error instanceof QuorateError) || FATAL_CODES.includes(error.code)) throw error;
+      log('warn', `cannot rule out that this cluster is a copy of the target's owner: ${error.message}`);
+      return null;
+    });
+    if (reason !== null) {
+      const advice =
+        "give this cluster a target of its own, or if it replaces the owner, run 'quorate backup take-over'";
+      throw new Mismatch(`${storage.location} ${reason}; ${advice}`);
+    }
+    const isEmptied = this.#head?.cluster_id === cluster_id && newest === null;
+    this.#ownsTarget ||= owner !== null;
+    this.#head = newest?.point ?? null;
+    const last = catalog.entries.at(-1);
+    this.#minOrder = last === undefined ? null : last.order + 1;
+    if (isEmptied) await this.#status.withdraw(null);
+    const chain = last === undefined || lastPoints.has(last.chain) ? newest?.chain : last.chain;
+    if (chain !== undefined) await this.#resume(chain, catalog);
+    this.#owner = owner ?? { id: id.slice(0, 16), cluster_id, generation: 0 };
+    const recorded = await readOwnerFile(storage, (problem) => log('warn', `${problem}; writing it again`));
+    if (this.#owner.generation > (recorded?.generation ?? -1)) await storage.put(OWNER_FILE, encodeOwner(this.#owner));
+  }
+
+  /** Continues the chain of an earlier run, unless it cannot be restored. */
+  async #resume(chain: Chain, { bases }: Catalog): Promise<void> {
+    const { storage, secret, clock, log } = this.#options;
+    const { name, span } = chain.entries.at(-1)!;
+    const head = this.#head;
+    if (name !== head?.name) {
+      const error = await readPoint(storage, name, secret).then(ignore, (error: Error) => error);
+      if (!error || error instanceof StorageError) throw error ?? new StorageError(`two reads of ${name} differ`);
+      return this.#reportCorruption({ problem: error.message, restorable: null, marker: corruptionMarker(name) });
+    }
+    // An earlier run was stopped during its first base, which is no corruption.
+    const hadBase = head.had_base || bases.get(baseFolder(parseName(chain.entries[0]!.name)!))?.hasManifest;
+    if (!hadBase) return;
+    this.#isAfterGap = false;
+    const checked = this.#openChain({ ...sizeOf(chain), isTrusted: false });
+    await Promise.race([checked, sleep(clock, START_CHECK_MS, this.#stop.signal).catch(ignore)]);
+    // A chain that is marked as corrupt is not continued, even if its files have been repaired.
+    if (span === null) this.#beginGap();
+    if (this.#chain === null) return;
+    const check = this.#chain.isTrusted ? '' : '; its files are still being checked';
+    log('info', `continuing after the restore point of ${head.created}${check}`);
+  }
+
+  /** Makes a chain the head's, and checks it for as long as it is. Resolves when the chain is trusted or has ended. */
+  #openChain(fields: Omit<OpenChain, 'stop'>): Promise<void> {
+    this.#chain?.stop.abort();
+    const chain = { ...fields, stop: childController(this.#stop.signal) };
+    this.#chain = chain;
+    return new Promise((resolve) => void this.#keepChecking(chain, resolve).then(resolve));
+  }
+
+  async #keepChecking(chain: OpenChain, onIntact: () => void): Promise<void> {
+    const { clock, intervalMs } = this.#options;
+    const { signal } = chain.stop;
+    while (!signal.aborted) {
+      try {
+        if (chain.isTrusted) await sleep(clock, Math.min(HOUR_MS, CHECK_PAUSE_INTERVALS * intervalMs), signal);
+        if (!(await this.#check(chain, chain.isTrusted ? 'slow' : 'fast'))) return;
+        onIntact();
+      } catch (error) {
+        if (!signal.aborted) this.#failed('the restore points were not checked', error);
+        await sleep(clock, MAX_RETRY_MS, signal).catch(ignore);
+      }
+    }
+  }
+
+  /** Checks the head's chain, and ends it if it is corrupt. Resolves to false if it has ended for any reason. */
+  async #check(chain: OpenChain, pace: 'fast' | 'slow'): Promise<boolean> {
+    const { signal } = chain.stop;
+    const corruption = await checkChain({ ...this.#options, signal }, this.#head!.name, chain.baseOrder, pace).catch(
+      (error: unknown) => (signal.aborted ? null : Promise.reject(error)),
+    );
+    if (signal.aborted) return false;
+    if (corruption !== null) {
+      await this.#reportCorruption(corruption);
+      return false;
+    }
+    this.#corruptChains = 0;
+    const wasTrusted = chain.isTrusted;
+    chain.isTrusted = true;
+    // With a long interval, the next point and its report may be hours away.
+    if (!wasTrusted && this.#owner !== null) await this.#report();
+    return true;
+  }
+
+  /** Ends the head's chain, so that the next point gets a new base. */
+  async #reportCorruption(corruption: Corruption): Promise<void> {
+    const { clock } = this.#options;
+    this.#beginGap();
+    // Storage that corrupts every chain must not be filled with full backups.
+    if (this.#corruptChains++ > 0) this.#dueMs.base = clock.monotonicMs() + baseRetryMs(this.#corruptChains);
+    else this.#wake.abort();
+    await Promise.all([
+      this.#mark(corruption, 'the newest restore points are damaged, so a new base follows'),
+      this.#status.withdraw(corruption.restorable),
+    ]);
+  }
+
+  /** Only listings need the marker, so a failure to store it is ignored. */
+  async #mark({ problem, marker }: Corruption, consequence: string): Promise<void> {
+    const { storage, log } = this.#options;
+    log('warn', `${consequence}: ${problem}`);
+    if (marker !== undefined) await storage.put(marker, Buffer.from(`${problem}\n`)).catch(ignore);
   }
 
   #beginGap(reason?: string): void {
     if (reason && !this.#isAfterGap) this.#options.log('warn', `gap after ${this.#head!.created}: ${reason}`);
     this.#isAfterGap = true;
     this.#gaps++;
+    this.#chain?.stop.abort();
     this.#chain = null;
     this.#access = undefined;
   }
 
-  async #takePoint(): Promise<void> {
-    const { client, maxPauseMs, signal, onPoint } = this.#options;
+  async #cut(): Promise<PinnedCut> {
+    const { client, maxPauseMs, signal } = this.#options;
     const point = this.#head?.files.some(({ shard }) => shard === 'changes') ? 'busy' : 'idle';
+    this.#isClusterDown = true;
     const cut = await client
       .request('POST /v1/admin/backups', { max_pause_ms: maxPauseMs, point }, { signal })
       .catch(explainOldNode);
-    const pinned = new PinnedCut(this.#options, cut);
+    this.#isClusterDown = false;
+    return new PinnedCut(this.#options, cut);
+  }
+
+  /** @param loaded the state of the target before the cut, if the cluster has yet to be admitted */
+  async #takePoint(loaded: Ownership | null): Promise<void> {
+    const { onPoint } = this.#options;
+    const pinned = await this.#cut();
+    const { cut } = pinned;
     let isBase = false;
     try {
       if (cut.level > NEWEST_LEVEL)
         throw new Mismatch(`the cluster has feature level ${cut.level}; use a newer version of quorate`);
-      if (this.#head !== null) this.#checkContinuity(this.#head, cut);
-      const access = await this.#readAccess();
-      const head = await this.#write(pinned, access).catch((error: unknown) => {
+      this.#status.level = cut.level;
+      if (loaded !== null) await this.#admit(loaded, pinned);
+      this.#checkContinuity(cut);
+      const [access, receipt] = await Promise.all([this.#readAccess(), this.#storeReceipt(cut)]);
+      const head = await this.#write(pinned, access, receipt).catch((error: unknown) => {
         if (!(error instanceof QuorateError && error.code === 'cursor_expired')) throw error;
         this.#beginGap('the change history has expired, or was ended by a restore or a recovery');
-        return this.#write(pinned, access);
+        return this.#write(pinned, access, receipt);
       });
-      onPoint(head);
+      onPoint(head, this.#chain?.isTrusted === true);
       isBase = this.#isBaseDue(head) && this.#startTask(() => this.#copyBase(pinned, head, access));
     } finally {
       if (!isBase) await pinned.release();
@@ -171,18 +347,30 @@ export class ContinuousBackup {
     await this.#report();
   }
 
-  #checkContinuity(head: StoredPoint, cut: BackupCut): void {
-    if (cut.cluster_id === head.cluster_id) {
-      this.#ownsTarget = true;
-      const behind = cut.shards.find(({ shard }) => cut.positions[shard]! < (head.positions[shard] ?? 0));
-      if (behind !== undefined) this.#beginGap(`the log of ${behind.shard} has gone back`);
-    } else if (cut.restored_from?.startsWith(head.id.slice(0, TARGET_DIGITS))) {
-      this.#beginGap('the cluster was restored');
-    } else {
-      // After a disaster, the new cluster is empty at first. It must not become the newest point, and expire the others.
-      const holds = `${this.#options.storage.location} holds restore points of cluster ${head.cluster_id}`;
-      throw new Mismatch(`${holds}; restore them into cluster ${cut.cluster_id} first, or choose another location`);
+  #checkContinuity(cut: BackupCut): void {
+    if (cut.cluster_id !== this.#owner!.cluster_id) {
+      this.#owner = null;
+      throw new BackupError(`the endpoints now lead to cluster ${cut.cluster_id}`);
     }
+    const behind = this.#head && shardBehind(cut, this.#head);
+    if (behind) this.#beginGap(`the log of ${behind} has gone back`);
+  }
+
+  /** The order follows the owner's cluster time, so that a wrong date, also of a new owner, cannot expire any point. */
+  #orderOf({ created, cluster_time_ms }: BackupCut): number {
+    const head = this.#head;
+    if (head === null) return this.#minOrder ?? Date.parse(created);
+    return Math.max(this.#minOrder ?? 0, head.order + Math.max(1, cluster_time_ms - head.cluster_time_ms));
+  }
+
+  /** Resolves to the receipt for the point of a cut, or to the previous one if the cluster cannot store it. */
+  async #storeReceipt(cut: BackupCut): Promise<Owner['receipt']> {
+    const { client, signal } = this.#options;
+    const previous = (this.#head ?? this.#owner!).receipt;
+    if (cut.level < LEVEL_3) return previous;
+    const receipt = { id: (previous ?? this.#owner!).id, order: this.#orderOf(cut) };
+    const options = { signal, timeoutMs: CONTROLLER_TIMEOUT_MS };
+    return client.request('PUT /v1/admin/backup-receipt', receipt, options).catch(() => previous);
   }
 
   async #readAccess(): Promise<Manifest['access']> {
@@ -198,13 +386,12 @@ export class ContinuousBackup {
   }
 
   /** Stores the point of a cut, and makes it the head. */
-  async #write(pinned: PinnedCut, access: Manifest['access']): Promise<StoredPoint> {
-    const { secret, intervalMs } = this.#options;
+  async #write(pinned: PinnedCut, access: Manifest['access'], receipt: Owner['receipt']): Promise<StoredPoint> {
+    const { storage, secret, intervalMs, keepMs } = this.#options;
     const { cut } = pinned;
     const { cluster_id, level, created, cluster_time_ms, shards } = cut;
     const previous = this.#isAfterGap ? null : this.#head;
-    const id = ((this.#head?.id.slice(0, TARGET_DIGITS) ?? '') + cut.id).slice(0, 16);
-    const order = orderAfter(this.#head, cut);
+    const [id, order] = [cut.id.slice(0, 16), this.#orderOf(cut)];
     const writer = this.#writerOf(pointFolder(order), id);
     try {
       if (previous !== null) {
@@ -218,6 +405,9 @@ export class ContinuousBackup {
       const point = {
         ...{ id, cluster_id, level, created, cluster_time_ms, order, positions },
         interval_ms: intervalMs,
+        keep_ms: keepMs,
+        generation: this.#owner!.generation,
+        ...(receipt && { receipt }),
         previous: previous && { name: previous.name, sha256: previous.sha256 },
         is_late: previous !== null && order - previous.order > overdueAfterMs(previous.interval_ms),
         had_base: this.#chain !== null,
@@ -228,6 +418,7 @@ export class ContinuousBackup {
         files: await writer.files(),
       };
       const { stored, bytes } = encodePoint(point, secret);
+      if (!(await this.#isStillOwner())) throw new BackupError(`the owner of ${storage.location} has changed`);
       await writer.commit(stored.name, bytes);
       this.#advance(stored, access);
       return stored;
@@ -252,14 +443,8 @@ export class ContinuousBackup {
   }
 
   /** Monitoring must show only a point that can be restored. */
-  async #report(): Promise<void> {
-    const { client, intervalMs, signal } = this.#options;
-    if (this.#chain === null) return;
-    const { created, keys, bytes } = this.#head!;
-    const report = { created, keys, bytes, interval_ms: intervalMs };
-    await client
-      .request('PUT /v1/admin/last-backup', report, { signal, timeoutMs: CONTROLLER_TIMEOUT_MS })
-      .catch((error: unknown) => this.#failed('monitoring may not show the newest point', error));
+  #report(): Promise<void> {
+    return this.#status.report(this.#chain?.isTrusted ? this.#head : null);
   }
 
   #isBaseDue({ order }: StoredPoint): boolean {
@@ -279,6 +464,8 @@ export class ContinuousBackup {
       .catch((error: unknown) => this.#failed('old restore points were not deleted', error))
       .finally(() => {
         this.#task = null;
+        // A new base could not start during this task, and with a long interval the next point is far off.
+        if (this.#chain === null && this.#corruptChains === 1 && this.#baseFailures === 0) this.#wake.abort();
       });
     return true;
   }
@@ -291,13 +478,14 @@ export class ContinuousBackup {
     try {
       const manifest = await pinned.copy(writer, { access }).finally(() => pinned.release());
       const baseBytes = sumOf(manifest.files, ({ bytes }) => bytes);
-      if (gaps === this.#gaps) this.#chain = { baseOrder: point.order, baseBytes, points: 1, storedBytes: 0 };
+      if (gaps === this.#gaps)
+        void this.#openChain({ baseOrder: point.order, baseBytes, points: 1, storedBytes: 0, isTrusted: true });
       this.#baseFailures = 0;
       await this.#report();
       onBase(manifest, folderOf(storage, baseFolder(point)).location);
     } catch (error) {
       await writer.abort();
-      this.#dueMs.base = clock.monotonicMs() + Math.min(MAX_BASE_RETRY_MS, 500 * 2 ** this.#baseFailures++);
+      this.#dueMs.base = clock.monotonicMs() + baseRetryMs(this.#baseFailures++);
       this.#failed('the full backup has failed', error);
     }
   }
@@ -305,32 +493,27 @@ export class ContinuousBackup {
   /** Lists the target, to notice files that somebody else has deleted, and deletes what has expired. */
   async #review(): Promise<void> {
     const { clock, storage, secret, keepMs, signal, log } = this.#options;
-    const [head, gaps] = [this.#head, this.#gaps];
+    const [head, open] = [this.#head, this.#chain];
     this.#dueMs.prune = clock.monotonicMs() + Math.min(HOUR_MS, keepMs / 4);
-    if (head === null || signal.aborted) return;
+    if (head === null || this.#owner === null || signal.aborted) return;
     const catalog = await readCatalog(storage, secret);
     const chain = catalog.entries.findLast(({ name }) => name === head.name)?.chain;
-    if (gaps === this.#gaps && this.#chain !== null) {
-      this.#chain = chain === undefined ? null : sizeOf(chain);
-      if (this.#chain === null) log('warn', "files of the newest points are missing; see 'quorate backup verify'");
-    }
-    const deleted = await prune(storage, catalog, head, keepMs, signal);
+    if (open !== null && chain?.base) Object.assign(open, sizeOf(chain));
+    else if (open !== null && !(await this.#check(open, 'fast'))) return;
+    const isIntact = async (candidate: Chain): Promise<boolean> => {
+      if (open !== null && candidate === chain) return this.#check(open, 'fast');
+      const { entries } = candidate;
+      const corruption = await checkChain(this.#options, entries.at(-1)!.name, entries[0]!.order, 'fast');
+      if (corruption !== null) await this.#mark(corruption, 'earlier restore points are damaged');
+      return corruption === null;
+    };
+    const deleted = await prune({ ...this.#options, isIntact }, catalog, head);
     if (deleted > 0) log('info', `expired restore points deleted: ${deleted}`);
   }
 }
 
 /** The reason for a stop that the caller has not requested. */
 class Fatal extends Error {}
-
-/** Within one cluster, the order follows cluster time, so that a wrong date cannot expire any point. */
-function orderAfter(head: StoredPoint | null, { cluster_id, created, cluster_time_ms }: BackupCut): number {
-  if (head === null) return Date.parse(created);
-  const isSameCluster = cluster_id === head.cluster_id;
-  const elapsedMs = isSameCluster
-    ? cluster_time_ms - head.cluster_time_ms
-    : Date.parse(created) - Date.parse(head.created);
-  return head.order + Math.max(1, elapsedMs);
-}
 
 /** A node of 0.3.0 rejects the field `point`, which means nothing to the user. */
 function explainOldNode(error: unknown): never {

@@ -5,6 +5,7 @@
  *   path := "points/" hour "/" created "-" order "-" id "-" (previous_id | "none") "-" data_files ["-late"] ".json"
  */
 import * as z from 'zod';
+import { backupReceipt } from '../../../api/admin/backup.js';
 import { MAX_REVISION } from '../../../api/admin/restore.js';
 import { accessSnapshot } from '../../../api/admin/roles-and-tokens.js';
 import { boundedArray, type Infer, shardId } from '../../../api/admin/schemas.js';
@@ -25,11 +26,17 @@ const NAME =
   /^(\d{4})(\d\d)(\d\dT\d\d)(\d\d)(\d\d\.\d{3}Z)-(\d{1,15})-([0-9a-f]{16})-([0-9a-f]{16}|none)-(\d+)(-late)?\.json$/;
 
 const count = z.int().min(0);
-const pointSchema = manifestSchema.pick({ id: true, cluster_id: true, level: true, created: true }).extend({
+export const pointSchema = manifestSchema.pick({ id: true, cluster_id: true, level: true, created: true }).extend({
   cluster_time_ms: count,
   /** Milliseconds on a scale that only grows, even if clocks are set or the cluster is replaced. */
   order: count,
   interval_ms: count,
+  /** The writer's `--keep`. Release 0.4.0 wrote neither this field nor the next two. */
+  keep_ms: count.exactOptional(),
+  /** The number of takeovers of the target before this point. */
+  generation: count.default(0),
+  /** The last receipt that the cluster has stored for this target. Absent below feature level 3. */
+  receipt: backupReceipt.exactOptional(),
   /** Null after a gap. The point then has no files, and needs a base of its own. */
   previous: z.object({ name: z.string().refine((name) => parseName(name) !== null), sha256: z.string() }).nullable(),
   /** True if a base was complete when the point was written. Tells a lost base from one that was never finished. */
@@ -57,6 +64,11 @@ export interface StoredPoint extends Point {
 export const pointFolder = (order: number): string => `points/${Math.floor(order / HOUR_MS)}/`;
 
 export const baseFolder = ({ order, id }: Pick<Point, 'order' | 'id'>): string => `bases/${order}-${id}/`;
+
+export const MARKER_SUFFIX = '.corrupt';
+
+/** The path of a file that says that the named point, and the rest of its chain, cannot be restored. */
+export const corruptionMarker = (name: string): string => pointFolder(parseName(name)!.order) + name + MARKER_SUFFIX;
 
 function nameOf({ created, order, id, previous, files, is_late }: Point): string {
   const time = new Date(created).toISOString().replace(/[-:]/g, '');

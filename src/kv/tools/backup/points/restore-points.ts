@@ -1,9 +1,19 @@
 /** Chooses and verifies the restore points of a target. Every method rejects with `BackupError`. */
 import { overdueAfterMs } from '../../../api/admin/backup.js';
 import type { ProgressListener } from '../archive/backup-reader.js';
-import { isDamage, MANIFEST_FILE } from '../archive/manifest.js';
+import { isDamage } from '../archive/manifest.js';
 import { BackupError, type Storage } from '../archive/target.js';
-import { type Catalog, type Chain, type Entry, readCatalog, type Span, spansOf, timeText } from './catalog.js';
+import {
+  type Catalog,
+  type Chain,
+  type Entry,
+  missingFile,
+  readCatalog,
+  type Span,
+  spansOf,
+  timeText,
+} from './catalog.js';
+import { readLastPoints, readOwnerFile } from './ownership.js';
 import { baseFolder, parseName, pointFolder, readPoint, type StoredPoint } from './point-file.js';
 import { PointReader } from './point-reader.js';
 
@@ -38,7 +48,7 @@ export class RestorePoints {
   /** Skips the points whose first base is still being copied, or never was. */
   async #newest(): Promise<Entry> {
     const chains = this.catalog.chains.toSorted((a, b) => b.entries.at(-1)!.order - a.entries.at(-1)!.order);
-    for (const chain of chains) {
+    for (const chain of await this.#ofLatestOwner(chains)) {
       const last = chain.entries.at(-1)!;
       if (chain.base !== null) return last;
       if (this.spans.length === 0 || (await this.#isBroken(chain)))
@@ -49,8 +59,13 @@ export class RestorePoints {
 
   async #at(atMs: number): Promise<Entry> {
     const entries = this.catalog.entries.toSorted((a, b) => a.createdMs - b.createdMs);
-    if (this.spans.some(({ fromMs, toMs }) => fromMs <= atMs && atMs <= toMs))
-      return entries.findLast(({ createdMs, chain }) => createdMs <= atMs && chain.base !== null)!;
+    if (this.spans.some(({ fromMs, toMs }) => fromMs <= atMs && atMs <= toMs)) {
+      const earlier = entries.filter(({ createdMs, span }) => createdMs <= atMs && span !== null && atMs <= span.toMs);
+      // The exact time of a point names that point, whoever wrote it.
+      if (earlier.at(-1)!.createdMs === atMs) return earlier.at(-1)!;
+      const chains = await this.#ofLatestOwner([...new Set(earlier.map(({ chain }) => chain))]);
+      return earlier.findLast(({ chain }) => chains.includes(chain))!;
+    }
     const at = entries.findLastIndex(({ createdMs }) => createdMs <= atMs);
     const [before, after] = [entries[at], entries[at + 1]];
     if (before === undefined) throw this.#outside(atMs);
@@ -82,6 +97,7 @@ export class RestorePoints {
     const problems = [...bases.values()].flatMap((base) =>
       base.hasManifest && base.problem ? base.path + base.problem : [],
     );
+    await readOwnerFile(this.#storage, (problem) => problems.push(problem));
     for (const [i, end] of ends.entries()) {
       const problem = await this.#verifyUpTo(end, (share) => onProgress?.((i + share) / ends.length)).catch(
         (error: unknown) => {
@@ -108,16 +124,18 @@ export class RestorePoints {
     return base?.hasManifest || (await this.#read(entries.at(-1)!)).had_base;
   }
 
-  /** Names what the first point of a chain without a base lacks. */
-  async #missingFile({ entries }: Chain): Promise<string> {
-    const point = await this.#read(entries[0]!);
-    const base = this.catalog.bases.get(baseFolder(point));
-    const { files } = await this.#storage.list(pointFolder(point.order));
-    const lacking = point.files.find((file) => !files.some(({ name }) => name === file.name));
-    if (lacking !== undefined) return `${pointFolder(point.order)}${lacking.name} is missing`;
-    if (base === undefined && point.previous)
-      return `${point.previous.name} is missing (the predecessor of ${point.name})`;
-    return baseFolder(point) + (base?.problem ?? `${MANIFEST_FILE} is missing`);
+  #missingFile(chain: Chain): Promise<string> {
+    return missingFile(this.#storage, this.#secret, chain);
+  }
+
+  /**
+   * Omits the chains of former owners, if a later owner has a restorable chain. After a takeover, a former owner's last
+   * point can arrive late, or have a later date because its clock was ahead.
+   */
+  async #ofLatestOwner(chains: readonly Chain[]): Promise<Chain[]> {
+    const lastPoints = await readLastPoints(this.#storage, this.#secret, chains.length > 1 ? chains : []);
+    const latest = Math.max(...[...lastPoints].map(([{ base }, { generation }]) => (base === null ? 0 : generation)));
+    return chains.filter((chain) => (lastPoints.get(chain)?.generation ?? latest) >= latest);
   }
 
   #read({ name }: Entry): Promise<StoredPoint> {

@@ -1,0 +1,26 @@
+/** `quorate backup take-over`: lets this cluster continue the continuous backup of a cluster that it replaces. */
+import type { Argv } from 'yargs';
+import { systemClock } from '../../../client/system-ports.js';
+import { openTarget } from '../../../tools/backup/archive/open-target.js';
+import type { GlobalOptions } from '../../args/options.js';
+import { info, print, warn } from '../../common/output.js';
+import { withClient } from '../with-client.js';
+import { secretOf, withTarget } from './options.js';
+
+export const backupTakeOverCommand = (yargs: Argv<GlobalOptions>) =>
+  yargs.command(
+    'take-over <target>',
+    'Make this cluster the owner of a continuous backup whose owner has stopped',
+    (command) =>
+      withTarget(command).example('$0 backup take-over s3://backups/prod', 'Continue the backup of a lost cluster'),
+    async (args) => {
+      const { takeOver } = await import('../../../tools/backup/points/take-over.js');
+      const [storage, secret] = [await openTarget(args.target), await secretOf(args)];
+      const result = await withClient(args, (client) =>
+        takeOver({ client, storage, secret, clock: systemClock, log: (level, text) => ({ info, warn })[level](text) }),
+      );
+      const { location } = storage;
+      const line = `${location} ${result.changed ? 'now' : 'already'} belongs to cluster ${result.cluster_id}`;
+      await print(args.output, { location, ...result }, () => line);
+    },
+  );

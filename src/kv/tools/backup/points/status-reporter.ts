@@ -1,0 +1,50 @@
+/** Tells the cluster which restore point is the newest that can be restored, for its status and metrics. */
+import { LEVEL_3 } from '../../../../shardctrl/model/feature-level.js';
+import type { QuorateClient } from '../../../client/index.js';
+import type { StoredPoint } from './point-file.js';
+
+/** Points continue while the controller has no majority, so its requests must not hold them up for long. */
+export const CONTROLLER_TIMEOUT_MS = 2_000;
+
+export class StatusReporter {
+  /** The cluster's feature level. Below level 3, a point cannot be withdrawn, and becomes overdue instead. */
+  level = 0;
+  readonly #client: QuorateClient;
+  readonly #signal: AbortSignal;
+  readonly #onError: (error: unknown) => void;
+  /** What has yet to be sent. */
+  #point: StoredPoint | null = null;
+  #corruption: { readonly restorable: string | null } | null = null;
+  #sending = Promise.resolve();
+
+  constructor(client: QuorateClient, signal: AbortSignal, onError: (error: unknown) => void) {
+    this.#client = client;
+    this.#signal = signal;
+    this.#onError = onError;
+  }
+
+  /** Withdraws the points after the time `restorable`, or all of them. */
+  withdraw(restorable: string | null): Promise<void> {
+    this.#corruption = { restorable };
+    return this.report(null);
+  }
+
+  /** Reports a point, if given, after any withdrawal that has failed. Never rejects. */
+  report(point: StoredPoint | null): Promise<void> {
+    this.#point = point;
+    // One request at a time: the report of a corrupt point must not arrive after its withdrawal.
+    this.#sending = this.#sending.then(() => this.#send()).catch(this.#onError);
+    return this.#sending;
+  }
+
+  async #send(): Promise<void> {
+    const options = { signal: this.#signal, timeoutMs: CONTROLLER_TIMEOUT_MS };
+    const corruption = this.#corruption;
+    if (corruption !== null && this.level >= LEVEL_3)
+      await this.#client.request('PUT /v1/admin/backup-corruption', corruption, options);
+    if (this.#corruption === corruption) this.#corruption = null;
+    if (this.#point === null) return;
+    const { created, keys, bytes, interval_ms } = this.#point;
+    await this.#client.request('PUT /v1/admin/last-backup', { created, keys, bytes, interval_ms }, options);
+  }
+}
