@@ -113,6 +113,7 @@ backup:
   # With a schedule, such as "0 2 * * *", a CronJob takes full backups instead, and deletes nothing.
   schedule: ""
   # Backups go to either target (s3://bucket/path) or the PersistentVolumeClaim claimName.
+  # A continuous backup belongs to one cluster, so a copy needs another target. See docs/runbooks/lost-cluster.md.
   target: ""
   claimName: ""
   # A Secret with AWS_* variables.

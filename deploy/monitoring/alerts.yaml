@@ -272,6 +272,15 @@ groups:
         annotations:
           summary: "The continuous backup has stopped writing restore points."
           runbook_url: docs/runbooks/alerts.md#quoraterestorepointoverdue
+      - alert: QuorateBackupCorrupt
+        expr: >-
+          max by (job, namespace) (quorate_finding{code="backup_corrupt"}) == 1
+          or time() - max by (job, namespace) (quorate_backup_corruption_timestamp_seconds != 0) < 6 * 3600
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The continuous backup has found a corrupt or missing file."
+          runbook_url: docs/runbooks/alerts.md#quoratebackupcorrupt
       - alert: QuorateVerificationDifferences
         expr: max by (job, namespace) (quorate_verification_shards{result="differences"}) > 0
         for: 5m

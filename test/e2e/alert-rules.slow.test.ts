@@ -107,6 +107,7 @@ const INPUTS: Record<string, Input[]> = {
     ['quorate_restore_point_age_seconds', 80, 100],
     ['quorate_restore_point_interval_seconds', 10, 10],
   ],
+  QuorateBackupCorrupt: [['quorate_backup_corruption_timestamp_seconds', -DAY_S, 1]],
   QuorateVerificationDifferences: [
     ['quorate_verification_shards{result="differences"}', 0, 1],
     ['quorate_verification_shards{result="pending"}', 3],
