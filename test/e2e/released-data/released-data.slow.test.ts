@@ -1,11 +1,12 @@
 /** Runs this build on the data directories and the backup of every release since 0.3.0. */
 import { execFileSync } from 'node:child_process';
-import { readdirSync, readFileSync } from 'node:fs';
+import { cpSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { runCli } from '../../kv/cli/run-cli.js';
 import type { LocalClusterOptions } from '../support/local-cluster.js';
 import { jsonOf, rawRequest } from '../support/raw-http.js';
+import { followerForTest } from '../support/test-cluster.js';
 import {
   ALL_BYTES,
   binaryKey,
@@ -123,7 +124,7 @@ describe.each(readdirSync(FIXTURES).filter((name) => name.startsWith('data-')))(
       const { exit, out, err } = await runCli(args, { env });
       expect(exit, out + err).toBe(0);
     }
-    return { ...started, quorate };
+    return { ...started, env, quorate };
   }
 
   it('starts on the data directories, replays their logs and has everything', async () => {
@@ -192,6 +193,22 @@ describe.each(readdirSync(FIXTURES).filter((name) => name.startsWith('data-')))(
     await expectPhase(started, phase, facts[phase]);
     await expectWritable(started, phase, facts[phase]);
   });
+
+  it.each(facts.logged.level2 ? ['points'] : [])(
+    'keeps the %s when a restored cluster takes them over',
+    async (folder) => {
+      const { cluster, env, quorate } = await start({ nodes: 2 });
+      const target = join(cluster.dir, folder);
+      cpSync(join(directory, folder), target, { recursive: true });
+      const files = readdirSync(target, { recursive: true, encoding: 'utf8' });
+      const follow = () => followerForTest(target, env, '--interval', '1s', '--keep', '1s');
+      await quorate('restore', target);
+      await expect.poll(follow().log, { timeout: 60_000 }).toContain('belongs to cluster');
+      await quorate('backup', 'take-over', target);
+      await expect.poll(follow().log, { timeout: 60_000 }).toContain('expired restore points deleted');
+      expect(readdirSync(target, { recursive: true })).toEqual(expect.arrayContaining(files));
+    },
+  );
 
   it('restores the backup', async () => {
     const started = await start({ nodes: 2 });

@@ -15,6 +15,8 @@ export function startFollower(target: string, env: NodeJS.ProcessEnv, ...flags: 
     env,
   });
   const closed = once(child, 'close');
+  let isClosed = false;
+  child.once('close', () => (isClosed = true));
   const points: ReportedPoint[] = [];
   let log = '';
   child.stderr.on('data', (chunk) => (log += chunk));
@@ -28,13 +30,13 @@ export function startFollower(target: string, env: NodeJS.ProcessEnv, ...flags: 
   return {
     pid: child.pid!,
     points,
-    /** Waits for a restorable point with all writes that have been acknowledged. */
-    next(): Promise<ReportedPoint> {
+    log: () => log,
+    /** Waits for a restorable point with all writes that have been acknowledged. Rejects if the process ends. */
+    async next(): Promise<ReportedPoint> {
       const sinceMs = Date.now();
-      return until('a restore point', 180_000, async () => {
-        checkRunning();
-        return points.find(({ created, restorable }) => restorable && Date.parse(created) > sinceMs + 100);
-      });
+      const find = () => points.find(({ created, restorable }) => restorable && Date.parse(created) > sinceMs + 100);
+      await until('a restore point', 180_000, async () => find() ?? isClosed);
+      return find() ?? Promise.reject(new Error(`the backup has exited: ${log}`));
     },
     /** Resolves to the exit code. Rejects if the process had ended by itself. */
     async stop(signal: NodeJS.Signals = 'SIGKILL'): Promise<number | null> {

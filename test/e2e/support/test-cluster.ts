@@ -1,6 +1,7 @@
 /** Starts a real cluster for one test, and runs the built CLI against a cluster. */
 import { expect, onTestFinished } from 'vitest';
 import { type CliResult, runCli } from '../../kv/cli/run-cli.js';
+import { startFollower } from './follower.js';
 import { LocalCluster, type LocalClusterOptions } from './local-cluster.js';
 
 /** Starts a cluster that is closed when the current test ends. */
@@ -8,6 +9,13 @@ export async function clusterForTest(options: LocalClusterOptions = {}): Promise
   const cluster = await LocalCluster.start(options);
   onTestFinished(() => cluster.close());
   return cluster;
+}
+
+/** Starts a continuous backup that is killed when the current test ends, unless it has exited. */
+export function followerForTest(...call: Parameters<typeof startFollower>) {
+  const follower = startFollower(...call);
+  onTestFinished(async () => void (await follower.stop().catch(() => null)));
+  return follower;
 }
 
 /** Runs a command as an admin. `env` overrides the cluster's variables. */
