@@ -16,6 +16,11 @@ const MAX_DEBT_AGE_MS = 1_000;
 const ANONYMOUS_MS = 2;
 /** Work cannot be interrupted, so each client may overrun its quantum. Once a turn is this long, all others wait. */
 const MAX_TURN_MS = 100;
+/**
+ * On a node that is short of CPU, Raft and the operating system make every turn long. Short quanta then protect nobody,
+ * and would serve a few requests per second. So a period with too few turns is followed by one turn of full length.
+ */
+const SLOW_PERIOD = { ms: 1_000, turns: 20 };
 
 export class TurnScheduler {
   /** For connections that have not sent a token yet. It carries no debt over, which would delay every new client. */
@@ -30,6 +35,10 @@ export class TurnScheduler {
   readonly #light: [Turns | null, Turns | null] = [null, null];
   /** `performance.now()` when the turn began, or when a client last ran without waiting. */
   nowMs = 0;
+  /** The current period of consecutive turns with debt or waiting work. */
+  readonly #period = { startMs: 0, turns: 0 };
+  /** Each client's quantum in the turn after a slow period, and otherwise 0. */
+  #catchUpMs = 0;
 
   get isTurnOver(): boolean {
     return this.spentMs >= MAX_TURN_MS;
@@ -37,6 +46,7 @@ export class TurnScheduler {
 
   quantumOf(turns: Turns): number {
     if (turns === this.anonymous) return ANONYMOUS_MS;
+    if (this.#catchUpMs > CONTENDED_MS) return this.#catchUpMs;
     const other = this.#light[this.#light[0] === turns ? 1 : 0];
     if (other !== null && this.nowMs - other.ranMs < RECENT_MS) return CONTENDED_MS;
     // Node.js accepts one connection per turn, so long turns would keep new connections waiting in the kernel's queue.
@@ -63,7 +73,13 @@ export class TurnScheduler {
     const due = this.#due;
     this.#due = [];
     this.#running = due.length;
+    const period = this.#period;
+    if (period.turns++ === 0) period.startMs = this.nowMs;
+    const wasSlow = this.nowMs - period.startMs >= SLOW_PERIOD.ms;
+    if (wasSlow) this.#catchUpMs = MAX_TURN_MS / Math.max(1, due.length - Number(this.anonymous.isActive));
     for (const run of due) run();
+    if (wasSlow || period.turns === SLOW_PERIOD.turns || this.#due.length === 0) period.turns = 0;
+    this.#catchUpMs = 0;
     this.#running = 0;
   };
 }

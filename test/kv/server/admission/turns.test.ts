@@ -70,3 +70,13 @@ it('does not keep a client waiting for its debt for over a second when turns are
   }
   expect(client.done).toBe(2);
 });
+
+it('gives a waiting client about a tenth of the time when other work makes every turn slow', async () => {
+  const client = submit(new Turns(scheduler), 1_000, 5);
+  for (let turn = 0; turn < 50; turn++) {
+    submit(scheduler.anonymous, 1, 0.1);
+    vi.advanceTimersByTime(200);
+    await nextTurn();
+  }
+  expect((client.done * 5) / performance.now()).toBeCloseTo(0.1, 1);
+});
