@@ -184,6 +184,19 @@ it('stays short when half of 24 nodes with 48 shards are down', async () => {
   expect(health.length).toBeLessThan(800);
 });
 
+it('names a zone whose nodes are all down', async () => {
+  const cluster = await started({ nodes: 9 });
+  for (const id of ['n5', 'n6', 'n7', 'n8', 'n9']) {
+    cluster.kill(id);
+    cluster.machines.get(id)!.labels = { zone: id < 'n7' ? 'a' : 'b' };
+    await cluster.start(id);
+    await cluster.scheduler.runFor(5_000);
+  }
+  for (const id of ['n6', 'n7', 'n8', 'n9']) cluster.kill(id);
+  await cluster.scheduler.runFor(12_000);
+  expect((await statusOf(cluster)).health).toContain('n9 are down (all of zone b)');
+});
+
 it('documents every code', () => {
   const page = readFileSync(new URL('../../../docs/operators/monitoring.md', import.meta.url), 'utf8');
   for (const code of FINDING_CODES) {

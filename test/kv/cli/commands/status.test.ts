@@ -118,8 +118,8 @@ describe('status', () => {
       ...CLUSTER,
       missing_replicas: [
         lost('controller', 'it is being rebuilt on n4', 'rebuilding'),
-        lost('s1', 'rebuild_after is off'),
-        lost('s2', 'rebuild_after is off'),
+        lost('s1', 'rebuild-after is off'),
+        lost('s2', 'rebuild-after is off'),
       ],
     };
     const { exit, rows } = await runAgainst(() => json(200, view), ['status']);
@@ -127,7 +127,7 @@ describe('status', () => {
     expect(rows.slice(0, 4)).toEqual([
       ['shard s2 runs without n2'],
       ['missing replica of controller: n2 down since 2026-11-20T10:00:00Z; it is being rebuilt on n4'],
-      ['missing replica of s1, s2: n2 down since 2026-11-20T10:00:00Z; rebuild_after is off'],
+      ['missing replica of s1, s2: n2 down since 2026-11-20T10:00:00Z; rebuild-after is off'],
       ['cluster c0ffee', 'epoch 4', 'controller n1 (term 1, members n1, n2)'],
     ]);
   });

@@ -240,9 +240,17 @@ function* nodeFindings(seen: Observation, context: AdminContext) {
     if (code && state) byState.set(state, { code, ids: [...(byState.get(state)?.ids ?? []), node.id] });
   }
   for (const [state, { code, ids }] of byState) {
-    const subjects = ids.length > MAX_SEPARATE_NODES ? [ids] : ids.map((id) => [id]);
-    yield* subjects.flatMap((subject) => about(code, subject, `is|are ${state}`));
+    ids.sort(compareNodeIds);
+    if (ids.length > MAX_SEPARATE_NODES) yield* about(code, ids, `is|are ${state}${wholeZones(ids, seen.nodes)}`);
+    else yield* ids.flatMap((id) => about(code, [id], `is|are ${state}`));
   }
+}
+
+/** Names the zones whose nodes are all among `ids`, which a shortened list of nodes would not reveal. */
+function wholeZones(ids: readonly NodeId[], nodes: readonly NodeView[]): string {
+  const zones = new Set(nodes.flatMap(({ labels }) => labels['zone'] ?? []));
+  for (const { id, labels } of nodes) if (!ids.includes(id)) zones.delete(labels['zone'] ?? '');
+  return zones.size === 0 ? '' : ` (all of zone ${listed([...zones])})`;
 }
 
 function nodeFault(

@@ -82,7 +82,7 @@ function explain(status: RebuildStatus): Explanation {
     case 'retiring':
       return { state: 'waiting', reason: 'the shard is being retired' };
     case 'not_allowed':
-      return { state: 'blocked', reason: 'rebuilds are disabled (rebuild_after is off); waiting for the node' };
+      return { state: 'blocked', reason: 'rebuilds are disabled (rebuild-after is off); waiting for the node' };
     case 'no_place':
       return {
         state: 'blocked',
