@@ -3,7 +3,7 @@
  * and draws the README's chart. Exits with 1 if a request fails, or if splits pause more than twice as long as copies.
  */
 
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { readFlags, share, someOf, whole } from '../../command-line.js';
@@ -98,6 +98,7 @@ type Chart = keyof typeof CHARTS;
 const samplesOf = (part: Chart): string => join(CHECKOUT, `.tmp/${CHARTS[part]}.json`);
 
 function drawChart(part: Chart): void {
+  if (!existsSync(samplesOf(part))) throw new Error(`there are no samples to draw; first run --parts ${part}`);
   const { conditions, timeline } = JSON.parse(readFileSync(samplesOf(part), 'utf8'));
   const path = join(CHECKOUT, `docs/images/${CHARTS[part]}.svg`);
   writeFileSync(path, chart(conditions, timeline));
