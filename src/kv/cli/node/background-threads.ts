@@ -60,8 +60,8 @@ async function startCompactionThread(parent: string): Promise<number | undefined
 /** Call before the node starts. Rejects if `/proc` or a temporary directory is unavailable. */
 export async function lowerBackgroundThreads(): Promise<void> {
   if (process.platform !== 'linux') return;
-  for (const id of v8Workers()) lowerPriority('v8', id);
+  for (const id of v8Workers()) lowerPriority(id);
   // Shared memory works even with a read-only root file system, or a full or stalled disk.
   const id = await startCompactionThread('/dev/shm').catch(() => startCompactionThread(tmpdir()));
-  if (id !== undefined) lowerPriority('compaction', id);
+  if (id !== undefined) lowerPriority(id);
 }

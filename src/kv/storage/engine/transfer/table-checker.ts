@@ -18,7 +18,7 @@ const WORKER_LIMITS = { maxYoungGenerationSizeMb: 3 };
 
 /** Runs on the worker. Responds to each table with its fault, or null. Any other error ends the thread. */
 export function serveTableChecks(checkRow: RowCheck): void {
-  lowerPriority('tableCheck');
+  lowerPriority();
   parentPort!.on('message', async (table: TableFile) => {
     const faultOf = (error: unknown) => (error instanceof LevelFileError ? error.reason : Promise.reject(error));
     parentPort!.postMessage(await checkTable(table, { checkRow }).then(() => null, faultOf));
