@@ -71,7 +71,12 @@ it('returns responses that match the schemas, without undeclared fields', async 
   const cut = await call(admin.startBackup, { max_pause_ms: 500 });
   await call(admin.backupPage, { ...cut.shards[0]!, id: cut.id, cursor: '' });
   await call(admin.backupLookup, { ...cut.shards[0]!, id: cut.id, upload: Buffer.alloc(0) });
-  await call(admin.backupChanges, { shard: 's1', after: cut.positions['s1']! - 1, through: cut.positions['s1']! });
+  await call(admin.backupChanges, {
+    shard: 's1',
+    after: cut.positions['s1']! - 1,
+    prefix: '',
+    through: cut.positions['s1']!,
+  });
   for (const change of [admin.renewBackup, admin.releaseBackup]) await call(change, { id: cut.id });
   await call(admin.recordBackup, { created: cut.created, keys: 1, bytes: 1, interval_ms: 1_000 });
   expect(await call(admin.cluster, {})).toHaveProperty('last_restore_point');

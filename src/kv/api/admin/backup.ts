@@ -10,6 +10,7 @@ const params = z.object({ id: z.string().regex(/^[0-9a-f]{32}$/, 'must be a back
 /** One lookup reads at most this many keys. */
 export const LOOKUP_KEYS = 256;
 
+const base64url = z.string().regex(/^[A-Za-z0-9_-]*$/, 'must be base64url');
 const view = { shard: shardId, node: nodeId };
 const VIEW_ERRORS = { 404: 'The view is lost; start a new backup' };
 
@@ -97,11 +98,7 @@ export const backupRoutes = {
         .enum(['unfinished', 'leases'])
         .optional()
         .describe('Only what the history lacks: the writes of unfinished transactions, or leases and lock queues'),
-      cursor: z
-        .string()
-        .regex(/^[A-Za-z0-9_-]*$/, 'must be base64url')
-        .default('')
-        .describe('From the previous page'),
+      cursor: base64url.default('').describe('From the previous page'),
     }),
     response: binary,
     errors: VIEW_ERRORS,
@@ -126,7 +123,12 @@ export const backupRoutes = {
     summary: "Read a page of a shard's changes between the positions of two cuts",
     permission: 'backup',
     audit: 'none',
-    query: z.object({ shard: shardId, after: integerIn(0), through: integerIn(0) }),
+    query: z.object({
+      shard: shardId,
+      after: integerIn(0),
+      through: integerIn(0),
+      prefix: base64url.default('').describe('Only keys with this prefix, in base64url'),
+    }),
     response: binary,
     errors: { 410: 'The history has expired or does not reach these positions; take a full backup' },
     longPoll: true,

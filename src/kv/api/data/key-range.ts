@@ -30,3 +30,5 @@ export const LIST_KEYS = {
   consistency: 'linearizable',
   maxStalenessMs: null,
 } as const;
+
+export const hasPrefix = (key: Buffer, prefix: Uint8Array): boolean => key.subarray(0, prefix.length).equals(prefix);

@@ -168,13 +168,17 @@ export class CutCoordinator {
     return result.value === null ? fail('not_found', `${node} no longer holds ${view}`) : ok(result.value);
   }
 
-  /** Reads a frame with the first changes of the log entries `(after, through]`. Fails like `HistoryClient.read`. */
-  async changes(shard: GroupId, after: number, through: number, deadline: Deadline): Promise<Result<Buffer>> {
+  /** Reads a frame with the first changes under `prefix` in the log entries `(after, through]`. Fails like `HistoryClient.read`. */
+  async changes(
+    shard: GroupId,
+    { after, through, prefix }: { after: number; through: number; prefix: Buffer },
+    deadline: Deadline,
+  ): Promise<Result<Buffer>> {
     const { history, throttle } = this.#options;
     const page = await history.readToward(shard, { after, ...HISTORY_PAGE }, through, deadline);
     if (!page.ok) return page;
     const { events, through: reached } = page.value;
-    const { whole, omitted } = decodeChanges(events, after, through);
+    const { whole, omitted } = decodeChanges(events, after, through, prefix);
     const records = [...omitted, ...whole];
     throttle.charge('backup', { rows: records.length, bytes: events.length });
     const next = reached < through ? Buffer.from(String(reached)) : null;

@@ -58,13 +58,16 @@ export function backupHandlers(context: AdminContext): Handlers<typeof backupRou
       return checkAvailable(true) ?? backups.page(node, at, timeoutMs);
     },
 
-    async backupChanges({ shard, after, through }, timeoutMs, _principal, isCancelled) {
+    async backupChanges({ shard, after, through, prefix }, timeoutMs, _principal, isCancelled) {
       if (through <= after) return fail('invalid_argument', 'through: must be greater than after');
       const id = parseShardName(shard)!;
       if (maps.shard(id) === undefined && !maps.retired.includes(id))
         return checkAvailable() ?? fail('not_found', `there is no shard ${shard}`);
       const deadline = new Deadline(context.clock, timeoutMs, isCancelled);
-      return checkAvailable(true) ?? backups.changes(id, after, through, deadline);
+      return (
+        checkAvailable(true) ??
+        backups.changes(id, { after, through, prefix: Buffer.from(prefix, 'base64url') }, deadline)
+      );
     },
 
     async recordBackup({ created, keys, bytes, interval_ms: intervalMs }, timeoutMs) {

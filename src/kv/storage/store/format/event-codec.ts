@@ -12,6 +12,7 @@
 
 import { ByteReader, DecodeError } from '../../../../raft/byte-reader.js';
 import type { LogPosition, SlotRanges } from '../../../../shardctrl/index.js';
+import { hasPrefix } from '../../../api/data/key-range.js';
 import type { KvRecord } from '../../../api/data/keys.js';
 import { ByteWriter } from '../../../api/format/byte-writer.js';
 import { encodePageRecord, encodeRemoval, PageKind, type PageRecord } from '../../../api/format/page-codec.js';
@@ -132,11 +133,12 @@ export function decodeCommits(bytes: Uint8Array): CommittedTxn[] {
  * Returns the last change of each key in the log entries `(after, through]`, as a backup stores it. The records in
  * `omitted` lack their values. Throws `DecodeError`.
  */
-export function decodeChanges(bytes: Uint8Array, after: number, through: number) {
+export function decodeChanges(bytes: Uint8Array, after: number, through: number, prefix: Buffer) {
   const last = new Map<string, EncodedPut | Removal<Buffer>>();
   for (const reader = new ByteReader(bytes); reader.remaining > 0; ) {
     const event = readEvent(reader);
-    if ('key' in event && event.index > after && event.index <= through) last.set(event.key.toString('latin1'), event);
+    if ('key' in event && event.index > after && event.index <= through && hasPrefix(event.key, prefix))
+      last.set(event.key.toString('latin1'), event);
   }
   const [whole, omitted]: [PageRecord[], PageRecord[]] = [[], []];
   for (const event of last.values()) {

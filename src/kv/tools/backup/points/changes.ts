@@ -1,14 +1,18 @@
 /** Reads what has changed between two cuts. See "Restore points" in docs/design/backup.md. */
+import { LEVEL_3 } from '../../../../shardctrl/model/feature-level.js';
 import { containsSlot } from '../../../../shardctrl/model/slot-ranges.js';
 import { slotOfKey } from '../../../../shardctrl/model/slots.js';
 import { LOOKUP_KEYS } from '../../../api/admin/backup.js';
+import { hasPrefix } from '../../../api/data/key-range.js';
 import { joinRecords, splitRecords } from '../../../api/format/backup-page.js';
 import { keyOfPageRecord, nameOfPageRecord, revisionOfPageRecord } from '../../../api/format/page-codec.js';
 import { decodeFrame } from '../../../api/format/page-frame.js';
+import type { BackupCut } from '../../../api/index.js';
 import { type Part, type PinnedCut, savedShard } from '../create-backup.js';
 import type { Point } from './point-file.js';
 
-const CONCURRENT_SHARDS = 4;
+/** A point takes several requests per shard, and a mirror sends them over a long distance. */
+const CONCURRENT_SHARDS = 16;
 /** Within this much history, only the last change of each key is stored. */
 const WINDOW_BYTES = 8 * 1024 * 1024;
 
@@ -27,20 +31,38 @@ export async function* interleave<T>(sources: AsyncIterator<T>[]): AsyncGenerato
   }
 }
 
+/** Returns a shard whose log is shorter than at an earlier cut, as after its disks were rolled back. */
+export const shardGoneBack = (cut: BackupCut, since: Point['positions']): string | undefined =>
+  cut.shards.find(({ shard }) => cut.positions[shard]! < (since[shard] ?? 0))?.shard;
+
+/** Returns the positions from which to read the changes after `cut`. */
+export function positionsAfter(cut: BackupCut, since: Point['positions'] = {}): Point['positions'] {
+  const positions = { ...since };
+  // The position of a shard falls back to its last freeze when the shard is not sampled.
+  for (const [shard, index] of Object.entries(cut.positions)) positions[shard] = Math.max(index, since[shard] ?? 0);
+  return positions;
+}
+
 /**
  * Yields pages with the records and removals of users' keys since the positions of an earlier cut. A key can appear
  * several times, in any order. Its highest revision is its state at the new cut.
+ * @param prefix saves reading most changes of other keys, but some may still appear
  * @throws QuorateError with `cursor_expired` if the history does not reach back to `since`
  */
-export async function* changedRecords(pinned: PinnedCut, since: Point['positions']): AsyncGenerator<Buffer> {
+export async function* changedRecords(
+  pinned: PinnedCut,
+  since: Point['positions'],
+  prefix: Buffer = Buffer.alloc(0),
+): AsyncGenerator<Buffer> {
   const { positions, shards } = pinned.cut;
-  const histories = Object.keys(positions).map((shard) => history(pinned, shard, since[shard] ?? 0));
+  const histories = Object.keys(positions).map((shard) => history(pinned, shard, since[shard] ?? 0, prefix));
   const latest = new Map<string, Change>();
   let bytes = 0;
   for await (const page of interleave(histories)) {
     let count = 0;
     for (const record of splitRecords(page.records)) {
       const lacksValue = count++ < page.keys;
+      if (lacksValue && !hasPrefix(keyOfPageRecord(record), prefix)) continue;
       const key = nameOfPageRecord(record);
       const other = latest.get(key);
       // After a move, a key's newer changes on one shard can be read before its older ones on another.
@@ -58,8 +80,10 @@ export async function* changedRecords(pinned: PinnedCut, since: Point['positions
   yield* interleave(shards.map((part) => pinned.pages(part, 'unfinished')));
 }
 
-async function* history({ client, cut, signal }: PinnedCut, shard: string, after: number) {
-  const range = { shard, after, through: cut.positions[shard]! };
+async function* history({ client, cut, signal }: PinnedCut, shard: string, after: number, prefix: Buffer) {
+  // A node of 0.4.0 rejects the parameter.
+  const filter = prefix.length > 0 && cut.level >= LEVEL_3 && { prefix: prefix.toString('base64url') };
+  const range = { shard, after, through: cut.positions[shard]!, ...filter };
   while (range.after < range.through) {
     const page = decodeFrame(await client.request('GET /v1/admin/backup-changes', range, { signal }));
     range.after = page.cursor === '' ? range.through : Number(Buffer.from(page.cursor, 'base64url').toString());
