@@ -11,7 +11,7 @@ const LAYERS = {
   src: 'raft shardctrl kv',
   'src/shardctrl': 'model planner state migration membership balance upgrade',
   'src/kv': 'api client console tools config storage cluster auth data reshard maintenance telemetry server node cli',
-  'src/kv/tools': 'import mirror backup',
+  'src/kv/tools': 'import backup mirror',
   'src/kv/storage': 'engine store',
   'src/kv/cluster': 'rpc throttle map peers replica',
   'src/kv/data': 'snapshot routing txn watch lease broadcast',

@@ -23,6 +23,11 @@ export const SUBCOMMANDS: Readonly<Record<string, Subcommand>> = {
   overhead: { module: 'overhead', about: 'TLS and tokens, or another build', tiny: '--seconds 1' },
   backup: { module: 'backup', about: 'backup and restore', tiny: '--keys 1000' },
   follow: { module: 'follow', about: 'a continuous backup', tiny: '--keys 1000 --seconds 1 --rounds 1' },
+  mirror: {
+    module: 'mirror',
+    about: 'a mirror to a second cluster',
+    tiny: '--keys 1000 --seconds 1 --rounds 1 --rate 20',
+  },
   reshard: {
     module: 'reshard/main',
     about: 'changes of shards and nodes under load',

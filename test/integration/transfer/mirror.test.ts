@@ -1,61 +1,11 @@
 /** The mirror between two simulated clusters. */
-import { expect, it } from 'vitest';
-import type { QuorateClient } from '../../../src/kv/client/index.js';
-import { isCheckpointKey, promote, reset } from '../../../src/kv/tools/mirror/checkpoint.js';
-import { Mirror, type MirrorOptions } from '../../../src/kv/tools/mirror/mirror.js';
-import { loseResponse, TappedClient } from '../client/tapped-client.js';
-import { keysNamed, SimCluster, unwrap } from '../scenarios/helpers.js';
-
-const ALL = Buffer.alloc(0);
-
-async function contentsOf(client: QuorateClient): Promise<string[]> {
-  const lines: string[] = [];
-  for await (const { key, value, contentType, expiresInMs } of client.list({ pageSize: 1_000 })) {
-    if (!isCheckpointKey(key)) lines.push(`${key.toString('latin1')}=${value} ${contentType} ${expiresInMs !== null}`);
-  }
-  return lines;
-}
-
-async function createScene() {
-  const from = await SimCluster.healthy({ nodes: 3, shards: 2 });
-  const to = await SimCluster.healthy({ nodes: 3, shards: 3, seed: 2, scheduler: from.scheduler });
-  const [source, destination] = [new TappedClient(from).client, new TappedClient(to).client];
-  const warnings: string[] = [];
-  const sleep = (delayMs: number) => new Promise<void>((resolve) => from.scheduler.after(delayMs, resolve));
-  const start = (options: Partial<MirrorOptions> = {}) => {
-    const [reader, writer] = [new TappedClient(from), new TappedClient(to)];
-    const clients = { source: reader.client, destination: writer.client, clock: reader.clock };
-    const warn = (text: string) => warnings.push(text);
-    const mirror = new Mirror({ ...clients, prefix: ALL, id: `${from.random.next()}`, once: false, warn, ...options });
-    const stop = new AbortController();
-    /** The error message, if any. */
-    const ended = mirror.run(stop.signal).catch((error: Error) => error.message);
-    return { mirror, writer, ended, stop: () => stop.abort() };
-  };
-  const until = async (condition: () => unknown) => {
-    while (!(await condition())) await sleep(20);
-  };
-  /** Trusts the reported lag, so that an optimistic one fails the comparison. */
-  const expectEqual = async (mirror: Mirror) => {
-    const sinceMs = from.scheduler.nowMs;
-    await until(() => (mirror.status.lag_ms ?? Number.POSITIVE_INFINITY) < from.scheduler.nowMs - sinceMs - 1);
-    expect(await contentsOf(destination)).toEqual(await contentsOf(source));
-  };
-  return { from, to, source, destination, warnings, sleep, start, until, expectEqual };
-}
-
-type Play = (scene: Awaited<ReturnType<typeof createScene>>) => Promise<void>;
-
-const scenario = (title: string, play: Play, tags: string[] = []) =>
-  it(title, { tags }, async () => {
-    const scene = await createScene();
-    await scene.from.settle(play(scene), 120_000);
-  });
-
-const slowScenario = (title: string, play: Play) => scenario(title, play, ['slow']);
-
-const putAll = (client: QuorateClient, keys: string[], value = 'v') =>
-  Promise.all(keys.map((key) => client.put(key, value)));
+import { expect } from 'vitest';
+import { checkpointKey } from '../../../src/kv/api/data/mirror-keys.js';
+import { reset } from '../../../src/kv/tools/mirror/checkpoint.js';
+import { promote } from '../../../src/kv/tools/mirror/destination.js';
+import { loseResponse } from '../client/tapped-client.js';
+import { keysNamed, unwrap } from '../scenarios/helpers.js';
+import { ALL, contentsOf, putAll, scenario, slowScenario } from './mirror-scene.js';
 
 slowScenario('copies keys, then follows all kinds of changes', async ({ source, start, expectEqual }) => {
   await putAll(source, ['deleted', 'touched']);
@@ -72,9 +22,7 @@ slowScenario('does not extend a TTL while a change waits for the destination', a
   const { source, destination, start, sleep, until, expectEqual } = scene;
   const { mirror, writer } = start();
   await expectEqual(mirror);
-  writer.interceptOnce((_, forward) => sleep(2_000).then(forward));
-  await source.put('first', 'v');
-  await until(() => writer.intercept === null);
+  writer.intercept = ({ url }, forward) => (url.includes('/v1/txn') ? sleep(2_000).then(forward) : forward());
   await source.put('k', 'v', { ttl: '1m' });
   await source.put('past', 'v', { expiresAt: new Date(1) });
   await source.put('far', 'v', { expiresAt: new Date('9999-01-01') });
@@ -203,4 +151,39 @@ scenario('rejects its own source as destination, and another source', async ({ s
   expect(await start({ destination: source }).ended).toContain('the same cluster');
   await start({ once: true }).ended;
   expect(await start({ source: destination }).ended).toContain('mirrors another cluster');
+});
+
+slowScenario('continues a mirror of 0.4.0 after a comparison, but only from its source', async (scene) => {
+  const { source, destination, start, warnings, expectEqual } = scene;
+  await putAll(source, ['same', 'missing']);
+  await putAll(destination, ['same', 'deleted']);
+  for await (const { cursor } of source.watch({ prefix: '' })) {
+    await destination.putJson(checkpointKey(ALL), {
+      owner: 'old',
+      cursor,
+      copy_from: null,
+      complete_until_ms: 1,
+      promoted: false,
+    });
+    break;
+  }
+  expect(await start({ source: destination }).ended).toContain('mirrors another cluster');
+  const { mirror } = start();
+  await expectEqual(mirror);
+  expect(mirror.status).toMatchObject({ applied: 2, consistent: true });
+  expect(warnings).toEqual([expect.stringContaining('comparing all keys')]);
+});
+
+slowScenario('does not fetch the changes of other prefixes', async ({ source, destination, start, until }) => {
+  const { mirror, reader } = start({ prefix: Buffer.from('a/') });
+  await until(() => mirror.status.consistent);
+  let received = '';
+  reader.intercept = async (_, forward) => {
+    const response = await forward();
+    received += Buffer.from(response.body).toString();
+    return response;
+  };
+  await source.txn().put('a/own', 'v').put('b/other', 'v').commit();
+  await until(() => destination.get('a/own'));
+  expect([received.includes('a/own'), received.includes('b/other')]).toEqual([true, false]);
 });

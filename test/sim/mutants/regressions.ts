@@ -265,4 +265,20 @@ export const REGRESSIONS: readonly TestedMutant[] = [
     replace: 'isRemoved() ? known',
     test: ['test/integration/auth/lifecycle.test.ts', 'on a node that was removed'],
   },
+  {
+    name: 'mirror-skips-staging',
+    property: 'a promoted mirror has all or none of a large point',
+    file: 'src/kv/tools/mirror/destination.ts',
+    find: 'await this.#stage(held, sets++, partBytes, {})',
+    replace: 'await this.apply(held)',
+    test: ['test/sim/restore/mirror.slow.test.ts', 'promotes the source at one instant'],
+  },
+  {
+    name: 'mirror-seals-discarded-point',
+    property: 'a point counts as staged only if all of its sets exist',
+    file: 'src/kv/tools/mirror/destination.ts',
+    find: 'txn.ifExists(required)',
+    replace: '{}',
+    test: ['test/integration/transfer/mirror-promotion.test.ts', 'does not complete a point'],
+  },
 ];

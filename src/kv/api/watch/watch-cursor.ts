@@ -44,15 +44,6 @@ function parseBody(body: string): Cursor {
   return { newestShard: Math.max(head![0]!, ...positions.keys()), positions: [...positions] };
 }
 
-/** Compares two encoded cursors of one prefix: true if every change before `target` is also before `cursor`. */
-export function hasReached(cursor: string, target: string): boolean {
-  const { newestShard, positions } = parseBody(bodyOf(cursor));
-  const read = new Map(positions);
-  return parseBody(bodyOf(target)).positions.every(([shard, position]) =>
-    read.has(shard) ? !isAfter(position, read.get(shard)!) : shard <= newestShard,
-  );
-}
-
 export class CursorCodec {
   readonly #seed: number;
   readonly #prefix: string;

@@ -1,12 +1,12 @@
 /** Writes the keys of a backup that have a prefix to a live cluster, as ordinary puts. */
 
+import { isMirrorKey } from '../../api/data/mirror-keys.js';
 import { isReserved } from '../../api/data/reserved-keys.js';
 import { decodeStoredItem } from '../../api/format/backup-page.js';
 import { decodeRecord } from '../../api/format/record-codec.js';
 import { MAX_EXPIRES_AT_MS } from '../../api/limits/cluster-limits.js';
 import type { QuorateClient } from '../../client/index.js';
 import { BulkWriter, type Item } from '../import/bulk-writer.js';
-import { isCheckpointKey } from '../mirror/checkpoint.js';
 import type { Restorable } from './archive/backup-reader.js';
 import { BackupError } from './archive/target.js';
 
@@ -83,7 +83,7 @@ export async function restorePrefix(
       const { kind, key, row } = decodeStoredItem(record);
       if (kind !== 'key' || isReserved(key) || !key.subarray(0, prefix.length).equals(prefix)) continue;
       // An old checkpoint would undo a promotion, and let the mirror overwrite this cluster again.
-      if (isCheckpointKey(key)) continue;
+      if (isMirrorKey(key)) continue;
       const { value, contentType, expiresMs, lease } = decodeRecord(row);
       // The key was to vanish with a client that may be long gone. If it is a lock, it would also break the present one.
       if (lease) {

@@ -1,54 +1,104 @@
-/** The changes that a mirror applies in one transaction. */
-import { MAX_NARROW_TXN_KEYS } from '../../api/limits/cluster-limits.js';
-import type { ClientClock } from '../../client/index.js';
-import type { Item } from '../import/bulk-writer.js';
+/** The changes that a mirror applies in one transaction, and the form in which it stages them. */
+import { gunzipSync, gzipSync } from 'node:zlib';
+import { ByteReader } from '../../../raft/byte-reader.js';
+import { hasPrefix } from '../../api/data/key-range.js';
+import { ByteWriter } from '../../api/format/byte-writer.js';
+import { MAX_JSON_BODY_BYTES } from '../../api/limits/cluster-limits.js';
 
 /** The new state of a key. A null value deletes it. */
-export type Change = Item | { readonly key: Buffer; readonly value: null };
+export type Change =
+  | { readonly key: Buffer; readonly value: null }
+  | {
+      readonly key: Buffer;
+      readonly value: Buffer;
+      readonly contentType: string | null;
+      /** Unix time by the destination's clock, or 0 for never. Unlike a TTL, it stays right while the change is staged. */
+      readonly expiresAtMs: number;
+    };
+
+/** Has each key at most once. */
+export type ChangeSet = readonly Change[];
+
+/** A transaction may name 1,000 keys. The rest is for the checkpoint and the parts of a staged set. */
+const MAX_KEYS = 900;
+const MAX_PARTS = 16;
+/** A full set and one more value fit a request of 4 MiB, in base64. */
+const FULL_BYTES = 512 * 1024;
+const MAX_VALUE_BYTES = 2 * 1024 * 1024;
+const FIELDS_BYTES = 21;
+
+const bytesOf = (change: Change): number =>
+  FIELDS_BYTES +
+  change.key.length +
+  (change.value === null ? 0 : change.value.length + (change.contentType?.length ?? 0));
 
 /**
- * A key with a lease is not mirrored, and counts as absent. Without the lease it would be permanent, and with a TTL it
- * would expire while the original lives, because renewals cause no events.
+ * Groups changes into sets, in order.
+ * @param valueBytes the destination's `limits.value_bytes`
+ * @throws Error if a value is too large. Were that noticed only on applying it, half of a point would stay applied.
  */
-export const isLeased = ({ lease }: { readonly lease?: string }): boolean => lease !== undefined;
-
-/** One key of the transaction is the checkpoint. A wide one would be rejected if the values it replaces are large. */
-const MAX_KEYS = MAX_NARROW_TXN_KEYS - 1;
-/** Leaves room for one more value of 2 MiB in a request of 4 MiB, in base64. */
-const FULL_BYTES = 512 * 1024;
-
-/** Keeps only the last change of each key. */
-export class ChangeSet {
-  readonly #clock: ClientClock;
-  readonly #byKey = new Map<string, { readonly change: Change; readonly addedMs: number }>();
-  #bytes = 0;
-
-  constructor(clock: ClientClock) {
-    this.#clock = clock;
-  }
-
-  get size(): number {
-    return this.#byKey.size;
-  }
-
-  get isFull(): boolean {
-    return this.size >= MAX_KEYS || this.#bytes >= FULL_BYTES;
-  }
-
-  add(change: Change): void {
-    this.#byKey.set(change.key.toString('latin1'), { change, addedMs: this.#clock.monotonicMs() });
-    this.#bytes += change.key.length + (change.value?.length ?? 0);
-  }
-
-  /**
-   * Deducts from each TTL the time that its change has waited here. Sending a time of expiry instead would make keys
-   * expire early if the clocks of the two clusters differ.
-   */
-  *[Symbol.iterator](): Iterator<Change> {
-    for (const { change, addedMs } of this.#byKey.values()) {
-      const waitedMs = Math.floor(this.#clock.monotonicMs() - addedMs);
-      if (change.value === null || change.expiresInMs === null) yield change;
-      else yield { ...change, expiresInMs: Math.max(1, change.expiresInMs - waitedMs) };
+export async function* inSets(
+  changes: Iterable<Change> | AsyncIterable<Change>,
+  valueBytes: number,
+): AsyncGenerator<ChangeSet> {
+  const maxBytes = Math.min(valueBytes, MAX_VALUE_BYTES);
+  const byKey = new Map<string, Change>();
+  let bytes = 0;
+  for await (const change of changes) {
+    const { key, value } = change;
+    if (value !== null && value.length > maxBytes) {
+      const limit = maxBytes < MAX_VALUE_BYTES ? "the destination's limits.value_bytes" : "a mirror's limit";
+      throw new Error(
+        `the value of ${JSON.stringify(String(key))} has ${value.length} bytes, but ${limit} is ${maxBytes}`,
+      );
     }
+    byKey.set(key.toString('latin1'), change);
+    bytes += bytesOf(change);
+    if (byKey.size < MAX_KEYS && bytes < Math.min(FULL_BYTES, MAX_PARTS * valueBytes)) continue;
+    yield [...byKey.values()];
+    byKey.clear();
+    bytes = 0;
   }
+  if (byKey.size > 0) yield [...byKey.values()];
+}
+
+/**
+ * Encodes a set for staging. The checksum of gzip reveals a missing part.
+ *
+ *   set := gzip((key:bytes32 (0:u8 | 1:u8 value:bytes32 content_type:bytes32 expires_at_ms:f64))*)
+ */
+export function encodeSet(changes: ChangeSet): Buffer {
+  const writer = new ByteWriter(changes.reduce((sum, change) => sum + bytesOf(change), 0));
+  for (const change of changes) {
+    writer.bytes32(change.key).u8(Number(change.value !== null));
+    if (change.value !== null)
+      writer
+        .bytes32(change.value)
+        .bytes32(Buffer.from(change.contentType ?? ''))
+        .f64(change.expiresAtMs);
+  }
+  return gzipSync(writer.done(), { level: 1 });
+}
+
+/** Returns null if the set is damaged, or has a key outside `prefix`: whoever promotes may have more rights than the mirror. */
+export function decodeSet(bytes: Buffer, prefix: Buffer): ChangeSet | null {
+  const changes: Change[] = [];
+  try {
+    const reader = new ByteReader(gunzipSync(bytes, { maxOutputLength: MAX_JSON_BODY_BYTES }));
+    do {
+      const key = reader.bytes32('key');
+      const value = reader.u8('kind') === 0 ? null : reader.bytes32('value');
+      if (value === null) changes.push({ key, value });
+      else
+        changes.push({
+          key,
+          value,
+          contentType: String(reader.bytes32('type')) || null,
+          expiresAtMs: reader.count('expiry'),
+        });
+    } while (reader.remaining > 0);
+  } catch {
+    return null;
+  }
+  return changes.every(({ key }) => hasPrefix(key, prefix)) ? changes : null;
 }

@@ -1,37 +1,48 @@
 /** A mirror's progress, stored as a JSON value at the destination. */
 import * as z from 'zod';
+import { checkpointKey, mirroredPrefixOf } from '../../api/data/mirror-keys.js';
 import type { QuorateClient } from '../../client/index.js';
 
-const CHECKPOINT_PREFIX = Buffer.from('.quorate/mirror/');
-
-const checkpointSchema = z.object({
-  /** The id of the mirror process that may write. */
-  owner: z.string().nullable(),
-  /** The source's changes up to this watch cursor have been applied. Null requests a full copy. */
-  cursor: z.string().nullable(),
-  /** The first key that the full copy has not reached, in base64. Null if no copy is running. */
-  copy_from: z.string().nullable(),
+const progressSchema = z.object({
+  /** The log indexes of the source's shards at the last point that has been applied. Null requests a full copy. */
+  positions: z.record(z.string(), z.int()).nullable().default(null),
   /** The destination has every change that the source acknowledged before this Unix time, by the mirror's clock. */
   complete_until_ms: z.number().nullable(),
+  /** The destination is the source at one instant, or will be once the staged point is applied. */
+  consistent: z.boolean().default(false),
+});
+
+const checkpointSchema = progressSchema.extend({
+  /** The id of the mirror process that may write. */
+  owner: z.string().nullable(),
+  /** The id of the source cluster. */
+  source: z.string().optional(),
+  /**
+   * The watch cursor of release 0.4.0, which identifies the source. It is dropped with the first write, so that the
+   * commands of that release reject the checkpoint: they would promote half of a point.
+   */
+  cursor: z.string().nullish(),
+  /** The first key that the full copy has not reached, in base64. Null if no copy is running. */
+  copy_from: z.string().nullable(),
+  /** A point that is staged completely: its number of change sets, how many are applied, and the progress after the last. */
+  staged: z.object({ sets: z.int(), applied: z.int(), progress: progressSchema }).nullable().default(null),
   /** The destination has taken over from the source, so no mirror may write to it. */
   promoted: z.boolean(),
 });
 
+/** The fields of a checkpoint that a point changes. */
+export type Progress = Readonly<z.output<typeof progressSchema>>;
 export type Checkpoint = Readonly<z.output<typeof checkpointSchema>>;
 
 export const NEW_CHECKPOINT: Checkpoint = {
-  owner: null,
-  cursor: null,
-  copy_from: null,
+  positions: null,
   complete_until_ms: null,
+  consistent: false,
+  owner: null,
+  copy_from: null,
+  staged: null,
   promoted: false,
 };
-
-export const checkpointKey = (prefix: Buffer): Buffer => Buffer.concat([CHECKPOINT_PREFIX, prefix]);
-
-/** Checkpoints describe the cluster that holds them, so they are neither mirrored nor exported. */
-export const isCheckpointKey = (key: Buffer): boolean =>
-  key.subarray(0, CHECKPOINT_PREFIX.length).equals(CHECKPOINT_PREFIX);
 
 export function parseCheckpoint(value: Buffer): Checkpoint {
   try {
@@ -42,18 +53,26 @@ export function parseCheckpoint(value: Buffer): Checkpoint {
 }
 
 export interface MirrorStatus {
-  readonly state: 'copying' | 'following' | 'promoted';
+  /** `promoting` means that `mirror promote` has yet to finish a staged point. */
+  readonly state: 'copying' | 'following' | 'promoting' | 'promoted';
+  /** Whether a promotion yields the source at one instant. */
+  readonly consistent: boolean;
   /** RFC 3339. Null until the first full copy is complete. */
   readonly complete_until: string | null;
   /** An upper bound on the age of the oldest change that the destination lacks. */
   readonly lag_ms: number | null;
 }
 
+function stateOf({ promoted, staged, consistent, cursor, copy_from: copyFrom }: Checkpoint): MirrorStatus['state'] {
+  if (promoted) return staged === null ? 'promoted' : 'promoting';
+  return consistent || (cursor && copyFrom === null) ? 'following' : 'copying';
+}
+
 export function statusOf(checkpoint: Checkpoint, nowMs: number): MirrorStatus {
-  const { promoted, cursor, copy_from: copyFrom, complete_until_ms: untilMs } = checkpoint;
-  const running = cursor === null || copyFrom !== null ? 'copying' : 'following';
+  const { promoted, consistent, complete_until_ms: untilMs } = checkpoint;
   return {
-    state: promoted ? 'promoted' : running,
+    state: stateOf(checkpoint),
+    consistent,
     complete_until: untilMs === null ? null : new Date(untilMs).toISOString(),
     lag_ms: untilMs === null || promoted ? null : Math.max(0, Math.round(nowMs - untilMs)),
   };
@@ -62,17 +81,12 @@ export function statusOf(checkpoint: Checkpoint, nowMs: number): MirrorStatus {
 /** Returns the checkpoints of the mirrors whose prefixes start with `within`. */
 export async function listCheckpoints(destination: QuorateClient, within: Buffer) {
   const found: { readonly prefix: Buffer; readonly checkpoint: Checkpoint }[] = [];
-  for await (const { key, value } of destination.list({ prefix: checkpointKey(within), atomic: false })) {
-    found.push({ prefix: key.subarray(CHECKPOINT_PREFIX.length), checkpoint: parseCheckpoint(value!) });
+  for await (const { key } of destination.list({ prefix: checkpointKey(within), keysOnly: true, atomic: false })) {
+    const prefix = mirroredPrefixOf(key);
+    const stored = prefix && (await destination.get(key));
+    if (stored) found.push({ prefix, checkpoint: parseCheckpoint(stored.value) });
   }
   return found;
-}
-
-/** Fences the mirrors whose prefixes start with `within`. Unconditional, so that a busy mirror cannot starve it. */
-export async function promote(destination: QuorateClient, within: Buffer): Promise<void> {
-  for (const { prefix, checkpoint } of await listCheckpoints(destination, within)) {
-    await destination.putJson(checkpointKey(prefix), { ...checkpoint, promoted: true });
-  }
 }
 
 /** Makes the mirror of `prefix` start a full copy, which overwrites or deletes whatever the destination has there. */

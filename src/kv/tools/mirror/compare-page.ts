@@ -1,14 +1,16 @@
 /** One step of a mirror's full copy: compares the next keys of both clusters. */
 
 import { prefixSuccessor } from '../../api/data/key-range.js';
+import { isMirrorKey } from '../../api/data/mirror-keys.js';
 import { MAX_KEY_BYTES } from '../../api/limits/cluster-limits.js';
-import type { ClientClock, ListedKey, ListedPage, QuorateClient } from '../../client/index.js';
-import { type Change, ChangeSet, isLeased } from './change-set.js';
-import { isCheckpointKey } from './checkpoint.js';
+import type { ListedKey, ListedPage, QuorateClient } from '../../client/index.js';
+import type { Change } from './change-set.js';
 
 const PAGE_KEYS = 1_000;
 /** The two pages are read at different times, and expiries arrive as remaining durations. */
 const EXPIRY_TOLERANCE_MS = 1_000;
+
+const isLeased = ({ lease }: ListedKey): boolean => lease !== undefined;
 
 function isCopyOf(original: ListedKey, copy: ListedKey | undefined): boolean {
   if (copy === undefined || isLeased(copy) || copy.contentType !== original.contentType) return false;
@@ -27,43 +29,35 @@ async function firstPage(client: QuorateClient, prefix: Buffer, start: Buffer): 
   return page;
 }
 
-function inSets(changes: readonly Change[], clock: ClientClock): ChangeSet[] {
-  const sets: ChangeSet[] = [];
-  for (const change of changes) {
-    if (sets.at(-1)?.isFull !== false) sets.push(new ChangeSet(clock));
-    sets.at(-1)!.add(change);
-  }
-  return sets;
-}
-
 /**
  * Returns the changes that make the destination equal the source from `start` up to `next`.
  * `next` is null at the end of the prefix. `leased` counts the keys that are left out.
+ * @param nowMs returns the Unix time by the destination's clock
  */
 export async function comparePage(
-  {
-    source,
-    destination,
-    prefix,
-    clock,
-  }: { source: QuorateClient; destination: QuorateClient; prefix: Buffer; clock: ClientClock },
+  { source, destination, prefix }: { source: QuorateClient; destination: QuorateClient; prefix: Buffer },
   start: Buffer,
-): Promise<{ readonly changes: readonly ChangeSet[]; readonly next: Buffer | null; readonly leased: number }> {
-  const pages = await Promise.all([firstPage(source, prefix, start), firstPage(destination, prefix, start)]);
+  nowMs: () => number,
+): Promise<{ readonly changes: readonly Change[]; readonly next: Buffer | null; readonly leased: number }> {
+  const reading = firstPage(source, prefix, start).then((page) => ({ ...page, readMs: nowMs() }));
+  const pages = await Promise.all([reading, firstPage(destination, prefix, start)]);
   // Beyond the end of the shorter page, a key that seems to be missing may be on the next one.
   const [last] = pages
     .flatMap(({ items, cursor }) => (cursor === null ? [] : [items.at(-1)!.key]))
     .sort(Buffer.compare);
-  const isCompared = ({ key }: ListedKey) => !isCheckpointKey(key) && (last === undefined || key.compare(last) <= 0);
+  const isCompared = ({ key }: ListedKey) => !isMirrorKey(key) && (last === undefined || key.compare(last) <= 0);
   const byKey = ({ items }: ListedPage) =>
     new Map(items.filter(isCompared).map((item) => [item.key.toString('latin1'), item]));
   const [originals, copies] = [byKey(pages[0]), byKey(pages[1])];
   const leased = [...originals].filter(([, item]) => isLeased(item));
   for (const [name] of leased) originals.delete(name);
   const changes: Change[] = [];
-  for (const [name, item] of originals) if (!isCopyOf(item, copies.get(name))) changes.push(item);
+  for (const [name, item] of originals) {
+    const expiresAtMs = item.expiresInMs === null ? 0 : pages[0].readMs + item.expiresInMs;
+    if (!isCopyOf(item, copies.get(name))) changes.push({ ...item, value: item.value!, expiresAtMs });
+  }
   for (const [name, { key }] of copies) if (!originals.has(name)) changes.push({ key, value: null });
-  return { changes: inSets(changes, clock), next: last === undefined ? null : keyAfter(last), leased: leased.length };
+  return { changes, next: last === undefined ? null : keyAfter(last), leased: leased.length };
 }
 
 /** Returns the smallest valid key above `key`, or null if there is none. */

@@ -1,73 +1,188 @@
 /**
- * Writes to a mirror's destination. Each transaction compares and replaces the checkpoint, so changes are applied
- * exactly once, and a delayed request of a killed or paused mirror has no effect.
+ * Writes to a mirror's destination. Each transaction compares the checkpoint's revision, so a delayed request of a killed
+ * or paused mirror has no effect. After any error, call `load()` before the next write. See docs/design/mirror.md.
  */
+import { checkpointKey, stagedKey } from '../../api/data/mirror-keys.js';
+import { MAX_EXPIRES_AT_MS, MAX_NARROW_TXN_KEYS } from '../../api/limits/cluster-limits.js';
+import { hasCode } from '../../client/errors.js';
 import { type QuorateClient, QuorateError } from '../../client/index.js';
-import { valueOptionsOf } from '../import/bulk-writer.js';
-import type { Change } from './change-set.js';
-import { type Checkpoint, checkpointKey, isCheckpointKey, NEW_CHECKPOINT, parseCheckpoint } from './checkpoint.js';
+import { type Change, type ChangeSet, decodeSet, encodeSet } from './change-set.js';
+import { type Checkpoint, listCheckpoints, NEW_CHECKPOINT, type Progress, parseCheckpoint } from './checkpoint.js';
 
-export const RESET_HINT = "to replace its keys with those of the source, run 'quorate mirror reset'";
+/** With the checkpoint, a transaction of this many keys has no limit on the size of the values that it replaces. */
+const NARROW_KEYS = MAX_NARROW_TXN_KEYS - 1;
+/** How often `promote` tries if the outcomes of its writes are unknown. */
+const PROMOTE_ATTEMPTS = 5;
+
+const deletionOf = ({ key }: { readonly key: Buffer }): Change => ({ key, value: null });
+
+/** Another process has changed the checkpoint, or discarded what this one has staged. */
+class Conflict extends QuorateError {
+  constructor() {
+    super({ code: 'unavailable', status: 503, detail: 'the checkpoint has changed' });
+  }
+}
 
 export class Destination {
+  /** As last loaded or committed. */
+  checkpoint = NEW_CHECKPOINT;
+  /** The number of writes and deletions of mirrored keys. */
+  applied = 0;
   readonly #client: QuorateClient;
   readonly #prefix: Buffer;
   readonly #key: Buffer;
-  readonly #owner: string;
-  #checkpoint = NEW_CHECKPOINT;
   #revision: string | null = null;
-  #hasCommitted = false;
 
-  constructor(client: QuorateClient, prefix: Buffer, owner: string) {
+  constructor(client: QuorateClient, prefix: Buffer) {
     this.#client = client;
     this.#prefix = prefix;
     this.#key = checkpointKey(prefix);
-    this.#owner = owner;
   }
 
-  /** As last loaded or committed. */
-  get checkpoint(): Checkpoint {
-    return this.#checkpoint;
-  }
-
-  /** Reads the checkpoint. Throws if this process must not write to the destination. */
-  async load(): Promise<void> {
+  /** Reads the checkpoint. Returns false if there is none. */
+  async load(): Promise<boolean> {
     const stored = await this.#client.get(this.#key);
-    if (stored === null) await this.#requireEmpty();
-    this.#checkpoint = stored === null ? NEW_CHECKPOINT : parseCheckpoint(stored.value);
+    this.checkpoint = stored === null ? NEW_CHECKPOINT : parseCheckpoint(stored.value);
     this.#revision = stored?.revision ?? null;
-    const { promoted, owner } = this.#checkpoint;
-    if (promoted) throw new Error(`the destination has been promoted; ${RESET_HINT}`);
-    if (this.#hasCommitted && owner !== null && owner !== this.#owner) {
-      throw new Error('another mirror of this prefix has taken over the destination');
-    }
-  }
-
-  /** Otherwise, swapping the two clusters on the command line would delete the source's data. */
-  async #requireEmpty(): Promise<void> {
-    for await (const { key } of this.#client.list({ prefix: this.#prefix, keysOnly: true, atomic: false })) {
-      if (!isCheckpointKey(key)) throw new Error(`the destination already has keys under this prefix; ${RESET_HINT}`);
-    }
+    return stored !== null;
   }
 
   /**
-   * Applies changes and updates the checkpoint atomically. After any error, call `load()` before the next commit.
+   * Writes changes and updates the checkpoint atomically.
+   * @param update null leaves the checkpoint alone
+   * @param required a key that must exist
    * @throws QuorateError `unavailable` also if another writer has changed the checkpoint
    */
-  async commit(changes: Iterable<Change>, progress: Partial<Checkpoint> = {}): Promise<void> {
-    const next = { ...this.#checkpoint, ...progress, owner: this.#owner };
-    const txn = this.#client.txn().ifRevision(this.#key, this.#revision).putJson(this.#key, next);
+  async commit(changes: ChangeSet, update: Partial<Checkpoint> | null, required?: Buffer): Promise<void> {
+    const next = { ...this.checkpoint, ...update };
+    const txn = this.#client.txn().ifRevision(this.#key, this.#revision);
+    if (required !== undefined) txn.ifExists(required);
+    const withCheckpoint = update === null ? null : txn.putJson(this.#key, next);
     for (const change of changes) {
       if (change.value === null) txn.delete(change.key);
-      else txn.put(change.key, change.value, valueOptionsOf(change));
+      else {
+        const expiresAt = Math.min(change.expiresAtMs, MAX_EXPIRES_AT_MS) || undefined;
+        txn.put(change.key, change.value, { contentType: change.contentType ?? undefined, expiresAt });
+      }
     }
     // The checkpoint reveals the outcome, so an idempotency record would only cost space.
-    const outcome = await txn.commit({ idempotencyKey: false });
-    if (!outcome.succeeded) {
-      throw new QuorateError({ code: 'unavailable', status: 503, detail: 'the checkpoint has changed' });
+    const outcome = await (withCheckpoint ?? txn).commit({ idempotencyKey: false });
+    if (!outcome.succeeded) throw new Conflict();
+    this.checkpoint = next;
+    this.#revision = withCheckpoint === null ? this.#revision : outcome.results[0]!.revision;
+  }
+
+  /** Like `commit`, but returns false if the values that the changes replace are too large for one transaction. */
+  async #tryCommit(changes: ChangeSet, update: Partial<Checkpoint>): Promise<boolean> {
+    try {
+      await this.commit(changes, update);
+      return true;
+    } catch (error) {
+      if (hasCode(error, 'value_too_large') && changes.length > NARROW_KEYS) return false;
+      throw error;
     }
-    this.#checkpoint = next;
-    this.#revision = outcome.results[0].revision;
-    this.#hasCommitted = true;
+  }
+
+  /** Applies a set, in several transactions if need be. The last one updates the checkpoint and deletes the `parts`. */
+  async apply(changes: ChangeSet, update: Partial<Checkpoint> = {}, parts: ChangeSet = []): Promise<void> {
+    if (!(await this.#tryCommit([...changes, ...parts], update))) {
+      for (let at = 0; at < changes.length; at += NARROW_KEYS)
+        await this.commit(changes.slice(at, at + NARROW_KEYS), {});
+      await this.commit(parts, update);
+    }
+    this.applied += changes.length;
+  }
+
+  /**
+   * Applies a point if it fits one transaction. Otherwise it only stages the point, and `applyStaged` must follow.
+   * @param partBytes the largest value that the destination accepts
+   */
+  async receive(point: AsyncIterable<ChangeSet>, progress: Progress, partBytes: number): Promise<void> {
+    let sets = 0;
+    let held: ChangeSet = [];
+    for await (const changes of point) {
+      if (held.length > 0) await this.#stage(held, sets++, partBytes, {});
+      held = changes;
+    }
+    if (sets === 0 && (await this.#tryCommit(held, progress))) this.applied += held.length;
+    else await this.#stage(held, sets, partBytes, { staged: { sets: sets + 1, applied: 0, progress } });
+  }
+
+  #stage(changes: ChangeSet, set: number, partBytes: number, update: Partial<Checkpoint>): Promise<void> {
+    const bytes = encodeSet(changes);
+    const parts = Array.from({ length: Math.ceil(bytes.length / partBytes) }, (_, part) => ({
+      key: stagedKey(this.#prefix, set, part),
+      value: bytes.subarray(part * partBytes, (part + 1) * partBytes),
+      contentType: null,
+      expiresAtMs: 0,
+    }));
+    // `discardIncomplete` deletes the first part first, so while that part exists, all do.
+    return this.commit(parts, update, set === 0 ? undefined : stagedKey(this.#prefix, 0, 0));
+  }
+
+  /** Applies the rest of the staged point, if there is one. If somebody has damaged it, requests a full copy instead. */
+  async applyStaged(): Promise<void> {
+    for (let { staged } = this.checkpoint; staged !== null; { staged } = this.checkpoint) {
+      const parts = await this.#readParts(staged.applied);
+      const changes = decodeSet(Buffer.concat(parts.map(({ value }) => value)), this.#prefix);
+      if (changes === null) {
+        await this.commit([], { staged: null, positions: null, consistent: false });
+        return this.discardIncomplete();
+      }
+      const applied = staged.applied + 1;
+      const update = applied < staged.sets ? { staged: { ...staged, applied } } : { ...staged.progress, staged: null };
+      await this.apply(changes, update, parts.map(deletionOf));
+    }
+  }
+
+  async #readParts(set: number) {
+    const parts: { readonly key: Buffer; readonly value: Buffer }[] = [];
+    for await (const { key, value } of this.#client.list({ prefix: stagedKey(this.#prefix, set) }))
+      parts.push({ key, value: value! });
+    return parts;
+  }
+
+  /** Deletes a point that was staged only in part. It writes nothing, so that it works after staging has filled the disks. */
+  async discardIncomplete(): Promise<void> {
+    if (this.checkpoint.staged !== null) return;
+    const parts: Change[] = [];
+    for await (const part of this.#client.list({ prefix: stagedKey(this.#prefix), keysOnly: true })) {
+      if (parts.push(deletionOf(part)) === NARROW_KEYS) await this.commit(parts.splice(0), null);
+    }
+    if (parts.length > 0) await this.commit(parts, null);
+  }
+
+  /** Fences the mirror, and finishes or discards its last point. It needs neither the source nor the mirror's process. */
+  async promote(): Promise<void> {
+    await this.load();
+    // An incomplete point may have filled the disks, which would reject the writes below.
+    await this.discardIncomplete().catch(ignoreConflict);
+    if (!this.checkpoint.promoted) {
+      // A busy mirror would win every race for the checkpoint. A new revision makes its next write fail, and it then waits.
+      await this.#client.touch(this.#key, 'none');
+      await this.load();
+      await this.commit([], { promoted: true });
+    }
+    await this.discardIncomplete();
+    await this.applyStaged();
+  }
+}
+
+function ignoreConflict(error: unknown): void {
+  if (!(error instanceof Conflict)) throw error;
+}
+
+/** Promotes the mirrors whose prefixes start with `within`. After an error, it can be repeated. */
+export async function promote(client: QuorateClient, within: Buffer): Promise<void> {
+  for (const { prefix } of await listCheckpoints(client, within)) {
+    const destination = new Destination(client, prefix);
+    for (let attempt = 1; ; attempt++) {
+      try {
+        await destination.promote();
+        break;
+      } catch (error) {
+        if (!hasCode(error, 'outcome_unknown') || attempt >= PROMOTE_ATTEMPTS) ignoreConflict(error);
+      }
+    }
   }
 }

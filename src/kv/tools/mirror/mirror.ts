@@ -1,17 +1,36 @@
-/** Replicates a key prefix to another cluster, one way and asynchronously. See docs/operators/mirror.md. */
-import { childController, sleep } from '../../client/abort.js';
+/**
+ * Replicates a key prefix to another cluster, one way and asynchronously. It moves the destination from one cut of the
+ * source to the next, so that a promoted destination has whole transactions. See docs/design/mirror.md.
+ */
+import { NEWEST_LEVEL } from '../../../shardctrl/model/feature-level.js';
+import { checkpointKey, isMirrorKey } from '../../api/data/mirror-keys.js';
+import type { BackupCut } from '../../api/index.js';
+import { cursorPrefixOf } from '../../api/watch/cursor-cluster.js';
+import { sleep } from '../../client/abort.js';
 import { hasCode, isTransient } from '../../client/errors.js';
-import type { QuorateClient } from '../../client/index.js';
-import type { ChangeSet } from './change-set.js';
-import { type Checkpoint, checkpointKey, type MirrorStatus, statusOf } from './checkpoint.js';
+import type { ClientClock, QuorateClient } from '../../client/index.js';
+import { PinnedCut } from '../backup/create-backup.js';
+import { positionsAfter, shardGoneBack } from '../backup/points/changes.js';
+import { inSets } from './change-set.js';
+import { type MirrorStatus, statusOf } from './checkpoint.js';
 import { comparePage } from './compare-page.js';
-import { Destination, RESET_HINT } from './destination.js';
-import { openCursor, SourceFeed, type SourceOptions } from './source-feed.js';
+import { Destination } from './destination.js';
+import { pointChanges } from './point-changes.js';
 
+/** Each cut pauses the source's writes briefly, so a shorter interval would show in their latency. */
+const POINT_INTERVAL_MS = 2_000;
 const RETRY_MS = 1_000;
+/** A reading of the destination's clock is repeated if it takes longer than this. */
+const CLOCK_SAMPLES = { maxMs: 200, count: 3 };
+const RESET_HINT = "to replace its keys with those of the source, run 'quorate mirror reset'";
 
-export interface MirrorOptions extends SourceOptions {
+export interface MirrorOptions {
+  /** Must not follow a restore: a full copy from a new, empty cluster would erase the destination. */
+  readonly source: QuorateClient;
   readonly destination: QuorateClient;
+  readonly prefix: Buffer;
+  readonly clock: ClientClock;
+  readonly warn: (text: string) => void;
   /** Unique to this process. */
   readonly id: string;
   /** Stop when the destination has every change that was acknowledged before the start. */
@@ -21,19 +40,27 @@ export interface MirrorOptions extends SourceOptions {
 export class Mirror {
   readonly #options: MirrorOptions;
   readonly #destination: Destination;
-  #applied = 0;
   #leased = 0;
+  #sourceId: string | null = null;
   #hasConnected = false;
+  /** True once this process has written the checkpoint. */
+  #wasOwner = false;
+  /** True if the last point had no changes. The next cut is then first tried without a pause. */
+  #isIdle = false;
+  /** The destination's `limits.value_bytes`. */
+  #valueBytes = 0;
+  /** The destination's Unix time minus the local monotonic time. */
+  #offsetMs = 0;
 
   constructor(options: MirrorOptions) {
     this.#options = options;
-    this.#destination = new Destination(options.destination, options.prefix, options.id);
+    this.#destination = new Destination(options.destination, options.prefix);
   }
 
   /** `applied` counts the writes and deletions of this process, and `skipped_leased` the writes with a lease. */
   get status(): MirrorStatus & { readonly applied: number; readonly skipped_leased: number } {
-    const status = statusOf(this.#destination.checkpoint, this.#options.clock.wallMs());
-    return { ...status, applied: this.#applied, skipped_leased: this.#leased };
+    const { checkpoint, applied } = this.#destination;
+    return { ...statusOf(checkpoint, this.#options.clock.wallMs()), applied, skipped_leased: this.#leased };
   }
 
   /**
@@ -44,42 +71,58 @@ export class Mirror {
   async run(signal: AbortSignal): Promise<void> {
     const { clock, warn } = this.#options;
     for (;;) {
-      const attempt = childController(signal);
       try {
-        await this.#resume(attempt.signal);
-        return await this.#replicate(attempt.signal);
+        await this.#resume(signal);
+        return await this.#replicate(signal);
       } catch (error) {
-        if (!this.#hasConnected || !(isTransient(error) || hasCode(error, 'cursor_expired'))) throw error;
+        // `not_found` means that a node has lost its view of the cut.
+        const mayPass = isTransient(error) || hasCode(error, 'not_found') || hasCode(error, 'cursor_expired');
+        if (!this.#hasConnected || !mayPass) throw error;
         warn(`${(error as Error).message}; retrying`);
-      } finally {
-        attempt.abort();
       }
       await sleep(clock, RETRY_MS, signal);
     }
   }
 
-  /** Takes over the checkpoint, and starts a full copy unless the source can continue from its cursor. */
+  /** Takes over the checkpoint, and finishes or discards the point that was in progress. */
   async #resume(signal: AbortSignal): Promise<void> {
-    const present = await openCursor(this.#options, signal);
-    await this.#destination.load();
+    const { source, prefix, id } = this.#options;
+    const destination = this.#destination;
+    // A process with the wrong source or token must not displace one that works.
+    if (this.#sourceId === null) {
+      await source.listPage({ prefix, keysOnly: true, pageSize: 1, atomic: false }).catch(explainDenial);
+      const pinned = await this.#cut(signal);
+      await pinned.release();
+      this.#sourceId = pinned.cut.cluster_id;
+    }
+    if (!(await destination.load())) await this.#requireEmpty();
     this.#hasConnected = true;
-    const { cursor } = this.#destination.checkpoint;
-    const canResume = cursor !== null && (await this.#isRetained(cursor, signal));
-    const fullCopy = { cursor: present, copy_from: this.#options.prefix.toString('base64') };
-    await this.#destination.commit([], canResume ? {} : fullCopy);
+    const { promoted, owner } = destination.checkpoint;
+    if (promoted) throw new Error(`the destination has been promoted; ${RESET_HINT}`);
+    if (this.#wasOwner && owner !== null && owner !== id)
+      throw new Error('another mirror of this prefix has taken over the destination');
+    this.#requireSource(this.#sourceId);
+    await destination.discardIncomplete();
+    await destination.commit([], { owner: id, source: this.#sourceId, cursor: undefined });
+    this.#wasOwner = true;
+    await destination.applyStaged();
     await this.#requireTwoClusters();
+    this.#valueBytes = (await this.#options.destination.request('GET /v1/limits', {})).value_bytes;
   }
 
-  async #isRetained(cursor: string, signal: AbortSignal): Promise<boolean> {
-    try {
-      await openCursor(this.#options, signal, cursor);
-      return true;
-    } catch (error) {
-      if (hasCode(error, 'invalid_argument')) throw new Error(`the checkpoint's cursor is invalid; ${RESET_HINT}`);
-      if (!hasCode(error, 'cursor_expired')) throw error;
-      this.#options.warn('the source no longer has the changes since the checkpoint; comparing all keys');
-      return false;
+  /** Otherwise, swapping the two clusters on the command line would delete the source's data. */
+  async #requireEmpty(): Promise<void> {
+    const { destination, prefix } = this.#options;
+    for await (const { key } of destination.list({ prefix, keysOnly: true, atomic: false })) {
+      if (!isMirrorKey(key)) throw new Error(`the destination already has keys under this prefix; ${RESET_HINT}`);
     }
+  }
+
+  /** A new, empty cluster at the address of a lost source must not erase the only remaining copy. */
+  #requireSource(clusterId: string): void {
+    const { source = clusterId, cursor } = this.#destination.checkpoint;
+    if (source !== clusterId || (cursor && !cursor.startsWith(cursorPrefixOf(clusterId))))
+      throw new Error(`the destination mirrors another cluster; ${RESET_HINT}`);
   }
 
   /** A mirror of a cluster into itself would copy its own writes forever. */
@@ -94,34 +137,110 @@ export class Mirror {
     throw new Error('the source and the destination are the same cluster');
   }
 
-  /**
-   * Alternates between changes and pages of the full copy, so that a long copy does not let the cursor expire.
-   * Compare DBLog (Andreakis and Papapanagiotou, 2020). A page is read after all changes applied so far, and any change
-   * that it misses is applied after it, so the last write of each key is the newest.
-   */
+  /** Alternates between points and pages of the full copy, so that the history cannot expire during a long copy. */
   async #replicate(signal: AbortSignal): Promise<void> {
-    const feed = new SourceFeed(this.#options, this.#destination.checkpoint.cursor!, signal);
+    const { clock, once } = this.#options;
     for (;;) {
-      const { copy_from: copyFrom, complete_until_ms: earlierMs } = this.#destination.checkpoint;
-      if (copyFrom === null) await feed.wait();
-      const { changes, leased, cursor, completeUntilMs } = feed.take();
-      this.#leased += leased;
-      const hasAdvanced = copyFrom === null && completeUntilMs !== undefined;
-      await this.#apply(changes, { cursor, complete_until_ms: hasAdvanced ? completeUntilMs : earlierMs });
-      if (hasAdvanced && this.#options.once) return;
-      if (copyFrom !== null && !changes.isFull) await this.#copyPage(Buffer.from(copyFrom, 'base64'));
+      const dueMs = clock.monotonicMs() + POINT_INTERVAL_MS;
+      await this.#applyPoint(signal);
+      if (!this.#destination.checkpoint.consistent) await this.#copyPages(signal);
+      else if (once) return;
+      else await sleep(clock, Math.max(0, dueMs - clock.monotonicMs()), signal);
     }
   }
 
-  async #copyPage(start: Buffer): Promise<void> {
-    const { changes, next, leased } = await comparePage(this.#options, start);
-    this.#leased += leased;
-    for (const set of changes) await this.#apply(set);
-    await this.#destination.commit([], { copy_from: next?.toString('base64') ?? null });
+  async #cut(signal: AbortSignal): Promise<PinnedCut> {
+    const { source: client, clock } = this.#options;
+    const point = this.#isIdle ? 'idle' : 'busy';
+    const cut = await client.request('POST /v1/admin/backups', { point }, { signal }).catch(explainDenial);
+    if (cut.level > NEWEST_LEVEL)
+      throw new Error(`the source has feature level ${cut.level}; use a newer version of quorate`);
+    return new PinnedCut({ client, clock, signal }, cut);
   }
 
-  async #apply(changes: ChangeSet, progress?: Partial<Checkpoint>): Promise<void> {
-    await this.#destination.commit(changes, progress);
-    this.#applied += changes.size;
+  /** Brings the destination to a new cut, or starts a full copy if the changes since the last one are unknown. */
+  async #applyPoint(signal: AbortSignal): Promise<void> {
+    const destination = this.#destination;
+    const { applied } = destination;
+    await this.#readClock();
+    const startMs = this.#options.clock.wallMs();
+    const pinned = await this.#cut(signal);
+    try {
+      this.#requireSource(pinned.cut.cluster_id);
+      if (!(await this.#receivePoint(pinned, startMs))) await this.#beginCopy(pinned.cut);
+    } finally {
+      await pinned.release();
+    }
+    await destination.applyStaged();
+    this.#isIdle = destination.applied === applied;
   }
+
+  /** Returns false if the source's history does not lead from the checkpoint to the cut. */
+  async #receivePoint(pinned: PinnedCut, startMs: number): Promise<boolean> {
+    const { prefix } = this.#options;
+    const { positions: since, copy_from: copyFrom, complete_until_ms: earlierMs } = this.#destination.checkpoint;
+    if (since === null || shardGoneBack(pinned.cut, since) !== undefined) return false;
+    // Pages of the full copy are newer than the last point. Each key in which they differ from it has changed since, so
+    // the first cut after the last page makes all keys agree.
+    const consistent = copyFrom === null;
+    const progress = {
+      positions: positionsAfter(pinned.cut, since),
+      consistent,
+      complete_until_ms: consistent ? startMs : earlierMs,
+    };
+    const changes = pointChanges(pinned, { prefix, since, cutMs: this.#nowMs(), onLeased: () => this.#leased++ });
+    try {
+      await this.#destination.receive(inSets(changes, this.#valueBytes), progress, this.#valueBytes);
+      return true;
+    } catch (error) {
+      if (hasCode(error, 'cursor_expired')) return false;
+      throw error;
+    }
+  }
+
+  async #beginCopy({ positions }: BackupCut): Promise<void> {
+    const { prefix, warn } = this.#options;
+    const { checkpoint } = this.#destination;
+    if (checkpoint.positions !== null || checkpoint.complete_until_ms !== null)
+      warn('cannot continue from the checkpoint; comparing all keys, during which the destination is not consistent');
+    await this.#destination.discardIncomplete();
+    await this.#destination.commit([], { positions, consistent: false, copy_from: prefix.toString('base64') });
+  }
+
+  /** Continues the full copy for one interval. */
+  async #copyPages(signal: AbortSignal): Promise<void> {
+    const { clock } = this.#options;
+    const endMs = clock.monotonicMs() + POINT_INTERVAL_MS;
+    const destination = this.#destination;
+    while (destination.checkpoint.copy_from !== null && clock.monotonicMs() < endMs) {
+      signal.throwIfAborted();
+      const start = Buffer.from(destination.checkpoint.copy_from, 'base64');
+      const { changes, next, leased } = await comparePage(this.#options, start, this.#nowMs);
+      this.#leased += leased;
+      for await (const set of inSets(changes, this.#valueBytes)) await destination.apply(set);
+      await destination.commit([], { copy_from: next?.toString('base64') ?? null });
+    }
+  }
+
+  /** The clocks of the two clusters need not agree. A delay makes the offset too large, so that no key expires early. */
+  async #readClock(): Promise<void> {
+    const { destination, clock } = this.#options;
+    this.#offsetMs = Number.POSITIVE_INFINITY;
+    for (let sample = 0; sample < CLOCK_SAMPLES.count; sample++) {
+      const sentMs = clock.monotonicMs();
+      const { time } = await destination.request('GET /v1/time', {});
+      this.#offsetMs = Math.min(this.#offsetMs, Date.parse(time) - sentMs);
+      if (clock.monotonicMs() - sentMs <= CLOCK_SAMPLES.maxMs) return;
+    }
+  }
+
+  /** Returns the Unix time by the destination's clock. */
+  readonly #nowMs = (): number => Math.ceil(this.#options.clock.monotonicMs() + this.#offsetMs);
+}
+
+function explainDenial(error: unknown): never {
+  if (!hasCode(error, 'permission_denied')) throw error;
+  throw new Error(
+    `the source's token needs the role 'backup' and a role that reads the prefix: ${(error as Error).message}`,
+  );
 }

@@ -1,5 +1,6 @@
 /** `quorate export`: writes keys to stdout as JSON lines. */
 import type { Argv } from 'yargs';
+import { isMirrorKey } from '../../../api/data/mirror-keys.js';
 import { MAX_EXPIRES_AT_MS } from '../../../api/limits/cluster-limits.js';
 import type { ListedKey, QuorateClient } from '../../../client/index.js';
 import { booleanOption, ENC_OPTION, type GlobalOptions } from '../../args/options.js';
@@ -33,7 +34,6 @@ export const exportCommand = (yargs: Argv<GlobalOptions>) =>
         .option('absolute-expiry', booleanOption('Write the time of expiry instead of the remaining TTL')),
     async (args) => {
       const prefix = parseKey(args.prefix ?? '', args.enc);
-      const { isCheckpointKey } = await import('../../../tools/mirror/checkpoint.js');
       // A lease stays behind with its client, and an import would make its keys permanent.
       let leased = 0;
       let exported = 0;
@@ -41,7 +41,7 @@ export const exportCommand = (yargs: Argv<GlobalOptions>) =>
         withClient(args, async (client) => {
           const fieldsOf = args.absoluteExpiry ? await withExpiryTimes(client) : itemFields;
           for await (const page of client.listPages({ prefix, pageSize: PAGE_SIZE, atomic: false })) {
-            const items = page.filter(({ key, lease }) => lease === undefined && !isCheckpointKey(key));
+            const items = page.filter(({ key, lease }) => lease === undefined && !isMirrorKey(key));
             leased += page.filter(({ lease }) => lease !== undefined).length;
             await write(items.map((item) => `${JSON.stringify(fieldsOf(item))}\n`).join(''));
             exported += items.length;

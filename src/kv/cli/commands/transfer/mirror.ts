@@ -1,15 +1,19 @@
 /** `quorate mirror`: replicates to another cluster, and manages the checkpoint there. */
 import type { Argv } from 'yargs';
+import { checkpointKey } from '../../../api/data/mirror-keys.js';
 import type { QuorateClient } from '../../../client/index.js';
 import { booleanOption, ENC_OPTION, type GlobalOptions, localOptions, valueOption } from '../../args/options.js';
 import { parseDuration, parseKey } from '../../args/values.js';
 import { CliError, reworded, UsageError } from '../../common/errors.js';
-import { print, printAndFail } from '../../common/output.js';
+import { print, printAndFail, warn } from '../../common/output.js';
 import { durationText, keyFields, printable } from '../../render/format.js';
 import { renderTable } from '../../render/table.js';
 import { withClient } from '../with-client.js';
 
-const COLUMNS = ['PREFIX', 'STATE', 'COMPLETE UNTIL', 'LAG'];
+const COLUMNS = ['PREFIX', 'STATE', 'COMPLETE UNTIL', 'LAG', 'CONSISTENT'];
+
+const UNFINISHED =
+  "the promotion is not finished; run 'quorate mirror promote' again before applications use the destination";
 
 interface MirrorArgs extends GlobalOptions {
   readonly to: string;
@@ -35,7 +39,7 @@ async function withDestination(args: MirrorArgs, use: (destination: QuorateClien
   const env = { QUORATE_CA: process.env['QUORATE_TO_CA'], QUORATE_TOKEN: process.env['QUORATE_TO_TOKEN'] };
   let isReachable = false;
   const run = async (destination: QuorateClient): Promise<void> => {
-    await destination.get((await checkpoints()).checkpointKey(prefix));
+    await destination.get(checkpointKey(prefix));
     isReachable = true;
     await use(destination, prefix);
   };
@@ -57,7 +61,13 @@ async function printStatus(args: MirrorArgs, destination: QuorateClient, within:
     mirror.state,
     mirror.complete_until ?? 'incomplete',
     durationText(mirror.lag_ms),
+    mirror.consistent ? 'yes' : 'no',
   ]);
+  if (mirrors.some(({ consistent }) => !consistent))
+    warn(
+      'the destination is not consistent, because a full copy has not finished: it may lack keys and hold parts of transactions',
+    );
+  if (mirrors.some(({ state }) => state === 'promoting')) warn(UNFINISHED);
   const isLate = maxLagMs !== undefined && mirrors.some(({ lag_ms: lagMs }) => lagMs === null || lagMs > maxLagMs);
   const failure = isLate ? new CliError('a mirror is not within --max-lag; check that its process is running') : null;
   await printAndFail(failure, () => print(args.output, { mirrors }, (colors) => renderTable(colors, COLUMNS, rows)));
@@ -80,7 +90,11 @@ const subcommands = (command: Argv<MirrorArgs>) =>
       (sub) => sub,
       (args) =>
         withDestination(args, async (destination, prefix) => {
-          await (await checkpoints()).promote(destination, prefix);
+          const { promote } = await import('../../../tools/mirror/destination.js');
+          await promote(destination, prefix).catch((error: unknown) => {
+            warn(UNFINISHED);
+            throw error;
+          });
           await printStatus(args, destination, prefix);
         }),
     )

@@ -31,7 +31,9 @@ async function serveMetrics(mirror: Mirror, listen: string, signal: AbortSignal)
       const lagMs = mirror.status.lag_ms;
       return lagMs === null ? null : lagMs / 1_000;
     }),
-    gauge('quorate_mirror_copying', '1 during a full copy', () => Number(mirror.status.state === 'copying')),
+    gauge('quorate_mirror_copying', '1 during a full copy, while the destination is not consistent', () =>
+      Number(mirror.status.state === 'copying'),
+    ),
     counter('quorate_mirror_changes_total', 'Writes and deletions applied', () => mirror.status.applied),
   ]);
   await once(createServer(telemetry.prometheus).listen({ ...address, signal }), 'listening').catch((error: Error) => {

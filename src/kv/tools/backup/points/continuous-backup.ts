@@ -15,7 +15,7 @@ import { BackupError, folderOf, type Storage, StorageError } from '../archive/ta
 import { type CreateOptions, PinnedCut, sumOf } from '../create-backup.js';
 import { type Catalog, type Chain, readCatalog } from './catalog.js';
 import { type Corruption, checkChain } from './chain-check.js';
-import { changedRecords, interleave } from './changes.js';
+import { changedRecords, interleave, positionsAfter } from './changes.js';
 import {
   encodeOwner,
   isSameOwner,
@@ -398,10 +398,7 @@ export class ContinuousBackup {
         await writer.part('changes', changedRecords(pinned, previous.positions));
         await writer.part('leases', interleave(shards.map((part) => pinned.pages(part, 'leases'))));
       }
-      // The position of a shard falls back to its last freeze when the shard is not sampled.
-      const positions = { ...previous?.positions };
-      for (const [shard, index] of Object.entries(cut.positions))
-        positions[shard] = Math.max(index, positions[shard] ?? 0);
+      const positions = positionsAfter(cut, previous?.positions);
       const point = {
         ...{ id, cluster_id, level, created, cluster_time_ms, order, positions },
         interval_ms: intervalMs,

@@ -1,0 +1,101 @@
+/**
+ * Mirrors a bank while the mirror is killed, and both clusters are resharded and lose a node. Then promotes the destination
+ * without the source. `MIRROR_SEEDS=101-300` sets the seeds.
+ */
+import { expect, it } from 'vitest';
+import { stagedKey } from '../../../src/kv/api/data/mirror-keys.js';
+import { QuorateError } from '../../../src/kv/client/index.js';
+import { listCheckpoints } from '../../../src/kv/tools/mirror/checkpoint.js';
+import { promote } from '../../../src/kv/tools/mirror/destination.js';
+import { loseResponse } from '../../integration/client/tapped-client.js';
+import { ALL, createScene, type Scene } from '../../integration/transfer/mirror-scene.js';
+import { Ledger } from '../../support/ledger.js';
+
+const [FIRST, LAST] = (process.env['MIRROR_SEEDS'] ?? '1-6').split('-').map(Number) as [number, number];
+const NODES = ['n1', 'n2', 'n3'];
+
+function ignoreFailure(error: unknown): void {
+  if (!(error instanceof QuorateError)) throw error;
+}
+
+async function simulate(scene: Scene): Promise<void> {
+  const { from, to, source, destination, start, sleep, until } = scene;
+  const random = from.random.fork('mirror');
+  const ledger = new Ledger(source, () => random.next());
+  const checkpoint = async () => (await listCheckpoints(destination, ALL))[0]!.checkpoint;
+  from.watch.retentionMs = random.pick([4_000, 600_000, 600_000]);
+  let isWriting = true;
+  const writers = Array.from({ length: 3 }, async () => {
+    while (isWriting) {
+      // Two of the largest values fill a change set.
+      await ledger.transfer(random.chance(0.25) ? 270_000 : random.pick([0, 5_000])).catch(ignoreFailure);
+      await sleep(random.between(0, 800));
+    }
+  });
+
+  /** Runs a mirror until it has sent some transactions. Its last one arrives late. */
+  async function runAndKill(): Promise<void> {
+    const { reader, writer, ended, stop } = start();
+    let left = random.between(1, 10);
+    // Transfers would otherwise hardly ever be unfinished at a cut.
+    reader.intercept = async ({ method }, forward) => {
+      if (method === 'POST') {
+        ledger.transfer().catch(ignoreFailure);
+        await sleep(random.between(0, 30));
+      }
+      return forward();
+    };
+    writer.intercept = (request, forward) => {
+      if (!request.url.includes('/v1/txn')) return forward();
+      if (--left > 0) return random.chance(0.05) ? loseResponse(request, forward) : forward();
+      sleep(random.between(0, 300))
+        .then(forward)
+        .catch(() => {});
+      stop();
+      for (const { client } of [reader, writer]) client.close();
+      return Promise.reject(new Error('killed'));
+    };
+    await ended;
+  }
+
+  let hasFaults = true;
+  const faults = Promise.all(
+    (
+      [
+        [from, source],
+        [to, destination],
+      ] as const
+    ).map(async ([cluster, client]) => {
+      await sleep(random.between(0, 3_000));
+      await client.reshard({ shards: random.pick([1, 4]) });
+      await sleep(random.between(0, 600));
+      const [node, isKill] = [random.pick(NODES), random.chance(0.5)];
+      if (isKill) cluster.kill(node, random.pick(['kill', 'power-cut'] as const));
+      else cluster.isolate(node);
+      await sleep(random.between(500, 3_500));
+      if (isKill) await cluster.boot(node);
+      else cluster.heal();
+    }),
+  ).finally(() => {
+    hasFaults = false;
+  });
+  while (hasFaults) await runAndKill();
+  await faults;
+  await until(() => runAndKill().then(async () => (await checkpoint()).consistent));
+  isWriting = false;
+  for (const node of NODES) from.isolate(node);
+  await promote(destination, ALL);
+  await sleep(500);
+  expect(await ledger.audit(destination)).toBeGreaterThan(0);
+  expect(await destination.count({ prefix: stagedKey(ALL) })).toBe(0);
+  from.heal();
+  await Promise.all(writers);
+}
+
+it.each(Array.from({ length: LAST - FIRST + 1 }, (_, i) => FIRST + i))(
+  'promotes the source at one instant, with seed %i',
+  async (seed) => {
+    const scene = await createScene(seed);
+    await scene.from.settle(simulate(scene), 300_000);
+  },
+);
