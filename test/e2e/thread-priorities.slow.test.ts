@@ -6,12 +6,12 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { fill } from '../bench/support/workload.js';
 import { clusterForTest } from './support/test-cluster.js';
 
-/** The threads with another priority than the main thread, in order of how much lower it is. */
+/** The threads with another priority than the main thread, in the order of their creation. */
 const loweredThreads = (pid: number) =>
   readdirSync(`/proc/${pid}/task`)
-    .map((id) => ({ path: `/proc/${pid}/task/${id}`, by: getPriority(Number(id)) - getPriority(pid) }))
+    .map((id) => ({ id: Number(id), path: `/proc/${pid}/task/${id}`, by: getPriority(Number(id)) - getPriority(pid) }))
     .filter(({ by }) => by !== 0)
-    .sort((a, b) => a.by - b.by);
+    .sort((a, b) => a.id - b.id);
 
 const writtenBytes = (path: string): number => Number(/wchar: (\d+)/.exec(readFileSync(`${path}/io`, 'utf8'))![1]);
 const userTicks = (path: string): number => Number(readFileSync(`${path}/stat`, 'utf8').split(' ')[13]);
@@ -24,7 +24,7 @@ describe.skipIf(!existsSync('/proc/self/io') || getPriority() > 9)('background t
       launch: () => ({ environment: { QUORATE_LEVELDB: build } }),
     });
     const threads = loweredThreads(cluster.nodes[0]!.process!.pid!);
-    expect(threads.map(({ by }) => by)).toEqual([5, 10]);
+    expect(threads.map(({ by }) => by)).toEqual([5, 5]);
     // The threads have no names, so their work identifies them: one compiles code, and the other writes tables.
     await fill(cluster, 30_000, 0, 1_000);
     await expect.poll(() => userTicks(threads[0]!.path), { timeout: 60_000 }).toBeGreaterThan(5);
