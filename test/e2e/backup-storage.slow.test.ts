@@ -34,5 +34,6 @@ it('keeps a backup in S3-compatible storage', async ({ skip }) => {
   expect(await verify('s3://backups/a b/')).toMatchObject(failure(`run: quorate backup verify '${url}'`));
   expect(await verify(url, { AWS_SECRET_ACCESS_KEY: 'wrong' })).toMatchObject(failure('signature'));
   expect(await verify('s3://elsewhere')).toMatchObject(failure('bucket does not exist'));
+  await client.deletePrefix('k');
   expect(await outputOf(source, ['restore', url, '--prefix', ''], env)).toContain('restored 501 keys');
 });

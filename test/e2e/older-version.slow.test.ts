@@ -29,7 +29,7 @@ it('verifies and restores its backups', async () => {
   expect(await quorate('backup', 'verify', ...encrypted)).toContain('11 keys');
   expect(await quorate('restore', join(FIXTURES, 'plain'))).toContain('restored 11 keys');
   await quorate('del', 'txn/c');
-  expect(await quorate('restore', ...encrypted, '--prefix', 'txn/')).toContain('restored 3 keys');
+  expect(await quorate('restore', ...encrypted, '--prefix', 'txn/')).toMatch(/restored 1 key .*2 keys did not differ/);
   expect([await quorate('get', 'app/long-ttl'), await quorate('get', 'txn/c')].map((out) => out.trim())).toEqual([
     'a century',
     '3',

@@ -1,4 +1,4 @@
-/** Undoes a mistaken delete with the commands of the runbook, through a load balancer. */
+/** Undoes a mistaken delete from an encrypted backup, through a load balancer. */
 import { writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
@@ -36,9 +36,9 @@ it('brings back a prefix as it was just before its deletion', async () => {
   expect(String(body)).toMatch(/^quorate_restore_point_age_seconds\S* (?!0$)[\d.]+$/m);
   const undo = args('restore', '--at', created, '--prefix', 'users/');
   expect(await outputOf(cluster, [...undo, '--dry-run'], env)).toMatch(
-    /would create 2000 keys\n.*would overwrite 1 key\n {2}users\/large\n$/s,
+    /missing: 2000 keys\n.*and 1900 more.*changed: 1 key\n {2}users\/large\n$/s,
   );
-  expect(await outputOf(cluster, [...undo, '--keep-existing'], env)).toBe(
+  expect(await outputOf(cluster, [...undo, '--keep-existing'], env)).toContain(
     `restored 2000 keys as of ${created}, kept 1 existing key\n`,
   );
   expect(await follower.stop('SIGTERM')).toBe(0);

@@ -94,7 +94,9 @@ it("restores keys, roles and tokens, and keeps the destination's id and admin to
 it("undoes a mistaken delete with the application's token", async () => {
   await outputOf(destination, ['del', '--prefix', 'users/1']);
   const args = ['restore', backup, ...key, '--prefix', 'users/', '--keep-existing'];
-  expect(await outputOf(destination, args, { QUORATE_TOKEN: appToken })).toMatch(/restored 111 keys.*kept 389/);
+  expect(await outputOf(destination, args, { QUORATE_TOKEN: appToken })).toMatch(
+    /restored 111 keys.*389 keys did not differ/,
+  );
   expect(await contentsOf(destination)).toBe(await contentsOf(source));
 });
 

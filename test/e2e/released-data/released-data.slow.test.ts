@@ -31,6 +31,14 @@ async function expectReplayed({ client }: FixtureCluster, phase: Phase): Promise
   expect(await writeOnce(client, phase)).toEqual({ counter: 41n, deleted: true });
 }
 
+/** Only the data directories keep leases. This ends the lease, so that the keys are then those of a restore. */
+async function expectAndEndLease({ client }: FixtureCluster, phase: Phase, facts: PhaseFacts): Promise<void> {
+  expect(await client.get(`${phase}/leased`)).toMatchObject({ lease: facts.lease, value: Buffer.from('leased') });
+  expect(await client.renewLease(facts.lease)).toMatchObject({ ttlMs: 24 * 24 * HOUR_MS });
+  expect(await client.inspectLock(`${phase}-lock`)).toMatchObject({ token: expect.any(BigInt), waiters: 1 });
+  await client.revokeLease(facts.lease);
+}
+
 async function expectPhase({ cluster, client, redis }: FixtureCluster, phase: Phase, facts: PhaseFacts): Promise<void> {
   const items = (await client.listPage({ prefix: `${phase}/` })).items;
   expect(items.map(({ key, value }) => [key.toString('latin1'), value?.toString('latin1')])).toEqual([
@@ -40,7 +48,6 @@ async function expectPhase({ cluster, client, redis }: FixtureCluster, phase: Ph
     [`${phase}/empty`, ''],
     [`${phase}/hour`, 'an hour'],
     [`${phase}/large`, 'large'.repeat(20_000)],
-    [`${phase}/leased`, 'leased'],
     [`${phase}/text`, Buffer.from('grüße').toString('latin1')],
     ...spreadKeys(phase).map((key) => [key, '3']),
   ]);
@@ -52,9 +59,7 @@ async function expectPhase({ cluster, client, redis }: FixtureCluster, phase: Ph
   const hoursLeft = async (key: string) => Math.round((await client.get(key))!.expiresInMs! / HOUR_MS);
   expect([await hoursLeft(`${phase}/hour`), await hoursLeft(`${phase}/century`)]).toEqual([1, 36_500 * 24]);
 
-  expect(await client.get(`${phase}/leased`)).toMatchObject({ lease: facts.lease });
-  expect(await client.renewLease(facts.lease)).toMatchObject({ ttlMs: 24 * 24 * HOUR_MS });
-  expect(await client.inspectLock(`${phase}-lock`)).toMatchObject({ token: expect.any(BigInt), waiters: 1 });
+  await expect(client.renewLease(facts.lease)).rejects.toMatchObject({ code: 'lease_not_found' });
 
   const replies = await redis(`GET ${phase}:string`, `HGETALL ${phase}:hash`, `SMISMEMBER ${phase}:set x y z`);
   expect(replies).toEqual(['text', ['a', '1', 'b', '2'], [1, 1, 0]]);
@@ -99,8 +104,6 @@ async function expectWritable({ client, redis }: FixtureCluster, phase: Phase, f
   expect(BigInt(written.revision)).toBeGreaterThan(BigInt(facts.textRevision));
   expect(await redis(`HINCRBY ${phase}:hash b 1`, `SADD ${phase}:set y z`)).toEqual([3, 1]);
   if (facts.level2) expect(await redis(`LPOP ${phase}:list`, `ZINCRBY ${phase}:zset 1 x`)).toEqual(['b', '2.5']);
-  await client.revokeLease(facts.lease);
-  expect(await client.get(`${phase}/leased`)).toBeNull();
 }
 
 describe.each(readdirSync(FIXTURES).filter((name) => name.startsWith('data-')))('%s', (name) => {
@@ -149,6 +152,7 @@ describe.each(readdirSync(FIXTURES).filter((name) => name.startsWith('data-')))(
       // Only a restore changes these.
       expect(await client.get(`${phase}/text`)).toMatchObject({ revision: facts[phase].textRevision });
       expect(await client.inspectLock(`${phase}-lock`)).toMatchObject({ token: BigInt(facts[phase].lockToken) });
+      await expectAndEndLease(started, phase, facts[phase]);
       await expectReplayed(started, phase);
       await expectPhase(started, phase, facts[phase]);
       await expectWritable(started, phase, facts[phase]);

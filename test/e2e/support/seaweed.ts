@@ -1,11 +1,10 @@
-/** Runs SeaweedFS on loopback as an S3 server for one test. */
+/** Runs SeaweedFS on loopback as an S3 server. */
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Client } from 'minio';
-import { onTestFinished } from 'vitest';
 import { freePorts } from './ports.js';
 import { until } from './until.js';
 
@@ -13,12 +12,19 @@ const HOST = '127.0.0.1';
 const CREDENTIALS = { accessKey: 'test-access', secretKey: 'test-secret' };
 const PORT_FLAGS = ['s3', 'master', 'volume', 'filer'].flatMap((part) => [`-${part}.port`, `-${part}.port.grpc`]);
 const FLAGS = `-dir=. -ip=${HOST} -ip.bind=${HOST} -s3 -s3.config=s3.json -s3.port.iceberg=0 -master.telemetry=false
-  -master.raftHashicorp -master.volumeSizeLimitMB=16 -volume.max=32 -volume.minFreeSpace=0`.split(/\s+/);
+  -master.raftHashicorp -master.volumeSizeLimitMB=128 -volume.max=32 -volume.minFreeSpace=0`.split(/\s+/);
 
 export const hasSeaweed = (): boolean => spawnSync('weed', ['version']).status === 0;
 
-/** Waits until the bucket is writable, and returns the variables with which to reach it. */
-export async function startSeaweed(bucket: string): Promise<Record<string, string>> {
+/**
+ * Waits until the bucket is writable, and returns the variables with which to reach it.
+ * @param atEnd receives the function that stops the server. By default, it stops at the end of the current test.
+ */
+export async function startSeaweed(
+  bucket: string,
+  atEnd?: (stop: () => Promise<void>) => void,
+): Promise<Record<string, string>> {
+  const register = atEnd ?? (await import('vitest')).onTestFinished;
   const cwd = mkdtempSync(join(tmpdir(), 'quorate-s3-'));
   const identities = [{ name: 'test', credentials: [CREDENTIALS], actions: ['Admin'] }];
   writeFileSync(join(cwd, 's3.json'), JSON.stringify({ identities }));
@@ -26,7 +32,7 @@ export async function startSeaweed(bucket: string): Promise<Record<string, strin
   const args = ['server', ...FLAGS, ...PORT_FLAGS.map((flag, i) => `${flag}=${ports[i]}`)];
   const server = spawn('weed', args, { cwd, stdio: 'ignore' });
   const exited = once(server, 'exit');
-  onTestFinished(async () => {
+  register(async () => {
     server.kill('SIGKILL');
     await exited;
     rmSync(cwd, { recursive: true, force: true });

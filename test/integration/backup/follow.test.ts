@@ -3,7 +3,7 @@
 import { describe, expect, it, vi } from 'vitest';
 import { decodeStoredItem } from '../../../src/kv/api/format/backup-page.js';
 import { StorageError } from '../../../src/kv/tools/backup/archive/target.js';
-import { Preview, restorePrefix } from '../../../src/kv/tools/backup/restore-prefix.js';
+import { restorePrefix } from '../../../src/kv/tools/backup/restore-prefix.js';
 import { NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
 import { Destination } from '../../sim/restore/destination.js';
 import { SimCluster, unwrap } from '../../support/sim-cluster.js';
@@ -123,11 +123,11 @@ describe('a restore point', () => {
     await cluster.settle(client.batch(puts([...keys(15), 'other'], 'v')));
     const reader = await open(await once());
     await cluster.settle(client.delete('k3'));
-    const preview = new Preview(client);
-    const options = { client, prefix: Buffer.from('k'), keepExisting: false, monotonicMs: () => 0 };
-    await cluster.settle(restorePrefix(reader, options, preview));
-    expect(preview.create).toEqual({ count: 1, sample: [Buffer.from('k3')] });
-    expect([preview.overwrite.count, preview.overwrite.sample.length]).toEqual([14, 10]);
+    const selection = { kind: 'prefix', bytes: Buffer.from('k') } as const;
+    const counts = await cluster.settle(
+      restorePrefix(reader, { client, selection, dryRun: true, monotonicMs: () => 0 }),
+    );
+    expect(counts).toMatchObject({ missing: 1, changed: 0, unchanged: 14 });
     expect(await cluster.value('n1', 'k3')).toBeNull();
   });
 });

@@ -1,6 +1,5 @@
 /** A simulated cluster with wrong wall clocks. */
 import { describe, expect, it } from 'vitest';
-import { restorePrefix } from '../../../src/kv/tools/backup/restore-prefix.js';
 import { keyRecord } from '../../kv/tools/backup/sample-backup.js';
 import { backupOf, Destination } from '../../sim/restore/destination.js';
 import { get, put, SimCluster } from '../../support/sim-cluster.js';
@@ -95,8 +94,9 @@ it.each([YEAR_MS, -YEAR_MS])(
     await destination.restore(backup);
     expect(await cluster.execute('n1', get('k'))).toMatchObject(expected);
     expect(await cluster.value('n1', 'past')).toBeNull();
-    const options = { client, prefix: Buffer.alloc(0), keepExisting: false, monotonicMs: () => clock.monotonicMs() };
-    expect(await cluster.settle(restorePrefix(backup, options))).toEqual({ restored: 1, kept: 0, expired: 1 });
+    expect(await destination.restorePrefix(backup, '')).toMatchObject({ restored: 0, unchanged: 1, expired: 1 });
+    await cluster.settle(client.delete('k'));
+    expect(await destination.restorePrefix(backup, '')).toMatchObject({ restored: 1, kept: 0, expired: 1 });
     expect(await cluster.execute('n1', get('k'))).toMatchObject(expected);
   },
 );

@@ -3,7 +3,6 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { BackupReader } from '../../../src/kv/tools/backup/archive/backup-reader.js';
-import { restorePrefix } from '../../../src/kv/tools/backup/restore-prefix.js';
 import { MemoryTarget } from '../../kv/tools/backup/memory-target.js';
 import { Destination } from '../../sim/restore/destination.js';
 import { SimScheduler } from '../../support/clock.js';
@@ -80,8 +79,7 @@ it('restores a prefix, and everything, of an encrypted backup ten years later', 
   await scheduler.runFor(10 * YEAR_MS);
   const destination = await Destination.start({ scheduler });
   const { cluster, client } = destination;
-  const options = { client, prefix: Buffer.from('app/'), keepExisting: false, monotonicMs: () => scheduler.nowMs };
-  expect(await cluster.settle(restorePrefix(backup, options))).toEqual({ restored: 7, kept: 0, expired: 1 });
+  expect(await destination.restorePrefix(backup, 'app/')).toMatchObject({ restored: 7, kept: 0, expired: 1 });
   await expectKeys(destination, KEYS.slice(0, 7));
 
   await cluster.settle(client.deletePrefix('app/'));

@@ -1,13 +1,10 @@
 /** Restores into a simulated cluster, through the client and the admin routes. */
 import { describe, expect, it, vi } from 'vitest';
-import { newLeaseId } from '../../../src/kv/api/data/leases.js';
 import { joinRecords } from '../../../src/kv/api/format/backup-page.js';
 import { encodeIdempotency, idempotencyId } from '../../../src/kv/api/format/idempotency-codec.js';
-import { membersKey } from '../../../src/kv/api/format/lease-codec.js';
 import { encodePageRecord, PageKind } from '../../../src/kv/api/format/page-codec.js';
 import type { KvStateMachine } from '../../../src/kv/storage/store/index.js';
 import { restoreCluster } from '../../../src/kv/tools/backup/restore-cluster.js';
-import { restorePrefix } from '../../../src/kv/tools/backup/restore-prefix.js';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
 import { keyRecord, keyRecords } from '../../kv/tools/backup/sample-backup.js';
 import { backupOf, Destination, INTERRUPTED } from '../../sim/restore/destination.js';
@@ -220,6 +217,13 @@ describe('an interrupted restore', { tags: 'slow' }, () => {
     });
   });
 
+  it('must be aborted if an older version began it with leases', async () => {
+    const destination = await Destination.start();
+    const begin = { after: null, backup: backup.manifest.id, keys: KEYS + 2, revision: 7, clock_ms: 1 };
+    await destination.cluster.settle(destination.client.request('PUT /v1/admin/restore', begin));
+    await expect(destination.restore(backup)).rejects.toThrow('restore --abort');
+  });
+
   it('rejects a corrupt page and a premature commit', async () => {
     const { cluster, client } = await interrupted();
     const id = `r${cluster.controller().map()!.restore!.id}`;
@@ -240,54 +244,4 @@ describe('an interrupted restore', { tags: 'slow' }, () => {
     await destination.restore(await backupOf([keyRecord('other')]));
     expect(destination.storedKeys()).toBe(1);
   });
-});
-
-it('restores a prefix into a live cluster as ordinary writes', { tags: 'slow' }, async () => {
-  const { cluster, client } = await Destination.start();
-  const monotonicMs = () => cluster.scheduler.nowMs;
-  const part = await backupOf([
-    keyRecord('a/1'),
-    keyRecord('a/2', nowOf(cluster) + 60_000),
-    keyRecord('a/3', 2),
-    keyRecord('b'),
-  ]);
-  const restore = (prefix: string, keepExisting: boolean) =>
-    cluster.settle(restorePrefix(part, { client, prefix: Buffer.from(prefix), keepExisting, monotonicMs }));
-  await cluster.put('n1', 'a/1', 'newer');
-
-  expect(await restore('a/', true)).toEqual({ restored: 1, kept: 1, expired: 1 });
-  expect(await cluster.value('n1', 'a/1')).toBe('newer');
-  const expected = { contentType: 'text/x-sample', expiresInMs: expect.closeTo(60_000, -4) };
-  expect(await cluster.execute('n1', get('a/2'))).toMatchObject(expected);
-  expect(await restore('a/', false)).toEqual({ restored: 2, kept: 0, expired: 1 });
-  expect([await cluster.value('n1', 'a/1'), await cluster.value('n1', 'b')]).toEqual(['value of a/1', null]);
-  await expect(restore('c', false)).rejects.toThrow('no key with this prefix');
-});
-
-it('restores neither leases nor their keys into a live cluster', { tags: 'slow' }, async () => {
-  const { cluster, client } = await Destination.start();
-  const lease = newLeaseId(10_000, 'a'.repeat(32));
-  const part = await backupOf([
-    keyRecord('a'),
-    keyRecord('b', 0, { lease }),
-    keyRecord(membersKey(lease), 0, { value: Buffer.alloc(0) }),
-  ]);
-  const restore = (prefix: string) =>
-    cluster.settle(
-      restorePrefix(part, { client, prefix: Buffer.from(prefix), keepExisting: false, monotonicMs: () => 0 }),
-    );
-
-  expect(await restore('')).toEqual({ restored: 1, kept: 0, expired: 0, leased: 1 });
-  expect(await restore('b')).toEqual({ restored: 0, kept: 0, expired: 0, leased: 1 });
-  expect(await cluster.value('n1', 'b')).toBeNull();
-});
-
-it('does not restore the checkpoint of a mirror into a live cluster', { tags: 'slow' }, async () => {
-  const { cluster, client } = await Destination.start();
-  const part = await backupOf([keyRecord('.quorate/mirror/'), keyRecord('a')]);
-  await cluster.put('n1', '.quorate/mirror/', 'promoted');
-  const options = { client, prefix: Buffer.alloc(0), keepExisting: false, monotonicMs: () => 0 };
-
-  expect(await cluster.settle(restorePrefix(part, options))).toEqual({ restored: 1, kept: 0, expired: 0 });
-  expect(await cluster.value('n1', '.quorate/mirror/')).toBe('promoted');
 });

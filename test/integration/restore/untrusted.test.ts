@@ -36,7 +36,7 @@ describe('roles and tokens', () => {
   it('are left out on request', async () => {
     const before = await stored();
     const backup = await backupOf([], {}, { roles: [role('new', '')], tokens: [token('3', ['admin'])] });
-    const restoring = restoreCluster(backup, { ...destination.options(), access: false });
+    const restoring = restoreCluster(backup, { ...destination.options(), access: null });
     expect(await destination.cluster.settle(restoring)).toMatchObject({ phase: 'done', access: null });
     expect(await stored()).toEqual(before);
   });

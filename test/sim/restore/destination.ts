@@ -5,6 +5,7 @@ import type { QuorateClient } from '../../../src/kv/client/index.js';
 import { BackupReader, type Restorable } from '../../../src/kv/tools/backup/archive/backup-reader.js';
 import type { Manifest } from '../../../src/kv/tools/backup/archive/manifest.js';
 import { abortRestore, type RestoreOptions, restoreCluster } from '../../../src/kv/tools/backup/restore-cluster.js';
+import { type PrefixOptions, restorePrefix } from '../../../src/kv/tools/backup/restore-prefix.js';
 import { ALL_SLOTS } from '../../../src/shardctrl/index.js';
 import { MemoryTarget } from '../../kv/tools/backup/memory-target.js';
 import { writeBackup } from '../../kv/tools/backup/sample-backup.js';
@@ -63,6 +64,13 @@ export class Destination {
 
   restore(backup: Restorable, stopAt?: number) {
     return this.cluster.settle(restoreCluster(backup, this.options(stopAt)));
+  }
+
+  restorePrefix(backup: Restorable, prefix: string, options: Partial<PrefixOptions> = {}) {
+    const { cluster, client } = this;
+    const selection = { kind: 'prefix', bytes: Buffer.from(prefix) } as const;
+    const monotonicMs = () => cluster.scheduler.nowMs;
+    return cluster.settle(restorePrefix(backup, { client, selection, monotonicMs, ...options }));
   }
 
   abort() {

@@ -29,7 +29,8 @@ const grant = named(
       },
     ),
 );
-const grants = boundedArray(grant, 256);
+export const MAX_GRANTS = 256;
+const grants = boundedArray(grant, MAX_GRANTS);
 
 const limits = named(
   'RoleLimits',

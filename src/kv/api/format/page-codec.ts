@@ -103,9 +103,12 @@ export const keyOfPageRecord = (record: Buffer): Buffer =>
 export const nameOfPageRecord = (record: Buffer): string =>
   record.toString('latin1', HEAD_BYTES, HEAD_BYTES + record.readUInt16LE(2));
 
+/** Returns the body of a key's record or removal that has been validated. */
+export const rowOfPageRecord = (record: Buffer): Buffer => record.subarray(HEAD_BYTES + record.readUInt16LE(2));
+
 /** Returns the revision of a key's record or removal that has been validated. */
 export function revisionOfPageRecord(record: Buffer): number {
-  const body = record.subarray(HEAD_BYTES + record.readUInt16LE(2));
+  const body = rowOfPageRecord(record);
   return kindOfPageRecord(record) === PageKind.Key ? revisionOf(body) : body.readDoubleLE(0);
 }
 

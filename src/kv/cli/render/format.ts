@@ -5,7 +5,7 @@ import { parseSlots, type SlotRanges } from '../../../shardctrl/model/slot-range
 import type { ListedKey } from '../../client/index.js';
 
 /** Encodes bytes for JSON: as text if they are valid UTF-8, otherwise as base64. */
-function encodedBytes(bytes: Uint8Array): { readonly text: string; readonly encoding: 'utf8' | 'base64' } {
+export function encodedBytes(bytes: Uint8Array): { readonly text: string; readonly encoding: 'utf8' | 'base64' } {
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   return isUtf8(buffer)
     ? { text: buffer.toString('utf8'), encoding: 'utf8' }
@@ -34,6 +34,12 @@ export function printable(bytes: Uint8Array): string {
 
 export const shorten = (text: string, length: number): string =>
   text.length <= length ? text : `${text.slice(0, length - 1)}…`;
+
+/** Lists a sample of `count` keys in order, indented. `hint` follows the number of keys that are not shown. */
+export const keyLines = (sample: readonly Buffer[], count: number, hint = ''): string[] => [
+  ...sample.toSorted(Buffer.compare).map((key) => `  ${printable(key)}`),
+  ...(count > sample.length ? [`  and ${count - sample.length} more${hint}`] : []),
+];
 
 const BYTE_UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB'] as const;
 

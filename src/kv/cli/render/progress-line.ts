@@ -1,6 +1,6 @@
 /** Shows progress on stderr. A temporary status line, with an optional bar, appears only on a terminal. */
 import { info } from '../common/output.js';
-import { plural } from './format.js';
+import { percentText, plural } from './format.js';
 
 export interface ProgressLine {
   /** `done` ranges from 0 to `total`. */
@@ -46,6 +46,38 @@ export async function progressLine(total: number | null): Promise<ProgressLine> 
 }
 
 const PROGRESS_INTERVAL_MS = { terminal: 1_000, log: 5_000 } as const;
+const FIRST_LOG_LINE_MS = 2_000;
+
+/** Runs `work` with a status line. Without a terminal, slow work prints its status as a line every few seconds. */
+export async function withStatus<T>(
+  total: number | null,
+  work: (show: ProgressLine['show']) => Promise<T>,
+): Promise<T> {
+  const line = await progressLine(total);
+  let dueMs = performance.now() + FIRST_LOG_LINE_MS;
+  const log = (text: string): void => {
+    if (performance.now() < dueMs) return;
+    dueMs = performance.now() + PROGRESS_INTERVAL_MS.log;
+    info(text);
+  };
+  return work(line === NONE ? log : line.show).finally(() => line.end());
+}
+
+/** Shows the highest share, from 0 to 1, that `work` has reported as completed. */
+export function withProgress<T>(label: string, work: (report: (share: number) => void) => Promise<T>): Promise<T> {
+  let done = 0;
+  return withStatus(1, (show) =>
+    work((share) => {
+      done = Math.max(done, share);
+      show(`${label}: ${percentText(done)}`, done);
+    }),
+  );
+}
+
+/** Erases the status line until its next update, so that a line of output can take its place. */
+export function clearProgress(): void {
+  if (process.stderr.isTTY && process.stdout.isTTY) process.stderr.write('\r\x1b[K');
+}
 
 /**
  * Runs `work`, and shows the number of keys that it has reported at intervals, so a quick command shows nothing.

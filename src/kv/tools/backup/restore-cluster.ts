@@ -4,6 +4,7 @@ import { joinRecords } from '../../api/format/backup-page.js';
 import type { AccessChanges, RestoreView } from '../../api/index.js';
 import type { QuorateClient } from '../../client/index.js';
 import type { Restorable } from './archive/backup-reader.js';
+import { dependsOnLease } from './archive/leased-records.js';
 import { BackupError } from './archive/target.js';
 
 const PAGE_BYTES = 512 * 1024;
@@ -24,8 +25,8 @@ export interface RestoreOptions {
   /** Receives the share of the backup that has been read, from 0 to 1. */
   readonly onProgress?: (share: number) => void;
   readonly pageBytes?: number;
-  /** Whether to add the backup's roles and tokens. Default: true. */
-  readonly access?: boolean;
+  /** The roles and tokens to add, or null for none. Default: those of the backup. */
+  readonly access?: Restorable['manifest']['access'];
 }
 
 interface Restored extends RestoreView {
@@ -33,11 +34,20 @@ interface Restored extends RestoreView {
   readonly access: AccessChanges | null;
 }
 
-/** Restores a backup that has been verified, or completes its interrupted restore. */
+/** The number of keys that a restore of a verified backup loads. */
+export const restorableKeys = ({ manifest, leased }: Restorable): number =>
+  manifest.shards.reduce((sum, { keys }) => sum + keys, 0) - leased.records;
+
+/**
+ * Restores a backup that has been verified, or completes its interrupted restore. Leases are left out with their keys
+ * and locks, because any of them may have ended after the backup.
+ */
 export async function restoreCluster(backup: Restorable, options: RestoreOptions): Promise<Restored> {
   // Roles and tokens that the cluster rejects must fail the restore before it closes the cluster.
   await importAccess(backup, options, true);
   let restore = await settle(await begin(backup, options), options);
+  if (restore.phase === 'loading' && restore.keys !== restorableKeys(backup))
+    throw new BackupError("an older version began this restore, with leases; run 'quorate restore --abort' first");
   if (restore.phase === 'loading') await upload(backup, restore.id, options);
   const access = restore.phase === 'aborted' ? null : await importAccess(backup, options, false);
   if (restore.phase === 'loading') {
@@ -48,9 +58,13 @@ export async function restoreCluster(backup: Restorable, options: RestoreOptions
   return { ...restore, access };
 }
 
-async function importAccess({ manifest }: Restorable, { client, access = true }: RestoreOptions, dryRun: boolean) {
-  if (!access || manifest.access === null) return null;
-  const body = { ...manifest.access, keep_used_roles: true, dry_run: dryRun };
+async function importAccess(
+  { manifest }: Restorable,
+  { client, access = manifest.access }: RestoreOptions,
+  dryRun: boolean,
+) {
+  if (access === null) return null;
+  const body = { ...access, keep_used_roles: true, dry_run: dryRun };
   return (await client.request('PUT /v1/admin/access', body)).changes;
 }
 
@@ -64,14 +78,15 @@ export async function abortRestore(options: RestoreOptions): Promise<RestoreView
 const latest = async ({ client }: RestoreOptions): Promise<RestoreView | null> =>
   (await client.request('GET /v1/admin/restore', {})).restore;
 
-async function begin({ manifest: { id, created, shards } }: Restorable, options: RestoreOptions): Promise<RestoreView> {
+async function begin(backup: Restorable, options: RestoreOptions): Promise<RestoreView> {
+  const { id, created, shards } = backup.manifest;
   const previous = await latest(options);
   if (previous?.phase === 'opening' && previous.backup === id) return previous;
   if (previous?.phase === 'aborting') await settle(previous, options);
   return options.client.request('PUT /v1/admin/restore', {
     after: previous?.id ?? null,
     backup: id,
-    keys: shards.reduce((sum, { keys }) => sum + keys, 0),
+    keys: restorableKeys(backup),
     revision: Math.max(...shards.map(({ revision }) => revision)),
     clock_ms: Date.parse(created),
   });
@@ -107,7 +122,9 @@ async function* pagesOf(files: AsyncIterable<Iterable<Buffer>>, pageBytes: numbe
   let bytes = 0;
   for await (const records of files) {
     for (const record of records) {
-      pending.push(record);
+      if (dependsOnLease(record)) continue;
+      // A page may have one record from each of many files, which would all stay in memory without the copy.
+      pending.push(Buffer.from(record));
       bytes += record.length;
       if (bytes < pageBytes && pending.length < PAGE_RECORDS) continue;
       yield joinRecords(pending.splice(0));

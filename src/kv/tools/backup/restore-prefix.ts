@@ -1,107 +1,204 @@
-/** Writes the keys of a backup that have a prefix to a live cluster, as ordinary puts. */
-
+/**
+ * Compares a prefix or a key of a backup with a live cluster, and undoes the differences with conditional writes. See
+ * "Restoring a prefix" in docs/design/backup.md.
+ */
+import { createHash } from 'node:crypto';
 import { isMirrorKey } from '../../api/data/mirror-keys.js';
-import { isReserved } from '../../api/data/reserved-keys.js';
-import { decodeStoredItem } from '../../api/format/backup-page.js';
+import { keyOfPageRecord, nameOfPageRecord, rowOfPageRecord } from '../../api/format/page-codec.js';
 import { decodeRecord } from '../../api/format/record-codec.js';
 import { MAX_EXPIRES_AT_MS } from '../../api/limits/cluster-limits.js';
-import type { QuorateClient } from '../../client/index.js';
-import { BulkWriter, type Item } from '../import/bulk-writer.js';
+import type { ListedPage, QuorateClient } from '../../client/index.js';
+import { BulkWriter, type Item, type Removal } from '../import/bulk-writer.js';
 import type { Restorable } from './archive/backup-reader.js';
-import { BackupError } from './archive/target.js';
+import { namesOf, type Selection } from './archive/name-range.js';
 
-interface PrefixOptions {
+/** The memory for live keys. A prefix with more is compared in several ranges. */
+const RANGE_BYTES = 64 * 1024 * 1024;
+const LIVE_KEY_OVERHEAD_BYTES = 220;
+const PAGE_KEYS = 1_000;
+/** Covers the differences between the nodes' clocks. The duration of the requests is added. */
+const EXPIRY_TOLERANCE_MS = 1_000;
+
+/** A key is only in the backup, has another value, content type or expiry, or is only in the cluster. */
+export type Difference = 'missing' | 'changed' | 'added';
+
+/**
+ * - `conflict`: the key has changed since it was compared.
+ * - `kept`: it differs, but `keepExisting` is set.
+ * - `leased`: it has a lease in the backup or in the cluster.
+ * - `expired`: its value in the backup has expired.
+ */
+export type SkipReason = 'conflict' | 'kept' | 'leased' | 'expired';
+
+export interface PrefixOptions {
   readonly client: QuorateClient;
-  readonly prefix: Uint8Array;
-  /** Write only the keys that do not exist. */
-  readonly keepExisting: boolean;
+  readonly selection: Selection;
+  /** Write only the missing keys. */
+  readonly keepExisting?: boolean;
+  /** Also delete the added keys. */
+  readonly exact?: boolean;
+  /** Count the writes as if they had succeeded, but send none. */
+  readonly dryRun?: boolean;
   readonly monotonicMs: () => number;
-  /** Receives the share of the backup that has been read, from 0 to 1. */
-  readonly onProgress?: (share: number) => void;
+  /** Receives each key that differs, and each that is skipped. It must copy a key to keep it. */
+  readonly onKey?: (finding: Difference | SkipReason, key: Buffer) => void;
+  readonly onProgress?: (counts: PrefixCounts) => void;
+  readonly rangeBytes?: number;
 }
 
-/** Numbers of keys. */
-interface PrefixCounts {
-  readonly restored: number;
-  /** Left as they are in the cluster. */
-  readonly kept: number;
-  /** Expired since the backup. */
-  readonly expired: number;
-  /** Skipped because they had a lease, if there are any. */
-  readonly leased?: number;
+/** Numbers of keys. `saved` counts the selected keys of the backup, and `listed` those of the cluster. */
+export type PrefixCounts = Record<
+  Difference | SkipReason | 'saved' | 'listed' | 'unchanged' | 'restored' | 'deleted',
+  number
+>;
+
+interface LiveKey {
+  readonly revision: string;
+  /** Of the content type and the value. Null if the key has a lease. */
+  readonly digest: string | null;
+  /** The Unix times between which the key expires, or null if it never does. */
+  readonly expiry: readonly [earliestMs: number, latestMs: number] | null;
 }
 
-const SAMPLE_KEYS = 10;
-/** Small, because a read returns the key's present value, which may be large. */
-const PREVIEW_WINDOW = 128;
+const digestOf = (contentType: string | null, value: Uint8Array): string =>
+  createHash('sha256').update(`${contentType}\n`).update(value).digest('binary');
 
-/** Takes the place of the writer in a dry run: counts and samples the keys that would be created or overwritten. */
-export class Preview {
-  readonly create = { count: 0, sample: [] as Buffer[] };
-  readonly overwrite = { count: 0, sample: [] as Buffer[] };
-  readonly #client: QuorateClient;
-  readonly #window: Item[] = [];
+const expiresAlike = ({ expiry }: LiveKey, atMs: number | undefined): boolean =>
+  expiry === null ? atMs === undefined : atMs !== undefined && expiry[0] <= atMs && atMs <= expiry[1];
 
-  constructor(client: QuorateClient) {
-    this.#client = client;
-  }
-
-  get written(): number {
-    return this.create.count + this.overwrite.count;
-  }
-
-  async add(item: Item): Promise<void> {
-    if (this.#window.push(item) === PREVIEW_WINDOW) await this.flush();
-  }
-
-  async flush(): Promise<void> {
-    const items = this.#window.splice(0);
-    const results = await this.#client.batch(items.map(({ key }) => ({ op: 'get', key })));
-    for (const [i, result] of results.entries()) {
-      if (result.status === 'rejected') throw result.reason;
-      if (result.value !== null && items[i]!.ifAbsent) continue;
-      const keys = result.value === null ? this.create : this.overwrite;
-      if (keys.count++ < SAMPLE_KEYS) keys.sample.push(Buffer.from(items[i]!.key));
-    }
-  }
-}
-
-export async function restorePrefix(
-  backup: Restorable,
-  { client, prefix, keepExisting, monotonicMs, onProgress }: PrefixOptions,
-  writer: BulkWriter | Preview = new BulkWriter(client),
-): Promise<PrefixCounts> {
+/** The backup must have been verified. After a failure, another call writes only what still differs. */
+export async function restorePrefix(backup: Restorable, options: PrefixOptions): Promise<PrefixCounts> {
+  const { client, monotonicMs } = options;
   // The local clock may be wrong. So may the backup's date, which then counts as the present, as in a full restore.
-  const { time } = await client.request('GET /v1/time', {});
-  const baseMs = Date.parse(time) - monotonicMs();
-  const aheadMs = Math.max(0, Date.parse(backup.manifest.created) - Date.parse(time));
-  let live = 0;
-  let expired = 0;
-  let leased = 0;
-  for await (const records of backup.records(onProgress)) {
-    for (const record of records) {
-      const { kind, key, row } = decodeStoredItem(record);
-      if (kind !== 'key' || isReserved(key) || !key.subarray(0, prefix.length).equals(prefix)) continue;
-      // An old checkpoint would undo a promotion, and let the mirror overwrite this cluster again.
-      if (isMirrorKey(key)) continue;
-      const { value, contentType, expiresMs, lease } = decodeRecord(row);
-      // The key was to vanish with a client that may be long gone. If it is a lock, it would also break the present one.
-      if (lease) {
-        leased++;
-        continue;
-      }
-      const expiresAtMs = expiresMs === 0 ? undefined : Math.min(expiresMs - aheadMs, MAX_EXPIRES_AT_MS);
-      if (expiresAtMs !== undefined && expiresAtMs <= baseMs + monotonicMs()) {
-        expired++;
-        continue;
-      }
-      live++;
-      await writer.add({ key, value, contentType, expiresInMs: null, expiresAtMs, ifAbsent: keepExisting });
-    }
-    // Queued items would keep their whole file in memory.
-    await writer.flush();
+  const sentMs = monotonicMs();
+  const unixMs = Date.parse((await client.request('GET /v1/time', {})).time);
+  const receivedMs = monotonicMs();
+  return new PrefixRestore(options, {
+    earliestMs: () => unixMs + monotonicMs() - receivedMs,
+    latestMs: () => unixMs + monotonicMs() - sentMs,
+    backupAheadMs: Math.max(0, Date.parse(backup.manifest.created) - unixMs),
+  }).run(backup);
+}
+
+/** Bounds on the present Unix time of the cluster. */
+interface ClusterClock {
+  earliestMs(): number;
+  latestMs(): number;
+  readonly backupAheadMs: number;
+}
+
+class PrefixRestore {
+  readonly #options: PrefixOptions;
+  readonly #clock: ClusterClock;
+  readonly #writer: BulkWriter<Item | Removal>;
+  /** The keys of the current range that have not been found in the backup yet, by name. */
+  readonly #live = new Map<string, LiveKey>();
+  readonly #counts: PrefixCounts = {
+    ...{ saved: 0, listed: 0, unchanged: 0, missing: 0, changed: 0, added: 0 },
+    ...{ restored: 0, deleted: 0, conflict: 0, kept: 0, leased: 0, expired: 0 },
+  };
+
+  constructor(options: PrefixOptions, clock: ClusterClock) {
+    this.#options = options;
+    this.#clock = clock;
+    this.#writer = new BulkWriter(options.client, undefined, (write, isApplied) => this.#settle(write, isApplied));
   }
-  if (live + expired + leased === 0)
-    throw new BackupError(`the backup has no key with this prefix as of ${backup.manifest.created}`);
-  return { restored: writer.written, kept: live - writer.written, expired, ...(leased > 0 && { leased }) };
+
+  async run(backup: Restorable): Promise<PrefixCounts> {
+    const { selection, rangeBytes = RANGE_BYTES } = this.#options;
+    const whole = namesOf(selection);
+    let [start, bytes] = [whole.start, 0];
+    let cursor: string | null = null;
+    do {
+      const sentMs = this.#clock.earliestMs();
+      const page = await this.#readPage(cursor);
+      bytes += this.#remember(page, sentMs);
+      cursor = page.cursor;
+      this.#counts.listed += page.items.length;
+      this.#showProgress();
+      if (cursor !== null && bytes < rangeBytes) continue;
+      const end = cursor === null ? whole.end : `${page.items.at(-1)!.key.toString('latin1')}\0`;
+      for await (const records of backup.records(this.#showProgress, { start, end }))
+        for (const record of records) await this.#compare(record);
+      await this.#finishRange();
+      [start, bytes] = [end, 0];
+    } while (cursor !== null);
+    return this.#counts;
+  }
+
+  async #readPage(cursor: string | null): Promise<ListedPage> {
+    const { client, selection } = this.#options;
+    const { kind, bytes } = selection;
+    if (kind === 'prefix')
+      return client.listPage({ prefix: bytes, pageSize: PAGE_KEYS, atomic: false, cursor: cursor ?? undefined });
+    const found = await client.get(bytes);
+    return { items: found === null ? [] : [{ ...found, key: bytes }], cursor: null };
+  }
+
+  /** Returns the memory that the keys take, in bytes. */
+  #remember({ items }: ListedPage, sentMs: number): number {
+    const [fromMs, toMs] = [sentMs - EXPIRY_TOLERANCE_MS, this.#clock.latestMs() + EXPIRY_TOLERANCE_MS];
+    for (const { key, value, contentType, revision, expiresInMs, lease } of items) {
+      if (isMirrorKey(key)) continue;
+      this.#live.set(key.toString('latin1'), {
+        revision,
+        digest: lease === undefined ? digestOf(contentType, value!) : null,
+        expiry: expiresInMs === null ? null : [fromMs + expiresInMs, toMs + expiresInMs],
+      });
+    }
+    return items.reduce((sum, { key }) => sum + key.length + LIVE_KEY_OVERHEAD_BYTES, 0);
+  }
+
+  async #compare(record: Buffer): Promise<void> {
+    const [key, name] = [keyOfPageRecord(record), nameOfPageRecord(record)];
+    // An old checkpoint would undo a promotion, and let the mirror overwrite this cluster again.
+    if (isMirrorKey(key)) return;
+    const { value, contentType, expiresMs, lease } = decodeRecord(rowOfPageRecord(record));
+    const live = this.#live.get(name);
+    this.#live.delete(name);
+    this.#counts.saved++;
+    // Such a key may be a lock. Writing it would revive a former holder, or take the lock from the present holder.
+    if (lease !== undefined || live?.digest === null) return this.#report('leased', key);
+    const expiresAtMs =
+      expiresMs === 0 ? undefined : Math.min(expiresMs - this.#clock.backupAheadMs, MAX_EXPIRES_AT_MS);
+    if (expiresAtMs !== undefined && expiresAtMs <= this.#clock.earliestMs()) return this.#report('expired', key);
+    if (live && expiresAlike(live, expiresAtMs) && live.digest === digestOf(contentType, value)) {
+      this.#counts.unchanged++;
+      return;
+    }
+    this.#report(live ? 'changed' : 'missing', key);
+    if (live && this.#options.keepExisting) return this.#report('kept', key);
+    // Without the copies, each queued write would keep its whole file in memory.
+    const copies = { key: Buffer.from(key), value: Buffer.from(value) };
+    await this.#write({ ...copies, contentType, expiresInMs: null, expiresAtMs, ifRevision: live?.revision ?? null });
+  }
+
+  /** The live keys that remain are not in the backup. */
+  async #finishRange(): Promise<void> {
+    for (const [name, { revision, digest }] of this.#live) {
+      const key = Buffer.from(name, 'latin1');
+      this.#report(digest === null ? 'leased' : 'added', key);
+      if (digest !== null && this.#options.exact) await this.#write({ key, value: null, ifRevision: revision });
+    }
+    this.#live.clear();
+    await this.#writer.flush();
+  }
+
+  async #write(write: Item | Removal): Promise<void> {
+    if (this.#options.dryRun) this.#settle(write, true);
+    else await this.#writer.add(write);
+  }
+
+  #settle({ key, value }: Item | Removal, isApplied: boolean): void {
+    if (isApplied) this.#counts[value === null ? 'deleted' : 'restored']++;
+    else this.#report('conflict', key);
+    if ((this.#counts.restored + this.#counts.deleted) % PAGE_KEYS === 0) this.#showProgress();
+  }
+
+  readonly #showProgress = (): void => this.#options.onProgress?.(this.#counts);
+
+  #report(finding: Difference | SkipReason, key: Buffer): void {
+    this.#counts[finding]++;
+    this.#options.onKey?.(finding, key);
+  }
 }

@@ -4,7 +4,7 @@ import { collectionTypeOf } from '../../api/format/collection-codec.js';
 import { MAX_DURATION_MS } from '../../api/limits/cluster-limits.js';
 import { REDIS_LEVEL } from '../../api/redis/redis-keys.js';
 import { upgradeRequired } from '../../api/result.js';
-import type { QuorateClient } from '../../client/index.js';
+import type { BatchOperation, QuorateClient } from '../../client/index.js';
 
 /** A key with everything that can be carried to another cluster. Revisions and versions cannot. */
 export interface Item {
@@ -15,8 +15,15 @@ export interface Item {
   readonly expiresInMs: number | null;
   /** Instead of `expiresInMs`: a Unix time, which a delay of the write does not move. */
   readonly expiresAtMs?: number | undefined;
-  /** Skip the item if its key exists. */
-  readonly ifAbsent?: boolean;
+  /** Skip the item unless its key has this revision, or with null unless the key is absent. */
+  readonly ifRevision?: string | null;
+}
+
+/** Deletes a key if it has the revision. */
+export interface Removal {
+  readonly key: Buffer;
+  readonly value: null;
+  readonly ifRevision: string;
 }
 
 const WINDOW_ITEMS = 1_000;
@@ -29,17 +36,33 @@ export const valueOptionsOf = ({ contentType, expiresInMs, expiresAtMs }: Item) 
   expiresAt: expiresAtMs === undefined ? undefined : new Date(Math.ceil(expiresAtMs)),
 });
 
+function operationOf(item: Item | Removal): BatchOperation {
+  const { key, ifRevision } = item;
+  if (item.value === null) return { op: 'delete', key, ifMatch: item.ifRevision };
+  const condition = ifRevision === null ? ({ ifNoneMatch: '*' } as const) : { ifMatch: ifRevision };
+  return { op: 'put', key, value: item.value, ...condition, ...valueOptionsOf(item) };
+}
+
 /** Writes of one key keep their order. After a failure, later items of the same window may have been stored. */
-export class BulkWriter<T extends Item = Item> {
+export class BulkWriter<T extends Item | Removal = Item> {
   readonly #client: QuorateClient;
   readonly #errorOf: (error: Error, item: T) => Error;
+  readonly #onResult: ((item: T, isApplied: boolean) => void) | undefined;
   #window: T[] = [];
   #windowBytes = 0;
   #written = 0;
   #level: number | undefined;
 
-  /** @param errorOf returns the error to throw for the first item that could not be stored */
-  constructor(client: QuorateClient, errorOf: (error: Error, item: T) => Error = (error) => error) {
+  /**
+   * @param errorOf returns the error to throw for the first item that could not be stored
+   * @param onResult receives each item that was applied, or skipped because of its condition
+   */
+  constructor(
+    client: QuorateClient,
+    errorOf: (error: Error, item: T) => Error = (error) => error,
+    onResult?: (item: T, isApplied: boolean) => void,
+  ) {
+    this.#onResult = onResult;
     this.#client = client;
     this.#errorOf = errorOf;
   }
@@ -51,14 +74,14 @@ export class BulkWriter<T extends Item = Item> {
 
   /** Queues an item, and stores the queue if it is full. Await each call, and call `flush()` after the last. */
   async add(item: T): Promise<void> {
-    const type = collectionTypeOf(item.contentType ?? '');
+    const type = item.value === null ? null : collectionTypeOf(item.contentType ?? '');
     if (type === 'list' || type === 'zset') {
       // The HTTP API stores any content type, and a node of 0.3.0 would serve these two as Redis strings.
       this.#level ??= (await this.#client.request('GET /v1/limits', {})).level ?? 0;
       if (this.#level < REDIS_LEVEL)
         throw this.#errorOf(new Error(upgradeRequired('lists and sorted sets').error.detail), item);
     }
-    this.#windowBytes += item.key.length + item.value.length;
+    this.#windowBytes += item.key.length + (item.value?.length ?? 0);
     if (this.#window.push(item) >= WINDOW_ITEMS || this.#windowBytes >= WINDOW_BYTES) await this.flush();
   }
 
@@ -66,19 +89,12 @@ export class BulkWriter<T extends Item = Item> {
     const items = this.#window;
     this.#window = [];
     this.#windowBytes = 0;
-    const results = await this.#client.batch(
-      items.map((item) => ({
-        op: 'put',
-        key: item.key,
-        value: item.value,
-        ifNoneMatch: item.ifAbsent ? '*' : undefined,
-        ...valueOptionsOf(item),
-      })),
-    );
+    const results = await this.#client.batch(items.map(operationOf));
     this.#written += results.filter(({ status }) => status === 'fulfilled').length;
     for (const [index, result] of results.entries()) {
-      if (result.status === 'fulfilled' || result.reason.code === 'precondition_failed') continue;
-      throw this.#errorOf(result.reason, items[index]!);
+      if (result.status === 'rejected' && result.reason.code !== 'precondition_failed')
+        throw this.#errorOf(result.reason, items[index]!);
+      this.#onResult?.(items[index]!, result.status === 'fulfilled');
     }
   }
 }

@@ -56,7 +56,7 @@ test.each([
 });
 
 test.each([
-  ['backup prune', 'unknown subcommand "prune" of backup; expected create, list, verify or take-over'],
+  ['backup prune', 'unknown subcommand "prune" of backup; expected create, list, log, verify or take-over'],
   ['get --bogus k', 'unknown flag "--bogus" of get'],
   ['get k --reverse', `unknown flag "--reverse" of get; it belongs to 'quorate list'`],
   ['--strict status', 'put --strict after the command'],

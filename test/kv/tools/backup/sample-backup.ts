@@ -15,6 +15,7 @@ import { ALL_SLOTS, slotOfKey } from '../../../../src/shardctrl/index.js';
 
 interface Overrides {
   readonly contentType?: string;
+  readonly revision?: number;
   readonly version?: number;
   readonly slot?: number;
   readonly lease?: string;

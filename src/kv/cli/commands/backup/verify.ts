@@ -1,5 +1,6 @@
 /** `quorate backup verify`: reads a whole backup and checks it, without a cluster. */
 
+import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8';
 import type { Argv } from 'yargs';
 import { tokenView } from '../../../api/auth/token-view.js';
 import type { BackupReader } from '../../../tools/backup/archive/backup-reader.js';
@@ -10,19 +11,10 @@ import type { GlobalOptions } from '../../args/options.js';
 import { WrongOperand } from '../../common/errors.js';
 import { print } from '../../common/output.js';
 import { withAccess } from '../../render/access.js';
-import { byteText, percentText, plural } from '../../render/format.js';
-import { progressLine } from '../../render/progress-line.js';
+import { byteText, plural } from '../../render/format.js';
+import { withProgress } from '../../render/progress-line.js';
 import { findPoints, secretOf, withTarget } from './options.js';
 import { summaryOf, timelineLines, timelineOf } from './summary.js';
-
-/** Shows a progress bar while `work` reports its completed share, from 0 to 1. */
-export async function withProgress<T>(
-  label: string,
-  work: (report: (share: number) => void) => Promise<T>,
-): Promise<T> {
-  const line = await progressLine(1);
-  return work((share) => line.show(`${label}: ${percentText(share)}`, share)).finally(() => line.end());
-}
 
 /** If the target is a folder of backups, names the newest complete one. Choosing it is left to the user. */
 async function explainMissing(error: NoBackupError, storage: Storage, secret: Buffer | null): Promise<Error> {
@@ -52,8 +44,25 @@ async function explainMissing(error: NoBackupError, storage: Storage, secret: Bu
   return new WrongOperand(line, location, newest.location, keyFlags);
 }
 
+const YOUNG_GENERATION_BYTES = 16 * 1024 * 1024;
+
+/**
+ * The readers bound what they keep, but V8 lets garbage grow to several times that, and in Node.js 24 the young generation
+ * to 128 MiB. Its maximum can be set only at startup, so its growth is turned off once it is large enough.
+ */
+function limitHeapGrowth(): void {
+  setFlagsFromString('--heap-growing-percent=30');
+  const timer = setInterval(() => {
+    const young = getHeapSpaceStatistics().find(({ space_name }) => space_name === 'new_space');
+    if (young && young.space_size < YOUNG_GENERATION_BYTES) return;
+    setFlagsFromString('--semi-space-growth-factor=1');
+    clearInterval(timer);
+  }, 10).unref();
+}
+
 /** Opens a single backup, or else the restore points at the location. */
 export async function openBackup(location: string, keyFile: string | undefined): Promise<BackupReader | RestorePoints> {
+  limitHeapGrowth();
   const { BackupReader } = await import('../../../tools/backup/archive/backup-reader.js');
   const [storage, secret] = [await openTarget(location), await secretOf({ keyFile })];
   return BackupReader.open(storage, secret).catch(async (error: unknown) => {

@@ -34,18 +34,31 @@ export const folderOf = (storage: Target, path: string): Target => ({
   remove: (name) => storage.remove(path + name),
 });
 
-const CONCURRENT_READS = 12;
+const CONCURRENT_READS = 16;
+const READ_AHEAD_BYTES = 16 * 1024 * 1024;
 
-/** Yields the results of `read` in order. Reads ahead, because the latency of S3 would add up over many small files. */
-export async function* readAhead<T, R>(items: Iterable<T>, read: (item: T) => Promise<R>): AsyncGenerator<R> {
-  const reads: Promise<R>[] = [];
+/**
+ * Yields the results of `read` in order. Reads ahead, because the latency of S3 would add up over many small files.
+ * @param bytesOf returns the size of an item's result, so that fewer large items are read ahead
+ */
+export async function* readAhead<T, R>(
+  items: Iterable<T>,
+  read: (item: T) => Promise<R>,
+  bytesOf: (item: T) => number = () => 0,
+): AsyncGenerator<R> {
+  const reads: { readonly item: T; readonly result: Promise<R> }[] = [];
+  let bytes = 0;
   for (const item of items) {
-    reads.push(read(item));
+    reads.push({ item, result: read(item) });
+    bytes += bytesOf(item);
     // A failure is reported when its turn comes.
-    reads.at(-1)!.catch(() => undefined);
-    if (reads.length === CONCURRENT_READS) yield reads.shift()!;
+    reads.at(-1)!.result.catch(() => undefined);
+    while (reads.length === CONCURRENT_READS || bytes > READ_AHEAD_BYTES) {
+      bytes -= bytesOf(reads[0]!.item);
+      yield reads.shift()!.result;
+    }
   }
-  yield* reads;
+  while (reads.length > 0) yield reads.shift()!.result;
 }
 
 /** A backup cannot be written, read or restored. The message is meant for the operator. */

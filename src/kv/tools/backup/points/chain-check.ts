@@ -80,7 +80,11 @@ async function findCorruption(options: CheckOptions, last: Entry, pace: (bytes: 
         ? new BackupError(`${base.path}${MANIFEST_FILE} belongs to another backup`)
         : error;
     });
-    for await (const _ of readAhead(manifest.files, (file) => readStoredFile(folder, file).then(ignore)));
+    for await (const _ of readAhead(
+      manifest.files,
+      (file) => readStoredFile(folder, file).then(ignore),
+      ({ bytes }) => bytes,
+    ));
     for await (const { point, leaseError } of readAhead(entries, readChanges)) {
       if (intact !== undefined && point.previous?.sha256 !== intact.sha256)
         throw new BackupError(`${intact.name} is not the file that ${point.name} follows`);

@@ -20,14 +20,14 @@ import { PointReader } from './point-reader.js';
 export class RestorePoints {
   readonly catalog: Catalog;
   readonly spans: readonly Span[];
-  readonly #storage: Storage;
-  readonly #secret: Buffer | null;
+  readonly storage: Storage;
+  readonly secret: Buffer | null;
 
   private constructor(storage: Storage, secret: Buffer | null, catalog: Catalog) {
     this.catalog = catalog;
     this.spans = spansOf(catalog);
-    this.#storage = storage;
-    this.#secret = secret;
+    this.storage = storage;
+    this.secret = secret;
   }
 
   /** Resolves to null if the target has no points. */
@@ -40,9 +40,9 @@ export class RestorePoints {
    * Opens the newest point at or before a Unix time, or with null the newest of all. It never falls back to an older
    * point because that one is damaged: the operator must choose to lose the writes in between.
    */
-  async open(atMs: number | null): Promise<PointReader> {
+  async open(atMs: number | null, onProgress?: ProgressListener): Promise<PointReader> {
     const entry = await (atMs === null ? this.#newest() : this.#at(atMs));
-    return PointReader.open(this.#storage, entry, this.#secret);
+    return PointReader.open(this.storage, entry, this.secret, onProgress);
   }
 
   /** Skips the points whose first base is still being copied, or never was. */
@@ -97,7 +97,7 @@ export class RestorePoints {
     const problems = [...bases.values()].flatMap((base) =>
       base.hasManifest && base.problem ? base.path + base.problem : [],
     );
-    await readOwnerFile(this.#storage, (problem) => problems.push(problem));
+    await readOwnerFile(this.storage, (problem) => problems.push(problem));
     for (const [i, end] of ends.entries()) {
       const problem = await this.#verifyUpTo(end, (share) => onProgress?.((i + share) / ends.length)).catch(
         (error: unknown) => {
@@ -106,7 +106,7 @@ export class RestorePoints {
         },
       );
       // A chain may expire while it is being read. Its last point is then the first file to be deleted.
-      if (problem !== null && (await this.#storage.get(pointFolder(end.order) + end.name))) problems.push(problem);
+      if (problem !== null && (await this.storage.get(pointFolder(end.order) + end.name))) problems.push(problem);
     }
     return [...new Set(problems)];
   }
@@ -114,7 +114,7 @@ export class RestorePoints {
   async #verifyUpTo(end: Entry, onProgress: ProgressListener): Promise<string | null> {
     const { chain } = end;
     if (chain.base === null) return (await this.#isBroken(chain)) ? this.#missingFile(chain) : null;
-    await (await PointReader.open(this.#storage, end, this.#secret)).verify(onProgress, true);
+    await (await PointReader.open(this.storage, end, this.secret)).verify(onProgress, true);
     return null;
   }
 
@@ -125,7 +125,7 @@ export class RestorePoints {
   }
 
   #missingFile(chain: Chain): Promise<string> {
-    return missingFile(this.#storage, this.#secret, chain);
+    return missingFile(this.storage, this.secret, chain);
   }
 
   /**
@@ -133,12 +133,12 @@ export class RestorePoints {
    * point can arrive late, or have a later date because its clock was ahead.
    */
   async #ofLatestOwner(chains: readonly Chain[]): Promise<Chain[]> {
-    const lastPoints = await readLastPoints(this.#storage, this.#secret, chains.length > 1 ? chains : []);
+    const lastPoints = await readLastPoints(this.storage, this.secret, chains.length > 1 ? chains : []);
     const latest = Math.max(...[...lastPoints].map(([{ base }, { generation }]) => (base === null ? 0 : generation)));
     return chains.filter((chain) => (lastPoints.get(chain)?.generation ?? latest) >= latest);
   }
 
   #read({ name }: Entry): Promise<StoredPoint> {
-    return readPoint(this.#storage, name, this.#secret);
+    return readPoint(this.storage, name, this.secret);
   }
 }

@@ -1,0 +1,122 @@
+/** `quorate backup log`: shows when keys changed, from the restore points alone. */
+import type { Argv } from 'yargs';
+import type { KvRecord } from '../../../api/data/keys.js';
+import { MAX_EXPIRES_AT_MS } from '../../../api/limits/cluster-limits.js';
+import type { LogEntry } from '../../../tools/backup/points/change-log.js';
+import { type GlobalOptions, valueOption } from '../../args/options.js';
+import { parseTime } from '../../args/values.js';
+import { CliError, UsageError } from '../../common/errors.js';
+import { printWithLists } from '../../common/long-lists.js';
+import { info, write } from '../../common/output.js';
+import { byteText, encodedBytes, keyFields, plural, printable, shorten } from '../../render/format.js';
+import { clearProgress, withProgress } from '../../render/progress-line.js';
+import { withTarget } from './options.js';
+import { selectionOf, withSelection } from './selection.js';
+import { openBackup } from './verify.js';
+
+const TIME_WIDTH = 24;
+const COUNT_WIDTH = 7;
+const KEY_WIDTH = 60;
+const VALUE_WIDTH = 200;
+const TITLES = { prefix: 'WRITTEN  DELETED  KEYS', key: 'VALUE' };
+
+const rowText = (time: string, previous: string, rest: string): string =>
+  `${time.padEnd(TIME_WIDTH)}  ${previous.padEnd(TIME_WIDTH)}  ${rest}\n`;
+
+const expiryOf = ({ expiresMs }: KvRecord): string | null =>
+  expiresMs === 0 ? null : new Date(Math.min(expiresMs, MAX_EXPIRES_AT_MS)).toISOString();
+
+function valueText(record: KvRecord): string {
+  const { value, contentType, lease } = record;
+  const text = printable(value);
+  const notes = [
+    (text === '' || text.length > VALUE_WIDTH) && byteText(value.length),
+    contentType !== 'application/octet-stream' && contentType,
+    record.expiresMs !== 0 && `expires ${expiryOf(record)}`,
+    lease !== undefined && 'with a lease',
+  ].filter(Boolean);
+  return shorten(text, VALUE_WIDTH) + (notes.length === 0 ? '' : `  (${notes.join(', ')})`);
+}
+
+function textOf(entry: LogEntry): string {
+  switch (entry.event) {
+    case 'changes': {
+      const { written, deleted, sample } = entry;
+      const keys = sample.map((key) => shorten(printable(key), KEY_WIDTH));
+      if (written + deleted > keys.length) keys.push('...');
+      return [...[written, deleted].map((count) => String(count).padStart(COUNT_WIDTH)), keys.join(' ')].join('  ');
+    }
+    case 'value':
+      return entry.record === null ? '(deleted or absent)' : valueText(entry.record);
+    case 'gap':
+      return '(gap: changes between these points were not recorded)';
+    case 'damage':
+      return `(unreadable: ${printable(Buffer.from(entry.problem))})`;
+  }
+}
+
+function fieldsOf(entry: LogEntry): object {
+  if (entry.event === 'changes') return { ...entry, sample: entry.sample.map(keyFields) };
+  if (entry.event !== 'value') return entry;
+  const { record, ...fields } = entry;
+  if (record === null) return { ...fields, value: null };
+  const { text: value, encoding } = encodedBytes(record.value);
+  return {
+    ...{ ...fields, value, encoding, revision: String(record.revision), version: record.version },
+    ...{ content_type: record.contentType, expires: expiryOf(record), leased: record.lease !== undefined },
+  };
+}
+
+export const backupLogCommand = (yargs: Argv<GlobalOptions>) =>
+  yargs.command(
+    'log <target>',
+    'Show when keys changed, from a continuous backup; needs no cluster',
+    (command) =>
+      withSelection(withTarget(command), {
+        prefix: 'Show the restore points that changed keys with this prefix',
+        key: 'Show the values that this key had',
+      })
+        .option('since', valueOption('Begin at an RFC 3339 time, or a duration ago such as 2h'))
+        .example('$0 backup log /backups --prefix cfg/ --since 2h', 'Find the time of a mistake')
+        .example('$0 backup log /backups --key cfg/42', 'Show the earlier values of a key'),
+    async (args) => {
+      const selection = selectionOf(args);
+      if (selection === null) throw new UsageError("missing --prefix or --key; use --prefix '' for all keys");
+      const sinceMs = args.since === undefined ? 0 : parseTime('--since', args.since);
+      const output = args.json ? 'json' : args.output;
+      const points = await openBackup(args.target, args.keyFile);
+      if (!('spans' in points))
+        throw new CliError(`${args.target} is a single backup; compare it with 'quorate restore --prefix P --dry-run'`);
+      const { keyLog, prefixLog } = await import('../../../tools/backup/points/change-log.js');
+      const read = selection.kind === 'key' ? keyLog : prefixLog;
+      const { entries } = points.catalog;
+      const searched = entries.filter(({ createdMs }) => createdMs >= sinceMs).length;
+      const newest = new Date(entries.at(-1)!.createdMs).toISOString();
+      let [rows, damaged] = [0, 0];
+      await withProgress('reading restore points', async (onProgress) => {
+        const lines = async function* (render: (entry: LogEntry) => string) {
+          for await (const entry of read(points, selection.bytes, { sinceMs, onProgress })) {
+            if (entry.event === 'damage') damaged++;
+            clearProgress();
+            yield render(entry);
+          }
+          clearProgress();
+        };
+        clearProgress();
+        if (output !== 'table')
+          return printWithLists(
+            output,
+            { searched, newest },
+            { points: lines((entry) => JSON.stringify(fieldsOf(entry))) },
+          );
+        for await (const line of lines((entry) => rowText(entry.created, entry.previous ?? '-', textOf(entry))))
+          await write(rows++ === 0 ? rowText('POINT', 'PREVIOUS', TITLES[selection.kind]) + line : line);
+      });
+      if (damaged > 0)
+        throw new CliError(`the log lacks ${plural(damaged, 'unreadable restore point')}; see 'quorate backup verify'`);
+      if (output === 'table')
+        info(
+          `${rows === 0 ? 'no changes in' : 'read'} ${plural(searched, 'restore point')}; the newest is of ${newest}`,
+        );
+    },
+  );

@@ -1,0 +1,125 @@
+/** `quorate restore` without a selection: loads a backup into an empty cluster, and reports what it leaves out. */
+import { resolve } from 'node:path';
+import type { TokenView } from '../../../api/index.js';
+import type { BackupReader, Restorable } from '../../../tools/backup/archive/backup-reader.js';
+import { targetOfBase } from '../../../tools/backup/archive/list-backups.js';
+import { openTarget } from '../../../tools/backup/archive/open-target.js';
+import type { PointReader } from '../../../tools/backup/points/point-reader.js';
+import type { RestorePoints } from '../../../tools/backup/points/restore-points.js';
+import { type RemainingAccess, remainingAccess } from '../../../tools/backup/restore-access.js';
+import {
+  abortRestore,
+  type RestoreOptions,
+  restorableKeys,
+  restoreCluster,
+} from '../../../tools/backup/restore-cluster.js';
+import type { GlobalOptions } from '../../args/options.js';
+import { print, warn } from '../../common/output.js';
+import { poll } from '../../common/poll.js';
+import { withAccess } from '../../render/access.js';
+import { keyFields, keyLines, plural, printable } from '../../render/format.js';
+import { withProgress } from '../../render/progress-line.js';
+import { withClient } from '../with-client.js';
+import { findPoints, secretOf } from './options.js';
+
+type Arguments = GlobalOptions & { access: boolean; dryRun: boolean; keyFile: string | undefined };
+
+/** A verified backup, and the restore points from which it was chosen. */
+export type Chosen =
+  | { readonly backup: PointReader; readonly points: RestorePoints }
+  | { readonly backup: BackupReader; readonly points: null };
+
+const pollRestore: RestoreOptions['poll'] = (options) =>
+  poll({
+    ...options,
+    onUpdate: () => undefined,
+    onStall: ({ phase }) => warn(`the restore is still ${phase}; see 'quorate status' for shards without a leader`),
+  });
+
+/** Finds the backup among restore points, also if the user has named the folder of a base. Null for a single backup. */
+async function locate(args: Arguments, { backup, points }: Chosen) {
+  if (points !== null) return { points, point: backup.point };
+  const { location, manifest } = backup;
+  const folder = location.startsWith('s3://') ? location.replace(/\/+$/, '') : resolve(location);
+  const target = targetOfBase(folder);
+  const found = target && (await findPoints(await openTarget(target), await secretOf(args)));
+  const order = Number(/(\d+)-\w+$/.exec(folder)?.[1]);
+  return found ? { points: found, point: { order, cluster_id: manifest.cluster_id } } : null;
+}
+
+/** Resolves to null if there are no roles and tokens to restore, or no restore points to check them against. */
+async function checkAccess(args: Arguments, chosen: Chosen): Promise<RemainingAccess | null> {
+  const saved = chosen.backup.manifest.access;
+  if (!args.access || saved === null || saved.roles.length + saved.tokens.length === 0) return null;
+  const found = await locate(args, chosen);
+  if (found === null) return null;
+  return withProgress('checking for revocations', (report) =>
+    remainingAccess(found.points, found.point, saved, report),
+  );
+}
+
+function accessWarnings({ narrowed, newer, doubts }: RemainingAccess): string[] {
+  const named = ({ name, id }: TokenView): string => `the token ${name} (${id})`;
+  return [
+    ...[...narrowed.roles.map((name) => `the role ${name}`), ...narrowed.tokens.map(named)].map(
+      (subject) => `${subject} lost rights after this point, and does not get them back`,
+    ),
+    ...newer.map((token) => `${named(token)} was created after this point, and is not restored`),
+    ...doubts.map(
+      (doubt) => `a revocation may have been missed, so review the tokens: ${printable(Buffer.from(doubt))}`,
+    ),
+  ];
+}
+
+function leftOut({ leased: { records, leases, keys, sample } }: Restorable) {
+  const title = `left out ${plural(leases, 'lease')} with ${plural(keys, 'key or lock', 'keys and locks')}`;
+  return {
+    fields: { leases, keys, sample: sample.map(keyFields) },
+    lines: records === 0 ? [] : [`${title}; clients must acquire them again`, ...keyLines(sample, keys)],
+  };
+}
+
+export async function restoreAll(args: Arguments, chosen: Chosen): Promise<void> {
+  const { backup } = chosen;
+  const { created } = backup.manifest;
+  const remaining = await checkAccess(args, chosen);
+  const withdrawn = remaining?.withdrawn ?? { roles: [], tokens: [] };
+  const warnings = remaining === null ? [] : accessWarnings(remaining);
+  const { fields, lines } = leftOut(backup);
+  const common = { created, left_out: fields, warnings };
+  if (args.dryRun) {
+    const { shards } = await withClient(args, (client) => client.request('GET /v1/cluster', {}));
+    if (shards.some((shard) => shard.keys))
+      warnings.push('the cluster is not empty, so it accepts only a restore with --prefix or --key');
+    const keys = restorableKeys(backup);
+    const text = [`would restore ${plural(keys, 'key')} as of ${created}`, ...lines].join('\n');
+    await print(args.output, { dry_run: true, keys, ...common, withdrawn }, (colors) =>
+      withAccess(colors, text, withdrawn),
+    );
+  } else {
+    const options = { poll: pollRestore, access: args.access ? (remaining?.access ?? backup.manifest.access) : null };
+    const view = await withProgress('restoring', (onProgress) =>
+      withClient(args, (client) => restoreCluster(backup, { ...options, client, onProgress })),
+    );
+    const access = view.access && {
+      roles: [...view.access.roles, ...withdrawn.roles],
+      tokens: [...view.access.tokens, ...withdrawn.tokens],
+    };
+    for (const { name } of access?.roles.filter(({ outcome }) => outcome === 'kept') ?? [])
+      warnings.push(
+        `the cluster's role ${name} is in use and was kept; restored tokens have its grants instead of the backup's`,
+      );
+    if (remaining === null && access?.tokens.some(({ outcome }) => outcome === 'added'))
+      warnings.push('a single backup does not show which tokens were revoked after it, so review the tokens');
+    const summary = `restored ${plural(view.keys, 'key')} as of ${created}, at revision ${view.revision}`;
+    await print(args.output, { ...view, ...common, access }, (colors) =>
+      withAccess(colors, [colors.green(summary), ...lines].join('\n'), access),
+    );
+  }
+  for (const warning of warnings) warn(warning);
+}
+
+export async function abort(args: GlobalOptions): Promise<void> {
+  const view = await withClient(args, (client) => abortRestore({ client, poll: pollRestore }));
+  await print(args.output, view, () => `aborted the restore of backup ${view.backup}; the cluster is open`);
+}

@@ -1,0 +1,83 @@
+/** `quorate restore` with `--prefix` or `--key`: undoes the differences in a live cluster, and names the keys. */
+import type { Restorable } from '../../../tools/backup/archive/backup-reader.js';
+import type { Selection } from '../../../tools/backup/archive/name-range.js';
+import {
+  type Difference,
+  type PrefixCounts,
+  restorePrefix,
+  type SkipReason,
+} from '../../../tools/backup/restore-prefix.js';
+import type { GlobalOptions } from '../../args/options.js';
+import { CliError } from '../../common/errors.js';
+import { printWithLists, SpooledList } from '../../common/long-lists.js';
+import { print, warn } from '../../common/output.js';
+import { keyFields, keyLines, plural } from '../../render/format.js';
+import { withStatus } from '../../render/progress-line.js';
+import { withClient } from '../with-client.js';
+
+/** For each finding, in the table format. */
+const KEYS_SHOWN = 100;
+
+type Finding = Difference | SkipReason;
+type Arguments = GlobalOptions & Readonly<Record<'keepExisting' | 'exact' | 'dryRun', boolean>>;
+
+function summaryOf({ dryRun, exact }: Arguments, counts: PrefixCounts, created: string): string {
+  const [restored, deleted, kept, skipped] = dryRun
+    ? ['would restore', 'delete', 'keep', 'skip']
+    : ['restored', 'deleted', 'kept', 'skipped'];
+  const parts = [`${restored} ${plural(counts.restored, 'key')} as of ${created}`];
+  if (exact) parts.push(`${deleted} ${plural(counts.deleted, 'key')}`);
+  if (counts.kept > 0) parts.push(`${kept} ${plural(counts.kept, 'existing key')}`);
+  if (counts.expired > 0) parts.push(`${skipped} ${plural(counts.expired, 'expired key')}`);
+  if (counts.leased > 0) parts.push(`${skipped} ${plural(counts.leased, 'key')} with a lease`);
+  if (counts.conflict > 0) parts.push(`${skipped} ${plural(counts.conflict, 'key')} that changed meanwhile`);
+  return parts.join(', ') + (counts.unchanged > 0 ? `; ${plural(counts.unchanged, 'key')} did not differ` : '');
+}
+
+function findingLines({ exact, keepExisting }: Arguments, counts: PrefixCounts, samples: Map<Finding, Buffer[]>) {
+  const titles: [Finding, string][] = [
+    ['missing', 'missing'],
+    keepExisting ? ['kept', 'changed, but kept because of --keep-existing'] : ['changed', 'changed'],
+    ['added', exact ? 'added since' : 'added since, and kept without --exact'],
+    ['expired', "skipped because the backup's value has expired"],
+    ['leased', 'skipped because of a lease, then or now'],
+    ['conflict', 'skipped because of a write since the comparison'],
+  ];
+  return titles.flatMap(([finding, title]) => {
+    const [count, sample] = [counts[finding], samples.get(finding)];
+    return sample ? [`${title}: ${plural(count, 'key')}`, ...keyLines(sample, count, '; --json lists all')] : [];
+  });
+}
+
+export async function restorePart(args: Arguments, backup: Restorable, selection: Selection): Promise<void> {
+  const { keepExisting, exact, dryRun, output } = args;
+  const { created } = backup.manifest;
+  const samples = new Map<Finding, Buffer[]>();
+  const differences = { missing: new SpooledList(), changed: new SpooledList(), added: new SpooledList() };
+  const skipped = new SpooledList();
+  const onKey = (finding: Finding, key: Buffer): void => {
+    const sample = samples.get(finding) ?? [];
+    if (sample.length < KEYS_SHOWN) samples.set(finding, [...sample, Buffer.from(key)]);
+    if (output === 'table') return;
+    if (finding in differences) differences[finding as Difference].add(keyFields(key));
+    else skipped.add({ ...keyFields(key), reason: finding });
+  };
+  const counts = await withStatus(null, (show) => {
+    const onProgress = ({ listed, saved, restored, deleted }: PrefixCounts): void =>
+      show(`comparing: ${listed} live keys, ${saved} of the backup${dryRun ? '' : `, ${restored + deleted} written`}`);
+    const options = { selection, keepExisting, exact, dryRun, monotonicMs: () => performance.now(), onKey, onProgress };
+    return withClient(args, (client) => restorePrefix(backup, { client, ...options }));
+  });
+  if (counts.saved === 0) {
+    const problem = `the backup has no ${selection.kind === 'key' ? 'such key' : 'key with this prefix'} as of ${created}`;
+    if (exact || (dryRun && counts.added > 0)) warn(problem);
+    else throw new CliError(problem + (counts.added > 0 ? '; --exact deletes what was added since' : ''));
+  }
+  const { restored, deleted, unchanged, kept, expired, leased, conflict } = counts;
+  const fields = { dry_run: dryRun, created, restored, deleted, unchanged, kept, expired, leased, conflict };
+  if (output !== 'table') return printWithLists(output, fields, { ...differences, skipped });
+  await print(output, fields, ({ green, yellow }) => {
+    const summary = (conflict + kept > 0 ? yellow : green)(summaryOf(args, counts, created));
+    return [summary, ...findingLines(args, counts, samples)].join('\n');
+  });
+}

@@ -1,0 +1,70 @@
+/** Writes restore points with given changes, without a cluster. Point `n` has the Unix time of `n` seconds. */
+import { decodeStoredItem, joinRecords, RecordTally } from '../../../../src/kv/api/format/backup-page.js';
+import type { PageRecord } from '../../../../src/kv/api/format/page-codec.js';
+import { BackupWriter } from '../../../../src/kv/tools/backup/archive/backup-writer.js';
+import type { Manifest } from '../../../../src/kv/tools/backup/archive/manifest.js';
+import { folderOf } from '../../../../src/kv/tools/backup/archive/target.js';
+import {
+  baseFolder,
+  encodePoint,
+  pointFolder,
+  type StoredPoint,
+} from '../../../../src/kv/tools/backup/points/point-file.js';
+import { RestorePoints } from '../../../../src/kv/tools/backup/points/restore-points.js';
+import { ALL_SLOTS } from '../../../../src/shardctrl/index.js';
+import { MemoryTarget } from './memory-target.js';
+
+export interface SamplePoint {
+  readonly changes?: readonly PageRecord[];
+  /** The records of the point's base, if it has one. */
+  readonly base?: readonly PageRecord[];
+  /** The number of the previous point, or null after a gap. Default: the point before. */
+  readonly after?: number | null;
+  readonly access?: Manifest['access'];
+  readonly cluster?: string;
+  readonly damage?: 'corrupt' | 'missing';
+}
+
+export async function samplePoints(samples: readonly SamplePoint[]): Promise<RestorePoints> {
+  const storage = new MemoryTarget();
+  const points: StoredPoint[] = [];
+  let lastAccess: Manifest['access'] = null;
+  for (const [i, { changes = [], base, after = i - 1, access, cluster = 'a', damage }] of samples.entries()) {
+    const [id, order] = [String(i).padStart(16, '0'), 1_000 * i];
+    const cut = {
+      id,
+      order,
+      cluster_id: cluster,
+      level: 2,
+      generation: 0,
+      created: new Date(order).toISOString(),
+      cluster_time_ms: order,
+    };
+    const write = async (path: string, part: string, records: readonly PageRecord[]) => {
+      const writer = new BackupWriter(folderOf(storage, path), null, { id, fileBytes: 1 });
+      await writer.part(
+        part,
+        records.map((record) => joinRecords([record])),
+      );
+      return writer;
+    };
+    if (access !== undefined) lastAccess = access;
+    if (base !== undefined) {
+      const tally = new RecordTally();
+      for (const record of base) tally.add(decodeStoredItem(record));
+      const shards = [{ shard: 's1', slots: ALL_SLOTS, revision: 1, clock_ms: 0, ...tally.totals() }];
+      await (await write(baseFolder(cut), 's1', base)).finish({ ...cut, access: lastAccess, shards });
+    }
+    const previous = points[after ?? -1];
+    const point = {
+      ...{ ...cut, interval_ms: 1_000, had_base: true, is_late: false, positions: {}, keys: 0, bytes: 0, revision: 1 },
+      ...(access !== undefined && { access }),
+      previous: previous ? { name: previous.name, sha256: previous.sha256 } : null,
+      files: await (await write(pointFolder(order), 'changes', changes)).files(),
+    };
+    const { stored, bytes } = encodePoint(point, null);
+    points.push(stored);
+    if (damage !== 'missing') await storage.put(pointFolder(order) + stored.name, damage ? bytes.subarray(9) : bytes);
+  }
+  return (await RestorePoints.find(storage, null))!;
+}
