@@ -23,6 +23,7 @@ const MAIN_PATHS = [
   'test/e2e/released-data/released-data.',
   'test/e2e/reshard.',
   'test/e2e/restore.',
+  'test/e2e/undo.',
   'test/e2e/scheduled-verification.',
   'test/e2e/smoke.',
   'test/e2e/tls.',
