@@ -21,7 +21,7 @@ export const SUBCOMMANDS: Readonly<Record<string, Subcommand>> = {
   reads: { module: 'snapshot-reads', about: 'atomic list pages and read-only transactions', tiny: '--seconds 1' },
   redis: { module: 'redis', about: 'large collections and scripts', tiny: '--seconds 1 --rounds 1' },
   overhead: { module: 'overhead', about: 'TLS and tokens, or another build', tiny: '--seconds 1' },
-  backup: { module: 'backup', about: 'backup and restore', tiny: '--keys 1000' },
+  backup: { module: 'backup', about: 'backup and restore', tiny: '--keys 1000 --points 10' },
   follow: { module: 'follow', about: 'a continuous backup', tiny: '--keys 1000 --seconds 1 --rounds 1' },
   mirror: {
     module: 'mirror',
