@@ -85,5 +85,6 @@ it.each<[string, (points: RestorePoints) => Promise<unknown>]>([
   });
   await read((await RestorePoints.find(storage, null))!);
   expect(get.mock.calls.filter(([name]) => name.startsWith('points/'))).toHaveLength(201);
-  expect(roundTrips).toBeLessThan(20);
+  // The points and then their data files, 16 at a time, and six reads for the base and its point.
+  expect(roundTrips).toBeLessThanOrEqual(2 * Math.ceil(100 / 16) + 6);
 });
