@@ -42,7 +42,9 @@ const checkpointOf = async (prefix: string) =>
   parseCheckpoint((await destination.get(checkpointKey(Buffer.from(prefix))))!.value);
 
 async function startMirror(prefix: string, { from = `${primary.endpoints}`, to = `${standby.endpoints}` } = {}) {
-  const child = spawn(process.execPath, argsOf(prefix, `--endpoints=${from}`, `--to=${to}`), { stdio: 'ignore' });
+  const child = spawn(process.execPath, argsOf(prefix, `--endpoints=${from}`, `--to=${to}`), {
+    stdio: ['ignore', 'ignore', 'inherit'],
+  });
   onTestFinished(() => void child.kill('SIGKILL'));
   await until('the first copy', WAIT_MS, async () => (await checkpointOf(prefix)).complete_until_ms);
   return child;

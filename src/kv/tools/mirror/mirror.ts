@@ -31,6 +31,8 @@ export interface MirrorOptions {
   readonly prefix: Buffer;
   readonly clock: ClientClock;
   readonly warn: (text: string) => void;
+  /** The longest time for which a cut may pause the source's writes. */
+  readonly maxPauseMs?: number | undefined;
   /** Unique to this process. */
   readonly id: string;
   /** Stop when the destination has every change that was acknowledged before the start. */
@@ -150,9 +152,11 @@ export class Mirror {
   }
 
   async #cut(signal: AbortSignal): Promise<PinnedCut> {
-    const { source: client, clock } = this.#options;
+    const { source: client, clock, maxPauseMs } = this.#options;
     const point = this.#isIdle ? 'idle' : 'busy';
-    const cut = await client.request('POST /v1/admin/backups', { point }, { signal }).catch(explainDenial);
+    const cut = await client
+      .request('POST /v1/admin/backups', { point, max_pause_ms: maxPauseMs }, { signal })
+      .catch(explainDenial);
     if (cut.level > NEWEST_LEVEL)
       throw new Error(`the source has feature level ${cut.level}; use a newer version of quorate`);
     return new PinnedCut({ client, clock, signal }, cut);

@@ -112,6 +112,7 @@ const subcommands = (command: Argv<MirrorArgs>) =>
 
 const RUN_OPTIONS = localOptions({
   once: booleanOption('Exit when the destination has caught up'),
+  'max-pause': valueOption("Longest pause of the source's writes per point, up to 5s (default: 500ms)"),
   'metrics-listen': valueOption('Serve Prometheus metrics at this HOST:PORT'),
 });
 
@@ -129,9 +130,10 @@ export const mirrorCommand = (yargs: Argv<GlobalOptions>) =>
           .option('enc', ENC_OPTION),
       ).options(RUN_OPTIONS),
     async (args) => {
+      const maxPauseMs = args.maxPause === undefined ? undefined : parseDuration('--max-pause', args.maxPause);
       const { runMirror } = await import('./run-mirror.js');
       await withDestination(args, (destination, prefix) =>
-        withClient(args, (source) => runMirror({ source, destination, prefix }, args)),
+        withClient(args, (source) => runMirror({ source, destination, prefix, maxPauseMs }, args)),
       );
     },
   );

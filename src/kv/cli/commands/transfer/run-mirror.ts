@@ -59,10 +59,10 @@ function startReports(mirror: Mirror, format: OutputFormat): NodeJS.Timeout {
 
 /** Resolves on SIGINT or SIGTERM, or with `--once` when the destination has caught up. */
 export async function runMirror(
-  clusters: Pick<MirrorOptions, 'source' | 'destination' | 'prefix'>,
+  options: Pick<MirrorOptions, 'source' | 'destination' | 'prefix' | 'maxPauseMs'>,
   flags: RunFlags,
 ): Promise<void> {
-  const mirror = new Mirror({ ...clusters, id: randomUUID(), once: flags.once, clock: systemClock, warn });
+  const mirror = new Mirror({ ...options, id: randomUUID(), once: flags.once, clock: systemClock, warn });
   const stop = new AbortController();
   if (flags.metricsListen !== undefined) await serveMetrics(mirror, flags.metricsListen, stop.signal);
   // An interrupted --once must not exit with 0, so it keeps the default handlers.
