@@ -15,7 +15,7 @@ import { BackupError, folderOf, type Storage, StorageError } from '../archive/ta
 import { type CreateOptions, PinnedCut, sumOf } from '../create-backup.js';
 import { type Catalog, type Chain, readCatalog } from './catalog.js';
 import { type Corruption, checkChain } from './chain-check.js';
-import { changedRecords, interleave, positionsAfter } from './changes.js';
+import { changedRecords, interleave, positionsAfter, shardGoneBack } from './changes.js';
 import {
   encodeOwner,
   isSameOwner,
@@ -24,7 +24,6 @@ import {
   type Ownership,
   readOwnerFile,
   readOwnership,
-  shardBehind,
   whyNotOwner,
 } from './ownership.js';
 import {
@@ -352,7 +351,7 @@ export class ContinuousBackup {
       this.#owner = null;
       throw new BackupError(`the endpoints now lead to cluster ${cut.cluster_id}`);
     }
-    const behind = this.#head && shardBehind(cut, this.#head);
+    const behind = this.#head && shardGoneBack(cut, this.#head.positions);
     if (behind) this.#beginGap(`the log of ${behind} has gone back`);
   }
 

@@ -1,12 +1,12 @@
 /** Decides which cluster may write restore points to a target. See "Ownership" in docs/design/backup.md. */
 import { LEVEL_3 } from '../../../../shardctrl/model/feature-level.js';
 import type { Infer } from '../../../api/admin/schemas.js';
-import type { BackupCut } from '../../../api/index.js';
 import { QuorateError } from '../../../client/errors.js';
 import { decodeContents, decodeEnvelope, encodeContents, isDamage, KeyError, parse } from '../archive/manifest.js';
 import { BackupError, readAhead, StorageError, type Target } from '../archive/target.js';
 import type { PinnedCut } from '../create-backup.js';
 import type { Catalog, Chain } from './catalog.js';
+import { shardGoneBack } from './changes.js';
 import { pointSchema, readPoint, type StoredPoint } from './point-file.js';
 
 export const OWNER_FILE = 'quorate-owner.json';
@@ -85,9 +85,6 @@ export async function readOwnership(storage: Target, secret: Buffer | null, cata
   return { owner, newest: ends.findLast(({ point }) => isSameOwner(owner, point)) ?? null, lastPoints, catalog };
 }
 
-export const shardBehind = ({ shards, positions }: BackupCut, point: StoredPoint): string | undefined =>
-  shards.find(({ shard }) => positions[shard]! < (point.positions[shard] ?? 0))?.shard;
-
 /**
  * Resolves to null if the cluster of the cut owns the target, or if the target is new. Otherwise resolves to the
  * reason, as a sentence that lacks the target as its subject.
@@ -104,7 +101,7 @@ export async function whyNotOwner(ownership: Ownership, { client, cut, signal }:
     return `belongs to cluster ${owner.cluster_id}, not to this cluster (${cut.cluster_id})`;
   // A copy of the data directories has the owner's id, but lacks what the owner has done since it was made.
   const asCopy = `belongs to a later state of cluster ${owner.cluster_id}: this cluster is a copy, or was rolled back`;
-  if (newest !== null && shardBehind(cut, newest.point)) return asCopy;
+  if (newest !== null && shardGoneBack(cut, newest.point.positions)) return asCopy;
   const { receipt } = newest?.point ?? owner;
   if (receipt === undefined) return null;
   if (cut.level < LEVEL_3) return asCopy;
