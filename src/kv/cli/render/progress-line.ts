@@ -47,6 +47,8 @@ export async function progressLine(total: number | null): Promise<ProgressLine> 
 
 const PROGRESS_INTERVAL_MS = { terminal: 1_000, log: 5_000 } as const;
 const FIRST_LOG_LINE_MS = 2_000;
+/** Work with fewer steps is small, and slow only if it has to wait. It should print nothing but its result or error. */
+const MIN_LOGGED_STEPS = 10;
 
 /** Runs `work` with a status line. Without a terminal, slow work prints its status as a line every few seconds. */
 export async function withStatus<T>(
@@ -55,8 +57,9 @@ export async function withStatus<T>(
 ): Promise<T> {
   const line = await progressLine(total);
   let dueMs = performance.now() + FIRST_LOG_LINE_MS;
+  let steps = 0;
   const log = (text: string): void => {
-    if (performance.now() < dueMs) return;
+    if (++steps < MIN_LOGGED_STEPS || performance.now() < dueMs) return;
     dueMs = performance.now() + PROGRESS_INTERVAL_MS.log;
     info(text);
   };
