@@ -29,7 +29,7 @@ export interface Removal {
 const WINDOW_ITEMS = 1_000;
 const WINDOW_BYTES = 2 * 1024 * 1024;
 
-export const valueOptionsOf = ({ contentType, expiresInMs, expiresAtMs }: Item) => ({
+const valueOptionsOf = ({ contentType, expiresInMs, expiresAtMs }: Item) => ({
   contentType: contentType ?? undefined,
   // A key that was given its time of expiry can have more than the longest TTL left.
   ttlMs: expiresInMs === null ? undefined : Math.min(expiresInMs, MAX_DURATION_MS),
