@@ -62,9 +62,11 @@ it('marks gaps and damage, and continues after them', async () => {
     { changes: [del('k', 4)] },
   ]);
   expect(String(await linesOf(prefixLog, points))).toBe(
-    '0>1 +1 -0 k,1>2 gap,2>3 +1 -0 k,3>4 damage,6>8 gap,6>8 +0 -1 k',
+    '0>1 +1 -0 k,1>2 gap,2>3 +1 -0 k,3>4 corruption,6>8 gap,6>8 +0 -1 k',
   );
-  expect(String(await linesOf(keyLog, points, 2))).toBe('1>2 gap,1>2 v1,2>3 v2,3>4 damage,5>6 v3,6>8 gap,6>8 absent');
+  expect(String(await linesOf(keyLog, points, 2))).toBe(
+    '1>2 gap,1>2 v1,2>3 v2,3>4 corruption,5>6 v3,6>8 gap,6>8 absent',
+  );
 });
 
 it.each<[string, (points: RestorePoints) => Promise<unknown>]>([

@@ -50,7 +50,7 @@ function textOf(entry: LogEntry): string {
       return entry.record === null ? '(deleted or absent)' : valueText(entry.record);
     case 'gap':
       return '(gap: changes between these points were not recorded)';
-    case 'damage':
+    case 'corruption':
       return `(unreadable: ${printable(Buffer.from(entry.problem))})`;
   }
 }
@@ -96,7 +96,7 @@ export const backupLogCommand = (yargs: Argv<GlobalOptions>) =>
       await withProgress('reading restore points', async (onProgress) => {
         const lines = async function* (render: (entry: LogEntry) => string) {
           for await (const entry of read(points, selection.bytes, { sinceMs, onProgress })) {
-            if (entry.event === 'damage') damaged++;
+            if (entry.event === 'corruption') damaged++;
             clearProgress();
             yield render(entry);
           }

@@ -24,7 +24,7 @@ type Finding =
   | { readonly event: 'value'; readonly record: KvRecord | null }
   /** The changes since the previous point were not recorded. */
   | { readonly event: 'gap' }
-  | { readonly event: 'damage'; readonly problem: string };
+  | { readonly event: 'corruption'; readonly problem: string };
 
 /** `created` is the time of a point, and `previous` that of the point before it, if the target has one. */
 export type LogEntry = Finding & { readonly created: string; readonly previous: string | null };
@@ -134,7 +134,7 @@ async function* walk(
     } else {
       finding = fetched;
     }
-    isContinuous = finding?.event !== 'damage';
+    isContinuous = finding?.event !== 'corruption';
     if (finding !== null) yield { ...finding, ...times };
     onProgress?.(done / positions.length);
   }
@@ -142,7 +142,7 @@ async function* walk(
 
 function asDamage(error: unknown): Finding {
   if (!isDamage(error)) throw error;
-  return { event: 'damage', problem: error.message };
+  return { event: 'corruption', problem: error.message };
 }
 
 /**
