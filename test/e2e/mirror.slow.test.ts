@@ -124,6 +124,12 @@ test('status and promote say that a full copy is not consistent', async () => {
   for (const command of ['status', 'promote']) expect((await run('copy/', command)).stderr).toContain('not consistent');
 });
 
+test('status does not take a mirror of 0.4.0 for an unfinished copy', async () => {
+  const checkpoint = { owner: 'old', cursor: 'c', copy_from: null, complete_until_ms: 1, promoted: false };
+  await destination.putJson(checkpointKey(Buffer.from('old/')), checkpoint);
+  expect((await run('old/', 'status')).stderr).toContain('release 0.4.0 has mirrored it');
+});
+
 test('a large value that changes often does not delay other keys over a long distance', async ({ annotate }) => {
   await startMirror('far/', { from: await distant(primary.endpoints[0]!) });
   let changes = 0;

@@ -51,6 +51,7 @@ for (let transactions = 1; transactions <= DONE_AFTER; transactions++) {
 
 slowScenario('shows an interrupted promotion, which two others finish together', async (scene) => {
   await killInLargePoint(scene, STAGED_AFTER);
+  expect(await status(scene)).toMatchObject({ state: 'following', point_in_progress: true });
   const operator = new TappedClient(scene.to);
   promote(operator.client, ALL).catch(() => {});
   await holdAfter(operator, 2);

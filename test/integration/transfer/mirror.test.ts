@@ -142,7 +142,7 @@ scenario('stops for good when the destination is promoted', async ({ source, des
   await expectEqual(mirror);
   await promote(destination, ALL);
   await source.put('late', 'v');
-  expect(await ended).toContain('promoted');
+  expect(await ended).toMatch(/promoted.*stop this mirror$/);
   expect(await start().ended).toContain('promoted');
   expect(await contentsOf(destination)).toEqual([]);
 });

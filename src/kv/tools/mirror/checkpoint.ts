@@ -57,6 +57,8 @@ export interface MirrorStatus {
   readonly state: 'copying' | 'following' | 'promoting' | 'promoted';
   /** Whether a promotion yields the source at one instant. */
   readonly consistent: boolean;
+  /** True while a large point is applied in steps. The mirror or a promotion finishes it. */
+  readonly point_in_progress: boolean;
   /** RFC 3339. Null until the first full copy is complete. */
   readonly complete_until: string | null;
   /** An upper bound on the age of the oldest change that the destination lacks. */
@@ -73,6 +75,7 @@ export function statusOf(checkpoint: Checkpoint, nowMs: number): MirrorStatus {
   return {
     state: stateOf(checkpoint),
     consistent,
+    point_in_progress: checkpoint.staged !== null,
     complete_until: untilMs === null ? null : new Date(untilMs).toISOString(),
     lag_ms: untilMs === null || promoted ? null : Math.max(0, Math.round(nowMs - untilMs)),
   };

@@ -100,7 +100,7 @@ export class Mirror {
     if (!(await destination.load())) await this.#requireEmpty();
     this.#hasConnected = true;
     const { promoted, owner } = destination.checkpoint;
-    if (promoted) throw new Error(`the destination has been promoted; ${RESET_HINT}`);
+    if (promoted) throw new Error('the destination has been promoted and may have newer writes; stop this mirror');
     if (this.#wasOwner && owner !== null && owner !== id)
       throw new Error('another mirror of this prefix has taken over the destination');
     this.#requireSource(this.#sourceId);

@@ -61,12 +61,15 @@ async function printStatus(args: MirrorArgs, destination: QuorateClient, within:
     mirror.state,
     mirror.complete_until ?? 'incomplete',
     durationText(mirror.lag_ms),
-    mirror.consistent ? 'yes' : 'no',
+    mirror.consistent ? (mirror.point_in_progress ? 'once promoted' : 'yes') : 'no',
   ]);
-  if (mirrors.some(({ consistent }) => !consistent))
-    warn(
-      'the destination is not consistent, because a full copy has not finished: it may lack keys and hold parts of transactions',
-    );
+  const reasons = found.flatMap(({ checkpoint: { consistent, cursor, copy_from: copyFrom } }) => {
+    if (consistent) return [];
+    return cursor && copyFrom === null
+      ? 'release 0.4.0 has mirrored it, so transactions after COMPLETE UNTIL may be partial'
+      : 'a full copy has not finished, so it may lack keys and hold parts of transactions';
+  });
+  for (const reason of new Set(reasons)) warn(`the destination is not consistent: ${reason}`);
   if (mirrors.some(({ state }) => state === 'promoting')) warn(UNFINISHED);
   const isLate = maxLagMs !== undefined && mirrors.some(({ lag_ms: lagMs }) => lagMs === null || lagMs > maxLagMs);
   const failure = isLate ? new CliError('a mirror is not within --max-lag; check that its process is running') : null;
