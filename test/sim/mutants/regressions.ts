@@ -279,6 +279,6 @@ export const REGRESSIONS: readonly TestedMutant[] = [
     file: 'src/kv/tools/mirror/destination.ts',
     find: 'txn.ifExists(required)',
     replace: '{}',
-    test: ['test/integration/transfer/mirror-promotion.test.ts', 'does not complete a point'],
+    test: ['test/integration/transfer/mirror-promotion.slow.test.ts', 'does not complete a point'],
   },
 ];
