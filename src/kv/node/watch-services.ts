@@ -43,7 +43,12 @@ export class WatchServices {
       isMajorityDown: () =>
         maps.map?.shards.some((shard) => !hasMajority(nodesOf(shard), (id) => !isDown(id))) === true,
     });
-    this.views = new PinnedViews({ clock, host, ...VIEW_LIMITS, open: (machine) => machine.pinRecords() });
+    this.views = new PinnedViews({
+      clock,
+      host,
+      ...VIEW_LIMITS,
+      open: (machine, replica) => replica.settled().then(() => machine.pinRecords()),
+    });
     serveHistory({
       ...context,
       views: this.views,

@@ -7,6 +7,7 @@ import { recordKey } from '../../../src/kv/storage/store/format/key-layout.js';
 import { SlotState } from '../../../src/shardctrl/index.js';
 import { spyOn } from '../../sim/common/spy.js';
 import { type CollectedBackup, type CollectOptions, collectBackup } from '../../support/collect-backup.js';
+import { SimEngine } from '../../support/engine/sim-engine-handle.js';
 import { errorOf, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
 import { expectNoLeftovers, keyOn, run, send, startMove, together, transfer, useSoloCommits } from '../txn/helpers.js';
 import { Gate, gateCommand, gatePause, gateRequests } from './gates.js';
@@ -53,6 +54,19 @@ describe('the cut', () => {
     gate.open();
     expect(await cluster.settle(writes, 100)).toMatchObject({ kind: 'stored' });
     expect(await values(backup)).toEqual(['0', '0']);
+  });
+
+  it('does not wait for a stalled engine, and includes the buffered rows', async () => {
+    const { x, start, values, putMs } = await setUp();
+    const gate = new Gate();
+    const stall = (write: SimEngine['write']): SimEngine['write'] =>
+      function (this: SimEngine, ...args) {
+        return gate.pass().then(() => write.apply(this, args));
+      };
+    onTestFinished(spyOn(SimEngine.prototype, 'write', stall));
+    await putMs(x, '1');
+    expect(await values(start())).toEqual(['1', '0']);
+    gate.open();
   });
 
   it('is taken again if one pause ends before another begins', { tags: 'slow' }, async () => {

@@ -21,7 +21,8 @@ interface PinnedViewsOptions<T> {
   readonly maxViews: number;
   /** The longest time for which a view can be renewed, counted from when it was pinned. */
   readonly lifetimeMs: number;
-  readonly open: (machine: KvStateMachine) => Promise<T>;
+  /** Called synchronously by `pin`. */
+  readonly open: (machine: KvStateMachine, replica: Replica) => Promise<T>;
 }
 
 interface Lease<T> {
@@ -58,13 +59,13 @@ export class PinnedViews<T extends View> {
     const lease: Lease<T> = { replica, machine, deadlineMs: clock.monotonicMs() + lifetimeMs, view: null, timer: null };
     this.#leases.set(id, lease);
     this.renew(id);
-    const view = await readState(host, replica, () => replica.settled().then(() => open(machine)));
+    const view = await readState(host, replica, () => open(machine, replica));
     if (this.#leases.get(id) !== lease) {
       close(view);
       return null;
     }
     lease.view = view;
-    // `settled` also resolves if the replica has stopped writing to this engine, so the view may be too old.
+    // If the replica has stopped writing to this engine, the view may be too old.
     if (view !== null && view.index >= applied) return view;
     this.release(id);
     return null;

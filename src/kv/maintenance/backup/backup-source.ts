@@ -10,7 +10,7 @@ import { Deadline } from '../../cluster/rpc/deadline.js';
 import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';
 import { delay } from '../../cluster/rpc/waiting.js';
 import type { LocalShards } from '../../reshard/migration/local-shards.js';
-import type { BackupPage, BackupState, BackupView } from '../../storage/store/index.js';
+import type { BackupPage, BackupView } from '../../storage/store/index.js';
 import { backupMethods, type Sample } from './backup-methods.js';
 
 const VIEW_LIMITS = { maxViews: 1_024, lifetimeMs: Number.POSITIVE_INFINITY };
@@ -28,14 +28,18 @@ const viewId = (id: string, shard: GroupId): string => `${id}/${shard}`;
 export class BackupSource {
   readonly views: PinnedViews<BackupView>;
   readonly #options: BackupSourceOptions;
-  readonly #states = new WeakMap<BackupView, BackupState>();
   /** Has only the views that passed `select`. */
   readonly #jobs = new WeakMap<BackupView, ThrottledJob>();
 
   constructor(options: BackupSourceOptions) {
     const { clock, host, rpc } = options;
     this.#options = options;
-    this.views = new PinnedViews({ clock, host, ...VIEW_LIMITS, open: (machine) => machine.openBackupView() });
+    this.views = new PinnedViews({
+      clock,
+      host,
+      ...VIEW_LIMITS,
+      open: async (machine, { applied }) => machine.openBackupView(applied),
+    });
     rpc.serve(backupMethods.pause, (request) => this.#pause(request));
     rpc.serve(backupMethods.confirm, (request) => this.#confirm(request));
     rpc.serve(backupMethods.select, (request) =>
@@ -66,9 +70,7 @@ export class BackupSource {
     const deadline = new Deadline(clock, maxPauseMs);
     while (replica.applied < replica.lastIndex && !deadline.isExpired()) await delay(clock, DRAIN_POLL_MS);
     const sample = { node: rpc.self, ...sampleOf(replica) };
-    const state = kvMachineOf(replica).copyBackupState();
     const view = await this.views.pin(viewId(id, shard), replica);
-    if (view?.index === sample.index) this.#states.set(view, state);
     if (view !== null) return { ok: true, value: sample };
     replica.resumeProposals(id);
     return shards.redirect(shard);
@@ -88,9 +90,8 @@ export class BackupSource {
 
   async #select(view: BackupView, { index, slots, commits }: Request<'select'>) {
     // A late duplicate of `pause` may have taken the place of a lost view.
-    const state = this.#states.get(view);
-    if (view.index !== index || state === undefined) return null;
-    const { revision, clockMs, keys, bytes, digest } = await view.select(state, slots, commits);
+    if (view.index !== index) return null;
+    const { revision, clockMs, keys, bytes, digest } = await view.select(slots, commits);
     this.#jobs.set(view, this.#options.throttle.start('backup'));
     return { revision, clockMs, keys, bytes, digest };
   }

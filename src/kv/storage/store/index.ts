@@ -4,7 +4,7 @@ export type {
   ListItem,
   WriteResult,
 } from '../../api/data/keys.js';
-export type { BackupPage, BackupState, BackupView } from './backup/backup-view.js';
+export type { BackupPage, BackupView } from './backup/backup-view.js';
 export {
   addsData,
   decodeCommand,

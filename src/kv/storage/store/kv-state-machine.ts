@@ -26,7 +26,7 @@ import {
 } from '../../../shardctrl/index.js';
 import type { KeyEstimate } from '../../api/data/keys.js';
 import { isReserved, type Reserved } from '../../api/data/reserved-keys.js';
-import { type BackupState, BackupView, copyBackupState } from './backup/backup-view.js';
+import { BackupView } from './backup/backup-view.js';
 import { isKeyWrite, levelOfCommand, timestampOf } from './command-codec.js';
 import { batch, countWrites } from './commands/batch.js';
 import { countPage } from './commands/count.js';
@@ -435,19 +435,15 @@ export class KvStateMachine implements StateMachine {
     return rebuildFilter(this.#opened, this.#rows, job);
   }
 
+  openBackupView(appliedIndex: number): BackupView {
+    return new BackupView(this.#opened, this.#rows, appliedIndex);
+  }
+
   // Background queries. Those that scan the engine see only rows written to it, so callers first wait for the applied
   // index to settle.
 
   pinRecords(): Promise<PinnedRecords> {
     return pinRecords(this.#opened);
-  }
-
-  copyBackupState(): BackupState {
-    return copyBackupState(this.#opened);
-  }
-
-  openBackupView(): Promise<BackupView> {
-    return BackupView.open(this.#opened.engine.snapshot());
   }
 
   exportRecords(slots: SlotRanges, from: Buffer | null): RecordExport {

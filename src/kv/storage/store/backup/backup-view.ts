@@ -1,10 +1,10 @@
 /**
- * Reads a shard's part of a backup from an engine snapshot: first the results of unfinished writes, then the other
+ * Reads a shard's part of a backup from a snapshot of its rows: first the results of unfinished writes, then the other
  * records and the idempotency records, in storage order. Rows are checked and copied, but not decoded.
  *
  *   cursor := (empty) | 0x00 write_number:u32be | the next row key
  */
-import { appliedIndexOf, type EngineRow, type EngineSnapshot, type Work } from '../../../../raft/index.js';
+import type { EngineRow, EngineSnapshot, ViewableRows, Work } from '../../../../raft/index.js';
 import { containsSlot, NO_SLOTS, type SlotRanges, type SlotTotals } from '../../../../shardctrl/index.js';
 import { isReserved, RESERVED_START } from '../../../api/data/reserved-keys.js';
 import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
@@ -46,43 +46,41 @@ interface Selection extends SlotTotals {
 }
 
 /** Copies what a view needs besides its records. Loading the totals from the snapshot would read megabytes per cut. */
-export const copyBackupState = ({ slots, txns, revision, clockMs }: StoreState) => ({
+const copyState = ({ slots, txns, revision, clockMs }: StoreState) => ({
   totals: copySlotArrays(slots),
   prepared: txns.allPrepared(),
   revision,
   clockMs,
 });
-export type BackupState = ReturnType<typeof copyBackupState>;
 
 /** All reads reject with `CorruptStateError`. */
 export class BackupView {
   readonly index: number;
+  readonly #state: ReturnType<typeof copyState>;
   readonly #snapshot: EngineSnapshot;
   #slots = NO_SLOTS;
   #writes: readonly UnfinishedWrite[] = [];
   #writtenKeys: ReadonlySet<string> = new Set();
 
-  private constructor(snapshot: EngineSnapshot, index: number) {
-    this.#snapshot = snapshot;
+  /**
+   * Pins the present state. Writes are paused meanwhile, so it does not wait for buffered rows to reach the engine.
+   * @param index the last applied entry
+   */
+  constructor(state: StoreState, rows: ViewableRows, index: number) {
     this.index = index;
-  }
-
-  /** Takes ownership of the snapshot. */
-  static async open(snapshot: EngineSnapshot): Promise<BackupView> {
-    try {
-      return new BackupView(snapshot, await appliedIndexOf(snapshot));
-    } catch (error) {
-      await snapshot.close();
-      throw error;
-    }
+    this.#state = copyState(state);
+    this.#snapshot = rows.snapshotRange(
+      { gte: tableStart(Table.Record), lt: tableStart(Table.Idempotency + 1) },
+      false,
+    );
   }
 
   /**
    * Sets the slots to read and the transactions to finish. Returns the totals of all pages. They derive from the slots'
    * totals instead of a scan, so that they reveal rows that the engine has lost.
-   * @param state must be that at the view's index
    */
-  async select(state: BackupState, slots: SlotRanges, commits: readonly Commit[]): Promise<Selection> {
+  async select(slots: SlotRanges, commits: readonly Commit[]): Promise<Selection> {
+    const state = this.#state;
     const sum = sumSlots(state.totals, slots);
     const count = (key: Buffer, row: Buffer | undefined, sign: 1 | -1): void => {
       if (row === undefined) return;
