@@ -15,7 +15,7 @@ import {
   withFlagNames,
   withoutMarks,
 } from './args/argv.js';
-import { type Command, commandTree } from './args/command-tree.js';
+import { type Command, commandTree, definitionOf, readCommandLine } from './args/command-tree.js';
 import { type GlobalOptions, withGlobalOptions } from './args/options.js';
 import { correctedLine, unknownCommand, unknownFlag, withTtlHint } from './args/suggestions.js';
 import { rolesCommand } from './commands/access/roles.js';
@@ -118,7 +118,7 @@ function withCommands(bare: Argv, env: NodeJS.ProcessEnv): Argv<GlobalOptions> {
   return all.completion('completion', 'Print a shell completion script');
 }
 
-/** Runs the builder of every command, so it is called only to explain a mistake or with `--help`. */
+/** Runs the builder of every command, so it is called only for a line that has or may have a mistake. */
 const programTree = (): Command => commandTree((bare) => withCommands(bare, {}));
 
 /** Prefers an unknown word to what yargs reports, which is often only its consequence, such as a missing argument. */
@@ -137,6 +137,11 @@ function parser(args: readonly string[], env: NodeJS.ProcessEnv): Argv<GlobalOpt
     // For an unknown command, yargs would print the general help and exit with 0.
     const mistake = unknownCommand(programTree(), args);
     if (mistake !== null) throw new UsageError(mistake);
+  }
+  if (!isCompletion(args) && beforeSeparator(args).some((arg) => arg.startsWith('--no-'))) {
+    // yargs accepts `--no-` before any flag, and would pass `false` to a command that expects a text.
+    const { command, flags } = readCommandLine(programTree(), args);
+    if (flags.some((flag) => definitionOf(command, flag) === undefined)) throw usageError(args, 'invalid usage');
   }
   const joined = joinRepeated(args, REPEATED);
   const bare = yargs(markLiterals(joined))

@@ -38,6 +38,8 @@ describe('usage errors exit with 2 and one line', () => {
       ['reshard', '--shards', '4', '--replicas', '8'],
       `quorate: --replicas: must be an integer from 2 to 7, not "8"${HELP}`,
     ],
+    [['restore', 'x', '--no-prefix'], `quorate: unknown flag "--no-prefix" of restore${HELP}`],
+    [['put', 'k', 'v', '--no-ttl', ...NOWHERE], `quorate: unknown flag "--no-ttl" of put${HELP}`],
     // yargs would read these as false.
     ...['--dry-run=1', '--dry-run=yes', '--dry-run=', '--dryRun=TRUE'].map((flag): [string[], string] => {
       const [name, value] = flag.split('=');

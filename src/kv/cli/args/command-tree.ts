@@ -54,7 +54,8 @@ export function definitionOf({ flags }: Command, flag: string): Options | undefi
     return letters.every((letter) => flags.has(letter)) ? flags.get(letters.at(-1)!) : undefined;
   }
   const name = flag.slice(2).replace(/(?<=[a-z])[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
-  return flags.get(name) ?? flags.get(name.replace(/^no-/, ''));
+  const negated = flags.get(name.replace(/^no-/, ''));
+  return flags.get(name) ?? (negated?.type === 'string' ? undefined : negated);
 }
 
 export interface CommandLine {
