@@ -187,3 +187,23 @@ slowScenario('does not fetch the changes of other prefixes', async ({ source, de
   await until(() => destination.get('a/own'));
   expect([received.includes('a/own'), received.includes('b/other')]).toEqual([true, false]);
 });
+
+for (const side of ['source', 'destination'])
+  slowScenario(`names the ${side} in the warning about its outage`, async (scene) => {
+    const { from, to, start, until, warnings, expectEqual } = scene;
+    await expectEqual(start().mirror);
+    for (const node of ['n1', 'n2', 'n3']) (side === 'source' ? from : to).isolate(node);
+    await until(() => warnings.length > 0);
+    expect(warnings[0]).toMatch(new RegExp(`^${side}: .*; retrying$`));
+  });
+
+slowScenario('passes the maximum pause to the cuts of the source', async ({ start, expectEqual }) => {
+  const { mirror, reader } = start({ maxPauseMs: 1_234 });
+  const pauses = new Set<number>();
+  reader.intercept = ({ method, body }, forward) => {
+    if (method === 'POST') pauses.add(JSON.parse(String(body)).max_pause_ms);
+    return forward();
+  };
+  await expectEqual(mirror);
+  expect([...pauses]).toEqual([1_234]);
+});

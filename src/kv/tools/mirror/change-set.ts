@@ -80,7 +80,7 @@ export function encodeSet(changes: ChangeSet): Buffer {
   return gzipSync(writer.done(), { level: 1 });
 }
 
-/** Returns null if the set is damaged, or has a key outside `prefix`: whoever promotes may have more rights than the mirror. */
+/** Returns null if the set is corrupt, or has a key outside `prefix`: the promoting user may have more rights than the mirror. */
 export function decodeSet(bytes: Buffer, prefix: Buffer): ChangeSet | null {
   const changes: Change[] = [];
   try {

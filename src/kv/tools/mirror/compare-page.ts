@@ -5,6 +5,7 @@ import { isMirrorKey } from '../../api/data/mirror-keys.js';
 import { MAX_KEY_BYTES } from '../../api/limits/cluster-limits.js';
 import type { ListedKey, ListedPage, QuorateClient } from '../../client/index.js';
 import type { Change } from './change-set.js';
+import { fromSource } from './error-origin.js';
 
 const PAGE_KEYS = 1_000;
 /** The two pages are read at different times, and expiries arrive as remaining durations. */
@@ -39,7 +40,7 @@ export async function comparePage(
   start: Buffer,
   nowMs: () => number,
 ): Promise<{ readonly changes: readonly Change[]; readonly next: Buffer | null; readonly leased: number }> {
-  const reading = firstPage(source, prefix, start).then((page) => ({ ...page, readMs: nowMs() }));
+  const reading = firstPage(source, prefix, start).then((page) => ({ ...page, readMs: nowMs() }), fromSource);
   const pages = await Promise.all([reading, firstPage(destination, prefix, start)]);
   // Beyond the end of the shorter page, a key that seems to be missing may be on the next one.
   const [last] = pages

@@ -15,11 +15,13 @@ import { inSets } from './change-set.js';
 import { type MirrorStatus, statusOf } from './checkpoint.js';
 import { comparePage } from './compare-page.js';
 import { Destination } from './destination.js';
+import { fromSource, originOf } from './error-origin.js';
 import { pointChanges } from './point-changes.js';
 
 /** Each cut pauses the source's writes briefly, so a shorter interval would show in their latency. */
 const POINT_INTERVAL_MS = 2_000;
 const RETRY_MS = 1_000;
+const REPEAT_WARNING_MS = 60_000;
 /** A reading of the destination's clock is repeated if it takes longer than this. */
 const CLOCK_SAMPLES = { maxMs: 200, count: 3 };
 const RESET_HINT = "to replace its keys with those of the source, run 'quorate mirror reset'";
@@ -72,6 +74,7 @@ export class Mirror {
    */
   async run(signal: AbortSignal): Promise<void> {
     const { clock, warn } = this.#options;
+    let warned = { text: '', atMs: 0 };
     for (;;) {
       try {
         await this.#resume(signal);
@@ -80,7 +83,11 @@ export class Mirror {
         // `not_found` means that a node has lost its view of the cut.
         const mayPass = isTransient(error) || hasCode(error, 'not_found') || hasCode(error, 'cursor_expired');
         if (!this.#hasConnected || !mayPass) throw error;
-        warn(`${(error as Error).message}; retrying`);
+        const text = `${originOf(error as Error)}: ${(error as Error).message}; retrying`;
+        if (text !== warned.text || clock.monotonicMs() - warned.atMs >= REPEAT_WARNING_MS) {
+          warned = { text, atMs: clock.monotonicMs() };
+          warn(text);
+        }
       }
       await sleep(clock, RETRY_MS, signal);
     }
@@ -132,7 +139,7 @@ export class Mirror {
     const { source, destination, prefix, id } = this.#options;
     const key = checkpointKey(prefix);
     const atSource = await source.get(key).catch((error) => {
-      if (!hasCode(error, 'permission_denied')) throw error;
+      if (!hasCode(error, 'permission_denied')) fromSource(error);
     });
     if (!atSource?.value.includes(id)) return;
     await destination.delete(key);
@@ -243,7 +250,7 @@ export class Mirror {
 }
 
 function explainDenial(error: unknown): never {
-  if (!hasCode(error, 'permission_denied')) throw error;
+  if (!hasCode(error, 'permission_denied')) fromSource(error);
   throw new Error(
     `the source's token needs the role 'backup' and a role that reads the prefix: ${(error as Error).message}`,
   );

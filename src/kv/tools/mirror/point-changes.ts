@@ -13,6 +13,7 @@ import { decodeRecord } from '../../api/format/record-codec.js';
 import type { PinnedCut } from '../backup/create-backup.js';
 import { changedRecords } from '../backup/points/changes.js';
 import type { Change } from './change-set.js';
+import { fromSource } from './error-origin.js';
 
 /** The memory for the revisions of a point's keys, and an estimate of what each takes besides its name. */
 const MAX_INDEX_BYTES = 128 * 1024 * 1024;
@@ -66,11 +67,15 @@ export async function* pointChanges(
   { prefix, since, cutMs, onLeased }: PointOptions,
 ): AsyncGenerator<Change> {
   async function* read() {
-    for await (const page of changedRecords(pinned, since, prefix)) {
-      for (const record of splitRecords(page)) {
-        const key = keyOfPageRecord(record);
-        if (hasPrefix(key, prefix) && !isMirrorKey(key)) yield record;
+    try {
+      for await (const page of changedRecords(pinned, since, prefix)) {
+        for (const record of splitRecords(page)) {
+          const key = keyOfPageRecord(record);
+          if (hasPrefix(key, prefix) && !isMirrorKey(key)) yield record;
+        }
       }
+    } catch (error) {
+      fromSource(error);
     }
   }
   for await (const record of newestLast(read)) {
