@@ -4,6 +4,7 @@
  */
 import { expect, it } from 'vitest';
 import { stagedKey } from '../../../src/kv/api/data/mirror-keys.js';
+import { ignore } from '../../../src/kv/client/abort.js';
 import { QuorateError } from '../../../src/kv/client/index.js';
 import { listCheckpoints } from '../../../src/kv/tools/mirror/checkpoint.js';
 import { promote } from '../../../src/kv/tools/mirror/destination.js';
@@ -33,6 +34,7 @@ async function simulate(scene: Scene): Promise<void> {
     }
   });
 
+  const lateRequests: Promise<unknown>[] = [];
   /** Runs a mirror until it has sent some transactions. Its last one arrives late. */
   async function runAndKill(): Promise<void> {
     const { reader, writer, ended, stop } = start();
@@ -48,9 +50,7 @@ async function simulate(scene: Scene): Promise<void> {
     writer.intercept = (request, forward) => {
       if (!request.url.includes('/v1/txn')) return forward();
       if (--left > 0) return random.chance(0.05) ? loseResponse(request, forward) : forward();
-      sleep(random.between(0, 300))
-        .then(forward)
-        .catch(() => {});
+      lateRequests.push(sleep(random.between(0, 300)).then(forward).catch(ignore));
       stop();
       for (const { client } of [reader, writer]) client.close();
       return Promise.reject(new Error('killed'));
@@ -85,7 +85,7 @@ async function simulate(scene: Scene): Promise<void> {
   isWriting = false;
   for (const node of NODES) from.isolate(node);
   await promote(destination, ALL);
-  await sleep(500);
+  await Promise.all(lateRequests);
   expect(await ledger.audit(destination)).toBeGreaterThan(0);
   expect(await destination.count({ prefix: stagedKey(ALL) })).toBe(0);
   from.heal();
