@@ -62,11 +62,22 @@ it('marks gaps and damage, and continues after them', async () => {
     { changes: [del('k', 4)] },
   ]);
   expect(String(await linesOf(prefixLog, points))).toBe(
-    '0>1 +1 -0 k,1>2 gap,2>3 +1 -0 k,3>4 corruption,6>8 gap,6>8 +0 -1 k',
+    '0>1 +1 -0 k,1>2 gap,2>3 +1 -0 k,3>4 corruption,6>7 corruption,7>8 +0 -1 k',
   );
   expect(String(await linesOf(keyLog, points, 2))).toBe(
-    '1>2 gap,1>2 v1,2>3 v2,3>4 corruption,5>6 v3,6>8 gap,6>8 absent',
+    '1>2 gap,1>2 v1,2>3 v2,3>4 corruption,5>6 v3,6>7 corruption,7>8 absent',
   );
+});
+
+it('takes a missing point before a base for expired, and any other for corruption', async () => {
+  const lost = { base: [], damage: 'missing' } as const;
+  expect(await linesOf(prefixLog, await samplePoints([lost, { base: [] }]))).toEqual([]);
+  expect(await linesOf(prefixLog, await samplePoints([lost, {}]))).toEqual(['>0 corruption']);
+});
+
+it.each(['missing', 'corrupt'] as const)('names the intact base if the first point is %s', async (damage) => {
+  const points = await samplePoints([{ base: [put('k', 1)], damage }, {}]);
+  await expect(points.open(null)).rejects.toThrow(/can be restored alone, from the folder bases\/0-0+\//);
 });
 
 it.each<[string, (points: RestorePoints) => Promise<unknown>]>([

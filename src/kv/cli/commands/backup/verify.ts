@@ -26,6 +26,7 @@ async function explainMissing(error: NoBackupError, storage: Storage, secret: Bu
   const { location } = storage;
   const below = found.filter((backup) => backup.location !== location);
   const newest = below.findLast(({ state }) => state === 'complete');
+  if (found.length === 0) return new BackupError(`${error.message}, and there are no restore points; check the path`);
   if (below.length === 0) return error;
   if (newest === undefined) {
     const unusable = plural(below.length, 'incomplete or unreadable one');

@@ -109,7 +109,7 @@ function backupLines(view: ClusterView): string[] {
   const { last_backup: backup, last_restore_point: point, backup_corruption: corruption } = view;
   const lines = backup && backup.created !== point?.created ? [`last backup ${backup.created}`] : [];
   if (corruption?.healed && point && Date.parse(point.created) - Date.parse(corruption.found) < CORRUPTION_SHOWN_MS)
-    lines.push(`backup corruption found ${corruption.found}; a new full backup has healed it`);
+    lines.push(`backup corruption found ${corruption.found}; a new full backup is complete`);
   return point ? [...lines, `last restore point ${durationText(point.age_ms)} ago (${point.created})`] : lines;
 }
 

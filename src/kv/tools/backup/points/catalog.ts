@@ -118,6 +118,10 @@ async function readBase(storage: Storage, path: string, secret: Buffer | null): 
   };
 }
 
+/** Ends the error about a lost point with the advice to restore its base, if the point has a complete one. */
+export const baseHint = (base: Base | null): string =>
+  base?.problem === null ? `; its full backup can be restored alone, from the folder ${base.path}` : '';
+
 /** Names what the first point of a chain without a base lacks. */
 export async function missingFile(storage: Storage, secret: Buffer | null, { entries }: Chain): Promise<string> {
   const point = await readPoint(storage, entries[0]!.name, secret);
@@ -125,8 +129,10 @@ export async function missingFile(storage: Storage, secret: Buffer | null, { ent
   const { files } = await storage.list(pointFolder(point.order));
   const lacking = point.files.find((file) => !files.some(({ name }) => name === file.name));
   if (lacking !== undefined) return `${pointFolder(point.order)}${lacking.name} is missing`;
-  if (!base.hasManifest && base.storedBytes === 0 && point.previous)
-    return `${point.previous.name} is missing (the predecessor of ${point.name})`;
+  if (!base.hasManifest && base.storedBytes === 0 && point.previous) {
+    const orphan = await readBase(storage, baseFolder(parseName(point.previous.name)!), secret);
+    return `${point.previous.name} is missing (the predecessor of ${point.name})${baseHint(orphan)}`;
+  }
   return base.path + (base.problem ?? `${MANIFEST_FILE} is missing`);
 }
 

@@ -15,7 +15,7 @@ import { Cipher } from '../archive/cipher.js';
 import { type DataFile, isDamage } from '../archive/manifest.js';
 import { isInRange, type NameRange } from '../archive/name-range.js';
 import { BackupError, folderOf, readAhead, type Target } from '../archive/target.js';
-import { type Entry, timeText } from './catalog.js';
+import { baseHint, type Entry, timeText } from './catalog.js';
 import { type Point, pointFolder } from './point-file.js';
 
 /** The memory for the keys that have changed. If there are more, the files are read once for each part of the keys. */
@@ -43,8 +43,9 @@ interface MergeOptions {
 }
 
 /** Adds the folder to an error in the files of a point, and the last point that does not depend on them. */
-export function inPoint({ previous, order }: Entry, error: unknown): unknown {
-  if (!isDamage(error) || previous === null) return error;
+export function inPoint({ previous, order, chain }: Entry, error: unknown): unknown {
+  if (!isDamage(error)) return error;
+  if (previous === null) return new BackupError(error.message + baseHint(chain.base));
   return new BackupError(
     `${error.message} (in ${pointFolder(order)}); the last restore point before it is ${timeText(previous.createdMs)}`,
   );

@@ -124,6 +124,11 @@ async function* walk(
       const { point, files } = fetched;
       if (point.previous !== null && stored.has(point.previous.name)) {
         times.previous = timeText(parseName(point.previous.name)!.createdMs);
+      } else if (point.previous !== null && entry.chain.base === null) {
+        // Expiry deletes whole chains, so only a point with a base can outlive its predecessor.
+        const { name, createdMs } = parseName(point.previous.name)!;
+        yield { event: 'corruption', problem: `${name} is missing`, ...times, created: timeText(createdMs) };
+        [times.previous, isContinuous] = [timeText(createdMs), false];
       } else if (before !== undefined) {
         yield { event: 'gap', ...times };
         // The points after a gap may be those of another cluster, with lower revisions.

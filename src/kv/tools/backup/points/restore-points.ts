@@ -61,7 +61,7 @@ export class RestorePoints {
     const entries = this.catalog.entries.toSorted((a, b) => a.createdMs - b.createdMs);
     if (this.spans.some(({ fromMs, toMs }) => fromMs <= atMs && atMs <= toMs)) {
       const earlier = entries.filter(({ createdMs, span }) => createdMs <= atMs && span !== null && atMs <= span.toMs);
-      // The exact time of a point names that point, whoever wrote it.
+      // The exact time of a point names that point, also one of a former owner.
       if (earlier.at(-1)!.createdMs === atMs) return earlier.at(-1)!;
       const chains = await this.#ofLatestOwner([...new Set(earlier.map(({ chain }) => chain))]);
       return earlier.findLast(({ chain }) => chains.includes(chain))!;
@@ -85,7 +85,9 @@ export class RestorePoints {
       this.spans.find(({ fromMs }) => fromMs > atMs),
     ];
     const texts = nearest.flatMap((span) => (span ? `${timeText(span.fromMs)} to ${timeText(span.toMs)}` : []));
-    const choice = texts.length === 0 ? 'no full backup is complete' : `nearest restorable: ${texts.join(' and ')}`;
+    const hasBase = [...this.catalog.bases.values()].some(({ problem }) => problem === null);
+    const none = hasBase ? 'no point can be restored' : 'no full backup is complete';
+    const choice = texts.length === 0 ? none : `nearest restorable: ${texts.join(' and ')}`;
     return new BackupError(`cannot restore the state of ${timeText(atMs)}: ${cause}; ${choice}`);
   }
 
