@@ -37,6 +37,12 @@ it.for(['a directory', 'S3'])('keeps a restored copy out of %s until it takes ov
   await client.put('origin', 'copy');
   await expect(follow(copy, '2s').next()).rejects.toThrow(/belongs to cluster .* 'quorate backup take-over'/);
   expect(await runOn(copy, takeOver, s3)).toMatchObject({ exit: 1, err: expect.stringContaining('still writes') });
+  const addSingle = ['backup', 'create', target, '--timestamped', ...key];
+  expect(await runOn(copy, addSingle, s3)).toMatchObject({ exit: 1, err: expect.stringContaining('belongs to') });
+  await outputOf(production, addSingle, s3);
+  const compare = [...restore, '--key', 'origin', '--dry-run'];
+  expect((await runOn(copy, compare, s3)).err).toContain('not of this one');
+  expect((await runOn(production, compare, s3)).err).not.toContain('warning');
   await original.next();
 
   process.kill(original.pid, 'SIGSTOP');

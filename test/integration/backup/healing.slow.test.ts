@@ -48,7 +48,9 @@ describe.each([
     if (when === 'between runs') follow();
     else await cluster.scheduler.runFor(16_000);
     expect(await values(await next())).toMatchObject({ k: 'c' });
-    expect(logs.filter((line) => line.includes('damaged'))).toEqual([expect.stringContaining(path.split('/')[2]!)]);
+    expect(logs.filter((line) => line.includes('points are corrupt'))).toEqual([
+      expect.stringContaining(path.split('/')[2]!),
+    ]);
     expect((await status()).backup_corruption).toMatchObject({ healed: true });
   });
 });

@@ -56,6 +56,17 @@ async function createWithProgress(options: Omit<CreateOptions, 'clock'>): Promis
   }).finally(() => line.end());
 }
 
+/** A copy of a cluster, such as staging, must not add a backup that looks like the original's newest. */
+async function requireOwner(client: CreateOptions['client'], location: string): Promise<void> {
+  const { readOwnerFile, ownedByOther, NOT_OWNER_ADVICE } = await import('../../../tools/backup/points/ownership.js');
+  const owner = await readOwnerFile(await openTarget(location));
+  if (owner === null) return;
+  // Any response tells the client the cluster's id.
+  await client.request('GET /v1/time', {});
+  if (owner.cluster_id !== client.clusterId)
+    throw new CliError(`${location} ${ownedByOther(owner, client.clusterId!)}; ${NOT_OWNER_ADVICE}`);
+}
+
 const backedUp = ({ keys, created }: ReturnType<typeof summaryOf>, location: string): string =>
   `backed up ${plural(keys, 'key')} as of ${created} to ${location}`;
 
@@ -132,6 +143,7 @@ export const backupCreateCommand = (yargs: Argv<GlobalOptions>) =>
         throw new CliError(`${target.location} holds restore points; add --follow or --timestamped`);
       const { BackupWriter } = await import('../../../tools/backup/archive/backup-writer.js');
       await withClient(args, async (client) => {
+        if (args.timestamped) await requireOwner(client, args.target);
         const openWriter = () => BackupWriter.open(target, secret);
         const access = args.access ? await withHints(ACCESS_HINTS, () => client.exportAccess()) : null;
         const manifest = await createWithProgress({ client, openWriter, maxPauseMs, access });

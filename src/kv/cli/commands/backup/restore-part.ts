@@ -51,7 +51,7 @@ function findingLines({ exact, keepExisting }: Arguments, counts: PrefixCounts, 
 
 export async function restorePart(args: Arguments, backup: Restorable, selection: Selection): Promise<void> {
   const { keepExisting, exact, dryRun, output } = args;
-  const { created } = backup.manifest;
+  const { created, cluster_id: origin } = backup.manifest;
   const samples = new Map<Finding, Buffer[]>();
   const differences = { missing: new SpooledList(), changed: new SpooledList(), added: new SpooledList() };
   const skipped = new SpooledList();
@@ -62,11 +62,16 @@ export async function restorePart(args: Arguments, backup: Restorable, selection
     if (finding in differences) differences[finding as Difference].add(keyFields(key));
     else skipped.add({ ...keyFields(key), reason: finding });
   };
-  const counts = await withStatus(null, (show) => {
-    const onProgress = ({ listed, saved, restored, deleted }: PrefixCounts): void =>
-      show(`comparing: ${listed} live keys, ${saved} of the backup${dryRun ? '' : `, ${restored + deleted} written`}`);
-    const options = { selection, keepExisting, exact, dryRun, monotonicMs: () => performance.now(), onKey, onProgress };
-    return withClient(args, (client) => restorePrefix(backup, { client, ...options }));
+  const counts = await withClient(args, async (client) => {
+    // Any response tells the client the cluster's id.
+    await client.request('GET /v1/time', {});
+    if (client.clusterId !== origin) warn(`the backup is of cluster ${origin}, not of this one (${client.clusterId})`);
+    return withStatus(null, (show) => {
+      const onProgress = ({ listed, saved, restored, deleted }: PrefixCounts): void =>
+        show(`keys read: ${listed} live, ${saved} from the backup${dryRun ? '' : `; written: ${restored + deleted}`}`);
+      const monotonicMs = () => performance.now();
+      return restorePrefix(backup, { client, selection, keepExisting, exact, dryRun, monotonicMs, onKey, onProgress });
+    });
   });
   if (counts.saved === 0) {
     const problem = `the backup has no ${selection.kind === 'key' ? 'such key' : 'key with this prefix'} as of ${created}`;

@@ -19,6 +19,7 @@ import { changedRecords, interleave, positionsAfter, shardGoneBack } from './cha
 import {
   encodeOwner,
   isSameOwner,
+  NOT_OWNER_ADVICE,
   OWNER_FILE,
   type Owner,
   type Ownership,
@@ -93,7 +94,7 @@ export class ContinuousBackup {
   readonly #status: StatusReporter;
   /** Null unless this cluster has been admitted as the owner since the last `#load`. */
   #owner: Owner | null = null;
-  /** New points sort after all that the target had, whoever wrote those. Null for a new target. */
+  /** New points sort after all earlier points, also those of other clusters. Null for a new target. */
   #minOrder: number | null = null;
   /** The owner's newest point. The next one continues it, unless `#isAfterGap`. */
   #head: StoredPoint | null = null;
@@ -197,11 +198,7 @@ export class ContinuousBackup {
       log('warn', `cannot rule out that this cluster is a copy of the target's owner: ${error.message}`);
       return null;
     });
-    if (reason !== null) {
-      const advice =
-        "give this cluster a target of its own, or if it replaces the owner, run 'quorate backup take-over'";
-      throw new Mismatch(`${storage.location} ${reason}; ${advice}`);
-    }
+    if (reason !== null) throw new Mismatch(`${storage.location} ${reason}; ${NOT_OWNER_ADVICE}`);
     const isEmptied = this.#head?.cluster_id === cluster_id && newest === null;
     this.#ownsTarget ||= owner !== null;
     this.#head = newest?.point ?? null;
@@ -288,7 +285,7 @@ export class ContinuousBackup {
     if (this.#corruptChains++ > 0) this.#dueMs.base = clock.monotonicMs() + baseRetryMs(this.#corruptChains);
     else this.#wake.abort();
     await Promise.all([
-      this.#mark(corruption, 'the newest restore points are damaged, so a new base follows'),
+      this.#mark(corruption, 'the newest restore points are corrupt, so a new base follows'),
       this.#status.withdraw(corruption.restorable),
     ]);
   }
@@ -500,7 +497,7 @@ export class ContinuousBackup {
       if (open !== null && candidate === chain) return this.#check(open, 'fast');
       const { entries } = candidate;
       const corruption = await checkChain(this.#options, entries.at(-1)!.name, entries[0]!.order, 'fast');
-      if (corruption !== null) await this.#mark(corruption, 'earlier restore points are damaged');
+      if (corruption !== null) await this.#mark(corruption, 'earlier restore points are corrupt');
       return corruption === null;
     };
     const deleted = await prune({ ...this.#options, isIntact }, catalog, head);

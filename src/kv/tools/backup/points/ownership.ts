@@ -85,6 +85,12 @@ export async function readOwnership(storage: Target, secret: Buffer | null, cata
   return { owner, newest: ends.findLast(({ point }) => isSameOwner(owner, point)) ?? null, lastPoints, catalog };
 }
 
+export const NOT_OWNER_ADVICE =
+  "give this cluster a target of its own, or if it replaces the owner, run 'quorate backup take-over'";
+
+export const ownedByOther = (owner: Owner, clusterId: string): string =>
+  `belongs to cluster ${owner.cluster_id}, not to this cluster (${clusterId})`;
+
 /**
  * Resolves to null if the cluster of the cut owns the target, or if the target is new. Otherwise resolves to the
  * reason, as a sentence that lacks the target as its subject.
@@ -97,8 +103,7 @@ export async function whyNotOwner(ownership: Ownership, { client, cut, signal }:
     const ids = new Set([...lastPoints.values()].map((point) => point.cluster_id));
     return `has no owner, but holds restore points of ${ids.size > 0 ? [...ids].join(' and ') : 'an unknown cluster'}`;
   }
-  if (owner.cluster_id !== cut.cluster_id)
-    return `belongs to cluster ${owner.cluster_id}, not to this cluster (${cut.cluster_id})`;
+  if (owner.cluster_id !== cut.cluster_id) return ownedByOther(owner, cut.cluster_id);
   // A copy of the data directories has the owner's id, but lacks what the owner has done since it was made.
   const asCopy = `belongs to a later state of cluster ${owner.cluster_id}: this cluster is a copy, or was rolled back`;
   if (newest !== null && shardGoneBack(cut, newest.point.positions)) return asCopy;
