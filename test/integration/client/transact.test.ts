@@ -217,3 +217,49 @@ test('sets times of expiry alone, in a batch and in a transaction', () =>
     const { results } = await client.txn().incr('a').incr('b').incr('c').commit();
     expect(results).toMatchObject([aboutMs(5_000), aboutMs(7_000), null].map((expiresInMs) => ({ expiresInMs })));
   }));
+
+const STEPS = {
+  get: (tx, key) => tx.get(key),
+  getJson: (tx, key) => tx.getJson(key),
+  pendingGet: (tx, key) => void tx.get(key),
+  put: (tx, key) => tx.put(Buffer.from(key), '2', { ttl: undefined, contentType: 'a/b' }),
+  putJson: (tx, key) => tx.putJson(key, 2),
+  putNone: (tx, key) => tx.put(key, '2', { ttl: 'none' }),
+  put2h: (tx, key) => tx.putJson(key, 2, { ttlMs: 7.2e6 }),
+  touch3h: (tx, key) => tx.touch(key, '3h'),
+  incr: (tx, key) => tx.incr(key),
+  delete: (tx, key) => tx.delete(key),
+} satisfies Record<string, (tx: TransactScope, key: string) => unknown>;
+
+test.each(['ttl', 'lease', 'missing'] as const)('keeps the expiry of a key that is read and written back: %s', (kind) =>
+  simulate(async ({ client }) => {
+    const lease = await client.grantLease({ ttl: '1h' });
+    const kept = { ttl: 1, lease: lease.id, missing: 0 }[kind];
+    // For each sequence of steps, the key's lease or its remaining hours afterwards.
+    const expected = {
+      'get put': kept,
+      'getJson putJson': kept,
+      'pendingGet put': kept,
+      'get put putJson': kept,
+      'get incr put incr': kept,
+      'incr get put': kept,
+      'get putNone': 0,
+      'get put2h put': 2,
+      'put2h get put': 2,
+      'get touch3h put': kind === 'missing' ? 0 : 3,
+      'get delete put': 0,
+      'put get': 0,
+    };
+    const run = async (key: string) => {
+      if (kind !== 'missing') await client.put(key, '1', kind === 'ttl' ? { ttl: '1h' } : { lease });
+      await client.transact(async (tx) => {
+        for (const step of key.split(' ')) await STEPS[step as keyof typeof STEPS](tx, key);
+        // These keys are on different shards.
+        for (const other of ['a', 'b']) tx.incr(other);
+      });
+      const found = (await client.get(key))!;
+      return [key, found.lease ?? Math.round((found.expiresInMs ?? 0) / 3.6e6)];
+    };
+    expect(Object.fromEntries(await Promise.all(Object.keys(expected).map(run)))).toEqual(expected);
+  }),
+);

@@ -18,7 +18,7 @@ import { clientError, hasCode, OutcomeUnknown } from '../errors.js';
 import { asJson, decodeJson, encodeJson } from '../keys/json.js';
 import { VALUE_OPTIONS } from '../keys/key-calls.js';
 import type { KeyClient } from '../keys/key-client.js';
-import { EXPIRY_OPTIONS, keyJson, type Operation, operationJson, operations } from '../keys/operations.js';
+import { EXPIRY_OPTIONS, keyJson, type Operation, operationJson, operations, setsExpiry } from '../keys/operations.js';
 import type { CallOptions, ExpiryOptions, GetResult, NewExpiry, ParseOptions, ValueOptions } from '../types.js';
 import { sendTxn, type TxnResultJson } from './transaction.js';
 
@@ -33,7 +33,10 @@ export interface TransactScope {
   /** Reads a key. Returns null if it does not exist. */
   get(key: KeyInput): Promise<TransactValue | null>;
   getJson<T = unknown>(key: KeyInput, options?: ParseOptions<T>): Promise<TransactValue<T> | null>;
-  /** Writes a key, replacing its value and expiry. */
+  /**
+   * Writes a key. After `get` or `getJson` of that key, it keeps its expiry or lease unless `options` set one;
+   * `ttl: 'none'` removes them. A key that was not read is replaced entirely, as by `client.put()`.
+   */
   put(key: KeyInput, value: ValueInput, options?: ValueOptions): void;
   putJson<T>(key: KeyInput, value: T, options?: ValueOptions): void;
   delete(key: KeyInput): void;
@@ -47,6 +50,8 @@ interface KeyUse {
   readonly key: Buffer;
   /** The buffered writes in order. A write that replaces the key entirely discards the earlier ones. */
   writes: readonly Operation[];
+  /** True once the function has called `get` for the key. */
+  wasRead?: boolean;
   reading?: Promise<GetResult | null>;
   /** Set once the read has completed. `moved` aborts when the client leaves the cluster that responded. */
   seen?: { readonly revision: string | null; readonly moved: AbortSignal };
@@ -88,7 +93,9 @@ class Attempt {
   readonly #scope: TransactScope = {
     get: async (key, ...none) => {
       checkNoOptions('tx.get', none);
-      const state = await this.#stateOf(this.#use(checkedKey(key)));
+      const use = this.#use(checkedKey(key));
+      use.wasRead = true;
+      const state = await this.#stateOf(use);
       // A copy, because the function may change the buffer, and read the key again or have it committed.
       return state && { value: Buffer.from(state.value!), contentType: state.contentType! };
     },
@@ -99,7 +106,8 @@ class Attempt {
     },
     put: (key, value, options = {}) => {
       checkOptions(options, VALUE_OPTIONS);
-      this.#write(operations.put(key, value, options));
+      const put = operations.put(key, value, options);
+      this.#write(this.#use(put.key).wasRead && !setsExpiry(options) ? { ...put, ttl: 'keep' } : put);
     },
     putJson: (key, value, options = {}) => {
       checkOptions(options, VALUE_OPTIONS);

@@ -67,6 +67,10 @@ function expiryOf(options: ExpiryOptions, ...words: string[]): Pick<Operation, '
   return { expiresAtMs };
 }
 
+/** True if the options say when the key ends, which includes `ttl: 'none'` and a lease. */
+export const setsExpiry = ({ ttl, ttlMs, expiresAt, lease }: ValueOptions): boolean =>
+  (ttl ?? ttlMs ?? expiresAt ?? lease) !== undefined;
+
 function expiryOptionsOf(expiry: NewExpiry): ExpiryOptions {
   checkType('ttl', expiry, ['string', 'Date', 'Object'], `; ${ttlForms(expiry)}`);
   if (typeof expiry === 'string') return { ttl: expiry };

@@ -7,7 +7,7 @@ import { clusterReplaced, hasCode, OutcomeUnknown } from '../errors.js';
 import type { GetResult, PutOptions, UpdateOptions, UpdateResult } from '../types.js';
 import { VALUE_OPTIONS } from './key-calls.js';
 import type { KeyClient } from './key-client.js';
-import { operations } from './operations.js';
+import { operations, setsExpiry } from './operations.js';
 
 /** Computes a new value from the current one, which is undefined if the key does not exist. */
 export type Updater<From, To = From> = (current: From | undefined) => To | Promise<To>;
@@ -17,9 +17,8 @@ export const UPDATE_OPTIONS: OptionTypes<UpdateOptions> = { ...VALUE_OPTIONS, ..
 /** Returns the options of a put that replaces exactly `current`, and by default keeps its expiry and content type. */
 function replacing(current: GetResult | null, options: UpdateOptions): PutOptions {
   if (current === null) return { ...options, ifNoneMatch: '*' };
-  const { contentType = current.contentType, timeoutMs, signal, ...expiry } = options;
-  const setsExpiry = Object.values(expiry).some((option) => option !== undefined);
-  return { ...options, ttl: setsExpiry ? options.ttl : 'keep', contentType, ifMatch: current.revision };
+  const { contentType = current.contentType } = options;
+  return { ...options, ttl: setsExpiry(options) ? options.ttl : 'keep', contentType, ifMatch: current.revision };
 }
 
 export async function update(
