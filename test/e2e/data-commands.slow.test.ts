@@ -139,3 +139,14 @@ test('lock releases after SIGTERM and after a command that cannot start', async 
   expect((await quorate('lock term --no-wait -- /no/such/program')).err).toContain('cannot run /no/such/program');
   expect(await client.get('term')).toBeNull();
 });
+
+test('lock rejects the name of a record, and reports a command that overwrites its key', async () => {
+  const overwriting = await lock('users/42', `${QUORATE} put users/42 Ada`);
+  expect(overwriting).toMatchObject({ exit: 1, err: expect.stringContaining('its key expired or was changed') });
+  expect(await lock('users/42 --max-wait 20s', 'echo ran')).toMatchObject({
+    exit: 1,
+    out: '',
+    err: expect.stringMatching(/users\/42 is not a lock.* locks\/users\/42; the command was not run/),
+  });
+  expect((await quorate('get users/42')).out).toBe('Ada');
+});

@@ -19,6 +19,8 @@ export interface ClientContext {
   readonly identity: ClusterIdentity;
   readonly session: Session;
   readonly turns: Turns;
+  /** The fencing token of each lock that this client holds, by the lock's name in Latin-1. */
+  readonly heldLocks: Map<string, bigint>;
   readonly clock: ClientClock;
   readonly random: ClientRandom;
   /** The default timeout of a call. */
@@ -110,6 +112,7 @@ export function createContext(options: QuorateClientOptions): ClientContext {
     clock,
     random,
     turns: new Turns(),
+    heldLocks: new Map(),
     timeoutMs,
     isTimeoutSet: options.timeoutMs !== undefined,
     coalesce,

@@ -213,7 +213,8 @@ export class QuorateClient extends KeyClient {
   /**
    * Waits for a lock, and renews it until it is released or lost. Waiters are served in order of arrival. Locks are not
    * reentrant.
-   * @param name the key that stores the lock
+   * @param name the key that stores the lock, which must differ from the keys of your data
+   * @throws QuorateError `conflict` if that key stores something else
    * @throws LockTimeout if it is still taken after `waitMs`
    * @example await using lock = await client.lock('locks/report');
    */

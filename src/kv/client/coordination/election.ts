@@ -1,10 +1,10 @@
 /** Leader election: the leader is the holder of a lock. */
 import { CALL_OPTIONS, checkedKey, checkOptions, checkType, type KeyInput, STRING } from '../arguments.js';
 import type { ClientContext } from '../context.js';
-import { decodeJson } from '../keys/json.js';
 import type { KeyClient } from '../keys/key-client.js';
+import { checkedHolder } from '../keys/lock-keys.js';
 import type { CallOptions } from '../types.js';
-import type { Lock, LockValue } from './lock.js';
+import type { Lock } from './lock.js';
 import type { LockLeases } from './lock-leases.js';
 import { CAMPAIGN_OPTIONS, type LockOptions, LockRequest } from './lock-request.js';
 import { Watch } from './watch.js';
@@ -37,7 +37,7 @@ export class Election {
   /** Returns the current leader, or null if there is none. */
   async leader(options: CallOptions = {}): Promise<string | null> {
     const found = await this.#client.get(this.#key, options);
-    return found && this.#holderOf(found.value);
+    return found && checkedHolder(this.#key, found);
   }
 
   /**
@@ -54,17 +54,11 @@ export class Election {
     let leader: string | null = null;
     let reported: string | null | undefined;
     for await (const event of watch.events()) {
-      if (event.type === 'put') leader = event.value === null ? leader : this.#holderOf(event.value);
+      if (event.type === 'put') leader = event.value === null ? leader : checkedHolder(this.#key, event);
       else if (event.type !== 'synced') leader = null;
       if (event.type === 'reset' || leader === reported) continue;
       reported = leader;
       yield leader;
     }
-  }
-
-  #holderOf(value: Buffer): string {
-    const holder = decodeJson<Partial<LockValue> | null>(this.#key, value, undefined)?.holder;
-    if (typeof holder !== 'string') throw new TypeError(`the value of ${this.#key} is not a lock`);
-    return holder;
   }
 }

@@ -1,5 +1,5 @@
 /** Holds a lock through a lease that serves no other acquisition meanwhile. */
-import { ignore, sleep } from '../abort.js';
+import { ignore, onAbort, sleep } from '../abort.js';
 import type { ClientContext } from '../context.js';
 import { LockLost } from '../errors.js';
 import type { KeyClient } from '../keys/key-client.js';
@@ -23,7 +23,7 @@ export interface Lock extends AsyncDisposable {
 }
 
 /** The JSON value of a lock's key. */
-export interface LockValue {
+interface LockValue {
   /** The holder's lease. */
   readonly id: string;
   readonly holder: string;
@@ -62,6 +62,10 @@ export class HeldLock implements Lock {
     this.#context = context;
     this.#lease = lease;
     this.#leases = leases;
+    const name = key.toString('latin1');
+    context.heldLocks.set(name, token);
+    // The client may acquire the lock again before it notices that this acquisition was lost.
+    onAbort(this.signal, () => context.heldLocks.get(name) === token && context.heldLocks.delete(name));
     // Rejects when the lock ends.
     this.#keepChecking(client).catch(ignore);
   }

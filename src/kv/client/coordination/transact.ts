@@ -18,6 +18,7 @@ import { clientError, hasCode, OutcomeUnknown } from '../errors.js';
 import { asJson, decodeJson, encodeJson } from '../keys/json.js';
 import { VALUE_OPTIONS } from '../keys/key-calls.js';
 import type { KeyClient } from '../keys/key-client.js';
+import { checkNotLock } from '../keys/lock-keys.js';
 import { EXPIRY_OPTIONS, keyJson, type Operation, operationJson, operations, setsExpiry } from '../keys/operations.js';
 import type { CallOptions, ExpiryOptions, GetResult, NewExpiry, ParseOptions, ValueOptions } from '../types.js';
 import { sendTxn, type TxnResultJson } from './transaction.js';
@@ -216,8 +217,12 @@ class Attempt {
   /** Merges each key's buffered writes into one, because a transaction can write a key only once. */
   #mergedWrites(): Promise<Operation[]> {
     const written = [...this.#uses.values()].filter(({ writes }) => writes.length > 0);
-    const merge = async (use: KeyUse): Promise<Operation> =>
-      use.writes.length === 1 ? use.writes[0]! : ((await this.#stateOf(use)) ?? operations.delete(use.key));
+    const merge = async (use: KeyUse): Promise<Operation> => {
+      const { key, writes } = use;
+      const write = writes.length === 1 ? writes[0]! : ((await this.#stateOf(use)) ?? operations.delete(key));
+      checkNotLock(this.#context, write.op, key, use.seen && (await use.reading));
+      return write;
+    };
     return Promise.all(written.map(merge));
   }
 

@@ -15,6 +15,7 @@ import { type Call, jsonBody } from '../calls/call.js';
 import type { ClientContext } from '../context.js';
 import { asJson, encodeJson } from '../keys/json.js';
 import { IDEMPOTENT_OPTIONS, VALUE_OPTIONS } from '../keys/key-calls.js';
+import { checkNotLock } from '../keys/lock-keys.js';
 import {
   EXPIRY_OPTIONS,
   idempotencyKeyOf,
@@ -65,8 +66,14 @@ export async function sendTxn(
 ): Promise<TxnResultJson> {
   checkType('transaction', txn, ['Object']);
   checkOptions(options, IDEMPOTENT_OPTIONS);
+  const ops = [txn.success ?? [], txn.failure ?? []].flat();
+  for (const operation of context.heldLocks.size > 0 ? ops : []) {
+    if (typeof operation?.key !== 'string') continue;
+    const encoding = operation.key_encoding === 'base64' ? 'base64' : 'utf8';
+    checkNotLock(context, operation.op, Buffer.from(operation.key, encoding));
+  }
   // Reads need no idempotency key, which would limit the size of the response.
-  const writes = [txn.success ?? [], txn.failure ?? []].flat().some((operation) => operation?.op !== 'get');
+  const writes = ops.some((operation) => operation?.op !== 'get');
   const idempotencyKey = writes || options.idempotencyKey ? idempotencyKeyOf(context, options) : undefined;
   const { headers, body } = jsonBody(txn);
   if (idempotencyKey !== undefined) headers['Idempotency-Key'] = idempotencyKey;

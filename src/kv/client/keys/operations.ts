@@ -23,6 +23,7 @@ import type { ClientContext } from '../context.js';
 import { clientError } from '../errors.js';
 import { encodeKeyPath } from '../key-path.js';
 import type { ExpiryOptions, IdempotentOptions, NewExpiry, ReadOptions, ValueOptions, WriteOptions } from '../types.js';
+import { checkNotLock } from './lock-keys.js';
 
 export interface Operation {
   readonly op: 'get' | 'put' | 'delete' | 'incr' | 'touch';
@@ -169,6 +170,7 @@ function conditionHeaders({ ifMatch, ifNoneMatch }: WriteOptions): Record<string
 export function writeCall(context: ClientContext, operation: Operation, options: WriteOptions): Call {
   const { op, key, value, contentType, ttl, expiresAtMs, lease, by } = operation;
   const { ifMatch, ifNoneMatch } = options;
+  checkNotLock(context, op, key);
   const method = METHODS[op];
   const query = method === 'POST' ? [`op=${op}`] : [];
   if (by !== undefined) query.push(`by=${by}`);

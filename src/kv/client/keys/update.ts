@@ -7,6 +7,7 @@ import { clusterReplaced, hasCode, OutcomeUnknown } from '../errors.js';
 import type { GetResult, PutOptions, UpdateOptions, UpdateResult } from '../types.js';
 import { VALUE_OPTIONS } from './key-calls.js';
 import type { KeyClient } from './key-client.js';
+import { checkNotLock } from './lock-keys.js';
 import { operations, setsExpiry } from './operations.js';
 
 /** Computes a new value from the current one, which is undefined if the key does not exist. */
@@ -29,10 +30,11 @@ export async function update(
   options: UpdateOptions,
 ): Promise<UpdateResult<Buffer>> {
   // Rejects an invalid expiry before the key is read and the updater runs.
-  const name = operations.put(key, '', options).key.toString('latin1');
+  const name = operations.put(key, '', options).key;
   const { timeoutMs, signal } = options;
   return new OptimisticCall(context, options).run<UpdateResult<Buffer>>(async () => {
     const current = await client.get(key, { timeoutMs, signal });
+    checkNotLock(context, 'put', name, current);
     const { moved } = context.identity;
     const value = await abortable(Promise.resolve(updater(current?.value)), signal);
     const commit = async () => {
@@ -48,6 +50,6 @@ export async function update(
         throw new OutcomeUnknown(error.detail, error.idempotencyKey, resolve);
       }
     };
-    return { keys: new Map([[name, 'update']]), commit };
+    return { keys: new Map([[name.toString('latin1'), 'update']]), commit };
   });
 }

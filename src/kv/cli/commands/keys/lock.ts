@@ -10,7 +10,7 @@ import type { Argv } from 'yargs';
 import type { Lock, LockOptions, QuorateClient } from '../../../client/index.js';
 import { booleanOption, ENC_OPTION, type GlobalOptions, valueOption } from '../../args/options.js';
 import { parseDuration, parseKey } from '../../args/values.js';
-import { CliError, UsageError } from '../../common/errors.js';
+import { CliError, UsageError, withHints } from '../../common/errors.js';
 import { info, print } from '../../common/output.js';
 import { keyFields, plural, printable } from '../../render/format.js';
 import { withClient } from '../with-client.js';
@@ -109,10 +109,9 @@ export const lockCommand = (yargs: Argv<GlobalOptions>) =>
         holder: `${hostname()}:${process.pid}`,
         onQueued: () => process.stderr.isTTY && info(`waiting for lock ${printable(name)}`),
       };
-      const exitCode = await withClient(
-        args,
-        (client) => runLocked(client, name, options, (lock) => runHolding(lock, program, programArgs)),
-        { followRestore: true },
+      const work = (lock: Lock) => runHolding(lock, program, programArgs);
+      const exitCode = await withHints({ conflict: 'the command was not run' }, () =>
+        withClient(args, (client) => runLocked(client, name, options, work), { followRestore: true }),
       );
       if (exitCode !== 0) throw new CliError(`${program} exited with ${exitCode}`, exitCode);
     },
