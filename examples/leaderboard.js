@@ -18,8 +18,8 @@ const addPoints = (player, points) =>
   });
 
 async function top(limit) {
-  const { items } = await client.listPage({ prefix: 'ranking/', reverse: true, limit });
-  return items.map(({ value }) => JSON.parse(value));
+  const { items } = await client.listPageJson({ prefix: 'ranking/', reverse: true, limit });
+  return items.map(({ value }) => value);
 }
 
 const players = ['ada', 'bob', 'cy', 'dee'];

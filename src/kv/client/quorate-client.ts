@@ -21,7 +21,7 @@ import { LockLeases } from './coordination/lock-leases.js';
 import { type LockOptions, LockRequest, TRY_LOCK_OPTIONS } from './coordination/lock-request.js';
 import { type TransactScope, transact } from './coordination/transact.js';
 import { sendTxn, Transaction, type TxnJson, type TxnResultJson } from './coordination/transaction.js';
-import { Watch, type WatchOptions } from './coordination/watch.js';
+import { WATCH_OPTIONS, Watch, type WatchOptions } from './coordination/watch.js';
 import type { WatchEvent } from './coordination/watch-events.js';
 import { asJson, decodeJson, encodeJson } from './keys/json.js';
 import { KeyClient } from './keys/key-client.js';
@@ -151,6 +151,18 @@ export class QuorateClient extends KeyClient {
    */
   watch(options: WatchOptions): AsyncGenerator<WatchEvent, void, void> {
     return new Watch(this.#context, this, options).events();
+  }
+
+  /**
+   * Like `watch()`, but parses the values as JSON. Skips the put of a value above 4 KiB that has changed again.
+   * @throws SyntaxError if a value is not JSON
+   * @example for await (const event of client.watchJson<User>({ prefix: 'users/' })) console.log(event);
+   */
+  watchJson<T = unknown>(options: WatchOptions & ParseOptions<T>): AsyncGenerator<WatchEvent<T>, void, void> {
+    checkOptions(options, { ...WATCH_OPTIONS, parse: FUNCTION });
+    const { parse, ...watchOptions } = options;
+    const watch = new Watch(this.#context, this, watchOptions);
+    return watch.endWith(watch.jsonEvents({ parse }));
   }
 
   /**

@@ -159,14 +159,16 @@ export interface ListOptions extends CountOptions {
   /** The most keys per request, from 1 to 1,000. Default: `limit` up to 1,000, or 100 without one. */
   readonly pageSize?: number | undefined;
   readonly keysOnly?: boolean | undefined;
-  /** Continue after the page that returned this cursor. */
-  readonly cursor?: string | undefined;
+  /** Continue after the page that returned this cursor. Null starts at the first page. */
+  readonly cursor?: string | null | undefined;
 }
 
-export interface ListedKey {
+export interface ListJsonOptions<T> extends Omit<ListOptions, 'keysOnly'>, ParseOptions<T> {}
+
+export interface ListedKey<T = Buffer | null> {
   readonly key: Buffer;
   /** Null with `keysOnly`. */
-  readonly value: Buffer | null;
+  readonly value: T;
   readonly revision: string;
   readonly version: number;
   readonly contentType: string | null;
@@ -175,8 +177,8 @@ export interface ListedKey {
   readonly lease?: string;
 }
 
-export interface ListedPage {
-  readonly items: readonly ListedKey[];
+export interface ListedPage<T = Buffer | null> {
+  readonly items: readonly ListedKey<T>[];
   /** Cursor of the next page, or null on the last page. */
   readonly cursor: string | null;
 }

@@ -6,10 +6,10 @@ import { MAX_RESPONSE_BYTES } from '../transport/http-send.js';
 import type { ListedKey } from '../types.js';
 
 /** `cursor` resumes the watch after this event. */
-export type WatchEvent = {
+export type WatchEvent<T = Buffer | null> = {
   readonly cursor: string;
 } /** `value` is null only if it is above 4 KiB and has changed again, so that a later event follows. */ & (
-  | ({ readonly type: 'put' } & ListedKey)
+  | ({ readonly type: 'put' } & ListedKey<T>)
   | { readonly type: 'delete' | 'expire'; readonly key: Buffer; readonly revision: string }
   /** The watch is established, and any initial keys have been sent. */
   | { readonly type: 'synced' }

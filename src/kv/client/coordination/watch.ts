@@ -10,15 +10,15 @@ import {
   type KeyInput,
   keyBytes,
   type OptionTypes,
-  STRING,
 } from '../arguments.js';
 import { backoffMs } from '../calls/backoff.js';
 import type { ClientContext } from '../context.js';
 import { hasCode, isTransient, QuorateError } from '../errors.js';
 import { encodeBytes } from '../key-path.js';
+import { decodeItem } from '../keys/json.js';
 import type { KeyClient } from '../keys/key-client.js';
 import { malformed } from '../responses.js';
-import type { CallOptions } from '../types.js';
+import type { CallOptions, ParseOptions } from '../types.js';
 import { ChunkReader } from './chunk-reader.js';
 import { createEventDecoder, type WatchEvent } from './watch-events.js';
 
@@ -30,16 +30,16 @@ export interface WatchOptions extends CallOptions {
   /** Start with the current keys, unless there is a cursor. Start over with `reset` if the cursor expires. */
   readonly initial?: boolean | undefined;
   /** Resume after the event that had this cursor. */
-  readonly cursor?: string | undefined;
+  readonly cursor?: string | null | undefined;
   /** Also yield `progress` events, which keep a saved cursor from expiring. */
   readonly progress?: boolean | undefined;
 }
 
-const WATCH_OPTIONS: OptionTypes<WatchOptions> = {
+export const WATCH_OPTIONS: OptionTypes<WatchOptions> = {
   key: BYTES,
   prefix: BYTES,
   initial: BOOLEAN,
-  cursor: STRING,
+  cursor: ['string', 'null'],
   progress: BOOLEAN,
   ...CALL_OPTIONS,
 };
@@ -101,6 +101,14 @@ export class Watch {
   /** Ends when the client is closed. Throws the signal's reason when it aborts. */
   events(): AsyncGenerator<WatchEvent, void, void> {
     return this.endWith(this.#follow());
+  }
+
+  /** Like `events()`, with parsed values. Skips a put without a value, which could not be told from JSON's null. */
+  async *jsonEvents<T>(options: ParseOptions<T>): AsyncGenerator<WatchEvent<T>, void, void> {
+    for await (const event of this.#follow()) {
+      if (event.type !== 'put') yield event;
+      else if (event.value !== null) yield decodeItem(event, options);
+    }
   }
 
   /**

@@ -1,6 +1,6 @@
 /** Stores values as JSON. */
 import { type KeyInput, keyBytes } from '../arguments.js';
-import type { ParseOptions, ValueOptions } from '../types.js';
+import type { ListedKey, ParseOptions, ValueOptions } from '../types.js';
 
 /** Makes JSON the default content type. */
 export const asJson = <O extends ValueOptions>(options: O): O => ({
@@ -24,4 +24,14 @@ export function decodeJson<T>(key: KeyInput, value: Buffer, parse: ParseOptions<
     throw new SyntaxError(`the value of ${keyBytes(key)} is not JSON`, { cause });
   }
   return parse === undefined ? (json as T) : parse(json);
+}
+
+/** Parses the value of a list item or a `put` event, which must have one. */
+export const decodeItem = <Item extends ListedKey, T>(item: Item, { parse }: ParseOptions<T>) => ({
+  ...(item as Omit<Item, 'value'>),
+  value: decodeJson(item.key, item.value!, parse),
+});
+
+export async function* decodePages<T>(pages: AsyncIterable<readonly ListedKey[]>, options: ParseOptions<T>) {
+  for await (const items of pages) yield items.map((item) => decodeItem(item, options));
 }

@@ -11,6 +11,7 @@ import type {
   IncrResult,
   ListedKey,
   ListedPage,
+  ListJsonOptions,
   ListOptions,
   NewExpiry,
   ParseOptions,
@@ -23,9 +24,9 @@ import type {
   WriteResult,
 } from '../types.js';
 import { type BatchOperation, type BatchResults, runBatch } from './batch.js';
-import { asJson, decodeJson, encodeJson } from './json.js';
+import { asJson, decodeItem, decodeJson, decodePages, encodeJson } from './json.js';
 import { KeyCalls, PUT_OPTIONS, READ_OPTIONS } from './key-calls.js';
-import { checkListOptions, count, deletePrefix, fetchPage, fetchPages, flatten } from './ranges.js';
+import { checkListOptions, count, deletePrefix, fetchPage, fetchPages, flatten, LIST_JSON_OPTIONS } from './ranges.js';
 
 /** The basic data methods of `QuorateClient`, on which updates, watches and locks are built. */
 export class KeyClient extends AccessClient {
@@ -168,6 +169,28 @@ export class KeyClient extends AccessClient {
    */
   list(options: ListOptions = {}): AsyncGenerator<ListedKey, void, void> {
     return flatten(this.listPages(options));
+  }
+
+  /**
+   * Like `list()`, but parses the values as JSON.
+   * @throws SyntaxError if a value is not JSON
+   * @example for await (const { value } of client.listJson<User>({ prefix: 'users/' })) console.log(value.name);
+   */
+  listJson<T = unknown>(options: ListJsonOptions<T> = {}): AsyncGenerator<ListedKey<T>, void, void> {
+    return flatten(this.listPagesJson(options));
+  }
+
+  /** Like `listPages()`, but parses the values as `listJson()` does. */
+  listPagesJson<T = unknown>(options: ListJsonOptions<T> = {}): AsyncGenerator<readonly ListedKey<T>[], void, void> {
+    checkListOptions(options, LIST_JSON_OPTIONS);
+    return decodePages(fetchPages(this.#context, options), options);
+  }
+
+  /** Like `listPage()`, but parses the values as `listJson()` does. */
+  async listPageJson<T = unknown>(options: ListJsonOptions<T> = {}): Promise<ListedPage<T>> {
+    checkListOptions(options, LIST_JSON_OPTIONS);
+    const { items, cursor } = await fetchPage(this.#context, options);
+    return { items: items.map((item) => decodeItem(item, options)), cursor };
   }
 
   /**

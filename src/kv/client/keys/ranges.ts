@@ -10,7 +10,6 @@ import {
   keyBytes,
   NUMBER,
   type OptionTypes,
-  STRING,
 } from '../arguments.js';
 import type { ClientContext } from '../context.js';
 import { clientError, clusterReplaced } from '../errors.js';
@@ -28,19 +27,20 @@ const COUNT_OPTIONS: OptionTypes<CountOptions> = {
   ...READ_OPTIONS,
 };
 
-const LIST_OPTIONS: OptionTypes<ListOptions> = {
+const PAGE_OPTIONS: OptionTypes<Omit<ListOptions, 'keysOnly'>> = {
   ...COUNT_OPTIONS,
   reverse: BOOLEAN,
   limit: NUMBER,
   pageSize: NUMBER,
-  keysOnly: BOOLEAN,
-  cursor: STRING,
+  cursor: ['string', 'null'],
 };
+const LIST_OPTIONS: OptionTypes<ListOptions> = { ...PAGE_OPTIONS, keysOnly: BOOLEAN };
+export const LIST_JSON_OPTIONS = { ...PAGE_OPTIONS, parse: FUNCTION };
 
 const MAX_PAGE_SIZE = 1_000;
 
-export function checkListOptions(options: ListOptions): void {
-  checkOptions(options, LIST_OPTIONS);
+export function checkListOptions(options: ListOptions, types: typeof PAGE_OPTIONS = LIST_OPTIONS): void {
+  checkOptions(options, types);
   const { limit = 1, pageSize = 1 } = options;
   if (!(Number.isSafeInteger(limit) && limit >= 1)) {
     throw clientError('invalid_argument', `limit must be a positive integer, not ${limit}; omit it to list all keys`);
@@ -62,8 +62,8 @@ function listCall(context: ClientContext, options: ListOptions, ...more: string[
   if (keysOnly === true) query.push('keys_only=true');
   if (reverse === true) query.push('reverse=true');
   if (atomic === false) query.push('atomic=false');
-  if (cursor !== undefined) query.push(`cursor=${encodeURIComponent(cursor)}`);
-  const bound = cursor !== undefined;
+  const bound = typeof cursor === 'string';
+  if (bound) query.push(`cursor=${encodeURIComponent(cursor)}`);
   return { method: 'GET', path: '/v1/kv', query: [...query, ...more], headers, safety: 'read', bound } as const;
 }
 
