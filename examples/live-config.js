@@ -4,31 +4,27 @@ import { startCluster } from 'quorate/embedded';
 const cluster = await startCluster();
 const { client } = cluster;
 
-/** Yields the whole configuration once it is loaded, and again after every change. */
+/** Yields the whole configuration at once, and again after changes. A transaction is never half applied. */
 async function* liveConfig(prefix) {
-  const config = new Map();
-  let loaded = false;
-  for await (const { type, key, value } of client.watch({ prefix, initial: true })) {
-    const name = key?.toString().slice(prefix.length);
-    if (type === 'put' && value !== null) config.set(name, JSON.parse(value));
-    if (type === 'delete' || type === 'expire') config.delete(name);
-    if (type === 'reset') config.clear();
-    if (type === 'reset' || type === 'synced') loaded = type === 'synced';
-    if (loaded) yield Object.fromEntries(config);
+  for await (const state of client.snapshots({ prefix })) {
+    yield Object.fromEntries([...state].map(([key, { value }]) => [key.slice(prefix.length), JSON.parse(value)]));
   }
 }
 
-await client.putJson('config/rateLimit', 100);
+const setLimits = (rate, burst) => client.txn().putJson('config/rate', rate).putJson('config/burst', burst).commit();
+
+await setLimits(100, 150);
 const versions = liveConfig('config/');
 const printNext = async () => console.log(JSON.stringify((await versions.next()).value));
 await printNext();
 
 await cluster.stopNode('n1');
-await client.updateJson('config/rateLimit', (limit) => limit * 2);
+await setLimits(200, 300);
 await printNext();
 
-await client.putJson('config/maintenance', true, { ttl: '1s' });
+await client.putJson('config/maintenance', true);
 await printNext();
-await printNext(); // The flag has expired.
+await client.delete('config/maintenance');
+await printNext();
 
 await cluster.close();

@@ -21,10 +21,10 @@ const OUTPUT: Record<string, string[]> = {
   ],
   'leaderboard.js': [...Array(3).fill('listed: ada, bob, cy, dee'), '1. ada 120', '2. dee 100', '3. bob 90'],
   'live-config.js': [
-    '{"rateLimit":100}',
-    '{"rateLimit":200}',
-    '{"rateLimit":200,"maintenance":true}',
-    '{"rateLimit":200}',
+    '{"burst":150,"rate":100}',
+    '{"burst":300,"rate":200}',
+    '{"burst":300,"maintenance":true,"rate":200}',
+    '{"burst":300,"rate":200}',
   ],
   'rate-limiter.js': ['ada: 3 of 5 allowed', 'bob: allowed', 'ada, after waiting: allowed'],
   'three-logins.js': [

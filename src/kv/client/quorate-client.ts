@@ -19,11 +19,12 @@ import { LeaseCalls, type LeaseGrant, type LeaseInfo, type LockInfo } from './co
 import type { Lock } from './coordination/lock.js';
 import { LockLeases } from './coordination/lock-leases.js';
 import { type LockOptions, LockRequest, TRY_LOCK_OPTIONS } from './coordination/lock-request.js';
+import { SNAPSHOTS_OPTIONS, type Snapshot, Snapshots, type SnapshotsOptions } from './coordination/snapshots.js';
 import { type TransactScope, transact } from './coordination/transact.js';
 import { sendTxn, Transaction, type TxnJson, type TxnResultJson } from './coordination/transaction.js';
 import { WATCH_OPTIONS, Watch, type WatchOptions } from './coordination/watch.js';
 import type { WatchEvent } from './coordination/watch-events.js';
-import { asJson, decodeJson, encodeJson } from './keys/json.js';
+import { asJson, decodeItem, decodeJson, encodeJson } from './keys/json.js';
 import { KeyClient } from './keys/key-client.js';
 import { UPDATE_OPTIONS, type Updater, update } from './keys/update.js';
 import type {
@@ -141,6 +142,27 @@ export class QuorateClient extends KeyClient {
     const txn = this.txn();
     for (const key of keys) txn.get(key);
     return (await txn.commit(options)).results as never;
+  }
+
+  /**
+   * Yields all keys of a small prefix as they were at one instant: first at once, and then after changes. A state has
+   * all of a transaction's writes or none. States may be skipped, but none is older than the previous one.
+   * @throws QuorateError `value_too_large` if the prefix exceeds one list page, of at most 1,000 keys and 4 MiB
+   * @throws QuorateError if the cluster is unavailable before the first state; later outages only delay the next one
+   * @example for await (const state of client.snapshots({ prefix: 'config/' })) mode = state.get('config/mode')?.value;
+   */
+  snapshots(options: SnapshotsOptions): AsyncGenerator<Snapshot, void, void> {
+    checkOptions(options, SNAPSHOTS_OPTIONS);
+    return new Snapshots(this.#context, this, options).states((item) => ({ ...item, value: item.value! }));
+  }
+
+  /**
+   * Like `snapshots()`, but parses the values as JSON.
+   * @throws SyntaxError if a value is not JSON
+   */
+  snapshotsJson<T = unknown>(options: SnapshotsOptions & ParseOptions<T>): AsyncGenerator<Snapshot<T>, void, void> {
+    checkOptions(options, { ...SNAPSHOTS_OPTIONS, parse: FUNCTION });
+    return new Snapshots(this.#context, this, options).states((item) => decodeItem(item, options));
   }
 
   /**

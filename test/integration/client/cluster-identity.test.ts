@@ -238,6 +238,17 @@ describe('the cluster is replaced', () => {
   );
 
   it(
+    'continues snapshots with the state of the new cluster',
+    play(async () => {
+      const states = (await connected()).snapshots({ prefix: 'new' });
+      await states.next();
+      replace();
+      await connect().put('new', 'b');
+      expect([...(await states.next()).value!.keys()]).toEqual(['new']);
+    }),
+  );
+
+  it(
     'ends a held lock, and lets candidates and observers continue',
     play(async () => {
       const held = await connect().election('e').campaign('old', { ttl: '30s' });

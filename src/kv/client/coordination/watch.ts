@@ -73,6 +73,7 @@ export class Watch {
   readonly #client: KeyClient;
   readonly #options: WatchOptions;
   readonly #filter: string;
+  readonly #isTrigger: boolean;
   /** True if the client was closed before the watch was created. */
   readonly #isLate: boolean;
   readonly #abandoned = new AbortController();
@@ -86,13 +87,18 @@ export class Watch {
   /** What the consumer has received since the start or the last reset. */
   #phase: 'nothing' | 'partial' | 'synced';
 
-  constructor(context: ClientContext, client: KeyClient, options: WatchOptions) {
+  /**
+   * @param isTrigger the consumer reads the keys itself. The watch then fetches no values, and after missing changes it
+   * starts over with `reset` and `synced` but without the current keys.
+   */
+  constructor(context: ClientContext, client: KeyClient, options: WatchOptions, isTrigger = false) {
     checkOptions(options, WATCH_OPTIONS);
     this.#context = context;
     this.#isLate = context.closed.aborted;
     this.#client = client;
     this.#options = options;
     this.#filter = filterOf(options);
+    this.#isTrigger = isTrigger;
     this.#sendsState = options.initial === true;
     this.#cursor = options.cursor ?? '';
     this.#phase = this.#cursor === '' ? 'nothing' : 'partial';
@@ -185,7 +191,7 @@ export class Watch {
     } catch (error) {
       if (this.#mustStartOver(error)) {
         this.#cursor = '';
-        this.#sendsState = true;
+        this.#sendsState = !this.#isTrigger;
       }
       // Errors before the first event are not retried, or a wrong endpoint would look like a watch without changes.
       else if (!this.#everConnected || !isTransient(error)) throw error;
@@ -197,7 +203,7 @@ export class Watch {
   #mustStartOver(error: unknown): boolean {
     const { id } = this.#context.identity;
     if (hasCode(error, 'invalid_argument')) return id !== null && isFromOtherCluster(this.#cursor, id);
-    return this.#sendsState && hasCode(error, 'cursor_expired');
+    return (this.#sendsState || this.#isTrigger) && hasCode(error, 'cursor_expired');
   }
 
   #open(connection: AbortController): Promise<{ readonly chunks: ChunkReader; readonly base: string }> {
@@ -221,7 +227,7 @@ export class Watch {
 
   /** Fetches a value that was too large for its event. */
   async #withValue(event: WatchEvent, signal: AbortSignal): Promise<WatchEvent> {
-    if (event.type !== 'put' || event.value !== null) return event;
+    if (event.type !== 'put' || event.value !== null || this.#isTrigger) return event;
     const current = await this.#client.get(event.key, { timeoutMs: this.#options.timeoutMs, signal });
     return current?.revision === event.revision ? { ...event, value: current.value } : event;
   }

@@ -37,7 +37,7 @@ const PAGE_OPTIONS: OptionTypes<Omit<ListOptions, 'keysOnly'>> = {
 const LIST_OPTIONS: OptionTypes<ListOptions> = { ...PAGE_OPTIONS, keysOnly: BOOLEAN };
 export const LIST_JSON_OPTIONS = { ...PAGE_OPTIONS, parse: FUNCTION };
 
-const MAX_PAGE_SIZE = 1_000;
+export const MAX_PAGE_SIZE = 1_000;
 
 export function checkListOptions(options: ListOptions, types: typeof PAGE_OPTIONS = LIST_OPTIONS): void {
   checkOptions(options, types);
