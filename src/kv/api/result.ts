@@ -10,8 +10,8 @@ export interface ApiError {
   readonly epoch?: number;
   readonly leader?: string;
   readonly phase?: string;
-  /** With `unavailable`: a cause that a prompt retry does not cure. */
-  readonly reason?: 'disk_full';
+  /** With `unavailable` or `lock_held`: a cause that a prompt retry does not cure. */
+  readonly reason?: 'disk_full' | 'not_a_lock';
 }
 
 export interface Failure {

@@ -28,6 +28,17 @@ export const leaseTtlMs = (lease: string): number => Number.parseInt(lease.slice
 
 export const leaseIdOf = (name: string): string => name.replace(SCOPE, '');
 
+/** Returns the holder's description, or null if the key is not a lock. The value of a lock names the key's lease. */
+export function lockHolderOf(value: Buffer | null, lease: string | undefined): string | null {
+  if (lease === undefined) return null;
+  try {
+    const { id, holder } = JSON.parse(`${value}`);
+    return id === leaseIdOf(lease) && typeof holder === 'string' ? holder : null;
+  } catch {
+    return null;
+  }
+}
+
 /** Returns null if `id` is malformed. */
 export const leaseName = (id: string, scope: string): string | null => (LEASE_ID.test(id) ? id + scope : null);
 

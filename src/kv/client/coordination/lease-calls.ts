@@ -5,8 +5,9 @@ import type { ErrorCode } from '../../api/index.js';
 import { formatDuration } from '../../api/text/duration.js';
 import { type Call, jsonBody } from '../calls/call.js';
 import type { ClientContext } from '../context.js';
-import { hasCode } from '../errors.js';
+import { hasCode, QuorateError } from '../errors.js';
 import { encodeBytes, encodeKeyPath } from '../key-path.js';
+import { notALock } from '../keys/lock-keys.js';
 import { readView } from '../responses.js';
 import type { CallOptions } from '../types.js';
 
@@ -120,7 +121,7 @@ export class LeaseCalls {
     return (await orNullOn('lease_not_found', revoked)) !== null;
   }
 
-  /** Returns the fencing token, or null if another lease holds the lock. */
+  /** Returns the fencing token, or null if another lease holds the lock. Throws `conflict` for the name of a record. */
   acquire(request: Acquire, options: CallOptions): Promise<bigint | null> {
     const { name, lease, holder, sequence, waitMs, keepPlace, onUncertain } = request;
     const wait = waitMs > 0 ? [`wait=${waitMs}ms`] : [];
@@ -134,7 +135,10 @@ export class LeaseCalls {
       onUncertain,
     };
     const token = this.#caller.call(call, options, (response) => BigInt(readView<LockJson>(response, 'token').token!));
-    return orNullOn('lock_held', token);
+    const checked = token.catch((error: unknown) => {
+      throw error instanceof QuorateError && error.problem.reason === 'not_a_lock' ? notALock(name) : error;
+    });
+    return orNullOn('lock_held', checked);
   }
 
   /**

@@ -19,7 +19,6 @@ import { backoffMs } from '../calls/backoff.js';
 import type { ClientContext } from '../context.js';
 import { hasCode, isTransient, LockTimeout, OutcomeUnknown } from '../errors.js';
 import type { KeyClient } from '../keys/key-client.js';
-import { checkedHolder } from '../keys/lock-keys.js';
 import { checkedTtlMs, type KeptLease, type LossError, MAX_TIMER_MS } from './lease.js';
 import { LeaseCalls } from './lease-calls.js';
 import { HeldLock, lockLost } from './lock.js';
@@ -147,7 +146,6 @@ export class LockRequest {
         { signal, timeoutMs: waitMs > 0 ? Math.min(timeoutMs, POLL.timeoutMs) : timeoutMs },
       );
       if (token === null) {
-        await this.#checkIsLock(signal);
         if (keepPlace && this.#queued !== lease) this.#options.onQueued?.(lease.id);
         this.#queued = lease;
         return null;
@@ -164,13 +162,6 @@ export class LockRequest {
     } finally {
       stop.abort();
     }
-  }
-
-  /** Throws `conflict` if the name is taken by a record, which nobody will release. A failed read proves nothing. */
-  async #checkIsLock(signal: AbortSignal): Promise<void> {
-    const timeoutMs = Math.min(this.#context.timeoutMs, POLL.waitMs);
-    const stored = await this.#client.get(this.#key, { signal, timeoutMs }).catch(() => signal.throwIfAborted());
-    if (stored) checkedHolder(this.#key, stored);
   }
 
   async #liveLease(signal: AbortSignal | undefined): Promise<KeptLease> {

@@ -2,6 +2,7 @@
  * Keeps locks and data apart. A lock is stored in the key with its name, and the server treats any key of that name as
  * a held lock. A waiter would therefore wait for a record forever, and writing a lock's key breaks the lock.
  */
+import { lockHolderOf } from '../../api/data/leases.js';
 import type { ClientContext } from '../context.js';
 import { clientError } from '../errors.js';
 
@@ -13,21 +14,12 @@ interface Stored {
 const nameClash = (key: Buffer, problem: string) =>
   clientError('conflict', `${problem}; a lock needs a key of its own, such as locks/${key}`);
 
-/** Returns the holder's description, or null if the key is not a lock. The value of a lock names the key's lease. */
-function parseHolder({ value, lease }: Stored): string | null {
-  if (lease === undefined) return null;
-  try {
-    const { id, holder } = JSON.parse(`${value}`);
-    return id === lease && typeof holder === 'string' ? holder : null;
-  } catch {
-    return null;
-  }
-}
+export const notALock = (key: Buffer) => nameClash(key, `the value of ${key} is not a lock`);
 
 /** Returns the description of a lock's holder. Throws `conflict` if the key stores anything else. */
 export function checkedHolder(key: Buffer, stored: Stored): string {
-  const holder = parseHolder(stored);
-  if (holder === null) throw nameClash(key, `the value of ${key} is not a lock`);
+  const holder = lockHolderOf(stored.value, stored.lease);
+  if (holder === null) throw notALock(key);
   return holder;
 }
 
@@ -38,7 +30,7 @@ export function checkedHolder(key: Buffer, stored: Stored): string {
 export function checkNotLock(context: ClientContext, op: string, key: Buffer, stored?: Stored | null): void {
   if (op === 'get' || op === 'delete') return;
   const isOwn = context.heldLocks.size > 0 && context.heldLocks.has(key.toString('latin1'));
-  if (isOwn || (stored && parseHolder(stored) !== null)) {
+  if (isOwn || (stored && lockHolderOf(stored.value, stored.lease) !== null)) {
     throw nameClash(key, `cannot write ${key}, because that key stores a held lock`);
   }
 }

@@ -1,7 +1,7 @@
 /** Acquires, releases and describes fair locks. See docs/design/leases.md. */
 
 import { LEVEL_2 } from '../../../shardctrl/index.js';
-import { leaseIdOf, type ReleaseRequest } from '../../api/data/leases.js';
+import { leaseIdOf, lockHolderOf, type ReleaseRequest } from '../../api/data/leases.js';
 import { decodeQueue, FOREVER_MS, leaseKey, queueKey } from '../../api/format/lease-codec.js';
 import type { AcquireRequest, KvOutcome, LockState, RequestContext } from '../../api/index.js';
 import { type Failure, fail, ok, type Result } from '../../api/result.js';
@@ -17,6 +17,8 @@ import { background, StoreCalls, UNCONDITIONAL } from './store-calls.js';
 const ABANDONED_MS = 5_000;
 /** No client is expected to give up on a release sooner than this. */
 const PROMPT_MS = 250;
+/** How long finding the reason for `lock_held` may delay that response. */
+const MAX_EXPLAIN_MS = 1_000;
 
 interface LocksOptions extends LockWaitsOptions {
   readonly maps: Pick<ShardMapCache, 'level'>;
@@ -47,14 +49,13 @@ function fencingTokenOf(outcome: KvOutcome): number | null {
   return outcome.kind === 'held' ? outcome.token : null;
 }
 
-/** The key of a lock is an ordinary one, so anything may have been written to it. */
-function holderOf(value: Buffer): string | null {
-  try {
-    const { holder } = JSON.parse(value.toString());
-    return typeof holder === 'string' ? holder : null;
-  } catch {
-    return null;
-  }
+/** True if the lock's key stores other data, which no release will remove. False also if the key cannot be read. */
+async function isRecord(calls: StoreCalls, name: Buffer): Promise<boolean> {
+  // In the usual case, this node's replica shows a lock, and no message is needed.
+  const seen = await calls.peek(name);
+  if (seen !== null && lockHolderOf(seen.value, seen.lease) !== null) return false;
+  const found = await calls.get(name);
+  return found.ok && found.value !== null && lockHolderOf(found.value.value, found.value.lease) === null;
 }
 
 /**
@@ -117,6 +118,15 @@ export class Locks {
   }
 
   async acquire(request: AcquireRequest, context: RequestContext): Promise<Result<number>> {
+    const result = await this.#acquire(request, context);
+    if (result.ok || result.error.code !== 'lock_held') return result;
+    const calls = new StoreCalls(this.#options, { ...context, timeoutMs: Math.min(context.timeoutMs, MAX_EXPLAIN_MS) });
+    if (!(await isRecord(calls, request.name))) return result;
+    const detail = `the key ${quoted(request.name)} exists and is not a lock; give the lock another name`;
+    return { ok: false, error: { code: 'lock_held', detail, reason: 'not_a_lock' } };
+  }
+
+  async #acquire(request: AcquireRequest, context: RequestContext): Promise<Result<number>> {
     if (mayBeLate(context)) return MAYBE_LATE;
     const { name, lease, holder, sequence, waitMs, keepsPlace } = request;
     const calls = new StoreCalls(this.#options, context);
@@ -216,6 +226,6 @@ export class Locks {
     const waiting = decodeQueue(queue.value?.value).filter(({ untilMs }) => untilMs > nowMs);
     const waiters = new Set(waiting.flatMap(({ lease }) => (lease === found?.lease ? [] : lease))).size;
     if (found === null && waiters === 0) return fail('lock_not_found', `nobody holds the lock ${quoted(name)}`);
-    return ok({ holder: found && { description: holderOf(found.value), token: found.revision }, waiters });
+    return ok({ holder: found && { description: lockHolderOf(found.value, found.lease), token: found.revision }, waiters });
   }
 }
