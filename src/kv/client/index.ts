@@ -46,7 +46,7 @@ export type {
   VerifyView,
 } from '../api/index.js';
 export type { TokenOptions } from './admin/access-client.js';
-export type { PlanHistory } from './admin/admin-client.js';
+export type { AdminClient, PlanHistory } from './admin/admin-client.js';
 export type { AdminOperation, AdminRequest, AdminResponse } from './admin/admin-request.js';
 export type * from './admin/types.js';
 export {

@@ -10,7 +10,7 @@ import type {
 } from '../../api/index.js';
 import { checkOptions, type OptionTypes, STRING, TTL_OPTIONS, type TtlOptions, ttlMsOf } from '../arguments.js';
 import type { CallOptions } from '../types.js';
-import { AdminClient } from './admin-client.js';
+import type { AdminOperation, AdminRequest, AdminResponse } from './admin-request.js';
 
 /** Without a TTL, the token does not expire. */
 export interface TokenOptions extends TtlOptions {
@@ -21,8 +21,14 @@ export interface TokenOptions extends TtlOptions {
 
 const TOKEN_OPTIONS: OptionTypes<TokenOptions> = { name: STRING, roles: ['Array'], ...TTL_OPTIONS };
 
-/** The access control methods of `QuorateClient`. */
-export class AccessClient extends AdminClient {
+/** The access control methods of `client.admin`. */
+export abstract class AccessClient {
+  abstract request<Op extends AdminOperation>(
+    operation: Op,
+    input: AdminRequest<Op>,
+    options?: CallOptions,
+  ): Promise<AdminResponse<Op>>;
+
   /**
    * Describes this client's token and its rights.
    * @throws QuorateError `unauthenticated` if the token is missing, expired or revoked
@@ -119,7 +125,7 @@ export class AccessClient extends AdminClient {
    * Adds exported roles and tokens atomically. Replaces roles of the same name and keeps all other roles and tokens.
    * Skips tokens that this cluster has revoked. Returns the outcome for each role and token.
    * @throws QuorateError `conflict` if the result would exceed the size limit
-   * @example await standby.importAccess(await primary.exportAccess());
+   * @example await standby.admin.importAccess(await primary.admin.exportAccess());
    */
   async importAccess(snapshot: AccessSnapshot, options: CallOptions = {}): Promise<AccessChanges> {
     return (await this.request('PUT /v1/admin/access', snapshot, options)).changes;

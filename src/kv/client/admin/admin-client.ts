@@ -30,6 +30,7 @@ import type { ClientContext } from '../context.js';
 import { hasCode } from '../errors.js';
 import { readView } from '../responses.js';
 import type { CallOptions } from '../types.js';
+import { AccessClient } from './access-client.js';
 import {
   type AdminOperation,
   type AdminRequest,
@@ -62,11 +63,12 @@ function nullIfNotFound(error: unknown): null {
   throw error;
 }
 
-/** The administrative methods of `QuorateClient`. */
-export class AdminClient {
+/** The methods of `client.admin`. */
+export class AdminClient extends AccessClient {
   readonly #context: ClientContext;
 
   constructor(context: ClientContext) {
+    super();
     this.#context = context;
   }
 

@@ -1,5 +1,6 @@
 /** The client's methods for reading, writing and listing keys. */
-import { AccessClient } from '../admin/access-client.js';
+import { AdminClient } from '../admin/admin-client.js';
+import { DeprecatedAliases } from '../admin/deprecated-aliases.js';
 import { checkOptions, FUNCTION, type KeyInput, type ValueInput } from '../arguments.js';
 import type { ClientContext } from '../context.js';
 import type {
@@ -29,12 +30,15 @@ import { KeyCalls, PUT_OPTIONS, READ_OPTIONS } from './key-calls.js';
 import { checkListOptions, count, deletePrefix, fetchPage, fetchPages, flatten, LIST_JSON_OPTIONS } from './ranges.js';
 
 /** The basic data methods of `QuorateClient`, on which updates, watches and locks are built. */
-export class KeyClient extends AccessClient {
+export class KeyClient extends DeprecatedAliases {
+  /** Inspects and manages the cluster: shards, nodes, settings, roles and tokens. */
+  readonly admin: AdminClient;
   readonly #context: ClientContext;
   readonly #calls: KeyCalls;
 
   constructor(context: ClientContext) {
-    super(context);
+    super();
+    this.admin = new AdminClient(context);
     this.#context = context;
     this.#calls = new KeyCalls(context);
   }

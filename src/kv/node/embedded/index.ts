@@ -1,6 +1,6 @@
 /** `quorate/embedded`: a real cluster inside the calling process, for an application's own tests. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type PlanView, QuorateClient } from '../../client/index.js';
+import { type AdminClient, type PlanView, QuorateClient } from '../../client/index.js';
 import { NodeSet } from './node-set.js';
 
 const PLAN_POLL_MS = 50;
@@ -60,7 +60,8 @@ export async function startCluster(options: ClusterOptions = {}): Promise<Embedd
     client,
     stopNode: (id) => nodes.stop(id),
     startNode: (id) => nodes.start(id),
-    reshard: (target) => reshard(client, target),
+    // The application may have installed the client of 0.4.0, which has the administrative methods on itself.
+    reshard: (target) => reshard(client.admin ?? client, target),
     close() {
       client.close();
       return nodes.close();
@@ -68,14 +69,14 @@ export async function startCluster(options: ClusterOptions = {}): Promise<Embedd
   };
 }
 
-async function reshard(client: QuorateClient, shards: number): Promise<PlanView> {
-  let plan = await client.reshard({ shards });
+async function reshard(admin: AdminClient, shards: number): Promise<PlanView> {
+  let plan = await admin.reshard({ shards });
   while (plan.state !== 'done') {
     if (plan.state === 'failed' || plan.state === 'cancelled') {
       throw new Error(`plan ${plan.id} ${plan.state}: ${plan.reason}`);
     }
     await sleep(PLAN_POLL_MS);
-    plan = await client.request('GET /v1/admin/reshard/{id}', { id: plan.id });
+    plan = await admin.request('GET /v1/admin/reshard/{id}', { id: plan.id });
   }
   return plan;
 }
