@@ -21,11 +21,11 @@ const flags = readFlags(
 async function authorization({ endpoints, access }: LocalCluster): Promise<string> {
   if (access.token === undefined) return '';
   const client = new QuorateClient({ endpoints, ...access });
-  await client.request('PUT /v1/admin/roles/{name}', {
+  await client.admin.request('PUT /v1/admin/roles/{name}', {
     name: 'bench',
     grants: [{ prefix: 'k/', access: 'readwrite' }],
   });
-  const { token } = await client.request('POST /v1/admin/tokens', { name: 'bench', roles: ['bench'] });
+  const { token } = await client.admin.request('POST /v1/admin/tokens', { name: 'bench', roles: ['bench'] });
   client.close();
   return `Authorization: Bearer ${token}\r\n`;
 }

@@ -64,11 +64,11 @@ async function takeScreenshots(): Promise<void> {
   await save('console.png');
 
   // A merge copies its slots, so that there is progress to show. A split would be over at once.
-  const { id } = await client.reshard({ shards: 2, maxRateBytes: 128 * 1024 });
+  const { id } = await client.admin.reshard({ shards: 2, maxRateBytes: 128 * 1024 });
   await tab.page.emulateMedia({ colorScheme: 'dark' });
   await tab.link('Resharding').click();
   await until('progress of the plan', 120_000, async () =>
-    (await client.planStatus(id))!.moves.some(({ keys }) => (keys ?? 0) > KEYS / 10),
+    (await client.admin.planStatus(id))!.moves.some(({ keys }) => (keys ?? 0) > KEYS / 10),
   );
   await tab.sees('slots moved');
   await tab.page.mouse.move(0, 0);

@@ -16,5 +16,5 @@ export async function useExternalCluster(
   const { ca, token } = connectionOptions(flags, process.env);
   for (const endpoint of endpoints) setAccess(endpoint, { ca: ca?.toString(), token: token?.trim() });
   const client = connect({ endpoints, failFast: true });
-  await client.cluster().finally(() => client.close());
+  await client.admin.cluster().finally(() => client.close());
 }

@@ -43,12 +43,12 @@ let victim: string;
 beforeAll(async () => {
   cluster = await LocalCluster.start({ secure: true, redis: true, config: { memory: `${MEMORY_MIB}MiB` } });
   admin = cluster.connect();
-  await admin.putRole(
+  await admin.admin.putRole(
     'big',
     ['big/', 'redis/0/big/'].map((prefix) => ({ prefix, access: 'readwrite' as const })),
   );
-  await admin.putRole('app', [{ prefix: 'app/', access: 'readwrite' }]);
-  victim = (await admin.createToken({ name: 'victim', roles: ['app'] })).token;
+  await admin.admin.putRole('app', [{ prefix: 'app/', access: 'readwrite' }]);
+  victim = (await admin.admin.createToken({ name: 'victim', roles: ['app'] })).token;
   // Zeros are valid UTF-8, whose escapes would take six times the space.
   for (let i = 0; i < BIG_VALUES; i++) await admin.put(`big/${i}`, i % 2 === 0 ? randomBytes(MIB) : Buffer.alloc(MIB));
   await admin.put('app/large', randomBytes(MIB));
@@ -118,7 +118,7 @@ const sumOf = (series: readonly string[]): number =>
   series.reduce((sum, line) => sum + Number(line.split(' ').at(-1)), 0);
 
 it.each(NAMES)('withstands %s', async (name) => {
-  const { id, token } = await admin.createToken({ name: 'attacker', roles: ['big'] });
+  const { id, token } = await admin.admin.createToken({ name: 'attacker', roles: ['big'] });
   const terms = await metricOf('quorate_raft_term');
   expect(terms).toHaveLength(9);
   const attacker = fork(join(import.meta.dirname, 'support/attacker.ts'), { execArgv: ['--import', 'tsx'] });

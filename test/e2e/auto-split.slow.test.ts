@@ -7,18 +7,18 @@ it('splits at the default size, until an operator turns that off', async () => {
   const launch = () => ({ environment: { QUORATE_DEFAULTS_AUTO_SPLIT: '32KiB' } });
   const cluster = await clusterForTest({ shards: 1, launch });
   const client = cluster.connect({ timeoutMs: 30_000 });
-  expect(await client.settings()).toMatchObject({ auto_split_bytes: 32_768 });
-  await client.request('PUT /v1/admin/balance', { hold_s: 1 });
+  expect(await client.admin.settings()).toMatchObject({ auto_split_bytes: 32_768 });
+  await client.admin.request('PUT /v1/admin/balance', { hold_s: 1 });
   await Promise.all(Array.from({ length: 40 }, (_, i) => client.put(`key${i}`, 'v'.repeat(1_000))));
   await until(
     'the split',
     120_000,
-    async () => (await client.cluster()).shards.filter(({ keys }) => keys).length === 2,
+    async () => (await client.admin.cluster()).shards.filter(({ keys }) => keys).length === 2,
     500,
   );
 
-  await client.changeSettings({ autoSplitBytes: null });
+  await client.admin.changeSettings({ autoSplitBytes: null });
   await Promise.all(cluster.nodes.map((node) => cluster.kill(node)));
   await Promise.all(cluster.nodes.map((node) => cluster.whenReady(node)));
-  expect(await client.settings()).toMatchObject({ auto_split_bytes: null });
+  expect(await client.admin.settings()).toMatchObject({ auto_split_bytes: null });
 });

@@ -94,8 +94,8 @@ describe.skipIf(!MAY_MOUNT)('four nodes that each have room for a fifth more dat
     await outputOf(cluster, ['status', '--strict']);
 
     const client = cluster.connect();
-    await client.request('PUT /v1/admin/balance', { hold_s: 1 });
-    await client.changeSettings({ autoSplitBytes: 10 * MIB });
+    await client.admin.request('PUT /v1/admin/balance', { hold_s: 1 });
+    await client.admin.changeSettings({ autoSplitBytes: 10 * MIB });
     await untilView(cluster, 'the split to wait', (view) =>
       /split of s\d.* MiB more/.test(messagesOf(view, 'automation_blocked')),
     );
@@ -165,8 +165,8 @@ it('fills a new node and splits shards while a dead node is still listed', async
 
   const client = cluster.connect({ timeoutMs: 30_000 });
   await Promise.all(Array.from({ length: 160 }, (_, i) => client.put(`key${i}`, 'v'.repeat(1_000))));
-  await client.request('PUT /v1/admin/balance', { hold_s: 1 });
-  await client.changeSettings({ autoSplitBytes: 32_768 });
+  await client.admin.request('PUT /v1/admin/balance', { hold_s: 1 });
+  await client.admin.changeSettings({ autoSplitBytes: 32_768 });
   await untilView(cluster, 'a split', ({ shards }) => shards.filter(({ keys }) => keys).length > 4);
   expect(shardsOn(await cluster.clusterView(), 'n4')).toBe(0);
 });

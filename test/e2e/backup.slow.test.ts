@@ -108,7 +108,7 @@ it('keeps the total and every acknowledged write, and fails no request', async (
   const balancer = await balance(cluster, async (path) => {
     if (path.includes('/pages')) await waitForPlan(cluster, plan);
     if (plan !== '' || !path.startsWith('/v1/admin/backups')) return;
-    plan = (await client.reshard({ shards: 2, maxRateBytes: 1024 * 1024 })).id;
+    plan = (await client.admin.reshard({ shards: 2, maxRateBytes: 1024 * 1024 })).id;
     expect(await untilMidway(cluster, map, plan)).toBe(true);
     acknowledged = [...writers.acknowledged];
   });

@@ -91,7 +91,7 @@ it("shows a transfer's bytes and ETA through any node, until it ends", async () 
   for (const endpoint of cluster.endpoints.slice(0, 2)) {
     const through = cluster.connect({ endpoints: [endpoint] });
     const moving = async () =>
-      (await through.cluster()).snapshot_transfers?.find(({ group, eta_ms }) => group === 's1' && eta_ms);
+      (await through.admin.cluster()).snapshot_transfers?.find(({ group, eta_ms }) => group === 's1' && eta_ms);
     const transfer = await until('a transfer with an ETA', 90_000, moving, 250);
     expect(transfer).toMatchObject({ from: leader.id, to: 'n3' });
     expect(transfer.bytes).toBeGreaterThan(0);
@@ -104,5 +104,5 @@ it("shows a transfer's bytes and ETA through any node, until it ends", async () 
 
   link!.bytesPerS = Number.POSITIVE_INFINITY;
   await until('the end of the transfer', 60_000, async () => (await gauge('size_bytes')) === 0, 250);
-  expect((await client.cluster()).snapshot_transfers).toBeUndefined();
+  expect((await client.admin.cluster()).snapshot_transfers).toBeUndefined();
 });

@@ -53,7 +53,7 @@ it('does not apply a retrying write after close()', async () => {
 
 it('keeps writes in its cluster when another one takes the address of the leader', async () => {
   const client = connect();
-  await client.cluster();
+  await client.admin.cluster();
   const leader = await cluster.leaderOf('s1');
   const other = await takeOver([leader]);
   for (let i = 0; i < 30; i++) await (i % 2 ? client : connect()).put(`mine/${i}`, 'v');

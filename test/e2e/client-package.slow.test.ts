@@ -28,17 +28,18 @@ const APP = `
       await client.withLock('lock', (lock) => client.txn().ifHeld(lock).putJson(prefix, ['ü']).commit());
     }
     seen.push(await client.deletePrefix(prefix));
+    seen.push((await client.admin.locate('a')).slot === (await client.locate('a')).slot); // A deprecated alias
     client.close();
     return seen.join(' ');
   }
   main().then(console.log, (error) => console.log(error.stack));`;
-const OUTPUT = 'ff07 not_a_number 400 ["ü"] 31';
+const OUTPUT = 'ff07 not_a_number 400 ["ü"] 31 true';
 const IMPORT = "import { QuorateClient, QuorateError } from 'quorate-client';";
 const MISTYPED = `
   // @ts-expect-error
   new QuorateClient({ endpoints: [] }).put('k', {});
   // @ts-expect-error
-  new QuorateClient({ endpoints: [] }).cluster().then((view) => view.epoch.length);`;
+  new QuorateClient({ endpoints: [] }).admin.cluster().then((view) => view.epoch.length);`;
 const BUFFER = `
   const result = await new QuorateClient({ endpoints: [] }).get('k');
   const value: Buffer = result!.value;

@@ -148,8 +148,8 @@ describe.skipIf(!HAS_CHROMIUM)('the web console', () => {
   });
 
   it('offers a prefix token only its keys, until it is revoked', async () => {
-    await client.putRole('reader', [{ prefix: 'bulk/', access: 'read' }]);
-    const { id, token } = await client.createToken({ name: 'reader', roles: ['reader'] });
+    await client.admin.putRole('reader', [{ prefix: 'bulk/', access: 'read' }]);
+    const { id, token } = await client.admin.createToken({ name: 'reader', roles: ['reader'] });
     await visit('', token);
     for (const link of ['bulk/', 'Next page', '200']) await tab.link(link).click();
     await tab.sees('xxxx');
@@ -157,7 +157,7 @@ describe.skipIf(!HAS_CHROMIUM)('the web console', () => {
     expect(await tab.button('Edit').or(tab.button('New key')).count()).toBe(0);
     expect(tab.errors).toEqual([]);
     tab.provoked = /401/;
-    await client.revokeToken(id);
+    await client.admin.revokeToken(id);
     await tab.sees('expired or was revoked');
   });
 
@@ -168,7 +168,7 @@ describe.skipIf(!HAS_CHROMIUM)('the web console', () => {
       .poll(
         async () => {
           await Promise.all(Array.from({ length: 32 }, (_, i) => order(i)));
-          return (await client.hot()).contended_keys?.[0]?.key;
+          return (await client.admin.hot()).contended_keys?.[0]?.key;
         },
         { timeout: 60_000 },
       )
@@ -180,7 +180,7 @@ describe.skipIf(!HAS_CHROMIUM)('the web console', () => {
   });
 
   it('offers a monitor token no keys and no actions', async () => {
-    await visit('keys', (await client.createToken({ name: 'monitor', roles: ['monitor'] })).token);
+    await visit('keys', (await client.admin.createToken({ name: 'monitor', roles: ['monitor'] })).token);
     await tab.sees('may not read the keys');
     expect(await navigation()).toEqual(PAGES.filter((name) => name !== 'Keys' && name !== 'Roles and tokens'));
     await tab.page.goto('/ui/#/access');
@@ -213,21 +213,21 @@ describe.skipIf(!HAS_CHROMIUM)('the web console', () => {
     await tab.labelled('Requests per second').fill('500');
     await tab.press('Save role');
     await tab.sees('500 requests/s, 512 KiB in flight, 0 watches');
-    expect((await client.role('shop')).grants).toEqual([
+    expect((await client.admin.role('shop')).grants).toEqual([
       { prefix: 'shop/', access: 'readwrite' },
       { prefix: '/w==', prefix_encoding: 'base64', access: 'read' },
     ]);
 
     await inRow(/^shop/, 'Edit').click();
-    await client.putRole('shop', []);
+    await client.admin.putRole('shop', []);
     await tab.press('Save role');
     await tab.sees('The role has changed meanwhile');
     await tab.press('Back');
-    await client.putRole('temporary', [{ prefix: ' a b ', access: 'read' }]);
+    await client.admin.putRole('temporary', [{ prefix: ' a b ', access: 'read' }]);
     await tab.press('Refresh');
     await tab.sees('\\x20a b\\x20');
     await inRow(/^temporary/, 'Edit').click();
-    await client.deleteRole('temporary');
+    await client.admin.deleteRole('temporary');
     await tab.press('Save role');
     await tab.sees('The role has been deleted meanwhile');
     await expectAccessible();
@@ -278,7 +278,7 @@ describe.skipIf(!HAS_CHROMIUM)('the web console', () => {
   });
 
   it('stays compact with 100 nodes and 200 shards', async () => {
-    const view = await client.cluster();
+    const view = await client.admin.cluster();
     const nodes = Array.from({ length: 100 }, (_, i) => ({ ...view.nodes[0]!, id: `n${i + 1}` }));
     const shards = Array.from({ length: 200 }, (_, i) => {
       const members = view.shards[0]!.members.map((member, j) => ({ ...member, node: nodes[(i + j) % 100]!.id }));
@@ -316,7 +316,7 @@ describe.skipIf(!HAS_CHROMIUM)('the web console', () => {
     await tab.sees(/s[12] → s4/, 'Slot map');
     await tab.sees(/^Split off s2/);
     await expectAccessible();
-    expect(await client.plans()).toEqual([]);
+    expect(await client.admin.plans()).toEqual([]);
     await tab.press('Start', 'Start resharding');
     await tab.button('s4 4,096').waitFor();
     await tab.labelled('Plan p1').getByRole('status').getByText('done').waitFor();
@@ -328,7 +328,7 @@ describe.skipIf(!HAS_CHROMIUM)('the web console', () => {
   });
 
   it('shows a running plan on the overview, and pauses, resumes and cancels it', async () => {
-    const { id } = await client.move({ slots: '0-4000', to: 's2', maxRateBytes: 4_096 });
+    const { id } = await client.admin.move({ slots: '0-4000', to: 's2', maxRateBytes: 4_096 });
     await visit('');
     await client.get('bulk/1');
     await tab.sees(/of [\d,]+ slots moved/, `Plan ${id}`);
@@ -372,7 +372,7 @@ describe.skipIf(!HAS_CHROMIUM)('the web console', () => {
     await tab.page.getByRole('row', { name: /^n4/ }).getByRole('button').click();
     await tab.page.keyboard.press('Escape');
     await tab.page.locator('dialog').waitFor({ state: 'detached' });
-    expect((await client.cluster()).nodes.at(-1)).toMatchObject({ id: 'n4', state: 'healthy' });
+    expect((await client.admin.cluster()).nodes.at(-1)).toMatchObject({ id: 'n4', state: 'healthy' });
     // The focus is back on the button that opened the dialog.
     await tab.page.keyboard.press('Enter');
     await tab.press('Drain node');

@@ -32,7 +32,7 @@ it('serves through a node restart and a reshard, and leaves no handle open', () 
     await cluster.startNode('n1');
     await cluster.reshard(3);
     await cluster.reshard(3);
-    assert.equal((await client.cluster()).shards.length, 3);
+    assert.equal((await client.admin.cluster()).shards.length, 3);
     assert.equal(await (await fetch(endpoints[0] + '/v1/kv/k')).text(), 'v');
     const redis = new Redis(cluster.redisUrls[0]);
     await redis.set('k', 'r');

@@ -191,7 +191,7 @@ it.skipIf(!MAY_MOUNT).each(['sender', 'receiver'])(
       readdirSync(`${diskOf(receiver.dataDir)}/state`, { recursive: true, encoding: 'utf8' }).some(
         (path) => path.startsWith('g1-') && file.test(path),
       );
-    await client.changeMembers('s1', { add: [receiver.id] });
+    await client.admin.changeMembers('s1', { add: [receiver.id] });
     await until('the first table', 60_000, async () => hasReceived(/\.ldb$/), 2);
     // The transfer could otherwise end while the disk is being filled.
     receiver.process!.kill('SIGSTOP');
@@ -204,7 +204,7 @@ it.skipIf(!MAY_MOUNT).each(['sender', 'receiver'])(
     expect(await send('GET', 'data/0')).toBe(200);
     rmSync(`${diskOf(full.dataDir)}/other`);
     await until('four healthy voters', 120_000, async () => {
-      const { members } = (await client.cluster()).shards[0]!;
+      const { members } = (await client.admin.cluster()).shards[0]!;
       return members.filter(({ role, state }) => role !== 'learner' && state === 'ok').length === 4;
     });
     expect(cluster.running).toHaveLength(4);

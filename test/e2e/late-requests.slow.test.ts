@@ -197,7 +197,7 @@ describe('while a shard is unavailable', () => {
 
   it('a write that times out in the socket of its paused leader is not applied', async () => {
     const [client, key] = [clientOf(up), await newKey('s2')];
-    await cluster.connect().transferLeader('s2', down.id);
+    await cluster.connect().admin.transferLeader('s2', down.id);
     await client.json(`PUT /v1/kv/${key}`, 1);
     down.process!.kill('SIGSTOP');
     expect(await client.status(`DELETE /v1/kv/${key}?timeout=300ms`)).toBe(504);

@@ -71,7 +71,7 @@ describe.skipIf(!HAS_PROMETHEUS)('Prometheus', () => {
     const timed = 'sum by (operation) (quorate_http_request_duration_seconds_count{operation=~"get|put"}) == 400';
     await expect.poll(() => labelsOf(timed), POLLING).toHaveLength(2);
     const reads = async () => {
-      const { samples, interval_ms } = await client.stats();
+      const { samples, interval_ms } = await client.admin.stats();
       return samples.reduce((sum, sample) => sum + (sample.reads.per_s * interval_ms) / 1_000, 0);
     };
     await expect.poll(reads, POLLING).toBe(400);

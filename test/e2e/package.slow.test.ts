@@ -90,7 +90,7 @@ test.for(['before', 'after'])(
     const { cache } = createRequire(import.meta.url);
     const binding = Object.values(cache).find(({ id }) => id.endsWith('classic-level/binding.js')).exports;
     const binary = Object.values(cache).find(({ id, exports }) => id.endsWith('.node') && exports === binding);
-    console.log((await client.cluster()).nodes[0].leveldb, binary.id);
+    console.log((await client.admin.cluster()).nodes[0].leveldb, binary.id);
     await close();`;
     writeFileSync(project.path('level.mjs'), app);
     expect(await project.run(process.execPath, 'level.mjs')).toMatch(

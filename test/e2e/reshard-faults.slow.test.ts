@@ -58,9 +58,9 @@ const stop: Fault = async (victim) => {
 };
 
 const pause: Fault = async (_, plan) => {
-  await client.planAction(plan, 'pause');
+  await client.admin.planAction(plan, 'pause');
   await load.progress();
-  await client.planAction(plan, 'resume');
+  await client.admin.planAction(plan, 'resume');
 };
 
 /** Injects the fault once the plan has moved some of its slots, and expects the plan to succeed. */
@@ -84,7 +84,7 @@ it.each([
   const deleteSome = () => runOnEach('delete', client, liveKeys.splice(0, 6), history);
   for (const [to, fault] of Object.entries(faults)) {
     const before = await cluster.map();
-    const { id } = await client.move({ slots: SLOTS, to });
+    const { id } = await client.admin.move({ slots: SLOTS, to });
     await Promise.all([finishDespite(fault, 's1', id, before), deleteSome()]);
     const after = await until(`${to} to own ${SLOTS}`, 30_000, async () => {
       const map = await cluster.map();
@@ -100,7 +100,7 @@ it.each([
 });
 
 it('has equal replicas and valid receipts after the round trips', async () => {
-  await outputOf(cluster, ['verify', '--shard', 's1,s2', '--plan', (await client.planStatus())!.id, '--watch']);
+  await outputOf(cluster, ['verify', '--shard', 's1,s2', '--plan', (await client.admin.planStatus())!.id, '--watch']);
 });
 
 // A source is split once at a time, so a plan from one shard to six has a midpoint.
@@ -112,7 +112,7 @@ it.each([
   [6, 'auto', 'controller'],
 ] as const)('reaches %i shards (%s) when the leader of the %s is killed midway', async (shards, method, role) => {
   const before = await cluster.map();
-  const { id, moves } = await client.reshard({ shards, method });
+  const { id, moves } = await client.admin.reshard({ shards, method });
   const { from, to } = moves.at(-1)!;
   await finishDespite(kill, { source: from, destination: to, controller: 'controller' }[role], id, before);
   const after = await cluster.map();

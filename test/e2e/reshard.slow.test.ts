@@ -61,9 +61,9 @@ describe('resharding under load', () => {
     const client = cluster.connect({ timeoutMs: TIMEOUT_MS });
     const before = await cluster.map();
     const acknowledged = load.acknowledged;
-    const { id } = await client.reshard({ shards });
+    const { id } = await client.admin.reshard({ shards });
     do expect(await listedKeys(client, PREFIX)).toEqual(keys);
-    while ((await client.planStatus(id))?.state === 'running');
+    while ((await client.admin.planStatus(id))?.state === 'running');
     const plan = await waitForPlan(cluster, id);
     expect([plan.state, plan.reason]).toEqual(['done', undefined]);
     expect(load.failures).toEqual([]);

@@ -104,7 +104,7 @@ it('restores random points that were taken during faults', { timeout: (5 + 2 * M
     const killsCommand = counts.faults % 2 === 0;
     if (killsCommand) await followers.at(-1)!.stop();
     // The previous plan may still be running.
-    await admin.reshard({ shards: counts.reshards % 2 === 0 ? 5 : 2 }).then(
+    await admin.admin.reshard({ shards: counts.reshards % 2 === 0 ? 5 : 2 }).then(
       () => counts.reshards++,
       () => {},
     );

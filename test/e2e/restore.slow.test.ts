@@ -25,8 +25,8 @@ beforeAll(async () => {
   const client = source.connect({ timeoutMs: 60_000 });
   await Promise.all(Array.from({ length: 500 }, (_, i) => client.put(`users/${i}`, `user ${i}`)));
   await client.put(Buffer.of(0xff), Buffer.alloc(1024 * 1024, 0xfe), { contentType: 'image/x-test' });
-  await client.putRole('app', [{ prefix: 'users/', access: 'readwrite' }]);
-  appToken = (await client.createToken({ name: 'app', roles: ['app'] })).token;
+  await client.admin.putRole('app', [{ prefix: 'users/', access: 'readwrite' }]);
+  appToken = (await client.admin.createToken({ name: 'app', roles: ['app'] })).token;
   backup = join(source.dir, 'backup');
   key = keyFlags('right');
   await outputOf(source, ['backup', 'create', backup, ...key]);
@@ -68,7 +68,7 @@ it('changes nothing in a cluster that has keys', async () => {
 
 it('shows an abandoned restore in the status, and aborts it', async () => {
   const client = destination.connect();
-  await client.request('PUT /v1/admin/restore', {
+  await client.admin.request('PUT /v1/admin/restore', {
     after: null,
     backup: '0'.repeat(16),
     keys: 1,
@@ -103,14 +103,14 @@ it("undoes a mistaken delete with the application's token", async () => {
 it('does not revive a revoked token, and adds no role with --no-access', async () => {
   const { tokens } = JSON.parse(await outputOf(source, ['backup', 'verify', backup, ...key, '-o', 'json'])).access;
   const client = destination.connect();
-  await client.revokeToken(tokens[0].id);
-  await client.deleteRole('app');
+  await client.admin.revokeToken(tokens[0].id);
+  await client.admin.deleteRole('app');
   async function restore(...flags: string[]) {
     await Promise.all([client.deletePrefix('users/'), client.delete(Buffer.of(0xff))]);
     return JSON.parse(await outputOf(destination, ['restore', backup, ...key, ...flags, '-o', 'json']));
   }
   expect(await restore('--no-access')).toMatchObject({ keys: 501, access: null });
-  expect(await client.exportAccess()).toEqual({ roles: [], tokens: [] });
+  expect(await client.admin.exportAccess()).toEqual({ roles: [], tokens: [] });
   expect((await restore()).access.tokens).toEqual([{ ...tokens[0], outcome: 'revoked' }]);
   expect(await runOn(destination, ['get', 'users/7'], { QUORATE_TOKEN: appToken })).toMatchObject(failure('revoked'));
 });

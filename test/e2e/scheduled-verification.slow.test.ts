@@ -44,7 +44,7 @@ it('rebuilds replicas with corrupt cold tables, and shows the result on every no
   expect((await quorate(first, 'settings', 'verify-every=10s')).exit).toBe(0);
   const reported = new Set<string>();
   await until('all shards to be clean', 120_000, async () => {
-    const { verification, health } = await client.cluster();
+    const { verification, health } = await client.admin.cluster();
     for (const [, shard] of health.matchAll(/differences in (s\d) \(corrupt data on n3/g)) reported.add(shard!);
     return verification!.result === 'clean' || null;
   });

@@ -46,7 +46,7 @@ it.skipIf(!MAY_MOUNT).each(['mount points', 'symbolic links'])(
       for (const volume of [log, state]) expect(existsSync(join(volume, 'lost+found'))).toBe(true);
     }
 
-    await client.removeNode(node.id);
+    await client.admin.removeNode(node.id);
     await until('the drain', WAIT_MS, async () =>
       readdirSync(node.dataDir).some((name) => name.startsWith('drained-')),
     );
@@ -55,7 +55,7 @@ it.skipIf(!MAY_MOUNT).each(['mount points', 'symbolic links'])(
     fillDisk(join(state, 'g99-1/000001.ldb'));
     await expectRejoins();
 
-    await client.request('PUT /v1/admin/settings', { auto_replace: true });
+    await client.admin.request('PUT /v1/admin/settings', { auto_replace: true });
     await cluster.kill(node);
     for (const segment of segments()) writeFileSync(segment, Buffer.alloc(100_000, 0xab));
     await expectRejoins();

@@ -37,7 +37,7 @@ it('fails no write when nodes restart right after another has gone permanently',
   for (const node of [cluster.node('n2'), cluster.node('n4')]) {
     expect(await cluster.kill(node, 'SIGTERM')).toBe(0);
     await expectProgress();
-    await cluster.connect().changeSettings({ autoReplace: true });
+    await cluster.connect().admin.changeSettings({ autoReplace: true });
     await cluster.whenReady(node);
   }
 });
@@ -47,7 +47,7 @@ it('answers ok-to-stop, exits on a second signal, and does not wait without a ma
   const cluster = await clusterForTest({ nodes: 4, shards: 1, config });
   const [n1, n2] = [cluster.node('n1'), cluster.node('n2')];
   const client = cluster.connect();
-  await until('the default setting', 30_000, async () => (await client.settings()).rebuild_after === '5m');
+  await until('the default setting', 30_000, async () => (await client.admin.settings()).rebuild_after === '5m');
   expect(await outputOf(cluster, ['nodes', 'ok-to-stop', 'n2'])).toBe('n2 can stop: no majority depends on it\n');
   await cluster.kill(cluster.node('n3'));
   const result = await runOn(cluster, ['nodes', 'ok-to-stop', 'n2', '-o', 'json']);

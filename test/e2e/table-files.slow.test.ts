@@ -44,8 +44,8 @@ async function whenReplicated(): Promise<void> {
 }
 
 async function expectClean(): Promise<void> {
-  const { id } = await client.verify({ mibPerS: 1_024 });
-  const result = async () => (await client.request('GET /v1/admin/verify/{id}', { id })).result;
+  const { id } = await client.admin.verify({ mibPerS: 1_024 });
+  const result = async () => (await client.admin.request('GET /v1/admin/verify/{id}', { id })).result;
   expect(await until('the verification', WAIT_MS, result)).toBe('clean');
 }
 
@@ -143,10 +143,10 @@ describe.skipIf(!existsSync('/proc/self/io'))('a shard of 100 MiB', () => {
     const sender = await cluster.leaderOf('s1');
     const table = tablesOf(sender)[0]!;
     overwrite(table, sizeOf(table) >> 1, Buffer.from('damage'));
-    await client.changeMembers('s1', { add: [added.id] });
+    await client.admin.changeMembers('s1', { add: [added.id] });
     await until('the damaged table to be deleted', WAIT_MS, async () => !existsSync(table));
     expect(cluster.logOf(sender)).toMatch(/is damaged and has stopped.*fails its CRC/);
-    await until('four members', WAIT_MS, async () => (await client.members('s1')).members.length === 4);
+    await until('four members', WAIT_MS, async () => (await client.admin.members('s1')).members.length === 4);
     await expectClean();
     expect(cluster.logOf(added)).not.toContain('is damaged');
     await outputOf(cluster, ['shards', 'members', 's1', '--remove', added.id]);

@@ -36,7 +36,7 @@ test('one trace spans two nodes, and is exported at shutdown', async () => {
     application.startActiveSpan('work', (span) => work().then(() => span.spanContext()));
   const write = await traced(() => client.put(keys[0], 'secret'));
   const txn = await traced(() => client.txn().put(keys[0], 'secret').put(keys[1], 'secret').commit());
-  const admin = await traced(() => client.cluster());
+  const admin = await traced(() => client.admin.cluster());
   // Waits for the locks, and thus for the last phase.
   for (const key of keys) await client.put(key, 'untraced');
   expect(received).toEqual([]);

@@ -91,8 +91,8 @@ test('both clusters export the same after kills of the mirror and reshards', asy
   const hasApplied = async () => /changes_total\S* [1-9]/.test(await (await fetch(`http://${metrics}/metrics`)).text());
   await Promise.all(Array.from({ length: 2_000 }, (_, i) => source.put(`k/${i}`, 'initial')));
   const plans = new Map([
-    [source, await source.reshard({ shards: 3 })],
-    [destination, await destination.reshard({ shards: 2 })],
+    [source, await source.admin.reshard({ shards: 3 })],
+    [destination, await destination.admin.reshard({ shards: 2 })],
   ]);
   for (let kills = 0; kills < 4; kills++) {
     const mirror = start();
@@ -104,7 +104,7 @@ test('both clusters export the same after kills of the mirror and reshards', asy
   for (const [client, { id }] of plans) {
     await changeUntil(
       'the reshard',
-      async () => (await client.request('GET /v1/admin/reshard/{id}', { id })).state === 'done',
+      async () => (await client.admin.request('GET /v1/admin/reshard/{id}', { id })).state === 'done',
     );
   }
   const expected = await exported(primary);

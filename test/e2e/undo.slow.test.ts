@@ -189,14 +189,14 @@ it('tells the former and the later holder of a lock that their leases have ended
 it('restores no token or grant that a newer point shows to be withdrawn', async () => {
   const { client, target, follow } = await start();
   await client.put('a/1', 'v');
-  await client.putRole('app', [{ prefix: '', access: 'readwrite' }]);
-  const create = (name: string) => client.createToken({ name, roles: ['app'] });
+  await client.admin.putRole('app', [{ prefix: '', access: 'readwrite' }]);
+  const create = (name: string) => client.admin.createToken({ name, roles: ['app'] });
   const [leaked, valid] = [await create('leaked'), await create('valid')];
   const follower = follow();
   const { created } = await follower.next();
-  await client.revokeToken(leaked.id);
+  await client.admin.revokeToken(leaked.id);
   await create('rotated');
-  await client.putRole('app', [{ prefix: 'a/', access: 'read' }]);
+  await client.admin.putRole('app', [{ prefix: 'a/', access: 'read' }]);
   await follower.next();
   await follower.next();
 

@@ -46,7 +46,7 @@ export async function reportScenario(bed: Testbed, flags: Flags): Promise<void> 
   const onStep = async (step: StepResult): Promise<void> => {
     printStep(step);
     if (out === undefined) return;
-    const status = { cluster: step.view, stats: await bed.admin.stats(), events: await bed.admin.events() };
+    const status = { cluster: step.view, stats: await bed.admin.admin.stats(), events: await bed.admin.admin.events() };
     mkdirSync(out, { recursive: true });
     writeFileSync(join(out, `${step.name.replaceAll(' ', '-')}.json`), JSON.stringify(status));
   };

@@ -61,7 +61,7 @@ export async function runScenario(bed: Testbed, { nodes, shards, rate, restMs, o
 
   async function until(isDone: (view: ClusterView) => boolean | Promise<boolean>): Promise<void> {
     for (const startMs = bed.nowMs(); ; await bed.sleep(POLL_MS)) {
-      const view = await admin.cluster();
+      const view = await admin.admin.cluster();
       if (await isDone(view)) return;
       if (bed.nowMs() - startMs > MAX_WAIT_MS) throw new Error(`the step did not end: ${view.health}`);
     }
@@ -72,7 +72,7 @@ export async function runScenario(bed: Testbed, { nodes, shards, rate, restMs, o
       const startMs = bed.nowMs();
       const result = await clients.during(work);
       if (!mayFail) violations.push(...result.failures.map((failure) => `${name}: ${failure}`));
-      await onStep?.({ name, tookMs: bed.nowMs() - startMs, view: await admin.cluster(), ...result });
+      await onStep?.({ name, tookMs: bed.nowMs() - startMs, view: await admin.admin.cluster(), ...result });
     });
 
   await step('rest before', () => bed.sleep(restMs));
@@ -80,17 +80,17 @@ export async function runScenario(bed: Testbed, { nodes, shards, rate, restMs, o
     for (const id of ids.slice(ZONES.length)) await bed.start(id);
     await until((view) => isSpread(view, nodes));
   });
-  if ((await admin.map()).shards.length !== shards) {
+  if ((await admin.admin.map()).shards.length !== shards) {
     await step('reshard', async () => {
-      const { id } = await admin.reshard({ shards });
-      await until(async (view) => isSpread(view, nodes) && (await admin.planStatus(id))?.state === 'done');
+      const { id } = await admin.admin.reshard({ shards });
+      await until(async (view) => isSpread(view, nodes) && (await admin.admin.planStatus(id))?.state === 'done');
     });
   }
   await step('spread leaders', () => until(hasEvenLeaders));
   await step('rest', () => bed.sleep(restMs));
 
   // The zone of the controller's leader is the worst one to lose.
-  const zone = zoneOf((await admin.cluster()).controller.leader ?? 'n1');
+  const zone = zoneOf((await admin.admin.cluster()).controller.leader ?? 'n1');
   const lost = ids.filter((id) => zoneOf(id) === zone);
   const loseZone = async (): Promise<void> => {
     await Promise.all(lost.map((id) => bed.kill(id)));
@@ -106,14 +106,14 @@ export async function runScenario(bed: Testbed, { nodes, shards, rate, restMs, o
 
   await step('shrink', async () => {
     // As in `quorate nodes scale-down`, all drains start together.
-    await Promise.all(ids.slice(FINAL_NODES).map((id) => admin.removeNode(id)));
+    await Promise.all(ids.slice(FINAL_NODES).map((id) => admin.admin.removeNode(id)));
     await until((view) => isSpread(view, FINAL_NODES));
     await Promise.all(ids.slice(FINAL_NODES).map((id) => bed.kill(id)));
   });
   await step('verify', async () => {
-    const { id } = await admin.verify();
-    await until(async () => (await admin.verification(id))?.state !== 'running');
-    const result = (await admin.verification(id))?.result;
+    const { id } = await admin.admin.verify();
+    await until(async () => (await admin.admin.verification(id))?.state !== 'running');
+    const result = (await admin.admin.verification(id))?.result;
     if (result !== 'clean') violations.push(`verification: ${result}`);
   });
   await clients.readBack();

@@ -13,7 +13,7 @@ export interface Subject {
 function whenPlan({ cluster, client }: Subject, id: string, holds: (plan: PlanView) => boolean): Promise<void> {
   return waitFor(`plan ${id}`, async () => {
     assertRunning(cluster);
-    const plan = await client.request('GET /v1/admin/reshard/{id}', { id });
+    const plan = await client.admin.request('GET /v1/admin/reshard/{id}', { id });
     if (plan.state !== 'running' && plan.state !== 'done') throw new Error(`plan ${plan.state}: ${plan.reason}`);
     return holds(plan);
   });
@@ -22,9 +22,9 @@ function whenPlan({ cluster, client }: Subject, id: string, holds: (plan: PlanVi
 /** Changes the number of shards. Returns the plan's id and the milliseconds until it was done. */
 export async function reshard(subject: Subject, shards: number): Promise<{ id: string; tookMs: number }> {
   const { client } = subject;
-  const predictedMs = (await client.reshard({ shards, dryRun: true })).predicted?.time_ms;
+  const predictedMs = (await client.admin.reshard({ shards, dryRun: true })).predicted?.time_ms;
   const elapsedMs = stopwatch();
-  const { id } = await client.reshard({ shards });
+  const { id } = await client.admin.reshard({ shards });
   await whenPlan(subject, id, ({ state }) => state === 'done');
   const tookMs = elapsedMs();
   const forecast = predictedMs ? [`predicted ${seconds(predictedMs)} (${times(predictedMs / tookMs)})`] : [];
@@ -42,7 +42,7 @@ export async function cleanUp(subject: Subject, id: string): Promise<void> {
 /** Whether every shard has three voters, and the nodes' numbers of replicas differ by at most one. */
 async function isSpread({ cluster, client }: Subject): Promise<boolean> {
   assertRunning(cluster);
-  const view = await client.cluster();
+  const view = await client.admin.cluster();
   // A retired shard stays where it is until its watch history has expired.
   const owners = view.shards.filter(({ slot_count }) => slot_count > 0);
   const hosts = owners.flatMap(({ members }) => members.map(({ node }) => node));

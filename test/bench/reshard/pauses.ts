@@ -18,7 +18,7 @@ const median = (values: readonly number[]): number => medianBy(values, Number);
 async function measurePlan(subject: Subject, load: Load, shards: number, method: string): Promise<Pauses> {
   const plan = reshard(subject, shards);
   const { maxMs: latencyMs } = await load.measure(plan);
-  const receipts = await subject.client.planReceipts((await plan).id);
+  const receipts = await subject.client.admin.planReceipts((await plan).id);
   if (receipts.some((receipt) => receipt.method !== method)) throw new Error(`not every move was a ${method}`);
   const pausesMs = receipts.flatMap(({ pause_ms: pauseMs }) => pauseMs ?? []);
   if (pausesMs.length === 0) throw new Error(`no receipt of the ${method} has a pause`);

@@ -78,7 +78,7 @@ export async function recordTimeline(subject: Subject, load: Load, restMs: numbe
   }
 
   async function finishPlan({ id }: { id: string }): Promise<void> {
-    const pausesMs = (await subject.client.planReceipts(id)).map((receipt) => receipt.pause_ms ?? 0);
+    const pausesMs = (await subject.client.admin.planReceipts(id)).map((receipt) => receipt.pause_ms ?? 0);
     print('cutovers', String(pausesMs.length), `longest pause ${figure(Math.max(...pausesMs))} ms`);
     await cleanUp(subject, id);
   }

@@ -134,7 +134,7 @@ const STEPS = {
     async work(run) {
       const { id } = await reshard(run, 2 * run.shards);
       // Where all nodes share two cores, the latency target leaves the cleanup so little time that it takes an hour.
-      await run.client.request('PUT /v1/admin/reshard/{id}/speed', { id, fast: true });
+      await run.client.admin.request('PUT /v1/admin/reshard/{id}/speed', { id, fast: true });
       await cleanUp(run, id);
     },
   },
@@ -192,8 +192,8 @@ const STEPS = {
   verify: {
     title: 'Verification',
     async work({ client, keys }) {
-      const { id } = await client.verify({ mibPerS: VERIFY_MIB_PER_S });
-      const status = () => client.request('GET /v1/admin/verify/{id}', { id });
+      const { id } = await client.admin.verify({ mibPerS: VERIFY_MIB_PER_S });
+      const status = () => client.admin.request('GET /v1/admin/verify/{id}', { id });
       await waitFor('the verification', async () => (await status()).state !== 'running');
       const { result, shards } = await status();
       const copies = shards.flatMap(({ replicas }) => replicas).reduce((sum, replica) => sum + (replica.keys ?? 0), 0);
@@ -212,7 +212,7 @@ const READ_BACK: Step = {
     if (clients.lost.size > 0) fail(`writes were lost, such as ${[...clients.lost].slice(0, 10).join(', ')}`);
     let total = Number.NaN;
     await waitFor('a key count from every leader', async () => {
-      total = (await client.cluster()).shards.reduce((sum, shard) => sum + (shard.keys ?? Number.NaN), 0);
+      total = (await client.admin.cluster()).shards.reduce((sum, shard) => sum + (shard.keys ?? Number.NaN), 0);
       return !Number.isNaN(total);
     });
     if (total !== keys + stored) fail(`the shards hold ${total} keys instead of ${keys + stored}`);

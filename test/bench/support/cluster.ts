@@ -68,7 +68,7 @@ export async function whenRecovered(cluster: LocalCluster, client: QuorateClient
   }
   await waitFor('all replicas', async () => {
     assertRunning(cluster);
-    const view = await client.cluster();
+    const view = await client.admin.cluster();
     return isFullyReplicated(view) && view.nodes.every(({ state }) => state === 'healthy');
   });
   await client.listPage({ limit: 1 });
@@ -78,7 +78,7 @@ export async function whenRecovered(cluster: LocalCluster, client: QuorateClient
 export async function wipe(cluster: LocalCluster, client: QuorateClient, node: LocalNode): Promise<void> {
   await cluster.kill(node);
   await rm(node.dataDir, { recursive: true });
-  await until(`${node.id} to be replaceable`, 60_000, () => client.replaceNode(node.id), 500);
+  await until(`${node.id} to be replaceable`, 60_000, () => client.admin.replaceNode(node.id), 500);
 }
 
 /** The size of a node's files. */

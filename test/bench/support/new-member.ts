@@ -62,9 +62,9 @@ export async function addMember(cluster: LocalCluster, id: string, limitMs: numb
   const client = new QuorateClient({ endpoints: cluster.endpoints });
   const orderedMs = Date.now();
   try {
-    await client.changeMembers(SHARD, { add: [id] });
+    await client.admin.changeMembers(SHARD, { add: [id] });
     await until(`${id} to be a member of ${SHARD}`, limitMs, async () => {
-      const { members, joining, waits_for } = await client.members(SHARD);
+      const { members, joining, waits_for } = await client.admin.members(SHARD);
       return members.includes(id) && joining.length === 0 && waits_for === null;
     });
   } finally {

@@ -74,7 +74,7 @@ export class ReshardDriver {
     await this.#poll(new AbortController().signal, limitMs);
     if (this.#pending === null && restore && monitor.shards.length !== this.#initialShards) {
       await this.#start(`back to ${this.#initialShards} shards`, () =>
-        this.#client.reshard({ shards: this.#initialShards }),
+        this.#client.admin.reshard({ shards: this.#initialShards }),
       );
       await this.#poll(new AbortController().signal, limitMs);
     }
@@ -86,7 +86,7 @@ export class ReshardDriver {
     if (this.#pending === null) return;
     const { journal, nodeLost } = this.#options;
     const { id } = this.#pending;
-    const plan = await this.#client.planStatus(id).catch(() => null);
+    const plan = await this.#client.admin.planStatus(id).catch(() => null);
     if (plan !== null && nodeLost() && hasMoved(plan)) {
       journal.note(`plan ${id} has moved all its slots, and still waits for a lost node`);
       return;
@@ -102,13 +102,13 @@ export class ReshardDriver {
       const to = random.pick(now);
       const first = random.chance(0.5) ? this.#options.busySlot : random.int(0, SLOT_COUNT - MAX_MOVED_SLOTS);
       const slots = `${first}-${Math.min(SLOT_COUNT - 1, first + random.int(1, MAX_MOVED_SLOTS - 1))}`;
-      return this.#start(`move slots ${slots} to ${to}`, () => this.#client.move({ slots, to }));
+      return this.#start(`move slots ${slots} to ${to}`, () => this.#client.admin.move({ slots, to }));
     }
     const others = Array.from({ length: MAX_SHARDS }, (_, i) => i + 1).filter((count) => count !== now.length);
     const shards = random.pick(others);
     const what = `${shards > now.length ? 'grow' : 'shrink'} from ${now.length} to ${shards} shards`;
     const method = random.chance(0.2) ? 'copy' : undefined;
-    return this.#start(what, () => this.#client.reshard({ shards, method }));
+    return this.#start(what, () => this.#client.admin.reshard({ shards, method }));
   }
 
   async #start(what: string, call: () => Promise<PlanView>): Promise<void> {
@@ -129,7 +129,7 @@ export class ReshardDriver {
   /** Starts tracking a running plan whose creation was not acknowledged. */
   async #adopt(): Promise<void> {
     if (this.#pending !== null) return;
-    const latest = await this.#client.planStatus().catch(() => null);
+    const latest = await this.#client.admin.planStatus().catch(() => null);
     if (latest === null || isOver(latest)) return;
     this.#pending = {
       id: latest.id,
@@ -141,7 +141,7 @@ export class ReshardDriver {
     const endMs = this.#options.journal.now() + limitMs;
     while (this.#pending !== null && !signal.aborted && this.#options.journal.now() < endMs) {
       const { id, span } = this.#pending;
-      const plan = await this.#client.planStatus(id).catch(() => null);
+      const plan = await this.#client.admin.planStatus(id).catch(() => null);
       if (limitMs !== Number.POSITIVE_INFINITY && plan !== null && this.#options.nodeLost() && hasMoved(plan)) return;
       if (plan !== null && isOver(plan)) {
         this.#end(span, plan);

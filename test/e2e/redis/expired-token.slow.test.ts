@@ -20,11 +20,15 @@ it('closes every kind of connection when its token expires', async () => {
   const admin = new QuorateClient({ endpoints: cluster.endpoints, ...cluster.access });
   onTestFinished(() => admin.close());
   await admin.put('redis/0/large', 'x'.repeat(100_000));
-  await admin.putRole('app', [{ prefix: 'redis/', access: 'readwrite' }]);
+  await admin.admin.putRole('app', [{ prefix: 'redis/', access: 'readwrite' }]);
   const open = new Set<string>();
   // The token is verified both periodically and by commands. Different phases let each of the two come first.
   for (let phase = 0; phase < 4; phase++, await sleep(125)) {
-    const { token } = await admin.createToken({ name: `app${phase}`, roles: ['app'], ttl: `${8_000 + 125 * phase}ms` });
+    const { token } = await admin.admin.createToken({
+      name: `app${phase}`,
+      roles: ['app'],
+      ttl: `${8_000 + 125 * phase}ms`,
+    });
     for (const [kind, [first, repeated]] of Object.entries(KINDS)) {
       const client = await RespClient.connect(cluster.nodes[0]!.redis!, { ca: cluster.access.ca!, token });
       onTestFinished(() => client.close());

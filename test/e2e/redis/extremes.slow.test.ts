@@ -19,7 +19,7 @@ afterAll(async () => {
   await cluster.close();
 });
 
-const terms = async () => (await admin.cluster()).shards.map(({ term }) => term);
+const terms = async () => (await admin.admin.cluster()).shards.map(({ term }) => term);
 const stored = new Map<string, { value: Buffer; contentType: string }>();
 let termsBefore: unknown[];
 /** A node that leads a shard. */
@@ -48,7 +48,7 @@ beforeAll(async () => {
     stored.set(key, (await admin.get(`redis/0/${key}`))!);
   }
   await until('the leaders to be balanced', 120_000, async () => {
-    return new Set((await admin.cluster()).shards.map(({ leader }) => leader ?? 'n1')).size === 3;
+    return new Set((await admin.admin.cluster()).shards.map(({ leader }) => leader ?? 'n1')).size === 3;
   });
   url = cluster.nodes[0]!.redis!;
   termsBefore = await terms();

@@ -12,7 +12,7 @@ it('reads a set of 15 MB on many connections without a change of leader', async 
   const admin = cluster.connect({ timeoutMs: 60_000 });
   const value = encodeItems(times(MEMBERS, (i) => String(1_000_000 + i)));
   await admin.put('redis/0/set', value, { contentType: COLLECTION_CONTENT_TYPES.set });
-  const term = async () => (await admin.cluster()).shards[0]!.term;
+  const term = async () => (await admin.admin.cluster()).shards[0]!.term;
   const { redis } = await cluster.leaderOf('s1');
   const before = await term();
 

@@ -47,11 +47,11 @@ beforeAll(async () => {
   cluster = await LocalCluster.start({ redis: true, secure: true });
   caFile = join(cluster.dir, 'certs/ca.crt');
   const admin = new QuorateClient({ endpoints: cluster.endpoints, ...cluster.access });
-  await admin.request('PUT /v1/admin/roles/{name}', {
+  await admin.admin.request('PUT /v1/admin/roles/{name}', {
     name: 'redis',
     grants: [{ prefix: 'redis/', access: 'readwrite' }],
   });
-  token = (await admin.request('POST /v1/admin/tokens', { name: 'application', roles: ['redis'] })).token;
+  token = (await admin.admin.request('POST /v1/admin/tokens', { name: 'application', roles: ['redis'] })).token;
   admin.close();
 });
 afterAll(() => cluster?.close());

@@ -6,11 +6,11 @@ import { startCluster } from '../support/embedded.js';
 
 const cluster = await startCluster({ nodes: 2, secure: true });
 afterAll(() => cluster.close());
-await cluster.client.putRole('app', [
+await cluster.client.admin.putRole('app', [
   { prefix: 'redis/0/app:', access: 'readwrite' },
   { prefix: 'redis/0/shared:', access: 'read' },
 ]);
-const { token: appToken } = await cluster.client.createToken({ name: 'app', roles: ['app'] });
+const { token: appToken } = await cluster.client.admin.createToken({ name: 'app', roles: ['app'] });
 
 const INCREMENT = "return redis.call('incr', KEYS[1])";
 const error = (pattern: RegExp) => ({ '-': expect.stringMatching(pattern) });

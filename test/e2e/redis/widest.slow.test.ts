@@ -17,8 +17,8 @@ it.runIf(process.platform === 'linux')(
     const cluster = await clusterForTest({ redis: true, secure: true, config: { memory: MEMORY_BYTES } });
     const admin = new QuorateClient({ endpoints: cluster.endpoints, ...cluster.access });
     onTestFinished(() => admin.close());
-    await admin.putRole('other', [{ prefix: 'redis/0/other', access: 'readwrite' }]);
-    const { token } = await admin.createToken({ name: 'other', roles: ['other'] });
+    await admin.admin.putRole('other', [{ prefix: 'redis/0/other', access: 'readwrite' }]);
+    const { token } = await admin.admin.createToken({ name: 'other', roles: ['other'] });
     const ca = cluster.access.ca!;
     const wide = new Redis(cluster.nodes[0]!.redis!, {
       tls: { ca },
@@ -26,7 +26,7 @@ it.runIf(process.platform === 'linux')(
       retryStrategy: () => null,
     });
     onTestFinished(() => wide.disconnect());
-    const terms = async () => (await admin.cluster()).shards.map(({ term }) => term);
+    const terms = async () => (await admin.admin.cluster()).shards.map(({ term }) => term);
     const termsBefore = await terms();
 
     const replies: Resp[] = [];

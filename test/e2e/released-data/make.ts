@@ -35,7 +35,7 @@ async function takeRestorePoint(token: string): Promise<string> {
   try {
     const { created } = await follower.next();
     await until('the controller to record the point', 60_000, async () => {
-      return ((await client.cluster()).last_restore_point?.created ?? '') >= created;
+      return ((await client.admin.cluster()).last_restore_point?.created ?? '') >= created;
     });
     return created;
   } finally {
@@ -48,8 +48,8 @@ async function writeLevel2(phase: Phase, lease: string): Promise<Level2Facts> {
   const lock = `/v1/locks/${phase}-released?lease=${lease}`;
   const release = `${lock}&token=${jsonOf(await rawRequest(cluster.endpoints[0]!, lock, { method: 'POST' }))['token']}`;
   await rawRequest(cluster.endpoints[0]!, release, { method: 'DELETE', headers: { 'Idempotency-Key': phase } });
-  await client.changeSettings(phase === 'applied' ? { verifyEvery: '12h' } : { rebuildAfter: '10m' });
-  const backupToken = (await client.createToken({ name: `${phase}-backup`, roles: ['backup'] })).token;
+  await client.admin.changeSettings(phase === 'applied' ? { verifyEvery: '12h' } : { rebuildAfter: '10m' });
+  const backupToken = (await client.admin.createToken({ name: `${phase}-backup`, roles: ['backup'] })).token;
   return { backupToken, release, point: await takeRestorePoint(backupToken) };
 }
 
@@ -87,10 +87,10 @@ async function writeEveryKind(phase: Phase): Promise<PhaseFacts> {
 
   await redis(`SET ${phase}:string text`, `HSET ${phase}:hash a 1 b 2`, `SADD ${phase}:set x y`);
 
-  await client.putRole(phase, [{ prefix: `${phase}/`, access: 'read' }], { limits: { watches: 7 } });
-  const { token } = await client.createToken({ name: phase, roles: [phase] });
-  const revoked = await client.createToken({ name: 'revoked', roles: [phase] });
-  await client.revokeToken(revoked.id);
+  await client.admin.putRole(phase, [{ prefix: `${phase}/`, access: 'read' }], { limits: { watches: 7 } });
+  const { token } = await client.admin.createToken({ name: phase, roles: [phase] });
+  const revoked = await client.admin.createToken({ name: 'revoked', roles: [phase] });
+  await client.admin.revokeToken(revoked.id);
   const level2 = await writeLevel2(phase, lease);
   return { cursor, textRevision: text.revision, lease, lockToken, token, revokedToken: revoked.token, level2 };
 }
@@ -105,8 +105,8 @@ try {
   await addAndDrain(DRAINED.reusable);
   await addAndDrain(DRAINED.permanent, '--permanent');
   const applied = await writeEveryKind('applied');
-  const plan = (await client.reshard({ shards: 3 })).id!;
-  await until('the split', 60_000, async () => (await client.planStatus(plan))?.state === 'done');
+  const plan = (await client.admin.reshard({ shards: 3 })).id!;
+  await until('the split', 60_000, async () => (await client.admin.planStatus(plan))?.state === 'done');
 
   for (const node of cluster.nodes) await cluster.kill(node, 'SIGTERM');
   const state = join(cluster.node('n1').dataDir, 'state');
@@ -119,7 +119,7 @@ try {
   await quorate('backup', 'create', join(OUT, 'backup'));
   // Also waits until every replica has every entry.
   await quorate('verify', '--watch');
-  const clusterId = (await client.map()).cluster_id;
+  const clusterId = (await client.admin.map()).cluster_id;
   await Promise.all(cluster.nodes.map((node) => cluster.kill(node, node.id === 'n3' ? 'SIGTERM' : 'SIGKILL')));
   // As after a power cut, which loses the recent writes of LevelDB but not those of the log.
   rmSync(state, { recursive: true });

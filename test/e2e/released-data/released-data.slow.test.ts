@@ -64,7 +64,7 @@ async function expectPhase({ cluster, client, redis }: FixtureCluster, phase: Ph
   const replies = await redis(`GET ${phase}:string`, `HGETALL ${phase}:hash`, `SMISMEMBER ${phase}:set x y z`);
   expect(replies).toEqual(['text', ['a', '1', 'b', '2'], [1, 1, 0]]);
 
-  expect(await client.role(phase)).toMatchObject({ limits: { watches: 7 } });
+  expect(await client.admin.role(phase)).toMatchObject({ limits: { watches: 7 } });
   const status = async (token: string, key: string) =>
     (await rawRequest(cluster.endpoints[0]!, `/v1/kv/${key}`, { headers: { Authorization: `Bearer ${token}` } }))
       .status;
@@ -77,16 +77,16 @@ async function expectPhase({ cluster, client, redis }: FixtureCluster, phase: Ph
   expect(
     await redis(`LRANGE ${phase}:list 0 -1`, `ZRANGE ${phase}:zset 0 -1 WITHSCORES`, `EXISTS ${wide.join(' ')}`),
   ).toEqual([['b', 'a', 'b'], ['y', '-inf', 'x', '1.5'], wide.length]);
-  await cluster.connect({ token: facts.level2.backupToken }).exportAccess();
+  await cluster.connect({ token: facts.level2.backupToken }).admin.exportAccess();
   expect(await status(facts.level2.backupToken, `${phase}/text`)).toBe(403);
 }
 
 /** Checks the state of feature level 2 that only the data directories have. */
 async function expectLevel2Cluster({ cluster, client }: FixtureCluster, facts: Facts): Promise<void> {
-  expect(await client.settings()).toMatchObject({ verify_every: '12h', rebuild_after: '10m' });
+  expect(await client.admin.settings()).toMatchObject({ verify_every: '12h', rebuild_after: '10m' });
   // The status shows what the controller has applied so far, and the verification is at the end of its log.
   await expect
-    .poll(() => client.cluster(), { timeout: 30_000 })
+    .poll(() => client.admin.cluster(), { timeout: 30_000 })
     .toMatchObject({
       verification: { result: 'clean' },
       last_restore_point: { created: expect.any(String) },
@@ -139,9 +139,9 @@ describe.each(readdirSync(FIXTURES).filter((name) => name.startsWith('data-')))(
       },
     });
     const { cluster, client, quorate } = started;
-    expect(await client.map()).toMatchObject({ cluster_id: facts.clusterId, shards: { length: 3 } });
-    expect(await client.planStatus(facts.plan)).toMatchObject({ state: 'done' });
-    expect(await client.planReceipts(facts.plan)).toContainEqual(expect.objectContaining({ method: 'split' }));
+    expect(await client.admin.map()).toMatchObject({ cluster_id: facts.clusterId, shards: { length: 3 } });
+    expect(await client.admin.planStatus(facts.plan)).toMatchObject({ state: 'done' });
+    expect(await client.admin.planReceipts(facts.plan)).toContainEqual(expect.objectContaining({ method: 'split' }));
     if (facts.applied.level2) await expectLevel2Cluster(started, facts);
     for (const phase of PHASES) {
       const changes: string[] = [];
@@ -179,7 +179,7 @@ describe.each(readdirSync(FIXTURES).filter((name) => name.startsWith('data-')))(
       prepare: ({ id, dataDir }) => execFileSync('tar', ['-xzf', join(directory, `${id}.tar.gz`), '-C', dataDir]),
       launch: (id) => ({ environment: { QUORATE_LABELS: `zone=${zones[id]}` } }),
     });
-    const labels = async () => (await client.map()).nodes.map((node) => node.labels);
+    const labels = async () => (await client.admin.map()).nodes.map((node) => node.labels);
     await expect.poll(labels, { timeout: 60_000 }).toEqual([{ zone: 'a' }, { zone: 'b' }, {}]);
     Object.assign(zones, { n1: '', n2: 'a', n3: 'c' });
     for (const node of cluster.nodes) {

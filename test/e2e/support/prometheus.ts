@@ -44,7 +44,7 @@ export interface Prometheus {
 /** Scrapes a secure cluster every second as configured in docs/operators/monitoring.md. */
 export async function startPrometheus(cluster: LocalCluster): Promise<Prometheus> {
   const { dir, endpoints } = cluster;
-  const { token } = await cluster.connect().createToken({ name: 'prometheus', roles: ['monitor'] });
+  const { token } = await cluster.connect().admin.createToken({ name: 'prometheus', roles: ['monitor'] });
   writeFileSync(join(dir, 'monitor.token'), token);
   writeFileSync(join(dir, 'ca.crt'), cluster.access.ca!);
   const config = parse(/```yaml\n(.*?)```/s.exec(readRepositoryFile('docs/operators/monitoring.md'))![1]!);

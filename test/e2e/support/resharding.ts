@@ -11,7 +11,7 @@ const STEP_MS = 180_000;
 
 export async function startReshard(cluster: LocalCluster, shards: number, method?: 'auto' | 'copy'): Promise<PlanView> {
   const client = cluster.connect();
-  return client.reshard({ shards, method }).finally(() => client.close());
+  return client.admin.reshard({ shards, method }).finally(() => client.close());
 }
 
 async function planOf(cluster: LocalCluster, id: string): Promise<PlanView | null> {

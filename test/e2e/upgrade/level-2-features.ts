@@ -111,10 +111,10 @@ export async function useRestorePoints(cluster: LocalCluster, prefix: string): P
 
 export async function useSettings(cluster: LocalCluster): Promise<void> {
   const client = cluster.connect();
-  await poll(() => client.settings()).toMatchObject({ rebuild_after: '5m', verify_every: '24h' });
+  await poll(() => client.admin.settings()).toMatchObject({ rebuild_after: '5m', verify_every: '24h' });
   await outputOf(cluster, SCHEDULE_VERIFICATION.split(' '));
-  await poll(async () => (await client.cluster()).verification).toMatchObject({ result: 'clean' });
-  await client.changeSettings({ verifyEvery: '24h' });
+  await poll(async () => (await client.admin.cluster()).verification).toMatchObject({ result: 'clean' });
+  await client.admin.changeSettings({ verifyEvery: '24h' });
 }
 
 /** Adds a node, which gets a replica as files. Then drains it, lets it join again, and removes it permanently. */
@@ -127,7 +127,9 @@ export async function useDrains(cluster: LocalCluster): Promise<void> {
   await outputOf(cluster, ['nodes', 'scale-down', node.id]);
   await cluster.kill(node, 'SIGTERM');
   await cluster.whenReady(node);
-  await until('n4 to join again', WAIT_MS, async () => (await client.cluster()).nodes.some(({ id }) => id === node.id));
+  await until('n4 to join again', WAIT_MS, async () =>
+    (await client.admin.cluster()).nodes.some(({ id }) => id === node.id),
+  );
   await outputOf(cluster, ['nodes', 'drain', node.id, '--permanent']);
   await cluster.kill(node, 'SIGTERM');
   cluster.forget(node);

@@ -73,7 +73,7 @@ async function startRelease(release: Release) {
   /** Lets every node lead a shard while all of them serve requests. Returns the version of the controller's leader. */
   async function observeMixed(): Promise<Version> {
     for (const [i, { id }] of cluster.nodes.entries())
-      expect(await client.transferLeader(`s${i + 1}`, id)).toMatchObject({ leader: id });
+      expect(await client.admin.transferLeader(`s${i + 1}`, id)).toMatchObject({ leader: id });
     await traffic.progress();
     await traffic.pause();
     for (const node of cluster.nodes) {

@@ -59,7 +59,7 @@ describe('a restore point', () => {
     const { cluster, client, once, expectCurrent, find } = await setUp();
     await once();
     for (const [i, shards] of [4, 1, 2].entries()) {
-      await cluster.settle(client.reshard({ shards }));
+      await cluster.settle(client.admin.reshard({ shards }));
       await cluster.untilPlanEnds();
       await cluster.settle(client.batch(puts(keys(60 - 20 * i), `${i}`)));
     }
@@ -76,7 +76,7 @@ describe('a restore point', () => {
     await cluster.settle(client.revokeLease(old));
     const lease = await cluster.settle(client.grantLease({ ttlMs: 60_000 }));
     await cluster.settle(client.put('leased', 'v', { lease }));
-    await cluster.settle(client.request('POST /v1/admin/tokens', { name: 'new', roles: ['monitor'] }));
+    await cluster.settle(client.admin.request('POST /v1/admin/tokens', { name: 'new', roles: ['monitor'] }));
     await next();
     const last = await next();
     await expectCurrent(last);
@@ -183,7 +183,7 @@ describe('a gap', SLOW, () => {
     await cluster.put('n1', 'k', 'v');
     await cluster.scheduler.runFor(8_000);
     await expect(values()).rejects.toThrow('no full backup is complete');
-    expect(await cluster.settle(client.request('GET /v1/cluster', {}))).toMatchObject({ last_backup: null });
+    expect(await cluster.settle(client.admin.request('GET /v1/cluster', {}))).toMatchObject({ last_backup: null });
     gate.open();
     await next();
     expect(await values(points[2])).toEqual({ k: 'v' });
@@ -257,7 +257,7 @@ describe('the command', SLOW, () => {
 
   it('outlasts outages of the storage and the controller, which the status shows', async () => {
     const { cluster, client, follow, next, find, values } = await setUp();
-    const status = async () => (await cluster.settle(client.request('GET /v1/cluster', {}))).last_restore_point;
+    const status = async () => (await cluster.settle(client.admin.request('GET /v1/cluster', {}))).last_restore_point;
     let isDown = false;
     follow({ beforeChange: () => isDown && Promise.reject(new StorageError('down')) });
     const { created } = await next();
@@ -267,7 +267,7 @@ describe('the command', SLOW, () => {
     await cluster.put('n1', 'k', 'v');
     await cluster.scheduler.runFor(64_000);
     const single = { created: new Date(Date.parse(created) + 60_000).toISOString(), keys: 1, bytes: 1 };
-    await cluster.settle(client.request('PUT /v1/admin/last-backup', single));
+    await cluster.settle(client.admin.request('PUT /v1/admin/last-backup', single));
     expect(await status()).toMatchObject({ created, overdue: true });
     for (const id of ['n1', 'n2', 'n3']) void cluster.replica(id, 0).stop();
     isDown = false;

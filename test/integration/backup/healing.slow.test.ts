@@ -27,7 +27,7 @@ async function withChain(secret: Buffer | null = null, level?: number) {
       const bytes = await intercept(name);
       return bytes === undefined ? (storage.files.get(name) ?? null) : bytes;
     });
-  const status = () => cluster.settle(client.request('GET /v1/cluster', {}));
+  const status = () => cluster.settle(client.admin.request('GET /v1/cluster', {}));
   return { ...backup, pathOf, flip, onRead, status };
 }
 

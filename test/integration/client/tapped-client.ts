@@ -60,7 +60,7 @@ export async function simulate(play: (scene: Scene) => Promise<void>): Promise<v
   const sleep = (delayMs: number) => new Promise<void>((resolve) => cluster.scheduler.after(delayMs, resolve));
   const scene = { cluster, tap, client: tap.client, other: new TappedClient(cluster).client, sleep };
   await cluster.settle(
-    tap.client.cluster().then(() => play(scene)),
+    tap.client.admin.cluster().then(() => play(scene)),
     120_000,
   );
 }

@@ -103,13 +103,13 @@ it.each([YEAR_MS, -YEAR_MS])(
 
 it('keeps a token that seems to have expired while all clocks are ahead', { tags: 'slow' }, async () => {
   const { cluster, client } = await Destination.start();
-  await cluster.settle(client.createToken({ name: 'early', roles: ['admin'], ttl: '90d' }));
+  await cluster.settle(client.admin.createToken({ name: 'early', roles: ['admin'], ttl: '90d' }));
   jumpAll(cluster, YEAR_MS);
   await cluster.scheduler.runFor(35_000);
-  await cluster.settle(client.createToken({ name: 'late', roles: ['admin'] }));
+  await cluster.settle(client.admin.createToken({ name: 'late', roles: ['admin'] }));
   jumpAll(cluster, -YEAR_MS);
   await cluster.scheduler.runFor(5_000);
-  expect((await cluster.settle(client.request('GET /v1/admin/tokens', {}))).tokens).toHaveLength(2);
+  expect((await cluster.settle(client.admin.request('GET /v1/admin/tokens', {}))).tokens).toHaveLength(2);
 });
 
 it('records a backup after one that was dated by wrong clocks', { tags: 'slow' }, async () => {
@@ -117,8 +117,8 @@ it('records a backup after one that was dated by wrong clocks', { tags: 'slow' }
   for (const byMs of [YEAR_MS, -YEAR_MS]) {
     jumpAll(cluster, byMs);
     await cluster.scheduler.runFor(35_000);
-    const { time: created } = await cluster.settle(client.request('GET /v1/time', {}));
-    await cluster.settle(client.request('PUT /v1/admin/last-backup', { created, keys: 1, bytes: 1 }));
+    const { time: created } = await cluster.settle(client.admin.request('GET /v1/time', {}));
+    await cluster.settle(client.admin.request('PUT /v1/admin/last-backup', { created, keys: 1, bytes: 1 }));
     expect(cluster.controller().lastBackup()!.createdMs).toBeCloseTo(cluster.machine('n1').clock!.wallMs(), -3);
   }
 });

@@ -50,7 +50,7 @@ describe('a restore', () => {
     await cluster.scheduler.runFor(soonMs - nowOf(cluster) + 500);
     expect(destination.storedKeys()).toBe(KEYS);
 
-    await cluster.settle(client.reshard({ shards: 2 }));
+    await cluster.settle(client.admin.reshard({ shards: 2 }));
     await cluster.untilPlanEnds();
     expect(cluster.controller().map()!.shards).toHaveLength(2);
     expect(destination.storedKeys()).toBe(KEYS);
@@ -61,17 +61,17 @@ describe('a restore', () => {
   it.each([3_000, 25_000])('appends a page once although its commit takes %i ms', async (syncMs) => {
     const { cluster, client } = await interrupted();
     await cluster.scheduler.runFor(1_000);
-    const { restore } = await cluster.settle(client.request('GET /v1/admin/restore', {}));
+    const { restore } = await cluster.settle(client.admin.request('GET /v1/admin/restore', {}));
     for (const machine of cluster.machines.values()) machine.log!.setSyncLatency(syncMs, syncMs);
     const proposals = [1, 2].map((shard) => vi.spyOn(cluster.replica(cluster.leaderOf(shard)!, shard), 'propose'));
     const page = { id: restore!.id, upload: joinRecords(keyRecords(KEYS)) };
-    await cluster.settle(client.request('PUT /v1/admin/restore/{id}/records', page, { timeoutMs: 60_000 }));
+    await cluster.settle(client.admin.request('PUT /v1/admin/restore/{id}/records', page, { timeoutMs: 60_000 }));
     expect(proposals.map(({ mock }) => mock.calls.length)).toEqual([1, 1]);
   });
 
   it('limits the records of a page, however small they are', { tags: 'slow' }, async () => {
     const destination = await Destination.start();
-    const request = vi.spyOn(destination.client, 'request');
+    const request = vi.spyOn(destination.client.admin, 'request');
     const options = { ...destination.options(), pageBytes: 1024 * 1024 };
     await destination.cluster.settle(restoreCluster(await backupOf(keyRecords(3_000)), options));
     expect(request.mock.calls.filter(([operation]) => operation.endsWith('/records'))).toHaveLength(2);
@@ -178,7 +178,7 @@ describe('a restore is rejected', { tags: 'slow' }, () => {
   it('during a plan', async () => {
     const destination = await Destination.start();
     const { cluster, client } = destination;
-    await cluster.settle(client.reshard({ shards: 3 }));
+    await cluster.settle(client.admin.reshard({ shards: 3 }));
     await expect(destination.restore(backup)).rejects.toThrow('plan p1 is not finished');
   });
 });
@@ -194,8 +194,8 @@ describe('an interrupted restore', { tags: 'slow' }, () => {
       const { status, body } = await call(cluster, 'n2', line);
       expect([status, String(body)], line).toEqual([503, expect.stringContaining('a backup is being restored')]);
     }
-    expect((await cluster.settle(client.cluster())).health).toContain('a restore is in progress');
-    await expect(cluster.settle(client.reshard({ shards: 3 }))).rejects.toThrow('a restore is in progress');
+    expect((await cluster.settle(client.admin.cluster())).health).toContain('a restore is in progress');
+    await expect(cluster.settle(client.admin.reshard({ shards: 3 }))).rejects.toThrow('a restore is in progress');
     await expect(destination.restore(await backupOf([]))).rejects.toThrow('another backup');
     await expect(cluster.settle(collectBackup(cluster.scheduler, { client }))).rejects.toThrow(
       'cannot start the backup: a restore is in progress',
@@ -220,7 +220,7 @@ describe('an interrupted restore', { tags: 'slow' }, () => {
   it('must be aborted if an older version began it with leases', async () => {
     const destination = await Destination.start();
     const begin = { after: null, backup: backup.manifest.id, keys: KEYS + 2, revision: 7, clock_ms: 1 };
-    await destination.cluster.settle(destination.client.request('PUT /v1/admin/restore', begin));
+    await destination.cluster.settle(destination.client.admin.request('PUT /v1/admin/restore', begin));
     await expect(destination.restore(backup)).rejects.toThrow('restore --abort');
   });
 
@@ -228,9 +228,9 @@ describe('an interrupted restore', { tags: 'slow' }, () => {
     const { cluster, client } = await interrupted();
     const id = `r${cluster.controller().map()!.restore!.id}`;
     const upload = joinRecords([keyRecord('a').fill(0, 20, 30)]);
-    const load = client.request('PUT /v1/admin/restore/{id}/records', { id, upload });
+    const load = client.admin.request('PUT /v1/admin/restore/{id}/records', { id, upload });
     await expect(cluster.settle(load)).rejects.toMatchObject({ code: 'invalid_body' });
-    const commit = client.request('PUT /v1/admin/restore/{id}/commit', { id });
+    const commit = client.admin.request('PUT /v1/admin/restore/{id}/commit', { id });
     await expect(cluster.settle(commit)).rejects.toThrow(/has loaded \d+ of 100 keys/);
   });
 
@@ -239,7 +239,7 @@ describe('an interrupted restore', { tags: 'slow' }, () => {
     const { cluster, client } = destination;
     const aborted = await destination.abort();
     const begin = { after: null, backup: backup.manifest.id, keys: KEYS, revision: 7, clock_ms: 1 };
-    expect(await cluster.settle(client.request('PUT /v1/admin/restore', begin))).toEqual(aborted);
+    expect(await cluster.settle(client.admin.request('PUT /v1/admin/restore', begin))).toEqual(aborted);
     expect([destination.storedKeys(), await cluster.value('n1', 'k0')]).toEqual([0, null]);
     await destination.restore(await backupOf([keyRecord('other')]));
     expect(destination.storedKeys()).toBe(1);

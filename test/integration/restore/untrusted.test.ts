@@ -22,15 +22,15 @@ const outcomes = (list: readonly { outcome: string }[] = []) => list.map(({ outc
 
 describe('roles and tokens', () => {
   let destination: Destination;
-  const stored = () => destination.cluster.settle(destination.client.exportAccess());
+  const stored = () => destination.cluster.settle(destination.client.admin.exportAccess());
   const restore = async (access: AccessSnapshot) => (await destination.restore(await backupOf([], {}, access))).access;
 
   beforeAll(async () => {
     destination = await Destination.start();
     const { cluster, client } = destination;
     const roles = [role('used', 'a/'), role('unused', 'a/')];
-    await cluster.settle(client.importAccess({ roles, tokens: [token('1', ['used']), token('2', ['used'])] }));
-    await cluster.settle(client.revokeToken('2'.repeat(16)));
+    await cluster.settle(client.admin.importAccess({ roles, tokens: [token('1', ['used']), token('2', ['used'])] }));
+    await cluster.settle(client.admin.revokeToken('2'.repeat(16)));
   });
 
   it('are left out on request', async () => {
@@ -57,7 +57,7 @@ describe('roles and tokens', () => {
   it('stay revoked under another name and date, and through the route for imports', async () => {
     const disguised = { roles: [], tokens: [{ ...token('2', ['admin']), name: 'other', created_ms: 2e14 }] };
     expect(outcomes((await restore(disguised))?.tokens)).toEqual(['revoked']);
-    const { tokens } = await destination.cluster.settle(destination.client.importAccess(disguised));
+    const { tokens } = await destination.cluster.settle(destination.client.admin.importAccess(disguised));
     expect(outcomes(tokens)).toEqual(['revoked']);
     expect((await stored()).tokens.map(({ hash }) => hash)).not.toContain('2'.repeat(64));
   });
@@ -87,7 +87,7 @@ it('rejects forged records on the node, and then completes the restore', async (
   const id = `r${cluster.controller().map()!.restore!.id}`;
   for (const [name, record] of Object.entries(FORGED_RECORDS)) {
     const upload = joinRecords([keyRecord('extra'), record()]);
-    const load = client.request('PUT /v1/admin/restore/{id}/records', { id, upload });
+    const load = client.admin.request('PUT /v1/admin/restore/{id}/records', { id, upload });
     await expect(cluster.settle(load), name).rejects.toMatchObject({ code: 'invalid_body' });
   }
   await destination.restore(backup);

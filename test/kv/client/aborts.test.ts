@@ -37,7 +37,7 @@ function setUp() {
   };
   async function run(script: () => Promise<void>): Promise<void> {
     let isRunning = true;
-    const done = client
+    const done = client.admin
       .cluster()
       .then(script)
       .finally(() => (isRunning = false));
@@ -50,7 +50,7 @@ const CALLS: Record<string, (client: QuorateClient, signal: AbortSignal) => Prom
   get: (client, signal) => client.get('k', { signal }),
   coalesced: (client, signal) => Promise.all(['k', 'l', 'm'].map((key) => client.get(key, { signal }))),
   list: (client, signal) => client.listPage({ signal }),
-  admin: (client, signal) => client.cluster({ signal }),
+  admin: (client, signal) => client.admin.cluster({ signal }),
 };
 
 it.each(Object.keys(CALLS).flatMap((name) => [[name, 2_000, 1] as const, [name, 40, 3] as const]))(

@@ -1,4 +1,4 @@
-/** Tests `QuorateClient.request` against the real HTTP server. */
+/** Tests `client.admin.request` against the real HTTP server. */
 import { expect, it, onTestFinished } from 'vitest';
 import { QuorateClient } from '../../../src/kv/client/index.js';
 import { ApiFixture } from '../server/http/api-fixture.js';
@@ -13,11 +13,13 @@ it("delivers path, query and body fields to the route's handler", async () => {
   });
   const key = Buffer.from([0xff, 0x2b, 0x26]);
 
-  expect(await client.request('GET /v1/admin/reshard/{id}/receipts', { id: 'p/1', limit: 2 })).toEqual(RESPONSE);
-  await client.request('GET /v1/cluster/locate', { key });
-  await client.request('POST /v1/admin/shards/{id}/members', { id: 's1', add: ['n4'] });
+  expect(await client.admin.request('GET /v1/admin/reshard/{id}/receipts', { id: 'p/1', limit: 2 })).toEqual(RESPONSE);
+  await client.admin.request('GET /v1/cluster/locate', { key });
+  await client.admin.request('POST /v1/admin/shards/{id}/members', { id: 's1', add: ['n4'] });
   // @ts-expect-error `to` is required
-  await expect(client.request('POST /v1/admin/move', { slots: '1' })).rejects.toMatchObject({ code: 'invalid_body' });
+  await expect(client.admin.request('POST /v1/admin/move', { slots: '1' })).rejects.toMatchObject({
+    code: 'invalid_body',
+  });
   expect(api.admin.calls.map(([name, input]) => [name, input])).toEqual([
     ['receipts', { id: 'p/1', after: 0, limit: 2 }],
     ['locate', { key }],

@@ -5,7 +5,7 @@ import { expect, test } from 'vitest';
 import { type HttpRequest, QuorateClient } from '../../../src/kv/client/index.js';
 import { fixture, problem, stored } from './fake-cluster.js';
 
-test.each<[keyof QuorateClient, unknown[], string]>([
+test.each<[keyof QuorateClient | keyof QuorateClient['admin'], unknown[], string]>([
   ['put', ['k', undefined], 'TypeError: value: expected string or Uint8Array, got undefined'],
   ['put', ['k', { a: 1 }], 'got Object; use putJson()'],
   ['put', [42, 'v'], 'TypeError: key: expected string or Uint8Array, got number'],
@@ -76,7 +76,8 @@ test.each<[keyof QuorateClient, unknown[], string]>([
   ['removeNode', [], 'id: expected string'],
 ])('rejects %s, case %#', async (method, args, message) => {
   const { client, sent } = fixture(() => stored());
-  const call = async () => Reflect.apply(client[method] as () => unknown, client, args);
+  const owner = method in client.admin ? client.admin : client;
+  const call = async () => Reflect.apply(Reflect.get(owner, method), owner, args);
   expect(await call().catch(String)).toContain(message);
   expect(sent).toEqual([]);
 });
@@ -101,7 +102,7 @@ test.each<[string, (client: QuorateClient, options: object) => unknown]>([
   ['tryLock', (client, options) => client.tryLock('k', options)],
   ['withLock', (client, options) => client.withLock('k', () => 1, options)],
   ['campaign', (client, options) => client.election('k').campaign('me', options)],
-  ['createToken', (client, options) => client.createToken({ name: 'n', roles: [], ...options })],
+  ['createToken', (client, options) => client.admin.createToken({ name: 'n', roles: [], ...options })],
 ])('%s takes a TTL only with a unit, and only in one form', async (_, call) => {
   const { client, sent } = fixture(() => stored());
   const errorOf = (options: object) => (async () => call(client, options))().catch(String);
@@ -172,7 +173,7 @@ test('cancels many requests in flight through one listener', async () => {
     clusterId: 'c',
     send: (request) => new Promise(() => sent.push(request)),
   });
-  const calls = Array.from({ length: 20 }, () => client.cluster({ signal: controller.signal }).catch(String));
+  const calls = Array.from({ length: 20 }, () => client.admin.cluster({ signal: controller.signal }).catch(String));
   expect(getEventListeners(controller.signal, 'abort')).toHaveLength(1);
   controller.abort('why');
   expect(await Promise.all(calls)).toEqual(Array(20).fill('why'));

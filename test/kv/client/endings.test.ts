@@ -156,7 +156,7 @@ describe('close()', () => {
     await expect.poll(() => received, { timeout: 20_000 }).toBe(1);
     const queued = Array.from({ length: 20 }, (_, i) => client.put(`k${i}`, 'v'));
     client.close();
-    const later = [client.put('k', 'v'), client.cluster(), client.lock('k'), client.watch({ key: 'k' }).next()];
+    const later = [client.put('k', 'v'), client.admin.cluster(), client.lock('k'), client.watch({ key: 'k' }).next()];
     const outcomes = await Promise.all([retrying, ...queued.slice(8), ...later].map(outcomeOf));
     expect(new Set(outcomes)).toEqual(new Set(['closed']));
     await Promise.allSettled(queued);

@@ -133,12 +133,18 @@ test('list follows cursors through empty pages and decodes both encodings', asyn
 test('encodes plan requests', async () => {
   const plan = { id: '5', state: 'running', created: 'now', moves: [] };
   const { client, sent } = fixture(() => json(202, plan));
-  expect(await client.reshard({ shards: 3, replicas: 2, dryRun: true, maxPauseMs: 50 })).toEqual(plan);
-  await client.reshard({ shards: 3, by: 'keys', weights: { s1: 2 }, excludeShards: ['s3'], excludeNodes: ['n2'] });
-  await client.move({ slots: '0-99', to: 's2', maxRateBytes: 2_048 });
-  await client.planAction('5', 'pause');
-  await client.planStatus('5');
-  await client.planStatus();
+  expect(await client.admin.reshard({ shards: 3, replicas: 2, dryRun: true, maxPauseMs: 50 })).toEqual(plan);
+  await client.admin.reshard({
+    shards: 3,
+    by: 'keys',
+    weights: { s1: 2 },
+    excludeShards: ['s3'],
+    excludeNodes: ['n2'],
+  });
+  await client.admin.move({ slots: '0-99', to: 's2', maxRateBytes: 2_048 });
+  await client.admin.planAction('5', 'pause');
+  await client.admin.planStatus('5');
+  await client.admin.planStatus();
   expect(
     sent.map(({ method, url, body }) => [method, new URL(url).pathname, body && JSON.parse(String(body))]),
   ).toEqual([
@@ -153,7 +159,7 @@ test('encodes plan requests', async () => {
     ['GET', '/v1/admin/reshard/5', undefined],
     ['GET', '/v1/admin/reshard', undefined],
   ]);
-  expect(await fixture(() => problem(404, 'not_found')).client.planStatus()).toBeNull();
+  expect(await fixture(() => problem(404, 'not_found')).client.admin.planStatus()).toBeNull();
 });
 
 test('fetches all pages of receipts', async () => {
@@ -162,7 +168,7 @@ test('fetches all pages of receipts', async () => {
       ? json(200, { id: '5', receipts: [{ number: 1 }, { number: 2 }], next: 2 })
       : json(200, { id: '5', receipts: [{ number: 3 }] }),
   );
-  expect(await client.planReceipts('5')).toEqual([{ number: 1 }, { number: 2 }, { number: 3 }]);
+  expect(await client.admin.planReceipts('5')).toEqual([{ number: 1 }, { number: 2 }, { number: 3 }]);
   expect(sent.map(({ url }) => new URL(url).pathname)).toEqual(Array(2).fill('/v1/admin/reshard/5/receipts'));
   expect(sent.map(({ url }) => new URL(url).searchParams.get('after'))).toEqual(['0', '2']);
 });
@@ -176,13 +182,13 @@ test('encodes load and balance requests', async () => {
     if (method === 'PUT') return json(200, settings);
     return method === 'GET' ? json(200, { ...settings, plan }) : json(202, plan);
   });
-  expect(await client.hot()).toEqual(hot);
-  await client.hot({ limit: 20, timeoutMs: 1_000 });
-  expect(await client.balanceStatus()).toEqual({ ...settings, plan });
-  expect(await client.balance({ dryRun: true, maxPauseMs: 50, maxRateBytes: 4_096 })).toEqual(plan);
-  await client.balance();
-  expect(await client.setBalance({ auto: true, limitPercent: 30, holdSeconds: 60 })).toEqual(settings);
-  await client.setBalance({ auto: false });
+  expect(await client.admin.hot()).toEqual(hot);
+  await client.admin.hot({ limit: 20, timeoutMs: 1_000 });
+  expect(await client.admin.balanceStatus()).toEqual({ ...settings, plan });
+  expect(await client.admin.balance({ dryRun: true, maxPauseMs: 50, maxRateBytes: 4_096 })).toEqual(plan);
+  await client.admin.balance();
+  expect(await client.admin.setBalance({ auto: true, limitPercent: 30, holdSeconds: 60 })).toEqual(settings);
+  await client.admin.setBalance({ auto: false });
   expect(
     sent.map(({ method, url, body }) => [
       method,
@@ -208,12 +214,12 @@ test('encodes node, membership and leadership requests', async () => {
   const { client, sent } = fixture(({ url }) =>
     json(200, url.includes('/nodes') ? node : url.includes('/members') ? members : leader),
   );
-  expect(await client.addNode('10.0.0.4:7101')).toEqual(node);
-  expect(await client.removeNode('n4')).toEqual(node);
-  expect(await client.members('s1')).toEqual(members);
-  expect(await client.changeMembers('s1', { add: ['n4'], timeoutMs: 1_000 })).toEqual(members);
-  expect(await client.changeMembers('s1', { add: ['n4', 'n5'], remove: ['n1'] })).toEqual(members);
-  expect(await client.transferLeader('s1', 'n2')).toEqual(leader);
+  expect(await client.admin.addNode('10.0.0.4:7101')).toEqual(node);
+  expect(await client.admin.removeNode('n4')).toEqual(node);
+  expect(await client.admin.members('s1')).toEqual(members);
+  expect(await client.admin.changeMembers('s1', { add: ['n4'], timeoutMs: 1_000 })).toEqual(members);
+  expect(await client.admin.changeMembers('s1', { add: ['n4', 'n5'], remove: ['n1'] })).toEqual(members);
+  expect(await client.admin.transferLeader('s1', 'n2')).toEqual(leader);
   expect(
     sent.map(({ method, url, body }) => [method, new URL(url).pathname, body && JSON.parse(String(body))]),
   ).toEqual([
@@ -229,9 +235,9 @@ test('encodes node, membership and leadership requests', async () => {
 
 test('reads and changes settings', async () => {
   const { client, sent } = fixture(({ method }) => json(200, { rebuild_after: method === 'PUT' ? null : '10m' }));
-  expect(await client.settings()).toEqual({ rebuild_after: '10m' });
-  expect(await client.changeSettings({ rebuildAfter: null })).toEqual({ rebuild_after: null });
-  await client.changeSettings({ rebuildAfter: '1h', timeoutMs: 1_000 });
+  expect(await client.admin.settings()).toEqual({ rebuild_after: '10m' });
+  expect(await client.admin.changeSettings({ rebuildAfter: null })).toEqual({ rebuild_after: null });
+  await client.admin.changeSettings({ rebuildAfter: '1h', timeoutMs: 1_000 });
   expect(
     sent.map(({ method, url, body }) => [method, new URL(url).pathname, body && JSON.parse(String(body))]),
   ).toEqual([
@@ -255,7 +261,7 @@ test('rejects a timeout that could outlast idempotency records', async () => {
 
 test('locate sends only the encoded key', async () => {
   const { client, sent } = fixture(() => json(200, { slot: 5, shard: 's1', leader: 'n1', members: ['n1'], epoch: 1 }));
-  expect(await client.locate(Buffer.from([0xff, 0x2b]))).toMatchObject({ slot: 5, shard: 's1' });
+  expect(await client.admin.locate(Buffer.from([0xff, 0x2b]))).toMatchObject({ slot: 5, shard: 's1' });
   expect(sent.map(({ url }) => new URL(url).pathname + new URL(url).search)).toEqual(['/v1/cluster/locate?key=%FF%2B']);
 });
 
@@ -266,11 +272,11 @@ test('encodes verification requests', async () => {
   const { client, sent } = fixture(({ method, url }) =>
     json(200, method === 'GET' && new URL(url).pathname.endsWith('verify') ? runs : VERIFICATION),
   );
-  expect(await client.verify()).toEqual(VERIFICATION);
-  await client.verify({ shards: ['s1'], plan: 'p5', mibPerS: 64, giveUpMs: 60_000, timeoutMs: 1_000 });
-  expect(await client.verification(VERIFICATION.id)).toEqual(VERIFICATION);
-  expect(await client.verifications()).toEqual(runs);
-  expect(await client.cancelVerification(VERIFICATION.id)).toEqual(VERIFICATION);
+  expect(await client.admin.verify()).toEqual(VERIFICATION);
+  await client.admin.verify({ shards: ['s1'], plan: 'p5', mibPerS: 64, giveUpMs: 60_000, timeoutMs: 1_000 });
+  expect(await client.admin.verification(VERIFICATION.id)).toEqual(VERIFICATION);
+  expect(await client.admin.verifications()).toEqual(runs);
+  expect(await client.admin.cancelVerification(VERIFICATION.id)).toEqual(VERIFICATION);
   expect(
     sent.map(({ method, url, body }) => [method, new URL(url).pathname, body && JSON.parse(String(body))]),
   ).toEqual([
@@ -283,15 +289,17 @@ test('encodes verification requests', async () => {
 });
 
 test('verification returns null only for not_found', async () => {
-  expect(await fixture(() => problem(404, 'not_found')).client.verification('n1-x')).toBeNull();
-  await expect(fixture(() => problem(409, 'conflict')).client.verify()).rejects.toMatchObject({ code: 'conflict' });
+  expect(await fixture(() => problem(404, 'not_found')).client.admin.verification('n1-x')).toBeNull();
+  await expect(fixture(() => problem(409, 'conflict')).client.admin.verify()).rejects.toMatchObject({
+    code: 'conflict',
+  });
 });
 
 test('retries cancelVerification but not verify', async () => {
   const lost = new Error('connection lost');
   const started = fixture(() => lost);
-  await expect(started.client.verify({ timeoutMs: 2_000 })).rejects.toMatchObject({ code: 'outcome_unknown' });
+  await expect(started.client.admin.verify({ timeoutMs: 2_000 })).rejects.toMatchObject({ code: 'outcome_unknown' });
   expect(started.sent).toHaveLength(1);
   const ended = fixture((_, index) => (index === 0 ? lost : json(200, VERIFICATION)));
-  expect(await ended.client.cancelVerification('n1-x')).toEqual(VERIFICATION);
+  expect(await ended.client.admin.cancelVerification('n1-x')).toEqual(VERIFICATION);
 });

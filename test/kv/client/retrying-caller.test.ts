@@ -81,12 +81,12 @@ describe('after one failed attempt', () => {
   type Client = ReturnType<typeof fixture>['client'];
   const ADMINISTRATION: Readonly<Record<string, { readonly run: (client: Client) => Promise<unknown>; body: object }>> =
     {
-      addNode: { run: (client) => client.addNode('h:2'), body: NODE },
-      removeNode: { run: (client) => client.removeNode('n4'), body: NODE },
-      transferLeader: { run: (client) => client.transferLeader('s1', 'n2'), body: { leader: 'n2', term: 3 } },
-      changeMembers: { run: (client) => client.changeMembers('s1', { add: ['n4'] }), body: MEMBERS },
+      addNode: { run: (client) => client.admin.addNode('h:2'), body: NODE },
+      removeNode: { run: (client) => client.admin.removeNode('n4'), body: NODE },
+      transferLeader: { run: (client) => client.admin.transferLeader('s1', 'n2'), body: { leader: 'n2', term: 3 } },
+      changeMembers: { run: (client) => client.admin.changeMembers('s1', { add: ['n4'] }), body: MEMBERS },
       changeSettings: {
-        run: (client) => client.changeSettings({ rebuildAfter: '10m' }),
+        run: (client) => client.admin.changeSettings({ rebuildAfter: '10m' }),
         body: { rebuild_after: '10m' },
       },
     };
@@ -118,15 +118,15 @@ describe('after one failed attempt', () => {
 
   test('reports an unknown outcome when a retried removal finds no node', async () => {
     const { client } = fixture((_, index) => (index === 0 ? new Error('read ECONNRESET') : problem(404, 'not_found')));
-    await expect(client.removeNode('n4')).rejects.toBeInstanceOf(OutcomeUnknown);
+    await expect(client.admin.removeNode('n4')).rejects.toBeInstanceOf(OutcomeUnknown);
   });
 
   test.each(Object.entries(FAILURES))('retries a dry run: %s', async (_, failure) => {
     const plan = json(200, { id: 'p1', state: 'planned', moves: [] });
     const asks: readonly ((client: Client) => Promise<unknown>)[] = [
-      (client) => client.reshard({ shards: 3, dryRun: true }),
-      (client) => client.move({ slots: '5', to: 's2', dryRun: true }),
-      (client) => client.balance({ dryRun: true }),
+      (client) => client.admin.reshard({ shards: 3, dryRun: true }),
+      (client) => client.admin.move({ slots: '5', to: 's2', dryRun: true }),
+      (client) => client.admin.balance({ dryRun: true }),
     ];
     for (const ask of asks) {
       const { client } = fixture((_request, index) => (index === 0 ? failure() : plan));
@@ -136,7 +136,7 @@ describe('after one failed attempt', () => {
 
   test('does not start a reshard twice', async () => {
     const { client, sent } = fixture(() => new Error('read ECONNRESET'));
-    await expect(client.reshard({ shards: 3 })).rejects.toBeInstanceOf(OutcomeUnknown);
+    await expect(client.admin.reshard({ shards: 3 })).rejects.toBeInstanceOf(OutcomeUnknown);
     expect(sent).toHaveLength(1);
   });
 });
@@ -147,7 +147,7 @@ test('sends a reshard to another node after a connect timeout', async () => {
     clock.nowMs += connectMs;
     return new NotSent(`no connection within ${connectMs} ms`);
   });
-  await expect(client.reshard({ shards: 3 })).resolves.toMatchObject({ id: 'p1' });
+  await expect(client.admin.reshard({ shards: 3 })).resolves.toMatchObject({ id: 'p1' });
   expect(sent).toHaveLength(2);
   const [first, second] = sent.map(({ url }) => Number(/timeout=(\d+)ms/.exec(url)?.[1]));
   expect(first).toBeGreaterThan(9_000);
@@ -434,7 +434,7 @@ test.each([0, 0.3, 0.6, 0.9])('completes a dry run with one node down and one hu
       random: { next: () => turn },
     },
   );
-  expect(await client.reshard({ shards: 3, dryRun: true })).toEqual(plan);
+  expect(await client.admin.reshard({ shards: 3, dryRun: true })).toEqual(plan);
   expect(clock.nowMs).toBeLessThan(10_000);
 });
 
@@ -457,5 +457,5 @@ test('completes a dry run when slot statistics take 3 s', async () => {
     clock.nowMs += Math.min(statisticsMs, budgetMs);
     return budgetMs < statisticsMs ? problem(503, 'unavailable') : json(200, { id: 'p1', state: 'planned', moves: [] });
   });
-  expect(await client.reshard({ shards: 2, by: 'bytes', dryRun: true })).toMatchObject({ state: 'planned' });
+  expect(await client.admin.reshard({ shards: 2, by: 'bytes', dryRun: true })).toMatchObject({ state: 'planned' });
 });

@@ -59,7 +59,7 @@ async function rerunUntil(destination: Destination, phase: string, command: () =
   };
   for (;;) {
     await command().catch(tolerate);
-    const latest = await destination.client.request('GET /v1/admin/restore', {}).catch(tolerate);
+    const latest = await destination.client.admin.request('GET /v1/admin/restore', {}).catch(tolerate);
     if (latest?.restore?.phase === phase) return;
   }
 }

@@ -67,7 +67,7 @@ async function simulate(scene: Scene): Promise<void> {
       ] as const
     ).map(async ([cluster, client]) => {
       await sleep(random.between(0, 3_000));
-      await client.reshard({ shards: random.pick([1, 4]) });
+      await client.admin.reshard({ shards: random.pick([1, 4]) });
       await sleep(random.between(0, 600));
       const [node, isKill] = [random.pick(NODES), random.chance(0.5)];
       if (isKill) cluster.kill(node, random.pick(['kill', 'power-cut'] as const));

@@ -43,7 +43,7 @@ async function simulate(seed: number, committed: CommittedChanges, failed: (what
   const isKillFirst = random.chance(0.5);
   for (const [i, shards] of random.shuffle([3, 1]).entries()) {
     await scheduler.runFor(random.between(500, 2_000));
-    await cluster.settle(client.reshard({ shards }));
+    await cluster.settle(client.admin.reshard({ shards }));
     await scheduler.runFor(random.between(0, 600));
     const [node, isKill] = [random.pick(NODES), isKillFirst === (i === 0)];
     if (isKill) cluster.kill(node, random.pick(['kill', 'power-cut'] as const));

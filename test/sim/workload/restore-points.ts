@@ -82,8 +82,8 @@ export class FollowedBackup {
     const { http, nodes, random, committed } = this.#options;
     const endpoints = nodes.map(({ id }) => `http://${id}:80`);
     const client = http.client({ endpoints, timeoutMs: 2_500, direct: false, random: random.fork('client') });
-    const request = client.request.bind(client);
-    client.request = async (operation, input, options) => {
+    const request = client.admin.request.bind(client);
+    client.admin.request = async (operation, input, options) => {
       if (operation !== 'POST /v1/admin/backups') return request(operation, input, options);
       this.#write(client).catch((error: unknown) => {
         if (!(error instanceof QuorateError || this.finished)) throw error;

@@ -51,18 +51,18 @@ export class Tokens {
     const client = http.client({ endpoints, timeoutMs: 1_500, direct: false, random: random.fork('client') });
     for (let last = false; !last; ) {
       last = this.#healed;
-      const created = await this.#attempt(client.createToken({ name: 'sim', roles: ['monitor'] }));
+      const created = await this.#attempt(client.admin.createToken({ name: 'sim', roles: ['monitor'] }));
       if (created !== null) this.#tracked = [...this.#tracked, { ...created, valid: true }].slice(-TOKENS_TRACKED);
       this.#probeAll();
       await this.#sleep(PROBE_INTERVAL_MS);
       const token = this.#tracked.find(({ valid }) => valid);
       if (token === undefined) continue;
-      const exported = await this.#attempt(client.exportAccess());
+      const exported = await this.#attempt(client.admin.exportAccess());
       token.valid = false;
-      if ((await this.#attempt(client.revokeToken(token.id))) === null) continue;
+      if ((await this.#attempt(client.admin.revokeToken(token.id))) === null) continue;
       const boundMs = last ? REVOCATION_MS : CACHE_MS;
       token.deadlines = new Map(nodes.map(({ clock }) => [clock, (clock?.monotonicMs() ?? 0) + boundMs]));
-      if (exported !== null) await this.#attempt(client.importAccess(exported));
+      if (exported !== null) await this.#attempt(client.admin.importAccess(exported));
     }
     // The margin covers clock drift.
     await this.#sleep(1.1 * REVOCATION_MS);

@@ -1,6 +1,6 @@
 /**
  * The table of all admin routes. Express routing, validation, the OpenAPI document, the handler types and the types of
- * `QuorateClient.request` are derived from it.
+ * `client.admin.request` are derived from it.
  */
 
 import { backupRoutes } from './backup.js';

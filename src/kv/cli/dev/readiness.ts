@@ -34,7 +34,7 @@ export async function probeCluster(bases: readonly string[], send: HttpSend, tok
       const response = await send({ method: 'GET', url: `${base}/readyz`, headers: {}, timeoutMs: PROBE_MS });
       if (response.status !== 200) return waitingFor(`${base} is not ready${detailSuffix(response)}`);
       const client = new QuorateClient({ endpoints: [base], send, token, timeoutMs: PROBE_MS, direct: false });
-      last = checkLeaders(await client.cluster());
+      last = checkLeaders(await client.admin.cluster());
       if (!last.ready) return last;
     } catch {
       return waitingFor(`${base} is unreachable`);

@@ -32,7 +32,7 @@ export abstract class AccessClient {
   /**
    * Describes this client's token and its rights.
    * @throws QuorateError `unauthenticated` if the token is missing, expired or revoked
-   * @example const { name, grants } = await client.whoami();
+   * @example const { name, grants } = await client.admin.whoami();
    */
   async whoami(options: CallOptions = {}): Promise<IdentityView> {
     return this.request('GET /v1/whoami', {}, options);
@@ -41,7 +41,7 @@ export abstract class AccessClient {
   /**
    * Lists the roles, beginning with the built-in ones.
    * @throws QuorateError `permission_denied` without the admin role
-   * @example const names = (await client.roles()).map((role) => role.name);
+   * @example const names = (await client.admin.roles()).map((role) => role.name);
    */
   async roles(options: CallOptions = {}): Promise<readonly RoleView[]> {
     return (await this.request('GET /v1/admin/roles', {}, options)).roles;
@@ -50,7 +50,7 @@ export abstract class AccessClient {
   /**
    * Returns a role.
    * @throws QuorateError `not_found` for an unknown role
-   * @example const { grants } = await client.role('app');
+   * @example const { grants } = await client.admin.role('app');
    */
   async role(name: string, options: CallOptions = {}): Promise<RoleView> {
     return this.request('GET /v1/admin/roles/{name}', { name }, options);
@@ -60,7 +60,7 @@ export abstract class AccessClient {
    * Creates a role or replaces its grants and limits, also for existing tokens.
    * @param options `limits` apply to each token of the role on each node; requests beyond them get `overloaded`
    * @throws QuorateError `conflict` for a built-in role
-   * @example await client.putRole('app', [{ prefix: 'app/', access: 'readwrite' }], { limits: { watches: 100 } });
+   * @example await client.admin.putRole('app', [{ prefix: 'app/', access: 'readwrite' }], { limits: { watches: 100 } });
    */
   async putRole(
     name: string,
@@ -74,7 +74,7 @@ export abstract class AccessClient {
   /**
    * Deletes a role and takes it from all tokens.
    * @throws QuorateError `not_found` for an unknown role, `conflict` for a built-in one
-   * @example await client.deleteRole('app');
+   * @example await client.admin.deleteRole('app');
    */
   async deleteRole(name: string, options: CallOptions = {}): Promise<void> {
     await this.request('DELETE /v1/admin/roles/{name}', { name }, options);
@@ -83,7 +83,7 @@ export abstract class AccessClient {
   /**
    * Lists the valid tokens, oldest first, without their secrets. Tokens from a node's files are not included.
    * @throws QuorateError `permission_denied` without the admin role
-   * @example const ids = (await client.tokens()).map((token) => token.id);
+   * @example const ids = (await client.admin.tokens()).map((token) => token.id);
    */
   async tokens(options: CallOptions = {}): Promise<readonly TokenView[]> {
     return (await this.request('GET /v1/admin/tokens', {}, options)).tokens;
@@ -93,7 +93,7 @@ export abstract class AccessClient {
    * Creates a token. Its secret cannot be retrieved again.
    * @throws QuorateError `invalid_body` for an unknown role
    * @throws OutcomeUnknown if a token may have been created; its secret is then lost
-   * @example const { id, token } = await client.createToken({ name: 'web', roles: ['app'], ttl: '90d' });
+   * @example const { id, token } = await client.admin.createToken({ name: 'web', roles: ['app'], ttl: '90d' });
    */
   async createToken(spec: TokenOptions, options: CallOptions = {}): Promise<NewTokenView> {
     checkOptions(spec, TOKEN_OPTIONS);
@@ -106,7 +106,7 @@ export abstract class AccessClient {
    * Revokes a token and ends its watches.
    * @param id the token's id, not its secret
    * @throws QuorateError `not_found` for an unknown token
-   * @example await client.revokeToken(id);
+   * @example await client.admin.revokeToken(id);
    */
   async revokeToken(id: string, options: CallOptions = {}): Promise<void> {
     await this.request('DELETE /v1/admin/tokens/{id}', { id }, options);
@@ -115,7 +115,7 @@ export abstract class AccessClient {
   /**
    * Returns the roles and token hashes, for `importAccess`.
    * @throws QuorateError `permission_denied` without the admin role
-   * @example const snapshot = await client.exportAccess();
+   * @example const snapshot = await client.admin.exportAccess();
    */
   async exportAccess(options: CallOptions = {}): Promise<AccessSnapshot> {
     return this.request('GET /v1/admin/access', {}, options);

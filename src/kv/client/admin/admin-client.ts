@@ -76,7 +76,7 @@ export class AdminClient extends AccessClient {
    * Returns the state of the nodes, the shards and the controller.
    * @param options.timeoutMs deadline of this call
    * @throws QuorateError if the cluster is unavailable until the deadline
-   * @example const { health } = await client.cluster();
+   * @example const { health } = await client.admin.cluster();
    */
   async cluster(options: CallOptions = {}): Promise<ClusterView> {
     const view = await this.#admin('GET /v1/cluster', {}, options, 'shards');
@@ -88,7 +88,7 @@ export class AdminClient extends AccessClient {
    * Returns recent throughput, errors and latency, and the disk use of each node. Needs no quorum.
    * @param options.windowSeconds how much history to return
    * @throws QuorateError if no node responds until the deadline
-   * @example const { samples } = await client.stats({ windowSeconds: 60 });
+   * @example const { samples } = await client.admin.stats({ windowSeconds: 60 });
    */
   async stats({ windowSeconds, ...options }: StatsOptions = {}): Promise<StatsView> {
     return this.#admin('GET /v1/cluster/stats', { window_s: windowSeconds }, options, 'samples');
@@ -98,7 +98,7 @@ export class AdminClient extends AccessClient {
    * Returns the events that the nodes have logged recently, newest first. Needs no quorum.
    * @param options how many events to return, and from which level
    * @throws QuorateError if no node responds until the deadline
-   * @example const { events } = await client.events({ level: 'warn' });
+   * @example const { events } = await client.admin.events({ level: 'warn' });
    */
   async events({ limit, level, ...options }: EventsOptions = {}): Promise<EventsView> {
     return this.#admin('GET /v1/cluster/events', { limit, level }, options, 'events');
@@ -109,7 +109,7 @@ export class AdminClient extends AccessClient {
    * @param options.epoch return the map of this earlier epoch
    * @param options.waitEpoch wait up to 10 s for this epoch, then return the current map
    * @throws QuorateError `not_found` for an unknown epoch
-   * @example const next = await client.map({ waitEpoch: current.epoch + 1 });
+   * @example const next = await client.admin.map({ waitEpoch: current.epoch + 1 });
    */
   async map({
     epoch,
@@ -123,7 +123,7 @@ export class AdminClient extends AccessClient {
    * Returns the slot, shard, leader and members responsible for a key.
    * @param key need not exist
    * @throws QuorateError if the cluster is unavailable until the deadline
-   * @example const { shard, leader } = await client.locate('users/42');
+   * @example const { shard, leader } = await client.admin.locate('users/42');
    */
   async locate(key: KeyInput, options: CallOptions = {}): Promise<LocateView> {
     return this.#admin('GET /v1/cluster/locate', { key: keyBytes(key) }, options, 'slot', {
@@ -136,7 +136,7 @@ export class AdminClient extends AccessClient {
    * @param spec target shard count, distribution and limits
    * @throws QuorateError `conflict` if another plan is active, `plan_impossible` if the request cannot be satisfied
    * @throws OutcomeUnknown if the plan may have started; check `planStatus()` before retrying
-   * @example const plan = await client.reshard({ shards: 4 });
+   * @example const plan = await client.admin.reshard({ shards: 4 });
    */
   async reshard(spec: ReshardOptions): Promise<PlanView> {
     const { shards, replicas, dryRun, maxPauseMs, maxRateBytes, fast, ...rest } = spec;
@@ -152,7 +152,7 @@ export class AdminClient extends AccessClient {
    * @param options slots, destination and limits
    * @throws QuorateError `conflict` if another plan is active, `plan_impossible` if the request cannot be satisfied
    * @throws OutcomeUnknown if the plan may have started; check `planStatus()` before retrying
-   * @example await client.move({ slots: '0-99', to: 's2' });
+   * @example await client.admin.move({ slots: '0-99', to: 's2' });
    */
   async move({ slots, to, dryRun, maxPauseMs, maxRateBytes, fast, ...options }: MoveOptions): Promise<PlanView> {
     const limits = { max_pause_ms: maxPauseMs, max_rate_bytes: maxRateBytes, fast };
@@ -163,7 +163,7 @@ export class AdminClient extends AccessClient {
    * Pauses, resumes or cancels a plan. Cancelling does not undo batches that are already installed.
    * @param id plan ID
    * @throws QuorateError `not_found` for an unknown plan, `conflict` for a finished one
-   * @example await client.planAction('p1', 'pause');
+   * @example await client.admin.planAction('p1', 'pause');
    */
   async planAction(id: string, action: PlanAction, options: CallOptions = {}): Promise<PlanView> {
     return this.#admin(`POST /v1/admin/reshard/{id}/${action}`, { id }, options, 'moves');
@@ -173,7 +173,7 @@ export class AdminClient extends AccessClient {
    * Lifts or restores the latency target for a plan. After the plan has ended, this still applies to its cleanup.
    * @param id plan ID
    * @throws QuorateError `not_found` for an unknown plan, `conflict` if a later plan has started
-   * @example await client.setPlanSpeed('p1', { fast: true });
+   * @example await client.admin.setPlanSpeed('p1', { fast: true });
    */
   async setPlanSpeed(id: string, { fast, ...options }: CallOptions & { readonly fast: boolean }): Promise<PlanView> {
     return this.#admin('PUT /v1/admin/reshard/{id}/speed', { id, fast }, options, 'moves', IDEMPOTENT);
@@ -183,7 +183,7 @@ export class AdminClient extends AccessClient {
    * Returns a plan and its progress, or null if there is none.
    * @param id plan ID; omit it for the latest plan with the plan history
    * @throws QuorateError if the cluster is unavailable until the deadline
-   * @example const finished = (await client.planStatus('p1'))?.state === 'done';
+   * @example const finished = (await client.admin.planStatus('p1'))?.state === 'done';
    */
   async planStatus(id?: string, options: CallOptions = {}): Promise<PlanView | null> {
     if (id === undefined) return this.#admin('GET /v1/admin/reshard', {}, options, 'moves').catch(nullIfNotFound);
@@ -199,7 +199,7 @@ export class AdminClient extends AccessClient {
    * Returns the key count, checksums and pause of each migrated batch, oldest first.
    * @param id plan ID
    * @throws QuorateError `not_found` for an unknown plan
-   * @example const receipts = await client.planReceipts('p1');
+   * @example const receipts = await client.admin.planReceipts('p1');
    */
   async planReceipts(id: string, options: CallOptions = {}): Promise<readonly ReceiptView[]> {
     const receipts: ReceiptView[] = [];
@@ -221,7 +221,7 @@ export class AdminClient extends AccessClient {
    * @param options.limit maximum number of each; default 10
    * @param options.recent average over the last 10 s, instead of with a half-life of 60 s
    * @throws QuorateError if the cluster is unavailable until the deadline
-   * @example const { keys } = await client.hot({ limit: 5 });
+   * @example const { keys } = await client.admin.hot({ limit: 5 });
    */
   async hot({
     limit,
@@ -235,7 +235,7 @@ export class AdminClient extends AccessClient {
    * Returns the load of each shard and the plan that `balance()` would start.
    * @param options.timeoutMs deadline of this call
    * @throws QuorateError if the cluster is unavailable until the deadline
-   * @example const { state, plan } = await client.balanceStatus();
+   * @example const { state, plan } = await client.admin.balanceStatus();
    */
   async balanceStatus(options: CallOptions = {}): Promise<BalanceView> {
     return this.#admin('GET /v1/admin/balance', {}, options, 'plan');
@@ -246,7 +246,7 @@ export class AdminClient extends AccessClient {
    * @param options dry run and limits
    * @throws QuorateError `conflict` if another plan is active
    * @throws OutcomeUnknown if the plan may have started; check `planStatus()` before retrying
-   * @example await client.balance({ maxPauseMs: 100 });
+   * @example await client.admin.balance({ maxPauseMs: 100 });
    */
   async balance({ dryRun, maxPauseMs, maxRateBytes, fast, ...options }: BalanceOptions = {}): Promise<PlanView> {
     const limits = { max_pause_ms: maxPauseMs, max_rate_bytes: maxRateBytes, fast };
@@ -257,7 +257,7 @@ export class AdminClient extends AccessClient {
    * Changes the balancing settings.
    * @param options at least one setting; omitted ones are unchanged
    * @throws QuorateError `invalid_body` for a value out of range
-   * @example await client.setBalance({ auto: true });
+   * @example await client.admin.setBalance({ auto: true });
    */
   async setBalance({
     auto,
@@ -273,7 +273,7 @@ export class AdminClient extends AccessClient {
    * Adds a running node to the cluster. Idempotent.
    * @param peer peer address (`host:port`) of a node started with `join`
    * @throws QuorateError `unavailable` if the node cannot be reached
-   * @example await client.addNode('10.0.0.4:7101');
+   * @example await client.admin.addNode('10.0.0.4:7101');
    */
   async addNode(peer: string, options: CallOptions = {}): Promise<NodeView> {
     return this.#admin('POST /v1/admin/nodes', { peer }, options, 'state', IDEMPOTENT);
@@ -285,7 +285,7 @@ export class AdminClient extends AccessClient {
    * @param id node ID
    * @param options.permanent never let this ID join again; takes effect even if the node has already been removed
    * @throws QuorateError `not_found` if unknown or already removed, `plan_impossible` if too few nodes remain
-   * @example await client.removeNode('n3');
+   * @example await client.admin.removeNode('n3');
    */
   async removeNode(id: string, options: CallOptions & { readonly permanent?: boolean } = {}): Promise<NodeView> {
     const { permanent, ...call } = options;
@@ -296,7 +296,7 @@ export class AdminClient extends AccessClient {
    * Lets a node that has lost its data return under its ID. Follow its state and its rebuilds with `cluster()`.
    * @param id node ID
    * @throws QuorateError `conflict` if it still runs with its data, `plan_impossible` if a group has no majority
-   * @example await client.replaceNode('n3');
+   * @example await client.admin.replaceNode('n3');
    */
   async replaceNode(id: string, options: CallOptions = {}): Promise<ReplacementView> {
     return this.#admin('POST /v1/admin/nodes/{id}/replace', { id }, options, 'state', IDEMPOTENT);
@@ -306,7 +306,7 @@ export class AdminClient extends AccessClient {
    * Checks whether every group keeps its majority if a node stops now. Changes and reserves nothing.
    * @param id node ID
    * @throws QuorateError `not_found` if there is no such node
-   * @example const { ok, reasons } = await client.okToStop('n3');
+   * @example const { ok, reasons } = await client.admin.okToStop('n3');
    */
   async okToStop(id: string, options: CallOptions = {}): Promise<OkToStopView> {
     return this.#admin('GET /v1/admin/nodes/{id}/ok-to-stop', { id }, options, 'reasons');
@@ -316,7 +316,7 @@ export class AdminClient extends AccessClient {
    * Returns the members of a shard and any change in progress.
    * @param shard shard ID
    * @throws QuorateError `not_found` for an unknown shard
-   * @example const { members, joining } = await client.members('s1');
+   * @example const { members, joining } = await client.admin.members('s1');
    */
   async members(shard: string, options: CallOptions = {}): Promise<MembersView> {
     return this.#admin('GET /v1/admin/shards/{id}/members', { id: shard }, options, 'members');
@@ -327,7 +327,7 @@ export class AdminClient extends AccessClient {
    * @param shard shard ID
    * @throws QuorateError `conflict` if another change is in progress
    * @throws OutcomeUnknown if the change may have started; check `members()` before retrying
-   * @example await client.changeMembers('s1', { add: ['n4'], remove: ['n1'] });
+   * @example await client.admin.changeMembers('s1', { add: ['n4'], remove: ['n1'] });
    */
   async changeMembers(shard: string, { add, remove, ...options }: ChangeMembersOptions): Promise<MembersView> {
     return this.#admin('POST /v1/admin/shards/{id}/members', { id: shard, add, remove }, options, 'members');
@@ -338,7 +338,7 @@ export class AdminClient extends AccessClient {
    * @param shard shard ID
    * @param to node ID of the new leader
    * @throws QuorateError `invalid_argument` if `to` is not a voting member
-   * @example await client.transferLeader('s1', 'n2');
+   * @example await client.admin.transferLeader('s1', 'n2');
    */
   async transferLeader(shard: string, to: string, options: CallOptions = {}): Promise<LeaderView> {
     return this.#admin('POST /v1/admin/shards/{id}/transfer-leader', { id: shard, to }, options, 'leader', IDEMPOTENT);
@@ -346,7 +346,7 @@ export class AdminClient extends AccessClient {
 
   /**
    * Returns a page of the leases of all tokens. Pass its `next` as `from` to get the following one.
-   * @example const { leases } = await client.listLeases();
+   * @example const { leases } = await client.admin.listLeases();
    */
   async listLeases({
     from,
@@ -358,7 +358,7 @@ export class AdminClient extends AccessClient {
   /**
    * Ends the lease of any token, and deletes its keys.
    * @throws QuorateError `not_found` if there is no such lease
-   * @example await client.endLease(leases[0].id);
+   * @example await client.admin.endLease(leases[0].id);
    */
   async endLease(id: string, options: CallOptions = {}): Promise<void> {
     await this.#admin('DELETE /v1/admin/leases/{id}', { id }, options, 'deleted');
@@ -368,7 +368,7 @@ export class AdminClient extends AccessClient {
    * Starts freeing the disk space of deleted data, which nodes also do by themselves. Follow it with `compaction()`.
    * @param options the node and shard to compact; all by default
    * @throws QuorateError `not_found` for an unknown node or shard
-   * @example await client.compact({ node: 'n1' });
+   * @example await client.admin.compact({ node: 'n1' });
    */
   async compact({ node, shard, ...options }: CompactOptions = {}): Promise<CompactionView> {
     return this.#admin('POST /v1/admin/compact', { node, shard }, options, 'nodes');
@@ -378,7 +378,7 @@ export class AdminClient extends AccessClient {
    * Returns each node's disk usage and the progress of its compaction.
    * @param options.timeoutMs deadline of this call
    * @throws QuorateError if the cluster is unavailable until the deadline
-   * @example const running = (await client.compaction()).nodes.some((node) => node.running);
+   * @example const running = (await client.admin.compaction()).nodes.some((node) => node.running);
    */
   async compaction(options: CallOptions = {}): Promise<CompactionView> {
     return this.#admin('GET /v1/admin/compact', {}, options, 'nodes');
@@ -388,7 +388,7 @@ export class AdminClient extends AccessClient {
    * Returns the cluster-wide settings.
    * @param options.timeoutMs deadline of this call
    * @throws QuorateError if the cluster is unavailable until the deadline
-   * @example const { rebuild_after } = await client.settings();
+   * @example const { rebuild_after } = await client.admin.settings();
    */
   async settings(options: CallOptions = {}): Promise<SettingsView> {
     return this.#admin('GET /v1/admin/settings', {}, options, 'rebuild_after');
@@ -400,7 +400,7 @@ export class AdminClient extends AccessClient {
    * @param options.autoReplace whether to replace nodes that restart with an empty data directory
    * @param options.verifyEvery a duration of at least `10s`, or null to disable scheduled verification
    * @throws QuorateError `invalid_body` for an invalid duration
-   * @example await client.changeSettings({ rebuildAfter: '10m' });
+   * @example await client.admin.changeSettings({ rebuildAfter: '10m' });
    */
   async changeSettings({
     rebuildAfter,
@@ -422,7 +422,7 @@ export class AdminClient extends AccessClient {
 
   /**
    * Returns the feature level of the cluster and of each node.
-   * @example const { state, level } = await client.upgradeStatus();
+   * @example const { state, level } = await client.admin.upgradeStatus();
    */
   async upgradeStatus(options: CallOptions = {}): Promise<UpgradeView> {
     return this.#admin('GET /v1/admin/upgrade', {}, options, 'newest_level');
@@ -432,7 +432,7 @@ export class AdminClient extends AccessClient {
    * Finalizes a rolling upgrade, which enables the new features and rules out a downgrade. If the returned state is
    * still `finalizing`, the cluster continues on its own.
    * @throws QuorateError `conflict` if a node is unreachable or runs an older build, or a plan is not finished
-   * @example await client.finalizeUpgrade();
+   * @example await client.admin.finalizeUpgrade();
    */
   async finalizeUpgrade(options: CallOptions = {}): Promise<UpgradeView> {
     return this.#admin('POST /v1/admin/upgrade/finalize', {}, options, 'newest_level', IDEMPOTENT);
@@ -442,7 +442,7 @@ export class AdminClient extends AccessClient {
    * Previews the recovery from a lost majority or, with `confirm`, performs it. Acknowledged writes can be lost.
    * @param options the lost nodes, and the code from the preview
    * @throws OutcomeUnknown if it stopped halfway; start again with a new preview
-   * @example const { groups, confirm } = await client.recover({ lost: ['n2', 'n3'] });
+   * @example const { groups, confirm } = await client.admin.recover({ lost: ['n2', 'n3'] });
    */
   async recover({ lost, confirm, ...options }: RecoverOptions): Promise<RecoveryView> {
     const call = { safety: confirm === undefined ? 'read' : 'once', longRunning: true } as const;
@@ -453,7 +453,7 @@ export class AdminClient extends AccessClient {
    * Starts comparing the replicas of shards. Follow it with `verification()`.
    * @param options scope and limits; all shards by default
    * @throws OutcomeUnknown if it may have started; check `verifications()` before retrying
-   * @example const { id } = await client.verify({ shards: ['s1'] });
+   * @example const { id } = await client.admin.verify({ shards: ['s1'] });
    */
   async verify({ shards, plan, mibPerS, giveUpMs, repair, ...options }: VerifyOptions = {}): Promise<VerifyView> {
     const body = { shards, plan, mib_per_s: mibPerS, give_up_ms: giveUpMs, repair };
@@ -464,7 +464,7 @@ export class AdminClient extends AccessClient {
    * Returns a verification's progress and findings, or null if it is unknown or its coordinator has restarted.
    * @param id verification ID
    * @throws QuorateError if the cluster is unavailable until the deadline
-   * @example const clean = (await client.verification(id))?.result === 'clean';
+   * @example const clean = (await client.admin.verification(id))?.result === 'clean';
    */
   async verification(id: string, options: CallOptions = {}): Promise<VerifyView | null> {
     return this.#admin('GET /v1/admin/verify/{id}', { id }, options, 'state').catch(nullIfNotFound);
@@ -474,7 +474,7 @@ export class AdminClient extends AccessClient {
    * Lists recent verifications, newest first.
    * @param options.timeoutMs deadline of this call
    * @throws QuorateError if the cluster is unavailable until the deadline
-   * @example const { runs } = await client.verifications();
+   * @example const { runs } = await client.admin.verifications();
    */
   async verifications(options: CallOptions = {}): Promise<VerifyRunsView> {
     return this.#admin('GET /v1/admin/verify', {}, options, 'runs');
@@ -484,7 +484,7 @@ export class AdminClient extends AccessClient {
    * Cancels a verification and keeps its findings. Has no effect on a finished one.
    * @param id verification ID
    * @throws QuorateError `not_found` for an unknown verification
-   * @example await client.cancelVerification(id);
+   * @example await client.admin.cancelVerification(id);
    */
   async cancelVerification(id: string, options: CallOptions = {}): Promise<VerifyView> {
     return this.#admin('POST /v1/admin/verify/{id}/cancel', { id }, options, 'state', IDEMPOTENT);
@@ -495,7 +495,7 @@ export class AdminClient extends AccessClient {
    * @param operation method and path template
    * @param input path, query and body fields, named as in the HTTP API
    * @throws OutcomeUnknown if a change may have been applied; a POST is then not retried
-   * @example await client.request('GET /v1/admin/reshard/{id}/receipts', { id: 'p1', limit: 10 });
+   * @example await client.admin.request('GET /v1/admin/reshard/{id}/receipts', { id: 'p1', limit: 10 });
    */
   request<Op extends AdminOperation>(
     operation: Op,

@@ -15,7 +15,7 @@ export function AccessPage() {
   const [created, setCreated] = useState<readonly NewTokenView[]>([]);
   const query = useQuery(
     async (options) => {
-      const [roles, tokens] = await Promise.all([client.roles(options), client.tokens(options)]);
+      const [roles, tokens] = await Promise.all([client.admin.roles(options), client.admin.tokens(options)]);
       return { roles, tokens };
     },
     // Each of these requests is written to the audit log, which polling would flood.

@@ -32,7 +32,7 @@ export function RoleEditor({ role, refresh, children }: RoleEditorProps) {
   }
   async function save() {
     // The API replaces a role unconditionally, and the list on the page may be old.
-    const stored = (await client.roles()).find(({ name }) => name === form.name);
+    const stored = (await client.admin.roles()).find(({ name }) => name === form.name);
     if (base && !stored) throw new Error('The role has been deleted meanwhile.');
     if (JSON.stringify(stored) !== JSON.stringify(base)) {
       throw new Error(
@@ -40,7 +40,7 @@ export function RoleEditor({ role, refresh, children }: RoleEditorProps) {
       );
     }
     const limits = limitsOf(form);
-    await client.putRole(form.name, grantsOf(form), limits && { limits });
+    await client.admin.putRole(form.name, grantsOf(form), limits && { limits });
   }
   return (
     <ConfirmButton

@@ -93,7 +93,7 @@ function Actions({ role, holders, refresh }: { role: RoleView; holders: readonly
         title={`Delete the role ${role.name}?`}
         action="Delete role"
         onOpen={refresh}
-        onConfirm={() => client.deleteRole(role.name).finally(refresh)}
+        onConfirm={() => client.admin.deleteRole(role.name).finally(refresh)}
       >
         <p>The role is taken from all tokens. Creating it again does not give it back to them.</p>
         {affected}

@@ -59,7 +59,7 @@ function NewToken({ roles, refresh, onCreated }: TokensProps) {
     });
   async function create() {
     if (form.roles.length === 0) throw new Error('Select at least one role.');
-    onCreated(await client.request('POST /v1/admin/tokens', { ...form, ttl: form.ttl.trim() || undefined }));
+    onCreated(await client.admin.request('POST /v1/admin/tokens', { ...form, ttl: form.ttl.trim() || undefined }));
   }
   return (
     <ConfirmButton
@@ -110,7 +110,7 @@ function Revoke({ token, tokens, refresh }: AccessProps & { token: TokenView }) 
       title={`Revoke the token ${token.name}?`}
       action={isOwn ? 'Revoke and log out' : 'Revoke token'}
       onOpen={refresh}
-      onConfirm={() => client.revokeToken(token.id).finally(refresh)}
+      onConfirm={() => client.admin.revokeToken(token.id).finally(refresh)}
     >
       <p>
         Requests with the token <code>{token.id}</code> fail from now on, and its watches end. This cannot be undone.

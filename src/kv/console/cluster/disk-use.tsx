@@ -9,7 +9,7 @@ const WARNING_SHARE = 0.85;
 
 export function useStats(): Query<StatsView> {
   const { client } = useSession();
-  return useQuery((options) => client.stats(options));
+  return useQuery((options) => client.admin.stats(options));
 }
 
 export const usedShare = (disk: StatsView['nodes'][number]['disk']): number => 1 - disk.free_bytes / disk.total_bytes;

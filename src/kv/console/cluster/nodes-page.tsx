@@ -96,7 +96,7 @@ function Drain({ node: { id, state } }: { node: NodeView }) {
       title={`Drain and remove ${id}?`}
       action="Drain node"
       disabled={state === 'draining'}
-      onConfirm={() => client.removeNode(id).then(refresh)}
+      onConfirm={() => client.admin.removeNode(id).then(refresh)}
     >
       <p>
         Its replicas move to other nodes. Then {id} is <b>removed</b> from the cluster. A restart needs no drain.

@@ -58,7 +58,7 @@ function TransferLeader({ shard }: { shard: Shard }) {
       action="Transfer leadership"
       disabled={shard.leader === null || followers.length === 0}
       onOpen={() => setChoice({ options: followers, value: followers[0]! })}
-      onConfirm={() => client.transferLeader(shard.id, choice.value).then(refresh)}
+      onConfirm={() => client.admin.transferLeader(shard.id, choice.value).then(refresh)}
     >
       <p>Requests to this shard wait briefly while its leader hands over.</p>
       <Select label="New leader" {...choice} onChange={(value) => setChoice({ ...choice, value })} />

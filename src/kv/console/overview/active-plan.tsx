@@ -13,8 +13,8 @@ export function ActivePlan() {
   const hasLeader = useCluster().cluster.controller.leader !== null;
   const { data: plan } = useQuery(
     async (options) => {
-      const active = hasLeader ? (await client.plans(options)).find(isActive) : undefined;
-      return active === undefined ? null : client.planStatus(active.id, options);
+      const active = hasLeader ? (await client.admin.plans(options)).find(isActive) : undefined;
+      return active === undefined ? null : client.admin.planStatus(active.id, options);
     },
     { input: hasLeader },
   );

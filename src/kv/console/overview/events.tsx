@@ -31,7 +31,7 @@ export function EventsPage() {
 
 export function EventList({ limit, level }: { limit: number; level: EventView['level'] }) {
   const { client } = useSession();
-  const query = useQuery((options) => client.events({ limit, level, ...options }), { input: level });
+  const query = useQuery((options) => client.admin.events({ limit, level, ...options }), { input: level });
   return (
     <Loaded query={query} what="the events">
       {({ events, missing_nodes: missing }) => (

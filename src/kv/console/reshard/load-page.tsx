@@ -47,7 +47,7 @@ const WAIT_COLUMNS: Column<ContendedKey>[] = [...LOCATED_KEY, numeric('Waits/s',
 export function LoadPage() {
   const { client } = useSession();
   const [period, setPeriod] = useState<'Current' | 'Sustained'>('Current');
-  const query = useQuery((options) => client.hot({ limit: 12, recent: period === 'Current', ...options }), {
+  const query = useQuery((options) => client.admin.hot({ limit: 12, recent: period === 'Current', ...options }), {
     input: period,
   });
   return (

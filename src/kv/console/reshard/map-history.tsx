@@ -53,7 +53,7 @@ export function MapHistory({ params, moves }: { params: Params; moves: readonly 
 
 function EarlierMap({ epoch }: { epoch: number }) {
   const { client } = useSession();
-  const query = useQuery((options) => client.map({ epoch, ...options }), { everyMs: null, input: epoch });
+  const query = useQuery((options) => client.admin.map({ epoch, ...options }), { everyMs: null, input: epoch });
   return (
     <Loaded query={query} what="the map">
       {(map) => <SlotMap owners={map.shards} />}

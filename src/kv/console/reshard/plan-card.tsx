@@ -19,7 +19,7 @@ export function PlanCard({ plan, onChanged }: { plan: PlanView; onChanged(): voi
   const { client, admin } = useSession();
   const { run, pending, error } = useAction();
   const [tab, setTab] = useState<(typeof TABS)[number]>('Moves');
-  const act = (action: PlanAction) => client.planAction(plan.id, action).then(onChanged);
+  const act = (action: PlanAction) => client.admin.planAction(plan.id, action).then(onChanged);
   const paused = plan.state === 'paused';
   const controls = admin && isActive(plan) && (
     <>
@@ -40,7 +40,7 @@ export function PlanCard({ plan, onChanged }: { plan: PlanView; onChanged(): voi
   const speed = admin && (isActive(plan) || plan.cleanup?.state === 'running') && (
     <Button
       aria-busy={pending}
-      onClick={() => run(() => client.setPlanSpeed(plan.id, { fast: !plan.fast }).then(onChanged))}
+      onClick={() => run(() => client.admin.setPlanSpeed(plan.id, { fast: !plan.fast }).then(onChanged))}
     >
       {plan.fast ? 'Put clients first' : 'Go fast'}
     </Button>

@@ -59,7 +59,7 @@ export function Planner({ preview, onPreview, onStarted }: PlannerProps) {
       maxRateBytes: optional(form.rate, 2 ** 20),
       fast: form.speed === 'fast',
     };
-    onPreview({ request, plan: await client.reshard({ ...request, dryRun: true }) });
+    onPreview({ request, plan: await client.admin.reshard({ ...request, dryRun: true }) });
   }
   return (
     <Card title="New plan" subtitle="A preview changes nothing.">
@@ -115,7 +115,7 @@ function PreviewSummary({ request, plan, onStarted }: Preview & { onStarted(): v
           label="Start"
           title={`Reshard to ${plural(request.shards, 'shard')}?`}
           action="Start resharding"
-          onConfirm={() => client.reshard(request).then(onStarted)}
+          onConfirm={() => client.admin.reshard(request).then(onStarted)}
         >
           <p>
             {facts['Slots to move']} slots will change owner while clients keep reading and writing. You can pause or

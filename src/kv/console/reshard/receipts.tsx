@@ -22,7 +22,7 @@ export function Receipts({ plan }: { plan: string }) {
   const { client } = useSession();
   const [page, setPage] = useState(0);
   const range = { id: plan, after: page * PAGE_SIZE, limit: PAGE_SIZE };
-  const query = useQuery((options) => client.request('GET /v1/admin/reshard/{id}/receipts', range, options), {
+  const query = useQuery((options) => client.admin.request('GET /v1/admin/reshard/{id}/receipts', range, options), {
     input: page,
   });
   const columns: Column<ReceiptView>[] = [

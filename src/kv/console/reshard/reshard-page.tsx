@@ -19,7 +19,8 @@ export function ReshardPage({ params }: { params: Params }) {
   const [preview, setPreview] = useState<Preview | null>(null);
   const latest = useQuery(
     // Without a plan, asking for the latest one is a 404, which browsers log as an error.
-    async (options) => ((await client.plans(options)).length === 0 ? null : client.planStatus(undefined, options)),
+    async (options) =>
+      (await client.admin.plans(options)).length === 0 ? null : client.admin.planStatus(undefined, options),
     { everyMs: 1_000 },
   );
   const active = isActive(latest.data);
@@ -76,7 +77,9 @@ const NoPlans = () => (
 
 function EarlierPlan({ id }: { id: string }) {
   const { client } = useSession();
-  const query = useQuery((options) => client.request('GET /v1/admin/reshard/{id}', { id }, options), { everyMs: null });
+  const query = useQuery((options) => client.admin.request('GET /v1/admin/reshard/{id}', { id }, options), {
+    everyMs: null,
+  });
   return (
     <Loaded query={query} what="the plan">
       {(plan) => <PlanCard plan={plan} onChanged={query.refresh} />}

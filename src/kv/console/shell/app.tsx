@@ -31,7 +31,7 @@ export function App() {
 
 function Connected({ token, onEnd }: { token: string | null; onEnd(rejected: boolean): void }) {
   const client = useMemo(() => connect(token), [token]);
-  const identity = useQuery((options) => client.whoami(options));
+  const identity = useQuery((options) => client.admin.whoami(options));
   const logOut = () => onEnd(false);
   useEffect(() => {
     if (hasCode(identity.error, 'unauthenticated')) onEnd(true);

@@ -13,7 +13,7 @@ export function Frame({ onLogout }: { onLogout(): void }) {
   const session = useSession();
   const { page, params } = useRoute();
   const name = page || (permittedPages(session)[0]?.name ?? 'overview');
-  const status = useQuery(async (options) => (session.monitor ? session.client.cluster(options) : null), {
+  const status = useQuery(async (options) => (session.monitor ? session.client.admin.cluster(options) : null), {
     everyMs: name === 'resharding' ? 500 : 2_000,
     input: session.monitor,
   });

@@ -19,7 +19,7 @@ export function Login({ rejected, onLogin }: { rejected: boolean; onLogin(token:
   const [token, setToken] = useState('');
   const { run, pending, error } = useAction();
   async function submit() {
-    await connect(token).whoami();
+    await connect(token).admin.whoami();
     onLogin(token);
   }
   return (

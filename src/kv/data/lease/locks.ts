@@ -226,6 +226,9 @@ export class Locks {
     const waiting = decodeQueue(queue.value?.value).filter(({ untilMs }) => untilMs > nowMs);
     const waiters = new Set(waiting.flatMap(({ lease }) => (lease === found?.lease ? [] : lease))).size;
     if (found === null && waiters === 0) return fail('lock_not_found', `nobody holds the lock ${quoted(name)}`);
-    return ok({ holder: found && { description: lockHolderOf(found.value, found.lease), token: found.revision }, waiters });
+    return ok({
+      holder: found && { description: lockHolderOf(found.value, found.lease), token: found.revision },
+      waiters,
+    });
   }
 }

@@ -41,7 +41,7 @@ export async function createBackup(options: CreateOptions): Promise<Manifest> {
     const writer = await options.openWriter();
     let cut: BackupCut | undefined;
     try {
-      cut = await client.request('POST /v1/admin/backups', { max_pause_ms: maxPauseMs }, { signal });
+      cut = await client.admin.request('POST /v1/admin/backups', { max_pause_ms: maxPauseMs }, { signal });
       const pinned = new PinnedCut(options, cut);
       return await pinned.copy(writer, options).finally(() => pinned.release());
     } catch (error) {
@@ -96,7 +96,7 @@ export class PinnedCut {
   /** Never rejects: if the request fails, the lease expires. */
   async release(): Promise<void> {
     this.#stop.abort();
-    await this.client
+    await this.client.admin
       .request('DELETE /v1/admin/backups/{id}/lease', { id: this.cut.id }, { timeoutMs: RELEASE_TIMEOUT_MS })
       .catch(ignore);
   }
@@ -105,7 +105,7 @@ export class PinnedCut {
     const { client, signal } = this;
     for (;;) {
       await sleep(clock, RENEW_MS, signal);
-      await client.request('PUT /v1/admin/backups/{id}/lease', { id: this.cut.id }, { signal }).catch(ignore);
+      await client.admin.request('PUT /v1/admin/backups/{id}/lease', { id: this.cut.id }, { signal }).catch(ignore);
     }
   }
 
@@ -116,7 +116,7 @@ export class PinnedCut {
     const at = { id: this.cut.id, shard, node, only, cursor: '' };
     let keys = 0;
     do {
-      const page = decodeFrame(await client.request('GET /v1/admin/backups/{id}/pages', at, { signal }));
+      const page = decodeFrame(await client.admin.request('GET /v1/admin/backups/{id}/pages', at, { signal }));
       at.cursor = page.cursor;
       keys += page.keys;
       onKeys?.(page.keys);

@@ -51,7 +51,7 @@ export async function restoreCluster(backup: Restorable, options: RestoreOptions
   if (restore.phase === 'loading') await upload(backup, restore.id, options);
   const access = restore.phase === 'aborted' ? null : await importAccess(backup, options, false);
   if (restore.phase === 'loading') {
-    const committed = await options.client.request('PUT /v1/admin/restore/{id}/commit', { id: restore.id });
+    const committed = await options.client.admin.request('PUT /v1/admin/restore/{id}/commit', { id: restore.id });
     restore = await settle(committed, options);
   }
   if (restore.phase !== 'done') throw new BackupError(`the restore was aborted: ${restore.reason}`);
@@ -65,25 +65,25 @@ async function importAccess(
 ) {
   if (access === null) return null;
   const body = { ...access, keep_used_roles: true, dry_run: dryRun };
-  return (await client.request('PUT /v1/admin/access', body)).changes;
+  return (await client.admin.request('PUT /v1/admin/access', body)).changes;
 }
 
 /** Aborts the unfinished restore, and waits until the cluster is empty and open again. */
 export async function abortRestore(options: RestoreOptions): Promise<RestoreView> {
   const restore = await latest(options);
   if (restore === null || restore.phase === 'done') throw new BackupError('no restore is in progress');
-  return settle(await options.client.request('DELETE /v1/admin/restore/{id}', { id: restore.id }), options);
+  return settle(await options.client.admin.request('DELETE /v1/admin/restore/{id}', { id: restore.id }), options);
 }
 
 const latest = async ({ client }: RestoreOptions): Promise<RestoreView | null> =>
-  (await client.request('GET /v1/admin/restore', {})).restore;
+  (await client.admin.request('GET /v1/admin/restore', {})).restore;
 
 async function begin(backup: Restorable, options: RestoreOptions): Promise<RestoreView> {
   const { id, created, shards } = backup.manifest;
   const previous = await latest(options);
   if (previous?.phase === 'opening' && previous.backup === id) return previous;
   if (previous?.phase === 'aborting') await settle(previous, options);
-  return options.client.request('PUT /v1/admin/restore', {
+  return options.client.admin.request('PUT /v1/admin/restore', {
     after: previous?.id ?? null,
     backup: id,
     keys: restorableKeys(backup),
@@ -111,7 +111,7 @@ async function upload(backup: Restorable, id: string, options: RestoreOptions): 
   const pages = pagesOf(backup.records(onProgress), pageBytes);
   const send = async (): Promise<void> => {
     for await (const upload of pages) {
-      await client.request('PUT /v1/admin/restore/{id}/records', { id, upload }, { timeoutMs: PAGE_TIMEOUT_MS });
+      await client.admin.request('PUT /v1/admin/restore/{id}/records', { id, upload }, { timeoutMs: PAGE_TIMEOUT_MS });
     }
   };
   await Promise.all(Array.from({ length: PAGES_IN_FLIGHT }, send));

@@ -71,7 +71,7 @@ export async function restorePrefix(backup: Restorable, options: PrefixOptions):
   const { client, monotonicMs } = options;
   // The local clock may be wrong. So may the backup's date, which then counts as the present, as in a full restore.
   const sentMs = monotonicMs();
-  const unixMs = Date.parse((await client.request('GET /v1/time', {})).time);
+  const unixMs = Date.parse((await client.admin.request('GET /v1/time', {})).time);
   const receivedMs = monotonicMs();
   return new PrefixRestore(options, {
     earliestMs: () => unixMs + monotonicMs() - receivedMs,

@@ -77,7 +77,7 @@ export class BulkWriter<T extends Item | Removal = Item> {
     const type = item.value === null ? null : collectionTypeOf(item.contentType ?? '');
     if (type === 'list' || type === 'zset') {
       // The HTTP API stores any content type, and a node of 0.3.0 would serve these two as Redis strings.
-      this.#level ??= (await this.#client.request('GET /v1/limits', {})).level ?? 0;
+      this.#level ??= (await this.#client.admin.request('GET /v1/limits', {})).level ?? 0;
       if (this.#level < REDIS_LEVEL)
         throw this.#errorOf(new Error(upgradeRequired('lists and sorted sets').error.detail), item);
     }

@@ -116,7 +116,7 @@ export class Mirror {
     this.#wasOwner = true;
     await destination.applyStaged();
     await this.#requireTwoClusters();
-    this.#valueBytes = (await this.#options.destination.request('GET /v1/limits', {})).value_bytes;
+    this.#valueBytes = (await this.#options.destination.admin.request('GET /v1/limits', {})).value_bytes;
   }
 
   /** Otherwise, swapping the two clusters on the command line would delete the source's data. */
@@ -161,7 +161,7 @@ export class Mirror {
   async #cut(signal: AbortSignal): Promise<PinnedCut> {
     const { source: client, clock, maxPauseMs } = this.#options;
     const point = this.#isIdle ? 'idle' : 'busy';
-    const cut = await client
+    const cut = await client.admin
       .request('POST /v1/admin/backups', { point, max_pause_ms: maxPauseMs }, { signal })
       .catch(explainDenial);
     if (cut.level > NEWEST_LEVEL)
@@ -239,7 +239,7 @@ export class Mirror {
     this.#offsetMs = Number.POSITIVE_INFINITY;
     for (let sample = 0; sample < CLOCK_SAMPLES.count; sample++) {
       const sentMs = clock.monotonicMs();
-      const { time } = await destination.request('GET /v1/time', {});
+      const { time } = await destination.admin.request('GET /v1/time', {});
       this.#offsetMs = Math.min(this.#offsetMs, Date.parse(time) - sentMs);
       if (clock.monotonicMs() - sentMs <= CLOCK_SAMPLES.maxMs) return;
     }

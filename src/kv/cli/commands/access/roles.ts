@@ -41,7 +41,7 @@ const listCommand = (yargs: Argv<GlobalOptions>) =>
     'List roles with their grants',
     (command) => command,
     async (args) => {
-      const roles = await withClient(args, (client) => client.roles());
+      const roles = await withClient(args, (client) => client.admin.roles());
       await print(args.output, { roles }, (colors) => renderRoles(colors, roles));
     },
   );
@@ -52,7 +52,7 @@ const getCommand = (yargs: Argv<GlobalOptions>) =>
     'Show a role',
     (command) => command.positional('name', NAME),
     async (args) => {
-      const role = await withClient(args, (client) => withHints(HINTS, () => client.role(args.name)));
+      const role = await withClient(args, (client) => withHints(HINTS, () => client.admin.role(args.name)));
       await print(args.output, role, (colors) => renderRoles(colors, [role]));
     },
   );
@@ -79,7 +79,7 @@ const putCommand = (yargs: Argv<GlobalOptions>) =>
       if (grants.length === 0 && limits === undefined)
         throw new UsageError('roles put: give --read, --readwrite, --all or a limit');
       const role = await withClient(args, (client) =>
-        withHints(HINTS, () => client.putRole(args.name, grants, { ...(limits && { limits }) })),
+        withHints(HINTS, () => client.admin.putRole(args.name, grants, { ...(limits && { limits }) })),
       );
       await print(args.output, role, (colors) => renderRoles(colors, [role]));
     },
@@ -91,7 +91,7 @@ const deleteCommand = (yargs: Argv<GlobalOptions>) =>
     'Delete a role and take it from all tokens',
     (command) => command.positional('name', NAME),
     async ({ name, ...args }) => {
-      await withClient(args, (client) => withHints(HINTS, () => client.deleteRole(name)));
+      await withClient(args, (client) => withHints(HINTS, () => client.admin.deleteRole(name)));
       await print(args.output, { name, deleted: true }, () => `deleted role ${name}`);
     },
   );

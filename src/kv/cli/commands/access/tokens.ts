@@ -17,7 +17,7 @@ async function saveOrRevoke(client: QuorateClient, { id, token }: NewTokenView, 
   try {
     writeSecretFile(file, `${token}\n`);
   } catch (error) {
-    await client.revokeToken(id);
+    await client.admin.revokeToken(id);
     const { code, message } = error as NodeJS.ErrnoException;
     throw new CliError(`cannot write ${file} (${code ?? message}); the token was revoked`);
   }
@@ -42,7 +42,7 @@ const createCommand = (yargs: Argv<GlobalOptions>) =>
         throw new CliError(`${file} already exists; use --overwrite to replace it`);
       }
       const { token, ...view } = await withClient(args, async (client) => {
-        const created = await withHints(HINTS, () => client.createToken({ name, roles, ttlMs }));
+        const created = await withHints(HINTS, () => client.admin.createToken({ name, roles, ttlMs }));
         if (file !== undefined) await saveOrRevoke(client, created, file);
         return created;
       });
@@ -59,7 +59,7 @@ const listCommand = (yargs: Argv<GlobalOptions>) =>
     "List valid tokens, except those in the nodes' token files",
     (command) => command,
     async (args) => {
-      const tokens = await withClient(args, (client) => client.tokens());
+      const tokens = await withClient(args, (client) => client.admin.tokens());
       await print(args.output, { tokens }, (colors) => renderTokens(colors, tokens));
     },
   );
@@ -70,7 +70,7 @@ const revokeCommand = (yargs: Argv<GlobalOptions>) =>
     'Revoke a token and end its watches',
     (command) => command.positional('id', { type: 'string', demandOption: true, describe: 'ID of the token' }),
     async ({ id, ...args }) => {
-      await withClient(args, (client) => withHints(HINTS, () => client.revokeToken(id)));
+      await withClient(args, (client) => withHints(HINTS, () => client.admin.revokeToken(id)));
       await print(args.output, { id, deleted: true }, () => `revoked token ${id}`);
     },
   );
@@ -81,7 +81,7 @@ const whoamiCommand = (yargs: Argv<GlobalOptions>) =>
     'Show the token in use and its rights',
     (command) => command,
     async (args) => {
-      const identity = await withClient(args, (client) => client.whoami());
+      const identity = await withClient(args, (client) => client.admin.whoami());
       await print(args.output, identity, () => renderIdentity(identity));
     },
   );

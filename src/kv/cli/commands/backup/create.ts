@@ -145,11 +145,11 @@ export const backupCreateCommand = (yargs: Argv<GlobalOptions>) =>
       await withClient(args, async (client) => {
         if (args.timestamped) await requireOwner(client, args.target);
         const openWriter = () => BackupWriter.open(target, secret);
-        const access = args.access ? await withHints(ACCESS_HINTS, () => client.exportAccess()) : null;
+        const access = args.access ? await withHints(ACCESS_HINTS, () => client.admin.exportAccess()) : null;
         const manifest = await createWithProgress({ client, openWriter, maxPauseMs, access });
         const summary = { location: target.location, ...summaryOf(manifest, secret !== null) };
         const { created, keys, bytes } = summary;
-        await client
+        await client.admin
           .request('PUT /v1/admin/last-backup', { created, keys, bytes })
           .catch((error: Error) => warn(`the backup is complete, but monitoring may not show it: ${error.message}`));
         await print(

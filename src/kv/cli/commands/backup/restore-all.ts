@@ -88,7 +88,7 @@ export async function restoreAll(args: Arguments, chosen: Chosen): Promise<void>
   const { fields, lines } = leftOut(backup);
   const common = { created, left_out: fields, warnings };
   if (args.dryRun) {
-    const { shards } = await withClient(args, (client) => client.request('GET /v1/cluster', {}));
+    const { shards } = await withClient(args, (client) => client.admin.request('GET /v1/cluster', {}));
     if (shards.some((shard) => shard.keys))
       warnings.push('the cluster is not empty, so it accepts only a restore with --prefix or --key');
     const keys = restorableKeys(backup);

@@ -19,7 +19,7 @@ async function follow(client: QuorateClient, started: CompactionView): Promise<C
   return poll({
     initial: started,
     async fetch() {
-      const { nodes, unreachable } = await client.compaction();
+      const { nodes, unreachable } = await client.admin.compaction();
       return {
         nodes: nodes.filter(({ node }) => ids.includes(node)),
         unreachable: [...started.unreachable, ...unreachable.filter((node) => ids.includes(node))],
@@ -60,7 +60,7 @@ export const compactCommand = (yargs: Argv<GlobalOptions>) =>
         .option('wait', WAIT_OPTION),
     (args) =>
       withClient(args, async (client) => {
-        const started = await client.compact({ node: args.node, shard: args.shard });
+        const started = await client.admin.compact({ node: args.node, shard: args.shard });
         const view = args.wait ? await follow(client, started) : started;
         await printAndFail(failureOf(view), () => print(args.output, view, (colors) => render(colors, started, view)));
       }),

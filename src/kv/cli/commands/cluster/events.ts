@@ -43,7 +43,7 @@ export const eventsCommand = (yargs: Argv<GlobalOptions>) =>
         .example('$0 events --level warn', 'List recent problems'),
     async (args) => {
       const limit = parseInteger('--limit', args.limit, 1, EVENTS_KEPT);
-      const view = await withClient(args, (client) => client.events({ limit, level: args.level }));
+      const view = await withClient(args, (client) => client.admin.events({ limit, level: args.level }));
       await print(args.output, view, (colors) => render(colors, view.events));
       if (view.missing_nodes.length > 0)
         warn(`no response from ${view.missing_nodes.join(', ')}; events may be missing`);

@@ -47,9 +47,9 @@ export const mapCommand = (yargs: Argv<GlobalOptions>) =>
         args.epoch === undefined ? undefined : parseInteger('--epoch', args.epoch, 0, Number.MAX_SAFE_INTEGER);
       const ring = args.ring && args.output === 'table';
       const { view, leaders } = await withClient(args, async (client) => ({
-        view: await client.map(epoch === undefined ? {} : { epoch }),
+        view: await client.admin.map(epoch === undefined ? {} : { epoch }),
         // Leaders are not part of the map, so they are known only for the current epoch.
-        leaders: ring && epoch === undefined ? leadersOf(await client.cluster()) : null,
+        leaders: ring && epoch === undefined ? leadersOf(await client.admin.cluster()) : null,
       }));
       await print(args.output, view, (colors) => (ring ? renderRing(colors, view, leaders) : render(colors, view)));
     },

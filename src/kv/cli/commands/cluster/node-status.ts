@@ -14,8 +14,8 @@ export interface NodeStatus {
 }
 
 export async function loadNodeStatus(client: QuorateClient): Promise<NodeStatus> {
-  const view = await client.cluster();
-  return { view, stats: await client.stats({ windowSeconds: 1, timeoutMs: STATS_TIMEOUT_MS }).catch(() => null) };
+  const view = await client.admin.cluster();
+  return { view, stats: await client.admin.stats({ windowSeconds: 1, timeoutMs: STATS_TIMEOUT_MS }).catch(() => null) };
 }
 
 export async function renderNodeStatus(colors: Colors, { view, stats }: NodeStatus): Promise<string> {

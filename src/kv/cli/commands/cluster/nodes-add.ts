@@ -28,7 +28,7 @@ async function waitUntilHealthy(client: QuorateClient, { id, http }: NodeView): 
   const line = await progressLine(null);
   try {
     const view = await poll({
-      fetch: () => client.cluster(),
+      fetch: () => client.admin.cluster(),
       isDone: (now) => ['healthy', 'degraded', 'draining'].includes(state(now) ?? ''),
       onUpdate: (now) => line.show(`${id} is ${state(now)}`),
       progressKey: state,
@@ -64,7 +64,7 @@ export const nodesAddCommand = (yargs: Argv<GlobalOptions>) =>
         throw new UsageError(`peer: must be host:port, not ${JSON.stringify(args.peer)}`);
       }
       const { node, view } = await withClient(args, async (client): Promise<Added> => {
-        const added = await withHints(HINTS, () => client.addNode(args.peer));
+        const added = await withHints(HINTS, () => client.admin.addNode(args.peer));
         return args.wait ? waitUntilHealthy(client, added) : { node: added, view: null };
       });
       await print(args.output, node, (colors) => renderNodes(colors, [node], view));

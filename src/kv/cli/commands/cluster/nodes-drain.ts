@@ -41,7 +41,7 @@ const isCopying = (id: string, view: ClusterView): boolean =>
 
 async function blockedReason(client: QuorateClient, shard: string): Promise<string | null> {
   try {
-    return (await client.members(shard)).waits_for;
+    return (await client.admin.members(shard)).waits_for;
   } catch {
     // The reason is optional; keep waiting without it.
     return null;
@@ -65,7 +65,7 @@ async function stallText(client: QuorateClient, id: string, remaining: readonly 
  */
 export async function requestRemoval(client: QuorateClient, id: string): Promise<boolean> {
   try {
-    await client.removeNode(id);
+    await client.admin.removeNode(id);
     return false;
   } catch (error) {
     const code = error instanceof Error && 'code' in error ? error.code : null;
@@ -75,7 +75,7 @@ export async function requestRemoval(client: QuorateClient, id: string): Promise
 }
 
 export async function waitUntilRemoved(client: QuorateClient, id: string): Promise<void> {
-  const before = await client.cluster();
+  const before = await client.admin.cluster();
   const total = remainingOn(id, before).length;
   const line = await progressLine(total);
   let newest = before;
@@ -85,7 +85,7 @@ export async function waitUntilRemoved(client: QuorateClient, id: string): Promi
       fetch: async () => {
         try {
           // Nodes receive a new map at different times; ignore older ones.
-          const view = await client.cluster();
+          const view = await client.admin.cluster();
           if (view.epoch >= newest.epoch) newest = view;
         } catch (error) {
           // The only endpoint may be the removed node, which no longer serves the cluster view.
@@ -114,7 +114,7 @@ async function startDrain(
   permanent: boolean,
 ): Promise<{ id: string; state: string }> {
   try {
-    return await client.removeNode(id, { permanent });
+    return await client.admin.removeNode(id, { permanent });
   } catch (error) {
     // For a node that has already left, the request bars the id and then responds with 404.
     if (permanent && String(error).includes(`${id} has left the cluster`)) return { id, state: 'gone' };

@@ -14,7 +14,7 @@ export const nodesOkToStopCommand = (yargs: Argv<GlobalOptions>) =>
         .positional('id', { type: 'string', demandOption: true, describe: 'Node ID, e.g. n3' })
         .example('$0 nodes ok-to-stop n3', 'Check before restarting n3'),
     async (args) => {
-      const view = await withClient(args, (client) => client.okToStop(args.id));
+      const view = await withClient(args, (client) => client.admin.okToStop(args.id));
       const lines = view.ok
         ? [`${view.id} can stop: no majority depends on it`]
         : view.reasons.map(({ detail }) => detail);

@@ -25,7 +25,7 @@ export const nodesReplaceCommand = (yargs: Argv<GlobalOptions>) =>
         .example('$0 nodes replace n3', 'Readmit n3 with a new disk'),
     (args) =>
       withClient(args, async (client) => {
-        const { epoch, ...started } = await withHints(HINTS, () => client.replaceNode(args.id));
+        const { epoch, ...started } = await withHints(HINTS, () => client.admin.replaceNode(args.id));
         const view = args.wait ? await waitUntilRebuilt(client, args.id, epoch) : null;
         const node = view?.nodes.find(({ id }) => id === args.id) ?? started;
         await print(args.output, node, (colors) => renderNodes(colors, [node], view));

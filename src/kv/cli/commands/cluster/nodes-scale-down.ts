@@ -11,10 +11,10 @@ import { requestRemoval, waitUntilRemoved } from './nodes-drain.js';
 
 /** Returns why not all drains could finish, or null. A drain cannot be cancelled, so this precedes the first one. */
 async function findObstacle(client: QuorateClient, ids: readonly string[]): Promise<string | null> {
-  const view = await client.cluster();
+  const view = await client.admin.cluster();
   if (!view.nodes.some(({ id }) => ids.includes(id))) return null;
   if (view.controller.leader === null || view.shards.some(({ state }) => state === 'no_leader')) return view.health;
-  const [map, { level }] = await Promise.all([client.map(), client.upgradeStatus()]);
+  const [map, { level }] = await Promise.all([client.admin.map(), client.admin.upgradeStatus()]);
   if (level < LEVEL_2)
     return "their IDs could never be used again; upgrade all nodes and run 'quorate upgrade finalize' first";
   const left = view.nodes.filter(

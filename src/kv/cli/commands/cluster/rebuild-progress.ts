@@ -34,7 +34,7 @@ export async function waitUntilRebuilt(client: QuorateClient, id: string, epoch:
   const line = await progressLine(null);
   try {
     return await poll({
-      fetch: () => client.cluster(),
+      fetch: () => client.admin.cluster(),
       isDone: (view) => remaining(view) === null,
       onUpdate: (view) => line.show(progress(view)),
       progressKey: text,

@@ -36,7 +36,7 @@ async function run(client: QuorateClient, args: RecoverArgs): Promise<void> {
   if (args.dryRun && args.confirm !== undefined) throw new UsageError('--dry-run and --confirm exclude each other');
   const lost = args.lost?.split(',').map((id) => id.trim()) ?? [];
   const request = async (confirm: string | undefined): Promise<RecoveryView> => {
-    const view = await withHints(HINTS, () => client.recover({ lost, confirm, timeoutMs: TIMEOUT_MS }));
+    const view = await withHints(HINTS, () => client.admin.recover({ lost, confirm, timeoutMs: TIMEOUT_MS }));
     await print(args.output, view, (colors) => renderRecovery(colors, view));
     return view;
   };

@@ -69,7 +69,7 @@ export const settingsCommand = (yargs: Argv<GlobalOptions>) =>
     async (args) => {
       const change = args.change === undefined ? null : parseChange(args.change);
       const view = await withClient(args, (client) =>
-        change === null ? client.settings() : client.changeSettings(change),
+        change === null ? client.admin.settings() : client.admin.changeSettings(change),
       );
       await print(args.output, view, (colors) => render(colors, view));
     },

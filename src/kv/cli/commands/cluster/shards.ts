@@ -43,7 +43,7 @@ function progressText(view: MembersView): string {
 
 /** Describes the shard's snapshots in flight. Empty if there are none or the status is unavailable. */
 async function transfersText(client: QuorateClient, { id, joining }: MembersView): Promise<string> {
-  const cluster = joining.length === 0 ? null : await client.cluster().catch(() => null);
+  const cluster = joining.length === 0 ? null : await client.admin.cluster().catch(() => null);
   return cluster === null ? '' : transfersIn(cluster, [id]).map(transferText).join('; ');
 }
 
@@ -63,7 +63,7 @@ async function waitForChange(
     return await poll({
       initial: started,
       async fetch() {
-        const view = await client.members(shard);
+        const view = await client.admin.members(shard);
         transfers = await transfersText(client, view);
         return view;
       },
@@ -108,8 +108,8 @@ const shardsMembersCommand = (yargs: Argv<GlobalOptions>) =>
         outcome_unknown: `check 'quorate shards members ${shard}' before retrying`,
       };
       const view = await withClient(args, async (client) => {
-        if (add.length + remove.length === 0) return client.members(shard);
-        const started = await withHints(hints, () => client.changeMembers(shard, { add, remove }));
+        if (add.length + remove.length === 0) return client.admin.members(shard);
+        const started = await withHints(hints, () => client.admin.changeMembers(shard, { add, remove }));
         return wait ? waitForChange(client, shard, started, { add, remove }) : started;
       });
       const warning = add.length + remove.length === 0 ? null : twoReplicaWarning([view]);
@@ -137,7 +137,7 @@ const shardsTransferLeaderCommand = (yargs: Argv<GlobalOptions>) =>
         conflict: `see 'quorate shards members ${shard}' for the change in progress`,
         invalid_argument: `see 'quorate shards members ${shard}' for eligible nodes`,
       };
-      const view = await withClient(args, (client) => withHints(hints, () => client.transferLeader(shard, to)));
+      const view = await withClient(args, (client) => withHints(hints, () => client.admin.transferLeader(shard, to)));
       await print(args.output, view, (colors) => `${view.id}  leader ${colors.bold(view.leader)}  term ${view.term}`);
     },
   );

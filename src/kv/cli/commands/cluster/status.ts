@@ -157,8 +157,8 @@ function failure(view: ClusterView, strict = false): CliError | null {
 
 /** Shows the same rates as the console. Once a load has ended, only the sustained rates still tell where it was. */
 async function loadHot(client: QuorateClient, options: { limit?: number }, sustained = false): Promise<HotView> {
-  const recent = sustained ? null : await client.hot({ ...options, recent: true });
-  return recent !== null && recent.slots.length > 0 ? recent : client.hot(options);
+  const recent = sustained ? null : await client.admin.hot({ ...options, recent: true });
+  return recent !== null && recent.slots.length > 0 ? recent : client.admin.hot(options);
 }
 
 export const statusCommand = (yargs: Argv<GlobalOptions>) =>
@@ -182,7 +182,7 @@ export const statusCommand = (yargs: Argv<GlobalOptions>) =>
       if (args.limit !== undefined) throw new UsageError('--limit: requires --hot');
       if (args.sustained) throw new UsageError('--sustained: requires --hot');
       const status = await withClient(args, async (client) =>
-        args.output === 'table' ? loadNodeStatus(client) : { view: await client.cluster(), stats: null },
+        args.output === 'table' ? loadNodeStatus(client) : { view: await client.admin.cluster(), stats: null },
       );
       const { view } = status;
       return printAndFail(failure(view, args.strict), () =>

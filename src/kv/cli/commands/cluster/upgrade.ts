@@ -23,8 +23,8 @@ async function render(colors: Colors, view: UpgradeView): Promise<string> {
 
 async function finalize(client: QuorateClient): Promise<UpgradeView> {
   return poll({
-    initial: await client.finalizeUpgrade(),
-    fetch: () => client.upgradeStatus(),
+    initial: await client.admin.finalizeUpgrade(),
+    fetch: () => client.admin.upgradeStatus(),
     isDone: ({ state }) => state !== 'finalizing',
     onUpdate: () => undefined,
     onStall: ({ detail }) => void process.stderr.write(`${detail}; see 'quorate status' for shards without a leader\n`),
@@ -45,7 +45,7 @@ export const upgradeCommand = (yargs: Argv<GlobalOptions>) =>
         ['status', '$0'],
         'Show the feature level of the cluster and its nodes',
         (command) => command.example('$0 upgrade status', 'Check whether every node runs the new build'),
-        (args) => run(args, (client) => client.upgradeStatus()),
+        (args) => run(args, (client) => client.admin.upgradeStatus()),
       )
       .command(
         'finalize',

@@ -56,7 +56,7 @@ export async function watchVerification(client: QuorateClient, started: VerifyVi
     return await poll({
       initial: started,
       fetch: async () => {
-        const view = await client.verification(started.id);
+        const view = await client.admin.verification(started.id);
         if (view === null) {
           throw new CliError(`verification ${started.id} was lost with its coordinator node; run it again`);
         }

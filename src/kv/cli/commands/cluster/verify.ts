@@ -35,7 +35,7 @@ function failureOf(view: VerifyView): CliError | null {
 }
 
 async function latestId(client: QuorateClient): Promise<string> {
-  const { runs, silent } = await client.verifications();
+  const { runs, silent } = await client.admin.verifications();
   if (silent.length > 0) warn(`no response from ${silent.join(', ')}; a newer verification may exist`);
   const [newest] = runs;
   if (newest === undefined) throw new CliError("no verification found; start one with 'quorate verify'");
@@ -61,7 +61,7 @@ const status = (yargs: Argv<GlobalOptions>) =>
     async (args) => {
       const view = await withClient(args, async (client) => {
         const id = args.id ?? (await latestId(client));
-        const found = await client.verification(id);
+        const found = await client.admin.verification(id);
         if (found === null) throw new CliError(`verification ${id} not found; its coordinator node may have restarted`);
         return found;
       });
@@ -75,7 +75,7 @@ const list = (yargs: Argv<GlobalOptions>) =>
     "List recent verifications (see 'quorate status' for scheduled ones)",
     (command) => command,
     async (args) => {
-      const view = await withClient(args, (client) => client.verifications());
+      const view = await withClient(args, (client) => client.admin.verifications());
       if (view.silent.length > 0) warn(`no response from ${view.silent.join(', ')}`);
       await print(args.output, view, (colors) => renderRuns(colors, view));
     },
@@ -87,7 +87,7 @@ const cancel = (yargs: Argv<GlobalOptions>) =>
     'Cancel a verification',
     (command) => command.positional('id', { type: 'string', demandOption: true, describe: 'Verification ID' }),
     async (args) => {
-      const view = await withClient(args, (client) => client.cancelVerification(args.id));
+      const view = await withClient(args, (client) => client.admin.cancelVerification(args.id));
       await print(args.output, view, (colors) => verifyHeadline(colors, view));
     },
   );
@@ -121,12 +121,12 @@ export const verifyCommand = (yargs: Argv<GlobalOptions>) =>
       const options = { shards, plan: args.plan, mibPerS, giveUpMs };
       const watch = args.watch || args.repair;
       const view = await withClient(args, async (client) => {
-        const started = await withHints(HINTS, () => client.verify({ ...options, repair: args.repair }));
+        const started = await withHints(HINTS, () => client.admin.verify({ ...options, repair: args.repair }));
         if (!watch) return started;
         info(`verification ${started.id} started; it continues if you stop watching`);
         const finished = await watchVerification(client, started);
         if (!(await waitForRepairs(client, finished))) return finished;
-        return watchVerification(client, await withHints(HINTS, () => client.verify(options)));
+        return watchVerification(client, await withHints(HINTS, () => client.admin.verify(options)));
       });
       await printAndFail(failureOf(view), () =>
         print(args.output, view, (colors) =>

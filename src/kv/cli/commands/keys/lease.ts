@@ -30,9 +30,9 @@ async function keepAlive(client: QuorateClient, id: string, revoke: boolean): Pr
 }
 
 async function allLeases(client: QuorateClient): Promise<LeaseListView['leases']> {
-  const pages = [await client.listLeases()];
+  const pages = [await client.admin.listLeases()];
   for (let from = pages[0]!.next; from !== undefined; from = pages.at(-1)!.next)
-    pages.push(await client.listLeases({ from }));
+    pages.push(await client.admin.listLeases({ from }));
   return pages.flatMap(({ leases }) => leases);
 }
 
@@ -86,7 +86,7 @@ const subcommands = (yargs: Argv<GlobalOptions>) =>
       (command) =>
         withId(command).option('force', booleanOption('End the lease of another token; needs the admin role')),
       async ({ id, ...args }) => {
-        if (args.force) await withClient(args, (client) => client.endLease(id));
+        if (args.force) await withClient(args, (client) => client.admin.endLease(id));
         else if (!(await withClient(args, (client) => client.revokeLease(id)))) throw notFound(id);
         await print(args.output, { id, deleted: true }, (colors) => `${colors.green('revoked')} ${id}`);
       },

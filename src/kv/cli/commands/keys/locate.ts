@@ -16,7 +16,7 @@ export const locateCommand = (yargs: Argv<GlobalOptions>) =>
         .option('enc', ENC_OPTION),
     async (args) => {
       const key = parseKey(args.key, args.enc);
-      const location = await withClient(args, (client) => client.locate(key));
+      const location = await withClient(args, (client) => client.admin.locate(key));
       await print(args.output, { ...keyFields(key), ...location }, (colors) => {
         const leader = location.leader ?? colors.red('none');
         const members = location.members.join(', ');

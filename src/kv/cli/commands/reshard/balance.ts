@@ -58,7 +58,7 @@ function parseHoldSeconds(text: string): number {
 
 /** The server plans again at this point and may find nothing left to move. */
 async function startRebalance(client: QuorateClient, limits: PlanLimits): Promise<PlanView> {
-  const plan = await client.balance(limits);
+  const plan = await client.admin.balance(limits);
   if (plan.state === 'planned') throw new CliError('load changed since the preview; nothing to move');
   return plan;
 }
@@ -94,13 +94,13 @@ export const balanceCommand = (yargs: Argv<GlobalOptions>) =>
       }
       await withClient(args, async (client) => {
         if (Object.keys(settings).length > 0) {
-          const set = await client.setBalance(settings);
+          const set = await client.admin.setBalance(settings);
           return print(output, set, () => settingsText(set));
         }
-        const current = await client.balanceStatus();
+        const current = await client.admin.balanceStatus();
         // The plan in the status response uses the default limits.
         const replan = Object.keys(limits).length > 0 && current.plan.moves.length > 0;
-        const view = replan ? { ...current, plan: await client.balance({ ...limits, dryRun: true }) } : current;
+        const view = replan ? { ...current, plan: await client.admin.balance({ ...limits, dryRun: true }) } : current;
         if (dryRun && output !== 'table') return print(output, view, () => '');
         if (output === 'table') await print(output, view, (colors) => render(colors, view));
         if (view.plan.moves.length === 0) return output === 'table' ? undefined : print(output, view.plan, () => '');

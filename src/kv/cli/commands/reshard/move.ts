@@ -26,7 +26,12 @@ export const moveCommand = (yargs: Argv<GlobalOptions>) =>
       const { slots, to, output, dryRun, watch } = args;
       const limits = parsePlanLimits(args);
       await withClient(args, (client) =>
-        runPlan(client, { output, dryRun, watch, submit: (dry) => client.move({ slots, to, dryRun: dry, ...limits }) }),
+        runPlan(client, {
+          output,
+          dryRun,
+          watch,
+          submit: (dry) => client.admin.move({ slots, to, dryRun: dry, ...limits }),
+        }),
       );
     },
   );

@@ -19,7 +19,7 @@ const status = (yargs: Argv<GlobalOptions>) =>
     (command) => command.positional('id', PLAN_ID).options(localOptions({ watch: WATCH_OPTION })),
     async (args) => {
       const plan = await withClient(args, async (client) => {
-        const found = await client.planStatus(args.id);
+        const found = await client.admin.planStatus(args.id);
         return found !== null && args.watch ? watchPlan(client, found) : found;
       });
       if (plan === null) {
@@ -40,7 +40,7 @@ const receipts = (yargs: Argv<GlobalOptions>) =>
     async (args) => {
       const [id, found] = await withClient(args, async (client) => {
         const plan = args.id ?? (await latestPlan(client)).id;
-        return [plan, await client.planReceipts(plan)] as const;
+        return [plan, await client.admin.planReceipts(plan)] as const;
       });
       await print(args.output, { id, receipts: found }, (colors) => renderReceipts(colors, id, found));
     },
@@ -54,7 +54,7 @@ const control = (action: Exclude<PlanAction, 'cancel'>, describe: string) => (ya
     async (args) => {
       const plan = await withClient(args, async (client) => {
         const id = args.id ?? (await latestPlan(client)).id;
-        return client.planAction(id, action);
+        return client.admin.planAction(id, action);
       });
       await print(args.output, plan, (colors) => planHeadline(colors, plan));
     },
@@ -72,7 +72,7 @@ const speed = (yargs: Argv<GlobalOptions>) =>
       }),
     async (args) => {
       const plan = await withClient(args, async (client) =>
-        client.setPlanSpeed(args.id ?? (await latestPlan(client)).id, { fast: args.fast }),
+        client.admin.setPlanSpeed(args.id ?? (await latestPlan(client)).id, { fast: args.fast }),
       );
       await print(args.output, plan, (colors) => `${planHeadline(colors, plan)}\n${speedText(plan)}`);
     },
@@ -86,7 +86,7 @@ const cancel = (yargs: Argv<GlobalOptions>) =>
     async (args) => {
       const plan = await withClient(args, async (client) => {
         const id = args.id ?? (await latestPlan(client)).id;
-        const cancelled = await client.planAction(id, 'cancel');
+        const cancelled = await client.admin.planAction(id, 'cancel');
         if (!args.watch) return cancelled;
         if (args.output === 'table') await write(`${await renderCancellation(colorsFor(process.stdout), cancelled)}\n`);
         return watchPlan(client, cancelled);

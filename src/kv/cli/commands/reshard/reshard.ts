@@ -89,13 +89,13 @@ export const reshardCommand = (yargs: Argv<GlobalOptions>) =>
       const limits = parsePlanLimits(args);
       const distribution = parseDistribution(args);
       await withClient(args, async (client) => {
-        const shards = requested ?? (await client.map()).shards.length;
+        const shards = requested ?? (await client.admin.map()).shards.length;
         await runPlan(client, {
           output: args.output,
           dryRun: args.dryRun,
           watch: args.watch,
           async submit(dryRun) {
-            const plan = await client.reshard({
+            const plan = await client.admin.reshard({
               shards,
               dryRun,
               replicas,

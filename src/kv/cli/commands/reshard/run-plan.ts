@@ -54,7 +54,7 @@ const sameMoves = (a: PlanView, b: PlanView): boolean => {
 
 /** Throws `CliError` if there has been no plan. */
 export async function latestPlan(client: QuorateClient): Promise<PlanView> {
-  const plan = await client.planStatus();
+  const plan = await client.admin.planStatus();
   if (plan === null) throw new CliError(NO_PLAN);
   return plan;
 }
@@ -76,7 +76,7 @@ export async function watchPlan(client: QuorateClient, started: PlanView): Promi
       // The response to a command lacks the clients' latency, so the last state must be fetched.
       ...(!isFinished(started) && { initial: started }),
       fetch: async () => {
-        const plan = await client.planStatus(started.id);
+        const plan = await client.admin.planStatus(started.id);
         if (plan === null) throw new CliError(`plan ${started.id} no longer exists`);
         return plan;
       },

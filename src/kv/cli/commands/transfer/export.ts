@@ -14,7 +14,7 @@ const PAGE_SIZE = 1_000;
 
 /** Returns a formatter of items that have just been read, which replaces their TTLs by times on the cluster's clock. */
 async function withExpiryTimes(client: QuorateClient): Promise<(item: ListedKey) => object> {
-  const { time } = await client.request('GET /v1/time', {});
+  const { time } = await client.admin.request('GET /v1/time', {});
   const baseMs = Date.parse(time) - performance.now();
   return (item) => {
     if (item.expiresInMs === null) return itemFields(item);

@@ -70,8 +70,8 @@ const summaryOf = (keys: number, dryRun: boolean): string =>
 const ASSUMED_DESTINATION: Destination = { valueBytes: VALUE_BYTES_DEFAULT, nowMs: async () => Date.now() };
 
 async function destinationOf(client: QuorateClient): Promise<Destination> {
-  const { value_bytes: valueBytes } = await client.request('GET /v1/limits', {});
-  return { valueBytes, nowMs: async () => Date.parse((await client.request('GET /v1/time', {})).time) };
+  const { value_bytes: valueBytes } = await client.admin.request('GET /v1/limits', {});
+  return { valueBytes, nowMs: async () => Date.parse((await client.admin.request('GET /v1/time', {})).time) };
 }
 
 async function importRedis(globals: GlobalOptions, source: RedisSource, dryRun: boolean): Promise<void> {

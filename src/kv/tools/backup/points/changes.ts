@@ -85,7 +85,7 @@ async function* history({ client, cut, signal }: PinnedCut, shard: string, after
   const filter = prefix.length > 0 && cut.level >= LEVEL_3 && { prefix: prefix.toString('base64url') };
   const range = { shard, after, through: cut.positions[shard]!, ...filter };
   while (range.after < range.through) {
-    const page = decodeFrame(await client.request('GET /v1/admin/backup-changes', range, { signal }));
+    const page = decodeFrame(await client.admin.request('GET /v1/admin/backup-changes', range, { signal }));
     range.after = page.cursor === '' ? range.through : Number(Buffer.from(page.cursor, 'base64url').toString());
     yield page;
   }
@@ -104,7 +104,7 @@ async function* lookUp({ client, cut, signal }: PinnedCut, part: Part, keys: rea
   const own = keys.filter((key) => containsSlot(slots, slotOfKey(key)));
   while (own.length > 0) {
     const request = { id: cut.id, shard: part.shard, node: part.node, upload: joinRecords(own.slice(0, LOOKUP_KEYS)) };
-    const page = decodeFrame(await client.request('PUT /v1/admin/backups/{id}/lookup', request, { signal }));
+    const page = decodeFrame(await client.admin.request('PUT /v1/admin/backups/{id}/lookup', request, { signal }));
     own.splice(0, page.keys);
     yield page.records;
   }

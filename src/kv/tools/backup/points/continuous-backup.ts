@@ -310,7 +310,7 @@ export class ContinuousBackup {
     const { client, maxPauseMs, signal } = this.#options;
     const point = this.#head?.files.some(({ shard }) => shard === 'changes') ? 'busy' : 'idle';
     this.#isClusterDown = true;
-    const cut = await client
+    const cut = await client.admin
       .request('POST /v1/admin/backups', { max_pause_ms: maxPauseMs, point }, { signal })
       .catch(explainOldNode);
     this.#isClusterDown = false;
@@ -366,15 +366,15 @@ export class ContinuousBackup {
     if (cut.level < LEVEL_3) return previous;
     const receipt = { id: (previous ?? this.#owner!).id, order: this.#orderOf(cut) };
     const options = { signal, timeoutMs: CONTROLLER_TIMEOUT_MS };
-    return client.request('PUT /v1/admin/backup-receipt', receipt, options).catch(() => previous);
+    return client.admin.request('PUT /v1/admin/backup-receipt', receipt, options).catch(() => previous);
   }
 
   async #readAccess(): Promise<Manifest['access']> {
     const { client, access, signal, log } = this.#options;
     const known = this.#access;
     if (!access) return null;
-    if (known === undefined) return client.exportAccess({ signal });
-    return client.exportAccess({ signal, timeoutMs: CONTROLLER_TIMEOUT_MS }).catch((error: unknown) => {
+    if (known === undefined) return client.admin.exportAccess({ signal });
+    return client.admin.exportAccess({ signal, timeoutMs: CONTROLLER_TIMEOUT_MS }).catch((error: unknown) => {
       if (!(error instanceof QuorateError) || FATAL_CODES.includes(error.code)) throw error;
       log('warn', `keeping the roles and tokens of the previous point: ${error.message}`);
       return known;

@@ -110,7 +110,7 @@ export async function whyNotOwner(ownership: Ownership, { client, cut, signal }:
   const { receipt } = newest?.point ?? owner;
   if (receipt === undefined) return null;
   if (cut.level < LEVEL_3) return asCopy;
-  return client.request('PUT /v1/admin/backup-receipt', { ...receipt, check: true }, { signal }).then(
+  return client.admin.request('PUT /v1/admin/backup-receipt', { ...receipt, check: true }, { signal }).then(
     () => null,
     (error: unknown) => (error instanceof QuorateError && error.code === 'conflict' ? asCopy : Promise.reject(error)),
   );

@@ -41,10 +41,10 @@ export class StatusReporter {
     const options = { signal: this.#signal, timeoutMs: CONTROLLER_TIMEOUT_MS };
     const corruption = this.#corruption;
     if (corruption !== null && this.level >= LEVEL_3)
-      await this.#client.request('PUT /v1/admin/backup-corruption', corruption, options);
+      await this.#client.admin.request('PUT /v1/admin/backup-corruption', corruption, options);
     if (this.#corruption === corruption) this.#corruption = null;
     if (this.#point === null) return;
     const { created, keys, bytes, interval_ms } = this.#point;
-    await this.#client.request('PUT /v1/admin/last-backup', { created, keys, bytes, interval_ms }, options);
+    await this.#client.admin.request('PUT /v1/admin/last-backup', { created, keys, bytes, interval_ms }, options);
   }
 }

@@ -26,7 +26,7 @@ export async function takeOver(options: TakeOverOptions) {
   const { owner, newest, lastPoints, catalog } = ownership;
   if (owner === null && catalog.entries.length === 0)
     throw new BackupError(`${storage.location} holds no continuous backup, so it needs no takeover`);
-  const cut = await client.request('POST /v1/admin/backups', { point: 'idle' });
+  const cut = await client.admin.request('POST /v1/admin/backups', { point: 'idle' });
   const pinned = new PinnedCut(options, cut);
   const changed = (await whyNotOwner(ownership, pinned).finally(() => pinned.release())) !== null;
   const result = { cluster_id: cut.cluster_id, previous_cluster_id: owner?.cluster_id ?? null, changed };
@@ -35,7 +35,8 @@ export async function takeOver(options: TakeOverOptions) {
   const last = newest?.point ?? [...lastPoints.values()].at(-1);
   if (last !== undefined) await checkStopped(options, last, Date.parse(cut.created));
   const id = cut.id.slice(0, 16);
-  const receipt = cut.level >= LEVEL_3 && (await client.request('PUT /v1/admin/backup-receipt', { id, order: 0 }));
+  const receipt =
+    cut.level >= LEVEL_3 && (await client.admin.request('PUT /v1/admin/backup-receipt', { id, order: 0 }));
   if ((await readOwnerFile(storage))?.id !== ownerFile?.id)
     throw new BackupError(`the owner of ${storage.location} has just changed; see 'quorate backup list'`);
   const generation = (owner?.generation ?? 0) + 1;
