@@ -28,6 +28,7 @@ type Problem struct {
 	Status     int    `json:"status"`
 	Code       string `json:"code"`
 	Detail     string `json:"detail"`
+	Reason     string `json:"reason"`
 	retryAfter time.Duration
 }
 

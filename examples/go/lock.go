@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"net/url"
@@ -34,7 +35,8 @@ func (c *Client) WithLock(ctx context.Context, name string, work func(ctx contex
 		if err == nil {
 			return work(ctx, lock.Token)
 		}
-		if !hasCode(err, "lock_held") {
+		var p *Problem
+		if !errors.As(err, &p) || p.Code != "lock_held" || p.Reason == "not_a_lock" {
 			return err
 		}
 	}

@@ -24,6 +24,7 @@ class QuorateError(Exception):
     def __init__(self, problem):
         super().__init__(f"{problem['code']}: {problem['detail']}")
         self.code = problem["code"]
+        self.reason = problem.get("reason")
         self.transient = problem["status"] in (429, 502, 503, 504)
 
 
@@ -118,7 +119,7 @@ class Client:
             try:
                 return self.request("POST", f"/v1/locks/{name}", params=params, timeout=8).json()["token"]
             except QuorateError as error:
-                if error.code != "lock_held":
+                if error.code != "lock_held" or error.reason == "not_a_lock":
                     raise
 
     def _renew(self, lease, done):
