@@ -82,7 +82,7 @@ export class FollowedBackup {
     const { http, nodes, random, committed } = this.#options;
     const endpoints = nodes.map(({ id }) => `http://${id}:80`);
     const client = http.client({ endpoints, timeoutMs: 2_500, direct: false, random: random.fork('client') });
-    const request = client.admin.request.bind(client);
+    const request = client.admin.request.bind(client.admin);
     client.admin.request = async (operation, input, options) => {
       if (operation !== 'POST /v1/admin/backups') return request(operation, input, options);
       this.#write(client).catch((error: unknown) => {
