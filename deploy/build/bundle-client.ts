@@ -1,6 +1,5 @@
 /** Makes `dist/kv/client` the package `quorate-client`, with builds for ESM, CommonJS and browsers. */
-import { existsSync, realpathSync, rmSync, symlinkSync } from 'node:fs';
-import { join, relative } from 'node:path';
+import { join } from 'node:path';
 import { type BuildOptions, build } from 'esbuild';
 import root from '../../package.json' with { type: 'json' };
 import { FOR_BROWSERS } from './browser-build.js';
@@ -56,11 +55,3 @@ const manifest = {
 };
 writeChanged(join(PACKAGE, 'package.json'), `${JSON.stringify(manifest, null, 2).replaceAll('/dist/kv/client', '')}\n`);
 writeChanged(join(PACKAGE, 'cjs/package.json'), '{ "type": "commonjs" }\n');
-
-// The examples, and programs that users try in a checkout, import the client by the name of its package.
-const modules = realpathSync(join(ROOT, 'node_modules'));
-const link = join(modules, manifest.name);
-if (!existsSync(link) || realpathSync(link) !== realpathSync(PACKAGE)) {
-  rmSync(link, { recursive: true, force: true });
-  symlinkSync(relative(modules, PACKAGE), link, 'junction');
-}

@@ -8,3 +8,4 @@ await Promise.all([
   import('./declare-client.js'),
   tsc('-p', 'deploy/build/tsconfig.embedded.json'),
 ]);
+await import('./link-client.js');

@@ -3,6 +3,7 @@
  * can list, audit and patch them.
  */
 import { isBuiltin } from 'node:module';
+import { isAbsolute } from 'node:path';
 import type { Plugin } from 'esbuild';
 
 /** Bundled because we depend on details of one version, and because its manifest demands Node.js 22. */
@@ -13,7 +14,8 @@ export const externalPackages = (declared: readonly string[]): Plugin => ({
   name: 'external-packages',
   setup({ onResolve, onLoad }) {
     onResolve({ filter: /^[@a-z]/ }, ({ path, kind }) => {
-      if (kind === 'entry-point' || path === LUA_ENGINE) return undefined;
+      // An absolute path on Windows can begin with a lowercase drive letter.
+      if (kind === 'entry-point' || isAbsolute(path) || path === LUA_ENGINE) return undefined;
       if (isBuiltin(path) || declared.some((name) => `${path}/`.startsWith(`${name}/`))) return { external: true };
       return { errors: [{ text: `${path} is not among the package's dependencies` }] };
     });
