@@ -1,5 +1,6 @@
 /** Reads and writes files that hold keys or tokens. */
-import { lstatSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { lstatSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { renamePathBlocking } from '../../file-system.js';
 import { withoutTokens } from '../api/auth/token.js';
 
 /** Replaces a file atomically. It has `mode` from the start, whatever the mode of the file that it replaces. */
@@ -9,7 +10,7 @@ export function writeSecretFile(file: string, content: string | Uint8Array, mode
   const temporary = `${file}.tmp`;
   rmSync(temporary, { force: true });
   writeFileSync(temporary, content, { mode, flag: 'wx', flush: true });
-  renameSync(temporary, file);
+  renamePathBlocking(temporary, file);
 }
 
 /** Reads a file that a client needs to connect. An error omits a token that was given in place of the path. */

@@ -4,8 +4,8 @@
  */
 import { readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { syncDirectoryBlocking } from '../../file-system.js';
 import type { FenceKind } from '../cluster/peers/fences.js';
-import { syncDirectory } from './identity.js';
 
 /** Several times as many as a shard map lists, so that an outdated map cannot displace newer fences. */
 const FILES_KEPT = 256;
@@ -29,5 +29,5 @@ export function loadFences(dataDir: string, own: string): Map<string, FenceKind>
 /** Durable on return. */
 export function saveFence(dataDir: string, incarnation: string, kind: FenceKind): void {
   writeFileSync(join(dataDir, `${kind}-${incarnation}`), '', { flush: true });
-  syncDirectory(dataDir);
+  syncDirectoryBlocking(dataDir);
 }

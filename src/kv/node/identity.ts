@@ -24,11 +24,11 @@ import {
   openSync,
   readdirSync,
   readFileSync,
-  renameSync,
   writeFileSync,
 } from 'node:fs';
 import { join } from 'node:path';
 import * as z from 'zod';
+import { renamePathBlocking, syncDirectoryBlocking } from '../../file-system.js';
 import { isDiskFull, type PeerAddress } from '../../raft/index.js';
 import { FIRST_LEVEL, NEWEST_LEVEL } from '../../shardctrl/index.js';
 import { outdatedDirectoryMessage } from '../config/outdated-directory.js';
@@ -167,17 +167,8 @@ export function saveIdentity(dataDir: string, identity: Identity): void {
   } finally {
     closeSync(fd);
   }
-  renameSync(`${file}.new`, file);
-  syncDirectory(dataDir);
-}
-
-export function syncDirectory(directory: string): void {
-  const dir = openSync(directory, 'r');
-  try {
-    fsyncSync(dir);
-  } finally {
-    closeSync(dir);
-  }
+  renamePathBlocking(`${file}.new`, file);
+  syncDirectoryBlocking(dataDir);
 }
 
 /** Saves the peers if they have changed, and returns the updated identity. */

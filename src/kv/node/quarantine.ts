@@ -4,13 +4,14 @@
  * `log/` and `state/` may be mount points or symbolic links, so they stay in place and only their entries move. Entries
  * on another file system move to `log/quarantine.d/<incarnation>/` or its equivalent, since a copy might not fit.
  */
-import { existsSync, mkdirSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { readdir, rm, rmdir } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
+import { renamePathBlocking, syncDirectoryBlocking } from '../../file-system.js';
 import { diskSpace, type EventSink, spareBytes } from '../../raft/index.js';
 import { incarnationOf } from '../../shardctrl/index.js';
 import type { ShardMapCache } from '../cluster/map/shard-map-cache.js';
-import { type Identity, saveIdentity, syncDirectory } from './identity.js';
+import { type Identity, saveIdentity } from './identity.js';
 
 export const QUARANTINE = 'quarantine';
 /** The dot keeps it from being taken for an engine. */
@@ -27,15 +28,15 @@ export function quarantineFiles(dataDir: string, old: Identity, isDrained: boole
   const quarantine = join(dataDir, QUARANTINE, old.incarnation);
   mkdirSync(quarantine, { recursive: true });
   writeFileSync(unfinishedMark(dataDir, old), '', { flush: true });
-  for (const directory of [dirname(quarantine), dataDir]) syncDirectory(directory);
+  for (const directory of [dirname(quarantine), dataDir]) syncDirectoryBlocking(directory);
   for (const [part, pattern] of Object.entries(OWN_ENTRIES)) {
     const directory = join(dataDir, part);
     const names = existsSync(directory) ? readdirSync(directory).filter((name) => pattern.test(name)) : [];
     if (names.length === 0) continue;
     const moveTo = (target: string): void => {
       mkdirSync(target, { recursive: true });
-      for (const name of names.sort()) renameSync(join(directory, name), join(target, name));
-      for (const changed of [target, dirname(target)]) syncDirectory(changed);
+      for (const name of names.sort()) renamePathBlocking(join(directory, name), join(target, name));
+      for (const changed of [target, dirname(target)]) syncDirectoryBlocking(changed);
     };
     try {
       // No group needs the files of a drained node, and keeping them on a full disk would prevent its start.
@@ -45,7 +46,7 @@ export function quarantineFiles(dataDir: string, old: Identity, isDrained: boole
       if ((error as NodeJS.ErrnoException).code !== 'EXDEV') throw error;
       moveTo(join(directory, NESTED_QUARANTINE, old.incarnation));
     }
-    syncDirectory(directory);
+    syncDirectoryBlocking(directory);
   }
   saveIdentity(quarantine, old);
 }

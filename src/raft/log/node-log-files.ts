@@ -5,7 +5,6 @@ import {
   constants,
   fdatasyncSync,
   fstatSync,
-  fsyncSync,
   ftruncateSync,
   mkdirSync,
   openSync,
@@ -18,6 +17,7 @@ import {
   writevSync,
 } from 'node:fs';
 import { join } from 'node:path';
+import { syncDirectoryBlocking } from '../../file-system.js';
 import { DurationHistogram } from '../duration-histogram.js';
 import { freeBuffer } from './free-buffer.js';
 import { LogCorruptError } from './segments/log-error.js';
@@ -256,12 +256,7 @@ export class NodeLogFiles implements LogFiles {
   }
 
   syncDirectory(): void {
-    const fd = openSync(this.directory, constants.O_RDONLY);
-    try {
-      fsyncSync(fd);
-    } finally {
-      closeSync(fd);
-    }
+    syncDirectoryBlocking(this.directory);
   }
 
   isLowOnSpace(reserveShare: number): boolean {

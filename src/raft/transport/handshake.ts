@@ -12,7 +12,7 @@
  * A node without a cluster id matches any cluster, which is safe because it has no replicas. Once it joins, its
  * connections are rechecked before the next frame (`clusterIdStillMatches`).
  */
-import { crc32c } from '@node-rs/crc32';
+import { crc32c } from '../../crc.js';
 import type { ByteReader } from '../byte-reader.js';
 import type { NodeId } from '../core/index.js';
 import { frameReader, MalformedFrame } from './malformed-frame.js';

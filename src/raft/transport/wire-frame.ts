@@ -8,7 +8,7 @@
  * Frames of one channel do not interleave. TCP's checksum misses about one in 2^16 corrupt segments; CRC32C costs about
  * 80 µs per MiB.
  */
-import { crc32c } from '@node-rs/crc32';
+import { crc32c } from '../../crc.js';
 import type { Channel } from '../ports.js';
 import { MalformedFrame } from './malformed-frame.js';
 

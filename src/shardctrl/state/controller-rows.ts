@@ -23,7 +23,7 @@
  */
 
 import { createHash } from 'node:crypto';
-import { crc32c } from '@node-rs/crc32';
+import { crc32c } from '../../crc.js';
 import { ReplicaCorruptError, type StateRows } from '../../raft/index.js';
 
 const VERSION = 1;

@@ -2,7 +2,7 @@
  * Computes CRC32C (Castagnoli). A native call has an overhead of about 120 ns, and more with the view that it needs, so
  * short inputs use tables, four bytes at a time (Kounavis and Berry, "slicing-by-4", 2005).
  */
-import { crc32c as nativeCrc32c } from '@node-rs/crc32';
+import { crc32c as nativeCrc32c } from '../../../crc.js';
 
 const NATIVE_FROM_BYTES = 128;
 const POLYNOMIAL = 0x82f63b78;

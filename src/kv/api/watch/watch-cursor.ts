@@ -4,7 +4,7 @@
  *
  *   cursor := cluster "-" checksum "." newest_shard ("." shard "-" index ["-" skip])*
  */
-import { crc32c } from '@node-rs/crc32';
+import { crc32c } from '../../../crc.js';
 import type { WatchFilter } from '../index.js';
 import { cursorPrefixOf } from './cursor-cluster.js';
 

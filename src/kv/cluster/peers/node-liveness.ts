@@ -6,8 +6,8 @@
  * the number of nodes, or the cost per node grows quadratically.
  */
 
-import { crc32 } from '@node-rs/crc32';
 import * as z from 'zod';
+import { crc32 } from '../../../crc.js';
 import { type Clock, every, type GroupId, type NodeId, type Timer } from '../../../raft/index.js';
 import { nodeEntrySchema } from '../../../shardctrl/index.js';
 import { levelDbBuild, type ProblemCause, problemCause } from '../../api/admin/cluster.js';

@@ -1,6 +1,6 @@
 /** Describes a recovery to the operator. */
 
-import { crc32c } from '@node-rs/crc32';
+import { crc32c } from '../../../crc.js';
 import { groupLabel, intersectSlots } from '../../../shardctrl/index.js';
 import type { RecoveryView } from '../../api/index.js';
 import type { ClusterClock } from '../../cluster/map/cluster-clock.js';

@@ -80,7 +80,8 @@ export class NodeSet {
   close(): Promise<void> {
     this.#closing ??= this.#lastChange.then(async () => {
       await Promise.allSettled([...this.#running.values()].map((node) => node.close()));
-      await rm(this.#directory, { recursive: true, force: true });
+      // On Windows, a file cannot be deleted while a virus scanner reads it.
+      await rm(this.#directory, { recursive: true, force: true, maxRetries: 5 });
     });
     return this.#closing;
   }

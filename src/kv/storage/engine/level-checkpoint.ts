@@ -11,10 +11,10 @@ import { mkdirSync, readdirSync, statSync, writeFileSync } from 'node:fs';
 import { constants, copyFile, link } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { syncFile } from '../../../file-system.js';
 import type { TableFile } from './compression-ratio.js';
 import { type Db, liveTables } from './level-binding.js';
 import { LevelView } from './level-range.js';
-import { syncPath } from './recovery/file-sync.js';
 import { liveLogs, repairLevelLogs } from './recovery/log-repair.js';
 import { type LevelManifest, readManifest } from './recovery/manifest.js';
 import { encodeManifest, nextManifestName } from './recovery/manifest-rewrite.js';
@@ -126,10 +126,10 @@ async function linkTables(names: readonly string[], from: string, to: string): P
   await Promise.all(workers);
 }
 
-/** File systems report a lack of hard links with many different codes. Any other cause fails the copy too. */
-function linkOrCopy(from: string, to: string): Promise<void> {
-  return link(from, to).catch(async () => {
-    await copyFile(from, to, COPY_TABLE);
-    await syncPath(to);
-  });
+async function linkOrCopy(from: string, to: string): Promise<void> {
+  const copy = (): Promise<void> => copyFile(from, to, COPY_TABLE).then(() => syncFile(to));
+  // While LevelDB has a table open on Windows, no link to it can be deleted, and so neither could the checkpoint.
+  if (process.platform === 'win32') return copy();
+  // File systems report a lack of hard links with many different codes. Any other cause fails the copy too.
+  return link(from, to).catch(copy);
 }

@@ -9,6 +9,7 @@
 import { readdir, rm, stat, statfs, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { syncDirectory, syncFile } from '../../../file-system.js';
 import type {
   EngineOp,
   EngineRange,
@@ -29,7 +30,6 @@ import { checkLiveTables } from './live-table-check.js';
 import { ReadWriteLock } from './read-write-lock.js';
 import { writeDelayMs } from './reclaim/compaction-backlog.js';
 import { Reclaimer } from './reclaim/reclaimer.js';
-import { syncPath } from './recovery/file-sync.js';
 import { logNumber } from './recovery/log-repair.js';
 import { type LevelManifest, readManifest } from './recovery/manifest.js';
 import { markSuspect } from './recovery/table-check.js';
@@ -207,11 +207,11 @@ export class LevelEngine implements Omit<StateEngine, 'sizeBytes'> {
   }
 
   async sync(): Promise<void> {
-    const paths = [this.#directory, ...(await this.#logs()).map((log) => join(this.#directory, log))];
+    const logSyncs = (await this.#logs()).map((log) => syncFile(join(this.#directory, log)));
     const unlessFlushed = (error: NodeJS.ErrnoException): void => {
       if (error.code !== 'ENOENT') throw error;
     };
-    await Promise.all(paths.map((path) => syncPath(path).catch(unlessFlushed)));
+    await Promise.all([syncDirectory(this.#directory), ...logSyncs].map((sync) => sync.catch(unlessFlushed)));
   }
 
   flush(): Promise<void> {

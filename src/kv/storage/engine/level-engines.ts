@@ -6,8 +6,9 @@
  * advance, because a full disk may have no block for another directory entry.
  */
 import { randomUUID } from 'node:crypto';
-import { mkdir, readdir, readFile, rename, rm, statfs, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, readFile, rm, statfs, writeFile } from 'node:fs/promises';
 import { basename, join, sep } from 'node:path';
+import { renamePath, syncDirectory, syncFile } from '../../../file-system.js';
 import {
   type FileExport,
   type FileImport,
@@ -27,7 +28,6 @@ import { bytesOfFiles, LevelEngine, type LevelEngineOptions } from './level-engi
 import { LevelReader, listFiles } from './level-reader.js';
 import { maxOpenFilesFor, SMALL_BUFFER_BYTES } from './level-tuning.js';
 import { WriteBuffers } from './level-write-buffers.js';
-import { syncPath } from './recovery/file-sync.js';
 import { logNumber, repairLevelLogs } from './recovery/log-repair.js';
 import { type LevelManifest, readManifest } from './recovery/manifest.js';
 import { rewriteLargeManifest } from './recovery/manifest-rewrite.js';
@@ -276,7 +276,7 @@ class LevelEngines implements StateEngines {
   /** At open, LevelDB replaces CURRENT and deletes the old MANIFEST without syncing the directory. */
   async #syncAfterOpen(engine: LevelEngine, directory: string): Promise<LevelEngine> {
     try {
-      await Promise.all([syncPath(directory), syncPath(this.#options.directory)]);
+      await Promise.all([syncDirectory(directory), syncDirectory(this.#options.directory)]);
       return engine;
     } catch (error) {
       // Otherwise the lock and file handles would leak.
@@ -288,9 +288,9 @@ class LevelEngines implements StateEngines {
   async writeStopNote(name: string, note: string): Promise<void> {
     const file = join(this.#path(name), STOP_NOTE);
     await writeFile(`${file}.new`, `${note}\n`);
-    await syncPath(`${file}.new`);
-    await rename(`${file}.new`, file);
-    await syncPath(this.#path(name));
+    await syncFile(`${file}.new`);
+    await renamePath(`${file}.new`, file);
+    await syncDirectory(this.#path(name));
   }
 
   async readStopNote(name: string): Promise<string | null> {
@@ -309,12 +309,12 @@ class LevelEngines implements StateEngines {
     const trash = `${trashRoot}${(await this.#makeTrash()) ? sep : '-'}${name}-${this.#trash++}`;
     await rm(trash, { recursive: true, force: true });
     try {
-      await rename(directory, trash);
+      await renamePath(directory, trash);
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code === 'ENOENT') return;
       throw error;
     }
-    await syncPath(this.#options.directory);
+    await syncDirectory(this.#options.directory);
     await rm(trash, { recursive: true, force: true });
   }
 
@@ -362,7 +362,7 @@ class LevelEngines implements StateEngines {
     // LevelDB deletes these only after it has opened, for which it may need their space. After a process crash, the
     // edit that replaced them may not be durable yet.
     const dead = deadTables(names, manifest);
-    if (dead.length > 0) await Promise.all([syncPath(join(directory, manifest.file)), syncPath(directory)]);
+    if (dead.length > 0) await Promise.all([syncFile(join(directory, manifest.file)), syncDirectory(directory)]);
     for (const table of dead) await rm(join(directory, table), { force: true });
     return manifest;
   }

@@ -1,5 +1,5 @@
 /** Turns the difference between two cuts of the source into the changes of a mirror. */
-import { crc32c } from '@node-rs/crc32';
+import { crc32c } from '../../../crc.js';
 import { hasPrefix } from '../../api/data/key-range.js';
 import { isMirrorKey } from '../../api/data/mirror-keys.js';
 import { splitRecords } from '../../api/format/backup-page.js';

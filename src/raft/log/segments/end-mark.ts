@@ -9,7 +9,7 @@
  *     mark := crc:u32 groupCount:u32 salt:u64 segment:u32 offset:u32 group:u32{groupCount}
  *             crc: covers the rest; bytes after the last group are left from a longer mark
  */
-import { crc32c } from '@node-rs/crc32';
+import { crc32c } from '../../../crc.js';
 import type { LogFile } from './log-files.js';
 
 const HEADER_BYTES = 24;

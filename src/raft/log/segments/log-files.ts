@@ -40,7 +40,10 @@ export function isDiskFull(error: unknown): boolean {
   const { code, errno, message, cause } = error as NodeJS.ErrnoException;
   if (code === 'ENOSPC' || code === 'EDQUOT' || errno === EDQUOT_ERRNO || error instanceof LogFullError) return true;
   // LevelDB reports only the text of the system's error.
-  return /^IO error: .*(no space left on device|quota exceeded)/i.test(message) || isDiskFull(cause);
+  return (
+    /^IO error: .*(no space left on device|not enough space on the disk|quota exceeded)/i.test(message) ||
+    isDiskFull(cause)
+  );
 }
 
 const ZEROS = Buffer.alloc(256 * 1024);

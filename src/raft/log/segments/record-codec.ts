@@ -28,7 +28,7 @@
  * A segment's "preamble" is its headers plus two copies of every group's State, in batches with synced = 0. A sync
  * marker follows once the preamble is durable.
  */
-import { crc32c } from '@node-rs/crc32';
+import { crc32c } from '../../../crc.js';
 import type { GroupDigest } from './group-digest.js';
 import { LogCorruptError, LogFormatError } from './log-error.js';
 

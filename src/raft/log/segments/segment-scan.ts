@@ -5,7 +5,7 @@
  * each batch header records how far the segment had been synced. Invalid bytes below the highest such offset are
  * corruption. Invalid bytes above it are treated as an unacknowledged write and end the log.
  */
-import { crc32c } from '@node-rs/crc32';
+import { crc32c } from '../../../crc.js';
 import {
   alignUp,
   BATCH_HEADER_BYTES,

@@ -6,7 +6,7 @@
  *
  * A view request seals the open batch. The engine snapshot is taken after that batch is written and before the next.
  */
-import { crc32c } from '@node-rs/crc32';
+import { crc32c } from '../../../crc.js';
 import type { ConfState, Index, Term } from '../../core/index.js';
 import type { EngineOp, EngineRange, EngineRow, EngineSnapshot, StateEngine, ViewableRows } from '../../ports.js';
 import { nameOf, snapshotWith } from '../../sorted-rows.js';

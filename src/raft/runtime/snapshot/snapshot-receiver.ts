@@ -2,7 +2,7 @@
  * Receives a snapshot stream into a new engine, and hands it to `SnapshotInstaller` once it is complete, verified and
  * flushed. Engine operations run serially. Out-of-order frames within the window are buffered.
  */
-import { crc32c } from '@node-rs/crc32';
+import { crc32c } from '../../../crc.js';
 import type { NodeId, ReplicaId, SnapshotMeta, Term } from '../../core/index.js';
 import type { Clock, FileImport, StateEngine, StateEngines, Timer, Work } from '../../ports.js';
 import { AppliedState } from '../apply/applied-state.js';

@@ -6,7 +6,7 @@
  * `end` frame are resent; the latter lets the receiver report other gaps. A slow receiver is tolerated indefinitely;
  * only a silent one fails the stream.
  */
-import { crc32c } from '@node-rs/crc32';
+import { crc32c } from '../../../crc.js';
 import type { ConfState, GroupId, Index, NodeId, ReplicaId, Term } from '../../core/index.js';
 import type { Clock, ThrottledJob, Timer } from '../../ports.js';
 import { asError } from '../context/corruption.js';

@@ -1,15 +1,16 @@
 /** Tests a directory sync that fails after LevelDB has opened, as when file descriptors run out. */
 import { afterEach, expect, it, vi } from 'vitest';
-import type * as FileSync from '../../../../src/kv/storage/engine/recovery/file-sync.js';
+import type * as FileSystem from '../../../../src/file-system.js';
 import { EngineSandbox } from './level-image.js';
 
 const handles = vi.hoisted(() => ({ gone: false }));
 
-vi.mock('../../../../src/kv/storage/engine/recovery/file-sync.js', async (original) => {
-  const { syncPath } = await original<typeof FileSync>();
+vi.mock('../../../../src/file-system.js', async (original) => {
+  const actual = await original<typeof FileSystem>();
   return {
-    syncPath: (path: string) =>
-      handles.gone ? Promise.reject(new Error('EMFILE: too many open files')) : syncPath(path),
+    ...actual,
+    syncDirectory: (path: string) =>
+      handles.gone ? Promise.reject(new Error('EMFILE: too many open files')) : actual.syncDirectory(path),
   };
 });
 

@@ -14,8 +14,8 @@
  */
 import { readFile, truncate, unlink } from 'node:fs/promises';
 import { join } from 'node:path';
+import { syncDirectory, syncFile } from '../../../../file-system.js';
 import { freeBuffer } from '../../../../raft/index.js';
-import { syncPath } from './file-sync.js';
 import type { LevelManifest } from './manifest.js';
 import { walkRecords } from './record-format.js';
 
@@ -75,12 +75,12 @@ class SequenceCheck {
 
 async function cut(path: string, atBytes: number): Promise<void> {
   await truncate(path, atBytes);
-  await syncPath(path);
+  await syncFile(path);
 }
 
 async function removeAll(directory: string, names: readonly string[]): Promise<void> {
   for (const name of names) await unlink(join(directory, name));
-  if (names.length > 0) await syncPath(directory);
+  if (names.length > 0) await syncDirectory(directory);
 }
 
 /** Repairs a closed database whose directory lists `names`. Idempotent, even if interrupted by a crash. */

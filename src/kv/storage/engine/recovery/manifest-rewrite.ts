@@ -4,9 +4,9 @@
  * The MANIFEST grows by up to 0.1% of the bytes written for as long as the database stays open. Replaying it takes
  * LevelDB three times its size in memory, which after months of uptime can exceed what the node has.
  */
-import { rename, writeFile } from 'node:fs/promises';
+import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { syncPath } from './file-sync.js';
+import { renamePath, syncDirectory } from '../../../../file-system.js';
 import { COMPARATOR, type LevelManifest } from './manifest.js';
 import { encodeRecord } from './record-format.js';
 
@@ -48,7 +48,7 @@ export async function rewriteLargeManifest(directory: string, manifest: LevelMan
   const temporary = join(directory, `${nextNumber(manifest)}.dbtmp`);
   await writeFile(join(directory, name), encodeManifest(manifest), { flush: true });
   await writeFile(temporary, `${name}\n`, { flush: true });
-  await syncPath(directory);
-  await rename(temporary, join(directory, 'CURRENT'));
-  await syncPath(directory);
+  await syncDirectory(directory);
+  await renamePath(temporary, join(directory, 'CURRENT'));
+  await syncDirectory(directory);
 }

@@ -10,7 +10,7 @@
  *
  * A logical record is one FULL, or FIRST MIDDLE* LAST over several blocks.
  */
-import { crc32c } from '@node-rs/crc32';
+import { crc32c } from '../../../../crc.js';
 
 export const BLOCK_BYTES = 32 * 1024;
 const HEADER_BYTES = 7;

@@ -1,7 +1,8 @@
 /** Stores a backup in a local directory, readable only by its owner. */
 import { constants, existsSync, lstatSync } from 'node:fs';
-import { mkdir, open, readdir, rename, rm, rmdir } from 'node:fs/promises';
+import { mkdir, open, readdir, rm, rmdir } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
+import { renamePath, syncDirectory } from '../../../../file-system.js';
 import { type Folder, MAX_FILE_BYTES, type Storage, StorageError } from './target.js';
 
 export class DirectoryTarget implements Storage {
@@ -25,8 +26,8 @@ export class DirectoryTarget implements Storage {
       } finally {
         await handle.close();
       }
-      await rename(temporary, path);
-      await sync(dirname(path));
+      await renamePath(temporary, path);
+      await syncDirectory(dirname(path));
     } catch (error) {
       await rm(temporary).catch(() => undefined);
       throw new StorageError(`cannot write ${path}: ${(error as Error).message}`);
@@ -73,6 +74,8 @@ export class DirectoryTarget implements Storage {
 
 /** A forged backup may have a link to any file of this host, a device without an end, or a FIFO that blocks `open`. */
 async function readRegularFile(path: string): Promise<Buffer> {
+  // Windows has no O_NOFOLLOW.
+  if (process.platform === 'win32' && lstatSync(path).isSymbolicLink()) throw new Error('it is a symbolic link');
   const handle = await open(path, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
   try {
     const stats = await handle.stat();
@@ -91,10 +94,5 @@ async function createDurably(directory: string): Promise<void> {
   await mkdir(directory, { mode: 0o700 }).catch((error: NodeJS.ErrnoException) => {
     if (error.code !== 'EEXIST') throw error;
   });
-  await sync(dirname(directory));
-}
-
-async function sync(path: string): Promise<void> {
-  const handle = await open(path, 'r');
-  await handle.sync().finally(() => handle.close());
+  await syncDirectory(dirname(directory));
 }

@@ -9,7 +9,7 @@ const DATA_FILE = /^[0-9a-f]{16}-s\d+-\d{6,}\.gz/;
 const POINT_FOLDER = /(^|\/)points\/\d+\/$/;
 /** The bases of a continuous backup do not count towards the depth. */
 const BASES = /(^|\/)bases\/(\d+-[0-9a-f]{16}\/)?$/;
-const TIMESTAMP = /(?:^|\/)(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z\/*$/;
+const TIMESTAMP = /(?:^|[/\\])(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z[/\\]*$/;
 
 export interface FoundBackup {
   readonly location: string;
@@ -69,7 +69,7 @@ export const clustersIn = (found: readonly FoundBackup[]): number =>
 
 /** If the location is the base of a continuous backup, returns that backup's target. */
 export const targetOfBase = (location: string): string | undefined =>
-  /^(.*)\/bases\/\d+-[0-9a-f]{16}$/.exec(location)?.[1];
+  /^(.*)[/\\]bases[/\\]\d+-[0-9a-f]{16}$/.exec(location)?.[1];
 
 /** Returns null if the folder is no backup, not even an unfinished one. */
 export async function inspect(

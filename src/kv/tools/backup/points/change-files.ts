@@ -1,5 +1,5 @@
 /** Finds the newest record of each key in the data files of restore points. Rejects with `BackupError`. */
-import { crc32c } from '@node-rs/crc32';
+import { crc32c } from '../../../../crc.js';
 import { DecodeError } from '../../../../raft/byte-reader.js';
 import { isReserved } from '../../../api/data/reserved-keys.js';
 import { decodeStoredItem, splitRecords } from '../../../api/format/backup-page.js';
