@@ -1,5 +1,6 @@
 /** Explains an unknown command or flag, and suggests the one that was probably meant. */
 import type { WrongOperand } from '../common/errors.js';
+import { shellWord } from '../common/shell.js';
 import { shorten } from '../render/format.js';
 import { beforeSeparator } from './argv.js';
 import { type Command, definitionOf, readCommandLine } from './command-tree.js';
@@ -118,8 +119,6 @@ export function withTtlHint(program: Command, args: readonly string[], message: 
   const hasTtl = readCommandLine(program, args).command.flags.has('ttl');
   return isTtl && hasTtl ? message + didYouMean(['--ttl DURATION']) : message;
 }
-
-const shellWord = (arg: string): string => (/^[\w@%+=:,./-]+$/.test(arg) ? arg : `'${arg.replaceAll("'", "'\\''")}'`);
 
 /** Returns the line to run instead. It keeps every flag: without `--prefix` or `--endpoints`, it could do harm. */
 export function correctedLine(program: Command, args: readonly string[], error: WrongOperand): string {

@@ -9,6 +9,7 @@
  *     n1/node.log        node output, rotated to node.log.1
  */
 
+import { execFileSync } from 'node:child_process';
 import {
   closeSync,
   existsSync,
@@ -32,6 +33,8 @@ import { makeDirectory } from '../common/make-directory.js';
 const FORMAT = 2;
 const MARKER = 'quorate-dev.json';
 const LOCK = 'dev.pid';
+/** libuv's flag for opening a file exclusively on Windows. Node.js has no name for it. */
+const UV_FS_O_EXLOCK = 0x1000_0000;
 export const PEER_PORT_OFFSET = 100;
 const REDIS_PORT_OFFSET = 200;
 
@@ -164,11 +167,15 @@ export interface DirectoryLock {
   release(): void;
 }
 
-/** Returns the start time of a process (field 22 of /proc/PID/stat), or '' if unavailable. Detects PID reuse. */
+/** Returns the start time of a process as one word, or '' if unavailable. Detects PID reuse. */
 function startTimeOf(pid: number): string {
   try {
+    if (process.platform === 'darwin') {
+      const options = { encoding: 'utf8', env: { TZ: 'UTC' } } as const;
+      return execFileSync('/bin/ps', ['-o', 'lstart=', '-p', `${pid}`], options).replace(/\s/g, '');
+    }
     const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
-    // The command name in field 2 may itself contain parentheses.
+    // The time is field 22. The command name in field 2 may itself contain parentheses.
     return stat.slice(stat.lastIndexOf(')') + 2).split(' ')[19] ?? '';
   } catch {
     return '';
@@ -189,9 +196,23 @@ function isRunning(owner: string): boolean {
   return now === '' || startTime === undefined || startTime === now;
 }
 
+/**
+ * Replaces `isRunning` on Windows, which soon reuses a PID and has no cheap way to read a start time. A supervisor keeps
+ * its lock file open, and an open file cannot be opened exclusively.
+ */
+function isOpenElsewhere(file: string): boolean {
+  try {
+    closeSync(openSync(file, UV_FS_O_EXLOCK));
+    return false;
+  } catch {
+    return true;
+  }
+}
+
 /** Also removes the directory if nothing was written to it. */
-function unlock(directory: string, file: string): void {
+function unlock(directory: string, file: string, fd: number): void {
   rmSync(file, { force: true });
+  closeSync(fd);
   if (readdirSync(directory).length === 0) rmdirSync(directory);
 }
 
@@ -204,13 +225,12 @@ export function lockDirectory(directory: string): DirectoryLock {
     try {
       const fd = openSync(file, 'wx');
       writeSync(fd, `${process.pid} ${startTimeOf(process.pid)}\n`);
-      closeSync(fd);
-      return { wasStale, release: () => unlock(directory, file) };
+      return { wasStale, release: () => unlock(directory, file, fd) };
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code !== 'EEXIST') throw error;
     }
     const owner = readFileSync(file, 'utf8');
-    if (isRunning(owner)) {
+    if (process.platform === 'win32' ? isOpenElsewhere(file) : isRunning(owner)) {
       const pid = owner.split(' ')[0];
       throw new CliError(`${directory} is in use by quorate dev (pid ${pid}); stop it or use a different --data`);
     }

@@ -1,7 +1,8 @@
 /** Runs one node as a child process and restarts it with exponential backoff. */
 
 import { type ChildProcess, spawn } from 'node:child_process';
-import { closeSync, existsSync, openSync, renameSync, statSync } from 'node:fs';
+import { closeSync, existsSync, openSync, statSync } from 'node:fs';
+import { renamePathBlocking } from '../../../file-system.js';
 import { environmentName } from '../../config/config-settings.js';
 import { ALLOCATOR_VARIABLES, DEV_CHILD_VARIABLE } from '../node/runtime-flags.js';
 import type { NodeFiles } from './dev-directory.js';
@@ -70,7 +71,8 @@ export class NodeProcess {
     const { files, program } = this.#options;
     const [command, ...args] = program;
     if (command === undefined) throw new Error('invariant: program is not empty');
-    if (existsSync(files.log) && statSync(files.log).size > MAX_LOG_BYTES) renameSync(files.log, `${files.log}.1`);
+    if (existsSync(files.log) && statSync(files.log).size > MAX_LOG_BYTES)
+      renamePathBlocking(files.log, `${files.log}.1`);
     const log = openSync(files.log, 'a');
     const startedMs = performance.now();
     // Detached, so that Ctrl-C reaches only the supervisor. The IPC channel lets the node detect the supervisor's exit,
@@ -78,6 +80,7 @@ export class NodeProcess {
     const child = spawn(command, [...args, 'node', '--config', files.config], {
       stdio: ['ignore', log, log, 'ipc'],
       detached: true,
+      windowsHide: true,
       env: childEnvironment(),
     });
     closeSync(log);
@@ -113,13 +116,15 @@ export class NodeProcess {
     onCrash(this);
   }
 
-  /** Sends SIGTERM, then SIGKILL after `graceMs`. */
+  /** Requests a graceful shutdown, and kills the node after `graceMs`. */
   async stop(graceMs: number): Promise<void> {
     this.#stopping = true;
     if (this.#timer !== null) clearTimeout(this.#timer);
     const child = this.#child;
     if (child === null) return;
-    child.kill('SIGTERM');
+    // On Windows, every signal kills the process at once. A node also shuts down when its IPC channel closes.
+    if (process.platform !== 'win32') child.kill('SIGTERM');
+    else if (child.connected) child.disconnect();
     const killer = setTimeout(() => child.kill('SIGKILL'), graceMs);
     await this.#exited;
     clearTimeout(killer);

@@ -5,6 +5,7 @@ import { createAxiosSend } from '../../client/index.js';
 import type { LocalSecurity } from '../../config/tls/cert-directory.js';
 import { UsageError } from '../common/errors.js';
 import { info, type OutputFormat, print, warn } from '../common/output.js';
+import { CURL, exportLine, shellWord } from '../common/shell.js';
 import { waitForSignal } from '../common/stop-signals.js';
 import { twoReplicaWarning } from '../render/cluster.js';
 import {
@@ -94,28 +95,31 @@ async function prepare(options: DevOptions, directory: string, lock: DirectoryLo
   return { topology, nodes, security };
 }
 
-const shellWord = (text: string): string => (/^[\w./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`);
-
 /** What a shell needs in order to use a secure cluster. Refers to the token's file, so that no log holds the token. */
 function accessHints({ config }: LocalSecurity, endpoints: readonly string[]) {
   const files = { ca: config.tls.ca_file, token_file: config.auth.root_token_file };
   const [ca, token] = [shellWord(files.ca), `$(cat ${shellWord(files.token_file)})`];
+  // On Windows, curl otherwise rejects a CA that has no revocation list.
+  const revocation = process.platform === 'win32' ? ' --ssl-no-revoke' : '';
   return {
     files,
-    curl: `curl --cacert ${ca} -H "Authorization: Bearer ${token}"`,
+    curl: `${CURL}${revocation} --cacert ${ca} -H "Authorization: Bearer ${token}"`,
     redisFlags: ` --tls --cacert ${ca} --no-auth-warning -a "${token}"`,
-    lines: [`export QUORATE_ENDPOINTS=${endpoints.join(',')} QUORATE_CA=${ca} QUORATE_TOKEN=${token}`, ''],
+    lines: [
+      exportLine({ QUORATE_ENDPOINTS: shellWord(endpoints.join(',')), QUORATE_CA: ca, QUORATE_TOKEN: token }),
+      '',
+    ],
   };
 }
 
-const OPEN_ACCESS = { files: {}, curl: 'curl', redisFlags: '', lines: [] };
+const OPEN_ACCESS = { files: {}, curl: CURL, redisFlags: '', lines: [] };
 
 function announce(options: DevOptions, directory: string, { topology, nodes, security }: Prepared): Promise<void> {
   const endpoints = nodes.map(({ url }) => url);
   const { files, curl, redisFlags, lines } = security ? accessHints(security, endpoints) : OPEN_ACCESS;
   const at = (i: number): string => endpoints[i % endpoints.length] ?? '';
   const curls = [
-    `${curl} -X PUT ${at(0)}/v1/kv/greeting -H 'Content-Type: text/plain' --data-binary 'hello'`,
+    `${curl} -X PUT ${at(0)}/v1/kv/greeting -H ${shellWord('Content-Type: text/plain')} --data-binary hello`,
     `${curl} ${at(1)}/v1/kv/greeting`,
     `${curl} ${at(2)}/v1/cluster`,
   ];

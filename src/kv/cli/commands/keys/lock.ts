@@ -2,7 +2,7 @@
  * `quorate lock`: runs a command while holding a lock, and stops the command if the lock is lost.
  * `quorate lock-status`: shows who holds it.
  */
-import { type ChildProcess, spawn } from 'node:child_process';
+import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { constants, hostname } from 'node:os';
 import { isatty } from 'node:tty';
@@ -19,6 +19,11 @@ const FORWARDED_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 const KILL_AFTER_MS = 1_000;
 
 function signalCommand(child: ChildProcess, ownGroup: boolean, signal: NodeJS.Signals): void {
+  if (process.platform === 'win32') {
+    // Windows has no signals to forward. A script runs as a child of cmd.exe, so the whole tree has to be killed.
+    if (child.kill(0)) spawnSync('taskkill', ['/f', '/t', '/pid', `${child.pid}`]);
+    return void child.kill();
+  }
   try {
     process.kill(ownGroup ? -child.pid! : child.pid!, signal);
   } catch {
