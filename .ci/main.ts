@@ -119,7 +119,9 @@ function run({ name, command: [program, ...args], testFiles, env }: Step): Outco
   return outcomeOfTests(existsSync(report) ? JSON.parse(readFileSync(report, 'utf8')).testResults : [], exitCode);
 }
 
-const INSTALL: Step = { name: 'tools', command: ['.ci/install-tools', TOOLS] };
+const parts: readonly Part[] = flags.parts ?? (flags.full ? ALL_PARTS : GATE_PARTS);
+const wine = parts.includes('slow') ? ['--wine'] : [];
+const INSTALL: Step = { name: 'tools', command: ['.ci/install-tools', TOOLS, ...wine] };
 const BUILD_LEVELDB: Step = { name: 'leveldb', command: ['npm', 'run', 'build:leveldb'] };
 
 /** Runs the steps and prints a summary. Continues after a failure, unless it is in the set-up. Returns the exit code. */
@@ -140,7 +142,6 @@ function runAll(steps: readonly Step[]): number {
   return failures.length === 0 ? 0 : 1;
 }
 
-const parts = flags.parts ?? (flags.full ? ALL_PARTS : GATE_PARTS);
 const needsTools = parts.some((part) => !['fast', 'sim', 'mutants'].includes(part));
 const needsLevelDb = parts.some((part) => ['node24', 'slow', 'mutants'].includes(part));
 const steps = [...(needsTools ? [INSTALL] : []), ...(needsLevelDb ? [BUILD_LEVELDB] : []), ...parts.flatMap(stepsOf)];

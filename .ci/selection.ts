@@ -1,6 +1,5 @@
 /** Selects the test files that the gate runs on Node.js 24, the version in the container image. */
-import { readdirSync } from 'node:fs';
-import { join } from 'node:path';
+import { pathsBelow } from '../test/support/repository.js';
 
 /** The main path of each feature on real processes. Each entry is the start of a path. */
 const MAIN_PATHS = [
@@ -51,6 +50,9 @@ const SOCKETS = [
 /** Tests of the storage engine, which run on both builds of LevelDB. */
 export const ENGINE = ['test/contract/state-engine.', 'test/kv/storage/engine/'];
 
+/** Only the full run installs Wine, so this file is in no share of the gate. */
+export const NEEDS_WINE = 'test/e2e/platforms/platforms.slow.test.ts';
+
 /** The other test files are divided into this many shares, and the commit selects one. */
 export const ROTATING_SHARES = 12;
 
@@ -62,8 +64,7 @@ export interface Share {
 
 /** Returns every test file's path from the repository's root, sorted. */
 export function testFiles(): string[] {
-  return readdirSync(join(import.meta.dirname, '../test'), { recursive: true })
-    .map((name) => `test/${name}`)
+  return pathsBelow('test')
     .filter((file) => file.endsWith('.test.ts'))
     .sort();
 }
@@ -84,6 +85,6 @@ export function fixedFiles(files: readonly string[]): string[] {
 /** Returns the fixed files, and one share of the others. */
 export function gateFiles(files: readonly string[], share: Share): string[] {
   const fixed = fixedFiles(files);
-  const others = files.filter((file) => !fixed.includes(file));
+  const others = files.filter((file) => !fixed.includes(file) && file !== NEEDS_WINE);
   return [...fixed, ...shareOf(others, share)];
 }

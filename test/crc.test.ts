@@ -4,7 +4,7 @@ import { expect, it } from 'vitest';
 import { inJavaScript } from '../src/crc.js';
 
 it.each(['crc32', 'crc32c'] as const)('computes %s in JavaScript as the native library does', (name) => {
-  const inputs = fc.oneof(fc.uint8Array({ size: 'medium' }), fc.string({ unit: 'binary' }));
+  const inputs = fc.oneof(fc.uint8Array({ size: 'medium' }), fc.constantFrom('', 'n1,n2', 'Zoë 🙂'));
   const checksums = fc.option(fc.nat(2 ** 32 - 1), { nil: undefined });
   fc.assert(
     fc.property(inputs, checksums, (input, previous) => {

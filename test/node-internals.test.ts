@@ -8,6 +8,7 @@ import { connect as connectTls } from 'node:tls';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import * as internals from '../src/node-internals.js';
 import { credentialsOf, newAuthority } from './support/certificates.js';
+import { needsLinux } from './support/platform.js';
 
 const GET = 'GET / HTTP/1.1\r\nHost: x\r\n\r\n';
 
@@ -46,7 +47,8 @@ it('stops accepting without closing an idle connection', async () => {
   expect([server.listening, socket.destroyed]).toEqual([false, false]);
 });
 
-it('starts a TLS handshake on demand, finds its TCP socket, and sees a reset that has not been read', async () => {
+it('starts a TLS handshake on demand, finds its TCP socket, and sees a reset that has not been read', async (context) => {
+  needsLinux(context, 'a reset that takes effect at once');
   const { ca, ...certificate } = await credentialsOf(await newAuthority(), 'n1');
   const server = createHttpsServer(certificate);
   const startHandshake = internals.takeHandshakes(server);

@@ -1,16 +1,17 @@
 import { describe, expect, it } from 'vitest';
 import { outcomeOfTests } from '../../.ci/outcome.js';
-import { fixedFiles, gateFiles, ROTATING_SHARES, testFiles } from '../../.ci/selection.js';
+import { fixedFiles, gateFiles, NEEDS_WINE, ROTATING_SHARES, testFiles } from '../../.ci/selection.js';
 
 describe("the gate's test files", () => {
   const files = testFiles();
 
-  it('include every file, either always or in exactly one share', () => {
+  it('include every file that needs no Wine, either always or in exactly one share', () => {
     const runs = Array.from({ length: ROTATING_SHARES }, (_, i) =>
       gateFiles(files, { index: i + 1, count: ROTATING_SHARES }),
     );
     const fixed = fixedFiles(files);
-    for (const file of files) {
+    expect([files.includes(NEEDS_WINE), runs.flat().includes(NEEDS_WINE)]).toEqual([true, false]);
+    for (const file of files.filter((each) => each !== NEEDS_WINE)) {
       expect(runs.filter((run) => run.includes(file)).length, file).toBe(fixed.includes(file) ? ROTATING_SHARES : 1);
     }
   });

@@ -2,14 +2,10 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, it } from 'vitest';
+import { pathsBelow } from '../support/repository.js';
 
 const ROOT = join(import.meta.dirname, '../..');
-const files = [
-  ...readdirSync(ROOT),
-  ...['src', 'test', 'deploy', 'docs', 'examples'].flatMap((top) =>
-    readdirSync(join(ROOT, top), { recursive: true }).map((name) => `${top}/${name}`),
-  ),
-];
+const files = [...readdirSync(ROOT), ...['src', 'test', 'deploy', 'docs', 'examples'].flatMap(pathsBelow)];
 const read = (file: string): string => readFileSync(join(ROOT, file), 'utf8');
 const exists = (...path: string[]): boolean => existsSync(join(ROOT, ...path));
 const words = new Set(files.filter((file) => /\.tsx?$/.test(file)).flatMap((file) => read(file).match(/\w+/g)));

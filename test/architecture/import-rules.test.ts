@@ -1,8 +1,9 @@
 /** Enforces the layering in docs/architecture.md. Type-only imports count like any other. */
 import { readdirSync, readFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { dirname, join, posix } from 'node:path';
 import { parseSync, Visitor } from 'oxc-parser';
 import { expect, it } from 'vitest';
+import { pathsBelow } from '../support/repository.js';
 
 const ROOT = join(import.meta.dirname, '../..');
 
@@ -27,7 +28,7 @@ const LAYERS = {
 
 /** The only modules that may do I/O or use real time and randomness. All others get these through ports. */
 const ADAPTERS = [
-  /^src\/node-internals\.ts$/,
+  /^src\/(file-system|node-internals)\.ts$/,
   /^src\/raft\/log\/(.*\/)?(node-log-files|worker-log-storage|free-buffer|log-worker|directory-lock)\.ts$/,
   /^src\/raft\/transport\//,
   /^src\/kv\/telemetry\/traces\/otlp-export\.ts$/,
@@ -45,7 +46,7 @@ const NONDETERMINISTIC_CALL =
   /^(new Date\(\)|(Date\.now|performance\.now|Math\.random|set(Timeout|Interval|Immediate)|random(UUID|Bytes))\()/;
 /** Helpers without dependencies, which any module may import directly. */
 const STANDALONE =
-  /^src\/(node-internals|shardctrl\/model\/(slots|slot-ranges|feature-level)|raft\/(byte-reader|sorted-rows|transport\/address))\.ts$/;
+  /^src\/(crc|file-system|node-internals|shardctrl\/model\/(slots|slot-ranges|feature-level)|raft\/(byte-reader|sorted-rows|transport\/address))\.ts$/;
 
 /** Returns what a file imports (repository paths or package names) and the text of its calls. */
 function scan(file: string): { file: string; text: string; imports: string[]; calls: string[] } {
@@ -55,7 +56,7 @@ function scan(file: string): { file: string; text: string; imports: string[]; ca
   const onImport = ({ source }: { source: object | null }): void => {
     if (source === null || !('value' in source)) return;
     const name = String(source.value);
-    imports.push(name.startsWith('.') ? join(dirname(file), name).replace(/\.js$/, '.ts') : name);
+    imports.push(name.startsWith('.') ? posix.join(dirname(file), name).replace(/\.js$/, '.ts') : name);
   };
   const onCall = ({ start, end }: { start: number; end: number }): void => void calls.push(text.slice(start, end));
   new Visitor({
@@ -71,7 +72,7 @@ function scan(file: string): { file: string; text: string; imports: string[]; ca
 }
 
 const modules = ['src', 'test']
-  .flatMap((top) => readdirSync(join(ROOT, top), { recursive: true }).map((name) => `${top}/${name}`))
+  .flatMap(pathsBelow)
   .filter((file) => /\.tsx?$/.test(file))
   .map(scan);
 const inSrc = (path: string): boolean => path.startsWith('src/');

@@ -1,7 +1,6 @@
 /** Runs the shell commands of the README's tour against `quorate dev`, and checks the output that the README shows. */
-import { execFile, spawnSync } from 'node:child_process';
-import { readFileSync } from 'node:fs';
-import { promisify } from 'node:util';
+import { spawnSync } from 'node:child_process';
+import { readdirSync, readFileSync } from 'node:fs';
 import { expect, it, onTestFinished } from 'vitest';
 import { Child } from '../support/child.js';
 import { temporaryDirectory } from '../support/temporary-directory.js';
@@ -9,26 +8,25 @@ import { nodeEnvironment } from './support/local-cluster.js';
 import { DEV_OFFSETS, freePortWith } from './support/ports.js';
 import { PROGRAM } from './support/program.js';
 
-const OUTPUT_MARKER = '# => ';
-
-function tourSteps(): { command: string; expected: string[] }[] {
+/** Returns each block of commands, and the texts that the paragraph before it introduces with "prints". */
+function tourSteps(): { commands: string; expected: string[] }[] {
   const readme = readFileSync(new URL('../../README.md', import.meta.url), 'utf8');
   const tour = readme.split(/^## /m).find((section) => section.startsWith('A five-minute tour')) ?? '';
-  const steps: ReturnType<typeof tourSteps> = [];
-  for (const [, block] of tour.matchAll(/^```sh\n(.*?)\n```/gms)) {
-    // An indented line continues the command.
-    for (const line of block!.split(/\n(?! )/)) {
-      if (line.startsWith(OUTPUT_MARKER)) steps.at(-1)!.expected.push(line.slice(OUTPUT_MARKER.length));
-      else steps.push({ command: line, expected: [] });
-    }
-  }
-  return steps;
+  return Array.from(tour.matchAll(/(.*?)^```sh\n(.*?)\n```/gms), ([, prose, commands]) => ({
+    commands: commands!,
+    expected: prose!.match(/(?<=prints\s`)[^`]+/g) ?? [],
+  }));
 }
 
-it('the README tour works as written', async ({ skip }) => {
-  skip(spawnSync('bash', ['-c', 'type curl pgrep redis-cli']).status !== 0, 'needs bash, curl, pgrep and redis-cli');
+// An interactive zsh, the default on macOS, has no comments, expands `!`, and rejects a pattern without a match.
+it.for([
+  { shell: 'bash', flags: [] },
+  { shell: 'zsh', flags: ['--no-rcs', '--interactive'] },
+])('the README tour works as written in $shell', async ({ shell, flags }, { skip }) => {
+  const programs = `${shell} curl pgrep redis-cli`;
+  skip(spawnSync('bash', ['-c', `type ${programs}`]).status !== 0, `needs these programs: ${programs}`);
   const steps = tourSteps();
-  expect(steps.map(({ command }) => command)).toContainEqual(expect.stringContaining('quorate reshard'));
+  expect(steps.map(({ commands }) => commands)).toContainEqual(expect.stringContaining('quorate reshard'));
 
   const cwd = temporaryDirectory();
   const port = await freePortWith(DEV_OFFSETS);
@@ -38,18 +36,24 @@ it('the README tour works as written', async ({ skip }) => {
 
   const script = [
     'set -eo pipefail',
-    "trap 'jobs -p | xargs -r kill' EXIT",
+    "trap 'kill $(pgrep -P $$) 2> /dev/null || true' EXIT",
     // The tour bypasses npx for a command that it stops with a signal.
     `node() { exec "${process.execPath}" "${PROGRAM}" "\${@:2}"; }`,
     'export QUORATE_ENDPOINTS=http://127.0.0.1:7001,http://127.0.0.1:7002,http://127.0.0.1:7003',
     `npx() { "${process.execPath}" "${PROGRAM}" "\${@:2}"; }`,
-    ...steps.flatMap(({ command }) => [command, "printf '\\0'"]),
+    ...steps.flatMap(({ commands }) => [commands, "printf '\\0'"]),
   ]
     .join('\n')
     .replaceAll(/(?<=:|-p )7[02]0\d\b/g, (readmePort) => String(port + Number(readmePort) - 7001));
-  const { stdout } = await promisify(execFile)('bash', ['-c', script], { cwd, env: nodeEnvironment() });
-  const outputs = stdout.split('\0');
-  for (const [i, { command, expected }] of steps.entries()) {
-    for (const text of expected) expect(outputs[i], command).toContain(text);
+  // Detached, because an interactive shell would read from the terminal that runs the tests.
+  const tour = new Child(shell, flags, { cwd, env: nodeEnvironment(), detached: true });
+  tour.process.stdin!.end(`${script}\n`);
+  expect(await tour.exited, tour.err).toBe(0);
+  const outputs = tour.out.split('\0');
+  for (const [i, { commands, expected }] of steps.entries()) {
+    expect(expected, commands).not.toEqual([]);
+    // A bare number could also be part of a checksum, so it must have a line of its own.
+    for (const text of expected) expect(outputs[i], commands).toContain(/^\d+$/.test(text) ? `\n${text}\n` : text);
   }
+  expect(readdirSync(cwd)).toEqual(['.quorate']);
 });

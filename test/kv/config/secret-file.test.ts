@@ -3,12 +3,14 @@ import { mkdirSync, readdirSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { writeSecretFile } from '../../../src/kv/config/secret-file.js';
+import { needsPosix } from '../../support/platform.js';
 import { temporaryDirectory } from '../../support/temporary-directory.js';
 
-it.each([
+it.for([
   ['a directory', (path: string) => mkdirSync(path)],
   ['a link such as /dev/stdout', (path: string) => symlinkSync('/dev/null', path)],
-])('does not replace %s, and leaves no secret behind', (_, create) => {
+] as const)('does not replace %s, and leaves no secret behind', ([what, create], context) => {
+  if (what.includes('link')) needsPosix(context, 'symbolic links');
   const root = temporaryDirectory();
   create(join(root, 'target'));
   expect(() => writeSecretFile(join(root, 'target'), 'secret')).toThrow('is not a regular file');

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { beforeEach, describe, expect, it } from 'vitest';
 import { hasLog, openIdentity, saveIdentity, savePeers } from '../../../src/kv/node/identity.js';
 import type { PeerAddress } from '../../../src/raft/index.js';
+import { needsPosix } from '../../support/platform.js';
 import { temporaryDirectory } from '../../support/temporary-directory.js';
 
 describe('node.json', () => {
@@ -28,7 +29,8 @@ describe('node.json', () => {
     expect(openIdentity(join(directory, 'other'), 'n1').incarnation).not.toBe(first.incarnation);
   });
 
-  it('is created in a directory that other users cannot read', () => {
+  it('is created in a directory that other users cannot read', (context) => {
+    needsPosix(context, 'file modes');
     openIdentity(join(directory, 'data'), 'n1');
     expect(statSync(join(directory, 'data')).mode & 0o777).toBe(0o700);
   });

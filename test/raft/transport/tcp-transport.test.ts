@@ -14,6 +14,7 @@ import {
   HandshakeReader,
 } from '../../../src/raft/transport/handshake.js';
 import { openTcpTransport, type TcpTransport, type TransportLimits } from '../../../src/raft/transport/index.js';
+import { needsLoopbackAliases } from '../../support/platform.js';
 import { fragment, RawClient, RawServer } from './raw-peer.js';
 import { systemClock, systemRandom } from './system-clock.js';
 import { TcpWorld, until } from './tcp-world.js';
@@ -398,7 +399,8 @@ describe('TCP transport', () => {
     expect(reasons()).toEqual(['outbound_refused: wrong_cluster: raw belongs to cluster c1, n1 to c2']);
   });
 
-  it('finds a cluster member behind a name shared by several nodes', async () => {
+  it('finds a cluster member behind a name shared by several nodes', async (context) => {
+    await needsLoopbackAliases(context);
     // Resolvers return the local address first for a service name.
     const joining = await openAt('n3', '127.0.0.2', 0, null);
     const { port } = joining.address;
@@ -418,23 +420,30 @@ describe('TCP transport', () => {
     }
   });
 
-  it.each(['nothing', 'another node'])('keeps to the name of a peer whose source address has %s', async (other) => {
-    const n1 = await open('n1');
-    const { port } = (await openAt('n2', '127.0.0.2', 0, 'c1')).address;
-    if (other === 'another node') await openAt('n2', '127.0.0.1', port, 'c2');
-    const lookup = mockDns(['127.0.0.2'], 50);
-    try {
-      const events = eventsOf(n1);
-      await client(n1).sendHello('n2', 'n1');
-      n1.setPeers(new Map([['n2', { address: `n2.test:${port}`, incarnation: null }]]));
-      await until(() => events.length > 0);
-      expect([events, reasons(), n1.ipOf!('n2')]).toEqual([['n2 up'], [], '127.0.0.2']);
-    } finally {
-      lookup.restore();
-    }
-  });
+  it.for(['nothing', 'another node'])(
+    'keeps to the name of a peer whose source address has %s',
+    async (other, context) => {
+      await needsLoopbackAliases(context);
+      const n1 = await open('n1');
+      const { port } = (await openAt('n2', '127.0.0.2', 0, 'c1')).address;
+      if (other === 'another node') await openAt('n2', '127.0.0.1', port, 'c2');
+      const lookup = mockDns(['127.0.0.2'], 50);
+      try {
+        const events = eventsOf(n1);
+        await client(n1).sendHello('n2', 'n1');
+        n1.setPeers(new Map([['n2', { address: `n2.test:${port}`, incarnation: null }]]));
+        await until(() => events.length > 0);
+        expect([events, reasons(), n1.ipOf!('n2')]).toEqual([['n2 up'], [], '127.0.0.2']);
+      } finally {
+        lookup.restore();
+      }
+    },
+  );
 
-  it('leaves a silent connection for a peer that has restarted at another IP address', { tags: 'slow' }, async () => {
+  it('leaves a silent connection for a peer that has restarted at another IP address', {
+    tags: 'slow',
+  }, async (context) => {
+    await needsLoopbackAliases(context);
     const n1 = await open('n1', { stallMs: 60_000 });
     const vanished = await server('raw');
     const port = Number(vanished.address.split(':')[1]);

@@ -3,6 +3,7 @@ import { cpSync, mkdirSync, rmSync, symlinkSync, truncateSync, utimesSync, write
 import { join } from 'node:path';
 import { beforeEach, expect, test } from 'vitest';
 import { DirectoryTarget } from '../../../../src/kv/tools/backup/archive/directory-target.js';
+import { IS_WINDOWS } from '../../../support/platform.js';
 import { temporaryDirectory } from '../../../support/temporary-directory.js';
 import { keyRecords, writeBackup } from '../../tools/backup/sample-backup.js';
 import { runAgainst, runInProcess } from '../fake-node.js';
@@ -34,7 +35,8 @@ test('lists backups by time, marks those that cannot be restored, and ignores ot
   mkdirSync(join(dir, '20230101T000000Z'));
   mkdirSync(join(dir, 'website'));
   writeFileSync(join(dir, 'website/manifest.json'), '{}');
-  symlinkSync(dir, join(dir, 'loop'));
+  // On Windows, creating a symbolic link needs a privilege.
+  if (!IS_WINDOWS) symlinkSync(dir, join(dir, 'loop'));
 
   const { backups, newest } = await list(`${dir}/`);
   expect(backups).toMatchObject([

@@ -3,12 +3,14 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { loadNodeConfig } from '../../../../src/kv/config/config.js';
+import { needsPosix } from '../../../support/platform.js';
 import { alive, Dev, data, freePorts, inNode, pidsOf, useDevDirectory } from './dev-fixture.js';
 
 useDevDirectory();
 
 describe('dev', () => {
-  test('starts the nodes, prints endpoints and stops on SIGTERM', async () => {
+  test('starts the nodes, prints endpoints and stops on SIGTERM', async (context) => {
+    needsPosix(context, 'signals');
     const port = await freePorts(3);
     const dev = await Dev.start({ port });
     for (let i = 0; i < 3; i++) expect(dev.out).toContain(`n${i + 1}  http://127.0.0.1:${port + i}`);

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { beforeEach, expect, it } from 'vitest';
 import { CertDirectory, ensureTokenFile, secureLocalCluster } from '../../../../src/kv/config/tls/cert-directory.js';
 import { parseCertificates } from '../../../../src/raft/index.js';
+import { needsPosix } from '../../../support/platform.js';
 import { temporaryDirectory } from '../../../support/temporary-directory.js';
 
 let root: string;
@@ -37,7 +38,8 @@ it('renews a certificate that lacks a host, expires soon or has lost its key, an
   expect(await actions(['n1'], { hosts: ['n1.example', 'fd00::1', '10.0.0.1'] })).toEqual(['kept']);
 });
 
-it('makes secrets readable only by their owner', async () => {
+it('makes secrets readable only by their owner', async (context) => {
+  needsPosix(context, 'file modes');
   chmodSync(join(root, 'n1.key'), 0o644);
   await certs.ensure(['n1'], { renew: true });
   ensureTokenFile(join(root, 'root.token'));

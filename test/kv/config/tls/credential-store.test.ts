@@ -1,10 +1,11 @@
 /** Loading and reloading a node's TLS files. */
 import { mkdtempSync, renameSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, expect, it, vi } from 'vitest';
+import { afterAll, beforeEach, expect, it, vi } from 'vitest';
 import { CredentialStore } from '../../../../src/kv/config/tls/credential-store.js';
 import { issueAuthority } from '../../../../src/kv/config/tls/issue.js';
 import { credentialsOf, newAuthority } from '../../../support/certificates.js';
+import { needsPosix } from '../../../support/platform.js';
 import { temporaryDirectory } from '../../../support/temporary-directory.js';
 
 const root = temporaryDirectory(afterAll);
@@ -18,6 +19,8 @@ function mount(files: object): void {
   symlinkSync(directory, join(root, 'next'));
   renameSync(join(root, 'next'), join(root, 'data'));
 }
+
+beforeEach((context) => needsPosix(context, 'symbolic links'));
 
 const ca = await newAuthority();
 const [first, second] = [await credentialsOf(ca, 'n1'), await credentialsOf(ca, 'n1')];

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { afterAll, afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
 import type { EngineSnapshot, StateEngine, StateEngines } from '../../../../src/raft/index.js';
+import { needsPosix } from '../../../support/platform.js';
 import { temporaryDirectory } from '../../../support/temporary-directory.js';
 
 // Test files share modules, so the engine may already be loaded without the mock.
@@ -55,7 +56,8 @@ afterEach(async () => {
   await source.close();
 });
 
-it.each([true, false])('creates an independent engine (hard links: %s)', async (links) => {
+it.for([true, false])('creates an independent engine (hard links: %s)', async (links, context) => {
+  if (links) needsPosix(context, 'checkpoints with hard links');
   if (!links) vi.mocked(fs.link).mockRejectedValue(new Error('EPERM'));
   const copy = await engines.checkpoint(source, 'copy');
   expect((await fs.stat(await sourceFile('.ldb'))).nlink).toBe(links ? 2 : 1);

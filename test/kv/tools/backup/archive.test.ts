@@ -10,6 +10,7 @@ import { readKeyFile } from '../../../../src/kv/tools/backup/archive/key-file.js
 import { decodeManifest, encodeManifest, MANIFEST_FILE } from '../../../../src/kv/tools/backup/archive/manifest.js';
 import { openTarget } from '../../../../src/kv/tools/backup/archive/open-target.js';
 import type { Target } from '../../../../src/kv/tools/backup/archive/target.js';
+import { needsPosix } from '../../../support/platform.js';
 import { temporaryDirectory } from '../../../support/temporary-directory.js';
 import { MemoryTarget } from './memory-target.js';
 import { keyRecords, writeBackup } from './sample-backup.js';
@@ -122,7 +123,8 @@ describe('the manifest', () => {
 });
 
 describe('writing', () => {
-  it('creates files that only the owner can read, and never overwrites a backup', async () => {
+  it('creates files that only the owner can read, and never overwrites a backup', async (context) => {
+    needsPosix(context, 'file modes');
     const directory = join(temporaryDirectory(), 'a', 'b');
     const target = await openTarget(directory);
     await writeBackup(target, RECORDS);

@@ -11,6 +11,7 @@ import { sha256 } from '../../../../src/kv/tools/backup/archive/cipher.js';
 import { MANIFEST_FILE } from '../../../../src/kv/tools/backup/archive/manifest.js';
 import { openTarget } from '../../../../src/kv/tools/backup/archive/open-target.js';
 import { BackupError, MAX_FILE_BYTES, type Target } from '../../../../src/kv/tools/backup/archive/target.js';
+import { needsPosix } from '../../../support/platform.js';
 import { temporaryDirectory } from '../../../support/temporary-directory.js';
 import { FORGED_RECORDS } from './forged-records.js';
 import { MemoryTarget } from './memory-target.js';
@@ -147,13 +148,14 @@ function createSparse(path: string): void {
   truncateSync(path, MAX_FILE_BYTES + 1);
 }
 
-it.each([
+it.for([
   ['a link to a valid file', (path: string) => symlinkSync(`${path}.moved`, path), 'symbolic link'],
   ['a link to a device', (path: string) => symlinkSync('/dev/zero', path), 'symbolic link'],
   ['a FIFO', (path: string) => execFileSync('mkfifo', [path]), 'not a regular file'],
   ['a directory', (path: string) => mkdirSync(path), 'not a regular file'],
   ['a huge file', createSparse, 'larger than'],
-])('rejects %s in place of a data file or the manifest', async (_, create, problem) => {
+] as const)('rejects %s in place of a data file or the manifest', async ([what, create, problem], context) => {
+  if (/link|FIFO/.test(what)) needsPosix(context, 'symbolic links and FIFOs');
   const directory = temporaryDirectory();
   const target = await openTarget(directory);
   const { files } = await writeBackup(target, keyRecords(1));

@@ -1,0 +1,53 @@
+/** Runs scenario.mjs on this system, and with Node.js for Windows under Wine. */
+import { spawnSync } from 'node:child_process';
+import { closeSync, existsSync, openSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, it, onTestFinished } from 'vitest';
+import { cleanEnvironment } from '../../kv/cli/run-cli.js';
+import { Child } from '../../support/child.js';
+import { temporaryDirectory } from '../../support/temporary-directory.js';
+import { DEV_OFFSETS, freePortWith } from '../support/ports.js';
+import { ROOT } from '../support/project.js';
+
+const SCENARIO = 'test/e2e/platforms/scenario.mjs';
+const WINDOWS_NODE = process.env['E2E_WINDOWS_NODE'] ?? join(ROOT, '.tmp/ci-tools/node-windows/node.exe');
+const timeout = 900_000;
+
+/** Returns the output of a program that must succeed. It goes through a file, because Node.js under Wine cannot open a Unix pipe. */
+async function run(env: NodeJS.ProcessEnv, program: string, ...args: string[]): Promise<string> {
+  const file = join(temporaryDirectory(), 'output');
+  const fd = openSync(file, 'a');
+  const exitCode = await new Child(program, args, { cwd: ROOT, env, stdio: ['ignore', fd, fd] }).exited;
+  closeSync(fd);
+  const output = readFileSync(file, 'utf8');
+  expect(exitCode, output).toBe(0);
+  return output;
+}
+
+it('a cluster starts, reshards, backs up, restarts and stops on this system', { timeout }, async () => {
+  const port = await freePortWith(DEV_OFFSETS);
+  expect(await run(cleanEnvironment(), process.execPath, SCENARIO, `${port}`)).toContain('passed on');
+});
+
+it('a cluster does the same under Wine, and leaves no process', { timeout }, async ({ skip }) => {
+  const isInstalled = existsSync(WINDOWS_NODE) && spawnSync('wineserver', ['--version']).status === 0;
+  skip(!isInstalled, "needs Linux with Wine and Node.js for Windows; run '.ci/install-tools .tmp/ci-tools --wine'");
+  const env = cleanEnvironment({
+    WINEPREFIX: temporaryDirectory(),
+    WINEPATH: `Z:${join(WINDOWS_NODE, '..').replaceAll('/', '\\')}`,
+    WINEDEBUG: '-all',
+    // Keeps Wine from downloading its .NET and HTML engines, and from adding entries to the desktop's menus.
+    WINEDLLOVERRIDES: 'mscoree,mshtml,winemenubuilder.exe=',
+    LC_ALL: 'C.UTF-8',
+    // CI demands the patched LevelDB, which has no build for Windows.
+    QUORATE_LEVELDB: '',
+  });
+  // Under `npm run`, these hold Unix paths, which npm for Windows would use.
+  for (const name of Object.keys(env)) if (/^npm_/i.test(name)) delete env[name];
+  onTestFinished(() => void spawnSync('wineserver', ['--kill'], { env }));
+  await run(env, 'wine', 'winecfg', '-v', 'win10');
+  const port = await freePortWith(DEV_OFFSETS);
+  expect(await run(env, 'wine', WINDOWS_NODE, SCENARIO, `${port}`)).toContain('passed on win32');
+  // The server of a prefix exits after its last Windows process.
+  await run(env, 'timeout', '60', 'wineserver', '--wait');
+});
