@@ -21,3 +21,6 @@ jobs:
     uses: ./.github/workflows/checks.yml
     with:
       arguments: --parts ${{ matrix.part }}
+
+  platforms:
+    uses: ./.github/workflows/platforms.yml

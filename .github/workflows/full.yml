@@ -32,6 +32,9 @@ jobs:
     with:
       arguments: --full --parts ${{ matrix.part }}
 
+  platforms:
+    uses: ./.github/workflows/platforms.yml
+
   kubernetes:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
