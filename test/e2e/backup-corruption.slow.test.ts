@@ -37,7 +37,7 @@ it.each([
   for (const key of ['k0', 'k1']) expect(await client.get(key)).not.toBeNull();
 
   expect(follower.log()).toContain(`${basename(file)} is corrupt`);
-  expect(await outputOf(cluster, ['status'])).toMatch(/^backup corruption found .* healed/m);
+  expect(await outputOf(cluster, ['status'])).toMatch(/^backup corruption found .* is complete$/m);
   const { body } = await rawRequest((await cluster.leaderOf('controller')).http, '/metrics');
   expect(String(body)).toMatch(/^quorate_backup_corruption_timestamp_seconds\S* [1-9]/m);
   expect((await runOn(cluster, ['backup', 'list', target])).err).toContain('some restore points are corrupt');
