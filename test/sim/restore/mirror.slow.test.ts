@@ -36,9 +36,9 @@ async function simulate(scene: Scene): Promise<void> {
 
   const lateRequests: Promise<unknown>[] = [];
   /** Runs a mirror until it has sent some transactions. Its last one arrives late. */
-  async function runAndKill(): Promise<void> {
+  async function runAndKill(maxTransactions = 10): Promise<void> {
     const { reader, writer, ended, stop } = start();
-    let left = random.between(1, 10);
+    let left = random.between(1, maxTransactions);
     // Transfers would otherwise hardly ever be unfinished at a cut.
     reader.intercept = async ({ method }, forward) => {
       if (method === 'POST') {
@@ -81,7 +81,9 @@ async function simulate(scene: Scene): Promise<void> {
   });
   while (hasFaults) await runAndKill();
   await faults;
-  await until(() => runAndKill().then(async () => (await checkpoint()).consistent));
+  // A point is staged from its start after each kill, so a mirror that is always killed sooner would never complete it.
+  let runs = 0;
+  await until(() => runAndKill(10 * ++runs).then(async () => (await checkpoint()).consistent));
   isWriting = false;
   for (const node of NODES) from.isolate(node);
   await promote(destination, ALL);
