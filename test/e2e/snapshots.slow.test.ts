@@ -61,4 +61,4 @@ test('yields no mixed or older state over 500 transactions, and ends at the last
     expect(states).toEqual(ascending.map((n) => Array(KEYS.length + 1).fill(n)));
     expect(ascending.at(-1)).toBe(TRANSACTIONS);
   }
-});
+}, 900_000);
