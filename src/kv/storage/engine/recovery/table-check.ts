@@ -101,11 +101,17 @@ async function* checkBlocks({ path, sizeBytes }: TableFile, check: TableCheck): 
 
 /** Runs `checkTable` on the live tables of a closed database. */
 export async function checkTables(directory: string, manifest: LevelManifest, check: TableCheck): Promise<void> {
-  const tables = manifest.tables.entries();
+  const tables = [...manifest.tables];
+  const queue = tables.values();
   // The readers share one iterator as their work queue.
   const reader = async (): Promise<void> => {
-    for (const [number, { sizeBytes }] of tables)
+    for (const [number, { sizeBytes }] of queue)
       await checkTable({ path: join(directory, tableName(number)), sizeBytes }, check);
   };
-  await Promise.all(Array.from({ length: CONCURRENT_TABLES }, reader));
+  const readers = Array.from({ length: CONCURRENT_TABLES }, reader);
+  await Promise.all(readers).finally(() => {
+    // After a failure the directory is removed, which Windows rejects while another reader has a table open.
+    tables.length = 0;
+    return Promise.allSettled(readers);
+  });
 }
