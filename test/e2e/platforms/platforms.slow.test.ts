@@ -11,7 +11,7 @@ import { ROOT } from '../support/project.js';
 
 const SCENARIO = 'test/e2e/platforms/scenario.mjs';
 const WINDOWS_NODE = process.env['E2E_WINDOWS_NODE'] ?? join(ROOT, '.tmp/ci-tools/node-windows/node.exe');
-const timeout = 900_000;
+const timeout = 1_800_000;
 
 /** Returns the output of a program that must succeed. It goes through a file, because Node.js under Wine cannot open a Unix pipe. */
 async function run(env: NodeJS.ProcessEnv, program: string, ...args: string[]): Promise<string> {

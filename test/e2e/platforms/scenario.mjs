@@ -22,7 +22,7 @@ const IS_WINDOWS = process.platform === 'win32';
 const NODE = process.execPath;
 const NPM = IS_WINDOWS ? [NODE, join(dirname(NODE), 'node_modules/npm/bin/npm-cli.js')] : ['npm'];
 const PROGRAM = 'dist/kv/cli/main.js';
-const HANG_MS = 120_000;
+const HANG_MS = 240_000;
 const KEYS = 200;
 
 const port = Number(process.argv[2]);

@@ -5,6 +5,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { LogCorruptError } from '../../../src/raft/log/index.js';
 import { NodeLogFiles } from '../../../src/raft/log/node-log-files.js';
 import { SimDisk } from '../../support/disk.js';
+import { needsPosix } from '../../support/platform.js';
 import { SimRandom } from '../../support/random.js';
 import { temporaryDirectory } from '../../support/temporary-directory.js';
 import { append, create, ONE_SEGMENT } from './corruption-suite.js';
@@ -88,11 +89,12 @@ describe('while the log is open', () => {
     cpSync(`${file}.copy`, file);
   };
 
-  it.each([
+  it.for([
     ['truncated', (file: string) => truncateSync(file, 1100)],
     ['deleted', (file: string) => rmSync(file)],
     ['replaced', replace],
-  ])('no write is acknowledged once its segment is %s', (how, damage) => {
+  ] as const)('no write is acknowledged once its segment is %s', ([how, damage], context) => {
+    if (how !== 'truncated') needsPosix(context, 'deleting an open file');
     const directory = temporaryDirectory();
     const files = new NodeLogFiles(directory);
     const driven = new DrivenLog(files, ONE_SEGMENT);

@@ -20,7 +20,8 @@ const bothCas = ca.cert + otherCa.cert;
 
 /** Credentials with which nobody may act as n1, and the reason that a listener logs. */
 const IMPOSTORS: [string, TransportTls | undefined, RegExp][] = [
-  ['no TLS', undefined, /wrong version/],
+  // The wording depends on the version of OpenSSL.
+  ['no TLS', undefined, /wrong version|packet length too long/],
   ['no certificate', { ...n1, cert: '', key: '' }, /did not return a certificate/],
   ["a foreign CA's certificate", { ...(await credentialsOf(otherCa, 'n1')), ca: ca.cert }, /UNABLE_TO_VERIFY/],
   ['an expired certificate', await credentialsOf(ca, 'n1', { validMs: -5_000 }), /CERT_HAS_EXPIRED/],

@@ -3,7 +3,7 @@ import { cpSync, mkdirSync, rmSync, symlinkSync, truncateSync, utimesSync, write
 import { join } from 'node:path';
 import { beforeEach, expect, test } from 'vitest';
 import { DirectoryTarget } from '../../../../src/kv/tools/backup/archive/directory-target.js';
-import { IS_WINDOWS } from '../../../support/platform.js';
+import { IS_WINDOWS, needsPosix } from '../../../support/platform.js';
 import { temporaryDirectory } from '../../../support/temporary-directory.js';
 import { keyRecords, writeBackup } from '../../tools/backup/sample-backup.js';
 import { runAgainst, runInProcess } from '../fake-node.js';
@@ -86,7 +86,8 @@ test('tells an empty directory from a missing one', async () => {
   expect(missing).toMatchObject({ exit: 1, err: expect.stringContaining('it does not exist') });
 });
 
-test('names the newest complete backup in a command with the same flags, and restores nothing', async () => {
+test('names the newest complete backup in a command with the same flags, and restores nothing', async (context) => {
+  needsPosix(context, 'the quoting of a POSIX shell');
   await backup("ada's/20200101T000000Z");
   await backup("ada's/20200102T000000Z");
   mkdirSync(join(dir, "ada's/20200103T000000Z"));
@@ -102,7 +103,8 @@ test('names the newest complete backup in a command with the same flags, and res
 test('adds the key to the command for an encrypted backup', async () => {
   await backup('20240101T000000Z', SECRET);
   const { err } = await runInProcess(['backup', 'verify', dir]);
-  expect(err).toContain(`run: quorate backup verify ${dir}/20240101T000000Z --key-file KEY_FILE\n`);
+  const quote = IS_WINDOWS ? '"' : '';
+  expect(err).toContain(`run: quorate backup verify ${quote}${dir}/20240101T000000Z${quote} --key-file KEY_FILE\n`);
 });
 
 test('says so if no backup below a location is complete', async () => {

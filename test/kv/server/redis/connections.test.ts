@@ -12,6 +12,7 @@ import { PoolReservation } from '../../../../src/kv/server/admission/byte-pool.j
 import { ClientGate } from '../../../../src/kv/server/admission/client-gate.js';
 import { createRedisApi } from '../../../../src/kv/server/redis/redis-api.js';
 import { TRUSTED_CALLER } from '../../../support/http-exchange.js';
+import { needsPosix } from '../../../support/platform.js';
 import { encodeCommand, OK, RespClient } from '../../../support/resp-client.js';
 import { FakeKv } from '../http/fake-services.js';
 
@@ -122,7 +123,8 @@ it('takes a long pipeline from a client that reads only afterwards', async () =>
   for (let i = 0; i < count; i++) if ((await client.next()) !== text) throw new Error(`reply ${i} is wrong`);
 });
 
-it('stops running the commands of clients that do not read, and serves others', async () => {
+it('stops running the commands of clients that do not read, and serves others', async (context) => {
+  needsPosix(context, 'Unix sockets');
   // With TCP, the kernel may buffer 36 MiB for each client, and the server cannot tell that from a client that reads.
   const socketPath = join(tmpdir(), `quorate-${randomBytes(6).toString('hex')}.sock`);
   const { kv, pool, connect } = await start({ inflightBytes: 16 * MIB, socketPath });

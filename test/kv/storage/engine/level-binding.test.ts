@@ -7,6 +7,7 @@ import { basename, dirname, join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
 import { BatchPool, type Db, liveTables, openIterator } from '../../../../src/kv/storage/engine/level-binding.js';
+import { needsPosix } from '../../../support/platform.js';
 import { ClassicLevel } from './level-class.js';
 import { corruptBlock } from './level-image.js';
 
@@ -74,7 +75,8 @@ it('lists the live tables with their sizes and key ranges', async () => {
   expect(liveTables(db)).toEqual([{ name, sizeBytes: statSync(join(directory, name)).size, firstKey, lastKey }]);
 });
 
-it('writes no info log, and removes an existing one', async () => {
+it('writes no info log, and removes an existing one', async (context) => {
+  needsPosix(context, 'disabling the info log');
   const infoLogs = () =>
     readdirSync(directory).filter((name) => {
       const stats = statSync(join(directory, name));
