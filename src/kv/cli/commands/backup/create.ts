@@ -62,7 +62,7 @@ async function requireOwner(client: CreateOptions['client'], location: string): 
   const owner = await readOwnerFile(await openTarget(location));
   if (owner === null) return;
   // Any response tells the client the cluster's id.
-  await client.request('GET /v1/time', {});
+  await client.admin.request('GET /v1/time', {});
   if (owner.cluster_id !== client.clusterId)
     throw new CliError(`${location} ${ownedByOther(owner, client.clusterId!)}; ${NOT_OWNER_ADVICE}`);
 }

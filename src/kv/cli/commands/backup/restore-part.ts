@@ -64,7 +64,7 @@ export async function restorePart(args: Arguments, backup: Restorable, selection
   };
   const counts = await withClient(args, async (client) => {
     // Any response tells the client the cluster's id.
-    await client.request('GET /v1/time', {});
+    await client.admin.request('GET /v1/time', {});
     if (client.clusterId !== origin) warn(`the backup is of cluster ${origin}, not of this one (${client.clusterId})`);
     return withStatus(null, (show) => {
       const onProgress = ({ listed, saved, restored, deleted }: PrefixCounts): void =>
