@@ -130,7 +130,7 @@ func (c *Client) open(ctx context.Context, node int32, r Request) (io.ReadCloser
 	}
 	defer response.Body.Close()
 	seconds, _ := strconv.Atoi(response.Header.Get("Retry-After"))
-	problem := &Problem{response.StatusCode, "http_error", response.Status, time.Duration(seconds) * time.Second}
+	problem := &Problem{response.StatusCode, "http_error", response.Status, "", time.Duration(seconds) * time.Second}
 	// An error from a proxy is not JSON, and keeps the fields above.
 	_ = json.NewDecoder(response.Body).Decode(problem)
 	return nil, problem
