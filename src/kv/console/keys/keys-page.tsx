@@ -1,7 +1,7 @@
 /** The key browser: a list of keys beside the selected one. */
 import { useEffect, useState } from 'preact/hooks';
 import { keyText, parseKey } from '../lib/key-text.js';
-import { href, navigate, type Params } from '../lib/route.js';
+import { href, navigate, type PageName, type Params } from '../lib/route.js';
 import { useSession } from '../lib/session.js';
 import { Button, Form } from '../ui/controls.js';
 import { Icon } from '../ui/icon.js';
@@ -26,7 +26,7 @@ export function KeysPage({ params }: { params: Params }) {
     <Page title="Keys" subtitle="Browse by prefix. Keys and values update as they change." actions={create}>
       <div class="key-browser">
         <section class="card" aria-label="Key list">
-          <PrefixSearch prefix={prefix} />
+          <PrefixSearch page="keys" label="Prefix" prefix={prefix} />
           <Breadcrumbs prefix={prefix} />
           <ListControls key={prefix} params={{ prefix, order, key }} />
           <KeyList key={href('keys', { prefix, from, order })} params={{ prefix, from, order, key }} />
@@ -62,15 +62,15 @@ function Selection({ params }: { params: Params }) {
   );
 }
 
-function PrefixSearch({ prefix }: { prefix: string }) {
+export function PrefixSearch({ page, label, prefix }: { page: PageName; label: string; prefix: string }) {
   const [text, setText] = useState(prefix);
   useEffect(() => setText(prefix), [prefix]);
   return (
-    <Form onSubmit={() => navigate('keys', { prefix: text })}>
+    <Form onSubmit={() => navigate(page, { prefix: text })}>
       <input
         type="search"
-        aria-label="Prefix"
-        placeholder="Type a prefix and press Enter"
+        aria-label={label}
+        placeholder={`Type a ${label.toLowerCase()} and press Enter`}
         value={text}
         onInput={(event) => setText(event.currentTarget.value)}
       />

@@ -2,7 +2,7 @@
 import { useLayoutEffect } from 'preact/hooks';
 import { useBrowserState } from './hooks.js';
 
-export type PageName = 'overview' | 'nodes' | 'shards' | 'resharding' | 'load' | 'events' | 'keys' | 'access';
+export type PageName = 'overview' | 'nodes' | 'shards' | 'resharding' | 'load' | 'events' | 'keys' | 'locks' | 'access';
 export type Params = Readonly<
   Partial<Record<'node' | 'plan' | 'epoch' | 'prefix' | 'key' | 'from' | 'order' | 'new', string | undefined>>
 >;

@@ -6,6 +6,7 @@ import { ShardsPage } from '../cluster/shards-page.js';
 import { KeysPage } from '../keys/keys-page.js';
 import type { PageName, Params } from '../lib/route.js';
 import type { Session } from '../lib/session.js';
+import { LocksPage } from '../locks/locks-page.js';
 import { EventsPage } from '../overview/events.js';
 import { OverviewPage } from '../overview/overview-page.js';
 import { LoadPage } from '../reshard/load-page.js';
@@ -21,6 +22,7 @@ interface PageDefinition {
 export const PAGES: readonly PageDefinition[] = [
   { name: 'overview', label: 'Overview', reads: 'cluster', View: OverviewPage },
   { name: 'keys', label: 'Keys', reads: 'keys', View: KeysPage },
+  { name: 'locks', label: 'Locks', reads: 'keys', View: LocksPage },
   { name: 'nodes', label: 'Nodes', reads: 'cluster', View: NodesPage },
   { name: 'shards', label: 'Shards', reads: 'cluster', View: ShardsPage },
   { name: 'resharding', label: 'Resharding', reads: 'cluster', View: ReshardPage },

@@ -1,6 +1,7 @@
 /** Decorative line icons on a 24-unit grid, and the logo. */
 
 const CIRCLE = 'M3 12a9 9 0 1 0 18 0a9 9 0 1 0-18 0';
+const PADLOCK = 'M5 11h14v10H5zM8 11V7a4 4 0 0 1 8 0v4';
 const PATHS = {
   overview: 'M4 4h6v9H4zM14 4h6v4h-6zM14 12h6v8h-6zM4 17h6v3H4z',
   nodes: 'M3 4h18v6H3zM3 14h18v6H3zM7 7h.01M7 17h.01',
@@ -9,6 +10,7 @@ const PATHS = {
   load: 'M2 12h4l3-8 6 16 3-8h4',
   events: `${CIRCLE}M12 7v5l3 2`,
   keys: 'M3 16a5 5 0 1 0 10 0a5 5 0 1 0-10 0M12 12l8-8M17 7l3 3',
+  locks: PADLOCK,
   access: 'M12 3l8 3v6c0 4-3 7.5-8 9-5-1.5-8-5-8-9V6zM9 12l2 2 4-4',
   good: `${CIRCLE}M8 12l3 3 5-6`,
   info: `${CIRCLE}M12 11v5M12 8h.01`,
@@ -22,7 +24,7 @@ const PATHS = {
   plus: 'M12 5v14M5 12h14',
   light: 'M8 12a4 4 0 1 0 8 0a4 4 0 1 0-8 0M12 2v2M12 20v2M2 12h2M20 12h2M5 5l1 1M18 18l1 1M5 19l1-1M18 6l1-1',
   dark: 'M20 14A8 8 0 1 1 10 4a7 7 0 0 0 10 10z',
-  lock: 'M5 11h14v10H5zM8 11V7a4 4 0 0 1 8 0v4',
+  lock: PADLOCK,
   exit: 'M10 4H4v16h6M10 12h11M17 8l4 4-4 4',
 } as const;
 

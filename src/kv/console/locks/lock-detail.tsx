@@ -1,0 +1,73 @@
+/** One lock: its holder, that holder's lease, and the number of its waiters. */
+import { useState } from 'preact/hooks';
+import { leaseTtlMs } from '../../api/data/leases.js';
+import { countText, durationText, UNKNOWN } from '../lib/format.js';
+import { keyText, parseKey } from '../lib/key-text.js';
+import { useQuery } from '../lib/query.js';
+import { href } from '../lib/route.js';
+import { useSession } from '../lib/session.js';
+import { Card, Facts } from '../ui/layout.js';
+import { Loaded, Notice } from '../ui/states.js';
+
+export const Holder = ({ text }: { text: string }) =>
+  text ? keyText(Buffer.from(text)) : <span class="muted">No description</span>;
+
+export function LockDetail({ name }: { name: string }) {
+  const { client, admin } = useSession();
+  const query = useQuery(async (options) => {
+    const key = parseKey(name);
+    const [lock, stored] = await Promise.all([client.inspectLock(key, options), client.get(key, options)]);
+    // The lock can change hands between the two reads. The key then has the lease of another holder.
+    const lease = stored?.revision === lock?.token?.toString() ? stored?.lease : undefined;
+    return lock && { ...lock, lease, seenAtMs: Date.now() };
+  });
+  return (
+    <Card title={name} actions={query.data && <a href={href('keys', { key: name })}>Open its key</a>}>
+      <Loaded query={query} what="the lock">
+        {(lock) => {
+          if (lock === null) return <Notice tone="good">Nobody holds a lock with this name.</Notice>;
+          const { holder, token, waiters, lease, seenAtMs } = lock;
+          if (token === null) return <Notice tone="info">The lock is passing to its next waiter.</Notice>;
+          if (holder === null)
+            return (
+              <Notice tone="warning">
+                This is an ordinary key. Nobody can take a lock with its name while it exists.
+              </Notice>
+            );
+          const facts = {
+            Holder: <Holder text={holder} />,
+            'Access token': admin && lease && <Owner key={lease} lease={lease} />,
+            'Held for at least': <HeldFor key={String(token)} seenAtMs={seenAtMs} />,
+            Waiters: countText(waiters),
+            'Fencing token': String(token),
+            'Lease TTL': lease && durationText(leaseTtlMs(lease)),
+            Lease: lease && <code>{lease}</code>,
+          };
+          return <Facts facts={facts} />;
+        }}
+      </Loaded>
+    </Card>
+  );
+}
+
+/** The cluster does not store when a lock was acquired, so this counts from the first read that showed the holder. */
+function HeldFor({ seenAtMs }: { seenAtMs: number }) {
+  const [firstMs] = useState(seenAtMs);
+  return <span title="Since this page first saw the holder">{durationText(seenAtMs - firstMs)}</span>;
+}
+
+/** Names the token that created a lease. It does not poll, because each admin request is written to the audit log. */
+function Owner({ lease }: { lease: string }) {
+  const { client } = useSession();
+  const { data = UNKNOWN } = useQuery(
+    async (options) => {
+      const { leases } = await client.request('GET /v1/admin/leases', { from: lease }, options);
+      const owner = leases.find(({ id }) => id === lease)?.token;
+      if (!owner) return UNKNOWN;
+      const { tokens } = await client.request('GET /v1/admin/tokens', {}, options);
+      return tokens.find(({ id }) => id === owner)?.name ?? owner;
+    },
+    { everyMs: null },
+  );
+  return data;
+}

@@ -1,0 +1,74 @@
+/** The locks under a prefix, and the holder of the selected lock. */
+import { allows, grantedPrefixes } from '../keys/grants.js';
+import { PrefixSearch } from '../keys/keys-page.js';
+import { keyText, parseKey } from '../lib/key-text.js';
+import { useQuery } from '../lib/query.js';
+import { href, type Params } from '../lib/route.js';
+import { useSession } from '../lib/session.js';
+import { Card, Page } from '../ui/layout.js';
+import { Empty, Loaded, Notice } from '../ui/states.js';
+import { type Column, numeric, Table } from '../ui/table.js';
+import { type FoundLock, findLocks } from './find-locks.js';
+import { Holder, LockDetail } from './lock-detail.js';
+
+export function LocksPage({ params }: { params: Params }) {
+  const { grants } = useSession();
+  const { prefix = '', from } = params;
+  // What the user has typed may be the whole name of a lock.
+  const mayBeName = !prefix.endsWith('/') && allows(grants, 'read', parseKey(prefix));
+  const name = params.key ?? (mayBeName ? prefix : '');
+  return (
+    <Page title="Locks" subtitle="Who holds each lock, and how many clients wait for it.">
+      <PrefixSearch page="locks" label="Lock name or prefix" prefix={prefix} />
+      {name && <LockDetail key={name} name={name} />}
+      <LockList key={href('locks', { prefix, from })} params={params} />
+    </Page>
+  );
+}
+
+function LockList({ params }: { params: Params }) {
+  const { client, grants } = useSession();
+  const prefix = parseKey(params.prefix ?? '');
+  const prefixes = allows(grants, 'read', prefix) ? [prefix] : grantedPrefixes(grants, prefix);
+  const after = params.from ? parseKey(params.from) : null;
+  const query = useQuery((options) => findLocks(client, prefixes, after, options), {
+    everyMs: 5_000,
+    input: JSON.stringify(grants),
+  });
+  const columns: Column<FoundLock>[] = [
+    {
+      title: 'Lock',
+      cell: ({ name }) => (
+        <a class="mono" href={href('locks', { ...params, key: keyText(name) })}>
+          {keyText(name)}
+        </a>
+      ),
+    },
+    { title: 'Holder', cell: ({ holder }) => <Holder text={holder!.replace(/^(.{80}).+/su, '$1…')} /> },
+    numeric('Waiters', ({ waiters }) => waiters),
+  ];
+  const empty = prefixes.length > 0 ? 'No held locks found' : 'Your token cannot read this prefix';
+  return (
+    <Card title="Held locks">
+      <Loaded query={query} what="the locks">
+        {({ locks, last }) => (
+          <>
+            {locks.length > 0 ? (
+              <Table columns={columns} rows={locks} rowKey={({ name }) => keyText(name)} />
+            ) : (
+              <Empty icon="lock" title={empty} />
+            )}
+            {last && (
+              <Notice tone="info">
+                <p>
+                  Only the keys up to <code>{keyText(last)}</code> were searched. A longer prefix narrows the search.
+                </p>
+                <a href={href('locks', { ...params, from: keyText(last) })}>Search the next keys</a>
+              </Notice>
+            )}
+          </>
+        )}
+      </Loaded>
+    </Card>
+  );
+}
