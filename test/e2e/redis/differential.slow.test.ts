@@ -12,11 +12,14 @@ import { encodeCommand, type Resp, RespClient } from '../../support/resp-client.
 import { hasValkey, NEEDS_VALKEY, startValkey, type Valkey } from '../../support/valkey.js';
 import { LocalCluster } from '../support/local-cluster.js';
 import { ALL_KEYS, type Args, PATTERNS, RandomCommands } from './random-commands.js';
+import { LUA_LIBRARIES, RandomLua, scriptFor } from './random-lua.js';
 import { allOf, type Matcher, matcherOf, scriptMatcherOf } from './same-reply.js';
 
 const SEQUENCES = Number(process.env['QUORATE_E2E_SEQUENCES'] ?? 64);
 const FIRST_SEED = Number(process.env['QUORATE_E2E_SEED'] ?? 0);
 const ROUNDS = 60;
+/** The calls of each Lua library, per sequence. */
+const LUA_CALLS = 25;
 const ROUND_KINDS = ['single', 'single', 'single', 'pipeline', 'pipeline', 'watch', 'session', 'cache'] as const;
 /** So many sequences run at once, each in two databases of its own. */
 const WORKERS = 8;
@@ -251,6 +254,32 @@ it('replies as Valkey does to random sequences of all commands', { timeout: 60_0
   const untested = COMMANDS.map(({ name }) => name).filter((name) => !succeeded.has(name));
   expect(untested.sort()).toEqual(Object.keys(EXEMPT).sort());
 });
+
+it.each(LUA_LIBRARIES)(
+  "returns what Valkey does from random calls of Lua's %s library",
+  { timeout: 60_000 + 1_000 * SEQUENCES },
+  async (library) => {
+    const clients = await connectBoth(0);
+    onTestFinished(() => {
+      for (const client of clients) client.close();
+    });
+    const differences: string[] = [];
+    let errors = 0;
+    for (let seed = FIRST_SEED; seed < FIRST_SEED + SEQUENCES; seed++) {
+      const lua = new RandomLua(new SimRandom(seed));
+      const calls = Array.from({ length: LUA_CALLS }, () => lua[library]());
+      const commands = calls.map((call) => ['eval', scriptFor(call), 0]);
+      const [ours, valkeys] = await Promise.all(clients.map((client) => client.pipeline(commands)));
+      errors += valkeys!.filter(isError).length;
+      for (const [i, call] of calls.entries())
+        if (!isDeepStrictEqual(ours![i], valkeys![i]))
+          differences.push(`seed ${seed}: ${call}\n  Valkey:  ${show(valkeys![i])}\n  Quorate: ${show(ours![i])}`);
+    }
+    const shortest = differences.sort((a, b) => a.length - b.length).slice(0, 20);
+    if (differences.length > 0) expect.fail(`${differences.length} differences:\n${shortest.join('\n')}`);
+    expect(errors, 'most calls must be valid').toBeLessThan((SEQUENCES * LUA_CALLS) / 2);
+  },
+);
 
 it.each(['2', '3'])(
   'sends a subscriber in RESP%s what Valkey does',

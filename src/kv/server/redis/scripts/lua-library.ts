@@ -1,5 +1,6 @@
 /** The parts of the Lua runtime that it loads on first use. Each has its `env`, `host`, `fail` and `readonly` in scope. */
 import { REDIS_VERSION } from '../commands/connection.js';
+import { CODECS } from './lua-codecs.js';
 import { compact } from './lua-runtime.js';
 
 const versionNumber = (version: string): number =>
@@ -99,7 +100,7 @@ const GLOBALS = {
     if getmetatable(t) == 'readonly' then error('Attempt to modify a readonly table', 0) end
     return rawset(t, ...)
   end`,
-  // The engine's `long` has 32 bits, which the next four make up for. `%d` could not print a time in milliseconds.
+  // The engine's `long` has 32 bits, which the next three make up for. `%d` could not print a time in milliseconds.
   string: compact`local function format(template, ...)
     local args, at = {...}, 0
     if type(template) ~= 'string' then return string.format(template, ...) end
@@ -107,7 +108,7 @@ const GLOBALS = {
       if kind == '%' then return end
       at = at + 1
       local number = kind:find('[diuoxX]') and tonumber(args[at] or false)
-      if not number or (number >= 0 and number < 2^31) then return end
+      if not number or (number > -1 and number < 2^31) then return end
       local text = host('f', options .. kind .. string.format(' %.17g', number))
       args[at] = text or args[at]
       return text and '%s'
@@ -122,7 +123,9 @@ const GLOBALS = {
   tonumber: compact`return function(...)
     local text, base = ...
     local number = tonumber(...)
-    if not number or not base or tonumber(base) == 10 or number < 2^32 - 1 then return number end
+    if not number or not base or tonumber(base) == 10 then return number end
+    local isNegative = tostring(text):find('-', 1, true)
+    if number == 0 or (number < 2^32 - 1 and not isNegative) then return number end
     local high, low, digits = 0, 0, tostring(text):match('%w+')
     if tonumber(base) == 16 then digits = digits:gsub('^0[xX]', '') end
     for digit in digits:gmatch('.') do
@@ -130,42 +133,9 @@ const GLOBALS = {
       high, low = high * base + math.floor(low / 2^32), low % 2^32
     end
     number = math.min(high * 2^32 + low, 2^64)
-    return tostring(text):find('-', 1, true) and 2^64 - number or number
+    return isNegative and number < 2^64 and (2^32 - high) * 2^32 - low or number
   end`,
-  struct: compact`-- Turns integers of more than four bytes into strings, and returns them by their position among the values.
-  local function widen(template, isUnpacking)
-    local wide, at, isBig = {}, 0, false
-    return template:gsub('(.)(%d*)', function(option, digits)
-      if option:find('[<>=]') then isBig = option == '>' end
-      if option:find('[<>=! x]') or (isUnpacking and option .. digits == 'c0') then return end
-      at = at + 1
-      local size = option:find('[lLT]') and 8 or option:find('[iI]') and tonumber(digits) or 0
-      if size <= 4 or size > 32 then return end
-      wide[at] = {size = size, isBig = isBig, isSigned = option:find('%l')}
-      return 'c' .. size
-    end), wide
-  end
-  local function pack(template, ...)
-    local args, widened, wide = {...}, widen(template)
-    for at, integer in pairs(wide) do
-      local number, bytes = math.modf(args[at]), ''
-      for _ = 1, integer.size do bytes, number = bytes .. string.char(number % 256), math.floor(number / 256) end
-      args[at] = integer.isBig and bytes:reverse() or bytes
-    end
-    return struct.pack(widened, unpack(args, 1, select('#', ...)))
-  end
-  local function unpackAll(template, ...)
-    local widened, wide = widen(template, true)
-    local values = {struct.unpack(widened, ...)}
-    for at, integer in pairs(wide) do
-      local bytes = integer.isBig and values[at] or values[at]:reverse()
-      local number = integer.isSigned and bytes:byte() > 127 and -1 or 0
-      for i = 1, #bytes do number = number * 256 + bytes:byte(i) end
-      values[at] = number
-    end
-    return unpack(values)
-  end
-  return readonly({pack = pack, unpack = unpackAll, size = function(template) return struct.size((widen(template))) end})`,
+  ...CODECS,
 };
 
 /** Lua chunks that return the value of a global, or of a field of `redis`. */

@@ -18,6 +18,8 @@ const KEYWORD =
   /^(and|break|do|else|elseif|end|false|for|function|if|in|local|nil|not|or|repeat|return|then|true|until|while)$/;
 /** After these, `name =` declares a variable or a field. */
 const BEFORE_DECLARATION = ['local', 'for', ',', ';', '{'];
+/** The replaced functions that return exactly one value, so that parentheses around a call change nothing else. */
+const ONE_RESULT = /^((redis|server)\.\w+|cjson\.encode|(cmsgpack|struct)\.pack)$/;
 /** Limits the open brackets and insertions, each of which takes far more memory than its source. */
 const MAX_RECORDS = 400_000;
 
@@ -78,7 +80,7 @@ class Rewriter {
     this.#expression = expression?.before === 'function' ? null : expression;
     if (expression === null) return;
     // Parentheses keep `return redis.call(…)` from being a tail call, whose errors would lack the script's line number.
-    if (expression.before === 'return' && /^(redis|server)\.\w+$/.test(expression.path))
+    if (expression.before === 'return' && ONE_RESULT.test(expression.path))
       this.insertions.push([expression.start, '('], [at + 1, ')']);
     expression.path = '';
   }
