@@ -108,6 +108,7 @@ export class SimMachine {
         throttle: { minRateBytes: 2 ** 20, latencyPercent: 200 },
         inflightBytes: 2 ** 26,
         valueBytes: 2 ** 20,
+        readBytes: 2 ** 24,
         ...setup,
       },
       {

@@ -26,6 +26,8 @@ export interface KvService {
   readonly cursors: CursorStore;
   readonly messages: MessageBus;
   readonly peers: PeerQueries;
+  /** This node's limit on the total size of the values in one atomic read. */
+  readonly maxReadBytes: number;
   /** Returns the error for a feature that needs a higher feature level than the cluster has, or null. */
   requireLevel(level: number, feature: string): ApiError | null;
   /** Returns the epoch of this node's shard map, which every response carries as `X-Quorate-Epoch`. */

@@ -13,6 +13,7 @@ import {
   MAX_CLUSTER_SHARDS,
   MAX_CLUSTER_TEXT_LENGTH,
   NODE_ID,
+  READ_BYTES_DEFAULT,
   VALUE_BYTES_DEFAULT,
 } from '../api/limits/cluster-limits.js';
 import { bytesOfSize } from '../api/text/byte-size.js';
@@ -131,6 +132,7 @@ export const configSchema = z.strictObject({
   limits: z
     .strictObject({
       value_bytes: size('1B', '16MiB').default(VALUE_BYTES_DEFAULT),
+      read_bytes: size('4MiB', '64MiB').default(READ_BYTES_DEFAULT),
       inflight_bytes: size('64KiB', '64GiB').optional(),
       watchers: integer(0, 1_000_000).default(4_096),
     })

@@ -60,6 +60,7 @@ export const SETTINGS: readonly Setting[] = [
   { path: 'defaults.rebuild_after_ms', kind: 'integer', describe: 'Default of the rebuild-after setting; 0 for off' },
   { path: 'defaults.auto_split', kind: 'text', describe: 'The auto-split setting of a new cluster (default: off)' },
   { path: 'limits.value_bytes', kind: 'text', describe: 'Maximum value size' },
+  { path: 'limits.read_bytes', kind: 'text', describe: 'Maximum total size of the values in one atomic read' },
   { path: 'limits.inflight_bytes', kind: 'text', describe: 'Memory for requests and unread responses' },
   { path: 'limits.watchers', kind: 'integer', describe: 'Maximum open watches before new ones get 429' },
   { path: 'auth.root_token_file', kind: 'text', describe: 'File with the root token; enables authentication' },

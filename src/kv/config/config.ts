@@ -73,6 +73,7 @@ export interface NodeConfig {
   /** `inflightBytes` is absent if it follows the memory. */
   readonly limits: {
     readonly valueBytes: number;
+    readonly readBytes: number;
     readonly inflightBytes: number | undefined;
     readonly watchers: number;
   };
@@ -205,7 +206,12 @@ function toNodeConfig(checked: CheckedConfig): NodeConfig {
     disk: { stallTimeoutMs: checked.disk.stall_timeout_ms },
     shutdown: { graceMs: checked.shutdown.grace_ms },
     defaults: { rebuildAfterMs: defaults.rebuild_after_ms === 0 ? null : defaults.rebuild_after_ms },
-    limits: { valueBytes: limits.value_bytes, inflightBytes: limits.inflight_bytes, watchers: limits.watchers },
+    limits: {
+      valueBytes: limits.value_bytes,
+      readBytes: Math.max(limits.read_bytes, limits.value_bytes),
+      inflightBytes: limits.inflight_bytes,
+      watchers: limits.watchers,
+    },
     http: { allowedHosts: checked.http.allowed_hosts, unreadyDelayMs: checked.http.unready_delay_ms },
     auth: authOf(checked),
     watch: { retentionMs: checked.watch.retention_ms, historyBytes: checked.watch.history_bytes },

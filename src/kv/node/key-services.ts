@@ -83,7 +83,7 @@ export class KeyServices {
     });
     this.snapshots = new SnapshotService(context, (keys) => this.transactions.coordinator.ended(keys));
     const lists = new ListService(this.snapshots);
-    const readOnly = new ReadOnlyTransactions(this.snapshots, (keys) => executor.recordReads(keys));
+    const readOnly = new ReadOnlyTransactions(this.snapshots, setup.readBytes, (keys) => executor.recordReads(keys));
     const timed = async <T>(read: Promise<T>, succeeded: (outcome: T) => boolean): Promise<T> => {
       const startedMs = clock.monotonicMs();
       const outcome = await read;
@@ -113,6 +113,7 @@ export class KeyServices {
     const responding = () => peers().filter((id) => liveness.responds(id));
     this.broadcaster = new Broadcaster({ clock, random, rpc, peers });
     this.kv = {
+      maxReadBytes: setup.readBytes,
       leases: service,
       messages: this.broadcaster,
       cursors: new CursorTable(rpc, responding),

@@ -104,6 +104,8 @@ export interface NodeSetup {
   readonly inflightBytes: number;
   /** Limit on one value, which the listeners enforce. */
   readonly valueBytes: number;
+  /** Limit on the values of one atomic read. At least `valueBytes`. */
+  readonly readBytes: number;
   /** Limit on open watches. */
   readonly maxWatchers: number;
   readonly watch: RetentionSettings;

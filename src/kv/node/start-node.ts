@@ -362,6 +362,7 @@ function setupOf(
     maxOperations: MAX_OPERATIONS,
     inflightBytes: config.limits.inflightBytes ?? budget.inflightBytes,
     valueBytes: config.limits.valueBytes,
+    readBytes: config.limits.readBytes,
     maxWatchers: config.limits.watchers,
     watch: config.watch,
     throttle: config.throttle,

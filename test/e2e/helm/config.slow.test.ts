@@ -32,6 +32,8 @@ test.each([
   [{ memory: 512 }, 'memory: must be at least 256MiB'],
   [{ memory: '0.2Gi' }, 'memory: must be at least 256MiB'],
   [{ limits: { value_bytes: '17MiB' } }, 'limits.value_bytes: must be at most 16MiB'],
+  [{ limits: { read_bytes: '65MiB' } }, 'limits.read_bytes: must be at most 64MiB'],
+  [{ limits: { read_bytes: '1MiB' } }, 'limits.read_bytes: must be at least 4MiB'],
   [{ limits: { inflight_bytes: '1MiB' } }, 'must be at least twice limits.value_bytes'],
   [{ cors: { origins: ['https://example.com/'] } }, 'origins'],
   [{ cors: { origins: ['https://*.example.com'] } }, 'origins'],

@@ -5,6 +5,7 @@ import { KvStateMachine } from '../../../src/kv/storage/store/index.js';
 import { OK, type Resp } from '../../support/resp-client.js';
 import { reshard } from '../scenarios/helpers.js';
 import { keepRunning, sleep } from '../snapshot/helpers.js';
+import { readAll, run, send } from '../txn/helpers.js';
 import { error, keys, mset, start, times } from './helpers.js';
 
 describe('an atomic step', () => {
@@ -82,16 +83,73 @@ describe('an atomic step', () => {
   it('fetches no value for commands that need none, on any node', async () => {
     const { clients, client } = await start({ nodes: 4, shards: 1 });
     const large = keys(100);
-    await client.run(...large.map((key) => ['set', key, 'v'.repeat(50_000)]));
+    await client.run(...large.map((key) => ['set', key, 'v'.repeat(170_000)]));
     const inBlock = async (command: string) =>
       (await client.run(['watch', ...large], 'multi', ...large.map((key) => command.replace('#', key)), 'exec')).at(-1);
     for (const each of clients) {
       expect(await each.call(['exists', ...large])).toBe(100);
-      expect(await each.call('strlen k0')).toBe(50_000);
+      expect(await each.call('strlen k0')).toBe(170_000);
     }
     expect(await client.call(['eval', `exists ${large.join(' ')}`, 100, ...large])).toBe(100);
     expect(await inBlock('get #')).toEqual(error(/too much data/));
     for (const command of ['expire # 100', 'del #']) expect(await inBlock(command)).toEqual(times(100, () => 1));
+  });
+});
+
+describe("a read that exceeds one shard's response", () => {
+  const LARGE = keys(5, 'large');
+  const fill = LARGE.map((key) => `setrange ${key} 999999 x`);
+  const overHttp = (names: string[]) => readAll(names.map((name) => `redis/0/${name}`));
+
+  /** Runs `work` before each read of a slice. */
+  function beforeSlices(work: () => Promise<unknown>): void {
+    const { withRecords } = KvStateMachine.prototype;
+    const spy = vi.spyOn(KvStateMachine.prototype, 'withRecords').mockImplementation(async function (
+      this: KvStateMachine,
+      part,
+      query,
+    ) {
+      await work();
+      return withRecords.call(this, part, query);
+    });
+    onTestFinished(() => spy.mockRestore());
+  }
+
+  it('sees one instant while its keys change, through a split', async () => {
+    const { cluster, clients, client } = await start({ shards: 1 });
+    await client.run(...fill, 'mset a 0 z 0');
+    beforeSlices(() => sleep(cluster, 10));
+    const names = ['a', ...LARGE, 'z'];
+    const sums: number[] = [];
+    const stop = keepRunning(cluster, [
+      () => client.send('multi', 'decr a', 'incr z', 'exec'),
+      async () => {
+        const [values] = (await clients[1]!.send(['mget', ...names])) as string[][];
+        const { results } = await send(cluster, overHttp(names));
+        sums.push(Number(values![0]) + Number(values![6]), Number(results[0]!.value) + Number(results[6]!.value));
+      },
+    ]);
+    await cluster.until(() => sums.length >= 4, 'four reads');
+    await reshard(cluster, 2);
+    await stop();
+    expect(new Set(sums)).toEqual(new Set([0]));
+  });
+
+  it('takes the other branch if a comparison changes before the slices are read', async () => {
+    const { cluster, client } = await start({ shards: 1 });
+    await client.run(...fill);
+    let reads = 0;
+    beforeSlices(async () => ++reads === 2 && client.send('set flag up'));
+    const compare = [{ key: 'redis/0/flag', exists: false }];
+    const reply = await run(cluster, { compare, ...overHttp(LARGE), failure: overHttp(['flag']).success });
+    expect(reply).toMatchObject({ succeeded: false, results: [{ value: 'up' }] });
+  });
+
+  it('limits the members of its collections', async () => {
+    const { client } = await start({ shards: 1 });
+    for (const key of LARGE) await client.call(['rpush', key, ...times(110_000, () => 'member')]);
+    const replies = await client.run('multi', ...LARGE.map((key) => `llen ${key}`), 'exec');
+    expect(replies.at(-1)).toEqual(error(/limit .* 500000 members/));
   });
 });
 

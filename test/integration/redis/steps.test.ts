@@ -101,7 +101,7 @@ describe('an atomic step', () => {
     const grow = times(5, (i) => `setrange big${i} ${MIB - 1} x`);
     expect(await inBlock(...grow)).toEqual(error(/too much data.* 4194304 bytes/));
     await client.run(...grow);
-    expect(await client.call('mget big0 big1 big2 big3 big4')).toEqual(error(/too much data/));
+    expect(await client.call('mget big0 big1 big2 big3 big4')).toHaveLength(5);
     expect(await inBlock(...times(20, () => 'get big0'))).toEqual(error(/too much work/));
     expect(await client.call('exists mark')).toBe(0);
   });

@@ -67,7 +67,7 @@ describe('valid configuration', () => {
         },
         join: [],
         raft: { heartbeatMs: 100, electionTimeoutMs: 1000, slowMarginMs: 25, snapshotLogBytes: 67_108_864 },
-        limits: { valueBytes: 1_048_576, inflightBytes: 67_108_864, watchers: 4_096 },
+        limits: { valueBytes: 1_048_576, readBytes: 16_777_216, inflightBytes: 67_108_864, watchers: 4_096 },
         watch: { retentionMs: 600_000, historyBytes: 268_435_456 },
         http: { allowedHosts: [], unreadyDelayMs: 8_000 },
         auth: null,

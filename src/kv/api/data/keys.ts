@@ -158,7 +158,9 @@ export interface ReadKeysRequest {
   readonly knownRevision: (name: string) => number;
   /** Receives each key as it is read. The last call for a key counts. Returns false to fail with `value_too_large`. */
   readonly onRead: (name: string, outcome: KvOutcome) => boolean;
-  /** The detail of that error, which also occurs if 1,000 keys of a shard exceed `MAX_TXN_RESULT_BYTES`. */
+  /** The total size of the values at which `onRead` returns false. It determines how the keys are divided. */
+  readonly maxBytes: number;
+  /** The detail of the error. */
   readonly tooLarge: string;
 }
 
@@ -294,6 +296,8 @@ export interface TxnRequest {
   readonly idempotency: Idempotency | null;
   /** If true, `MAX_TXN_STORED_BYTES` applies. Set for a wide transaction. */
   readonly limitsStoredBytes?: boolean;
+  /** Lets a read-only transaction wait for memory before it exceeds `MAX_TXN_RESULT_BYTES`. An error ends the read. */
+  readonly beforeLargeRead?: () => Promise<ApiError | null>;
 }
 
 export type TxnOutcome =

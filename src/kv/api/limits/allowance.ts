@@ -7,6 +7,9 @@ import type { ApiError } from '../result.js';
  */
 export const UNCOUNTED_BYTES = 16_384;
 
+/** A value that was read exists as a buffer, as a string, and perhaps decoded or in another thread. */
+export const READ_COPIES = 3;
+
 export type Size = number | (() => number);
 
 /** Memory that a request holds for one purpose. It is released when the request ends, after which calls do nothing. */

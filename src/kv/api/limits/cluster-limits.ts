@@ -19,6 +19,7 @@ export const CONTENT_TYPE = /^[\x20-\x7e]{0,256}$/;
 export const VALUE_BYTES_DEFAULT = 1_048_576;
 /** The highest `limits.value_bytes`. */
 export const MAX_VALUE_BYTES = 16 * 1_048_576;
+export const READ_BYTES_DEFAULT = 16 * 1_048_576;
 export const MAX_BATCH_OPS = 1_000;
 /** Maximum size of the body of a batch or transaction. */
 export const MAX_JSON_BODY_BYTES = 4 * 1_048_576;
@@ -45,7 +46,10 @@ export const MAX_TXN_STORED_BYTES = 100 * 1_048_576;
 export const MAX_TXN_LIST_LENGTH = 2 * MAX_TXN_KEYS;
 /** `MAX_JSON_VALUES` for a transaction. The largest has 38,000. */
 export const MAX_TXN_JSON_VALUES = 40_960;
-/** Total size of the values that a transaction reads. */
+/**
+ * Total size of the values that a transaction reads, and that a shard returns in one response. Replicas apply it, so it
+ * cannot be a setting. A snapshot read exceeds it by using several responses, up to `limits.read_bytes`.
+ */
 export const MAX_TXN_RESULT_BYTES = 4 * 1024 * 1024;
 /**
  * The limit on the values that a transaction with an idempotency key reads. It is lower, because the values are stored

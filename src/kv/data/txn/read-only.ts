@@ -7,7 +7,7 @@ import * as z from 'zod';
 import type { GroupId, Replica } from '../../../raft/index.js';
 import { SlotState, shardName, slotOfKey, slotsOf } from '../../../shardctrl/index.js';
 import type { ApiError, KvOutcome, ReadKeysRequest, RequestContext, TxnOutcome, TxnRequest } from '../../api/index.js';
-import { MAX_NARROW_TXN_KEYS, MAX_TXN_KEYS } from '../../api/limits/cluster-limits.js';
+import { MAX_NARROW_TXN_KEYS, MAX_TXN_KEYS, MAX_TXN_RESULT_BYTES } from '../../api/limits/cluster-limits.js';
 import { awaitUnlock } from '../../cluster/replica/locked-reads.js';
 import { positionOf } from '../../cluster/replica/session-position.js';
 import { readState } from '../../cluster/replica/state-access.js';
@@ -79,9 +79,17 @@ interface Slice {
   readonly names: string[];
   readonly slots: readonly number[];
   encode(): Pick<RequestOf<typeof readMethod>, 'part' | 'knownRevisions'>;
-  /** Takes the results, which replace any earlier ones. Returns the error's detail if they are too large. */
-  accept(read: ReadPart): string | undefined;
+  /**
+   * Takes the results, which replace any earlier ones. If they are too large, returns smaller slices to read instead,
+   * or the error's detail.
+   */
+  accept(read: ReadPart): Slice[] | string | undefined;
 }
+
+/** The latest evaluation of a transaction on each shard, by the shard's name. */
+type Parts = Map<string, ShardPart & ReadPart>;
+
+const allHold = (parts: Parts): boolean => [...parts.values()].every(({ vote }) => vote.holds);
 
 /** Where and when a slice was read. */
 type Read = Omit<Extract<PartResponse, { kind: 'read' }>, 'vote'> & { readonly slice: Slice; readonly node: string };
@@ -115,56 +123,109 @@ const expiresBy = ({ expiresMs }: Read, timeMs: number): boolean => expiresMs !=
 
 export class ReadOnlyTransactions {
   readonly #snapshots: SnapshotService;
+  readonly #maxBytes: number;
   readonly #recordReads: (keys: readonly LockKey[]) => void;
 
-  /** @param recordReads counts keys as load */
-  constructor(snapshots: SnapshotService, recordReads: (keys: readonly LockKey[]) => void) {
+  /**
+   * @param maxBytes the limit on the values that a transaction returns
+   * @param recordReads counts keys as load
+   */
+  constructor(snapshots: SnapshotService, maxBytes: number, recordReads: (keys: readonly LockKey[]) => void) {
     this.#snapshots = snapshots;
+    this.#maxBytes = maxBytes;
     this.#recordReads = recordReads;
     snapshots.options.rpc.serve(readMethod, (request) => this.#readLocalPart(request));
   }
 
   async run(request: TxnRequest, context: RequestContext): Promise<TxnOutcome> {
+    const deadline = new Deadline(this.#snapshots.options.clock, context.timeoutMs, context.isCancelled);
     const txn = { ...request, idempotency: null, startedMs: 0 };
-    const parts = new Map<string, ShardPart & ReadPart>();
-    const error = await this.#read(context, () => {
-      parts.clear();
-      return split(txn, 0, (key) => this.#snapshots.options.maps.ownerOf(slotOfKey(key))).map(({ shard, part }) => {
-        const keys = keysOf(part);
-        return {
-          shard,
-          names: keys.map(({ name }) => name),
-          slots: keys.map(({ slot }) => slot),
-          encode: () => ({ part: encodePart(part) }),
-          accept: (read) => void parts.set(shardName(shard), { ...read, shard, part }),
-        };
-      });
-    });
+    const parts: Parts = new Map();
+    const error = await this.#read(context, () => this.#planParts(txn, parts), deadline);
     if (error !== null) return { kind: 'failed', error };
     const result = conclude(txn, [...parts.values()], []);
-    if (result.kind !== 'committed') return { kind: 'failed', error: { code: result.code, detail: result.detail } };
+    // Without writes, the only possible failure is that the values exceed `MAX_TXN_RESULT_BYTES`.
+    if (result.kind !== 'committed') return this.#runLarge(txn, allHold(parts), context, deadline);
     const results = result.results.map((step) => this.#outcomeOf(step, step.shard, parts.get(step.shard)!.clockMs));
     return { kind: 'transacted', succeeded: result.succeeded, results };
   }
 
+  /**
+   * Reads the keys of one branch in slices, and evaluates the comparisons at the same instant. Starts over with the
+   * other branch if their result is no longer `succeeded`.
+   */
+  async #runLarge(txn: TxnPart, succeeded: boolean, context: RequestContext, deadline: Deadline): Promise<TxnOutcome> {
+    const branch = succeeded ? 'success' : 'failure';
+    const names = txn[branch].map(({ key }) => lockKey(key).name);
+    const outcomes = new Map<string, KvOutcome>();
+    const sizeOf = (outcome?: KvOutcome): number => (outcome?.kind === 'found' ? outcome.value.length : 0);
+    // A branch can get one key many times, and the response then has as many copies of the value.
+    const gets = new Map<string, number>();
+    for (const name of names) gets.set(name, (gets.get(name) ?? 0) + 1);
+    let totalBytes = 0;
+    const keys: ReadKeysRequest = {
+      names: [...gets.keys()],
+      knownRevision: () => 0,
+      onRead(name, outcome) {
+        totalBytes += gets.get(name)! * (sizeOf(outcome) - sizeOf(outcomes.get(name)));
+        outcomes.set(name, outcome);
+        return totalBytes <= keys.maxBytes;
+      },
+      maxBytes: this.#maxBytes,
+      tooLarge: `${branch}: the values read exceed ${this.#maxBytes} bytes (limits.read_bytes)`,
+    };
+    const parts: Parts = new Map();
+    const plan = () => [...this.#planParts({ ...txn, success: [], failure: [] }, parts), ...this.#planKeys(keys)];
+    const error = (await txn.beforeLargeRead?.()) ?? (await this.#read(context, plan, deadline));
+    if (error !== null) return { kind: 'failed', error };
+    if (allHold(parts) === succeeded)
+      return { kind: 'transacted', succeeded, results: names.map((name) => outcomes.get(name)!) };
+    if (deadline.isExpired()) return { kind: 'failed', error: conflictError(context.timeoutMs) };
+    return this.#runLarge(txn, !succeeded, context, deadline);
+  }
+
   /** See `KvService.readKeys`. */
   readKeys(request: ReadKeysRequest, context: RequestContext): Promise<ApiError | null> {
-    return this.#read(context, () => {
-      const slices: Slice[] = [];
-      const open = new Map<GroupId, { names: string[]; slots: number[] }>();
-      for (const name of request.names) {
-        const slot = slotOfKey(Buffer.from(name, 'latin1'));
-        const shard = this.#snapshots.options.maps.ownerOf(slot);
-        const keys = open.get(shard) ?? { names: [], slots: [] };
-        if (keys.slots.push(slot) === 1) slices.push(this.#sliceOf(request, { shard, ...keys }));
-        if (keys.names.push(name) < MAX_TXN_KEYS) open.set(shard, keys);
-        else open.delete(shard);
-      }
-      return slices;
+    const deadline = new Deadline(this.#snapshots.options.clock, context.timeoutMs, context.isCancelled);
+    return this.#read(context, () => this.#planKeys(request), deadline);
+  }
+
+  /** Returns one slice for each shard of the transaction. The slices store their results in `parts`. */
+  #planParts(txn: TxnPart, parts: Parts): Slice[] {
+    parts.clear();
+    return split(txn, 0, (key) => this.#snapshots.options.maps.ownerOf(slotOfKey(key))).map(({ shard, part }) => {
+      const keys = keysOf(part);
+      return {
+        shard,
+        names: keys.map(({ name }) => name),
+        slots: keys.map(({ slot }) => slot),
+        encode: () => ({ part: encodePart(part) }),
+        accept: (read) => void parts.set(shardName(shard), { ...read, shard, part }),
+      };
     });
   }
 
-  #sliceOf({ knownRevision, onRead, tooLarge }: ReadKeysRequest, keys: Omit<Slice, 'encode' | 'accept'>): Slice {
+  /** Divides the keys into slices of one shard and at most `maxKeys` keys. */
+  #planKeys(
+    request: ReadKeysRequest,
+    maxKeys = MAX_TXN_KEYS,
+    ownerOf = (slot: number) => this.#snapshots.options.maps.ownerOf(slot),
+  ): Slice[] {
+    const slices: Slice[] = [];
+    const open = new Map<GroupId, { names: string[]; slots: number[] }>();
+    for (const name of request.names) {
+      const slot = slotOfKey(Buffer.from(name, 'latin1'));
+      const shard = ownerOf(slot);
+      const keys = open.get(shard) ?? { names: [], slots: [] };
+      if (keys.slots.push(slot) === 1) slices.push(this.#sliceOf(request, { shard, ...keys }));
+      if (keys.names.push(name) < maxKeys) open.set(shard, keys);
+      else open.delete(shard);
+    }
+    return slices;
+  }
+
+  #sliceOf(request: ReadKeysRequest, keys: Omit<Slice, 'encode' | 'accept'>): Slice {
+    const { knownRevision, onRead, maxBytes, tooLarge } = request;
     const { names } = keys;
     const shard = shardName(keys.shard);
     return {
@@ -175,10 +236,15 @@ export class ReadOnlyTransactions {
         const part = { compare: [], success, failure: [], idempotency: null, startedMs: 0, limitsStoredBytes };
         return { part: encodePart(part), knownRevisions: names.map(knownRevision) };
       },
-      accept: ({ vote, clockMs }) =>
-        vote.success?.every((step, i) => onRead(names[i]!, this.#outcomeOf(step, shard, clockMs)))
-          ? undefined
-          : tooLarge,
+      accept: ({ vote: { success }, clockMs }) => {
+        if (success?.every((step, i) => onRead(names[i]!, this.#outcomeOf(step, shard, clockMs)))) return undefined;
+        if (success !== null || names.length === 1 || maxBytes <= MAX_TXN_RESULT_BYTES) return tooLarge;
+        // The values exceed one response. If they have similar sizes and are within the limit, one division is enough.
+        const maxKeys = Math.floor(
+          (names.length * MAX_TXN_RESULT_BYTES) / Math.max(maxBytes, 2 * MAX_TXN_RESULT_BYTES),
+        );
+        return this.#planKeys({ ...request, names }, maxKeys, () => keys.shard);
+      },
     };
   }
 
@@ -197,10 +263,9 @@ export class ReadOnlyTransactions {
   }
 
   /** Resolves to null once the results that the slices have accepted were true at one instant. */
-  async #read(context: RequestContext, plan: Reading['plan']): Promise<ApiError | null> {
+  async #read(context: RequestContext, plan: Reading['plan'], deadline: Deadline): Promise<ApiError | null> {
     const { options } = this.#snapshots;
-    const { clock, clusterClock, maps } = options;
-    const deadline = new Deadline(clock, context.timeoutMs, context.isCancelled);
+    const { clusterClock, maps } = options;
     const retry = new Retry(options, deadline, RETRY, context.span);
     const snapshot = new SnapshotRead(this.#snapshots, deadline, retry);
     const expiredByMs = clusterClock.isSynced ? clusterClock.nowMs() : 0;
@@ -242,8 +307,8 @@ export class ReadOnlyTransactions {
       if (error !== null) return { error, isFinal: true };
     }
     const shards = [...new Set(reading.slices.map(({ shard }) => shard))];
-    const isAlone = reading.slices.length === 1;
     const responses = await Promise.all(shards.map((shard) => this.#readSlices(reading, shard)));
+    const isAlone = reading.slices.length === 1;
     const reads = reading.slices.flatMap((slice) => kept.get(slice) ?? []);
     // Old reads are less likely to be confirmed, so they are kept only if reading all slices again would take long.
     if (reading.slices.length === shards.length) kept.clear();
@@ -302,8 +367,13 @@ export class ReadOnlyTransactions {
       if (i > 0 && deadline.isExpired()) return null;
       const response = await readShard(options, reading, readMethod, { shard, ...slice.encode(), isAlone, mayLag });
       if (response?.kind !== 'read') return response;
-      const detail = slice.accept(response);
-      if (detail !== undefined) return { kind: 'too_large', detail };
+      const rejection = slice.accept(response);
+      if (typeof rejection === 'string') return { kind: 'too_large', detail: rejection };
+      if (rejection !== undefined) {
+        slices.splice(slices.indexOf(slice), 1, ...rejection);
+        await new Promise<void>((next) => options.clock.soon(next));
+        return deadline.isExpired() ? null : this.#readSlices(reading, shard);
+      }
       const { vote: _, ...read } = response;
       kept.set(slice, { ...read, slice });
     }

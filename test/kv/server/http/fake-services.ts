@@ -36,6 +36,7 @@ const maps = new ShardMapCache();
 const clock = { monotonicMs: () => 0 };
 
 export class FakeKv implements KvService {
+  readonly maxReadBytes = 2 ** 24;
   /** Leases are tested against a simulated cluster. */
   leases = new Proxy({} as KvService['leases'], {
     get: () => async () => ({ ok: false, error: { code: 'unavailable', detail: 'no leases' } }),

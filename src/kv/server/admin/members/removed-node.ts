@@ -32,6 +32,7 @@ export function rejectWhenRemoved({ kv, admin }: Services, self: NodeId, removal
     kv: {
       leases: Object.fromEntries(leases),
       cursors: kv.cursors,
+      maxReadBytes: kv.maxReadBytes,
       peers: kv.peers,
       requireLevel: kv.requireLevel,
       estimateKeys: kv.estimateKeys,

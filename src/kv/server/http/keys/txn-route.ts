@@ -5,7 +5,7 @@ import { type Requirement, toRead, toRun } from '../../../api/auth/access.js';
 import { isReadOnly } from '../../../api/data/keys.js';
 import { keyFields, opResultSchema, opSchema, revisionInput, valueFields } from '../../../api/data/ops.js';
 import type { Compare, KvRequest, Op, TxnOutcome, TxnRequest } from '../../../api/index.js';
-import { UNLIMITED } from '../../../api/limits/allowance.js';
+import { READ_COPIES, UNLIMITED } from '../../../api/limits/allowance.js';
 import {
   MAX_NARROW_TXN_KEYS,
   MAX_TXN_JSON_VALUES,
@@ -106,9 +106,10 @@ export const txnRoute = defineRoute({
     const { context, valueBytes, respond } = call;
     // A transaction of many keys counts as several requests, or it would be a way around a role's rate limit.
     if (txn.limitsStoredBytes) context.allowance?.countOperations(Math.floor(longestList(txn) / MAX_NARROW_TXN_KEYS));
-    const request = isReadOnly(txn) ? { ...txn, idempotency: null } : txn;
     const key = firstKeyOf(txn);
     const reservation = (context.allowance ?? UNLIMITED).reservation(`txn results ${key && kv.shardOf(key)}`);
+    const beforeLargeRead = () => waitForRoom(reservation, READ_COPIES * kv.maxReadBytes, call, requirementsOf(txn));
+    const request = isReadOnly(txn) ? { ...txn, idempotency: null, beforeLargeRead } : txn;
     const bytes = (): number => reservationFor(request, valueBytes, reservation.recentBytes);
     const error = reservation.trySet(bytes()) ? null : await waitForRoom(reservation, bytes, call, requirementsOf(txn));
     if (error !== null) return respond(problemResponse(error, kv.epoch()));
@@ -123,7 +124,7 @@ export const txnRoute = defineRoute({
 
 /**
  * Returns the bytes to reserve for a transaction. A committed result cannot be dropped, so this is at least the largest
- * possible result.
+ * possible result. A read-only transaction can return more, and enlarges its reservation before it does.
  *
  * The reservation also limits concurrency, because a replica applies nothing else while it loads a transaction's
  * values. More is therefore reserved for many keys, or if the client's recent results were large. Keys beyond the limit

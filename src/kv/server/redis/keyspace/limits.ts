@@ -8,10 +8,15 @@ const MIB = 1_048_576;
 const MAX_STEP_BYTES = { read: 16 * MIB, write: 8 * MIB } as const;
 /** The keys of a step that writes appear several times in its log entries. */
 export const MAX_WRITTEN_NAME_BYTES = 2 * MIB;
+/** The members that the collections of a step may have together, if their size exceeds `stepBytesMax`. */
+export const MAX_STEP_MEMBERS = 500_000;
 /** The memory that a key takes while a step reads it, besides its bytes. */
 export const KEY_BYTES = 512;
 
-/** Returns the limit on the values that a step with this many keys reads or writes. */
+/**
+ * Returns the size of the values that a step with this many keys may write, or may read without first reserving more
+ * memory. With that memory, it may read up to `limits.read_bytes`.
+ */
 export function stepBytesMax(valueBytes: number, keys = 0, use: Use = 'read'): number {
   const scaledBytes = Math.floor(MAX_TXN_RESULT_BYTES * Math.max(1, keys / MAX_TXN_KEYS));
   return Math.max(valueBytes, Math.min(scaledBytes, MAX_STEP_BYTES[use]));
@@ -28,10 +33,11 @@ export const tooManyKeyBytes = (valueBytes: number): ErrorReply => ({
   error: `ERR too many keys: the limit for those of a script is ${requestBytesMax(valueBytes)} bytes; nothing was applied`,
 });
 
-/** Returns the text of the error, without its class. */
-export const tooManyBytes = (valueBytes: number, use: Use): string =>
-  `too much data: one atomic step may ${use} ${stepBytesMax(valueBytes)} bytes for every ${MAX_TXN_KEYS} keys or fewer, ` +
-  `up to a limit of ${stepBytesMax(valueBytes, MAX_STEP_KEYS[use], use)} bytes; nothing was applied`;
+export const tooManyWrittenBytes = (valueBytes: number): ErrorReply => ({
+  error:
+    `ERR too much data: one atomic step may write ${stepBytesMax(valueBytes)} bytes for every ${MAX_TXN_KEYS} keys or fewer, ` +
+    `up to a limit of ${stepBytesMax(valueBytes, MAX_STEP_KEYS.write, 'write')} bytes; nothing was applied`,
+});
 
 /** @throws CommandError if a value of this size cannot be stored */
 export function checkValueBytes(bytes: number, valueBytes: number, type = 'string'): void {

@@ -20,7 +20,7 @@ import {
   encodeCollection,
   forgetCollection,
 } from './collection.js';
-import { checkValueBytes, stepBytesMax, tooManyBytes, tooManyKeys } from './limits.js';
+import { checkValueBytes, MAX_STEP_MEMBERS, stepBytesMax, tooManyKeys, tooManyWrittenBytes } from './limits.js';
 
 /** A key as it was read from the store. */
 export interface Stored {
@@ -44,6 +44,13 @@ export interface Snapshot {
   readonly seed?: number;
   /** The subscribers of the channels that scripts publish on, by `audienceOf`, as far as they have been counted. */
   readonly receivers?: ReadonlyMap<Bytes, number> | undefined;
+}
+
+/** Returns by how much a snapshot's values exceed `stepBytesMax`. The limits on replies and on Lua grow with that. */
+export function excessBytes({ keys, valueBytes }: Pick<Snapshot, 'keys' | 'valueBytes'>): number {
+  let bytes = 0;
+  for (const stored of keys.values()) bytes += stored?.value?.length ?? 0;
+  return Math.max(0, bytes - stepBytesMax(valueBytes));
 }
 
 export const audienceOf = ({ database, channel }: Message): Bytes => `${database} ${channel}`;
@@ -129,6 +136,7 @@ export class Workspace {
   #uncheckedBytes = 0;
   #writtenBytes = 0;
   #decodedBytes = 0;
+  #decodedMembers = 0;
   #use: 'read' | 'write' = 'read';
   #seed: number;
 
@@ -140,7 +148,8 @@ export class Workspace {
     this.#snapshot = keys;
     this.nowMs = nowMs;
     this.valueBytes = valueBytes;
-    this.costBytesMax = 4 * stepBytesMax(valueBytes) + 2 * ELEMENT_BYTES * keys.size;
+    this.costBytesMax =
+      4 * stepBytesMax(valueBytes) + 2 * ELEMENT_BYTES * keys.size + excessBytes({ keys, valueBytes });
   }
 
   typeOf(key: Bytes): CollectionType | 'string' | 'none' {
@@ -184,15 +193,15 @@ export class Workspace {
     if (state.value !== null && collectionTypeOf(state.contentType) !== type) throw new CommandError(WRONG_TYPE);
     const value = this.#valueOf(state) || emptyCollection(type);
     if (typeof value !== 'string') return value as CollectionOf<T>;
-    // Decoding takes far more time and memory than reading, so this limit does not grow with the number of keys.
-    const limit = stepBytesMax(this.valueBytes);
-    this.#decodedBytes += value.length;
-    if (this.#decodedBytes > limit)
-      this.fail({
-        error: `ERR too much data: the limit for the collections of one atomic step is ${limit} bytes; nothing was applied`,
-      });
     this.progress(value.length);
     state.value = decodeCollection(state.name, value, type, this.#isOverdue && (() => this.fail(INTERRUPTED)));
+    // Short members take many times their size in memory, so the limit on the bytes that a step reads is not enough.
+    this.#decodedBytes += value.length;
+    this.#decodedMembers += state.value.size;
+    if (this.#decodedMembers > MAX_STEP_MEMBERS && this.#decodedBytes > stepBytesMax(this.valueBytes))
+      this.fail({
+        error: `ERR too much data: the limit for the collections of one atomic step is ${MAX_STEP_MEMBERS} members; nothing was applied`,
+      });
     return state.value as CollectionOf<T>;
   }
 
@@ -381,7 +390,7 @@ export class Workspace {
     const bytes = value === null ? 0 : bytesOf(value);
     this.#writtenBytes += bytes - state.writtenBytes;
     if (this.#writtenBytes > stepBytesMax(this.valueBytes, this.#states.size, 'write'))
-      this.fail({ error: `ERR ${tooManyBytes(this.valueBytes, 'write')}` });
+      this.fail(tooManyWrittenBytes(this.valueBytes));
     state.writtenBytes = bytes;
     state.value = value;
     state.contentType = contentType;

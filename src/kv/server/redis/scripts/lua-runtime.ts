@@ -59,11 +59,16 @@ env.redis = readonly(api)
 env.server = env.redis
 
 -- A reply is a sequence of elements. Each is a type, a number and a colon, and a string follows its length.
-local out, count, room
+local out, count, room, sentAt
 local function put(kind, number, text)
   count, room = count + 1, room - 32 - #text
   if room < 0 then error(out) end
-  out[count] = kind .. number .. ':' .. text
+  -- A long reply is sent in parts. Joining megabytes here would copy them many times.
+  if sentAt - room > 32768 then
+    out[count] = kind .. number .. ':'
+    host('o', concat(out), text)
+    out, count, sentAt = {}, 0, room
+  else out[count] = kind .. number .. ':' .. text end
 end
 local function field(t, name, kind)
   local value = rawget(t, name)
@@ -123,7 +128,7 @@ local function run(script, job)
   math.randomseed(job[5])
   local ok, value = xpcall(script, onError)
   if not ok then return 'e', tostring(value) end
-  out, count = {}, 0
+  out, count, sentAt = {}, 0, room
   if not pcall(encode, value, 0) then return 'x', '' end
   return 'r', concat(out)
 end

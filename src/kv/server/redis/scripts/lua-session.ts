@@ -84,6 +84,8 @@ export class LuaSession {
   #current!: ScriptCall;
   #index = 0;
   #costBytes = 0;
+  /** The parts of the current script's result that the runtime has sent ahead. */
+  #resultStart = '';
 
   /** @param mayBegin is asked before each step. The first one runs in any case. */
   constructor(secret: string, jobs: readonly ScriptJob[], mayBegin: () => boolean) {
@@ -109,10 +111,18 @@ export class LuaSession {
     if (kind === 'c') return toLua(this.#call(buffers, positions), this.protocol);
     if (kind === 'h') return toBuffer(createHash('sha1').update(buffers[0]!).digest('hex'));
     const text = buffers[0]!.toString('latin1');
+    if (kind === 'o') return this.#addToResult(text + buffers[1]!.toString('latin1'));
     if (kind === 'f') return toLua(formatInteger(text), 2);
     if (kind === 'p') return toBuffer(prepareSource(text));
     if (kind === 'l') return LIBRARY.has(text) ? toBuffer(LIBRARY.get(text)!) : null;
-    return this.#next(kind === 'n' ? null : this.#replyOf(kind!, text));
+    return this.#next(kind === 'n' ? null : this.#replyOf(kind!, this.#resultStart + text));
+  }
+
+  #addToResult(part: Bytes): null {
+    if (this.#resultStart.length + part.length > this.#db.costBytesMax)
+      throw new Error('the result of a script is too long');
+    this.#resultStart += part;
+    return null;
   }
 
   #call(buffers: readonly Buffer[], numberPositions: readonly string[]): Reply {
@@ -140,6 +150,7 @@ export class LuaSession {
 
   #replyOf(outcome: string, text: Bytes): Reply {
     const { sha } = this.#current.use.script;
+    this.#resultStart = '';
     this.#db.costBytes = this.#costBytes;
     if (outcome === 's') {
       this.invalid.push(sha);

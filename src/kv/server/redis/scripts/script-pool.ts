@@ -7,7 +7,7 @@
 import { REQUEST_TIMEOUT_MS } from '../../../api/limits/cluster-limits.js';
 import { DECODED_FACTOR } from '../keyspace/collection.js';
 import { stepBytesMax } from '../keyspace/limits.js';
-import { type Snapshot, Workspace } from '../keyspace/workspace.js';
+import { excessBytes, type Snapshot, Workspace } from '../keyspace/workspace.js';
 import { type ErrorReply, errorReply } from '../protocol/reply.js';
 import {
   isScriptUse,
@@ -37,6 +37,10 @@ export const MAX_WAIT_MS = 4_000;
 const MIB = 1_048_576;
 const FAST_ENGINES: ScriptWorkerData = { memoryBytes: 8 * MIB, enginesMax: 8 };
 const PER_REQUEST = { jobsMax: 64, bytesMax: 262_144 } as const;
+
+/** Returns the memory of a slow script. A value exists several times on its way through Lua, and so does its garbage. */
+const memoryFor = (snapshot: Pick<Snapshot, 'keys' | 'valueBytes'>): number =>
+  12 * stepBytesMax(snapshot.valueBytes) + 4 * MIB * Math.ceil(excessBytes(snapshot) / MIB);
 
 const stopError = (reason: string): ErrorReply => ({ error: `ERR script stopped: ${reason}; nothing was applied` });
 const stopErrors = (memoryBytes: number) => ({
@@ -93,7 +97,6 @@ export class ScriptPool implements ScriptRunner {
   /** Counts the scripts that were stopped with an error, by reason. */
   readonly stops: Record<StopReason, number> = { time: 0, memory: 0, stack: 0, crash: 0, busy: 0 };
   readonly #options: ScriptPoolOptions;
-  readonly #errors: Record<StopReason, ErrorReply>;
   /** For fast scripts, for slow scripts, and for long commands. */
   readonly #tiers: readonly Tier[];
   readonly #seeds = new WeakMap<Step, number>();
@@ -103,9 +106,7 @@ export class ScriptPool implements ScriptRunner {
 
   constructor(options: ScriptPoolOptions) {
     this.#options = options;
-    // A value exists several times on its way through a script, and garbage takes as much again.
-    const memoryBytes = 12 * stepBytesMax(options.valueBytes);
-    this.#errors = stopErrors(memoryBytes);
+    const memoryBytes = memoryFor({ keys: new Map(), valueBytes: options.valueBytes });
     // Every command on a huge collection is a long one, and would decode it again unless the cache can hold it.
     const longCommands = { ...FAST_ENGINES, collectionBytes: DECODED_FACTOR * options.valueBytes };
     this.#tiers = [FAST_ENGINES, { memoryBytes, enginesMax: 0 }, longCommands].map((engines, i) => ({
@@ -209,7 +210,7 @@ export class ScriptPool implements ScriptRunner {
 
   /** Returns the jobs that must run again. */
   async #runJobs(tier: Tier, taken: Waiting[]): Promise<Waiting[]> {
-    const { retries, uses } = taken[0]!;
+    const { retries, uses, job } = taken[0]!;
     // An endless script uses up the slack too, so one that has never been fast gets less.
     const slackMs = this.#slackMs() / (isKnownFast(taken[0]!) ? 1 : SLACK.factor);
     const fastTimeoutMs = Math.ceil((WINDOW_MS + FAST_MS) * 2 ** retries + slackMs);
@@ -218,6 +219,7 @@ export class ScriptPool implements ScriptRunner {
       jobs: taken.map(({ job }) => job),
       windowMs: WINDOW_MS + slackMs / 2,
       timeoutMs: tier.isSlow ? MAX_SCRIPT_MS : Math.min(MAX_SCRIPT_MS, fastTimeoutMs),
+      ...(uses.length > 0 && tier.isSlow && { memoryBytes: memoryFor(job.snapshot) }),
       ...(uses.length === 0 && { windowMs: MAX_SCRIPT_MS, timeoutMs: REQUEST_TIMEOUT_MS }),
     });
     if (result === null) {
@@ -265,8 +267,9 @@ export class ScriptPool implements ScriptRunner {
     else waiting.resolve(run);
   }
 
-  #fail({ resolve, uses }: Waiting, run: Run, reason: StopReason): void {
+  #fail({ resolve, uses, job }: Waiting, run: Run, reason: StopReason): void {
     if (run.missing.length === 0 && uses.length > 0) this.stops[reason]++;
-    resolve({ ...run, kind: 'stopped', index: 0, error: uses.length > 0 ? this.#errors[reason] : LONG_COMMANDS });
+    const error = uses.length > 0 ? stopErrors(memoryFor(job.snapshot))[reason] : LONG_COMMANDS;
+    resolve({ ...run, kind: 'stopped', index: 0, error });
   }
 }

@@ -32,6 +32,8 @@ export interface WorkerRequest {
   readonly windowMs: number;
   /** When a step that is still running is interrupted, from the start of the request. */
   readonly timeoutMs: number;
+  /** Overrides the memory of the engine. Only for a thread that keeps no engines. */
+  readonly memoryBytes?: number;
 }
 
 export interface WorkerResponse {
@@ -60,7 +62,7 @@ const runRuntime = (engine: LuaEngine): ReplyValue =>
 
 const { memoryBytes, enginesMax, collectionBytes }: ScriptWorkerData = workerData;
 resetCollectionCache(collectionBytes);
-const wasmBytes = resizeModule(readFileSync(new URL(LuaWasmModule.defaultWasmPath())), memoryBytes);
+const builtModule = readFileSync(new URL(LuaWasmModule.defaultWasmPath()));
 
 /**
  * By token, the least recently used first. Tokens do not share an engine, because a script can change its settings, and
@@ -86,7 +88,8 @@ function serve(args: Buffer[]): ReplyValue {
   }
 }
 
-async function createEngine(): Promise<LuaEngine> {
+async function createEngine(bytes = memoryBytes): Promise<LuaEngine> {
+  const wasmBytes = resizeModule(builtModule, bytes);
   const module = await load({ wasmBytes, profile: 'valkey-9.0', limits: { maxFuel: MAX_INSTRUCTIONS } });
   const onSetResp = (protocol: 2 | 3): void => {
     session.protocol = protocol;
@@ -124,8 +127,8 @@ function decodeAhead({ snapshot }: ScriptJob): void {
   }
 }
 
-async function runJobs({ token, jobs, windowMs, timeoutMs }: WorkerRequest): Promise<WorkerResponse> {
-  const engine = engines.get(token) ?? (await createEngine());
+async function runJobs({ token, jobs, windowMs, timeoutMs, memoryBytes }: WorkerRequest): Promise<WorkerResponse> {
+  const engine = engines.get(token) ?? (await createEngine(memoryBytes));
   engines.delete(token);
   jobs.forEach(decodeAhead);
   const [startMs, startThreadMs] = [performance.now(), threadMs()];

@@ -5,14 +5,14 @@
  */
 import { type Caller, toRead, toWrite } from '../../../api/auth/access.js';
 import type { ApiError, RequestContext } from '../../../api/index.js';
-import type { Reservation } from '../../../api/limits/allowance.js';
+import { READ_COPIES, type Reservation } from '../../../api/limits/allowance.js';
 import { MAX_TXN_KEYS, REQUEST_TIMEOUT_MS } from '../../../api/limits/cluster-limits.js';
 import { keyword } from '../commands/arguments.js';
 import { runInTurn } from '../commands/definition.js';
 import { findCommand } from '../commands/table.js';
 import { subjectOf } from '../keyspace/channels.js';
 import { requirementsFor } from '../keyspace/grants.js';
-import { KEY_BYTES } from '../keyspace/limits.js';
+import { KEY_BYTES, stepBytesMax } from '../keyspace/limits.js';
 import { INTERRUPTED, type Snapshot } from '../keyspace/workspace.js';
 import { type Bytes, errorReply, toBuffer } from '../protocol/reply.js';
 import { Contention, type ContentionServices } from './contention.js';
@@ -22,8 +22,6 @@ import type { CompletedRun, Run, ScriptRunner, Step, StoppedRun } from './step.j
 import { hasFailed, plainResult, runSteps, usesKeys } from './step.js';
 import { contextOf, isOnShard, typicalBytes, unreachableError, waitForRoom } from './store.js';
 
-/** A value that was read exists as a buffer, as a string, and perhaps decoded or in another thread. */
-const COPIES = 3;
 /** Commands that run for longer move to a thread. A wide step gets more time, because passing it on takes as long. */
 const MAX_ON_LOOP = { ms: 100, msPerKey: 0.003 } as const;
 const TIMED_OUT = `the command could not be completed within ${REQUEST_TIMEOUT_MS} ms`;
@@ -61,6 +59,8 @@ export class SharedCommit {
   readonly #seed: number;
   /** The most memory that a round has needed. */
   #neededBytes = 0;
+  /** The memory for the largest possible read, once the values have exceeded a smaller reservation. Otherwise 0. */
+  #largeReadBytes = 0;
   /** The time that steps see. It is fixed until a commit, or a script that derives keys from it would always miss some. */
   #nowMs: number | null = null;
   #receivers: Snapshot['receivers'];
@@ -148,24 +148,45 @@ export class SharedCommit {
     const [memory, seed] = [this.#memory, this.#seed];
     // The first run of a wide step reads nothing, but already takes memory for each key.
     const keyCount = this.#jobs.names.size > MAX_TXN_KEYS ? this.#jobs.names.size : names.length;
-    const expected = (): number => Math.max(this.#neededBytes, typicalBytes(memory, keyCount));
+    const { maxReadBytes } = store.kv;
+    let reservedBytes = 0;
+    const expected = (): number => {
+      reservedBytes = Math.max(this.#neededBytes, this.#largeReadBytes, typicalBytes(memory, keyCount));
+      return reservedBytes;
+    };
     const failure = memory.trySet(expected()) ? null : await waitForRoom(memory, expected, this.#context());
     if (failure === null && names.length === 0)
       return { snapshot: { keys: new Map(), nowMs: store.kv.unixMs(), valueBytes, seed }, memoryBytes: 0 };
     const needsValue = (name: Bytes): boolean =>
       this.#neededValues.has(name) || (this.#guessesValues && this.#jobs.names.has(name));
-    const result = failure ?? (await store.read(names, needsValue, this.#context()));
+    // Only a step that runs alone makes a large read. Several steps are divided instead, because a run ends once its
+    // replies are large, and the values of the remaining steps would have been read in vain.
+    const isAlone = this.#jobs.steps.filter((step) => !hasFailed(step)).length === 1;
+    const roomBytes = Math.max(stepBytesMax(valueBytes, names.length), isAlone ? reservedBytes / READ_COPIES : 0);
+    const result = failure ?? (await store.read(names, needsValue, this.#context(), Math.min(roomBytes, maxReadBytes)));
     if (!result.ok) {
-      if (result.error.code === 'value_too_large' && this.#guessesValues) this.#guessesValues = false;
-      else this.#onError(result.error);
+      if (result.error.code !== 'value_too_large') this.#onError(result.error);
+      else if (isAlone && roomBytes < maxReadBytes) this.#prepareLargeRead();
+      else if (isAlone && this.#guessesValues) this.#guessesValues = false;
+      else {
+        this.#onError(result.error);
+        // Without its declared keys, a script that fails on an absent key would find only one key in each round.
+        if (this.#guessesValues) this.#namesToRead = [...new Set(this.#jobs.steps.flatMap((step) => step.names))];
+      }
       return null;
     }
     const { keys, bytes, cachedBytes } = result.value;
     const sharedBytes = this.#jobs.steps.every(({ isReadOnly }) => isReadOnly) ? cachedBytes : 0;
-    const memoryBytes = COPIES * (bytes - sharedBytes) + KEY_BYTES * keys.size;
+    const memoryBytes = READ_COPIES * (bytes - sharedBytes) + KEY_BYTES * keys.size;
     if (!this.#tryFit(memoryBytes)) return null;
     this.#nowMs ??= store.kv.unixMs();
     return { snapshot: { keys, nowMs: this.#nowMs, valueBytes, seed }, memoryBytes };
+  }
+
+  #prepareLargeRead(): void {
+    this.#largeReadBytes = READ_COPIES * this.#services.store.kv.maxReadBytes + KEY_BYTES * this.#namesToRead.length;
+    // The client's waiting reads are probably as large. Each would otherwise read in vain, and then queue a second time.
+    this.#memory.record(this.#largeReadBytes);
   }
 
   /** Accounts for what the round has read or produced. If it does not fit, the next round waits for that much first. */

@@ -34,7 +34,7 @@ import {
 import { REDIS_LEVEL } from '../../../api/redis/redis-keys.js';
 import { type Failure, fail, ok, type Result } from '../../../api/result.js';
 import { MIN_CACHED_BYTES } from '../keyspace/collection.js';
-import { KEY_BYTES, MAX_WRITTEN_NAME_BYTES, stepBytesMax, tooManyBytes } from '../keyspace/limits.js';
+import { KEY_BYTES, MAX_WRITTEN_NAME_BYTES, stepBytesMax } from '../keyspace/limits.js';
 import type { Snapshot, Stored, Write } from '../keyspace/workspace.js';
 import { type Bytes, toBuffer } from '../protocol/reply.js';
 import type { Step } from './step.js';
@@ -126,7 +126,7 @@ export class Store {
   /** @param uniqueId visible ASCII that no other process of the cluster has had, and that no client can guess */
   constructor(kv: KvService, uniqueId: string, monotonicMs: () => number, valueBytes: number) {
     this.#valueBytes = valueBytes;
-    this.#tooLarge = tooManyBytes(valueBytes, 'read');
+    this.#tooLarge = `too much data: the limit for the values that one atomic step reads is ${kv.maxReadBytes} bytes (limits.read_bytes); nothing was applied`;
     this.#monotonicMs = monotonicMs;
     this.kv = kv;
     this.#prefix = uniqueId;
@@ -142,9 +142,9 @@ export class Store {
     names: readonly Bytes[],
     needsValue: (name: Bytes) => boolean,
     context: RequestContext,
+    maxBytes = this.kv.maxReadBytes,
   ): Promise<Result<KeysRead>> {
     const read = { keys: new Map<Bytes, Stored | null>(), bytes: 0, cachedBytes: 0 };
-    const maxBytes = stepBytesMax(this.#valueBytes, names.length);
     // The cache may evict a value while its revision is being compared.
     const offered = new Map<Bytes, Stored>();
     const knownRevision = (name: Bytes): number => {
@@ -159,7 +159,7 @@ export class Store {
       read.keys.set(name, stored);
       return read.bytes <= maxBytes;
     };
-    const error = await this.#readKeys({ names, knownRevision, onRead, tooLarge: this.#tooLarge }, context);
+    const error = await this.#readKeys({ names, knownRevision, onRead, maxBytes, tooLarge: this.#tooLarge }, context);
     for (const [name, { revision, bytes }] of offered)
       if (read.keys.get(name)?.revision === revision) read.cachedBytes += bytes;
     return error === null ? ok(read) : { ok: false, error };

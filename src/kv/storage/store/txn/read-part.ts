@@ -71,7 +71,8 @@ export function readKeys(
     if (timeMs > clockMs && (expiresMs === 0 || timeMs < expiresMs)) expiresMs = timeMs;
     results.push(getResult(timeMs === 0 || timeMs > clockMs ? record : null, clockMs));
   }
-  const success = valueBytes > MAX_TXN_RESULT_BYTES ? null : results;
+  // The reader divides keys whose values exceed one response. It cannot divide a single value.
+  const success = valueBytes > MAX_TXN_RESULT_BYTES && keys.length > 1 ? null : results;
   return { kind: 'read', vote: { holds: true, success, failure: [], revision: state.revision }, clockMs, expiresMs };
 }
 

@@ -52,7 +52,7 @@ it('gives each run other random numbers, but the same in each of its rounds', as
 
 it("takes a call of the engine's own function for a command, and not for a request of the runtime", async () => {
   expect(await evaluate("return rawget(_G, 'redis').pcall('echo', 'a')")).toBe('a');
-  for (const kind of 'cfhplnresxk')
+  for (const kind of 'cfhoplnresxk')
     expect(await evaluate(`return rawget(_G, 'redis').pcall('${kind}', '5d 1')`)).toEqual(error('Unknown command'));
   expect(await evaluate("return {rawget(_G, 'ARGV')[1]}")).toEqual([]);
 });
