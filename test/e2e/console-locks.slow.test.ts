@@ -13,11 +13,11 @@ describe.skipIf(!HAS_CHROMIUM)("the console's page of locks", () => {
     await tab.page.keyboard.press('Enter');
   };
   const tokenFor = async (name: string, prefixes: string[]) => {
-    await client.putRole(
+    await client.admin.putRole(
       name,
       prefixes.map((prefix) => ({ prefix, access: 'readwrite' })),
     );
-    return (await client.createToken({ name, roles: [name] })).token;
+    return (await client.admin.createToken({ name, roles: [name] })).token;
   };
   const hold = async (name: string, holder: string) => {
     const lock = await client.lock(name, { holder, ttl: '5m' });

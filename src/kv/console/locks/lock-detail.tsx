@@ -61,10 +61,10 @@ function Owner({ lease }: { lease: string }) {
   const { client } = useSession();
   const { data = UNKNOWN } = useQuery(
     async (options) => {
-      const { leases } = await client.request('GET /v1/admin/leases', { from: lease }, options);
+      const { leases } = await client.admin.request('GET /v1/admin/leases', { from: lease }, options);
       const owner = leases.find(({ id }) => id === lease)?.token;
       if (!owner) return UNKNOWN;
-      const { tokens } = await client.request('GET /v1/admin/tokens', {}, options);
+      const { tokens } = await client.admin.request('GET /v1/admin/tokens', {}, options);
       return tokens.find(({ id }) => id === owner)?.name ?? owner;
     },
     { everyMs: null },
