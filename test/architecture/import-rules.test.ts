@@ -22,7 +22,7 @@ const LAYERS = {
   'src/kv/server': 'admin admission http redis',
   'src/kv/server/redis': 'protocol keyspace commands steps scripts pubsub connections',
   'src/kv/server/admin': 'status members plans',
-  'src/kv/console': 'styles lib ui cluster reshard overview keys access shell',
+  'src/kv/console': 'styles lib ui cluster reshard overview keys locks access shell',
   'src/kv/storage/store': 'format state commands txn migration verify recovery backup',
 };
 
