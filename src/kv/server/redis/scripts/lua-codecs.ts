@@ -13,33 +13,41 @@ end
 
 const STRUCT = compact`local LONGS = {l = 'i8 ', L = 'I8 ', T = 'I8 '}
 local function widen(template) return type(template) == 'string' and template:gsub('[lLT]', LONGS) or template end
--- Iterates over a format. Yields each option, the byte order and alignment before it, and its size if it is an integer.
-local function options(template)
-  local nextOption, order, alignment = tostring(widen(template)):match('%Z*'):gmatch('((.)%d*)'), '<', ''
-  return function()
-    local option, letter = nextOption()
-    if option == ' ' then option, letter = nextOption() end
-    if not option then return end
-    local mode = order .. alignment .. ' '
-    if letter == '<' or letter == '>' then order = letter elseif letter == '!' then alignment = option end
-    return option, mode, letter:find('[bBhHiI]') and (tonumber(option:sub(2)) or struct.size(letter))
+-- Returns the options of a format. Each has the byte order and alignment before it as its mode, the position of its
+-- value among the arguments of pack, and a size if it is an integer.
+local parsed = setmetatable({}, {__mode = 'v'})
+local function parse(template)
+  local options = parsed[template]
+  if options then return options end
+  options = {widened = widen(template)}
+  local order, alignment, at = '<', '', 2
+  for text, letter in options.widened:match('%Z*'):gmatch('(([^ ])%d*)') do
+    local size = letter:find('[bBhHiI]') and (tonumber(text:sub(2)) or struct.size(letter))
+    options[#options + 1] = {text = text, mode = order .. alignment .. ' ', at = at, size = size, isCounted = text:find('^c0+$')}
+    if letter == '<' or letter == '>' then order = letter elseif letter == '!' then alignment = text end
+    if size or letter:find('[fdcs]') then at = at + 1 end
   end
+  parsed[template] = options
+  return options
 end
 local function ordered(bytes, mode) return mode:find('>') and bytes:reverse() or bytes end
 
 local function pack(...)
-  if select('#', ...) == 0 then check('pack', pcall(struct.pack)) end
-  check('pack', pcall(struct.pack, widen((...)), select(2, ...)))
-  local args, at, parts, length = {...}, 2, {}, 0
-  for option, mode, size in options((...)) do
+  if type((...)) ~= 'string' then return (check('pack', pcall(struct.pack, ...))) end
+  local options, args, fits = parse((...)), {...}, true
+  local packed = check('pack', pcall(struct.pack, options.widened, select(2, ...)))
+  for _, option in ipairs(options) do fits = fits and (not option.size or args[option.at] % 2^32 == args[option.at]) end
+  if fits then return packed end
+  local parts, length = {}, 0
+  for _, option in ipairs(options) do
+    local mode, size, at = option.mode, option.size, option.at
     -- The padding depends on the offset, so the option is packed behind a filler. No integer has over 32 bytes.
-    local bytes = struct.pack(mode .. ('x'):rep(length % 32) .. option, args[at]):sub(length % 32 + 1)
+    local bytes = struct.pack(mode .. ('x'):rep(length % 32) .. option.text, args[at]):sub(length % 32 + 1)
     if size then
       local number = math.modf(args[at])
       local wide = struct.pack('<I4I' .. math.max(4, size - 4), number % 2^32, math.floor(number / 2^32) % 2^32)
       bytes = bytes:sub(1, #bytes - size) .. ordered(wide:sub(1, size), mode)
     end
-    if size or option:find('[fdcs]') then at = at + 1 end
     parts[#parts + 1], length = bytes, length + #bytes
   end
   return table.concat(parts)
@@ -49,15 +57,18 @@ local function unpackAll(...)
   local template, data = ...
   if type(template) ~= 'string' then check('unpack', pcall(struct.unpack, ...)) end
   local values, at = {}, check('unpack', pcall(struct.unpack, '', select(2, ...)))
-  for option, mode, size in options(template) do
-    -- The previous value is the length of c0. The engine gets that as a fixed length, except for 0, which it cannot express.
-    local length = option:find('^c0+$') and tonumber(table.remove(values) or false)
-    local value, after = '', at
-    if length then option = ('c%d'):format(length >= 0 and length < 2^30 and length or 2^30) end
-    if not length or option ~= 'c0' then value, after = check('unpack', pcall(struct.unpack, mode .. option, data, at)) end
+  for _, option in ipairs(parse(template)) do
+    local mode, size, value, after = option.mode, option.size
+    -- The previous value is the length of c0. If the data is shorter, a call without data raises the engine's error.
+    local length = option.isCounted and tonumber(table.remove(values) or false)
+    if length then
+      after = at + math.modf(length)
+      if not (after >= at and after <= string.len(data) + 1) then check('unpack', pcall(struct.unpack, 'c1', '')) end
+      value = string.sub(data, at, after - 1)
+    else value, after = check('unpack', pcall(struct.unpack, mode .. option.text, data, at)) end
     if size and size > 4 then
-      local highOption = option:sub(1, 1) .. math.min(4, size - 4)
-      local low, high = struct.unpack('<I4' .. highOption, ordered(string.sub(data, after - size, after - 1), mode))
+      local halves = '<I4' .. (size < 8 and option.text:sub(1, 1) .. size - 4 or option.text:sub(1, 1))
+      local low, high = struct.unpack(halves, ordered(string.sub(data, after - size, after - 1), mode))
       value = high * 2^32 + low
     end
     if after then values[#values + 1] = value end
