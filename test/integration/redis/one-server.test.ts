@@ -92,3 +92,8 @@ describe('INFO', () => {
     expect(Math.abs(Number(figures[2]) / 5_000 - 1)).toBeLessThan(0.1);
   });
 });
+
+it("names an operating system in INFO for which Redisson expects Lua's struct to pack a long in 8 bytes", async () => {
+  const { client } = await start();
+  expect(await client.call('info server')).toMatch(/^os:(?!.*Windows)\w/m);
+});

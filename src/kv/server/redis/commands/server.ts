@@ -38,6 +38,8 @@ async function info(session: Session, args: Args): Promise<Reply> {
       server_name: 'quorate',
       quorate_version: node.version,
       redis_mode: 'standalone',
+      // Redisson decodes the events of RMapCache with a 4-byte `long` if this is absent or contains "Windows".
+      os: process.platform,
       arch_bits: 64,
       uptime_in_seconds: Math.floor(figures.uptimeMs / 1_000),
     },
