@@ -119,7 +119,9 @@ export class ScriptPool implements ScriptRunner {
 
   run(snapshot: Snapshot, steps: readonly Step[], client: string, isCancelled = () => false): Promise<Run> {
     const uses = steps.flatMap(usesOf);
-    const tier = this.#tiers[uses.length === 0 ? 2 : Number(steps[0]!.isSlow)]!;
+    // The values of a large read do not fit in the fast thread, and an attempt there would cost a second read.
+    const isSlow = steps[0]!.isSlow || (steps.length === 1 && excessBytes(snapshot) > 0);
+    const tier = this.#tiers[uses.length === 0 ? 2 : Number(isSlow)]!;
     const job = { snapshot, steps, seeds: steps.map((step) => this.#seedOf(step)) };
     let bytes = steps.reduce((sum, step) => sum + step.bytes, 0);
     for (const stored of snapshot.keys.values()) bytes += stored?.value?.length ?? 0;
