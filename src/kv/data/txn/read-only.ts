@@ -43,6 +43,9 @@ const RETRY: RetryPolicy = {
   attemptMs: (timeouts) => 1_000 * 2 ** Math.floor(timeouts / 2),
 };
 
+/** The size at which a divided slice aims. On a slow link, responses of the maximum size would run into that timeout. */
+const DIVIDED_SLICE_BYTES = MAX_TXN_RESULT_BYTES / 4;
+
 const responseSchema = z.discriminatedUnion('kind', [
   z.object({
     kind: z.literal('read'),
@@ -240,9 +243,7 @@ export class ReadOnlyTransactions {
         if (success?.every((step, i) => onRead(names[i]!, this.#outcomeOf(step, shard, clockMs)))) return undefined;
         if (success !== null || names.length === 1 || maxBytes <= MAX_TXN_RESULT_BYTES) return tooLarge;
         // The values exceed one response. If they have similar sizes and are within the limit, one division is enough.
-        const maxKeys = Math.floor(
-          (names.length * MAX_TXN_RESULT_BYTES) / Math.max(maxBytes, 2 * MAX_TXN_RESULT_BYTES),
-        );
+        const maxKeys = Math.ceil((names.length * DIVIDED_SLICE_BYTES) / maxBytes);
         return this.#planKeys({ ...request, names }, maxKeys, () => keys.shard);
       },
     };

@@ -32,7 +32,7 @@ const WINDOW_MS = 5;
  * multiple of the time that the thread has recently waited for a processor.
  */
 const SLACK = { factor: 4, minMs: 3, maxMs: 400, halfLifeMs: 1_000 } as const;
-/** The longest wait for the slow thread. With a script's time limit, it must stay well below a command's timeout. */
+/** The longest wait for the slow thread. With a script's time limit, it must stay below a command's timeout. */
 export const MAX_WAIT_MS = 4_000;
 const MIB = 1_048_576;
 const FAST_ENGINES: ScriptWorkerData = { memoryBytes: 8 * MIB, enginesMax: 8 };
@@ -42,10 +42,14 @@ const PER_REQUEST = { jobsMax: 64, bytesMax: 262_144 } as const;
 const memoryFor = (snapshot: Pick<Snapshot, 'keys' | 'valueBytes'>): number =>
   12 * stepBytesMax(snapshot.valueBytes) + 4 * MIB * Math.ceil(excessBytes(snapshot) / MIB);
 
+/** Returns the time limit of a slow script. Passing the values of a large read through Lua takes time by itself. */
+const timeLimitMs = (snapshot: Snapshot): number =>
+  MAX_SCRIPT_MS * Math.min(3, 1 + Math.ceil(excessBytes(snapshot) / (4 * MIB)));
+
 const stopError = (reason: string): ErrorReply => ({ error: `ERR script stopped: ${reason}; nothing was applied` });
-const stopErrors = (memoryBytes: number) => ({
-  time: stopError(`the time limit is ${MAX_SCRIPT_MS} ms`),
-  memory: stopError(`the memory limit is ${Math.round(memoryBytes / MIB)} MiB`),
+const stopErrors = (snapshot: Snapshot) => ({
+  time: stopError(`the time limit is ${timeLimitMs(snapshot)} ms`),
+  memory: stopError(`the memory limit is ${Math.round(memoryFor(snapshot) / MIB)} MiB`),
   stack: stopError('C stack overflow: calls or data are nested too deeply'),
   crash: stopError('its thread has failed'),
   busy: errorReply({ code: 'overloaded', detail: 'too many slow scripts are waiting on this node' }),
@@ -220,7 +224,7 @@ export class ScriptPool implements ScriptRunner {
       token: uses[0]?.token ?? '',
       jobs: taken.map(({ job }) => job),
       windowMs: WINDOW_MS + slackMs / 2,
-      timeoutMs: tier.isSlow ? MAX_SCRIPT_MS : Math.min(MAX_SCRIPT_MS, fastTimeoutMs),
+      timeoutMs: tier.isSlow ? timeLimitMs(job.snapshot) : Math.min(MAX_SCRIPT_MS, fastTimeoutMs),
       ...(uses.length > 0 && tier.isSlow && { memoryBytes: memoryFor(job.snapshot) }),
       ...(uses.length === 0 && { windowMs: MAX_SCRIPT_MS, timeoutMs: REQUEST_TIMEOUT_MS }),
     });
@@ -271,7 +275,7 @@ export class ScriptPool implements ScriptRunner {
 
   #fail({ resolve, uses, job }: Waiting, run: Run, reason: StopReason): void {
     if (run.missing.length === 0 && uses.length > 0) this.stops[reason]++;
-    const error = uses.length > 0 ? stopErrors(memoryFor(job.snapshot))[reason] : LONG_COMMANDS;
+    const error = uses.length > 0 ? stopErrors(job.snapshot)[reason] : LONG_COMMANDS;
     resolve({ ...run, kind: 'stopped', index: 0, error });
   }
 }
