@@ -63,6 +63,7 @@ const runRuntime = (engine: LuaEngine): ReplyValue =>
 const { memoryBytes, enginesMax, collectionBytes }: ScriptWorkerData = workerData;
 resetCollectionCache(collectionBytes);
 const builtModule = readFileSync(new URL(LuaWasmModule.defaultWasmPath()));
+const usualModule = resizeModule(builtModule, memoryBytes);
 
 /**
  * By token, the least recently used first. Tokens do not share an engine, because a script can change its settings, and
@@ -89,7 +90,7 @@ function serve(args: Buffer[]): ReplyValue {
 }
 
 async function createEngine(bytes = memoryBytes): Promise<LuaEngine> {
-  const wasmBytes = resizeModule(builtModule, bytes);
+  const wasmBytes = bytes === memoryBytes ? usualModule : resizeModule(builtModule, bytes);
   const module = await load({ wasmBytes, profile: 'valkey-9.0', limits: { maxFuel: MAX_INSTRUCTIONS } });
   const onSetResp = (protocol: 2 | 3): void => {
     session.protocol = protocol;
