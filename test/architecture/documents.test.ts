@@ -59,6 +59,19 @@ it('lists every page in the index', () => {
   expect(pages.filter((page) => !index.includes(`](${page.replace('docs/', '')})`))).toEqual([]);
 });
 
+// An interactive zsh passes a comment to the command as arguments, and rejects a pattern that matches no file.
+it('has shell blocks that can be pasted into zsh: no comments, and no unquoted ? or [', () => {
+  const quoted = /<<'?(\w+)'?\n.*?^ *\1$|'[^']*'|"[^"]*"|\$[?#]|\[+ /gms;
+  const offenders = files
+    .filter((file) => file.endsWith('.md') && !read(file).includes('Run every command in Bash'))
+    .flatMap((file) =>
+      Array.from(read(file).matchAll(/```(?:ba)?sh\n(.*?)```/gs), ([, block]) => block!.replace(quoted, '…'))
+        .flatMap((block) => block.match(/.*(^#| #|[?[]).*/gm) ?? [])
+        .map((line) => `${file}: ${line}`),
+    );
+  expect(offenders).toEqual([]);
+});
+
 /** Returns the anchors that GitHub gives a document's headings. */
 function anchorsOf(file: string): string[] {
   const prose = read(file).replaceAll(/^```.*?^```/gms, '');
