@@ -43,3 +43,16 @@ test('parses the values of a watch, and does not report a replaced large value a
       expect((await events.next()).value).toMatchObject(event);
     await expect(events.next()).rejects.toThrow('the value of k is not JSON');
   }));
+
+test('resumes a watch after a value that is not JSON, from the cursor of the error', () =>
+  simulate(async ({ client }) => {
+    const events = client.watchJson({ key: 'k' });
+    await events.next();
+    await client.put('k', 'oops');
+    await client.putJson('k', 1);
+    const { key, cursor } = await events.next().catch((error) => error);
+    expect(String(key)).toBe('k');
+    for await (const event of client.watchJson({ key: 'k', cursor }))
+      if (event.type === 'put') return expect(event.value).toBe(1);
+    expect.unreachable();
+  }));

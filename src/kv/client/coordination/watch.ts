@@ -113,7 +113,7 @@ export class Watch {
   async *jsonEvents<T>(options: ParseOptions<T>): AsyncGenerator<WatchEvent<T>, void, void> {
     for await (const event of this.#follow()) {
       if (event.type !== 'put') yield event;
-      else if (event.value !== null) yield decodeItem(event, options);
+      else if (event.value !== null) yield decodeEvent(event, options);
     }
   }
 
@@ -230,5 +230,14 @@ export class Watch {
     if (event.type !== 'put' || event.value !== null || this.#isTrigger) return event;
     const current = await this.#client.get(event.key, { timeoutMs: this.#options.timeoutMs, signal });
     return current?.revision === event.revision ? { ...event, value: current.value } : event;
+  }
+}
+
+/** A watch that resumes from an earlier cursor meets the same invalid value again, so the error says how to skip it. */
+function decodeEvent<T>(event: WatchEvent & { type: 'put' }, options: ParseOptions<T>) {
+  try {
+    return decodeItem(event, options);
+  } catch (error) {
+    throw error instanceof Error ? Object.assign(error, { key: event.key, cursor: event.cursor }) : error;
   }
 }
