@@ -70,3 +70,9 @@ test('protects a new leadership when an earlier one of the same client ends', ()
     await broken.release();
     await expect(client.put(KEY, '')).rejects.toMatchObject(IS_A_LOCK);
   }));
+
+test('does not return a lock to its holder as if it were the record', () =>
+  simulate(async ({ client }) => {
+    for (const read of [() => client.getJson(KEY), () => client.transact((tx) => tx.getJson(KEY))])
+      await expect(client.withLock(KEY, read)).rejects.toMatchObject(IS_A_LOCK);
+  }));

@@ -18,7 +18,7 @@ import { clientError, hasCode, OutcomeUnknown } from '../errors.js';
 import { asJson, decodeJson, encodeJson } from '../keys/json.js';
 import { VALUE_OPTIONS } from '../keys/key-calls.js';
 import type { KeyClient } from '../keys/key-client.js';
-import { checkNotLock } from '../keys/lock-keys.js';
+import { checkJsonRead, checkNotLock } from '../keys/lock-keys.js';
 import { EXPIRY_OPTIONS, keyJson, type Operation, operationJson, operations, setsExpiry } from '../keys/operations.js';
 import type { CallOptions, ExpiryOptions, GetResult, NewExpiry, ParseOptions, ValueOptions } from '../types.js';
 import { sendTxn, type TxnResultJson } from './transaction.js';
@@ -101,6 +101,7 @@ class Attempt {
       return state && { value: Buffer.from(state.value!), contentType: state.contentType! };
     },
     getJson: async (key, options = {}) => {
+      checkJsonRead(this.#context, checkedKey(key));
       checkOptions(options, { parse: FUNCTION });
       const found = await this.#scope.get(key);
       return found && { ...found, value: decodeJson(key, found.value, options.parse) };

@@ -1,7 +1,7 @@
 /** The client's methods for reading, writing and listing keys. */
 import { AdminClient } from '../admin/admin-client.js';
 import { DeprecatedAliases } from '../admin/deprecated-aliases.js';
-import { checkOptions, FUNCTION, type KeyInput, type ValueInput } from '../arguments.js';
+import { checkedKey, checkOptions, FUNCTION, type KeyInput, type ValueInput } from '../arguments.js';
 import type { ClientContext } from '../context.js';
 import type {
   CallOptions,
@@ -27,6 +27,7 @@ import type {
 import { type BatchOperation, type BatchResults, runBatch } from './batch.js';
 import { asJson, decodeItem, decodeJson, decodePages, encodeJson } from './json.js';
 import { KeyCalls, PUT_OPTIONS, READ_OPTIONS } from './key-calls.js';
+import { checkJsonRead } from './lock-keys.js';
 import { checkListOptions, count, deletePrefix, fetchPage, fetchPages, flatten, LIST_JSON_OPTIONS } from './ranges.js';
 
 /** The basic data methods of `QuorateClient`, on which updates, watches and locks are built. */
@@ -80,12 +81,14 @@ export class KeyClient extends DeprecatedAliases {
   /**
    * Like `get()`, but parses the value as JSON.
    * @throws SyntaxError if the value is not JSON
+   * @throws QuorateError `conflict` if the key is a lock that this client holds
    * @example const name = (await client.getJson<User>('users/42'))?.value.name;
    */
   async getJson<T = unknown>(key: KeyInput, options: ReadOptions & ParseOptions<T> = {}): Promise<GetResult<T> | null> {
     checkOptions(options, { parse: FUNCTION, ...READ_OPTIONS });
     const { parse, ...readOptions } = options;
     const found = await this.get(key, readOptions);
+    checkJsonRead(this.#context, checkedKey(key));
     return found && { ...found, value: decodeJson(key, found.value, parse) };
   }
 

@@ -14,6 +14,9 @@ interface Stored {
 const nameClash = (key: Buffer, problem: string) =>
   clientError('conflict', `${problem}; a lock needs a key of its own, such as locks/${key}`);
 
+const isOwnLock = ({ heldLocks }: ClientContext, key: Buffer): boolean =>
+  heldLocks.size > 0 && heldLocks.has(key.toString('latin1'));
+
 export const notALock = (key: Buffer) => nameClash(key, `the value of ${key} is not a lock`);
 
 /** Returns the description of a lock's holder. Throws `conflict` if the key stores anything else. */
@@ -29,8 +32,13 @@ export function checkedHolder(key: Buffer, stored: Stored): string {
  */
 export function checkNotLock(context: ClientContext, op: string, key: Buffer, stored?: Stored | null): void {
   if (op === 'get' || op === 'delete') return;
-  const isOwn = context.heldLocks.size > 0 && context.heldLocks.has(key.toString('latin1'));
-  if (isOwn || (stored && lockHolderOf(stored.value, stored.lease) !== null)) {
+  if (isOwnLock(context, key) || (stored && lockHolderOf(stored.value, stored.lease) !== null)) {
     throw nameClash(key, `cannot write ${key}, because that key stores a held lock`);
   }
+}
+
+/** Throws `conflict` for a lock of this client. Its value is valid JSON, which the caller would take for the record. */
+export function checkJsonRead(context: ClientContext, key: Buffer): void {
+  if (isOwnLock(context, key))
+    throw nameClash(key, `cannot read ${key} as a record, because that key stores a held lock`);
 }
