@@ -44,7 +44,7 @@ function LockList({ params }: { params: Params }) {
         </a>
       ),
     },
-    { title: 'Holder', cell: ({ holder }) => <Holder text={holder!.replace(/^(.{80}).+/su, '$1…')} /> },
+    { title: 'Holder', cell: ({ holder }) => <Holder text={holder!.replace(/^(.{40}).+/su, '$1…')} /> },
     numeric('Waiters', ({ waiters }) => waiters),
   ];
   const empty = prefixes.length > 0 ? 'No held locks found' : 'Your token cannot read this prefix';
