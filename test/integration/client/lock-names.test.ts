@@ -76,3 +76,10 @@ test('does not return a lock to its holder as if it were the record', () =>
     for (const read of [() => client.getJson(KEY), () => client.transact((tx) => tx.getJson(KEY))])
       await expect(client.withLock(KEY, read)).rejects.toMatchObject(IS_A_LOCK);
   }));
+
+test('waits for a broken lock that is about to expire', () =>
+  simulate(async ({ client, other }) => {
+    const broken = await other.lock(KEY);
+    await client.touch(KEY, '500ms');
+    expect((await client.lock(KEY)).token).toBeGreaterThan(broken.token);
+  }));

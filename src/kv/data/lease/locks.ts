@@ -19,6 +19,7 @@ const ABANDONED_MS = 5_000;
 const PROMPT_MS = 250;
 /** How long finding the reason for `lock_held` may delay that response. */
 const MAX_EXPLAIN_MS = 1_000;
+const ABOUT_TO_EXPIRE_MS = 1_000;
 
 interface LocksOptions extends LockWaitsOptions {
   readonly maps: Pick<ShardMapCache, 'level'>;
@@ -55,7 +56,10 @@ async function isRecord(calls: StoreCalls, name: Buffer): Promise<boolean> {
   const seen = await calls.peek(name);
   if (seen !== null && lockHolderOf(seen.value, seen.lease) !== null) return false;
   const found = await calls.get(name);
-  return found.ok && found.value !== null && lockHolderOf(found.value.value, found.value.lease) === null;
+  if (!found.ok || found.value === null) return false;
+  const { value, lease, expiresInMs } = found.value;
+  // A lock that somebody breaks with a short TTL has no lease in its last moment. That must not fail its waiters.
+  return lockHolderOf(value, lease) === null && (expiresInMs === null || expiresInMs > ABOUT_TO_EXPIRE_MS);
 }
 
 /**
