@@ -2,6 +2,7 @@
  * Contends for locks. Checks that they have one holder at a time, are granted in order of arrival, and have fencing
  * tokens that only rise, both in real time and at a guarded key.
  */
+import { hasCode } from '../../src/kv/client/errors.js';
 import { type Lock, LockTimeout, type QuorateClient } from '../../src/kv/client/index.js';
 import type { SimRandom } from '../support/random.js';
 import { type ClientWorkload, call, ENDED_WITHIN_MS, type Environment } from './workload.js';
@@ -24,6 +25,7 @@ interface Grant {
 export function locks(env: Environment): ClientWorkload {
   const names = ['a', 'b'].map((name) => env.prefix + name);
   const grantsByName = new Map(names.map((name) => [name, [] as Grant[]]));
+  const clients = new Set<QuorateClient>();
 
   /** Only the end of its lease takes a lock from a holder. The `leases` workload checks when that may happen. */
   async function expectLeaseEnded(client: QuorateClient, { lock, lease }: Grant, event: string): Promise<void> {
@@ -70,9 +72,20 @@ export function locks(env: Environment): ClientWorkload {
     if (!written.succeeded && !grant.isGivenUp) await expectLeaseEnded(client, grant, 'a guarded write was rejected');
   }
 
+  /** A client rejects a write to a lock that it holds, so the first client that does not hold this lock sends it. */
+  async function expire({ key, token }: Lock): Promise<void> {
+    for (const client of clients) {
+      try {
+        return void (await client.txn().ifRevision(key, `${token}`).touch(key, '1ms').commit());
+      } catch (error) {
+        if (!hasCode(error, 'conflict')) throw error;
+      }
+    }
+  }
+
   /** Takes the lock away without its holder noticing, as during a long pause. A delayed request spares a successor. */
   const breakers = ({ lock, lease }: Grant) => [
-    (client: QuorateClient) => client.txn().ifRevision(lock.key, `${lock.token}`).touch(lock.key, '1ms').commit(),
+    () => expire(lock),
     (client: QuorateClient) => client.txn().ifRevision(lock.key, `${lock.token}`).delete(lock.key).commit(),
     (client: QuorateClient) => client.revokeLease(lease),
   ];
@@ -99,6 +112,7 @@ export function locks(env: Environment): ClientWorkload {
    * the order only of requests that do not overlap, and independent ones rarely form such a queue between two faults.
    */
   async function contend(client: QuorateClient, random: SimRandom, name: string, count: number): Promise<void> {
+    clients.add(client);
     const turns: Promise<unknown>[] = [];
     const takeTurn = async (index: number, onPlaced: () => void): Promise<string> => {
       const grant = await acquire(client, name, random.chance(0.15) ? 100 : TTL_MS, onPlaced).catch(
