@@ -5,6 +5,7 @@
 import { Table } from '../../../../src/kv/storage/store/format/key-layout.js';
 import { KvStateMachine } from '../../../../src/kv/storage/store/index.js';
 import type { EngineRange } from '../../../../src/raft/index.js';
+import { AppliedState } from '../../../../src/raft/runtime/apply/applied-state.js';
 import { SimEngine } from '../../../support/engine/sim-engine-handle.js';
 import type { SimRandom } from '../../../support/random.js';
 import { type Spy, spyOn, withSpies } from '../../common/spy.js';
@@ -27,7 +28,7 @@ export class ShortLists {
 
   during<T>(run: () => Promise<T>): Promise<T> {
     if (this.#pages) return withSpies(run, [shortPages(this.#random)]);
-    return this.#reads ? withSpies(run, [shortReads()]) : run();
+    return this.#reads ? withSpies(run, [shortReads(), shortBufferedReads()]) : run();
   }
 }
 
@@ -49,6 +50,18 @@ const shortReads = (): Spy =>
       function (this: SimEngine, reversible) {
         const { range, close } = snapshot.call(this, reversible);
         return { range: (request) => range(shortened(request)), close };
+      },
+  );
+
+/** Merging buffered rows takes a read below its limits for the end of the range, so the merge must see the lower limit. */
+const shortBufferedReads = (): Spy =>
+  spyOn(
+    AppliedState.prototype,
+    'snapshotRange',
+    (snapshotRange) =>
+      function (this: AppliedState, ...args) {
+        const snapshot = snapshotRange.apply(this, args);
+        return { range: (request) => snapshot.range(shortened(request)), close: () => snapshot.close() };
       },
   );
 
