@@ -48,5 +48,6 @@ export const SUBCOMMANDS: Readonly<Record<string, Subcommand>> = {
   snapshot: { module: 'snapshot', about: 'adding a replica to a large shard', tiny: '--mib 4 --seconds 1' },
   restart: { module: 'restart', about: 'recovery after kill -9', tiny: '--nodes 3 --runs 1' },
   idle: { module: 'idle', about: 'CPU and memory of idle shards', tiny: '--shards 3 --seconds 1' },
+  soak: { module: 'soak/main', about: 'leaks under mixed clients', tiny: '--seconds 8' },
   leveldb: { module: 'leveldb', about: 'the two builds of LevelDB', tiny: '--keys 1000 --seconds 1 --rounds 1' },
 };
