@@ -200,8 +200,30 @@ export interface PeerAddress {
 export type PeerEvent =
   | { readonly kind: 'up'; readonly incarnation: string }
   | { readonly kind: 'lost' | 'gone' }
-  /** `idTakenIn` is the peer's cluster, if the peer expects another incarnation under this node's id. */
-  | { readonly kind: 'rejected'; readonly reason: string; readonly idTakenIn?: string | undefined };
+  | PeerRejection;
+
+/** A handshake that either side has rejected. */
+export interface PeerRejection {
+  readonly kind: 'rejected';
+  /** For the log. Decisions use the other fields. */
+  readonly reason: string;
+  /** The side that has another incarnation than expected, as after the loss of its disk. */
+  readonly wiped?: 'self' | 'peer' | undefined;
+  /** The peer's cluster, if the peer expects another incarnation under this node's id. */
+  readonly idTakenIn?: string | undefined;
+  readonly removal?: Removal | undefined;
+}
+
+/** Why a cluster no longer has a member with the rejected node's id and incarnation. */
+export type Removal =
+  /** The id may never join again. */
+  | { readonly code: 'removed' }
+  /** `epoch` is the first without this incarnation. */
+  | { readonly code: 'drained'; readonly epoch: number }
+  /** `incarnations` have been replaced, and include this one. */
+  | { readonly code: 'replaced'; readonly incarnations: readonly string[] }
+  /** An earlier incarnation was drained. This one may join once it presents the cluster id. */
+  | { readonly code: 'id_free' };
 
 // ---- Applied state
 

@@ -8,13 +8,13 @@ import {
   type PeerEvent,
   type Transport,
 } from '../../src/raft/index.js';
-import type { Identity } from '../../src/raft/transport/index.js';
+import type { Admission, Identity } from '../../src/raft/transport/index.js';
 
 export interface TransportIdentity {
   readonly self: string;
   readonly incarnation: string;
   readonly clusterId: () => string | null;
-  readonly admit?: (peer: Identity) => string | null;
+  readonly admit?: (peer: Identity) => Admission;
 }
 
 export interface TransportWorld {
@@ -265,7 +265,9 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
     });
 
     it('rejects a peer that `admit` refuses', async () => {
-      const a = await open('n1', { admit: (peer) => (peer.node === 'n2' ? 'n2 was removed' : null) });
+      const a = await open('n1', {
+        admit: (peer) => (peer.node === 'n2' ? { name: 'not_admitted', detail: 'n2 was removed' } : null),
+      });
       const b = await open('n2');
       b.transport.setPeers(peers('n1'));
       await world.until(() => b.reasons.length === 1);
@@ -365,7 +367,9 @@ export function transportContract(name: string, createWorld: () => Promise<Trans
     });
 
     it('allows discovery by a wiped node, but not by a removed one', async () => {
-      const a = await open('n1', { admit: (peer) => (peer.node === 'n3' ? 'n3 was removed' : null) });
+      const a = await open('n1', {
+        admit: (peer) => (peer.node === 'n3' ? { name: 'not_admitted', detail: 'n3 was removed' } : null),
+      });
       const b = await open('n2', { incarnation: 'wiped' });
       const c = await open('n3');
       a.transport.setPeers(peers(['n2', 'original']));

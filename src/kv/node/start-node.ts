@@ -176,7 +176,7 @@ async function openNode(
       loadAddress(config.dataDir) ?? config.bootstrap?.nodes[config.id] ?? [],
     ].flat(),
     onDuplicate: fatal,
-    admit: (peer) => (admitter === null ? savedFences.rejectionOf(peer.incarnation) : admitter.admit(peer)),
+    admit: (peer) => (admitter === null ? savedFences.rejectionOf(peer) : admitter.admit(peer)),
   });
   lifecycle.onStop(() => transport.close());
 

@@ -15,7 +15,9 @@
 import { crc32c } from '../../crc.js';
 import type { ByteReader } from '../byte-reader.js';
 import type { NodeId } from '../core/index.js';
+import type { PeerRejection, Removal } from '../ports.js';
 import { frameReader, MalformedFrame } from './malformed-frame.js';
+import { decodeDetail, describeRemoval, encodeDetail } from './removal-codec.js';
 
 /** Nodes of different versions do not connect. Version 1 is that of the releases 0.1.0 and 0.2.0. */
 export const PROTOCOL_VERSION = 2;
@@ -41,8 +43,8 @@ export const REJECTIONS = [
   'wrong_incarnation',
   'wrong_node',
   'unknown_version',
+  // Only with a `Removal`: releases up to 0.4.0 take any other detail for a permanent removal.
   'not_admitted',
-  // Release 0.3.0 takes this code for a malformed response, and also redials.
   'duplicate',
 ] as const;
 type RejectionName = (typeof REJECTIONS)[number];
@@ -50,10 +52,11 @@ type RejectionName = (typeof REJECTIONS)[number];
 export interface Rejection {
   readonly name: RejectionName;
   readonly detail: string;
+  readonly removal?: Removal;
 }
 
-/** Whether a listener accepts a peer. Null accepts it, and a string is the detail of a `not_admitted` rejection. */
-export type Admission = Rejection | string | null;
+/** Whether a listener accepts a peer. Null accepts it. */
+export type Admission = Rejection | null;
 
 export interface HelloResponse extends Identity {
   readonly rejection: Rejection | null;
@@ -63,6 +66,19 @@ export interface HelloResponse extends Identity {
 
 export function formatRejection(rejection: Rejection): string {
   return `${rejection.name}: ${rejection.detail}`;
+}
+
+/** Returns the rejection that tells `node` of a removal. */
+export function removalRejection(node: NodeId, removal: Removal): Rejection {
+  const name = removal.code === 'id_free' ? 'wrong_incarnation' : 'not_admitted';
+  return { name, detail: describeRemoval(node, removal), removal };
+}
+
+/** Returns the event for a dialler. `listener` is given if it has sent the rejection, and not if the dialler rejects it. */
+export function rejectedEvent(rejection: Rejection, listener?: Pick<Identity, 'clusterId'>): PeerRejection {
+  const event = { kind: 'rejected', reason: formatRejection(rejection), removal: rejection.removal } as const;
+  if (rejection.name !== 'wrong_incarnation') return event;
+  return { ...event, wiped: listener === undefined ? 'peer' : 'self', idTakenIn: listener?.clusterId ?? undefined };
 }
 
 // ---- Checks
@@ -94,16 +110,7 @@ export function checkInbound(
   admit: (peer: Identity) => Admission,
 ): Rejection | null {
   const admission = clusterIdsMatch(self.clusterId, peer.clusterId) ? admit(peer) : null;
-  if (typeof admission === 'string') return { name: 'not_admitted', detail: admission };
   return admission ?? checkIdentity(self, peer, expectedIncarnation);
-}
-
-/** The listener's cluster id, if it has rejected the dialler's incarnation. */
-export function idTakenIn({
-  rejection,
-  clusterId,
-}: Pick<HelloResponse, 'rejection' | 'clusterId'>): string | undefined {
-  return rejection?.name === 'wrong_incarnation' && clusterId !== null ? clusterId : undefined;
 }
 
 /** Returns a rejection if the dialler expected a different node. */
@@ -140,7 +147,7 @@ export function encodeHelloResponse(response: HelloResponse): Buffer {
   limit.writeUInt32LE(response.maxFrameBytes);
   return encodeHandshake([
     Buffer.from([code]),
-    text(response.rejection?.detail ?? ''),
+    text(encodeDetail(response.rejection?.detail ?? '', response.rejection?.removal)),
     text(response.clusterId ?? ''),
     text(response.node),
     text(response.incarnation),
@@ -225,7 +232,8 @@ export function decodeHelloResponse(body: Buffer): HelloResponse {
   if (code === 0) return { ...response, rejection: null };
   const name = REJECTIONS[code - 1];
   if (name === undefined) throw new MalformedFrame(`unknown rejection code ${code}`);
-  return { ...response, rejection: { name, detail } };
+  const mayBeRemoval = name === 'not_admitted' || name === 'wrong_incarnation';
+  return { ...response, rejection: { name, ...(mayBeRemoval ? decodeDetail(detail) : { detail }) } };
 }
 
 const readText = (r: ByteReader, field: string): string => r.bytes16(field).toString('utf8');

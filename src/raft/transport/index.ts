@@ -2,7 +2,7 @@
 
 export { parseAddress } from './address.js';
 export * from './certificates.js';
-export type { Admission, Identity } from './handshake.js';
+export { type Admission, type Identity, removalRejection } from './handshake.js';
 export { DEFAULT_LIMITS, type TransportEvent, type TransportLimits } from './link-context.js';
 export { MalformedFrame } from './malformed-frame.js';
 export {

@@ -23,9 +23,9 @@ import {
   type HandshakeMessage,
   HandshakeReader,
   type Identity,
-  idTakenIn,
   PROTOCOL_VERSION,
   type Rejection,
+  rejectedEvent,
 } from './handshake.js';
 import { type LinkContext, SILENT_TICKS, TICK_MS } from './link-context.js';
 import { MalformedFrame } from './malformed-frame.js';
@@ -48,7 +48,8 @@ const ACK_BYTES = 8;
 interface CloseCause {
   readonly reason: string;
   readonly rejection?: Rejection;
-  readonly idTakenIn?: string | undefined;
+  /** The peer, if the rejection is its own. */
+  readonly rejectedBy?: Identity | undefined;
   readonly gone?: boolean;
   readonly isDuplicate?: boolean;
 }
@@ -267,7 +268,7 @@ export class PeerLink {
     const rejection = response.rejection ?? checkIdentity(this.#own, response, this.#address.incarnation);
     if (rejection?.name === 'duplicate') return this.#end(socket, { reason: rejection.detail, isDuplicate: true });
     if (rejection !== null) {
-      this.#reject(socket, rejection, idTakenIn(response));
+      this.#reject(socket, rejection, response.rejection === null ? undefined : response);
       return;
     }
     this.#remote = { clusterId: response.clusterId, node: response.node, incarnation: response.incarnation };
@@ -316,10 +317,10 @@ export class PeerLink {
     socket.end();
   }
 
-  #reject(socket: Socket, rejection: Rejection, takenIn?: string): void {
+  #reject(socket: Socket, rejection: Rejection, rejectedBy?: Identity): void {
     if (rejection.name === 'wrong_node' && socket.remoteAddress !== undefined)
       this.#wrongAddresses.add(socket.remoteAddress);
-    this.#end(socket, { reason: formatRejection(rejection), rejection, idTakenIn: takenIn });
+    this.#end(socket, { reason: formatRejection(rejection), rejection, rejectedBy });
   }
 
   // ---- Disconnecting
@@ -337,7 +338,7 @@ export class PeerLink {
     if (wasUp && !wasProvisional) this.#report('outbound_broken', cause.reason);
     if (wasUp) this.#context.emit(this.#peer, { kind: 'lost' });
     if (cause.rejection !== undefined) {
-      this.#emitOnce(cause.reason, { kind: 'rejected', reason: cause.reason, idTakenIn: cause.idTakenIn });
+      this.#emitOnce(cause.reason, rejectedEvent(cause.rejection, cause.rejectedBy));
     } else if (cause.gone === true) {
       this.#emitOnce('gone', { kind: 'gone' });
     }

@@ -1,5 +1,5 @@
 /** A node that returns with a lost, outdated or foreign disk must not take part in any quorum. */
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { SimCluster } from '../../support/sim-cluster.js';
 
 describe('a restarted node', () => {
@@ -33,6 +33,17 @@ describe('a restarted node', () => {
     const { maps } = await cluster.start('n1');
     await cluster.until(() => cluster.errors.join().includes('wrong_incarnation'), 'n3 to be rejected');
     expect(maps.map).toBe(null);
+  });
+
+  it('keeps its membership after a rejection that it does not understand', async () => {
+    const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
+    cluster.kill('n3');
+    const admit = vi.spyOn(cluster.node('n1'), 'admit');
+    admit.mockImplementation(({ node }) => (node === 'n3' ? { name: 'not_admitted', detail: 'a new reason' } : null));
+    const { admin } = await cluster.start('n3');
+    await cluster.until(() => cluster.errors.join().includes('a new reason'), 'the rejection to be logged');
+    admit.mockRestore();
+    await cluster.until(() => admin.readiness().ready, 'n3 to be ready');
   });
 
   it('does not start without its log', async () => {

@@ -1,6 +1,7 @@
 /** Tests the handshake codec and identity checks. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
+import type { Removal } from '../../../src/raft/ports.js';
 import {
   checkIdentity,
   checkTarget,
@@ -13,6 +14,8 @@ import {
   type Hello,
   type HelloResponse,
   REJECTIONS,
+  type Rejection,
+  removalRejection,
 } from '../../../src/raft/transport/handshake.js';
 import { MalformedFrame, parseAddress } from '../../../src/raft/transport/index.js';
 
@@ -120,5 +123,55 @@ describe('handshake', () => {
     for (const bad of ['', 'h', 'h:', ':80', 'h:0', 'h:65536', '::1:80', 'h:8a', '[::1]']) {
       expect(parseAddress(bad), bad).toBeNull();
     }
+  });
+});
+
+describe('a removal', () => {
+  const encode = (rejection: Rejection): Buffer =>
+    new HandshakeReader().push(encodeHelloResponse({ ...identity('a'), rejection, maxFrameBytes: 1 }))!.body;
+  const received = (rejection: Rejection) => decodeHelloResponse(encode(rejection)).rejection!.removal;
+
+  describe.each<[Removal, Rejection['name'], textOf040: string]>([
+    [
+      { code: 'removed' },
+      'not_admitted',
+      'n4 was removed from this cluster; a joining node needs a new id and an empty data_dir',
+    ],
+    [{ code: 'drained', epoch: 17 }, 'not_admitted', 'this data_dir was drained in epoch 17'],
+    [
+      { code: 'replaced', incarnations: ['a1', 'b2'] },
+      'not_admitted',
+      'this data_dir was replaced by a new incarnation of the node; replaced: a1 b2',
+    ],
+    [
+      { code: 'id_free' },
+      'wrong_incarnation',
+      'the id belonged to a drained node; reconnect with the cluster id to take it',
+    ],
+  ])('%j', (removal, name, textOf040) => {
+    it('does not depend on the text', () => {
+      expect(received({ ...removalRejection('n4', removal), detail: 'other words' })).toEqual(removal);
+    });
+
+    it('is understood from release 0.4.0', () => {
+      expect(received({ name, detail: textOf040 })).toEqual(removal);
+    });
+
+    it('ends with the text that release 0.4.0 looks for', () => {
+      const body = encode(removalRejection('n4', removal));
+      const detail = body.toString('utf8', 3, 3 + body.readUInt16LE(1));
+      expect([REJECTIONS[body[0]! - 1], detail.slice(-textOf040.length)]).toEqual([name, textOf040]);
+    });
+  });
+
+  it.each([
+    '',
+    'try again later',
+    '[paused] this data_dir was drained in epoch 17',
+    '[drained] no epoch',
+    '[drained soon] no number',
+    'this data_dir was drained in epoch undefined',
+  ])('is not concluded from %j', (detail) => {
+    expect(received({ name: 'not_admitted', detail })).toBeUndefined();
   });
 });

@@ -97,7 +97,10 @@ describe('transport over TLS', () => {
 
   it.each(IMPOSTORS)('does not believe a listener with %s', { tags: 'slow' }, async (_, tls) => {
     let rejection: string | null = null;
-    const [impostor, b] = [await open('n1', tls, { admit: () => rejection }), await open('n2', n2)];
+    const [impostor, b] = [
+      await open('n1', tls, { admit: () => (rejection === null ? null : { name: 'not_admitted', detail: rejection }) }),
+      await open('n2', n2),
+    ];
     expect(await b.discover(addressOf(impostor))).toBeNull();
     const seen = eventsOf(b);
     connect(b, impostor);

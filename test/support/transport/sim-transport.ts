@@ -17,9 +17,8 @@ import {
   checkInbound,
   checkTarget,
   clusterIdStillMatches,
-  formatRejection,
-  idTakenIn,
   type Rejection,
+  rejectedEvent,
 } from '../../../src/raft/transport/handshake.js';
 import { type Admission, DEFAULT_LIMITS, type Identity, MalformedFrame } from '../../../src/raft/transport/index.js';
 import type { SimClock } from '../clock.js';
@@ -352,9 +351,7 @@ class SimLink {
       return;
     }
     if ('refusal' in response) {
-      const { refusal: rejection, clusterId } = response;
-      const reason = formatRejection(rejection);
-      this.#failed(attempt, { kind: 'rejected', reason, idTakenIn: idTakenIn({ rejection, clusterId }) });
+      this.#failed(attempt, rejectedEvent(response.refusal, response));
       return;
     }
     const { connection } = response;
@@ -366,7 +363,7 @@ class SimLink {
     const refusal = checkIdentity(connection.fromIdentity, connection.toIdentity, this.#address.incarnation);
     if (refusal !== null) {
       connection.closeFrom();
-      this.#failed(attempt, { kind: 'rejected', reason: formatRejection(refusal) });
+      this.#failed(attempt, rejectedEvent(refusal));
       return;
     }
     this.#timer?.cancel();
@@ -386,7 +383,7 @@ class SimLink {
     this.#connection = null;
     this.#phase = 'waiting';
     this.#owner.emit(this.#peer, { kind: 'lost' });
-    if (refusal !== null) this.#emitOnce({ kind: 'rejected', reason: formatRejection(refusal) });
+    if (refusal !== null) this.#emitOnce(rejectedEvent(refusal));
     if (this.#phase !== 'waiting') return;
     if (stable && refusal === null) this.dial();
     else this.#wait();

@@ -11,6 +11,7 @@ import type {
   NodeId,
   PeerAddress,
   PeerEvent,
+  PeerRejection,
   ReplicaHost,
   Transport,
 } from '../../../raft/index.js';
@@ -45,7 +46,7 @@ import { LossReports } from './loss-reports.js';
 import type { NodeHealth } from './node-health.js';
 import type { Heartbeat, LocalStatus, NodeLiveness } from './node-liveness.js';
 import { Readmission, replaceHint } from './readmission.js';
-import { drainedEpochIn, ID_IS_FREE, RemovedIds } from './removed-ids.js';
+import { RemovedIds } from './removed-ids.js';
 import { SeedDiscovery } from './seed-discovery.js';
 
 /** The time within which a new map reaches a node that is in contact with the controller's leader. */
@@ -190,14 +191,13 @@ export class PeerManager {
 
   /** Returns the reason to reject an incoming connection from the node, or null. */
   admit(peer: Identity): Admission {
-    const { node, incarnation } = peer;
-    const rejection = this.#fences.rejectionOf(incarnation);
+    const rejection = this.#fences.rejectionOf(peer);
     if (rejection !== null) {
       this.removedIds.recordRejection(peer);
       return rejection;
     }
     this.losses.observeHandshake(peer);
-    return this.removedIds.admit(peer, this.decommission.isInGracePeriod(node));
+    return this.removedIds.admit(peer, this.decommission.isInGracePeriod(peer.node));
   }
 
   close(): void {
@@ -372,26 +372,31 @@ export class PeerManager {
 
   #onPeerEvent(peer: NodeId, event: PeerEvent): void {
     if (event.kind === 'up') this.#options.liveness.sendHeartbeat(peer);
-    if (event.kind !== 'rejected') return;
+    else if (event.kind === 'rejected') this.#onRejected(peer, event);
+  }
+
+  #onRejected(peer: NodeId, { reason, wiped, idTakenIn, removal }: PeerRejection): void {
+    const { self, event } = this.#options;
     // The removal of an incarnation is committed and final, so one peer's rejection is enough.
-    if (event.reason.startsWith('not_admitted')) {
-      if (this.#fences.learnFromRejection(event.reason)) this.#stopIfFenced();
-      else this.#onRemoved(drainedEpochIn(event.reason));
+    if (removal?.code === 'removed') return this.#onRemoved(undefined);
+    if (removal?.code === 'drained') return this.#onRemoved(removal.epoch);
+    if (removal?.code === 'replaced') {
+      this.#fences.addReplaced(removal.incarnations);
+      this.#stopIfFenced();
       return;
     }
-    const isIdFree = event.reason.endsWith(ID_IS_FREE);
-    if (event.idTakenIn !== undefined) this.readmission.start(event.idTakenIn, isIdFree);
+    const isIdFree = removal?.code === 'id_free';
+    if (idTakenIn !== undefined) this.readmission.start(idTakenIn, isIdFree);
     // Both are normal steps in the return of a drained node.
     if (isIdFree || this.decommission.isInGracePeriod(peer)) return;
-    const wiped = /^wrong_incarnation: (\S+)/.exec(event.reason)?.[1];
-    const hint = wiped === undefined ? '' : `; ${replaceHint(wiped)}`;
-    this.#options.event('error', `peer ${peer} refused: ${event.reason}${hint}`, { peer });
+    const hint = wiped === undefined ? '' : `; ${replaceHint(wiped === 'self' ? self.id : peer)}`;
+    event('error', `peer ${peer} refused: ${reason}${hint}`, { peer });
   }
 
   #onMap(map: ShardMap): void {
     const { self, host, store } = this.#options;
     this.#persist(() => this.#options.levels.raiseMin(targetLevel(map)));
-    this.#fences.learnFromMap(map);
+    this.#fences.addReplaced(map.replaced ?? []);
     if (this.#stopIfFenced()) return;
     const isIdFree = mayReuseId(map, self.id, self.incarnation);
     if (isIdFree || isIdTaken(map, self)) this.readmission.start(map.clusterId, isIdFree);

@@ -4,20 +4,13 @@
  * The rejected node acts on a single response, and this node's map may be outdated. A response therefore states only
  * what stays true forever: that one incarnation was drained, or that the id was removed permanently.
  */
-import type { Admission, Clock, Identity, NodeId } from '../../../raft/index.js';
+import { type Admission, type Clock, type Identity, type NodeId, removalRejection } from '../../../raft/index.js';
 import { mayReuseId, reusableId } from '../../../shardctrl/index.js';
 import type { ShardMapCache } from '../map/shard-map-cache.js';
-
-// Peers parse these two texts, so they must not change.
-const DRAINED = 'this data_dir was drained in epoch ';
-export const ID_IS_FREE = 'the id belonged to a drained node; reconnect with the cluster id to take it';
 
 /** How often a removed node that is still running contacts its former peers. */
 export const ANNOUNCE_INTERVAL_MS = 2_000;
 const RUNNING_TTL_MS = 2.5 * ANNOUNCE_INTERVAL_MS;
-
-/** The epoch in which this node was drained, according to a rejection. Undefined if its removal is permanent. */
-export const drainedEpochIn = (reason: string): number | undefined => Number(reason.split(DRAINED)[1]) || undefined;
 
 export class RemovedIds {
   readonly #clock: Clock;
@@ -37,13 +30,13 @@ export class RemovedIds {
     if (mayReuseId(map, node, incarnation)) {
       // An initial member with an empty disk has bootstrapped a controller replica. This rejection makes it delete
       // that replica and then save the cluster id; see readmission.ts.
-      return clusterId === null || isInGracePeriod ? { name: 'wrong_incarnation', detail: ID_IS_FREE } : null;
+      return clusterId === null || isInGracePeriod ? removalRejection(node, { code: 'id_free' }) : null;
     }
     if (isInGracePeriod) return null;
     this.recordRejection({ node, incarnation });
     const drained = reusableId(map, node);
-    if (drained?.incarnation === incarnation) return DRAINED + drained.removedEpoch;
-    return `${node} was removed from this cluster; a joining node needs a new id and an empty data_dir`;
+    const epoch = drained?.incarnation === incarnation ? drained.removedEpoch : undefined;
+    return removalRejection(node, epoch === undefined ? { code: 'removed' } : { code: 'drained', epoch });
   }
 
   /** Notes that a process is running under the id. Does nothing unless the id belongs to a removed node. */
