@@ -10,8 +10,8 @@ export interface ApiError {
   readonly epoch?: number;
   readonly leader?: string;
   readonly phase?: string;
-  /** With `unavailable` or `lock_held`: a cause that a prompt retry does not cure. */
-  readonly reason?: 'disk_full' | 'not_a_lock';
+  /** With `unavailable`, `lock_held` or `not_found`: a cause that a prompt retry does not cure. */
+  readonly reason?: 'disk_full' | 'not_a_lock' | 'node_left';
 }
 
 export interface Failure {
@@ -28,6 +28,12 @@ export const fail = (code: ErrorCode, detail: string): Failure => ({ ok: false, 
 /** The error for a feature that is above the cluster's feature level. */
 export const upgradeRequired = (feature: string): Failure =>
   fail('upgrade_required', `to use ${feature}, upgrade every node and run 'quorate upgrade finalize'`);
+
+/** The response to the removal of a node that is already gone, as opposed to one that never was a member. */
+export const nodeLeft = (node: string): Failure => ({
+  ok: false,
+  error: { code: 'not_found', detail: `${node} has left the cluster`, reason: 'node_left' },
+});
 
 export const notANumber = (shard: string): ApiError => ({
   code: 'not_a_number',

@@ -21,7 +21,7 @@ describe('a node removed while running', () => {
     await untilDecommissioned(cluster, 'n4');
     for (const id of ['n1', 'n4']) {
       const again = await cluster.settle(cluster.node(id).admin.removeNode({ id: 'n4' }, 8_000));
-      expect(errorOf(again)).toEqual({ code: 'not_found', detail: 'n4 has left the cluster' });
+      expect(errorOf(again)).toEqual({ code: 'not_found', detail: 'n4 has left the cluster', reason: 'node_left' });
     }
   });
 

@@ -166,7 +166,7 @@ describe('nodes scale-down', () => {
 describe('nodes drain', () => {
   const args = ['nodes', 'drain', 'n3'];
   const draining = json(202, node('n3', 'draining'));
-  const gone = problem(404, 'not_found', 'n3 has left the cluster');
+  const gone = problem(404, 'not_found', 'n3 has left the cluster', { reason: 'node_left' });
   /** Accepts the first DELETE, then reports the node as removed. */
   const leaving = (request: RecordedRequest, index: number) =>
     request.method !== 'DELETE' ? json(200, view(8, null)) : index === 0 ? draining : gone;

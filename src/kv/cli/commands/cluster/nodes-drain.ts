@@ -1,5 +1,6 @@
 /** `quorate nodes drain`: moves all replicas off a node and waits until it is removed. */
 import type { Argv } from 'yargs';
+import { QuorateError } from '../../../client/errors.js';
 import type { ClusterView, QuorateClient } from '../../../client/index.js';
 import { booleanOption, type GlobalOptions, WAIT_OPTION } from '../../args/options.js';
 import { withHints } from '../../common/errors.js';
@@ -117,7 +118,8 @@ async function startDrain(
     return await client.admin.removeNode(id, { permanent });
   } catch (error) {
     // For a node that has already left, the request bars the id and then responds with 404.
-    if (permanent && String(error).includes(`${id} has left the cluster`)) return { id, state: 'gone' };
+    if (permanent && error instanceof QuorateError && error.problem.reason === 'node_left')
+      return { id, state: 'gone' };
     throw error;
   }
 }

@@ -19,7 +19,7 @@ import {
   shardName,
 } from '../../../../shardctrl/index.js';
 import type { Handlers, LeaderView, MembersRequest, MembersView, memberRoutes, NodeView } from '../../../api/index.js';
-import { type Failure, fail, ok, type Result } from '../../../api/result.js';
+import { type Failure, fail, nodeLeft, ok, type Result } from '../../../api/result.js';
 import { noShard } from '../../../cluster/map/no-shard.js';
 import { replaceHint } from '../../../cluster/peers/readmission.js';
 import { Deadline } from '../../../cluster/rpc/deadline.js';
@@ -80,7 +80,7 @@ export function memberHandlers(context: AdminContext): Handlers<typeof memberRou
         if (latest === null) return unconfirmed('/v1/cluster');
         view = findNode(context, latest.map, id);
       }
-      return view === null ? fail('not_found', `${id} has left the cluster`) : ok({ ...view, state: 'draining' });
+      return view === null ? nodeLeft(id) : ok({ ...view, state: 'draining' });
     },
 
     async okToStop({ id }, timeoutMs) {

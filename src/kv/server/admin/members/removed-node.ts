@@ -1,7 +1,7 @@
 /** Makes a node reject all client requests once it has been removed from the cluster. */
 import type { NodeId } from '../../../../raft/index.js';
 import type { AdminService, KvService } from '../../../api/index.js';
-import { fail } from '../../../api/result.js';
+import { fail, nodeLeft } from '../../../api/result.js';
 import { type AdminMiddleware, withMiddleware } from '../middleware.js';
 
 interface Services {
@@ -19,8 +19,7 @@ export function rejectWhenRemoved({ kv, admin }: Services, self: NodeId, removal
     if (removal.reason === null) return next();
     // A client may be polling this very node for the end of its drain; respond as any other node would.
     // A permanent removal needs the controller, so this node cannot confirm it.
-    if (call.name === 'removeNode' && call.input.id === self && !call.input.permanent)
-      return fail('not_found', `${self} has left the cluster`);
+    if (call.name === 'removeNode' && call.input.id === self && !call.input.permanent) return nodeLeft(self);
     return fail('unavailable', removal.reason);
   };
   const failed = (detail: string) => ({ kind: 'failed', error: { code: 'unavailable', detail } }) as const;

@@ -11,8 +11,12 @@ import { type Args, writing } from './definition.js';
 
 export const syntaxError = (): CommandError => new CommandError('ERR syntax error');
 
+/** Scripts and `COMMAND GETKEYS` have their own texts for these two errors. */
+export class ArityError extends CommandError {}
+export class UnknownCommandError extends CommandError {}
+
 export const arityError = (name: string): CommandError =>
-  new CommandError(`ERR wrong number of arguments for '${name}' command`);
+  new ArityError(`ERR wrong number of arguments for '${name}' command`);
 
 export const databaseWideError = (name: string): CommandError =>
   new CommandError(`ERR '${name}' works on a whole database, which cannot be part of an atomic step`);

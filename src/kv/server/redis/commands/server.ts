@@ -2,8 +2,8 @@
 import type { KeyEstimate } from '../../../api/index.js';
 import { REDIS_DATABASES } from '../../../api/redis/redis-keys.js';
 import { Glob } from '../protocol/glob.js';
-import { type Bytes, CommandError, OK, type Reply, replyOf } from '../protocol/reply.js';
-import { keyword, syntaxError } from './arguments.js';
+import { type Bytes, CommandError, OK, type Reply } from '../protocol/reply.js';
+import { ArityError, keyword, syntaxError } from './arguments.js';
 import { REDIS_VERSION } from './connection.js';
 import { type Args, type Command, defineCommands, keysOf, type Session } from './definition.js';
 import { argumentDocs, SYNTAX } from './syntax.js';
@@ -167,8 +167,8 @@ function getKeys(table: Table, args: Args): Reply {
   try {
     command = table.find(args);
   } catch (error) {
-    const isKnown = replyOf(error).error.startsWith('ERR wrong number');
-    if (!isKnown) throw new CommandError('ERR Invalid command specified');
+    if (!(error instanceof CommandError)) throw error;
+    if (!(error instanceof ArityError)) throw new CommandError('ERR Invalid command specified');
     const hasKeys = table.all().some(({ name, keys }) => keys !== undefined && name === keyword(args[0]!));
     throw new CommandError(hasKeys ? 'ERR Invalid number of arguments specified for command' : NO_KEYS);
   }

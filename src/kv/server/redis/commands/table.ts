@@ -1,7 +1,7 @@
 /** The table of all commands. Arity, key positions, permissions, COMMAND and the list in docs/redis.md follow from it. */
 
 import { CommandError } from '../protocol/reply.js';
-import { arityError, keyword, untilNul } from './arguments.js';
+import { arityError, keyword, UnknownCommandError, untilNul } from './arguments.js';
 import { HASH_COMMANDS, SET_COMMANDS } from './collections.js';
 import { BLOCK_COMMANDS, CONNECTION_COMMANDS } from './connection.js';
 import { DATABASE_COMMANDS } from './database.js';
@@ -55,10 +55,11 @@ function unknownCommand(name: string, args: Args, isContainer: boolean): Command
   const limit = UNSUPPORTED.get(name);
   const [command, subcommand] = args.slice(0, 2).map((arg) => untilNul(arg.slice(0, QUOTED_BYTES)));
   const unknown = isContainer ? `ERR unknown subcommand '${subcommand}'` : `ERR unknown command '${command}'`;
-  if (limit !== undefined) return new CommandError(`${unknown}: not supported; ${limit}`);
+  const ErrorClass = isContainer ? CommandError : UnknownCommandError;
+  if (limit !== undefined) return new ErrorClass(`${unknown}: not supported; ${limit}`);
   if (isContainer) return new CommandError(`${unknown}. Try ${command!.toUpperCase()} HELP.`);
   let start = '';
   for (let at = 1; at < args.length && start.length < QUOTED_BYTES; at++)
     start += `'${untilNul(args[at]!.slice(0, QUOTED_BYTES - start.length))}' `;
-  return new CommandError(`${unknown}, with args beginning with: ${start}`);
+  return new UnknownCommandError(`${unknown}, with args beginning with: ${start}`);
 }

@@ -2,7 +2,7 @@
 
 import { createHash } from 'node:crypto';
 import type { ReplyValue } from 'lua-redis-wasm';
-import { databaseWideError, keyword } from '../commands/arguments.js';
+import { ArityError, databaseWideError, keyword, UnknownCommandError } from '../commands/arguments.js';
 import type { Args, Command } from '../commands/definition.js';
 import { findCommand } from '../commands/table.js';
 import { UNSUPPORTED } from '../commands/unsupported.js';
@@ -53,10 +53,8 @@ function commandInScript(args: Args, isReadOnly: boolean): Command {
   try {
     command = findCommand(args);
   } catch (error) {
-    const text = replyOf(error).error;
-    if (text.startsWith('ERR wrong number'))
-      throw new CommandError('ERR Wrong number of args calling command from script');
-    if (!text.startsWith('ERR unknown command')) throw error;
+    if (error instanceof ArityError) throw new CommandError('ERR Wrong number of args calling command from script');
+    if (!(error instanceof UnknownCommandError)) throw error;
     const limit = UNSUPPORTED.get(keyword(args[0]!));
     throw new CommandError(`ERR Unknown command called from script${limit ? `: not supported; ${limit}` : ''}`);
   }

@@ -14,7 +14,10 @@ it('passes every route through until the node is removed, then rejects it', asyn
   for (const result of await callAll()) expect(result).toBe(fake.result);
   removal.reason = 'removed';
   for (const result of await callAll()) expect(result).toEqual(fail('unavailable', 'removed'));
-  expect(await admin.removeNode({ id: 'n1' }, 5)).toEqual(fail('not_found', 'n1 has left the cluster'));
+  expect(await admin.removeNode({ id: 'n1' }, 5)).toEqual({
+    ok: false,
+    error: { code: 'not_found', detail: 'n1 has left the cluster', reason: 'node_left' },
+  });
   expect(admin.readiness().ready).toBe(false);
   expect(fake.calls).toEqual(ADMIN_ROUTE_NAMES.map((name) => [name, { id: 'n2' }, 5]));
 });
