@@ -19,14 +19,6 @@
     {{- end }}
   {{- end }}
 {{- end }}
-{{- /* The 0.3.0 chart had a schedule by default, and its CronJob has no component label. Replacing that CronJob would stop all backups until the upgrade is finalized. */}}
-{{- if and .Values.backup.enabled (not .Values.backup.schedule) }}
-  {{- with lookup "batch/v1" "CronJob" .Release.Namespace (print (include "quorate.name" .) "-backup") }}
-    {{- if not (dig "labels" "app.kubernetes.io/component" "" .metadata) }}
-      {{- fail (printf "backup.schedule: continuous backup needs a finalized upgrade; set the schedule to %q for now, and clear it after `quorate upgrade finalize` (see docs/operators/deployment.md)" .spec.schedule) }}
-    {{- end }}
-  {{- end }}
-{{- end }}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "quorate.name" .) }}
   {{- if lt (int $.Values.firstOrdinal) (int (dig "ordinals" "start" 0 .spec)) }}
     {{- fail "firstOrdinal: must not be lowered; keep the value of the installation (see docs/operators/deployment.md)" }}

@@ -163,7 +163,7 @@ export class ClusterNode {
       store: hooks,
       fatal: hooks.fatal,
     });
-    const { registrar, decommission, losses, readmission } = this.#peers;
+    const { registrar, decommission, losses, readmission, outdatedPeers } = this.#peers;
     this.monitor = new Monitor({
       ...context,
       log: ports.log,
@@ -231,6 +231,7 @@ export class ClusterNode {
       shards,
       registrar,
       readmission,
+      outdatedPeers,
       removedIds: this.#peers.removedIds,
       service: this.service,
       meter,

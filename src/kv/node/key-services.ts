@@ -3,7 +3,6 @@
 import { slotOfKey } from '../../shardctrl/index.js';
 import { isReadOnly } from '../api/data/keys.js';
 import type { KvService } from '../api/index.js';
-import { REDIS_LEVEL } from '../api/redis/redis-keys.js';
 import { LocalExecutor } from '../cluster/replica/local-executor.js';
 import { Broadcaster } from '../data/broadcast/broadcaster.js';
 import { CursorTable } from '../data/broadcast/cursor-table.js';
@@ -117,7 +116,7 @@ export class KeyServices {
       leases: service,
       messages: this.broadcaster,
       cursors: new CursorTable(rpc, responding),
-      peers: peerQueries(rpc, () => (maps.level < REDIS_LEVEL ? [] : responding())),
+      peers: peerQueries(rpc, responding),
       requireLevel: (level, feature) => maps.requireLevel(level, feature),
       epoch: () => maps.epoch,
       clusterId: () => maps.map?.clusterId ?? setup.clusterId,

@@ -6,7 +6,6 @@ import {
   ControllerStateMachine,
   controllerMembers,
   groupOf,
-  LEVEL_2,
   NEWEST_LEVEL,
   SlotState,
 } from '../../shardctrl/index.js';
@@ -101,8 +100,7 @@ export async function openNodeContext(
     transport,
     engines,
     throttle,
-    // The files have the formats of 0.3.0, so sending them need not wait until an upgrade is finalized.
-    maySendFiles: (to) => !shortOfSpace() && (liveness.lastHeartbeat(to)?.supportedLevel ?? maps.level) >= LEVEL_2,
+    maySendFiles: () => !shortOfSpace(),
     settings: setup.raft,
     newMachine: (group) =>
       group === CONTROLLER_GROUP

@@ -65,9 +65,9 @@ export interface Membership {
   readonly learners: readonly LearnerProgress[];
   /** Voters that do not respond to the leader, even if their nodes are up. */
   readonly silent: readonly ReplicaId[];
-  /** Voters that respond, but are far behind. Omitted if there are none, and by release 0.3.0. */
+  /** Voters that respond, but are far behind. Omitted if there are none. */
   readonly behind?: readonly ReplicaId[] | undefined;
-  /** See `Replica.hasDependentFollower`. Omitted if false, and by release 0.3.0. */
+  /** See `Replica.hasDependentFollower`. Omitted if false. */
   readonly hasDependentFollower?: true | undefined;
 }
 

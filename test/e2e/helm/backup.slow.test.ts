@@ -1,4 +1,4 @@
-/** The chart's backup pods, and how an installation of release 0.3.0 gets them. */
+/** The chart's backup pods and their token. */
 import { beforeEach, expect, test } from 'vitest';
 import { find, hasHelm, type Manifest, render } from './chart.js';
 import { renderUpgrade } from './upgrade.js';
@@ -36,10 +36,6 @@ test.each([CONTINUOUS, SCHEDULED])('mounts only the CA certificate and the backu
   expect(JSON.stringify(workload)).not.toContain('root.token');
 });
 
-test('keeps the setting out of the ConfigMap, which nodes of 0.3.0 read during an upgrade', () => {
-  expect(find(render({ backup: CONTINUOUS }), 'ConfigMap').data['node.yaml']).not.toContain('backup');
-});
-
 test('adds the backup token to a generated Secret once, and keeps the other tokens', async () => {
   const tokens = find(await renderUpgrade([OLD_TOKENS], {}), 'Secret', 'quorate-tokens');
   expect(tokens.data).toEqual({ ...OLD_TOKENS.data, 'backup.token': expect.stringMatching(/^.{60}$/) });
@@ -52,12 +48,4 @@ test("requires the backup token in a user's Secret only if backups are enabled",
   await expect(renderUpgrade([OLD_TOKENS], { auth, backup: SCHEDULED })).rejects.toThrow('add backup.token');
   const upgraded = await renderUpgrade(render(), { auth, backup: SCHEDULED });
   expect(JSON.stringify(find(upgraded, 'StatefulSet'))).toContain('QUORATE_AUTH_BACKUP_TOKEN_FILE');
-});
-
-test('replaces the CronJob of 0.3.0 only in a second upgrade', async () => {
-  const old = { kind: 'CronJob', metadata: { name: 'quorate-backup' }, spec: { schedule: '0 2 * * *' } };
-  await expect(renderUpgrade([old], { backup: CONTINUOUS })).rejects.toThrow('set the schedule to "0 2 * * *"');
-  const upgraded = await renderUpgrade([old], { backup: SCHEDULED });
-  expect(backupsOf(upgraded)).toMatchObject([{ kind: 'CronJob' }]);
-  expect(backupsOf(await renderUpgrade(upgraded, { backup: CONTINUOUS }))).toMatchObject([{ kind: 'Deployment' }]);
 });

@@ -1,4 +1,4 @@
-/** The features that release 0.4.0 added, below and from feature level 2. */
+/** The features that release 0.4.0 added, which must work while its nodes run beside this build's. */
 import { join } from 'node:path';
 import { expect, onTestFinished } from 'vitest';
 import { OK, RespClient } from '../../support/resp-client.js';
@@ -7,13 +7,11 @@ import { startFollower } from '../support/follower.js';
 import { keyOfShard, keysNamed } from '../support/keys.js';
 import { type LocalCluster, type LocalNode, until } from '../support/local-cluster.js';
 import { codeOf, rawRequest } from '../support/raw-http.js';
-import { failure, outputOf, runOn } from '../support/test-cluster.js';
+import { outputOf } from '../support/test-cluster.js';
 import { http, redis, WAIT_MS } from './traffic.js';
 
-/** Settings that release 0.3.0 rejects. */
-export const NEW_SETTINGS = { QUORATE_DEFAULTS_REBUILD_AFTER_MS: '300000', QUORATE_HTTP_UNREADY_DELAY_MS: '4000' };
+export const SETTINGS = { QUORATE_DEFAULTS_REBUILD_AFTER_MS: '300000', QUORATE_HTTP_UNREADY_DELAY_MS: '4000' };
 
-const ADVICE = "run 'quorate upgrade finalize'";
 const WIDE_KEYS = keysNamed('wide', 1_500);
 const REDIS_COMMANDS = ['RPUSH list a b', 'ZADD zset 2 b 1 a', `MSET ${WIDE_KEYS.join(' v ')} v`, 'PUBSUB NUMSUB news'];
 const CREATE_BACKUP_TOKEN = 'tokens create backups --roles backup -o json';
@@ -31,33 +29,7 @@ async function importCommands(): Promise<string[]> {
   return [0, 1].map((database) => `import --from ${valkey.url}/${database}`);
 }
 
-/** Checks that each feature of level 2 tells the user to finalize. `node` must run this build. */
-export async function expectFeaturesRejected(cluster: LocalCluster, node: LocalNode): Promise<void> {
-  expect(await redis(cluster, node.redis!, ...REDIS_COMMANDS)).toEqual(
-    REDIS_COMMANDS.map(() => ({ '-': expect.stringContaining(ADVICE) })),
-  );
-  for (const command of [
-    CREATE_BACKUP_TOKEN,
-    SCHEDULE_VERIFICATION,
-    'nodes drain n3 --permanent',
-    'nodes scale-down n3',
-  ]) {
-    const result = await runOn(cluster, command.split(' '), { QUORATE_ENDPOINTS: node.http });
-    expect(result, command).toMatchObject(failure(ADVICE));
-  }
-  expect(await http(node.http, 'GET /v1/admin/settings')).toMatchObject({ rebuild_after: null });
-  await expectToolsRejected(cluster, node);
-}
-
-/** The CLI makes these checks, so `node` may run either version. */
-export async function expectToolsRejected(cluster: LocalCluster, node: LocalNode): Promise<void> {
-  for (const command of [`backup create ${join(cluster.dir, 'points')} --follow`, ...(await importCommands())])
-    expect(await runOn(cluster, command.split(' '), { QUORATE_ENDPOINTS: node.http })).toMatchObject(failure(ADVICE));
-  expect(await redis(cluster, node.redis!, 'EXISTS imported', 'SELECT 1', 'EXISTS imported')).toEqual([0, OK, 0]);
-}
-
-/** Uses the additions that need an upgraded `node`, but not level 2. */
-export async function useUngatedFeatures(cluster: LocalCluster, node: LocalNode): Promise<void> {
+export async function useSetsAndLocks(cluster: LocalCluster, node: LocalNode): Promise<void> {
   const replies = await redis(cluster, node.redis!, 'SADD left a b', 'SADD right b c', 'SINTER left right');
   expect(replies.at(-1)).toEqual(['b']);
   const lease = (await http(node.http, 'POST /v1/leases', { body: '{"ttl":"1h"}' }))['id'];

@@ -1,27 +1,25 @@
 /** Upgrades a cluster of an earlier release to this build under load, as docs/operators/operations.md#upgrading describes. */
 import { expect, type TestContext } from 'vitest';
-import { LEVEL_2, NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
+import { NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
 import { hasValkey, NEEDS_VALKEY } from '../../support/valkey.js';
 import { balancerForTest } from '../support/balancer.js';
 import { keysNamed } from '../support/keys.js';
 import { type LocalCluster, type LocalNode, until } from '../support/local-cluster.js';
 import { clusterForTest, failure, outputOf, runOn } from '../support/test-cluster.js';
 import {
-  expectFeaturesRejected,
-  expectToolsRejected,
-  NEW_SETTINGS,
+  SETTINGS,
   useDrains,
   useRedisFeatures,
   useRestorePoints,
+  useSetsAndLocks,
   useSettings,
-  useUngatedFeatures,
 } from './level-2-features.js';
 import { buildRelease, hasHistory, NEEDS_HISTORY, type Release } from './previous-release.js';
 import { http, Traffic, WAIT_MS } from './traffic.js';
 
 /** Only ends a run that hangs. The first run also installs and builds the previous release. */
 export const TIMEOUT_MS = 900_000;
-/** More than release 0.3.0 counts in one request, and enough bytes for a shard to move as files. */
+/** Enough bytes for a shard to move as files. */
 const STORED = new Map(keysNamed('stored/', 10_500).map((key) => [key, key.padEnd(400, key)]));
 
 type Version = 'old' | 'new';
@@ -30,8 +28,8 @@ type Version = 'old' | 'new';
 async function startRelease(release: Release) {
   const old = await buildRelease(release);
   const builds = {
-    old: release.level < LEVEL_2 ? old : { ...old, environment: { ...old.environment, ...NEW_SETTINGS } },
-    new: { environment: NEW_SETTINGS },
+    old: { ...old, environment: { ...old.environment, ...SETTINGS } },
+    new: { environment: SETTINGS },
   };
   const versions: Record<string, Version> = { n1: 'old', n2: 'old', n3: 'old', n4: 'new' };
   const cluster = await clusterForTest({ shards: 3, secure: true, redis: true, launch: (id) => builds[versions[id]!] });
@@ -51,11 +49,6 @@ async function startRelease(release: Release) {
     const upgraded = cluster.nodes.find(({ id }) => versions[id] === 'new');
     if (upgraded) await outputOf(cluster, ['nodes', 'ok-to-stop', node.id], { QUORATE_ENDPOINTS: upgraded.http });
     await traffic.detach(node);
-    // Release 0.3.0 does not turn unready before it stops.
-    if (versions[node.id] === 'old' && release.level < LEVEL_2) {
-      balancer.disabled.add(node);
-      await until(`the connections to ${node.id} to end`, WAIT_MS, async () => balancer.connectionsTo(node) === 0);
-    }
     expect(await cluster.kill(node, 'SIGTERM')).toBe(0);
     await traffic.progress();
   }
@@ -66,7 +59,6 @@ async function startRelease(release: Release) {
     const level = version === 'old' ? release.level : NEWEST_LEVEL;
     const { nodes } = await http(node.http, 'GET /v1/admin/upgrade');
     expect(nodes).toContainEqual(expect.objectContaining({ id: node.id, supported_level: level }));
-    balancer.disabled.delete(node);
     await traffic.attach(node);
   }
 
@@ -77,7 +69,7 @@ async function startRelease(release: Release) {
     await traffic.progress();
     await traffic.pause();
     for (const node of cluster.nodes) {
-      if (versions[node.id] === 'new') await useUngatedFeatures(cluster, node);
+      await useSetsAndLocks(cluster, node);
       const through = cluster.connect({ endpoints: [node.http], direct: false, timeoutMs: WAIT_MS });
       expect(await through.count({ prefix: 'stored/' })).toBe(STORED.size);
     }
@@ -106,25 +98,22 @@ export async function upgradeFrom(release: Release, { skip }: Pick<TestContext, 
   // n2 does not lead the controller after a restart, so the version of the other two nodes does.
   await restart(n2, 'new');
   expect(await observeMixed()).toBe('old');
-  if (release.level < LEVEL_2) await expectToolsRejected(cluster, n1);
   await restart(n1, 'new');
   await restart(n3, 'new');
-  if (release.level < LEVEL_2) await expectFeaturesRejected(cluster, n1);
 
   // The rollback opens a data directory that this build has written to, as a leader and as a follower.
   await restart(n2, 'old');
   expect(await observeMixed()).toBe('new');
   expect(await runOn(cluster, ['upgrade', 'finalize'])).toMatchObject(failure('n2'));
   await outputOf(cluster, ['verify', '--watch']);
-  if (release.level >= LEVEL_2) await useLevel2Features(cluster);
+  await useLevel2Features(cluster);
   await restart(n2, 'new');
 
   await whenHealthy();
   expect(await outputOf(cluster, ['upgrade', 'status'])).toContain(`state ready  active level ${release.level}`);
   expect(await outputOf(cluster, ['upgrade', 'finalize'])).toContain(`state finalized  active level ${NEWEST_LEVEL}`);
   await traffic.progress();
-  await useUngatedFeatures(cluster, n1);
-  if (release.level < LEVEL_2) await useLevel2Features(cluster);
+  await useSetsAndLocks(cluster, n1);
   await traffic.progress();
   await traffic.expectNothingLost();
 

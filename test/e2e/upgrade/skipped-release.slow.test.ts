@@ -1,8 +1,43 @@
-/** A rolling upgrade that skips a release, and so raises the feature level by two. */
-import { it } from 'vitest';
-import { RELEASES } from './previous-release.js';
-import { TIMEOUT_MS, upgradeFrom } from './procedure.js';
+/** An operator tries to upgrade node by node from the release before the previous one. */
+import { expect, it } from 'vitest';
+import { NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
+import { type LocalNode, until } from '../support/local-cluster.js';
+import { rawRequest } from '../support/raw-http.js';
+import { clusterForTest, outputOf } from '../support/test-cluster.js';
+import { buildRelease, hasHistory, NEEDS_HISTORY, RELEASES } from './previous-release.js';
+import { TIMEOUT_MS } from './procedure.js';
+import { WAIT_MS } from './traffic.js';
 
-it('upgrades from 0.3.0 without a failed request or a lost write', { timeout: TIMEOUT_MS }, ({ skip }) =>
-  upgradeFrom(RELEASES['0.3.0'], { skip }),
-);
+const ADVICE = 'first upgrade every node to 0.4.0, or stop all nodes';
+
+it('tells the nodes of 0.3.0 what to do, and upgrades once all have stopped', { timeout: TIMEOUT_MS }, async ({
+  skip,
+}) => {
+  skip(!hasHistory(RELEASES['0.3.0']), NEEDS_HISTORY);
+  const old = await buildRelease(RELEASES['0.3.0']);
+  let build = old;
+  const cluster = await clusterForTest({ launch: () => build });
+  const client = cluster.connect({ timeoutMs: WAIT_MS });
+  const n1 = cluster.node('n1');
+  async function restart(nodes: readonly LocalNode[], next: typeof old): Promise<void> {
+    await Promise.all(nodes.map((node) => cluster.kill(node, 'SIGTERM')));
+    build = next;
+    for (const node of nodes) cluster.startNode(node);
+  }
+  await client.incr('count');
+
+  await restart([n1], {});
+  for (const node of cluster.nodes)
+    await until(`the advice on ${node.id}`, WAIT_MS, async () => cluster.logOf(node).includes(ADVICE));
+  const { status, body } = await rawRequest(n1.http, '/readyz?verbose');
+  expect([status, String(body)]).toEqual([503, expect.stringContaining(ADVICE)]);
+  await client.incr('count');
+
+  await restart([n1], old);
+  await cluster.whenHealthy();
+  await restart(cluster.nodes, {});
+  await until('a healthy status', WAIT_MS, () => outputOf(cluster, ['status', '--strict']));
+  expect(await outputOf(cluster, ['upgrade', 'finalize'])).toContain(`active level ${NEWEST_LEVEL}`);
+  expect((await client.incr('count')).value).toBe(3n);
+  await outputOf(cluster, ['verify', '--watch']);
+});

@@ -1,6 +1,7 @@
 /** The applications that run during the upgrade. Only their watches reconnect; no other request is retried or may fail. */
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { inspect } from 'node:util';
 import { expect, onTestFinished } from 'vitest';
 import { OK, RespClient } from '../../support/resp-client.js';
 import { plainRequests } from '../../workloads/plain-requests.js';
@@ -132,7 +133,7 @@ export class Traffic {
   /** Waits until every running client has completed further requests. */
   async progress(): Promise<void> {
     await Promise.all([...this.#clients.values()].flat().map((client) => client.progress()));
-    expect(this.#failures).toEqual([]);
+    expect(this.#failures, inspect(this.#failures)).toEqual([]);
   }
 
   /**
@@ -158,7 +159,7 @@ export class Traffic {
   /** Stops the clients, reads their writes back, and checks the history for linearizability. */
   async expectNothingLost(): Promise<void> {
     await this.pause();
-    expect(this.#failures).toEqual([]);
+    expect(this.#failures, inspect(this.#failures)).toEqual([]);
     await this.expectLastWritesVisible();
     const cluster = this.#cluster;
     const { http: puts, redis: sets } = this.#written;

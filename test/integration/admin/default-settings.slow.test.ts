@@ -4,12 +4,13 @@ import { FIRST_LEVEL, NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
 import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 
 async function restartWith(cluster: SimCluster, defaultRebuildAfterMs: number | null): Promise<void> {
+  // A cluster of the first level cannot be upgraded node by node.
+  for (const id of cluster.machines.keys()) cluster.kill(id);
   for (const id of cluster.machines.keys()) {
-    cluster.kill(id);
     Object.assign(cluster.machine(id), { defaultRebuildAfterMs, supportedLevel: NEWEST_LEVEL });
     await cluster.start(id);
-    await cluster.untilHealthy();
   }
+  await cluster.untilHealthy();
 }
 
 async function rebuildAfter(cluster: SimCluster): Promise<string | null> {

@@ -17,7 +17,7 @@ afterEach(() => {
   expect(cluster.errors).toEqual([]);
 });
 
-async function start(options: { shards?: number; level?: number } = {}): Promise<void> {
+async function start(options: { shards?: number; raft?: { maxRowSnapshotBytes: number } } = {}): Promise<void> {
   cluster = await SimCluster.healthy({ nodes: 3, shards: 2, ...options });
   for (const key of KEYS) await cluster.put('n1', key, 'v');
 }
@@ -121,10 +121,10 @@ it('drops a retired shard whole', { tags: 'slow' }, async () => {
   expect([step.mock.calls, compactions()]).toEqual([[], [0, 0, 0]]);
 });
 
-/** Adds n4, whose build supports `level`, to a shard that still has unowned rows. */
-async function addMemberDuringCleanup(level: number): Promise<void> {
-  await start({ level: 1 });
-  await cluster.join('n4', NODES, level);
+/** Adds n4 to a shard that still has unowned rows. */
+async function addMemberDuringCleanup(encoding: 'rows' | 'files'): Promise<void> {
+  await start({ raft: { maxRowSnapshotBytes: encoding === 'rows' ? 2 ** 30 : 0 } });
+  await cluster.join('n4', NODES);
   slowDownCleanup();
   await move('s2');
   await cluster.settle(cluster.replica(cluster.leaderOf(1)!, 1).compactLog());
@@ -133,13 +133,13 @@ async function addMemberDuringCleanup(level: number): Promise<void> {
   expect(await surplus(cluster.leaderOf(1)!, 1)).toBeGreaterThan(0);
 }
 
-it('sends a node of 0.3.0 rows, and leaves out the unowned ones', { tags: 'slow' }, async () => {
-  await addMemberDuringCleanup(1);
+it('leaves the unowned rows out of a snapshot that is sent as rows', { tags: 'slow' }, async () => {
+  await addMemberDuringCleanup('rows');
   expect([await surplus('n4', 1), phaseOf('n4', 1)]).toEqual([0, null]);
 });
 
 it('deletes the unowned rows that arrive in the files of a snapshot', { tags: 'slow' }, async () => {
-  await addMemberDuringCleanup(2);
+  await addMemberDuringCleanup('files');
   expect(await surplus('n4', 1)).toBeGreaterThan(0);
   await expectClean([1], ['n4']);
 });

@@ -104,7 +104,7 @@ describe('a slow leader', () => {
     }
   });
 
-  it('passes over a peer of release 0.3.0, and sends it no cause that it would reject', async () => {
+  it('passes over a peer that reports no delays, and sends no cause that peers would reject', async () => {
     const { leader, follower, other } = await start();
     vi.spyOn(cluster.node(follower).health, 'report').mockReturnValue({});
     slow(leader, 'disk', 200);

@@ -208,7 +208,7 @@ export const clusterRoutes = {
     response: component('SizeLimits', {
       key_bytes: z.int(),
       value_bytes: z.int(),
-      level: z.int().optional().describe('The active feature level; absent on release 0.3.0'),
+      level: z.int().describe('The active feature level'),
     }),
   },
   locate: {

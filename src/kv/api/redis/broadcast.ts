@@ -38,7 +38,7 @@ export interface MessageBus {
 
 /** Lets the Redis listeners of all nodes query each other, so that together they appear as one server. */
 export interface PeerQueries {
-  /** Returns the other nodes that respond. There are none below `REDIS_LEVEL`. */
+  /** Returns the other nodes that respond. */
   nodes(): string[];
   /**
    * Serves a kind of query on this node, and returns a function that sends it, by default to all of `nodes()`. That

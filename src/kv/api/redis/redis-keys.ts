@@ -1,7 +1,7 @@
 /** Where the keys of the Redis protocol are stored. See docs/redis.md. */
 export const REDIS_DATABASES = 16;
 export const REDIS_PREFIX = 'redis/';
-/** The feature level of lists, sorted sets, steps that write over 1,000 keys, and queries between listeners. */
+/** The feature level of lists, sorted sets, and steps that write over 1,000 keys. */
 export const REDIS_LEVEL = 2;
 /** The feature level from which concurrent transactions share a commit. */
 export const SHARED_COMMIT_LEVEL = 3;

@@ -146,16 +146,10 @@ export class LeaseCalls {
    * @throws OutcomeUnknown also if a retry finds that, because an earlier attempt may have released it
    */
   async release({ name, lease, token, onUncertain }: Release, options: CallOptions): Promise<boolean> {
-    const send = (...query: string[]): Promise<boolean> => {
-      const target = lockTarget(name, `lease=${lease}`, ...query);
-      const headers = { 'Idempotency-Key': this.#newId() };
-      const call: Call = { method: 'DELETE', ...target, headers, safety: 'repeatable', onUncertain };
-      return this.#caller.call(call, options, (response) => readView<{ released: boolean }>(response).released);
-    };
-    // A node of 0.3.0 rejects the token. Omitting it is safe, because `onUncertain` prevents the reuse of the lease.
-    const released = send(`token=${token}`).catch((error: unknown) =>
-      hasCode(error, 'invalid_argument') ? send() : Promise.reject(error),
-    );
+    const target = lockTarget(name, `lease=${lease}`, `token=${token}`);
+    const headers = { 'Idempotency-Key': this.#newId() };
+    const call: Call = { method: 'DELETE', ...target, headers, safety: 'repeatable', onUncertain };
+    const released = this.#caller.call(call, options, (response) => readView<{ released: boolean }>(response).released);
     return (await orNullOn('lease_not_found', orNullOn('lock_not_found', released))) === true;
   }
 

@@ -27,7 +27,7 @@ const MAX_DOWNTIME_PER_TICK_MS = 2 * HEARTBEAT_INTERVAL_MS;
 
 /** A reason why a node is degraded; see node-health.ts. */
 export interface Problem {
-  /** Release 0.3.0 rejects a heartbeat with a cause that it does not know, so `slow` is sent in `delays`. */
+  /** The cause `slow` is sent in `delays` instead. */
   readonly cause: Exclude<ProblemCause, 'slow'>;
   /** Null if all of the node's replicas are affected. */
   readonly groups: readonly GroupId[] | null;
@@ -75,18 +75,16 @@ const heartbeatSchema = z.object({
     .optional(),
   /** The sender's groups whose leader it does not know. Omitted if there are none. */
   leaderless: z.array(z.int()).optional(),
-  /** Not sent by release 0.3.0. */
   delays: delayReportSchema.optional(),
   /** Omitted if there is nothing to report. */
   losses: lossReportSchema.optional(),
   throttle: throttleReportSchema.optional(),
   /** Sent only with TLS. */
   certificateExpiresMs: z.number().optional(),
-  /** Not sent by release 0.3.0. */
   levelDb: levelDbReportSchema.optional(),
   /** See `Authenticator.tokensLeftMs`. Not sent by releases up to 0.4.0. */
   tokensLeftMs: z.number().optional(),
-  /** Present once the sender has been asked to stop. It may serve for a while longer. Not sent by release 0.3.0. */
+  /** Present once the sender has been asked to stop. It may serve for a while longer. */
   stopping: z.literal(true).optional(),
 });
 /** Sent as both request and response. The property names are part of the peer protocol. */

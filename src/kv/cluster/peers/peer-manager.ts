@@ -45,6 +45,7 @@ import { JoinRegistrar } from './join-registrar.js';
 import { LossReports } from './loss-reports.js';
 import type { NodeHealth } from './node-health.js';
 import type { Heartbeat, LocalStatus, NodeLiveness } from './node-liveness.js';
+import { OutdatedPeers } from './outdated-peers.js';
 import { Readmission, replaceHint } from './readmission.js';
 import { RemovedIds } from './removed-ids.js';
 import { SeedDiscovery } from './seed-discovery.js';
@@ -100,12 +101,11 @@ export class PeerManager {
   readonly losses: LossReports;
   readonly readmission: Readmission;
   readonly removedIds: RemovedIds;
+  readonly outdatedPeers: OutdatedPeers;
   readonly initialMembers: InitialMembers;
   readonly #options: PeerManagerOptions;
   readonly #fences: Fences;
   readonly #discovery: SeedDiscovery;
-  /** Members whose build lacks the cluster's feature level. Nothing is sent to them. */
-  readonly #outdated = new Set<NodeId>();
   readonly #announceEpoch: () => Promise<void>;
   readonly #startedMs: number;
   #clusterId: string | null;
@@ -144,6 +144,7 @@ export class PeerManager {
       fatal: options.fatal,
     });
     this.removedIds = new RemovedIds(clock, maps);
+    this.outdatedPeers = new OutdatedPeers(options, () => addressBook.peers());
     this.decommission = new Decommission({
       self: self.id,
       clock,
@@ -197,7 +198,9 @@ export class PeerManager {
       return rejection;
     }
     this.losses.observeHandshake(peer);
-    return this.removedIds.admit(peer, this.decommission.isInGracePeriod(peer.node));
+    return (
+      this.removedIds.admit(peer, this.decommission.isInGracePeriod(peer.node)) ?? this.outdatedPeers.admit(peer.node)
+    );
   }
 
   close(): void {
@@ -220,20 +223,13 @@ export class PeerManager {
   }
 
   #updateTransport(): void {
-    this.#options.transport.setPeers(new Map([...this.#peers()].filter(([node]) => !this.#outdated.has(node))));
+    this.#options.transport.setPeers(new Map([...this.#peers()].filter(([node]) => !this.outdatedPeers.has(node))));
   }
 
-  /** Disconnects a member whose build is too old, as when a new node is downgraded before it gets its first map. */
-  #checkLevel({ node: { id }, supportedLevel }: Heartbeat): void {
-    const { maps, event } = this.#options;
-    const level = targetLevel(maps.map);
-    const outdated = supportedLevel < level && maps.map?.nodes.some((node) => node.id === id) === true;
-    if (outdated === this.#outdated.has(id)) return;
-    if (outdated) {
-      this.#outdated.add(id);
-      event('warn', `${id} does not support feature level ${level} and is disconnected; upgrade it`, { peer: id });
-    } else this.#outdated.delete(id);
-    this.#updateTransport();
+  /** Disconnects the sender if its build is too old, and then returns false. */
+  #checkBuild(heartbeat: Heartbeat): boolean {
+    if (this.outdatedPeers.observe(heartbeat)) this.#updateTransport();
+    return !this.outdatedPeers.has(heartbeat.node.id);
   }
 
   /** Returns true if this node is fenced. */
@@ -329,6 +325,7 @@ export class PeerManager {
   }
 
   #onUnknownNode(heartbeat: Heartbeat): void {
+    if (!this.#checkBuild(heartbeat)) return;
     const { node, clusterId, controllers, epoch, joins } = heartbeat;
     const { self, maps, mapWatcher, addressBook } = this.#options;
     // Every node that we know may have been replaced while we were down. Then only their successors contact us.
@@ -345,7 +342,7 @@ export class PeerManager {
   }
 
   #onHeartbeat(heartbeat: Heartbeat): void {
-    this.#checkLevel(heartbeat);
+    if (!this.#checkBuild(heartbeat)) return;
     this.initialMembers.onHeartbeat(heartbeat);
     const { node, controllers, controllerLeader, epoch, joins } = heartbeat;
     const { self, host, maps, mapWatcher, leaders, addressBook } = this.#options;

@@ -42,7 +42,7 @@ interface SlowNodeOptions {
   readonly measure: () => DelaySample;
   /** The other members of each of this node's groups. */
   readonly groups: () => readonly (readonly NodeId[])[];
-  /** Undefined for a peer that is unreachable or runs release 0.3.0. */
+  /** Undefined for a peer that is unreachable or has not reported yet. */
   readonly reportOf: (peer: NodeId) => DelayReport | undefined;
   readonly isLeader: () => boolean;
 }

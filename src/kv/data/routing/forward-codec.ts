@@ -16,8 +16,8 @@ import type { Rejection } from '../../cluster/replica/local-executor.js';
 import { COMMAND_HEAD_BYTES, TIMESTAMP_AT } from '../../storage/store/index.js';
 
 /**
- * A write's deadline travels in the command's timestamp, which every leader overwrites, so a node of 0.3.0 ignores it.
- * Such a node sends no deadline, but may send an old timestamp. Adding this number tells the two apart.
+ * A write's deadline travels in the command's timestamp, which every leader overwrites. A write without a deadline may
+ * still have the timestamp of an earlier attempt. Adding this number tells the two apart.
  */
 const DEADLINE_MARK = 2 ** 52;
 

@@ -3,7 +3,6 @@ import type { GroupId, NodeId } from '../../../raft/index.js';
 import {
   ALL_SLOTS,
   countSlots,
-  FIRST_LEVEL,
   intersectSlots,
   SLOT_COUNT,
   type SlotRanges,
@@ -189,8 +188,7 @@ export class ListCollector {
   /** Returns how much the shard that owns `slots` may count, or undefined if it must list its keys. */
   #countShare(slots: SlotRanges): PageRequest['count'] {
     const { options, request, context, deadline, retry, isAtomic } = this.#call;
-    // A node at the first level may list instead, which would waste what the others have counted beyond its page.
-    if (!request.isCount || request.reverse || options.maps.level <= FIRST_LEVEL) return undefined;
+    if (!request.isCount || request.reverse) return undefined;
     // If scans are too slow, the shards list fewer keys instead. A retry after a cutover keeps counting, because listing
     // takes so long that it would conflict with the plan's next cutover.
     if (retry.timeouts > 0 || this.#obstacles.hadBusyReplica || this.#recounts >= MAX_RECOUNTS) return undefined;

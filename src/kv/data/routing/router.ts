@@ -4,7 +4,6 @@
  */
 
 import type { NodeId, Replica, ReplicaHost } from '../../../raft/index.js';
-import { FIRST_LEVEL } from '../../../shardctrl/index.js';
 import type { GetRequest, KvOutcome, KvRequest, RequestContext, TxnOutcome } from '../../api/index.js';
 import { hasReached } from '../../cluster/replica/session-position.js';
 import type { ShardOutages } from '../../cluster/replica/shard-outages.js';
@@ -185,9 +184,8 @@ export class Router {
     const next = others[(replica === undefined ? attempt : Math.floor(attempt / 2)) % others.length];
     const to = leader !== null && leader !== self && attempt <= 2 ? leader : next;
     if (to === undefined) return this.#pending.wait(operation, reason);
-    // A node of the first level cannot decode this field, and sends the value.
-    const knownRevision = maps.level > FIRST_LEVEL ? request.knownRevision : undefined;
-    const body = encodeGetRequest({ shard, maxStalenessMs, sessionIndex, knownRevision, key: request.key });
+    const { key, knownRevision } = request;
+    const body = encodeGetRequest({ shard, maxStalenessMs, sessionIndex, knownRevision, key });
     this.#forward(operation, to, Method.Get, body);
   }
 

@@ -1,7 +1,6 @@
 /** Adds up the shards' estimates of the keys with some prefixes. See docs/design/redis.md. */
 import * as z from 'zod';
 import type { KeyEstimate, KvService } from '../../api/index.js';
-import { REDIS_LEVEL } from '../../api/redis/redis-keys.js';
 import { readState } from '../../cluster/replica/state-access.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { Retry } from '../../cluster/rpc/retry.js';
@@ -31,7 +30,7 @@ export function serveEstimates(options: SnapshotOptions): KvService['estimateKey
     return estimates && { estimates };
   });
   return async (prefixes, timeoutMs) => {
-    if (maps.map === null || maps.level < REDIS_LEVEL) return null;
+    if (maps.map === null) return null;
     const deadline = new Deadline(clock, timeoutMs);
     const retry = new Retry(options, deadline, { delayMs: 0, attemptMs: () => timeoutMs });
     const responses = await Promise.all(

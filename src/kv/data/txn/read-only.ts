@@ -67,7 +67,7 @@ const readMethod = defineMethod(
   z.object({
     shard: z.number(),
     part: bytes,
-    /** Set if the part is one get per key. A node of 0.3.0 ignores it, and returns all values. */
+    /** Set if the part is one get per key. */
     knownRevisions: z.array(z.number()).optional(),
     isAlone: z.boolean(),
     mayLag: z.boolean(),

@@ -52,6 +52,6 @@ export function assignParts(samples: readonly Sample[]): Part[] | null {
  * given all of its slots away, so its last freeze is in the handoff vector of a shard that has some of them now.
  */
 export function positionsOf(samples: readonly Sample[]): Map<GroupId, number> {
-  const freezes = samples.flatMap(({ handoffs = [] }) => handoffs).sort((a, b) => a[1] - b[1]);
+  const freezes = samples.flatMap(({ handoffs }) => handoffs).sort((a, b) => a[1] - b[1]);
   return new Map([...freezes, ...samples.map(({ shard, index }) => [shard, index] as const)]);
 }

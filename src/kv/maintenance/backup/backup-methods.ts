@@ -15,8 +15,8 @@ const sample = z.object({
   index: count,
   served: pairs,
   frozen: pairs,
-  /** The handoff vector. Nodes of version 0.3.0 omit it. */
-  handoffs: pairs.optional(),
+  /** The handoff vector. */
+  handoffs: pairs,
   /** The home shards of the transactions that are prepared here. */
   homes: z.array(count),
   /** The commit decisions that are stored here. */

@@ -17,6 +17,7 @@ import type { ControllerOutcome } from '../../cluster/map/controller-client.js';
 import type { DiskSpaceGuard } from '../../cluster/map/disk-space-guard.js';
 import type { JoinRegistrar } from '../../cluster/peers/join-registrar.js';
 import type { LossReports } from '../../cluster/peers/loss-reports.js';
+import type { OutdatedPeers } from '../../cluster/peers/outdated-peers.js';
 import type { Readmission } from '../../cluster/peers/readmission.js';
 import type { RemovedIds } from '../../cluster/peers/removed-ids.js';
 import type { ServiceState } from '../../cluster/peers/service-state.js';
@@ -43,6 +44,7 @@ export interface AdminContext extends NodeComponents {
   readonly stopGuard: StopGuard;
   readonly registrar: JoinRegistrar;
   readonly readmission: Readmission;
+  readonly outdatedPeers: OutdatedPeers;
   readonly removedIds: RemovedIds;
   readonly service: ServiceState;
   readonly meter: LoadMeter;
@@ -60,8 +62,9 @@ export function downNodes({ self, maps, liveness }: AdminContext): NodeId[] {
   return nodes.filter((id) => id !== self && (liveness.downForMs(id) ?? 0) > 0);
 }
 
-export function noMap({ liveness, controllerNodes, readmission }: AdminContext): Failure {
-  if (readmission.reason !== null) return fail('unavailable', readmission.reason);
+export function noMap({ liveness, controllerNodes, readmission, outdatedPeers }: AdminContext): Failure {
+  const reason = readmission.reason ?? outdatedPeers.reason;
+  if (reason !== null) return fail('unavailable', reason);
   const unreachable = liveness.describeUnhealthy(controllerNodes());
   const detail = 'this node has no shard map yet: the cluster is bootstrapping or the controller is unreachable';
   return fail('unavailable', unreachable === '' ? detail : `${detail} (${unreachable})`);

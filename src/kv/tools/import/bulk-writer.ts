@@ -76,8 +76,8 @@ export class BulkWriter<T extends Item | Removal = Item> {
   async add(item: T): Promise<void> {
     const type = item.value === null ? null : collectionTypeOf(item.contentType ?? '');
     if (type === 'list' || type === 'zset') {
-      // The HTTP API stores any content type, and a node of 0.3.0 would serve these two as Redis strings.
-      this.#level ??= (await this.#client.admin.request('GET /v1/limits', {})).level ?? 0;
+      // The HTTP API stores any content type, and after a rollback, 0.3.0 would serve these two as Redis strings.
+      this.#level ??= (await this.#client.admin.request('GET /v1/limits', {})).level;
       if (this.#level < REDIS_LEVEL)
         throw this.#errorOf(new Error(upgradeRequired('lists and sorted sets').error.detail), item);
     }

@@ -40,8 +40,8 @@ export interface ReplicaEnvironment {
   readonly sendRaft: (to: NodeId, group: GroupId, message: Message) => void;
   /** See `Transport.send`. */
   readonly sendSnapshot: (to: NodeId, frame: Buffer, lane?: number) => boolean;
-  /** False if the peer accepts snapshots only as rows, or this node lacks the disk space to keep a checkpoint. */
-  readonly maySendFiles: (to: NodeId) => boolean;
+  /** False if this node lacks the disk space to keep a checkpoint. */
+  readonly maySendFiles: () => boolean;
   readonly newEngineName: (group: GroupId) => string;
   /** Reports that the engine of the group `from` is at the index of `fork`, until its next write. */
   readonly offerFork: (from: GroupId, fork: Fork) => void;

@@ -7,8 +7,8 @@
  *
  * A page is one buffer, so that its checksum takes one call and MessagePack does not handle each row.
  *
- * If `begin` has `fileBytes`, each `rows` frame holds a chunk of a `FileExport` instead. Release 0.3.0 rejects such a
- * chunk as malformed. In both encodings, an empty frame only keeps the stream alive.
+ * If `begin` has `fileBytes`, each `rows` frame holds a chunk of a `FileExport` instead. In both encodings, an
+ * empty frame only keeps the stream alive.
  */
 import { Packr } from 'msgpackr';
 import type { ConfState, GroupId, Index, ReplicaId, Term } from '../../core/index.js';
@@ -19,7 +19,7 @@ const VERSION = 1;
 export const WINDOW_FRAMES = 4;
 /**
  * How long a sender waits for a silent receiver. Until then, a stream continues where a broken connection has stopped
- * it. Files get longer because they are large, and release 0.3.0 discards a stream of rows after 20 s.
+ * it. Files get longer because they are large.
  */
 export const IDLE_TIMEOUT_MS = { rows: 15_000, files: 60_000 };
 /** The MessagePack type of a buffer with a 32-bit length. */

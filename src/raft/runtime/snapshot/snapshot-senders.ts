@@ -110,10 +110,10 @@ export class SnapshotSenders {
     }
   }
 
-  #mayUseFiles({ to, node }: Transfer): boolean {
+  #mayUseFiles({ to }: Transfer): boolean {
     const { settings, maySendFiles } = this.#context.environment;
     const hasFailed = (this.#fileFailures.get(to) ?? 0) >= FILE_ATTEMPTS;
-    return this.#stateBytes() > settings.maxRowSnapshotBytes && !hasFailed && maySendFiles(node);
+    return this.#stateBytes() > settings.maxRowSnapshotBytes && !hasFailed && maySendFiles();
   }
 
   async #openFiles(engine: StateEngine): Promise<OpenSnapshot> {
@@ -186,10 +186,10 @@ export class SnapshotSenders {
     this.#senders.set(to, sender);
   }
 
-  #reasonToReleaseFiles({ to, node }: Transfer): string | null {
+  #reasonToReleaseFiles({ to }: Transfer): string | null {
     const { core, environment } = this.#context;
     if (!isMember(core.conf, to)) return 'the replica has left the group';
-    return environment.maySendFiles(node) ? null : 'disk space is short or the peer was downgraded; will send rows';
+    return environment.maySendFiles() ? null : 'disk space is short; will send rows';
   }
 
   /** `at` is the snapshot's index. */

@@ -62,7 +62,7 @@ const replicaSchema = z.object({
   /** Requests per second served by this replica. */
   reads_per_s: z.number(),
   writes_per_s: z.number(),
-  /** Set only by a leader that is sending snapshots. Version 0.3.0 ignores it. */
+  /** Set only by a leader that is sending snapshots. */
   transfers: z.array(snapshotTransfer).optional(),
   /** Set only by the controller's leader. */
   balance: balanceSummary.nullable(),

@@ -10,8 +10,8 @@ import { describeProblem } from '../../../cluster/peers/node-health.js';
 import type { AdminContext } from '../admin-context.js';
 
 export function readiness(context: AdminContext): ReadinessView {
-  const { maps, readmission } = context;
-  const { reason } = readmission;
+  const { maps, readmission, outdatedPeers } = context;
+  const reason = readmission.reason ?? outdatedPeers.reason;
   if (reason !== null) return { ready: false, checks: [{ name: 'cluster', ok: false, detail: reason }] };
   const detail = maps.map === null ? 'no shard map yet' : `epoch ${maps.epoch}`;
   const checks = [

@@ -1,9 +1,9 @@
 /** The commands that publish and subscribe. */
-import { REDIS_LEVEL, REDIS_PREFIX } from '../../../api/redis/redis-keys.js';
+import { REDIS_PREFIX } from '../../../api/redis/redis-keys.js';
 import { checkChannel } from '../keyspace/channels.js';
 import { grantedPrefixes } from '../keyspace/grants.js';
 import { Glob } from '../protocol/glob.js';
-import { type Bytes, CommandError, errorReply, type Reply } from '../protocol/reply.js';
+import { type Bytes, CommandError, type Reply } from '../protocol/reply.js';
 import {
   type Args,
   type CensusQuery,
@@ -42,8 +42,6 @@ const subscribing = (prefix: string, kind: TopicKind): Omit<Command, 'family'>[]
 
 /** Counts the subscribers on all nodes, as far as the token may read what they have subscribed to. */
 function census({ node, caller }: Session, kind: TopicKind, names: CensusQuery['names'], context: ServeContext) {
-  const error = node.kv.requireLevel(REDIS_LEVEL, 'PUBSUB');
-  if (error !== null) throw new CommandError(errorReply(error));
   return node.hub.census({ kind, names, readable: grantedPrefixes(caller.principal, 'read', REDIS_PREFIX) }, context);
 }
 

@@ -226,7 +226,7 @@ export class Store {
     const names = [...new Set([...writes.map(({ name }) => name), ...reads])];
     const bytes = writes.reduce((sum, write) => sum + (write.kind === 'put' ? write.value.length : 0), 0);
     return this.#inTurn(names, bytes, context, async (context) => {
-      // A node of 0.3.0 would take these types for strings.
+      // At level 1, the cluster can still be rolled back to 0.3.0, which would take these types for strings.
       const hasNewType = writes.some((write) => typeOf(write) === 'list' || typeOf(write) === 'zset');
       const error = hasNewType ? this.kv.requireLevel(REDIS_LEVEL, 'lists and sorted sets') : null;
       if (error !== null) return { ok: false, error };

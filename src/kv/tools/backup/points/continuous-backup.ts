@@ -310,9 +310,7 @@ export class ContinuousBackup {
     const { client, maxPauseMs, signal } = this.#options;
     const point = this.#head?.files.some(({ shard }) => shard === 'changes') ? 'busy' : 'idle';
     this.#isClusterDown = true;
-    const cut = await client.admin
-      .request('POST /v1/admin/backups', { max_pause_ms: maxPauseMs, point }, { signal })
-      .catch(explainOldNode);
+    const cut = await client.admin.request('POST /v1/admin/backups', { max_pause_ms: maxPauseMs, point }, { signal });
     this.#isClusterDown = false;
     return new PinnedCut(this.#options, cut);
   }
@@ -507,12 +505,3 @@ export class ContinuousBackup {
 
 /** The reason for a stop that the caller has not requested. */
 class Fatal extends Error {}
-
-/** A node of 0.3.0 rejects the field `point`, which means nothing to the user. */
-function explainOldNode(error: unknown): never {
-  if (!(error instanceof QuorateError && error.code === 'invalid_body' && error.message.includes('"point"')))
-    throw error;
-  throw new Mismatch(
-    "this node is too old for a continuous backup; upgrade all nodes and run 'quorate upgrade finalize'",
-  );
-}
