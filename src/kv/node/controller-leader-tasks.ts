@@ -3,7 +3,7 @@
  * balance drivers. All of it stops when leadership is lost; the next leader resumes from the controller's log.
  */
 
-import { type DurationHistogram, every, type NodeId, type Replica, type Timer } from '../../raft/index.js';
+import { type DurationHistogram, every, type NodeId, type Replica, readBarrier, type Timer } from '../../raft/index.js';
 import {
   type AutomationStatus,
   activeLevel,
@@ -34,7 +34,6 @@ import type { ProposalClock } from '../cluster/map/proposal-clock.js';
 import type { InitialMembers } from '../cluster/peers/initial-members.js';
 import type { LossReports } from '../cluster/peers/loss-reports.js';
 import type { Components } from '../cluster/replica/components.js';
-import { readBarrier } from '../cluster/rpc/waiting.js';
 import type { Throttle } from '../cluster/throttle/throttle.js';
 import type { DiskUse } from '../maintenance/compaction/disk-use.js';
 import { describeBalance } from '../reshard/load/balance-view.js';

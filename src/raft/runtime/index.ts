@@ -6,6 +6,7 @@ export type { EventSink, RaftSettings } from './context/environment.js';
 export { forcedReplicaId, generationOf } from './forced-log.js';
 export { wallClockOffsetMs } from './read/clock-jump-detector.js';
 export type { ReadWaiter } from './read/pending-reads.js';
+export { readBarrier } from './read/read-barrier.js';
 export type { Replica } from './replica.js';
 export { ReplicaHost } from './replica-host.js';
 export type { SnapshotProgress } from './snapshot/snapshot-sender.js';

@@ -41,6 +41,7 @@ import { ProposalInbox } from './proposal-inbox.js';
 import { LeaderContact } from './read/leader-contact.js';
 import type { PauseDetector } from './read/pause-detector.js';
 import { PendingReads, type ReadWaiter } from './read/pending-reads.js';
+import { readBarrier } from './read/read-barrier.js';
 import type { ReadBudget } from './read/read-budget.js';
 import { ReadyLoop } from './ready-loop.js';
 import { recoverCore, recoverMeta } from './resume.js';
@@ -439,10 +440,7 @@ export class Replica {
       this.#schedule();
       return null;
     }
-    this.#catchingUp = new Promise<void>((resolve) => {
-      this.#env.clock.after(MAX_CATCH_UP_MS, resolve);
-      this.read({ ready: resolve, rejected: resolve });
-    }).then(() => {
+    this.#catchingUp = readBarrier(this, this.#env.clock, MAX_CATCH_UP_MS).then(() => {
       this.#catchingUp = null;
     });
     return this.#catchingUp;

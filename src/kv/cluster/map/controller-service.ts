@@ -2,7 +2,7 @@
  * Serves the controller's RPC methods from this node's controller replica. Only the leader accepts proposals; any
  * member serves queries after a read barrier.
  */
-import type { Clock, Replica, ReplicaHost } from '../../../raft/index.js';
+import { type Clock, type Replica, type ReplicaHost, readBarrier } from '../../../raft/index.js';
 import {
   CONTROLLER_GROUP,
   type ControllerCommand,
@@ -15,7 +15,7 @@ import {
 } from '../../../shardctrl/index.js';
 import type { Rpc } from '../rpc/rpc.js';
 import { pack } from '../rpc/typed-rpc.js';
-import { propose, readBarrier } from '../rpc/waiting.js';
+import { propose } from '../rpc/waiting.js';
 import type { ClusterClock } from './cluster-clock.js';
 import {
   controllerMethods,

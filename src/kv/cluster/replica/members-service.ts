@@ -12,12 +12,12 @@ import {
   type Replica,
   type ReplicaHost,
   type ReplicaId,
+  readBarrier,
   term,
 } from '../../../raft/index.js';
 import type { LearnerProgress, MemberStep, MemberStepResponse, Membership } from '../../../shardctrl/index.js';
 import type { LeaderResponse } from '../map/leader-call.js';
 import type { Rpc } from '../rpc/rpc.js';
-import { readBarrier } from '../rpc/waiting.js';
 import { membersMethods } from './members-methods.js';
 
 const BARRIER_MS = 1_000;

@@ -1,4 +1,4 @@
-/** Promise wrappers for Raft proposals, read barriers and timers. Hot paths use the callback interfaces instead. */
+/** Promise wrappers for Raft proposals and timers. Hot paths use the callback interfaces instead. */
 import type { Clock, Replica } from '../../../raft/index.js';
 
 export type ProposalOutcome =
@@ -13,18 +13,6 @@ export function propose(replica: Replica, data: Uint8Array): Promise<ProposalOut
       rejected: () => resolve({ kind: 'rejected' }),
       unknown: () => resolve({ kind: 'unknown' }),
     });
-  });
-}
-
-/** Resolves to true once the applied state can serve a linearizable read, or to false on rejection or timeout. */
-export function readBarrier(replica: Replica, clock: Clock, timeoutMs: number): Promise<boolean> {
-  return new Promise((resolve) => {
-    const timer = clock.after(timeoutMs, () => resolve(false));
-    const settle = (ok: boolean) => {
-      timer.cancel();
-      resolve(ok);
-    };
-    replica.read({ ready: () => settle(true), rejected: () => settle(false) });
   });
 }
 

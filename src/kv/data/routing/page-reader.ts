@@ -1,5 +1,7 @@
 /** Reads one shard's page of a list from a local replica, for this node or a peer. */
+
 import * as z from 'zod';
+import { readBarrier } from '../../../raft/index.js';
 import { NO_SLOTS } from '../../../shardctrl/index.js';
 import { RESERVED_START } from '../../api/data/reserved-keys.js';
 import type { KeyRange } from '../../api/index.js';
@@ -10,7 +12,6 @@ import { readState } from '../../cluster/replica/state-access.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { Semaphore } from '../../cluster/rpc/semaphore.js';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
-import { readBarrier } from '../../cluster/rpc/waiting.js';
 import { type KvStateMachine, type ListPage, type ListRequest, lockName } from '../../storage/store/index.js';
 import { matcherOf } from '../snapshot/snapshot-methods.js';
 import { isFresh, type SnapshotService } from '../snapshot/snapshot-service.js';

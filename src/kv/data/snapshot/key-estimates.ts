@@ -1,11 +1,12 @@
 /** Adds up the shards' estimates of the keys with some prefixes. See docs/design/redis.md. */
+
 import * as z from 'zod';
+import { readBarrier } from '../../../raft/index.js';
 import type { KeyEstimate, KvService } from '../../api/index.js';
 import { readState } from '../../cluster/replica/state-access.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { Retry } from '../../cluster/rpc/retry.js';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
-import { readBarrier } from '../../cluster/rpc/waiting.js';
 import { readShard } from './replica-reads.js';
 import type { SnapshotOptions } from './snapshot-service.js';
 

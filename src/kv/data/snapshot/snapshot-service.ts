@@ -1,5 +1,12 @@
 /** A node's part in snapshot reads: it confirms what was read from its replicas, and delays writes on its leaders. */
-import type { Clock, NodeId, Replica, ReplicaHost, Timer } from '../../../raft/index.js';
+import {
+  type Clock,
+  type NodeId,
+  type Replica,
+  type ReplicaHost,
+  readBarrier,
+  type Timer,
+} from '../../../raft/index.js';
 import type { ClusterClock } from '../../cluster/map/cluster-clock.js';
 import type { LeaderCache } from '../../cluster/map/leader-cache.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
@@ -9,7 +16,7 @@ import type { KeyMatcher, WriteBarriers } from '../../cluster/replica/write-barr
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
 import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';
-import { delay, readBarrier, withTimeout } from '../../cluster/rpc/waiting.js';
+import { delay, withTimeout } from '../../cluster/rpc/waiting.js';
 import type { KvStateMachine, Prepared } from '../../storage/store/index.js';
 import { type Conflict, matcherOf, snapshotMethods, type Verdict } from './snapshot-methods.js';
 

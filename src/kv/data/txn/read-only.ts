@@ -4,7 +4,7 @@
  */
 
 import * as z from 'zod';
-import type { GroupId, Replica } from '../../../raft/index.js';
+import { type GroupId, type Replica, readBarrier } from '../../../raft/index.js';
 import { SlotState, shardName, slotOfKey, slotsOf } from '../../../shardctrl/index.js';
 import type { ApiError, KvOutcome, ReadKeysRequest, RequestContext, TxnOutcome, TxnRequest } from '../../api/index.js';
 import { MAX_NARROW_TXN_KEYS, MAX_TXN_KEYS, MAX_TXN_RESULT_BYTES } from '../../api/limits/cluster-limits.js';
@@ -14,7 +14,6 @@ import { readState } from '../../cluster/replica/state-access.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { Retry, type RetryPolicy } from '../../cluster/rpc/retry.js';
 import { defineMethod, Method, type RequestOf } from '../../cluster/rpc/typed-rpc.js';
-import { readBarrier } from '../../cluster/rpc/waiting.js';
 import {
   conclude,
   decodePart,

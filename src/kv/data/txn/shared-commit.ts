@@ -3,11 +3,11 @@
  * then `txn_commit` on the home. A member that meets an obstacle leaves, and the others continue. Only this object ever
  * proposes the attempt's decision, so it may abort the participants whenever that did not happen.
  */
-import type { Clock, GroupId, Replica } from '../../../raft/index.js';
+import { type Clock, type GroupId, type Replica, readBarrier } from '../../../raft/index.js';
 import { shardName } from '../../../shardctrl/index.js';
 import type { TxnOp } from '../../api/data/keys.js';
 import type { Span } from '../../api/telemetry/tracing.js';
-import { readBarrier, withTimeout } from '../../cluster/rpc/waiting.js';
+import { withTimeout } from '../../cluster/rpc/waiting.js';
 import {
   type Committed,
   conclude,

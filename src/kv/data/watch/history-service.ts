@@ -1,13 +1,12 @@
 /** The replica's side of a watch: serves history, samples and pinned records to this node and its peers. */
 
-import type { Clock, GroupId, Replica, ReplicaHost } from '../../../raft/index.js';
+import { type Clock, type GroupId, type Replica, type ReplicaHost, readBarrier } from '../../../raft/index.js';
 import { CONTROLLER_GROUP } from '../../../shardctrl/index.js';
 import type { Components } from '../../cluster/replica/components.js';
 import { awaitRangeUnlock } from '../../cluster/replica/locked-reads.js';
 import type { PinnedViews } from '../../cluster/replica/pinned-views.js';
 import { kvMachineOf, readState } from '../../cluster/replica/state-access.js';
 import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';
-import { readBarrier } from '../../cluster/rpc/waiting.js';
 import type { PinnedRecords } from '../../storage/store/index.js';
 import type { Retention } from './retention.js';
 import { type HistoryPage, type Sample, watchMethods } from './watch-methods.js';

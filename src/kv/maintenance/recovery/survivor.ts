@@ -1,11 +1,18 @@
 /** A surviving node's side of a recovery: reports its replicas and executes the coordinator's steps on them. */
-import { type Clock, forcedReplicaId, type GroupId, type Replica, type ReplicaHost } from '../../../raft/index.js';
+import {
+  type Clock,
+  forcedReplicaId,
+  type GroupId,
+  type Replica,
+  type ReplicaHost,
+  readBarrier,
+} from '../../../raft/index.js';
 import { CONTROLLER_GROUP, type NodeEntry, slotsOf } from '../../../shardctrl/index.js';
 import { controllerMachineOf } from '../../cluster/map/controller-service.js';
 import type { Components } from '../../cluster/replica/components.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';
 import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';
-import { propose, readBarrier } from '../../cluster/rpc/waiting.js';
+import { propose } from '../../cluster/rpc/waiting.js';
 import { type CommittedTxn, decodeCommits, keysOf, keysOfMembers, membersOf } from '../../storage/store/index.js';
 import {
   type CommitPage,

@@ -4,7 +4,7 @@
  */
 
 import * as z from 'zod';
-import type { Clock, ReplicaHost } from '../../../raft/index.js';
+import { type Clock, type ReplicaHost, readBarrier } from '../../../raft/index.js';
 import {
   type BalanceDriver,
   type BalanceStatus,
@@ -16,7 +16,6 @@ import { defineLeaderMethod, type LeaderResponse } from '../../cluster/map/leade
 import type { ShardClient } from '../../cluster/replica/shard-client.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
 import { Method } from '../../cluster/rpc/typed-rpc.js';
-import { readBarrier } from '../../cluster/rpc/waiting.js';
 
 const BARRIER_MS = 1_000;
 /** How long nodes have to report their load. */

@@ -1,10 +1,10 @@
 /** Access to the shards that this node leads, shared by the source, destination and query handlers. */
-import type { Clock, GroupId, Replica, ReplicaHost } from '../../../raft/index.js';
+import { type Clock, type GroupId, type Replica, type ReplicaHost, readBarrier } from '../../../raft/index.js';
 import type { SlotCommand, SlotResponse } from '../../../shardctrl/index.js';
 import type { LeaderResponse } from '../../cluster/map/leader-call.js';
 import type { ProposalClock } from '../../cluster/map/proposal-clock.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';
-import { propose, readBarrier } from '../../cluster/rpc/waiting.js';
+import { propose } from '../../cluster/rpc/waiting.js';
 import {
   encodeCommand,
   type KvResult,

@@ -2,13 +2,12 @@
  * The steps that the controller's driver requests from each member of a split. They spare members a snapshot, and tell
  * the driver early that an attempt has failed. Safety does not depend on them.
  */
-import type { Replica } from '../../../raft/index.js';
+import { type Replica, readBarrier } from '../../../raft/index.js';
 import type { ShardPort } from '../../../shardctrl/index.js';
 import type { Components } from '../../cluster/replica/components.js';
 import { shardMethods } from '../../cluster/replica/shard-methods.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';
-import { readBarrier } from '../../cluster/rpc/waiting.js';
 
 const STEP_MS = 3_000;
 const POLL_MS = 10;
