@@ -1,9 +1,10 @@
 /** The mutable state shared by the modules of the core (Raft paper, Figure 2), and the transitions between roles. */
 import { DivergedError } from './errors.js';
-import { ForwardedReads } from './forwarded-reads.js';
-import { Leadership } from './leadership.js';
-import { LogView } from './log-view.js';
-import { Outbox } from './outbox.js';
+import { Leadership } from './leadership/leadership.js';
+import { LogView } from './log/log-view.js';
+import { ForwardedReads } from './reads/forwarded-reads.js';
+import { Outbox } from './ready/outbox.js';
+import { WriteQueue } from './ready/write-queue.js';
 import {
   type ConfState,
   type CoreOptions,
@@ -18,7 +19,6 @@ import {
   type Term,
   term,
 } from './types.js';
-import { WriteQueue } from './write-queue.js';
 
 /** Number of election attempts with a short timeout after the leader's process has exited. */
 const FAST_ELECTIONS = 3;

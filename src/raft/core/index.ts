@@ -1,9 +1,11 @@
 /** The Raft algorithm as a pure state machine, without I/O or clocks. */
-export { isMember } from './confchange.js';
-export { decodeConfChange, encodeConfChange } from './confchange-codec.js';
-export { entryChecksum } from './divergence.js';
+
 export { DivergedError, LostEntriesError } from './errors.js';
-export { entryBytes } from './log-view.js';
-export { message } from './messages.js';
+export { entryBytes } from './log/log-view.js';
+export { isMember } from './membership/confchange.js';
+export { decodeConfChange, encodeConfChange } from './membership/confchange-codec.js';
+export * from './messages.js';
 export { RaftCore } from './raft-core.js';
+export type { Ready } from './ready/ready.js';
+export { entryChecksum } from './replication/divergence.js';
 export * from './types.js';

@@ -3,12 +3,17 @@
  * driver feeds it inputs (`step`, `tick`, `propose`, `persisted`, `applied`) and carries out the work that `ready`
  * returns. See docs/design/raft.md.
  */
+
 import { CoreState, NO_DATA } from './core-state.js';
-import { campaignForTransfer, ownVotePersisted, startElection } from './election.js';
-import type { Leadership } from './leadership.js';
-import { ENTRY_OVERHEAD_BYTES } from './log-view.js';
-import { appliedTo, isSettled, maybeFinishChange, proposeConfChange } from './membership.js';
-import { hasReadsDue, requestRead, retryForwardedRead, startReads } from './reads.js';
+import { campaignForTransfer, ownVotePersisted, startElection } from './leadership/election.js';
+import type { Leadership } from './leadership/leadership.js';
+import { checkSlowDisk } from './leadership/slow-disk.js';
+import { tickTransfer, transferLeader } from './leadership/transfer.js';
+import { ENTRY_OVERHEAD_BYTES } from './log/log-view.js';
+import { appliedTo, isSettled, maybeFinishChange, proposeConfChange } from './membership/membership.js';
+import type { Message } from './messages.js';
+import { hasReadsDue, requestRead, retryForwardedRead, startReads } from './reads/reads.js';
+import type { Ready } from './ready/ready.js';
 import {
   firstRetained,
   hasAppends,
@@ -19,10 +24,8 @@ import {
   sendHeartbeats,
   sendRetained,
   takeSnapshotsDue,
-} from './replication.js';
-import { checkSlowDisk } from './slow-disk.js';
+} from './replication/replication.js';
 import { step } from './step.js';
-import { tickTransfer, transferLeader } from './transfer.js';
 import {
   type ConfChange,
   type ConfChangeResult,
@@ -34,12 +37,10 @@ import {
   type HardState,
   type Index,
   index,
-  type Message,
   NO_REPLICA,
   type ProposeResult,
   type ReadIndexResult,
   type ReadState,
-  type Ready,
   type ReplicaId,
   type Role,
   type SnapshotMeta,

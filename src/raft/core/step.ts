@@ -1,4 +1,5 @@
 /** Handles an incoming message: applies the term rules (Raft paper, Figure 2), then dispatches by type. */
+
 import type { CoreState } from './core-state.js';
 import {
   campaignForTransfer,
@@ -7,21 +8,21 @@ import {
   ignoresVoteRequest,
   learnCommitted,
   rejectVote,
-} from './election.js';
-import { handleAppend, handleHeartbeat, handleInstallSnapshot } from './follower.js';
-import type { Leadership } from './leadership.js';
-import { message } from './messages.js';
-import { countRoundAck, handleReadIndex, handleReadIndexResponse } from './reads.js';
-import { handleAppendResponse, handleHeartbeatResponse } from './replication.js';
-import { maybeSendTimeoutNow } from './transfer.js';
-import { type Message, MessageType, NO_REPLICA } from './types.js';
+} from './leadership/election.js';
+import type { Leadership } from './leadership/leadership.js';
+import { maybeSendTimeoutNow } from './leadership/transfer.js';
+import { type HeartbeatResponse, isVoteRequest, isVoteResponse, type Message, MessageType } from './messages.js';
+import { countRoundAck, handleReadIndex, handleReadIndexResponse } from './reads/reads.js';
+import { handleAppend, handleHeartbeat, handleInstallSnapshot } from './replication/follower.js';
+import { handleAppendResponse, handleHeartbeatResponse } from './replication/replication.js';
+import { index, NO_REPLICA } from './types.js';
 
 export function step(core: CoreState, incoming: Message): void {
   // A node whose replica is rebuilt gets a new replica id. Messages for the old id assume its log and its votes, so
   // they are dropped, as are those with an impossible sender.
   if (incoming.to !== core.id || incoming.from === core.id || incoming.from === NO_REPLICA) return;
   if (incoming.term > core.term && !acceptHigherTerm(core, incoming)) return;
-  if (isVoteMessage(incoming.type)) learnCommitted(core, incoming);
+  if (isVoteRequest(incoming) || isVoteResponse(incoming)) learnCommitted(core, incoming);
   if (incoming.term < core.term) handleLowerTerm(core, incoming);
   else dispatch(core, incoming);
 }
@@ -29,15 +30,10 @@ export function step(core: CoreState, incoming: Message): void {
 const isFromLeader = (type: MessageType): boolean =>
   type === MessageType.Append || type === MessageType.Heartbeat || type === MessageType.InstallSnapshot;
 
-const isVoteRequest = (type: MessageType): boolean => type === MessageType.PreVote || type === MessageType.Vote;
-
-const isVoteMessage = (type: MessageType): boolean =>
-  isVoteRequest(type) || type === MessageType.PreVoteResponse || type === MessageType.VoteResponse;
-
 /** Returns false if the message must be ignored. */
 function acceptHigherTerm(core: CoreState, incoming: Message): boolean {
   const { type } = incoming;
-  if (isVoteRequest(type) && ignoresVoteRequest(core, incoming)) return false;
+  if (isVoteRequest(incoming) && ignoresVoteRequest(core, incoming)) return false;
   // A pre-vote request and its grant carry a term that has not begun; adopting it would defeat the purpose of PreVote.
   // A rejection carries the sender's actual term, which we adopt as usual.
   if (type === MessageType.PreVote || (type === MessageType.PreVoteResponse && !incoming.reject)) return true;
@@ -50,8 +46,16 @@ function handleLowerTerm(core: CoreState, incoming: Message): void {
     // Our term can exceed that of a working leader, if we started an election just before a partition. We then ignore
     // the leader, and its followers ignore our vote requests while they hear from it. This response tells it our term,
     // so that it steps down. Index 0 acknowledges nothing.
-    core.outbox.send(message(MessageType.AppendResponse, core.id, incoming.from, core.term));
-  } else if (isVoteRequest(incoming.type)) {
+    core.outbox.send({
+      type: MessageType.AppendResponse,
+      from: core.id,
+      to: incoming.from,
+      term: core.term,
+      reject: false,
+      matchIndex: index(0),
+      defersCommits: false,
+    });
+  } else if (isVoteRequest(incoming)) {
     // A replica with a longer log but a lower term may be the only one that can win. The rejection tells it our term;
     // without it, neither of us would ever be elected.
     rejectVote(core, incoming);
@@ -101,7 +105,7 @@ function dispatch(core: CoreState, incoming: Message): void {
   }
 }
 
-function onHeartbeatResponse(core: CoreState, lead: Leadership, response: Message): void {
+function onHeartbeatResponse(core: CoreState, lead: Leadership, response: HeartbeatResponse): void {
   const member = handleHeartbeatResponse(core, response);
-  if (member !== undefined) countRoundAck(core, lead, member, response.context);
+  if (member !== undefined) countRoundAck(core, lead, member, response.readRound);
 }

@@ -84,66 +84,6 @@ export interface SnapshotMeta {
   readonly conf: ConfState;
 }
 
-export const MessageType = {
-  PreVote: 1,
-  PreVoteResponse: 2,
-  Vote: 3,
-  VoteResponse: 4,
-  Append: 5,
-  AppendResponse: 6,
-  Heartbeat: 7,
-  HeartbeatResponse: 8,
-  /** Generated locally once a snapshot is fully received. Its data never passes through the core. */
-  InstallSnapshot: 9,
-  /** A follower's request for a read index. */
-  ReadIndex: 10,
-  ReadIndexResponse: 11,
-  /** Tells a follower to campaign immediately (section 3.10). */
-  TimeoutNow: 12,
-} as const;
-export type MessageType = (typeof MessageType)[keyof typeof MessageType];
-
-/**
- * All message types share one shape, and thus one V8 hidden class. Unused fields hold 0, false, `NO_ENTRIES` or null.
- * Appends, heartbeats and votes reuse some fields as described below.
- */
-export interface Message {
-  readonly type: MessageType;
-  readonly from: ReplicaId;
-  readonly to: ReplicaId;
-  readonly term: Term;
-  /**
-   * - Append: the previous index. AppendResponse: the matched or rejected index.
-   * - Vote, PreVote: the last index. ReadIndexResponse: the read index.
-   * - Heartbeat: `RaftCore.commitBound`, or 2^53 - 1 if the leader may be deposed.
-   */
-  readonly index: Index;
-  /**
-   * Term of the entry at `index`, or at `hint` in a rejecting AppendResponse. Heartbeat and its response: the leader's
-   * tick at sending, plus one.
-   */
-  readonly logTerm: Term;
-  /** The sender's commit index. In Append and Heartbeat, capped at what the follower is known to match. */
-  readonly commit: Index;
-  readonly entries: readonly Entry[];
-  /** Heartbeat: the entry at `commit` is from the leader's term. Append: it reaches the end of the leader's log. */
-  readonly reject: boolean;
-  /**
-   * - Append: the first index of the leader's term.
-   * - Rejecting AppendResponse: the last index at which the logs may match.
-   * - Vote, PreVote and their rejections: the term of the entry at `commit`.
-   * - Heartbeat and its response: the runtime's nonce.
-   */
-  readonly hint: Index;
-  /**
-   * - Heartbeats: the ReadIndex round. ReadIndex: the request id. Vote: 1 if caused by a leadership transfer.
-   * - Append: the checksum of the entry at `index`, or 0.
-   * - Accepting AppendResponse: 1 if the sender needs no commit notices. Version 0.3.0 sends 0 and ignores the field.
-   */
-  readonly context: number;
-  readonly snapshot: SnapshotMeta | null;
-}
-
 export const NO_ENTRIES: readonly Entry[] = Object.freeze([]);
 
 export type Role = 'follower' | 'pre_candidate' | 'candidate' | 'leader' | 'learner';
@@ -152,32 +92,6 @@ export type Role = 'follower' | 'pre_candidate' | 'candidate' | 'leader' | 'lear
 export interface ReadState {
   readonly context: number;
   readonly index: Index | null;
-}
-
-/**
- * Work for the driver, in this order:
- *
- * 1. Send `messages`.
- * 2. Write `snapshot`, `entries` and `hardState` to the log atomically, in `seq` order.
- * 3. Once that is durable, send `messagesAfterAppend` and call `persisted(seq)`.
- *
- * Independently, apply `committed` in order and call `applied(index)`.
- */
-export interface Ready {
-  /** Sequence number of the write, or 0 if there is nothing to persist. */
-  readonly seq: number;
-  readonly hardState: HardState | null;
-  /** Entries to append. They replace any existing ones from `entries[0].index` on. */
-  readonly entries: readonly Entry[];
-  /** A received snapshot that replaces the log and the applied state. */
-  readonly snapshot: SnapshotMeta | null;
-  readonly messages: readonly Message[];
-  readonly messagesAfterAppend: readonly Message[];
-  /** Committed and locally durable entries, in order. Each is returned exactly once. */
-  readonly committed: readonly Entry[];
-  readonly reads: readonly ReadState[];
-  /** Followers that need a snapshot. Repeated every heartbeat interval, even while one is in flight. */
-  readonly snapshotsTo: readonly ReplicaId[];
 }
 
 /** `ok: false` guarantees that nothing was appended. */

@@ -4,7 +4,8 @@
  */
 import {
   type ConfState,
-  type Index,
+  type Heartbeat,
+  type HeartbeatResponse,
   index,
   type Member,
   type Message,
@@ -32,7 +33,7 @@ export class GroupPeers {
   readonly #pauseDetector: PauseDetector;
   readonly #echoes: HeartbeatEchoes;
   /** The latest nonce from each follower, to be echoed in the next heartbeat. */
-  readonly #nonceOf = new Map<ReplicaId, Index>();
+  readonly #nonceOf = new Map<ReplicaId, number>();
   #nodeOf = new Map<ReplicaId, NodeId>();
   /** The configuration that `#nodeOf` was built from. */
   #conf: ConfState | null = null;
@@ -70,13 +71,13 @@ export class GroupPeers {
     return known === undefined || known === from;
   }
 
-  onHeartbeatResponse({ from, hint }: Message): void {
-    this.#nonceOf.set(from, hint);
+  onHeartbeatResponse({ from, nonce }: HeartbeatResponse): void {
+    this.#nonceOf.set(from, nonce);
   }
 
   /** Lower bound on when a heartbeat was sent, in `PauseDetector` time. Null if unknown. */
-  heartbeatSentAfterMs({ hint }: Message): number | null {
-    return this.#echoes.sentAtMs(hint);
+  heartbeatSentAfterMs({ echoedNonce }: Heartbeat): number | null {
+    return this.#echoes.sentAtMs(echoedNonce);
   }
 
   sendAll(messages: readonly Message[]): void {
@@ -90,10 +91,10 @@ export class GroupPeers {
   #annotate(message: Message): Message {
     const { settings } = this.#context.environment;
     if (message.type === MessageType.HeartbeatResponse)
-      return { ...message, hint: index(this.#echoes.issue(this.#pauseDetector.nowMs())) };
+      return { ...message, nonce: this.#echoes.issue(this.#pauseDetector.nowMs()) };
     if (message.type !== MessageType.Heartbeat) return message;
     const confirmed = this.#leaderContact.ageMs() <= settings.electionTimeoutMs;
-    const hint = this.#nonceOf.get(message.to) ?? index(0);
-    return { ...message, hint, index: confirmed ? message.index : UNKNOWN_BOUND };
+    const echoedNonce = this.#nonceOf.get(message.to) ?? 0;
+    return { ...message, echoedNonce, commitBound: confirmed ? message.commitBound : UNKNOWN_BOUND };
   }
 }

@@ -10,9 +10,6 @@ const COMMIT_NOTICE_DELAY_MS = 2;
 /** After this long without a commit notice, another message is unlikely to follow the next one soon. */
 const QUIET_MS = 20;
 
-const isCommitNotice = (message: Message): boolean =>
-  message.type === MessageType.Append && message.entries.length === 0;
-
 interface PeerOutboxOptions {
   readonly clock: Clock;
   readonly transport: Transport;
@@ -42,7 +39,8 @@ export class PeerOutbox {
     const waiting = this.#outgoing.get(to);
     if (waiting === undefined) this.#outgoing.set(to, [{ group, message }]);
     else waiting.push({ group, message });
-    if (isCommitNotice(message)) {
+    const isCommitNotice = message.type === MessageType.Append && message.entries.length === 0;
+    if (isCommitNotice) {
       // A heartbeat response that overtakes an acknowledgement also causes an empty Append, which repeats the last commit
       // index. That is no sign of load, and must not delay the notice that follows it.
       if (message.commit !== this.#noticedCommit) this.#hasNewNotice = true;

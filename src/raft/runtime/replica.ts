@@ -4,6 +4,7 @@
  */
 
 import {
+  type Append,
   type ConfChange,
   type ConfChangeResult,
   type ConfState,
@@ -11,6 +12,7 @@ import {
   type Entry,
   EntryKind,
   type GroupId,
+  type Heartbeat,
   type Index,
   type Member,
   type Message,
@@ -450,11 +452,13 @@ export class Replica {
     if (!this.#lifecycle.active || message.to !== this.id || !this.#peers.acceptSender(message.from, from)) return;
     if (message.type === MessageType.Append || message.type === MessageType.Heartbeat) {
       if (message.term >= this.#core.term) this.#leaderContact.seen();
-      // Backpressure: dropping the Append slows the leader down and bounds memory when the engine is slow.
-      if (message.entries.length > 0 && this.#isTooFarBehindFor(message)) return;
     }
-    const { entries } = message;
-    this.#step(entries.length === 0 ? message : { ...message, entries: this.#blocks.keepAll(entries) });
+    if (message.type === MessageType.Append && message.entries.length > 0) {
+      // Backpressure: dropping the Append slows the leader down and bounds memory when the engine is slow.
+      if (!this.#isTooFarBehindFor(message)) this.#step({ ...message, entries: this.#blocks.keepAll(message.entries) });
+      return;
+    }
+    this.#step(message);
     if (message.term !== this.#core.term) return;
     if (message.type === MessageType.Heartbeat) this.#noteHeartbeat(message);
     else if (message.type === MessageType.HeartbeatResponse && this.isLeader) this.#peers.onHeartbeatResponse(message);
@@ -464,15 +468,15 @@ export class Replica {
    * Entries that are already committed wait for nobody, so they are better left on the leader's disk. So are all entries
    * while the engine delays writes: a full queue would take minutes to drain, and the leader would see no progress.
    */
-  #isTooFarBehindFor({ index, entries, commit }: Message): boolean {
-    const canWait = commit >= index + entries.length || this.engine.delaysWrites === true;
+  #isTooFarBehindFor({ prevIndex, entries, commit }: Append): boolean {
+    const canWait = commit >= prevIndex + entries.length || this.engine.delaysWrites === true;
     return this.#applier.overloaded || (canWait && this.#applier.backlogged);
   }
 
-  #noteHeartbeat(message: Message): void {
-    if (message.index !== UNKNOWN_BOUND) this.#heardBound = message.index;
+  #noteHeartbeat(message: Heartbeat): void {
+    if (message.commitBound !== UNKNOWN_BOUND) this.#heardBound = message.commitBound;
     const asOfMs = this.#peers.heartbeatSentAfterMs(message);
-    if (asOfMs !== null) this.#leaderContact.heartbeat(message.index, asOfMs);
+    if (asOfMs !== null) this.#leaderContact.heartbeat(message.commitBound, asOfMs);
   }
 
   /** An invariant failure stops only this replica. */

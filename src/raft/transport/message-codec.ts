@@ -3,28 +3,37 @@
  * little-endian; u53 is a u64 that holds a safe integer.
  *
  *   frame    = version:u8(1) message*
- *   message  = group:u32 type:u8 flags:u8 from:u53 to:u53 term:u53 index:u53 logTerm:u53 commit:u53 hint:u53
- *              context:u53 [entries] [snapshot]             flags: 1 reject, 2 has snapshot, 4 has entries
+ *   message  = group:u32 type:u8 flags:u8 from:u53 to:u53 term:u53 a:u53 b:u53 c:u53 d:u53 e:u53 [entries]
+ *   flags    = 1 if the type's flag is set, plus 4 if entries follow
  *   entries  = firstIndex:u53 count:u32 entry*              indexes are contiguous
  *   entry    = term:u53 kind:u8 length:u32 byte*length
- *   snapshot = index:u53 term:u53 autoLeave:u8 members{4}   voters, outgoing, learners, learnersNext
- *   members  = count:u16 (id:u53 length:u16 utf8*length)*
+ *
+ * All types have the same layout, and send 0 in the places that they do not use:
+ *
+ *   type               flag            a            b         c       d               e
+ *   (Pre)Vote          -               lastIndex    lastTerm  commit  commitTerm      isTransfer
+ *   (Pre)VoteResponse  reject          -            -         commit  commitTerm      -
+ *   Append             reachesLogEnd   prevIndex    prevTerm  commit  termStartIndex  prevChecksum
+ *   AppendResponse     reject = 0      matchIndex   -         -       -               defersCommits
+ *   AppendResponse     reject = 1      prevIndex    hintTerm  -       hintIndex       -
+ *   Heartbeat          isCommitInTerm  commitBound  sentTick  commit  echoedNonce     readRound
+ *   HeartbeatResponse  -               -            sentTick  -       nonce           readRound
+ *   ReadIndex          -               -            -         -       -               requestId
+ *   ReadIndexResponse  no readIndex    readIndex    -         -       -               requestId
+ *   TimeoutNow         -               -            -         -       -               -
  *
  * Checksums are added by wire-frame.ts.
  */
 
 import type { ByteReader } from '../byte-reader.js';
 import {
-  type ConfState,
   type Entry,
   EntryKind,
   type GroupId,
   type Index,
-  type Member,
   type Message,
   MessageType,
   NO_ENTRIES,
-  type SnapshotMeta,
   type Term,
 } from '../core/index.js';
 import { frameReader, MalformedFrame } from './malformed-frame.js';
@@ -39,17 +48,13 @@ export interface GroupMessage {
   readonly message: Message;
 }
 
-const FLAG_REJECT = 1;
-const FLAG_SNAPSHOT = 2;
+const FLAG_OF_TYPE = 1;
 const FLAG_ENTRIES = 4;
 
 const MESSAGE_HEAD_BYTES = 4 + 1 + 1 + 8 * 8;
 const ENTRIES_HEAD_BYTES = 8 + 4;
 const ENTRY_HEAD_BYTES = 8 + 1 + 4;
-const SNAPSHOT_HEAD_BYTES = 8 + 8 + 1;
-const MEMBER_HEAD_BYTES = 8 + 2;
 const U32 = 0x1_0000_0000;
-const MAX_TYPE = MessageType.TimeoutNow;
 const MAX_KIND = EntryKind.Noop;
 
 /** Encodes messages in order into new buffers. A frame exceeds `maxFrameBytes` only for a single large message. */
@@ -73,32 +78,17 @@ export function encodeMessages(
   return frames;
 }
 
+const entriesOf = (message: Message): readonly Entry[] =>
+  message.type === MessageType.Append ? message.entries : NO_ENTRIES;
+
 /** Encoded size in bytes. */
 export function messageSize(message: Message): number {
   let size = MESSAGE_HEAD_BYTES;
-  const entries = message.entries;
+  const entries = entriesOf(message);
   if (entries.length > 0) {
     size += ENTRIES_HEAD_BYTES + ENTRY_HEAD_BYTES * entries.length;
     for (let i = 0; i < entries.length; i++) size += entries[i]!.data.length;
   }
-  if (message.snapshot !== null) size += snapshotSize(message.snapshot);
-  return size;
-}
-
-function snapshotSize(meta: SnapshotMeta): number {
-  const { voters, outgoing, learners, learnersNext } = meta.conf;
-  return (
-    SNAPSHOT_HEAD_BYTES +
-    membersSize(voters) +
-    membersSize(outgoing) +
-    membersSize(learners) +
-    membersSize(learnersNext)
-  );
-}
-
-function membersSize(members: readonly Member[]): number {
-  let size = 2;
-  for (const member of members) size += MEMBER_HEAD_BYTES + Buffer.byteLength(member.node);
   return size;
 }
 
@@ -112,22 +102,56 @@ function encodeFrame(batch: readonly GroupMessage[], from: number, to: number, s
 
 function writeMessage(w: FrameWriter, group: GroupId, m: Message): void {
   w.u32(group);
+  switch (m.type) {
+    case MessageType.PreVote:
+    case MessageType.Vote:
+      return writeFields(w, m, false, m.lastIndex, m.lastTerm, m.commit, m.commitTerm, Number(m.isTransfer));
+    case MessageType.PreVoteResponse:
+    case MessageType.VoteResponse:
+      return writeFields(w, m, m.reject, 0, 0, m.commit, m.commitTerm, 0);
+    case MessageType.Append:
+      return writeFields(w, m, m.reachesLogEnd, m.prevIndex, m.prevTerm, m.commit, m.termStartIndex, m.prevChecksum);
+    case MessageType.AppendResponse:
+      if (m.reject) return writeFields(w, m, true, m.prevIndex, m.hintTerm, 0, m.hintIndex, 0);
+      return writeFields(w, m, false, m.matchIndex, 0, 0, 0, Number(m.defersCommits));
+    case MessageType.Heartbeat:
+      return writeFields(w, m, m.isCommitInTerm, m.commitBound, m.sentTick, m.commit, m.echoedNonce, m.readRound);
+    case MessageType.HeartbeatResponse:
+      return writeFields(w, m, false, 0, m.sentTick, 0, m.nonce, m.readRound);
+    case MessageType.ReadIndex:
+      return writeFields(w, m, false, 0, 0, 0, 0, m.requestId);
+    case MessageType.ReadIndexResponse:
+      return writeFields(w, m, m.readIndex === null, m.readIndex ?? 0, 0, 0, 0, m.requestId);
+    case MessageType.TimeoutNow:
+      return writeFields(w, m, false, 0, 0, 0, 0, 0);
+    default:
+      throw new Error(`invariant: message type ${m.type satisfies typeof MessageType.InstallSnapshot} is never sent`);
+  }
+}
+
+/** `flag` and `a` to `e` are the columns of the table above. */
+function writeFields(
+  w: FrameWriter,
+  m: Message,
+  flag: boolean,
+  a: number,
+  b: number,
+  c: number,
+  d: number,
+  e: number,
+): void {
+  const entries = entriesOf(m);
   w.u8(m.type);
-  w.u8(
-    (m.reject ? FLAG_REJECT : 0) |
-      (m.snapshot !== null ? FLAG_SNAPSHOT : 0) |
-      (m.entries.length > 0 ? FLAG_ENTRIES : 0),
-  );
+  w.u8((flag ? FLAG_OF_TYPE : 0) | (entries.length > 0 ? FLAG_ENTRIES : 0));
   w.u53(m.from);
   w.u53(m.to);
   w.u53(m.term);
-  w.u53(m.index);
-  w.u53(m.logTerm);
-  w.u53(m.commit);
-  w.u53(m.hint);
-  w.u53(m.context);
-  if (m.entries.length > 0) writeEntries(w, m.entries);
-  if (m.snapshot !== null) writeSnapshot(w, m.snapshot);
+  w.u53(a);
+  w.u53(b);
+  w.u53(c);
+  w.u53(d);
+  w.u53(e);
+  if (entries.length > 0) writeEntries(w, entries);
 }
 
 function writeEntries(w: FrameWriter, entries: readonly Entry[]): void {
@@ -144,26 +168,6 @@ function writeEntries(w: FrameWriter, entries: readonly Entry[]): void {
   }
 }
 
-function writeSnapshot(w: FrameWriter, meta: SnapshotMeta): void {
-  w.u53(meta.index);
-  w.u53(meta.term);
-  w.u8(meta.conf.autoLeave ? 1 : 0);
-  writeMembers(w, meta.conf.voters);
-  writeMembers(w, meta.conf.outgoing);
-  writeMembers(w, meta.conf.learners);
-  writeMembers(w, meta.conf.learnersNext);
-}
-
-function writeMembers(w: FrameWriter, members: readonly Member[]): void {
-  w.u16(members.length);
-  for (const member of members) {
-    const name = Buffer.from(member.node);
-    w.u53(member.id);
-    w.u16(name.length);
-    w.raw(name);
-  }
-}
-
 /** Writes into a buffer of known size. Throws on out-of-range values. */
 class FrameWriter {
   readonly bytes: Buffer;
@@ -177,12 +181,6 @@ class FrameWriter {
 
   u8(value: number): void {
     this.bytes[this.at++] = value;
-  }
-
-  u16(value: number): void {
-    if (value > 0xffff) throw new Error(`invariant: ${value} does not fit in 16 bits`);
-    this.#view.setUint16(this.at, value, true);
-    this.at += 2;
   }
 
   u32(value: number): void {
@@ -223,23 +221,66 @@ export function decodeMessages(frame: Buffer, deliver: (group: GroupId, message:
 
 function readMessage(r: ByteReader): Message {
   const type = r.u8('type');
-  if (type < 1 || type > MAX_TYPE) throw new MalformedFrame(`unknown message type ${type}`);
   const flags = r.u8('flags');
-  if (flags > 7) throw new MalformedFrame(`unknown message flags ${flags}`);
-  return {
-    type: type as MessageType,
-    from: r.u53('from'),
-    to: r.u53('to'),
-    term: r.u53('term') as Term,
-    index: r.u53('index') as Index,
-    logTerm: r.u53('logTerm') as Term,
-    commit: r.u53('commit') as Index,
-    hint: r.u53('hint') as Index,
-    context: r.u53('context'),
-    reject: (flags & FLAG_REJECT) !== 0,
-    entries: (flags & FLAG_ENTRIES) !== 0 ? readEntries(r) : NO_ENTRIES,
-    snapshot: (flags & FLAG_SNAPSHOT) !== 0 ? readSnapshot(r) : null,
-  };
+  const knownFlags = type === MessageType.Append ? FLAG_OF_TYPE | FLAG_ENTRIES : FLAG_OF_TYPE;
+  if ((flags & ~knownFlags) !== 0) throw new MalformedFrame(`unknown message flags ${flags}`);
+  const flag = (flags & FLAG_OF_TYPE) !== 0;
+  const from = r.u53('from');
+  const to = r.u53('to');
+  const term = r.u53('term') as Term;
+  const a = r.u53('fields') as Index;
+  const b = r.u53('fields') as Term;
+  const c = r.u53('fields') as Index;
+  const d = r.u53('fields');
+  const e = r.u53('fields');
+  switch (type) {
+    case MessageType.PreVote:
+    case MessageType.Vote:
+      return { type, from, to, term, lastIndex: a, lastTerm: b, commit: c, commitTerm: d as Term, isTransfer: e === 1 };
+    case MessageType.PreVoteResponse:
+    case MessageType.VoteResponse:
+      return { type, from, to, term, reject: flag, commit: c, commitTerm: d as Term };
+    case MessageType.Append:
+      return {
+        type,
+        from,
+        to,
+        term,
+        prevIndex: a,
+        prevTerm: b,
+        prevChecksum: e,
+        entries: (flags & FLAG_ENTRIES) !== 0 ? readEntries(r) : NO_ENTRIES,
+        commit: c,
+        termStartIndex: d as Index,
+        reachesLogEnd: flag,
+      };
+    case MessageType.AppendResponse:
+      if (flag) return { type, from, to, term, reject: true, prevIndex: a, hintIndex: d as Index, hintTerm: b };
+      return { type, from, to, term, reject: false, matchIndex: a, defersCommits: e === 1 };
+    case MessageType.Heartbeat:
+      return {
+        type,
+        from,
+        to,
+        term,
+        commit: c,
+        isCommitInTerm: flag,
+        commitBound: a,
+        sentTick: b,
+        readRound: e,
+        echoedNonce: d,
+      };
+    case MessageType.HeartbeatResponse:
+      return { type, from, to, term, sentTick: b, readRound: e, nonce: d };
+    case MessageType.ReadIndex:
+      return { type, from, to, term, requestId: e };
+    case MessageType.ReadIndexResponse:
+      return { type, from, to, term, requestId: e, readIndex: flag ? null : a };
+    case MessageType.TimeoutNow:
+      return { type, from, to, term };
+    default:
+      throw new MalformedFrame(`unknown message type ${type}`);
+  }
 }
 
 function readEntries(r: ByteReader): readonly Entry[] {
@@ -256,30 +297,4 @@ function readEntries(r: ByteReader): readonly Entry[] {
     entries[i] = { term, index: (first + i) as Index, kind: kind as EntryKind, data: r.bytes32('data') };
   }
   return entries;
-}
-
-function readSnapshot(r: ByteReader): SnapshotMeta {
-  const index = r.u53('index') as Index;
-  const term = r.u53('term') as Term;
-  const autoLeave = r.u8('autoLeave');
-  if (autoLeave > 1) throw new MalformedFrame(`invalid autoLeave flag ${autoLeave}`);
-  const conf: ConfState = {
-    voters: readMembers(r),
-    outgoing: readMembers(r),
-    learners: readMembers(r),
-    learnersNext: readMembers(r),
-    autoLeave: autoLeave === 1,
-  };
-  return { index, term, conf };
-}
-
-function readMembers(r: ByteReader): readonly Member[] {
-  const count = r.u16('count');
-  r.need(count * MEMBER_HEAD_BYTES, 'members');
-  const members: Member[] = [];
-  for (let i = 0; i < count; i++) {
-    const id = r.u53('id');
-    members.push({ id, node: r.bytes16('node').toString('utf8') });
-  }
-  return members;
 }

@@ -33,14 +33,13 @@ function append(entries: number, bytes: number): Message {
     from: 1,
     to: 2,
     term: term(7),
-    index: index(999),
-    logTerm: term(7),
-    commit: index(990),
+    prevIndex: index(999),
+    prevTerm: term(7),
+    prevChecksum: 0,
     entries: list,
-    reject: false,
-    hint: index(0),
-    context: 0,
-    snapshot: null,
+    commit: index(990),
+    termStartIndex: index(1),
+    reachesLogEnd: true,
   };
 }
 
@@ -50,7 +49,7 @@ function codec(): void {
   const batch = [{ group: 3, message: append(64, 150) }];
   let seen = 0;
   const count = (_group: number, message: Message): void => {
-    seen += message.entries.length;
+    if (message.type === MessageType.Append) seen += message.entries.length;
   };
   const round = (): void => {
     for (const frame of encodeMessages(batch)) decodeMessages(frame as Buffer, count);

@@ -1,8 +1,10 @@
 /** How a node that runs but does not keep up is reported and avoided, and what must not count as such a node. */
+
 import { describe, expect, it, vi } from 'vitest';
 import type { KvRequest } from '../../../src/kv/api/index.js';
 import type { SimEngine } from '../../support/engine/sim-engine-handle.js';
 import { get, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { hasEntries } from '../../support/transport/raft-frames.js';
 import { reshard } from '../scenarios/helpers.js';
 import { call, rejection, TestWatch } from '../watch/test-watch.js';
 
@@ -138,7 +140,7 @@ describe('a degraded node', () => {
     const replica = cluster.replica(follower, 1);
     const step = replica.step.bind(replica);
     const dropEntries = vi.spyOn(replica, 'step').mockImplementation((from, message) => {
-      if (message.entries.length === 0) step(from, message);
+      if (!hasEntries(message)) step(from, message);
     });
     await run(1_500);
     expect(failing(follower)).toEqual([{ name: 's1', ok: false, detail: 'catching up' }]);

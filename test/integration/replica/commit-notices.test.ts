@@ -15,8 +15,8 @@ async function start(shape = {}) {
   const follower = sim.nodes[0]!.maps.membersOf(1).findLast((node) => node !== leader)!;
   const seen = { notices: 0 };
   sim.network.filterRaft((frame) => {
-    decodeMessages(Buffer.from(frame), (_, { type, entries }) => {
-      if (type === MessageType.Append && entries.length === 0) seen.notices++;
+    decodeMessages(Buffer.from(frame), (_, message) => {
+      if (message.type === MessageType.Append && message.entries.length === 0) seen.notices++;
     });
     return frame;
   });

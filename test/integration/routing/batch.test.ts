@@ -1,4 +1,5 @@
 /** Batches, increments, touches and prefix deletes on a simulated cluster. */
+
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import type { BatchOp, OpResult } from '../../../src/kv/api/index.js';
 import { Rpc } from '../../../src/kv/cluster/rpc/rpc.js';
@@ -7,6 +8,7 @@ import { KvStateMachine } from '../../../src/kv/storage/store/index.js';
 import { AppliedState } from '../../../src/raft/runtime/apply/applied-state.js';
 import { decodeMessages } from '../../../src/raft/transport/index.js';
 import { SimCluster } from '../../support/sim-cluster.js';
+import { hasEntries } from '../../support/transport/raft-frames.js';
 import { requestedMethod } from '../../support/transport/rpc-frames.js';
 import { batch, call, followerOf, moveKey } from './http-calls.js';
 
@@ -38,7 +40,8 @@ describe('a batch', () => {
     const forwards = spyOnForwards();
     const appends: number[] = [];
     cluster.network.filterRaft((frame) => {
-      decodeMessages(Buffer.from(frame), (group, { entries }) => {
+      decodeMessages(Buffer.from(frame), (group, message) => {
+        const entries = hasEntries(message) ? message.entries : [];
         if (group !== 0 && entries.length > 0) appends.push(entries.length);
       });
       return frame;

@@ -1,9 +1,10 @@
 /** Session reads on a simulated cluster. With two shards, the keys `b` and `c` start on s1, and `a` on s2. */
+
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { parseSessionToken, SessionVector } from '../../../src/kv/api/data/session-token.js';
 import { Replica } from '../../../src/raft/runtime/replica.js';
 import { SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { dropMessages } from '../../support/transport/raft-frames.js';
+import { dropMessages, hasEntries } from '../../support/transport/raft-frames.js';
 import { call, followerOf, moveKey } from './http-calls.js';
 
 const inSession = (token: string) => ({ 'X-Quorate-Session': token });
@@ -32,9 +33,7 @@ async function start(options: { nodes?: number; shards?: number } = {}, query = 
 
 /** Withholds the log of s1 from a node, which still receives heartbeats. */
 function lag(cluster: SimCluster, node: string): void {
-  cluster.network.filterRaft((frame, _from, to) =>
-    to === node ? dropMessages(frame, 1, ({ entries }) => entries.length > 0) : frame,
-  );
+  cluster.network.filterRaft((frame, _from, to) => (to === node ? dropMessages(frame, 1, hasEntries) : frame));
 }
 
 afterEach(() => vi.restoreAllMocks());

@@ -1,11 +1,12 @@
 /** Unit tests for the API that `RaftCore` offers its driver. */
+
 import { describe, expect, it } from 'vitest';
 import {
+  type Append,
   type CoreOptions,
   EntryKind,
   encodeConfChange,
   index,
-  type Message,
   MessageType,
   RaftCore,
   term,
@@ -21,8 +22,8 @@ describe('Ready', () => {
     expect(ready.hardState).toEqual({ term: 5, vote: 2, commit: 0 });
     expect(ready.seq).toBe(1);
     expect(ready.messages).toEqual([]);
-    expect(ready.messagesAfterAppend.map((m) => [m.type, m.to, m.term, m.reject])).toEqual([
-      [MessageType.VoteResponse, 2, 5, false],
+    expect(ready.messagesAfterAppend).toMatchObject([
+      { type: MessageType.VoteResponse, to: 2, term: 5, reject: false },
     ]);
     expect(core.hasReady()).toBe(false);
   });
@@ -48,8 +49,8 @@ describe('Ready', () => {
     const core = new RaftCore(options());
     const append = (previous: number, count: number) =>
       message(MessageType.Append, 2, 1, {
-        index: index(previous),
-        logTerm: term(previous === 0 ? 0 : 1),
+        prevIndex: index(previous),
+        prevTerm: term(previous === 0 ? 0 : 1),
         entries: Array.from({ length: count }, (_, i) => entry(previous + 1 + i, 1)),
       });
     core.step(append(0, 3));
@@ -59,7 +60,7 @@ describe('Ready', () => {
       core.ready();
     }
     core.persisted(seq);
-    expect(core.ready().messages.map((m) => [m.type, m.index])).toEqual([[MessageType.AppendResponse, 3]]);
+    expect(core.ready().messages).toMatchObject([{ type: MessageType.AppendResponse, matchIndex: 3 }]);
   });
 
   it('never grants two votes in a term', () => {
@@ -67,8 +68,8 @@ describe('Ready', () => {
     core.step(message(MessageType.Vote, 2, 5));
     core.step(message(MessageType.Vote, 3, 5));
     const ready = core.ready();
-    expect(ready.messages.map((m) => [m.to, m.reject])).toEqual([[3, true]]);
-    expect(ready.messagesAfterAppend.map((m) => [m.to, m.reject])).toEqual([[2, false]]);
+    expect(ready.messages).toMatchObject([{ to: 3, reject: true }]);
+    expect(ready.messagesAfterAppend).toMatchObject([{ to: 2, reject: false }]);
   });
 
   it('has a sequence number only if there is something to persist', () => {
@@ -87,7 +88,7 @@ describe('Ready', () => {
     const core = leader({ conf: confOf([1, 2]) });
     core.propose([Buffer.from('a')]);
     const { seq } = core.ready();
-    core.step(message(MessageType.AppendResponse, 2, 1, { index: index(2) }));
+    core.step(message(MessageType.AppendResponse, 2, 1, { matchIndex: index(2) }));
     expect(core.commit).toBe(1);
     core.persisted(seq);
     expect(core.commit).toBe(2);
@@ -97,8 +98,8 @@ describe('Ready', () => {
     const core = leader();
     core.propose([Buffer.from('a')]);
     const { seq } = core.ready();
-    core.step(message(MessageType.AppendResponse, 2, 1, { index: index(2) }));
-    core.step(message(MessageType.AppendResponse, 3, 1, { index: index(2) }));
+    core.step(message(MessageType.AppendResponse, 2, 1, { matchIndex: index(2) }));
+    core.step(message(MessageType.AppendResponse, 3, 1, { matchIndex: index(2) }));
     expect(core.commit).toBe(2);
     expect(core.ready().committed).toEqual([]);
     core.persisted(seq);
@@ -119,11 +120,11 @@ describe('Ready', () => {
   it('coalesces consecutive acceptances', () => {
     const core = new RaftCore(options());
     core.step(message(MessageType.Append, 2, 1, { entries: [entry(1, 1)] }));
-    core.step(message(MessageType.Append, 2, 1, { index: index(1), logTerm: term(1), entries: [entry(2, 1)] }));
+    core.step(message(MessageType.Append, 2, 1, { prevIndex: index(1), prevTerm: term(1), entries: [entry(2, 1)] }));
     // A duplicate with a lower index.
     core.step(message(MessageType.Append, 2, 1, { entries: [entry(1, 1)] }));
     const { messagesAfterAppend } = core.ready();
-    expect(messagesAfterAppend.at(0)).toMatchObject({ type: MessageType.AppendResponse, index: 2 });
+    expect(messagesAfterAppend.at(0)).toMatchObject({ type: MessageType.AppendResponse, matchIndex: 2 });
   });
 
   it('does not mutate arrays it has returned', () => {
@@ -138,7 +139,7 @@ describe('Ready', () => {
       seq: copy.seq,
       entries: copy.entries,
     });
-    expect(ready.messages.map((m) => m.entries.length)).toEqual([1, 1]);
+    expect(ready.messages.map((m) => m.type === MessageType.Append && m.entries.length)).toEqual([1, 1]);
   });
 });
 
@@ -150,7 +151,7 @@ describe('a snapshot', () => {
     const meta = { index: index(2), term: term(2), conf: confOf([1, 2, 3]) };
     core.step(message(MessageType.InstallSnapshot, 3, 2, { snapshot: meta }));
     const entries = [entry(3, 2)];
-    core.step(message(MessageType.Append, 3, 2, { index: index(2), logTerm: term(2), entries, commit: index(3) }));
+    core.step(message(MessageType.Append, 3, 2, { prevIndex: index(2), prevTerm: term(2), entries, commit: index(3) }));
     const fresh = core.ready();
     expect([fresh.snapshot, fresh.entries.map((e) => e.index), fresh.hardState?.commit]).toEqual([meta, [3], 3]);
     // The old write reached index 3 of the discarded log.
@@ -199,7 +200,7 @@ describe('proposals', () => {
     expect(core.lastIndex).toBe(2);
     expect(core.uncommittedBytes).toBeGreaterThanOrEqual(200);
     core.persisted(core.ready().seq);
-    core.step(message(MessageType.AppendResponse, 2, 1, { index: index(2) }));
+    core.step(message(MessageType.AppendResponse, 2, 1, { matchIndex: index(2) }));
     expect(core.uncommittedBytes).toBe(0);
     // An oversized proposal is accepted when there is no backlog.
     expect(core.propose([Buffer.alloc(1_000)]).ok).toBe(true);
@@ -273,7 +274,7 @@ describe('a ReadIndex round', () => {
   it('counts only responses to its own heartbeats', () => {
     const core = leader({ conf: confOf([1, 2, 3, 4, 5]) });
     const answers = (from: number, round: number): void =>
-      core.step(message(MessageType.HeartbeatResponse, from, 1, { context: round }));
+      core.step(message(MessageType.HeartbeatResponse, from, 1, { readRound: round }));
     core.readIndex(7);
     core.ready();
     answers(2, 1);
@@ -301,12 +302,12 @@ describe('pending reads', () => {
   it('are bounded on the leader', () => {
     const core = leader({ conf: confOf([1, 2, 3, 4, 5]) });
     expect(requestReads(core, MAX_PENDING - 1)).not.toContain(false);
-    core.step(message(MessageType.ReadIndex, 2, 1, { context: 7 }));
-    core.step(message(MessageType.ReadIndex, 3, 1, { context: 8 }));
+    core.step(message(MessageType.ReadIndex, 2, 1, { requestId: 7 }));
+    core.step(message(MessageType.ReadIndex, 3, 1, { requestId: 8 }));
     expect(core.readIndex(9)).toBe(false);
     const { messages } = core.ready();
     const answers = messages.filter(({ type }) => type === MessageType.ReadIndexResponse);
-    expect(answers.map((m) => [m.to, m.context, m.reject])).toEqual([[3, 8, true]]);
+    expect(answers).toMatchObject([{ to: 3, requestId: 8, readIndex: null }]);
     // Starting a round emptied the queue.
     expect(core.readIndex(9)).toBe(true);
   });
@@ -324,7 +325,7 @@ describe('pending reads', () => {
 describe('invalid messages', () => {
   it('drops entries with gaps or with decreasing or future terms', () => {
     const core = new RaftCore(options());
-    const bad: Partial<Message>[] = [
+    const bad: Partial<Append>[] = [
       { entries: [entry(2, 1)] },
       { entries: [entry(1, 1), entry(3, 1)] },
       { entries: [entry(1, 2)] },
@@ -336,7 +337,7 @@ describe('invalid messages', () => {
 
   it('drops an acknowledgement from a non-member', () => {
     const core = leader();
-    core.step(message(MessageType.AppendResponse, 9, 1, { index: index(99) }));
+    core.step(message(MessageType.AppendResponse, 9, 1, { matchIndex: index(99) }));
     expect([core.commit, core.status().progress.map((p) => p.match)]).toEqual([1, [1, 1, 1]]);
   });
 
@@ -358,7 +359,7 @@ describe('invalid messages', () => {
   it('throws if a heartbeat commits an entry whose term differs locally', () => {
     const entries = [entry(1, 1), entry(2, 1)];
     const core = new RaftCore(options({ entries, hardState: { term: term(1), vote: 0, commit: index(1) } }));
-    const heartbeat = { commit: index(2), reject: true };
+    const heartbeat = { commit: index(2), isCommitInTerm: true };
     expect(() => core.step(message(MessageType.Heartbeat, 2, 2, heartbeat))).toThrow(
       'entry 2 of term 2 is committed, here it is of term 1: the log lost entries',
     );
@@ -366,7 +367,7 @@ describe('invalid messages', () => {
     // An entry of an earlier term cannot be verified until the next Append.
     core.step(message(MessageType.Heartbeat, 2, 2, { commit: index(2) }));
     expect(core.commit).toBe(1);
-    core.step(message(MessageType.Append, 2, 2, { index: index(2), logTerm: term(1), commit: index(2) }));
+    core.step(message(MessageType.Append, 2, 2, { prevIndex: index(2), prevTerm: term(1), commit: index(2) }));
     expect(core.commit).toBe(2);
   });
 
@@ -381,12 +382,12 @@ describe('the commit index at a follower', () => {
     const entries = [entry(1, 1), entry(2, 1), entry(3, 1)];
     const core = new RaftCore(options({ entries, hardState: { term: term(1), vote: 0, commit: index(0) } }));
     // The leader of term 2 has another entry at 3; this Append only shows that entry 1 matches.
-    core.step(message(MessageType.Append, 2, 2, { index: index(1), logTerm: term(1), commit: index(3) }));
+    core.step(message(MessageType.Append, 2, 2, { prevIndex: index(1), prevTerm: term(1), commit: index(3) }));
     expect(core.commit).toBe(1);
     core.step(
       message(MessageType.Append, 2, 2, {
-        index: index(2),
-        logTerm: term(1),
+        prevIndex: index(2),
+        prevTerm: term(1),
         entries: [entry(3, 2)],
         commit: index(9),
       }),

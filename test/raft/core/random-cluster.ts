@@ -190,8 +190,8 @@ export class RandomCluster {
       throw new Error(`${from.id} asks for votes before its own is durable`);
     }
     const accepts = message.type === MessageType.AppendResponse && !message.reject;
-    if (accepts && hardState.term === message.term && last < message.index) {
-      throw new Error(`${from.id} acknowledges ${message.index}, durable is only ${last}`);
+    if (accepts && hardState.term === message.term && last < message.matchIndex) {
+      throw new Error(`${from.id} acknowledges ${message.matchIndex}, durable is only ${last}`);
     }
   }
 
@@ -209,13 +209,6 @@ export class RandomCluster {
       from: from.id,
       to,
       term: core.term,
-      index: 0 as Index,
-      logTerm: 0 as Entry['term'],
-      commit: 0 as Index,
-      entries: [],
-      reject: false,
-      hint: 0 as Index,
-      context: 0,
       snapshot: { index: at, term, conf: from.disk.confAt(at) },
     });
   }

@@ -30,21 +30,52 @@ export const options = (more: Partial<CoreOptions> = {}): CoreOptions => ({
   ...more,
 });
 
-export const message = (type: MessageType, from: number, atTerm: number, more: Partial<Message> = {}): Message => ({
-  type,
-  from,
-  to: 1,
-  term: term(atTerm),
-  index: index(0),
-  logTerm: term(0),
-  commit: index(0),
-  entries: NO_ENTRIES,
-  reject: false,
-  hint: index(0),
-  context: 0,
-  snapshot: null,
-  ...more,
-});
+const VOTE = { lastIndex: 0, lastTerm: 0, commit: 0, commitTerm: 0, isTransfer: false };
+const GRANT = { reject: false, commit: 0, commitTerm: 0 };
+const DEFAULTS = {
+  [MessageType.PreVote]: VOTE,
+  [MessageType.PreVoteResponse]: GRANT,
+  [MessageType.Vote]: VOTE,
+  [MessageType.VoteResponse]: GRANT,
+  [MessageType.Append]: {
+    prevIndex: 0,
+    prevTerm: 0,
+    prevChecksum: 0,
+    entries: NO_ENTRIES,
+    commit: 0,
+    termStartIndex: 0,
+    reachesLogEnd: false,
+  },
+  [MessageType.AppendResponse]: {
+    reject: false,
+    matchIndex: 0,
+    defersCommits: false,
+    prevIndex: 0,
+    hintIndex: 0,
+    hintTerm: 0,
+  },
+  [MessageType.Heartbeat]: {
+    commit: 0,
+    isCommitInTerm: false,
+    commitBound: 0,
+    sentTick: 0,
+    readRound: 0,
+    echoedNonce: 0,
+  },
+  [MessageType.HeartbeatResponse]: { sentTick: 0, readRound: 0, nonce: 0 },
+  [MessageType.InstallSnapshot]: {},
+  [MessageType.ReadIndex]: { requestId: 0 },
+  [MessageType.ReadIndexResponse]: { requestId: 0, readIndex: 0 },
+  [MessageType.TimeoutNow]: {},
+};
+
+/** A message to replica 1. Omitted fields are 0, false or empty. */
+export const message = <Type extends MessageType>(
+  type: Type,
+  from: number,
+  atTerm: number,
+  more?: Partial<Message & { type: NoInfer<Type> }>,
+): Message => ({ type, from, to: 1, term: term(atTerm), ...DEFAULTS[type], ...more }) as Message;
 
 export const entry = (i: number, t: number, text = ''): Entry => ({
   term: term(t),
@@ -63,7 +94,7 @@ export function leader(more: Partial<CoreOptions> = {}): RaftCore {
   core.persisted(core.ready().seq);
   for (const id of others) core.step(message(MessageType.VoteResponse, id, 1));
   core.persisted(core.ready().seq);
-  for (const id of others) core.step(message(MessageType.AppendResponse, id, 1, { index: index(1) }));
+  for (const id of others) core.step(message(MessageType.AppendResponse, id, 1, { matchIndex: index(1) }));
   core.ready();
   core.applied(index(1));
   expect([core.role, core.hasCommittedInTerm(), core.hasReady()]).toEqual(['leader', true, false]);

@@ -49,27 +49,27 @@ function showBody(message: Message): string {
   switch (message.type) {
     case MessageType.PreVote:
     case MessageType.Vote:
-      return `last ${message.index}/${message.logTerm}${message.context === 1 ? ', forced' : ''}`;
+      return `last ${message.lastIndex}/${message.lastTerm}${message.isTransfer ? ', forced' : ''}`;
     case MessageType.PreVoteResponse:
     case MessageType.VoteResponse:
-      return message.reject ? `rejected, committed ${message.commit}/${message.hint}` : 'granted';
+      return message.reject ? `rejected, committed ${message.commit}/${message.commitTerm}` : 'granted';
     case MessageType.Append:
-      return `after ${message.index}/${message.logTerm} ${showEntries(message.entries)} commit ${message.commit}`;
+      return `after ${message.prevIndex}/${message.prevTerm} ${showEntries(message.entries)} commit ${message.commit}`;
     case MessageType.AppendResponse:
-      if (!message.reject) return `has up to ${message.index}`;
-      return `rejected after ${message.index}, hint ${message.hint}/${message.logTerm}`;
+      if (!message.reject) return `has up to ${message.matchIndex}${message.defersCommits ? ', defers commits' : ''}`;
+      return `rejected after ${message.prevIndex}, hint ${message.hintIndex}/${message.hintTerm}`;
     case MessageType.Heartbeat:
-      return `commit ${message.commit} of ${message.index}${message.context === 0 ? '' : ` round ${message.context}`}`;
+      return `commit ${message.commit} of ${message.commitBound}${message.readRound === 0 ? '' : ` round ${message.readRound}`}`;
     case MessageType.HeartbeatResponse:
-      return message.context === 0 ? '' : `round ${message.context}`;
+      return message.readRound === 0 ? '' : `round ${message.readRound}`;
     case MessageType.InstallSnapshot: {
       const { snapshot } = message;
-      return snapshot === null ? 'nothing' : `${snapshot.index}/${snapshot.term}, ${showConf(snapshot.conf)}`;
+      return `${snapshot.index}/${snapshot.term}, ${showConf(snapshot.conf)}`;
     }
     case MessageType.ReadIndex:
-      return `request ${message.context}`;
+      return `request ${message.requestId}`;
     case MessageType.ReadIndexResponse:
-      return `request ${message.context}: ${message.reject ? 'not leader' : `index ${message.index}`}`;
+      return `request ${message.requestId}: ${message.readIndex === null ? 'not leader' : `index ${message.readIndex}`}`;
     case MessageType.TimeoutNow:
       return '';
   }

@@ -110,6 +110,8 @@ export class Interpreter {
         return this.#core(id).campaign();
       case 'forget-leader':
         return this.#core(id).forgetLeader();
+      case 'defer-commits':
+        return this.#core(id).deferCommits(words[1] !== 'off');
       case 'propose':
         return this.#propose(id, words.slice(1), options);
       case 'change':
@@ -469,7 +471,7 @@ export class Interpreter {
   #propose(id: ReplicaId, words: readonly string[], options: Options): void {
     const size = Number(options.get('bytes') ?? 0);
     const payloads = words.map((word) => (size > 0 ? Buffer.alloc(size, word) : Buffer.from(word)));
-    const result = this.#core(id).propose(payloads);
+    const result = this.#core(id).propose(payloads, options.get('awaited') === 'yes');
     this.#print(result.ok ? `${id} appends from ${result.first}/${result.term} on` : `${id} rejects: ${result.reason}`);
   }
 
@@ -508,13 +510,6 @@ export class Interpreter {
       from,
       to,
       term: core.term,
-      index: 0 as Index,
-      logTerm: 0 as Term,
-      commit: 0 as Index,
-      entries: [],
-      reject: false,
-      hint: 0 as Index,
-      context: 0,
       snapshot: { index, term: core.termAt(index) as Term, conf: core.conf },
     });
   }

@@ -310,14 +310,12 @@ describe('an invariant failure', () => {
       from: id,
       to: n2.replica.id,
       term: term(now),
-      index: index(0),
-      logTerm: term(0),
       commit: index(1000),
-      entries: [],
-      reject: false,
-      hint: index(0),
-      context: 0,
-      snapshot: null,
+      isCommitInTerm: false,
+      commitBound: index(0),
+      sentTick: 1,
+      readRound: 0,
+      echoedNonce: 0,
     });
     expect(n2.host.failed(GROUP)?.reason).toMatch(/invariant/);
     let applied = 0;

@@ -1,17 +1,6 @@
 /** Messages of every shape, for property tests. */
 import fc from 'fast-check';
-import {
-  type ConfState,
-  type Entry,
-  type EntryKind,
-  type Index,
-  index,
-  type Message,
-  type MessageType,
-  type SnapshotMeta,
-  type Term,
-  term,
-} from '../../../src/raft/core/index.js';
+import { type Entry, type EntryKind, index, type Message, MessageType, term } from '../../../src/raft/core/index.js';
 import type { GroupMessage } from '../../../src/raft/transport/index.js';
 
 const whole = fc.oneof(fc.nat(1000), fc.nat(), fc.maxSafeNat());
@@ -25,34 +14,66 @@ const entries: fc.Arbitrary<Entry[]> = fc
     rows.map(([t, kind, data], i) => ({ term: term(t), index: index(first + i), kind, data: Buffer.from(data) })),
   );
 
-const members = fc.array(fc.record({ id: whole, node: fc.string({ unit: 'grapheme', maxLength: 12 }) }), {
-  maxLength: 4,
-});
-
-const conf: fc.Arbitrary<ConfState> = fc.record({
-  voters: members,
-  outgoing: members,
-  learners: members,
-  learnersNext: members,
-  autoLeave: fc.boolean(),
-});
-
-const snapshot: fc.Arbitrary<SnapshotMeta> = fc.record({ index: whole.map(index), term: whole.map(term), conf });
-
-const message: fc.Arbitrary<Message> = fc.record({
-  type: fc.integer({ min: 1, max: 12 }) as fc.Arbitrary<MessageType>,
+const anyIndex = whole.map(index);
+const anyTerm = whole.map(term);
+const flag = fc.boolean();
+const header = <Type extends MessageType>(...types: Type[]) => ({
+  type: fc.constantFrom(...types),
   from: whole,
   to: whole,
-  term: whole as fc.Arbitrary<Term>,
-  index: whole as fc.Arbitrary<Index>,
-  logTerm: whole as fc.Arbitrary<Term>,
-  commit: whole as fc.Arbitrary<Index>,
-  entries,
-  reject: fc.boolean(),
-  hint: whole as fc.Arbitrary<Index>,
-  context: whole,
-  snapshot: fc.option(snapshot),
+  term: anyTerm,
 });
+const committed = { commit: anyIndex, commitTerm: anyTerm };
+
+const message: fc.Arbitrary<Message> = fc.oneof(
+  fc.record({
+    ...header(MessageType.PreVote, MessageType.Vote),
+    ...committed,
+    lastIndex: anyIndex,
+    lastTerm: anyTerm,
+    isTransfer: flag,
+  }),
+  fc.record({ ...header(MessageType.PreVoteResponse, MessageType.VoteResponse), ...committed, reject: flag }),
+  {
+    weight: 5,
+    arbitrary: fc.record({
+      ...header(MessageType.Append),
+      prevIndex: anyIndex,
+      prevTerm: anyTerm,
+      prevChecksum: whole,
+      entries,
+      commit: anyIndex,
+      termStartIndex: anyIndex,
+      reachesLogEnd: flag,
+    }),
+  },
+  fc.record({
+    ...header(MessageType.AppendResponse),
+    reject: fc.constant(false),
+    matchIndex: anyIndex,
+    defersCommits: flag,
+  }),
+  fc.record({
+    ...header(MessageType.AppendResponse),
+    reject: fc.constant(true),
+    prevIndex: anyIndex,
+    hintIndex: anyIndex,
+    hintTerm: anyTerm,
+  }),
+  fc.record({
+    ...header(MessageType.Heartbeat),
+    commit: anyIndex,
+    isCommitInTerm: flag,
+    commitBound: anyIndex,
+    sentTick: whole,
+    readRound: whole,
+    echoedNonce: whole,
+  }),
+  fc.record({ ...header(MessageType.HeartbeatResponse), sentTick: whole, readRound: whole, nonce: whole }),
+  fc.record({ ...header(MessageType.ReadIndex), requestId: whole }),
+  fc.record({ ...header(MessageType.ReadIndexResponse), requestId: whole, readIndex: fc.option(anyIndex) }),
+  fc.record(header(MessageType.TimeoutNow)),
+);
 
 export const groupMessage: fc.Arbitrary<GroupMessage> = fc.record({
   group: fc.nat(0xffff_ffff),

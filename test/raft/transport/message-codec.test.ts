@@ -1,7 +1,8 @@
 /** Round-trip and fuzz tests for the Raft message codec. */
+
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { type Message, MessageType, NO_ENTRIES } from '../../../src/raft/core/index.js';
+import { type Append, type Heartbeat, type Message, MessageType } from '../../../src/raft/core/index.js';
 import {
   decodeMessages,
   encodeMessages,
@@ -9,6 +10,7 @@ import {
   MalformedFrame,
   messageSize,
 } from '../../../src/raft/transport/index.js';
+import { entry, message as messageOf } from '../core/single-core.js';
 import { groupMessage } from './arbitrary-message.js';
 
 const SEED = 20240917;
@@ -19,23 +21,8 @@ function decodeAll(frames: readonly Uint8Array[]): GroupMessage[] {
   return out;
 }
 
-function heartbeat(over: Partial<Message> = {}): Message {
-  return {
-    type: MessageType.Heartbeat,
-    from: 1,
-    to: 2,
-    term: 3 as Message['term'],
-    index: 0 as Message['index'],
-    logTerm: 0 as Message['term'],
-    commit: 9 as Message['index'],
-    entries: NO_ENTRIES,
-    reject: false,
-    hint: 0 as Message['index'],
-    context: 0,
-    snapshot: null,
-    ...over,
-  };
-}
+const heartbeat = (more: Partial<Heartbeat> = {}): Message => messageOf(MessageType.Heartbeat, 2, 3, more);
+const append = (data: Buffer): Message => messageOf(MessageType.Append, 2, 3, { entries: [{ ...entry(1, 1), data }] });
 
 describe('message codec', () => {
   it('round-trips in order and splits only between messages', { tags: 'slow' }, () => {
@@ -73,22 +60,18 @@ describe('message codec', () => {
 
   it('decodes entry payloads as views of the frame', () => {
     const data = Buffer.alloc(150, 7);
-    const message = heartbeat({
-      type: MessageType.Append,
-      entries: [{ term: 1 as Message['term'], index: 1 as Message['index'], kind: 0, data }],
-    });
+    const message = append(data);
     const frame = Buffer.from(encodeMessages([{ group: 0, message }])[0]!);
-    decodeMessages(frame, (_group, got) => expect(got.entries[0]!.data.buffer).toBe(frame.buffer));
+    decodeMessages(frame, (_group, got) => expect((got as Append).entries[0]!.data.buffer).toBe(frame.buffer));
   });
 
-  it('uses the same layout for heartbeats with and without a commit bound', () => {
-    const u53 = (value: number): string => `${value.toString(16).padStart(2, '0')}${'00'.repeat(7)}`;
-    const heartbeatBytes = (bound: number): string =>
-      ['01', '05000000', '0700', u53(1), u53(2), u53(3), u53(bound), u53(0), u53(9), u53(0), u53(0)].join('');
-    const before = Buffer.from(heartbeatBytes(0), 'hex');
-    expect(decodeAll([before])).toEqual([{ group: 5, message: heartbeat() }]);
-    const telling = heartbeat({ index: 12 as Message['index'] });
-    expect(Buffer.from(encodeMessages([{ group: 5, message: telling }])[0]!).toString('hex')).toBe(heartbeatBytes(12));
+  it('neither sends nor accepts InstallSnapshot, which would restore a core without its data', () => {
+    expect(() => encodeMessages([{ group: 1, message: messageOf(MessageType.InstallSnapshot, 2, 3) }])).toThrow(
+      'never sent',
+    );
+    const [frame] = encodeMessages([{ group: 1, message: heartbeat() }]);
+    frame![5] = MessageType.InstallSnapshot;
+    expect(() => decodeAll([frame!])).toThrow(new MalformedFrame('unknown message type 9'));
   });
 
   it('rejects an unknown format version', () => {
@@ -134,10 +117,7 @@ describe('message codec', () => {
   });
 
   it('rejects an entry count that exceeds the frame', () => {
-    const message = heartbeat({
-      type: MessageType.Append,
-      entries: [{ term: 1 as Message['term'], index: 1 as Message['index'], kind: 0, data: Buffer.alloc(4) }],
-    });
+    const message = append(Buffer.alloc(4));
     const frame = Buffer.from(encodeMessages([{ group: 0, message }])[0]!);
     const countAt = frame.length - 4 - 13 - 4;
     expect(frame.readUInt32LE(countAt)).toBe(1);
@@ -147,7 +127,7 @@ describe('message codec', () => {
 
   it('throws when encoding out-of-range values', () => {
     expect(() => encodeMessages([{ group: -1, message: heartbeat() }])).toThrow(/invariant/);
-    expect(() => encodeMessages([{ group: 1, message: heartbeat({ context: 1.5 }) }])).toThrow(/invariant/);
-    expect(() => encodeMessages([{ group: 1, message: heartbeat({ context: -1 }) }])).toThrow(/invariant/);
+    expect(() => encodeMessages([{ group: 1, message: heartbeat({ readRound: 1.5 }) }])).toThrow(/invariant/);
+    expect(() => encodeMessages([{ group: 1, message: heartbeat({ readRound: -1 }) }])).toThrow(/invariant/);
   });
 });

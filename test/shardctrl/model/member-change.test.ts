@@ -2,7 +2,7 @@
 
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { nextConf } from '../../../src/raft/core/confchange.js';
+import { nextConf } from '../../../src/raft/core/membership/confchange.js';
 import { type ConfState, index, term } from '../../../src/raft/index.js';
 import { type Membership, nextMemberStep, type ShardMember } from '../../../src/shardctrl/index.js';
 

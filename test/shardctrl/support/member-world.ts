@@ -3,7 +3,7 @@
  * is just a Raft configuration. Every configuration change is checked to keep a quorum and never re-add a replica id.
  */
 
-import { nextConf } from '../../../src/raft/core/confchange.js';
+import { nextConf } from '../../../src/raft/core/membership/confchange.js';
 import {
   type ConfChange,
   type ConfState,

@@ -32,7 +32,7 @@ const holds = (Rule: Rule, state: object, ...turn: Turn): boolean => holdsOver(R
 
 describe('Raft core rules', () => {
   it('ElectionRestriction: a vote must be stored', () => {
-    const request = { type: MessageType.Vote, from: 2, term: 5, logTerm: 4 };
+    const request = { type: MessageType.Vote, from: 2, term: 5, lastTerm: 4 };
     const messages = [{ type: MessageType.VoteResponse, to: 2, term: 5 }];
     const storing = (vote: number) =>
       holds(ElectionRestriction, { termAt: () => 1 }, [request], { messages, hardState: { term: 5, vote } });
@@ -46,8 +46,8 @@ describe('Raft core rules', () => {
     [99, 3, false],
   ])(
     'ElectionRestriction: with entry 10 of term 4, a vote for entry %i of term %i is valid: %s',
-    (index, logTerm, valid) => {
-      const request = { type: MessageType.Vote, from: 2, term: 6, index, logTerm };
+    (lastIndex, lastTerm, valid) => {
+      const request = { type: MessageType.Vote, from: 2, term: 6, lastIndex, lastTerm };
       const messagesAfterAppend = [{ type: MessageType.VoteResponse, to: 2, term: 6 }];
       expect(holds(ElectionRestriction, { lastIndex: 10, termAt: () => 4 }, [request], { messagesAfterAppend })).toBe(
         valid,
@@ -98,7 +98,7 @@ describe('Raft core rules', () => {
     [10, 5, true],
     [10, 6, false],
   ])('PreVoteGranted: with 10 entries, rejecting a log of %i in term %i is valid: %s', (index, term, valid) => {
-    const request = { type: MessageType.PreVote, from: 2, term, index, logTerm: 4 };
+    const request = { type: MessageType.PreVote, from: 2, term, lastIndex: index, lastTerm: 4 };
     const messages = [{ type: MessageType.PreVoteResponse, to: 2, reject: true }];
     expect(holds(PreVoteGranted, { lastIndex: 10, termAt: () => 4 }, [request], { messages })).toBe(valid);
   });
@@ -130,12 +130,12 @@ describe('Raft core rules', () => {
     [8, 2, false, true],
     [8, 1_000, true, true],
     [8, 1_000, false, false],
-  ])('AppendRetried: match %i of 9 after %i ticks, Append sent: %s, valid: %s', (match, logTerm, sent, valid) => {
+  ])('AppendRetried: match %i of 9 after %i ticks, Append sent: %s, valid: %s', (match, sentTick, sent, valid) => {
     const progress = [{ id: 2, state: 'replicate', match, next: 10 }];
     const state = { role: 'leader', firstRetainedIndex: 1, lastIndex: 9, status: () => ({ progress }) };
     const append = { type: MessageType.Append, to: 2, term: 5 };
     const turns: Turn[] = [
-      [[], { messages: [append, { type: MessageType.Heartbeat, to: 2, term: 5, logTerm }] }],
+      [[], { messages: [append, { type: MessageType.Heartbeat, to: 2, term: 5, sentTick }] }],
       [[{ type: MessageType.HeartbeatResponse, from: 2, term: 5 }], { messages: sent ? [append] : [] }],
     ];
     expect(holdsOver(AppendRetried, state, turns)).toBe(valid);

@@ -50,7 +50,7 @@ export const REGRESSIONS: readonly TestedMutant[] = [
   {
     name: 'append-after-timeout-now',
     property: 'a membership change appends nothing after TimeoutNow',
-    file: 'src/raft/core/membership.ts',
+    file: 'src/raft/core/membership/membership.ts',
     find: 'timeoutNowSent && outgoing.some(isTarget)',
     replace: 'false',
     test: ['test/raft/interaction/interaction.test.ts', 'transfer-target-outgoing.txt'],
@@ -58,7 +58,7 @@ export const REGRESSIONS: readonly TestedMutant[] = [
   {
     name: 'heartbeat-commits-replaced-entry',
     property: 'a rolled-back node does not commit an entry that has been replaced',
-    file: 'src/raft/core/follower.ts',
+    file: 'src/raft/core/replication/follower.ts',
     find: 'commit > log.last || own === leaderTerm',
     replace: 'true',
     test: ['test/raft/core/raft-core.test.ts', 'an entry whose term differs locally'],
@@ -66,7 +66,7 @@ export const REGRESSIONS: readonly TestedMutant[] = [
   {
     name: 'heartbeat-omits-earlier-term',
     property: 'a heartbeat reveals a disk rollback even if the match index is from an earlier term',
-    file: 'src/raft/core/replication.ts',
+    file: 'src/raft/core/replication/replication.ts',
     find: 'commit: index(commit),',
     replace: 'commit: index(core.log.termOrZero(commit) === core.term ? commit : 0),',
     test: ['test/raft/interaction/interaction.test.ts', 'snapshot-racing-append.txt'],
@@ -92,18 +92,18 @@ export const REGRESSIONS: readonly TestedMutant[] = [
   {
     name: 'delayed-response-fresh',
     property: 'a response confirms a leader as of the heartbeat that it answers',
-    file: 'src/raft/core/leadership.ts',
+    file: 'src/raft/core/leadership/leadership.ts',
     find: 'Math.min(sentAt, this.now)',
     replace: 'this.now',
-    test: ['test/raft/core/leadership.test.ts', 'counts from when the heartbeat was sent'],
+    test: ['test/raft/core/leadership/leadership.test.ts', 'counts from when the heartbeat was sent'],
   },
   {
     name: 'delayed-vote-fresh',
     property: 'a vote confirms a leader as of the start of its candidacy',
-    file: 'src/raft/core/leadership.ts',
+    file: 'src/raft/core/leadership/leadership.ts',
     find: '-candidateTicks',
     replace: '0',
-    test: ['test/raft/core/leadership.test.ts', 'counts from the start of the candidacy'],
+    test: ['test/raft/core/leadership/leadership.test.ts', 'counts from the start of the candidacy'],
   },
 
   // Storage

@@ -26,7 +26,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
   {
     name: 'double-vote',
     property: 'a replica votes at most once per term',
-    file: 'src/raft/core/election.ts',
+    file: 'src/raft/core/leadership/election.ts',
     find: 'core.vote === NO_REPLICA &&',
     replace: '',
     seed: 1,
@@ -42,8 +42,8 @@ export const MUTANTS: readonly SimulatedMutant[] = [
   {
     name: 'vote-for-stale-log',
     property: 'a leader holds every committed entry',
-    file: 'src/raft/core/election.ts',
-    find: 'core.log.isUpToDate(request.index, request.logTerm)',
+    file: 'src/raft/core/leadership/election.ts',
+    find: 'core.log.isUpToDate(request.lastIndex, request.lastTerm)',
     replace: 'true',
     faults: ['leader_isolation'],
     seed: 1,
@@ -51,16 +51,16 @@ export const MUTANTS: readonly SimulatedMutant[] = [
   {
     name: 'append-without-match',
     property: 'logs that share an entry agree on all earlier entries',
-    file: 'src/raft/core/follower.ts',
-    find: '!log.matches(append.index, append.logTerm)',
-    replace: 'append.index > log.last',
+    file: 'src/raft/core/replication/follower.ts',
+    find: '!log.matches(append.prevIndex, append.prevTerm)',
+    replace: 'append.prevIndex > log.last',
     faults: ['leader_isolation'],
     seed: 1,
   },
   {
     name: 'commit-earlier-term',
     property: 'a leader counts replicas only for entries of its own term',
-    file: 'src/raft/core/replication.ts',
+    file: 'src/raft/core/replication/replication.ts',
     find: 'core.log.termOrZero(replicated) !== core.term',
     replace: 'false',
     faults: ['leader_isolation'],
@@ -69,7 +69,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
   {
     name: 'commit-beyond-match',
     property: 'a follower commits only entries known to match the leader',
-    file: 'src/raft/core/replication.ts',
+    file: 'src/raft/core/replication/replication.ts',
     find: 'Math.min(member.match, core.log.commit)',
     replace: 'core.log.commit',
     seed: 2,
@@ -79,7 +79,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
   {
     name: 'ack-before-sync',
     property: 'a committed entry is durable on a majority',
-    file: 'src/raft/core/follower.ts',
+    file: 'src/raft/core/replication/follower.ts',
     find: 'outbox.sendAfterAppend(',
     replace: 'outbox.send(',
     seed: 2,
@@ -154,7 +154,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
   {
     name: 'snapshot-keeps-conflicting-log',
     property: 'a snapshot replaces a conflicting log',
-    file: 'src/raft/core/follower.ts',
+    file: 'src/raft/core/replication/follower.ts',
     find: 'log.matches(snapshot.index, snapshot.term)',
     replace: 'snapshot.index <= log.last',
     seed: 27,
@@ -162,7 +162,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
   {
     name: 'snapshot-without-configuration',
     property: 'a snapshot installs its configuration',
-    file: 'src/raft/core/follower.ts',
+    file: 'src/raft/core/replication/follower.ts',
     find: 'core.conf = snapshot.conf;',
     replace: '',
     seed: 1,
@@ -221,7 +221,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
   {
     name: 'joint-commit-by-new-voters',
     property: 'a joint configuration commits with a majority of both halves',
-    file: 'src/raft/core/leadership.ts',
+    file: 'src/raft/core/leadership/leadership.ts',
     find: 'committedIndex(this.voters, this.outgoing)',
     replace: 'committedIndex(this.voters, [])',
     scenario: 'drainAcrossZones',
@@ -231,7 +231,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
   {
     name: 'lagging-learner-promoted',
     property: 'a learner catches up before it votes',
-    file: 'src/raft/core/membership.ts',
+    file: 'src/raft/core/membership/membership.ts',
     find: 'behind !== NO_REPLICA',
     replace: 'false',
     scenario: 'slowLearner',
@@ -243,7 +243,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
   {
     name: 'read-without-quorum',
     property: 'a quorum confirms leadership before a read',
-    file: 'src/raft/core/reads.ts',
+    file: 'src/raft/core/reads/reads.ts',
     find: 'if (lead.isOnlyVoter) respond',
     replace: 'if (true) respond',
     seed: 1,
@@ -251,7 +251,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
   {
     name: 'follower-read-without-quorum',
     property: 'a forwarded read needs a round unless its sender and the leader are a quorum',
-    file: 'src/raft/core/reads.ts',
+    file: 'src/raft/core/reads/reads.ts',
     find: 'core.leading?.isQuorumWith(from) &&',
     replace: 'core.leading !== null &&',
     seed: 8,

@@ -1,5 +1,5 @@
 /** Filters the messages in a Raft frame, for faults that drop only some of them. */
-import type { GroupId, Message } from '../../../src/raft/index.js';
+import { type Append, type GroupId, type Message, MessageType } from '../../../src/raft/index.js';
 import { decodeMessages, encodeMessages, type GroupMessage } from '../../../src/raft/transport/index.js';
 
 /** Removes the group's matching messages from the frame. Returns null if no message remains. */
@@ -17,3 +17,6 @@ export function dropMessages(
   if (lost === 0) return frame;
   return kept.length === 0 ? null : encodeMessages(kept, Number.POSITIVE_INFINITY)[0]!;
 }
+
+export const hasEntries = (message: Message): message is Append =>
+  message.type === MessageType.Append && message.entries.length > 0;

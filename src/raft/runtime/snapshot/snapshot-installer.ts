@@ -5,7 +5,7 @@
  * core accepts it, one log record naming the new engine makes the switch atomic across crashes. A snapshot that is
  * obsolete, or that arrives while another is staged, is dropped.
  */
-import { type Message, MessageType, message, type NodeId, type Ready, type Term } from '../../core/index.js';
+import { type Message, MessageType, type NodeId, type Ready, type Term } from '../../core/index.js';
 import type { SnapshotRecord } from '../../ports.js';
 import { AppliedState } from '../apply/applied-state.js';
 import type { Applier } from '../apply/applier.js';
@@ -129,13 +129,13 @@ export class SnapshotInstaller {
   }
 
   #stepInstall({ meta, from, leaderTerm }: Pick<StagedSnapshot, 'meta' | 'from' | 'leaderTerm'>): void {
-    this.#parts.step(
-      message(MessageType.InstallSnapshot, from, this.#context.id, leaderTerm, {
-        index: meta.index,
-        logTerm: meta.term,
-        snapshot: meta,
-      }),
-    );
+    this.#parts.step({
+      type: MessageType.InstallSnapshot,
+      from,
+      to: this.#context.id,
+      term: leaderTerm,
+      snapshot: meta,
+    });
   }
 
   /** Drops the staged snapshot if the core ignored it. */

@@ -252,7 +252,7 @@ describe('staleness in normal operation', () => {
       const bounds: number[] = [];
       for (const node of [n2, n3]) {
         tapMessages(node, (message) => {
-          if (message.type === MessageType.Heartbeat) bounds.push(message.index);
+          if (message.type === MessageType.Heartbeat) bounds.push(message.commitBound);
           return message;
         });
       }

@@ -8,12 +8,13 @@
  *               skips proposals its clients still wait for.
  *   heartbeats  Followers get only entries. That must neither count as silence nor confirm reads.
  */
-import { MessageType } from '../../../../src/raft/core/index.js';
+
+import { isAcceptance, MessageType } from '../../../../src/raft/core/index.js';
 import type { Message } from '../../../../src/raft/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNetwork } from '../../../support/network.js';
 import type { SimRandom } from '../../../support/random.js';
-import { dropMessages } from '../../../support/transport/raft-frames.js';
+import { dropMessages, hasEntries } from '../../../support/transport/raft-frames.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';
 import type { ReplicaView } from '../../invariants/invariant.js';
@@ -36,8 +37,8 @@ export interface MessageDropOptions {
 type Kind = 'entries' | 'acks' | 'heartbeats';
 
 const LOST: Readonly<Record<Kind, (message: Message) => boolean>> = {
-  entries: ({ type, entries }) => type === MessageType.Append && entries.length > 0,
-  acks: ({ type, reject }) => type === MessageType.AppendResponse && !reject,
+  entries: hasEntries,
+  acks: isAcceptance,
   heartbeats: ({ type }) => type === MessageType.Heartbeat,
 };
 

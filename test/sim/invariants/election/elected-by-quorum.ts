@@ -16,8 +16,10 @@ export class ElectedByQuorum implements CoreListener {
     this.#failed = failed;
   }
 
-  onMessage(core: RaftCore, { type, from, term, reject }: Message): void {
-    if (type === MessageType.VoteResponse && !reject && term === core.term) this.#ballotOf(core).votes.add(from);
+  onMessage(core: RaftCore, message: Message): void {
+    const { type, from, term } = message;
+    if (type === MessageType.VoteResponse && !message.reject && term === core.term)
+      this.#ballotOf(core).votes.add(from);
   }
 
   /** No replica campaigns with an unapplied change, so a leader's first Ready has the configuration that elected it. */

@@ -2,13 +2,20 @@
  * Checks that no vote or pre-vote goes to a log less up to date than the voter's (Raft dissertation, section 3.6.1),
  * and that the hard state which is written before a vote names the candidate.
  */
-import { type Message, MessageType, type RaftCore, type Ready } from '../../../../src/raft/core/index.js';
+import {
+  isVoteResponse,
+  type Message,
+  MessageType,
+  type RaftCore,
+  type Ready,
+  type VoteRequest,
+} from '../../../../src/raft/core/index.js';
 import type { CoreListener } from '../core-listener.js';
 
 /** True if the candidate's log is at least as up to date as this core's. */
-export function isUpToDate(core: RaftCore, { index, logTerm }: Message): boolean {
+export function isUpToDate(core: RaftCore, request: VoteRequest): boolean {
   const lastTerm = core.termAt(core.lastIndex) ?? 0;
-  return logTerm > lastTerm || (logTerm === lastTerm && index >= core.lastIndex);
+  return request.lastTerm > lastTerm || (request.lastTerm === lastTerm && request.lastIndex >= core.lastIndex);
 }
 
 export class ElectionRestriction implements CoreListener {
@@ -31,8 +38,9 @@ export class ElectionRestriction implements CoreListener {
     for (const message of messagesAfterAppend) this.#sends(core, message, hardState);
   }
 
-  #sends(core: RaftCore, { type, to, term, reject }: Message, written: Ready['hardState']): void {
-    if (reject || (type !== MessageType.VoteResponse && type !== MessageType.PreVoteResponse)) return;
+  #sends(core: RaftCore, message: Message, written: Ready['hardState']): void {
+    if (!isVoteResponse(message) || message.reject) return;
+    const { type, to, term } = message;
     if (!this.#eligible.get(core)?.has(`${to} ${term}`))
       this.#failed(`election restriction: replica ${core.id} voted for ${to} in term ${term}, whose log is behind`);
     if (type === MessageType.VoteResponse && written?.term === term && written.vote !== to)

@@ -13,9 +13,10 @@ export class HigherTermAdopted implements CoreListener {
     this.#failed = failed;
   }
 
-  onMessage(core: RaftCore, { type, term, reject }: Message): void {
+  onMessage(core: RaftCore, message: Message): void {
+    const { type, term } = message;
     if (term <= core.term || type === MessageType.Vote || type === MessageType.PreVote) return;
-    if (type !== MessageType.PreVoteResponse || reject) this.#seenTerm.set(core, term);
+    if (type !== MessageType.PreVoteResponse || message.reject) this.#seenTerm.set(core, term);
   }
 
   onReady(core: RaftCore): void {

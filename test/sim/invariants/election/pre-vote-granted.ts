@@ -27,7 +27,7 @@ export class PreVoteGranted implements CoreListener {
     if (ineligible === undefined) return;
     this.#ineligible.delete(core);
     const rejection = messages.find(
-      ({ type, reject, to }) => type === MessageType.PreVoteResponse && reject && !ineligible.has(to),
+      (sent) => sent.type === MessageType.PreVoteResponse && sent.reject && !ineligible.has(sent.to),
     );
     if (rejection !== undefined)
       this.#failed(`pre-vote granted: replica ${core.id} rejected eligible candidate ${rejection.to}`);

@@ -21,12 +21,13 @@ export class RejectedCandidateRestarts implements CoreListener {
     this.#failed = failed;
   }
 
-  onMessage(core: RaftCore, { type, term, from, reject }: Message): void {
+  onMessage(core: RaftCore, message: Message): void {
+    const { type, term, from } = message;
     if (type !== MessageType.VoteResponse || core.role !== 'candidate' || term !== core.term) return;
     if (this.#campaigns.get(core)?.term !== term)
       this.#campaigns.set(core, { term, rejections: new Map(), rejected: false });
     const { rejections } = this.#campaigns.get(core)!;
-    if (!rejections.has(from)) rejections.set(from, reject);
+    if (!rejections.has(from)) rejections.set(from, message.reject);
   }
 
   onReady(core: RaftCore, { messages, messagesAfterAppend }: Ready): void {

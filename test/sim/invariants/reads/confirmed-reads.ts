@@ -5,9 +5,11 @@
  */
 import {
   type ConfState,
+  type HeartbeatResponse,
   type Message,
   MessageType,
   type RaftCore,
+  type ReadIndexResponse,
   type Ready,
 } from '../../../../src/raft/core/index.js';
 import { type CoreListener, isQuorum } from '../core-listener.js';
@@ -25,10 +27,15 @@ interface ReadState {
   conf: ConfState;
 }
 
-const isResponse = ({ type }: Message): boolean =>
-  type === MessageType.HeartbeatResponse || type === MessageType.ReadIndexResponse;
-const keyOf = ({ type, from, to, term, logTerm, context }: Message): string =>
-  `${type} ${from} ${to} ${term} ${logTerm} ${context}`;
+const isResponse = (message: Message) =>
+  message.type === MessageType.HeartbeatResponse || message.type === MessageType.ReadIndexResponse;
+
+function keyOf(response: HeartbeatResponse | ReadIndexResponse): string {
+  const { type, from, to, term } = response;
+  const request =
+    type === MessageType.HeartbeatResponse ? `${response.sentTick} ${response.readRound}` : response.requestId;
+  return `${type} ${from} ${to} ${term} ${request}`;
+}
 
 export class ConfirmedReads implements CoreListener {
   readonly #failed: (what: string) => void;
@@ -48,13 +55,13 @@ export class ConfirmedReads implements CoreListener {
   }
 
   onMessage(core: Core, message: Message): void {
-    if (message.type === MessageType.ReadIndex) this.onRead(core, `${message.from} ${message.context}`);
+    if (message.type === MessageType.ReadIndex) this.onRead(core, `${message.from} ${message.requestId}`);
     if (!isResponse(message)) return;
     const known = this.#of(core);
     const sent = this.#sent.get(keyOf(message)) ?? 0;
     if (message.type === MessageType.HeartbeatResponse)
       known.confirmed.set(message.from, Math.max(sent, known.confirmed.get(message.from) ?? 0));
-    else if (!message.reject) known.answered = Math.max(sent, known.answered);
+    else if (message.readIndex !== null) known.answered = Math.max(sent, known.answered);
   }
 
   onReady(core: Core, ready: Pick<Ready, 'reads' | 'messages' | 'messagesAfterAppend'>): void {
@@ -66,8 +73,8 @@ export class ConfirmedReads implements CoreListener {
 
   #sends(core: Core, message: Message): void {
     if (isResponse(message)) this.#sent.set(keyOf(message), this.#logicalTime);
-    if (message.type === MessageType.ReadIndexResponse && !message.reject)
-      this.#granted(core, `${message.to} ${message.context}`, message.to);
+    if (message.type === MessageType.ReadIndexResponse && message.readIndex !== null)
+      this.#granted(core, `${message.to} ${message.requestId}`, message.to);
   }
 
   #granted(core: Core, read: number | string, requester = core.id): void {

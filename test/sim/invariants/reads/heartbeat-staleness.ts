@@ -3,7 +3,7 @@
  * staleness-bound.ts catches this only if a heartbeat is delayed for seconds while entries commit.
  */
 
-import { type Message, MessageType } from '../../../../src/raft/core/index.js';
+import { type Heartbeat, type Message, MessageType } from '../../../../src/raft/core/index.js';
 import { Replica } from '../../../../src/raft/runtime/replica.js';
 import { MAX_CLOCK_DRIFT } from '../../common/constants.js';
 import { beforeCall, withSpies } from '../../common/spy.js';
@@ -20,7 +20,7 @@ export interface HeartbeatStalenessOptions {
 }
 
 /** Identifies a heartbeat by term and tick. If groups collide, the later time wins, which is the lenient choice. */
-const heartbeatKey = ({ term, logTerm: tick }: Message): number => term * 2 ** 20 + tick;
+const heartbeatKey = ({ term, sentTick }: Heartbeat): number => term * 2 ** 20 + sentTick;
 
 export class HeartbeatStaleness implements Invariant, CoreListener {
   readonly name = 'heartbeat staleness';

@@ -29,7 +29,7 @@ function group(voters = [1, 2, 3], outgoing: number[] = []) {
     read: (id: number) => invariant.onRead(cores[id]!, 7),
     grant: (id: number) => invariant.onReady(cores[id]!, { ...NOTHING, reads: [{ context: 7, index: index(9) }] }),
     send: (type: MessageType, from: number, to: number) => {
-      const message = { type, from, to, context: 1, reject: false } as Message;
+      const message = { type, from, to, requestId: 1, readIndex: 9 } as Message;
       invariant.onReady(cores[from]!, { ...NOTHING, messages: [message] });
       return { arrive: () => invariant.onMessage(cores[to]!, message) };
     },

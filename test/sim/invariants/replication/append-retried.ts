@@ -31,9 +31,10 @@ export class AppendRetried implements CoreListener {
   onReady(core: RaftCore, { messages }: Ready): void {
     if (core.role !== 'leader') return;
     const leadership = this.#leadershipOf(core);
-    for (const { type, term, to, logTerm } of messages) {
+    for (const message of messages) {
+      const { type, term, to } = message;
       if (term !== leadership.term) continue;
-      if (type === MessageType.Heartbeat) leadership.now = logTerm;
+      if (type === MessageType.Heartbeat) leadership.now = message.sentTick;
       else if (type === MessageType.Append) leadership.lastAppend.set(to, leadership.now);
     }
     for (let id = leadership.overdue.pop(); id !== undefined; id = leadership.overdue.pop()) {

@@ -33,7 +33,7 @@ async function play(context: ScenarioContext, random: SimRandom): Promise<void> 
     return dropMessages(
       frame,
       id,
-      ({ type, index }) => to === node.id || type !== MessageType.Append || index > lastIndex,
+      (message) => to === node.id || message.type !== MessageType.Append || message.prevIndex > lastIndex,
     );
   });
   for (let i = random.int(2, 4); i > 0; i--)

@@ -78,9 +78,11 @@ async function checkHeartbeats(
 ): Promise<void> {
   network.filterRaft((frame, from, to) => {
     if (from !== node && to !== node) return frame;
-    return dropMessages(frame, group, ({ type, index: bound }) => {
-      if (from === node && type === MessageType.Heartbeat && bound < committed)
-        fail(`deposed leader ${node} of ${groupName(group)} sent ${to} commit bound ${bound}, below ${committed}`);
+    return dropMessages(frame, group, (sent) => {
+      if (from === node && sent.type === MessageType.Heartbeat && sent.commitBound < committed)
+        fail(
+          `deposed leader ${node} of ${groupName(group)} sent ${to} commit bound ${sent.commitBound}, below ${committed}`,
+        );
       return to === node;
     });
   });
