@@ -34,9 +34,3 @@ export const nodeLeft = (node: string): Failure => ({
   ok: false,
   error: { code: 'not_found', detail: `${node} has left the cluster`, reason: 'node_left' },
 });
-
-export const notANumber = (shard: string): ApiError => ({
-  code: 'not_a_number',
-  detail: 'the value is not a decimal 64-bit integer, or would overflow',
-  shard,
-});

@@ -1,6 +1,6 @@
 /** Decodes successful responses. A malformed one throws `QuorateError` with code `internal`. */
 
-import type { OpResult } from '../api/index.js';
+import type { OpName, OpResult } from '../api/index.js';
 import type { CallResponse } from './calls/call.js';
 import { QuorateError, revisionOf } from './errors.js';
 import type { HttpResponse } from './transport/http-send.js';
@@ -54,7 +54,7 @@ const expiry = (fields: Fields) => ({
 const leaseOf = (lease: unknown) => (typeof lease === 'string' ? { lease } : undefined);
 
 /** A single write's response has the same fields as its result in a batch or a transaction. */
-const DECODERS: { [Op in keyof OperationResults]: (fields: Fields, status: unknown) => OperationResults[Op] } = {
+const DECODERS: { [Op in OpName]: (fields: Fields, status: unknown) => OperationResults[Op] } = {
   get: (fields) => ({
     value: bytes(fields, 'value', 'encoding'),
     contentType: text(fields, 'content_type'),

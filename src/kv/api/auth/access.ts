@@ -1,5 +1,6 @@
 /** What routes require of their callers, and the access control that a node offers to its HTTP layer. */
-import type { KeyRange } from '../data/keys.js';
+import type { KeyRange, KvRequest } from '../data/keys.js';
+import { OP_TRAITS } from '../data/op-traits.js';
 import type { ApiError, Failure } from '../result.js';
 
 /**
@@ -31,8 +32,7 @@ export type Requirement = Permission | 'writes' | { readonly access: Access; rea
 
 export const toRead = (keys: Buffer | KeyRange): Requirement => ({ access: 'read', keys });
 export const toWrite = (keys: Buffer | KeyRange): Requirement => ({ access: 'readwrite', keys });
-export const toRun = ({ kind, key }: { readonly kind: string; readonly key: Buffer }): Requirement =>
-  kind === 'get' ? toRead(key) : toWrite(key);
+export const toRun = ({ kind, key }: KvRequest): Requirement => ({ access: OP_TRAITS[kind].access, keys: key });
 
 /** The holder of a token, with the rights that it had when it was looked up. */
 export interface Principal {

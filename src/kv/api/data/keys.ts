@@ -98,6 +98,9 @@ export interface ReleaseKeyCommand extends KeyWrite {
 /** The writes that requests name. */
 export type ClientWrite = PutCommand | DeleteCommand | IncrCommand | TouchCommand;
 
+/** The operations of the HTTP API and the client. */
+export type OpName = 'get' | ClientWrite['kind'];
+
 /** A write to one key. Each kind is defined by a module in `store/commands/`. */
 export type WriteCommand = ClientWrite | AttachCommand | AcquireCommand | WithdrawCommand | ReleaseKeyCommand;
 
@@ -108,9 +111,7 @@ export type LeaseResult =
   /** The lease already held the lock. `token` is its fencing token. */
   | { readonly kind: 'held'; readonly token: number }
   | { readonly kind: 'queued'; readonly untilMs: number }
-  | { readonly kind: 'dequeued' }
-  /** The command was rejected, which fails the whole transaction that contains it. */
-  | { readonly kind: 'refused'; readonly error: Pick<ApiError, 'code' | 'detail'> };
+  | { readonly kind: 'dequeued' };
 
 /** The result of an applied write. Must survive JSON serialization: it is forwarded and recorded for retries. */
 export type WriteResult =
@@ -126,6 +127,8 @@ export type WriteResult =
       readonly expiresInMs?: number;
     }
   | { readonly kind: 'touched'; readonly revision: number; readonly version: number }
+  /** The command was rejected, which fails the whole transaction that contains it. */
+  | { readonly kind: 'refused'; readonly error: Pick<ApiError, 'code' | 'detail'> }
   /** The value or the sum is not a 64-bit integer. */
   | { readonly kind: 'not_a_number' }
   | { readonly kind: 'missing' }

@@ -5,7 +5,9 @@ import { ERRORS } from '../errors.js';
 import { CONTENT_TYPE, IDEMPOTENCY_KEY, MAX_EXPIRES_AT_MS, MAX_KEY_CHARS } from '../limits/cluster-limits.js';
 import { DURATION_PATTERN, DURATION_RULE } from '../text/duration.js';
 import { INT64_PATTERN } from './counter.js';
+import type { OpName } from './keys.js';
 import { LEASE_ID_TEXT } from './leases.js';
+import { OP_NAMES } from './op-traits.js';
 
 const encoding = keyEncoding.optional().describe('Default: utf8');
 
@@ -61,16 +63,17 @@ function operations<Read extends z.ZodRawShape, Write extends z.ZodRawShape>(
   const by = numeric(INT64_PATTERN, z.int(), 'must be a 64-bit integer').optional().describe('Default: 1');
   const op = <Name extends string, Shape extends z.ZodRawShape>(name: Name, id: string, shape: Shape) =>
     named(idPrefix + id, z.strictObject({ op: z.literal(name), ...keyFields, ...shape }));
-  return [
-    op('get', 'GetOp', read),
-    op('put', 'PutOp', { ...valueFields, content_type: contentType, ...expiryFields.put, ...write }),
-    op('delete', 'DeleteOp', write),
-    op('incr', 'IncrOp', { by, ...expiryFields.incr, ...write }),
-    op('touch', 'TouchOp', { ...expiryFields.touch, ...write }),
-  ] as const;
+  const { get, ...writes } = {
+    get: op('get', 'GetOp', read),
+    put: op('put', 'PutOp', { ...valueFields, content_type: contentType, ...expiryFields.put, ...write }),
+    delete: op('delete', 'DeleteOp', write),
+    incr: op('incr', 'IncrOp', { by, ...expiryFields.incr, ...write }),
+    touch: op('touch', 'TouchOp', { ...expiryFields.touch, ...write }),
+  } satisfies Record<OpName, unknown>;
+  return [get, ...Object.values(writes)] as const;
 }
 
-const OP_RULE = 'must be a get, put, delete, incr or touch operation';
+const OP_RULE = `must be a ${OP_NAMES} operation`;
 const entityTag = numeric(/^(\*|[0-9]+|"[0-9]+")$/, z.int().min(0), 'must be "*" or a revision such as "42"');
 
 /** An operation of a transaction. */

@@ -5,7 +5,9 @@
 import * as z from 'zod';
 import { boundedArray, shardId } from '../admin/schemas.js';
 import { INT64_PATTERN } from '../data/counter.js';
+import type { WriteResult } from '../data/keys.js';
 import { LEASE_NAME } from '../data/leases.js';
+import type { Refusal } from '../data/op-traits.js';
 import { isReserved } from '../data/reserved-keys.js';
 import { CONTENT_TYPE, MAX_STEP_KEYS, MAX_TXN_LIST_LENGTH, MAX_VALUE_BYTES } from '../limits/cluster-limits.js';
 import { recordedResult } from './idempotency-codec.js';
@@ -25,27 +27,24 @@ const written = { revision: count, version: count };
 const result = <Kind extends string, Shape extends z.ZodRawShape>(kind: Kind, shape: Shape) =>
   z.strictObject({ kind: z.literal(kind), ...shape });
 
-const writeResults = <Shape extends z.ZodRawShape>(more: Shape) =>
-  [
-    result('stored', { created: z.boolean(), ...written, ...more }),
-    result('deleted', { revision: count, ...more }),
-    result('incremented', {
-      value: z.string().regex(INT64_PATTERN),
-      ...written,
-      expiresInMs: count.optional(),
-      ...more,
-    }),
-    result('touched', { ...written, ...more }),
-    result('missing', more),
-    result('granted', { revision: count, ...more }),
-    result('held', { token: count, ...more }),
-    result('queued', { untilMs: count, ...more }),
-    result('dequeued', more),
-    result('precondition_failed', { revision: count.nullable(), ...more }),
-  ] as const;
+/** The fields of each result that a write records for retries. */
+const WRITE_RESULTS: Record<Exclude<WriteResult, Refusal>['kind'], z.ZodRawShape> = {
+  stored: { created: z.boolean(), ...written },
+  deleted: { revision: count },
+  incremented: { value: z.string().regex(INT64_PATTERN), ...written, expiresInMs: count.optional() },
+  touched: written,
+  missing: {},
+  granted: { revision: count },
+  held: { token: count },
+  queued: { untilMs: count },
+  dequeued: {},
+  precondition_failed: { revision: count.nullable() },
+};
+
+const writeResults = (more: z.ZodRawShape) =>
+  Object.entries(WRITE_RESULTS).map(([kind, shape]) => result(kind, { ...shape, ...more }));
 
 const stepResult = z.discriminatedUnion('kind', [
-  ...writeResults({ shard: shardId }),
   result('found', {
     base64: z.string(),
     contentType: z.string().regex(CONTENT_TYPE),
@@ -54,16 +53,17 @@ const stepResult = z.discriminatedUnion('kind', [
     lease: z.string().regex(LEASE_NAME).optional(),
     shard: shardId,
   }),
+  ...writeResults({ shard: shardId }),
 ]);
 
 const recorded = z.discriminatedUnion('kind', [
-  ...writeResults({}),
   result('committed', {
     succeeded: z.boolean(),
     // Each put may come with the attachment to its lease.
     results: boundedArray(stepResult, Math.max(2 * MAX_TXN_LIST_LENGTH, MAX_STEP_KEYS.write)),
     positions: boundedArray(z.tuple([count, count])),
   }),
+  ...writeResults({}),
 ]);
 
 /** Describes why a record with valid checksums must not be restored, or returns null. */

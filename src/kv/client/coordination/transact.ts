@@ -8,6 +8,7 @@
  */
 import { slotOfKey } from '../../../shardctrl/model/slots.js';
 import { isInt64, parseInt64 } from '../../api/data/counter.js';
+import type { OpName } from '../../api/index.js';
 import { MAX_TXN_KEYS } from '../../api/limits/cluster-limits.js';
 import { abortable } from '../abort.js';
 import { checkedKey, checkNoOptions, checkOptions, FUNCTION, type KeyInput, type ValueInput } from '../arguments.js';
@@ -58,7 +59,19 @@ interface KeyUse {
   seen?: { readonly revision: string | null; readonly moved: AbortSignal };
 }
 
-const overwrites = ({ op, ttl }: Operation): boolean => op === 'delete' || (op === 'put' && ttl !== 'keep');
+/** True if the key's state after the operation does not depend on its state before. */
+function overwrites({ op, ttl }: Operation): boolean {
+  switch (op) {
+    case 'delete':
+      return true;
+    case 'put':
+      return ttl !== 'keep';
+    case 'get':
+    case 'incr':
+    case 'touch':
+      return false;
+  }
+}
 
 /** Applies a write to a key's state, given as the put that would produce it, or as null for a missing key. */
 function applied(state: Operation | null, write: Operation): Operation | null {
@@ -77,8 +90,10 @@ function applied(state: Operation | null, write: Operation): Operation | null {
       const value = Buffer.from(String(count + BigInt(by!)));
       return { ...(state ?? { ...created, op: 'put', contentType: 'text/plain' }), value };
     }
-    default:
+    case 'delete':
       return null;
+    case 'get':
+      return state;
   }
 }
 
@@ -91,7 +106,7 @@ class Attempt {
   readonly #readErrors = new Set<unknown>();
   #hasEnded = false;
 
-  readonly #scope: TransactScope = {
+  readonly #scope: Pick<TransactScope, OpName | keyof TransactScope> = {
     get: async (key, ...none) => {
       checkNoOptions('tx.get', none);
       const use = this.#use(checkedKey(key));

@@ -1,6 +1,6 @@
 /** Builds and commits transactions. */
 import { slotOfKey } from '../../../shardctrl/model/slots.js';
-import type { Op, OpResult } from '../../api/index.js';
+import type { Op, OpName, OpResult } from '../../api/index.js';
 import {
   checkedKey,
   checkNoOptions,
@@ -87,7 +87,7 @@ export async function sendTxn(
  * An atomic, strictly serializable transaction over up to 1,000 keys on any shards. If all conditions hold, its
  * operations run; otherwise those given to `else()`. Every method adds to this builder and returns it.
  */
-export class Transaction<Then extends Results = [], Else extends Results = []> {
+export class Transaction<Then extends Results = [], Else extends Results = []> implements Record<OpName, unknown> {
   readonly #context: ClientContext;
   readonly #conditions: { readonly key: Buffer; readonly test: Test }[] = [];
   readonly #success: Operation[] = [];

@@ -1,4 +1,7 @@
 /** Runs independent operations as concurrent calls, which the coalescer joins into requests. */
+
+import { OP_NAMES } from '../../api/data/op-traits.js';
+import type { OpName } from '../../api/index.js';
 import {
   CALL_OPTIONS,
   checkOptions,
@@ -20,14 +23,18 @@ import type {
 } from '../types.js';
 import type { KeyCalls } from './key-calls.js';
 
+interface BatchArguments {
+  get: ReadOptions;
+  put: { readonly value: ValueInput } & PutOptions;
+  delete: WriteOptions;
+  incr: { readonly by?: number | bigint } & IncrOptions;
+  touch: { readonly ttl?: Duration | Date | undefined } & Omit<ExpiryOptions, 'ttl'> & TouchOptions;
+}
+
 /** The name of a client method, with its arguments and options. */
-export type BatchOperation = { readonly key: KeyInput } & (
-  | ({ readonly op: 'get' } & ReadOptions)
-  | ({ readonly op: 'put'; readonly value: ValueInput } & PutOptions)
-  | ({ readonly op: 'delete' } & WriteOptions)
-  | ({ readonly op: 'incr'; readonly by?: number | bigint } & IncrOptions)
-  | ({ readonly op: 'touch'; readonly ttl?: Duration | Date | undefined } & Omit<ExpiryOptions, 'ttl'> & TouchOptions)
-);
+export type BatchOperation = {
+  [Op in OpName]: { readonly op: Op; readonly key: KeyInput } & BatchArguments[Op];
+}[OpName];
 
 export type BatchResults<Ops extends readonly BatchOperation[]> = {
   -readonly [Index in keyof Ops]: PromiseSettledResult<OperationResults[Ops[Index]['op']]>;
@@ -57,7 +64,8 @@ function prepare(calls: KeyCalls, operation: BatchOperation): () => Promise<unkn
       return calls[op](key, isAlone ? ttl : ({ ttl, ttlMs, expiresAt } as ExpiryOptions), options);
     }
     default:
-      throw new TypeError('op: expected get, put, delete, incr or touch');
+      operation satisfies never;
+      throw new TypeError(`op: expected ${OP_NAMES}`);
   }
 }
 

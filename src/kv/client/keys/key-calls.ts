@@ -1,4 +1,6 @@
 /** Prepares calls on one key. Checking is separate from sending, so that an invalid batch sends nothing. */
+
+import type { OpName } from '../../api/index.js';
 import {
   CALL_OPTIONS,
   checkOptions,
@@ -39,8 +41,11 @@ const TOUCH_OPTIONS: OptionTypes<TouchOptions> = { ifMatch: STRING, ...IDEMPOTEN
 const WRITE_OPTIONS: OptionTypes<WriteOptions> = { ifNoneMatch: STRING, ...TOUCH_OPTIONS };
 export const PUT_OPTIONS: OptionTypes<PutOptions> = { ...VALUE_OPTIONS, ...WRITE_OPTIONS };
 
+/** The operations that return null for a missing key. The others create it. */
+const NULL_IF_MISSING: Record<OpName, boolean> = { get: true, put: false, delete: true, incr: false, touch: true };
+
 /** Each method checks its arguments and returns a function that makes the call. */
-export class KeyCalls {
+export class KeyCalls implements Record<OpName, unknown> {
   readonly #context: ClientContext;
   readonly #leasedPuts: LeasedPuts;
 
@@ -84,7 +89,7 @@ export class KeyCalls {
       try {
         return await this.#context.caller.call(call, options, (response) => readOperation(op, response));
       } catch (error) {
-        if (op === 'put' || op === 'incr' || !hasCode(error, 'key_not_found')) throw error;
+        if (!NULL_IF_MISSING[op] || !hasCode(error, 'key_not_found')) throw error;
         return null as OperationResults[Op];
       }
     };

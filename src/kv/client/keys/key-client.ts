@@ -1,4 +1,6 @@
 /** The client's methods for reading, writing and listing keys. */
+
+import type { OpName } from '../../api/index.js';
 import { AdminClient } from '../admin/admin-client.js';
 import { DeprecatedAliases } from '../admin/deprecated-aliases.js';
 import { checkedKey, checkOptions, FUNCTION, type KeyInput, type ValueInput } from '../arguments.js';
@@ -31,7 +33,7 @@ import { checkJsonRead } from './lock-keys.js';
 import { checkListOptions, count, deletePrefix, fetchPage, fetchPages, flatten, LIST_JSON_OPTIONS } from './ranges.js';
 
 /** The basic data methods of `QuorateClient`, on which updates, watches and locks are built. */
-export class KeyClient extends DeprecatedAliases {
+export class KeyClient extends DeprecatedAliases implements Record<OpName, unknown> {
   /** Inspects and manages the cluster: shards, nodes, settings, roles and tokens. */
   readonly admin: AdminClient;
   readonly #context: ClientContext;

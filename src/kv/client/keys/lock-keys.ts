@@ -3,6 +3,7 @@
  * a held lock. A waiter would therefore wait for a record forever, and writing a lock's key breaks the lock.
  */
 import { lockHolderOf } from '../../api/data/leases.js';
+import type { OpName } from '../../api/index.js';
 import type { ClientContext } from '../context.js';
 import { clientError } from '../errors.js';
 
@@ -10,6 +11,9 @@ interface Stored {
   readonly value: Buffer | null;
   readonly lease?: string;
 }
+
+/** A delete is the way to break a lock. */
+const ALLOWED_ON_LOCK: Record<OpName, boolean> = { get: true, put: false, delete: true, incr: false, touch: false };
 
 const nameClash = (key: Buffer, problem: string) =>
   clientError('conflict', `${problem}; a lock needs a key of its own, such as locks/${key}`);
@@ -27,11 +31,11 @@ export function checkedHolder(key: Buffer, stored: Stored): string {
 }
 
 /**
- * Throws `conflict` if a write would change the key of a lock. A delete is allowed, as the way to break a lock.
+ * Throws `conflict` if a write would change the key of a lock.
  * @param stored the key's record, if the caller has read it. Without it, only this client's own locks are detected.
  */
-export function checkNotLock(context: ClientContext, op: string, key: Buffer, stored?: Stored | null): void {
-  if (op === 'get' || op === 'delete') return;
+export function checkNotLock(context: ClientContext, op: OpName, key: Buffer, stored?: Stored | null): void {
+  if (ALLOWED_ON_LOCK[op]) return;
   if (isOwnLock(context, key) || (stored && lockHolderOf(stored.value, stored.lease) !== null)) {
     throw nameClash(key, `cannot write ${key}, because that key stores a held lock`);
   }

@@ -1,7 +1,8 @@
 /** Validates operations on one key, and encodes them as single requests or as JSON for batches and transactions. */
 import { slotOfKey } from '../../../shardctrl/model/slots.js';
 import { expiryTimeFault } from '../../api/data/expiry-time.js';
-import type { Op } from '../../api/index.js';
+import { OP_METHODS } from '../../api/data/op-traits.js';
+import type { Op, OpName } from '../../api/index.js';
 import { IDEMPOTENCY_KEY } from '../../api/limits/cluster-limits.js';
 import { formatDuration } from '../../api/text/duration.js';
 import {
@@ -26,7 +27,7 @@ import type { ExpiryOptions, IdempotentOptions, NewExpiry, ReadOptions, ValueOpt
 import { checkNotLock } from './lock-keys.js';
 
 export interface Operation {
-  readonly op: 'get' | 'put' | 'delete' | 'incr' | 'touch';
+  readonly op: OpName;
   readonly key: Buffer;
   readonly value?: Buffer;
   readonly contentType?: string;
@@ -36,7 +37,6 @@ export interface Operation {
   readonly by?: string;
 }
 
-const METHODS = { get: 'GET', put: 'PUT', delete: 'DELETE', incr: 'POST', touch: 'POST' } as const;
 /** HTTP trims leading and trailing spaces. */
 const VISIBLE_AND_SPACE = /^(?:[\x21-\x7e](?:[\x20-\x7e]*[\x21-\x7e])?)?$/;
 
@@ -107,7 +107,7 @@ export const operations = {
     }
     return { op: 'incr', key: checkedKey(key), by: String(by), ...expiryOf(options) };
   },
-};
+} satisfies Record<OpName, unknown>;
 
 export const keyJson = (key: Buffer) => ({ key: key.toString('base64'), key_encoding: 'base64' }) as const;
 
@@ -171,7 +171,7 @@ export function writeCall(context: ClientContext, operation: Operation, options:
   const { op, key, value, contentType, ttl, expiresAtMs, lease, by } = operation;
   const { ifMatch, ifNoneMatch } = options;
   checkNotLock(context, op, key);
-  const method = METHODS[op];
+  const method = OP_METHODS[op];
   const query = method === 'POST' ? [`op=${op}`] : [];
   if (by !== undefined) query.push(`by=${by}`);
   if (ttl !== undefined) query.push(`ttl=${ttl}`);

@@ -2,6 +2,7 @@
 import { asBuffer } from '../../../raft/byte-reader.js';
 import type { Timer } from '../../../raft/index.js';
 import { LEVEL_3 } from '../../../shardctrl/index.js';
+import { OP_TRAITS } from '../../api/data/op-traits.js';
 import { membersKey } from '../../api/format/lease-codec.js';
 import type {
   ApiError,
@@ -42,16 +43,19 @@ interface QueuedPut {
   readonly timer: Timer;
 }
 
+const joinsLease = (op: TxnOp): op is TxnOp & { readonly lease: string } =>
+  'lease' in op && op.lease !== undefined && OP_TRAITS[op.kind].joinsLease;
+
 export const isLeasedPut = (request: KvRequest): request is LeasedPut =>
   request.kind === 'put' && request.lease !== undefined;
 
 function membersByLease(ops: readonly TxnOp[]): Map<string, LeaseMember[]> {
   const byLease = new Map<string, LeaseMember[]>();
   for (const op of ops) {
-    if ((op.kind !== 'put' && op.kind !== 'acquire') || op.lease === undefined) continue;
+    if (!joinsLease(op)) continue;
     const members = byLease.get(op.lease) ?? [];
     byLease.set(op.lease, members);
-    members.push({ key: asBuffer(op.key), isLock: op.kind === 'acquire' });
+    members.push({ key: asBuffer(op.key), isLock: OP_TRAITS[op.kind].isLock });
   }
   return byLease;
 }

@@ -4,9 +4,9 @@
  */
 
 import { SlotState, shardName } from '../../../shardctrl/index.js';
+import { isRefusal, refusalError } from '../../api/data/op-traits.js';
 import { isReserved } from '../../api/data/reserved-keys.js';
 import type { GetRequest } from '../../api/index.js';
-import { notANumber } from '../../api/result.js';
 import type { Components } from '../../cluster/replica/components.js';
 import type { LocalExecutor, Rejection } from '../../cluster/replica/local-executor.js';
 import { encodePositions, positionOf } from '../../cluster/replica/session-position.js';
@@ -124,7 +124,7 @@ export class AttemptHandler implements AttemptOwner {
       operation.context.session?.observe(positionOf(replica, maps));
     }
     if (operation.finished) return;
-    if (result.kind === 'not_a_number') return operation.reject(maps.epoch, notANumber(shardName(attempt.shard)));
+    if (isRefusal(result)) return operation.reject(maps.epoch, refusalError(result, shardName(attempt.shard)));
     if (isWriteResult(result)) return this.#pending.finish(operation, writeOutcome(result, attempt.shard));
     switch (result.kind) {
       case 'committed':

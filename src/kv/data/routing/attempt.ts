@@ -6,13 +6,14 @@
  * class draws that conclusion, on which the difference between 503 and 504 rests.
  */
 import type { GroupId, NodeId, Replica } from '../../../raft/index.js';
+import { isRefusal } from '../../api/data/op-traits.js';
 import type { Span } from '../../api/telemetry/tracing.js';
 import type { KeyReadWaiter, KeyWriteWaiter, Rejection } from '../../cluster/replica/local-executor.js';
 import type { KvResult } from '../../storage/store/index.js';
 import type { Operation, WriteAttempt } from './operation.js';
 
 /** Results by which a shard declines a write without changing or recording anything. */
-const NOT_APPLIED: ReadonlySet<KvResult['kind']> = new Set(['not_serving', 'blocked', 'not_a_number', 'txn_invalid']);
+const NOT_APPLIED: ReadonlySet<KvResult['kind']> = new Set(['not_serving', 'blocked', 'txn_invalid']);
 
 /** Receives the outcome of an attempt. */
 export interface AttemptOwner {
@@ -64,7 +65,7 @@ export class Attempt implements KeyWriteWaiter, KeyReadWaiter, WriteAttempt {
   }
 
   applied(result: KvResult): void {
-    this.#settle(NOT_APPLIED.has(result.kind) ? 'not_applied' : 'maybe_applied');
+    this.#settle(NOT_APPLIED.has(result.kind) || isRefusal(result) ? 'not_applied' : 'maybe_applied');
     this.owner.onApplied(this, result);
   }
 

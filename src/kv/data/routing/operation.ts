@@ -2,6 +2,7 @@
 
 import { type Clock, type GroupId, type NodeId, wallClockOffsetMs } from '../../../raft/index.js';
 import { shardName, slotOfKey } from '../../../shardctrl/index.js';
+import { valueBytesOf } from '../../api/data/op-traits.js';
 import type {
   ApiError,
   Idempotency,
@@ -153,8 +154,7 @@ export class Operation {
   }
 
   get valueBytes(): number {
-    if (this.request.kind === 'txn') return this.command!.length;
-    return 'value' in this.request ? this.request.value.length : 0;
+    return this.request.kind === 'txn' ? this.command!.length : valueBytesOf(this.request);
   }
 
   /** True for a read, or a write that has an idempotency key or is harmless to repeat. */

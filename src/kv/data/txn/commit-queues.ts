@@ -3,6 +3,7 @@
  * OLTP Databases", VLDB 2021). A transaction starts at once if its queue is idle. Otherwise it joins the next commit.
  */
 import type { Clock } from '../../../raft/index.js';
+import { valueBytesOf } from '../../api/data/op-traits.js';
 import { withTimeout } from '../../cluster/rpc/waiting.js';
 import type { TxnPart } from '../../storage/store/index.js';
 import type { Member, Plan } from './shared-commit.js';
@@ -18,9 +19,10 @@ const DELAY = { stepMs: 50, maxMs: 250, minBusyShare: 0.5 } as const;
 
 function weightOf({ compare, success, failure }: TxnPart): number {
   let weight = 0;
-  for (const list of [compare, success, failure])
-    for (const op of list)
-      weight += ('members' in op ? ATTACH_WEIGHT : 1) + (op.key.length + ('value' in op ? op.value.length : 0)) / 1024;
+  for (const test of compare) weight += 1 + (test.key.length + ('value' in test ? test.value.length : 0)) / 1024;
+  for (const branch of [success, failure])
+    for (const op of branch)
+      weight += (op.kind === 'attach' ? ATTACH_WEIGHT : 1) + (op.key.length + valueBytesOf(op)) / 1024;
   return weight;
 }
 

@@ -1,16 +1,11 @@
 /** Lists every command that a shard's log can contain. Encoding, dispatch and the union types derive from this list. */
 
 import type { WriteCommand, WriteResult } from '../../api/data/keys.js';
-import { attach } from './commands/attach.js';
+import { WRITES } from './commands/apply-write.js';
 import { batch } from './commands/batch.js';
 import type { CommandDefinition } from './commands/definition.js';
-import { deleteKey } from './commands/delete.js';
 import { expire } from './commands/expire.js';
-import { incr } from './commands/incr.js';
-import { acquire, releaseKey, withdraw } from './commands/lock-commands.js';
-import { put } from './commands/put.js';
 import { setLevel } from './commands/set-level.js';
-import { touch } from './commands/touch.js';
 import { trim } from './commands/trim.js';
 import type { Malformed } from './format/types.js';
 import { forget } from './migration/forget-command.js';
@@ -35,10 +30,9 @@ import { txnFinish, txnPrepare } from './txn/participant-commands.js';
 import { txn } from './txn/txn-command.js';
 import { mark } from './verify/mark-command.js';
 
-/** In order of tag. Tags 5 and 8 are unused. */
+/** The writes to a key, then the other commands in order of tag. Tags 5 and 8 are unused. */
 const COMMANDS = [
-  put,
-  deleteKey,
+  ...Object.values(WRITES),
   expire,
   page,
   init,
@@ -53,11 +47,6 @@ const COMMANDS = [
   unfreeze,
   release,
   setLevel,
-  incr,
-  touch,
-  attach,
-  acquire,
-  withdraw,
   txn,
   txnBegin,
   txnPrepare,
@@ -66,7 +55,6 @@ const COMMANDS = [
   txnFinish,
   txnForget,
   trim,
-  releaseKey,
   restoreClose,
   restoreOpen,
   restoreCancel,

@@ -2,7 +2,7 @@
 
 import { parseInt64 } from '../../../api/data/counter.js';
 import { ERRORS } from '../../../api/errors.js';
-import type { BatchOp, Condition, KvOutcome, KvRequest, KvWrite, ReadMode } from '../../../api/index.js';
+import type { BatchOp, ClientWrite, Condition, KvOutcome, KvRequest, KvWrite, ReadMode } from '../../../api/index.js';
 import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.js';
 import { fail, ok, type Result } from '../../../api/result.js';
 import { decodeText } from '../../../api/text/base64.js';
@@ -63,13 +63,19 @@ export function parseOps(
   return ok(requests);
 }
 
-function parseWrite(op: WriteOp, key: Buffer, at: string, valueBytes: number, scope: string): Result<KvWrite> {
+function parseWrite(
+  op: WriteOp,
+  key: Buffer,
+  at: string,
+  valueBytes: number,
+  scope: string,
+): Result<KvWrite & ClientWrite> {
   if (op.if_match !== undefined && op.if_none_match !== undefined) {
     return fail('invalid_body', `${at}.if_match: cannot be combined with if_none_match`);
   }
   const condition = conditionOf(op);
   if (op.op === 'delete') return ok({ kind: 'delete', key, condition, idempotency: null });
-  const lease = op.op === 'put' && op.lease !== undefined ? op.lease + scope : undefined;
+  const lease = 'lease' in op && op.lease !== undefined ? op.lease + scope : undefined;
   const expiry = parseExpiry(op.op, op.ttl ?? null, op.expires_at?.toString() ?? null, at, lease);
   if (!expiry.ok) return expiry;
   switch (op.op) {

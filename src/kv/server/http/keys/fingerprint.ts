@@ -4,7 +4,7 @@
  */
 import { hash } from 'node:crypto';
 import { FINGERPRINT_BYTES } from '../../../api/format/idempotency-codec.js';
-import type { KvWrite } from '../../../api/index.js';
+import type { ClientWrite, KvWrite } from '../../../api/index.js';
 import { CONTENT_TYPE_DEFAULT } from '../server/request-headers.js';
 import type { Lifetime } from './expiry.js';
 
@@ -12,7 +12,11 @@ import type { Lifetime } from './expiry.js';
  * Returns the write with the idempotency key and its fingerprint, or unchanged if the key is null.
  * @param headerType the `Content-Type` header of a DELETE, which is part of its fingerprint
  */
-export function withIdempotency(write: KvWrite, key: string | null, headerType = CONTENT_TYPE_DEFAULT): KvWrite {
+export function withIdempotency(
+  write: KvWrite & ClientWrite,
+  key: string | null,
+  headerType = CONTENT_TYPE_DEFAULT,
+): KvWrite {
   if (key === null) return write;
   const { kind, condition } = write;
   // JSON keeps the boundaries between the fields unambiguous.
@@ -21,10 +25,22 @@ export function withIdempotency(write: KvWrite, key: string | null, headerType =
     'ttlMs' in write ? expiryField(write) : 0,
     condition.kind,
     condition.kind === 'revision' ? condition.revision : '',
-    kind === 'put' ? write.contentType : headerType,
+    'contentType' in write ? write.contentType : headerType,
   ]);
-  const input = kind === 'put' ? joined(fields, write.value) : fields + (kind === 'incr' ? write.by : '');
-  return { ...write, idempotency: { key, fingerprint: digest(input) } };
+  return { ...write, idempotency: { key, fingerprint: digest(withArguments(fields, write)) } };
+}
+
+/** Appends the arguments that only this kind of write has. */
+function withArguments(fields: string, write: ClientWrite): string | Buffer {
+  switch (write.kind) {
+    case 'put':
+      return joined(fields, write.value);
+    case 'incr':
+      return fields + write.by;
+    case 'delete':
+    case 'touch':
+      return fields;
+  }
 }
 
 /** Uses `expires_at` as the client sent it. In cluster time, it could differ between a request and its retry. */

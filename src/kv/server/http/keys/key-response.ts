@@ -1,8 +1,8 @@
 /** Renders the outcome of a request to `/v1/kv/{key}`. */
 
 import { leaseIdOf } from '../../../api/data/leases.js';
-import type { ApiError, KvOutcome } from '../../../api/index.js';
-import { notANumber } from '../../../api/result.js';
+import { type Refusal, refusalError } from '../../../api/data/op-traits.js';
+import type { ApiError, KvOutcome, LeaseResult } from '../../../api/index.js';
 import { matchesRevision } from '../server/request-headers.js';
 import { EMPTY_BODY, epochText, type HttpResponse, jsonResponse, problemResponse } from '../server/response.js';
 import { expiryMember, keyMembers, revisionMembers } from './key-text.js';
@@ -37,14 +37,18 @@ export function renderKvOutcome(key: Buffer, outcome: KvOutcome, epoch: number, 
   }
 }
 
-export function errorOf(outcome: KvOutcome): ApiError {
+/** The parameter's type makes a new result a type error in each function that renders results. */
+export function errorOf(
+  outcome: Outcome<'failed' | 'missing' | 'precondition_failed' | (Refusal | LeaseResult)['kind']>,
+): ApiError {
   if (outcome.kind === 'failed') return outcome.error;
   const { shard } = outcome;
   switch (outcome.kind) {
     case 'missing':
       return { code: 'key_not_found', detail: 'there is no such key', shard };
     case 'not_a_number':
-      return notANumber(shard);
+    case 'refused':
+      return refusalError(outcome, shard);
     case 'precondition_failed': {
       const state = outcome.revision === null ? 'does not exist' : `is at revision ${outcome.revision}`;
       return { code: 'precondition_failed', detail: `condition not met: the key ${state}`, shard };

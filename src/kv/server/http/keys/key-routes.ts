@@ -11,7 +11,7 @@ import { type DataRoute, defineRoute, KEY_PATH, type RouteCall } from '../data/r
 import { bytes, enc, IDEMPOTENCY_HEADER, json, READ_QUERY, responseHeaders } from '../server/openapi-parts.js';
 import { withIdempotency } from './fingerprint.js';
 import { renderKvOutcome } from './key-response.js';
-import { parseRead, parseUpdate, parseWrite } from './request.js';
+import { parseRead, parseUpdate, parseWrite, UPDATE_OPS } from './request.js';
 
 const written = itemSchema.pick({ key: true, key_encoding: true, revision: true }).shape;
 const stored = component('Stored', { ...written, version: z.int(), shard: z.string() });
@@ -142,7 +142,7 @@ const update = defineRoute({
   summary: 'Increment a counter, or change an expiry',
   query: {
     enc,
-    op: z.enum(['incr', 'touch']),
+    op: z.enum(UPDATE_OPS),
     by: z.int().optional().describe('For incr; default 1'),
     ttl: expiryFields.touch.ttl.describe('At most 36500d. For touch also `none`; incr applies it only to a new key'),
     expires_at: expiresAt,

@@ -1,7 +1,8 @@
 /** Parses the URL and headers of requests to `/v1/kv/{key}`. */
 
 import { parseInt64 } from '../../../api/data/counter.js';
-import type { Condition, GetRequest, KvWrite, ReadMode } from '../../../api/index.js';
+import { OP_METHODS } from '../../../api/data/op-traits.js';
+import type { Condition, GetRequest, KvWrite, OpName, ReadMode } from '../../../api/index.js';
 import { MAX_DURATION_MS, MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.js';
 import { fail, ok } from '../../../api/result.js';
 import { KEY_PREFIX, type RequestHead } from '../data/route.js';
@@ -15,7 +16,7 @@ import {
   textParameter,
 } from '../server/query.js';
 import { headerText, parseCondition, parseContentType, parseIdempotencyKey } from '../server/request-headers.js';
-import { type Lifetime, parseExpiry } from './expiry.js';
+import { type ExpiringWrite, type Lifetime, parseExpiry } from './expiry.js';
 import { withIdempotency } from './fingerprint.js';
 import { decodeKey, type KeyDecoding } from './key-text.js';
 
@@ -70,7 +71,7 @@ interface WriteHead {
   readonly expiry: Lifetime;
 }
 
-export function parseWrite(head: RequestHead, kind: 'put' | 'incr' | 'touch' = 'put'): Parsed<WriteHead> {
+export function parseWrite(head: RequestHead, kind: ExpiringWrite = 'put'): Parsed<WriteHead> {
   const decoded = parsePathKey(head);
   if (!decoded.ok) return decoded;
   const ttl = textParameter(head.query, 'ttl');
@@ -99,22 +100,29 @@ export function parseWrite(head: RequestHead, kind: 'put' | 'incr' | 'touch' = '
   });
 }
 
+type UpdateOp = { [Op in OpName]: (typeof OP_METHODS)[Op] extends 'POST' ? Op : never }[OpName];
+
+export const UPDATE_OPS = Object.keys(OP_METHODS).filter((op): op is UpdateOp => OP_METHODS[op as OpName] === 'POST');
+
 /** Parses a POST, whose `op` parameter selects the kind of write. */
 export function parseUpdate(head: RequestHead): Parsed<KvWrite> {
-  const kind = head.query.get('op');
-  if (kind !== 'incr' && kind !== 'touch') {
-    return fail('invalid_argument', 'op must be incr or touch; use PUT to store a value');
+  const kind = UPDATE_OPS.find((op) => op === head.query.get('op'));
+  if (kind === undefined) {
+    return fail('invalid_argument', `op must be ${UPDATE_OPS.join(' or ')}; use PUT to store a value`);
   }
   const parsed = parseWrite(head, kind);
   if (!parsed.ok) return parsed;
   const byText = textParameter(head.query, 'by');
   if (!byText.ok) return byText;
   const { key, expiry, condition, idempotencyKey } = parsed.value;
-  if (kind === 'touch') {
-    if (byText.value !== null) return fail('invalid_argument', 'by requires op=incr');
-    return ok(withIdempotency({ kind, key, condition, idempotency: null, ...expiry }, idempotencyKey));
+  if (kind !== 'incr' && byText.value !== null) return fail('invalid_argument', 'by requires op=incr');
+  switch (kind) {
+    case 'touch':
+      return ok(withIdempotency({ kind, key, condition, idempotency: null, ...expiry }, idempotencyKey));
+    case 'incr': {
+      const by = parseInt64(byText.value ?? '1');
+      if (by === null) return fail('invalid_argument', 'by must be a 64-bit integer');
+      return ok(withIdempotency({ kind, key, by, condition, idempotency: null, ...expiry }, idempotencyKey));
+    }
   }
-  const by = parseInt64(byText.value ?? '1');
-  if (by === null) return fail('invalid_argument', 'by must be a 64-bit integer');
-  return ok(withIdempotency({ kind, key, by, condition, idempotency: null, ...expiry }, idempotencyKey));
 }

@@ -82,9 +82,14 @@ const getOf = (name: Bytes, knownRevision: number): KvRequest => ({
 
 function requestOf(write: Write, condition: Condition, idempotency: Idempotency | null): KvWrite {
   const base = { key: toBuffer(write.name), condition, idempotency };
-  if (write.kind === 'delete') return { kind: 'delete', ...base };
-  if (write.kind === 'touch') return { kind: 'touch', ...base, ...write.expiry };
-  return { kind: 'put', ...base, value: toBuffer(write.value), contentType: write.contentType, ...write.expiry };
+  switch (write.kind) {
+    case 'delete':
+      return { kind: 'delete', ...base };
+    case 'touch':
+      return { kind: 'touch', ...base, ...write.expiry };
+    case 'put':
+      return { kind: 'put', ...base, value: toBuffer(write.value), contentType: write.contentType, ...write.expiry };
+  }
 }
 
 const typeOf = (write: Write) => (write.kind === 'put' ? collectionTypeOf(write.contentType) : null);

@@ -19,6 +19,8 @@ export const WRITES: Record<WriteCommand['kind'], WriteDefinition<WriteCommand>>
   release_key: releaseKey,
 };
 
+export const WRITES_BY_TAG = new Map(Object.values(WRITES).map((definition) => [definition.tag, definition]));
+
 /** Ignores the command's idempotency key. */
 export const applyWrite = (key: KeyAccess, command: WriteCommand): WriteResult =>
   WRITES[command.kind].applyTo(key, command);

@@ -3,6 +3,7 @@
  * keys, which fails as a whole if the lease has ended. A key that names a lease is therefore always among its members.
  */
 import { asBuffer } from '../../../../raft/byte-reader.js';
+import { FIRST_LEVEL } from '../../../../shardctrl/index.js';
 import type { AttachCommand, LeaseMember } from '../../../api/data/keys.js';
 import { leaseIdOf, leaseNotFound } from '../../../api/data/leases.js';
 import { subjectOf } from '../../../api/data/reserved-keys.js';
@@ -14,6 +15,7 @@ import { defineWrite } from './write.js';
 export const attach = defineWrite<AttachCommand>({
   kind: 'attach',
   tag: 22,
+  level: FIRST_LEVEL,
   results: ['touched', 'refused'],
   addsData: true,
   payload: ({ members }) => encodeMembers(members),

@@ -11,7 +11,7 @@ import { COMMAND_HEAD_BYTES, COMMAND_VERSION, TAG_AT } from '../format/command-f
 import { recordKey } from '../format/key-layout.js';
 import { loadInSteps } from '../state/row-queries.js';
 import type { StoreState } from '../state/store-state.js';
-import { WRITES } from './apply-write.js';
+import { WRITES, WRITES_BY_TAG } from './apply-write.js';
 import type { CommandDefinition } from './definition.js';
 import { rowsOfWrite, type WriteDefinition } from './write.js';
 
@@ -32,8 +32,6 @@ export interface Batched {
   /** Shorter than the batch if it has ended early. The remaining writes had no effect. */
   readonly results: readonly ReturnType<WriteDefinition<WriteCommand>['apply']>[];
 }
-
-const WRITES_BY_TAG = new Map(Object.values(WRITES).map((definition) => [definition.tag, definition]));
 
 /** Returns the batch of up to `MAX_BATCH_OPS` encoded writes, with the timestamp unset. */
 export function joinWrites(writes: readonly Buffer[]): Buffer {

@@ -1,4 +1,6 @@
 /** The `delete` command: removes a key. */
+
+import { FIRST_LEVEL } from '../../../../shardctrl/index.js';
 import type { DeleteCommand, WriteResult } from '../../../api/data/keys.js';
 import { defineWrite } from './write.js';
 
@@ -7,7 +9,9 @@ const MISSING: WriteResult = { kind: 'missing' };
 export const deleteKey = defineWrite<DeleteCommand>({
   kind: 'delete',
   tag: 2,
+  level: FIRST_LEVEL,
   results: ['deleted', 'missing'],
+  addsData: false,
   build: (key, condition, idempotency) => ({ kind: 'delete', key, condition, idempotency }),
   apply(key) {
     const revision = key.delete();

@@ -1,6 +1,7 @@
 /** The `incr` command: adds to a counter. A missing key counts as 0; an existing one keeps its type, expiry and lease. */
 
 import { DecodeError } from '../../../../raft/byte-reader.js';
+import { FIRST_LEVEL } from '../../../../shardctrl/index.js';
 import { isInt64, parseInt64 } from '../../../api/data/counter.js';
 import type { IncrCommand } from '../../../api/data/keys.js';
 import { defineWrite, expiryTime } from './write.js';
@@ -11,6 +12,7 @@ const EXAMINED_BYTES = 21;
 export const incr = defineWrite<IncrCommand>({
   kind: 'incr',
   tag: 20,
+  level: FIRST_LEVEL,
   results: ['incremented', 'not_a_number'],
   addsData: true,
   takesTtl: true,

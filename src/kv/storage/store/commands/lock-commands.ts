@@ -8,6 +8,7 @@
  *   release  := is_lock:u8
  */
 import { ByteReader, DecodeError } from '../../../../raft/byte-reader.js';
+import { FIRST_LEVEL } from '../../../../shardctrl/index.js';
 import type { AcquireCommand, ReleaseKeyCommand, WithdrawCommand, WriteResult } from '../../../api/data/keys.js';
 import { leaseIdOf } from '../../../api/data/leases.js';
 import { ByteWriter } from '../../../api/format/byte-writer.js';
@@ -82,6 +83,7 @@ function required(lease: string | undefined): string {
 export const acquire = defineWrite<AcquireCommand>({
   kind: 'acquire',
   tag: 23,
+  level: FIRST_LEVEL,
   results: ['granted', 'held', 'queued', 'missing', 'refused'],
   addsData: true,
   takesTtl: true,
@@ -128,7 +130,9 @@ export const acquire = defineWrite<AcquireCommand>({
 export const withdraw = defineWrite<WithdrawCommand>({
   kind: 'withdraw',
   tag: 24,
+  level: FIRST_LEVEL,
   results: ['granted', 'held', 'missing'],
+  addsData: false,
   payload: ({ untilMs }) => new ByteWriter().f64(untilMs).done(),
   build: (key, condition, idempotency, payload, _ttlMs, _type, lease) => ({
     kind: 'withdraw',
@@ -145,7 +149,9 @@ export const withdraw = defineWrite<WithdrawCommand>({
 export const releaseKey = defineWrite<ReleaseKeyCommand>({
   kind: 'release_key',
   tag: 33,
+  level: FIRST_LEVEL,
   results: ['deleted', 'dequeued', 'missing'],
+  addsData: false,
   payload: ({ isLock }) => Buffer.of(Number(isLock)),
   build: (key, condition, idempotency, payload, _ttlMs, _type, lease) => ({
     kind: 'release_key',

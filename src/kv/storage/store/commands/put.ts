@@ -1,10 +1,13 @@
 /** The `put` command: stores a value, replacing the key's content type and, unless told to keep it, its expiry or lease. */
+
+import { FIRST_LEVEL } from '../../../../shardctrl/index.js';
 import type { PutCommand } from '../../../api/data/keys.js';
 import { defineWrite, expiryTime } from './write.js';
 
 export const put = defineWrite<PutCommand>({
   kind: 'put',
   tag: 1,
+  level: FIRST_LEVEL,
   results: ['stored'],
   addsData: true,
   takesTtl: true,

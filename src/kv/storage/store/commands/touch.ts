@@ -1,11 +1,15 @@
 /** The `touch` command: replaces or removes a key's expiry and keeps its value. It takes a new revision. */
+
+import { FIRST_LEVEL } from '../../../../shardctrl/index.js';
 import type { TouchCommand } from '../../../api/data/keys.js';
 import { defineWrite, expiryTime } from './write.js';
 
 export const touch = defineWrite<TouchCommand>({
   kind: 'touch',
   tag: 21,
+  level: FIRST_LEVEL,
   results: ['touched', 'missing'],
+  addsData: false,
   takesTtl: true,
   build: (key, condition, idempotency, _payload, ttlMs) => ({ kind: 'touch', key, ttlMs, condition, idempotency }),
   apply(key, command) {

@@ -2,8 +2,9 @@
  * The steps shared by all writes to a key: slot ownership, locks, idempotent replay, the precondition, and lazy expiry.
  * Ownership is checked at apply time because a slot can freeze between the proposal of a write and its commit.
  */
-import { FIRST_LEVEL, slotOfKey } from '../../../../shardctrl/index.js';
+import { slotOfKey } from '../../../../shardctrl/index.js';
 import type { Condition, Expiry, WriteCommand, WriteResult } from '../../../api/data/keys.js';
+import { isRefusal } from '../../../api/data/op-traits.js';
 import { recordKey } from '../format/key-layout.js';
 import { keysOfOp } from '../format/txn-keys.js';
 import { type Blocked, LOCKED, type NotServing } from '../format/types.js';
@@ -22,8 +23,12 @@ export interface KeyAccess
 
 interface WriteSpec<Command extends Tagged>
   extends WriteCodec<Command>,
-    Pick<CommandDefinition<Command, WriteResult>, 'kind' | 'tag' | 'results' | 'level' | 'addsData'> {
-  /** Performs the write. Called only if the slot is served, the request is not a replay and its condition holds. */
+    Required<Pick<CommandDefinition<Command, WriteResult>, 'kind' | 'tag' | 'results' | 'level' | 'addsData'>> {
+  /**
+   * Performs the write. Called only if the slot is served, the request is not a replay and its condition holds.
+   * `key.put` does not check `limits.value_bytes`, which can differ between replicas. A write that can enlarge the
+   * stored value must carry the limit in its command, and return `refused` instead of exceeding it.
+   */
   apply(key: KeyAccess, command: Command): WriteResult;
 }
 
@@ -71,7 +76,7 @@ export function defineWrite<Command extends WriteCommand>(spec: WriteSpec<Comman
     const replayed = record.replay(idempotency.fingerprint, 'write');
     if (replayed !== null) return replayed;
     const result = execute(state, slot, command, rowKey);
-    if (result.kind !== 'not_a_number') record.save(idempotency.fingerprint, result);
+    if (!isRefusal(result)) record.save(idempotency.fingerprint, result);
     return result;
   };
 
@@ -79,9 +84,9 @@ export function defineWrite<Command extends WriteCommand>(spec: WriteSpec<Comman
     kind: spec.kind,
     tag: spec.tag,
     results: [...spec.results, 'precondition_failed', 'conflict', 'not_serving', 'blocked'],
-    level: spec.level ?? FIRST_LEVEL,
+    level: spec.level,
     isWrite: true,
-    addsData: spec.addsData ?? false,
+    addsData: spec.addsData,
     takesTtl: spec.takesTtl ?? false,
     encode: (command) => encodeWrite(spec, command),
     decode: (bytes) => decodeWrite(spec, bytes),

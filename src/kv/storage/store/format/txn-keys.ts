@@ -3,6 +3,7 @@
 import { asBuffer } from '../../../../raft/byte-reader.js';
 import { slotOfKey } from '../../../../shardctrl/index.js';
 import type { Compare, TxnOp, TxnRequest } from '../../../api/data/keys.js';
+import { OP_TRAITS } from '../../../api/data/op-traits.js';
 import { queueKey } from '../../../api/format/lease-codec.js';
 
 export interface LockKey {
@@ -22,7 +23,7 @@ export const lockKey = (key: Uint8Array): LockKey => ({
 
 /** Returns the keys that an operation may read or write: its own and, for a lock, the queue in the same slot. */
 export function keysOfOp(op: TxnOp | Compare): Uint8Array[] {
-  const isLock = 'kind' in op && (op.kind === 'acquire' || op.kind === 'withdraw' || ('isLock' in op && op.isLock));
+  const isLock = 'isLock' in op ? op.isLock : 'kind' in op && OP_TRAITS[op.kind].isLock;
   return isLock ? [op.key, queueKey(op.key)] : [op.key];
 }
 
@@ -69,12 +70,9 @@ export function writtenNames(ops: readonly TxnOp[]): string[] {
   return names;
 }
 
-/** The results of these writes do not depend on the value that their key has. */
-const IGNORES_VALUE: readonly string[] = ['put', 'delete', 'touch'];
-
 /** Returns the names of the keys whose values, and not only whose revisions, can influence the transaction's result. */
 export function readNames({ compare, success, failure }: TxnRequest): string[] {
   return [...compare, ...success, ...failure]
-    .filter((op) => ('kind' in op ? !IGNORES_VALUE.includes(op.kind) : 'value' in op))
+    .filter((op) => ('kind' in op ? OP_TRAITS[op.kind].readsValue : 'value' in op))
     .flatMap((op) => keysOfOp(op).map(lockName));
 }

@@ -13,7 +13,7 @@ import { ByteReader, DecodeError } from '../../../../raft/byte-reader.js';
 import type { Compare, TxnOp } from '../../../api/data/keys.js';
 import { ByteWriter } from '../../../api/format/byte-writer.js';
 import { FINGERPRINT_BYTES } from '../../../api/format/idempotency-codec.js';
-import { WRITES } from '../commands/apply-write.js';
+import { WRITES, WRITES_BY_TAG } from '../commands/apply-write.js';
 import {
   COMMAND_HEAD_BYTES,
   readIdempotencyKey,
@@ -27,7 +27,6 @@ import { isEmpty } from '../format/txn-keys.js';
 import type { MemberParts, TimeShift, TxnPart } from '../format/txn-types.js';
 
 const GET_TAG = 0;
-const WRITE_BY_TAG = new Map(Object.values(WRITES).map((definition) => [definition.tag, definition]));
 
 export const encodePart = (part: TxnPart): Buffer => writePart(new ByteWriter(), part).done();
 
@@ -127,7 +126,7 @@ function writeOp(writer: ByteWriter, op: TxnOp): void {
 function readOp(reader: ByteReader): TxnOp {
   const tag = reader.u8('operation');
   if (tag === GET_TAG) return { kind: 'get', key: readKey(reader) };
-  const definition = WRITE_BY_TAG.get(tag);
+  const definition = WRITES_BY_TAG.get(tag);
   if (definition === undefined) throw new DecodeError(`has unknown operation ${tag}`);
   return definition.decode(reader.bytes32('operation'));
 }
