@@ -46,12 +46,15 @@ export interface Snapshot {
   readonly receivers?: ReadonlyMap<Bytes, number> | undefined;
 }
 
-/** Returns by how much a snapshot's values exceed `stepBytesMax`. The limits on replies and on Lua grow with that. */
-export function excessBytes({ keys, valueBytes }: Pick<Snapshot, 'keys' | 'valueBytes'>): number {
+/** Returns the total size of a snapshot's values. It visits every key. */
+export function fetchedBytes(keys: Snapshot['keys']): number {
   let bytes = 0;
   for (const stored of keys.values()) bytes += stored?.value?.length ?? 0;
-  return Math.max(0, bytes - stepBytesMax(valueBytes));
+  return bytes;
 }
+
+/** Returns by how much a snapshot's values exceed `stepBytesMax`. The limits on replies and on Lua grow with that. */
+export const excessOf = (bytes: number, valueBytes: number): number => Math.max(0, bytes - stepBytesMax(valueBytes));
 
 export const audienceOf = ({ database, channel }: Message): Bytes => `${database} ${channel}`;
 
@@ -149,7 +152,7 @@ export class Workspace {
     this.nowMs = nowMs;
     this.valueBytes = valueBytes;
     this.costBytesMax =
-      4 * stepBytesMax(valueBytes) + 2 * ELEMENT_BYTES * keys.size + excessBytes({ keys, valueBytes });
+      4 * stepBytesMax(valueBytes) + 2 * ELEMENT_BYTES * keys.size + excessOf(fetchedBytes(keys), valueBytes);
   }
 
   typeOf(key: Bytes): CollectionType | 'string' | 'none' {

@@ -67,6 +67,9 @@ const API = {
   debug: 'return function() end',
 };
 
+/** The engine's libraries that a script sees through an empty, read-only table, because some functions are replaced. */
+export const WRAPPED_LIBRARIES = ['string', ...Object.keys(CODECS)];
+
 const GLOBALS = {
   _G: compact`return readonly(function(_, name)
     local value = env[name]
@@ -99,6 +102,24 @@ const GLOBALS = {
   rawset: compact`return function(t, ...)
     if getmetatable(t) == 'readonly' then error('Attempt to modify a readonly table', 0) end
     return rawset(t, ...)
+  end`,
+  // Lua 5.1 has no `__pairs`. For a wrapped library, these two take the names from the engine's table.
+  next: compact`return function(...)
+    local t, key = ...
+    if getmetatable(t) == 'readonly' then
+      for name, library in next, {string = string, struct = struct, cjson = cjson, cmsgpack = cmsgpack} do
+        if t == rawget(env, name) then
+          key = next(library, key)
+          if key == nil then return nil end
+          return key, t[key]
+        end
+      end
+    end
+    return next(...)
+  end`,
+  pairs: compact`return function(...)
+    if getmetatable((...)) == 'readonly' then return env.next, (...), nil end
+    return pairs(...)
   end`,
   // The engine's `long` has 32 bits, which the next three make up for. `%d` could not print a time in milliseconds.
   string: compact`local function format(template, ...)

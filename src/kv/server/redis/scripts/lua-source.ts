@@ -1,6 +1,6 @@
 /** Adapts a script's source to the runtime, by inserting text. Line numbers stay the same. */
 import type { Bytes } from '../protocol/reply.js';
-import { REPLACED_GLOBALS } from './lua-library.js';
+import { REPLACED_GLOBALS, WRAPPED_LIBRARIES } from './lua-library.js';
 
 const LEXEME = new RegExp(
   [
@@ -50,6 +50,8 @@ class Rewriter {
     else if (/^[)\]}]$/.test(lexeme)) this.#addClosing(at);
     else if (!/^([.:]$|["'[])/.test(lexeme)) this.#endExpression(lexeme);
     if (this.#previous === '_G' && (lexeme === '.' || lexeme === '[')) this.needed.add('_G');
+    // Their replacements are slower, and only matter to a script that uses a library as a value.
+    if (lexeme !== '.' && WRAPPED_LIBRARIES.includes(this.#previous)) this.needed.add('next').add('pairs');
     this.#previous = lexeme;
     this.#previousAt = at;
   }
@@ -58,8 +60,9 @@ class Rewriter {
     const expression = this.#expression;
     if (expression === null || (this.#previous !== '.' && this.#previous !== ':')) {
       this.#expression = { start: at, before: this.#previous, path: name };
-      if (REPLACED_GLOBALS.has(name) && !['_G', 'tonumber'].includes(name)) this.needed.add(name);
-      if (REPLACED_GLOBALS.has(name) && ['local', ',', '('].includes(this.#previous)) this.#seen.add(name);
+      if (REPLACED_GLOBALS.has(name) && !['_G', 'tonumber', 'next', 'pairs'].includes(name)) this.needed.add(name);
+      if (REPLACED_GLOBALS.has(name) && ['local', 'for', 'function', ',', '('].includes(this.#previous))
+        this.#seen.add(name);
       return;
     }
     expression.path = `${expression.path.slice(0, 16)}.${name}`;

@@ -7,7 +7,7 @@
 import { REQUEST_TIMEOUT_MS } from '../../../api/limits/cluster-limits.js';
 import { DECODED_FACTOR } from '../keyspace/collection.js';
 import { stepBytesMax } from '../keyspace/limits.js';
-import { excessBytes, type Snapshot, Workspace } from '../keyspace/workspace.js';
+import { excessOf, fetchedBytes, type Snapshot, Workspace } from '../keyspace/workspace.js';
 import { type ErrorReply, errorReply } from '../protocol/reply.js';
 import {
   isScriptUse,
@@ -38,23 +38,27 @@ const MIB = 1_048_576;
 const FAST_ENGINES: ScriptWorkerData = { memoryBytes: 8 * MIB, enginesMax: 8 };
 const PER_REQUEST = { jobsMax: 64, bytesMax: 262_144 } as const;
 
+/** The node's limit on a value, and `excessOf` a job's snapshot. */
+type Sizes = { readonly valueBytes: number; readonly excessBytes: number };
+
 /** Returns the memory of a slow script. A value exists several times on its way through Lua, and so does its garbage. */
-const memoryFor = (snapshot: Pick<Snapshot, 'keys' | 'valueBytes'>): number =>
-  12 * stepBytesMax(snapshot.valueBytes) + 4 * MIB * Math.ceil(excessBytes(snapshot) / MIB);
+const memoryFor = ({ valueBytes, excessBytes }: Sizes): number =>
+  12 * stepBytesMax(valueBytes) + 4 * MIB * Math.ceil(excessBytes / MIB);
 
 /** Returns the time limit of a slow script. Passing the values of a large read through Lua takes time by itself. */
-const timeLimitMs = (snapshot: Snapshot): number =>
-  MAX_SCRIPT_MS * Math.min(3, 1 + Math.ceil(excessBytes(snapshot) / (4 * MIB)));
+const timeLimitMs = ({ excessBytes }: Sizes): number =>
+  MAX_SCRIPT_MS * Math.min(3, 1 + Math.ceil(excessBytes / (4 * MIB)));
 
 const stopError = (reason: string): ErrorReply => ({ error: `ERR script stopped: ${reason}; nothing was applied` });
-const stopErrors = (snapshot: Snapshot) => ({
-  time: stopError(`the time limit is ${timeLimitMs(snapshot)} ms`),
-  memory: stopError(`the memory limit is ${Math.round(memoryFor(snapshot) / MIB)} MiB`),
+const stopErrors = (sizes: Sizes) => ({
+  time: stopError(`the time limit is ${timeLimitMs(sizes)} ms`),
+  memory: stopError(`the memory limit is ${Math.round(memoryFor(sizes) / MIB)} MiB`),
   stack: stopError('C stack overflow: calls or data are nested too deeply'),
   crash: stopError('its thread has failed'),
   busy: errorReply({ code: 'overloaded', detail: 'too many slow scripts are waiting on this node' }),
 });
 const STOPPING = errorReply({ code: 'unavailable', detail: 'the node is shutting down' });
+const TIMED_OUT = errorReply({ code: 'unavailable', detail: 'the command timed out while it waited for a thread' });
 const LONG_COMMANDS = errorReply({ code: 'overloaded', detail: 'this node has no time for such long commands' });
 type StopReason = keyof ReturnType<typeof stopErrors>;
 
@@ -62,6 +66,7 @@ interface Waiting {
   readonly job: ScriptJob;
   readonly uses: readonly ScriptUse[];
   readonly bytes: number;
+  readonly sizes: Sizes;
   readonly sinceMs: number;
   readonly isCancelled: () => boolean;
   readonly resolve: (run: Run) => void;
@@ -110,7 +115,7 @@ export class ScriptPool implements ScriptRunner {
 
   constructor(options: ScriptPoolOptions) {
     this.#options = options;
-    const memoryBytes = memoryFor({ keys: new Map(), valueBytes: options.valueBytes });
+    const memoryBytes = memoryFor({ excessBytes: 0, valueBytes: options.valueBytes });
     // Every command on a huge collection is a long one, and would decode it again unless the cache can hold it.
     const longCommands = { ...FAST_ENGINES, collectionBytes: DECODED_FACTOR * options.valueBytes };
     this.#tiers = [FAST_ENGINES, { memoryBytes, enginesMax: 0 }, longCommands].map((engines, i) => ({
@@ -123,12 +128,13 @@ export class ScriptPool implements ScriptRunner {
 
   run(snapshot: Snapshot, steps: readonly Step[], client: string, isCancelled = () => false): Promise<Run> {
     const uses = steps.flatMap(usesOf);
+    const readBytes = fetchedBytes(snapshot.keys);
+    const sizes = { valueBytes: snapshot.valueBytes, excessBytes: excessOf(readBytes, snapshot.valueBytes) };
     // The values of a large read do not fit in the fast thread, and an attempt there would cost a second read.
-    const isSlow = steps[0]!.isSlow || (steps.length === 1 && excessBytes(snapshot) > 0);
+    const isSlow = steps[0]!.isSlow || (steps.length === 1 && sizes.excessBytes > 0);
     const tier = this.#tiers[uses.length === 0 ? 2 : Number(isSlow)]!;
     const job = { snapshot, steps, seeds: steps.map((step) => this.#seedOf(step)) };
-    let bytes = steps.reduce((sum, step) => sum + step.bytes, 0);
-    for (const stored of snapshot.keys.values()) bytes += stored?.value?.length ?? 0;
+    const bytes = steps.reduce((sum, step) => sum + step.bytes, readBytes);
     return new Promise((resolve) => {
       const queue = tier.queues.get(client) ?? { jobs: [], tookKnown: false, otherTurns: 0 };
       queue.jobs.push({
@@ -136,6 +142,7 @@ export class ScriptPool implements ScriptRunner {
         job,
         uses,
         bytes,
+        sizes,
         sinceMs: this.#options.monotonicMs(),
         resolve,
         retries: 0,
@@ -177,9 +184,10 @@ export class ScriptPool implements ScriptRunner {
 
   /** Answers a job and returns true, if it should not wait any longer. */
   #ends(tier: Tier, waiting: Waiting): boolean {
-    const isUnwanted = this.#isClosed || (tier.isSlow && this.#isStopping) || waiting.isCancelled();
-    if (isUnwanted) {
-      waiting.resolve({ ...stoppedAt(waiting, 0), error: STOPPING });
+    const isStopping = this.#isClosed || (tier.isSlow && this.#isStopping);
+    // A job is also cancelled when its connections have closed, but nobody reads the reply then.
+    if (isStopping || waiting.isCancelled()) {
+      waiting.resolve({ ...stoppedAt(waiting, 0), error: isStopping ? STOPPING : TIMED_OUT });
       return true;
     }
     // Jobs in the fast thread wait long only while it starts, or on an overloaded machine.
@@ -216,7 +224,7 @@ export class ScriptPool implements ScriptRunner {
 
   /** Returns the jobs that must run again. */
   async #runJobs(tier: Tier, taken: Waiting[]): Promise<Waiting[]> {
-    const { retries, uses, job } = taken[0]!;
+    const { retries, uses, sizes } = taken[0]!;
     // An endless script uses up the slack too, so one that has never been fast gets less.
     const slackMs = this.#slackMs() / (isKnownFast(taken[0]!) ? 1 : SLACK.factor);
     const fastTimeoutMs = Math.ceil((WINDOW_MS + FAST_MS) * 2 ** retries + slackMs);
@@ -224,8 +232,8 @@ export class ScriptPool implements ScriptRunner {
       token: uses[0]?.token ?? '',
       jobs: taken.map(({ job }) => job),
       windowMs: WINDOW_MS + slackMs / 2,
-      timeoutMs: tier.isSlow ? timeLimitMs(job.snapshot) : Math.min(MAX_SCRIPT_MS, fastTimeoutMs),
-      ...(uses.length > 0 && tier.isSlow && { memoryBytes: memoryFor(job.snapshot) }),
+      timeoutMs: tier.isSlow ? timeLimitMs(sizes) : Math.min(MAX_SCRIPT_MS, fastTimeoutMs),
+      ...(uses.length > 0 && tier.isSlow && { memoryBytes: memoryFor(sizes) }),
       ...(uses.length === 0 && { windowMs: MAX_SCRIPT_MS, timeoutMs: REQUEST_TIMEOUT_MS }),
     });
     if (result === null) {
@@ -273,9 +281,9 @@ export class ScriptPool implements ScriptRunner {
     else waiting.resolve(run);
   }
 
-  #fail({ resolve, uses, job }: Waiting, run: Run, reason: StopReason): void {
+  #fail({ resolve, uses, sizes }: Waiting, run: Run, reason: StopReason): void {
     if (run.missing.length === 0 && uses.length > 0) this.stops[reason]++;
-    const error = uses.length > 0 ? stopErrors(job.snapshot)[reason] : LONG_COMMANDS;
+    const error = uses.length > 0 ? stopErrors(sizes)[reason] : LONG_COMMANDS;
     resolve({ ...run, kind: 'stopped', index: 0, error });
   }
 }

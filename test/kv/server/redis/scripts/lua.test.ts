@@ -90,3 +90,23 @@ describe('limits', { tags: ['slow'] }, () => {
     expect(await evaluate('return 1')).toBe(1);
   });
 });
+
+it.each([
+  ['cjson', ['decode', 'encode', 'null']],
+  ['cmsgpack', ['pack', 'unpack']],
+  ['struct', ['pack', 'size', 'unpack']],
+  ['string', ['format', 'rep']],
+])('iterates over %s, which stays read-only', async (library, names) => {
+  for (const iterator of [`pairs(${library})`, `next, ${library}`]) {
+    const source = `local t = {} for k, v in ${iterator} do assert(v == ${library}[k]) t[#t + 1] = k end return t`;
+    expect(await evaluate(source)).toEqual(expect.arrayContaining(names));
+  }
+  expect(await evaluate(`local _, state = pairs(${library}) state.${names[0]} = 1`)).toEqual(error('readonly table'));
+});
+
+it.each(['local next = 1 next = 2', 'local function next() end next = 2', 'for next = 1, 1 do next = 2 end'])(
+  'lets a script assign to its own variable in %j',
+  async (source) => {
+    expect(await evaluate(`local json = cjson ${source} for _, v in pairs({7}) do return v end`)).toBe(7);
+  },
+);

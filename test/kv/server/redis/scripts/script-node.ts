@@ -39,13 +39,15 @@ export class ScriptNode {
   }
 
   /** Returns a function that runs a command in rounds, as a shared commit does. */
-  connect(token = 'a'): (...args: string[]) => Promise<Reply> {
+  connect(token = 'a', isCancelled = () => false): (...args: string[]) => Promise<Reply> {
     const scripts = new SessionScripts(this.#cache, () => token);
     return async (...args) => {
       const step = stepOf(0, [callOf(findCommand(args), args, 0, scripts)], null);
       for (let names = step.names; ; ) {
         const snapshot = { keys: new Map(names.map((name) => [name, null])), nowMs: 1e12, valueBytes: 1_048_576 };
-        const run = step.hasScript ? await this.pool.run(snapshot, [step], token) : runSteps(snapshot, [step]);
+        const run = step.hasScript
+          ? await this.pool.run(snapshot, [step], token, isCancelled)
+          : runSteps(snapshot, [step]);
         if (run.missing.length > 0) names = run.reads;
         else if (run.kind === 'completed') return run.results[0]!.reply;
         else if (run.error !== null) return run.error;

@@ -120,3 +120,24 @@ it('keeps a short script in the fast thread on a busy machine', async () => {
   share = 0.02;
   expect((await timed(node.connect(), 'script', 1)).reply).toBeLessThan(MAX_SCRIPT_MS);
 });
+
+it('reports a timeout if the deadline of a script passes while it waits', async () => {
+  void node.connect()('EVAL', 'first', '0', '5');
+  const deadlineMs = Date.now() + 1;
+  const { reply } = await timed(
+    node.connect('b', () => Date.now() >= deadlineMs),
+    'second',
+    1,
+  );
+  expect(reply).toEqual({ code: 'unavailable', error: expect.stringContaining('timed out while it waited') });
+});
+
+it('adds up the values of a snapshot once', async () => {
+  const { pool } = node;
+  const submit = vi.spyOn(pool, 'run');
+  await timed(node.connect(), 'slow', 100);
+  const [snapshot, steps] = submit.mock.lastCall!;
+  const scan = vi.spyOn(snapshot.keys, 'values');
+  await Promise.all([pool.run(snapshot, steps, 'a'), vi.runAllTimersAsync()]);
+  expect(scan).toHaveBeenCalledOnce();
+});
