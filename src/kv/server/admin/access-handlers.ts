@@ -35,7 +35,8 @@ export function accessHandlers(context: AdminContext): Handlers<typeof accessRou
 
   async function apply(command: ControllerCommand, timeoutMs: number): Promise<Result<ControllerResult>> {
     const deadline = new Deadline(context.clock, timeoutMs);
-    const applied = await propose(context, command, timeoutMs, '/v1/admin/roles or /v1/admin/tokens');
+    const kinds = ['ok', 'imported', 'unknown_token', 'unknown_role'] as const;
+    const applied = await propose(context, command, timeoutMs, '/v1/admin/roles or /v1/admin/tokens', ...kinds);
     if (!applied.ok) return applied;
     const { result } = applied.value;
     if (result.kind === 'unknown_token') return NO_TOKEN;
@@ -45,7 +46,6 @@ export function accessHandlers(context: AdminContext): Handlers<typeof accessRou
       if (role === BACKUP_ROLE) return upgradeRequired(BACKUP_FEATURE);
       return fail('invalid_body', `roles: there is no role ${role}`);
     }
-    if (result.kind !== 'ok' && result.kind !== 'imported') return rejectedCommand(context, result);
     await announceChange(context, deadline.remainingMs);
     return ok(result);
   }

@@ -14,6 +14,7 @@ import type { AdminService, KvService } from '../../api/index.js';
 import { type Failure, fail, ok, type Result, upgradeRequired } from '../../api/result.js';
 import type { Authenticator } from '../../auth/authenticator.js';
 import type { ControllerOutcome } from '../../cluster/map/controller-client.js';
+import type { MapResponse } from '../../cluster/map/controller-methods.js';
 import type { DiskSpaceGuard } from '../../cluster/map/disk-space-guard.js';
 import type { JoinRegistrar } from '../../cluster/peers/join-registrar.js';
 import type { LossReports } from '../../cluster/peers/loss-reports.js';
@@ -79,23 +80,28 @@ export function controllerTimeout(context: AdminContext, code: 'no_leader' | 'un
 export const unconfirmed = (statusPath: string): Failure =>
   fail('outcome_unknown', `the controller did not confirm the command: check GET ${statusPath} before retrying`);
 
+type Applied<Kind> = Extract<ControllerOutcome, { kind: 'result' }> & { readonly result: { readonly kind: Kind } };
+
 /**
- * Proposes a command to the controller. Succeeds if the command was applied, even if its result is a rejection.
+ * Proposes a command to the controller. Fails with `rejectedCommand` unless its result is of an `accepted` kind.
  * @param statusPath the path that shows whether the command took effect, for the `outcome_unknown` error
  */
-export async function propose(
+export async function propose<Kind extends ControllerResult['kind']>(
   context: AdminContext,
   command: ControllerCommand,
   timeoutMs: number,
   statusPath: string,
-): Promise<Result<Extract<ControllerOutcome, { kind: 'result' }>>> {
+  ...accepted: [Kind, ...Kind[]]
+): Promise<Result<Applied<Kind>>> {
   // The leader checks the level too, but one that runs an older build would drop the fields that it does not know.
   const checked = controllerCommandSchema.safeParse(command);
   const error = checked.success ? context.maps.requireLevel(requiredLevel(checked.data), 'this operation') : null;
   if (error !== null) return { ok: false, error };
   const outcome = await context.controller.propose(command, timeoutMs);
   if (outcome.kind === 'unavailable') return controllerTimeout(context, 'no_leader');
-  return outcome.kind === 'unknown' ? unconfirmed(statusPath) : ok(outcome);
+  if (outcome.kind === 'unknown') return unconfirmed(statusPath);
+  const isAccepted = accepted.some((kind) => kind === outcome.result.kind);
+  return isAccepted ? ok(outcome as Applied<Kind>) : rejectedCommand(context, outcome.result);
 }
 
 export const noPlan = (id: string): Failure => fail('not_found', `there is no plan ${id}`);
@@ -125,4 +131,15 @@ export function rejectedCommand(context: AdminContext, result: ControllerResult)
     default:
       return fail('internal', `unexpected controller result: ${result.kind}`);
   }
+}
+
+/** Reads the newest shard map from the controller. */
+export async function latestMap(
+  context: AdminContext,
+  timeoutMs: number,
+  code: 'unavailable' | 'no_leader' = 'unavailable',
+): Promise<Result<MapResponse>> {
+  const response = await context.controller.map(null, timeoutMs);
+  if (response === 'missing') return noMap(context);
+  return response === null ? controllerTimeout(context, code) : ok(response);
 }

@@ -7,7 +7,7 @@ import { checkKeyLength } from '../../api/format/page-codec.js';
 import type { backupRoutes, Handlers } from '../../api/index.js';
 import { type Failure, fail, ok } from '../../api/result.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
-import { type AdminContext, noMap, propose, rejectedCommand } from './admin-context.js';
+import { type AdminContext, noMap, propose } from './admin-context.js';
 
 export function backupHandlers(context: AdminContext): Handlers<typeof backupRoutes> {
   const { maps, backups } = context;
@@ -24,10 +24,8 @@ export function backupHandlers(context: AdminContext): Handlers<typeof backupRou
   }
 
   async function record<T>(command: ControllerCommand, timeoutMs: number, response: T) {
-    const applied = await propose(context, command, timeoutMs, '/v1/cluster');
-    if (!applied.ok) return applied;
-    const { result } = applied.value;
-    return result.kind === 'ok' ? ok(response) : rejectedCommand(context, result);
+    const applied = await propose(context, command, timeoutMs, '/v1/cluster', 'ok');
+    return applied.ok ? ok(response) : applied;
   }
 
   return {

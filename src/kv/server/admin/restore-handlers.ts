@@ -10,7 +10,7 @@ import type { Handlers, InputOf, RestoreView, restoreRoutes } from '../../api/in
 import { fail, ok, type Result } from '../../api/result.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { loadPage } from '../../maintenance/restore/load-page.js';
-import { type AdminContext, controllerTimeout, noMap, propose, rejectedCommand } from './admin-context.js';
+import { type AdminContext, latestMap, propose } from './admin-context.js';
 
 type Outcome = Promise<Result<RestoreView>>;
 
@@ -106,9 +106,8 @@ class RestoreRequest {
   }
 
   async #newestMap(): Promise<Result<ShardMap>> {
-    const newest = await this.#context.controller.map(null, this.#deadline.remainingMs);
-    if (newest === null) return controllerTimeout(this.#context, 'unavailable');
-    return newest === 'missing' ? noMap(this.#context) : ok(newest.map);
+    const newest = await latestMap(this.#context, this.#deadline.remainingMs);
+    return newest.ok ? ok(newest.value.map) : newest;
   }
 
   async #countKeys({ shards }: ShardMap): Promise<number> {
@@ -120,9 +119,7 @@ class RestoreRequest {
   }
 
   async #propose(command: ControllerCommand): Outcome {
-    const applied = await propose(this.#context, command, this.#deadline.remainingMs, '/v1/admin/restore');
-    if (!applied.ok) return applied;
-    const { result } = applied.value;
-    return result.kind === 'restore' ? ok(restoreView(result.restore)) : rejectedCommand(this.#context, result);
+    const applied = await propose(this.#context, command, this.#deadline.remainingMs, '/v1/admin/restore', 'restore');
+    return applied.ok ? ok(restoreView(applied.value.result.restore)) : applied;
   }
 }

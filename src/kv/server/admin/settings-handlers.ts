@@ -10,7 +10,7 @@ import type { Handlers, SettingsView, settingsRoutes } from '../../api/index.js'
 import { ok } from '../../api/result.js';
 import { formatDuration, formatInterval, parseDuration } from '../../api/text/duration.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
-import { type AdminContext, controllerTimeout, propose, rejectedCommand } from './admin-context.js';
+import { type AdminContext, controllerTimeout, propose } from './admin-context.js';
 
 export function settingsHandlers(context: AdminContext): Handlers<typeof settingsRoutes> {
   return {
@@ -43,10 +43,8 @@ export function settingsHandlers(context: AdminContext): Handlers<typeof setting
       const after = ok(settingsView({ ...before.settings, ...change }, before.map));
       if (Object.keys(change).length === 0) return after;
       const command = { kind: 'change_settings', ...change } as const;
-      const applied = await propose(context, command, deadline.remainingMs, '/v1/admin/settings');
-      if (!applied.ok) return applied;
-      const { result } = applied.value;
-      return result.kind === 'ok' ? after : rejectedCommand(context, result);
+      const applied = await propose(context, command, deadline.remainingMs, '/v1/admin/settings', 'ok');
+      return applied.ok ? after : applied;
     },
   };
 }

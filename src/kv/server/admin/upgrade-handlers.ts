@@ -6,7 +6,7 @@ import { fail, ok, type Result } from '../../api/result.js';
 import { raiseMinLevelMethod } from '../../cluster/map/node-levels.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { delay } from '../../cluster/rpc/waiting.js';
-import { type AdminContext, controllerTimeout, noMap, propose, rejectedCommand } from './admin-context.js';
+import { type AdminContext, controllerTimeout, noMap, propose } from './admin-context.js';
 import { upgradeView } from './status/upgrade-view.js';
 
 const POLL_MS = 50;
@@ -65,10 +65,8 @@ async function raiseLevel(context: AdminContext, view: UpgradeView, deadline: De
     incarnations.push(result.value);
   }
   const command = { kind: 'raise_level', level, incarnations } as const;
-  const applied = await propose(context, command, deadline.remainingMs, '/v1/admin/upgrade');
-  if (!applied.ok) return applied;
-  const { result } = applied.value;
-  return result.kind === 'ok' ? readStatus(context, deadline) : rejectedCommand(context, result);
+  const applied = await propose(context, command, deadline.remainingMs, '/v1/admin/upgrade', 'ok');
+  return applied.ok ? readStatus(context, deadline) : applied;
 }
 
 /** Waits for every healthy node, so that the caller can use a new feature through any of them. */

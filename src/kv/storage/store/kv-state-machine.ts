@@ -396,15 +396,7 @@ export class KvStateMachine implements StateMachine {
   }
 
   servedTotals(): { readonly keys: number; readonly bytes: number } {
-    const { slots } = this.#opened;
-    let keys = 0;
-    let bytes = 0;
-    for (const [first, last] of this.servedSlots()) {
-      for (let slot = first; slot <= last; slot++) {
-        keys += slots.keys[slot]!;
-        bytes += slots.bytes[slot]!;
-      }
-    }
+    const { keys, bytes } = this.slotTotals(this.servedSlots());
     return { keys, bytes };
   }
 

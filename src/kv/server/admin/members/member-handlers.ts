@@ -281,8 +281,6 @@ async function proposeChange(
 ): Promise<Failure | null> {
   // A command sent after the deadline would take effect without the client learning of it.
   if (deadline.isExpired()) return fail('unavailable', 'timed out before contacting the controller: nothing changed');
-  const applied = await propose(context, command, deadline.remainingMs, '/v1/cluster');
-  if (!applied.ok) return applied;
-  const { result } = applied.value;
-  return result.kind === 'ok' || result.kind === 'change_started' ? null : rejectedCommand(context, result);
+  const applied = await propose(context, command, deadline.remainingMs, '/v1/cluster', 'ok', 'change_started');
+  return applied.ok ? null : applied;
 }

@@ -29,12 +29,8 @@ export function rejectWhenRemoved({ kv, admin }: Services, self: NodeId, removal
   ]);
   return {
     kv: {
+      ...kv,
       leases: Object.fromEntries(leases),
-      cursors: kv.cursors,
-      maxReadBytes: kv.maxReadBytes,
-      peers: kv.peers,
-      requireLevel: kv.requireLevel,
-      estimateKeys: kv.estimateKeys,
       readKeys: async (request, context) =>
         removal.reason === null ? kv.readKeys(request, context) : failed(removal.reason).error,
       messages: {
@@ -42,14 +38,6 @@ export function rejectWhenRemoved({ kv, admin }: Services, self: NodeId, removal
           removal.reason === null ? kv.messages.publish(messages, client) : fail('unavailable', removal.reason),
         setReceiver: (receive) => kv.messages.setReceiver(receive),
       },
-      epoch: () => kv.epoch(),
-      clusterId: () => kv.clusterId(),
-      unixMs: () => kv.unixMs(),
-      reserve: (request, context) => kv.reserve(request, context),
-      shardOf: (key) => kv.shardOf(key),
-      lockersOf: (names) => kv.lockersOf(names),
-      unreachableShards: () => kv.unreachableShards(),
-      openSession: (token) => kv.openSession(token),
       execute: (request, context, done) =>
         removal.reason === null ? kv.execute(request, context, done) : done(failed(removal.reason)),
       batch: async (requests, context) => {

@@ -29,10 +29,8 @@ export async function replaceNode(
   const rejection = await checkPreconditions(context, map, id, deadline);
   if (rejection !== null) return rejection;
   const command = { kind: 'replace_node', node: id, incarnation: node.incarnation, automatic: false } as const;
-  const applied = await propose(context, command, deadline.remainingMs, '/v1/cluster');
-  if (!applied.ok) return applied;
-  const { result } = applied.value;
-  return result.kind === 'registered' ? started(result.epoch) : rejectedCommand(context, result);
+  const applied = await propose(context, command, deadline.remainingMs, '/v1/cluster', 'registered');
+  return applied.ok ? started(applied.value.result.epoch) : applied;
 }
 
 async function checkPreconditions(

@@ -6,7 +6,7 @@ import { RATE_WINDOW_S } from '../../../api/limits/cluster-limits.js';
 import { fail, ok, type Result } from '../../../api/result.js';
 import { balanceView, describeBalance } from '../../../reshard/load/balance-view.js';
 import { hotReport } from '../../../reshard/load/hot-view.js';
-import { type AdminContext, controllerTimeout, downNodes, noMap, propose, rejectedCommand } from '../admin-context.js';
+import { type AdminContext, controllerTimeout, downNodes, noMap, propose } from '../admin-context.js';
 import { dryRunBalance } from './dry-run.js';
 import { planLimits, proposePlanCommand } from './plan-handlers.js';
 
@@ -58,10 +58,14 @@ export function balanceHandlers(context: AdminContext): Handlers<typeof balanceR
     },
 
     async setBalance(settings, timeoutMs) {
-      const applied = await propose(context, { kind: 'balance_settings', ...settings }, timeoutMs, '/v1/admin/balance');
-      if (!applied.ok) return applied;
-      const { result } = applied.value;
-      return result.kind === 'balance_settings' ? ok(result.settings) : rejectedCommand(context, result);
+      const applied = await propose(
+        context,
+        { kind: 'balance_settings', ...settings },
+        timeoutMs,
+        '/v1/admin/balance',
+        'balance_settings',
+      );
+      return applied.ok ? ok(applied.value.result.settings) : applied;
     },
   };
 }

@@ -23,10 +23,9 @@ import {
 } from '../../../../shardctrl/index.js';
 import type { PlanView, ReshardRequest } from '../../../api/index.js';
 import { fail, ok, type Result } from '../../../api/result.js';
-import type { MapResponse } from '../../../cluster/map/controller-methods.js';
 import { noShard } from '../../../cluster/map/no-shard.js';
 import { Deadline } from '../../../cluster/rpc/deadline.js';
-import { type AdminContext, controllerTimeout, downNodes, noMap } from '../admin-context.js';
+import { type AdminContext, downNodes, latestMap } from '../admin-context.js';
 import { draftView } from './plan-view.js';
 import { collectSlotStats } from './slot-stats-collector.js';
 import { findSplitSources, NO_SPLIT_SOURCES, type SplitSources } from './split-space.js';
@@ -121,16 +120,6 @@ export async function dryRunBalance(
   const plan = await withForecast(context, result, { map, stats, limits }, deadline);
   if (!plan.ok || missing === null) return plan;
   return ok({ ...plan.value, warnings: [...(plan.value.warnings ?? []), `this plan cannot start: ${missing}`] });
-}
-
-async function latestMap(
-  context: AdminContext,
-  timeoutMs: number,
-  code: 'unavailable' | 'no_leader' = 'unavailable',
-): Promise<Result<MapResponse>> {
-  const response = await context.controller.map(null, timeoutMs);
-  if (response === 'missing') return noMap(context);
-  return response === null ? controllerTimeout(context, code) : ok(response);
 }
 
 /** A step's timeout, which leaves time for the later steps. */

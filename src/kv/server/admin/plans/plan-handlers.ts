@@ -16,7 +16,7 @@ import type { PlanReport } from '../../../cluster/map/controller-methods.js';
 import { noShard } from '../../../cluster/map/no-shard.js';
 import { Deadline } from '../../../cluster/rpc/deadline.js';
 import { cleanupStatus } from '../../../reshard/cleanup/cleanup-methods.js';
-import { type AdminContext, controllerTimeout, downNodes, noPlan, propose, rejectedCommand } from '../admin-context.js';
+import { type AdminContext, controllerTimeout, downNodes, noPlan, propose } from '../admin-context.js';
 import { dryRunMove, dryRunReshard, prepareReshard } from './dry-run.js';
 import { planView, receiptsView } from './plan-view.js';
 
@@ -110,10 +110,9 @@ export async function proposePlanCommand(
   command: ControllerCommand,
   timeoutMs: number,
 ): Promise<Result<PlanView>> {
-  const applied = await propose(context, command, timeoutMs, '/v1/admin/reshard');
+  const applied = await propose(context, command, timeoutMs, '/v1/admin/reshard', 'plan_started', 'ok');
   if (!applied.ok) return applied;
-  const { result, report } = applied.value;
-  if (result.kind !== 'plan_started' && result.kind !== 'ok') return rejectedCommand(context, result);
+  const { report } = applied.value;
   if (report === null || report.plan === null) throw new Error('invariant: a plan command must return its plan');
   return ok(planView(report.plan, report.batches, context.clusterClock));
 }

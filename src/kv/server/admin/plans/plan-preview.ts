@@ -60,29 +60,15 @@ export function predictedView(
     ...(onlySplits ? [] : [`${sourceOf(throughput)}${rateLimit}`]),
   ].join('; ');
   const basis = (onlySplits ? splitCost : throughput).plan === null ? 'defaults' : 'measured';
-  if (forecast === null) {
-    const from = `unknown: some shards did not report slot statistics; ${source}`;
-    return {
-      time_ms: null,
-      time_ms_min: null,
-      time_ms_max: null,
-      pause_ms: null,
-      pause_ms_max: null,
-      batches: null,
-      basis,
-      from,
-    };
-  }
-  const { durationMs, shortestMs, longestMs, medianPauseMs, maxPauseMs, batches } = forecast;
   return {
-    time_ms: durationMs,
-    time_ms_min: shortestMs,
-    time_ms_max: longestMs,
-    pause_ms: Math.round(medianPauseMs),
-    pause_ms_max: Math.round(maxPauseMs),
-    batches,
+    time_ms: forecast?.durationMs ?? null,
+    time_ms_min: forecast?.shortestMs ?? null,
+    time_ms_max: forecast?.longestMs ?? null,
+    pause_ms: forecast && Math.round(forecast.medianPauseMs),
+    pause_ms_max: forecast && Math.round(forecast.maxPauseMs),
+    batches: forecast?.batches ?? null,
     basis,
-    from: source,
+    from: forecast === null ? `unknown: some shards did not report slot statistics; ${source}` : source,
   };
 }
 

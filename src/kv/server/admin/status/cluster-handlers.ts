@@ -10,6 +10,7 @@ import {
 } from '../../../../shardctrl/index.js';
 import type { AdminService, ClusterView, clusterRoutes, Handlers, MapView, RoutingView } from '../../../api/index.js';
 import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.js';
+import { memoize } from '../../../api/memoize.js';
 import { fail, ok, type Result } from '../../../api/result.js';
 import { encodedKey } from '../../../api/text/key-json.js';
 import { controllerMachineOf } from '../../../cluster/map/controller-service.js';
@@ -104,26 +105,20 @@ function waitForEpoch({ maps }: AdminContext, epoch: number, deadline: Deadline)
   });
 }
 
-const routingViews = new WeakMap<ClusterView, RoutingView>();
-
 /** Cached per poll, so that the requests that share a poll also share the JSON of their response. */
-function routingView(cluster: ClusterView, tls: boolean): RoutingView {
-  const view = routingViews.get(cluster) ?? {
+const routingView = memoize(
+  (cluster: ClusterView, tls: boolean): RoutingView => ({
     cluster_id: cluster.cluster_id,
     epoch: cluster.epoch,
     tls,
     nodes: cluster.nodes.map(({ id, http }) => ({ id, http })),
     shards: cluster.shards.map(({ id, slots, leader }) => ({ id, slots, leader })),
-  };
-  routingViews.set(cluster, view);
-  return view;
-}
-
-const mapViews = new WeakMap<ShardMap, MapView>();
+  }),
+);
 
 /** Cached per map, because a new epoch may complete thousands of long polls at once. */
-function mapView(map: ShardMap): MapView {
-  const view = mapViews.get(map) ?? {
+const mapView = memoize(
+  (map: ShardMap): MapView => ({
     cluster_id: map.clusterId,
     epoch: map.epoch,
     shards: map.shards.map((shard) => ({
@@ -134,7 +129,5 @@ function mapView(map: ShardMap): MapView {
       ...(shard.avoids.length === 0 ? {} : { avoids: shard.avoids }),
     })),
     nodes: map.nodes.map(({ id, http, peer, labels }) => ({ id, http, peer, labels })),
-  };
-  mapViews.set(map, view);
-  return view;
-}
+  }),
+);

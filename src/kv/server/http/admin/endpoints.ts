@@ -3,6 +3,7 @@
 import type { Route } from '../../../api/admin/route.js';
 import { ADMIN_ROUTE_NAMES, ADMIN_ROUTES, type AdminService } from '../../../api/admin/routes.js';
 import type { Caller, Permission, Principal } from '../../../api/auth/access.js';
+import { memoize } from '../../../api/memoize.js';
 import type { Result } from '../../../api/result.js';
 import { Cancellation } from '../server/cancellation.js';
 import { flagParameter, type Query, timeoutParameter } from '../server/query.js';
@@ -115,17 +116,8 @@ function successResponse(route: Route, value: object, epoch: number): HttpRespon
   return response;
 }
 
-const serialized = new WeakMap<object, Buffer>();
-
 /** Serializes each response object once: thousands of long polls may complete with the same shard map. */
-function serialize(value: object): Buffer {
-  let json = serialized.get(value);
-  if (json === undefined) {
-    json = Buffer.from(JSON.stringify(value));
-    serialized.set(value, json);
-  }
-  return json;
-}
+const serialize = memoize((value: object) => Buffer.from(JSON.stringify(value)));
 
 /** The readiness checks of the node itself, not its replicas. If they pass, the node can forward requests. */
 const NODE_CHECKS = ['cluster', 'map', 'service', 'disk'];

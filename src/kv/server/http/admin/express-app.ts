@@ -47,7 +47,7 @@ export function createExpressApp(options: ExpressAppOptions): App {
   app.enable('strict routing');
   // `parseQuery` is used instead.
   app.set('query parser', false);
-  app.use(beginCall(options));
+  app.use(checkEscapes(options));
   app.route(CONSOLE_PATHS).get(serveConsole(options)).all(rejectMethod('GET, HEAD', options));
   const endpoints = createEndpoints(options.admin, () => kv.epoch());
   // Deny by default: what is mounted below needs a token unless it is declared public, and so do unknown paths.
@@ -61,7 +61,10 @@ export function createExpressApp(options: ExpressAppOptions): App {
   if (options.prometheus !== undefined) mountMetrics(app, options.prometheus, options);
   app.use((req, res) => responder.send(callOf(res, req), noSuchPath(req.originalUrl, kv.epoch())));
   app.use(errorHandler(options));
-  return (req, res, caller) => app(req, Object.assign(res, { locals: { caller } }));
+  return (req, res, caller) => {
+    const locals = { caller, requestId: requestIdOf(req.headers), startMs: performance.now() };
+    app(req, Object.assign(res, { locals }));
+  };
 }
 
 const callerOf = (res: Response): Caller => res.locals['caller'];
@@ -75,17 +78,9 @@ function authorize(permission: Permission | 'public', { kv, responder }: Express
   };
 }
 
-interface Locals {
-  startMs?: number;
-  requestId?: string;
-}
-
-/** Records the start time and request id, and rejects malformed escapes before Express responds to them with HTML. */
-function beginCall({ kv, responder }: ExpressAppOptions): RequestHandler {
+/** Rejects malformed escapes before Express responds to them with HTML. */
+function checkEscapes({ kv, responder }: ExpressAppOptions): RequestHandler {
   return (req, res, next) => {
-    const locals: Locals = res.locals;
-    locals.startMs = performance.now();
-    locals.requestId = requestIdOf(req.headers);
     try {
       decodeURIComponent(req.originalUrl.slice(0, pathEnd(req.originalUrl)));
     } catch {
@@ -98,15 +93,8 @@ function beginCall({ kv, responder }: ExpressAppOptions): RequestHandler {
 }
 
 function callOf(res: Response, req: Request, operation: ApiOperation = 'invalid', longPoll = false): Call {
-  const locals: Locals = res.locals;
-  return {
-    req,
-    res,
-    operation,
-    requestId: locals.requestId ?? requestIdOf(req.headers),
-    startMs: locals.startMs ?? performance.now(),
-    longPoll,
-  };
+  const { requestId, startMs } = res.locals;
+  return { req, res, operation, requestId, startMs, longPoll };
 }
 
 /**

@@ -104,14 +104,7 @@ export function problemJson(error: ApiError, options: ProblemOptions = {}): stri
 export function problemResponse(error: ApiError, epoch: number, options: ProblemOptions = {}): HttpResponse {
   const status = options.status ?? ERRORS[error.code].status;
   const body = problemJson(error, options);
-  const headers = [
-    'Content-Type',
-    'application/problem+json',
-    'Content-Length',
-    String(Buffer.byteLength(body)),
-    'X-Quorate-Epoch',
-    epochText(epoch),
-  ];
+  const { headers } = bodyResponse(status, 'application/problem+json', body, epoch);
   if (status === 401) headers.push('WWW-Authenticate', 'Bearer realm="quorate"');
   if (status === 503 || status === 429) headers.push('Retry-After', '1');
   return { status, headers, body, code: error.code };

@@ -7,6 +7,7 @@ import { DecodeError } from '../../../../raft/byte-reader.js';
 import type { WriteCommand } from '../../../api/data/keys.js';
 import { decodeParts, encodeParts } from '../../../api/format/parts.js';
 import { MAX_BATCH_OPS } from '../../../api/limits/cluster-limits.js';
+import { memoize } from '../../../api/memoize.js';
 import { COMMAND_HEAD_BYTES, COMMAND_VERSION, TAG_AT } from '../format/command-fields.js';
 import { recordKey } from '../format/key-layout.js';
 import { loadInSteps } from '../state/row-queries.js';
@@ -69,17 +70,8 @@ function decode(bytes: Buffer): BatchCommand {
   return { kind: 'batch', writes };
 }
 
-const recordKeys = new WeakMap<BatchCommand, readonly Buffer[]>();
-
 /** Returns the row key of each write's record. They are needed to prefetch, to load and to apply the batch. */
-function recordKeysOf(command: BatchCommand): readonly Buffer[] {
-  if (!recordKeys.has(command))
-    recordKeys.set(
-      command,
-      command.writes.map(({ key }) => recordKey(key)),
-    );
-  return recordKeys.get(command)!;
-}
+const recordKeysOf = memoize(({ writes }: BatchCommand): readonly Buffer[] => writes.map(({ key }) => recordKey(key)));
 
 function rowsOf(state: StoreState, command: BatchCommand): Buffer[] {
   const [rows, keys] = [[] as Buffer[], recordKeysOf(command)];

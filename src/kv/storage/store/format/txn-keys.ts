@@ -5,6 +5,7 @@ import { slotOfKey } from '../../../../shardctrl/index.js';
 import type { Compare, TxnOp, TxnRequest } from '../../../api/data/keys.js';
 import { OP_TRAITS } from '../../../api/data/op-traits.js';
 import { queueKey } from '../../../api/format/lease-codec.js';
+import { memoize } from '../../../api/memoize.js';
 
 export interface LockKey {
   readonly key: Buffer;
@@ -48,17 +49,10 @@ export const distinctKeys = (keys: LockKey[]): LockKey[] =>
     .sort((a, b) => (a.name < b.name ? -1 : Number(a.name > b.name)))
     .filter(({ name }, i) => i === 0 || name !== keys[i - 1]!.name);
 
-const memberKeys = new WeakMap<object, readonly (readonly LockKey[])[]>();
-
 /** Returns `keysOf` each member of a shared commit. Several steps need them, so they are computed once for each list. */
-export function keysOfMembers(parts: readonly (TxnRequest | null)[]): readonly (readonly LockKey[])[] {
-  if (!memberKeys.has(parts))
-    memberKeys.set(
-      parts,
-      parts.map((part) => (part === null ? [] : keysOf(part))),
-    );
-  return memberKeys.get(parts)!;
-}
+export const keysOfMembers = memoize((parts: readonly (TxnRequest | null)[]): readonly (readonly LockKey[])[] =>
+  parts.map((part) => (part === null ? [] : keysOf(part))),
+);
 
 export const isEmpty = ({ compare, success, failure }: TxnRequest): boolean =>
   compare.length + success.length + failure.length === 0;

@@ -19,6 +19,7 @@ import {
 import { idempotencyExpires } from '../../../api/format/idempotency-codec.js';
 import { decodePageRecord, type PageItem } from '../../../api/format/page-codec.js';
 import { revisionOf } from '../../../api/format/record-codec.js';
+import { memoize } from '../../../api/memoize.js';
 import { defineCommand } from '../commands/definition.js';
 import { malformed, readSlots, TAG_AT, writeSlots } from '../format/command-fields.js';
 import { idempotencyRowKeyOf, recordKey } from '../format/key-layout.js';
@@ -96,12 +97,7 @@ function decodeItems({ records, slots }: PageCommand): PageItem[] | Malformed {
   }
 }
 
-const decodedItems = new WeakMap<PageCommand, PageItem[] | Malformed>();
-
-function itemsOf(command: PageCommand): PageItem[] | Malformed {
-  if (!decodedItems.has(command)) decodedItems.set(command, decodeItems(command));
-  return decodedItems.get(command)!;
-}
+const itemsOf = memoize(decodeItems);
 
 /** Lists the rows that `merge` will read. */
 function rowsToMerge({ importMarks, slots }: StoreState, command: PageCommand): Buffer[] {

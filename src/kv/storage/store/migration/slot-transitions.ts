@@ -52,7 +52,7 @@ const rejectionFor = (a: Verdict, b: Verdict): Verdict =>
 export function resultOf(state: StoreState, move: MoveId, verdict: Exclude<Verdict, 'do'>): SlotResponse {
   if (verdict !== 'frozen' && verdict !== 'installed') return { kind: verdict };
   const receipt = state.receipts.get(move);
-  if (receipt === null) throw new Error(`invariant: no receipt of move ${move}`);
+  if (receipt === undefined) throw new Error(`invariant: no receipt of move ${move}`);
   const { totals, revision, clockMs, index } = receipt;
   return verdict === 'frozen'
     ? { kind: 'frozen', receipt: { ...totals, revision, clockMs, index } }
@@ -78,7 +78,7 @@ function stepRun(state: StoreState, slot: number, end: number, step: SlotStep): 
     throw new Error(`invariant: slot ${slot} was claimed before its unowned rows were deleted`);
   if (wasServed && !control.serves(slot)) state.recent.addMovedSlots([[slot, end - 1]]);
   if (!wasServed && control.serves(slot)) for (const hint of state.due) hint.slotServed();
-  if (obsoleteMove !== 0) state.receipts.drop(state.rows, obsoleteMove);
+  if (obsoleteMove !== 0) state.receipts.delete(state.rows, obsoleteMove);
 }
 
 /**

@@ -11,22 +11,23 @@ import { type RowReader, tableRows } from './slot-table.js';
 
 const HASH_SEED = 0x3c6ef372;
 
-export interface RowFormat<T> {
+export interface RowFormat<T, Id = never> {
   readonly table: Table;
   /** Names a row in error messages, such as "a receipt". */
   readonly name: string;
+  keyOf(id: Id): Buffer;
   write(writer: ByteWriter, value: T): void;
   read(reader: ByteReader): T;
 }
 
-export class MemoryTable<T> {
-  readonly #format: RowFormat<T>;
+export class MemoryTable<T, Id> {
+  readonly #format: RowFormat<T, Id>;
   readonly #hash: Uint32Array;
   readonly #entries = new Map<string, { readonly value: T; readonly row: Buffer }>();
   #bytes = 0;
 
   /** The hashes of all rows are summed into `hash`. */
-  constructor(format: RowFormat<T>, hash: Uint32Array) {
+  constructor(format: RowFormat<T, Id>, hash: Uint32Array) {
     this.#format = format;
     this.#hash = hash;
   }
@@ -45,19 +46,21 @@ export class MemoryTable<T> {
     return Array.from(this.#entries.values(), ({ value }) => value);
   }
 
-  get(key: Buffer): T | undefined {
-    return this.#entries.get(key.toString('latin1'))?.value;
+  get(id: Id): T | undefined {
+    return this.#entries.get(this.#format.keyOf(id).toString('latin1'))?.value;
   }
 
   /** Returns the stored copy, which shares no memory with `value`. */
-  put(rows: StateRows, key: Buffer, value: T): T {
-    this.delete(rows, key);
+  put(rows: StateRows, id: Id, value: T): T {
+    this.delete(rows, id);
+    const key = this.#format.keyOf(id);
     const row = writeCheckedRow(key, (writer) => this.#format.write(writer, value));
     rows.put(key, row);
     return this.#add(key, row);
   }
 
-  delete(rows: StateRows, key: Buffer): void {
+  delete(rows: StateRows, id: Id): void {
+    const key = this.#format.keyOf(id);
     const name = key.toString('latin1');
     const row = this.#entries.get(name)?.row;
     if (row === undefined) return;

@@ -5,11 +5,9 @@
  *   row := version:u8=1 crc:u32 kind:u8 round:f64 index:f64 revision:f64 clock_ms:f64
  *          keys:f64 bytes:f64 idempotency:f64 digest:16
  */
-import type { StateRows } from '../../../../raft/index.js';
 import type { MoveId, SlotTotals } from '../../../../shardctrl/index.js';
 import { receiptKey, Table } from '../format/key-layout.js';
 import { decodeRow, MemoryTable, type RowFormat } from './memory-table.js';
-import type { RowReader } from './slot-table.js';
 
 export interface Receipt {
   readonly kind: 'freeze' | 'install';
@@ -22,9 +20,10 @@ export interface Receipt {
   readonly totals: SlotTotals;
 }
 
-const RECEIPT_ROW: RowFormat<Receipt> = {
+const RECEIPT_ROW: RowFormat<Receipt, MoveId> = {
   table: Table.Receipt,
   name: 'a receipt',
+  keyOf: receiptKey,
   write(writer, { kind, round, index, revision, clockMs, totals }) {
     writer.u8(kind === 'freeze' ? 1 : 2);
     writer.f64(round).f64(index).f64(revision).f64(clockMs);
@@ -44,28 +43,9 @@ const RECEIPT_ROW: RowFormat<Receipt> = {
   },
 };
 
-export class Receipts {
-  readonly #table: MemoryTable<Receipt>;
-
-  /** The hashes of all rows are summed into `hash`. */
+export class Receipts extends MemoryTable<Receipt, MoveId> {
   constructor(hash: Uint32Array) {
-    this.#table = new MemoryTable(RECEIPT_ROW, hash);
-  }
-
-  open(engine: RowReader): Promise<void> {
-    return this.#table.open(engine);
-  }
-
-  get(move: MoveId): Receipt | null {
-    return this.#table.get(receiptKey(move)) ?? null;
-  }
-
-  put(rows: StateRows, move: MoveId, receipt: Receipt): void {
-    this.#table.put(rows, receiptKey(move), receipt);
-  }
-
-  drop(rows: StateRows, move: MoveId): void {
-    this.#table.delete(rows, receiptKey(move));
+    super(RECEIPT_ROW, hash);
   }
 }
 

@@ -53,7 +53,7 @@ export class SlotControl {
       const limit = Math.min(end, (blockOf(slot) + 1) * BLOCK_SLOTS);
       let next = slot + 1;
       if (isOneRun || this.#isUniform(slot, limit)) next = limit;
-      while (next < limit && this.#same(slot, next)) next++;
+      while (next < limit && this.slotEquals(this, slot, next)) next++;
       visit(slot, next);
       slot = next;
     }
@@ -72,31 +72,20 @@ export class SlotControl {
     });
   }
 
-  #same(a: number, b: number): boolean {
-    return (
-      this.state[a] === this.state[b] &&
-      this.outcome[a] === this.outcome[b] &&
-      this.move[a] === this.move[b] &&
-      this.highestMove[a] === this.highestMove[b] &&
-      this.freezeRound[a] === this.freezeRound[b] &&
-      this.fencedRound[a] === this.fencedRound[b]
-    );
-  }
-
   copy(): SlotControl {
     const copy = new SlotControl();
     for (const name of FIELDS) copy[name].set(this[name]);
     return copy;
   }
 
-  slotEquals(other: SlotControl, slot: number): boolean {
+  slotEquals(other: SlotControl, slot: number, otherSlot = slot): boolean {
     return (
-      this.state[slot] === other.state[slot] &&
-      this.outcome[slot] === other.outcome[slot] &&
-      this.move[slot] === other.move[slot] &&
-      this.highestMove[slot] === other.highestMove[slot] &&
-      this.freezeRound[slot] === other.freezeRound[slot] &&
-      this.fencedRound[slot] === other.fencedRound[slot]
+      this.state[slot] === other.state[otherSlot] &&
+      this.outcome[slot] === other.outcome[otherSlot] &&
+      this.move[slot] === other.move[otherSlot] &&
+      this.highestMove[slot] === other.highestMove[otherSlot] &&
+      this.freezeRound[slot] === other.freezeRound[otherSlot] &&
+      this.fencedRound[slot] === other.fencedRound[otherSlot]
     );
   }
 

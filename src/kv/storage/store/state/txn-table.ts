@@ -31,8 +31,9 @@ export type TxnRecord =
   | { readonly id: TxnId; readonly decision: null }
   | { readonly id: TxnId; readonly decision: Decision; readonly anchorSlot: number };
 
-export const PREPARED_ROW: RowFormat<Prepared> = {
+export const PREPARED_ROW: RowFormat<Prepared, TxnId> = {
   table: Table.TxnPrepared,
+  keyOf: (id) => txnKey(Table.TxnPrepared, id),
   name: 'a prepared transaction',
   write(writer, { id, index, clockMs, keys, part }) {
     writeId(writer, id).f64(index).f64(clockMs);
@@ -48,8 +49,9 @@ export const PREPARED_ROW: RowFormat<Prepared> = {
   }),
 };
 
-export const RECORD_ROW: RowFormat<TxnRecord> = {
+export const RECORD_ROW: RowFormat<TxnRecord, TxnId> = {
   table: Table.TxnRecord,
+  keyOf: (id) => txnKey(Table.TxnRecord, id),
   name: 'a transaction record',
   write(writer, record) {
     writeId(writer, record.id);
@@ -66,8 +68,8 @@ export const RECORD_ROW: RowFormat<TxnRecord> = {
 export type TxnView = Omit<TxnTable, 'open' | 'lock' | 'unlock' | 'putRecord' | 'deleteRecord'>;
 
 export class TxnTable {
-  readonly #prepared: MemoryTable<Prepared>;
-  readonly #records: MemoryTable<TxnRecord>;
+  readonly #prepared: MemoryTable<Prepared, TxnId>;
+  readonly #records: MemoryTable<TxnRecord, TxnId>;
   readonly #holders = new Map<string, Prepared>();
   /** The reads that wait on this replica. Not part of the replicated state. */
   readonly #unlockListeners = new WeakMap<Prepared, Set<() => void>>();
@@ -109,7 +111,7 @@ export class TxnTable {
   }
 
   prepared(id: TxnId): Prepared | undefined {
-    return this.#prepared.get(txnKey(Table.TxnPrepared, id));
+    return this.#prepared.get(id);
   }
 
   allPrepared(): Prepared[] {
@@ -118,7 +120,7 @@ export class TxnTable {
 
   lock(rows: StateRows, prepared: Prepared): void {
     if (prepared.keys.some(({ name }) => this.#holders.has(name))) throw new Error('invariant: a key is locked twice');
-    this.#index(this.#prepared.put(rows, txnKey(Table.TxnPrepared, prepared.id), prepared));
+    this.#index(this.#prepared.put(rows, prepared.id, prepared));
   }
 
   #index(prepared: Prepared): void {
@@ -128,7 +130,7 @@ export class TxnTable {
   /** `prepared` must be the table's own object, by which locks and listeners identify their holder. */
   unlock(rows: StateRows, prepared: Prepared): void {
     if (this.prepared(prepared.id) !== prepared) throw new Error('invariant: the part to unlock is not prepared');
-    this.#prepared.delete(rows, txnKey(Table.TxnPrepared, prepared.id));
+    this.#prepared.delete(rows, prepared.id);
     for (const { name } of prepared.keys) this.#holders.delete(name);
     for (const listener of this.#unlockListeners.get(prepared) ?? []) listener();
   }
@@ -141,7 +143,7 @@ export class TxnTable {
   }
 
   record(id: TxnId): TxnRecord | undefined {
-    return this.#records.get(txnKey(Table.TxnRecord, id));
+    return this.#records.get(id);
   }
 
   allRecords(): TxnRecord[] {
@@ -156,10 +158,10 @@ export class TxnTable {
   /** Returns the stored copy. */
   putRecord(rows: StateRows, record: TxnRecord): TxnRecord {
     if (this.record(record.id)?.decision) throw new Error('invariant: a decision is replaced');
-    return this.#records.put(rows, txnKey(Table.TxnRecord, record.id), record);
+    return this.#records.put(rows, record.id, record);
   }
 
   deleteRecord(rows: StateRows, id: TxnId): void {
-    this.#records.delete(rows, txnKey(Table.TxnRecord, id));
+    this.#records.delete(rows, id);
   }
 }

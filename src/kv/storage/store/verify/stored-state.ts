@@ -14,7 +14,6 @@ export interface StoredState {
   readonly slots: SlotTable;
   readonly dirtyKeys: ChangeTable;
   readonly tombstones: ChangeTable;
-  readonly txns: TxnTable;
   readonly migrationHash: string;
   readonly meta: Meta;
 }
@@ -27,11 +26,7 @@ export async function readStoredState(reader: RowReader): Promise<StoredState> {
   const slots = new SlotTable();
   const dirtyKeys = new ChangeTable(Table.DirtyKey, migrationHash);
   const tombstones = new ChangeTable(Table.Tombstone, migrationHash);
-  await slots.open(reader);
-  await dirtyKeys.open(reader);
-  await tombstones.open(reader);
-  const txns = await new TxnTable(migrationHash).open(reader);
-  await new Receipts(migrationHash).open(reader);
-  await new Handoffs(migrationHash).open(reader);
-  return { slots, dirtyKeys, tombstones, txns, migrationHash: digestText(migrationHash), meta: decodeMeta(meta.value) };
+  const others = [new TxnTable(migrationHash), new Receipts(migrationHash), new Handoffs(migrationHash)];
+  for (const table of [slots, dirtyKeys, tombstones, ...others]) await table.open(reader);
+  return { slots, dirtyKeys, tombstones, migrationHash: digestText(migrationHash), meta: decodeMeta(meta.value) };
 }

@@ -171,14 +171,14 @@ describe('a receipt', () => {
     const { rows, receipts, hash } = written(freeze);
     const before = [...hash];
     receipts.put(rows, 9, { ...freeze, round: 5 });
-    expect([receipts.get(9)?.round, receipts.get(8)]).toEqual([5, null]);
+    expect([receipts.get(9)?.round, receipts.get(8)]).toEqual([5, undefined]);
     expect([...hash]).not.toEqual(before);
     receipts.put(rows, 9, freeze);
     expect([...hash]).toEqual(before);
-    receipts.drop(rows, 8);
+    receipts.delete(rows, 8);
     expect(receipts.get(9)).toEqual(freeze);
-    receipts.drop(rows, 9);
-    expect([receipts.get(9), rows.row, ...hash]).toEqual([null, undefined, 0, 0, 0, 0]);
+    receipts.delete(rows, 9);
+    expect([receipts.get(9), rows.row, ...hash]).toEqual([undefined, undefined, 0, 0, 0, 0]);
   });
 
   it('is rejected with a reason if invalid', () => {
