@@ -46,7 +46,10 @@ const ENV = {
   E2E_PYTHON: `${TOOLS}/python/bin/python`,
   // A node then fails to start instead of falling back to the published build.
   QUORATE_LEVELDB: 'patched',
-  ...(flags.full && { QUORATE_E2E_ATTACKS: 'all' }),
+  ...(flags.full && {
+    QUORATE_E2E_ATTACKS: 'all',
+    QUORATE_SEED_OFFSET: process.env['QUORATE_SEED_OFFSET'] ?? String(commitNumber()),
+  }),
 };
 
 const PUBLISHED_LEVELDB = { QUORATE_LEVELDB: 'published' };
@@ -138,7 +141,12 @@ function runAll(steps: readonly Step[]): number {
     failures.push(...outcome.failures.map((failure) => `FAILED ${step.name}: ${failure}`));
     if ([INSTALL, BUILD_LEVELDB].includes(step) && failures.length > 0) break;
   }
-  console.log(['\n=== summary', ...durations, ...failures, `${passed} passed, ${failures.length} failed`].join('\n'));
+  const offset = ENV.QUORATE_SEED_OFFSET;
+  const replay =
+    offset && failures.length > 0 ? [`Replay a test with QUORATE_SEED_OFFSET=${offset} npx vitest run PATH`] : [];
+  console.log(
+    ['\n=== summary', ...durations, ...failures, ...replay, `${passed} passed, ${failures.length} failed`].join('\n'),
+  );
   return failures.length === 0 ? 0 : 1;
 }
 

@@ -23,6 +23,7 @@ import { SimDisk } from './disk.js';
 import { type CrashKind, SimEngines } from './engine/sim-engine.js';
 import { SimNetwork } from './network.js';
 import { SimRandom } from './random.js';
+import { SEED_OFFSET } from './seed-offset.js';
 import { SimHttp } from './sim-http.js';
 import { SEGMENT_BYTES, SimLog } from './sim-log.js';
 import { addressOf, SimMachine } from './sim-machine.js';
@@ -75,7 +76,10 @@ export class SimCluster {
   constructor(options: {
     readonly nodes: number;
     readonly shards: number;
+    /** `SEED_OFFSET` is added, so a test must pass with any seed. Default: 1. */
     readonly seed?: number;
+    /** Replaces `seed` and is used without the offset. For the simulator, whose runs are replayed by their seed alone. */
+    readonly exactSeed?: number;
     /** Lets several clusters share simulated time. */
     readonly scheduler?: SimScheduler;
     /** The feature level that the initial members support. Default: the newest. */
@@ -88,7 +92,7 @@ export class SimCluster {
     this.scheduler = options.scheduler ?? new SimScheduler();
     this.#auth = options.auth;
     this.raft = { ...RAFT, ...options.raft };
-    this.random = new SimRandom(options.seed ?? 1);
+    this.random = new SimRandom(options.exactSeed ?? (options.seed ?? 1) + SEED_OFFSET);
     this.network = new SimNetwork(this.scheduler, this.random);
     const ids = Array.from({ length: options.nodes }, (_, i) => `n${i + 1}`);
     const nodes = new Map(ids.map((id) => [id, addressOf(id)]));
@@ -302,12 +306,16 @@ export class SimCluster {
     return String(outcome.value);
   }
 
-  /** Waits until the running followers have applied what is committed, which takes them up to a heartbeat interval. */
-  untilApplied(): Promise<number> {
+  /** True if the running followers have applied what is committed, which takes them up to a heartbeat interval. */
+  get isApplied(): boolean {
     const replicas = this.nodes.flatMap(({ host }) => host.groups().map((group) => host.get(group)!));
     const isCurrent = ({ group, applied }: Replica) =>
       replicas.every((other) => other.group !== group || applied >= other.commit);
-    return this.until(() => replicas.every(isCurrent), 'the followers to apply');
+    return replicas.every(isCurrent);
+  }
+
+  untilApplied(): Promise<number> {
+    return this.until(() => this.isApplied, 'the followers to apply');
   }
 
   untilPlanEnds(): Promise<number> {

@@ -25,7 +25,7 @@ function serveClients(cluster: SimCluster, id: string, inServiceMs = 0): void {
 /** Runs `work` on a new cluster. Rejects if a node has logged an error. */
 export async function withSimulation<T>(options: SimulatedOptions, work: (bed: Testbed) => Promise<T>): Promise<T> {
   const initial = nodeIds(ZONES.length);
-  const cluster = new SimCluster({ nodes: initial.length, shards: options.shards, seed: options.seed });
+  const cluster = new SimCluster({ nodes: initial.length, shards: options.shards, exactSeed: options.seed });
   // Each segment begins with the state of every group, which for 200 groups fills a segment of the tests' usual size.
   cluster.segmentBytes = 2 ** 22;
   const { scheduler, http, network } = cluster;

@@ -38,7 +38,7 @@ const mapOf = ({ nodes }: SimCluster) => nodes.sort((a, b) => b.maps.epoch - a.m
 export async function runDisaster(seed: number): Promise<readonly RecoveryView[]> {
   const random = new SimRandom(seed).fork('disaster');
   const [nodes, losses] = random.pick(SHAPES);
-  const cluster = await SimCluster.healthy({ nodes, shards: 3, seed });
+  const cluster = await SimCluster.healthy({ nodes, shards: 3, exactSeed: seed });
   const majority = random.shuffle([...cluster.node('n1').maps.membersOf(random.int(1, 2))]).slice(0, 2);
   const ids = [...new Set([...majority, ...random.shuffle([...cluster.machines.keys()])])];
   return new Disaster(cluster, random, ids.slice(0, losses), ids.slice(losses)).run();

@@ -91,7 +91,7 @@ async function injectFault(cluster: SimCluster): Promise<void> {
 export async function runFaultyRestore(seed: number): Promise<void> {
   const wanted = await backupOf(keyRecords(KEYS));
   const abandoned = await backupOf(SLOTS.map((_, i) => keyRecord(`abandoned${i}`)));
-  const destination = await Destination.start({ seed, nodes: 3 + (seed % 2), shards: 3 });
+  const destination = await Destination.start({ exactSeed: seed, nodes: 3 + (seed % 2), shards: 3 });
   const { cluster } = destination;
   const seen = observe(cluster);
   await cluster.until(() => seen.lists.has(0), 'an empty list');
