@@ -75,7 +75,7 @@ describe('assertHistory', () => {
 });
 
 describe('history file', () => {
-  it('round-trips generated histories', () => {
+  it('round-trips generated histories', { tags: 'slow' }, () => {
     const options = fc.record({
       seed: fc.nat(),
       keys: fc.constant(3),

@@ -26,7 +26,7 @@ describe('large histories', () => {
     if (result.ok) expect(result.steps).toBeLessThan(20_000);
   });
 
-  it('needs under three steps per operation without revisions', () => {
+  it('needs under three steps per operation without revisions', { tags: 'slow' }, () => {
     const result = checkLinearizable(registerModel, generateHistory({ ...large, seed: 4, revisions: false }));
     expect(result.ok && result.steps).toBeLessThan(30_000);
   });
@@ -36,7 +36,7 @@ describe('large histories', () => {
     expect(result.ok && result.steps).toBeLessThan(150_000);
   });
 
-  it.each([1, 2, 3])('finds one stale read among 10,000 operations (seed %i)', (seed) => {
+  it.each([1, 2, 3])('finds one stale read among 10,000 operations (seed %i)', { tags: 'slow' }, (seed) => {
     const { history, victim } = withStaleRead(generateHistory({ ...large, seed }));
     const result = checkLinearizable(registerModel, history);
     expect(result).toMatchObject({ ok: false, kind: 'violation', violation: { key: victim.key, shortest: true } });

@@ -10,7 +10,7 @@ function violationOf(diagram: string): string | null {
 }
 
 describe('checkRevisions', () => {
-  it('accepts generated histories', () => {
+  it('accepts generated histories', { tags: 'slow' }, () => {
     for (let seed = 1; seed <= 20; seed++) {
       const history = generateHistory({
         seed,

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { SimClock, SimScheduler } from './clock.js';
 
 describe('SimScheduler', () => {
-  it('detects a loop that never advances time', async () => {
+  it('detects a loop that never advances time', { tags: 'slow' }, async () => {
     const scheduler = new SimScheduler();
     const again = (): void => {
       scheduler.after(0, again);

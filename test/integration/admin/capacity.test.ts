@@ -29,7 +29,7 @@ async function start(budget = FEW_FILES) {
 it.each([
   [FEW_FILES, 'open file limit (ulimit -n) from 128 to 256'],
   [LITTLE_MEMORY, 'memory from 64 to 128 MiB'],
-])('rejects every command that overfills a node, naming the limit (%#)', async (budget, limit) => {
+])('rejects every command that overfills a node, naming the limit (%#)', { tags: 'slow' }, async (budget, limit) => {
   const { cluster, admin } = await start(budget);
   const before = cluster.controller().map()!;
   const shard = before.shards.find(({ members }) => members.every(({ node }) => node !== 'n3'))!;
@@ -64,10 +64,14 @@ it('accepts the plan after a restart with the suggested limit', { tags: 'slow' }
   unwrap(await cluster.settle(admin.reshard({ shards: 5, dry_run: false }, 5_000)));
 });
 
-it.each([{ shards: 2 }, { shards: 5, exclude_nodes: ['n3'] }])('accepts %j with an overfull node', async (request) => {
-  const { cluster, admin } = await start(files(110));
-  unwrap(await cluster.settle(admin.reshard({ ...request, dry_run: false }, 5_000)));
-});
+it.each([{ shards: 2 }, { shards: 5, exclude_nodes: ['n3'] }])(
+  'accepts %j with an overfull node',
+  { tags: 'slow' },
+  async (request) => {
+    const { cluster, admin } = await start(files(110));
+    unwrap(await cluster.settle(admin.reshard({ ...request, dry_run: false }, 5_000)));
+  },
+);
 
 it('does not rebuild a replica on a full node, and reports why', { tags: 'slow' }, async () => {
   const cluster = new SimCluster({ nodes: 4, shards: 4 });

@@ -89,7 +89,7 @@ describe('shard membership', () => {
     [{ add: [], remove: ['n9'] }, 'not_found', /there is no node n9/],
     [{ add: ['n1'], remove: [] }, 'plan_impossible', /n1 is already a member of s1/],
     [{ add: [], remove: ['n2', 'n3'] }, 'plan_impossible', /s1 needs at least 2 replicas and would be left with 1/],
-  ])('rejects the impossible change %o', async (request, code, detail) => {
+  ])('rejects the impossible change %o', { tags: 'slow' }, async (request, code, detail) => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     const rejected = await cluster.settle(cluster.node('n1').admin.changeMembers({ id: 's1', ...request }, 5_000));
     expect(errorOf(rejected)).toMatchObject({ code, detail: expect.stringMatching(detail) });
@@ -168,7 +168,7 @@ describe('shard membership', () => {
     await expectSettled(cluster);
   });
 
-  it('rejects a removal that leaves no reachable majority', async () => {
+  it('rejects a removal that leaves no reachable majority', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     cluster.kill('n3');
     await cluster.scheduler.runFor(15_000);
@@ -197,7 +197,7 @@ describe('shard membership', () => {
     expect(membersOf(cluster, 1)).toEqual([leader, other].sort());
   });
 
-  it('transfers leadership permanently', async () => {
+  it('transfers leadership permanently', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 3 });
     const to = ['n1', 'n2', 'n3'].find((id) => id !== cluster.leaderOf(1))!;
     const view = unwrap(await cluster.settle(cluster.node('n1').admin.transferLeader({ id: 's1', to }, 5_000)));

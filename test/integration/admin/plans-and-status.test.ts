@@ -103,7 +103,7 @@ describe('a running plan', () => {
     expect(cluster.controller().latestPlan()).toMatchObject({ status: 'done' });
   });
 
-  it('can be cancelled while paused, after which another can start', async () => {
+  it('can be cancelled while paused, after which another can start', { tags: 'slow' }, async () => {
     const { cluster, id, steer: control } = await running();
     await control('pause');
     expect(unwrap(await control('cancel')).reason).toBe('cancelled by request');
@@ -205,7 +205,7 @@ describe('cluster status', () => {
     }
   });
 
-  it('shares polls between concurrent requests without returning stale data', async () => {
+  it('shares polls between concurrent requests without returning stale data', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
     const { admin } = cluster.node('n2');
     const call = () => Array.from({ length: 200 }, () => admin.cluster({}, 8_000));
@@ -240,7 +240,7 @@ describe('cluster status', () => {
     expect(cluster.node('n1').admin.readiness().ready).toBe(false);
   });
 
-  it('marks no node down just after a restart', async () => {
+  it('marks no node down just after a restart', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     cluster.kill('n1');
     const again = await cluster.start('n1');

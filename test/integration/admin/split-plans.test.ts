@@ -85,7 +85,7 @@ it('reserves disk space for each new shard of a source', async () => {
   expect(methodsOf((await reshard({ shards: 3, dry_run: true })).moves)).toEqual(['copy', 'copy']);
 });
 
-it('copies from a shard whose node cannot host the new shards even briefly', async () => {
+it('copies from a shard whose node cannot host the new shards even briefly', { tags: 'slow' }, async () => {
   const { cluster, reshard } = await start(6, 1);
   cluster.kill('n3');
   cluster.machine('n3').budget = new Budget({ openFiles: 128, memoryBytes: 2 ** 32, nodes: 1 });

@@ -53,7 +53,7 @@ it('uses the admin memory pool on admin routes only', () => {
   expect(clients.of(principal, undefined, false).pool).toBe(clients.pools.data);
 });
 
-it('needs a finalized upgrade, and then cannot be redefined or deleted', async () => {
+it('needs a finalized upgrade, and then cannot be redefined or deleted', { tags: 'slow' }, async () => {
   const { asRoot, createToken, rightsOf, finalize } = await start(1);
   expect(await createToken()).toMatchObject({ code: 'upgrade_required' });
   await finalize();
@@ -62,7 +62,9 @@ it('needs a finalized upgrade, and then cannot be redefined or deleted', async (
   expect(await rightsOf((await createToken()).token)).toEqual(['backup']);
 });
 
-it('is shadowed by a role from before the upgrade, whose tokens never get to take backups', async () => {
+it('is shadowed by a role from before the upgrade, whose tokens never get to take backups', {
+  tags: 'slow',
+}, async () => {
   const { asRoot, issue, createToken, rightsOf, finalize } = await start(1);
   const { token } = await issue('backup');
   await finalize();
@@ -87,7 +89,7 @@ it('imports a user-defined role only while no token has the built-in role', asyn
   expect(await rightsOf(IMPORTED)).toEqual(['write']);
 });
 
-it('imports tokens of the built-in role only while it is not shadowed', async () => {
+it('imports tokens of the built-in role only while it is not shadowed', { tags: 'slow' }, async () => {
   const { asRoot, issue, rightsOf, finalize } = await start(1);
   await issue('backup');
   expect((await asRoot(IMPORT, BUILT_IN)).json().code).toBe('upgrade_required');

@@ -57,12 +57,12 @@ describe.each([
     return (await cluster.settle(response, 5_000)).status;
   }
 
-  it('ends when its client goes', async () => {
+  it('ends when its client goes', { tags: 'slow' }, async () => {
     const isClientGone = vi.fn(() => false);
     expect(await statusAfter(() => isClientGone.mockReturnValue(true), isClientGone)).toBe(503);
   });
 
-  it('ends when its token is revoked', async () => {
+  it('ends when its token is revoked', { tags: 'slow' }, async () => {
     expect(await statusAfter((id) => secure.asRoot(`DELETE /v1/admin/tokens/${id}`))).toBe(401);
   });
 });
@@ -77,7 +77,7 @@ it('reports an unknown outcome for a write in flight whose token is revoked', as
   expect((await secure.cluster.settle(response, 2_000)).status).toBe(504);
 });
 
-it('shares the polls of routing requests with a short timeout', async () => {
+it('shares the polls of routing requests with a short timeout', { tags: 'slow' }, async () => {
   const rpcs = vi.spyOn(Rpc.prototype, 'request');
   await secure.cluster.settle(
     Promise.all(Array.from({ length: 200 }, (_, i) => send(ROOT_TOKEN, `GET /v1/routing?timeout=${100 + i}ms`))),
@@ -85,7 +85,9 @@ it('shares the polls of routing requests with a short timeout', async () => {
   expect(rpcs.mock.calls.filter(([, { id }]) => id === Method.NodeReport).length).toBeLessThanOrEqual(6);
 });
 
-it("runs few of one token's monitoring requests at once, and another token's without delay", async () => {
+it("runs few of one token's monitoring requests at once, and another token's without delay", {
+  tags: 'slow',
+}, async () => {
   const { cluster, asRoot } = secure;
   const { token } = (await asRoot('POST /v1/admin/tokens', { name: 'observer', roles: ['monitor'] })).json();
   const queries = vi.spyOn(ControllerClient.prototype, 'plan');

@@ -123,7 +123,7 @@ it("imports another cluster's tokens and keeps its own", { tags: 'slow' }, async
   expect((await call(snapshot.tokens[0].hash, 'GET /v1/whoami')).status).toBe(401);
 });
 
-it('rejects invalid roles and tokens', async () => {
+it('rejects invalid roles and tokens', { tags: 'slow' }, async () => {
   const { asRoot } = await secureCluster();
   const grants = (prefix: string, encoding = 'utf8') => ({
     grants: [{ prefix, prefix_encoding: encoding, access: 'read' }],

@@ -47,7 +47,9 @@ it("applies the lowest limits of a token's roles, and keeps them in exports", as
   }
 });
 
-it('limits the watches of a role, and at the limit of the node ends one of the client that has the most', async () => {
+it('limits the watches of a role, and at the limit of the node ends one of the client that has the most', {
+  tags: 'slow',
+}, async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
   const open = (client: string, maxWatches = 9_999) =>
     cluster.settle(watch(cluster.node('n1'), { client, maxWatches }));
@@ -66,7 +68,7 @@ it('refuses a list and an initial state for which there is no memory, before rea
   expect(await watch(node, short, true)).toMatchObject({ error: { code: 'overloaded' } });
 });
 
-it('counts the values that a list of keys has read', async () => {
+it('counts the values that a list of keys has read', { tags: 'slow' }, async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
   const reservation = tightReservation(true);
   await cluster.put('n1', 'a', 'x'.repeat(200 * KIB));
@@ -76,7 +78,9 @@ it('counts the values that a list of keys has read', async () => {
   expect(reservation.recentBytes).toBeGreaterThan(200 * KIB);
 });
 
-it('reserves less for small lists, and starts a list over with more if it outgrows that', async () => {
+it('reserves less for small lists, and starts a list over with more if it outgrows that', {
+  tags: 'slow',
+}, async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
   const reservation = tightReservation(true);
   const list = () =>
@@ -98,7 +102,7 @@ async function withSlowPages(readMs: number): Promise<SimCluster> {
   return cluster;
 }
 
-it('answers 429 to the lists that get no turn at reading a page', async () => {
+it('answers 429 to the lists that get no turn at reading a page', { tags: 'slow' }, async () => {
   const cluster = await withSlowPages(100);
   const context = { ...contextOf({}), timeoutMs: 500 };
   const lists = Array.from({ length: 100 }, () => cluster.node('n1').kv.list(ALL_KEYS, context));
@@ -112,7 +116,7 @@ it.each([
   ['overloaded', 'its client runs short of memory', true, false],
   ['unavailable', 'its client was short of memory only before', false, false],
   ['no_leader', 'its client runs short of memory during an outage', true, true],
-])('reports a list that times out as %s if %s', async (code, _, isShort, isIsolated) => {
+])('reports a list that times out as %s if %s', { tags: 'slow' }, async (code, _, isShort, isIsolated) => {
   const cluster = await withSlowPages(600);
   if (isIsolated) cluster.isolate('n1');
   if (isIsolated) await cluster.scheduler.runFor(6_000);

@@ -56,7 +56,7 @@ describe('the cut', () => {
     expect(await values(backup)).toEqual(['0', '0']);
   });
 
-  it('does not wait for a stalled engine, and includes the buffered rows', async () => {
+  it('does not wait for a stalled engine, and includes the buffered rows', { tags: 'slow' }, async () => {
     const { x, start, values, putMs } = await setUp();
     const gate = new Gate();
     const stall = (write: SimEngine['write']): SimEngine['write'] =>
@@ -151,7 +151,7 @@ describe('the cut', () => {
 });
 
 describe('transactions', () => {
-  it('stores exactly what a participant has yet to write', async () => {
+  it('stores exactly what a participant has yet to write', { tags: 'slow' }, async () => {
     const { cluster, x, y, start } = await setUp();
     const [created, touched, deleted] = ['c', 'd', 'e'].map((prefix) => keyOn(cluster, 2, prefix));
     for (const key of [touched!, deleted!]) await cluster.put('n1', key, 'v'.repeat(1024 * 1024));
@@ -173,7 +173,7 @@ describe('transactions', () => {
     expect([...early.records.keys()].sort()).toEqual([x, y, created, touched]);
   });
 
-  it('computes the writes of a shared commit in order', async () => {
+  it('computes the writes of a shared commit in order', { tags: 'slow' }, async () => {
     const { cluster, x, y, start } = await setUp();
     const gate = gateCommand('txn_finish');
     const writes = [
@@ -204,7 +204,7 @@ describe('transactions', () => {
     expect(early.records).toEqual((await cluster.settle(start())).records);
   });
 
-  it('leaves out an undecided transaction', async () => {
+  it('leaves out an undecided transaction', { tags: 'slow' }, async () => {
     const { cluster, x, y, start, values, reach } = await setUp();
     useSoloCommits();
     const gate = gateCommand('txn_prepare');
@@ -286,7 +286,7 @@ describe('failures', () => {
     expect(restarts).toEqual(["n1, which holds the backup's view of s1, did not respond"]);
   });
 
-  it('fails if the engine has lost a row', async () => {
+  it('fails if the engine has lost a row', { tags: 'slow' }, async () => {
     const { cluster, x, start } = await setUp();
     const leader = cluster.replica('n1', 1);
     await cluster.settle(leader.settled());

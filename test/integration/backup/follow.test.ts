@@ -31,7 +31,7 @@ describe('a restore point', () => {
     expect(await values(first)).toEqual({ kept: '0', changed: '0', deleted: '0' });
   });
 
-  it('has a transaction that is committed but unfinished', async () => {
+  it('has a transaction that is committed but unfinished', { tags: 'slow' }, async () => {
     const { cluster, client, once, values } = await setUp();
     const [x, y, z] = [keyOn(cluster, 1, 'a'), keyOn(cluster, 2, 'b'), keyOn(cluster, 2, 'c')];
     await once();
@@ -45,7 +45,7 @@ describe('a restore point', () => {
     expect(await values(await once())).toEqual({ [x]: '1', [y]: '1' });
   });
 
-  it('reads a large value from the shard to which its key has moved', async () => {
+  it('reads a large value from the shard to which its key has moved', { tags: 'slow' }, async () => {
     const { cluster, client, once, values } = await setUp();
     const key = keyOn(cluster, 1, 'a');
     await once();
@@ -67,7 +67,9 @@ describe('a restore point', () => {
     expect((await find()).catalog.chains).toHaveLength(1);
   });
 
-  it('has the leases, roles and tokens of its cut, and no idempotency records of its base', async () => {
+  it('has the leases, roles and tokens of its cut, and no idempotency records of its base', {
+    tags: 'slow',
+  }, async () => {
     const { cluster, client, follow, next, open, expectCurrent } = await setUp();
     await cluster.put('n1', 'k', 'v', { idempotencyKey: 'old' });
     const old = await cluster.settle(client.grantLease({ ttlMs: 60_000 }));
@@ -87,7 +89,7 @@ describe('a restore point', () => {
       for (const record of records) expect(decodeStoredItem(record).kind).toBe('key');
   });
 
-  it('pauses no writes and stores no data while nothing changes', async () => {
+  it('pauses no writes and stores no data while nothing changes', { tags: 'slow' }, async () => {
     const { cluster, follow, next } = await setUp();
     follow();
     await next();
@@ -96,7 +98,7 @@ describe('a restore point', () => {
     expect(pauses).not.toHaveBeenCalled();
   });
 
-  it('is the same if its changed keys do not fit in memory', async () => {
+  it('is the same if its changed keys do not fit in memory', { tags: 'slow' }, async () => {
     const { cluster, client, once, open } = await setUp();
     await cluster.settle(client.batch(puts(keys(200), 'old')));
     await once();
@@ -118,7 +120,7 @@ describe('a restore point', () => {
     await expectCurrent(await once());
   });
 
-  it('is previewed without a write', async () => {
+  it('is previewed without a write', { tags: 'slow' }, async () => {
     const { cluster, client, once, open } = await setUp();
     await cluster.settle(client.batch(puts([...keys(15), 'other'], 'v')));
     const reader = await open(await once());

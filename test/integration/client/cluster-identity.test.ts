@@ -67,7 +67,7 @@ describe('one address is taken over', () => {
     ['one of the endpoints, without direct routing', NODES, false],
     ['the only endpoint', ['n1'], true],
     ['a node behind a load balancer', ['lb'], false],
-  ])('keeps writing to its cluster: %s', (_, hosts, direct) =>
+  ])('keeps writing to its cluster: %s', { tags: 'slow' }, (_, hosts, direct) =>
     play(async () => {
       const client = await connected(hosts, { direct });
       route = (host) => (host === 'n1' ? b : a);
@@ -80,6 +80,7 @@ describe('one address is taken over', () => {
 
   it(
     'waits while the other endpoints are unreachable, and sends only probes to the address',
+    { tags: 'slow' },
     play(async () => {
       const client = await connected(NODES, { token: 'secret', direct: false });
       route = (host) => (host === 'n1' ? b : a);
@@ -95,6 +96,7 @@ describe('one address is taken over', () => {
 
   it(
     'reports an outage of the other nodes as unavailable',
+    { tags: 'slow' },
     play(async () => {
       const client = await connected();
       route = (host) => (host === 'n1' ? b : a);
@@ -105,6 +107,7 @@ describe('one address is taken over', () => {
 
   it(
     'stays without direct routing while the nodes other than its only endpoint respond',
+    { tags: 'slow' },
     play(async () => {
       const client = await connected(['n1:80'], { direct: false, timeoutMs: 20_000 });
       for (let i = 0; i < 3; i++) await Promise.all([client.get('k'), sleep(1_000)]);
@@ -116,6 +119,7 @@ describe('one address is taken over', () => {
 
   it(
     'corrects a choice that it made while most endpoints were silent',
+    { tags: 'slow' },
     play(async () => {
       route = (host) => (host === 'n1' ? b : null);
       const client = connect();
@@ -153,7 +157,7 @@ describe('the cluster is replaced', () => {
     ['at the same addresses', NODES, () => b],
     ['with one endpoint down', NODES, (host) => (host === 'n3' ? null : b)],
     ['behind a load balancer', ['lb'], (_, { url }) => (url.includes('//lb') ? b : null)],
-  ])('follows it %s', (_, hosts, next) =>
+  ])('follows it %s', { tags: 'slow' }, (_, hosts, next) =>
     play(async () => {
       const client = await connected(hosts, { timeoutMs: 30_000 });
       route = next;
@@ -175,6 +179,7 @@ describe('the cluster is replaced', () => {
 
   it(
     'does not repeat a write of unknown outcome',
+    { tags: 'slow' },
     play(async () => {
       const client = await connected(NODES, { timeoutMs: 30_000 });
       route = () => {
@@ -188,6 +193,7 @@ describe('the cluster is replaced', () => {
 
   it(
     'does not continue a list, or apply a revision of the former cluster',
+    { tags: 'slow' },
     play(async () => {
       const client = await connected();
       await client.put('l', 'a');
@@ -206,22 +212,25 @@ describe('the cluster is replaced', () => {
     }),
   );
 
-  it.each([true, false])('runs transact() again instead of comparing old revisions, already moved: %s', (hasMoved) =>
-    play(async () => {
-      const client = await connected();
-      await client.transact(async (tx) => {
-        const current = String((await tx.get('k'))?.value);
-        if (current === 'a') {
-          replace();
-          await (hasMoved ? client : connect()).put('k', 'b');
-        }
-        tx.put('k', `${current}+`);
-      });
-      expect(String((await client.get('k'))?.value)).toBe('b+');
-    })(),
+  it.each([true, false])(
+    'runs transact() again instead of comparing old revisions, already moved: %s',
+    { tags: 'slow' },
+    (hasMoved) =>
+      play(async () => {
+        const client = await connected();
+        await client.transact(async (tx) => {
+          const current = String((await tx.get('k'))?.value);
+          if (current === 'a') {
+            replace();
+            await (hasMoved ? client : connect()).put('k', 'b');
+          }
+          tx.put('k', `${current}+`);
+        });
+        expect(String((await client.get('k'))?.value)).toBe('b+');
+      })(),
   );
 
-  it.each([true, false])('resets a watch and a saved cursor, initial: %s', (initial) =>
+  it.each([true, false])('resets a watch and a saved cursor, initial: %s', { tags: 'slow' }, (initial) =>
     play(async () => {
       const watch = (await connected()).watch({ prefix: '', initial });
       if (initial) await watch.next();
@@ -239,6 +248,7 @@ describe('the cluster is replaced', () => {
 
   it(
     'continues snapshots with the state of the new cluster',
+    { tags: 'slow' },
     play(async () => {
       const states = (await connected()).snapshots({ prefix: 'new' });
       await states.next();
@@ -250,6 +260,7 @@ describe('the cluster is replaced', () => {
 
   it(
     'ends a held lock, and lets candidates and observers continue',
+    { tags: 'slow' },
     play(async () => {
       const held = await connect().election('e').campaign('old', { ttl: '30s' });
       const client = connect();

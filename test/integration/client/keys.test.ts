@@ -26,13 +26,14 @@ test('lists in reverse and counts', () =>
     expect([await client.count(), await client.count({ start: 'k/2', end: 'z', atomic: false })]).toEqual([5, 2]);
   }));
 
-test('applies each of many concurrent updates once, although responses are lost', () =>
+test('applies each of many concurrent updates once, although responses are lost', { tags: 'slow' }, () =>
   simulate(async ({ client, tap }) => {
     tap.intercept = (request, forward) => (tap.sent.length % 7 === 0 ? loseResponse(request, forward) : forward());
     const names = keysNamed('n', 50);
     await Promise.all(names.map((name) => client.updateJson<string[]>('k', (all = []) => [...all, name])));
     expect((await client.getJson<string[]>('k'))?.value.sort()).toEqual(names.sort());
-  }));
+  }),
+);
 
 test('an update keeps TTL and content type, and gives up at its deadline', { tags: 'slow' }, () =>
   simulate(async ({ client, other }) => {
@@ -44,7 +45,7 @@ test('an update keeps TTL and content type, and gives up at its deadline', { tag
   }),
 );
 
-test('a batch keeps the order of one key across a retry, and reports failures separately', () =>
+test('a batch keeps the order of one key across a retry, and reports failures separately', { tags: 'slow' }, () =>
   simulate(async ({ client, tap }) => {
     tap.interceptOnce(async () => problem(503, 'no_leader'));
     const results = await client.batch([
@@ -58,7 +59,8 @@ test('a batch keeps the order of one key across a retry, and reports failures se
       { reason: { status: 412 } },
       { value: { value: 7n } },
     ]);
-  }));
+  }),
+);
 
 test('writes and deletes more keys than fit in one request', { tags: 'slow' }, () =>
   simulate(async ({ client, tap }) => {
@@ -69,7 +71,7 @@ test('writes and deletes more keys than fit in one request', { tags: 'slow' }, (
   }),
 );
 
-test('a joined session covers concurrent writes to all shards', () =>
+test('a joined session covers concurrent writes to all shards', { tags: 'slow' }, () =>
   simulate(async ({ cluster, client, sleep }) => {
     const behind = nodeIds(cluster).find((id) => id !== cluster.leaderOf(1) && id !== cluster.leaderOf(2))!;
     const reader = new TappedClient(cluster, { endpoints: [`http://${behind}`], direct: false }).client;
@@ -83,4 +85,5 @@ test('a joined session covers concurrent writes to all shards', () =>
     void sleep(200).then(() => cluster.heal());
     const found = await Promise.all(keys.map((key) => reader.get(key, { consistency: 'session' })));
     expect(found.map((entry) => `${entry?.value}`)).toEqual(keys);
-  }));
+  }),
+);

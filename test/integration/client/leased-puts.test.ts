@@ -9,7 +9,7 @@ const outcomeOf = (put: Promise<{ version: number }>) =>
 const putAll = (client: QuorateClient, keys: readonly string[], options: PutOptions) =>
   Promise.all(keys.map((key) => outcomeOf(client.put(key, key, options))));
 
-test.each([true, false])('attaches 900 keys at once with few requests, with direct=%s', (direct) =>
+test.each([true, false])('attaches 900 keys at once with few requests, with direct=%s', { tags: 'slow' }, (direct) =>
   simulate(async ({ cluster, other }) => {
     const { client, sent } = new TappedClient(cluster, { direct });
     const lease = await other.grantLease({ ttl: '1h' });
@@ -28,7 +28,7 @@ test('applies each put once although a response is lost, and those of one key in
     expect(await puts).toEqual([1, 1, 1, 2, 2, 2]);
   }));
 
-test('fails only the puts that are rejected, aborted or conditional on something false', () =>
+test('fails only the puts that are rejected, aborted or conditional on something false', { tags: 'slow' }, () =>
   simulate(async ({ client, other }) => {
     const lease = await client.grantLease({ ttl: '1h' });
     const txn = other.txn();
@@ -43,22 +43,27 @@ test('fails only the puts that are rejected, aborted or conditional on something
     controller.abort('why');
     expect((await outcomes).flat()).toEqual([1, 1, 1, 'lease_full', 'lease_full', 'why', 'precondition_failed']);
     expect(await other.get('{a}aborted')).toBeNull();
-  }));
+  }),
+);
 
-test('ends every put by its deadline, and gives no idempotency key for a request that cannot be repeated', () =>
-  simulate(async ({ client, tap, sleep }) => {
-    const lease = await client.grantLease({ ttl: '1h' });
-    const sinceMs = tap.clock.monotonicMs();
-    const puts = names(150).map((key) => client.put(key, '', { lease, timeoutMs: 1_000 }).catch((error) => error));
-    tap.intercept = ({ timeoutMs }) => sleep(timeoutMs).then(() => Promise.reject(new Error('timed out')));
-    const outcomes = await Promise.all(puts);
-    expect([outcomes[0], outcomes[1], outcomes[149]]).toMatchObject([
-      { created: true },
-      { code: 'outcome_unknown', idempotencyKey: null },
-      { code: 'unavailable', retryable: true },
-    ]);
-    expect(tap.clock.monotonicMs() - sinceMs).toBeLessThan(1_010);
-  }));
+test(
+  'ends every put by its deadline, and gives no idempotency key for a request that cannot be repeated',
+  { tags: 'slow' },
+  () =>
+    simulate(async ({ client, tap, sleep }) => {
+      const lease = await client.grantLease({ ttl: '1h' });
+      const sinceMs = tap.clock.monotonicMs();
+      const puts = names(150).map((key) => client.put(key, '', { lease, timeoutMs: 1_000 }).catch((error) => error));
+      tap.intercept = ({ timeoutMs }) => sleep(timeoutMs).then(() => Promise.reject(new Error('timed out')));
+      const outcomes = await Promise.all(puts);
+      expect([outcomes[0], outcomes[1], outcomes[149]]).toMatchObject([
+        { created: true },
+        { code: 'outcome_unknown', idempotencyKey: null },
+        { code: 'unavailable', retryable: true },
+      ]);
+      expect(tap.clock.monotonicMs() - sinceMs).toBeLessThan(1_010);
+    }),
+);
 
 test('does not fail a put early because it waited together with an older one', () =>
   simulate(async ({ client, tap, sleep }) => {

@@ -41,13 +41,14 @@ test('an update keeps the lease of a key, or replaces it', () =>
     expect((await client.get('k'))?.lease).toBe(second.id);
   }));
 
-test('signals a revocation by another client, also to one that took the lease over', () =>
+test('signals a revocation by another client, also to one that took the lease over', { tags: 'slow' }, () =>
   simulate(async ({ client, other }) => {
     const lease = await client.keepLease(await other.grantLease(TTL));
     expect(await other.revokeLease(lease)).toBe(true);
     await once(lease.signal, 'abort');
     expect(lease.signal.reason).toEqual(new LeaseLost(`lease ${lease.id} was lost: it expired or was revoked`));
-  }));
+  }),
+);
 
 test.each([
   ['requests', () => Promise.reject(new NotSent('unreachable'))],

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import type { ListedPage } from '../../../src/kv/client/index.js';
 import { simulate } from './tapped-client.js';
 
-test('accepts every cursor that a list or a watch returns', () =>
+test('accepts every cursor that a list or a watch returns', { tags: 'slow' }, () =>
   simulate(async ({ client }) => {
     await client.txn().put('a', '1').put('b', '2').commit();
     const keys: string[] = [];
@@ -19,9 +19,10 @@ test('accepts every cursor that a list or a watch returns', () =>
       for await (const { type } of client.watch({ prefix: '', cursor: event.cursor })) if (type === 'synced') break;
       if (event.type === 'synced') break;
     }
-  }));
+  }),
+);
 
-test('parses the values of a list, and names a key that is not JSON', () =>
+test('parses the values of a list, and names a key that is not JSON', { tags: 'slow' }, () =>
   simulate(async ({ client }) => {
     await client.txn().putJson('j/a', [1]).putJson('j/b', null).put('text', 'hello').commit();
     const values: string[] = [];
@@ -30,9 +31,10 @@ test('parses the values of a list, and names a key that is not JSON', () =>
     expect(await client.listPageJson({ limit: 1 })).toMatchObject({ items: [{ value: [1] }] });
     await expect(client.listPagesJson().next()).rejects.toThrow('the value of text is not JSON');
     expect(() => client.listJson({ keysOnly: true } as object)).toThrow('unknown option keysOnly');
-  }));
+  }),
+);
 
-test('parses the values of a watch, and does not report a replaced large value as null', () =>
+test('parses the values of a watch, and does not report a replaced large value as null', { tags: 'slow' }, () =>
   simulate(async ({ client }) => {
     const events = client.watchJson({ key: 'k', parse: (json) => [json] });
     await events.next();
@@ -42,7 +44,8 @@ test('parses the values of a watch, and does not report a replaced large value a
     for (const event of [{ value: [1] }, { value: [null] }, { type: 'delete' }])
       expect((await events.next()).value).toMatchObject(event);
     await expect(events.next()).rejects.toThrow('the value of k is not JSON');
-  }));
+  }),
+);
 
 test('resumes a watch after a value that is not JSON, from the cursor of the error', () =>
   simulate(async ({ client }) => {

@@ -21,7 +21,7 @@ test.each([
   ['new names', 2, true, (client: QuorateClient, i: number) => client.withLock(`l${i}`, () => {})],
   ['new names, without routing', 2, false, (client: QuorateClient, i: number) => client.withLock(`l${i}`, () => {})],
   ['a lock that is taken', 1, true, (client: QuorateClient) => client.tryLock('taken')],
-])('with %s, a cycle takes about %i commits and requests', (_, cost, direct, cycle) =>
+])('with %s, a cycle takes about %i commits and requests', { tags: 'slow' }, (_, cost, direct, cycle) =>
   simulate(async ({ cluster, other, sleep }) => {
     await other.lock('taken');
     const { client, sent } = new TappedClient(cluster, { direct });
@@ -54,37 +54,42 @@ test('gives each acquisition of a reused lease its own value and signal', () =>
     expect([await isHeld(old), await isHeld(lock)]).toEqual([false, true]);
   }));
 
-test('does not share a lease between locks that are held together, or that differ in their TTL', () =>
+test('does not share a lease between locks that are held together, or that differ in their TTL', { tags: 'slow' }, () =>
   simulate(async ({ client }) => {
     const idle = leaseOf(await warmUp(client));
     expect(leaseOf(await client.lock('{l}a', { ttl: '5s' }))).not.toBe(idle);
     expect(leaseOf(await client.lock('l'))).toBe(idle);
     expect(await client.tryLock('l')).toBeNull();
     expect(await client.inspectLock('l')).not.toBeNull();
-  }));
-
-test.each(['POST', 'DELETE'])('a %s that arrives after its retry does not affect a later acquisition', (method) =>
-  simulate(async ({ cluster, client, tap, sleep }) => {
-    await warmUp(client);
-    let delayed: HttpRequest | undefined;
-    tap.intercept = (request, forward) => {
-      if (delayed !== undefined || request.method !== method || !request.url.includes('/locks/')) return forward();
-      delayed = request;
-      return Promise.reject(new Error('timed out'));
-    };
-    await client.withLock('l', () => {});
-    const successor = await client.lock(method === 'POST' ? '{l}other' : 'l');
-    await sleep(100);
-    await cluster.http.send(delayed!);
-    expect((await client.inspectLock('l'))?.token).toBe(method === 'POST' ? undefined : successor.token);
   }),
 );
 
-test('gets a free lock although its idle lease has been revoked', () =>
+test.each(['POST', 'DELETE'])(
+  'a %s that arrives after its retry does not affect a later acquisition',
+  { tags: 'slow' },
+  (method) =>
+    simulate(async ({ cluster, client, tap, sleep }) => {
+      await warmUp(client);
+      let delayed: HttpRequest | undefined;
+      tap.intercept = (request, forward) => {
+        if (delayed !== undefined || request.method !== method || !request.url.includes('/locks/')) return forward();
+        delayed = request;
+        return Promise.reject(new Error('timed out'));
+      };
+      await client.withLock('l', () => {});
+      const successor = await client.lock(method === 'POST' ? '{l}other' : 'l');
+      await sleep(100);
+      await cluster.http.send(delayed!);
+      expect((await client.inspectLock('l'))?.token).toBe(method === 'POST' ? undefined : successor.token);
+    }),
+);
+
+test('gets a free lock although its idle lease has been revoked', { tags: 'slow' }, () =>
   simulate(async ({ client, other }) => {
     await other.revokeLease(leaseOf(await warmUp(client)));
     expect((await client.tryLock('l'))?.held).toBe(true);
-  }));
+  }),
+);
 
 test('lets an idle lease expire, and renews one that is used again', { tags: 'slow' }, () =>
   simulate(async ({ client, other, tap, sleep }) => {
@@ -103,7 +108,7 @@ test('lets an idle lease expire, and renews one that is used again', { tags: 'sl
   }),
 );
 
-test('releases with the token, or without it if the node does not know that parameter', () =>
+test('releases with the token, or without it if the node does not know that parameter', { tags: 'slow' }, () =>
   simulate(async ({ cluster, tap, client }) => {
     const lock = await client.lock('l');
     tap.intercept = (request) => cluster.http.send({ ...request, url: request.url.replace('token=', 'unknown=') });
@@ -111,4 +116,5 @@ test('releases with the token, or without it if the node does not know that para
     const releases = tap.sent.filter(({ method, url }) => method === 'DELETE' && url.includes('/locks/'));
     expect(releases.map(({ url }) => new URL(url).searchParams.get('token'))).toEqual([`${lock.token}`, null]);
     expect(await client.get('l')).toBeNull();
-  }));
+  }),
+);

@@ -7,24 +7,29 @@ const KEY = 'users/42';
 const NOT_A_LOCK = { code: 'conflict', message: expect.stringContaining('users/42 is not a lock') };
 const IS_A_LOCK = { code: 'conflict', message: expect.stringContaining('stores a held lock') };
 
-test.each(['plain', 'ttl', 'lease'] as const)('rejects a lock or election with the name of a record: %s', (kind) =>
-  simulate(async ({ client }) => {
-    const options = { plain: {}, ttl: { ttl: '30d' }, lease: { lease: await client.grantLease({ ttl: '1h' }) } }[kind];
-    // The record has the same fields as a lock.
-    const { revision } = await client.putJson(KEY, { id: '42', holder: 'Ada' }, options);
-    for (const call of [
-      () => client.withLock(KEY, () => expect.unreachable()),
-      () => client.lock(KEY, { waitMs: 1, onQueued: () => expect.unreachable() }),
-      () => client.tryLock(KEY),
-      () => client.election(KEY).campaign('ada'),
-      () => client.election(KEY).leader(),
-      () => client.election(KEY).observe().next(),
-    ])
-      await expect(call()).rejects.toMatchObject(NOT_A_LOCK);
-    expect(await client.get(KEY)).toMatchObject({ revision });
-    await client.delete(KEY);
-    expect(await client.inspectLock(KEY)).toBeNull();
-  }),
+test.each(['plain', 'ttl', 'lease'] as const)(
+  'rejects a lock or election with the name of a record: %s',
+  { tags: 'slow' },
+  (kind) =>
+    simulate(async ({ client }) => {
+      const options = { plain: {}, ttl: { ttl: '30d' }, lease: { lease: await client.grantLease({ ttl: '1h' }) } }[
+        kind
+      ];
+      // The record has the same fields as a lock.
+      const { revision } = await client.putJson(KEY, { id: '42', holder: 'Ada' }, options);
+      for (const call of [
+        () => client.withLock(KEY, () => expect.unreachable()),
+        () => client.lock(KEY, { waitMs: 1, onQueued: () => expect.unreachable() }),
+        () => client.tryLock(KEY),
+        () => client.election(KEY).campaign('ada'),
+        () => client.election(KEY).leader(),
+        () => client.election(KEY).observe().next(),
+      ])
+        await expect(call()).rejects.toMatchObject(NOT_A_LOCK);
+      expect(await client.get(KEY)).toMatchObject({ revision });
+      await client.delete(KEY);
+      expect(await client.inspectLock(KEY)).toBeNull();
+    }),
 );
 
 test('ends a wait when a record replaces the lock', { tags: 'slow' }, () =>
@@ -40,7 +45,7 @@ const editsBy = (client: QuorateClient) => [
   () => client.transact((tx) => tx.get(KEY).then(() => tx.put(KEY, 'Ada'))),
 ];
 
-test('rejects writes to the key of a held lock, and keeps the lock', () =>
+test('rejects writes to the key of a held lock, and keeps the lock', { tags: 'slow' }, () =>
   simulate(async ({ client, other }) => {
     const lease = await client.grantLease();
     await client.withLock(KEY, async (lock) => {
@@ -60,16 +65,18 @@ test('rejects writes to the key of a held lock, and keeps the lock', () =>
       expect(await client.txn().ifHeld(lock).get(KEY).put('other', '').commit()).toMatchObject({ succeeded: true });
     });
     expect(await client.put(KEY, 'Ada')).toMatchObject({ created: true });
-  }));
+  }),
+);
 
-test('protects a new leadership when an earlier one of the same client ends', () =>
+test('protects a new leadership when an earlier one of the same client ends', { tags: 'slow' }, () =>
   simulate(async ({ client }) => {
     const broken = await client.election(KEY).campaign('ada');
     await client.delete(KEY);
     await client.election(KEY).campaign('bob');
     await broken.release();
     await expect(client.put(KEY, '')).rejects.toMatchObject(IS_A_LOCK);
-  }));
+  }),
+);
 
 test('does not return a lock to its holder as if it were the record', () =>
   simulate(async ({ client }) => {

@@ -139,7 +139,7 @@ test(
     }),
 );
 
-test('queues again with a new lease if its lease ends', () =>
+test('queues again with a new lease if its lease ends', { tags: 'slow' }, () =>
   simulate(async ({ client, other }) => {
     const held = await other.lock('l');
     const first = await enqueue(client);
@@ -148,9 +148,10 @@ test('queues again with a new lease if its lease ends', () =>
     await held.release();
     await (await second.granted).release();
     expect(JSON.parse((await first.granted).value).id).not.toBe(first.lease);
-  }));
+  }),
+);
 
-test('has left the queue when it rejects, so that the client can be closed', () =>
+test('has left the queue when it rejects, so that the client can be closed', { tags: 'slow' }, () =>
   simulate(async ({ client, other }) => {
     await other.lock('l');
     const controller = new AbortController();
@@ -161,7 +162,8 @@ test('has left the queue when it rejects, so that the client can be closed', () 
     await expect(aborted.granted).rejects.toBe('why');
     client.close();
     expect(await other.inspectLock('l')).toMatchObject({ waiters: 0 });
-  }));
+  }),
+);
 
 test('does not count a broken lock as held when a delayed request has acquired it again', () =>
   simulate(async ({ cluster, client, tap }) => {

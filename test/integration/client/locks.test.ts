@@ -9,7 +9,7 @@ const TTL = { ttlMs: 3_000 };
 const guardedWrite = async (client: QuorateClient, lock: Lock) =>
   (await client.txn().ifHeld(lock).put('data', `${lock.token}`).commit()).succeeded;
 
-test('admits one holder at a time, with rising tokens, across a reshard and a failover', () =>
+test('admits one holder at a time, with rising tokens, across a reshard and a failover', { tags: 'slow' }, () =>
   simulate(async ({ cluster, client, sleep }) => {
     const log: bigint[] = [];
     const work = async ({ token }: Lock) => {
@@ -27,7 +27,8 @@ test('admits one holder at a time, with rising tokens, across a reshard and a fa
     await workers;
     expect(log).toEqual(log.toSorted((a, b) => Number(a - b)));
     expect(new Set(log).size).toBe(4);
-  }));
+  }),
+);
 
 test('does not trust an acquisition whose response arrives after it has expired', { tags: 'slow' }, () =>
   simulate(async ({ client, other, tap }) => {
@@ -84,14 +85,15 @@ test('signals the loss of a lock whose key is overwritten, and leaves that key a
   }),
 );
 
-test('a late release does not remove the successor', () =>
+test('a late release does not remove the successor', { tags: 'slow' }, () =>
   simulate(async ({ client, other, tap }) => {
     const old = await client.lock('l', TTL);
     const successor = other.lock('l', TTL);
     tap.interceptOnce((_, forward) => successor.then(forward));
     await old.release();
     expect(`${(await other.get('l'))?.value}`).toBe((await successor).value);
-  }));
+  }),
+);
 
 test('signals the loss to a disconnected holder before a successor starts', { tags: 'slow' }, () =>
   simulate(async ({ client, other, tap }) => {
@@ -144,7 +146,7 @@ test.each([0, 5_000])(
     }),
 );
 
-test('stops waiting at waitMs, on abort and on close', () =>
+test('stops waiting at waitMs, on abort and on close', { tags: 'slow' }, () =>
   simulate(async ({ client, other, sleep }) => {
     await other.lock('l', { waitMs: 0 });
     await expect(client.lock('l', { waitMs: 500 })).rejects.toThrow(LockTimeout);
@@ -153,7 +155,8 @@ test('stops waiting at waitMs, on abort and on close', () =>
     await expect(client.lock('l', { signal: controller.signal })).rejects.toBe('why');
     void sleep(500).then(() => client.close());
     await expect(client.lock('l')).rejects.toThrow('the client was closed');
-  }));
+  }),
+);
 
 test('releases a lock whose acquisition was aborted in flight', () =>
   simulate(async ({ client, tap }) => {

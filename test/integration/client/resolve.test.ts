@@ -31,7 +31,7 @@ describe.each(Object.entries(CALLS))('%s', (_, call) => {
     ['was applied and then overwritten', loseResponse, 10, true, 11],
     ['was lost', loseRequest, 0, true, 1],
     ['was lost and is now outdated', loseRequest, 10, false, 10],
-  ])('settles a commit that %s', (_, lose, added, applied, value) =>
+  ])('settles a commit that %s', { tags: 'slow' }, (_, lose, added, applied, value) =>
     simulate(async ({ tap, other }) => {
       const { resolve } = await unknownAfter(tap, lose);
       if (added > 0) await other.incr('n', added);
@@ -49,7 +49,7 @@ describe.each(Object.entries(CALLS))('%s', (_, call) => {
       expect(await resolve!()).toBe(true);
     }));
 
-  test('trusts no response and sends nothing once the record may have expired', () =>
+  test('trusts no response and sends nothing once the record may have expired', { tags: 'slow' }, () =>
     simulate(async ({ tap }) => {
       const { resolve } = await unknownAfter(tap, loseResponse);
       tap.interceptOnce((_, forward) => forward().finally(() => tap.clock.jumpWall(480_000)));
@@ -57,11 +57,13 @@ describe.each(Object.entries(CALLS))('%s', (_, call) => {
       for (let i = 0; i < 2; i++)
         await expect(resolve!()).rejects.toMatchObject({ name: 'OutcomeUnknown', resolve: null });
       expect(tap.sent).toHaveLength(1);
-    }));
+    }),
+  );
 
-  test('does not offer the outcome of a nested call as that of the outer one', () =>
+  test('does not offer the outcome of a nested call as that of the outer one', { tags: 'slow' }, () =>
     simulate(async ({ tap, client }) => {
       const nested = () => client.transact<unknown>(() => call(client));
       expect((await unknownAfter(tap, loseResponse, nested)).resolve).toBeNull();
-    }));
+    }),
+  );
 });

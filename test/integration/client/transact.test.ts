@@ -30,7 +30,7 @@ test.each([
   ['deleted', '1', (other: QuorateClient) => other.delete('k')],
   ['replaced by the same value', '1', (other: QuorateClient) => other.delete('k').then(() => other.put('k', '1'))],
   ['expired', '1', (other: QuorateClient) => other.touch('k', new Date(1))],
-])('runs again if a key that it only read was %s', (_, before, change) =>
+])('runs again if a key that it only read was %s', { tags: 'slow' }, (_, before, change) =>
   simulate(async ({ client, other }) => {
     if (before !== null) await client.put('k', before);
     let runs = 0;
@@ -46,22 +46,25 @@ test.each([
   }),
 );
 
-test.each(['returns', 'throws', 'cannot parse'])('discards a run that %s after inconsistent reads', (ending) =>
-  simulate(async ({ client, other }) => {
-    let runs = 0;
-    const total = await client.transact(async (tx) => {
-      const a = await numberAt(tx, 'a');
-      if (runs++ === 0) await other.txn().incr('a', -5).incr('b', 5).commit();
-      const parse = (b: unknown) => (ending === 'cannot parse' && b !== -a ? JSON.parse('') : b) as number;
-      const sum = a + (await tx.getJson('b', { parse }))!.value;
-      if (ending === 'throws' && sum !== 0) throw new Error('money has appeared');
-      return sum;
-    });
-    expect([total, runs]).toEqual([0, 2]);
-  }),
+test.each(['returns', 'throws', 'cannot parse'])(
+  'discards a run that %s after inconsistent reads',
+  { tags: 'slow' },
+  (ending) =>
+    simulate(async ({ client, other }) => {
+      let runs = 0;
+      const total = await client.transact(async (tx) => {
+        const a = await numberAt(tx, 'a');
+        if (runs++ === 0) await other.txn().incr('a', -5).incr('b', 5).commit();
+        const parse = (b: unknown) => (ending === 'cannot parse' && b !== -a ? JSON.parse('') : b) as number;
+        const sum = a + (await tx.getJson('b', { parse }))!.value;
+        if (ending === 'throws' && sum !== 0) throw new Error('money has appeared');
+        return sum;
+      });
+      expect([total, runs]).toEqual([0, 2]);
+    }),
 );
 
-test('throws an error that follows consistent reads, writes nothing, and ends the scope', () =>
+test('throws an error that follows consistent reads, writes nothing, and ends the scope', { tags: 'slow' }, () =>
   simulate(async ({ client }) => {
     const scopes: TransactScope[] = [];
     const error = new Error('sold out');
@@ -74,7 +77,8 @@ test('throws an error that follows consistent reads, writes nothing, and ends th
     await expect(failing).rejects.toBe(error);
     expect([scopes.length, await client.get('a')]).toEqual([1, null]);
     expect(() => scopes[0]!.put('a', '1')).toThrow('has ended');
-  }));
+  }),
+);
 
 const WRITES: Record<string, (to: TransactScope | QuorateClient, key: string) => unknown> = {
   put: (to, key) => to.put(key, '10', { ttl: '2h', contentType: 'a/b' }),
@@ -112,7 +116,7 @@ test('gives any two writes of a key the effect that they have one by one, and re
   }),
 );
 
-test('reads nothing for writes that do not depend on the key, and validates no single read', () =>
+test('reads nothing for writes that do not depend on the key, and validates no single read', { tags: 'slow' }, () =>
   simulate(async ({ client, tap }) => {
     await client.transact((tx) => {
       tx.incr('a');
@@ -121,7 +125,8 @@ test('reads nothing for writes that do not depend on the key, and validates no s
     });
     expect(await client.transact((tx) => numberAt(tx, 'b'))).toBe(2);
     expect(tap.sent.map(({ method }) => method)).toEqual(['POST', 'GET']);
-  }));
+  }),
+);
 
 test('applies a commit once if its response is lost, and does not run again after an unknown outcome', () =>
   simulate(async ({ client, other, tap }) => {
@@ -140,7 +145,7 @@ test('applies a commit once if its response is lost, and does not run again afte
     expect([runs, await textAt(other, 'n')]).toEqual([2, '2']);
   }));
 
-test('gives up at its timeout or signal, having written nothing', () =>
+test('gives up at its timeout or signal, having written nothing', { tags: 'slow' }, () =>
   simulate(async ({ client, other, sleep }) => {
     const conflicting = async (tx: TransactScope) => {
       await tx.get('k');
@@ -155,7 +160,8 @@ test('gives up at its timeout or signal, having written nothing', () =>
     await expect(client.transact(conflicting, { signal: stop.signal })).rejects.toBe('stopped');
     await expect(client.transact(() => new Promise(() => {}), { signal: stop.signal })).rejects.toBe('stopped');
     expect(await client.get('never')).toBeNull();
-  }));
+  }),
+);
 
 test('reads and writes 1,000 keys, and rejects one more', { tags: 'slow' }, () =>
   simulate(async ({ client }) => {
@@ -172,7 +178,7 @@ test('reads and writes 1,000 keys, and rejects one more', { tags: 'slow' }, () =
   }),
 );
 
-test('slow updates do not move an expiry', () =>
+test('slow updates do not move an expiry', { tags: 'slow' }, () =>
   simulate(async ({ client, sleep, tap }) => {
     await client.put('k', '', { ttl: '2s' });
     const endMs = tap.clock.monotonicMs() + 2_000;
@@ -182,7 +188,8 @@ test('slow updates do not move an expiry', () =>
     expect(await client.get('k')).toMatchObject({ expiresInMs: aboutMs(5_000) });
     await client.update('k', () => 'v', { ttl: 'none' });
     expect(await client.get('k')).toMatchObject({ expiresInMs: null });
-  }));
+  }),
+);
 
 test('an update, and merged writes that keep the expiry, leave a key on its lease', () =>
   simulate(async ({ cluster, client }) => {
@@ -207,7 +214,9 @@ test('an update, and merged writes that keep the expiry, leave a key on its leas
   }));
 
 test('sets times of expiry alone, in a batch and in a transaction', () =>
-  simulate(async ({ client, tap }) => {
+  simulate(async ({ cluster, client, tap, sleep }) => {
+    // A leader that has just started delays such writes by up to a second, until it has measured the Unix time.
+    while (!cluster.nodes.every(({ clusterClock }) => clusterClock.hasUnixTime)) await sleep(10);
     const inMs = (ms: number) => new Date(tap.clock.wallMs() + ms);
     expect(await client.incr('a', 1, { expiresAt: inMs(9_000) })).toMatchObject({ expiresInMs: aboutMs(9_000) });
     await client.batch([
@@ -231,35 +240,38 @@ const STEPS = {
   delete: (tx, key) => tx.delete(key),
 } satisfies Record<string, (tx: TransactScope, key: string) => unknown>;
 
-test.each(['ttl', 'lease', 'missing'] as const)('keeps the expiry of a key that is read and written back: %s', (kind) =>
-  simulate(async ({ client }) => {
-    const lease = await client.grantLease({ ttl: '1h' });
-    const kept = { ttl: 1, lease: lease.id, missing: 0 }[kind];
-    // For each sequence of steps, the key's lease or its remaining hours afterwards.
-    const expected = {
-      'get put': kept,
-      'getJson putJson': kept,
-      'pendingGet put': kept,
-      'get put putJson': kept,
-      'get incr put incr': kept,
-      'incr get put': kept,
-      'get putNone': 0,
-      'get put2h put': 2,
-      'put2h get put': 2,
-      'get touch3h put': kind === 'missing' ? 0 : 3,
-      'get delete put': 0,
-      'put get': 0,
-    };
-    const run = async (key: string) => {
-      if (kind !== 'missing') await client.put(key, '1', kind === 'ttl' ? { ttl: '1h' } : { lease });
-      await client.transact(async (tx) => {
-        for (const step of key.split(' ')) await STEPS[step as keyof typeof STEPS](tx, key);
-        // These keys are on different shards.
-        for (const other of ['a', 'b']) tx.incr(other);
-      });
-      const found = (await client.get(key))!;
-      return [key, found.lease ?? Math.round((found.expiresInMs ?? 0) / 3.6e6)];
-    };
-    expect(Object.fromEntries(await Promise.all(Object.keys(expected).map(run)))).toEqual(expected);
-  }),
+test.each(['ttl', 'lease', 'missing'] as const)(
+  'keeps the expiry of a key that is read and written back: %s',
+  { tags: 'slow' },
+  (kind) =>
+    simulate(async ({ client }) => {
+      const lease = await client.grantLease({ ttl: '1h' });
+      const kept = { ttl: 1, lease: lease.id, missing: 0 }[kind];
+      // For each sequence of steps, the key's lease or its remaining hours afterwards.
+      const expected = {
+        'get put': kept,
+        'getJson putJson': kept,
+        'pendingGet put': kept,
+        'get put putJson': kept,
+        'get incr put incr': kept,
+        'incr get put': kept,
+        'get putNone': 0,
+        'get put2h put': 2,
+        'put2h get put': 2,
+        'get touch3h put': kind === 'missing' ? 0 : 3,
+        'get delete put': 0,
+        'put get': 0,
+      };
+      const run = async (key: string) => {
+        if (kind !== 'missing') await client.put(key, '1', kind === 'ttl' ? { ttl: '1h' } : { lease });
+        await client.transact(async (tx) => {
+          for (const step of key.split(' ')) await STEPS[step as keyof typeof STEPS](tx, key);
+          // These keys are on different shards.
+          for (const other of ['a', 'b']) tx.incr(other);
+        });
+        const found = (await client.get(key))!;
+        return [key, found.lease ?? Math.round((found.expiresInMs ?? 0) / 3.6e6)];
+      };
+      expect(Object.fromEntries(await Promise.all(Object.keys(expected).map(run)))).toEqual(expected);
+    }),
 );

@@ -37,14 +37,14 @@ it('keeps keys on all shards while it is renewed, unseen by watchers, and then d
   }
 });
 
-it('ends promptly on a cluster that has had no outage', async () => {
+it('ends promptly on a cluster that has had no outage', { tags: 'slow' }, async () => {
   const cluster = await LeaseCluster.start();
   await cluster.sim.scheduler.runFor(1_000);
   await cluster.attach(await cluster.grant('1s'), names(5));
   expect(await cluster.untilStored(0)).toBeLessThan(1_200);
 });
 
-it('hides its records from lists and watches', async () => {
+it('hides its records from lists and watches', { tags: 'slow' }, async () => {
   const cluster = await LeaseCluster.start();
   await cluster.grant();
   const last = RESERVED_START.subarray(1).toString('base64url');
@@ -57,7 +57,7 @@ it('hides its records from lists and watches', async () => {
   expect(cluster.storedKeys()).toBe(2);
 });
 
-it('deletes only the keys that still name it', async () => {
+it('deletes only the keys that still name it', { tags: 'slow' }, async () => {
   const cluster = await LeaseCluster.start();
   const [lease, other] = [await cluster.grant(), await cluster.grant()];
   await cluster.attach(lease, ['deleted', 'kept', 'moved', 'plain', 'touched']);
@@ -97,7 +97,7 @@ it('holds 999 keys, and makes room by forgetting those that no longer name it', 
   expect(await cluster.call('GET /v1/locks/l')).toMatchObject({ waiters: 0 });
 });
 
-it('refuses renewals and keys once it has ended, even while its keys remain', async () => {
+it('refuses renewals and keys once it has ended, even while its keys remain', { tags: 'slow' }, async () => {
   const cluster = await LeaseCluster.start();
   const lease = await cluster.grant('1s', 1);
   await cluster.attach(lease, [keyOn(cluster.sim, 2, 'a')]);
@@ -113,7 +113,7 @@ it('refuses renewals and keys once it has ended, even while its keys remain', as
 });
 
 describe('a put with a lease', () => {
-  it('obeys its condition, and is replayed even after the lease has ended', async () => {
+  it('obeys its condition, and is replayed even after the lease has ended', { tags: 'slow' }, async () => {
     const cluster = await LeaseCluster.start();
     const lease = await cluster.grant();
     const put = (headers: Record<string, string>) => cluster.call(`PUT /v1/kv/k?lease=${lease}`, { headers });
@@ -126,7 +126,7 @@ describe('a put with a lease', () => {
     expect(await cluster.keys()).toEqual([]);
   });
 
-  it.each(['unknown', '0'.repeat(32)])('writes nothing if the lease is %s', async (lease) => {
+  it.each(['unknown', '0'.repeat(32)])('writes nothing if the lease is %s', { tags: 'slow' }, async (lease) => {
     const cluster = await LeaseCluster.start();
     const refused = { status: 404, code: 'lease_not_found', detail: expect.stringContaining(lease) };
     const ops = [
@@ -154,7 +154,7 @@ describe('a put with a lease', () => {
   });
 });
 
-it('rejects malformed requests, and names the cause', async () => {
+it('rejects malformed requests, and names the cause', { tags: 'slow' }, async () => {
   const cluster = await LeaseCluster.start();
   const lease = await cluster.grant();
   for (const [line, body, cause] of [
@@ -183,7 +183,7 @@ it('rejects malformed requests, and names the cause', async () => {
   expect(cluster.storedKeys()).toBe(2);
 });
 
-it('belongs to its token, whose grants count only when a key is attached', async () => {
+it('belongs to its token, whose grants count only when a key is attached', { tags: 'slow' }, async () => {
   const { cluster, call, asRoot, issue } = await secureCluster();
   const [owner, other] = [await issue('owner'), await issue('other')];
   const reader = await issue('reader', [{ prefix: '', access: 'read' }]);
@@ -210,7 +210,7 @@ it('belongs to its token, whose grants count only when a key is attached', async
   await new LeaseCluster(cluster).untilStored(0);
 });
 
-it('can be listed and ended by an admin after its token is revoked', async () => {
+it('can be listed and ended by an admin after its token is revoked', { tags: 'slow' }, async () => {
   const { call, asRoot, issue } = await secureCluster();
   const owner = await issue();
   const ids: string[] = [];

@@ -65,7 +65,7 @@ it('costs the nodes as many operations per handover with 10 waiters as with 150'
   expect(costs).toEqual([6, 6]);
 });
 
-it('fails after the wait, and keeps the place only if asked to', async () => {
+it('fails after the wait, and keeps the place only if asked to', { tags: 'slow' }, async () => {
   const cluster = await LeaseCluster.start();
   const { leases } = await queue(cluster, 0);
   const lease = await cluster.grant();
@@ -85,7 +85,7 @@ it('fails after the wait, and keeps the place only if asked to', async () => {
   expect(await cluster.call(acquire(lease))).toMatchObject({ status: 200, token });
 });
 
-it('keeps the place for a repeated request, although the first one ends', async () => {
+it('keeps the place for a repeated request, although the first one ends', { tags: 'slow' }, async () => {
   const cluster = await LeaseCluster.start();
   const { leases, grants } = await queue(cluster, 1, '&wait=1s');
   await cluster.call(acquire(await cluster.grant(), '&keep_place=true'));
@@ -96,16 +96,20 @@ it('keeps the place for a repeated request, although the first one ends', async 
   expect(await cluster.sim.settle(repeated, 100)).toMatchObject({ status: 200 });
 });
 
-it.each(['', '&wait=200ms'])('keeps waiting although a later request of its lease with "%s" fails', async (wait) => {
-  const cluster = await LeaseCluster.start();
-  const { leases, grants } = await queue(cluster, 2);
-  expect(await cluster.status(acquire(leases[1]!, wait))).toBe(409);
-  expect(await cluster.call(DESCRIBE)).toMatchObject({ waiters: 2 });
-  await cluster.call(release(leases[0]!));
-  expect(await cluster.sim.settle(grants[1]!, 100)).toMatchObject({ status: 200 });
-});
+it.each(['', '&wait=200ms'])(
+  'keeps waiting although a later request of its lease with "%s" fails',
+  { tags: 'slow' },
+  async (wait) => {
+    const cluster = await LeaseCluster.start();
+    const { leases, grants } = await queue(cluster, 2);
+    expect(await cluster.status(acquire(leases[1]!, wait))).toBe(409);
+    expect(await cluster.call(DESCRIBE)).toMatchObject({ waiters: 2 });
+    await cluster.call(release(leases[0]!));
+    expect(await cluster.sim.settle(grants[1]!, 100)).toMatchObject({ status: 200 });
+  },
+);
 
-it('grants nothing when a waiter leaves or loses its lease, and tells that waiter', async () => {
+it('grants nothing when a waiter leaves or loses its lease, and tells that waiter', { tags: 'slow' }, async () => {
   const cluster = await LeaseCluster.start();
   const { leases, grants } = await queue(cluster, 3);
   expect(await cluster.call(release(leases[1]!))).toMatchObject({ status: 200, released: false });
@@ -116,7 +120,7 @@ it('grants nothing when a waiter leaves or loses its lease, and tells that waite
   expect(waiting(cluster)).toBe(1);
 });
 
-it('gives up the place of a client that has gone, after a time for its retry', async () => {
+it('gives up the place of a client that has gone, after a time for its retry', { tags: 'slow' }, async () => {
   const cluster = await LeaseCluster.start();
   await queue(cluster, 0);
   await cluster.call(acquire(await cluster.grant(), '&wait=1h'), { isClientGone: () => waiting(cluster) > 0 });
@@ -140,7 +144,7 @@ it('keeps the queue when the node of a waiter dies and the slot moves', { tags: 
   expect(await cluster.sim.settle(grants[2]!)).toMatchObject({ status: 200 });
 });
 
-it('passes to the next waiter when its key is deleted or expires', async () => {
+it('passes to the next waiter when its key is deleted or expires', { tags: 'slow' }, async () => {
   const cluster = await LeaseCluster.start();
   const { grants } = await queue(cluster, 2);
   await cluster.call('DELETE /v1/kv/a/l');
@@ -160,7 +164,9 @@ it('refuses waiters beyond the size of its queue', { tags: 'slow' }, async () =>
   expect(statuses.slice(-2)).toEqual([409, 429]);
 });
 
-it('releases only the acquisition that a token names, and replays a release with an idempotency key', async () => {
+it('releases only the acquisition that a token names, and replays a release with an idempotency key', {
+  tags: 'slow',
+}, async () => {
   const cluster = await LeaseCluster.start();
   const { leases, grants } = await queue(cluster, 1);
   const [holder, waiter] = leases.map(release);

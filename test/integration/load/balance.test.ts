@@ -56,7 +56,7 @@ describe('hot slots and keys', () => {
       expect(Math.abs(rate - 10)).toBeLessThan(1);
   });
 
-  it('name the key that transactions wait for, until the waits have ended', async () => {
+  it('name the key that transactions wait for, until the waits have ended', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 3 });
     const stock = keyOn(cluster, 3, 'stock');
     const orders = Array.from({ length: 12 }, (_, i) => keyOn(cluster, 1 + (i % 2), `order-${i}-`));
@@ -88,7 +88,7 @@ describe('hot slots and keys', () => {
 });
 
 describe('balancing', () => {
-  it('moves slots and their load on request', async () => {
+  it('moves slots and their load on request', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
     const tags = tagsOf(cluster, 1, 6);
     // The load writes only two of the keys, and the bytes would be uneven if both ended up on one shard.

@@ -29,7 +29,7 @@ it('reports the failure of a leader, its successor and its return once each', as
   expect(await lines('n2', /^peer n1/)).toEqual(states.map((state) => `n2,n3: peer n1 is ${state}`));
 });
 
-it('explains a lost quorum from the surviving node', async () => {
+it('explains a lost quorum from the surviving node', { tags: 'slow' }, async () => {
   cluster.kill('n1');
   cluster.kill('n2');
   await cluster.scheduler.runFor(20_000);

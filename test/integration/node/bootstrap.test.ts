@@ -13,7 +13,7 @@ async function started(options: ConstructorParameters<typeof SimCluster>[0]): Pr
 it.each([
   { shards: 1025, replicas: 3, reason: 'a cluster has 1 to 1024 shards, requested 1025' },
   { shards: 1, replicas: 8, reason: 'a shard can have at most 7 replicas, requested 8' },
-])('logs invalid bootstrap settings once: $reason', async ({ shards, replicas, reason }) => {
+])('logs invalid bootstrap settings once: $reason', { tags: 'slow' }, async ({ shards, replicas, reason }) => {
   const cluster = await started({ nodes: 3, shards, replicas });
   await cluster.until(() => cluster.errors.length > 0, 'the error');
   const leader = cluster.leaderOf(CONTROLLER)!;
@@ -31,7 +31,7 @@ it.each([
   expect((replica.machine as ControllerStateMachine).map()).toBeNull();
 });
 
-it('does not fetch the first map again after a restart', async () => {
+it('does not fetch the first map again after a restart', { tags: 'slow' }, async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 4 });
   const { shards } = cluster.controller().map()!;
   const served = (): boolean => shards.every(({ id, slots }) => cluster.shard(id).serves(slots[0]![0]));
@@ -53,7 +53,7 @@ describe('nodes with different bootstrap.nodes', () => {
     for (const id of ids) await cluster.start(id);
   }
 
-  it('do not create a cluster', async () => {
+  it('do not create a cluster', { tags: 'slow' }, async () => {
     const cluster = new SimCluster({ nodes: 5, shards: 2 });
     await startWith(cluster, addressesOf('n1', 'n2', 'n3'), ['n1', 'n2']);
     await startWith(cluster, addressesOf('n1', 'n2', 'n3', 'n4', 'n5'), ['n3', 'n4', 'n5']);
@@ -65,7 +65,7 @@ describe('nodes with different bootstrap.nodes', () => {
     );
   });
 
-  it('create a cluster once the misconfigured nodes are wiped', async () => {
+  it('create a cluster once the misconfigured nodes are wiped', { tags: 'slow' }, async () => {
     const cluster = new SimCluster({ nodes: 3, shards: 2 });
     await startWith(cluster, [...addressesOf('n1', 'n2'), ['n33', 'n3:7101']], ['n1', 'n2']);
     await cluster.scheduler.runFor(5_000);
@@ -84,7 +84,7 @@ describe('nodes with different bootstrap.nodes', () => {
     await cluster.untilHealthy();
   });
 
-  it('do not create a cluster if an initial voter uses join', async () => {
+  it('do not create a cluster if an initial voter uses join', { tags: 'slow' }, async () => {
     const cluster = new SimCluster({ nodes: 2, shards: 2 });
     await startWith(cluster, addressesOf('n1', 'n2', 'n3'), ['n1', 'n2']);
     await cluster.join('n3', ['n1', 'n2']);
@@ -110,7 +110,7 @@ describe('an initial member that has never received a map', () => {
   it.each([
     ['n1', 'n2'],
     ['n2', 'n1'],
-  ])('gets no vote from a wiped %s, and later forms a majority with %s', async (wiped, intact) => {
+  ])('gets no vote from a wiped %s, and later forms a majority with %s', { tags: 'slow' }, async (wiped, intact) => {
     const cluster = await withoutN3();
     const { clusterId } = cluster.machine(intact);
     for (const id of [wiped, intact]) cluster.kill(id);

@@ -4,7 +4,7 @@ import { SimCluster } from '../../support/sim-cluster.js';
 
 const VALUE = 'v'.repeat(1_000);
 
-it('shortens its log, but keeps the entries that a slightly slower follower needs', async () => {
+it('shortens its log, but keeps the entries that a slightly slower follower needs', { tags: 'slow' }, async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1, raft: { snapshotLogBytes: 640_000 } });
   for (let i = 0; i < 50; i++) await cluster.put('n1', `key${i}`, VALUE);
   // Followers may apply entries only with the next heartbeat, and a log keeps all entries that are not applied.

@@ -25,7 +25,7 @@ it('appears in the cluster status as damaged, not down', async () => {
   }
 });
 
-it('appears in the metrics as damaged', async () => {
+it('appears in the metrics as damaged', { tags: 'slow' }, async () => {
   const cluster = await restartWithCorruptReplica();
   expect(await scraperOf(cluster, 'n3')('raft_damaged')).toEqual({ controller: 0, s1: 1, s2: 0 });
 });

@@ -3,7 +3,7 @@ import { describe, expect, it, vi } from 'vitest';
 import { SimCluster } from '../../support/sim-cluster.js';
 
 describe('a restarted node', () => {
-  it('is rejected with a wiped disk, and neither votes nor gets replicas', async () => {
+  it('is rejected with a wiped disk, and neither votes nor gets replicas', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
     await cluster.put('n1', 'k', 'v');
     cluster.kill('n3');

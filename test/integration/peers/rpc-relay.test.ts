@@ -13,7 +13,7 @@ const links: [string, Link][] = [
   ['inbound', ({ network }, from, to) => network.sever(to, from, HOURS_MS)],
 ];
 
-describe.each(links)('a node whose link to a leader is broken %s', (_, breakLink) => {
+describe.each(links)('a node whose link to a leader is broken %s', (direction, breakLink) => {
   const broken = async (group: GroupId) => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 3, seed: 1 });
     await cluster.scheduler.runFor(15_000);
@@ -28,7 +28,7 @@ describe.each(links)('a node whose link to a leader is broken %s', (_, breakLink
     return { cluster, leader, entry, key: keyIn(cluster.node('n1').maps.shard(1)!.slots[0]![0]) };
   };
 
-  it('forwards writes', async () => {
+  it('forwards writes', { tags: direction === 'in both directions' ? [] : 'slow' }, async () => {
     const { cluster, leader, entry, key } = await broken(1);
     for (const value of ['a', 'b', 'c']) expect(await cluster.put(entry, key, value)).toMatchObject({ kind: 'stored' });
     expect(await cluster.value(leader, key)).toBe('c');

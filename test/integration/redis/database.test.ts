@@ -33,7 +33,7 @@ async function scanAll(clientFor: (call: number, seen: string[]) => Promise<SimC
 }
 
 describe('SCAN', () => {
-  it('continues on any node, with long common prefixes, and in fewer calls as it goes', async () => {
+  it('continues on any node, with long common prefixes, and in fewer calls as it goes', { tags: 'slow' }, async () => {
     const { redis, client } = await start();
     const keys = named('\xff'.repeat(900), 600);
     await fill(client, keys);
@@ -43,7 +43,9 @@ describe('SCAN', () => {
     expect(result.calls).toBeLessThan(30);
   });
 
-  it('continues after the node that issued the cursor has died, and on one that has restarted', async () => {
+  it('continues after the node that issued the cursor has died, and on one that has restarted', {
+    tags: 'slow',
+  }, async () => {
     const { cluster, redis, client } = await start();
     const keys = named('k', 30);
     await fill(client, keys);
@@ -56,7 +58,7 @@ describe('SCAN', () => {
     expect((await scan(redis.connect('n1'), cursor))[1]).toEqual(keys.slice(10, 20));
   });
 
-  it('continues after shards were split and merged', async () => {
+  it('continues after shards were split and merged', { tags: 'slow' }, async () => {
     const { cluster, client } = await start();
     const keys = named('k', 40);
     await fill(client, keys);
@@ -78,7 +80,7 @@ describe('SCAN', () => {
     expect(result.keys).toEqual(keys);
   });
 
-  it('starts over at a cursor that is unknown, or from another database', async () => {
+  it('starts over at a cursor that is unknown, or from another database', { tags: 'slow' }, async () => {
     const { client } = await start();
     const keys = named('k', 15);
     await fill(client, keys);
@@ -89,7 +91,7 @@ describe('SCAN', () => {
     expect((await scan(client, cursor))[1]).toEqual(keys.slice(0, 10));
   });
 
-  it("keeps a client's cursor while another floods the table", async () => {
+  it("keeps a client's cursor while another floods the table", { tags: 'slow' }, async () => {
     const { cluster, client } = await start();
     await fill(client, named('k', 15));
     const [cursor] = await scan(client, '0');
@@ -112,7 +114,7 @@ describe('SCAN', () => {
 });
 
 describe('KEYS, DBSIZE and FLUSHDB', () => {
-  it('stay within their database', async () => {
+  it('stay within their database', { tags: 'slow' }, async () => {
     const { cluster, client } = await start();
     const outside = ['redis/1', 'redis/10/a', 'redis/1x', 'redis/0/a', 'redis/2/', 'other'];
     for (const key of outside) await cluster.put('n1', key, 'v');
@@ -124,7 +126,7 @@ describe('KEYS, DBSIZE and FLUSHDB', () => {
     for (const key of outside) expect(await cluster.value('n1', key)).toBe('v');
   });
 
-  it('do not show a key that has expired but is not yet deleted', async () => {
+  it('do not show a key that has expired but is not yet deleted', { tags: 'slow' }, async () => {
     const { cluster, client } = await start();
     await client.run('set a v px 20', 'set b v px 20000');
     const setMs = cluster.scheduler.nowMs;
@@ -132,7 +134,7 @@ describe('KEYS, DBSIZE and FLUSHDB', () => {
     expect(await client.run('keys *', 'dbsize', 'scan 0')).toEqual([['b'], 1, ['0', ['b']]]);
   });
 
-  it('FLUSHDB outlasts a failover', async () => {
+  it('FLUSHDB outlasts a failover', { tags: 'slow' }, async () => {
     const { cluster, redis, client } = await start();
     await fill(client, named('k', 1_500));
     const leader = cluster.leaderOf(1)!;

@@ -29,7 +29,7 @@ describe('a loaded script', () => {
     expect(await clients[2]!.run(`evalsha ${sha} 0`, `script exists ${sha}`)).toEqual([error(/^NOSCRIPT/), [0]]);
   });
 
-  it('is fetched within a block by a node that has missed it', async () => {
+  it('is fetched within a block by a node that has missed it', { tags: 'slow' }, async () => {
     const { redis, clients } = await start();
     const sha = await clients[0]!.call(LOAD);
     for (const id of ['n2', 'n3']) redis.listener(id).sharedScripts.cache.flush('');
@@ -43,7 +43,7 @@ describe('a loaded script', () => {
   });
 });
 
-it('counts the subscriptions on other nodes that the token may read', async () => {
+it('counts the subscriptions on other nodes that the token may read', { tags: 'slow' }, async () => {
   const { all, app } = await tenants();
   await all.run('hello 3', 'subscribe app:a secret', 'psubscribe app:* secret*');
   const census = () => app.run('pubsub channels', 'pubsub numsub app:a secret app:a', 'pubsub numpat');
@@ -52,14 +52,14 @@ it('counts the subscriptions on other nodes that the token may read', async () =
   expect(await census()).toEqual([[], ['app:a', 0, 'secret', 0, 'app:a', 0], 0]);
 });
 
-it('rejects a pattern that would take long to match against all channels', async () => {
+it('rejects a pattern that would take long to match against all channels', { tags: 'slow' }, async () => {
   const { clients } = await start();
   await clients[0]!.run(['subscribe', ...keys(200, 'a'.repeat(1_000))]);
   expect(await clients[1]!.call(`pubsub channels *${'?'.repeat(600)}b`)).toEqual(error(/pattern too costly/));
 });
 
 describe('INFO', () => {
-  it('adds up the nodes, and keeps its last count of keys during an outage', async () => {
+  it('adds up the nodes, and keeps its last count of keys during an outage', { tags: 'slow' }, async () => {
     const { cluster, client } = await start();
     await client.run('set a 1', 'set b 1 ex 100', 'select 3', 'set c 1');
     expect(await client.call('info')).toMatch(

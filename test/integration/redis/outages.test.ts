@@ -38,7 +38,7 @@ describe("a connection's state", () => {
     'multi; select 1; set x 1; exec',
     'multi; get x; select 1; exec',
     'watch x; multi; select 1; exec',
-  ])('has database 1 after "%s" has failed', async (pipeline) => {
+  ])('has database 1 after "%s" has failed', { tags: 'slow' }, async (pipeline) => {
     const { cluster, client, cutOff } = await start();
     await client.run('set kept 0', 'select 1', 'set flushed 1', 'select 0');
     cutOff(9_000);
@@ -61,7 +61,7 @@ describe("a connection's state", () => {
       expect((await client.run(...pipeline.split('; '), 'get k')).at(-1), pipeline).toBe('zero');
   });
 
-  it('answers the commands that need no shard', async () => {
+  it('answers the commands that need no shard', { tags: 'slow' }, async () => {
     const { client, cutOff } = await start();
     cutOff(60_000);
     const replies = await client.run(
@@ -78,6 +78,7 @@ describe("a connection's state", () => {
 
   it.each([`watch k ${'x'.repeat(2_000)}`, `watch ${times(100_001, String).join(' ')}`])(
     'runs no block after rejected WATCH %#',
+    { tags: 'slow' },
     async (watch) => {
       const { client } = await start();
       expect((await client.run(watch, 'multi', 'incr k', 'exec')).at(-1)).toEqual({ '*': '-1' });
@@ -97,7 +98,9 @@ describe("a connection's state", () => {
   });
 });
 
-it('reports the increments of a short pipeline as not applied on a node that is cut off', async () => {
+it('reports the increments of a short pipeline as not applied on a node that is cut off', {
+  tags: 'slow',
+}, async () => {
   const { client, keysOn, cutOff } = await start();
   cutOff(60_000);
   expect(await client.run(`incr ${keysOn(1)[0]}`, `incr ${keysOn(2)[0]}`)).toEqual([TRY_AGAIN, TRY_AGAIN]);

@@ -59,7 +59,7 @@ describe('PUBLISH', () => {
     expect(c.messages).toEqual([{ '>': ['message', 'news', '\x00\xff'] }]);
   });
 
-  it('sends a pipeline in order, and in few calls', async () => {
+  it('sends a pipeline in order, and in few calls', { tags: 'slow' }, async () => {
     const { client, listen } = await start();
     const subscriber = await listen('n2', 'subscribe c');
     const request = vi.spyOn(Rpc.prototype, 'request');
@@ -71,7 +71,9 @@ describe('PUBLISH', () => {
     );
   });
 
-  it('sends the message of a block once, after its commit, however often the block runs', async () => {
+  it('sends the message of a block once, after its commit, however often the block runs', {
+    tags: 'slow',
+  }, async () => {
     const { cluster, redis, listen } = await start();
     const total = (result: 'applied' | 'conflict'): number =>
       ['n1', 'n2', 'n3'].reduce((sum, id) => sum + redis.listener(id).executor.commits[result], 0);
@@ -86,7 +88,7 @@ describe('PUBLISH', () => {
     expect(total('conflict')).toBeGreaterThan(0);
   });
 
-  it("sends a script's message once, and tells the script the number of receivers", async () => {
+  it("sends a script's message once, and tells the script the number of receivers", { tags: 'slow' }, async () => {
     const { cluster, redis, listen } = await start();
     const subscribers = [await listen('n2', 'subscribe c'), await listen('n3', 'psubscribe c*')];
     const script = ['eval', 'script', 0, 'publish c m', 'incr k', 'publish void m'];
@@ -105,26 +107,30 @@ describe('PUBLISH', () => {
     expect(payloads(subscriber)).toEqual(['last']);
   });
 
-  it.each(['dead', 'silent'])('waits at most once for a %s node, and counts it again when it is back', async (how) => {
-    const { cluster, client, listen, timed, pass } = await start();
-    await listen('n2', 'subscribe c');
-    if (how === 'dead') cluster.kill('n3');
-    else cluster.isolate('n3');
-    const publish = async () => expect(await client.call('publish c m')).toBe(1);
-    expect(await timed(publish)).toBeLessThan(1_100);
-    for (let i = 0; i < 12; i++) {
-      expect(await timed(publish)).toBeLessThan(50);
-      await pass(700);
-    }
-    if (how === 'dead') await cluster.start('n3');
-    else cluster.heal();
-    await cluster.untilHealthy();
-    await pass(3_000);
-    await listen('n3', 'subscribe c');
-    expect(await client.call('publish c m')).toBe(2);
-  });
+  it.each(['dead', 'silent'])(
+    'waits at most once for a %s node, and counts it again when it is back',
+    { tags: 'slow' },
+    async (how) => {
+      const { cluster, client, listen, timed, pass } = await start();
+      await listen('n2', 'subscribe c');
+      if (how === 'dead') cluster.kill('n3');
+      else cluster.isolate('n3');
+      const publish = async () => expect(await client.call('publish c m')).toBe(1);
+      expect(await timed(publish)).toBeLessThan(1_100);
+      for (let i = 0; i < 12; i++) {
+        expect(await timed(publish)).toBeLessThan(50);
+        await pass(700);
+      }
+      if (how === 'dead') await cluster.start('n3');
+      else cluster.heal();
+      await cluster.untilHealthy();
+      await pass(3_000);
+      await listen('n3', 'subscribe c');
+      expect(await client.call('publish c m')).toBe(2);
+    },
+  );
 
-  it('keeps a bounded backlog for a node that it cannot reach', async () => {
+  it('keeps a bounded backlog for a node that it cannot reach', { tags: 'slow' }, async () => {
     const { cluster, client, pass } = await start();
     cluster.kill('n3');
     await pass(100);
@@ -178,7 +184,7 @@ describe('subscribed mode', () => {
     expect(redis.listener('n1').hub.counts.subscriptions).toBe(0);
   });
 
-  it('bounds subscriptions, and adds none of a command that exceeds a bound', async () => {
+  it('bounds subscriptions, and adds none of a command that exceeds a bound', { tags: 'slow' }, async () => {
     const { redis, client } = await start();
     const costly = numbers(9).map((i) => `*${'a'.repeat(1_000)}${i}`);
     expect(await client.call(['psubscribe', ...costly])).toEqual(error('too many patterns: the limit'));
@@ -195,7 +201,7 @@ describe('subscribed mode', () => {
 });
 
 describe('keyspace notifications', () => {
-  it('report each event once, on any node and through a failover', async () => {
+  it('report each event once, on any node and through a failover', { tags: 'slow' }, async () => {
     const { cluster, redis, listen } = await start();
     const victim = cluster.leaderOf(1)!;
     const [first, second] = ['n1', 'n2', 'n3'].filter((id) => id !== victim) as [string, string];
@@ -221,7 +227,9 @@ describe('keyspace notifications', () => {
     expect(everything.messages).toEqual([]);
   });
 
-  it('do not report a change of expiry, also of large values or in a transaction across shards', async () => {
+  it('do not report a change of expiry, also of large values or in a transaction across shards', {
+    tags: 'slow',
+  }, async () => {
     const { cluster, client, listen } = await start();
     const keys = numbers(8);
     await client.call(['mset', ...keys.flatMap((key) => [key, 'x'.repeat(Number(key) * 1_000)])]);
@@ -244,7 +252,7 @@ describe('keyspace notifications', () => {
     expect(watches.watcherCount).toBe(0);
   });
 
-  it('end the connection if the watch is lost', async () => {
+  it('end the connection if the watch is lost', { tags: 'slow' }, async () => {
     const { cluster, listen } = await start();
     const [notified, plain] = [await listen('n1', 'psubscribe __key*'), await listen('n1', 'subscribe c')];
     cluster.isolate('n1');

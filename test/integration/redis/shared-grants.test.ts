@@ -49,7 +49,7 @@ it("does not continue at another token's cursor", async () => {
   expect(await app.call(['scan', cursor])).toEqual(['0', ['app:1', 'shared:1']]);
 });
 
-it('treats a channel as the key of the same name', async () => {
+it('treats a channel as the key of the same name', { tags: 'slow' }, async () => {
   const { root, app, connect, issued } = await start();
   expect(await app.call('subscribe app:1 secret')).toEqual(NOPERM);
   await app.run('subscribe shared:1', 'psubscribe *');
@@ -66,7 +66,7 @@ it('treats a channel as the key of the same name', async () => {
   expect(contents(app)).toEqual(['shared:1 a', 'shared:1 a', 'app:1 e']);
 });
 
-it('keeps the messages of a token for one database out of the others', async () => {
+it('keeps the messages of a token for one database out of the others', { tags: 'slow' }, async () => {
   const { root, connect, issue } = await start();
   const tenant = await connect((await issue('tenant', [{ prefix: 'redis/1/', access: 'readwrite' }])).token, 'n2');
   const observer = await connect(ROOT_TOKEN, 'n3');
@@ -85,7 +85,7 @@ it('denies a pipeline of messages in one round', async () => {
   expect(publish).toHaveBeenCalledTimes(50);
 });
 
-it('notifies only of readable keys', async () => {
+it('notifies only of readable keys', { tags: 'slow' }, async () => {
   const { cluster, root, app } = await start();
   for (const channel of ['__keyspace@0__:secret', '__keyevent@1__:set'])
     expect(await app.call(['subscribe', channel])).toEqual(NOPERM);
@@ -116,7 +116,7 @@ it("counts notifications against the role's watches", async () => {
   expect(await client.call('psubscribe __key*')).toEqual(['psubscribe', '__key*', 1]);
 });
 
-it.each(['grant', 'token'])('ends a subscriber that loses its %s', async (lost) => {
+it.each(['grant', 'token'])('ends a subscriber that loses its %s', { tags: 'slow' }, async (lost) => {
   const { cluster, asRoot, root, app, issued } = await start();
   await app.call('psubscribe *');
   if (lost === 'grant') await asRoot('PUT /v1/admin/roles/app', { grants: GRANTS.slice(0, 1) });
@@ -125,7 +125,7 @@ it.each(['grant', 'token'])('ends a subscriber that loses its %s', async (lost) 
   expect(await root.call('publish shared:1 m')).toBe(0);
 });
 
-it('does not let a subscriber change its token', async () => {
+it('does not let a subscriber change its token', { tags: 'slow' }, async () => {
   const { app } = await start();
   await app.run('hello 3', 'psubscribe *');
   expect(await app.call(['auth', ROOT_TOKEN])).toEqual({ '-': expect.stringContaining('while it has subscriptions') });

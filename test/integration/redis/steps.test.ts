@@ -32,7 +32,7 @@ it('stores key k of database n as redis/n/k', async () => {
 });
 
 describe('a pipeline', () => {
-  it('never shows a later write without an earlier one on another shard', async () => {
+  it('never shows a later write without an earlier one on another shard', { tags: 'slow' }, async () => {
     const { cluster, redis, keyOn } = await start();
     const [data, ready] = [keyOn(1), keyOn(2)];
     const [writer, reader] = [redis.connect('n1'), redis.connect('n2')];
@@ -62,7 +62,7 @@ describe('a pipeline', () => {
     expect(entries() - before).toBeLessThan(10);
   });
 
-  it('may exceed the limits of one atomic step', async () => {
+  it('may exceed the limits of one atomic step', { tags: 'slow' }, async () => {
     const { client } = await start();
     const value = 'v'.repeat(MIB);
     expect(await client.run(...times(6, (i) => ['set', `big${i}`, value]))).toEqual(times(6, () => OK));
@@ -71,7 +71,7 @@ describe('a pipeline', () => {
     expect(await client.run(...times(1_100, (i) => `incr n${i}`))).toEqual(times(1_100, () => 1));
   });
 
-  it('fails only the commands on an unavailable shard', async () => {
+  it('fails only the commands on an unavailable shard', { tags: 'slow' }, async () => {
     const { cluster, redis, keyOn } = await start({ nodes: 6 });
     const { maps } = cluster.node('n1');
     const [down, up] = [keyOn(1), keyOn(2)];
@@ -84,7 +84,7 @@ describe('a pipeline', () => {
     expect(replies).toEqual([1, error(/^TRYAGAIN .*s1/), 2]);
   });
 
-  it('reads and deletes on a full disk', async () => {
+  it('reads and deletes on a full disk', { tags: 'slow' }, async () => {
     const { cluster, client } = await start();
     await client.run('set a 1', 'set b 2');
     for (const { disk } of cluster.machines.values()) disk.nearlyFull = true;
@@ -94,7 +94,7 @@ describe('a pipeline', () => {
 });
 
 describe('an atomic step', () => {
-  it('names its limits on bytes and on work, and applies nothing beyond them', async () => {
+  it('names its limits on bytes and on work, and applies nothing beyond them', { tags: 'slow' }, async () => {
     const { client } = await start();
     const inBlock = async (...commands: string[]) =>
       (await client.run('multi', 'set mark 1', ...commands, 'exec')).at(-1);
@@ -106,13 +106,13 @@ describe('an atomic step', () => {
     expect(await client.call('exists mark')).toBe(0);
   });
 
-  it('bounds the replies of the commands that describe the server', async () => {
+  it('bounds the replies of the commands that describe the server', { tags: 'slow' }, async () => {
     const { client } = await start();
     const replies = (await client.run('multi', 'incr n', ...times(300, () => 'command'), 'exec')).at(-1) as Resp[];
     expect([replies[0], replies.length, replies.at(-1)]).toEqual([1, 301, error(/^ERR replies too large/)]);
   });
 
-  it('keeps a sum across shards while it is moved in blocks', async () => {
+  it('keeps a sum across shards while it is moved in blocks', { tags: 'slow' }, async () => {
     const { cluster, redis, client, keyOn } = await start();
     const [a, b] = [keyOn(1), keyOn(2)];
     await client.call(`mset ${a} 100 ${b} 0`);
@@ -147,7 +147,7 @@ describe('an atomic step', () => {
 });
 
 describe('a hot key', () => {
-  it('shares commits, and every node gets its turn', async () => {
+  it('shares commits, and every node gets its turn', { tags: 'slow' }, async () => {
     const { cluster, redis, client, entries } = await start();
     const before = entries();
     const sums: Resp[] = [];
@@ -167,7 +167,7 @@ describe('a hot key', () => {
   it.each([
     ['single writes', (hot: string) => `incr ${hot}`],
     ['transactions from another shard', (hot: string, other: string) => `mset ${other} 1 ${hot} 1`],
-  ])('does not starve a step among %s', async (_, write) => {
+  ])('does not starve a step among %s', { tags: 'slow' }, async (_, write) => {
     const { cluster, redis, keyOn } = await start();
     const [hot, other] = [keyOn(1), keyOn(2, 'a')];
     const writers = times(6, (i) => redis.connect(`n${1 + (i % 3)}`));
@@ -202,7 +202,7 @@ describe('a hot key', () => {
 });
 
 describe('expiry', () => {
-  it('does not move when a key is rewritten or renamed', async () => {
+  it('does not move when a key is rewritten or renamed', { tags: 'slow' }, async () => {
     const { cluster, client, keyOn } = await start();
     const [from, to] = [keyOn(1), keyOn(2)];
     await client.call(`set ${from} 1 px 5000`);
@@ -218,6 +218,7 @@ describe('expiry', () => {
 
   it.each(['get k', 'exists k', 'mget k other', 'ttl k', 'incr k', 'setnx k v', 'append k v', 'del k'])(
     'hides a key from "%s" as soon as its time has come',
+    { tags: 'slow' },
     async (command) => {
       const { cluster, client } = await start();
       const onAbsent = await client.call(command);
@@ -229,7 +230,7 @@ describe('expiry', () => {
 });
 
 describe('a failover', () => {
-  it.each(['incr #', 'hincrby # n 1'])('applies "%s" once, without an error', async (command) => {
+  it.each(['incr #', 'hincrby # n 1'])('applies "%s" once, without an error', { tags: 'slow' }, async (command) => {
     const { cluster, redis, keyOn } = await start();
     const leader = cluster.leaderOf(1)!;
     const client = redis.connect(['n1', 'n2'].find((id) => id !== leader)!);
@@ -247,7 +248,9 @@ describe('a failover', () => {
     expect(cluster.leaderOf(1)).not.toBe(leader);
   });
 
-  it('lets no delayed deletion of FLUSHDB remove a later write, and flushes a key that changes meanwhile', async () => {
+  it('lets no delayed deletion of FLUSHDB remove a later write, and flushes a key that changes meanwhile', {
+    tags: 'slow',
+  }, async () => {
     const { cluster, redis, client } = await start();
     const other = redis.connect('n2');
     await client.call('mset quiet 1 busy 1');
@@ -262,7 +265,7 @@ describe('a failover', () => {
     expect(await client.call('mget quiet busy')).toEqual(['2', '2']);
   });
 
-  it('reports an unknown outcome as an error that no library retries', async () => {
+  it('reports an unknown outcome as an error that no library retries', { tags: 'slow' }, async () => {
     const { cluster, redis, keyOn } = await start();
     const client = redis.connect(cluster.leaderOf(1)!);
     cluster.isolate(cluster.leaderOf(1)!);
@@ -331,7 +334,7 @@ describe('a token', () => {
 describe('blocks with a common key and keys on various shards', () => {
   const order = (name: string): string[] => ['multi', 'incr stock', `set ${name} x`, 'del none', 'exec'];
 
-  it('keep their own replies, and do not conflict', async () => {
+  it('keep their own replies, and do not conflict', { tags: 'slow' }, async () => {
     const { cluster, redis, client } = await start({ shards: 4 });
     const clients = times(30, (i) => redis.connect(`n${(i % 3) + 1}`));
     const placeAll = (prefix: string) =>
@@ -381,7 +384,7 @@ describe('blocks with a common key and keys on various shards', () => {
     await stopWriters();
   });
 
-  it('apply their other commands if the increment fails', async () => {
+  it('apply their other commands if the increment fails', { tags: 'slow' }, async () => {
     const { client } = await start({ shards: 4 });
     await client.run('set stock text');
     for (const name of times(10, (i) => `order${i}`)) {

@@ -48,13 +48,14 @@ it('sends no notice for plain writes, which followers apply by the next heartbea
 it.each([
   [3, 3],
   [5, 6],
-])('does not delay a linearizable read on a follower among %i voters', async (nodes, limitMs) => {
+])('does not delay a linearizable read on a follower among %i voters', { tags: 'slow' }, async (nodes, limitMs) => {
   const { cluster, follower, slowestMs, write } = await start({ nodes, replicas: nodes });
   expect(await slowestMs(write, () => cluster.call('GET /v1/kv/k', { node: follower }))).toBeLessThanOrEqual(limitMs);
 });
 
 it.each(['/k?consistency=stale', '/k?consistency=session', '?consistency=stale', '?consistency=session'])(
   'keeps a follower current while it serves GET /v1/kv%s, and no longer',
+  { tags: 'slow' },
   async (target) => {
     const { cluster, sim, follower, seen, slowestMs, write, caughtUp } = await start();
     await write(0);
@@ -68,7 +69,7 @@ it.each(['/k?consistency=stale', '/k?consistency=session', '?consistency=stale',
   },
 );
 
-it('delivers events on a follower at once, also after a long silence', async () => {
+it('delivers events on a follower at once, also after a long silence', { tags: 'slow' }, async () => {
   const { sim, follower, slowestMs, write } = await start();
   const watch = await TestWatch.open(sim, follower, 'key=k');
   await watch.next('progress');
@@ -76,7 +77,7 @@ it('delivers events on a follower at once, also after a long silence', async () 
   expect(await slowestMs(write, (round) => watch.read(round + 1))).toBeLessThanOrEqual(3);
 });
 
-it('hands a lock to a waiter on a follower at once', async () => {
+it('hands a lock to a waiter on a follower at once', { tags: 'slow' }, async () => {
   const { cluster, sim, leader, follower, slowestMs } = await start();
   const leases = [await cluster.grant(), await cluster.grant()];
   const lock = (round: number) => `/v1/locks/l?lease=${leases[round % 2]}`;
@@ -90,7 +91,7 @@ it('hands a lock to a waiter on a follower at once', async () => {
   expect(await slowestMs(release, () => sim.settle(granted))).toBeLessThanOrEqual(7);
 });
 
-it('does not delay a read on a follower that waits for the lock of a transaction', async () => {
+it('does not delay a read on a follower that waits for the lock of a transaction', { tags: 'slow' }, async () => {
   const { cluster, sim, slowestMs } = await start({ shards: 2 });
   const keys = [1, 2].map((shard) => [...'abcdefgh'].find((key) => ownerOf(sim, key) === shard));
   const commit = () => cluster.call('POST /v1/txn', { body: { success: keys.map((key) => ({ op: 'incr', key })) } });
@@ -99,14 +100,16 @@ it('does not delay a read on a follower that waits for the lock of a transaction
   expect(await slowestMs(commit, () => sim.settle(Promise.all(reads())))).toBeLessThanOrEqual(7);
 });
 
-it('needs one round for a list after a write, on a follower that serves lists', async () => {
+it('needs one round for a list after a write, on a follower that serves lists', { tags: 'slow' }, async () => {
   const { cluster, follower, slowestMs, write } = await start({ shards: 2 });
   await cluster.call('GET /v1/kv', { node: follower });
   const writeAndWait = (round: number) => write(round).then(() => cluster.sim.scheduler.runFor(10));
   expect(await slowestMs(writeAndWait, () => cluster.call('GET /v1/kv', { node: follower }))).toBeLessThanOrEqual(3);
 });
 
-it('applies a stream of writes without delay on a follower, whose staleness stays bounded', async () => {
+it('applies a stream of writes without delay on a follower, whose staleness stays bounded', {
+  tags: 'slow',
+}, async () => {
   const { sim, follower, write, caughtUp } = await start();
   const replica = sim.replica(follower, 1);
   for (let i = 0; i < 200; i++) {

@@ -57,7 +57,7 @@ it('writes only the keys whose value, content type or expiry differs', async () 
   expect(await cluster.settle(client.get('a/ttl-removed'))).toMatchObject(expected);
 });
 
-it('skips and names the keys that are written, created or deleted after the comparison', async () => {
+it('skips and names the keys that are written, created or deleted after the comparison', { tags: 'slow' }, async () => {
   const { client, restore, put, values } = await setUp(() =>
     ['created', 'deleted', 'quiet', 'written'].map((key) => keyRecord(key)),
   );

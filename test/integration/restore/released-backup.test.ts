@@ -73,7 +73,7 @@ it('restores everything, and replays the idempotent requests of the last minutes
   });
 });
 
-it('restores a prefix, and everything, of an encrypted backup ten years later', async () => {
+it('restores a prefix, and everything, of an encrypted backup ten years later', { tags: 'slow' }, async () => {
   const backup = await openVerified('encrypted');
   const scheduler = new SimScheduler();
   await scheduler.runFor(10 * YEAR_MS);

@@ -58,7 +58,7 @@ describe('a restore', () => {
     expect(cluster.errors).toEqual([]);
   });
 
-  it.each([3_000, 25_000])('appends a page once although its commit takes %i ms', async (syncMs) => {
+  it.each([3_000, 25_000])('appends a page once although its commit takes %i ms', { tags: 'slow' }, async (syncMs) => {
     const { cluster, client } = await interrupted();
     await cluster.scheduler.runFor(1_000);
     const { restore } = await cluster.settle(client.admin.request('GET /v1/admin/restore', {}));

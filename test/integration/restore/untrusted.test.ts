@@ -33,7 +33,7 @@ describe('roles and tokens', () => {
     await cluster.settle(client.admin.revokeToken('2'.repeat(16)));
   });
 
-  it('are left out on request', async () => {
+  it('are left out on request', { tags: 'slow' }, async () => {
     const before = await stored();
     const backup = await backupOf([], {}, { roles: [role('new', '')], tokens: [token('3', ['admin'])] });
     const restoring = restoreCluster(backup, { ...destination.options(), access: null });
@@ -62,7 +62,7 @@ describe('roles and tokens', () => {
     expect((await stored()).tokens.map(({ hash }) => hash)).not.toContain('2'.repeat(64));
   });
 
-  it('are not added by a restore that is interrupted while it loads, or rejected', async () => {
+  it('are not added by a restore that is interrupted while it loads, or rejected', { tags: 'slow' }, async () => {
     const before = await stored();
     const backup = await backupOf(keyRecords(100), {}, { roles: [], tokens: [token('5', ['admin'])] });
     await expect(destination.restore(backup, 0.5)).rejects.toBe(INTERRUPTED);
@@ -71,7 +71,7 @@ describe('roles and tokens', () => {
     expect(await stored()).toEqual(before);
   });
 
-  it('fail the restore before it closes the cluster if they do not fit', async () => {
+  it('fail the restore before it closes the cluster if they do not fit', { tags: 'slow' }, async () => {
     const grants = Array.from({ length: 256 }, () => ({ prefix: 'p'.repeat(1_024), access: 'read' as const }));
     const roles = Array.from({ length: 9 }, (_, i) => ({ name: `large${i}`, grants }));
     await expect(restore({ roles, tokens: [] })).rejects.toThrow('would exceed');
@@ -79,7 +79,7 @@ describe('roles and tokens', () => {
   });
 });
 
-it('rejects forged records on the node, and then completes the restore', async () => {
+it('rejects forged records on the node, and then completes the restore', { tags: 'slow' }, async () => {
   const destination = await Destination.start();
   const { cluster, client } = destination;
   const backup = await backupOf(keyRecords(100));

@@ -52,12 +52,16 @@ describe('a batch', () => {
     expect(appends).toEqual([1, 1, 1, 1]);
   });
 
-  it.each(['linearizable', 'session', 'stale'])('runs operations on one key in order (%s)', async (consistency) => {
-    const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
-    const ops: BatchOp[] = [get('a'), incr('a'), get('a'), incr('a'), get('a'), { op: 'delete', key: 'a' }, get('a')];
-    const results = await batch(cluster, followerOf(cluster, 1), ops, `?consistency=${consistency}`);
-    expect(results.map(({ value, status }) => value ?? status)).toEqual([404, '1', '1', '2', '2', 200, 404]);
-  });
+  it.each(['linearizable', 'session', 'stale'])(
+    'runs operations on one key in order (%s)',
+    { tags: 'slow' },
+    async (consistency) => {
+      const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
+      const ops: BatchOp[] = [get('a'), incr('a'), get('a'), incr('a'), get('a'), { op: 'delete', key: 'a' }, get('a')];
+      const results = await batch(cluster, followerOf(cluster, 1), ops, `?consistency=${consistency}`);
+      expect(results.map(({ value, status }) => value ?? status)).toEqual([404, '1', '1', '2', '2', 200, 404]);
+    },
+  );
 
   it('resends only the rejected operations when a move splits it', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });

@@ -79,22 +79,26 @@ describe.each(Object.entries(FORMS))('%s', (_, send) => {
     }
   });
 
-  it.each([0, YEAR_MS, -YEAR_MS])('expires at a Unix time that is %i ms from cluster time', async (offsetMs) => {
-    const first = { expires_at: unixMs() + 2 * YEAR_MS };
-    const stored = await put(first, 'once');
-    for (const { clock } of cluster.machines.values()) clock!.jumpWall(offsetMs);
-    await cluster.scheduler.runFor(offsetMs === 0 ? 0 : 35_000);
-    expect(await put(first, 'once')).toEqual(stored);
-    expect(await put({ expires_at: first.expires_at + 1 }, 'once')).toMatchObject({ status: 409 });
-    for (const [i, write] of [put, touch].entries()) {
-      await write({ expires_at: unixMs() + 3_000 - i * 1_000 });
-      expect(await remainingMs()).toEqual(aboutMs(3_000 - i * 1_000));
-    }
-    await cluster.scheduler.runFor(2_300);
-    expect(await incr({ expires_at: unixMs() + 5_000 })).toMatchObject({ value: '1', expires_in: aboutMs(5_000) });
-  });
+  it.each([0, YEAR_MS, -YEAR_MS])(
+    'expires at a Unix time that is %i ms from cluster time',
+    { tags: 'slow' },
+    async (offsetMs) => {
+      const first = { expires_at: unixMs() + 2 * YEAR_MS };
+      const stored = await put(first, 'once');
+      for (const { clock } of cluster.machines.values()) clock!.jumpWall(offsetMs);
+      await cluster.scheduler.runFor(offsetMs === 0 ? 0 : 35_000);
+      expect(await put(first, 'once')).toEqual(stored);
+      expect(await put({ expires_at: first.expires_at + 1 }, 'once')).toMatchObject({ status: 409 });
+      for (const [i, write] of [put, touch].entries()) {
+        await write({ expires_at: unixMs() + 3_000 - i * 1_000 });
+        expect(await remainingMs()).toEqual(aboutMs(3_000 - i * 1_000));
+      }
+      await cluster.scheduler.runFor(2_300);
+      expect(await incr({ expires_at: unixMs() + 5_000 })).toMatchObject({ value: '1', expires_in: aboutMs(5_000) });
+    },
+  );
 
-  it('accepts a time in the past, after which the key is gone', async () => {
+  it('accepts a time in the past, after which the key is gone', { tags: 'slow' }, async () => {
     for (const write of [put, touch]) {
       for (const expiresAt of [1, unixMs() - 5_000]) {
         await put({});
@@ -108,7 +112,7 @@ describe.each(Object.entries(FORMS))('%s', (_, send) => {
     expect(storedExpiry()).toBe(last);
   });
 
-  it('returns the remaining TTL from an increment, and the same from its replay', async () => {
+  it('returns the remaining TTL from an increment, and the same from its replay', { tags: 'slow' }, async () => {
     expect(await incr({ ttl: '1m' })).toMatchObject({ value: '1', expires_in: 60_000 });
     await cluster.scheduler.runFor(10_000);
     const second = await incr({ ttl: '1m' }, 'once');
@@ -119,7 +123,7 @@ describe.each(Object.entries(FORMS))('%s', (_, send) => {
     expect(await incr({ ttl: '1m' })).not.toHaveProperty('expires_in');
   });
 
-  it('rejects what makes no sense, and names the field', async () => {
+  it('rejects what makes no sense, and names the field', { tags: 'slow' }, async () => {
     await put({});
     const soon = unixMs() + 1_000;
     const times = [0, -1, 1.5, '', 'soon', '1e13', Math.floor(soon / 1_000), soon * 1_000];
@@ -138,13 +142,13 @@ describe.each(Object.entries(FORMS))('%s', (_, send) => {
     expect(await batch(cluster, 'n1', [{ op: 'get', key: 'k' }])).toMatchObject([{ version: 1 }]);
   });
 
-  it('does not take a put with ttl=keep for the retry of one without', async () => {
+  it('does not take a put with ttl=keep for the retry of one without', { tags: 'slow' }, async () => {
     await put({}, 'once');
     expect(await put({ ttl: 'keep' }, 'once')).toMatchObject({ status: 409 });
   });
 });
 
-it('converts expires_at correctly right after all nodes have restarted', async () => {
+it('converts expires_at correctly right after all nodes have restarted', { tags: 'slow' }, async () => {
   for (const { clock } of cluster.machines.values()) clock!.jumpWall(YEAR_MS);
   await cluster.scheduler.runFor(35_000);
   for (const [id, machine] of cluster.machines) {

@@ -92,7 +92,7 @@ describe('a list', () => {
     },
   );
 
-  it('omits values if only keys are requested', async () => {
+  it('omits values if only keys are requested', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
     for (let i = 0; i < 12; i++) await cluster.put('n1', `k${i}`, 'x'.repeat(MIB - 1));
     const { items, next } = await page(cluster, 'n2', listRequest({ keysOnly: true }));
@@ -146,7 +146,7 @@ describe('a list', () => {
     });
   });
 
-  it('fails with unavailable, then with no_leader once the leader hint expires', async () => {
+  it('fails with unavailable, then with no_leader once the leader hint expires', { tags: 'slow' }, async () => {
     const cluster = await SimCluster.healthy({ nodes: 4, shards: 1 });
     const outside = [...cluster.machines.keys()].find((id) => cluster.node(id).host.get(1) === undefined)!;
     // Forwarding a write caches the leader.
@@ -207,7 +207,7 @@ it('extends the attempt timeout of a list on slow disks', { tags: 'slow' }, asyn
   expect(listed).toMatchObject({ kind: 'page', items: [{ value: Buffer.from('v') }] });
 });
 
-it('backs off while every replica fails with an exception', async () => {
+it('backs off while every replica fails with an exception', { tags: 'slow' }, async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
   const read = vi.spyOn(KvStateMachine.prototype, 'listPage').mockRejectedValue(new TypeError('boom'));
   const outcome = await list(cluster, 'n1', listRequest(), 2_000);

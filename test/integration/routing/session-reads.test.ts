@@ -46,7 +46,7 @@ describe.each(Object.entries(READERS))('a session %s', (_, read) => {
     expect(confirm).not.toHaveBeenCalled();
   });
 
-  it('sees its own write at a lagging follower', async () => {
+  it('sees its own write at a lagging follower', { tags: 'slow' }, async () => {
     const { cluster, token, follower } = await start();
     lag(cluster, follower);
     const written = await call(cluster, follower, 'PUT /v1/kv/b', 'new');
@@ -54,7 +54,7 @@ describe.each(Object.entries(READERS))('a session %s', (_, read) => {
     expect(await read(cluster, follower, written.token)).toBe('new');
   });
 
-  it("sees a write to a slot's new owner at the old owner's lagging follower", async () => {
+  it("sees a write to a slot's new owner at the old owner's lagging follower", { tags: 'slow' }, async () => {
     const { cluster, token, leader, follower } = await start();
     lag(cluster, follower);
     const { maps } = cluster.node(follower);
@@ -71,7 +71,7 @@ describe.each(Object.entries(READERS))('a session %s', (_, read) => {
     expect(await read(cluster, follower, written.token)).toBe('new');
   });
 
-  it('does not report a key as expired because the follower missed its renewal', async () => {
+  it('does not report a key as expired because the follower missed its renewal', { tags: 'slow' }, async () => {
     const { cluster, token, leader, follower } = await start({}, '?ttl=1s');
     lag(cluster, follower);
     await call(cluster, leader, 'POST /v1/kv/b?op=touch&ttl=1h');
@@ -120,7 +120,7 @@ describe('a session token', () => {
     expect([after.epoch, after.indexes.size]).toEqual([cluster.node('n1').maps.epoch, 1]);
   });
 
-  it('makes a read linearizable on a node that has not reached its epoch', async () => {
+  it('makes a read linearizable on a node that has not reached its epoch', { tags: 'slow' }, async () => {
     const { cluster, token, leader, follower } = await start();
     lag(cluster, follower);
     await call(cluster, leader, 'PUT /v1/kv/b', 'new');

@@ -35,7 +35,7 @@ describe('a node without a replica of the shard', () => {
     expect(cluster.scheduler.nowMs - sentMs).toBeLessThan(1_000);
   });
 
-  it.each([0, 1, 2])('probes only reachable members (member %i isolated)', async (member) => {
+  it.each([0, 1, 2])('probes only reachable members (member %i isolated)', { tags: 'slow' }, async (member) => {
     cluster.heal();
     await cluster.until(() => cluster.leaderOf(1) !== null, 'a leader');
     const silent = cluster.node(outside).maps.membersOf(1)[member]!;

@@ -21,7 +21,7 @@ async function setUp(keys: readonly string[]) {
 /** Some keys are prefixes of others, so that a cursor which is off by a byte skips or repeats one. */
 const KEYS = ['j', 'k', 'k\0', 'k\0\0', 'k0', 'k00', 'k1', 'k{a}1', 'k{a}2', 'k{a}3', 'k{a~', 'l', 'z'.repeat(1_024)];
 
-it('pages through any range in both directions, and counts it', async () => {
+it('pages through any range in both directions, and counts it', { tags: 'slow' }, async () => {
   const { read, readPages } = await setUp(KEYS);
   const ranges = {
     '': KEYS,
@@ -43,7 +43,7 @@ it('pages through any range in both directions, and counts it', async () => {
   }
 });
 
-it('rejects a cursor that is malformed or belongs to the other direction, and names it', async () => {
+it('rejects a cursor that is malformed or belongs to the other direction, and names it', { tags: 'slow' }, async () => {
   const { read } = await setUp(KEYS);
   const [forward, reverse] = [await read('limit=1'), await read('limit=1&reverse=true')];
   const cases = {
@@ -61,7 +61,7 @@ it('rejects a cursor that is malformed or belongs to the other direction, and na
   }
 });
 
-it('reads only the shard of a complete hash tag', async () => {
+it('reads only the shard of a complete hash tag', { tags: 'slow' }, async () => {
   const { read } = await setUp(KEYS);
   const listPage = vi.spyOn(KvStateMachine.prototype, 'listPage');
   await read('prefix=k{a}');
@@ -86,7 +86,9 @@ it('appends nothing to any log for a list or a read-only transaction', async () 
   expect(lastIndexes()).toEqual(before);
 });
 
-it('reads again for a repeated idempotency key, unless a branch of the transaction can write', async () => {
+it('reads again for a repeated idempotency key, unless a branch of the transaction can write', {
+  tags: 'slow',
+}, async () => {
   const { cluster } = await setUp(['a', 'b']);
   const readOnly = readAll(['a', 'b']);
   const canWrite = { ...readOnly, failure: transfer('a', 'b').success };

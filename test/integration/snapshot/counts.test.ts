@@ -52,7 +52,9 @@ async function setUp(keys = named('k', 300)) {
   return { cluster, probe, sum, count: (query: string, node?: string) => cluster.settle(sum(query, node)) };
 }
 
-it('counts even and skewed ranges in every mode, through any node, without reserved keys', async () => {
+it('counts even and skewed ranges in every mode, through any node, without reserved keys', {
+  tags: 'slow',
+}, async () => {
   const keys = [...named('k', 300), ...named('{a}', 150), ...named('{b}', 150), ...named('~', 100), 'a', 'z'];
   const { cluster, count } = await setUp(keys);
   await cluster.join('n4', ['n1']);
@@ -68,7 +70,7 @@ it('counts even and skewed ranges in every mode, through any node, without reser
   expect(await new SimRedis(cluster).connect('n2').call('dbsize')).toBe(700);
 });
 
-it.each([5, 100])('omits %i expired keys that are still stored', async (expired) => {
+it.each([5, 100])('omits %i expired keys that are still stored', { tags: 'slow' }, async (expired) => {
   const { cluster, count } = await setUp();
   const expiry = vi.spyOn(KvStateMachine.prototype, 'mayBeDue').mockReturnValue(false);
   onTestFinished(() => expiry.mockRestore());
@@ -93,6 +95,7 @@ it.each([500, 3_000])('omits a key that expires after %i ms, before the confirma
 
 it.each(RANGES)(
   'includes a write before the confirmation, and a transaction that still has locks (%s)',
+  { tags: 'slow' },
   async (range) => {
     const { cluster, count } = await setUp();
     beforeConfirm(() => cluster.send('n2', put(`${PREFIX}a`, '0')));
@@ -105,6 +108,7 @@ it.each(RANGES)(
 
 it.each(RANGES.flatMap((range) => [1, 2].map((late) => [late, range] as const)))(
   'counts a slot once if it moves from s1 to s2 before s%i is read (%s)',
+  { tags: 'slow' },
   async (late, range) => {
     const { cluster, probe, count } = await setUp();
     const key = keyOn(cluster, 1, `${PREFIX}a`);
@@ -118,7 +122,7 @@ it.each(RANGES.flatMap((range) => [1, 2].map((late) => [late, range] as const)))
   },
 );
 
-it('shortens a page that takes longer than a write barrier lasts', async () => {
+it('shortens a page that takes longer than a write barrier lasts', { tags: 'slow' }, async () => {
   const { cluster, probe, count } = await setUp();
   // Each step stays within the timeout of its RPC, but together they outlast the barrier.
   let stepMs = 0;
@@ -133,7 +137,7 @@ it('shortens a page that takes longer than a write barrier lasts', async () => {
   expect((await stop()).slowestMs).toBeLessThan(1_000);
 });
 
-it('counts every key once throughout a split', async () => {
+it('counts every key once throughout a split', { tags: 'slow' }, async () => {
   const { cluster, sum } = await setUp();
   const stop = keepRunning(
     cluster,

@@ -43,7 +43,7 @@ describe.each(['', 'reverse=true'])('a page (%s)', (query) => {
     it.each([
       ['is not empty', 1, 0],
       ['does not have both names', 2, 2],
-    ])('%s', async (_, first, keysIfNotAtomic) => {
+    ])('%s', { tags: 'slow' }, async (_, first, keysIfNotAtomic) => {
       for (const atomic of [true, false]) {
         const { cluster, read, a, b } = await setUp();
         await store(cluster, [b]);
@@ -62,7 +62,7 @@ describe.each(['', 'reverse=true'])('a page (%s)', (query) => {
     expect(keysOf(await read(query))).toEqual([a]);
   });
 
-  it('confirms the keys up to its cursor, and no others', async () => {
+  it('confirms the keys up to its cursor, and no others', { tags: 'slow' }, async () => {
     const { cluster, read, conflicts } = await setUp();
     await store(cluster, ['k/1', 'k/3', 'k/5', 'k/7']);
     const [first, gap, beyond] = query === '' ? ['k/1', 'k/2', 'k/3'] : ['k/7', 'k/6', 'k/5'];
@@ -75,7 +75,7 @@ describe.each(['', 'reverse=true'])('a page (%s)', (query) => {
 });
 
 describe('a transaction that has committed but is not written everywhere', () => {
-  it('is not shown in part by a page', async () => {
+  it('is not shown in part by a page', { tags: 'slow' }, async () => {
     const { cluster, read, a, b, conflicts } = await setUp();
     dropFinishes();
     betweenShards(cluster, 2, () => send(cluster, transfer(a, b)));
@@ -87,7 +87,7 @@ describe('a transaction that has committed but is not written everywhere', () =>
     expect(conflicts.locked).toBeGreaterThan(0);
   });
 
-  it('is not missed by the page of one shard that shows a later write', async () => {
+  it('is not missed by the page of one shard that shows a later write', { tags: 'slow' }, async () => {
     const { cluster, a } = await setUp();
     const tag = `{${keyOn(cluster, 2, 'tag')}}`;
     for (const { transactions } of cluster.nodes) vi.spyOn(transactions.recovery, 'isDue').mockReturnValue(false);
@@ -123,7 +123,7 @@ describe.each(['list', 'txn'] as const)('a %s', (kind) => {
     return keys.map((key) => items.find((item) => item.key === key)?.value);
   }
 
-  it('sees a write to a slot that has moved since it was read', async () => {
+  it('sees a write to a slot that has moved since it was read', { tags: 'slow' }, async () => {
     const { cluster, a, b, conflicts } = await setUp();
     await store(cluster, [a, b]);
     await startMove(cluster, a, 2);
@@ -146,7 +146,7 @@ describe.each(['list', 'txn'] as const)('a %s', (kind) => {
     expect(conflicts.forgotten).toBe(1);
   });
 
-  it('does not depend on the watch history', async () => {
+  it('does not depend on the watch history', { tags: 'slow' }, async () => {
     const cluster = new SimCluster({ nodes: 3, shards: 2 });
     Object.assign(cluster.watch, { retentionMs: 1, historyBytes: 1 });
     for (const id of cluster.machines.keys()) await cluster.start(id);
@@ -162,7 +162,7 @@ describe.each(['list', 'txn'] as const)('a %s', (kind) => {
     expect(cluster.node('n1').snapshots.reads[kind].direct).toBe(1);
   });
 
-  it('omits a key that expired before its confirmation', async () => {
+  it('omits a key that expired before its confirmation', { tags: 'slow' }, async () => {
     const { cluster, a, b, conflicts } = await setUp();
     await store(cluster, [b]);
     await store(cluster, [a], 600);
@@ -171,7 +171,7 @@ describe.each(['list', 'txn'] as const)('a %s', (kind) => {
     expect(conflicts).toMatchObject({ expired: 1, written: 0 });
   });
 
-  it('keeps a key that was renewed while it waited beyond the expiry that it had read', async () => {
+  it('keeps a key that was renewed while it waited beyond the expiry that it had read', { tags: 'slow' }, async () => {
     const { cluster, a, b } = await setUp();
     await store(cluster, [a], 1_000);
     beforeConfirm(() => Promise.all([cluster.send('n2', put(a, '1', { ttlMs: 60_000 })), sleep(cluster, 3_000)]));

@@ -78,7 +78,7 @@ it('retries soon if all forks have failed, and the last one fails late', { tags:
   expect(cluster.scheduler.nowMs - startMs).toBeLessThan(20_000);
 });
 
-it('retries with a new shard, which keeps the weight, and which watches follow', async () => {
+it('retries with a new shard, which keeps the weight, and which watches follow', { tags: 'slow' }, async () => {
   cluster = await oneShard();
   const watches = [await TestWatch.open(cluster, 'n2', 'key=a'), await TestWatch.open(cluster, 'n2', 'prefix=a')];
   const failing = failCheckpoints();
@@ -98,7 +98,7 @@ it('retries with a new shard, which keeps the weight, and which watches follow',
   expect(await verify(cluster, 'n1', { plan: 'p1' })).toMatchObject({ result: 'clean' });
 });
 
-it('sends snapshots to the replicas that have missed their fork', async () => {
+it('sends snapshots to the replicas that have missed their fork', { tags: 'slow' }, async () => {
   cluster = await oneShard();
   const error = new Error('EMFILE');
   vi.spyOn(SimEngines.prototype, 'checkpoint').mockRejectedValueOnce(error).mockRejectedValueOnce(error);
@@ -108,7 +108,7 @@ it('sends snapshots to the replicas that have missed their fork', async () => {
   expect(cluster.nodes.map(({ host }) => host.stats.snapshots.installed).toSorted()).toEqual([0, 1, 1]);
 });
 
-it('backs out of a cutover that exceeds max_pause_ms, and completes in the next round', async () => {
+it('backs out of a cutover that exceeds max_pause_ms, and completes in the next round', { tags: 'slow' }, async () => {
   cluster = await oneShard();
   const kinds: string[] = [];
   onApply(({ kind }) => kinds.push(kind));
@@ -127,17 +127,21 @@ it('backs out of a cutover that exceeds max_pause_ms, and completes in the next 
   expect(await cluster.value('n1', 'a')).toBe('0');
 });
 
-it.each(['forking', 'importing'] as const)('is cancelled while the new shard is %s', async (stage) => {
-  cluster = await oneShard();
-  const resume = await stallSplit(cluster, stage);
-  unwrap(await cluster.settle(cluster.node('n1').admin.cancelPlan({ id: 'p1' }, 8_000)));
-  await cluster.untilPlanEnds();
-  expect([cluster.controller().latestPlan()!.status, shardIds()]).toEqual(['cancelled', [1]]);
-  expect(cluster.shard(1).countIn(SlotState.Exporting)).toBe(0);
-  resume();
-  await cluster.until(() => cluster.nodes.every(({ host }) => !host.has(2)), 'the new shard to be removed');
-  expect(await cluster.value('n1', 'a')).toBe('0');
-});
+it.each(['forking', 'importing'] as const)(
+  'is cancelled while the new shard is %s',
+  { tags: 'slow' },
+  async (stage) => {
+    cluster = await oneShard();
+    const resume = await stallSplit(cluster, stage);
+    unwrap(await cluster.settle(cluster.node('n1').admin.cancelPlan({ id: 'p1' }, 8_000)));
+    await cluster.untilPlanEnds();
+    expect([cluster.controller().latestPlan()!.status, shardIds()]).toEqual(['cancelled', [1]]);
+    expect(cluster.shard(1).countIn(SlotState.Exporting)).toBe(0);
+    resume();
+    await cluster.until(() => cluster.nodes.every(({ host }) => !host.has(2)), 'the new shard to be removed');
+    expect(await cluster.value('n1', 'a')).toBe('0');
+  },
+);
 
 it('says why a split is waiting', async () => {
   cluster = await oneShard();
@@ -145,7 +149,7 @@ it('says why a split is waiting', async () => {
   await cluster.until(() => cluster.warnings.join().includes('the split of s1 is waiting'), 'a warning');
 });
 
-it('resumes with the same shard if the controller gets a new leader during the forks', async () => {
+it('resumes with the same shard if the controller gets a new leader during the forks', { tags: 'slow' }, async () => {
   cluster = await oneShard();
   const resume = await stallSplit(cluster, 'forking');
   const leader = cluster.leaderOf(0)!;

@@ -58,7 +58,7 @@ it('shows a follower that stops, lags and catches up from a snapshot', { tags: '
   expect(await scraperOf(cluster, follower)('raft_snapshots_total')).toEqual({ sent: 0, failed: 0, installed: 1 });
 });
 
-it('shows an isolated leader, its successor and its failed proposal', async () => {
+it('shows an isolated leader, its successor and its failed proposal', { tags: 'slow' }, async () => {
   const { cluster, leader, scrape } = await start(1, { shards: 1 });
   expect(await scrape('raft_leader_changes_total')).toMatchObject({ s1: 0 });
   expect(await scrape('raft_proposals_failed_total')).toMatchObject({ superseded: 0 });
@@ -99,7 +99,7 @@ it('drops the series of a removed peer and of its replicas', { tags: 'slow' }, a
   expect(await scrapeRemoved('raft_leader')).toEqual({});
 });
 
-it('reports current values to concurrent scrapes after the wall clock is set back', async () => {
+it('reports current values to concurrent scrapes after the wall clock is set back', { tags: 'slow' }, async () => {
   const { cluster, leader, scrape } = await start(1, { shards: 1 });
   await scrape('shard_keys');
   vi.useFakeTimers({ toFake: ['Date'], now: Date.now() - 3_600_000 });

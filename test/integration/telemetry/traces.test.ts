@@ -42,21 +42,21 @@ test('traces a local and a forwarded write to the commit, and nothing without a 
   expect(paths()).toEqual(['request > raft commit', 'request > forward Write > serve Write > raft commit']);
 });
 
-test('ends the trace at the sender if the receiver does not trace', async () => {
+test('ends the trace at the sender if the receiver does not trace', { tags: 'slow' }, async () => {
   const { cluster, key, span, leader, follower, paths } = await tracedCluster({ nodesTrace: false });
   await cluster.execute(follower, put(key, 'traced'), { span });
   expect(await cluster.value(leader, key)).toBe('traced');
   expect(paths()).toEqual(['request > forward Write']);
 });
 
-test('traces a batch through its bundle', async () => {
+test('traces a batch through its bundle', { tags: 'slow' }, async () => {
   const { cluster, key, span, follower, paths } = await tracedCluster();
   const within = { timeoutMs: 8_000, noForward: false, requestId: 'test', span };
   await cluster.settle(cluster.node(follower).kv.batch([put(key, 'a'), get(key)], within));
   expect(paths()).toEqual(['request > forward WriteBundle > serve WriteBundle > raft commit']);
 });
 
-test('traces the steps of a migration', async () => {
+test('traces the steps of a migration', { tags: 'slow' }, async () => {
   const { cluster, key, paths } = await tracedCluster();
   await startMove(cluster, key, 2);
   await cluster.untilPlanEnds();
@@ -64,7 +64,7 @@ test('traces the steps of a migration', async () => {
   expect([...new Set(paths())]).toEqual(['request', ...steps]);
 });
 
-test('the client coalesces sampled calls only within a span, and keeps the span for retries', () => {
+test('the client coalesces sampled calls only within a span, and keeps the span for retries', { tags: 'slow' }, () => {
   traceApplication();
   const traceId = 'a'.repeat(32);
   const within = <T>(digit: string, traceFlags: number, run: () => T): T =>

@@ -89,7 +89,7 @@ slowScenario('ignores a delayed write of its predecessor, which then stops', asy
   await expectEqual(mirror);
 });
 
-scenario('applies a change once if the response is lost', async ({ source, destination, start, expectEqual }) => {
+slowScenario('applies a change once if the response is lost', async ({ source, destination, start, expectEqual }) => {
   const { mirror, writer } = start();
   await expectEqual(mirror);
   writer.intercept = (request, forward) =>
@@ -137,7 +137,7 @@ slowScenario('overwrites a destination with data only after a reset', async (sce
   await scene.expectEqual(scene.start().mirror);
 });
 
-scenario('stops for good when the destination is promoted', async ({ source, destination, start, expectEqual }) => {
+slowScenario('stops for good when the destination is promoted', async ({ source, destination, start, expectEqual }) => {
   const { mirror, ended } = start();
   await expectEqual(mirror);
   await promote(destination, ALL);
@@ -147,7 +147,7 @@ scenario('stops for good when the destination is promoted', async ({ source, des
   expect(await contentsOf(destination)).toEqual([]);
 });
 
-scenario('rejects its own source as destination, and another source', async ({ source, destination, start }) => {
+slowScenario('rejects its own source as destination, and another source', async ({ source, destination, start }) => {
   expect(await start({ destination: source }).ended).toContain('the same cluster');
   await start({ once: true }).ended;
   expect(await start({ source: destination }).ended).toContain('mirrors another cluster');

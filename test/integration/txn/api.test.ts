@@ -77,7 +77,7 @@ describe.each([
     });
   });
 
-  it('applies nothing if the results are too large', async () => {
+  it('applies nothing if the results are too large', { tags: 'slow' }, async () => {
     const [a, b, c] = keys('large');
     for (const key of [b, c]) await cluster.put('n1', key, 'x'.repeat(40_000));
     const reading = (read: string[]) => ({ success: [{ op: 'incr', key: a }, ...readAll(read).success] });

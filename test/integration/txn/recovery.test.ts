@@ -59,6 +59,7 @@ const STEPS = [...SOLO_STEPS, 'txn_lock', 'txn_commit', 'txn_finish'] as const;
 
 it.each(STEPS.flatMap((step) => [HOME, OTHER].map((shard) => [shard, step] as const)))(
   'applies once if the leader of s%i dies after %s',
+  { tags: 'slow' },
   async (shard, step) => {
     if (SOLO_STEPS.includes(step)) useSoloCommits();
     afterFirst(cluster, step, () => cluster.kill(cluster.leaderOf(shard)!));

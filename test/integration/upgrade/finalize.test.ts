@@ -158,7 +158,7 @@ it('raises no minimum level while a node is old or down, or a plan is unfinished
   await expectBlocked('plan is not finished');
 });
 
-it('raises no minimum level if a node has stopped too recently to count as down', async () => {
+it('raises no minimum level if a node has stopped too recently to count as down', { tags: 'slow' }, async () => {
   const cluster = await upgraded();
   cluster.kill('n3');
   expect(errorOf(await finalize(cluster)).detail).toContain('n3');

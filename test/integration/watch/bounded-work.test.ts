@@ -39,7 +39,7 @@ describe('a forged cursor', () => {
     ['several shards for one key', 'key', at(1, 2), 400],
     ['future indexes', 'prefix', at(36 ** 9, 2), 410],
     ['a future index for one key', 'key', at(36 ** 9, 1), 410],
-  ] as const)('with %s is rejected at once', async (_, kind, cursor, status) => {
+  ] as const)('with %s is rejected at once', { tags: 'slow' }, async (_, kind, cursor, status) => {
     const rpcs = vi.spyOn(Rpc.prototype, 'request');
     const mapReads = vi.spyOn(ControllerClient.prototype, 'map');
     const startMs = cluster.scheduler.nowMs;
@@ -52,7 +52,7 @@ describe('a forged cursor', () => {
   });
 });
 
-it('resumes from a cursor that is newer than the map of its node', async () => {
+it('resumes from a cursor that is newer than the map of its node', { tags: 'slow' }, async () => {
   const { maps } = cluster.node('n2');
   const oldMap = maps.map;
   await reshard(cluster, 3);
@@ -75,7 +75,7 @@ it('gives the place of a stalled view to a new one, but not that of a view in us
   expect([await pin('new'), views.renew('active'), views.renew('stalled')]).toEqual([true, true, false]);
 });
 
-it('spreads the events of many watchers over turns of the event loop', async () => {
+it('spreads the events of many watchers over turns of the event loop', { tags: 'slow' }, async () => {
   const { kv } = cluster.node('n2');
   const counts = { total: 0, inTurn: 0, mostInTurn: 0 };
   const encode = (): string => {

@@ -84,7 +84,7 @@ describe('usage errors exit with 2 and one line', () => {
     [['dev', '--shards', '1025'], `quorate: --shards: must be an integer from 1 to 1024, not "1025"${HELP}`],
     [['dev', '--nodes', '8', '--replicas', '8'], `quorate: --replicas: must be an integer from 2 to 7, not "8"${HELP}`],
     [['dev', '--nodes', '2', '--replicas', '3'], `quorate: --replicas: 3 exceeds the number of nodes (2)${HELP}`],
-  ])('%j', async (args, err) => {
+  ])('%j', { tags: 'slow' }, async (args, err) => {
     // `dev` creates files in its working directory.
     const run = args[0] === 'dev' ? runCli : runInProcess;
     expect(await run(args)).toMatchObject({ exit: 2, out: '', err });

@@ -81,7 +81,7 @@ it('returns to the node once it responds again', async () => {
   expect(world.hosts.at(-1)).toBe('a');
 });
 
-it('does not blame a healthy node for early aborts', async () => {
+it('does not blame a healthy node for early aborts', { tags: 'slow' }, async () => {
   const { client, world, sleep, within, run } = setUp();
   await run(async () => {
     for (let i = 0; i < 50; i++) {

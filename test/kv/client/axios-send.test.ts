@@ -140,20 +140,24 @@ test('reports NotSent when the TLS handshake fails', async () => {
   expect(await send(request).catch((error: unknown) => error)).toBeInstanceOf(NotSent);
 });
 
-test.each(['TLSv1.2', 'TLSv1.3'] as const)('reports NotSent for an untrusted certificate: %s', async (maxVersion) => {
-  let bytes = 0;
-  const foreign = createTlsServer({ ...(await credentialsOf(await newAuthority(), 'n1')), maxVersion }, (socket) =>
-    socket.on('data', (data) => (bytes += data.length)).on('error', () => undefined),
-  );
-  await new Promise<void>((resolve) => foreign.listen(0, '127.0.0.1', resolve));
-  const url = `https://127.0.0.1:${(foreign.address() as AddressInfo).port}/v1/kv/a`;
-  const request = { method: 'PUT', url, headers: {}, body: Buffer.alloc(100_000), timeoutMs: 5_000 } as const;
-  const error = await send(request).catch((failure: unknown) => failure);
-  await new Promise((resolve) => foreign.close(resolve));
-  expect(String(error)).toContain('self-signed certificate');
-  expect(bytes).toBe(0);
-  expect(error).toBeInstanceOf(NotSent);
-});
+test.each(['TLSv1.2', 'TLSv1.3'] as const)(
+  'reports NotSent for an untrusted certificate: %s',
+  { tags: 'slow' },
+  async (maxVersion) => {
+    let bytes = 0;
+    const foreign = createTlsServer({ ...(await credentialsOf(await newAuthority(), 'n1')), maxVersion }, (socket) =>
+      socket.on('data', (data) => (bytes += data.length)).on('error', () => undefined),
+    );
+    await new Promise<void>((resolve) => foreign.listen(0, '127.0.0.1', resolve));
+    const url = `https://127.0.0.1:${(foreign.address() as AddressInfo).port}/v1/kv/a`;
+    const request = { method: 'PUT', url, headers: {}, body: Buffer.alloc(100_000), timeoutMs: 5_000 } as const;
+    const error = await send(request).catch((failure: unknown) => failure);
+    await new Promise((resolve) => foreign.close(resolve));
+    expect(String(error)).toContain('self-signed certificate');
+    expect(bytes).toBe(0);
+    expect(error).toBeInstanceOf(NotSent);
+  },
+);
 
 test('reports NotSent after a timeout in the connection queue', { tags: 'slow' }, async () => {
   const open: ServerResponse[] = [];

@@ -91,7 +91,7 @@ test.each([
   expect(await waiting).toEqual({ done: true });
 });
 
-test('rejects an event that has no end', () => {
+test('rejects an event that has no end', { tags: 'slow' }, () => {
   const decode = createEventDecoder();
   const chunk = Buffer.alloc(16 * 1024 * 1024, 'x');
   const feed = () => Array.from({ length: 10 }, () => [...decode(chunk)]);

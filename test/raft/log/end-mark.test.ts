@@ -40,7 +40,7 @@ describe('at the next start', () => {
   it.each([
     ['cut', (bytes: Buffer, at: number) => bytes.subarray(0, at)],
     ['zeroed', (bytes: Buffer, at: number) => bytes.fill(0, at)],
-  ])('every group is corrupt if the last segment is %s anywhere in its used part', (_, damage) => {
+  ])('every group is corrupt if the last segment is %s anywhere in its used part', { tags: 'slow' }, (_, damage) => {
     // Batches are aligned to 8 bytes, so this includes every boundary.
     for (let at = 0; at < killed().end - 8; at += 8) {
       const { disk } = killed();

@@ -89,7 +89,7 @@ describe('segment cleaning', () => {
     expect(differences(new DrivenLog(disk, OPTIONS).found, driven.image)).toEqual([]);
   });
 
-  it('keeps recovery reads proportional to live data', () => {
+  it('keeps recovery reads proportional to live data', { tags: 'slow' }, () => {
     const disk = new SimDisk({ random: new SimRandom('reopen') });
     const driven = newLog(disk);
     churn(driven, 2, 2000);
@@ -217,7 +217,7 @@ describe('a full disk', () => {
       expectAllIsThere(disk, driven);
     });
 
-    it('after many small writes', () => {
+    it('after many small writes', { tags: 'slow' }, () => {
       const { disk, driven } = filled();
       driven.write(ops.slice(0, 1));
       for (let at = 1; at < 100; at++) {
@@ -366,7 +366,7 @@ describe('a long-lived log', () => {
     [128, 2 ** 21 - 1],
     [1_088, 2 ** 20 + 2 ** 24 - 2],
     [131_072, 2 ** 31 - 2],
-  ])('keeps working and recovers after %i TiB of writes', async (_, segment) => {
+  ])('keeps working and recovers after %i TiB of writes', { tags: 'slow' }, async (_, segment) => {
     const scheduler = new SimScheduler();
     const random = new SimRandom('old log');
     const disk = diskOfAge(segment, random);

@@ -132,6 +132,7 @@ describe('a replica whose engine detects corruption', () => {
 
   it.each([{ state: 'its own' }, { state: 'one that it was sent' }])(
     'stops without stopping the node when a write fails: $state',
+    { tags: 'slow' },
     async ({ state }) => {
       const world = await World.ready(`writes ${state}`, { snapshotLogBytes: 20_000 });
       const n2 = world.nodes[1]!;

@@ -193,7 +193,7 @@ describe('a group that has grown from two to three', () => {
     ['b', 'its old follower', 1],
     ['c', 'its old follower', 1],
     ['f', 'its old follower', 1],
-  ])('elects a leader after a full power loss (seed %s) without %s', async (seed, _who, lost) => {
+  ])('elects a leader after a full power loss (seed %s) without %s', { tags: 'slow' }, async (seed, _who, lost) => {
     const world = new World(`grown ${seed}`, {}, 3);
     for (const node of world.nodes) await world.run(node.start());
     const [n1, n2, n3] = world.nodes as [WorldNode, WorldNode, WorldNode];

@@ -204,7 +204,7 @@ describe('an asymmetric partition', () => {
       ],
       elections: 1,
     },
-  ] as const)('causes no election storm: $what', async ({ blocked, elections }) => {
+  ] as const)('causes no election storm: $what', { tags: 'slow' }, async ({ blocked, elections }) => {
     const world = await World.ready('one way');
     await world.put(['a=1']);
     const before = world.nodes[0]!.replica.term;

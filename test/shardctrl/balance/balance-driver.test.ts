@@ -96,7 +96,7 @@ let world: World;
 afterEach(() => world.driver.stop());
 
 describe('BalanceDriver', () => {
-  it('reports an overload as sustained only after hold_s', async () => {
+  it('reports an overload as sustained only after hold_s', { tags: 'slow' }, async () => {
     world = await World.make();
     await world.run(30);
     expect(world.driver.lastStatus).toMatchObject({ overloadedMs: null, assessment: { worst: null } });
@@ -159,7 +159,7 @@ describe('BalanceDriver', () => {
     expect(world.plans).toBe(1);
   });
 
-  it('measures every 60 s during a plan and every 10 s otherwise', async () => {
+  it('measures every 60 s during a plan and every 10 s otherwise', { tags: 'slow' }, async () => {
     world = await World.make();
     world.load = HOT;
     await world.run(60);
@@ -174,7 +174,7 @@ describe('BalanceDriver', () => {
     expect(world.measurements - before).toBe(16);
   });
 
-  it('waits ten minutes after any balance plan', async () => {
+  it('waits ten minutes after any balance plan', { tags: 'slow' }, async () => {
     world = await World.make();
     world.auto(true);
     const moves = [{ from: 1, to: 2, slots: [[8000, 8000]] as const }];
@@ -228,7 +228,7 @@ describe('BalanceDriver', () => {
       (at) => void at.controller.apply({ kind: 'move', slots: [[16_000, 16_000]], to: 1 }),
       (at) => executePlan(at.controller),
     ],
-  ])('starts nothing while %s', async (_what, begin, end) => {
+  ])('starts nothing while %s', { tags: 'slow' }, async (_what, begin, end) => {
     world = await World.make();
     world.auto(true);
     world.load = HOT;

@@ -35,13 +35,17 @@ async function moveLeadership(world: MemberWorld, shard: number): Promise<void> 
 }
 
 describe('GroupChecker', () => {
-  it.each([64, 200])('polls each of %i matching groups about once in twelve rounds', async (shards) => {
-    const world = await idleCluster(shards);
-    const polled = recordPolls(world);
-    await world.scheduler.runFor(12 * ROUND_MS);
-    expect(new Set(polled).size).toBe(shards + 1);
-    expect(polled.length).toBeLessThan(2 * shards);
-  });
+  it.each([64, 200])(
+    'polls each of %i matching groups about once in twelve rounds',
+    { tags: 'slow' },
+    async (shards) => {
+      const world = await idleCluster(shards);
+      const polled = recordPolls(world);
+      await world.scheduler.runFor(12 * ROUND_MS);
+      expect(new Set(polled).size).toBe(shards + 1);
+      expect(polled.length).toBeLessThan(2 * shards);
+    },
+  );
 
   it('restores a preferred leader within twelve rounds', async () => {
     const world = await idleCluster();
@@ -56,7 +60,7 @@ describe('GroupChecker', () => {
     await world.until(() => hasPreferredLeader(world, 64), 'second leader not restored', ROUND_MS);
   });
 
-  it('does not starve a group while restoring the leaderships of a returned node', async () => {
+  it('does not starve a group while restoring the leaderships of a returned node', { tags: 'slow' }, async () => {
     const world = await idleCluster(200);
     world.goDown('n3');
     await world.scheduler.runFor(2 * ROUND_MS);

@@ -22,7 +22,7 @@ const triesOn = (world: MemberWorld, node: string): number =>
   world.trace.filter((what) => what.includes('"kind":"change_members"') && what.includes(`"add":["${node}"]`)).length;
 
 describe('MemberDriver', () => {
-  it('rebuilds the replicas of a down node two at a time, once enabled', async () => {
+  it('rebuilds the replicas of a down node two at a time, once enabled', { tags: 'slow' }, async () => {
     const world = await MemberWorld.make(3, 4, 1, SETTINGS);
     world.elect();
     world.goDown('n3');
@@ -86,7 +86,7 @@ describe('MemberDriver', () => {
     expect(world.holds(first, 1)).toBe(world.nodesOf(1).includes(first));
   });
 
-  it('backs off from a node whose replicas fail, and retries it later', async () => {
+  it('backs off from a node whose replicas fail, and retries it later', { tags: 'slow' }, async () => {
     const world = await MemberWorld.make(3, 1, 2, { ...SETTINGS, placementBackoffMs: 60_000 });
     // n4 always has the fewest replicas.
     world.broken.add('n4');
@@ -135,7 +135,7 @@ describe('MemberDriver', () => {
     for (const group of [1, 2]) expect(world.nodesOf(group)).toEqual(['n1', 'n2', 'n5']);
   });
 
-  it('keeps a removed member in the map until the configuration has settled', async () => {
+  it('keeps a removed member in the map until the configuration has settled', { tags: 'slow' }, async () => {
     const world = await MemberWorld.make(3, 1, 1, SETTINGS);
     world.elect();
     await untilSettled(world);
@@ -185,7 +185,7 @@ describe('MemberDriver', () => {
     for (const group of [1, 2]) expect(world.nodesOf(group)).toEqual(['n1', 'n2', 'n5']);
   });
 
-  it('tolerates a slow snapshot that restarts once', async () => {
+  it('tolerates a slow snapshot that restarts once', { tags: 'slow' }, async () => {
     const world = await MemberWorld.make(3, 1, 1, SETTINGS);
     world.progress = (node, ageMs) => {
       if (node !== 'n4' || ageMs > 60_000) return CAUGHT_UP;
@@ -337,7 +337,7 @@ describe('MemberDriver', () => {
 });
 
 describe('random faults', () => {
-  it.each([1, 2, 3, 4, 5, 6])('groups converge to the map (seed %i)', async (seed) => {
+  it.each([1, 2, 3, 4, 5, 6])('groups converge to the map (seed %i)', { tags: 'slow' }, async (seed) => {
     const world = await MemberWorld.make(3, 3, 2, SETTINGS);
     const random = world.random.fork(seed);
     let healed = false;
@@ -393,7 +393,7 @@ describe('operator requests', () => {
     expect(world.controller.index - before).toBeLessThan(20);
   });
 
-  it('drains a node while a shrinking plan is paused', async () => {
+  it('drains a node while a shrinking plan is paused', { tags: 'slow' }, async () => {
     const world = await MemberWorld.make(4, 4, 0);
     expect(world.apply({ kind: 'reshard', shards: 2 }).kind).toBe('plan_started');
     const plan = world.controller.latest;

@@ -67,7 +67,7 @@ class Cluster {
 }
 
 describe('growing', () => {
-  it('fills three new nodes at the same time', async () => {
+  it('fills three new nodes at the same time', { tags: 'slow' }, async () => {
     const cluster = await Cluster.start(3, 8);
     await cluster.join(4, 6);
     // The controller grows to five members meanwhile, which must not hold them up.
@@ -87,6 +87,7 @@ describe('growing', () => {
     [4, 7, 21, 300],
   ])(
     'moves no replica twice when %i nodes become %i a second apart (%i shards, copies of %i ms)',
+    { tags: 'slow' },
     async (before, after, shards, copyMs) => {
       const cluster = await Cluster.start(before, shards, {}, copyMs);
       await cluster.join(before + 1, after, { gapMs: 1_000 });
@@ -126,7 +127,7 @@ describe('growing', () => {
     ['equal zones', 3, 'abcabc'],
     ['unequal zones', 3, 'abcaabab'],
     ['new zones', 3, 'aaabbbccc'],
-  ])('reaches the spread of sequential moves in %s', async (_, before, zones) => {
+  ])('reaches the spread of sequential moves in %s', { tags: 'slow' }, async (_, before, zones) => {
     const grow = async (settings: Partial<DriverSettings>): Promise<Cluster> => {
       const cluster = await Cluster.start(before, 12, settings);
       await cluster.join(1, zones.length, { zones });
@@ -169,7 +170,7 @@ describe('repair', () => {
     expect(cluster.peak.toNode).toBe(2);
   });
 
-  it('starts although a drain occupies every node, and the drain waits for it', async () => {
+  it('starts although a drain occupies every node, and the drain waits for it', { tags: 'slow' }, async () => {
     const cluster = await Cluster.start(7, 28, {}, 20_000);
     const { world, moves } = cluster;
     world.apply({ kind: 'drain_node', node: 'n7' });

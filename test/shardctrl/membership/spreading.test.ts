@@ -129,7 +129,7 @@ it.each([600_000, null])('fills a new node while another is dead, with rebuild-a
   expect(controller.map.controller.members).toHaveLength(3);
 });
 
-it('does not overload a single node without labels', async () => {
+it('does not overload a single node without labels', { tags: 'slow' }, async () => {
   const controller = await MemoryController.open();
   controller.apply({
     kind: 'init',

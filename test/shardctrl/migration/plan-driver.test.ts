@@ -187,7 +187,7 @@ describe('PlanDriver', () => {
     world.expectConsistent();
   });
 
-  it('Unaffected: unreachable shards do not block the moves of others', async () => {
+  it('Unaffected: unreachable shards do not block the moves of others', { tags: 'slow' }, async () => {
     const world = await PlanWorld.make(6);
     for (const shard of [2, 3, 4, 5]) world.down.add(shard);
     world.elect();
@@ -594,7 +594,7 @@ describe('PlanDriver', () => {
     world.expectConsistent();
   });
 
-  it('waits for a new shard to be created', async () => {
+  it('waits for a new shard to be created', { tags: 'slow' }, async () => {
     const world = await PlanWorld.make(1);
     world.elect();
     world.apply({ kind: 'reshard', shards: 2 });

@@ -53,7 +53,7 @@ describe('expiry', () => {
     ['touch k --ttl none', 'op=touch&ttl=none'],
     ['touch k --expires-at 2030-01-31T13:00+01:00', 'op=touch&expires_at=1896091200000'],
     ['incr k --expires-at 2030-01-31T12:00:00Z', 'op=incr&by=1&expires_at=1896091200000'],
-  ])('%s', async (line, query) => {
+  ])('%s', { tags: 'slow' }, async (line, query) => {
     const { exit, requests } = await runAgainst(updated, line.split(' '));
     expect([exit, requests[0]?.target]).toEqual([0, `/v1/kv/k?${query}`]);
   });

@@ -58,7 +58,7 @@ describe('status', () => {
     ['resharding', 0, 1],
     ['poor_spread', 0, 0],
     ['backup_overdue', 0, 0],
-  ] as const)('exits for %s with %i, and with %i if strict', async (code, ...exits) => {
+  ] as const)('exits for %s with %i, and with %i if strict', { tags: 'slow' }, async (code, ...exits) => {
     expect([(await withFindings([code])).exit, (await withFindings([code], '--strict')).exit]).toEqual(exits);
   });
 

@@ -140,14 +140,18 @@ it.each(['gateway', 'worker'] as const)(
   },
 );
 
-it.each([1_000, 10_000])('keeps working on a machine that stalls about every %i ms', async (everyMs) => {
-  const model = new Model();
-  model.addStalls(everyMs, 40);
-  const { rest } = await working(model);
-  const { p99Ms, rowsPerS } = await model.run(120);
-  expect(p99Ms).toBeLessThan(2 * rest.p99Ms);
-  expect(rowsPerS).toBeGreaterThan(spareRowsPerS(model) / 5);
-});
+it.each([1_000, 10_000])(
+  'keeps working on a machine that stalls about every %i ms',
+  { tags: 'slow' },
+  async (everyMs) => {
+    const model = new Model();
+    model.addStalls(everyMs, 40);
+    const { rest } = await working(model);
+    const { p99Ms, rowsPerS } = await model.run(120);
+    expect(p99Ms).toBeLessThan(2 * rest.p99Ms);
+    expect(rowsPerS).toBeGreaterThan(spareRowsPerS(model) / 5);
+  },
+);
 
 it('does not fall to the minimum because of long stalls that its baseline has missed', async () => {
   const { model } = await working();

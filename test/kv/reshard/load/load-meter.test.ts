@@ -54,7 +54,7 @@ describe('slot rates', () => {
     expect(world.meter.sum([[5, 9]]).reads).toBeCloseTo(world.of(9).reads, 9);
   });
 
-  it('halve every idle half-life and eventually disappear', async () => {
+  it('halve every idle half-life and eventually disappear', { tags: 'slow' }, async () => {
     const world = new World();
     await world.send(3, 10, 600);
     const full = world.of(3).reads;
@@ -66,7 +66,7 @@ describe('slot rates', () => {
     expect(world.meter.slots()).toEqual([]);
   });
 
-  it('stay accurate after days', async () => {
+  it('stay accurate after days', { tags: 'slow' }, async () => {
     const world = new World();
     await world.scheduler.runFor(50 * HOUR_S * 1_000);
     await world.send(4, 10, 600);
@@ -76,7 +76,7 @@ describe('slot rates', () => {
     expect(key!.rate).toBeGreaterThan(15 - errorOf(key!));
   });
 
-  it('are unaffected by rescaling', async () => {
+  it('are unaffected by rescaling', { tags: 'slow' }, async () => {
     const rates = async (pauseSeconds: number) => {
       const world = new World();
       await world.scheduler.runFor(pauseSeconds * 1_000);
@@ -156,7 +156,7 @@ describe('hot keys', () => {
     }
   });
 
-  it('may be arbitrary bytes', () => {
+  it('may be arbitrary bytes', { tags: 'slow' }, () => {
     fc.assert(
       fc.property(fc.uint8Array({ minLength: 1, maxLength: 64 }), (key) => {
         const { meter } = new World();

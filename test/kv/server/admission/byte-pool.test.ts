@@ -146,7 +146,7 @@ it('serves a line at the size that its waiters need by then', () => {
   expect(granted).toBe(30);
 });
 
-it('answers every request once and ends empty, in any order of events', () => {
+it('answers every request once and ends empty, in any order of events', { tags: 'slow' }, () => {
   const step = fc.record({ share: fc.nat(2), category: fc.nat(2), mib: fc.nat(40), action: fc.nat(4), pick: fc.nat() });
   fc.assert(
     fc.property(fc.array(step, { maxLength: 80, size: 'max' }), (steps) => {

@@ -79,7 +79,7 @@ it.each(['POST / HTTP/1.1\r\n', 'PUT /x HTTP/1.1\r\nHost: localhost\r\n'])(
   },
 );
 
-it('runs a command once if it follows others that were answered without waiting', async () => {
+it('runs a command once if it follows others that were answered without waiting', { tags: 'slow' }, async () => {
   const { kv, connect } = await start();
   for (const count of [1, 63, 64, 1_000, 1_001, 2_500]) {
     const client = await connect();
@@ -90,7 +90,7 @@ it('runs a command once if it follows others that were answered without waiting'
   }
 });
 
-it('survives floods of commands without a token', async () => {
+it('survives floods of commands without a token', { tags: 'slow' }, async () => {
   const { url, connect, logged } = await start({ inflightBytes: 4 * MIB });
   const clients = await Promise.all(Array.from({ length: 30 }, () => RespClient.connect(url)));
   const flood = Array.from({ length: 1_500 }, () => ['ping']);
@@ -114,7 +114,7 @@ it('replies to a client that has closed its sending side', async () => {
   await client.closed;
 });
 
-it('takes a long pipeline from a client that reads only afterwards', async () => {
+it('takes a long pipeline from a client that reads only afterwards', { tags: 'slow' }, async () => {
   const client = await (await start()).connect();
   const [count, text] = [12_000, 'x'.repeat(1_000)];
   client.socket.pause();
@@ -123,7 +123,7 @@ it('takes a long pipeline from a client that reads only afterwards', async () =>
   for (let i = 0; i < count; i++) if ((await client.next()) !== text) throw new Error(`reply ${i} is wrong`);
 });
 
-it('stops running the commands of clients that do not read, and serves others', async (context) => {
+it('stops running the commands of clients that do not read, and serves others', { tags: 'slow' }, async (context) => {
   needsPosix(context, 'Unix sockets');
   // With TCP, the kernel may buffer 36 MiB for each client, and the server cannot tell that from a client that reads.
   const socketPath = join(tmpdir(), `quorate-${randomBytes(6).toString('hex')}.sock`);
@@ -160,7 +160,7 @@ it('serves many large uploads in turn', async () => {
   await until(() => pool.bytes === 0);
 });
 
-it('slows down more pipelines than fit in memory, without failing a command', async () => {
+it('slows down more pipelines than fit in memory, without failing a command', { tags: 'slow' }, async () => {
   const { connect } = await start({ inflightBytes: 4 * MIB });
   const clients = await Promise.all(Array.from({ length: 20 }, () => connect()));
   const commands = Array.from({ length: 100 }, () => ['ping', 'x'.repeat(5_000)]);

@@ -53,7 +53,7 @@ it('keeps an iterator on its rows without a snapshot that compaction would respe
   expect((await iterator.nextv(2)).map(([, found]) => found.equals(value))).toEqual([true]);
 });
 
-it('reports a block that an unfinished iterator has skipped', async () => {
+it('reports a block that an unfinished iterator has skipped', { tags: 'slow' }, async () => {
   const keys = Array.from({ length: 2_000 }, (_, i) => Buffer.from(`row ${1_000 + i}`));
   await db.batch(keys.map((key) => ({ type: 'put', key, value: Buffer.from(`${key} `.repeat(30)) })));
   await compact();

@@ -67,7 +67,7 @@ describe('LevelDB engines', () => {
       { where: 'in memory', flushed: 0 },
       { where: 'in a table', flushed: ROWS },
       { where: 'partly in a table, partly in memory', flushed: ROWS / 2 },
-    ])('frees the space of deleted rows that were $where', async ({ flushed }) => {
+    ])('frees the space of deleted rows that were $where', { tags: 'slow' }, async ({ flushed }) => {
       const engine = await sandbox.open();
       const random = new Lehmer(61);
       const rows = all(() => random.bytes(5_000));

@@ -43,7 +43,7 @@ it('counts a request that outlasts a short plan, and none that arrive later', ()
   });
 });
 
-it('keeps the figures of a long plan after later traffic, plans and stale requests', () => {
+it('keeps the figures of a long plan after later traffic, plans and stale requests', { tags: 'slow' }, () => {
   const node = nodeStartedAt(0);
   node.serveUntil(20_000, 2);
   node.report(plan(20_000));

@@ -54,7 +54,7 @@ describe.each([
     }
   });
 
-  it('detects a flipped bit in any byte of the manifest', async () => {
+  it('detects a flipped bit in any byte of the manifest', { tags: 'slow' }, async () => {
     const bytes = (await sample(secret)).files.get(MANIFEST_FILE)!;
     for (const at of bytes.keys()) expect(() => decodeManifest(flipped(bytes, at), secret)).toThrow('is corrupt');
   });
@@ -144,7 +144,7 @@ describe('writing', () => {
     expect(target.files.size).toBe(0);
   });
 
-  it('rejects an invalid location or S3 configuration', async () => {
+  it('rejects an invalid location or S3 configuration', { tags: 'slow' }, async () => {
     await expect(openTarget('gs://bucket/a')).rejects.toThrow('neither a directory nor');
     await expect(openTarget('s3://', {})).rejects.toThrow('bucket name');
     await expect(openTarget('s3://bucket', { AWS_ENDPOINT_URL: 'host:9000' })).rejects.toThrow('AWS_ENDPOINT_URL');

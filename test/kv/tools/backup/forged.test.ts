@@ -93,7 +93,9 @@ it('rejects a file that is listed twice, and deeply nested JSON', async () => {
   await expect(verify(target)).rejects.toThrow('nested');
 });
 
-it('rejects any changed field with a BackupError, or returns a manifest without control characters', async () => {
+it('rejects any changed field with a BackupError, or returns a manifest without control characters', {
+  tags: 'slow',
+}, async () => {
   const original = await sample();
   const pathsOf = (value: unknown, at: string[]): string[][] =>
     typeof value === 'object' && value !== null
@@ -154,15 +156,19 @@ it.for([
   ['a FIFO', (path: string) => execFileSync('mkfifo', [path]), 'not a regular file'],
   ['a directory', (path: string) => mkdirSync(path), 'not a regular file'],
   ['a huge file', createSparse, 'larger than'],
-] as const)('rejects %s in place of a data file or the manifest', async ([what, create, problem], context) => {
-  if (/link|FIFO/.test(what)) needsPosix(context, 'symbolic links and FIFOs');
-  const directory = temporaryDirectory();
-  const target = await openTarget(directory);
-  const { files } = await writeBackup(target, keyRecords(1));
-  for (const name of [files[0]!.name, MANIFEST_FILE]) {
-    const path = join(directory, name);
-    renameSync(path, `${path}.moved`);
-    create(path);
-    await expect(verify(target)).rejects.toThrow(new RegExp(`${name}: .*${problem}`));
-  }
-});
+] as const)(
+  'rejects %s in place of a data file or the manifest',
+  { tags: 'slow' },
+  async ([what, create, problem], context) => {
+    if (/link|FIFO/.test(what)) needsPosix(context, 'symbolic links and FIFOs');
+    const directory = temporaryDirectory();
+    const target = await openTarget(directory);
+    const { files } = await writeBackup(target, keyRecords(1));
+    for (const name of [files[0]!.name, MANIFEST_FILE]) {
+      const path = join(directory, name);
+      renameSync(path, `${path}.moved`);
+      create(path);
+      await expect(verify(target)).rejects.toThrow(new RegExp(`${name}: .*${problem}`));
+    }
+  },
+);

@@ -31,7 +31,7 @@ it('reports an endpoint that is not S3', async () => {
   await expect(target.get('file')).rejects.toThrow('the response is not from S3; check AWS_ENDPOINT_URL');
 });
 
-it('stops reading an oversized object, and does not retry', async () => {
+it('stops reading an oversized object, and does not retry', { tags: 'slow' }, async () => {
   const target = await scriptedTarget([(response) => response.write(Buffer.alloc(MAX_FILE_BYTES + 1))]);
   await expect(target.get('file')).rejects.toThrow('larger than');
 });

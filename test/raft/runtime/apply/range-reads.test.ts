@@ -26,7 +26,7 @@ async function setUp(seed: number, cacheBytes: number) {
 }
 
 describe('a range of the applied state', () => {
-  it.each([1, 2, 3, 4, 5, 6])('is that of the instant of the call (seed %i)', async (seed) => {
+  it.each([1, 2, 3, 4, 5, 6])('is that of the instant of the call (seed %i)', { tags: 'slow' }, async (seed) => {
     const { scheduler, random, state } = await setUp(seed, seed % 2 === 0 ? 20_000 : 1_000_000);
     const model = new Map<number, Buffer>();
     const reads: Promise<void>[] = [];

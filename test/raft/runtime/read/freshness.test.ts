@@ -77,7 +77,7 @@ describe('a process pause or host suspend', () => {
     ['follower', 'paused', 2],
     ['leader', 'asleep', 0],
     ['follower', 'asleep', 2],
-  ])('does not make buffered messages look fresh: %s, %s', async (_, how, place) => {
+  ])('does not make buffered messages look fresh: %s, %s', { tags: 'slow' }, async (_, how, place) => {
     const world = await World.ready(`${how} ${place}`);
     const paused = world.nodes[place]!;
     await world.put(['k=old']);
@@ -98,7 +98,7 @@ describe('a process pause or host suspend', () => {
 });
 
 describe('a leader deposed during a pause', () => {
-  it('does not make its remaining followers look fresh', async () => {
+  it('does not make its remaining followers look fresh', { tags: 'slow' }, async () => {
     const world = await World.ready('vouches', {}, 5);
     const [n1, n2, n3, n4, n5] = world.nodes as [WorldNode, WorldNode, WorldNode, WorldNode, WorldNode];
     await world.put(['k=old']);
@@ -221,28 +221,32 @@ describe('staleness in normal operation', () => {
     ['leader', 'back', 0, -3_600_000],
     ['follower', 'forward', 2, 3_600_000],
     ['follower', 'back', 2, -3_600_000],
-  ])('recovers within four heartbeats when the clock of a %s is set %s', async (_, how, place, byMs) => {
-    const world = await World.ready(`set ${how} ${place}`);
-    const set = world.nodes[place]!;
-    const others = world.nodes.filter((node) => node !== set);
-    await world.put(['k=1']);
-    for (let i = 0; i < 20; i++) {
-      await world.scheduler.runFor(20 * HEARTBEAT_MS + 7);
-      const atMs = world.scheduler.nowMs;
-      set.proc!.clock.jumpWall(byMs);
-      expect(set.replica.stalenessMs()).toBeGreaterThan(1_000_000);
-      await world.scheduler.runWhile(
-        () => {
-          for (const { replica } of others) expect(replica.stalenessMs()).toBeLessThanOrEqual(4.2 * HEARTBEAT_MS);
-          return true;
-        },
-        atMs + 3 * HEARTBEAT_MS,
-      );
-      for (const { replica } of world.nodes) expect(replica.stalenessMs()).toBeLessThanOrEqual(4.2 * HEARTBEAT_MS);
-    }
-    expect(world.leader).toBe(world.nodes[0]);
-    await world.end();
-  });
+  ])(
+    'recovers within four heartbeats when the clock of a %s is set %s',
+    { tags: 'slow' },
+    async (_, how, place, byMs) => {
+      const world = await World.ready(`set ${how} ${place}`);
+      const set = world.nodes[place]!;
+      const others = world.nodes.filter((node) => node !== set);
+      await world.put(['k=1']);
+      for (let i = 0; i < 20; i++) {
+        await world.scheduler.runFor(20 * HEARTBEAT_MS + 7);
+        const atMs = world.scheduler.nowMs;
+        set.proc!.clock.jumpWall(byMs);
+        expect(set.replica.stalenessMs()).toBeGreaterThan(1_000_000);
+        await world.scheduler.runWhile(
+          () => {
+            for (const { replica } of others) expect(replica.stalenessMs()).toBeLessThanOrEqual(4.2 * HEARTBEAT_MS);
+            return true;
+          },
+          atMs + 3 * HEARTBEAT_MS,
+        );
+        for (const { replica } of world.nodes) expect(replica.stalenessMs()).toBeLessThanOrEqual(4.2 * HEARTBEAT_MS);
+      }
+      expect(world.leader).toBe(world.nodes[0]);
+      await world.end();
+    },
+  );
 
   it('is bounded from the first heartbeat of a new leader', async () => {
     for (let i = 0; i < 5; i++) {

@@ -11,7 +11,7 @@ import {
 const rowsOf = (sizes: readonly number[]) =>
   sizes.map((size) => ({ key: randomBytes(size + 1), value: randomBytes(size) }));
 
-it.each([[[]], [[0, 1, 255, 256, 65_536]]])('encodes and decodes rows of sizes %j', (sizes) => {
+it.each([[[]], [[0, 1, 255, 256, 65_536]]])('encodes and decodes rows of sizes %j', { tags: 'slow' }, (sizes) => {
   const rows = rowsOf(sizes);
   const frame = { kind: 'rows', rows: packRows(rows), group: 1, from: 2, to: 3, stream: 4, seq: 5 } as const;
   expect(decodeSnapshotFrame(encodeSnapshotFrame(frame))).toEqual(frame);

@@ -233,7 +233,7 @@ describe('a replica that needs a snapshot', () => {
 });
 
 describe('compaction', () => {
-  it('bounds the log in memory, and a restart still finds everything', async () => {
+  it('bounds the log in memory, and a restart still finds everything', { tags: 'slow' }, async () => {
     const world = await World.ready('compaction', TINY);
     const commands = fat(100);
     await world.put(commands);

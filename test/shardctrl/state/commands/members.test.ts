@@ -127,7 +127,7 @@ describe('the id of a drained node', () => {
     expect(controller.apply({ kind: 'remove_node', node: 'n4' }).kind).toBe('nothing');
   });
 
-  it('leaves a bounded record', async () => {
+  it('leaves a bounded record', { tags: 'slow' }, async () => {
     const { map } = await afterDrains(Array(100).fill('n4'));
     expect([map.gone.length, map.reusable?.length, map.replaced?.length]).toEqual([1, 1, 64]);
     const controller = await afterDrains(Array.from({ length: 257 }, (_, i) => `x${i}`));

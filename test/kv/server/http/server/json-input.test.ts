@@ -29,7 +29,7 @@ it.each([
   ['a huge name', 'POST /v1/batch', () => `{"${'a'.repeat(1_000_000)}" :0}`, 'field name of more than'],
   ['deep nesting', 'POST /v1/admin/reshard', () => `${'['.repeat(30_000)}${']'.repeat(30_000)}`, 'nested'],
   ['empty arrays', 'PUT /v1/admin/access', () => `{"roles":[${repeat(1_000_000, () => '[]')}]}`, 'more than 500000'],
-])('rejects %s at %s without parsing them', async (_, line, build, detail) => {
+])('rejects %s at %s without parsing them', { tags: 'slow' }, async (_, line, build, detail) => {
   const parse = vi.spyOn(JSON, 'parse');
   const reply = await send(line, build());
   expect(parse.mock.calls.filter(([text]) => text.length > 50_000)).toEqual([]);

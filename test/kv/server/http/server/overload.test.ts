@@ -55,7 +55,7 @@ describe.each([false, true])('an upload, chunked: %s,', (chunked) => {
     for (const respond of held!) respond();
   }
 
-  it('waits for memory, and arrives intact', async () => {
+  it('waits for memory, and arrives intact', { tags: 'slow' }, async () => {
     const held = await fillCategory('k');
     const waiting = upload('third', 'a', chunked);
     await eventually(() => (api.connections[2]?.bytesRead ?? 0) > 20_000);
@@ -67,7 +67,9 @@ describe.each([false, true])('an upload, chunked: %s,', (chunked) => {
     await eventually(() => pool().bytes === 0);
   });
 
-  it('gets 429 if none becomes free, while other tokens, other shards and small requests are served', async () => {
+  it('gets 429 if none becomes free, while other tokens, other shards and small requests are served', {
+    tags: 'slow',
+  }, async () => {
     api.kv.sharded = true;
     const held = await fillCategory('dead');
     const refused = await afterWaiting(upload('dead', 'a', chunked));
@@ -114,7 +116,9 @@ it('ends stalled uploads only when their memory is needed', async () => {
   expect(parseRaw(await stalled!.until((text) => text.includes('request body stalled'))).status).toBe(429);
 });
 
-it('refuses reads of large values while responses are unread, until their readers count as stalled', async () => {
+it('refuses reads of large values while responses are unread, until their readers count as stalled', {
+  tags: 'slow',
+}, async () => {
   const value = Buffer.alloc(32 * MIB, 'v');
   api.kv.scripted = { kind: 'found', value, contentType: '', revision: 1, version: 1, expiresInMs: null, shard: 's1' };
   for (let i = 0; i < 2; i++) {

@@ -62,7 +62,7 @@ describe('anonymous connections', () => {
     expect(closed()).toEqual([true, true, true, false]);
   });
 
-  it('are closed after too many bytes', async () => {
+  it('are closed after too many bytes', { tags: 'slow' }, async () => {
     vi.useFakeTimers({ toFake: ['setTimeout'] });
     const socket = await open(true);
     socket.write(`PUT /v1/kv/k HTTP/1.1\r\nHost: kv\r\nContent-Length: ${2 * ANONYMOUS_LIMITS.bytes}\r\n\r\n`);

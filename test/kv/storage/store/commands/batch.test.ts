@@ -19,7 +19,7 @@ function joined(parts: Buffer[]): Buffer {
 }
 
 describe('the batch command', () => {
-  it('has the results and the effect of its writes applied one by one', async () => {
+  it('has the results and the effect of its writes applied one by one', { tags: 'slow' }, async () => {
     const key = fc.constantFrom('{a}1', '{a}2', '{b}');
     const options = fc.record(
       {

@@ -105,7 +105,7 @@ describe('the sweep', () => {
   it.each([
     ['one leader', async () => {}],
     ['a new leader at every step', () => shard.reopen()],
-  ])('deletes every record in time and evenly, with %s', async (_, between) => {
+  ])('deletes every record in time and evenly, with %s', { tags: 'slow' }, async (_, between) => {
     for (let i = 0; i < 400; i++) shard.apply(keyed(`k${i}`));
     await shard.endRound();
     await sweep(RETRY_PERIOD_MS - 1, 1);

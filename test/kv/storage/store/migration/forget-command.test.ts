@@ -49,7 +49,7 @@ describe.each([
     expect(shard.machine.nextForgetCommand(9)).toBeNull();
   });
 
-  it('are deleted up to 1,000 at once, and the rest by idempotent commands', async () => {
+  it('are deleted up to 1,000 at once, and the rest by idempotent commands', { tags: 'slow' }, async () => {
     const shard = await make(501);
     await shard.run(end);
     const piece = shard.machine.nextForgetCommand(100)!;

@@ -61,6 +61,7 @@ describe('records created and removed twice during a copy', () => {
   // Pages 0 and 2 have the records, 1 and 3 their removals.
   it.each(['00', '01', '10', '02', '20', '12', '21', '132', '312'])(
     'converge for page order %s, with or without restarts',
+    { tags: 'slow' },
     async (order) => {
       const from = await shardAfter(BEGIN);
       const history = [];

@@ -26,7 +26,7 @@ const missed = (filter: IdempotencyFilter, stored: number[]): number[] =>
   stored.filter((i) => !filter.mayContain(KEY, `token-${i}`));
 
 describe('IdempotencyFilter', () => {
-  it('has no false negatives, under 1 % false positives and a bounded size over time', () => {
+  it('has no false negatives, under 1 % false positives and a bounded size over time', { tags: 'slow' }, () => {
     const filter = new IdempotencyFilter();
     run(filter, 2_000, 45, (stored) => {
       expect(missed(filter, stored)).toEqual([]);
@@ -36,13 +36,13 @@ describe('IdempotencyFilter', () => {
     });
   });
 
-  it('keeps its false positives low through a sudden burst', () => {
+  it('keeps its false positives low through a sudden burst', { tags: 'slow' }, () => {
     const filter = new IdempotencyFilter();
     for (const i of numbers(300_000)) filter.add(Buffer.from(`key-${i}`), 'same token', 0);
     expect(falsePositives(filter)).toBeLessThan(0.01);
   });
 
-  it('accepts somewhat more false positives instead of exceeding its memory', () => {
+  it('accepts somewhat more false positives instead of exceeding its memory', { tags: 'slow' }, () => {
     const maxBytes = 110_000;
     const filter: IdempotencyFilter = new IdempotencyFilter(() => maxBytes - filter.bytes);
     run(filter, 4_000, 25, (stored) => {

@@ -55,7 +55,7 @@ describe('TotalsTable', () => {
     );
   });
 
-  it('bounds its row count and drops the rows of empty slots', () => {
+  it('bounds its row count and drops the rows of empty slots', { tags: 'slow' }, () => {
     const rows = new Rows();
     let totals = new TotalsTable();
     let most = 0;

@@ -442,7 +442,7 @@ describe('a listing', () => {
     expect(records).toHaveLength(4);
   });
 
-  it('is bounded and reports truncation', async () => {
+  it('is bounded and reports truncation', { tags: 'slow' }, async () => {
     const shard = await filled();
     const key = (i: number): string => `{tag}${'k'.repeat(900)}${i}`;
     for (let i = 0; i < 400; i++) await shard.run(put(key(i), 'v'));

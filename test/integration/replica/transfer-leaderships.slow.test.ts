@@ -31,32 +31,28 @@ it.each([
   [5, 1, 10],
   [15, 1, 2],
   [15, 1, 5],
-])(
-  'completes all forwarded writes (sync %i ms, latency %i ms, seed %i)',
-  { tags: 'slow' },
-  async (syncMs, messageMs, seed) => {
-    const cluster = await SimCluster.healthy({ nodes: 3, shards: 3, seed });
-    cluster.network.setFaults({ delayMinMs: messageMs / 4, delayMaxMs: messageMs });
-    for (const { log } of cluster.machines.values()) log!.setSyncLatency(syncMs * 0.7, syncMs * 1.3);
-    await cluster.scheduler.runFor(3_000);
-    const stopped = cluster.leaderOf(1)!;
-    const client = ['n1', 'n2', 'n3'].find((id) => id !== stopped)!;
-    const outcomes: string[] = [];
-    let sent = 0;
-    const write = (): void => {
-      void cluster.send(client, put(`key-${++sent}`, 'v')).then((outcome) => {
-        outcomes.push(outcome.kind === 'failed' ? outcome.error.code : outcome.kind);
-      });
-      if (sent < 1_000) cluster.scheduler.after(0.5, write);
-    };
-    write();
-    await cluster.scheduler.runFor(20);
-    await cluster.settle(cluster.node(stopped).transferLeaderships());
-    await cluster.settle(cluster.node(stopped).close());
-    // Data already written to a socket is delivered after the process exits.
-    await cluster.scheduler.runFor(20);
-    cluster.kill(stopped);
-    await cluster.until(() => outcomes.length === 1_000, 'all responses');
-    expect(new Set(outcomes)).toEqual(new Set(['stored']));
-  },
-);
+])('completes all forwarded writes (sync %i ms, latency %i ms, seed %i)', async (syncMs, messageMs, seed) => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 3, seed });
+  cluster.network.setFaults({ delayMinMs: messageMs / 4, delayMaxMs: messageMs });
+  for (const { log } of cluster.machines.values()) log!.setSyncLatency(syncMs * 0.7, syncMs * 1.3);
+  await cluster.scheduler.runFor(3_000);
+  const stopped = cluster.leaderOf(1)!;
+  const client = ['n1', 'n2', 'n3'].find((id) => id !== stopped)!;
+  const outcomes: string[] = [];
+  let sent = 0;
+  const write = (): void => {
+    void cluster.send(client, put(`key-${++sent}`, 'v')).then((outcome) => {
+      outcomes.push(outcome.kind === 'failed' ? outcome.error.code : outcome.kind);
+    });
+    if (sent < 1_000) cluster.scheduler.after(0.5, write);
+  };
+  write();
+  await cluster.scheduler.runFor(20);
+  await cluster.settle(cluster.node(stopped).transferLeaderships());
+  await cluster.settle(cluster.node(stopped).close());
+  // Data already written to a socket is delivered after the process exits.
+  await cluster.scheduler.runFor(20);
+  cluster.kill(stopped);
+  await cluster.until(() => outcomes.length === 1_000, 'all responses');
+  expect(new Set(outcomes)).toEqual(new Set(['stored']));
+});

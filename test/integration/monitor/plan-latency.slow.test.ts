@@ -44,7 +44,7 @@ it('reports the longest pause, and that there were no clients', async () => {
   });
 });
 
-it('sums all nodes, even if nobody asks until long after the plan', { tags: 'slow' }, async () => {
+it('sums all nodes, even if nobody asks until long after the plan', async () => {
   const { cluster, id } = await clusterWithSlowMove(4);
   record(cluster, 'n1', 990, 4);
   record(cluster, 'n4', 9, 32, 'batch');

@@ -23,7 +23,7 @@ it.each([
   [2, 3],
   [3, 3],
   [6, 6],
-])('recovers from a full restart with %i of %i nodes at new addresses', { tags: 'slow' }, async (moved, size) => {
+])('recovers from a full restart with %i of %i nodes at new addresses', async (moved, size) => {
   const cluster = await SimCluster.healthy({ nodes: size, shards: 2 });
   expect((await cluster.put('n1', 'a', '1')).kind).toBe('stored');
   const machines = [...cluster.machines.values()];
@@ -68,7 +68,7 @@ it.each([
   expect(await cluster.value('n3', 'a')).toBe('1');
 });
 
-describe('without a controller quorum', { tags: 'slow' }, () => {
+describe('without a controller quorum', () => {
   it('keeps links up, including those to a moved node', async () => {
     const cluster = await SimCluster.healthy({ nodes: 6, shards: 12 });
     await cluster.scheduler.runFor(5_000);

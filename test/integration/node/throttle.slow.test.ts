@@ -16,7 +16,7 @@ it('limits background work on every node while one node has clients, and only th
   await cluster.until(() => limited() === 0, 'full speed', 3_000);
 });
 
-it('charges a move on both sides, and the cleanup after it', { tags: 'slow' }, async () => {
+it('charges a move on both sides, and the cleanup after it', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
   // Slot 3300 belongs to s1.
   for (let i = 0; i < 20; i++) await cluster.put('n1', `{b}${i}`, 'value');
