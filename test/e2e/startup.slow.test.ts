@@ -1,9 +1,12 @@
-/** Bounds startup time, using the number of loaded modules as a machine-independent measure. */
+/** The order in which a node opens its ports, and its startup time, with the number of loaded modules as a machine-independent measure. */
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { LocalCluster } from './support/local-cluster.js';
+import { RespClient } from '../support/resp-client.js';
+import { LocalCluster, until } from './support/local-cluster.js';
+import { rawRequest } from './support/raw-http.js';
+import { clusterForTest } from './support/test-cluster.js';
 
 /** Lists the modules loaded by all threads, from `NODE_V8_COVERAGE` reports. */
 function filesLoaded(reports: string): string[] {
@@ -28,4 +31,21 @@ it('a node serves after loading fewer than 700 files, and no library of an unuse
   expect(
     files.filter((url) => /node_modules\/(minio|ioredis|@peculiar|@opentelemetry\/exporter-trace)/.test(url)),
   ).toEqual([]);
+});
+
+it('accepts Redis connections as soon as it responds to a readiness probe', async () => {
+  // Widens the gaps between the listeners, as a busy host does.
+  const delayListening = `import { Server } from 'node:net';
+    const { listen } = Server.prototype;
+    Server.prototype.listen = function (...args) { setTimeout(() => listen.apply(this, args), 1000); return this; };`;
+  const environment: NodeJS.ProcessEnv = {};
+  const cluster = await clusterForTest({ nodes: 2, redis: true, launch: () => ({ environment }) });
+  const node = cluster.node('n1');
+  await cluster.kill(node);
+  environment['NODE_OPTIONS'] = `--import=data:text/javascript,${encodeURIComponent(delayListening)}`;
+  cluster.startNode(node);
+  await until('a response', 120_000, () => rawRequest(node.http, '/readyz?serving'));
+  const redis = await RespClient.connect(node.redis!);
+  onTestFinished(() => redis.close());
+  expect(await redis.call('ECHO', 'up')).toBe('up');
 });

@@ -88,6 +88,18 @@ export async function listenClients(options: ClientListenerOptions): Promise<Cli
   lifecycle.onStop((graceful) => Promise.all(apis.map((api) => api.close(graceful ? MAX_CLOSING_MS : 0))));
   const secure = certificate === undefined ? '' : 's';
 
+  let redis: string | null = null;
+  if (config.listen.redis !== undefined) {
+    const { createRedisApi, REDIS_OPERATIONS } = await import('../server/redis/redis-api.js');
+    for (const operation of REDIS_OPERATIONS) metrics.declare(operation);
+    const redisApi = createRedisApi({ ...shared, clock: systemClock, valueBytes, version: readVersion() });
+    redis = `redis${secure}://${await listen(redisApi.server, await resolve(config.listen.redis), log)}`;
+    apis.push(redisApi);
+    node.health.onPoll(redisApi.catchUp);
+    telemetry.register(redisMetrics({ ...redisApi.statistics, broadcasts: node.broadcaster.counts }));
+  }
+
+  // HTTP opens last: once `/readyz` succeeds, a load balancer sends connections to every port of the node.
   const httpAddress = await resolve(config.listen.http);
   for (const operation of API_OPERATIONS) metrics.declare(operation);
   const cors = config.cors.origins.length > 0 ? { origins: config.cors.origins } : null;
@@ -100,16 +112,6 @@ export async function listenClients(options: ClientListenerOptions): Promise<Cli
   const http = `http${secure}://${await listen(httpApi.server, httpAddress, log)}`;
   apis.push(httpApi);
 
-  let redis: string | null = null;
-  if (config.listen.redis !== undefined) {
-    const { createRedisApi, REDIS_OPERATIONS } = await import('../server/redis/redis-api.js');
-    for (const operation of REDIS_OPERATIONS) metrics.declare(operation);
-    const redisApi = createRedisApi({ ...shared, clock: systemClock, valueBytes, version: readVersion() });
-    redis = `redis${secure}://${await listen(redisApi.server, await resolve(config.listen.redis), log)}`;
-    apis.push(redisApi);
-    node.health.onPoll(redisApi.catchUp);
-    telemetry.register(redisMetrics({ ...redisApi.statistics, broadcasts: node.broadcaster.counts }));
-  }
   const setCertificate = (next: ApiCertificate): void => {
     for (const api of apis) api.setCertificate(next);
   };
