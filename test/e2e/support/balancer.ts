@@ -11,6 +11,8 @@ export interface Balancer {
   /** URLs. */
   readonly http: string;
   readonly redis: string;
+  /** Nodes that an operator has taken out. They get no new connections, whatever their health. */
+  readonly disabled: Set<LocalNode>;
   /** True if the node gets new connections. */
   routesTo(node: LocalNode): boolean;
   connectionsTo(node: LocalNode): number;
@@ -19,7 +21,8 @@ export interface Balancer {
 /** Starts a balancer that acts on each health check after `lagMs`. It is closed when the current test ends. */
 export async function balancerForTest({ nodes }: Pick<LocalCluster, 'nodes'>, lagMs: number): Promise<Balancer> {
   const ready = new Set(nodes);
-  const targets = () => [...ready];
+  const disabled = new Set<LocalNode>();
+  const targets = () => [...ready].filter((node) => !disabled.has(node));
   const open = new Map<Socket, LocalNode>();
   const check = async (node: LocalNode): Promise<void> => {
     const response = await rawRequest(node.http, '/readyz?serving', { anonymous: true }).catch(() => null);
@@ -51,6 +54,7 @@ export async function balancerForTest({ nodes }: Pick<LocalCluster, 'nodes'>, la
   return {
     http: await listen('http'),
     redis: await listen('redis'),
+    disabled,
     routesTo: (node) => targets().includes(node),
     connectionsTo: (node) => [...open.values()].filter((each) => each === node).length,
   };

@@ -50,6 +50,8 @@ export class Traffic {
   readonly #locks = new Map<string, { token: bigint; count: number }>();
   /** For the key prefix of each client of `attach`, how often it has incremented its counters. */
   readonly #rounds = new Map<string, number>();
+  /** The keys of the acknowledged transactions that have also incremented `sold`. */
+  readonly #orders: string[] = [];
   #sequence = 0;
 
   constructor(cluster: LocalCluster, balancer: Balancer) {
@@ -107,6 +109,7 @@ export class Traffic {
       this.#rounds.set(name, n);
     });
     const locks = this.#repeat(`locks on ${node.id}`, () => this.#countUnderLocks(node, String(lease)));
+    const orders = this.#repeat(`orders on ${node.id}`, () => this.#placeOrders(node));
     const history = this.#history;
     const load = Load.start({
       endpoints: [node.http],
@@ -122,7 +125,7 @@ export class Traffic {
       this.#failures.push(...load.failures);
       connection.close();
     };
-    this.#clients.set(node, [everyKind, locks, { progress: () => load.progress(5), stop }]);
+    this.#clients.set(node, [everyKind, locks, orders, { progress: () => load.progress(5), stop }]);
   }
 
   async detach(target: LocalNode | Balancer): Promise<void> {
@@ -167,6 +170,8 @@ export class Traffic {
     const read = async (key: string) => String((await client.get(key))?.value);
     expect(await Promise.all(puts.map(read))).toEqual(puts);
     expect(await redis(cluster, this.#balancer.redis, `MGET ${sets.join(' ')}`)).toEqual([sets]);
+    expect(await Promise.all(this.#orders.map(read))).toEqual(this.#orders);
+    expect(await read('sold')).toBe(String(this.#orders.length));
     for (const [name, { count }] of this.#locks) expect(await read(`${name}-count`)).toBe(String(count));
     for (const [name, rounds] of this.#rounds) {
       const counts = (await client.listPage({ prefix: name })).items.filter(
@@ -193,6 +198,19 @@ export class Traffic {
       for await (const event of events) if (event.type === 'put') keys.push(String(event.key));
     };
     collect().catch((error) => this.#failures.push(`watch on ${node.id}: ${error}`));
+  }
+
+  /** Sends concurrent transactions across shards, which all nodes' clients make contend for one key. */
+  async #placeOrders(node: LocalNode): Promise<void> {
+    const place = async (key: string) => {
+      const success = [
+        { op: 'put', key, value: key },
+        { op: 'incr', key: 'sold' },
+      ];
+      await http(node.http, 'POST /v1/txn', { body: JSON.stringify({ success }) });
+      this.#orders.push(key);
+    };
+    await Promise.all(keysNamed(`orders/${this.#sequence++}-`, 3).map(place));
   }
 
   /** Increments a counter with a separate read and write, which loses updates if a lock has two holders. */
