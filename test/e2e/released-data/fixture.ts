@@ -33,6 +33,8 @@ export interface PhaseFacts {
   readonly revokedToken: string;
   /** Absent for release 0.3.0, which has feature level 1. */
   readonly level2?: Level2Facts;
+  /** The id of a stored backup receipt. Absent below feature level 3, as are the keys of `placeOrders`. */
+  readonly receipt?: string;
 }
 
 /** The content of `facts.json`. */
@@ -97,4 +99,17 @@ export async function writeOnce(client: QuorateClient, phase: Phase) {
     counter: (await client.incr(`${phase}/counter`, 41, { idempotencyKey: `${phase}-incr` })).value,
     deleted: (await client.delete(`${phase}/deleted`, { idempotencyKey: `${phase}-delete` })) !== null,
   };
+}
+
+export const orderKeys = (phase: Phase): string[] => keysNamed(`${phase}-orders/`, 20);
+
+/** Concurrent transactions on one key, which share commits. Repeating them changes nothing. One fails its comparison. */
+export async function placeOrders(client: QuorateClient, phase: Phase): Promise<void> {
+  const order = (key: string) => client.txn().put(key, key).incr(`${phase}-sold`);
+  await Promise.all([
+    ...orderKeys(phase).map((key) => order(key).commit({ idempotencyKey: key })),
+    order(`${phase}-orders/rejected`)
+      .ifExists(`${phase}-missing`)
+      .commit({ idempotencyKey: `${phase}-rejected` }),
+  ]);
 }

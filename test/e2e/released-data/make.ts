@@ -1,12 +1,14 @@
 /** Makes `test/fixtures/data-VERSION` with this build. See the README there and docs/contributors/releasing.md. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
 import { cpSync, existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import root from '../../../package.json' with { type: 'json' };
 import { runCli } from '../../kv/cli/run-cli.js';
 import { startFollower } from '../support/follower.js';
 import { jsonOf, rawRequest } from '../support/raw-http.js';
+import { countShared } from '../support/shared-commits.js';
 import { until } from '../support/until.js';
 import {
   ALL_BYTES,
@@ -17,6 +19,7 @@ import {
   type Level2Facts,
   type Phase,
   type PhaseFacts,
+  placeOrders,
   ROOT_TOKEN,
   startFixtureCluster,
   wideKeys,
@@ -51,6 +54,16 @@ async function writeLevel2(phase: Phase, lease: string): Promise<Level2Facts> {
   await client.admin.changeSettings(phase === 'applied' ? { verifyEvery: '12h' } : { rebuildAfter: '10m' });
   const backupToken = (await client.admin.createToken({ name: `${phase}-backup`, roles: ['backup'] })).token;
   return { backupToken, release, point: await takeRestorePoint(backupToken) };
+}
+
+/** Returns the id of a backup receipt. The restore point that follows heals the corruption that this reports. */
+async function writeLevel3(phase: Phase): Promise<string> {
+  await placeOrders(client, phase);
+  assert((await countShared(cluster, 'members')) > (await countShared(cluster, 'commits')), 'no commit was shared');
+  await client.admin.request('PUT /v1/admin/backup-corruption', { restorable: null });
+  const id = randomBytes(8).toString('hex');
+  await client.admin.request('PUT /v1/admin/backup-receipt', { id, order: 1 });
+  return id;
 }
 
 async function addAndDrain(id: string, ...flags: string[]): Promise<void> {
@@ -91,8 +104,9 @@ async function writeEveryKind(phase: Phase): Promise<PhaseFacts> {
   const { token } = await client.admin.createToken({ name: phase, roles: [phase] });
   const revoked = await client.admin.createToken({ name: 'revoked', roles: [phase] });
   await client.admin.revokeToken(revoked.id);
+  const receipt = await writeLevel3(phase);
   const level2 = await writeLevel2(phase, lease);
-  return { cursor, textRevision: text.revision, lease, lockToken, token, revokedToken: revoked.token, level2 };
+  return { cursor, textRevision: text.revision, lease, lockToken, token, revokedToken: revoked.token, level2, receipt };
 }
 
 async function quorate(...args: string[]): Promise<void> {

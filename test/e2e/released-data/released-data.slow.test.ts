@@ -14,9 +14,11 @@ import {
   type Facts,
   FIXTURES,
   type FixtureCluster,
+  orderKeys,
   PHASES,
   type Phase,
   type PhaseFacts,
+  placeOrders,
   ROOT_TOKEN,
   spreadKeys,
   startFixtureCluster,
@@ -27,7 +29,8 @@ import {
 const HOUR_MS = 3_600_000;
 
 /** Does not apply to a restore point, which has no idempotency records. */
-async function expectReplayed({ client }: FixtureCluster, phase: Phase): Promise<void> {
+async function expectReplayed({ client }: FixtureCluster, phase: Phase, facts: PhaseFacts): Promise<void> {
+  if (facts.receipt !== undefined) await placeOrders(client, phase);
   expect(await writeOnce(client, phase)).toEqual({ counter: 41n, deleted: true });
 }
 
@@ -79,6 +82,11 @@ async function expectPhase({ cluster, client, redis }: FixtureCluster, phase: Ph
   ).toEqual([['b', 'a', 'b'], ['y', '-inf', 'x', '1.5'], wide.length]);
   await cluster.connect({ token: facts.level2.backupToken }).admin.exportAccess();
   expect(await status(facts.level2.backupToken, `${phase}/text`)).toBe(403);
+
+  if (facts.receipt === undefined) return;
+  const orders = (await client.listPage({ prefix: `${phase}-orders/` })).items.map(({ value }) => String(value));
+  expect(orders).toEqual(orderKeys(phase).sort());
+  expect((await client.getJson(`${phase}-sold`))?.value).toBe(orders.length);
 }
 
 /** Checks the state of feature level 2 that only the data directories have. */
@@ -152,8 +160,10 @@ describe.each(readdirSync(FIXTURES).filter((name) => name.startsWith('data-')))(
       // Only a restore changes these.
       expect(await client.get(`${phase}/text`)).toMatchObject({ revision: facts[phase].textRevision });
       expect(await client.inspectLock(`${phase}-lock`)).toMatchObject({ token: BigInt(facts[phase].lockToken) });
+      const id = facts[phase].receipt;
+      if (id !== undefined) await client.admin.request('PUT /v1/admin/backup-receipt', { id, order: 1, check: true });
       await expectAndEndLease(started, phase, facts[phase]);
-      await expectReplayed(started, phase);
+      await expectReplayed(started, phase, facts[phase]);
       await expectPhase(started, phase, facts[phase]);
       await expectWritable(started, phase, facts[phase]);
     }
@@ -218,7 +228,7 @@ describe.each(readdirSync(FIXTURES).filter((name) => name.startsWith('data-')))(
     const started = await start({ nodes: 2 });
     await started.quorate('restore', join(directory, 'backup'));
     for (const phase of PHASES) {
-      await expectReplayed(started, phase);
+      await expectReplayed(started, phase, facts[phase]);
       await expectPhase(started, phase, facts[phase]);
       await expectWritable(started, phase, facts[phase]);
     }
