@@ -134,6 +134,14 @@ describe('writing', () => {
     expect(modes).toEqual([0o700, 0o600, 0o600, 0o600, 0o600]);
   });
 
+  it('writes beside the temporary file of a killed writer with the same process ID, as in a container', async () => {
+    const directory = temporaryDirectory();
+    writeFileSync(join(directory, `${MANIFEST_FILE}.${process.pid}.tmp`), 'unfinished');
+    const target = await openTarget(directory);
+    await writeBackup(target, RECORDS);
+    await verify(target, null);
+  });
+
   it('leaves nothing after an abort, even with writes in flight', async () => {
     const target = new MemoryTarget();
     const writer = await BackupWriter.open(target, null, 1);

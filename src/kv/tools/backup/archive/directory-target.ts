@@ -1,4 +1,5 @@
 /** Stores a backup in a local directory, readable only by its owner. */
+import { randomInt } from 'node:crypto';
 import { constants, existsSync, lstatSync } from 'node:fs';
 import { mkdir, open, readdir, rm, rmdir } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
@@ -14,7 +15,8 @@ export class DirectoryTarget implements Storage {
 
   async put(name: string, bytes: Buffer, { isPublic = false } = {}): Promise<void> {
     const path = join(this.location, name);
-    const temporary = `${path}.${process.pid}.tmp`;
+    // A process ID would not be unique: it is 1 in every container. Pruning recognizes leftovers by the digits.
+    const temporary = `${path}.${randomInt(2 ** 32)}.tmp`;
     try {
       await createDurably(resolve(dirname(path)));
       const handle = await open(temporary, 'wx', 0o600);
