@@ -365,7 +365,7 @@ export class ClusterNode {
   async close(): Promise<void> {
     await this.#compactor.compactForRestart();
     // The controller may have moved a leadership back while the caller was draining requests.
-    await this.transferLeaderships();
+    await transferLeaderships(this.#context, TRANSFER_TIMEOUT_MS, this.#keys.hasForwardedWrites);
     this.#stopServices();
     const { host, clock, rpc } = this.#context;
     try {

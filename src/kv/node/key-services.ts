@@ -40,6 +40,7 @@ export class KeyServices {
   readonly snapshots: SnapshotService;
   readonly broadcaster: Broadcaster;
   readonly kv: KvService;
+  readonly hasForwardedWrites: () => boolean;
 
   constructor(context: NodeContext, setup: NodeSetup, watches: WatchService, randomBytes: (length: number) => Buffer) {
     const { raft, maxOperations, inflightBytes } = setup;
@@ -62,7 +63,7 @@ export class KeyServices {
     this.transactions = new Transactions(context, executor, (replica, part) =>
       this.coordination.expiry.releaseEndedLocks(replica, part),
     );
-    serveForwarded({ host, rpc, maps, clusterClock, executor });
+    this.hasForwardedWrites = serveForwarded({ host, rpc, maps, clusterClock, executor });
     this.router = new Router({
       self,
       clock,

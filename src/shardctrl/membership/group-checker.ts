@@ -90,7 +90,7 @@ export class GroupChecker {
    */
   async #transferLeadership(shard: GroupId, to: ShardMember, membership: Membership): Promise<boolean> {
     const { settings, clock } = this.#scope;
-    if (shard === CONTROLLER_GROUP || !this.#options.steady(to.node)) return false;
+    if (shard === CONTROLLER_GROUP || !this.#options.steady(to.node) || this.#options.isStopping(to.node)) return false;
     if (!membership.conf.voters.some((voter) => voter.id === to.replica)) return false;
     const last = this.#lastTransfers.get(shard);
     const previous = last?.to === to.replica ? last : { atMs: Number.NEGATIVE_INFINITY, backoffMs: 0 };

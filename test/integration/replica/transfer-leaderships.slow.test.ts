@@ -1,7 +1,43 @@
 /** A planned shutdown leaves no write with an unknown outcome. */
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
+import { RemoteShards } from '../../../src/kv/data/txn/txn-rpc.js';
+import { LOCKED } from '../../../src/kv/storage/store/index.js';
+import { LEVEL_2, LEVEL_3 } from '../../../src/shardctrl/index.js';
 import { mapOf } from '../../support/membership.js';
 import { put, SimCluster } from '../../support/sim-cluster.js';
+import { expectNoLeftovers, keyOn, readAll, run, send, transfer } from '../txn/helpers.js';
+
+it('does not return a leadership to a node that has announced its stop', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
+  const preferred = mapOf(cluster).shards[0]!.members[0]!.node;
+  await cluster.until(() => cluster.leaderOf(1) === preferred, `${preferred} to lead`);
+  await cluster.settle(cluster.node(preferred).prepareStop(5_000));
+  await cluster.settle(cluster.node(preferred).transferLeaderships());
+  await cluster.scheduler.runFor(20_000);
+  expect(cluster.leaderOf(1)).not.toBe(preferred);
+});
+
+it.each([
+  ['solo commits', LEVEL_2],
+  ['shared commits', LEVEL_3],
+])('completes forwarded transactions that wait for another shard, with %s', async (_, level) => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, level });
+  const [from, to] = [keyOn(cluster, 1, 'a'), keyOn(cluster, 2, 'b')];
+  const stopped = cluster.leaderOf(1)!;
+  const node = ['n1', 'n2', 'n3'].find((id) => id !== stopped)!;
+  // As if the other shard's key stayed locked for the longest wait that a shard allows.
+  const locked = new Promise<typeof LOCKED>((resolve) => cluster.scheduler.after(1_500, () => resolve(LOCKED)));
+  const waits = vi.spyOn(RemoteShards.prototype, 'send').mockReturnValue(locked);
+  onTestFinished(() => waits.mockRestore());
+  const replies = [1, 2, 3].map(() => send(cluster, transfer(from, to), { node }));
+  await cluster.until(() => waits.mock.calls.length > 0, 'the call to the other shard');
+  waits.mockRestore();
+  await cluster.settle(cluster.node(stopped).close());
+  cluster.kill(stopped);
+  expect((await cluster.settle(Promise.all(replies))).map(({ status }) => status)).toEqual([200, 200, 200]);
+  expect((await run(cluster, readAll([from, to]), { node })).results).toMatchObject([{ value: '-3' }, { value: '3' }]);
+  await expectNoLeftovers(cluster);
+});
 
 it('completes all writes if leadership returns during shutdown', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });

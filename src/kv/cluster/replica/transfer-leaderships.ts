@@ -8,6 +8,8 @@ import { delay } from '../rpc/waiting.js';
 import type { Components } from './components.js';
 
 const POLL_MS = 10;
+/** Outlasts a wait for a lock, and a transaction's call to another shard. */
+const MAX_FORWARDED_WAIT_MS = 3_000;
 /** A degraded node waits this long before it transfers, so that heartbeats can show if its peers are degraded too. */
 const SETTLE_MS = 1_000;
 /** The interval between transfers of one group. Long, because a failed one blocks writes for an election timeout. */
@@ -15,14 +17,25 @@ const RETRY_MS = 5_000;
 
 type TransferOptions = Components<'self' | 'clock' | 'host' | 'liveness' | 'health'>;
 
-/** Resolves when other nodes lead all local groups and no proposal is pending, or after `limitMs`. */
-export async function transferLeaderships(options: TransferOptions, limitMs: number): Promise<void> {
+/**
+ * Resolves when other nodes lead all local groups and no proposal is pending, or after `limitMs`.
+ * @param hasForwardedWrites prolongs the wait to at most `MAX_FORWARDED_WAIT_MS`. A write that waits for a lock is not a
+ *   proposal yet, but its sender would have to report an unknown outcome if this node exited without a response.
+ */
+export async function transferLeaderships(
+  options: TransferOptions,
+  limitMs: number,
+  hasForwardedWrites = (): boolean => false,
+): Promise<void> {
   const { host, clock } = options;
-  const deadlineMs = clock.monotonicMs() + limitMs;
+  const startMs = clock.monotonicMs();
   for (;;) {
     const leading = host.groups().filter((group) => host.get(group)?.isLeader === true);
     const pending = host.groups().some((group) => hasPendingWork(host.get(group)));
-    if ((leading.length === 0 && !pending) || clock.monotonicMs() >= deadlineMs) return;
+    const waitedMs = clock.monotonicMs() - startMs;
+    const awaitsTransfer = (leading.length > 0 || pending) && waitedMs < limitMs;
+    const awaitsWrites = hasForwardedWrites() && waitedMs < MAX_FORWARDED_WAIT_MS;
+    if (!awaitsTransfer && !awaitsWrites) return;
     for (const group of leading) {
       const replica = host.get(group)!;
       const transferee = pickTransferee(options, replica, () => true);

@@ -27,15 +27,26 @@ export interface ForwardServiceOptions extends Components<'host' | 'rpc' | 'maps
   readonly executor: LocalExecutor;
 }
 
-export function serveForwarded(options: ForwardServiceOptions): void {
-  options.rpc.handle(Method.Write, (_from, body, reply, span) => write(options, body, reply, span));
+/** Returns a function that tells whether a forwarded write is still waiting for its response. */
+export function serveForwarded(options: ForwardServiceOptions): () => boolean {
+  let unanswered = 0;
+  const serveWrite = (body: Buffer, reply: Reply, span: Span | undefined): void => {
+    unanswered++;
+    const respond: Reply = (response) => {
+      unanswered--;
+      reply(response);
+    };
+    write(options, body, respond, span);
+  };
+  options.rpc.handle(Method.Write, (_from, body, reply, span) => serveWrite(body, reply, span));
   options.rpc.handle(Method.Get, (_from, body, reply) => get(options, body, reply));
-  const writeBundle = bundleHandler((body, reply, span) => write(options, body, reply, span));
+  const writeBundle = bundleHandler(serveWrite);
   options.rpc.handle(Method.WriteBundle, (...call) => options.executor.together(() => writeBundle(...call)));
   options.rpc.handle(
     Method.GetBundle,
     bundleHandler((body, reply, _span, isFull) => get(options, body, reply, isFull)),
   );
+  return () => unanswered > 0;
 }
 
 function write(options: ForwardServiceOptions, body: Buffer, reply: Reply, span: Span | undefined): void {
