@@ -42,6 +42,8 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+          # The test upgrades from the previous release, which is built from the history.
+          fetch-depth: 0
       - uses: actions/setup-node@v5
         with:
           node-version: 24
@@ -51,7 +53,12 @@ jobs:
           cluster_name: kind
       - run: npm ci
       - run: docker build -f deploy/Dockerfile -t quorate:test . && kind load docker-image quorate:test
-      - run: npm run test:kubernetes -- --image quorate:test
+      - name: Build the image of the previous release
+        run: |
+          commit=$(npm run -s test:kubernetes -- --print-previous-commit)
+          git archive "$commit" | docker build -f deploy/Dockerfile -t quorate:previous -
+          kind load docker-image quorate:previous
+      - run: npm run test:kubernetes -- --image quorate:test --previous-image quorate:previous
       - if: failure()
         uses: actions/upload-artifact@v4
         with:

@@ -113,7 +113,8 @@ backup:
   # With a schedule, such as "0 2 * * *", a CronJob takes full backups instead, and deletes nothing.
   schedule: ""
   # Backups go to either target (s3://bucket/path) or the PersistentVolumeClaim claimName.
-  # A continuous backup belongs to one cluster, so a copy needs another target. See docs/runbooks/lost-cluster.md.
+  # A continuous backup belongs to one cluster, so a copy needs another target.
+  # To restore, see docs/runbooks/lost-cluster-kubernetes.md.
   target: ""
   claimName: ""
   # A Secret with AWS_* variables.

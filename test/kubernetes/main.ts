@@ -3,26 +3,41 @@ import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import manifest from '../../package.json' with { type: 'json' };
 import { readFlags, someOf } from '../command-line.js';
+import { buildRelease, RELEASES } from '../e2e/upgrade/previous-release.js';
 import { Release } from './release.js';
 import { STEPS, type Step } from './steps.js';
 
 /** Well below the pods' grace period, which a pod would use up if it waited for peers that are stopping too. */
 const MAX_UNINSTALL_MS = 30_000;
 const MAX_PRINTED_FAILURES = 10;
+/** The release that the step `upgrade` starts from. */
+const PREVIOUS = '0.4.0';
 
 const flags = readFlags(
   {
     script: 'test:kubernetes',
     about:
-      'Restarts, scales and reshards the chart under load, in a new namespace of the current kubectl context. ' +
-      'Without a context, starts a contained cluster on this machine.',
+      'Upgrades, restarts, scales and restores the chart under load, in a new namespace of the current kubectl ' +
+      'context. Without a context, starts a contained cluster on this machine.',
   },
   {
     steps: someOf('the steps to run', Object.keys(STEPS) as (keyof typeof STEPS)[]),
     image: { type: 'string', default: `quorate:${manifest.version}`, describe: 'an image that the cluster can pull' },
+    'previous-image': { type: 'string', default: `quorate:${PREVIOUS}`, describe: `an image of release ${PREVIOUS}` },
+    'print-previous-commit': { type: 'boolean', default: false, describe: `print the commit of ${PREVIOUS} and exit` },
     contained: { type: 'boolean', default: false, describe: 'start the contained cluster even if there is a context' },
   },
 );
+
+if (flags['print-previous-commit']) {
+  console.log(RELEASES[PREVIOUS].commit);
+  process.exit(0);
+}
+
+/** The sources and the build of the previous release, if the run starts from it. */
+const previousDir = flags.steps.includes('upgrade')
+  ? join((await buildRelease(RELEASES[PREVIOUS])).main!, '../../../..')
+  : undefined;
 
 let [passed, failed] = [0, 0];
 
@@ -37,31 +52,37 @@ async function runStep(release: Release, name: string, step: Step): Promise<void
   const startMs = performance.now();
   await release.writer('start');
   await step.run(release, (await release.pods()).length);
-  const { httpWrites, redisWrites, failures, unanswered, slowestMs } = await release.writer('stop');
+  const { httpWrites, redisWrites, transactions, failures, unanswered, slowestMs } = await release.writer('stop');
   const seconds = Math.round((performance.now() - startMs) / 1_000);
-  const { acknowledged, lost, appliedWithoutReply } = await release.writer('audit');
+  const { acknowledged, lost, appliedWithoutReply, violations } = await release.writer('audit');
+  const unexpected = failures.filter((failure) => !step.knownFailure?.test(failure));
   report(
-    `${name}: ${seconds} s, ${httpWrites} HTTP and ${redisWrites} Redis writes, ${failures.length} failed, ` +
-      `${unanswered} met a closed Redis connection, slowest ${slowestMs} ms; ${lost.length} of ${acknowledged} lost`,
+    `${name}: ${seconds} s, ${httpWrites} HTTP and ${redisWrites} Redis writes (${transactions} transactions), ` +
+      `${failures.length} failed, ${unanswered} met a closed Redis connection, slowest ${slowestMs} ms; ` +
+      `${lost.length} of ${acknowledged} lost`,
     [
       ...lost.map((key) => `${key} was acknowledged and is lost`),
+      ...violations,
+      ...(transactions === 0 ? ['no transaction was committed'] : []),
       ...(httpWrites === 0 || redisWrites === 0 ? ['a protocol wrote nothing'] : []),
-      ...(step.unplanned ? [] : [...appliedWithoutReply.map((key) => `${key} was set without a reply`), ...failures]),
+      ...(step.unplanned ? [] : [...appliedWithoutReply.map((key) => `${key} was set without a reply`), ...unexpected]),
     ],
   );
 }
 
 async function runInContext(context: string): Promise<number> {
-  const release = new Release();
+  const release = new Release(flags.image);
   const logDir = join('.tmp/kubernetes-logs', release.namespace);
   console.log(`context ${context}, namespace ${release.namespace}, logs in ${logDir}`);
   for (const signal of ['SIGINT', 'SIGTERM'])
     process.once(signal, () => release.close().finally(() => process.exit(1)));
   let current = 'install';
   try {
-    await release.install(flags.image, logDir);
+    if (previousDir === undefined) await release.install(logDir);
+    else await release.install(logDir, join(previousDir, 'deploy/helm'), flags['previous-image']);
     await release.whenHealthy(3);
-    await release.whenLabelled();
+    // The chart of 0.4.0 passes no zone.
+    if (previousDir === undefined) await release.whenLabelled();
     report(current, []);
     for (const name of flags.steps) {
       current = name;
@@ -84,7 +105,8 @@ async function runInContext(context: string): Promise<number> {
 /** Runs this program again inside the contained cluster, where kubectl has a context. */
 function runContained(): number {
   const command = [process.execPath, ...process.execArgv, import.meta.filename, `--steps=${flags.steps}`];
-  return spawnSync(join(import.meta.dirname, 'cluster.sh'), command, { stdio: 'inherit' }).status ?? 1;
+  const env = { ...process.env, KUBE_PREVIOUS: previousDir };
+  return spawnSync(join(import.meta.dirname, 'cluster.sh'), command, { stdio: 'inherit', env }).status ?? 1;
 }
 
 const context = spawnSync('kubectl', ['config', 'current-context'], { encoding: 'utf8' });

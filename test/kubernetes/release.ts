@@ -1,7 +1,8 @@
 /** An installation of the chart in a namespace of its own, controlled through kubectl and Helm. */
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { closeSync, mkdirSync, openSync } from 'node:fs';
+import { closeSync, mkdirSync, mkdtempSync, openSync, rmSync, symlinkSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { promisify } from 'node:util';
@@ -25,10 +26,23 @@ const isReady = ({ metadata, status }: Pod): boolean =>
 
 export const podNames = (count: number): string[] => Array.from({ length: count }, (_, i) => `quorate-${i}`);
 
+/** Polls until `probe` resolves to something other than false. Rejects after `WAIT_MS`. */
+export const eventually = (what: string, probe: () => Promise<unknown>) => until(what, WAIT_MS, probe, POLL_MS);
+
+/** Returns the Helm flag that selects `image`, which is `repository:tag`. */
+export const imageFlag = (image: string): string =>
+  `--set-string=image.repository=${image.replace(/:(?=[^:]*$)/, ',image.tag=')}`;
+
 export class Release {
+  /** The image of this checkout. */
+  readonly image: string;
   readonly namespace = `quorate-test-${randomBytes(3).toString('hex')}`;
   readonly #children: ChildProcess[] = [];
   #writer: { input: NodeJS.WritableStream; replies: AsyncIterator<string> } | undefined;
+
+  constructor(image: string) {
+    this.image = image;
+  }
 
   /** Returns stdout. Rejects with stderr if the program fails. */
   async #run(program: string, args: readonly string[], input?: object): Promise<string> {
@@ -41,6 +55,18 @@ export class Release {
     return this.#run('kubectl', args);
   }
 
+  /** Runs commands of the documentation in the namespace, from a temporary directory that has `deploy/helm`. */
+  async shell(commands: string): Promise<void> {
+    const cwd = mkdtempSync(join(tmpdir(), 'quorate-kubernetes-'));
+    const wrappers = ['kubectl', 'helm'].map((name) => `${name}() { command ${name} -n ${this.namespace} "$@"; }\n`);
+    try {
+      symlinkSync(join(CHART, '..'), join(cwd, 'deploy'));
+      await promisify(execFile)('bash', ['-ec', wrappers.join('') + commands], { cwd, timeout: 2 * WAIT_MS });
+    } finally {
+      rmSync(cwd, { recursive: true });
+    }
+  }
+
   /** Runs the CLI against the Service. */
   quorate(...args: string[]): Promise<string> {
     return this.kubectl('exec', 'writer', '--', 'quorate', ...args);
@@ -50,15 +76,22 @@ export class Release {
     return JSON.parse(await this.quorate('status', '--output=json'));
   }
 
-  /** Installs the chart with its default security, and starts the writer's pod. `image` is `repository:tag`. */
-  async install(image: string, logDir: string): Promise<void> {
+  /** Installs a chart with its default security and an encrypted continuous backup, and starts the writer's pod. */
+  async install(logDir: string, chart = CHART, image = this.image): Promise<void> {
     await this.kubectl('create', 'namespace', this.namespace);
     await this.kubectl('label', 'namespace', this.namespace, 'pod-security.kubernetes.io/enforce=restricted');
     void this.#saveLogs(logDir);
-    const colon = image.lastIndexOf(':');
-    await this.#run('helm', ['install', 'quorate', CHART, '--values=-', '--wait', TIMEOUT], {
-      image: { repository: image.slice(0, colon), tag: image.slice(colon + 1) },
-      // Five pods, the writer and a hook must fit on a host with two cores.
+    const key = randomBytes(32).toString('hex');
+    await this.kubectl('create', 'secret', 'generic', 'backup-key', `--from-literal=backup.key=${key}`);
+    await this.#run('kubectl', ['create', '--filename=-'], {
+      apiVersion: 'v1',
+      kind: 'PersistentVolumeClaim',
+      metadata: { name: 'backups' },
+      spec: { accessModes: ['ReadWriteOnce'], resources: { requests: { storage: '1Gi' } } },
+    });
+    await this.#run('helm', ['install', 'quorate', chart, imageFlag(image), '--values=-', '--wait', TIMEOUT], {
+      backup: { enabled: true, claimName: 'backups', keySecret: 'backup-key' },
+      // Five pods, the writer, the backup and a hook must fit on a host with two cores.
       resources: { requests: { cpu: '200m', memory: '512Mi' } },
     });
     await this.#startWriter();
@@ -88,13 +121,13 @@ export class Release {
     const path = `/api/v1/namespaces/${this.namespace}/pods/${name}/eviction`;
     const eviction = { apiVersion: 'policy/v1', kind: 'Eviction', metadata: { name } };
     const send = () => this.#run('kubectl', ['create', '--raw', path, '--filename=-'], eviction);
-    await until(`the eviction of ${name}`, WAIT_MS, send, POLL_MS);
+    await eventually(`the eviction of ${name}`, send);
   }
 
   /** Waits until exactly `count` pods exist, and all are ready. */
   async whenReady(count: number): Promise<void> {
     const probe = () => this.pods().then((pods) => pods.length === count && pods.every(isReady));
-    await until(`${count} ready pods`, WAIT_MS, probe, POLL_MS);
+    await eventually(`${count} ready pods`, probe);
   }
 
   /** Also waits until these pods are the cluster's only nodes, each has a replica, and all shards are complete. */
@@ -112,7 +145,7 @@ export class Release {
         members.every(({ role, state }) => state === 'ok' && role !== 'learner')
       );
     };
-    await until(`a healthy cluster of ${count} nodes`, WAIT_MS, probe, POLL_MS);
+    await eventually(`a healthy cluster of ${count} nodes`, probe);
   }
 
   /** Waits until each pod has the name and the zone, if any, of its Kubernetes node as its labels. */
@@ -124,7 +157,7 @@ export class Release {
         (await this.status()).nodes.some(
           ({ id, labels }) => id === metadata.name && labels['host'] === spec.nodeName && labels['zone'] === zone,
         );
-      await until(`${metadata.name} to be in zone ${zone}`, WAIT_MS, probe, POLL_MS);
+      await eventually(`${metadata.name} to be in zone ${zone}`, probe);
     }
   }
 
@@ -140,7 +173,7 @@ export class Release {
   async #startWriter(): Promise<void> {
     await this.kubectl('create', 'configmap', 'writer', `--from-file=writer.mts=${import.meta.dirname}/writer.ts`);
     const { spec } = JSON.parse(await this.kubectl('get', 'pod', 'quorate-0', '--output=json'));
-    const [{ image, imagePullPolicy, securityContext }] = spec.containers;
+    const [{ imagePullPolicy, securityContext }] = spec.containers;
     const sources = [
       { configMap: { name: 'writer' } },
       { secret: { name: 'quorate-ca', items: [{ key: 'ca.crt', path: 'ca.crt' }] } },
@@ -148,7 +181,7 @@ export class Release {
     ];
     const container = {
       name: 'writer',
-      image,
+      image: this.image,
       imagePullPolicy,
       securityContext,
       command: ['sleep', '86400'],

@@ -1,11 +1,14 @@
 /** The operations that run while clients write, in order. Each step leaves a healthy cluster. */
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { podNames, type Release } from './release.js';
+import { loseAndRestore, takeScheduledBackup, whenBackedUp } from './backups.js';
+import { imageFlag, podNames, type Release } from './release.js';
 
 export interface Step {
   /** Requests may fail in an unplanned step, but no acknowledged write may be lost. */
   readonly unplanned?: true;
+  /** Matches the failures that a planned step reports without failing. */
+  readonly knownFailure?: RegExp;
   /** `size` is the number of pods before the step. */
   run(release: Release, size: number): Promise<void>;
 }
@@ -27,6 +30,33 @@ const scaleTo = (count: number): Step => ({
 export const STEPS = {
   /** Changes nothing. If this step fails, the machine is too busy for the others to mean anything. */
   control: { run: () => sleep(10_000) },
+
+  /** A run that includes this step starts with the chart and the image of the previous release. */
+  upgrade: {
+    // A node of 0.4.0 can exit without responding to a forwarded transaction that waits for a lock. The audit still
+    // checks such a transaction, and the step `restart` allows this build no failure.
+    knownFailure: / http-\d+-txn: 504 .*lost its leader or connection/,
+    async run(release, size) {
+      const upgradeStatus = async () => JSON.parse(await release.quorate('upgrade', 'status', '--output=json'));
+      const before = await upgradeStatus();
+      await whenBackedUp(release);
+      await release.upgrade(imageFlag(release.image));
+      await release.kubectl('rollout', 'status', 'statefulset/quorate', '--timeout=5m');
+      await release.whenHealthy(size);
+      await release.whenLabelled();
+      await whenBackedUp(release);
+      assert.equal((await upgradeStatus()).state, 'ready');
+      await release.kubectl('exec', 'quorate-0', '--', 'quorate', 'upgrade', 'finalize');
+      const { state, level } = await upgradeStatus();
+      assert.deepEqual({ state, level }, { state: 'finalized', level: before.level + 1 });
+      await whenBackedUp(release);
+      await release.quorate('verify', '--watch');
+      const restarts = await release.kubectl('get', 'pods', '--output=jsonpath={..restartCount}');
+      assert.match(restarts, /^0( 0)*$/, 'a node or the backup has crashed');
+    },
+  },
+
+  'scheduled-backup': { run: takeScheduledBackup },
 
   restart: {
     async run(release, size) {
@@ -110,4 +140,6 @@ export const STEPS = {
       await release.whenHealthy(size);
     },
   },
+
+  restore: { run: loseAndRestore },
 } satisfies Record<string, Step>;
