@@ -7,8 +7,8 @@
  * expired, so the later expiry identifies the newer record. Accessors expect a row that passed `idempotencyFault`.
  */
 
+import { crc32cOf } from '../../../crc.js';
 import type { WriteResult } from '../data/keys.js';
-import { crc32cOf } from './checksum.js';
 import { hashPair } from './digest.js';
 
 /** The result of a write, or that of a transaction, whose other fields the store defines. */

@@ -10,8 +10,8 @@
  * own CRC32C, so overwriting or deleting a record need not checksum it. Accessors expect a row that passed `headFault`.
  */
 
+import { crc32cOf } from '../../../crc.js';
 import type { KvRecord } from '../data/keys.js';
-import { crc32cOf } from './checksum.js';
 import { contentTypeCode, contentTypeOfCode, EXPLICIT_TYPE } from './content-type.js';
 import { CorruptStateError } from './corrupt-state-error.js';
 import { hashPair } from './digest.js';

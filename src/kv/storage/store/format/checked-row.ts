@@ -3,9 +3,10 @@
  *
  *   row := version:u8=1 crc:u32 body
  */
+
+import { crc32cOf } from '../../../../crc.js';
 import { ByteReader } from '../../../../raft/byte-reader.js';
 import { ByteWriter } from '../../../api/format/byte-writer.js';
-import { crc32cOf } from '../../../api/format/checksum.js';
 import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
 
 const FORMAT = 1;

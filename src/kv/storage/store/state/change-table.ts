@@ -6,9 +6,10 @@
  * Rows are mirrored in memory because apply cannot scan. Each change also gets a sequence number, from which an
  * incremental copy resumes. Sequence numbers are local to this process and reassigned after a restart.
  */
+
+import { crc32cOf } from '../../../../crc.js';
 import type { EngineRow, StateRows } from '../../../../raft/index.js';
 import { containsSlot, type SlotRanges } from '../../../../shardctrl/index.js';
-import { crc32cOf } from '../../../api/format/checksum.js';
 import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
 import { addHash, hashPair, subtractHash } from '../../../api/format/digest.js';
 import { keyAfter, tableStart } from '../format/key-layout.js';

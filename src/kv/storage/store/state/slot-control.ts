@@ -7,8 +7,9 @@
  *
  * `crc` is the CRC32C of the block number and the runs. A block that never changed has no row.
  */
+
+import { crc32cOf } from '../../../../crc.js';
 import { MoveOutcome, SLOT_COUNT, type SlotRanges, SlotState } from '../../../../shardctrl/index.js';
-import { crc32cOf } from '../../../api/format/checksum.js';
 import { slotsWhere } from './slot-sets.js';
 
 export const BLOCK_SLOTS = 256;

@@ -5,11 +5,11 @@
  *   meta row := version:u8=1 crc:u32 layout:u8 level:u8 revision:f64 clock_ms:f64
  */
 
+import { crc32cOf } from '../../../../crc.js';
 import { asBuffer } from '../../../../raft/byte-reader.js';
 import { type Fork, type StateEngine, type StateRows, UnsupportedFormatError } from '../../../../raft/index.js';
 import { FIRST_LEVEL, SlotState, slotOfKey } from '../../../../shardctrl/index.js';
 import { Reserved } from '../../../api/data/reserved-keys.js';
-import { crc32cOf } from '../../../api/format/checksum.js';
 import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
 import { digestText } from '../../../api/format/digest.js';
 import { keyOfRecord, LAYOUT_VERSION, META_KEY, Table, tableStart } from '../format/key-layout.js';

@@ -10,9 +10,10 @@
  * Consecutive writes mostly hit different slots, so a row per slot would double the rows that a small write produces.
  * With the journal many writes share a row, and blocks are rewritten once in thousands of writes.
  */
+
+import { crc32cOf } from '../../../../crc.js';
 import type { EngineRow, StateRows } from '../../../../raft/index.js';
 import { SLOT_COUNT } from '../../../../shardctrl/index.js';
-import { crc32cOf } from '../../../api/format/checksum.js';
 import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
 import { journalKey, numberOfJournal, totalsKey } from '../format/key-layout.js';
 import type { SlotArrays } from '../format/slot-totals.js';

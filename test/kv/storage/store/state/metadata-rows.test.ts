@@ -2,7 +2,7 @@
 import { crc32c } from '@node-rs/crc32';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { crc32cOf } from '../../../../../src/kv/api/format/checksum.js';
+import { crc32cOf } from '../../../../../src/crc.js';
 import { receiptKey } from '../../../../../src/kv/storage/store/format/key-layout.js';
 import { DueHint } from '../../../../../src/kv/storage/store/state/due-hint.js';
 import { decodeReceipt, Receipts } from '../../../../../src/kv/storage/store/state/receipts.js';
