@@ -2,12 +2,14 @@
  * Compares a prefix or a key of a backup with a live cluster, and undoes the differences with conditional writes. See
  * "Restoring a prefix" in docs/design/backup.md.
  */
+
 import { createHash } from 'node:crypto';
 import { isMirrorKey } from '../../api/data/mirror-keys.js';
 import { keyOfPageRecord, nameOfPageRecord, rowOfPageRecord } from '../../api/format/page-codec.js';
 import { decodeRecord } from '../../api/format/record-codec.js';
 import { MAX_EXPIRES_AT_MS } from '../../api/limits/cluster-limits.js';
 import type { ListedPage, QuorateClient } from '../../client/index.js';
+import { readClockOffset } from '../cluster-time.js';
 import { BulkWriter, type Item, type Removal } from '../import/bulk-writer.js';
 import type { Restorable } from './archive/backup-reader.js';
 import { namesOf, type Selection } from './archive/name-range.js';
@@ -70,12 +72,10 @@ const expiresAlike = ({ expiry }: LiveKey, atMs: number | undefined): boolean =>
 export async function restorePrefix(backup: Restorable, options: PrefixOptions): Promise<PrefixCounts> {
   const { client, monotonicMs } = options;
   // The local clock may be wrong. So may the backup's date, which then counts as the present, as in a full restore.
-  const sentMs = monotonicMs();
-  const unixMs = Date.parse((await client.admin.request('GET /v1/time', {})).time);
-  const receivedMs = monotonicMs();
+  const { minMs, maxMs, unixMs } = await readClockOffset(client, monotonicMs);
   return new PrefixRestore(options, {
-    earliestMs: () => unixMs + monotonicMs() - receivedMs,
-    latestMs: () => unixMs + monotonicMs() - sentMs,
+    earliestMs: () => monotonicMs() + minMs,
+    latestMs: () => monotonicMs() + maxMs,
     backupAheadMs: Math.max(0, Date.parse(backup.manifest.created) - unixMs),
   }).run(backup);
 }

@@ -2,6 +2,7 @@
  * Replicates a key prefix to another cluster, one way and asynchronously. It moves the destination from one cut of the
  * source to the next, so that a promoted destination has whole transactions. See docs/design/mirror.md.
  */
+
 import { NEWEST_LEVEL } from '../../../shardctrl/model/feature-level.js';
 import { checkpointKey, isMirrorKey } from '../../api/data/mirror-keys.js';
 import type { BackupCut } from '../../api/index.js';
@@ -11,6 +12,7 @@ import { hasCode, isTransient } from '../../client/errors.js';
 import type { ClientClock, QuorateClient } from '../../client/index.js';
 import { PinnedCut } from '../backup/create-backup.js';
 import { positionsAfter, shardGoneBack } from '../backup/points/changes.js';
+import { readClockOffset } from '../cluster-time.js';
 import { inSets } from './change-set.js';
 import { type MirrorStatus, statusOf } from './checkpoint.js';
 import { comparePage } from './compare-page.js';
@@ -238,10 +240,9 @@ export class Mirror {
     const { destination, clock } = this.#options;
     this.#offsetMs = Number.POSITIVE_INFINITY;
     for (let sample = 0; sample < CLOCK_SAMPLES.count; sample++) {
-      const sentMs = clock.monotonicMs();
-      const { time } = await destination.admin.request('GET /v1/time', {});
-      this.#offsetMs = Math.min(this.#offsetMs, Date.parse(time) - sentMs);
-      if (clock.monotonicMs() - sentMs <= CLOCK_SAMPLES.maxMs) return;
+      const { minMs, maxMs } = await readClockOffset(destination, () => clock.monotonicMs());
+      this.#offsetMs = Math.min(this.#offsetMs, maxMs);
+      if (maxMs - minMs <= CLOCK_SAMPLES.maxMs) return;
     }
   }
 

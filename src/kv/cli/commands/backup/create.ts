@@ -7,6 +7,7 @@ import type { Manifest } from '../../../tools/backup/archive/manifest.js';
 import { openTarget } from '../../../tools/backup/archive/open-target.js';
 import type { CreateOptions } from '../../../tools/backup/create-backup.js';
 import type { FollowOptions } from '../../../tools/backup/points/continuous-backup.js';
+import { readClusterId } from '../../../tools/cluster-time.js';
 import { booleanOption, type GlobalOptions, valueOption } from '../../args/options.js';
 import { parseDuration } from '../../args/values.js';
 import { CliError, ExitCode, UsageError, withHints } from '../../common/errors.js';
@@ -61,10 +62,9 @@ async function requireOwner(client: CreateOptions['client'], location: string): 
   const { readOwnerFile, ownedByOther, NOT_OWNER_ADVICE } = await import('../../../tools/backup/points/ownership.js');
   const owner = await readOwnerFile(await openTarget(location));
   if (owner === null) return;
-  // Any response tells the client the cluster's id.
-  await client.admin.request('GET /v1/time', {});
-  if (owner.cluster_id !== client.clusterId)
-    throw new CliError(`${location} ${ownedByOther(owner, client.clusterId!)}; ${NOT_OWNER_ADVICE}`);
+  const clusterId = await readClusterId(client);
+  if (owner.cluster_id !== clusterId)
+    throw new CliError(`${location} ${ownedByOther(owner, clusterId)}; ${NOT_OWNER_ADVICE}`);
 }
 
 const backedUp = ({ keys, created }: ReturnType<typeof summaryOf>, location: string): string =>

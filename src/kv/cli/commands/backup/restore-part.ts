@@ -1,4 +1,5 @@
 /** `quorate restore` with `--prefix` or `--key`: undoes the differences in a live cluster, and names the keys. */
+
 import type { Restorable } from '../../../tools/backup/archive/backup-reader.js';
 import type { Selection } from '../../../tools/backup/archive/name-range.js';
 import {
@@ -7,6 +8,7 @@ import {
   restorePrefix,
   type SkipReason,
 } from '../../../tools/backup/restore-prefix.js';
+import { readClusterId } from '../../../tools/cluster-time.js';
 import type { GlobalOptions } from '../../args/options.js';
 import { CliError } from '../../common/errors.js';
 import { printWithLists, SpooledList } from '../../common/long-lists.js';
@@ -63,9 +65,8 @@ export async function restorePart(args: Arguments, backup: Restorable, selection
     else skipped.add({ ...keyFields(key), reason: finding });
   };
   const counts = await withClient(args, async (client) => {
-    // Any response tells the client the cluster's id.
-    await client.admin.request('GET /v1/time', {});
-    if (client.clusterId !== origin) warn(`the backup is of cluster ${origin}, not of this one (${client.clusterId})`);
+    const clusterId = await readClusterId(client);
+    if (clusterId !== origin) warn(`the backup is of cluster ${origin}, not of this one (${clusterId})`);
     return withStatus(null, (show) => {
       const onProgress = ({ listed, saved, restored, deleted }: PrefixCounts): void =>
         show(`keys read: ${listed} live, ${saved} from the backup${dryRun ? '' : `; written: ${restored + deleted}`}`);

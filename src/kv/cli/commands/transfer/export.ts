@@ -1,8 +1,10 @@
 /** `quorate export`: writes keys to stdout as JSON lines. */
+
 import type { Argv } from 'yargs';
 import { isMirrorKey } from '../../../api/data/mirror-keys.js';
 import { MAX_EXPIRES_AT_MS } from '../../../api/limits/cluster-limits.js';
 import type { ListedKey, QuorateClient } from '../../../client/index.js';
+import { readClockOffset } from '../../../tools/cluster-time.js';
 import { booleanOption, ENC_OPTION, type GlobalOptions } from '../../args/options.js';
 import { parseKey } from '../../args/values.js';
 import { warn, write } from '../../common/output.js';
@@ -14,8 +16,7 @@ const PAGE_SIZE = 1_000;
 
 /** Returns a formatter of items that have just been read, which replaces their TTLs by times on the cluster's clock. */
 async function withExpiryTimes(client: QuorateClient): Promise<(item: ListedKey) => object> {
-  const { time } = await client.admin.request('GET /v1/time', {});
-  const baseMs = Date.parse(time) - performance.now();
+  const { minMs: baseMs } = await readClockOffset(client, () => performance.now());
   return (item) => {
     if (item.expiresInMs === null) return itemFields(item);
     const expiresAtMs = Math.min(Math.ceil(baseMs + performance.now() + item.expiresInMs), MAX_EXPIRES_AT_MS);

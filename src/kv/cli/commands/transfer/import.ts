@@ -1,8 +1,10 @@
 /** `quorate import`: stores the keys of an export, of etcd or of a running Redis. */
+
 import { open } from 'node:fs/promises';
 import type { Argv } from 'yargs';
 import { VALUE_BYTES_DEFAULT } from '../../../api/limits/cluster-limits.js';
 import type { QuorateClient } from '../../../client/index.js';
+import { readClusterTime } from '../../../tools/cluster-time.js';
 import { BulkWriter } from '../../../tools/import/bulk-writer.js';
 import type { InputItem } from '../../../tools/import/import-formats.js';
 import type { RedisSource } from '../../../tools/import/redis-connection.js';
@@ -71,7 +73,7 @@ const ASSUMED_DESTINATION: Destination = { valueBytes: VALUE_BYTES_DEFAULT, nowM
 
 async function destinationOf(client: QuorateClient): Promise<Destination> {
   const { value_bytes: valueBytes } = await client.admin.request('GET /v1/limits', {});
-  return { valueBytes, nowMs: async () => Date.parse((await client.admin.request('GET /v1/time', {})).time) };
+  return { valueBytes, nowMs: () => readClusterTime(client) };
 }
 
 async function importRedis(globals: GlobalOptions, source: RedisSource, dryRun: boolean): Promise<void> {
