@@ -16,7 +16,7 @@ const FILES_PER_POINT = 3;
 const MAX_FAILED_READS = 24;
 const RETRY_MS = 2_500;
 
-interface CheckOptions {
+export interface CheckOptions {
   readonly storage: Storage;
   readonly secret: Buffer | null;
   readonly clock: ClientClock;
@@ -51,6 +51,19 @@ export async function checkChain(options: CheckOptions, name: string, baseOrder:
   };
   // One wrong response or incomplete listing must not cost a full backup, so only a second finding counts.
   return (await check(baseOrder, pace === 'slow')) && check(0, false);
+}
+
+/** Checks a chain that has ended, and marks it if it is corrupt. Resolves to true if it is intact. */
+export async function checkEndedChain(options: CheckOptions, { entries }: Chain): Promise<boolean> {
+  const corruption = await checkChain(options, entries.at(-1)!.name, entries[0]!.order, 'fast');
+  if (corruption !== null) await markCorruption(options, corruption, 'earlier restore points are corrupt');
+  return corruption === null;
+}
+
+/** Logs a corruption and stores its marker. Only listings need the marker, so a failure to store it is ignored. */
+export async function markCorruption(options: CheckOptions, { problem, marker }: Corruption, consequence: string) {
+  options.log('warn', `${consequence}: ${problem}`);
+  if (marker !== undefined) await options.storage.put(marker, Buffer.from(`${problem}\n`)).catch(ignore);
 }
 
 async function findCorruption(options: CheckOptions, last: Entry, pace: (bytes: number) => Promise<void>) {

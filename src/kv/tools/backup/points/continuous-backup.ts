@@ -3,6 +3,7 @@
  * expired, and another checks the stored files. All state comes from the target.
  * See "Restore points" in docs/design/backup.md.
  */
+
 import { LEVEL_3, NEWEST_LEVEL } from '../../../../shardctrl/model/feature-level.js';
 import { overdueAfterMs } from '../../../api/admin/backup.js';
 import type { BackupCut } from '../../../api/index.js';
@@ -14,8 +15,9 @@ import { KeyError, MANIFEST_FILE, type Manifest } from '../archive/manifest.js';
 import { BackupError, folderOf, type Storage, StorageError } from '../archive/target.js';
 import { type CreateOptions, PinnedCut, sumOf } from '../create-backup.js';
 import { type Catalog, type Chain, readCatalog } from './catalog.js';
-import { type Corruption, checkChain } from './chain-check.js';
+import { type Corruption, checkEndedChain, markCorruption } from './chain-check.js';
 import { changedRecords, interleave, positionsAfter, shardGoneBack } from './changes.js';
+import { type ChainLimits, type ChainSize, OpenChain, sizeOf } from './open-chain.js';
 import {
   encodeOwner,
   isSameOwner,
@@ -40,14 +42,10 @@ import {
 import { prune } from './prune.js';
 import { CONTROLLER_TIMEOUT_MS, StatusReporter } from './status-reporter.js';
 
-/** A chain ends after this many points, or once they take more space than both its base and `bytes`. */
-const CHAIN_LIMITS = { points: 8_640, bytes: 64 * 1024 * 1024 };
 const MAX_RETRY_MS = 5_000;
 const MAX_BASE_RETRY_MS = 600_000;
 /** The first point of a run waits this long for the check of its chain. A longer check continues beside the points. */
 const START_CHECK_MS = 3_000;
-/** The pause between two slow checks. */
-const CHECK_PAUSE_INTERVALS = 10;
 const FATAL_CODES = ['unauthenticated', 'permission_denied', 'wrong_cluster', 'upgrade_required', 'invalid_body'];
 
 export interface FollowOptions extends Pick<CreateOptions, 'client' | 'clock' | 'maxPauseMs' | 'signal'> {
@@ -60,31 +58,12 @@ export interface FollowOptions extends Pick<CreateOptions, 'client' | 'clock' | 
   readonly onPoint: (point: StoredPoint, isRestorable: boolean) => void;
   readonly onBase: (manifest: Manifest, location: string) => void;
   readonly log: (level: 'info' | 'warn', message: string) => void;
-  readonly chainLimits?: typeof CHAIN_LIMITS;
+  readonly chainLimits?: ChainLimits;
   readonly writer?: WriterOptions;
 }
 
 /** The cluster does not fit the target or this build, which no retry can change. */
 class Mismatch extends BackupError {}
-
-/** The chain that the next point extends. */
-interface OpenChain {
-  baseOrder: number;
-  baseBytes: number;
-  points: number;
-  storedBytes: number;
-  /** False until the files that an earlier run has written are checked. */
-  isTrusted: boolean;
-  /** Ends the checks. */
-  readonly stop: AbortController;
-}
-
-const sizeOf = ({ base, entries, storedBytes }: Chain) => ({
-  baseOrder: entries[0]!.order,
-  baseBytes: base?.storedBytes ?? 0,
-  points: entries.length,
-  storedBytes,
-});
 
 const baseRetryMs = (failures: number): number => Math.min(MAX_BASE_RETRY_MS, 500 * 2 ** failures);
 
@@ -226,7 +205,7 @@ export class ContinuousBackup {
     const hadBase = head.had_base || bases.get(baseFolder(parseName(chain.entries[0]!.name)!))?.hasManifest;
     if (!hadBase) return;
     this.#isAfterGap = false;
-    const checked = this.#openChain({ ...sizeOf(chain), isTrusted: false });
+    const checked = this.#openChain(sizeOf(chain), false);
     await Promise.race([checked, sleep(clock, START_CHECK_MS, this.#stop.signal).catch(ignore)]);
     // A chain that is marked as corrupt is not continued, even if its files have been repaired.
     if (span === null) this.#beginGap();
@@ -236,45 +215,21 @@ export class ContinuousBackup {
   }
 
   /** Makes a chain the head's, and checks it for as long as it is. Resolves when the chain is trusted or has ended. */
-  #openChain(fields: Omit<OpenChain, 'stop'>): Promise<void> {
-    this.#chain?.stop.abort();
-    const chain = { ...fields, stop: childController(this.#stop.signal) };
+  #openChain(size: ChainSize, isTrusted: boolean): Promise<void> {
+    this.#chain?.end();
+    const chain = new OpenChain(size, isTrusted, {
+      ...this.#options,
+      headName: () => this.#head!.name,
+      onIntact: async (wasTrusted) => {
+        this.#corruptChains = 0;
+        // With a long interval, the next point and its report may be hours away.
+        if (!wasTrusted && this.#owner !== null) await this.#report();
+      },
+      onCorrupt: (corruption) => this.#reportCorruption(corruption),
+      onError: (error) => this.#failed('the restore points were not checked', error),
+    });
     this.#chain = chain;
-    return new Promise((resolve) => void this.#keepChecking(chain, resolve).then(resolve));
-  }
-
-  async #keepChecking(chain: OpenChain, onIntact: () => void): Promise<void> {
-    const { clock, intervalMs } = this.#options;
-    const { signal } = chain.stop;
-    while (!signal.aborted) {
-      try {
-        if (chain.isTrusted) await sleep(clock, Math.min(HOUR_MS, CHECK_PAUSE_INTERVALS * intervalMs), signal);
-        if (!(await this.#check(chain, chain.isTrusted ? 'slow' : 'fast'))) return;
-        onIntact();
-      } catch (error) {
-        if (!signal.aborted) this.#failed('the restore points were not checked', error);
-        await sleep(clock, MAX_RETRY_MS, signal).catch(ignore);
-      }
-    }
-  }
-
-  /** Checks the head's chain, and ends it if it is corrupt. Resolves to false if it has ended for any reason. */
-  async #check(chain: OpenChain, pace: 'fast' | 'slow'): Promise<boolean> {
-    const { signal } = chain.stop;
-    const corruption = await checkChain({ ...this.#options, signal }, this.#head!.name, chain.baseOrder, pace).catch(
-      (error: unknown) => (signal.aborted ? null : Promise.reject(error)),
-    );
-    if (signal.aborted) return false;
-    if (corruption !== null) {
-      await this.#reportCorruption(corruption);
-      return false;
-    }
-    this.#corruptChains = 0;
-    const wasTrusted = chain.isTrusted;
-    chain.isTrusted = true;
-    // With a long interval, the next point and its report may be hours away.
-    if (!wasTrusted && this.#owner !== null) await this.#report();
-    return true;
+    return new Promise((resolve) => void chain.keepChecking(resolve).then(resolve));
   }
 
   /** Ends the head's chain, so that the next point gets a new base. */
@@ -285,23 +240,16 @@ export class ContinuousBackup {
     if (this.#corruptChains++ > 0) this.#dueMs.base = clock.monotonicMs() + baseRetryMs(this.#corruptChains);
     else this.#wake.abort();
     await Promise.all([
-      this.#mark(corruption, 'the newest restore points are corrupt, so a new base follows'),
+      markCorruption(this.#options, corruption, 'the newest restore points are corrupt, so a new base follows'),
       this.#status.withdraw(corruption.restorable),
     ]);
-  }
-
-  /** Only listings need the marker, so a failure to store it is ignored. */
-  async #mark({ problem, marker }: Corruption, consequence: string): Promise<void> {
-    const { storage, log } = this.#options;
-    log('warn', `${consequence}: ${problem}`);
-    if (marker !== undefined) await storage.put(marker, Buffer.from(`${problem}\n`)).catch(ignore);
   }
 
   #beginGap(reason?: string): void {
     if (reason && !this.#isAfterGap) this.#options.log('warn', `gap after ${this.#head!.created}: ${reason}`);
     this.#isAfterGap = true;
     this.#gaps++;
-    this.#chain?.stop.abort();
+    this.#chain?.end();
     this.#chain = null;
     this.#access = undefined;
   }
@@ -423,9 +371,7 @@ export class ContinuousBackup {
     this.#access = access;
     this.#isAfterGap = false;
     this.#ownsTarget = true;
-    if (this.#chain === null) return;
-    this.#chain.points++;
-    this.#chain.storedBytes += sumOf(head.files, ({ bytes }) => bytes);
+    this.#chain?.add(head);
   }
 
   #writerOf(path: string, id: string): BackupWriter {
@@ -439,12 +385,9 @@ export class ContinuousBackup {
   }
 
   #isBaseDue({ order }: StoredPoint): boolean {
-    const { clock, keepMs, chainLimits: limits = CHAIN_LIMITS } = this.#options;
+    const { clock, keepMs, chainLimits } = this.#options;
     if (clock.monotonicMs() < this.#dueMs.base) return false;
-    if (this.#chain === null) return true;
-    const { baseOrder, baseBytes, points, storedBytes } = this.#chain;
-    // Only whole chains can be deleted, so a chain must also end in time.
-    return points > limits.points || storedBytes > Math.max(limits.bytes, baseBytes) || order - baseOrder >= keepMs / 2;
+    return this.#chain === null || this.#chain.isFullAt(order, keepMs, chainLimits);
   }
 
   /** Runs `work` and then `#review` in the background. Returns false instead if a task is running. */
@@ -470,7 +413,7 @@ export class ContinuousBackup {
       const manifest = await pinned.copy(writer, { access }).finally(() => pinned.release());
       const baseBytes = sumOf(manifest.files, ({ bytes }) => bytes);
       if (gaps === this.#gaps)
-        void this.#openChain({ baseOrder: point.order, baseBytes, points: 1, storedBytes: 0, isTrusted: true });
+        void this.#openChain({ baseOrder: point.order, baseBytes, points: 1, storedBytes: 0 }, true);
       this.#baseFailures = 0;
       await this.#report();
       onBase(manifest, folderOf(storage, baseFolder(point)).location);
@@ -489,15 +432,10 @@ export class ContinuousBackup {
     if (head === null || this.#owner === null || signal.aborted) return;
     const catalog = await readCatalog(storage, secret);
     const chain = catalog.entries.findLast(({ name }) => name === head.name)?.chain;
-    if (open !== null && chain?.base) Object.assign(open, sizeOf(chain));
-    else if (open !== null && !(await this.#check(open, 'fast'))) return;
-    const isIntact = async (candidate: Chain): Promise<boolean> => {
-      if (open !== null && candidate === chain) return this.#check(open, 'fast');
-      const { entries } = candidate;
-      const corruption = await checkChain(this.#options, entries.at(-1)!.name, entries[0]!.order, 'fast');
-      if (corruption !== null) await this.#mark(corruption, 'earlier restore points are corrupt');
-      return corruption === null;
-    };
+    if (open !== null && chain?.base) open.size = sizeOf(chain);
+    else if (open !== null && !(await open.check('fast'))) return;
+    const isIntact = (candidate: Chain): Promise<boolean> =>
+      open !== null && candidate === chain ? open.check('fast') : checkEndedChain(this.#options, candidate);
     const deleted = await prune({ ...this.#options, isIntact }, catalog, head);
     if (deleted > 0) log('info', `expired restore points deleted: ${deleted}`);
   }
