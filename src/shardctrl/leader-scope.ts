@@ -3,13 +3,13 @@
  * proposals and timers through it, so that a deposed leader sends nothing more and ignores late responses.
  */
 
-import type { Clock, DurationHistogram, Timer } from '../raft/index.js';
+import type { Clock, DurationHistogram, EventSink, Timer } from '../raft/index.js';
 import { DRIVER_DEFAULTS, type DriverSettings } from './model/driver-settings.js';
 import { isFinished, type PlanId, type PlanState } from './model/plan.js';
 import { type ShardPort, ShardUnavailable } from './model/shard-port.js';
 import type { ControllerCommand } from './state/commands/registry.js';
 import type { ControllerResult } from './state/commands/result.js';
-import type { ControllerPort, DriverEvents, DriverTracer } from './state/driver-ports.js';
+import type { ControllerPort, DriverTracer } from './state/driver-ports.js';
 
 /** Unwinds a task whose scope has ended. */
 class ScopeEnded extends Error {
@@ -41,7 +41,7 @@ export interface DriverOptions {
   readonly clock: Clock;
   readonly shards: ShardPort;
   readonly controller: ControllerPort;
-  readonly event: DriverEvents;
+  readonly event: EventSink;
   readonly tracer?: DriverTracer | undefined;
   /** Records how long each cutover froze its slots. */
   readonly pauses?: DurationHistogram;
@@ -54,7 +54,7 @@ export class LeaderScope {
   readonly clock: Clock;
   readonly shards: ShardPort;
   readonly controller: ControllerPort;
-  readonly event: DriverEvents;
+  readonly event: EventSink;
   readonly tracer: DriverTracer | undefined;
   readonly pauses: DurationHistogram | undefined;
   readonly hasClients: () => boolean;

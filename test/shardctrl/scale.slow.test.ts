@@ -215,13 +215,14 @@ it('reconciles a plan with thousands of moves cheaply at the concurrency limit',
       controller.apply({ kind: 'start_batch', plan: 'p1', planMove: id, slots });
     const due: (() => void)[] = [];
     const never = () => new Promise<never>(() => {});
-    const driver = new PlanDriver({
+    const options = {
       clock: { soon: (run: () => void) => due.push(run) },
       shards: new Proxy({}, { get: () => never }),
       controller: { state: () => controller.machine, propose: never, onChange: () => () => undefined },
       event: () => undefined,
-    } as unknown as DriverOptions);
+    } as unknown as DriverOptions;
     return fastestMs(() => {
+      const driver = new PlanDriver(options);
       driver.start();
       for (const run of due.splice(0)) run();
       driver.stop();

@@ -2,19 +2,18 @@
  * Tracks the shards that exceed `autoSplitBytes` and prepares their splits in turn. `BalanceDriver` supplies
  * the measurements and decides when a plan may start.
  */
-import type { Clock, GroupId } from '../../raft/index.js';
+import type { Clock, EventSink, GroupId } from '../../raft/index.js';
 import type { Obstacle } from '../membership/obstacles.js';
 import { nextShardId, type ShardEntry, type ShardMap, shardName } from '../model/shard-map.js';
 import { checkSize } from '../planner/oversized.js';
 import type { ReshardSpec } from '../planner/reshard-spec.js';
-import type { DriverEvents } from '../state/driver-ports.js';
 
 /** Per check, because each attempt collects the statistics of all shards. */
 const MAX_ATTEMPTS = 2;
 
 export interface AutoSplitterOptions {
   readonly clock: Clock;
-  readonly event: DriverEvents;
+  readonly event: EventSink;
   /** Adds statistics and `splitSources` to a request. Returns the reason instead if a split is impossible. */
   readonly prepareSplit: (spec: ReshardSpec) => Promise<ReshardSpec | string>;
 }

@@ -91,11 +91,11 @@ interface OverloadPeriod {
   readonly fixableSinceMs: number | null;
 }
 
+/** Serves one leadership, and cannot be restarted. */
 export class BalanceDriver {
   readonly #options: BalanceDriverOptions;
-  #splitter: AutoSplitter;
+  readonly #splitter: AutoSplitter;
   #timer: Timer | null = null;
-  #generation = 0;
   #running = false;
   #overloaded: OverloadPeriod | null = null;
   /** Samples from the last half-life plus one older sample, oldest first. */
@@ -112,20 +112,16 @@ export class BalanceDriver {
   }
 
   start(): void {
-    if (this.#running) return;
     this.#running = true;
-    this.#schedule(++this.#generation);
+    this.#schedule();
   }
 
-  /** Stops proposing immediately and discards all measurements. */
+  /** Stops proposing immediately and discards the status. */
   stop(): void {
     this.#running = false;
     this.#timer?.cancel();
     this.#overloaded = null;
     this.#lastStatus = null;
-    this.#recentUsage = null;
-    this.#samples = [];
-    this.#splitter = new AutoSplitter(this.#options);
   }
 
   /** Null before the first check. */
@@ -141,33 +137,21 @@ export class BalanceDriver {
     return [...splits, ...(reason === null ? [] : [{ task: 'automatic balancing', reason }])];
   }
 
-  #schedule(generation: number): void {
-    this.#timer = this.#options.clock.after(CHECK_INTERVAL_MS, () => {
-      this.#round(generation).then(
-        () => this.#reschedule(generation),
-        (error: unknown) => {
-          this.#options.event('error', 'balance check failed; will retry', { err: error });
-          this.#reschedule(generation);
-        },
-      );
+  #schedule(): void {
+    const { clock, event } = this.#options;
+    this.#timer = clock.after(CHECK_INTERVAL_MS, async () => {
+      await this.#round().catch((err: unknown) => event('error', 'balance check failed; will retry', { err }));
+      if (this.#running) this.#schedule();
     });
   }
 
-  #reschedule(generation: number): void {
-    if (this.#isCurrent(generation)) this.#schedule(generation);
-  }
-
-  #isCurrent(generation: number): boolean {
-    return this.#running && this.#generation === generation;
-  }
-
-  async #round(generation: number): Promise<void> {
+  async #round(): Promise<void> {
     if (this.#skipDuringPlan()) return;
     const status = await this.check(CALL_TIMEOUT_MS);
-    if (!this.#isCurrent(generation) || status === null) return;
+    if (!this.#running || status === null) return;
     // A split comes first: it is cheaper than a move, and may end the overload.
     const command = (await this.#dueSplit(status)) ?? (await this.#dueBalance(status));
-    if (command !== null && (await this.#options.confirm()) && this.#isCurrent(generation)) {
+    if (command !== null && (await this.#options.confirm()) && this.#running) {
       await this.#options.propose(command);
     }
   }
@@ -243,11 +227,10 @@ export class BalanceDriver {
   /** Measures and assesses the load now. Returns null if there is no cluster yet or the driver is stopped. */
   async check(timeoutMs: number): Promise<BalanceStatus | null> {
     const { clock, loads, state } = this.#options;
-    const generation = this.#generation;
     const map = state().map();
     if (!this.#running || map === null) return null;
     const measured = await loads.measure(map, timeoutMs);
-    if (!this.#isCurrent(generation)) return null;
+    if (!this.#running) return null;
     const settings = state().settings().balance;
     const silent = measured.silent.filter((id) =>
       map.shards.some((shard) => shard.id === id && shard.slots.length > 0),

@@ -30,37 +30,15 @@ import { SpaceBackoff } from './space-backoff.js';
 /** How often the nodes' resources are measured while nothing changes, for warnings and for changes that wait for space. */
 const MEASURE_INTERVAL_MS = 5_000;
 
+/** Serves one leadership, and cannot be restarted. */
 export class MemberDriver {
   readonly tracker: ObstacleTracker;
-  readonly #options: MemberDriverOptions;
-  #scope: LeaderScope | null = null;
-
-  constructor(options: MemberDriverOptions) {
-    this.#options = options;
-    this.tracker = new ObstacleTracker(options.event);
-  }
-
-  start(): void {
-    if (this.#scope !== null) return;
-    this.#scope = new LeaderScope(this.#options);
-    new MemberReconciler(this.#scope, this.#options, this.tracker).start();
-  }
-
-  /** Stops sending and proposing immediately. */
-  stop(): void {
-    this.#scope?.end();
-    this.#scope = null;
-  }
-}
-
-class MemberReconciler {
   readonly #scope: LeaderScope;
   readonly #options: MemberDriverOptions;
   readonly #checker: GroupChecker;
   readonly #replacer: NodeReplacer;
   readonly #rebuilder: InPlaceRebuilder;
   readonly #spaceBackoff: SpaceBackoff;
-  readonly #tracker: ObstacleTracker;
   readonly #runs = new Map<GroupId, ChangeRun>();
   /** Until when each node receives no replicas automatically. */
   readonly #nodeBackoffs = new Map<NodeId, number>();
@@ -77,8 +55,9 @@ class MemberReconciler {
   /** Ends the pause after the current round of repairs. */
   #repairNow = (): void => {};
 
-  constructor(scope: LeaderScope, options: MemberDriverOptions, tracker: ObstacleTracker) {
-    this.#tracker = tracker;
+  constructor(options: MemberDriverOptions) {
+    const scope = new LeaderScope(options);
+    this.tracker = new ObstacleTracker(options.event);
     this.#scope = scope;
     this.#options = options;
     this.#checker = new GroupChecker(scope, options);
@@ -92,6 +71,11 @@ class MemberReconciler {
       for (const { group } of this.#scope.controller.state().changes()) void this.#runChange(group);
     });
     void this.#repairLoop();
+  }
+
+  /** Stops sending and proposing immediately. */
+  stop(): void {
+    this.#scope.end();
   }
 
   async #runChange(group: GroupId): Promise<void> {
@@ -153,12 +137,12 @@ class MemberReconciler {
     while (await this.#startNextChange());
     const view = this.#view();
     if (this.#activeChanges(view).length > 0) {
-      this.#tracker.obstacles = [];
+      this.tracker.obstacles = [];
       return;
     }
     const { capacity, isFresh } = this.#measured!;
     if (isFresh && capacity.map === view.map)
-      this.#tracker.update(view, capacity, this.#scope.controller.state().runningPlan());
+      this.tracker.update(view, capacity, this.#scope.controller.state().runningPlan());
     await this.#checker.checkIfDue(view);
   }
 

@@ -1,9 +1,8 @@
 /** Explains why membership changes that are due cannot start, and warns of a node whose loss could not be repaired. */
 
-import type { GroupId, NodeId } from '../../raft/index.js';
+import type { EventSink, GroupId, NodeId } from '../../raft/index.js';
 import { type PlanState, pendingResizes } from '../model/plan.js';
 import { groupName, groupsOf, hasMajority, isMember, nodesOf } from '../model/shard-map.js';
-import type { DriverEvents } from '../state/driver-ports.js';
 import { addMissingReplicas, shortageWithout } from './demand.js';
 import { type Capacity, Headroom } from './headroom.js';
 import { NO_LIMITS } from './move-limits.js';
@@ -81,10 +80,10 @@ function* findObstacles(view: RebuildView, capacity: Capacity, plan: PlanState |
 export class ObstacleTracker implements AutomationStatus {
   obstacles: readonly Obstacle[] = [];
   readonly irreplaceable = new Map<NodeId, string>();
-  readonly #event: DriverEvents;
+  readonly #event: EventSink;
   #unchecked: NodeId[] = [];
 
-  constructor(event: DriverEvents) {
+  constructor(event: EventSink) {
     this.#event = event;
   }
 

@@ -1,13 +1,14 @@
 /** The trace and the log lines of one migration batch. A plan can run for hours, so each batch is its own trace. */
+import type { EventSink } from '../../raft/index.js';
 import type { LeaderScope } from '../leader-scope.js';
 import type { SlotBatch } from '../model/plan.js';
 import { shardName } from '../model/shard-map.js';
 import { formatSlots } from '../model/slot-ranges.js';
-import type { DriverEvents, DriverSpan } from '../state/driver-ports.js';
+import type { DriverSpan } from '../state/driver-ports.js';
 
 export class BatchTrace {
   /** Logs a line that identifies the batch and its trace. */
-  readonly event: DriverEvents;
+  readonly event: EventSink;
   readonly #span: DriverSpan | undefined;
 
   constructor({ tracer, event }: LeaderScope, { plan, move, from, to, slots }: SlotBatch) {

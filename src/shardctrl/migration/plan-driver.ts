@@ -26,36 +26,14 @@ import { ConcurrencyLimiter } from './concurrency-limiter.js';
 import { CutoverLock } from './cutover-lock.js';
 import { finalizePlan } from './plan-finalizer.js';
 
-export class PlanDriver {
-  readonly #options: DriverOptions;
-  #scope: LeaderScope | null = null;
-
-  constructor(options: DriverOptions) {
-    this.#options = options;
-  }
-
-  /** Takes over the batches in flight. Does nothing if already started. */
-  start(): void {
-    if (this.#scope !== null) return;
-    this.#scope = new LeaderScope(this.#options);
-    new PlanReconciler(this.#scope).start();
-  }
-
-  /** Stops sending and proposing immediately. Late responses are ignored. */
-  stop(): void {
-    this.#scope?.end();
-    this.#scope = null;
-  }
-}
-
 /** A batch that is being sized and is not in the log yet. */
 interface PendingBatch extends StallListener {
   readonly move: PlanMove;
   isStalled: boolean;
 }
 
-/** The in-memory state of one leadership: which tasks are running. */
-class PlanReconciler {
+/** Serves one leadership, and cannot be restarted. */
+export class PlanDriver {
   readonly #scope: LeaderScope;
   readonly #lock = new CutoverLock();
   readonly #runs = new Map<MoveId, BatchRun>();
@@ -66,16 +44,22 @@ class PlanReconciler {
   #wake = (): void => {};
   #finalizing = false;
 
-  constructor(scope: LeaderScope) {
-    this.#scope = scope;
-    const inFlight = scope.controller.state().batches();
+  constructor(options: DriverOptions) {
+    this.#scope = new LeaderScope(options);
+    const inFlight = options.controller.state().batches();
     this.#inherited = new Map(
       inFlight.filter((batch) => !isResumable(batch)).map((batch) => [batch.move, DRIVER_ENDED]),
     );
   }
 
+  /** Takes over the batches in flight. */
   start(): void {
     this.#wake = this.#scope.reconcileOnChange(() => this.#reconcile());
+  }
+
+  /** Stops sending and proposing immediately. Late responses are ignored. */
+  stop(): void {
+    this.#scope.end();
   }
 
   #reconcile(): void {

@@ -1,4 +1,4 @@
-/** The interfaces through which drivers read the controller state, propose commands and log. */
+/** The interfaces through which drivers read the controller state, propose commands and trace. */
 
 import type { GroupId } from '../../raft/index.js';
 import type { MemberChange } from '../model/member-change.js';
@@ -40,13 +40,6 @@ export interface ControllerPort {
   /** Calls `listener` when `state()` may have changed. Returns the unsubscribe function. */
   onChange(listener: () => void): () => void;
 }
-
-/** Writes a line to the node's log. */
-export type DriverEvents = (
-  level: 'info' | 'warn' | 'error',
-  text: string,
-  fields: Readonly<Record<string, unknown>>,
-) => void;
 
 export interface DriverSpan {
   readonly traceId: string;

@@ -25,7 +25,7 @@ class World {
   readonly scheduler = new SimScheduler();
   readonly clock = new SimClock(this.scheduler);
   readonly controller: MemoryController;
-  readonly driver: BalanceDriver;
+  driver: BalanceDriver;
   readonly events: string[] = [];
   readonly proposals: string[] = [];
   readonly unreachable = new Set<string>();
@@ -41,7 +41,12 @@ class World {
 
   private constructor(controller: MemoryController) {
     this.controller = controller;
-    this.driver = new BalanceDriver({
+    this.driver = this.newDriver();
+  }
+
+  newDriver(): BalanceDriver {
+    const { controller } = this;
+    return new BalanceDriver({
       clock: this.clock,
       loads: { measure: async () => this.#measure() },
       shards: { probeCommit: (shard) => this.#commits(shard), probeWritable: (shard) => this.#commits(shard) },
@@ -249,6 +254,7 @@ describe('BalanceDriver', () => {
     expect(world.driver.lastStatus).toBeNull();
     expect(await world.driver.check(1_000)).toBeNull();
     world.auto(true);
+    world.driver = world.newDriver();
     world.driver.start();
     await world.run(100);
     expect(world.plans).toBe(0);

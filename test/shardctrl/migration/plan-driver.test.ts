@@ -630,7 +630,7 @@ describe('PlanDriver', () => {
     const sent = world.calls.length;
     await world.scheduler.runFor(60_000);
     expect(world.calls.length).toBe(sent);
-    leader.driver.start();
+    world.elect();
     expect((await world.untilFinished()).status).toBe('done');
     world.expectConsistent();
   });
