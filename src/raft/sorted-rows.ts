@@ -19,16 +19,20 @@ export const isLastPage = (
   rows.length === 0 ||
   (rows.length < limit && rows.reduce((sum, { key, value }) => sum + key.length + value.length, 0) < maxBytes);
 
-/** The position of the first of the sorted rows whose key is at least `key`. */
-export function firstAtLeast(rows: readonly Row[], key: Uint8Array): number {
-  let [low, high] = [0, rows.length];
+/** Counts the leading items for which `isBefore` holds, by binary search. It must not hold for any later item. */
+export function countWhile<T>(sorted: readonly T[], isBefore: (item: T) => boolean): number {
+  let [low, high] = [0, sorted.length];
   while (low < high) {
-    const middle = (low + high) >> 1;
-    if (rows[middle]!.key.compare(key) < 0) low = middle + 1;
+    const middle = (low + high) >>> 1;
+    if (isBefore(sorted[middle]!)) low = middle + 1;
     else high = middle;
   }
   return low;
 }
+
+/** The position of the first of the sorted rows whose key is at least `key`. */
+export const firstAtLeast = (rows: readonly Row[], key: Uint8Array): number =>
+  countWhile(rows, (row) => row.key.compare(key) < 0);
 
 /** Returns the rows that are not deleted, up to the limits of the range. */
 export function takeRange(rows: Iterable<Row>, { limit = Infinity, maxBytes = Infinity }: EngineRange): EngineRow[] {

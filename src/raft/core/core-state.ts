@@ -1,4 +1,5 @@
 /** The mutable state shared by the modules of the core (Raft paper, Figure 2), and the transitions between roles. */
+
 import { DivergedError } from './errors.js';
 import { Leadership } from './leadership/leadership.js';
 import { LogView } from './log/log-view.js';
@@ -12,6 +13,7 @@ import {
   index,
   type EntryKind as Kind,
   type Member,
+  NO_MEMBERS,
   NO_REPLICA,
   type ReadState,
   type ReplicaId,
@@ -25,7 +27,6 @@ const FAST_ELECTIONS = 3;
 const MIN_FAST_ELECTION_TICKS = 2;
 
 export const NO_DATA = new Uint8Array(0);
-const NO_CONF: ConfState = { voters: [], outgoing: [], learners: [], learnersNext: [], autoLeave: false };
 
 export class CoreState {
   readonly id: ReplicaId;
@@ -60,7 +61,7 @@ export class CoreState {
   reads: ReadState[] = [];
   /** See `RaftCore.confIndex`. */
   confIndex: number;
-  #conf: ConfState = NO_CONF;
+  #conf: ConfState = NO_MEMBERS;
   #isVoter = false;
   #isLearner = false;
 

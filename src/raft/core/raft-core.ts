@@ -39,7 +39,6 @@ import {
   index,
   NO_REPLICA,
   type ProposeResult,
-  type ReadIndexResult,
   type ReadState,
   type ReplicaId,
   type Role,
@@ -284,8 +283,11 @@ export class RaftCore {
     return proposeConfChange(this.#core, change, seenAt);
   }
 
-  /** Requests a read index. If accepted, the result appears in `Ready.reads` with the same context. */
-  readIndex(context: number): ReadIndexResult {
+  /**
+   * Requests a read index, which appears in `Ready.reads` with the same context. Returns false if there is no known leader
+   * or too many reads are queued. Retry later.
+   */
+  readIndex(context: number): boolean {
     return requestRead(this.#core, context);
   }
 

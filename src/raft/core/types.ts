@@ -66,6 +66,8 @@ export interface ConfState {
   readonly autoLeave: boolean;
 }
 
+export const NO_MEMBERS: ConfState = { voters: [], outgoing: [], learners: [], learnersNext: [], autoLeave: false };
+
 export type ConfChangeStep =
   | { readonly op: 'add_voter'; readonly member: Member }
   | { readonly op: 'add_learner'; readonly member: Member }
@@ -113,9 +115,6 @@ export type ConfChangeResult =
         | 'invalid';
       readonly detail: string;
     };
-
-/** False if there is no known leader or too many reads are queued. Retry later. */
-export type ReadIndexResult = boolean;
 
 export type TransferResult =
   | { readonly ok: true }

@@ -4,7 +4,7 @@
  * The lost members may have used indexes beyond this replica's log, and applications derive ids from indexes. The new
  * log therefore starts in a later *generation*: a range of indexes that no earlier log can have reached.
  */
-import { EntryKind, type GroupId, index, type NodeId, term } from '../core/index.js';
+import { EntryKind, type GroupId, index, NO_MEMBERS, type NodeId, term } from '../core/index.js';
 import type { RecoveredGroup } from '../ports.js';
 
 /** Eight months at 50,000 entries per second. */
@@ -35,13 +35,7 @@ export function forcedLog(
   const start = generation * GENERATION_ENTRIES;
   const base = { index: index(start + (from.applied % GENERATION_ENTRIES)), term: term(from.term + 1) };
   // Under a new id, the replica drops all messages of its former group.
-  const conf = {
-    voters: [{ id: forcedReplicaId(generation), node }],
-    outgoing: [],
-    learners: [],
-    learnersNext: [],
-    autoLeave: false,
-  };
+  const conf = { ...NO_MEMBERS, voters: [{ id: forcedReplicaId(generation), node }] };
   return {
     group: from.group,
     hardState: { term: base.term, vote: 0, commit: index(base.index + commands.length) },

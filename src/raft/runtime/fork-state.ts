@@ -1,7 +1,7 @@
 /** Turns a checkpoint into the first state and log of a forked group. */
 
 import { asBuffer } from '../byte-reader.js';
-import { type GroupId, type HardState, index, type SnapshotMeta, term } from '../core/index.js';
+import { type GroupId, type HardState, index, NO_MEMBERS, type SnapshotMeta, term } from '../core/index.js';
 import type { Clock, EngineOp, Fork, RecoveredGroup, StateEngine, StateRows } from '../ports.js';
 import { nameOf } from '../sorted-rows.js';
 import { AppliedState, encodeMeta, META_KEY } from './apply/applied-state.js';
@@ -22,7 +22,7 @@ export const holdsSourceState = (group: GroupId, engineName: string, engine: Pic
 const startOf = (fork: Fork): SnapshotMeta => ({
   index: index(fork.index),
   term: term(1),
-  conf: { voters: fork.members, outgoing: [], learners: [], learnersNext: [], autoLeave: false },
+  conf: { ...NO_MEMBERS, voters: fork.members },
 });
 
 /** Durably writes the fork's changes to `checkpoint`. */

@@ -8,6 +8,7 @@ import {
   type GroupId,
   index,
   type Member,
+  NO_MEMBERS,
   type NodeId,
   type ReplicaId,
   term,
@@ -66,8 +67,6 @@ interface FailedReplica {
   /** The replica disagrees with its group about committed entries. It is never rebuilt or removed. */
   readonly diverged: boolean;
 }
-
-const NO_MEMBERS: ConfState = { voters: [], outgoing: [], learners: [], learnersNext: [], autoLeave: false };
 
 /** How often to check for a full disk while waiting for a group to be created or removed. */
 const FULL_POLL_MS = 100;

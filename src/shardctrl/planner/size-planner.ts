@@ -10,6 +10,7 @@
  */
 
 import type { GroupId } from '../../raft/index.js';
+import { countWhile } from '../../raft/sorted-rows.js';
 import { groupMoves, type SlotMove } from '../model/plan.js';
 import { eachSlot, slotsOf } from '../model/slot-ranges.js';
 import type { Holding, Target } from './count-planner.js';
@@ -45,17 +46,6 @@ interface Shard {
   surplus: number;
   /** Its remaining original slots, ascending. Received slots never move again. */
   slots: number[];
-}
-
-/** Binary search for the length of the prefix that satisfies `predicate`. */
-function countWhile(list: readonly number[], predicate: (slot: number) => boolean): number {
-  let [low, high] = [0, list.length];
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (predicate(list[middle]!)) low = middle + 1;
-    else high = middle;
-  }
-  return low;
 }
 
 interface Transfer {

@@ -1,4 +1,5 @@
 /** Maps a group's live entries to records on disk, as a sorted list of non-overlapping index ranges. */
+import { countWhile } from '../../sorted-rows.js';
 
 export interface Extent {
   readonly segment: number;
@@ -30,14 +31,7 @@ export function truncateAfter(extents: Extent[], last: number, dead: (extent: Ex
 
 /** Position of the first extent that ends at or after `index`. */
 export function findExtent(extents: readonly Pick<Extent, 'last'>[], index: number): number {
-  let low = 0;
-  let high = extents.length;
-  while (low < high) {
-    const middle = (low + high) >> 1;
-    if (extents[middle]!.last < index) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+  return countWhile(extents, ({ last }) => last < index);
 }
 
 /** Inserts relocated entries, replacing or trimming the extents that they overlap. */

@@ -5,7 +5,7 @@
  * A hole is a corrupt region where records may have been lost. Per-group sequence numbers show which groups it
  * affected. An affected group is still intact if later records supersede everything it may have lost.
  */
-import { type HardState, index, type Term, term } from '../../core/index.js';
+import { type HardState, index, NO_MEMBERS, type Term, term } from '../../core/index.js';
 import type { SnapshotRecord } from '../../ports.js';
 import { dropThrough, type Extent, placeExtent, truncateAfter } from './extents.js';
 import { type GroupDigest, NO_GROUPS, withGroup, withoutGroup } from './group-digest.js';
@@ -22,12 +22,7 @@ import { RECORD_HEADER_BYTES, RecordType, type RecordView } from './record-codec
 import { copyBodies } from './recovered-bodies.js';
 
 const NO_HARD_STATE: HardState = { term: 0 as Term, vote: 0, commit: index(0) };
-const NO_SNAPSHOT: SnapshotRecord = {
-  index: index(0),
-  term: term(0),
-  conf: { voters: [], outgoing: [], learners: [], learnersNext: [], autoLeave: false },
-  engine: '',
-};
+const NO_SNAPSHOT: SnapshotRecord = { index: index(0), term: term(0), conf: NO_MEMBERS, engine: '' };
 
 /** The parts of a group's state that were rewritten after it lost records. */
 interface Rewritten {

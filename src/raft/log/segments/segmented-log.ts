@@ -4,6 +4,7 @@
  *
  * Each segment starts with the state of every group, so deleting older segments never loses an idle group's vote.
  */
+
 import type { LogStats } from '../../ports.js';
 import { BatchEncoder } from './batch-encoder.js';
 import { BlockedWrites } from './blocked-writes.js';
@@ -21,7 +22,7 @@ import {
   sealBatch,
   segmentName,
 } from './record-codec.js';
-import { FIRST_SEGMENT, type OpenSegment, recover } from './recovery.js';
+import { FIRST_SEGMENT, type OpenSegment, type Recovery, recover } from './recovery.js';
 import { RetainedEntries } from './retained-entries.js';
 import { SegmentCleaner } from './segment-cleaner.js';
 import { encodePreamble } from './segment-preamble.js';
@@ -107,14 +108,7 @@ export class SegmentedLog {
       endMark.sync();
     }
     const recovered = takeStoredGroups(recovery.table);
-    const log = new SegmentedLog(
-      files,
-      endMark,
-      options,
-      recovery.table,
-      recovery.segments,
-      recovery.salt ?? options.salt,
-    );
+    const log = new SegmentedLog(files, endMark, options, recovery);
     if ((recovery.segments.length === 0 || recovery.foundCorruption) && log.#roll(0) === 'full') {
       throw new LogFullError(`the disk is full: cannot open the log in ${files.directory}`);
     }
@@ -124,14 +118,8 @@ export class SegmentedLog {
     return { log, recovered, fresh: recovery.fresh };
   }
 
-  private constructor(
-    files: LogFiles,
-    endMark: LogFile,
-    options: SegmentedLogOptions,
-    table: GroupTable,
-    segments: OpenSegment[],
-    salt: Buffer,
-  ) {
+  private constructor(files: LogFiles, endMark: LogFile, options: SegmentedLogOptions, recovery: Recovery) {
+    const { table, segments, salt } = recovery;
     if (options.segmentBytes < 2 * SEGMENT_HEADER_BYTES || options.segmentBytes > 1024 ** 3) {
       throw new Error(`segmentBytes must be from ${2 * SEGMENT_HEADER_BYTES} to ${1024 ** 3}`);
     }
@@ -140,7 +128,7 @@ export class SegmentedLog {
     this.#options = options;
     this.#table = table;
     this.#segments = segments;
-    this.#salt = salt;
+    this.#salt = salt ?? options.salt;
     this.#cleaner = new SegmentCleaner(table);
     const head = segments.at(-1);
     if (head === undefined) return;

@@ -1,5 +1,7 @@
 /** Hashes, sets, lists and sorted sets in memory, and a cache that saves decoding a large one for each command. */
+
 import { LRUCache } from 'lru-cache';
+import { countWhile } from '../../../../raft/sorted-rows.js';
 import {
   type CollectionType,
   decodeItems,
@@ -206,13 +208,7 @@ export class SortedSet extends Collection {
 
   /** Counts the leading members for which `isBefore` holds, by binary search. */
   countWhile(isBefore: (entry: Scored) => boolean): number {
-    let [low, high] = [0, this.ranked.length];
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (isBefore(this.#ranked[middle]!)) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return countWhile(this.ranked, isBefore);
   }
 
   rankOf(entry: Scored): number {
