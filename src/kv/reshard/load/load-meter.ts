@@ -13,20 +13,11 @@
  */
 
 import { type Clock, every, type Random, type Timer } from '../../../raft/index.js';
-import { LOAD_HALF_LIFE_MS, SLOT_COUNT, type SlotRanges } from '../../../shardctrl/index.js';
+import { LOAD_HALF_LIFE_MS, SLOT_COUNT } from '../../../shardctrl/index.js';
 import { isReserved } from '../../api/data/reserved-keys.js';
 import type { RequestCounter } from '../../cluster/replica/local-executor.js';
 import type { LockKey } from '../../storage/store/index.js';
-import {
-  type HeavyKeys,
-  type KeyMeasure,
-  type KeyRate,
-  type LoadRates,
-  type SlotCounts,
-  type SlotRate,
-  slotRates,
-  totalRate,
-} from './load-rates.js';
+import { type HeavyKeys, type KeyMeasure, type KeyRate, LoadRates, type SlotCounts } from './load-rates.js';
 import { RecentLoad } from './recent-load.js';
 import { SpaceSaving } from './space-saving.js';
 
@@ -39,7 +30,7 @@ const TICK_MS = 1_000;
 /** The weight grows to 2^60 between rescales, well within the range of a double. */
 const RESCALE_S = 60 * HALF_LIFE_S;
 
-export class LoadMeter implements RequestCounter, LoadRates {
+export class LoadMeter extends LoadRates implements RequestCounter {
   /** The same requests over a short window. */
   readonly recent: RecentLoad;
   readonly #clock: Clock;
@@ -55,6 +46,7 @@ export class LoadMeter implements RequestCounter, LoadRates {
   #timer: Timer | null = null;
 
   constructor(clock: Clock, random: Random) {
+    super();
     this.#clock = clock;
     this.#random = random;
     this.recent = new RecentLoad(clock, SAMPLE_INTERVAL);
@@ -134,18 +126,9 @@ export class LoadMeter implements RequestCounter, LoadRates {
     return 1 / this.#weightNow() / this.#windowSeconds(HALF_LIFE_S);
   }
 
-  #slotCounts(): SlotCounts {
+  protected slotCounts(): SlotCounts {
     const scale = this.#scale();
     return { reads: this.#reads, writes: this.#writes, rateOf: (count) => count * scale };
-  }
-
-  slots(): readonly SlotRate[] {
-    return slotRates(this.#slotCounts());
-  }
-
-  /** Total requests per second over the given slots. */
-  sum(ranges: SlotRanges): Omit<SlotRate, 'slot'> {
-    return totalRate(this.#slotCounts(), ranges);
   }
 
   keys(measure: KeyMeasure = 'requests'): HeavyKeys {

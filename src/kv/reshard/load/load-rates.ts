@@ -30,13 +30,6 @@ export interface HeavyKeys {
 /** What is counted per key: a sample of its requests, or every wait for its lock. */
 export type KeyMeasure = 'requests' | 'waits';
 
-export interface LoadRates {
-  /** Rates of the slots with any load, ascending by slot. */
-  slots(): readonly SlotRate[];
-  /** The keys with the highest rates, unordered. The default measure is `requests`. */
-  keys(measure?: KeyMeasure): HeavyKeys;
-}
-
 /** Request counts, indexed by slot. */
 export interface SlotCounts {
   readonly reads: ArrayLike<number>;
@@ -45,26 +38,34 @@ export interface SlotCounts {
   readonly rateOf: (count: number) => number;
 }
 
-/** Returns the rates of the slots with any load, ascending by slot. */
-export function slotRates(counts: SlotCounts): SlotRate[] {
-  const rates: SlotRate[] = [];
-  for (let slot = 0; slot < SLOT_COUNT; slot++) {
-    const reads = counts.rateOf(counts.reads[slot]!);
-    const writes = counts.rateOf(counts.writes[slot]!);
-    if (reads + writes >= MIN_RATE) rates.push({ slot, reads, writes });
-  }
-  return rates;
-}
+export abstract class LoadRates {
+  /** The keys with the highest rates, unordered. The default measure is `requests`. */
+  abstract keys(measure?: KeyMeasure): HeavyKeys;
+  protected abstract slotCounts(): SlotCounts;
 
-/** Returns the total requests per second over the given slots. */
-export function totalRate(counts: SlotCounts, ranges: SlotRanges): Omit<SlotRate, 'slot'> {
-  let reads = 0;
-  let writes = 0;
-  for (const [first, last] of ranges) {
-    for (let slot = first; slot <= last; slot++) {
-      reads += counts.reads[slot]!;
-      writes += counts.writes[slot]!;
+  /** Returns the rates of the slots with any load, ascending by slot. */
+  slots(): SlotRate[] {
+    const counts = this.slotCounts();
+    const rates: SlotRate[] = [];
+    for (let slot = 0; slot < SLOT_COUNT; slot++) {
+      const reads = counts.rateOf(counts.reads[slot]!);
+      const writes = counts.rateOf(counts.writes[slot]!);
+      if (reads + writes >= MIN_RATE) rates.push({ slot, reads, writes });
     }
+    return rates;
   }
-  return { reads: counts.rateOf(reads), writes: counts.rateOf(writes) };
+
+  /** Returns the total requests per second over the given slots. */
+  sum(ranges: SlotRanges): Omit<SlotRate, 'slot'> {
+    const counts = this.slotCounts();
+    let reads = 0;
+    let writes = 0;
+    for (const [first, last] of ranges) {
+      for (let slot = first; slot <= last; slot++) {
+        reads += counts.reads[slot]!;
+        writes += counts.writes[slot]!;
+      }
+    }
+    return { reads: counts.rateOf(reads), writes: counts.rateOf(writes) };
+  }
 }

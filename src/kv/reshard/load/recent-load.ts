@@ -3,17 +3,9 @@
  * take minutes to follow a change of load, and would contradict the throughput chart meanwhile.
  */
 import type { Clock } from '../../../raft/index.js';
-import { SLOT_COUNT, type SlotRanges } from '../../../shardctrl/index.js';
+import { SLOT_COUNT } from '../../../shardctrl/index.js';
 import { RATE_WINDOW_S } from '../../api/limits/cluster-limits.js';
-import {
-  type HeavyKeys,
-  type KeyMeasure,
-  type LoadRates,
-  type SlotCounts,
-  type SlotRate,
-  slotRates,
-  totalRate,
-} from './load-rates.js';
+import { type HeavyKeys, type KeyMeasure, LoadRates, type SlotCounts } from './load-rates.js';
 import { SpaceSaving } from './space-saving.js';
 
 /** Per second. With 1 KiB keys the window's sketches take about 700 KiB for each measure. */
@@ -28,7 +20,7 @@ interface Second {
   readonly sketches: Readonly<Record<KeyMeasure, SpaceSaving>>;
 }
 
-export class RecentLoad implements LoadRates {
+export class RecentLoad extends LoadRates {
   /** Key operations since the node started. */
   readonly totals = { reads: 0, writes: 0 };
   readonly #clock: Clock;
@@ -41,6 +33,7 @@ export class RecentLoad implements LoadRates {
 
   /** @param sampleInterval the number of requests that a sampled key stands for */
   constructor(clock: Clock, sampleInterval: number) {
+    super();
     this.#clock = clock;
     this.#sampleInterval = sampleInterval;
     this.#current = this.#beginSecond();
@@ -94,18 +87,9 @@ export class RecentLoad implements LoadRates {
     return Math.max(1, (this.#clock.monotonicMs() - this.#seconds[0]!.startMs) / 1_000);
   }
 
-  #slotCounts(): SlotCounts {
+  protected slotCounts(): SlotCounts {
     const coveredS = this.#coveredS();
     return { reads: this.#counts, writes: this.#counts.subarray(SLOT_COUNT), rateOf: (count) => count / coveredS };
-  }
-
-  slots(): readonly SlotRate[] {
-    return slotRates(this.#slotCounts());
-  }
-
-  /** Total requests per second over the given slots. */
-  sum(ranges: SlotRanges): Omit<SlotRate, 'slot'> {
-    return totalRate(this.#slotCounts(), ranges);
   }
 
   /** A key missing from a second's sketch may have had up to that sketch's floor, which adds to its error. */
