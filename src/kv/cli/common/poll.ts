@@ -11,7 +11,7 @@ interface PollOptions<T> {
   /** Replaces the first fetch. */
   readonly initial?: T;
   readonly isDone: (state: T) => boolean;
-  readonly onUpdate: (state: T) => void;
+  readonly onUpdate?: (state: T) => void;
   /** The operation counts as stalled when this key has not changed for `stallMs`. */
   readonly progressKey?: (state: T) => string;
   /** Called once per stall. May throw to stop polling. */
@@ -29,7 +29,7 @@ export async function poll<T>(options: PollOptions<T>): Promise<T> {
   let fetchedMs = performance.now();
   let progress = { key: progressKey(state), atMs: fetchedMs, reported: false };
   for (;;) {
-    onUpdate(state);
+    onUpdate?.(state);
     if (isDone(state)) return state;
     const key = progressKey(state);
     if (key !== progress.key) progress = { key, atMs: fetchedMs, reported: false };

@@ -32,7 +32,6 @@ export type Chosen =
 const pollRestore: RestoreOptions['poll'] = (options) =>
   poll({
     ...options,
-    onUpdate: () => undefined,
     onStall: ({ phase }) => warn(`the restore is still ${phase}; see 'quorate status' for shards without a leader`),
   });
 

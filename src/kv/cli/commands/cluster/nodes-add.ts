@@ -26,24 +26,20 @@ async function waitUntilHealthy(client: QuorateClient, { id, http }: NodeView): 
   const find = (view: ClusterView) => view.nodes.find((node) => node.id === id);
   const state = (view: ClusterView) => find(view)?.state ?? 'not yet visible';
   const line = await progressLine(null);
-  try {
-    const view = await poll({
-      fetch: () => client.admin.cluster(),
-      isDone: (now) => ['healthy', 'degraded', 'draining'].includes(state(now) ?? ''),
-      onUpdate: (now) => line.show(`${id} is ${state(now)}`),
-      progressKey: state,
-      onStall(now) {
-        const what = `${id} was added but is ${state(now)}`;
-        throw new CliError(`${what}; check that it is running and reachable at ${find(now)?.peer ?? http}`);
-      },
-    });
-    const node = find(view);
-    if (node === undefined) throw new Error('invariant: the added node is in the cluster view');
-    if (node.state === 'draining') throw new CliError(`${id} is draining and will be removed from the cluster`);
-    return { node, view };
-  } finally {
-    line.end();
-  }
+  const view = await poll({
+    fetch: () => client.admin.cluster(),
+    isDone: (now) => ['healthy', 'degraded', 'draining'].includes(state(now) ?? ''),
+    onUpdate: (now) => line.show(`${id} is ${state(now)}`),
+    progressKey: state,
+    onStall(now) {
+      const what = `${id} was added but is ${state(now)}`;
+      throw new CliError(`${what}; check that it is running and reachable at ${find(now)?.peer ?? http}`);
+    },
+  }).finally(() => line.end());
+  const node = find(view);
+  if (node === undefined) throw new Error('invariant: the added node is in the cluster view');
+  if (node.state === 'draining') throw new CliError(`${id} is draining and will be removed from the cluster`);
+  return { node, view };
 }
 
 export const nodesAddCommand = (yargs: Argv<GlobalOptions>) =>

@@ -81,32 +81,28 @@ export async function waitUntilRemoved(client: QuorateClient, id: string): Promi
   const line = await progressLine(total);
   let newest = before;
   let removed = false;
-  try {
-    await poll({
-      fetch: async () => {
-        try {
-          // Nodes receive a new map at different times; ignore older ones.
-          const view = await client.admin.cluster();
-          if (view.epoch >= newest.epoch) newest = view;
-        } catch (error) {
-          // The only endpoint may be the removed node, which no longer serves the cluster view.
-          removed = await requestRemoval(client, id);
-          if (!removed) throw error;
-        }
-        // A node that restarts right after its removal joins again. Repeating the request then starts another drain.
-        const state = newest.nodes.find((node) => node.id === id)?.state;
-        removed ||= (state === undefined || state === 'healthy') && (await requestRemoval(client, id));
-        return newest;
-      },
-      isDone: () => removed,
-      onUpdate: (view) => line.show(progressText(id, view), Math.max(0, total - remainingOn(id, view).length)),
-      progressKey: (view) => `${remainingOn(id, view)} ${isCopying(id, view)}`,
-      onStall: async (view) =>
-        line.note(isCopying(id, view) ? progressText(id, view) : await stallText(client, id, remainingOn(id, view))),
-    });
-  } finally {
-    line.end();
-  }
+  await poll({
+    fetch: async () => {
+      try {
+        // Nodes receive a new map at different times; ignore older ones.
+        const view = await client.admin.cluster();
+        if (view.epoch >= newest.epoch) newest = view;
+      } catch (error) {
+        // The only endpoint may be the removed node, which no longer serves the cluster view.
+        removed = await requestRemoval(client, id);
+        if (!removed) throw error;
+      }
+      // A node that restarts right after its removal joins again. Repeating the request then starts another drain.
+      const state = newest.nodes.find((node) => node.id === id)?.state;
+      removed ||= (state === undefined || state === 'healthy') && (await requestRemoval(client, id));
+      return newest;
+    },
+    isDone: () => removed,
+    onUpdate: (view) => line.show(progressText(id, view), Math.max(0, total - remainingOn(id, view).length)),
+    progressKey: (view) => `${remainingOn(id, view)} ${isCopying(id, view)}`,
+    onStall: async (view) =>
+      line.note(isCopying(id, view) ? progressText(id, view) : await stallText(client, id, remainingOn(id, view))),
+  }).finally(() => line.end());
 }
 
 async function startDrain(

@@ -32,15 +32,11 @@ export async function waitUntilRebuilt(client: QuorateClient, id: string, epoch:
     return withTransfers(text(view), transfers ?? []);
   };
   const line = await progressLine(null);
-  try {
-    return await poll({
-      fetch: () => client.admin.cluster(),
-      isDone: (view) => remaining(view) === null,
-      onUpdate: (view) => line.show(progress(view)),
-      progressKey: text,
-      onStall: (view) => line.note(`${progress(view)}; ${view.health}`),
-    });
-  } finally {
-    line.end();
-  }
+  return poll({
+    fetch: () => client.admin.cluster(),
+    isDone: (view) => remaining(view) === null,
+    onUpdate: (view) => line.show(progress(view)),
+    progressKey: text,
+    onStall: (view) => line.note(`${progress(view)}; ${view.health}`),
+  }).finally(() => line.end());
 }

@@ -59,34 +59,30 @@ async function waitForChange(
   const line = await progressLine(null);
   let waitedFor = started.waits_for;
   let transfers = '';
-  try {
-    return await poll({
-      initial: started,
-      async fetch() {
-        const view = await client.admin.members(shard);
-        transfers = await transfersText(client, view);
-        return view;
-      },
-      // A node with an older map also reports no change in progress, so check the members too.
-      isDone: (view) => !inProgress(view) && isApplied(view, change),
-      onUpdate(view) {
-        waitedFor = view.waits_for ?? waitedFor;
-        line.show(transfers || progressText(view));
-      },
-      progressKey: progressText,
-      stallMs: STALL_MS,
-      onStall(view) {
-        if (inProgress(view)) {
-          line.note(`still waiting: ${progressText(view)}; ${transfers || "see 'quorate status'"}`);
-          return;
-        }
-        const why = waitedFor === null ? '' : ` (${waitedFor})`;
-        throw new CliError(`membership change aborted${why}; ${progressText(view)}; 'quorate events' shows the reason`);
-      },
-    });
-  } finally {
-    line.end();
-  }
+  return poll({
+    initial: started,
+    async fetch() {
+      const view = await client.admin.members(shard);
+      transfers = await transfersText(client, view);
+      return view;
+    },
+    // A node with an older map also reports no change in progress, so check the members too.
+    isDone: (view) => !inProgress(view) && isApplied(view, change),
+    onUpdate(view) {
+      waitedFor = view.waits_for ?? waitedFor;
+      line.show(transfers || progressText(view));
+    },
+    progressKey: progressText,
+    stallMs: STALL_MS,
+    onStall(view) {
+      if (inProgress(view)) {
+        line.note(`still waiting: ${progressText(view)}; ${transfers || "see 'quorate status'"}`);
+        return;
+      }
+      const why = waitedFor === null ? '' : ` (${waitedFor})`;
+      throw new CliError(`membership change aborted${why}; ${progressText(view)}; 'quorate events' shows the reason`);
+    },
+  }).finally(() => line.end());
 }
 
 const shardsMembersCommand = (yargs: Argv<GlobalOptions>) =>

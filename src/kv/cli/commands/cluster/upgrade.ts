@@ -26,7 +26,6 @@ async function finalize(client: QuorateClient): Promise<UpgradeView> {
     initial: await client.admin.finalizeUpgrade(),
     fetch: () => client.admin.upgradeStatus(),
     isDone: ({ state }) => state !== 'finalizing',
-    onUpdate: () => undefined,
     onStall: ({ detail }) => void process.stderr.write(`${detail}; see 'quorate status' for shards without a leader\n`),
   });
 }

@@ -52,23 +52,19 @@ export async function watchVerification(client: QuorateClient, started: VerifyVi
   const line = await progressLine(PERCENT);
   const lines = process.stderr.isTTY === true ? null : new StateChangeLog();
   const startedMs = performance.now();
-  try {
-    return await poll({
-      initial: started,
-      fetch: async () => {
-        const view = await client.admin.verification(started.id);
-        if (view === null) {
-          throw new CliError(`verification ${started.id} was lost with its coordinator node; run it again`);
-        }
-        return view;
-      },
-      isDone: ({ state }) => state !== 'running',
-      onUpdate: (view) => {
-        line.show(progressText(view, performance.now() - startedMs), Math.floor(totalProgress(view) * PERCENT));
-        lines?.show(view);
-      },
-    });
-  } finally {
-    line.end();
-  }
+  return poll({
+    initial: started,
+    fetch: async () => {
+      const view = await client.admin.verification(started.id);
+      if (view === null) {
+        throw new CliError(`verification ${started.id} was lost with its coordinator node; run it again`);
+      }
+      return view;
+    },
+    isDone: ({ state }) => state !== 'running',
+    onUpdate: (view) => {
+      line.show(progressText(view, performance.now() - startedMs), Math.floor(totalProgress(view) * PERCENT));
+      lines?.show(view);
+    },
+  }).finally(() => line.end());
 }

@@ -71,19 +71,15 @@ export async function watchPlan(client: QuorateClient, started: PlanView): Promi
     info("Ctrl-C stops watching, not the plan; reattach with 'quorate reshard status --watch'");
   }
   const progress = process.stderr.isTTY ? await planBars(process.stderr) : planLog();
-  try {
-    return await poll({
-      // The response to a command lacks the clients' latency, so the last state must be fetched.
-      ...(!isFinished(started) && { initial: started }),
-      fetch: async () => {
-        const plan = await client.admin.planStatus(started.id);
-        if (plan === null) throw new CliError(`plan ${started.id} no longer exists`);
-        return plan;
-      },
-      isDone: isFinished,
-      onUpdate: (plan) => progress.show(plan),
-    });
-  } finally {
-    progress.end();
-  }
+  return poll({
+    // The response to a command lacks the clients' latency, so the last state must be fetched.
+    ...(!isFinished(started) && { initial: started }),
+    fetch: async () => {
+      const plan = await client.admin.planStatus(started.id);
+      if (plan === null) throw new CliError(`plan ${started.id} no longer exists`);
+      return plan;
+    },
+    isDone: isFinished,
+    onUpdate: (plan) => progress.show(plan),
+  }).finally(() => progress.end());
 }
