@@ -171,12 +171,10 @@ function writeEntries(w: FrameWriter, entries: readonly Entry[]): void {
 /** Writes into a buffer of known size. Throws on out-of-range values. */
 class FrameWriter {
   readonly bytes: Buffer;
-  readonly #view: DataView;
   at = 0;
 
   constructor(size: number) {
     this.bytes = Buffer.allocUnsafe(size);
-    this.#view = new DataView(this.bytes.buffer, this.bytes.byteOffset, size);
   }
 
   u8(value: number): void {
@@ -185,16 +183,20 @@ class FrameWriter {
 
   u32(value: number): void {
     if (value >>> 0 !== value) throw new Error(`invariant: ${value} does not fit in 32 bits`);
-    this.#view.setUint32(this.at, value, true);
-    this.at += 4;
+    // Most frames are so small that creating a DataView would cost more than it saves.
+    const { bytes, at } = this;
+    bytes[at] = value;
+    bytes[at + 1] = value >>> 8;
+    bytes[at + 2] = value >>> 16;
+    bytes[at + 3] = value >>> 24;
+    this.at = at + 4;
   }
 
   u53(value: number): void {
     if (!Number.isSafeInteger(value) || value < 0) throw new Error(`invariant: ${value} is not a whole number`);
     const low = value >>> 0;
-    this.#view.setUint32(this.at, low, true);
-    this.#view.setUint32(this.at + 4, (value - low) / U32, true);
-    this.at += 8;
+    this.u32(low);
+    this.u32((value - low) / U32);
   }
 
   raw(value: Uint8Array): void {
