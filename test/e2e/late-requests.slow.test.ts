@@ -101,7 +101,7 @@ describe('a late request undoes no later one', () => {
 
   it('after it has timed out on a node that is cut off', async () => {
     // A cut-off node cannot list the keys of a prefix, so it forwards no deletion.
-    const { 'delete by prefix': _, ...cases } = { ...LATE_WRITES, role };
+    const { 'delete by prefix': _, ...cases } = { ...LATE_WRITES, ...GUARDED_RELEASES, role };
     await expectNoEffect(cases, {
       begin: cutOff,
       send: async (request) => expect((await send(follower, withTimeout(request, 500))).text).toContain('"status":504'),
@@ -110,7 +110,10 @@ describe('a late request undoes no later one', () => {
   });
 
   it('after its client has left a node that is cut off, long before the timeout', () =>
-    expectNoEffect({ release: LATE_WRITES.release }, { begin: cutOff, send: giveUp, end: () => links.heal() }));
+    expectNoEffect(
+      { release: LATE_WRITES.release, ...GUARDED_RELEASES },
+      { begin: cutOff, send: giveUp, end: () => links.heal() },
+    ));
 
   it('after its client has left a paused node', () =>
     expectNoEffect({ ...LATE_WRITES, role }, { begin: signal('SIGSTOP'), send: giveUp, end: signal('SIGCONT') }));
