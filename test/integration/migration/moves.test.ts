@@ -1,9 +1,11 @@
 import { describe, expect, it } from 'vitest';
 import type { KvOutcome, ListOutcome } from '../../../src/kv/node/index.js';
-import { containsSlot, SlotState, slotOfKey } from '../../../src/shardctrl/index.js';
+import { CONTROLLER_GROUP, containsSlot, SlotState, slotOfKey } from '../../../src/shardctrl/index.js';
 import { get, listRequest, put, SimCluster, unwrap } from '../../support/sim-cluster.js';
+import { dropMessages, hasEntries } from '../../support/transport/raft-frames.js';
 
 const KEYS = Array.from({ length: 40 }, (_, i) => `key-${i}`);
+const STEP_MS = 0.1;
 
 /** Starts moving all slots of the first shard to the second. */
 async function moveAll(cluster: SimCluster, at = 'n1'): Promise<void> {
@@ -50,12 +52,19 @@ describe('while slots move', () => {
   });
 
   it('requests for a frozen slot resume without waiting for the next map', { tags: 'slow' }, async () => {
-    const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 5 });
+    const cluster = await SimCluster.healthy({ nodes: 4, shards: 2, seed: 7 });
     await cluster.scheduler.runFor(2_000);
     for (const key of KEYS) await cluster.put('n1', key, 'v');
+    // With random latencies of a millisecond per hop, the slowest write could take as long as one that waits for a retry.
+    cluster.network.setFaults({ delayMinMs: STEP_MS, delayMaxMs: STEP_MS });
+    for (const { log } of cluster.machines.values()) log!.setSyncLatency(STEP_MS, STEP_MS);
     await moveAll(cluster);
     const held: { readonly slot: number; arrivedMs: number; answeredMs: number; inMap: boolean }[] = [];
     const ids = [...cluster.machines.keys()];
+    // The controller cannot commit the next map while a write is held.
+    cluster.network.filterRaft((frame) =>
+      held.some(({ answeredMs }) => answeredMs < 0) ? dropMessages(frame, CONTROLLER_GROUP, hasEntries) : frame,
+    );
     const inMap = (slot: number): boolean => cluster.nodes.some(({ maps }) => containsSlot(maps.shard(2)!.slots, slot));
     for (let i = 0; cluster.controller().runningPlan() !== null; i++) {
       for (const write of held) {
@@ -73,14 +82,14 @@ describe('while slots move', () => {
           write.inMap = inMap(slot);
         });
       }
-      await cluster.scheduler.runFor(0.5);
+      await cluster.scheduler.runFor(STEP_MS);
     }
     await cluster.until(() => held.every(({ answeredMs }) => answeredMs >= 0), 'all held writes');
     expect(held.length).toBeGreaterThan(10);
-    // Three network hops of up to 1.5 ms, a commit and local overhead.
+    // A write can wait for the batch before its own, and each batch lingers for 2 ms. A periodic retry takes 20 ms.
     const late = held.map(({ arrivedMs, answeredMs }) => answeredMs - arrivedMs);
-    expect(Math.max(...late)).toBeLessThan(12);
-    expect(held.some((write) => !write.inMap)).toBe(true);
+    expect(Math.max(...late)).toBeLessThan(8);
+    expect(held.filter((write) => write.inMap)).toEqual([]);
   });
 
   it('idempotency records move with their keys', { tags: 'slow' }, async () => {

@@ -30,6 +30,15 @@ export const REGRESSIONS: readonly TestedMutant[] = [
     replace: '',
     test: ['test/kv/storage/engine/file-transfer.slow.test.ts', 'although its block has a valid checksum'],
   },
+  // Migration
+  {
+    name: 'hint-wakes-no-request',
+    property: 'a request for a moved slot does not wait for its next retry',
+    file: 'src/kv/reshard/migration/ownership-hints.ts',
+    find: 'this.#options.onSlotsChanged();',
+    replace: '',
+    test: ['test/integration/migration/moves.test.ts', 'without waiting for the next map'],
+  },
   // Raft
   {
     name: 'member-deleted-early',
