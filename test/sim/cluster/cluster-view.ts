@@ -5,6 +5,7 @@ import {
   groupOf,
   groupsOf,
   mayReuseId,
+  type PlanState,
   rebuildsOf,
   type ShardMap,
 } from '../../../src/shardctrl/index.js';
@@ -114,6 +115,12 @@ export class ClusterView {
     const machine = leader.replica.machine as ControllerStateMachine;
     if (this.#awaitsRebuild(machine.map())) return false;
     return machine.runningPlan() === null && machine.changes().length === 0 && machine.map()?.draining.length === 0;
+  }
+
+  /** The running plan. Null if there is none, or if the controller has no leader. */
+  runningPlan(): PlanState | null {
+    const machine = leaderOf(this.replicas(), 0)?.replica.machine as ControllerStateMachine | undefined;
+    return machine?.runningPlan() ?? null;
   }
 
   /** True if a running member has a corrupt replica, or has yet to get the new one. */

@@ -178,8 +178,8 @@ export class Simulation {
       failed: (what) => this.#fail(what),
     });
     const lists = new ShortLists(this.#random.fork('short lists'));
-    const batches = new SmallBatches(this.#random.fork('small batches'), this.#faults.has('slow_disk'));
-    const play = (): Promise<void> => this.#invariants.during(() => this.#play(http, workload));
+    const batches = new SmallBatches(this.#random.fork('small batches'));
+    const play = (): Promise<void> => this.#invariants.during(() => this.#play(http, workload, batches));
     const forks = missedForks(this.#random.fork('missed forks'));
     const pauses = latePauses(nodes, this.#random.fork('late holds'));
     const leaseEnds = lateLeaseEnds(nodes, this.#random.fork('late lease ends'));
@@ -226,7 +226,7 @@ export class Simulation {
     }
   }
 
-  async #play(http: SimHttp, workload: Workload): Promise<void> {
+  async #play(http: SimHttp, workload: Workload, batches: SmallBatches): Promise<void> {
     const beginUpgrade = this.#faults.has('rolling_upgrade')
       ? prepareRollingUpgrade({
           scheduler: this.#scheduler,
@@ -311,6 +311,7 @@ export class Simulation {
     tokens?.finish();
     await this.#checkWatchers(watchers);
     await this.#until(() => tokens?.done !== false, RECOVERY_TIMEOUT_MS);
+    if (batches.isEnabled) await this.#whilePlanAdvances();
     const settled = await this.#until(
       () => workload.open === 0 && healed() && this.#cluster.replicasAgree() && this.#cluster.leftovers().length === 0,
       RECOVERY_TIMEOUT_MS,
@@ -323,6 +324,23 @@ export class Simulation {
     await this.#finalChecks(http);
     backups.check();
     if (this.#violation === null) await points?.check();
+  }
+
+  /**
+   * A plan can have hundreds of small batches, and on slow disks each takes over half a second. No fixed time limit
+   * fits that, so the limit applies to each batch instead. The wait ends, because every batch moves at least one slot.
+   */
+  async #whilePlanAdvances(): Promise<void> {
+    const first = this.#cluster.runningPlan();
+    for (let plan = first; plan !== null && plan.id === first?.id; plan = this.#cluster.runningPlan()) {
+      const { id, receipts } = plan;
+      const hasAdvanced = (): boolean => {
+        const now = this.#cluster.runningPlan();
+        return now?.id !== id || now.receipts > receipts;
+      };
+      if (!(await this.#until(hasAdvanced, RECOVERY_TIMEOUT_MS)))
+        return this.#fail(`plan ${id} is stuck after ${receipts} batches; ${this.#cluster.describe()}`);
+    }
   }
 
   #redisClients(): RedisClients {

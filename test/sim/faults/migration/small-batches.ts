@@ -10,16 +10,15 @@ const PROBABILITY = 0.2;
 const SMALL: Pick<DriverSettings, 'batchKeys' | 'batchBytes'> = { batchKeys: 8, batchBytes: 1_000 };
 
 export class SmallBatches {
-  readonly #enabled: boolean;
+  readonly isEnabled: boolean;
 
-  /** @param hasSlowDisks a batch then takes half a second, and the hundreds in a plan would outlast the recovery phase */
-  constructor(random: SimRandom, hasSlowDisks: boolean) {
-    this.#enabled = random.chance(PROBABILITY) && !hasSlowDisks;
+  constructor(random: SimRandom) {
+    this.isEnabled = random.chance(PROBABILITY);
   }
 
   /** Overrides global defaults while `run` runs, so a process can run only one simulation at a time. */
   async during<T>(run: () => Promise<T>): Promise<T> {
-    if (!this.#enabled) return run();
+    if (!this.isEnabled) return run();
     const { batchKeys, batchBytes } = DRIVER_DEFAULTS;
     Object.assign(DRIVER_DEFAULTS, SMALL);
     try {
