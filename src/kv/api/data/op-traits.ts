@@ -63,10 +63,16 @@ export function valueBytesOf(op: TxnOp): number {
 /** The result of a write that is invalid for its key. It is not recorded for retries, and fails a whole transaction. */
 export type Refusal = Extract<WriteResult, { kind: 'refused' | 'not_a_number' }>;
 
-export const isRefusal = (result: { readonly kind: string }): result is Refusal =>
-  result.kind === 'refused' || result.kind === 'not_a_number';
+const REFUSAL_KINDS: Record<Refusal['kind'], true> = { refused: true, not_a_number: true };
 
-export const refusalError = (refusal: Refusal, shard: string): ApiError =>
-  refusal.kind === 'refused'
-    ? { ...refusal.error, shard }
-    : { code: refusal.kind, detail: 'the value is not a decimal 64-bit integer, or would overflow', shard };
+export const isRefusal = (result: { readonly kind: string }): result is Refusal =>
+  Object.hasOwn(REFUSAL_KINDS, result.kind);
+
+export function refusalError(refusal: Refusal, shard: string): ApiError {
+  switch (refusal.kind) {
+    case 'refused':
+      return { ...refusal.error, shard };
+    case 'not_a_number':
+      return { code: refusal.kind, detail: 'the value is not a decimal 64-bit integer, or would overflow', shard };
+  }
+}

@@ -2,6 +2,7 @@
 import type { GroupId } from '../../../../raft/index.js';
 import { type LogPosition, shardName } from '../../../../shardctrl/index.js';
 import type { TxnOp, TxnRequest } from '../../../api/data/keys.js';
+import { isRefusal } from '../../../api/data/op-traits.js';
 import { MAX_TXN_RESULT_BYTES, txnRecordedBytesMax } from '../../../api/limits/cluster-limits.js';
 import type { Committed, Evaluation, Invalid, StepResult, Vote } from '../format/txn-types.js';
 
@@ -43,12 +44,26 @@ export function conclude(
       byOp.set(op, { ...atRevision(results[i]!, revision), shard: shardName(shard) });
   }
   const results = txn[branch].map((op) => byOp.get(op)!);
-  const refused = results.find((result) => result.kind === 'refused');
-  if (refused !== undefined) return invalid(refused.error.code, refused.error.detail);
-  const failed = results.findIndex(({ kind }) => kind === 'not_a_number');
-  if (failed >= 0) return invalid('not_a_number', `${branch}[${failed}]: the value or the sum is not a decimal int64`);
+  const refusal = refusalIn(results, branch);
+  if (refusal !== null) return refusal;
   if (results.reduce((sum, result) => sum + resultBytes(result), 0) > maxBytes) return tooLarge(branch, maxBytes);
   return { kind: 'committed', succeeded, results, positions };
+}
+
+/** Returns the error of a branch that has an invalid write, or null. A `refused` result takes precedence over others. */
+function refusalIn(results: readonly StepResult[], branch: string): Invalid | null {
+  const refusals = results.filter(isRefusal);
+  const refusal = refusals.find(({ kind }) => kind === 'refused') ?? refusals[0];
+  if (refusal === undefined) return null;
+  switch (refusal.kind) {
+    case 'refused':
+      return invalid(refusal.error.code, refusal.error.detail);
+    case 'not_a_number':
+      return invalid(
+        refusal.kind,
+        `${branch}[${results.indexOf(refusal)}]: the value or the sum is not a decimal int64`,
+      );
+  }
 }
 
 /** Returns what a session must have seen of the shards that have voted: the highest position of each shard. */
