@@ -46,8 +46,25 @@ interface QueuedPut {
 const joinsLease = (op: TxnOp): op is TxnOp & { readonly lease: string } =>
   'lease' in op && op.lease !== undefined && OP_TRAITS[op.kind].joinsLease;
 
-export const isLeasedPut = (request: KvRequest): request is LeasedPut =>
-  request.kind === 'put' && request.lease !== undefined;
+/**
+ * True if a request outside a transaction must also attach its key to a lease. A write that stored its lease without
+ * the attachment would leave a key that is not deleted when the lease ends.
+ */
+export function isLeasedPut(request: KvRequest): request is LeasedPut {
+  switch (request.kind) {
+    case 'put':
+      return request.lease !== undefined;
+    case 'get':
+    case 'delete':
+    case 'incr':
+    case 'touch':
+    case 'attach':
+    case 'acquire':
+    case 'withdraw':
+    case 'release_key':
+      return false;
+  }
+}
 
 function membersByLease(ops: readonly TxnOp[]): Map<string, LeaseMember[]> {
   const byLease = new Map<string, LeaseMember[]>();
