@@ -3,7 +3,7 @@ export const DURATION_PATTERN = /^([1-9][0-9]*)(ms|s|m|h|d)$/;
 export const DURATION_RULE = 'must be a positive integer with ms, s, m, h or d, such as 500ms or 8s';
 
 /** Largest first. */
-const UNIT_MS: Readonly<Record<string, number>> = { d: 86_400_000, h: 3_600_000, m: 60_000, s: 1_000, ms: 1 };
+export const UNIT_MS: Readonly<Record<string, number>> = { d: 86_400_000, h: 3_600_000, m: 60_000, s: 1_000, ms: 1 };
 
 /** Returns milliseconds, null if `text` is malformed, or `Infinity` if the result is not a safe integer. */
 export function parseDuration(text: string): number | null {

@@ -1,14 +1,12 @@
 /** Parsers for option values and positionals. Each throws a `UsageError` that names the argument. */
 import { decodeBase64 } from '../../api/text/base64.js';
 import { bytesOfSize } from '../../api/text/byte-size.js';
+import { DURATION_PATTERN, UNIT_MS } from '../../api/text/duration.js';
 import { UsageError } from '../common/errors.js';
-
-const DURATION = /^([1-9][0-9]*)(ms|s|m|h|d)$/;
-const UNIT_MS: Readonly<Record<string, number>> = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 
 /** Parses `50ms`, `8s`, `5m`, `2h` or `30d` into milliseconds. */
 export function parseDuration(flag: string, text: string): number {
-  const match = DURATION.exec(text);
+  const match = DURATION_PATTERN.exec(text);
   const unitMs = UNIT_MS[match?.[2] ?? ''];
   if (match === null || unitMs === undefined) {
     const hint = /^[1-9][0-9]*$/.test(text)
@@ -24,7 +22,7 @@ const RFC_3339 = /^(\d{4}-\d\d-\d\d)[T ]\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)$
 /** Parses an RFC 3339 time, or a duration before now, into a Unix time in milliseconds. */
 export function parseTime(flag: string, text: string): number {
   if (/^0(ms|s|m|h|d)$/.test(text)) return Date.now();
-  if (DURATION.test(text)) return Math.max(0, Date.now() - parseDuration(flag, text));
+  if (DURATION_PATTERN.test(text)) return Math.max(0, Date.now() - parseDuration(flag, text));
   const day = RFC_3339.exec(text)?.[1];
   const unixMs = Date.parse(text.toUpperCase().replace(' ', 'T'));
   // `Date.parse` takes February 30 for a day in March.
