@@ -283,8 +283,8 @@ export class ClusterNode {
     return this.#keys.broadcaster;
   }
 
-  get idempotencyChecks(): KeyServices['idempotencyChecks'] {
-    return this.#keys.idempotencyChecks;
+  get idempotencyChecks(): NodeContext['idempotencyChecks'] {
+    return this.#context.idempotencyChecks;
   }
 
   get cacheReads(): KeyServices['cacheReads'] {

@@ -34,7 +34,6 @@ export class KeyServices {
   readonly meter: LoadMeter;
   readonly router: Router;
   readonly cacheReads: LocalExecutor['cacheReads'];
-  readonly idempotencyChecks: NodeContext['idempotencyChecks'];
   readonly transactions: Transactions;
   readonly coordination: Coordination;
   readonly snapshots: SnapshotService;
@@ -59,7 +58,6 @@ export class KeyServices {
       coordinate: (home, txn, waiter) => this.transactions.coordinator.execute(home, txn, waiter),
     });
     this.cacheReads = executor.cacheReads;
-    this.idempotencyChecks = context.idempotencyChecks;
     this.transactions = new Transactions(context, executor, (replica, part) =>
       this.coordination.expiry.releaseEndedLocks(replica, part),
     );
