@@ -3,12 +3,12 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import {
   Channel,
   type DiscoveredNode,
-  MalformedFrame,
   type PeerAddress,
   type PeerEvent,
   type Transport,
 } from '../../src/raft/index.js';
 import type { Admission, Identity } from '../../src/raft/transport/index.js';
+import { MalformedFrame } from '../../src/raft/transport/malformed-frame.js';
 
 export interface TransportIdentity {
   readonly self: string;

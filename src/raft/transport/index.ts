@@ -1,15 +1,8 @@
 /** The TCP transport between nodes, and the wire format of Raft messages. */
 
-export { parseAddress } from './address.js';
 export * from './certificates.js';
 export { type Admission, type Identity, removalRejection } from './handshake.js';
 export { DEFAULT_LIMITS, type TransportEvent, type TransportLimits } from './link-context.js';
-export { MalformedFrame } from './malformed-frame.js';
-export {
-  decodeMessages,
-  encodeMessages,
-  type GroupMessage,
-  messageSize,
-} from './message-codec.js';
+export { decodeMessages, encodeMessages, type GroupMessage } from './message-codec.js';
 export type { TransportTls } from './peer-tls.js';
 export { openTcpTransport, type TcpTransport, type TcpTransportOptions } from './tcp-transport.js';

@@ -1,7 +1,8 @@
 /** Damages the tables of an open engine on the patched LevelDB. Every read must be right or report corruption. */
 import { join } from 'node:path';
 import { afterAll, beforeAll, beforeEach, expect, it, onTestFinished } from 'vitest';
-import { EngineCorruptError, openLevelEngines } from '../../../src/kv/storage/engine/index.js';
+import { EngineCorruptError } from '../../../src/kv/storage/engine/errors.js';
+import { openLevelEngines } from '../../../src/kv/storage/engine/index.js';
 import type { EngineRange, EngineSnapshot, StateEngine } from '../../../src/raft/index.js';
 import { blocksOf, damageAtRandom, needsPatchedLevelDb, overwrite, TABLE_PARTS } from '../../support/table-damage.js';
 import { EngineSandbox, type Image, Lehmer, readImage, tablesOf, writeImage } from './engine/level-image.js';

@@ -2,6 +2,7 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { Removal } from '../../../src/raft/ports.js';
+import { parseAddress } from '../../../src/raft/transport/address.js';
 import {
   checkIdentity,
   checkTarget,
@@ -17,7 +18,7 @@ import {
   type Rejection,
   removalRejection,
 } from '../../../src/raft/transport/handshake.js';
-import { MalformedFrame, parseAddress } from '../../../src/raft/transport/index.js';
+import { MalformedFrame } from '../../../src/raft/transport/malformed-frame.js';
 
 const SEED = 20240917;
 const name = fc.string({ unit: 'grapheme', minLength: 1, maxLength: 20 });

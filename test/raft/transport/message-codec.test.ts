@@ -3,13 +3,9 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { type Append, type Heartbeat, type Message, MessageType } from '../../../src/raft/core/index.js';
-import {
-  decodeMessages,
-  encodeMessages,
-  type GroupMessage,
-  MalformedFrame,
-  messageSize,
-} from '../../../src/raft/transport/index.js';
+import { decodeMessages, encodeMessages, type GroupMessage } from '../../../src/raft/transport/index.js';
+import { MalformedFrame } from '../../../src/raft/transport/malformed-frame.js';
+import { messageSize } from '../../../src/raft/transport/message-codec.js';
 import { entry, message as messageOf } from '../core/single-core.js';
 import { groupMessage } from './arbitrary-message.js';
 

@@ -1,7 +1,8 @@
 /** Tests frame fragmentation and reassembly, and the order of the send queue. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { Channel, MalformedFrame } from '../../../src/raft/index.js';
+import { Channel } from '../../../src/raft/index.js';
+import { MalformedFrame } from '../../../src/raft/transport/malformed-frame.js';
 import { SendQueue, SNAPSHOT_SHARE_BYTES } from '../../../src/raft/transport/send-queue.js';
 import { FRAGMENT_BYTES, FrameParser } from '../../../src/raft/transport/wire-frame.js';
 import { fragment } from './raw-peer.js';

@@ -20,7 +20,8 @@ import {
   type Rejection,
   rejectedEvent,
 } from '../../../src/raft/transport/handshake.js';
-import { type Admission, DEFAULT_LIMITS, type Identity, MalformedFrame } from '../../../src/raft/transport/index.js';
+import { type Admission, DEFAULT_LIMITS, type Identity } from '../../../src/raft/transport/index.js';
+import { MalformedFrame } from '../../../src/raft/transport/malformed-frame.js';
 import type { SimClock } from '../clock.js';
 import type { SimNetwork } from '../network.js';
 import { SimConnection } from './sim-connection.js';

@@ -22,7 +22,6 @@ export {
 export { joinWrites, MAX_BATCH_STORED_BYTES } from './commands/batch.js';
 export type { DueRecord, ExpireCommand } from './commands/expire.js';
 export { IDEMPOTENCY_TTL_MS, MAX_TIMESTAMP_LAG_MS, RETRY_PERIOD_MS } from './commands/idempotency.js';
-export { IDEMPOTENCY_SWEEP_MS } from './commands/idempotency-scans.js';
 export type { PinnedRecords } from './commands/list.js';
 export { COMMAND_HEAD_BYTES, TIMESTAMP_AT } from './format/command-fields.js';
 export { decodeChanges, decodeCommits, decodeEvents, type HistoryEvent } from './format/event-codec.js';

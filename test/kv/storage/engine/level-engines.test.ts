@@ -3,7 +3,8 @@
 import { mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { EngineCorruptError, levelBuild, openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
+import { EngineCorruptError } from '../../../../src/kv/storage/engine/errors.js';
+import { levelBuild, openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
 import { checkTable, SUSPECT } from '../../../../src/kv/storage/engine/recovery/table-check.js';
 import type { StateEngine } from '../../../../src/raft/index.js';
 import { overwrite } from '../../../support/table-damage.js';

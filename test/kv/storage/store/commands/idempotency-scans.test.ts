@@ -1,8 +1,9 @@
 /** Tests the rebuild of the idempotency filter, and the sweep for expired records. */
 import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { CorruptStateError } from '../../../../../src/kv/api/format/corrupt-state-error.js';
+import { IDEMPOTENCY_SWEEP_MS } from '../../../../../src/kv/storage/store/commands/idempotency-scans.js';
 import { idempotencyRowKeyOf, Table } from '../../../../../src/kv/storage/store/format/key-layout.js';
-import { IDEMPOTENCY_SWEEP_MS, RETRY_PERIOD_MS } from '../../../../../src/kv/storage/store/index.js';
+import { RETRY_PERIOD_MS } from '../../../../../src/kv/storage/store/index.js';
 import type { ThrottledJob } from '../../../../../src/raft/index.js';
 import { EVERYTHING, idempotencyOf, put, SWEPT_MS } from '../support/commands.js';
 import { A } from '../support/few-slots.js';

@@ -1,7 +1,8 @@
 /** Builds commands for tests. */
 
 import type { Condition, DeleteCommand, Idempotency, PutCommand } from '../../../../../src/kv/api/data/keys.js';
-import { IDEMPOTENCY_SWEEP_MS, RETRY_PERIOD_MS, type TxnPart } from '../../../../../src/kv/storage/store/index.js';
+import { IDEMPOTENCY_SWEEP_MS } from '../../../../../src/kv/storage/store/commands/idempotency-scans.js';
+import { RETRY_PERIOD_MS, type TxnPart } from '../../../../../src/kv/storage/store/index.js';
 import { ALL_SLOTS, type SlotRanges } from '../../../../../src/shardctrl/index.js';
 
 export const EVERYTHING: SlotRanges = ALL_SLOTS;
