@@ -145,6 +145,14 @@ it('names recover if one member is down and another is corrupt, but not during a
   await expectEverywhere(cluster, 'majority_lost', /n1 is down, n2 has corrupt data/);
 });
 
+it('says whose view a lost majority is, because that node may only be cut off', async () => {
+  const cluster = await started();
+  cluster.network.split(['n2'], ['n1', 'n3']);
+  await cluster.scheduler.runFor(15_000);
+  expect((await statusOf(cluster, 'n2')).health).toMatch(/s1 has no majority as seen from n2 .*network is partitioned/);
+  expect(codesOf(await statusOf(cluster, 'n1'))).not.toContain('majority_lost');
+});
+
 it('does not count on a node that is stopping', async () => {
   const cluster = await started();
   await cluster.settle(cluster.node('n3').prepareStop(5_000));

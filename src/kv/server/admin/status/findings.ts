@@ -161,8 +161,11 @@ function lostMajorities(code: FindingCode, leaderless: readonly GroupId[], seen:
     causes.push(...losses);
     return true;
   });
-  const advice = "unless these members can return with intact data, run 'quorate recover'";
-  return about(code, lost, `has|have no majority (${listed(causes)}): ${advice} (docs/runbooks/lost-majority.md)`);
+  // To a node that is cut off, a majority that still serves looks lost too.
+  const seenBy = `as seen from ${context.self} (${listed(causes)})`;
+  const advice =
+    "unless the network is partitioned or these members can return with intact data, run 'quorate recover'";
+  return about(code, lost, `has|have no majority ${seenBy}: ${advice} (docs/runbooks/lost-majority.md)`);
 }
 
 /** Shards work without the controller, but each node accepts stored tokens only for `auth.cache_ms` longer. */
