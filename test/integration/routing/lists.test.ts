@@ -49,6 +49,8 @@ describe('a list', () => {
     const cluster = await SimCluster.healthy({ nodes: 3, shards: 64 });
     const keys = Array.from({ length: 1_200 }, (_, i) => `key-${String(i).padStart(4, '0')}`);
     await cluster.settle(Promise.all(keys.map((key) => cluster.send('n1', put(key, 'v')))));
+    // A list reads the local replicas first, and repeats the read of any that lagged.
+    await cluster.untilApplied();
     const read = vi.spyOn(KvStateMachine.prototype, 'listPage');
     const { items } = await page(cluster, 'n1', listRequest());
     expect(items.map(({ key }) => String(key))).toEqual(keys.slice(0, 1_000));
