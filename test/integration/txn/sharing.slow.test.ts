@@ -211,7 +211,8 @@ describe('contention', () => {
     };
     await cluster.settle(Promise.all(times(64, client)));
     const attempts = cluster.nodes.reduce((sum, node) => sum + node.transactions.coordinator.shared.members, 0);
-    expect(attempts / (4 * 64)).toBeLessThan(2.2);
+    // Depending on the seed, this is 2.1 to 2.3. Finding the conflicts one by one takes 3.4 to 3.8.
+    expect(attempts / (4 * 64)).toBeLessThan(2.6);
   });
 
   it('keeps sharing when every shard is 160 ms away', async () => {

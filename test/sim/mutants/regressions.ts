@@ -39,6 +39,15 @@ export const REGRESSIONS: readonly TestedMutant[] = [
     replace: '',
     test: ['test/integration/migration/moves.test.ts', 'without waiting for the next map'],
   },
+  // Transactions
+  {
+    name: 'conflicts-found-one-by-one',
+    property: 'a transaction with several conflicts does not waste an attempt on each',
+    file: 'src/kv/data/txn/coordinator.ts',
+    find: 'conflicted.length > 1',
+    replace: 'false',
+    test: ['test/integration/txn/sharing.slow.test.ts', 'wastes few attempts'],
+  },
   // Raft
   {
     name: 'member-deleted-early',
