@@ -9,9 +9,9 @@ const cluster = await startCluster();
 async function register(name, address) {
   const client = new QuorateClient({ endpoints: cluster.endpoints });
   const lease = await client.lease({ ttl: '2s' });
-  await client.put(`services/api/${name}`, address, { lease });
   // A real instance would register again with a new lease, or exit.
   lease.signal.addEventListener('abort', () => console.log(`${name} is no longer registered`));
+  await client.put(`services/api/${name}`, address, { lease });
   return { client, lease };
 }
 
