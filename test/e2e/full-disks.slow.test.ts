@@ -186,7 +186,7 @@ it.skipIf(!MAY_MOUNT).each(['sender', 'receiver'])(
     await fillWithData(cluster, { mib: 40, valueBytes: 128 * 1024 });
     const receiver = await joinNode(cluster, 'n4');
     const sender = await cluster.leaderOf('s1');
-    const client = cluster.connect();
+    const client = cluster.connect({ endpoints: [(await cluster.leaderOf('controller')).http] });
     const hasReceived = (file: RegExp): boolean =>
       readdirSync(`${diskOf(receiver.dataDir)}/state`, { recursive: true, encoding: 'utf8' }).some(
         (path) => path.startsWith('g1-') && file.test(path),
@@ -202,7 +202,28 @@ it.skipIf(!MAY_MOUNT).each(['sender', 'receiver'])(
     const ending = /"s1".*snapshot to n4: /;
     await until('the transfer to end', 90_000, async () => ending.test(cluster!.logOf(sender)));
     expect(await send('GET', 'data/0')).toBe(200);
+    /** Waits until no change is in progress, and returns the reasons of all aborted ones. */
+    const abortReasons = async (): Promise<string[]> => {
+      await until('the change to end', 120_000, async () => (await client.admin.members('s1')).waits_for === null);
+      const logs = cluster!.nodes.map((node) => cluster!.logOf(node)).join('\n');
+      return [...logs.matchAll(/"reason":"([^"]*)".*"membership change aborted"/g)].map((match) => match[1]!);
+    };
+    // The controller aborts the change once it learns that the receiver is full. Freeing the space would race with that.
+    const aborted = victim === 'receiver' ? ['n4 ran out of disk space'] : [];
+    if (victim === 'receiver') expect(await abortReasons()).toEqual(aborted);
     rmSync(`${diskOf(full.dataDir)}/other`);
+    if (victim === 'receiver') {
+      // Just after a shortage, the node can report a full disk once more, which would abort the second change too.
+      let shortAtMs = performance.now();
+      await until('the controller to see free space for 3 s', 60_000, async () => {
+        const { findings, nodes } = await client.admin.cluster();
+        const isShort = nodes.some(({ problems }) => problems) || findings!.some(({ code }) => code === 'disk_low');
+        if (isShort) shortAtMs = performance.now();
+        return performance.now() - shortAtMs >= 3_000;
+      });
+      await client.admin.changeMembers('s1', { add: [receiver.id] });
+    }
+    expect(await abortReasons()).toEqual(aborted);
     await until('four healthy voters', 120_000, async () => {
       const { members } = (await client.admin.cluster()).shards[0]!;
       return members.filter(({ role, state }) => role !== 'learner' && state === 'ok').length === 4;
