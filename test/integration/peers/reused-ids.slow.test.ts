@@ -11,7 +11,7 @@ const viewOf = async (cluster: SimCluster) => unwrap(await cluster.settle(cluste
 async function fourNodes(options: { level?: number } = {}): Promise<SimCluster> {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, ...options });
   await fill(cluster, 'n2');
-  await cluster.join('n4', ['n2', 'n3']);
+  await cluster.join('n4', ['n2', 'n3'], options.level);
   await cluster.until(() => hasAnyReplica(mapOf(cluster), 'n4'), 'a replica on n4');
   await expectSettled(cluster);
   return cluster;
@@ -154,10 +154,8 @@ it.each(['with the drain', 'after the drain', 'at level 1'])('keeps out an id th
     await cluster.settle(cluster.node('n2').admin.removeNode({ id: 'n4', permanent: true }, 8_000));
   } else if (when === 'at level 1') {
     expect(mapOf(cluster)).not.toHaveProperty('reusable');
-    for (const id of ['n1', 'n2', 'n3']) {
-      cluster.machine(id).supportedLevel = 2;
-      await restart(cluster, id);
-    }
+    for (const machine of cluster.machines.values()) machine.supportedLevel = 2;
+    for (const id of ['n1', 'n2', 'n3']) await restart(cluster, id);
     await cluster.scheduler.runFor(5_000);
     expect(unwrap(await cluster.settle(cluster.node('n2').admin.finalizeUpgrade({}, 8_000))).level).toBe(2);
   }
