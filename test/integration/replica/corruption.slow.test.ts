@@ -5,18 +5,17 @@ import { SimCluster } from '../../support/sim-cluster.js';
 const KEYS = Array.from({ length: 40 }, (_, i) => `key-${i}`);
 const RECORD_TABLE = 0x10;
 
-async function corruptLeader(
-  seed: number,
-  rest = '',
-): Promise<{ readonly cluster: SimCluster; readonly leader: string }> {
+async function corruptLeader(seed: number, rest = '') {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed });
   for (const key of KEYS) await cluster.put('n1', key, `value of ${key}${rest}`);
   const leader = cluster.leaderOf(1)!;
-  await cluster.settle(cluster.replica(leader, 1).settled());
+  // Kept, because the host soon replaces it with a rebuilt one.
+  const replica = cluster.replica(leader, 1);
+  await cluster.settle(replica.settled());
   const { engines } = cluster.machine(leader);
   const name = (await engines.list()).find((each) => each.startsWith('g1-'))!;
   expect(engines.flipBit(name, cluster.random, (key) => key[0] === RECORD_TABLE)).not.toBeNull();
-  return { cluster, leader };
+  return { cluster, leader, replica };
 }
 
 describe('a corrupt row on the leader', () => {
@@ -35,14 +34,14 @@ describe('a corrupt row on the leader', () => {
   it('stops the replica, and reads fail over', async () => {
     // Too large for the row cache, so every read goes to the engine.
     const long = 'x'.repeat(5_000);
-    const { cluster, leader } = await corruptLeader(40, long);
+    const { cluster, leader, replica } = await corruptLeader(40, long);
     for (const key of KEYS) expect(await cluster.value(leader, key)).toBe(`value of ${key}${long}`);
-    expect(cluster.node(leader).host.failed(1)?.reason).toMatch(/checksum/);
+    expect(replica.failure).toMatch(/checksum/);
     expect(cluster.leaderOf(1)).not.toBe(leader);
   });
 
   it('stops the replica, and lists fail over', async () => {
-    const { cluster, leader } = await corruptLeader(39);
+    const { cluster, leader, replica } = await corruptLeader(39);
     const request = { kind: 'list' as const, start: Buffer.alloc(0), end: null, limit: 1_000, keysOnly: false };
     const context = { timeoutMs: 8_000, noForward: false, requestId: 'test' };
     const list = { ...request, consistency: 'linearizable', maxStalenessMs: null } as const;
@@ -51,7 +50,7 @@ describe('a corrupt row on the leader', () => {
     expect(outcome.items.map(({ key, value }) => [String(key), String(value)])).toEqual(
       [...KEYS].sort().map((key) => [key, `value of ${key}`]),
     );
-    expect(cluster.node(leader).host.failed(1)?.reason).toMatch(/checksum/);
+    expect(replica.failure).toMatch(/checksum/);
     expect(cluster.leaderOf(1)).not.toBe(leader);
   });
 });
