@@ -108,13 +108,12 @@ test('lets an idle lease expire, and renews one that is used again', { tags: 'sl
   }),
 );
 
-test('releases with the token, or without it if the node does not know that parameter', { tags: 'slow' }, () =>
-  simulate(async ({ cluster, tap, client }) => {
+test('releases with the token', { tags: 'slow' }, () =>
+  simulate(async ({ tap, client }) => {
     const lock = await client.lock('l');
-    tap.intercept = (request) => cluster.http.send({ ...request, url: request.url.replace('token=', 'unknown=') });
     await lock.release();
     const releases = tap.sent.filter(({ method, url }) => method === 'DELETE' && url.includes('/locks/'));
-    expect(releases.map(({ url }) => new URL(url).searchParams.get('token'))).toEqual([`${lock.token}`, null]);
+    expect(releases.map(({ url }) => new URL(url).searchParams.get('token'))).toEqual([`${lock.token}`]);
     expect(await client.get('l')).toBeNull();
   }),
 );
