@@ -165,7 +165,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/raft/core/replication/follower.ts',
     find: 'core.conf = snapshot.conf;',
     replace: '',
-    seed: 1,
+    seed: 4,
   },
 
   // Forks
@@ -817,7 +817,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/kv/data/watch/history-service.ts',
     find: 'after < history.floor',
     replace: 'false',
-    seed: 1,
+    seed: 5,
   },
   {
     name: 'watch-misses-expiry',
@@ -878,7 +878,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: '[]',
     caughtBy: 'restore point',
     seconds: 15,
-    seed: 1001,
+    seed: 1000,
   },
   {
     name: 'aborted-restore-kept',
@@ -970,7 +970,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: "if (outcome.kind === 'unknown') return LEADERSHIP_LOST;",
     faults: ['txn_messages'],
     seconds: 15,
-    seed: 40,
+    seed: 100,
   },
   {
     name: 'participant-presumes-abort',
@@ -1010,7 +1010,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: 'continue;',
     faults: ['txn_messages', 'txn_interruption', 'all_down'],
     seconds: 30,
-    seed: 11,
+    seed: 12,
   },
   {
     name: 'list-ignores-locks',
@@ -1021,7 +1021,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'dependency cycle',
     faults: ['txn_messages'],
     seconds: 15,
-    seed: 23,
+    seed: 16,
   },
   {
     name: 'session-omits-participants',
@@ -1032,7 +1032,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'a session read after',
     faults: ['txn_messages'],
     seconds: 30,
-    seed: 6,
+    seed: 7,
   },
   {
     name: 'decision-forgotten-early',
@@ -1203,7 +1203,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'the balances',
     faults: ['slow_network'],
     seconds: 30,
-    seed: 23,
+    seed: 11,
   },
   {
     name: 'confirmation-ignores-writes',
@@ -1214,7 +1214,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'the balances',
     faults: ['slow_network'],
     seconds: 30,
-    seed: 2,
+    seed: 7,
   },
 
   // Slow nodes
