@@ -2,6 +2,7 @@
 import { randomBytes, randomUUID } from 'node:crypto';
 import { readdirSync, rmSync, statfsSync, statSync, writeFileSync } from 'node:fs';
 import { afterEach, describe, expect, it } from 'vitest';
+import type { QuorateClient } from '../../src/kv/client/index.js';
 import { fillWithData, joinNode } from '../bench/support/new-member.js';
 import { LocalCluster, until } from './support/local-cluster.js';
 import { fillDisk, MAY_MOUNT, PrivateMounts } from './support/mounts.js';
@@ -175,9 +176,9 @@ it.skipIf(!MAY_MOUNT)(
   },
 );
 
-it.skipIf(!MAY_MOUNT).each(['sender', 'receiver'])(
-  'adds a member although the disk of the %s fills',
-  async (victim) => {
+describe.skipIf(!MAY_MOUNT)('a disk that fills while a new member receives its snapshot', () => {
+  /** Adds n4 to the only shard and fills one disk. Resolves once the transfer has ended. */
+  async function fillDuringTransfer(victim: 'sender' | 'receiver') {
     cluster = await LocalCluster.start({
       shards: 1,
       prepare: ({ dataDir }) => disks.mount(dataDir, 'size=512m'),
@@ -186,49 +187,58 @@ it.skipIf(!MAY_MOUNT).each(['sender', 'receiver'])(
     await fillWithData(cluster, { mib: 40, valueBytes: 128 * 1024 });
     const receiver = await joinNode(cluster, 'n4');
     const sender = await cluster.leaderOf('s1');
-    const client = cluster.connect({ endpoints: [(await cluster.leaderOf('controller')).http] });
+    // Only the controller's leader may respond: other nodes can learn of free space a heartbeat before it does.
+    const { admin } = cluster.connect({ endpoints: [(await cluster.leaderOf('controller')).http], direct: false });
     const hasReceived = (file: RegExp): boolean =>
       readdirSync(`${diskOf(receiver.dataDir)}/state`, { recursive: true, encoding: 'utf8' }).some(
         (path) => path.startsWith('g1-') && file.test(path),
       );
-    await client.admin.changeMembers('s1', { add: [receiver.id] });
+    await admin.changeMembers('s1', { add: [receiver.id] });
     await until('the first table', 60_000, async () => hasReceived(/\.ldb$/), 2);
     // The transfer could otherwise end while the disk is being filled.
     receiver.process!.kill('SIGSTOP');
     expect(cluster.logOf(receiver)).not.toMatch(/"s1".*restored from a snapshot/);
-    const full = victim === 'sender' ? sender : receiver;
-    fillDisk(`${diskOf(full.dataDir)}/other`);
+    const ballast = `${diskOf({ sender, receiver }[victim].dataDir)}/other`;
+    fillDisk(ballast);
     receiver.process!.kill('SIGCONT');
-    const ending = /"s1".*snapshot to n4: /;
-    await until('the transfer to end', 90_000, async () => ending.test(cluster!.logOf(sender)));
+    await until('the transfer to end', 90_000, async () => /"s1".*snapshot to n4: /.test(cluster!.logOf(sender)));
     expect(await send('GET', 'data/0')).toBe(200);
-    /** Waits until no change is in progress, and returns the reasons of all aborted ones. */
-    const abortReasons = async (): Promise<string[]> => {
-      await until('the change to end', 120_000, async () => (await client.admin.members('s1')).waits_for === null);
-      const logs = cluster!.nodes.map((node) => cluster!.logOf(node)).join('\n');
-      return [...logs.matchAll(/"reason":"([^"]*)".*"membership change aborted"/g)].map((match) => match[1]!);
-    };
-    // The controller aborts the change once it learns that the receiver is full. Freeing the space would race with that.
-    const aborted = victim === 'receiver' ? ['n4 ran out of disk space'] : [];
-    if (victim === 'receiver') expect(await abortReasons()).toEqual(aborted);
-    rmSync(`${diskOf(full.dataDir)}/other`);
-    if (victim === 'receiver') {
-      // Just after a shortage, the node can report a full disk once more, which would abort the second change too.
-      let shortAtMs = performance.now();
-      await until('the controller to see free space for 3 s', 60_000, async () => {
-        const { findings, nodes } = await client.admin.cluster();
-        const isShort = nodes.some(({ problems }) => problems) || findings!.some(({ code }) => code === 'disk_low');
-        if (isShort) shortAtMs = performance.now();
-        return performance.now() - shortAtMs >= 3_000;
-      });
-      await client.admin.changeMembers('s1', { add: [receiver.id] });
-    }
-    expect(await abortReasons()).toEqual(aborted);
+    return { admin, ballast };
+  }
+
+  /** Waits until no change is in progress, and returns the reasons of all aborted ones. */
+  async function abortReasons(admin: QuorateClient['admin']): Promise<string[]> {
+    await until('the change to end', 120_000, async () => (await admin.members('s1')).waits_for === null);
+    const logs = cluster!.nodes.map((node) => cluster!.logOf(node)).join('\n');
+    return [...logs.matchAll(/"reason":"([^"]*)".*"membership change aborted"/g)].map((match) => match[1]!);
+  }
+
+  async function expectFourVoters(admin: QuorateClient['admin']): Promise<void> {
     await until('four healthy voters', 120_000, async () => {
-      const { members } = (await client.admin.cluster()).shards[0]!;
+      const { members } = (await admin.cluster()).shards[0]!;
       return members.filter(({ role, state }) => role !== 'learner' && state === 'ok').length === 4;
     });
-    expect(cluster.running).toHaveLength(4);
+    expect(cluster!.running).toHaveLength(4);
     await expectCleanVerification();
-  },
-);
+  }
+
+  it("does not abort the change if it is the sender's", async () => {
+    const { admin, ballast } = await fillDuringTransfer('sender');
+    rmSync(ballast);
+    expect(await abortReasons(admin)).toEqual([]);
+    await expectFourVoters(admin);
+  });
+
+  it("aborts the change if it is the receiver's, which can be added once it has space", async () => {
+    const { admin, ballast } = await fillDuringTransfer('receiver');
+    expect(await abortReasons(admin)).toEqual(['n4 ran out of disk space']);
+    rmSync(ballast);
+    await until('the controller to see free space', 60_000, async () => {
+      const { findings, nodes } = await admin.cluster();
+      return nodes.every(({ problems }) => !problems) && findings!.every(({ code }) => code !== 'disk_low');
+    });
+    await admin.changeMembers('s1', { add: ['n4'] });
+    expect(await abortReasons(admin)).toEqual(['n4 ran out of disk space']);
+    await expectFourVoters(admin);
+  });
+});
