@@ -20,7 +20,7 @@ async function corruptLeader(seed: number, rest = '') {
 
 describe('a corrupt row on the leader', () => {
   it('does not block a migration', async () => {
-    const { cluster, leader } = await corruptLeader(38);
+    const { cluster, replica } = await corruptLeader(38);
     const [first, second] = cluster.node('n1').maps.map!.shards;
     const slots = first!.slots.map(([a, b]) => `${a}-${b}`).join(',');
     const started = cluster.node('n1').admin.move({ slots, to: `s${second!.id}`, dry_run: false }, 5_000);
@@ -28,7 +28,7 @@ describe('a corrupt row on the leader', () => {
     await cluster.untilPlanEnds();
     expect(cluster.controller().latestPlan()).toMatchObject({ status: 'done' });
     for (const key of KEYS) expect(await cluster.value('n2', key)).toBe(`value of ${key}`);
-    expect(cluster.node(leader).host.failed(1)?.reason ?? 'retired').toMatch(/checksum|retired/);
+    expect(replica.failure).toMatch(/checksum/);
   });
 
   it('stops the replica, and reads fail over', async () => {
