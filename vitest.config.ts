@@ -27,8 +27,11 @@ const PROJECTS: TestProjectConfiguration[] = [
   { extends: true, test: { name: 'alone', include: ALONE, maxWorkers: 1, sequence: { groupOrder: 1 } } },
 ];
 
-/** Every core already has a worker, so parallel garbage collection only costs CPU. A large heap needs less of it. */
 const WORKER_FLAGS = [
+  // Most tests are too short to repay the compiler for inlining, or for compiling a function again.
+  '--no-turbo-inlining',
+  '--no-flush-bytecode',
+  // Every core already has a worker, so parallel garbage collection only costs CPU. A large heap needs less of it.
   '--single-threaded-gc',
   '--min-semi-space-size=32',
   '--max-semi-space-size=32',
