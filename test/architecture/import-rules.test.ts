@@ -11,7 +11,8 @@ const ROOT = join(import.meta.dirname, '../..');
 const LAYERS = {
   src: 'raft shardctrl kv',
   'src/shardctrl': 'model planner state migration membership balance upgrade',
-  'src/kv': 'api client console tools config storage cluster auth data reshard maintenance telemetry server node cli',
+  'src/kv':
+    'api client console tools config storage cluster auth data reshard maintenance telemetry server node chaos cli',
   'src/kv/tools': 'import backup mirror',
   'src/kv/storage': 'engine store',
   'src/kv/cluster': 'rpc throttle map peers replica',
@@ -34,7 +35,7 @@ const ADAPTERS = [
   /^src\/kv\/telemetry\/traces\/otlp-export\.ts$/,
   /^src\/kv\/tools\/import\/(redis-connection|source-clock)\.ts$/,
   /^src\/kv\/tools\/backup\/archive\/(cipher|key-file|directory-target|s3-target)\.ts$/,
-  /^src\/kv\/(storage\/engine|console|config\/tls|server\/(admission|http)|node\/embedded|cli)\//,
+  /^src\/kv\/(storage\/engine|console|config\/tls|server\/(admission|http)|node\/embedded|chaos|cli)\//,
   /^src\/kv\/server\/redis\/(redis-api|scripts\/script-(thread|worker)|connections\/connection)\.ts$/,
   /^src\/kv\/client\/(transport\/.*|system-ports)\.ts$/,
   /^src\/kv\/(auth\/token-files|config\/(config|secret)-file|config\/resources\/process-limits|telemetry\/telemetry)\.ts$/,

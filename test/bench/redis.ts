@@ -1,6 +1,7 @@
 /** `npm run bench -- redis`: what large collections and scripts cost, relative to simpler commands in the same run. */
+
+import { type Resp, RespClient } from '../../src/kv/chaos/support/resp-client.js';
 import { readFlags, whole } from '../command-line.js';
-import { type Resp, RespClient } from '../support/resp-client.js';
 import { withCluster } from './support/cluster.js';
 import { figure, MACHINE, print, times } from './support/output.js';
 

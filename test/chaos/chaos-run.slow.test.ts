@@ -2,7 +2,7 @@
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { HistoryRecorder } from '../checker/history.js';
+import { HistoryRecorder } from '../../src/kv/chaos/checker/history.js';
 import { parseArguments } from './arguments.js';
 import { runChaos } from './chaos-run.js';
 import type { RunRecord } from './report/run-record.js';

@@ -5,9 +5,10 @@
 
 import { setMaxListeners } from 'node:events';
 import { availableParallelism, loadavg } from 'node:os';
+import { busyKeyOf } from '../../src/kv/chaos/client-workloads/busy-key/workload.js';
+import { SimRandom } from '../../src/kv/chaos/support/random.js';
+import { sleep } from '../../src/kv/chaos/support/sleep.js';
 import { slotOfKey } from '../../src/shardctrl/index.js';
-import { SimRandom } from '../support/random.js';
-import { busyKeyOf } from '../workloads/busy-key/workload.js';
 import { type ChaosOptions, commandOf } from './arguments.js';
 import { connect } from './connect.js';
 import { runFaults } from './drivers/fault-driver.js';
@@ -20,7 +21,6 @@ import { ClusterMonitor } from './monitor/cluster-monitor.js';
 import { type RunRecord, type TimedOperation, timingOf } from './report/run-record.js';
 import type { SafetyCheck } from './report/safety-checks.js';
 import type { RunPlan } from './run-plan.js';
-import { sleep } from './sleep.js';
 import { LocalTestbed } from './testbed/local-testbed.js';
 import type { Finding, WorkloadRun } from './workloads/workload.js';
 

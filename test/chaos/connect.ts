@@ -1,7 +1,8 @@
 /** Creates clients, with the credentials of an external cluster if it needs them. */
+
+import { accessOf, setAccess } from '../../src/kv/chaos/support/raw-http.js';
 import { connectionOptions } from '../../src/kv/cli/args/connection.js';
 import { QuorateClient, type QuorateClientOptions } from '../../src/kv/client/index.js';
-import { accessOf, setAccess } from '../e2e/support/raw-http.js';
 
 export const connect = (options: QuorateClientOptions): QuorateClient =>
   new QuorateClient({ ...accessOf(options.endpoints[0]!), ...options });

@@ -5,7 +5,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, describe, expect, it } from 'vitest';
-import { readHistory } from '../checker/history-file.js';
+import { readHistory } from '../../src/kv/chaos/checker/history-file.js';
 import { clusterForTest } from '../e2e/support/test-cluster.js';
 import { Child } from '../support/child.js';
 import { temporaryDirectory } from '../support/temporary-directory.js';

@@ -1,9 +1,9 @@
 /** Tests the list and counter models. */
 import { describe, expect, it } from 'vitest';
-import { appendModel, counterModel } from './append-model.js';
-import { HistoryRecorder, type Operation } from './history.js';
+import { appendModel, counterModel } from '../../src/kv/chaos/checker/append-model.js';
+import { HistoryRecorder, type Operation } from '../../src/kv/chaos/checker/history.js';
+import { checkLinearizable } from '../../src/kv/chaos/checker/linearizability.js';
 import { parseDiagram } from './history-diagram.js';
-import { checkLinearizable } from './linearizability.js';
 
 const comma = appendModel((value) => (value === '-' ? [] : value.split(',')));
 const message = (history: readonly Operation[], model: typeof comma | typeof counterModel): string | null => {

@@ -1,13 +1,13 @@
 /** Compares the checker with brute force on valid, mutated and random histories. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { appendModel, counterModel } from './append-model.js';
+import { appendModel, counterModel } from '../../src/kv/chaos/checker/append-model.js';
+import { type Condition, describeOperation, type Operation, type Outcome } from '../../src/kv/chaos/checker/history.js';
+import { checkLinearizable } from '../../src/kv/chaos/checker/linearizability.js';
+import type { Model } from '../../src/kv/chaos/checker/model.js';
+import { registerModel } from '../../src/kv/chaos/checker/register-model.js';
 import { isLinearizable } from './brute-force.js';
-import { type Condition, describeOperation, type Operation, type Outcome } from './history.js';
 import { generateHistory } from './history-generator.js';
-import { checkLinearizable } from './linearizability.js';
-import type { Model } from './model.js';
-import { registerModel } from './register-model.js';
 
 const SEED = 20_171;
 

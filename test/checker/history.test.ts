@@ -1,8 +1,8 @@
 /** Tests recording, validation and serialization of histories. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { assertHistory, HistoryRecorder, type Operation } from './history.js';
-import { HistoryFormatError, readHistory, writeHistory } from './history-file.js';
+import { assertHistory, HistoryRecorder, type Operation } from '../../src/kv/chaos/checker/history.js';
+import { HistoryFormatError, readHistory, writeHistory } from '../../src/kv/chaos/checker/history-file.js';
 import { generateHistory } from './history-generator.js';
 
 const invocation = { client: 'a', kind: 'put', key: 'k', value: 'v' } as const;

@@ -3,13 +3,13 @@ import { randomBytes } from 'node:crypto';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { SimRandom } from '../../src/kv/chaos/support/random.js';
 import { type LogStorage, openLogStorage } from '../../src/raft/index.js';
 import { NodeLogFiles } from '../../src/raft/log/node-log-files.js';
 import { workerUrl } from '../raft/log/bundled-worker.js';
 import { systemClock } from '../raft/transport/system-clock.js';
 import { SimDisk } from '../support/disk.js';
 import { openInProcessLog } from '../support/in-process-log.js';
-import { SimRandom } from '../support/random.js';
 import { SimLog } from '../support/sim-log.js';
 import { describeLogStorage, type LogFixture } from './log-storage.contract.js';
 

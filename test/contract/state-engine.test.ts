@@ -2,12 +2,12 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { SimRandom } from '../../src/kv/chaos/support/random.js';
 import { openLevelEngines } from '../../src/kv/storage/engine/index.js';
 import type { Clock } from '../../src/raft/index.js';
 import { corruptBlock } from '../kv/storage/engine/level-image.js';
 import { systemClock } from '../raft/transport/system-clock.js';
 import { SimEngines } from '../support/engine/sim-engine.js';
-import { SimRandom } from '../support/random.js';
 import { type StateEnginesHarness, stateEngineContract } from './state-engine.contract.js';
 
 stateEngineContract('LevelDB', async () => {

@@ -1,9 +1,10 @@
 /** Runs the transport contract against the simulated network and TCP. */
+
+import { SimRandom } from '../../src/kv/chaos/support/random.js';
 import type { Transport } from '../../src/raft/index.js';
 import { TcpWorld } from '../raft/transport/tcp-world.js';
 import { SimClock, SimScheduler } from '../support/clock.js';
 import { SimNetwork } from '../support/network.js';
-import { SimRandom } from '../support/random.js';
 import { SimTransport } from '../support/transport/sim-transport.js';
 import { type TransportIdentity, type TransportWorld, transportContract } from './transport.contract.js';
 

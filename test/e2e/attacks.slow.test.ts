@@ -6,9 +6,10 @@ import { Agent, get } from 'node:https';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
+import { rawRequest } from '../../src/kv/chaos/support/raw-http.js';
+import { OK, RespClient } from '../../src/kv/chaos/support/resp-client.js';
 import type { QuorateClient } from '../../src/kv/client/index.js';
 import { pidOf, watchMemory } from '../bench/support/process-usage.js';
-import { OK, RespClient } from '../support/resp-client.js';
 import {
   ATTACKS,
   type AttackName,
@@ -18,7 +19,6 @@ import {
   BIG_VALUES,
 } from './support/attacks.js';
 import { LocalCluster, until } from './support/local-cluster.js';
-import { rawRequest } from './support/raw-http.js';
 
 const MIB = 1_048_576;
 const MEMORY_MIB = 512;

@@ -6,11 +6,11 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
+import { rawRequest } from '../../src/kv/chaos/support/raw-http.js';
 import { cleanEnvironment, runCli } from '../kv/cli/run-cli.js';
 import { keysNamed } from './support/keys.js';
 import type { LocalCluster } from './support/local-cluster.js';
 import { PROGRAM } from './support/program.js';
-import { rawRequest } from './support/raw-http.js';
 import { untilMidway, waitForPlan } from './support/resharding.js';
 import { clusterForTest } from './support/test-cluster.js';
 

@@ -1,11 +1,11 @@
 /** TTLs and backups on real processes whose clocks are wrong. */
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
+import { rawRequest } from '../../src/kv/chaos/support/raw-http.js';
 import type { QuorateClient } from '../../src/kv/client/index.js';
 import { FakeClocks, findFaketime } from '../chaos/testbed/fake-clocks.js';
 import { temporaryDirectory } from '../support/temporary-directory.js';
 import { type LocalClusterOptions, until } from './support/local-cluster.js';
-import { rawRequest } from './support/raw-http.js';
 import { clusterForTest, outputOf } from './support/test-cluster.js';
 
 const FAKETIME = findFaketime();

@@ -3,10 +3,10 @@ import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { parse, stringify } from 'yaml';
+import { rawRequest, setAccess } from '../../src/kv/chaos/support/raw-http.js';
 import { type LocalCluster, type LocalNode, until } from './support/local-cluster.js';
 import { startPlainLoad } from './support/plain-load.js';
 import { freePorts } from './support/ports.js';
-import { rawRequest, setAccess } from './support/raw-http.js';
 import { clusterForTest } from './support/test-cluster.js';
 
 const WAIT_MS = 90_000;

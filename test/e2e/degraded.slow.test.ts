@@ -4,10 +4,10 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+import { SimRandom } from '../../src/kv/chaos/support/random.js';
 import { bothWays } from '../chaos/network/links.js';
 import { ProxyLinks } from '../chaos/network/proxy-links.js';
 import { runCli } from '../kv/cli/run-cli.js';
-import { SimRandom } from '../support/random.js';
 import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
 import { freePorts } from './support/ports.js';
 

@@ -4,16 +4,16 @@ import { connect } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { setTimeout } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
+import { SimRandom } from '../../src/kv/chaos/support/random.js';
+import { rawRequest } from '../../src/kv/chaos/support/raw-http.js';
 import { bothWays } from '../chaos/network/links.js';
 import { ProxyLinks } from '../chaos/network/proxy-links.js';
-import { SimRandom } from '../support/random.js';
 import { ENDED_LEASES } from '../workloads/ended-leases.js';
 import { GUARDED_RELEASES, LATE_WRITES, type LateCase, stateOf } from '../workloads/late-requests.js';
 import { PlainClient, type PlainRequest, partsOf, withTimeout } from '../workloads/plain-client.js';
 import { keyOfShard } from './support/keys.js';
 import { LocalCluster, type LocalNode } from './support/local-cluster.js';
 import { freePorts } from './support/ports.js';
-import { rawRequest } from './support/raw-http.js';
 
 let cluster: LocalCluster;
 let keys = 0;

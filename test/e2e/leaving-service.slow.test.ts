@@ -5,10 +5,10 @@ import { Agent as HttpsAgent } from 'node:https';
 import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
-import { encodeCommand, RespClient } from '../support/resp-client.js';
+import { rawRequest } from '../../src/kv/chaos/support/raw-http.js';
+import { encodeCommand, RespClient } from '../../src/kv/chaos/support/resp-client.js';
 import { type Balancer, balancerForTest } from './support/balancer.js';
 import { type LocalCluster, type LocalNode, until } from './support/local-cluster.js';
-import { rawRequest } from './support/raw-http.js';
 import { clusterForTest, outputOf } from './support/test-cluster.js';
 
 const LAG_MS = 4_000;

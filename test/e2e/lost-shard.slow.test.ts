@@ -1,6 +1,6 @@
 /** One of six shards loses its majority, while plain clients use all shards. */
 import { expect, it, onTestFinished } from 'vitest';
-import { RespClient } from '../support/resp-client.js';
+import { RespClient } from '../../src/kv/chaos/support/resp-client.js';
 import { until } from './support/local-cluster.js';
 import { clusterForTest } from './support/test-cluster.js';
 

@@ -1,8 +1,9 @@
 /** A real Prometheus scrapes a secure cluster and evaluates the shipped alert rules and dashboard. */
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { rawRequest } from '../../src/kv/chaos/support/raw-http.js';
+import { RespClient } from '../../src/kv/chaos/support/resp-client.js';
 import type { QuorateClient } from '../../src/kv/client/index.js';
-import { RespClient } from '../support/resp-client.js';
 import { LocalCluster, until } from './support/local-cluster.js';
 import {
   HAS_PROMETHEUS,
@@ -12,7 +13,6 @@ import {
   readRepositoryFile,
   startPrometheus,
 } from './support/prometheus.js';
-import { rawRequest } from './support/raw-http.js';
 import { outputOf } from './support/test-cluster.js';
 
 const POLLING = { timeout: 30_000, interval: 500 };

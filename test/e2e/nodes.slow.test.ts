@@ -1,12 +1,12 @@
 /** Adds, drains and replaces real nodes under load. */
 import { existsSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { jsonOf, rawRequest } from '../../src/kv/chaos/support/raw-http.js';
 import type { ClusterView } from '../../src/kv/client/index.js';
 import { CONSISTENT, checkByReads } from './support/consistency.js';
 import { keysNamed } from './support/keys.js';
 import { fill, Load, newHistory } from './support/load.js';
 import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
-import { jsonOf, rawRequest } from './support/raw-http.js';
 import { enginesIn } from './support/resharding.js';
 
 const keys = keysNamed('nodes/', 500).sort();

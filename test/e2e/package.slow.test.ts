@@ -5,11 +5,11 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { parse } from 'yaml';
 import root from '../../package.json' with { type: 'json' };
-import { RespClient } from '../support/resp-client.js';
+import { rawRequest } from '../../src/kv/chaos/support/raw-http.js';
+import { RespClient } from '../../src/kv/chaos/support/resp-client.js';
 import { needsPatchedLevelDb } from '../support/table-damage.js';
 import { LocalCluster } from './support/local-cluster.js';
 import { Project, ROOT } from './support/project.js';
-import { rawRequest } from './support/raw-http.js';
 
 const project = new Project();
 const DIST = project.path('node_modules/quorate/dist');

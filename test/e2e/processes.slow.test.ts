@@ -2,11 +2,11 @@
 import { mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
+import { until } from '../../src/kv/chaos/support/until.js';
 import { Child } from '../support/child.js';
 import { temporaryDirectory } from '../support/temporary-directory.js';
 import { DEV_OFFSETS, freePorts, freePortWith } from './support/ports.js';
 import { PROGRAM } from './support/program.js';
-import { until } from './support/until.js';
 
 let directory: string;
 beforeEach(() => {

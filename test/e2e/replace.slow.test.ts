@@ -2,11 +2,11 @@
 import { existsSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
+import { rawRequest } from '../../src/kv/chaos/support/raw-http.js';
 import { CONSISTENT, checkByReads } from './support/consistency.js';
 import { keysNamed } from './support/keys.js';
 import { fill, Load, newHistory } from './support/load.js';
 import { LocalCluster, type LocalNode, until } from './support/local-cluster.js';
-import { rawRequest } from './support/raw-http.js';
 import { enginesIn } from './support/resharding.js';
 import { outputOf } from './support/test-cluster.js';
 

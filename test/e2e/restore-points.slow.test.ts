@@ -2,10 +2,10 @@
 import { writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
+import { rawRequest } from '../../src/kv/chaos/support/raw-http.js';
 import { balancerForTest } from './support/balancer.js';
 import { startFollower } from './support/follower.js';
 import { keysNamed } from './support/keys.js';
-import { rawRequest } from './support/raw-http.js';
 import { clusterForTest, failure, outputOf, runOn } from './support/test-cluster.js';
 
 it('brings back a prefix as it was just before its deletion', async () => {

@@ -4,9 +4,9 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
+import { rawRequest } from '../../src/kv/chaos/support/raw-http.js';
 import { type LocalNode, until } from './support/local-cluster.js';
 import { freePorts } from './support/ports.js';
-import { rawRequest } from './support/raw-http.js';
 import { clusterForTest } from './support/test-cluster.js';
 
 const READY_MS = 90_000;

@@ -3,9 +3,9 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { RespClient } from '../support/resp-client.js';
+import { rawRequest } from '../../src/kv/chaos/support/raw-http.js';
+import { RespClient } from '../../src/kv/chaos/support/resp-client.js';
 import { LocalCluster, until } from './support/local-cluster.js';
-import { rawRequest } from './support/raw-http.js';
 import { clusterForTest } from './support/test-cluster.js';
 
 /** Lists the modules loaded by all threads, from `NODE_V8_COVERAGE` reports. */

@@ -5,9 +5,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 import { expect, it, onTestFinished } from 'vitest';
 import { parse } from 'yaml';
+import { jsonOf, rawRequest } from '../../src/kv/chaos/support/raw-http.js';
 import { startFollower } from './support/follower.js';
 import type { LocalClusterOptions } from './support/local-cluster.js';
-import { jsonOf, rawRequest } from './support/raw-http.js';
 import { clusterForTest, failure, outputOf, runOn } from './support/test-cluster.js';
 
 const RUNBOOK = readFileSync(new URL('../../docs/runbooks/mistaken-delete.md', import.meta.url), 'utf8');

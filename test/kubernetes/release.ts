@@ -6,8 +6,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { promisify } from 'node:util';
+import { until } from '../../src/kv/chaos/support/until.js';
 import type { ClusterView } from '../../src/kv/client/index.js';
-import { until } from '../e2e/support/until.js';
 import type { Commands } from './writer.js';
 
 const CHART = join(import.meta.dirname, '../../deploy/helm');

@@ -4,6 +4,7 @@
  */
 
 import { expect, it } from 'vitest';
+import { SimRandom } from '../../src/kv/chaos/support/random.js';
 import type { EngineRange } from '../../src/raft/index.js';
 import {
   assessBalance,
@@ -23,7 +24,6 @@ import { DRIVER_DEFAULTS } from '../../src/shardctrl/model/driver-settings.js';
 import { planByCount } from '../../src/shardctrl/planner/count-planner.js';
 import { ReceiptAudit } from '../../src/shardctrl/planner/receipt-audit.js';
 import { planBySize } from '../../src/shardctrl/planner/size-planner.js';
-import { SimRandom } from '../support/random.js';
 import { MemoryController, nodeOf, receiptOf } from './support/memory-controller.js';
 import { shrinkWithoutConfirmation } from './support/plan-world.js';
 

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
+import { SimRandom } from '../../src/kv/chaos/support/random.js';
 import { SimDisk } from './disk.js';
 import { ProcessGone } from './process-gone.js';
-import { SimRandom } from './random.js';
 
 describe('SimDisk.interrupt', () => {
   const BYTES = Buffer.from('x');

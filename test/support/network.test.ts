@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
+import { SimRandom } from '../../src/kv/chaos/support/random.js';
 import { Channel, type PeerAddress } from '../../src/raft/index.js';
 import { SimClock, SimScheduler } from './clock.js';
 import { type NetworkFaults, SimNetwork } from './network.js';
-import { SimRandom } from './random.js';
 import { SimTransport } from './transport/sim-transport.js';
 
 /** Three connected nodes and a log of all they see. */

@@ -5,9 +5,10 @@
  * process, and stall behind a partition until they time out. The faults go beyond TCP because the protocols claim to
  * tolerate it: single frames can be lost and, on `unordered` channels, duplicated or reordered.
  */
+
+import type { SimRandom } from '../../src/kv/chaos/support/random.js';
 import { Channel, type NodeId, type Random } from '../../src/raft/index.js';
 import type { SimClock, SimScheduler } from './clock.js';
-import type { SimRandom } from './random.js';
 
 /** A process's transport, as seen by the network and its connections. */
 export interface Endpoint {

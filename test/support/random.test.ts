@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { SimRandom } from './random.js';
+import { SimRandom } from '../../src/kv/chaos/support/random.js';
 
 describe('SimRandom', () => {
   it('is deterministic, and forks independent streams', () => {

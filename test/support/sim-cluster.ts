@@ -4,6 +4,7 @@
  */
 
 import type { AuthSettings } from '../../src/kv/auth/authenticator.js';
+import { SimRandom } from '../../src/kv/chaos/support/random.js';
 import { DrainedWhileDownError } from '../../src/kv/cluster/peers/decommission.js';
 import type {
   ApiError,
@@ -22,7 +23,6 @@ import { SimClock, SimScheduler } from './clock.js';
 import { SimDisk } from './disk.js';
 import { type CrashKind, SimEngines } from './engine/sim-engine.js';
 import { SimNetwork } from './network.js';
-import { SimRandom } from './random.js';
 import { SEED_OFFSET } from './seed-offset.js';
 import { SimHttp } from './sim-http.js';
 import { SEGMENT_BYTES, SimLog } from './sim-log.js';

@@ -2,6 +2,8 @@
  * Simulated HTTP between clients and nodes, with latency, loss and connection resets. Requests are handled by the
  * production API code, without sockets.
  */
+
+import type { SimRandom } from '../../src/kv/chaos/support/random.js';
 import {
   type HttpRequest,
   type HttpResponse,
@@ -12,7 +14,6 @@ import {
 import type { ClientClock } from '../../src/kv/client/system-ports.js';
 import type { ResponseStream } from '../../src/kv/server/http/server/response.js';
 import type { SimScheduler } from './clock.js';
-import type { SimRandom } from './random.js';
 import { serveRequest } from './sim-api.js';
 import type { SimMachine } from './sim-machine.js';
 

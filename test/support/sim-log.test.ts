@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
+import { SimRandom } from '../../src/kv/chaos/support/random.js';
 import { EntryKind, type LogWrite } from '../../src/raft/index.js';
 import { SimClock, SimScheduler } from './clock.js';
 import { SimDisk } from './disk.js';
 import { DurableLog } from './durable-log.js';
-import { SimRandom } from './random.js';
 import { recoverAfterPowerCut, SimLog } from './sim-log.js';
 
 const GROUP = 1;

@@ -2,6 +2,8 @@
  * A simulated machine: its persistent state, and the production `ClusterNode` that runs on it with simulated ports.
  * Integration tests use it through `SimCluster`, and the simulator extends it with faults.
  */
+
+import type { SimRandom } from '../../src/kv/chaos/support/random.js';
 import { ClusterNode, type NodeHooks, type NodePorts, type NodeSetup } from '../../src/kv/node/index.js';
 import type { Clock, PeerAddress } from '../../src/raft/index.js';
 import { FIRST_LEVEL, NEWEST_LEVEL } from '../../src/shardctrl/index.js';
@@ -9,7 +11,6 @@ import type { SimClock } from './clock.js';
 import type { SimDisk } from './disk.js';
 import { type CrashKind, SimEngines, type SimEnginesOptions } from './engine/sim-engine.js';
 import type { SimNetwork } from './network.js';
-import type { SimRandom } from './random.js';
 import { openIdleLog, type SimLog } from './sim-log.js';
 import { SimTransport } from './transport/sim-transport.js';
 

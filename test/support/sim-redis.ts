@@ -1,6 +1,8 @@
 /** Connections of the Redis protocol to a simulated cluster, without sockets. */
 
 import { UNLIMITED } from '../../src/kv/api/limits/allowance.js';
+import { SimRandom } from '../../src/kv/chaos/support/random.js';
+import { parseReply, type Resp } from '../../src/kv/chaos/support/resp-client.js';
 import type { ClusterNode } from '../../src/kv/node/index.js';
 import { ServerFigures } from '../../src/kv/server/redis/connections/server-figures.js';
 import { ClientSession, type SessionServices } from '../../src/kv/server/redis/connections/session.js';
@@ -10,8 +12,6 @@ import { ScriptCache } from '../../src/kv/server/redis/scripts/script-cache.js';
 import { SharedScripts } from '../../src/kv/server/redis/scripts/shared-scripts.js';
 import { Executor } from '../../src/kv/server/redis/steps/executor.js';
 import type { ScriptRunner } from '../../src/kv/server/redis/steps/step.js';
-import { SimRandom } from './random.js';
-import { parseReply, type Resp } from './resp-client.js';
 import type { SimCluster } from './sim-cluster.js';
 
 type Command = string | readonly (string | number)[];

@@ -2,9 +2,9 @@
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { tmpdir } from 'node:os';
+import { RespClient } from '../../src/kv/chaos/support/resp-client.js';
+import { until } from '../../src/kv/chaos/support/until.js';
 import { freePorts } from '../e2e/support/ports.js';
-import { until } from '../e2e/support/until.js';
-import { RespClient } from './resp-client.js';
 
 export interface Valkey {
   /** `redis://127.0.0.1:PORT` */

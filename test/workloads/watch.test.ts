@@ -1,6 +1,6 @@
 /** Shows that the comparison of events with writes detects each kind of difference. */
 import { expect, it } from 'vitest';
-import { type Change, checkEvents } from './watch.js';
+import { type Change, checkEvents } from '../../src/kv/chaos/client-workloads/watch.js';
 
 const first: Change = { key: 'k', value: 'a', revision: '1', version: 1 };
 const second: Change = { key: 'k', value: 'b', revision: '5', version: 2 };

@@ -1,6 +1,6 @@
 /** Measures how long a cluster takes to replace its leader, and to rebuild a node that has lost its data. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { until } from '../../e2e/support/until.js';
+import { until } from '../../../src/kv/chaos/support/until.js';
 import type { Store, StoreLauncher } from '../large/stores.js';
 import { print, seconds, stopwatch } from '../support/output.js';
 import { whenIdle } from '../support/process-usage.js';

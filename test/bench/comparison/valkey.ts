@@ -2,8 +2,8 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { until } from '../../e2e/support/until.js';
-import { RespClient } from '../../support/resp-client.js';
+import { RespClient } from '../../../src/kv/chaos/support/resp-client.js';
+import { until } from '../../../src/kv/chaos/support/until.js';
 import { startValkey, type Valkey } from '../../support/valkey.js';
 
 const REPLICAS = 2;

@@ -2,8 +2,8 @@
 import { appendFileSync, cpSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { rawRequest } from '../../../src/kv/chaos/support/raw-http.js';
 import { LocalCluster, type LocalNode } from '../../e2e/support/local-cluster.js';
-import { rawRequest } from '../../e2e/support/raw-http.js';
 import { figure, mib, print, stopwatch } from '../support/output.js';
 import { cpuTimeMs, memoryOf, pidOf } from '../support/process-usage.js';
 import { type Testbed, zoneOf } from './testbed.js';

@@ -1,6 +1,6 @@
 /** Shows that the scale benchmark notices a lost write. */
 import { expect, it } from 'vitest';
-import { until } from '../../e2e/support/until.js';
+import { until } from '../../../src/kv/chaos/support/until.js';
 import { fakeNode, json, problem } from '../../kv/cli/fake-node.js';
 import { RecordingClients } from './recording-clients.js';
 

@@ -6,10 +6,10 @@
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { rawRequest } from '../../../src/kv/chaos/support/raw-http.js';
 import { readFlags, whole } from '../../command-line.js';
 import { startFollower } from '../../e2e/support/follower.js';
 import type { LocalCluster } from '../../e2e/support/local-cluster.js';
-import { rawRequest } from '../../e2e/support/raw-http.js';
 import { diskBytes, fileBytes, withCluster } from '../support/cluster.js';
 import { figure, print, stopwatch, times } from '../support/output.js';
 import { memoryOf, pidOf } from '../support/process-usage.js';

@@ -1,7 +1,7 @@
 /** The standard data set, with 16-byte keys and random 100-byte values, and uniform load on it. */
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { jsonOf, rawRequest } from '../../e2e/support/raw-http.js';
+import { jsonOf, rawRequest } from '../../../src/kv/chaos/support/raw-http.js';
 import { httpRequest, type LoadOptions, withLoad } from './http-load.js';
 
 const VALUE_BYTES = 100;

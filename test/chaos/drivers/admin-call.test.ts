@@ -1,6 +1,6 @@
 /** Tests the classification of admin responses. */
 import { describe, expect, it } from 'vitest';
-import type { RawResponse } from '../../e2e/support/raw-http.js';
+import type { RawResponse } from '../../../src/kv/chaos/support/raw-http.js';
 import { type AdminCall, outcomeOf } from './admin-call.js';
 
 const CALL: AdminCall = { method: 'DELETE', path: '/v1/admin/nodes/n1' };

@@ -1,7 +1,13 @@
 /**
  * Sends one admin request and classifies the response. Bypasses QuorateClient, whose retries would hide bad responses.
  */
-import { codeOf, jsonOf, NoResponseError, type RawResponse, rawRequest } from '../../e2e/support/raw-http.js';
+import {
+  codeOf,
+  jsonOf,
+  NoResponseError,
+  type RawResponse,
+  rawRequest,
+} from '../../../src/kv/chaos/support/raw-http.js';
 
 /** Error codes that any call may return under faults. */
 const EXPECTED: ReadonlySet<string> = new Set([

@@ -1,5 +1,5 @@
 /** Dependencies and helpers shared by membership operations. */
-import type { SimRandom } from '../../support/random.js';
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import type { Journal } from '../journal.js';
 import type { ClusterMonitor } from '../monitor/cluster-monitor.js';
 import { type AdminCall, callAdmin, type Outcome } from './admin-call.js';

@@ -1,9 +1,9 @@
 /** Injects one fault at a time: inject, hold, heal, then wait for every shard to recover. */
-import type { SimRandom } from '../../support/random.js';
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
+import { sleep } from '../../../src/kv/chaos/support/sleep.js';
 import type { Journal } from '../journal.js';
 import type { AvailabilityProbe } from '../monitor/availability-probe.js';
 import type { Nemesis } from '../nemeses/nemesis.js';
-import { sleep } from '../sleep.js';
 import type { Testbed } from '../testbed/testbed.js';
 
 const HOLD_MS = { min: 1_500, max: 6_000 } as const;

@@ -1,6 +1,6 @@
 /** The `members` nemesis for external clusters: leader transfers only. */
-import type { SimRandom } from '../../support/random.js';
-import { sleep } from '../sleep.js';
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
+import { sleep } from '../../../src/kv/chaos/support/sleep.js';
 import type { Finding } from '../workloads/workload.js';
 import type { AdminContext } from './admin-context.js';
 import { transferLeader } from './leader-transfer.js';

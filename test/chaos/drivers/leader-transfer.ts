@@ -1,6 +1,7 @@
 /** Transfers a random shard's leadership. The API has no equivalent for the controller. */
+
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import type { ClusterView, LeaderView } from '../../../src/kv/client/index.js';
-import type { SimRandom } from '../../support/random.js';
 import { type AdminContext, callRandomNode, describeFailure } from './admin-context.js';
 import { votersOf } from './node-replacement.js';
 

@@ -2,8 +2,9 @@
  * Adds, replaces and removes shard members through the admin API and tracks each change. Never goes below the
  * replication factor.
  */
+
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import type { MembersView } from '../../../src/kv/client/index.js';
-import type { SimRandom } from '../../support/random.js';
 import type { FaultSpan } from '../journal.js';
 import { type AdminContext, callRandomNode } from './admin-context.js';
 

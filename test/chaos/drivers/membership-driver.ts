@@ -4,11 +4,12 @@
  *
  * There is no deadline under faults; pending operations must finish in the recovery phase.
  */
+
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
+import { sleep } from '../../../src/kv/chaos/support/sleep.js';
 import type { ClusterView } from '../../../src/kv/client/index.js';
-import type { SimRandom } from '../../support/random.js';
 import type { FaultSpan, Journal } from '../journal.js';
 import type { ClusterMonitor } from '../monitor/cluster-monitor.js';
-import { sleep } from '../sleep.js';
 import type { LocalTestbed } from '../testbed/local-testbed.js';
 import type { Finding } from '../workloads/workload.js';
 import { type AdminContext, callRandomNode, describeFailure } from './admin-context.js';

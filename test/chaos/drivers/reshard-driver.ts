@@ -3,12 +3,12 @@
  * only in the recovery phase.
  */
 
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
+import { sleep } from '../../../src/kv/chaos/support/sleep.js';
 import { OutcomeUnknown, type PlanView, type QuorateClient, QuorateError } from '../../../src/kv/client/index.js';
-import type { SimRandom } from '../../support/random.js';
 import { connect } from '../connect.js';
 import type { FaultSpan, Journal } from '../journal.js';
 import type { ClusterMonitor } from '../monitor/cluster-monitor.js';
-import { sleep } from '../sleep.js';
 
 const MAX_SHARDS = 5;
 const MAX_MOVED_SLOTS = 500;

@@ -2,10 +2,11 @@
  * Measures availability by writing to each shard five times a second. Each write goes through all nodes and any success
  * counts, so the result does not depend on the choice of node.
  */
+
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
+import { codeOf, keyPath, rawRequest } from '../../../src/kv/chaos/support/raw-http.js';
+import { sleep } from '../../../src/kv/chaos/support/sleep.js';
 import { parseSlots } from '../../../src/shardctrl/index.js';
-import { codeOf, keyPath, rawRequest } from '../../e2e/support/raw-http.js';
-import type { SimRandom } from '../../support/random.js';
-import { sleep } from '../sleep.js';
 import type { ClusterMonitor, MonitoredShard } from './cluster-monitor.js';
 import { keysOfSlots } from './slot-keys.js';
 

@@ -1,8 +1,9 @@
 /** Polls all nodes for the shard map and leaders. Ignores older epochs and terms, which partitioned nodes report. */
+
+import { jsonOf, rawRequest } from '../../../src/kv/chaos/support/raw-http.js';
+import { sleep } from '../../../src/kv/chaos/support/sleep.js';
 import type { ClusterView } from '../../../src/kv/client/index.js';
-import { jsonOf, rawRequest } from '../../e2e/support/raw-http.js';
 import type { Journal } from '../journal.js';
-import { sleep } from '../sleep.js';
 
 const INTERVAL_MS = 400;
 const REQUEST_TIMEOUT_MS = 1_000;

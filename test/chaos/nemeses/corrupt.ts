@@ -1,7 +1,7 @@
 /** Corrupts a file of a stopped node. Its log may become unreadable, so the node is marked as lost. */
 import { closeSync, existsSync, fstatSync, openSync, readdirSync, readSync, statSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
-import type { SimRandom } from '../../support/random.js';
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import type { Nemesis } from './nemesis.js';
 
 const FLIPS = 16;

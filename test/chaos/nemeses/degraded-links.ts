@@ -1,5 +1,5 @@
 /** Adds latency, packet loss and connection resets to links. */
-import type { SimRandom } from '../../support/random.js';
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { bothWays, type LinkConditions } from '../network/links.js';
 import type { Nemesis } from './nemesis.js';
 

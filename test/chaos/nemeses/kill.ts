@@ -1,5 +1,5 @@
 /** Kills one node, a majority or all nodes with SIGKILL, then restarts them. */
-import type { SimRandom } from '../../support/random.js';
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { drawVictims, type Testbed } from '../testbed/testbed.js';
 import { type Fault, type Nemesis, names } from './nemesis.js';
 

@@ -1,5 +1,5 @@
 /** A nemesis injects and heals one kind of fault. Register new ones in `registry.ts`. */
-import type { SimRandom } from '../../support/random.js';
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import type { Testbed } from '../testbed/testbed.js';
 
 /** An optional testbed capability. */

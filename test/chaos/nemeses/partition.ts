@@ -1,5 +1,5 @@
 /** Symmetric and asymmetric network partitions. */
-import type { SimRandom } from '../../support/random.js';
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { bothWays, type Direction, directionName } from '../network/links.js';
 import { drawVictims } from '../testbed/testbed.js';
 import { type Nemesis, names } from './nemesis.js';

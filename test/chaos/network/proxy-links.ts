@@ -1,6 +1,6 @@
 /** Links built from in-process TCP proxies, one per host. Each node advertises its proxy's address. */
 import { createServer, type Server } from 'node:net';
-import type { SimRandom } from '../../support/random.js';
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import {
   type Direction,
   directionName,

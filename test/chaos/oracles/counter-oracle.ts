@@ -3,7 +3,7 @@
  * ignores.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { type Answer, describeOperation, type Operation } from '../../checker/history.js';
+import { type Answer, describeOperation, type Operation } from '../../../src/kv/chaos/checker/history.js';
 
 /** Two responses to the same request and idempotency key. */
 export interface RepeatedWrite {

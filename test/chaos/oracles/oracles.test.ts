@@ -1,6 +1,6 @@
 /** Tests each oracle on valid and invalid histories. */
 import { describe, expect, it } from 'vitest';
-import type { Operation } from '../../checker/history.js';
+import type { Operation } from '../../../src/kv/chaos/checker/history.js';
 import { parseDiagram } from '../../checker/history-diagram.js';
 import { checkCounter } from './counter-oracle.js';
 import { checkScans, type Scan } from './list-oracle.js';

@@ -2,7 +2,7 @@
  * Detects stale scans, such as those served by a deposed leader or a former slot owner. A scan is not a snapshot, but
  * must show each key as it was at some instant during the scan.
  */
-import { describeOperation, type Operation } from '../../checker/history.js';
+import { describeOperation, type Operation } from '../../../src/kv/chaos/checker/history.js';
 import type { Scan } from './list-oracle.js';
 
 const MAX_SHOWN = 5;

@@ -1,7 +1,7 @@
 /** Writes the report directory: timeline, histories, events and node logs. */
 import { copyFileSync, existsSync, mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { writeHistory } from '../../checker/history-file.js';
+import { writeHistory } from '../../../src/kv/chaos/checker/history-file.js';
 import type { LocalCluster } from '../../e2e/support/local-cluster.js';
 import type { NamedRun } from '../chaos-run.js';
 import { EXIT } from '../exit-codes.js';

@@ -1,6 +1,6 @@
 /** The data of a finished run, from which the reports and exit code are derived. */
-import type { Operation } from '../../checker/history.js';
-import type { Call } from '../../workloads/workload.js';
+import type { Operation } from '../../../src/kv/chaos/checker/history.js';
+import type { Call } from '../../../src/kv/chaos/client-workloads/workload.js';
 import type { Journal } from '../journal.js';
 import type { Sample } from '../monitor/availability-probe.js';
 import type { Finding } from '../workloads/workload.js';

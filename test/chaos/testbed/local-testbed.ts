@@ -2,6 +2,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import {
   type ExitStatus,
   LocalCluster,
@@ -10,7 +11,6 @@ import {
   type NodeLaunch,
 } from '../../e2e/support/local-cluster.js';
 import { freePorts } from '../../e2e/support/ports.js';
-import type { SimRandom } from '../../support/random.js';
 import type { Journal } from '../journal.js';
 import type { Links } from '../network/links.js';
 import { NamespaceLinks } from '../network/namespace-links.js';

@@ -1,5 +1,5 @@
 /** The interface through which nemeses act on a cluster, and the rules for choosing targets. */
-import type { SimRandom } from '../../support/random.js';
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import type { Links } from '../network/links.js';
 import type { FakeClocks } from './fake-clocks.js';
 import type { SmallDisks } from './small-disks.js';

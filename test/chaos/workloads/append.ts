@@ -2,9 +2,9 @@
  * Appends to lists by compare-and-swap. Each read reveals the order of earlier appends, exposing lost, duplicate and
  * reordered writes.
  */
-import { appendModel, parseList } from '../../checker/append-model.js';
-import { checkLinearizable } from '../../checker/linearizability.js';
-import type { SimRandom } from '../../support/random.js';
+import { appendModel, parseList } from '../../../src/kv/chaos/checker/append-model.js';
+import { checkLinearizable } from '../../../src/kv/chaos/checker/linearizability.js';
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { Clients } from './clients.js';
 import type { Attempt, RecordingClient } from './recording-client.js';
 import type { Workload, WorkloadContext, WorkloadRun } from './workload.js';

@@ -1,6 +1,11 @@
-/** Runs a workload from `test/workloads` against real nodes. */
-import { type Call, type ClientWorkload, type Environment, REJECTIONS } from '../../workloads/workload.js';
-import { sleep } from '../sleep.js';
+/** Runs a workload from `src/kv/chaos/client-workloads` against real nodes. */
+import {
+  type Call,
+  type ClientWorkload,
+  type Environment,
+  REJECTIONS,
+} from '../../../src/kv/chaos/client-workloads/workload.js';
+import { sleep } from '../../../src/kv/chaos/support/sleep.js';
 import { Clients } from './clients.js';
 import type { Finding, Workload } from './workload.js';
 

@@ -1,8 +1,9 @@
 /** The clients of one workload and their shared history. */
+
+import { HistoryRecorder } from '../../../src/kv/chaos/checker/history.js';
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
+import { sleep } from '../../../src/kv/chaos/support/sleep.js';
 import type { QuorateClient } from '../../../src/kv/client/index.js';
-import { HistoryRecorder } from '../../checker/history.js';
-import type { SimRandom } from '../../support/random.js';
-import { sleep } from '../sleep.js';
 import { RecordingClient } from './recording-client.js';
 import type { Finding, WorkloadContext } from './workload.js';
 

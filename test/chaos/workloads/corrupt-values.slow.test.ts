@@ -2,7 +2,7 @@
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { SimRandom } from '../../support/random.js';
+import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { APPEND } from './append.js';
 import { COUNTER } from './counter.js';
 import { REGISTER } from './register.js';

@@ -2,11 +2,11 @@
  * Increments counters by compare-and-swap with idempotency keys. Resends writes with unknown outcomes, and some
  * acknowledged ones, which must return the original response.
  */
-import { counterModel, parseInteger } from '../../checker/append-model.js';
-import { checkLinearizable } from '../../checker/linearizability.js';
-import type { SimRandom } from '../../support/random.js';
+import { counterModel, parseInteger } from '../../../src/kv/chaos/checker/append-model.js';
+import { checkLinearizable } from '../../../src/kv/chaos/checker/linearizability.js';
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
+import { sleep } from '../../../src/kv/chaos/support/sleep.js';
 import { checkCounter, type RepeatedWrite } from '../oracles/counter-oracle.js';
-import { sleep } from '../sleep.js';
 import { Clients } from './clients.js';
 import type { Attempt, RecordingClient, WriteOptions } from './recording-client.js';
 import type { Workload, WorkloadContext, WorkloadRun } from './workload.js';

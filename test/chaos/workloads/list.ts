@@ -1,7 +1,8 @@
 /** Runs paginated scans over fixed keys while transient keys between them are written and deleted. */
+
+import { checkHistory } from '../../../src/kv/chaos/checker/check-history.js';
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { QuorateError } from '../../../src/kv/client/index.js';
-import { checkHistory } from '../../checker/check-history.js';
-import type { SimRandom } from '../../support/random.js';
 import { checkScans, type Scan } from '../oracles/list-oracle.js';
 import { checkScanFreshness } from '../oracles/scan-freshness-oracle.js';
 import { Clients } from './clients.js';

@@ -1,8 +1,8 @@
 /** Wraps QuorateClient and records each operation and its outcome in a history. */
 
+import type { Answer, Condition, HistoryRecorder, Invocation } from '../../../src/kv/chaos/checker/history.js';
+import { REJECTIONS } from '../../../src/kv/chaos/client-workloads/workload.js';
 import { OutcomeUnknown, type QuorateClient, QuorateError } from '../../../src/kv/client/index.js';
-import type { Answer, Condition, HistoryRecorder, Invocation } from '../../checker/history.js';
-import { REJECTIONS } from '../../workloads/workload.js';
 import { connect } from '../connect.js';
 
 const TIMEOUT_MS = 10_000;

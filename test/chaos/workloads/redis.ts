@@ -1,11 +1,11 @@
-/** Runs the Redis workload from `test/workloads` against real nodes. */
-import { HistoryRecorder } from '../../checker/history.js';
-import type { SimRandom } from '../../support/random.js';
-import { RespClient } from '../../support/resp-client.js';
-import type { Connect } from '../../workloads/redis/client.js';
-import { RedisWorkload } from '../../workloads/redis/workload.js';
-import type { Call } from '../../workloads/workload.js';
-import { sleep } from '../sleep.js';
+/** Runs the Redis workload from `src/kv/chaos/client-workloads` against real nodes. */
+import { HistoryRecorder } from '../../../src/kv/chaos/checker/history.js';
+import type { Connect } from '../../../src/kv/chaos/client-workloads/redis/client.js';
+import { RedisWorkload } from '../../../src/kv/chaos/client-workloads/redis/workload.js';
+import type { Call } from '../../../src/kv/chaos/client-workloads/workload.js';
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
+import { RespClient } from '../../../src/kv/chaos/support/resp-client.js';
+import { sleep } from '../../../src/kv/chaos/support/sleep.js';
 import { THINK_MS } from './clients.js';
 import type { Finding, Workload } from './workload.js';
 

@@ -1,6 +1,6 @@
 /** Registers: puts, gets and deletes, with and without conditions, some of them without an idempotency key. */
-import { checkHistory } from '../../checker/check-history.js';
-import type { SimRandom } from '../../support/random.js';
+import { checkHistory } from '../../../src/kv/chaos/checker/check-history.js';
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { Clients } from './clients.js';
 import type { RecordingClient, WriteOptions } from './recording-client.js';
 import type { Workload, WorkloadContext, WorkloadRun } from './workload.js';

@@ -1,11 +1,11 @@
 /** Registry of workloads. */
 
-import { bank } from '../../workloads/bank.js';
-import { busyKey } from '../../workloads/busy-key/workload.js';
-import { leases } from '../../workloads/leases.js';
-import { locks } from '../../workloads/locks.js';
-import { multiKey } from '../../workloads/multi-key.js';
-import { watch } from '../../workloads/watch.js';
+import { bank } from '../../../src/kv/chaos/client-workloads/bank.js';
+import { busyKey } from '../../../src/kv/chaos/client-workloads/busy-key/workload.js';
+import { leases } from '../../../src/kv/chaos/client-workloads/leases.js';
+import { locks } from '../../../src/kv/chaos/client-workloads/locks.js';
+import { multiKey } from '../../../src/kv/chaos/client-workloads/multi-key.js';
+import { watch } from '../../../src/kv/chaos/client-workloads/watch.js';
 import { APPEND } from './append.js';
 import { clientWorkload } from './client-workload.js';
 import { COUNTER } from './counter.js';

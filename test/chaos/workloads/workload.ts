@@ -1,9 +1,9 @@
 /**
  * A workload runs clients, records their history and checks it afterwards, relying only on what the clients observed.
  */
-import type { HistoryRecorder } from '../../checker/history.js';
-import type { SimRandom } from '../../support/random.js';
-import type { Call } from '../../workloads/workload.js';
+import type { HistoryRecorder } from '../../../src/kv/chaos/checker/history.js';
+import type { Call } from '../../../src/kv/chaos/client-workloads/workload.js';
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import type { LocalTestbed } from '../testbed/local-testbed.js';
 
 export interface WorkloadContext {

@@ -3,8 +3,8 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeEach, describe, expect, test } from 'vitest';
+import { until } from '../../../src/kv/chaos/support/until.js';
 import type { ClusterView } from '../../../src/kv/client/index.js';
-import { until } from '../support/until.js';
 import { find, hasHelm, type Manifest, render } from './chart.js';
 import { LocalPod } from './local-pod.js';
 

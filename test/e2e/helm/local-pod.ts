@@ -18,9 +18,9 @@ import {
 import { get } from 'node:https';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
+import { until } from '../../../src/kv/chaos/support/until.js';
 import { nodeEnvironment } from '../support/local-cluster.js';
 import { PROGRAM } from '../support/program.js';
-import { until } from '../support/until.js';
 import { type Container, find, type Manifest, type PodSpec, type ProbeName, type VolumeSource } from './chart.js';
 
 const SUBNET = `127.${1 + (process.pid % 250)}.0`;

@@ -5,10 +5,10 @@
 import { createHash } from 'node:crypto';
 import { inspect, isDeepStrictEqual } from 'node:util';
 import { afterAll, beforeAll, beforeEach, expect, it, onTestFinished } from 'vitest';
+import { SimRandom } from '../../../src/kv/chaos/support/random.js';
+import { encodeCommand, type Resp, RespClient } from '../../../src/kv/chaos/support/resp-client.js';
 import type { Command } from '../../../src/kv/server/redis/commands/definition.js';
 import { COMMANDS, findCommand } from '../../../src/kv/server/redis/commands/table.js';
-import { SimRandom } from '../../support/random.js';
-import { encodeCommand, type Resp, RespClient } from '../../support/resp-client.js';
 import { hasValkey, NEEDS_VALKEY, startValkey, type Valkey } from '../../support/valkey.js';
 import { LocalCluster } from '../support/local-cluster.js';
 import { ALL_KEYS, type Args, PATTERNS, RandomCommands } from './random-commands.js';

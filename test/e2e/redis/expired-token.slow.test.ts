@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
+import { RespClient } from '../../../src/kv/chaos/support/resp-client.js';
 import { QuorateClient } from '../../../src/kv/client/index.js';
-import { RespClient } from '../../support/resp-client.js';
 import { clusterForTest } from '../support/test-cluster.js';
 
 /** What each kind of connection sends first, and then all the time. */

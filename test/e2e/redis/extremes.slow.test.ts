@@ -1,10 +1,10 @@
 /** Sends every command and every Lua function extreme arguments. No node may stop, and no leader may change. */
 import { readFileSync } from 'node:fs';
 import { afterAll, afterEach, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+import { encodeCommand, RespClient } from '../../../src/kv/chaos/support/resp-client.js';
 import { QuorateClient } from '../../../src/kv/client/index.js';
 import { COMMANDS, findCommand } from '../../../src/kv/server/redis/commands/table.js';
 import { LIBRARY } from '../../../src/kv/server/redis/scripts/lua-library.js';
-import { encodeCommand, RespClient } from '../../support/resp-client.js';
 import { LocalCluster, until } from '../support/local-cluster.js';
 import { blockOf, type Call, extremeCalls, FIXTURES, times } from './extreme-commands.js';
 

@@ -1,7 +1,7 @@
 /** 32 connections on three nodes increment one key through a script, while shards split and merge and leaders die. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
-import { type Resp, RespClient } from '../../support/resp-client.js';
+import { type Resp, RespClient } from '../../../src/kv/chaos/support/resp-client.js';
 import { LocalCluster, type LocalNode, until } from '../support/local-cluster.js';
 import { startReshard, waitForPlan } from '../support/resharding.js';
 

@@ -1,7 +1,7 @@
 /** Collections at the highest value limit, which take longer to decode than an election timeout. */
 import { expect, it, onTestFinished } from 'vitest';
 import { COLLECTION_CONTENT_TYPES, encodeItems } from '../../../src/kv/api/format/collection-codec.js';
-import { RespClient } from '../../support/resp-client.js';
+import { RespClient } from '../../../src/kv/chaos/support/resp-client.js';
 import { clusterForTest } from '../support/test-cluster.js';
 import { times } from './extreme-commands.js';
 

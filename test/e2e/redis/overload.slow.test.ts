@@ -1,6 +1,6 @@
 /** The cause that an overloaded node gives for rejecting a command. */
 import { expect, it } from 'vitest';
-import { RespClient } from '../../support/resp-client.js';
+import { RespClient } from '../../../src/kv/chaos/support/resp-client.js';
 import { clusterForTest } from '../support/test-cluster.js';
 
 it('does not blame memory for small writes that wait for earlier ones', async () => {

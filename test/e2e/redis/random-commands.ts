@@ -1,5 +1,5 @@
 /** Generates the commands of the differential test, mostly valid ones on a few keys, and often with one flaw. */
-import type { SimRandom } from '../../support/random.js';
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 
 export type Args = readonly string[];
 /** One or several arguments. */

@@ -1,7 +1,7 @@
 /** Decides whether a reply of Quorate matches Valkey's. They must be identical, except where this module says otherwise. */
 import { isDeepStrictEqual } from 'node:util';
 import { MAX_EXPIRES_AT_MS } from '../../../src/kv/api/limits/cluster-limits.js';
-import type { Resp } from '../../support/resp-client.js';
+import type { Resp } from '../../../src/kv/chaos/support/resp-client.js';
 import { ABSOLUTE_FROM_MS, type Args, TTL_STEP_MS } from './random-commands.js';
 
 export type Matcher = (ours: Resp, valkeys: Resp) => boolean;

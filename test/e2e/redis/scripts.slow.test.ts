@@ -1,7 +1,7 @@
 /** Scripts on a real cluster: the cache, blocks, grants, and what an endless script does to others. */
 import { createHash } from 'node:crypto';
 import { afterAll, expect, it, onTestFinished } from 'vitest';
-import { OK, RespClient } from '../../support/resp-client.js';
+import { OK, RespClient } from '../../../src/kv/chaos/support/resp-client.js';
 import { startCluster } from '../support/embedded.js';
 
 const cluster = await startCluster({ nodes: 2, secure: true });

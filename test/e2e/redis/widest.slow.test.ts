@@ -2,9 +2,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 import { expect, it, onTestFinished } from 'vitest';
+import { OK, type Resp, RespClient } from '../../../src/kv/chaos/support/resp-client.js';
 import { QuorateClient } from '../../../src/kv/client/index.js';
 import { pidOf, watchMemory } from '../../bench/support/process-usage.js';
-import { OK, type Resp, RespClient } from '../../support/resp-client.js';
 import { clusterForTest } from '../support/test-cluster.js';
 
 const MEMORY_BYTES = 512 * 2 ** 20;

@@ -5,11 +5,11 @@ import { randomBytes } from 'node:crypto';
 import { cpSync, existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import root from '../../../package.json' with { type: 'json' };
+import { jsonOf, rawRequest } from '../../../src/kv/chaos/support/raw-http.js';
+import { until } from '../../../src/kv/chaos/support/until.js';
 import { runCli } from '../../kv/cli/run-cli.js';
 import { startFollower } from '../support/follower.js';
-import { jsonOf, rawRequest } from '../support/raw-http.js';
 import { countShared } from '../support/shared-commits.js';
-import { until } from '../support/until.js';
 import {
   ALL_BYTES,
   binaryKey,

@@ -3,9 +3,9 @@ import { execFileSync } from 'node:child_process';
 import { cpSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
+import { jsonOf, rawRequest } from '../../../src/kv/chaos/support/raw-http.js';
 import { runCli } from '../../kv/cli/run-cli.js';
 import type { LocalClusterOptions } from '../support/local-cluster.js';
-import { jsonOf, rawRequest } from '../support/raw-http.js';
 import { followerForTest } from '../support/test-cluster.js';
 import {
   ALL_BYTES,

@@ -4,11 +4,18 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
+import { type Answer, HistoryRecorder, type OperationKind } from '../../../src/kv/chaos/checker/history.js';
+import {
+  codeOf,
+  jsonOf,
+  keyPath,
+  NoResponseError,
+  type RawResponse,
+  rawRequest,
+} from '../../../src/kv/chaos/support/raw-http.js';
+import { until } from '../../../src/kv/chaos/support/until.js';
 import { OutcomeUnknown, QuorateClient, QuorateError } from '../../../src/kv/client/index.js';
-import { type Answer, HistoryRecorder, type OperationKind } from '../../checker/history.js';
 import { forEachKey } from './keys.js';
-import { codeOf, jsonOf, keyPath, NoResponseError, type RawResponse, rawRequest } from './raw-http.js';
-import { until } from './until.js';
 
 export interface LoadOptions {
   readonly endpoints: readonly string[];

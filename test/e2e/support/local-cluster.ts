@@ -4,6 +4,8 @@ import { closeSync, existsSync, mkdirSync, mkdtempSync, openSync, readFileSync, 
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { stringify } from 'yaml';
+import { type Access, jsonOf, rawRequest, setAccess } from '../../../src/kv/chaos/support/raw-http.js';
+import { until } from '../../../src/kv/chaos/support/until.js';
 import { ALLOCATOR_VARIABLES, NODE_FLAGS } from '../../../src/kv/cli/node/runtime-flags.js';
 import {
   type ClusterView,
@@ -14,10 +16,8 @@ import {
 import type { LocalSecurity } from '../../../src/kv/config/tls/cert-directory.js';
 import { freePorts } from './ports.js';
 import { PROGRAM } from './program.js';
-import { type Access, jsonOf, rawRequest, setAccess } from './raw-http.js';
-import { until } from './until.js';
 
-export { until } from './until.js';
+export { until } from '../../../src/kv/chaos/support/until.js';
 
 const START_ATTEMPTS = 5;
 const PROBE_MS = 2_000;

@@ -1,6 +1,7 @@
 /** Shows whether transactions have used the shared commits of feature level 3. */
+
+import { rawRequest } from '../../../src/kv/chaos/support/raw-http.js';
 import type { LocalCluster } from './local-cluster.js';
-import { rawRequest } from './raw-http.js';
 
 /** Returns the shared commits that the running nodes have begun, or the transactions in them. */
 export async function countShared({ running }: LocalCluster, what: 'commits' | 'members'): Promise<number> {

@@ -1,12 +1,12 @@
 /** The features that release 0.4.0 added, which must work while its nodes run beside this build's. */
 import { join } from 'node:path';
 import { expect, onTestFinished } from 'vitest';
-import { OK, RespClient } from '../../support/resp-client.js';
+import { codeOf, rawRequest } from '../../../src/kv/chaos/support/raw-http.js';
+import { OK, RespClient } from '../../../src/kv/chaos/support/resp-client.js';
 import { startValkey } from '../../support/valkey.js';
 import { startFollower } from '../support/follower.js';
 import { keyOfShard, keysNamed } from '../support/keys.js';
 import { type LocalCluster, type LocalNode, until } from '../support/local-cluster.js';
-import { codeOf, rawRequest } from '../support/raw-http.js';
 import { outputOf } from '../support/test-cluster.js';
 import { http, redis, WAIT_MS } from './traffic.js';
 

@@ -1,8 +1,8 @@
 /** An operator tries to upgrade node by node from the release before the previous one. */
 import { expect, it } from 'vitest';
+import { rawRequest } from '../../../src/kv/chaos/support/raw-http.js';
 import { NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
 import { type LocalNode, until } from '../support/local-cluster.js';
-import { rawRequest } from '../support/raw-http.js';
 import { clusterForTest, outputOf } from '../support/test-cluster.js';
 import { buildRelease, hasHistory, NEEDS_HISTORY, RELEASES } from './previous-release.js';
 import { TIMEOUT_MS } from './procedure.js';

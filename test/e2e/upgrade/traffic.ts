@@ -3,14 +3,14 @@ import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import { expect, onTestFinished } from 'vitest';
-import { OK, RespClient } from '../../support/resp-client.js';
+import { jsonOf, type RawRequest, rawRequest, setAccess } from '../../../src/kv/chaos/support/raw-http.js';
+import { OK, RespClient } from '../../../src/kv/chaos/support/resp-client.js';
 import { plainRequests } from '../../workloads/plain-requests.js';
 import type { Balancer } from '../support/balancer.js';
 import { CONSISTENT, checkByReads } from '../support/consistency.js';
 import { keyOfShard, keysNamed } from '../support/keys.js';
 import { Load, newHistory } from '../support/load.js';
 import { type LocalCluster, type LocalNode, until } from '../support/local-cluster.js';
-import { jsonOf, type RawRequest, rawRequest, setAccess } from '../support/raw-http.js';
 
 export const WAIT_MS = 60_000;
 const PAUSE_MS = 1_000;

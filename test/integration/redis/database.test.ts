@@ -1,6 +1,6 @@
 import { describe, expect, it, vi } from 'vitest';
+import { OK } from '../../../src/kv/chaos/support/resp-client.js';
 import { MAX_CURSORS } from '../../../src/kv/data/broadcast/cursor-table.js';
-import { OK } from '../../support/resp-client.js';
 import { SimCluster } from '../../support/sim-cluster.js';
 import { type SimConnection, SimRedis } from '../../support/sim-redis.js';
 import { reshard } from '../scenarios/helpers.js';

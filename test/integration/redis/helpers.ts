@@ -1,4 +1,5 @@
 import { expect } from 'vitest';
+import type { Resp } from '../../../src/kv/chaos/support/resp-client.js';
 import { findCommand } from '../../../src/kv/server/redis/commands/table.js';
 import { Workspace } from '../../../src/kv/server/redis/keyspace/workspace.js';
 import { type Reply, replyOf } from '../../../src/kv/server/redis/protocol/reply.js';
@@ -8,7 +9,6 @@ import {
   type ScriptCall,
   type ScriptRunner,
 } from '../../../src/kv/server/redis/steps/step.js';
-import type { Resp } from '../../support/resp-client.js';
 import { SimCluster } from '../../support/sim-cluster.js';
 import { SimRedis } from '../../support/sim-redis.js';
 import { sleep } from '../snapshot/helpers.js';

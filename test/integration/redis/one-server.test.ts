@@ -1,6 +1,6 @@
 /** Behind a load balancer, the nodes must act as one server: in scripts, PUBSUB and INFO. */
 import { describe, expect, it, vi } from 'vitest';
-import { OK } from '../../support/resp-client.js';
+import { OK } from '../../../src/kv/chaos/support/resp-client.js';
 import { type SimConnection, SimRedis } from '../../support/sim-redis.js';
 import { secureCluster } from '../auth/secure-cluster.js';
 import { sleep } from '../snapshot/helpers.js';

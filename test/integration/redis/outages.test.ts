@@ -1,7 +1,7 @@
 /** Pipelines while shards are unavailable: the connection's state, the order of writes, and the time limit. */
 
 import { describe, expect, it, vi } from 'vitest';
-import { OK } from '../../support/resp-client.js';
+import { OK } from '../../../src/kv/chaos/support/resp-client.js';
 import { SimCluster } from '../../support/sim-cluster.js';
 import { SimRedis } from '../../support/sim-redis.js';
 import { secureCluster } from '../auth/secure-cluster.js';

@@ -1,8 +1,8 @@
 /** Channels and the commands on a whole database stay within a token's grants. */
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { UNLIMITED } from '../../../src/kv/api/limits/allowance.js';
+import { OK, type Resp } from '../../../src/kv/chaos/support/resp-client.js';
 import { Workspace } from '../../../src/kv/server/redis/keyspace/workspace.js';
-import { OK, type Resp } from '../../support/resp-client.js';
 import { ROOT_TOKEN } from '../../support/sim-auth.js';
 import { unwrap } from '../../support/sim-cluster.js';
 import { type SimConnection, SimRedis } from '../../support/sim-redis.js';

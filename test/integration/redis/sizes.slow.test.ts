@@ -1,8 +1,8 @@
 /** Steps with many keys, large values and large collections. */
 
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { OK, type Resp } from '../../../src/kv/chaos/support/resp-client.js';
 import { KvStateMachine } from '../../../src/kv/storage/store/index.js';
-import { OK, type Resp } from '../../support/resp-client.js';
 import { reshard } from '../scenarios/helpers.js';
 import { keepRunning, sleep } from '../snapshot/helpers.js';
 import { readAll, run, send } from '../txn/helpers.js';

@@ -1,9 +1,9 @@
 /** How commands become reads and commits: order, atomicity, limits, expiry and failures. */
 
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { OK, type Resp } from '../../../src/kv/chaos/support/resp-client.js';
 import { Store } from '../../../src/kv/server/redis/steps/store.js';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
-import { OK, type Resp } from '../../support/resp-client.js';
 import { SimCluster } from '../../support/sim-cluster.js';
 import { SimRedis } from '../../support/sim-redis.js';
 import { secureCluster } from '../auth/secure-cluster.js';

@@ -2,10 +2,11 @@
  * Clients that append to lists with compare-and-swap. Checks that every acknowledged append appears exactly once, in
  * per-client order, and that the history is linearizable.
  */
+
+import { appendModel } from '../../../src/kv/chaos/checker/append-model.js';
+import { HistoryRecorder } from '../../../src/kv/chaos/checker/history.js';
+import { checkLinearizable } from '../../../src/kv/chaos/checker/linearizability.js';
 import { OutcomeUnknown, type QuorateClient, QuorateError } from '../../../src/kv/client/index.js';
-import { appendModel } from '../../checker/append-model.js';
-import { HistoryRecorder } from '../../checker/history.js';
-import { checkLinearizable } from '../../checker/linearizability.js';
 import { clientOf, type SimCluster } from './helpers.js';
 
 interface Client {

@@ -2,9 +2,9 @@
 import { existsSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { expect, test } from 'vitest';
+import { until } from '../../../src/kv/chaos/support/until.js';
 import { freePorts } from '../../e2e/support/ports.js';
 import { PROGRAM } from '../../e2e/support/program.js';
-import { until } from '../../e2e/support/until.js';
 import { Child } from '../../support/child.js';
 import { temporaryDirectory } from '../../support/temporary-directory.js';
 import { fakeNode, json } from './fake-node.js';

@@ -5,13 +5,13 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
+import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { index, term } from '../../../src/raft/index.js';
 import type { LogFiles } from '../../../src/raft/log/index.js';
 import { NodeLogFiles } from '../../../src/raft/log/node-log-files.js';
 import { scanSegment } from '../../../src/raft/log/segments/segment-scan.js';
 import { entry, hard, snapshotAt } from '../../contract/log-storage.contract.js';
 import { SimDisk } from '../../support/disk.js';
-import { SimRandom } from '../../support/random.js';
 import { temporaryDirectory } from '../../support/temporary-directory.js';
 import { corruptOf, DrivenLog, differences, type LogImage, type LogOp } from './log-model.js';
 

@@ -1,11 +1,11 @@
 /** Tests how recovery classifies corruption and attributes it to groups. */
 import { crc32c } from '@node-rs/crc32';
 import { describe, expect, it } from 'vitest';
+import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import type { LogFiles } from '../../../src/raft/log/index.js';
 import { SEGMENT_HEADER_BYTES } from '../../../src/raft/log/segments/record-codec.js';
 import { hard } from '../../contract/log-storage.contract.js';
 import { SimDisk } from '../../support/disk.js';
-import { SimRandom } from '../../support/random.js';
 import {
   append,
   contents,

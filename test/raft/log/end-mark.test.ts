@@ -2,11 +2,11 @@
 import { cpSync, rmSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
+import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { LogCorruptError } from '../../../src/raft/log/index.js';
 import { NodeLogFiles } from '../../../src/raft/log/node-log-files.js';
 import { SimDisk } from '../../support/disk.js';
 import { needsPosix } from '../../support/platform.js';
-import { SimRandom } from '../../support/random.js';
 import { temporaryDirectory } from '../../support/temporary-directory.js';
 import { append, create, ONE_SEGMENT } from './corruption-suite.js';
 import { corruptOf, DrivenLog, differences } from './log-model.js';

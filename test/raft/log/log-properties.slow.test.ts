@@ -1,11 +1,11 @@
 /** Checks the log against its model under random operations, full disks, power losses and bit flips. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
+import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { type Entry, index, type RecoveredGroup, term } from '../../../src/raft/index.js';
 import { entry, hard, snapshotAt } from '../../contract/log-storage.contract.js';
 import { SimDisk } from '../../support/disk.js';
 import { ProcessGone } from '../../support/process-gone.js';
-import { SimRandom } from '../../support/random.js';
 import { applyOp, corruptOf, DrivenLog, differences, groupText, type LogImage, type LogOp } from './log-model.js';
 
 const GROUPS = [0, 1, 2, 5];

@@ -1,5 +1,6 @@
 /** Tests the log's use of disk and memory: segment cleaning, full disks and recovery cost. */
 import { describe, expect, it, vi } from 'vitest';
+import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { index, term } from '../../../src/raft/index.js';
 import { GroupTable } from '../../../src/raft/log/segments/group-table.js';
 import { BATCH_HEADER_BYTES, sealBatch, segmentName } from '../../../src/raft/log/segments/record-codec.js';
@@ -9,7 +10,6 @@ import { WriteBatcher } from '../../../src/raft/log/write-batcher.js';
 import { entry, hard, snapshotAt } from '../../contract/log-storage.contract.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 import { SimDisk } from '../../support/disk.js';
-import { SimRandom } from '../../support/random.js';
 import { SimLog } from '../../support/sim-log.js';
 import { systemClock } from '../transport/system-clock.js';
 import { corruptOf, DrivenLog, differences, type LogOp } from './log-model.js';

@@ -1,10 +1,10 @@
 /** Tests how long the log keeps compacted entries for followers, and that it never returns wrong ones. */
 import { expect, it } from 'vitest';
+import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { index, term } from '../../../src/raft/index.js';
 import { entriesOf } from '../../../src/raft/log/segments/stored-group.js';
 import { entry, snapshotAt } from '../../contract/log-storage.contract.js';
 import { SimDisk } from '../../support/disk.js';
-import { SimRandom } from '../../support/random.js';
 import { DrivenLog } from './log-model.js';
 
 const LAST = 40;

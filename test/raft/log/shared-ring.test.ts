@@ -1,7 +1,7 @@
 /** Tests the ring buffer between the main thread and the log worker. */
 import { expect, it } from 'vitest';
+import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { FrameKind, RingReader, RingWriter, SharedControl } from '../../../src/raft/log/shared-ring.js';
-import { SimRandom } from '../../support/random.js';
 
 const CAPACITY = 256;
 

@@ -2,9 +2,9 @@
 import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { index, LogFullError, type LogStorage, openLogStorage, term } from '../../../src/raft/index.js';
 import { entry, snapshotAt } from '../../contract/log-storage.contract.js';
-import { SimRandom } from '../../support/random.js';
 import { temporaryDirectory } from '../../support/temporary-directory.js';
 import { bundleWorker } from './bundled-worker.js';
 

@@ -1,5 +1,6 @@
 /** Tests that a corrupt replica stops and reports why, without affecting other replicas. */
 import { describe, expect, it } from 'vitest';
+import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import {
   index,
   type LogStorage,
@@ -10,7 +11,6 @@ import {
 } from '../../../src/raft/index.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
 import { SimEngines } from '../../support/engine/sim-engine.js';
-import { SimRandom } from '../../support/random.js';
 import { ChainMachine, chainOf, registerKey } from './chain-machine.js';
 import { GROUP, SETTINGS, World, type WorldNode } from './world.js';
 

@@ -2,13 +2,14 @@
  * A seeded simulation of real replica hosts with random faults and a minimal controller. It covers more than bare cores
  * (core/random-cluster.ts) and runs much faster than the full simulator (test/sim).
  */
+
+import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import type { Entry, RaftSettings, Replica } from '../../../src/raft/index.js';
 import { LogClosedError, LogFullError } from '../../../src/raft/log/index.js';
 import { nextMemberStep, type ShardMember } from '../../../src/shardctrl/index.js';
 import { DurableLog } from '../../support/durable-log.js';
 import type { CrashKind } from '../../support/engine/sim-engine.js';
 import { ProcessGone } from '../../support/process-gone.js';
-import { SimRandom } from '../../support/random.js';
 import { recoverAfterPowerCut } from '../../support/sim-log.js';
 import { type Applied, ChainMachine } from './chain-machine.js';
 import { GroupModel } from './group-model.js';

@@ -1,5 +1,6 @@
 /** A cluster of real `ReplicaHost`s on simulated ports. Nodes keep their disks across `crash` and `start`. */
 import { expect } from 'vitest';
+import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import {
   Channel,
   type GroupId,
@@ -15,7 +16,6 @@ import { SimDisk } from '../../support/disk.js';
 import { SimEngines } from '../../support/engine/sim-engine.js';
 import type { SimEngineOperation } from '../../support/engine/sim-engine-handle.js';
 import { SimNetwork } from '../../support/network.js';
-import { SimRandom } from '../../support/random.js';
 import { SimLog, type SimLogOptions } from '../../support/sim-log.js';
 import { SimTransport } from '../../support/transport/sim-transport.js';
 import { ChainMachine, type ChainMachineOptions } from './chain-machine.js';

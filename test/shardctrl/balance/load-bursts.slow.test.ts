@@ -1,10 +1,10 @@
 /** The balance driver fed by a real load meter, whose rates decay slowly after a burst. */
 
 import { expect, it } from 'vitest';
+import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { LoadMeter } from '../../../src/kv/reshard/load/load-meter.js';
 import { BalanceDriver, type ControllerProposalOutcome, SLOT_COUNT } from '../../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
-import { SimRandom } from '../../support/random.js';
 import { executePlan, MemoryController } from '../support/memory-controller.js';
 
 const SLOTS = [0, 6_000, 12_000].flatMap((first) => Array.from({ length: 30 }, (_, i) => first + i));

@@ -5,6 +5,7 @@
  */
 
 import { expect, it } from 'vitest';
+import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { findSplitSources } from '../../../src/kv/server/admin/plans/split-space.js';
 import {
   type ControllerCommand,
@@ -15,7 +16,6 @@ import {
   pendingResizes,
   toleranceOf,
 } from '../../../src/shardctrl/index.js';
-import { SimRandom } from '../../support/random.js';
 import { REBUILD_AFTER_MS, SETTINGS } from '../support/member-helpers.js';
 import { MemberWorld } from '../support/member-world.js';
 import { MemoryController, nodeOf, receiptOf } from '../support/memory-controller.js';

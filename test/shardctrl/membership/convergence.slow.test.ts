@@ -4,10 +4,10 @@
  */
 
 import { expect, it } from 'vitest';
+import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import type { ControllerCommand, ShardEntry } from '../../../src/shardctrl/index.js';
 import { drainedNodes, nextRepair } from '../../../src/shardctrl/membership/member-repair.js';
 import { nextRebuild, rebuildView } from '../../../src/shardctrl/membership/rebuild.js';
-import { SimRandom } from '../../support/random.js';
 import { executePlan, MemoryController, nodeOf } from '../support/memory-controller.js';
 
 const SEEDS_PER_TEST = 100;

@@ -1,8 +1,8 @@
 /** Determinism of the controller state machine under random commands. */
 
 import { describe, expect, it } from 'vitest';
+import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { addDigests, type ControllerCommand, type ControllerResult } from '../../../src/shardctrl/index.js';
-import { SimRandom } from '../../support/random.js';
 import { expectSingleOwners, MemoryController } from '../support/memory-controller.js';
 import { RandomCommands } from '../support/random-commands.js';
 

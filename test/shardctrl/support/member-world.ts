@@ -3,6 +3,7 @@
  * is just a Raft configuration. Every configuration change is checked to keep a quorum and never re-add a replica id.
  */
 
+import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { nextConf } from '../../../src/raft/core/membership/confchange.js';
 import {
   type ConfChange,
@@ -34,7 +35,6 @@ import {
   ShardUnavailable,
 } from '../../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
-import { SimRandom } from '../../support/random.js';
 import { MemoryController, nodesOf } from './memory-controller.js';
 import type { Fault } from './plan-world.js';
 

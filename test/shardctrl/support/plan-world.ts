@@ -1,5 +1,6 @@
 /** Runs plan drivers against an in-memory controller and fake shards, in simulated time with scripted faults. */
 
+import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import type { GroupId } from '../../../src/raft/index.js';
 import {
   type ChangeCursor,
@@ -29,7 +30,6 @@ import {
   type UnownedRowHolders,
 } from '../../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from '../../support/clock.js';
-import { SimRandom } from '../../support/random.js';
 import { type FakePage, FakeShards } from './fake-shards.js';
 import { expectSingleOwners, MemoryController } from './memory-controller.js';
 

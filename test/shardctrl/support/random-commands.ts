@@ -1,5 +1,6 @@
 /** Generates random controller commands from the current state: mostly valid, some late, duplicate or invalid. */
 
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import {
   type ControllerCommand,
   countSlots,
@@ -10,7 +11,6 @@ import {
   slotsOf,
 } from '../../../src/shardctrl/index.js';
 import { slotsToStart } from '../../../src/shardctrl/model/plan.js';
-import type { SimRandom } from '../../support/random.js';
 import { type MemoryController, nodeOf, receiptOf } from './memory-controller.js';
 
 const NODES = ['n1', 'n2', 'n3', 'n4', 'n5', 'n6', 'n7', 'n8'];

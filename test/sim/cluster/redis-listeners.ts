@@ -1,16 +1,16 @@
 /** Serves the Redis protocol on simulated nodes. Everything behind the socket is production code. */
 import { EventEmitter } from 'node:events';
 import type { Socket } from 'node:net';
+import type { RedisLink } from '../../../src/kv/chaos/client-workloads/redis/client.js';
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
+import { RespClient } from '../../../src/kv/chaos/support/resp-client.js';
 import type { ClusterNode } from '../../../src/kv/node/index.js';
 import { ClientGate } from '../../../src/kv/server/admission/client-gate.js';
 import { Connection, type ConnectionServices } from '../../../src/kv/server/redis/connections/connection.js';
 import type { SimClock, SimScheduler } from '../../support/clock.js';
 import { ProcessGone } from '../../support/process-gone.js';
-import type { SimRandom } from '../../support/random.js';
-import { RespClient } from '../../support/resp-client.js';
 import { ROOT_TOKEN } from '../../support/sim-auth.js';
 import { sessionServices } from '../../support/sim-redis.js';
-import type { RedisLink } from '../../workloads/redis/client.js';
 import type { SimNode } from './sim-node.js';
 
 /** One end of a TCP connection, with the part of `net.Socket` that both ends use. Its send buffer never fills. */

@@ -1,8 +1,8 @@
 /** The interface through which final checks and scenarios observe and advance a simulation. */
 
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import type { SimScheduler } from '../../support/clock.js';
 import type { SimNetwork } from '../../support/network.js';
-import type { SimRandom } from '../../support/random.js';
 import type { ClusterView } from './cluster-view.js';
 
 /** Time limit for anything that must complete once the faults have ended. */

@@ -1,5 +1,6 @@
 /** A machine of the simulator. Adds disk and process faults, and reports any error that no fault explains. */
 
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { DrainedWhileDownError } from '../../../src/kv/cluster/peers/decommission.js';
 import type { NodeSetup } from '../../../src/kv/node/index.js';
 import type { JournalSize } from '../../../src/kv/storage/store/index.js';
@@ -11,7 +12,6 @@ import { DurableLog, type PersistedState } from '../../support/durable-log.js';
 import { type CrashKind, type EnginesCopy, NO_SPACE } from '../../support/engine/sim-engine.js';
 import type { SimNetwork } from '../../support/network.js';
 import { ProcessGone } from '../../support/process-gone.js';
-import type { SimRandom } from '../../support/random.js';
 import { recoverAfterPowerCut, SimLog, type SimLogOptions } from '../../support/sim-log.js';
 import { SimMachine } from '../../support/sim-machine.js';
 import { SHORT_PAUSE_MS } from '../common/constants.js';

@@ -3,6 +3,7 @@
  * cluster of its own, because the other invariants hold only as long as no committed entry is lost.
  */
 import type { RecoveryView } from '../../../src/kv/api/index.js';
+import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.js';
 import { decodeCommand, KvStateMachine } from '../../../src/kv/storage/store/index.js';
 import {
@@ -14,7 +15,6 @@ import {
   SLOT_COUNT,
 } from '../../../src/shardctrl/index.js';
 import { verify } from '../../integration/verify/verify-helpers.js';
-import { SimRandom } from '../../support/random.js';
 import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 import { beforeCall, withSpies } from '../common/spy.js';
 import { check, Ledger, shardReplicas } from './ledger.js';

@@ -3,10 +3,10 @@
  * a burst also add to a shared key, each to its own decimal digit, so that its value shows which of them it has.
  */
 import type { RecoveryView } from '../../../src/kv/api/index.js';
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { type QuorateClient, QuorateError } from '../../../src/kv/client/index.js';
 import { kvMachineOf } from '../../../src/kv/cluster/replica/state-access.js';
 import { containsSlot, parseSlots, slotOfKey } from '../../../src/shardctrl/index.js';
-import type { SimRandom } from '../../support/random.js';
 import type { SimCluster } from '../../support/sim-cluster.js';
 
 /** An increment by a power of ten, or by its negative. */

@@ -2,9 +2,10 @@
  * Lists all faults and draws the subset for a seed. This is swarm testing (Groce et al., ISSTA 2012): enabling
  * everything at once would hide bugs that need only a few faults. See docs/design/simulator.md for an overview.
  */
+
+import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { Method } from '../../../src/kv/cluster/rpc/typed-rpc.js';
 import type { NetworkFaults } from '../../support/network.js';
-import { SimRandom } from '../../support/random.js';
 import { requestedMethod } from '../../support/transport/rpc-frames.js';
 import { tornPage } from './migration/torn-pages.js';
 

@@ -3,12 +3,12 @@
  * with timers and cluster events. Labels passed to `fork` must stay as they are, or every seed changes.
  */
 
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import type { KvCommand, KvResult } from '../../../src/kv/storage/store/index.js';
 import type { GroupId } from '../../../src/raft/index.js';
 import { SLOT_COUNT, type SlotRanges, slotOfKey } from '../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../support/clock.js';
 import type { SimNetwork } from '../../support/network.js';
-import type { SimRandom } from '../../support/random.js';
 import type { SimHttp } from '../../support/sim-http.js';
 import { newestMap } from '../cluster/newest-map.js';
 import type { SimNode } from '../cluster/sim-node.js';

@@ -2,8 +2,9 @@
  * Ends some runs with an admin operation that must complete. During the fault phase a stuck operation goes unnoticed,
  * because the next crash or map change restarts it.
  */
+
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { countSlots, formatSlots, normalizeSlots, type ShardMap, shardName } from '../../../src/shardctrl/index.js';
-import type { SimRandom } from '../../support/random.js';
 import { submitAdmin, TIMEOUT_MS } from '../cluster/admin-calls.js';
 import { newestMap } from '../cluster/newest-map.js';
 import { RECOVERY_TIMEOUT_MS, type RunContext } from '../cluster/run-context.js';

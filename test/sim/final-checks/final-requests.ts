@@ -3,9 +3,9 @@
  * each shard have a TTL, and must expire on every replica without further traffic.
  */
 import type { KvOutcome } from '../../../src/kv/api/index.js';
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { containsSlot, type ShardMap, shardName, slotOfKey } from '../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../support/clock.js';
-import type { SimRandom } from '../../support/random.js';
 import type { SimHttp } from '../../support/sim-http.js';
 import { hostsOf, newestMap } from '../cluster/newest-map.js';
 import type { SimNode } from '../cluster/sim-node.js';

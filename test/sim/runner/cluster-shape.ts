@@ -1,7 +1,7 @@
 /** Draws a seed's cluster configuration: the numbers of nodes, shards and replicas, and the Raft limits. */
 
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import type { RaftSettings } from '../../../src/raft/index.js';
-import type { SimRandom } from '../../support/random.js';
 import { addressOf } from '../../support/sim-machine.js';
 import type { SimNodeOptions } from '../cluster/sim-node.js';
 import { MAX_CLOCK_DRIFT } from '../common/constants.js';

@@ -3,13 +3,13 @@
  * scenarios, and checks the history for linearizability. See docs/design/simulator.md.
  */
 
-import { HistoryRecorder } from '../../checker/history.js';
-import { checkLinearizable } from '../../checker/linearizability.js';
-import { registerModel } from '../../checker/register-model.js';
+import { HistoryRecorder } from '../../../src/kv/chaos/checker/history.js';
+import { checkLinearizable } from '../../../src/kv/chaos/checker/linearizability.js';
+import { registerModel } from '../../../src/kv/chaos/checker/register-model.js';
+import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { SimScheduler } from '../../support/clock.js';
 import { SimNetwork } from '../../support/network.js';
 import { ProcessGone } from '../../support/process-gone.js';
-import { SimRandom } from '../../support/random.js';
 import { SimHttp } from '../../support/sim-http.js';
 import type { ClusterView } from '../cluster/cluster-view.js';
 import { newestMap } from '../cluster/newest-map.js';

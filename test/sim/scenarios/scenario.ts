@@ -2,7 +2,7 @@
  * A scenario is a scripted sequence of faults that random injection produces too rarely. Scenarios run at the end of a
  * seed, so they do not affect its earlier phases.
  */
-import type { SimRandom } from '../../support/random.js';
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import type { SimHttp } from '../../support/sim-http.js';
 import type { RunContext } from '../cluster/run-context.js';
 import type { Trace } from '../common/trace.js';

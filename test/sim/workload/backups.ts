@@ -1,10 +1,10 @@
 /** Takes backups during transfers throughout a run, and several after the faults, which must succeed. */
 
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { type QuorateClient, QuorateError } from '../../../src/kv/client/index.js';
 import { BackupError } from '../../../src/kv/tools/backup/archive/target.js';
 import type { SimScheduler } from '../../support/clock.js';
 import { collectBackup } from '../../support/collect-backup.js';
-import type { SimRandom } from '../../support/random.js';
 import type { SimHttp } from '../../support/sim-http.js';
 import type { Trace } from '../common/trace.js';
 import { bankViolation, instantViolation, type TakenBackup } from '../invariants/backup/consistent-cut.js';

@@ -1,16 +1,22 @@
-/** Runs the transaction, lock and lease workloads from `test/workloads` on simulated time. */
+/** Runs the transaction, lock and lease workloads from `src/kv/chaos/client-workloads` on simulated time. */
 
+import { bank } from '../../../src/kv/chaos/client-workloads/bank.js';
+import { busyKey } from '../../../src/kv/chaos/client-workloads/busy-key/workload.js';
+import { leases } from '../../../src/kv/chaos/client-workloads/leases.js';
+import { locks } from '../../../src/kv/chaos/client-workloads/locks.js';
+import { multiKey } from '../../../src/kv/chaos/client-workloads/multi-key.js';
+import {
+  type ClientWorkload,
+  call,
+  type Environment,
+  keysOf,
+  REJECTIONS,
+} from '../../../src/kv/chaos/client-workloads/workload.js';
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import type { QuorateClient } from '../../../src/kv/client/index.js';
 import { type SlotRanges, slotOfKey } from '../../../src/shardctrl/index.js';
 import { keysIn } from '../../kv/storage/store/support/moves.js';
 import type { SimScheduler } from '../../support/clock.js';
-import type { SimRandom } from '../../support/random.js';
-import { bank } from '../../workloads/bank.js';
-import { busyKey } from '../../workloads/busy-key/workload.js';
-import { leases } from '../../workloads/leases.js';
-import { locks } from '../../workloads/locks.js';
-import { multiKey } from '../../workloads/multi-key.js';
-import { type ClientWorkload, call, type Environment, keysOf, REJECTIONS } from '../../workloads/workload.js';
 import type { Trace } from '../common/trace.js';
 
 const WORKLOADS = { bank, 'multi-key': multiKey, locks, leases };

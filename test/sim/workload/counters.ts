@@ -6,9 +6,9 @@
  * Now and then it takes another counter through every way to set, keep and remove an expiry.
  */
 import type { BatchOp, Op, OpResult } from '../../../src/kv/api/index.js';
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import type { HttpResponse } from '../../../src/kv/client/index.js';
 import type { SimScheduler } from '../../support/clock.js';
-import type { SimRandom } from '../../support/random.js';
 import type { SimHttp } from '../../support/sim-http.js';
 import { CounterLedger } from '../invariants/idempotency/counter-ledger.js';
 

@@ -1,7 +1,8 @@
-/** Runs the Redis workload from `test/workloads` on simulated nodes. */
+/** Runs the Redis workload from `src/kv/chaos/client-workloads` on simulated nodes. */
+
+import { RedisWorkload } from '../../../src/kv/chaos/client-workloads/redis/workload.js';
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import type { SimScheduler } from '../../support/clock.js';
-import type { SimRandom } from '../../support/random.js';
-import { RedisWorkload } from '../../workloads/redis/workload.js';
 import type { ClusterView } from '../cluster/cluster-view.js';
 import { RedisListeners } from '../cluster/redis-listeners.js';
 import type { SimNode } from '../cluster/sim-node.js';

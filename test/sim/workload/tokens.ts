@@ -3,9 +3,10 @@
  * one must not be accepted after the cache time, or after 2 s once the faults have ended, even though an export
  * from before the revocation is imported.
  */
+
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { type NewTokenView, QuorateError } from '../../../src/kv/client/index.js';
 import type { SimClock, SimScheduler } from '../../support/clock.js';
-import type { SimRandom } from '../../support/random.js';
 import { authSettings } from '../../support/sim-auth.js';
 import type { SimHttp } from '../../support/sim-http.js';
 import type { SimNode } from '../cluster/sim-node.js';

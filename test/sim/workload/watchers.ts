@@ -1,6 +1,7 @@
 /** Watches keys and prefixes throughout a run. Watchers disconnect at random events and resume on other nodes. */
+
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import type { SimScheduler } from '../../support/clock.js';
-import type { SimRandom } from '../../support/random.js';
 import type { SimHttp } from '../../support/sim-http.js';
 import { parseEvents, type ReceivedEvent } from '../../support/watch-events.js';
 import type { Trace } from '../common/trace.js';

@@ -2,13 +2,14 @@
  * The client workload: production clients that issue seeded random operations. Reads and writes are recorded for the
  * linearizability checker. Lists, stale reads and expiry are checked here.
  */
+
+import type { Answer, Condition, HistoryRecorder, Invocation } from '../../../src/kv/chaos/checker/history.js';
+import { REJECTIONS } from '../../../src/kv/chaos/client-workloads/workload.js';
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { OutcomeUnknown, type QuorateClient, QuorateError } from '../../../src/kv/client/index.js';
 import { containsSlot, type SlotRanges, slotOfKey } from '../../../src/shardctrl/index.js';
-import type { Answer, Condition, HistoryRecorder, Invocation } from '../../checker/history.js';
 import type { SimScheduler } from '../../support/clock.js';
-import type { SimRandom } from '../../support/random.js';
 import type { SimHttp } from '../../support/sim-http.js';
-import { REJECTIONS } from '../../workloads/workload.js';
 import type { Trace } from '../common/trace.js';
 import { AcknowledgedRevisions } from './acknowledged-revisions.js';
 import { ClientWorkloads } from './client-workloads.js';

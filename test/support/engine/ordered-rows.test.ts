@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { SimRandom } from '../random.js';
+import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { OrderedRows } from './ordered-rows.js';
 
 describe('OrderedRows', () => {

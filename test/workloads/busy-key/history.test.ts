@@ -1,6 +1,11 @@
 import { expect, it } from 'vitest';
-import type { Call } from '../workload.js';
-import { type Comparison, checkBusyKey, type Request, type Result } from './history.js';
+import {
+  type Comparison,
+  checkBusyKey,
+  type Request,
+  type Result,
+} from '../../../src/kv/chaos/client-workloads/busy-key/history.js';
+import type { Call } from '../../../src/kv/chaos/client-workloads/workload.js';
 
 /** The counter has the revision 10 at the value 1, and 20 at 2. */
 const at = (value: number) => ({ value, revision: 10 * value });

@@ -1,11 +1,11 @@
 /** Runs the workload continuously, which yields many more shared commits than a simulator seed does. */
 import { expect, it, onTestFinished, vi } from 'vitest';
+import { busyKey } from '../../../src/kv/chaos/client-workloads/busy-key/workload.js';
+import { REJECTIONS } from '../../../src/kv/chaos/client-workloads/workload.js';
 import { TAG_AT } from '../../../src/kv/storage/store/format/command-fields.js';
 import { txnFinish } from '../../../src/kv/storage/store/txn/participant-commands.js';
 import { Replica } from '../../../src/raft/runtime/replica.js';
 import { SimCluster, unwrap } from '../../support/sim-cluster.js';
-import { REJECTIONS } from '../workload.js';
-import { busyKey } from './workload.js';
 
 it.each([1, 2, 3])('keeps a busy key exact through a split, a power cut and a merge, seed %i', async (seed) => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 3, seed });

@@ -1,8 +1,8 @@
 /** Shows each check of the Redis history a violation. */
 import { expect, it } from 'vitest';
-import type { Resp } from '../../support/resp-client.js';
-import { RedisHistory, type StepCall } from './history.js';
-import { type Command, ELEMENT_BYTES } from './pipelines.js';
+import { RedisHistory, type StepCall } from '../../../src/kv/chaos/client-workloads/redis/history.js';
+import { type Command, ELEMENT_BYTES } from '../../../src/kv/chaos/client-workloads/redis/pipelines.js';
+import type { Resp } from '../../../src/kv/chaos/support/resp-client.js';
 
 const widen = (letters: string): string => letters.replace(/./g, (letter) => letter.padStart(ELEMENT_BYTES, '.'));
 

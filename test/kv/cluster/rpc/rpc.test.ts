@@ -2,13 +2,13 @@
 import { GCProfiler, type HeapSpaceStatistics } from 'node:v8';
 import { describe, expect, it } from 'vitest';
 import * as z from 'zod';
+import { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { installRpcRelay } from '../../../../src/kv/cluster/peers/rpc-relay.js';
 import { type CallResult, type Reply, Rpc } from '../../../../src/kv/cluster/rpc/rpc.js';
 import { defineMethod, Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
 import type { Channel, NodeId, PeerEvent, Transport } from '../../../../src/raft/index.js';
 import { SimClock, SimScheduler } from '../../../support/clock.js';
 import { collectGarbage } from '../../../support/collect-garbage.js';
-import { SimRandom } from '../../../support/random.js';
 
 const UP: PeerEvent = { kind: 'up', incarnation: 'i' };
 

@@ -1,9 +1,9 @@
 /** Runs the throttles of two nodes against one FIFO server, which Poisson requests share with background pages. */
 import { expect, it } from 'vitest';
+import { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { RateController } from '../../../../src/kv/cluster/throttle/rate-controller.js';
 import { Throttle } from '../../../../src/kv/cluster/throttle/throttle.js';
 import { SimClock, SimScheduler } from '../../../support/clock.js';
-import { SimRandom } from '../../../support/random.js';
 
 const MIN_ROWS_PER_S = 256;
 const ROW_MS = 0.04;

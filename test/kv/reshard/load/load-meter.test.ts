@@ -2,11 +2,11 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { RESERVED_START } from '../../../../src/kv/api/data/reserved-keys.js';
+import { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { HALF_LIFE_S, LoadMeter } from '../../../../src/kv/reshard/load/load-meter.js';
 import type { KeyRate } from '../../../../src/kv/reshard/load/load-rates.js';
 import { lockKey } from '../../../../src/kv/storage/store/index.js';
 import { SimClock, SimScheduler } from '../../../support/clock.js';
-import { SimRandom } from '../../../support/random.js';
 
 const HOUR_S = 3_600;
 

@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest';
+import { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { delay } from '../../../../src/kv/cluster/rpc/waiting.js';
 import { PageStream } from '../../../../src/kv/reshard/migration/page-stream.js';
 import { decodeCommand } from '../../../../src/kv/storage/store/index.js';
 import { ShardUnavailable, type SlotResponse } from '../../../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from '../../../support/clock.js';
-import { SimRandom } from '../../../support/random.js';
 
 const INSTALL = Buffer.from('install');
 const SMALL_RECORDS = Array.from({ length: 256 }, () => Buffer.alloc(100));

@@ -7,13 +7,13 @@ import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { ANONYMOUS, type Caller } from '../../../../src/kv/api/auth/access.js';
 import type { Tracer } from '../../../../src/kv/api/telemetry/tracing.js';
+import { encodeCommand, OK, RespClient } from '../../../../src/kv/chaos/support/resp-client.js';
 import { systemClock } from '../../../../src/kv/node/system-ports.js';
 import { PoolReservation } from '../../../../src/kv/server/admission/byte-pool.js';
 import { ClientGate } from '../../../../src/kv/server/admission/client-gate.js';
 import { createRedisApi } from '../../../../src/kv/server/redis/redis-api.js';
 import { TRUSTED_CALLER } from '../../../support/http-exchange.js';
 import { needsPosix } from '../../../support/platform.js';
-import { encodeCommand, OK, RespClient } from '../../../support/resp-client.js';
 import { FakeKv } from '../http/fake-services.js';
 
 const MIB = 1_048_576;

@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
+import { encodeCommand } from '../../../../src/kv/chaos/support/resp-client.js';
 import { parserLimits, type Request, RequestParser } from '../../../../src/kv/server/redis/protocol/request-parser.js';
-import { encodeCommand } from '../../../support/resp-client.js';
 
 function parse(chunks: readonly string[], requestBytes = 1_000_000): Request[] {
   const parser = new RequestParser();

@@ -4,9 +4,9 @@
  */
 import { randomBytes } from 'node:crypto';
 import { expect, it } from 'vitest';
+import { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { openLevelEngines } from '../../../../src/kv/storage/engine/index.js';
 import type { EngineOp, EngineRow, EngineSnapshot, StateEngine } from '../../../../src/raft/index.js';
-import { SimRandom } from '../../../support/random.js';
 import { temporaryDirectory } from '../../../support/temporary-directory.js';
 
 const SECONDS = Number(process.env['ENGINE_SECONDS'] ?? 5);

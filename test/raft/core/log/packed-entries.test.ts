@@ -1,9 +1,9 @@
 /** Tests that packing applied entries does not change a log's content. */
 import assert from 'node:assert/strict';
 import { it } from 'vitest';
+import { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { entryBytes, LogView } from '../../../../src/raft/core/log/log-view.js';
 import { type Entry, EntryKind, index, term } from '../../../../src/raft/index.js';
-import { SimRandom } from '../../../support/random.js';
 
 it('returns the appended entries across applying and compaction', () => {
   const random = new SimRandom(1);

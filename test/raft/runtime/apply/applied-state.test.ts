@@ -2,12 +2,12 @@
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
+import { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { type ConfState, type EngineSnapshot, index, type StateEngine, term } from '../../../../src/raft/index.js';
 import { type AppliedMeta, AppliedState } from '../../../../src/raft/runtime/apply/applied-state.js';
 import { RowCache } from '../../../../src/raft/runtime/apply/row-cache.js';
 import { SimClock, SimScheduler } from '../../../support/clock.js';
 import { SimEngines } from '../../../support/engine/sim-engine.js';
-import { SimRandom } from '../../../support/random.js';
 
 const CONF: ConfState = {
   voters: [{ id: 1, node: 'n1' }],

@@ -1,8 +1,8 @@
 /** Tests the node-wide row cache. */
 import assert from 'node:assert/strict';
 import { expect, it } from 'vitest';
+import { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { RowCache } from '../../../../src/raft/runtime/apply/row-cache.js';
-import { SimRandom } from '../../../support/random.js';
 
 const key = (name: string): Buffer => Buffer.from(name);
 const A = key('a');

@@ -1,5 +1,6 @@
 /** Tests that reported staleness is never too low, and is tight in a healthy group. */
 import { describe, expect, it } from 'vitest';
+import { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { type Message, MessageType } from '../../../../src/raft/core/index.js';
 import { Channel } from '../../../../src/raft/index.js';
 import { Freshness } from '../../../../src/raft/runtime/read/freshness.js';
@@ -7,7 +8,6 @@ import { HeartbeatEchoes } from '../../../../src/raft/runtime/read/heartbeat-ech
 import { PauseDetector } from '../../../../src/raft/runtime/read/pause-detector.js';
 import { decodeMessages, encodeMessages, type GroupMessage } from '../../../../src/raft/transport/index.js';
 import { SimClock, SimScheduler } from '../../../support/clock.js';
-import { SimRandom } from '../../../support/random.js';
 import { SETTINGS, World, type WorldNode } from '../world.js';
 
 const BIG = 'x'.repeat(10_000);

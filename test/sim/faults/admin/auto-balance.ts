@@ -3,10 +3,10 @@
  * manual balances and dry runs. Cheap stale reads of one shard's keys provide the imbalance.
  */
 
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { AdminService, Result } from '../../../../src/kv/node/index.js';
 import { containsSlot, slotOfKey } from '../../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
-import type { SimRandom } from '../../../support/random.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import { DRY_RUN_PAUSE_MS } from '../../common/constants.js';
 import type { Trace } from '../../common/trace.js';

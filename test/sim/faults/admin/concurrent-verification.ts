@@ -3,9 +3,9 @@
  * writes must be unaffected, and no false difference may be reported.
  */
 import type { AdminService, VerifyRequest, VerifyView } from '../../../../src/kv/api/index.js';
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { SLOT_COUNT, type SlotRanges } from '../../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
-import type { SimRandom } from '../../../support/random.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';
 

@@ -2,8 +2,9 @@
  * Switches automatic plans, rebuilding and verification off in the recovery phase, to make the cluster quiescent.
  * An earlier request that enables them may still be in flight, so this repeats until all of those have timed out.
  */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { SimScheduler } from '../../../support/clock.js';
-import type { SimRandom } from '../../../support/random.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';
 

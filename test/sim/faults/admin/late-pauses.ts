@@ -1,9 +1,9 @@
 /** Delays some of a backup's pauses. Otherwise all shards are pinned so close together that no write falls between. */
 
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { Rpc } from '../../../../src/kv/cluster/rpc/rpc.js';
 import { delay } from '../../../../src/kv/cluster/rpc/waiting.js';
 import { backupMethods } from '../../../../src/kv/maintenance/backup/backup-methods.js';
-import type { SimRandom } from '../../../support/random.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import { type Spy, spyOn } from '../../common/spy.js';
 

@@ -3,8 +3,8 @@
  * the recovery phase at the latest.
  */
 import type { AdminService, PlanAction } from '../../../../src/kv/api/index.js';
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { SimScheduler } from '../../../support/clock.js';
-import type { SimRandom } from '../../../support/random.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';
 

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
 import type { PlanView, ReshardRequest } from '../../../../src/kv/api/index.js';
+import { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { Result } from '../../../../src/kv/node/index.js';
 import { MemoryController } from '../../../shardctrl/support/memory-controller.js';
 import { SimScheduler } from '../../../support/clock.js';
-import { SimRandom } from '../../../support/random.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import { Trace } from '../../common/trace.js';
 import { PendingCalls } from './pending-calls.js';

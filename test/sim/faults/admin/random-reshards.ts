@@ -5,9 +5,9 @@
  */
 
 import type { PlanView, ReshardRequest } from '../../../../src/kv/api/index.js';
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { type ShardMap, shardName } from '../../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
-import type { SimRandom } from '../../../support/random.js';
 import { newestMap } from '../../cluster/newest-map.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import { DRY_RUN_PAUSE_MS, MIN_MEMBERS } from '../../common/constants.js';

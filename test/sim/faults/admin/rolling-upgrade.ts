@@ -2,9 +2,10 @@
  * The `rolling_upgrade` fault: the cluster starts at the newest real level, its nodes restart with the test level at random
  * times, and finalization is requested again and again, whether or not it can succeed.
  */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { activeLevel } from '../../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
-import type { SimRandom } from '../../../support/random.js';
 import { TEST_LEVEL } from '../../../support/test-level.js';
 import { newestMap } from '../../cluster/newest-map.js';
 import type { SimNode } from '../../cluster/sim-node.js';

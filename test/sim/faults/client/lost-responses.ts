@@ -2,11 +2,12 @@
  * The `lost_response` fault: breaks connections just after a write without an idempotency key is applied, then deletes
  * the key. This exposes a client or node that retries the write or reports it as rejected.
  */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.js';
 import { type SlotRanges, slotOfKey } from '../../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNetwork } from '../../../support/network.js';
-import type { SimRandom } from '../../../support/random.js';
 import type { SimHttp } from '../../../support/sim-http.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';

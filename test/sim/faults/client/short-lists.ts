@@ -2,12 +2,13 @@
  * In some runs, lowers the byte limits of list pages, or of the reads of backups and snapshot transfers, which would
  * otherwise take megabytes to reach. A merged list must not skip past a shard's short page.
  */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { Table } from '../../../../src/kv/storage/store/format/key-layout.js';
 import { KvStateMachine } from '../../../../src/kv/storage/store/index.js';
 import type { EngineRange } from '../../../../src/raft/index.js';
 import { AppliedState } from '../../../../src/raft/runtime/apply/applied-state.js';
 import { SimEngine } from '../../../support/engine/sim-engine-handle.js';
-import type { SimRandom } from '../../../support/random.js';
 import { type Spy, spyOn, withSpies } from '../../common/spy.js';
 
 const PROBABILITY = 0.3;

@@ -3,11 +3,11 @@
  * one node at a time, and none while any group has two members, because no store survives the loss of a majority.
  */
 
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { keyOfRecord, Table } from '../../../../src/kv/storage/store/format/key-layout.js';
 import type { GroupId } from '../../../../src/raft/index.js';
 import { groupsOf, rebuildsOf, type ShardMap } from '../../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
-import type { SimRandom } from '../../../support/random.js';
 import { newestMap } from '../../cluster/newest-map.js';
 import type { CorruptionTarget, SimNode } from '../../cluster/sim-node.js';
 import { MIN_MEMBERS } from '../../common/constants.js';

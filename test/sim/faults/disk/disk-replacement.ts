@@ -2,9 +2,10 @@
  * The `disk_replacement` fault: replaces each wiped node under its id, by request or through the automatic setting. A
  * replaced node counts as undamaged again, so it must serve, and the next node may be wiped.
  */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { incarnationOf, rebuildsOf } from '../../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
-import type { SimRandom } from '../../../support/random.js';
 import { newestMap } from '../../cluster/newest-map.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';

@@ -10,10 +10,11 @@
  * An old configuration could form a quorum with removed members that lack committed entries. So with membership
  * changes, a copy is only restored if all of the node's groups still have the configuration it was taken under.
  */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { ConfState, GroupId, Replica } from '../../../../src/raft/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { PersistedState } from '../../../support/durable-log.js';
-import type { SimRandom } from '../../../support/random.js';
 import type { NodeCopy, SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';
 

@@ -3,9 +3,10 @@
  * and the old sync must not count for the new ones when it completes (an ABA race). Sometimes power fails before they
  * are synced.
  */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNetwork } from '../../../support/network.js';
-import type { SimRandom } from '../../../support/random.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';
 import type { ReplicaView } from '../../invariants/invariant.js';

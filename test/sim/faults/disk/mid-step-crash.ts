@@ -3,8 +3,9 @@
  * crash can never fall between two awaits or two disk writes. These crashes are placed by counting events, promise
  * continuations or disk operations instead. They often hit startup, several times in a row.
  */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { SimScheduler } from '../../../support/clock.js';
-import type { SimRandom } from '../../../support/random.js';
 import type { CrashPoint, SimNode } from '../../cluster/sim-node.js';
 
 export interface MidStepCrashOptions {

@@ -5,10 +5,11 @@
  * Alternatively, starts a leadership transfer in that window and drops the TimeoutNow. When the transfer times out, the
  * leader must resume the change on its own, even if the group receives no writes.
  */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { MessageType } from '../../../../src/raft/core/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNetwork } from '../../../support/network.js';
-import type { SimRandom } from '../../../support/random.js';
 import { dropMessages } from '../../../support/transport/raft-frames.js';
 import type { ReplicaView } from '../../invariants/invariant.js';
 

@@ -5,10 +5,11 @@
  *
  * Half the time, the leader is paused until the other side acknowledges a write, and is read from as it resumes.
  */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { ConfState } from '../../../../src/raft/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNetwork } from '../../../support/network.js';
-import type { SimRandom } from '../../../support/random.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';
 import type { ReplicaView } from '../../invariants/invariant.js';

@@ -7,11 +7,12 @@
  * removed together with a replacement, and only the damaged node is drained, since draining another could leave the
  * damaged one as the only destination.
  */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { AdminService, Result } from '../../../../src/kv/node/index.js';
 import type { GroupId } from '../../../../src/raft/index.js';
 import type { ShardEntry } from '../../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
-import type { SimRandom } from '../../../support/random.js';
 import { newestMap } from '../../cluster/newest-map.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import { MIN_MEMBERS } from '../../common/constants.js';

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
+import { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.js';
 import { SlotState } from '../../../../src/shardctrl/index.js';
 import { SimScheduler } from '../../../support/clock.js';
-import { SimRandom } from '../../../support/random.js';
 import { Trace } from '../../common/trace.js';
 import type { ReplicaView } from '../../invariants/invariant.js';
 import { ControllerOutage } from './controller-outage.js';

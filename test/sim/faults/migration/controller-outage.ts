@@ -5,11 +5,12 @@
  *
  * Sometimes the Fence is delayed too. The slots must then stay frozen, since the Install could still succeed.
  */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { KvCommand, KvResult, KvStateMachine } from '../../../../src/kv/storage/store/index.js';
 import { type ControllerStateMachine, SlotState } from '../../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNetwork } from '../../../support/network.js';
-import type { SimRandom } from '../../../support/random.js';
 import { dropMessages } from '../../../support/transport/raft-frames.js';
 import { isStepOf } from '../../../support/transport/rpc-frames.js';
 import type { Trace } from '../../common/trace.js';

@@ -1,6 +1,7 @@
 /** Makes replicas miss their fork, as after a failed checkpoint. They then need a snapshot, or the split a new attempt. */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { Forker } from '../../../../src/raft/runtime/forker.js';
-import type { SimRandom } from '../../../support/random.js';
 import { type Spy, spyOn } from '../../common/spy.js';
 
 /** One is drawn for each attempt at a split. */

@@ -5,6 +5,8 @@
  *
  * Also proposes the expiry of keys in frozen slots, as a scan that started before the freeze would.
  */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import {
   encodeCommand,
   isWrite,
@@ -14,7 +16,6 @@ import {
 } from '../../../../src/kv/storage/store/index.js';
 import { containsSlot, type FreezeReceipt, slotOfKey } from '../../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
-import type { SimRandom } from '../../../support/random.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';
 import { leaderOf, newestLeaderOf, type ReplicaView } from '../../invariants/invariant.js';

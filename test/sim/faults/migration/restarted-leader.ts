@@ -2,9 +2,10 @@
  * The `restarted_leader` fault: during a move, transfers the source's leadership to a member that has just restarted.
  * It must recover the move's state from disk, and must not resume the copy from its predecessor's change cursor.
  */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
-import type { SimRandom } from '../../../support/random.js';
 import type { Trace } from '../../common/trace.js';
 import { leaderOf, type ReplicaView } from '../../invariants/invariant.js';
 

@@ -2,8 +2,9 @@
  * In some runs, lowers the migration batch limits so that a slot can exceed them and must move alone. No simulated slot
  * reaches the production limits.
  */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { DRIVER_DEFAULTS, type DriverSettings } from '../../../../src/shardctrl/model/driver-settings.js';
-import type { SimRandom } from '../../../support/random.js';
 
 const PROBABILITY = 0.2;
 /** Smaller than a contended slot, but large enough for several others. */

@@ -3,9 +3,9 @@
  * sender might. Only the slot digest can detect this.
  */
 
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { Method, pack, unpack } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
 import { decodeCommand, encodeCommand } from '../../../../src/kv/storage/store/index.js';
-import type { SimRandom } from '../../../support/random.js';
 import { HEADER_BYTES, requestedMethod } from '../../../support/transport/rpc-frames.js';
 
 interface PageRequest {

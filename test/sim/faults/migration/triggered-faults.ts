@@ -8,11 +8,11 @@
  *   late_install         the Install arrives after the pause budget has run out
  */
 
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.js';
 import type { SlotRanges } from '../../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNetwork } from '../../../support/network.js';
-import type { SimRandom } from '../../../support/random.js';
 import { isInstallOf } from '../../../support/transport/rpc-frames.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';

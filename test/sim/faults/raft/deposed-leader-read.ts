@@ -8,9 +8,10 @@
  * Half the time the election is forced by a leadership transfer, long before the old leader would step down. Half the
  * time a non-member is isolated with it and forwards the read.
  */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNetwork } from '../../../support/network.js';
-import type { SimRandom } from '../../../support/random.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';
 import type { ReplicaView } from '../../invariants/invariant.js';

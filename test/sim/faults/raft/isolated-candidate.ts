@@ -3,9 +3,10 @@
  * resumes the leader. After healing, the candidate ignores the older term and its peers deny it votes. It can only
  * rejoin if the leader learns of the higher term (Raft dissertation, section 9.6).
  */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNetwork } from '../../../support/network.js';
-import type { SimRandom } from '../../../support/random.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';
 import type { ReplicaView } from '../../invariants/invariant.js';

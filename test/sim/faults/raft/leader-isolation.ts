@@ -2,9 +2,10 @@
  * The `leader_isolation` fault: isolates successive leaders right after their election, while voters restart. This
  * produces the schedules that expose a non-durable vote (two leaders in one term) and figure 8 of the Raft paper.
  */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNetwork } from '../../../support/network.js';
-import type { SimRandom } from '../../../support/random.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';
 import type { ReplicaView } from '../../invariants/invariant.js';

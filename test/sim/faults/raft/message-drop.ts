@@ -9,11 +9,11 @@
  *   heartbeats  Followers get only entries. That must neither count as silence nor confirm reads.
  */
 
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { isAcceptance, MessageType } from '../../../../src/raft/core/index.js';
 import type { Message } from '../../../../src/raft/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNetwork } from '../../../support/network.js';
-import type { SimRandom } from '../../../support/random.js';
 import { dropMessages, hasEntries } from '../../../support/transport/raft-frames.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';

@@ -1,5 +1,5 @@
 /** The `read_flood` fault: sends a replica more concurrent reads than it may queue. */
-import type { SimRandom } from '../../../support/random.js';
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';
 import { MAX_READS } from '../../invariants/replication/bounded-queues.js';

@@ -1,7 +1,8 @@
 /** Slows one node at a time, for long enough that it gives up its leaderships amid the other faults. */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { RESOURCES } from '../../../../src/kv/cluster/peers/delay-meter.js';
 import type { SimNetwork } from '../../../support/network.js';
-import type { SimRandom } from '../../../support/random.js';
 import { slowMachine } from '../../../support/slow-machine.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';

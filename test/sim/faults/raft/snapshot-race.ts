@@ -6,10 +6,11 @@
  * snapshot. After that the follower receives nothing until it has acknowledged its earlier entries, so any that it
  * wrongly discarded are not resent.
  */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { Progress, Replica } from '../../../../src/raft/index.js';
 import type { SimScheduler } from '../../../support/clock.js';
 import type { SimNetwork } from '../../../support/network.js';
-import type { SimRandom } from '../../../support/random.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import type { Trace } from '../../common/trace.js';
 import type { ReplicaView } from '../../invariants/invariant.js';

@@ -2,11 +2,12 @@
  * Checks that damage to a synced log is harmless or detected. It is tried on copies because the `corruption` fault
  * rarely hits the last batch, where damage is easiest to mistake for a torn tail.
  */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { GroupId, RecoveredGroup } from '../../../../src/raft/index.js';
 import { LogCorruptError } from '../../../../src/raft/log/index.js';
 import { BATCH_HEADER_BYTES, segmentOfName } from '../../../../src/raft/log/segments/record-codec.js';
 import type { DiskCopy } from '../../../support/disk.js';
-import type { SimRandom } from '../../../support/random.js';
 import { recoverFrom } from '../../../support/sim-log.js';
 import { groupName } from '../invariant.js';
 

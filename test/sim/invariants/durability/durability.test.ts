@@ -1,8 +1,8 @@
 /** Shows each durability invariant a violation, to prove that it can fail. */
 import { describe, expect, it } from 'vitest';
+import { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { SimDisk } from '../../../support/disk.js';
 import { DurableLog } from '../../../support/durable-log.js';
-import { SimRandom } from '../../../support/random.js';
 import { check, view } from '../stubs.js';
 import { AppliedIsDurable } from './applied-is-durable.js';
 import { DurableMajority } from './durable-majority.js';

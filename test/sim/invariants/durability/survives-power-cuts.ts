@@ -2,10 +2,11 @@
  * Checks that after any power cut the log opens, reports no corruption and has all durable entries. It is tried on
  * copies, at moments that real power cuts rarely hit, such as the first syncs of a new log.
  */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { LogCorruptError } from '../../../../src/raft/log/index.js';
 import type { SimDisk } from '../../../support/disk.js';
 import type { DurableLog } from '../../../support/durable-log.js';
-import type { SimRandom } from '../../../support/random.js';
 import { recoverFrom } from '../../../support/sim-log.js';
 import { groupName } from '../invariant.js';
 

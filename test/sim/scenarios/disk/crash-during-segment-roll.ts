@@ -3,7 +3,7 @@
  * has recovered, no power cut may bring the half-finished segment back.
  */
 
-import type { SimRandom } from '../../../support/random.js';
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { SEGMENT_BYTES } from '../../../support/sim-log.js';
 import type { CrashPoint, SimNode } from '../../cluster/sim-node.js';
 import { leaderOf } from '../../invariants/invariant.js';

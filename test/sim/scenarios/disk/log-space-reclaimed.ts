@@ -4,10 +4,10 @@
  * return.
  */
 import type { KvRequest } from '../../../../src/kv/api/index.js';
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { RecordType, recordsOf } from '../../../../src/raft/log/segments/record-codec.js';
 import type { ControllerStateMachine } from '../../../../src/shardctrl/index.js';
 import type { DiskCopy } from '../../../support/disk.js';
-import type { SimRandom } from '../../../support/random.js';
 import { recoverFrom, SEGMENT_BYTES } from '../../../support/sim-log.js';
 import { submitAdmin, TIMEOUT_MS } from '../../cluster/admin-calls.js';
 import type { SimNode } from '../../cluster/sim-node.js';

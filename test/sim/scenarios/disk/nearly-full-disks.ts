@@ -2,8 +2,9 @@
  * Marks some of a shard's disks as nearly full. It must accept puts exactly while a majority has space. Reads and
  * deletes must always work.
  */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { shardName } from '../../../../src/shardctrl/index.js';
-import type { SimRandom } from '../../../support/random.js';
 import { areConnected } from '../../cluster/connections.js';
 import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
 import type { SimNode } from '../../cluster/sim-node.js';

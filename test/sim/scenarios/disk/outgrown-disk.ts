@@ -2,8 +2,9 @@
  * Keeps one member's disk full while its shard takes writes. The member must be removed, must not come back while the
  * disk is full, and the shard must regain its size afterwards without reusing the replica's id.
  */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { groupOf, hasReplicaOn, shardName } from '../../../../src/shardctrl/index.js';
-import type { SimRandom } from '../../../support/random.js';
 import { awaited, get, put, remove, send, sendAll, shardsWithKeys } from '../helpers/direct-requests.js';
 import { awaitSettled, isFaultTolerant, MIN_MEMBERS, mapOf } from '../helpers/membership.js';
 import type { Scenario, ScenarioContext } from '../scenario.js';

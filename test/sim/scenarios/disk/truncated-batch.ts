@@ -2,8 +2,9 @@
  * A leader writes several entries in one log batch and replicates only the first before it is deposed. Its log is then
  * truncated in the middle of that batch (Raft dissertation, section 3.5) and must still recover.
  */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { MessageType } from '../../../../src/raft/core/index.js';
-import type { SimRandom } from '../../../support/random.js';
 import { dropMessages } from '../../../support/transport/raft-frames.js';
 import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
 import { groupName } from '../../invariants/invariant.js';

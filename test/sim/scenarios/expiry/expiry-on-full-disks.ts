@@ -2,9 +2,10 @@
  * Lets a key expire while all disks of its shard are full, so the deletion cannot commit. Reads and lists must still
  * stop returning it, and the shard must recover once there is space.
  */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { KvStateMachine } from '../../../../src/kv/storage/store/index.js';
 import { SIM_EPOCH_MS } from '../../../support/clock.js';
-import type { SimRandom } from '../../../support/random.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import { awaited, contextOf, get, put, remove, send, sendAll, shardsWithKeys } from '../helpers/direct-requests.js';
 import type { Scenario, ScenarioContext } from '../scenario.js';

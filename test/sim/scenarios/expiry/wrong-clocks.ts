@@ -2,7 +2,7 @@
  * Sets wall clocks far from true time: one while another node is away, one across a restart of all nodes, or all of them.
  * Keys that are written meanwhile and afterwards must live for their TTL, and not much longer.
  */
-import type { SimRandom } from '../../../support/random.js';
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
 import type { SimNode } from '../../cluster/sim-node.js';
 import { awaited, get, put, send, sendAll, shardsWithKeys } from '../helpers/direct-requests.js';

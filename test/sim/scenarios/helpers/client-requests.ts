@@ -1,7 +1,8 @@
 /** Helpers for sending client requests from a scenario and waiting for their results. */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { QuorateClient } from '../../../../src/kv/client/index.js';
 import { containsSlot, type ShardEntry, type ShardMap, slotOfKey } from '../../../../src/shardctrl/index.js';
-import type { SimRandom } from '../../../support/random.js';
 import { RECOVERY_TIMEOUT_MS, type RunContext } from '../../cluster/run-context.js';
 import type { ScenarioContext } from '../scenario.js';
 

@@ -2,10 +2,11 @@
  * Drains a node and checks that it is removed with an empty disk, even if it is slow to confirm the removal of its last
  * replica.
  */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
 import type { NodeId } from '../../../../src/raft/index.js';
 import { groupsOf, type ShardMap } from '../../../../src/shardctrl/index.js';
-import type { SimRandom } from '../../../support/random.js';
 import { requestedMethod } from '../../../support/transport/rpc-frames.js';
 import { TIMEOUT_MS } from '../../cluster/admin-calls.js';
 import { RECOVERY_TIMEOUT_MS, type RunContext } from '../../cluster/run-context.js';

@@ -1,7 +1,8 @@
 /** Helpers for retrying a write after its idempotency record has expired. */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { HttpSend } from '../../../../src/kv/client/index.js';
 import { IDEMPOTENCY_TTL_MS } from '../../../../src/kv/storage/store/index.js';
-import type { SimRandom } from '../../../support/random.js';
 import type { ScenarioContext } from '../scenario.js';
 
 /**

@@ -1,8 +1,9 @@
 /** Queries and admin requests for scenarios that change membership. */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { AdminService, Result } from '../../../../src/kv/node/index.js';
 import type { GroupId, NodeId } from '../../../../src/raft/index.js';
 import { type ShardMap, shardName } from '../../../../src/shardctrl/index.js';
-import type { SimRandom } from '../../../support/random.js';
 import { callAdmin, TIMEOUT_MS } from '../../cluster/admin-calls.js';
 import { hostsOf, newestMap } from '../../cluster/newest-map.js';
 import { RECOVERY_TIMEOUT_MS, type RunContext } from '../../cluster/run-context.js';

@@ -1,7 +1,8 @@
 /** Sends requests through a node that has no replica of the shard and so depends on leader hints. */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { HttpRequest } from '../../../../src/kv/client/index.js';
 import type { ShardEntry } from '../../../../src/shardctrl/index.js';
-import type { SimRandom } from '../../../support/random.js';
 import type { ScenarioContext } from '../scenario.js';
 import { complete, REQUEST_TIMEOUT_MS } from './client-requests.js';
 import { healthyMap } from './healthy-map.js';

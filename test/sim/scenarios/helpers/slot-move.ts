@@ -1,6 +1,7 @@
 /** Helpers for the smallest possible plan: moving one slot with a few keys. */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { containsSlot, formatSlots, shardName } from '../../../../src/shardctrl/index.js';
-import type { SimRandom } from '../../../support/random.js';
 import { submitAdmin, TIMEOUT_MS } from '../../cluster/admin-calls.js';
 import { newestMap } from '../../cluster/newest-map.js';
 import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';

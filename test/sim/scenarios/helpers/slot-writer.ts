@@ -1,7 +1,8 @@
 /** Writes keys into a single slot, as test data for a scenario. */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { PutOptions } from '../../../../src/kv/client/index.js';
 import { containsSlot, type SlotRanges, slotOfKey } from '../../../../src/shardctrl/index.js';
-import type { SimRandom } from '../../../support/random.js';
 import type { ScenarioContext } from '../scenario.js';
 
 /** Ample for disks with 150 ms syncs. */

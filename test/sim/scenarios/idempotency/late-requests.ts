@@ -2,8 +2,9 @@
  * Delivers a request after its client has given up and gone on through another node. The history's checker cannot
  * object to that, because it lets a request with an unknown outcome take effect at any later time.
  */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
-import type { SimRandom } from '../../../support/random.js';
 import { requestedMethod } from '../../../support/transport/rpc-frames.js';
 import { GUARDED_RELEASES, LATE_WRITES, type LateCase, stateOf } from '../../../workloads/late-requests.js';
 import { type PlainRequest, withTimeout } from '../../../workloads/plain-client.js';

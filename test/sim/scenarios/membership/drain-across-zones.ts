@@ -3,9 +3,9 @@
  * members' zone is the most loaded node. Failure domains must take priority over load.
  */
 
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { GroupId, NodeId } from '../../../../src/raft/index.js';
 import { groupOf, type MemberChange, type ShardMap } from '../../../../src/shardctrl/index.js';
-import type { SimRandom } from '../../../support/random.js';
 import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
 import { groupName } from '../../invariants/invariant.js';
 import { canSpareANode, drain } from '../helpers/drain.js';

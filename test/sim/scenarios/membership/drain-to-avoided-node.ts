@@ -1,7 +1,7 @@
 /** Creates a shard that avoids all nodes except its members, then drains a member. The drain must still finish. */
 
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { MIN_WEIGHT, shardName } from '../../../../src/shardctrl/index.js';
-import type { SimRandom } from '../../../support/random.js';
 import { TIMEOUT_MS } from '../../cluster/admin-calls.js';
 import { DRY_RUN_PAUSE_MS } from '../../common/constants.js';
 import { restartDrivers } from '../helpers/controller-leader.js';

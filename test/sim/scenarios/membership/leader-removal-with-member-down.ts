@@ -1,6 +1,7 @@
 /** Removes a shard's leader while another member is down. A quorum remains, so the change must not wait for it. */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { CONTROLLER_GROUP, shardName } from '../../../../src/shardctrl/index.js';
-import type { SimRandom } from '../../../support/random.js';
 import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
 import { newestLeaderOf } from '../../invariants/invariant.js';
 import { restartDrivers } from '../helpers/controller-leader.js';

@@ -1,9 +1,10 @@
 /**
  * Pins a shard's leader while a member is removed, and again while it is re-added. The pin must survive each change.
  */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { GroupId, NodeId } from '../../../../src/raft/index.js';
 import { groupOf, shardName } from '../../../../src/shardctrl/index.js';
-import type { SimRandom } from '../../../support/random.js';
 import { TIMEOUT_MS } from '../../cluster/admin-calls.js';
 import {
   awaitSettled,

@@ -2,8 +2,9 @@
  * Changes a shard's replication factor and changes it back. The accounting invariant checks each plan's outcome. If a
  * node is spare, a member is being replaced meanwhile, and the plan must not take the end of that change for its own.
  */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { activeNodes, isMember, shardName } from '../../../../src/shardctrl/index.js';
-import type { SimRandom } from '../../../support/random.js';
 import { healthyMap } from '../helpers/healthy-map.js';
 import { awaitSettled, beginChange } from '../helpers/membership.js';
 import { reshard } from '../helpers/small-reshards.js';

@@ -2,10 +2,11 @@
  * A learner takes longer to catch up than the timeout for unreachable learners, and misses one status request. It was
  * only briefly unreachable, so the change must still complete.
  */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
 import type { GroupId, NodeId } from '../../../../src/raft/index.js';
 import { DRIVER_DEFAULTS, groupOf, shardName } from '../../../../src/shardctrl/index.js';
-import type { SimRandom } from '../../../support/random.js';
 import { requestedMethod } from '../../../support/transport/rpc-frames.js';
 import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
 import { restartDrivers, withLearnerTimeout } from '../helpers/controller-leader.js';

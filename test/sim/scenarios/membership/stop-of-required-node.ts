@@ -2,8 +2,9 @@
  * Stops two members of a group, together or one after the other, while a spare node exists. No group that could have
  * been repaired may be left without a majority.
  */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { groupName, groupOf, groupsOf, hasMajority, nodesOf } from '../../../../src/shardctrl/index.js';
-import type { SimRandom } from '../../../support/random.js';
 import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';
 import { put, sendAll, shardsWithKeys } from '../helpers/direct-requests.js';
 import { isFaultTolerant, MIN_MEMBERS, mapOf } from '../helpers/membership.js';

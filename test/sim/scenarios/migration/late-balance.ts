@@ -4,6 +4,7 @@
  */
 
 import type { PlanView } from '../../../../src/kv/api/index.js';
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
 import {
   CONTROLLER_GROUP,
@@ -12,7 +13,6 @@ import {
   type ShardEntry,
   slotOfKey,
 } from '../../../../src/shardctrl/index.js';
-import type { SimRandom } from '../../../support/random.js';
 import { bodyOf, requestedMethod } from '../../../support/transport/rpc-frames.js';
 import { TIMEOUT_MS } from '../../cluster/admin-calls.js';
 import { RECOVERY_TIMEOUT_MS } from '../../cluster/run-context.js';

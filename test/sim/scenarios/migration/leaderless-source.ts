@@ -2,10 +2,11 @@
  * Makes the source unable to propose just as a cutover arrives, through a failed leadership transfer or a lost quorum.
  * The move must continue afterwards, even if the next leader is a node that rejected the request.
  */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { MessageType } from '../../../../src/raft/core/index.js';
 import type { Message } from '../../../../src/raft/index.js';
 import { firstSlots, formatSlots, includesSlots, shardName } from '../../../../src/shardctrl/index.js';
-import type { SimRandom } from '../../../support/random.js';
 import { dropMessages } from '../../../support/transport/raft-frames.js';
 import { submitAdmin, TIMEOUT_MS } from '../../cluster/admin-calls.js';
 import { newestMap } from '../../cluster/newest-map.js';

@@ -3,8 +3,9 @@
  * not claim an upper bound on the commit index, or an isolated follower would consider itself fresh. Observing that
  * takes five members, so the heartbeats are inspected directly.
  */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { type Message, MessageType } from '../../../../src/raft/core/index.js';
-import type { SimRandom } from '../../../support/random.js';
 import { dropMessages } from '../../../support/transport/raft-frames.js';
 import { groupName, type ReplicaView } from '../../invariants/invariant.js';
 import { pauseLeader, type StaleLeader, writeAtSuccessor } from '../helpers/depose-leader.js';

@@ -1,7 +1,8 @@
 /** A slow leader must give way and not return while it is slow. If all nodes are equally slow, leaders must stay. */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { RESOURCES } from '../../../../src/kv/cluster/peers/delay-meter.js';
 import { shardName } from '../../../../src/shardctrl/index.js';
-import type { SimRandom } from '../../../support/random.js';
 import { slowMachine } from '../../../support/slow-machine.js';
 import { newestMap } from '../../cluster/newest-map.js';
 import { put, send } from '../helpers/direct-requests.js';

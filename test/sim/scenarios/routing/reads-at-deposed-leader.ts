@@ -2,8 +2,9 @@
  * Resumes a paused leader after its successor has acknowledged a write. Both reads and lists at the old leader must
  * reflect that write. The `deposed_leader_read` fault covers only reads.
  */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import type { QuorateClient } from '../../../../src/kv/client/index.js';
-import type { SimRandom } from '../../../support/random.js';
 import { complete, REQUEST_TIMEOUT_MS } from '../helpers/client-requests.js';
 import { pauseLeader, writeAtSuccessor } from '../helpers/depose-leader.js';
 import { healthyShards } from '../helpers/healthy-shards.js';

@@ -2,7 +2,7 @@
  * Suspends a follower during a write and delivers a bounded stale read as it resumes, before its next tick. Its
  * monotonic clock shows recent leader contact, but it must not serve its old state.
  */
-import type { SimRandom } from '../../../support/random.js';
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { dropInbound } from '../helpers/depose-leader.js';
 import { healthyShards } from '../helpers/healthy-shards.js';
 import { SlotWriter } from '../helpers/slot-writer.js';

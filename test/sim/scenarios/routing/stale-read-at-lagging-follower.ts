@@ -2,8 +2,9 @@
  * Forwards a bounded stale read to a follower that receives heartbeats but no entries. The follower must judge by the
  * age of its state, not by its last contact with the leader.
  */
+
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { MessageType } from '../../../../src/raft/core/index.js';
-import type { SimRandom } from '../../../support/random.js';
 import { dropMessages } from '../../../support/transport/raft-frames.js';
 import { healthyShards } from '../helpers/healthy-shards.js';
 import { SlotWriter } from '../helpers/slot-writer.js';

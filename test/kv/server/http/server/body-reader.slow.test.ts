@@ -1,7 +1,7 @@
 /** Tests that the memory used by a body does not depend on how the client chunks it. */
 
 import { afterEach, expect, it } from 'vitest';
-import { until } from '../../../../e2e/support/until.js';
+import { until } from '../../../../../src/kv/chaos/support/until.js';
 import { collectGarbage } from '../../../../support/collect-garbage.js';
 import { ApiFixture } from '../api-fixture.js';
 

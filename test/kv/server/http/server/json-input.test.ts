@@ -1,7 +1,7 @@
 /** JSON bodies that are chosen to cost as much as possible to parse and validate. */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { exceededJsonLimit } from '../../../../../src/kv/api/limits/json-shape.js';
-import { SimRandom } from '../../../../support/random.js';
+import { SimRandom } from '../../../../../src/kv/chaos/support/random.js';
 import { ApiFixture } from '../api-fixture.js';
 
 let api: ApiFixture;

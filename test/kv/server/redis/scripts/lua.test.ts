@@ -1,8 +1,8 @@
 import { readFileSync } from 'node:fs';
 import { afterAll, describe, expect, it } from 'vitest';
+import { parseReply } from '../../../../../src/kv/chaos/support/resp-client.js';
 import { encodeReply } from '../../../../../src/kv/server/redis/protocol/reply.js';
 import { decodeResult, formatInteger } from '../../../../../src/kv/server/redis/scripts/lua-values.js';
-import { parseReply } from '../../../../support/resp-client.js';
 import { realThreads, ScriptNode } from './script-node.js';
 
 const node = new ScriptNode(await realThreads());

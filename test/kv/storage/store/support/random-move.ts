@@ -4,9 +4,9 @@
  */
 import { expect } from 'vitest';
 import type { PageRecord } from '../../../../../src/kv/api/format/page-codec.js';
+import type { SimRandom } from '../../../../../src/kv/chaos/support/random.js';
 import type { KvStateMachine } from '../../../../../src/kv/storage/store/index.js';
 import type { FreezeReceipt, MoveId, SlotRanges } from '../../../../../src/shardctrl/index.js';
-import type { SimRandom } from '../../../../support/random.js';
 import { exportSince, freeze, HANDOFF, importPages, install } from './moves.js';
 import type { ReplicatedShard } from './replicated-shard.js';
 

@@ -4,8 +4,8 @@
  */
 import { expect } from 'vitest';
 import type { Condition, WriteCommand } from '../../../../../src/kv/api/data/keys.js';
+import { SimRandom } from '../../../../../src/kv/chaos/support/random.js';
 import { containsSlot, slotOfKey, slotsOf, subtractSlots } from '../../../../../src/shardctrl/index.js';
-import { SimRandom } from '../../../../support/random.js';
 import { ClientModel } from './client-model.js';
 import { del, EVERYTHING, idempotencyOf, put } from './commands.js';
 import { RandomMove } from './random-move.js';

@@ -1,5 +1,6 @@
 /** A two-replica shard that exposes state depending on restarts or apply rounds. */
 import { expect } from 'vitest';
+import type { SimRandom } from '../../../../../src/kv/chaos/support/random.js';
 import {
   encodeCommand,
   isWrite,
@@ -9,7 +10,6 @@ import {
   setTimestamp,
 } from '../../../../../src/kv/storage/store/index.js';
 import type { SlotRanges } from '../../../../../src/shardctrl/index.js';
-import type { SimRandom } from '../../../../support/random.js';
 import { scanReport } from './checkpoints.js';
 import { Machine } from './machine.js';
 

@@ -1,5 +1,5 @@
 /** Writes keys while every client watches them, and checks that each watcher's events equal the committed writes. */
-import type { QuorateClient, WatchEvent } from '../../src/kv/client/index.js';
+import type { QuorateClient, WatchEvent } from '../../client/index.js';
 import { type ClientWorkload, call, type Environment, keysOf, retryOptions } from './workload.js';
 
 const LAST_VALUE = 'last';

@@ -2,8 +2,8 @@
  * Follows leases from their grant to their end. Checks that their keys vanish together, in the end and never early, that
  * keys which have left a lease survive it, and that an ended lease cannot be renewed.
  */
-import { hasCode } from '../../src/kv/client/errors.js';
-import type { LeaseGrant, QuorateClient } from '../../src/kv/client/index.js';
+import { hasCode } from '../../client/errors.js';
+import type { LeaseGrant, QuorateClient } from '../../client/index.js';
 import type { SimRandom } from '../support/random.js';
 import { type ClientWorkload, call, ENDED_WITHIN_MS, type Environment } from './workload.js';
 

@@ -1,5 +1,5 @@
 /** Workloads that use only the client, so that both the simulator and the chaos harness can run them. */
-import { OutcomeUnknown, type QuorateClient, QuorateError } from '../../src/kv/client/index.js';
+import { OutcomeUnknown, type QuorateClient, QuorateError } from '../../client/index.js';
 import type { SimRandom } from '../support/random.js';
 
 /** Errors that faults explain. They guarantee that the request had no effect. */

@@ -1,6 +1,6 @@
 /** Transfers between accounts on different shards. All start at zero, so every snapshot of them must sum to zero. */
-import { hasCode } from '../../src/kv/client/errors.js';
-import type { GetResult, ListedKey, QuorateClient } from '../../src/kv/client/index.js';
+import { hasCode } from '../../client/errors.js';
+import type { GetResult, ListedKey, QuorateClient } from '../../client/index.js';
 import type { SimRandom } from '../support/random.js';
 import { type ClientWorkload, call, type Environment, keysOf, retryOptions } from './workload.js';
 

@@ -1,5 +1,5 @@
 /** Bursts of transactions across shards that all name one counter, so that they share commits and contend for its lock. */
-import type { GetResult, IncrResult, ListedKey, QuorateClient } from '../../../src/kv/client/index.js';
+import type { GetResult, IncrResult, ListedKey, QuorateClient } from '../../../client/index.js';
 import type { SimRandom } from '../../support/random.js';
 import { type ClientWorkload, call, type Environment } from '../workload.js';
 import {

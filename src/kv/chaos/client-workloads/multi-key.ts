@@ -1,5 +1,5 @@
 /** Mixes transactions with reads, lists and writes of the same keys, and checks for strict serializability. */
-import type { GetResult, ListedKey, QuorateClient } from '../../src/kv/client/index.js';
+import type { GetResult, ListedKey, QuorateClient } from '../../client/index.js';
 import { type Access, checkSerializable, type Transaction } from '../checker/serializability.js';
 import type { SimRandom } from '../support/random.js';
 import { type ClientWorkload, call, type Environment, keysOf, retryOptions } from './workload.js';

@@ -2,8 +2,8 @@
  * Contends for locks. Checks that they have one holder at a time, are granted in order of arrival, and have fencing
  * tokens that only rise, both in real time and at a guarded key.
  */
-import { hasCode } from '../../src/kv/client/errors.js';
-import { type Lock, LockTimeout, type QuorateClient } from '../../src/kv/client/index.js';
+import { hasCode } from '../../client/errors.js';
+import { type Lock, LockTimeout, type QuorateClient } from '../../client/index.js';
 import type { SimRandom } from '../support/random.js';
 import { type ClientWorkload, call, ENDED_WITHIN_MS, type Environment } from './workload.js';
 
