@@ -1,0 +1,143 @@
+/** The deliberately broken builds that the chaos harness must report. Each behaves correctly until its trigger occurs. */
+import type { Mutant } from '../../sim/mutants/mutant.js';
+
+export type Edit = Pick<Mutant, 'file' | 'find' | 'replace'>;
+
+export interface BrokenBuild {
+  readonly name: string;
+  readonly description: string;
+  /** Applied in order. A string is the name of a mutant in `test/sim/mutants/table.ts`. */
+  readonly edits: readonly (Edit | string)[];
+  /** The nemeses that expose the bug, in the syntax of the harness's command line. */
+  readonly nemeses: string;
+}
+
+export const BROKEN_BUILDS: readonly BrokenBuild[] = [
+  {
+    name: 'unconfirmed-reads',
+    description: 'A leader serves reads without confirming that a majority still follows it.',
+    edits: ['read-without-quorum'],
+    nemeses: 'all',
+  },
+  {
+    name: 'unsynced-log',
+    description: 'The write-ahead log is never synced, so a power cut loses acknowledged writes.',
+    edits: [{ file: 'src/raft/log/node-log-files.ts', find: 'fdatasyncSync(this.#fd);', replace: '' }],
+    nemeses: 'all',
+  },
+  {
+    name: 'idempotency-left-behind',
+    description: 'Idempotency records stay behind in a copy or a split, so a retry after the move is applied again.',
+    edits: [
+      // The digest must not cover the records, or the destination would refuse to install the slots.
+      { file: 'src/kv/api/format/idempotency-codec.ts', find: '{ hashPair }', replace: '{ hash }' },
+      {
+        file: 'src/kv/api/format/idempotency-codec.ts',
+        find: 'hashPair(IDEMPOTENCY_SEED, id, row);',
+        replace: 'hash.fill(0);',
+      },
+      { file: 'src/kv/storage/store/migration/record-export.ts', find: ', ...bySlot(idempotencyStart)', replace: '' },
+      { file: 'src/kv/storage/store/commands/idempotency.ts', find: '!state.exporting(slot)', replace: 'true' },
+      {
+        file: 'src/kv/storage/store/migration/split-fork.ts',
+        find: 'await writeTotals(totals, command.slots, rows, nextTurn);',
+        replace: `for (const { key, value } of await tableRows(engine, Table.Idempotency)) {
+          const slot = key.readUInt16BE(1);
+          if (!command.slots.some(([first, last]) => first <= slot && slot <= last)) continue;
+          rows.delete(key);
+          totals.idempotency[slot]--;
+          totals.bytes[slot] -= key.length - 1 + value.length;
+        }
+        await writeTotals(totals, command.slots, rows, nextTurn);`,
+      },
+    ],
+    nemeses: 'all',
+  },
+  {
+    name: 'source-serves-reads',
+    description:
+      'The source of a move keeps serving reads of single keys after it has frozen and released their slots.',
+    edits: [
+      { file: 'src/kv/storage/store/kv-state-machine.ts', find: 'type MoveId,', replace: 'type MoveId, MoveOutcome,' },
+      {
+        file: 'src/kv/storage/store/kv-state-machine.ts',
+        find: 'if (!state.slots.control.serves(slot))',
+        replace: `const { control } = state.slots;
+        const hasLeft = control.state[slot] === SlotState.Frozen || control.outcome[slot] === MoveOutcome.Given;
+        if (!control.serves(slot) && !hasLeft)`,
+      },
+    ],
+    nemeses: 'all',
+  },
+  {
+    name: 'partial-commit',
+    description:
+      'A new leader forgets the commit decisions of its predecessor, so the shards that have not received them abort.',
+    edits: [
+      {
+        file: 'src/kv/data/txn/finisher.ts',
+        find: 'abort(id: TxnId, shard: GroupId): void {',
+        replace: `isDelivering(decision: Decision): boolean {
+          return this.#deliveries.has(decision);
+        }
+        abort(id: TxnId, shard: GroupId): void {`,
+      },
+      {
+        file: 'src/kv/data/txn/recovery-task.ts',
+        find: 'finisher.commit(id, decision)',
+        replace: '!finisher.isDelivering(decision) || finisher.commit(id, decision)',
+      },
+    ],
+    nemeses: 'all',
+  },
+  {
+    name: 'late-watch-resume',
+    description: 'A watch that resumes from a cursor omits the first change after the cursor.',
+    edits: [
+      {
+        file: 'src/kv/data/watch/watcher.ts',
+        find: '#lease: StartLease | null = null;',
+        replace: '#lease: StartLease | null = null; #isResuming = false;',
+      },
+      {
+        file: 'src/kv/data/watch/watcher.ts',
+        find: 'if (!start.ok) return start.error;',
+        replace: 'if (!start.ok) return start.error; this.#isResuming = cursor !== null && cursor !== UNSYNCED;',
+      },
+      {
+        file: 'src/kv/data/watch/watcher.ts',
+        find: 'const { kind, key } = event;',
+        replace: 'if (this.#isResuming) { this.#isResuming = false; return; } const { kind, key } = event;',
+      },
+    ],
+    nemeses: 'all',
+  },
+  {
+    name: 'double-lock-grant',
+    description: "After the leader of a lock's shard has failed, the next waiter gets the lock although it is held.",
+    edits: [
+      {
+        file: 'src/kv/data/lease/lock-waits.ts',
+        find: 'size = 0;',
+        replace: 'size = 0; readonly #leaders = new Map<string, string>();',
+      },
+      {
+        file: 'src/kv/data/lease/lock-waits.ts',
+        find: 'if (holder.value !== null) return;',
+        replace: `const { self, leaders, liveness } = this.#options;
+        const leader = holder.value && leaders.leaderOf(Number(holder.value.shard.slice(1)));
+        if (leader !== null && waits.size > 0) {
+          const previous = this.#leaders.get(lockName(name)) ?? leader;
+          this.#leaders.set(lockName(name), leader);
+          if (previous !== leader && previous !== self && !(await liveness.probe(previous))) {
+            const later = new StoreCalls(this.#options, background(TIMEOUT_MS));
+            const lease = (await later.get(name)).value?.lease;
+            if (lease) await later.execute({ ...UNCONDITIONAL, kind: 'release_key', key: name, lease, isLock: true });
+          }
+        }
+        if (holder.value !== null) return;`,
+      },
+    ],
+    nemeses: 'all',
+  },
+];
