@@ -26,6 +26,14 @@ export function warn(line: string): void {
   info(`${colorsFor(process.stderr).yellow('warning:')} ${line}`);
 }
 
+/** Ends the process after a write to stdout has failed. */
+export function exitOnStdoutError(error: NodeJS.ErrnoException): void {
+  // A closed pipe (`quorate list | head`) is not a failure.
+  if (error.code === 'EPIPE') process.exit();
+  info(`quorate: cannot write to stdout: ${error.message}`);
+  process.exit(ExitCode.Failed);
+}
+
 /** Prints `value` as JSON or YAML, or the text returned by `table`. */
 export async function print(
   format: OutputFormat,
