@@ -13,7 +13,7 @@ const LAYERS = {
   'src/shardctrl': 'model planner state migration membership balance upgrade',
   'src/kv':
     'api client console tools config storage cluster auth data reshard maintenance telemetry server node chaos cli',
-  'src/kv/tools': 'import backup mirror',
+  'src/kv/tools': 'import backup mirror bench',
   'src/kv/storage': 'engine store',
   'src/kv/cluster': 'rpc throttle map peers replica',
   'src/kv/data': 'snapshot routing txn watch lease broadcast',
@@ -34,6 +34,7 @@ const ADAPTERS = [
   /^src\/raft\/transport\//,
   /^src\/kv\/telemetry\/traces\/otlp-export\.ts$/,
   /^src\/kv\/tools\/import\/(redis-connection|source-clock)\.ts$/,
+  /^src\/kv\/tools\/bench\/http-pool\.ts$/,
   /^src\/kv\/tools\/backup\/archive\/(cipher|key-file|directory-target|s3-target)\.ts$/,
   /^src\/kv\/(storage\/engine|console|config\/tls|server\/(admission|http)|node\/embedded|chaos|cli)\//,
   /^src\/kv\/server\/redis\/(redis-api|scripts\/script-(thread|worker)|connections\/connection)\.ts$/,

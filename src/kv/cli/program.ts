@@ -22,6 +22,7 @@ import { rolesCommand } from './commands/access/roles.js';
 import { tokensCommand } from './commands/access/tokens.js';
 import { backupCommand } from './commands/backup/backup.js';
 import { restoreCommand } from './commands/backup/restore.js';
+import { benchCommand } from './commands/bench/bench.js';
 import { certsCommand } from './commands/certs.js';
 import { compactCommand } from './commands/cluster/compact.js';
 import { eventsCommand } from './commands/cluster/events.js';
@@ -75,6 +76,7 @@ const COMMANDS: readonly ((yargs: Argv<GlobalOptions>) => Argv<GlobalOptions>)[]
   exportCommand,
   importCommand,
   mirrorCommand,
+  benchCommand,
   statusCommand,
   eventsCommand,
   mapCommand,

@@ -28,6 +28,7 @@ export const COMMAND_SYNONYMS = table({
   rebalance: ['balance'],
   dump: ['export'],
   load: ['import'],
+  'benchmark|perf|workload': ['bench'],
   timetolive: ['show'],
 });
 
