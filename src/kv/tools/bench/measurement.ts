@@ -135,6 +135,8 @@ export class Measurement {
     const { rate, durationMs, concurrency } = this.#schedule;
     while (this.#inFlight < concurrency) {
       const elapsedMs = this.#elapsedMs();
+      // At a rate that is out of reach, the backlog of the warm-up would otherwise take up the whole run.
+      if (elapsedMs >= 0 && this.#next < 0) this.#next = 0;
       const dueMs = rate === 0 ? elapsedMs : this.#dueMs(this.#next);
       if (dueMs > elapsedMs || dueMs >= durationMs) return;
       void this.#send(dueMs);

@@ -79,9 +79,10 @@ it('counts the wait of requests that are still unsent at the end', async () => {
 });
 
 it('ends on time and names the cluster at a rate that is out of reach', async () => {
-  const { total, endMs, mostInFlight, notes } = await run({ rate: 1_000_000, durationMs: 2000 });
+  const { total, endMs, mostInFlight, notes } = await run({ rate: 1_000_000, warmUpMs: 500, durationMs: 2000 });
   expect(mostInFlight).toBe(4);
-  expect(endMs).toBeLessThanOrEqual(2002);
+  expect(endMs).toBeLessThanOrEqual(2502);
+  expect(total.succeeded).toBeCloseTo(4000, -1);
   expect(total.succeeded + total.unsent).toBe(2_000_000);
   expect(total.bottleneck).toBe('cluster');
   expect(notes).toContain('the cluster did not keep up with 1000000 requests per second');
