@@ -8,6 +8,9 @@ import { nodeEnvironment } from './support/local-cluster.js';
 import { DEV_OFFSETS, freePortWith } from './support/ports.js';
 import { PROGRAM } from './support/program.js';
 
+/** Loading and deleting 100,000 keys can take minutes on a busy machine. */
+const TOUR_HANG_MS = 600_000;
+
 /** Returns each block of commands, and the texts that the paragraph before it introduces with "prints". */
 function tourSteps(): { commands: string; expected: string[] }[] {
   const readme = readFileSync(new URL('../../README.md', import.meta.url), 'utf8');
@@ -22,7 +25,7 @@ function tourSteps(): { commands: string; expected: string[] }[] {
 it.for([
   { shell: 'bash', flags: [] },
   { shell: 'zsh', flags: ['--no-rcs', '--interactive'] },
-])('the README tour works as written in $shell', async ({ shell, flags }, { skip }) => {
+])('the README tour works as written in $shell', { timeout: TOUR_HANG_MS }, async ({ shell, flags }, { skip }) => {
   const programs = `${shell} curl pgrep redis-cli`;
   skip(spawnSync('bash', ['-c', `type ${programs}`]).status !== 0, `needs these programs: ${programs}`);
   const steps = tourSteps();
@@ -55,5 +58,6 @@ it.for([
     // A bare number could also be part of a checksum, so it must have a line of its own.
     for (const text of expected) expect(outputs[i], commands).toContain(/^\d+$/.test(text) ? `\n${text}\n` : text);
   }
+  expect(tour.err).toContain('deleted 100000 keys');
   expect(readdirSync(cwd)).toEqual(['.quorate']);
 });
