@@ -9,7 +9,7 @@ import { type Outcome, outcomeOfTests } from './outcome.js';
 import { ENGINE, fixedFiles, gateFiles, ROTATING_SHARES, shareOf, testFiles } from './selection.js';
 
 const GATE_PARTS = ['static', 'fast', 'sim', 'node24'] as const;
-const ALL_PARTS = [...GATE_PARTS, 'slow', 'model', 'mutants', 'bench'] as const;
+const ALL_PARTS = [...GATE_PARTS, 'slow', 'model', 'mutants', 'broken-builds', 'bench'] as const;
 type Part = (typeof ALL_PARTS)[number];
 
 const TOOLS = resolve('.tmp/ci-tools');
@@ -98,6 +98,8 @@ function stepsOf(part: Part): Step[] {
       const share = shard ? ['--', '--shard', `${shard.index}/${shard.count}`] : [];
       return [{ name: part, command: ['npm', 'run', 'sim:mutants', ...share] }];
     }
+    case 'broken-builds':
+      return [{ name: part, command: ['npm', 'run', 'chaos:broken'] }];
     case 'bench':
       return Object.keys(SUBCOMMANDS).map((name) => ({
         name: `${part} ${name}`,
@@ -151,7 +153,7 @@ function runAll(steps: readonly Step[]): number {
 }
 
 const needsTools = parts.some((part) => !['fast', 'sim', 'mutants'].includes(part));
-const needsLevelDb = parts.some((part) => ['node24', 'slow', 'mutants'].includes(part));
+const needsLevelDb = parts.some((part) => ['node24', 'slow', 'mutants', 'broken-builds'].includes(part));
 const steps = [...(needsTools ? [INSTALL] : []), ...(needsLevelDb ? [BUILD_LEVELDB] : []), ...parts.flatMap(stepsOf)];
 
 if (flags.list) {

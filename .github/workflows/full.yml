@@ -27,7 +27,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [static, model, bench, mutants --shard 1/3, mutants --shard 2/3, mutants --shard 3/3]
+        part: [static, model, bench, broken-builds, mutants --shard 1/3, mutants --shard 2/3, mutants --shard 3/3]
     uses: ./.github/workflows/checks.yml
     with:
       arguments: --full --parts ${{ matrix.part }}

@@ -143,6 +143,16 @@ it('does not import the console, which runs only in browsers', () => {
   expect(importsWhere((from, to) => !inConsole(from) && inConsole(to))).toEqual([]);
 });
 
+it('lets the chaos harness use nothing of the server, and loads it only for its command', () => {
+  const inChaos = (path: string): boolean => /^src\/kv\/(chaos\/|cli\/chaos\/run-chaos\.ts$)/.test(path);
+  const isOfServer = (path: string): boolean => /^src\/kv\/(?!api|client|chaos|cli)/.test(path);
+  expect(importsWhere((from, to) => inChaos(from) && isOfServer(to))).toEqual([]);
+  expect(importsWhere((from, to) => !inChaos(from) && inChaos(to))).toEqual([
+    'src/kv/cli/commands/chaos.ts -> src/kv/cli/chaos/run-chaos.ts',
+  ]);
+  expect(readFileSync(join(ROOT, 'src/kv/cli/commands/chaos.ts'), 'utf8')).toContain("import('../chaos/run-chaos.js')");
+});
+
 it('does I/O only in adapters', () => {
   expect(importsWhere((from, to) => IO_MODULE.test(to) && !isAdapter(from))).toEqual([]);
 });

@@ -2,27 +2,26 @@
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { HistoryRecorder } from '../../src/kv/chaos/checker/history.js';
-import { parseArguments } from './arguments.js';
-import { runChaos } from './chaos-run.js';
-import type { RunRecord } from './report/run-record.js';
-import type { Workload, WorkloadRun } from './workloads/workload.js';
+import { runChaos } from '../../src/kv/chaos/index.js';
+import { EXIT } from '../../src/kv/chaos/report/verdict.js';
+import type { Workload, WorkloadRun } from '../../src/kv/chaos/workloads/workload.js';
+import { temporaryDirectory } from '../support/temporary-directory.js';
 
 const VIEW = {
+  cluster_id: 'c',
   epoch: 1,
   nodes: [],
   shards: [{ id: 's1', slots: '0-16383', slot_count: 16_384, members: [], leader: 'n1', term: 1 }],
   controller: { leader: 'n1', term: 1, members: ['n1'] },
 };
-const removed: string[] = [];
+const removed = new Set<string>();
 const server = createServer((req, res) => {
   req.resume();
   const { pathname, searchParams } = new URL(req.url ?? '', 'http://x');
-  if (req.method === 'DELETE') removed.push(`${searchParams.get('prefix')}`);
-  const body = pathname === '/v1/cluster' ? VIEW : { deleted: 1, more: false };
-  res
-    .writeHead(200, { 'Content-Type': 'application/json', ETag: '"1"', 'X-Quorate-Epoch': '1' })
-    .end(JSON.stringify(body));
+  if (req.method === 'DELETE' && searchParams.has('prefix')) removed.add(searchParams.get('prefix')!);
+  const body = pathname === '/v1/cluster' ? VIEW : { deleted: 0, more: false };
+  const headers = { 'Content-Type': 'application/json', ETag: '"1"', 'X-Quorate-Epoch': '1', 'X-Quorate-Cluster': 'c' };
+  res.writeHead(200, headers).end(JSON.stringify(body));
 });
 beforeAll(() => new Promise<void>((resolve) => void server.listen(0, '127.0.0.1', resolve)));
 afterAll(() => {
@@ -30,46 +29,57 @@ afterAll(() => {
   server.close();
 });
 
-const workload = (name: string, parts: Partial<WorkloadRun>): Workload => ({
+/** Its clients make one call, with the given outcome. */
+const workload = (
+  name: string,
+  run: Partial<WorkloadRun> = {},
+  traits: Partial<Workload> = {},
+  outcome: 'committed' | 'unknown' = 'committed',
+): Workload => ({
   name,
   description: name,
-  start: () => ({
-    history: new HistoryRecorder(),
-    prepare: async () => undefined,
-    run: async () => undefined,
+  start: ({ log, now, sleep }) => ({
+    run: () => sleep(1).then(() => log({ name: 'put', callMs: now(), returnMs: now(), outcome })),
     finish: async () => undefined,
-    check: () => [],
-    close: () => undefined,
-    ...parts,
+    ...run,
   }),
+  ...traits,
 });
 const broken = async (): Promise<void> => {
   throw new Error('workload bug');
 };
+const LOST_KEY = { check: () => [{ message: 'a key is lost', evidence: [] }] };
 
-const resultsOf = ({ checks }: RunRecord) => checks.map(({ result }) => result);
+interface Events {
+  readonly exit_code: number;
+  readonly safety_checks: readonly { result: string }[];
+  readonly violations: readonly object[];
+  readonly crashes: readonly { text: string }[];
+  readonly notes: readonly { text: string }[];
+}
+
+const resultsOf = ({ safety_checks }: Events) => safety_checks.map(({ result }) => result);
 
 describe('a failing workload', () => {
-  it.each(['prepare', 'run'] as const)('leaves no keys in an external cluster when %s throws', async (when) => {
-    removed.length = 0;
-    const { record } = await runWith([workload('broken', { [when]: broken })]);
-    expect(record.journal.crashes.map(({ text }) => text)).toEqual([expect.stringContaining('workload bug')]);
-    expect(resultsOf(record)).toEqual(['not_run']);
-    expect(removed).toEqual([expect.stringMatching(/^chaos\/[^/]+\/$/)]);
+  it.each([
+    ['prepare', 'notes', EXIT.inconclusive],
+    ['run', 'crashes', EXIT.crash],
+  ] as const)('leaves no keys in an existing cluster when %s throws', async (when, section, exitCode) => {
+    removed.clear();
+    const events = await runWith([workload('broken', { [when]: broken })]);
+    expect(events[section].map(({ text }) => text)).toEqual([expect.stringContaining('workload bug')]);
+    expect([events.exit_code, resultsOf(events)]).toEqual([exitCode, ['inconclusive']]);
+    expect([...removed]).toEqual([expect.stringMatching(/^chaos\/[^/]+\/$/)]);
   });
 
   it('does not hide findings of other workloads', async () => {
-    const finding = { workload: 'working', message: 'a key is lost' };
     const check = (): never => {
       throw new Error('checker bug');
     };
-    const { record } = await runWith([
-      workload('broken', { run: broken, check }),
-      workload('working', { check: () => [finding] }),
-    ]);
-    expect(record.findings).toEqual([finding]);
-    expect(resultsOf(record)).toEqual(['not_run', 'failed']);
-    expect(record.journal.crashes.map(({ text }) => text)).toEqual([
+    const events = await runWith([workload('broken', { run: broken }, { check }), workload('working', {}, LOST_KEY)]);
+    expect(events.violations).toMatchObject([{ workload: 'working', message: 'a key is lost' }]);
+    expect(resultsOf(events)).toEqual(['not_run', 'failed']);
+    expect(events.crashes.map(({ text }) => text)).toEqual([
       expect.stringContaining('workload bug'),
       expect.stringContaining('checker bug'),
     ]);
@@ -77,34 +87,34 @@ describe('a failing workload', () => {
 });
 
 it('reports which safety checks ran when the final steps fail', async () => {
-  const calls = [{ name: 'put', callMs: 1, returnMs: 2, outcome: 'committed' }] as const;
-  const { record } = await runWith([
-    workload('a', { calls }),
-    workload('b', { calls, finish: broken }),
-    workload('c', { calls, finish: broken, needsFinish: true }),
-    workload('d', { calls, finish: broken, check: () => [{ workload: 'd', message: 'a key is lost' }] }),
-    workload('e', { calls: [{ ...calls[0], outcome: 'unknown' }] }),
+  const events = await runWith([
+    workload('a'),
+    workload('b', { finish: broken }),
+    workload('c', { finish: broken }, { needsFinish: true }),
+    workload('d', { finish: broken }, LOST_KEY),
+    workload('e', {}, {}, 'unknown'),
   ]);
-  expect(resultsOf(record)).toEqual(['passed', 'incomplete', 'not_run', 'failed', 'not_run']);
+  expect(resultsOf(events)).toEqual(['passed', 'incomplete', 'not_run', 'failed', 'inconclusive']);
 });
 
-function runWith(workloads: readonly Workload[]): ReturnType<typeof runChaos> {
-  const { port } = server.address() as AddressInfo;
-  const args = ['--endpoints', `http://127.0.0.1:${port}`, '--time', '1s', '--nemesis', 'none'];
-  const parsed = parseArguments(args, () => '1');
-  if (parsed.kind !== 'run') throw new Error('invariant: the arguments are valid');
-  const plan = {
-    nemeses: [],
-    skipped: [],
-    network: 'proxy',
-    smallDisks: false,
-    faketime: null,
-    replacesNodes: false,
-  } as const;
-  return runChaos({ ...parsed.options, workloads }, plan, {
-    print: () => undefined,
-    interrupt: new AbortController().signal,
-    onTestbed: () => undefined,
-    beforeClose: () => undefined,
-  });
+async function runWith(workloads: readonly Workload[]): Promise<Events> {
+  const endpoints = [`http://127.0.0.1:${(server.address() as AddressInfo).port}`];
+  const never = new AbortController().signal;
+  let events: object | undefined;
+  await runChaos(
+    {
+      cluster: { kind: 'existing', endpoints, ca: undefined, token: undefined, clusterId: undefined, commands: null },
+      ...{ workloads, nemeses: [], background: [], timeMs: 1_000, limitMs: 60_000, seed: '1', keys: 1, command: '' },
+      out: temporaryDirectory(),
+    },
+    {
+      ...{ program: { main: '', flags: [], variables: {} }, interrupt: never, force: never },
+      print: () => undefined,
+      confirm: () => Promise.reject(new Error('nothing needs a confirmation')),
+      async report(fields) {
+        events = fields;
+      },
+    },
+  );
+  return events as Events;
 }

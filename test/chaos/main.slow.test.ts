@@ -1,111 +1,12 @@
-/**
- * Runs the harness as a child process, including short runs on real clusters. The recovery limit is relaxed because the
- * machine may be loaded.
- */
-import { readdirSync, readFileSync } from 'node:fs';
+/** Runs `quorate chaos` on local clusters. */
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, describe, expect, it } from 'vitest';
-import { readHistory } from '../../src/kv/chaos/checker/history-file.js';
-import { clusterForTest } from '../e2e/support/test-cluster.js';
-import { Child } from '../support/child.js';
+import { describe, expect, it } from 'vitest';
+import { EXIT } from '../../src/kv/chaos/report/verdict.js';
+import { until } from '../../src/kv/chaos/support/until.js';
+import { WORKLOADS } from '../../src/kv/chaos/workloads/registry.js';
 import { temporaryDirectory } from '../support/temporary-directory.js';
-import { EXIT } from './exit-codes.js';
-
-const PROGRAM = join(import.meta.dirname, 'main.ts');
-const out = temporaryDirectory(afterAll);
-
-const startChaos = (args: readonly string[]) => new Child(process.execPath, ['--import', 'tsx', PROGRAM, ...args]);
-
-async function chaos(args: readonly string[]) {
-  const child = startChaos(args);
-  return { code: await child.exited, stdout: child.out, stderr: child.err };
-}
-
-describe('npm run chaos', () => {
-  it('exits 2 with a one-line usage error', async () => {
-    const { code, stdout, stderr } = await chaos(['--nemesis', 'earthquake']);
-    expect([code, stdout]).toEqual([EXIT.usage, '']);
-    expect(stderr).toMatch(/^chaos: --nemesis earthquake: unknown name; .*\n$/);
-  });
-
-  it('treats unreachable endpoints as a usage error', async () => {
-    const { code, stdout, stderr } = await chaos(['--endpoints', 'http://127.0.0.1:1', '--out', out]);
-    expect([code, stdout, stderr]).toEqual([
-      EXIT.usage,
-      '',
-      expect.stringMatching(/^chaos: --endpoints: .*127\.0\.0\.1:1.*\n$/),
-    ]);
-  });
-
-  it('tests a secure cluster, given its CA and a token', async () => {
-    const cluster = await clusterForTest({ secure: true });
-    const certs = join(cluster.dir, 'certs');
-    const args = [
-      `--endpoints=${cluster.endpoints}`,
-      `--ca=${certs}/ca.crt`,
-      '--time=3s',
-      '--limit=60s',
-      `--out=${cluster.dir}/report`,
-    ];
-    expect(await chaos(args)).toMatchObject({ code: EXIT.usage, stderr: expect.stringContaining('token') });
-    const { code, stdout } = await chaos([...args, `--token-file=${certs}/root.token`, '--nemesis=members']);
-    expect(code, stdout).toBe(EXIT.ok);
-    expect(stdout).toMatch(/register +[1-9]/);
-  });
-
-  it('lists nemeses and workloads', async () => {
-    const { code, stdout } = await chaos(['--list']);
-    expect(code).toBe(EXIT.ok);
-    for (const name of ['kill:all', 'partition:bridge', 'disk-full', 'clock', 'reshard', 'members', 'bank'])
-      expect(stdout).toContain(`  ${name} `);
-  });
-
-  it('passes under kills, reshards and joins, and writes the report files', async () => {
-    // The locks workload takes its turns one after another, and needs this long for a history of some length.
-    const requested = ['--time', '30s', '--nemesis', 'kill:one,reshard,members', '--seed', '3', '--network', 'proxy'];
-    const { code, stdout, stderr } = await chaos([...requested, '--limit', '60s', '--out', out]);
-    expect({ code, stdout: stdout.includes('OK: no violations'), stderr }, stdout).toEqual({
-      code: EXIT.ok,
-      stdout: true,
-      stderr: '',
-    });
-    expect(stdout).toContain('safety checks: all 12 passed');
-    expect(stdout).toMatch(/kill:one: kill -9 n\d/);
-    expect(stdout).toMatch(/reshard:(split|merge|copy): (grow|shrink|move)/);
-    expect(stdout).toContain('members:join: n4 joins');
-    expect(readFileSync(join(out, 'timeline.html'), 'utf8')).toContain('OK: no violations');
-    const names = ['append', 'counter', 'list', 'register'];
-    const multiKey = ['bank', 'txn', 'busy-key', 'watch', 'locks', 'leases', 'redis'];
-    expect(readdirSync(out).sort()).toEqual(
-      [
-        'events.json',
-        'history-list-scans.jsonl',
-        'timeline.html',
-        ...[...names, ...multiKey].map((name) => `history-${name}.jsonl`),
-      ].sort(),
-    );
-    for (const name of names) {
-      const operations = readHistory(readFileSync(join(out, `history-${name}.jsonl`), 'utf8'));
-      expect(operations.length, name).toBeGreaterThan(20);
-    }
-    for (const name of multiKey) {
-      const committed = readFileSync(join(out, `history-${name}.jsonl`), 'utf8').match(/"committed"/g);
-      expect(committed?.length, name).toBeGreaterThan(20);
-    }
-  });
-
-  it('reports and leaves no processes after SIGINT', async () => {
-    const requested = ['--time=5m', '--nemesis=stop:one', '--workload=bank', '--seed=4', '--network=proxy'];
-    const child = startChaos([...requested, '--limit', '60s', '--out', out]);
-    await child.prints('SIGSTOP');
-    expect(await child.end('SIGINT')).toBe(EXIT.interrupted);
-    expect(child.out).toContain('INTERRUPTED: no failures so far');
-    const mine = readdirSync('/proc')
-      .filter((pid) => /^\d+$/.test(pid))
-      .filter((pid) => parentOf(pid) === 1 && commandOf(pid).includes('dist/kv/cli/main.js node'));
-    expect(mine.filter((pid) => commandOf(pid).includes(process.cwd()))).toEqual([]);
-  });
-});
+import { chaos, eventsIn, RELAXED, startChaos } from './run-command.js';
 
 function readProc(pid: string, name: string): string {
   try {
@@ -114,5 +15,101 @@ function readProc(pid: string, name: string): string {
     return '';
   }
 }
-const commandOf = (pid: string): string => readProc(pid, 'cmdline').replaceAll('\0', ' ');
-const parentOf = (pid: string): number => Number(/^PPid:\s+(\d+)/m.exec(readProc(pid, 'status'))?.[1] ?? -1);
+
+/** Returns the files in a run's temporary directory, and the processes whose command lines name it. */
+const leftIn = (directory: string): string[] => [
+  ...readdirSync(directory),
+  ...readdirSync('/proc')
+    .map((pid) => readProc(pid, 'cmdline'))
+    .filter((line) => line.includes(directory)),
+];
+
+describe('quorate chaos', () => {
+  it.each([
+    [['--nemesis=earthquake'], '--nemesis earthquake: unknown name'],
+    [['--endpoints=http://127.0.0.1:1'], '--endpoints: .*127\\.0\\.0\\.1:1'],
+    [['--endpoints=http://127.0.0.1:1', '--nemesis=all'], "--nemesis all: needs the cluster's processes"],
+    [['--fault=true', '--heal=true'], '--fault: needs --endpoints'],
+    [['--endpoints=http://127.0.0.1:1', '--fault=true'], '--fault and --heal'],
+    [['check', 'no-such-directory'], 'no-such-directory/events.json does not exist'],
+    [['cleanup', 'no-such-directory'], 'no-such-directory is not the directory of a run'],
+  ])('exits with 2 and one line for %j', async (args, message) => {
+    const stderr = expect.stringMatching(`^quorate: ${message}.*\n$`);
+    expect(await chaos(args)).toEqual({ code: EXIT.usage, stdout: '', stderr });
+  });
+
+  it('lists nemeses and workloads', async () => {
+    const { code, stdout } = await chaos(['--list']);
+    expect(code).toBe(EXIT.ok);
+    for (const name of [
+      'kill:all',
+      'partition:bridge',
+      'power-cut:all',
+      'deposed-leader',
+      'reshard',
+      'members',
+      'bank',
+    ])
+      expect(stdout).toContain(`  ${name} `);
+  });
+
+  it('passes under aimed faults, kills, reshards and joins, and its report can be checked again', async () => {
+    const [out, scratch] = [temporaryDirectory(), temporaryDirectory()];
+    const faults = ['kill:one', 'deposed-leader', 'move:cutover-source'];
+    const args = [`--nemesis=${faults},reshard,members`, '--keys=1000', '--seed=3', RELAXED, `--out=${out}`];
+    // The variable must not turn the run against that address.
+    const { code, stdout, stderr } = await chaos(args, { TMPDIR: scratch, QUORATE_ENDPOINTS: 'http://127.0.0.1:1' });
+    expect({ code, stderr }, stdout).toEqual({ code: EXIT.ok, stderr: '' });
+    expect(stdout).toContain(`safety checks: all ${WORKLOADS.length + 2} passed`);
+    expect(stdout).toMatch(/progress: \d+ operations.*\nPASSED: [^\n]*\n$/s);
+    expect(leftIn(scratch)).toEqual([]);
+    expect(readFileSync(join(out, 'timeline.html'), 'utf8')).toContain('PASSED: no violations');
+    const events = eventsIn(out);
+    expect(events.faults.map(({ nemesis }: { nemesis: string }) => nemesis)).toEqual(
+      expect.arrayContaining([
+        ...faults,
+        'reshard:split',
+        'reshard:merge',
+        'reshard:copy',
+        'members:join',
+        'members:drain',
+      ]),
+    );
+    for (const { name, succeeded } of events.workloads) expect(succeeded, name).toBeGreaterThan(20);
+
+    expect(await chaos(['check', out])).toMatchObject({ code: EXIT.ok });
+    const history = join(out, 'history-register.jsonl');
+    const text = readFileSync(history, 'utf8');
+    writeFileSync(history, text.replace(/("outcome":"found","value":")/, '$1never written by '));
+    expect(await chaos(['check', out])).toMatchObject({
+      code: EXIT.violation,
+      stdout: expect.stringMatching(/register\d via n\d+ +get register\/.* → found "never written by /),
+    });
+    writeFileSync(history, text.slice(0, -10));
+    expect(await chaos(['check', out])).toMatchObject({
+      code: EXIT.usage,
+      stderr: expect.stringContaining('invalid JSON'),
+    });
+  }, 480_000);
+
+  it.each([
+    { name: 'Ctrl-C', signals: ['SIGINT'], code: EXIT.interrupted },
+    { name: 'a second Ctrl-C', signals: ['SIGINT', 'SIGINT'], code: EXIT.interrupted },
+    { name: 'SIGKILL', signals: ['SIGKILL'], code: null },
+  ] as const)('leaves no process or file after $name, with a node paused', async ({ signals, code }) => {
+    const [out, scratch] = [temporaryDirectory(), temporaryDirectory()];
+    const args = ['--time=5m', '--nemesis=stop:one,disk-full', '--workload=bank', '--seed=4', RELAXED, `--out=${out}`];
+    const child = startChaos(args, { TMPDIR: scratch });
+    await child.prints('SIGSTOP');
+    expect(leftIn(scratch)).not.toEqual([]);
+    for (const signal of signals) {
+      child.process.kill(signal);
+      if (signal === 'SIGINT') await child.prints('stopping early');
+    }
+    expect(await child.exited, child.out).toBe(code);
+    if (signals.join() === 'SIGINT') expect(child.out).toMatch(/INTERRUPTED: no failures so far\n$/);
+    // After a SIGKILL, another process cleans up.
+    if (code === null) await until('the cleanup', 60_000, async () => leftIn(scratch).length === 0);
+    expect(leftIn(scratch)).toEqual([]);
+  });
+});

@@ -37,7 +37,18 @@ it.each([
   ['a retry that reads its first attempt', '0-1 rx=a1 wx=a1', 'own write'],
   ['an unexplained version', '0-1 wx=a2', 'more versions than writes'],
   ['a partial commit', '0-1 wx=a wy=a unknown; 2-3 rx=a1 ry=0', 'only in part'],
-])('rejects %s', (_, history, message) => expect(check(history)).toContain(message));
+])('rejects %s', (_, history, message) => expect(check(history)?.message).toContain(message));
+
+it.each([
+  ['a stale read', '0-1 wx=a1; 2-3 wx=b2; 4-5 wx=c3; 6-7 wx=d4; 8-9 rx=a1', 't1 t4'],
+  ['an aborted read', '0-1 wx=a rejected; 0-1 wy=b1; 2-3 rx=a1', 't0 t2'],
+  ['a lost write', '0-1 wx=a1; 0-1 wy=c1; 2-3 wx=b1', 't0 t2'],
+  ['an unexplained version', '0-1 wx=a1; 2-3 wx=b2; 4-5 wx=c4', 't1 t2'],
+  ['a partial commit', '0-1 wx=a wy=a unknown; 2-3 rx=a1; 2-3 rz=0; 4-5 ry=0', 't0 t1 t3'],
+])('returns only the transactions of %s', (_, history, expected) => {
+  const names = check(history)!.transactions.map(({ name }) => name);
+  expect(names.sort().join(' ')).toBe(expected);
+});
 
 function hasSerialOrder(rest: readonly Transaction[], state: Record<string, number> = { x: 0, y: 0 }): boolean {
   const canBeNext = (txn: Transaction): boolean =>

@@ -1,9 +1,9 @@
 /** The link between two real nodes drops everything. The simulated test of the same name bounds the latency. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
+import { bothWays } from '../../src/kv/chaos/network/links.js';
+import { ProxyLinks } from '../../src/kv/chaos/network/proxy-links.js';
 import { SimRandom } from '../../src/kv/chaos/support/random.js';
-import { bothWays } from '../chaos/network/links.js';
-import { ProxyLinks } from '../chaos/network/proxy-links.js';
 import { runCli } from '../kv/cli/run-cli.js';
 import { startPlainLoad } from './support/plain-load.js';
 import { freePorts } from './support/ports.js';

@@ -2,8 +2,8 @@
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { rawRequest } from '../../src/kv/chaos/support/raw-http.js';
+import { FakeClocks, findFaketime } from '../../src/kv/chaos/testbed/fake-clocks.js';
 import type { QuorateClient } from '../../src/kv/client/index.js';
-import { FakeClocks, findFaketime } from '../chaos/testbed/fake-clocks.js';
 import { temporaryDirectory } from '../support/temporary-directory.js';
 import { type LocalClusterOptions, until } from './support/local-cluster.js';
 import { clusterForTest, outputOf } from './support/test-cluster.js';

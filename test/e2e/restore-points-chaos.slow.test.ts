@@ -4,9 +4,9 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
+import { bothWays } from '../../src/kv/chaos/network/links.js';
+import { ProxyLinks } from '../../src/kv/chaos/network/proxy-links.js';
 import { SimRandom } from '../../src/kv/chaos/support/random.js';
-import { bothWays } from '../chaos/network/links.js';
-import { ProxyLinks } from '../chaos/network/proxy-links.js';
 import { balancerForTest } from './support/balancer.js';
 import { type ReportedPoint, startFollower } from './support/follower.js';
 import { keysNamed } from './support/keys.js';

@@ -1,19 +1,40 @@
 /** Shows that the comparison of events with writes detects each kind of difference. */
 import { expect, it } from 'vitest';
-import { type Change, checkEvents } from '../../src/kv/chaos/client-workloads/watch.js';
+import { watchChecker } from '../../src/kv/chaos/client-workloads/watch.js';
+import { replay } from './replay.js';
 
-const first: Change = { key: 'k', value: 'a', revision: '1', version: 1 };
-const second: Change = { key: 'k', value: 'b', revision: '5', version: 2 };
-const deleted: Change = { key: 'k', value: null, revision: '9', version: 0 };
+function change(name: string, value: string | null, revision: string, version: number) {
+  return [
+    { name: `write-${name}`, input: { kind: 'write', keys: ['k'], value }, result: [revision] },
+    { name, input: { kind: 'event', watcher: 1, change: { key: 'k', value, revision, version } } },
+  ] as const;
+}
+
+const [writeA, a] = change('a', 'a', '1', 1);
+const [writeB, b] = change('b', 'b', '5', 2);
+const [writeC, c] = change('c', 'c', '7', 3);
+const [writeDelete, deleted] = change('delete', null, '9', 0);
+const started = { input: { kind: 'event', watcher: 1 } };
 
 it('accepts a write without a response whether or not it happened', () => {
-  expect(checkEvents([first, second, deleted], [first, deleted], [second])).toBeNull();
-  expect(checkEvents([first, deleted], [first, deleted], [second])).toBeNull();
+  const writes = [writeA, { ...writeB, outcome: 'unknown', result: undefined }, writeDelete] as const;
+  expect(replay(watchChecker, [a, b, deleted, ...writes])).toEqual([]);
+  expect(replay(watchChecker, [...writes, a, deleted])).toEqual([]);
 });
 
 it.each([
-  ['a duplicate', [first, first, second], 'arrived after revision 1'],
-  ['a gap', [second], 'an event before k = b'],
-  ['a lost last event', [first], 'no event for k = b'],
-  ['an event without a write', [first, second, deleted], 'never committed'],
-])('reports %s', (_, events, message) => expect(checkEvents(events, [first, second], [])).toContain(message));
+  ['the wrong order', [a, b, a], 'arrived after revision 5', 'b a'],
+  ['a gap', [writeA, writeB, writeC, a, c], 'an event before k = c', 'a write-b c'],
+  ['a failed watch', [{ input: { ...started.input, error: 'closed' } }], 'a watch failed: closed', '0'],
+])('reports %s at once', (_, calls, message, evidence) => {
+  expect(replay(watchChecker, calls, false)).toEqual([[expect.stringContaining(message), evidence]]);
+});
+
+it.each([
+  ['a watcher without events', [started, writeA], 'no event for k = a', 'write-a'],
+  ['a lost last event', [writeA, writeB, a], 'no event for k = b', 'a write-b'],
+  ['a gap before a delete', [writeA, writeB, writeDelete, a, deleted], 'no event for k = b', 'a write-b delete'],
+  ['an event without a write', [writeA, a, deleted], 'never committed', 'delete'],
+])('reports %s at the end', (_, calls, message, evidence) => {
+  expect(replay(watchChecker, calls)).toEqual([[expect.stringContaining(message), evidence]]);
+});

@@ -24,6 +24,7 @@ import { backupCommand } from './commands/backup/backup.js';
 import { restoreCommand } from './commands/backup/restore.js';
 import { benchCommand } from './commands/bench/bench.js';
 import { certsCommand } from './commands/certs.js';
+import { chaosCommand } from './commands/chaos.js';
 import { compactCommand } from './commands/cluster/compact.js';
 import { eventsCommand } from './commands/cluster/events.js';
 import { mapCommand } from './commands/cluster/map.js';
@@ -95,6 +96,7 @@ const COMMANDS: readonly ((yargs: Argv<GlobalOptions>) => Argv<GlobalOptions>)[]
   compactCommand,
   verifyCommand,
   restoreCommand,
+  chaosCommand,
 ];
 
 /** Flags that take a list, and so may be given several times. */

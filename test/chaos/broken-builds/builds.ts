@@ -10,6 +10,8 @@ export interface BrokenBuild {
   readonly edits: readonly (Edit | string)[];
   /** The nemeses that expose the bug, in the syntax of the harness's command line. */
   readonly nemeses: string;
+  /** True if the bug can keep the cluster from coming back, so that no client lives to see a violation. */
+  readonly mayNotRecover?: boolean;
 }
 
 export const BROKEN_BUILDS: readonly BrokenBuild[] = [
@@ -17,13 +19,14 @@ export const BROKEN_BUILDS: readonly BrokenBuild[] = [
     name: 'unconfirmed-reads',
     description: 'A leader serves reads without confirming that a majority still follows it.',
     edits: ['read-without-quorum'],
-    nemeses: 'all',
+    nemeses: 'deposed-leader',
   },
   {
     name: 'unsynced-log',
     description: 'The write-ahead log is never synced, so a power cut loses acknowledged writes.',
     edits: [{ file: 'src/raft/log/node-log-files.ts', find: 'fdatasyncSync(this.#fd);', replace: '' }],
-    nemeses: 'all',
+    nemeses: 'power-cut:all',
+    mayNotRecover: true,
   },
   {
     name: 'idempotency-left-behind',
@@ -51,7 +54,7 @@ export const BROKEN_BUILDS: readonly BrokenBuild[] = [
         await writeTotals(totals, command.slots, rows, nextTurn);`,
       },
     ],
-    nemeses: 'all',
+    nemeses: 'reshard',
   },
   {
     name: 'source-serves-reads',
@@ -67,7 +70,7 @@ export const BROKEN_BUILDS: readonly BrokenBuild[] = [
         if (!control.serves(slot) && !hasLeft)`,
       },
     ],
-    nemeses: 'all',
+    nemeses: 'former-owner',
   },
   {
     name: 'partial-commit',
@@ -88,7 +91,7 @@ export const BROKEN_BUILDS: readonly BrokenBuild[] = [
         replace: '!finisher.isDelivering(decision) || finisher.commit(id, decision)',
       },
     ],
-    nemeses: 'all',
+    nemeses: 'coordinator',
   },
   {
     name: 'late-watch-resume',
@@ -110,7 +113,7 @@ export const BROKEN_BUILDS: readonly BrokenBuild[] = [
         replace: 'if (this.#isResuming) { this.#isResuming = false; return; } const { kind, key } = event;',
       },
     ],
-    nemeses: 'all',
+    nemeses: 'none',
   },
   {
     name: 'double-lock-grant',
@@ -138,6 +141,6 @@ export const BROKEN_BUILDS: readonly BrokenBuild[] = [
         if (holder.value !== null) return;`,
       },
     ],
-    nemeses: 'all',
+    nemeses: 'kill:one',
   },
 ];

@@ -1,11 +1,11 @@
 /** Tests the final membership check. */
 import { describe, expect, it } from 'vitest';
-import { checkMembership, mergeReports } from './membership-check.js';
+import { checkMembership, mergeReports } from '../../../src/kv/chaos/drivers/membership-check.js';
 import { viewOf } from './view-fixtures.js';
 
-const problems = (view: ReturnType<typeof viewOf>, { removed = [] as string[], lost = [] as string[] } = {}) =>
-  checkMembership(view, { replicas: 3, removed: new Set(removed), lost: new Set(lost) });
-const NONE = { violations: [], unrepaired: [], tolerated: [] };
+const problems = (view: ReturnType<typeof viewOf>, { removed = [] as string[] } = {}) =>
+  checkMembership(view, { replicas: 3, removed: new Set(removed) });
+const NONE = { violations: [], unrepaired: [] };
 
 describe('membership check', () => {
   it('reports wrong group sizes', () => {
@@ -34,13 +34,6 @@ describe('membership check', () => {
       'n2 is not active in s1 (follower, damaged)',
       'n3 is not active in s1 (unknown, down)',
     ]);
-  });
-
-  it('tolerates members on lost nodes', () => {
-    expect(problems(viewOf('n1 n2 n3', { s1: 'n1 n2 n3?' }), { lost: ['n3'] })).toEqual({
-      ...NONE,
-      tolerated: ['the controller has a member on n3, which is lost', 's1 has a member on n3, which is lost'],
-    });
   });
 
   it('merges identical reports from several nodes', () => {

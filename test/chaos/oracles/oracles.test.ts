@@ -1,10 +1,10 @@
 /** Tests each oracle on valid and invalid histories. */
 import { describe, expect, it } from 'vitest';
+import { checkCounter, checkRepeat } from '../../../src/kv/chaos/checker/counter-oracle.js';
 import type { Operation } from '../../../src/kv/chaos/checker/history.js';
+import { checkScan, type Scan } from '../../../src/kv/chaos/checker/list-oracle.js';
+import { checkScanFreshness } from '../../../src/kv/chaos/checker/scan-freshness-oracle.js';
 import { parseDiagram } from '../../checker/history-diagram.js';
-import { checkCounter } from './counter-oracle.js';
-import { checkScans, type Scan } from './list-oracle.js';
-import { checkScanFreshness } from './scan-freshness-oracle.js';
 
 const raised = (operation: Operation, value: string): Operation => ({
   ...operation,
@@ -20,34 +20,36 @@ describe('the counter oracle', () => {
   const numbered = [raised(first, '1'), raised(second, '2'), read];
 
   it('accepts increments applied once', () => {
-    expect(checkCounter(numbered, [])).toEqual([]);
+    expect(checkCounter(numbered)).toEqual([]);
   });
 
   it('accepts increments with unknown outcomes', () => {
     const diagram = 'a: [add k 1 → ?    [get k → 1 7 v1]';
-    expect(checkCounter(parseDiagram(diagram), [])).toEqual([]);
-    expect(checkCounter(parseDiagram('a: [add k 1 → ?    [get k → missing]'), [])).toEqual([]);
+    expect(checkCounter(parseDiagram(diagram))).toEqual([]);
+    expect(checkCounter(parseDiagram('a: [add k 1 → ?    [get k → missing]'))).toEqual([]);
   });
 
   it('finds a write applied twice', () => {
     const twice: Operation = { ...read, outcome: { kind: 'found', value: '2', revision: 7, version: 3 } };
-    expect(checkCounter([...numbered.slice(0, 2), twice], [])[0]).toContain(
+    expect(checkCounter([...numbered.slice(0, 2), twice])[0]?.message).toContain(
       '3 writes took effect, but the counter shows 2',
     );
   });
 
   it('finds an increment that was lost', () => {
     const lost: Operation = { ...read, outcome: { kind: 'found', value: '1', revision: 7, version: 1 } };
-    expect(checkCounter([...numbered.slice(0, 2), lost], [])[0]).toContain('2 increments were acknowledged');
+    expect(checkCounter([...numbered.slice(0, 2), lost])[0]?.message).toContain('2 increments were acknowledged');
   });
 
   it('finds a phantom increment', () => {
     const more: Operation = { ...read, outcome: { kind: 'found', value: '3', revision: 7, version: 3 } };
-    expect(checkCounter([...numbered.slice(0, 2), more], [])[0]).toContain('2 were tried, but it shows 3');
+    expect(checkCounter([...numbered.slice(0, 2), more])[0]?.message).toContain('2 were tried, but it shows 3');
   });
 
   it('finds two increments with the same result', () => {
-    expect(checkCounter([raised(first, '2'), raised(second, '2'), read], [])[0]).toContain('led to the same number');
+    expect(checkCounter([raised(first, '2'), raised(second, '2'), read])[0]?.message).toContain(
+      'led to the same number',
+    );
   });
 
   it('finds a retry with a different response', () => {
@@ -55,24 +57,22 @@ describe('the counter oracle', () => {
       { kind: 'stored', revision: 5, version: 1, created: true },
       { kind: 'stored', revision: 6, version: 2, created: false },
     ] as const;
-    expect(checkCounter(numbered, [{ key: 'k', idempotencyKey: 'x', answers }])[0]).toContain('idempotency key x');
-    expect(checkCounter(numbered, [{ key: 'k', idempotencyKey: 'x', answers: [answers[0], answers[0]] }])).toEqual([]);
+    expect(checkRepeat({ key: 'k', idempotencyKey: 'x', answers })[0]).toContain('idempotency key x');
+    expect(checkRepeat({ key: 'k', idempotencyKey: 'x', answers: [answers[0], answers[0]] })).toEqual([]);
   });
 });
 
 describe('the list oracle', () => {
   const fixed = new Map(['l/1', 'l/2', 'l/3'].map((key) => [key, key]));
   const scan = (keys: readonly string[], more: Partial<Scan> = {}): Scan => ({
-    client: 'list1',
     prefix: 'l/',
-    limit: 2,
     items: keys.map((key) => ({ key, value: key })),
     call: 1,
     return: 2,
     outcome: 'listed',
     ...more,
   });
-  const messagesFor = (each: Scan): string => checkScans([each], fixed).join('\n');
+  const messagesFor = (each: Scan): string => checkScan(each, fixed) ?? '';
 
   it('ignores transient keys', () => {
     expect(messagesFor(scan(['l/1', 'l/1-5', 'l/2', 'l/3', 'l/4']))).toBe('');
@@ -105,8 +105,10 @@ describe('the scan freshness oracle', () => {
     const list = diagram.split('\n').find((line) => line.includes('('))!;
     const items = shown === null ? [] : [{ key: 'k', value: shown }];
     const times = { call: list.indexOf('('), return: list.indexOf(')') };
-    const scan: Scan = { client: 'list1', prefix: 'k', limit: 9, items, outcome, ...times };
-    return checkScanFreshness([scan], parseDiagram(diagram)).join('\n');
+    const scan: Scan = { prefix: 'k', items, outcome, ...times };
+    return checkScanFreshness([scan], parseDiagram(diagram))
+      .map(({ message, evidence }) => `${message} [${evidence.map(({ id }) => id)}]`)
+      .join('\n');
   };
 
   it('finds a scan that misses an acknowledged write', () => {
@@ -114,13 +116,13 @@ describe('the scan freshness oracle', () => {
       a: [put k one → stored 5]  [put k two → stored 6]
       l:                                                (    )`;
     expect(messagesFor(written, 'two')).toBe('');
-    expect(messagesFor(written, 'one')).toContain('k holds one, after #1 a put k "two" → stored revision 6');
-    expect(messagesFor(written, null)).toContain('k does not appear, after #1 a put k "two"');
+    expect(messagesFor(written, 'one')).toContain('k holds one, after put k "two" [1]');
+    expect(messagesFor(written, null)).toContain('k does not appear, after put k "two" [1]');
     const removed = `
       a: [put k one → stored 5]  [delete k → deleted 6]
       l:                                                (    )`;
     expect(messagesFor(removed, null)).toBe('');
-    expect(messagesFor(removed, 'one')).toContain('k holds one, after #1 a delete k → deleted revision 6');
+    expect(messagesFor(removed, 'one')).toContain('k holds one, after delete k [1]');
   });
 
   it('accepts concurrent writes and unknown outcomes', () => {

@@ -2,11 +2,14 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
+import { HistoryRecorder } from '../../../src/kv/chaos/checker/history.js';
+import type { FaultSpan } from '../../../src/kv/chaos/monitor/journal.js';
+import { readReport, writeReport } from '../../../src/kv/chaos/report/files.js';
+import { judgeHistories } from '../../../src/kv/chaos/report/judge.js';
+import type { RunRecord } from '../../../src/kv/chaos/report/run-record.js';
+import { renderSummary } from '../../../src/kv/chaos/report/terminal.js';
+import { PLAIN } from '../../../src/kv/chaos/workloads/plain.js';
 import { temporaryDirectory } from '../../support/temporary-directory.js';
-import type { FaultSpan } from '../journal.js';
-import { writeFiles } from './files.js';
-import type { RunRecord } from './run-record.js';
-import { renderSummary } from './terminal.js';
 
 const RUN_MS = 30_000;
 const KILL: FaultSpan = {
@@ -19,7 +22,7 @@ const KILL: FaultSpan = {
 };
 
 /** Probes of s1 fail from 2 s until `upMs`. */
-function render(upMs: number, journal: Partial<RunRecord['journal']> = {}, checks: RunRecord['checks'] = []) {
+function render(upMs: number, journal: Partial<RunRecord['journal']> = {}, more: Partial<RunRecord> = {}) {
   const samples = Array.from({ length: RUN_MS / 200 + 1 }, (_, i) => i * 200).map((sentMs) => ({
     shard: 's1',
     sentMs,
@@ -28,13 +31,15 @@ function render(upMs: number, journal: Partial<RunRecord['journal']> = {}, check
   }));
   const record: RunRecord = {
     ...{ command: '', cluster: '', machine: '', runMs: RUN_MS, limitMs: 10_000, interrupted: false },
-    ...{ samples, checks, workloads: [], findings: [], planned: [], skipped: [] },
+    ...{ samples, checks: [], histories: [], findings: [], planned: [], skipped: [] },
+    ...{ prefix: 'chaos/1/', active: { fromMs: 0, toMs: RUN_MS }, ...more },
     journal: { faults: [KILL], leaders: [], epochs: [], notes: [], crashes: [], stalls: [], ...journal },
   };
   const out = temporaryDirectory();
-  const terminal = renderSummary(record, writeFiles(out, record, []));
+  writeReport(out, record);
+  const terminal = renderSummary(record, out);
   const html = readFileSync(join(out, 'timeline.html'), 'utf8').replaceAll(/&(gt|#62);/g, '>');
-  return { terminal, html, json: JSON.parse(readFileSync(join(out, 'events.json'), 'utf8')) };
+  return { out, terminal, html, json: JSON.parse(readFileSync(join(out, 'events.json'), 'utf8')) };
 }
 
 it.each([
@@ -45,7 +50,13 @@ it.each([
   ['outlasted the run', Infinity, '> 28.0 s (s1)', '> 25.0 s (never recovered)', false, null],
 ])('gives the recovery time of a fault that %s', (_, upMs, outage, recovery, recovered, recoveredMs) => {
   const { terminal, html, json } = render(upMs);
-  expect(/^ +kill:one.*/m.exec(terminal)![0].split(/ {2,}/)).toEqual(['', 'kill:one', '1', outage, recovery]);
+  expect(/^ +kill:one.*/m.exec(terminal)![0].split(/ {2,}/).slice(0, 5)).toEqual([
+    '',
+    'kill:one',
+    '1',
+    outage,
+    recovery,
+  ]);
   expect(html).toContain(`<td>${outage}</td><td>${recovery}</td>`);
   expect(json.faults).toMatchObject([{ recovered, recovered_ms: recoveredMs }]);
 });
@@ -62,8 +73,8 @@ it('does not wait for the recovery of a shard that was merged into another', () 
 
 it('keeps the result of a membership operation out of the recovery column', () => {
   const { html } = render(0, { faults: [{ ...KILL, track: 'members', ended: 'in term 6' }] });
-  expect(html).toContain('<th>recovery time</th><th>result</th></tr>');
-  expect(html).toContain('<td>-</td><td>in term 6</td></tr>');
+  expect(html).toContain('<td>kill:one</td><td>none</td><td>-</td>');
+  expect(html).toContain('<td>kill: in term 6</td></tr>');
 });
 
 it('gives the results of the safety checks when a run fails for lack of progress', () => {
@@ -71,10 +82,56 @@ it('gives the results of the safety checks when a run fails for lack of progress
     { name: 'bank', result: 'passed', reason: '' },
     { name: 'watch', result: 'not_run', reason: 'no operation was answered' },
   ] as const;
-  const { terminal, html, json } = render(Infinity, { stalls: [{ atMs: 15_000, text: 's1 not served' }] }, checks);
+  const { terminal, html, json } = render(Infinity, { stalls: [{ atMs: 15_000, text: 's1 not served' }] }, { checks });
   for (const text of [terminal, html]) {
-    expect(text).toMatch(/NO PROGRESS: .*\n.*safety checks: 1 passed, 1 not run/);
+    expect(text).toContain('NO PROGRESS: ');
+    expect(text).toContain('safety checks: 1 passed, 1 not run');
     expect(text).toMatch(/watch.*not run: no operation was answered/);
   }
   expect(json).toMatchObject({ exit_code: 3, safety_checks: checks, violations: [] });
+});
+
+it('draws the operations of a violation, gives the latency during its fault, and finds it again in the saved history', () => {
+  let nowMs = 0;
+  const recorder = new HistoryRecorder(() => nowMs);
+  const key = 'chaos/1/plain/<k>';
+  for (const [kind, value, revision, node, callMs, returnMs] of [
+    ['put', 'old', 4, 'n1', 1_000, 1_005],
+    ['put', 'new', 5, 'n2', 3_000, 3_250],
+    ['get', 'old', 4, 'n1', 4_000, 4_020],
+  ] as const) {
+    nowMs = callMs;
+    const id = recorder.invoke({ client: 'c', kind, key, ...(kind === 'put' && { value }) });
+    nowMs = returnMs;
+    recorder.ok(id, kind === 'put' ? { kind: 'stored', revision } : { kind: 'found', value, revision }, node);
+  }
+  const history = {
+    prefix: 'chaos/1/plain/',
+    limitMs: 10_000,
+    operations: recorder.operations(),
+    calls: [],
+    isFinished: true,
+  };
+  const histories = [{ workload: PLAIN, history }];
+  const judgement = judgeHistories(histories, { fromMs: 0, toMs: RUN_MS }, expect.fail);
+  const { out, terminal, html, json } = render(0, {}, { histories, ...judgement });
+
+  expect(
+    terminal
+      .slice(terminal.indexOf('violations\n'))
+      .split('\n')
+      .slice(1, 5)
+      .map((line) => line.trim().replaceAll(/ +/g, ' ')),
+  ).toEqual([
+    'plain: key plain/<k>: revision 4 came after revision 5',
+    '2.000 s to 5.000 s [kill:one] kill',
+    '3.000 s to 3.250 s c via n2 put plain/<k> "new" → stored revision 5',
+    '4.000 s to 4.020 s c via n1 get plain/<k> → found "old" revision 4',
+  ]);
+  expect(terminal).toMatch(/\nVIOLATION: [^\n]*$/);
+  for (const part of ['<a href="#violation-1">', 'id="violation-1"', '>c via n1<', '>4.020 s<'])
+    expect(html).toContain(part);
+  expect(html).not.toContain('<k>');
+  expect(json.faults).toMatchObject([{ operations: 2, errors: 0, p50_ms: 20, p99_ms: 250 }]);
+  expect(readReport(out).histories).toEqual(histories);
 });

@@ -1,21 +1,28 @@
 import { expect, it } from 'vitest';
-import { EXIT } from '../exit-codes.js';
-import type { RunRecord } from './run-record.js';
-import { verdictOf } from './verdict.js';
+import type { Outcome } from '../../../src/kv/chaos/report/run-record.js';
+import { EXIT, verdictOf } from '../../../src/kv/chaos/report/verdict.js';
 
-const findings = [{ workload: 'register', message: 'key k is not linearizable' }];
+const findings = [{ workload: 'register', message: 'key k is not linearizable', atMs: null, operations: [] }];
 const crashes = [{ atMs: 1, text: 'n2 ended (exit code 1)' }];
 const stalls = [{ atMs: 2, text: 's2 not served within 10 s' }];
-const QUIET = { faults: [], leaders: [], epochs: [], notes: [], crashes: [], stalls: [] };
+const checks = [{ name: 'bank', result: 'inconclusive', reason: 'only 0 of its operations succeeded' }] as const;
+const faults = [{ nemesis: 'kill:one', what: '', track: 'faults', beganMs: 1, healedMs: 2, ended: '' }] as const;
+const QUIET = { prefix: '', checks: [], findings: [], planned: [], interrupted: false };
 
-const exitCode = (run: Partial<RunRecord>, journal: Partial<RunRecord['journal']> = {}): number =>
-  EXIT[verdictOf({ findings: [], interrupted: false, ...run, journal: { ...QUIET, ...journal } })];
+const exitCode = (run: Partial<Outcome>, journal: Partial<Outcome['journal']> = {}): number =>
+  EXIT[verdictOf({ ...QUIET, ...run, journal: { faults: [], crashes: [], stalls: [], ...journal } })];
 
 it('uses the exit code of the most severe result', () => {
   expect(exitCode({})).toBe(0);
   expect(exitCode({ findings }, { crashes, stalls })).toBe(1);
   expect(exitCode({}, { crashes, stalls })).toBe(4);
-  expect(exitCode({}, { stalls })).toBe(3);
-  expect(exitCode({ interrupted: true })).toBe(130);
+  expect(exitCode({ checks }, { stalls })).toBe(3);
+  expect(exitCode({ checks, interrupted: true })).toBe(130);
   expect(exitCode({ interrupted: true, findings })).toBe(1);
+  expect(exitCode({ checks })).toBe(5);
+});
+
+it('is inconclusive if none of the selected faults has run', () => {
+  expect(exitCode({ planned: ['kill:one', 'clock'] })).toBe(5);
+  expect(exitCode({ planned: ['kill:one', 'clock'] }, { faults })).toBe(0);
 });

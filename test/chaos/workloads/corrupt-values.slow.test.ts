@@ -1,11 +1,15 @@
 /** Tests that the single-key workloads report corrupt values instead of throwing. */
+import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { Journal } from '../../../src/kv/chaos/monitor/journal.js';
 import { SimRandom } from '../../../src/kv/chaos/support/random.js';
-import { APPEND } from './append.js';
-import { COUNTER } from './counter.js';
-import { REGISTER } from './register.js';
+import { APPEND } from '../../../src/kv/chaos/workloads/append.js';
+import { checkWorkload } from '../../../src/kv/chaos/workloads/check.js';
+import { COUNTER } from '../../../src/kv/chaos/workloads/counter.js';
+import { REGISTER } from '../../../src/kv/chaos/workloads/register.js';
+import { WorkloadSet } from '../../../src/kv/chaos/workloads/workload-set.js';
 
 let writes = 0;
 
@@ -33,22 +37,31 @@ describe('a corrupt value', () => {
     const enough = new AbortController();
     let reads = 0;
     server.on('request', ({ method }) => method === 'GET' && ++reads === 100 && enough.abort());
-    const run = workload.start({
-      endpoints: [`http://127.0.0.1:${port}`],
+    const endpoints = [`http://127.0.0.1:${port}`];
+    const shared = {
+      endpoints,
+      currentEndpoints: () => endpoints,
+      nodeAt: String,
       testbed: null,
-      limitMs: 10_000,
-      prefix: 'x/',
+      keys: 1,
       random: new SimRandom('1'),
-      now: () => performance.now(),
-      signal: enough.signal,
-    });
+    };
+    const journal = new Journal(
+      () => performance.now(),
+      () => undefined,
+    );
+    const workloads = new WorkloadSet([workload], shared, { prefix: 'x/', limitMs: 10_000 }, journal);
     try {
-      await run.prepare();
-      await run.run();
-      await run.finish();
-      expect(run.check().map(({ message }) => message)).toContainEqual(expect.stringContaining('half a val'));
+      await workloads.prepare();
+      workloads.start();
+      await once(enough.signal, 'abort');
+      await workloads.stop();
+      await workloads.finish();
+      const anomalies = checkWorkload(workload, workloads.histories()[0]!.history);
+      expect(journal.crashes).toEqual([]);
+      expect(JSON.stringify(anomalies.map(({ evidence }) => evidence))).toContain('half a val');
     } finally {
-      run.close();
+      workloads.close();
     }
   });
 });

@@ -5,10 +5,10 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { afterAll, afterEach, beforeAll, expect, it, onTestFinished, type TestContext } from 'vitest';
+import { bothWays } from '../../../src/kv/chaos/network/links.js';
+import { ProxyLinks } from '../../../src/kv/chaos/network/proxy-links.js';
 import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { OK, RespClient } from '../../../src/kv/chaos/support/resp-client.js';
-import { bothWays } from '../../chaos/network/links.js';
-import { ProxyLinks } from '../../chaos/network/proxy-links.js';
 import { LocalCluster, until } from '../support/local-cluster.js';
 import { freePorts } from '../support/ports.js';
 

@@ -1,16 +1,17 @@
 /** Runs the transaction, lock and lease workloads from `src/kv/chaos/client-workloads` on simulated time. */
 
-import { bank } from '../../../src/kv/chaos/client-workloads/bank.js';
-import { busyKey } from '../../../src/kv/chaos/client-workloads/busy-key/workload.js';
-import { leases } from '../../../src/kv/chaos/client-workloads/leases.js';
-import { locks } from '../../../src/kv/chaos/client-workloads/locks.js';
-import { multiKey } from '../../../src/kv/chaos/client-workloads/multi-key.js';
+import { bank, bankChecker } from '../../../src/kv/chaos/client-workloads/bank.js';
+import { busyKey, busyKeyChecker } from '../../../src/kv/chaos/client-workloads/busy-key/workload.js';
+import { leases, leasesChecker } from '../../../src/kv/chaos/client-workloads/leases.js';
+import { locks, locksChecker } from '../../../src/kv/chaos/client-workloads/locks.js';
+import { multiKey, multiKeyChecker } from '../../../src/kv/chaos/client-workloads/multi-key.js';
 import {
+  type CheckEnvironment,
+  type Checker,
   type ClientWorkload,
   call,
   type Environment,
   keysOf,
-  REJECTIONS,
 } from '../../../src/kv/chaos/client-workloads/workload.js';
 import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import type { QuorateClient } from '../../../src/kv/client/index.js';
@@ -19,7 +20,14 @@ import { keysIn } from '../../kv/storage/store/support/moves.js';
 import type { SimScheduler } from '../../support/clock.js';
 import type { Trace } from '../common/trace.js';
 
-const WORKLOADS = { bank, 'multi-key': multiKey, locks, leases };
+type Definition = readonly [(env: Environment) => ClientWorkload, (env: CheckEnvironment) => Checker];
+
+const WORKLOADS = {
+  bank: [bank, bankChecker],
+  'multi-key': [multiKey, multiKeyChecker],
+  locks: [locks, locksChecker],
+  leases: [leases, leasesChecker],
+} as const;
 /** Workloads whose steps make many requests have fewer than three clients. */
 const CLIENTS: Readonly<Record<string, number>> = { locks: 2, leases: 1, 'busy-key': 2 };
 const PERIODS_MS = [1_000, 3_000, 5_000];
@@ -40,7 +48,7 @@ interface Options {
 
 export class ClientWorkloads {
   readonly #options: Options;
-  readonly #workloads: (readonly [string, ClientWorkload])[];
+  readonly #workloads: (readonly [string, ClientWorkload, Checker])[] = [];
   readonly #bursts: Promise<void>[] = [];
   #lastMs = 0;
 
@@ -49,31 +57,32 @@ export class ClientWorkloads {
     this.#options = options;
     // Varies the slots, and with them the shards, from seed to seed.
     const salt = options.random.fork('client workload keys').int(0, 999);
-    this.#workloads = Object.entries(WORKLOADS).map(([name, create]) => [
-      name,
-      create(this.#environment(name, `${name}${salt}/`)),
-    ]);
+    for (const [name, definition] of Object.entries(WORKLOADS)) this.#add(name, `${name}${salt}/`, definition);
     const slot = slotOfKey(Buffer.from(movingKey));
     this.#addBusyKey('busy-key', [[slot, slot]]);
   }
 
   #addBusyKey(name: string, slots: SlotRanges): ClientWorkload {
-    const workload = busyKey(this.#environment(name, keysIn(slots, 1, `${name}/`)[0]!));
-    this.#workloads.push([name, workload]);
-    return workload;
+    return this.#add(name, keysIn(slots, 1, `${name}/`)[0]!, [busyKey, busyKeyChecker]).workload;
   }
 
-  #environment(name: string, prefix: string): Environment {
+  #add(name: string, prefix: string, [createWorkload, createChecker]: Definition) {
     const { trace, earlyMs, failed } = this.#options;
-    return {
+    const checker = createChecker({ prefix, earlyMs, fail: (violation) => failed(`${name}: ${violation}`) });
+    const env: Environment = {
       prefix,
-      rejections: REJECTIONS,
       now: () => this.#now(),
       earlyMs,
       sleep: (ms) => this.#sleep(ms),
-      log: (call) => trace.add(name, `${call.name} ${call.outcome}: ${call.error ?? JSON.stringify(call.result)}`),
-      fail: (violation) => failed(`${name}: ${violation}`),
+      log(call) {
+        trace.add(name, `${call.name} ${call.outcome}: ${call.error ?? JSON.stringify(call.result)}`);
+        // The copy shows that the checker also works on a saved history.
+        checker.observe(JSON.parse(JSON.stringify(call)));
+      },
     };
+    const workload = createWorkload(env);
+    this.#workloads.push([name, workload, checker]);
+    return { env, workload };
   }
 
   /** Resolves once `running` returns false and the last step has ended. */
@@ -107,9 +116,7 @@ export class ClientWorkloads {
     const kind = number % 2 === 0 ? 'multi-key' : 'bank';
     const name = `moving-${kind}-${number}`;
     // The prefix is also the hash tag of two keys.
-    const env = this.#environment(name, keysIn(slots, 1, `${name}/`)[0]!);
-    const workload = WORKLOADS[kind](env);
-    this.#workloads.push([name, workload]);
+    const { env, workload } = this.#add(name, keysIn(slots, 1, `${name}/`)[0]!, WORKLOADS[kind]);
     const client = createClient(name);
     const random = this.#options.random.fork(`${name} steps`);
     // Unlike a random step, this is certain to lock a key in the slots.
@@ -126,7 +133,10 @@ export class ClientWorkloads {
   async finish(client: QuorateClient): Promise<void> {
     // A write in flight is not in the history yet, although the final read may see it.
     await Promise.all(this.#bursts);
-    for (const [, workload] of this.#workloads) await workload.finish(client);
+    for (const [, workload, checker] of this.#workloads) {
+      await workload.finish(client);
+      checker.finish();
+    }
   }
 
   /** Strictly increasing. A call made at the instant of a response would otherwise count as concurrent with it. */

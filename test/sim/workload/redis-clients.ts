@@ -1,6 +1,8 @@
 /** Runs the Redis workload from `src/kv/chaos/client-workloads` on simulated nodes. */
 
+import { redisChecker } from '../../../src/kv/chaos/client-workloads/redis/checker.js';
 import { RedisWorkload } from '../../../src/kv/chaos/client-workloads/redis/workload.js';
+import type { Checker } from '../../../src/kv/chaos/client-workloads/workload.js';
 import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import type { SimScheduler } from '../../support/clock.js';
 import type { ClusterView } from '../cluster/cluster-view.js';
@@ -24,6 +26,7 @@ export class RedisClients {
   readonly #options: Options;
   readonly #listeners: RedisListeners;
   readonly #workload: RedisWorkload;
+  readonly #checker: Checker;
   #lastMs = 0;
 
   /** @param name begins the keys, and must be unique in the run */
@@ -32,15 +35,19 @@ export class RedisClients {
     const fail = (what: string): void => options.fail(`redis: ${what}`);
     this.#options = options;
     this.#listeners = new RedisListeners(scheduler, random.fork('listeners'), fail);
+    // The number varies the slots from seed to seed.
+    const prefix = `${name}${random.fork('keys').int(0, 999)}/`;
+    this.#checker = redisChecker({ prefix, earlyMs: () => 0, lateMs: LATE_MS, fail });
     this.#workload = new RedisWorkload({
-      // The number varies the slots from seed to seed.
-      prefix: `${name}${random.fork('keys').int(0, 999)}/`,
-      lateMs: LATE_MS,
+      prefix,
       // Strictly increasing. A call made at the instant of a reply would otherwise count as concurrent with it.
       now: () => (this.#lastMs = Math.max(scheduler.nowMs, this.#lastMs + 1e-6)),
       sleep: (ms) => this.#sleep(ms),
-      log: (call) => trace.add('redis', `${call.name} ${call.outcome}: ${call.error ?? JSON.stringify(call.result)}`),
-      fail,
+      log: (call) => {
+        trace.add('redis', `${call.name} ${call.outcome}: ${call.error ?? JSON.stringify(call.result)}`);
+        // The copy shows that the checker also works on a saved history.
+        this.#checker.observe(JSON.parse(JSON.stringify(call)));
+      },
     });
   }
 
@@ -78,7 +85,7 @@ export class RedisClients {
     const random = this.#options.random.fork('final client');
     const serving = (): SimNode => random.pick(cluster.nodes.filter((node) => cluster.mustServe(node)));
     await this.#workload.finish(random, () => this.#listeners.connect(serving()));
-    this.#workload.check();
+    this.#checker.finish();
   }
 
   #sleep(ms: number): Promise<void> {

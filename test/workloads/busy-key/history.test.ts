@@ -28,9 +28,14 @@ function request(name: string, callMs: number, ...endings: (Result | 'rejected' 
 
 const A = request('a', 0, reached(1));
 const B = request('b', 20, reached(2));
+const FINAL_READ: Call = { name: 'final read', callMs: 90, returnMs: 95, outcome: 'committed' };
 
 const check = (requests: Request[], b = receipt(2), counter = at(2)) =>
-  checkBusyKey([A, ...requests], { counter, receipts: new Map(Object.entries({ a: receipt(1), b })) });
+  checkBusyKey([A, ...requests], {
+    read: FINAL_READ,
+    counter,
+    receipts: new Map(Object.entries({ a: receipt(1), b })),
+  });
 
 /** Checks a request that writes nothing, beside A and B. */
 const compare = (callMs: number, comparison: Comparison, result: Result) =>
@@ -68,5 +73,5 @@ it.each([
     'true, with the counter at 1',
   ],
 ])('reports %s', (_, run, message) => {
-  expect(run()).toContain(message);
+  expect(run()?.message).toContain(message);
 });

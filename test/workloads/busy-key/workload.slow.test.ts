@@ -1,7 +1,6 @@
 /** Runs the workload continuously, which yields many more shared commits than a simulator seed does. */
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { busyKey } from '../../../src/kv/chaos/client-workloads/busy-key/workload.js';
-import { REJECTIONS } from '../../../src/kv/chaos/client-workloads/workload.js';
+import { busyKey, busyKeyChecker } from '../../../src/kv/chaos/client-workloads/busy-key/workload.js';
 import { TAG_AT } from '../../../src/kv/storage/store/format/command-fields.js';
 import { txnFinish } from '../../../src/kv/storage/store/txn/participant-commands.js';
 import { Replica } from '../../../src/raft/runtime/replica.js';
@@ -22,9 +21,10 @@ it.each([1, 2, 3])('keeps a busy key exact through a split, a power cut and a me
   onTestFinished(() => spy.mockRestore());
   const violations: string[] = [];
   let [results, lastMs, isRunning] = [0, 0, true];
+  const prefix = `busy${seed}/`;
+  const checker = busyKeyChecker({ prefix, earlyMs: () => 0, fail: (violation) => violations.push(violation) });
   const workload = busyKey({
-    prefix: `busy${seed}/`,
-    rejections: REJECTIONS,
+    prefix,
     now() {
       // A call made at the instant of a response must count as later.
       lastMs = Math.max(scheduler.nowMs, lastMs + 1e-6);
@@ -32,10 +32,10 @@ it.each([1, 2, 3])('keeps a busy key exact through a split, a power cut and a me
     },
     earlyMs: () => 0,
     sleep: (ms) => new Promise((resolve) => scheduler.after(ms, resolve)),
-    log({ outcome }) {
-      if (outcome === 'committed') results++;
+    log(call) {
+      checker.observe(call);
+      if (call.outcome === 'committed') results++;
     },
-    fail: (violation) => violations.push(violation),
   });
   const clients = [...cluster.machines.keys()].map((id) =>
     cluster.http.client({ endpoints: [`http://${id}:80`], timeoutMs: 5_000, direct: false, random: random.fork(id) }),
@@ -63,5 +63,6 @@ it.each([1, 2, 3])('keeps a busy key exact through a split, a power cut and a me
   await cluster.settle(Promise.all(loops));
   await cluster.settle(workload.finish(clients[0]!));
   for (const client of clients) client.close();
+  checker.finish();
   expect(violations).toEqual([]);
 });

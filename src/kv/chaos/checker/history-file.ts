@@ -7,7 +7,7 @@
  *   {"id":2,"client":"c1","op":"delete","key":"k","if_match":7,"call":6,"return":null,"outcome":"unknown"}
  *
  * `value` is the value written or read. `result` is the value after an append or add. `if_match` is a revision or "*";
- * `if_none_match` is "*". `idempotency_key`, `version`, `created` and `reason` are optional.
+ * `if_none_match` is "*". `idempotency_key`, `version`, `created`, `reason` and `node` are optional.
  */
 import { z } from 'zod';
 import { type Condition, type Operation, type Outcome, validateOperation } from './history.js';
@@ -33,6 +33,7 @@ const lineSchema = z.strictObject({
   created: z.boolean().optional(),
   result: z.string().optional(),
   reason: z.string().optional(),
+  node: z.string().optional(),
 });
 type Line = z.infer<typeof lineSchema>;
 
@@ -48,7 +49,7 @@ export function writeHistory(operations: readonly Operation[]): string {
 /** Parses a history file. Throws `HistoryFormatError` with the line number if it is malformed. */
 export function readHistory(text: string): Operation[] {
   const [head = '', ...lines] = text.split('\n');
-  const header = z.looseObject({ format: z.string(), version: z.number() }).safeParse(parse(head, 1));
+  const header = z.looseObject({ format: z.string(), version: z.number() }).safeParse(parseLine(head, 1));
   if (!header.success || header.data.format !== FORMAT) {
     throw new HistoryFormatError(`line 1: not a history file: it should begin with {"format":"${FORMAT}",…}`);
   }
@@ -68,7 +69,7 @@ export function readHistory(text: string): Operation[] {
 }
 
 function readLine(text: string, number: number): Operation {
-  const parsed = lineSchema.safeParse(parse(text, number));
+  const parsed = lineSchema.safeParse(parseLine(text, number));
   if (!parsed.success) throw new HistoryFormatError(`line ${number}: ${z.prettifyError(parsed.error)}`);
   const operation = fromLine(parsed.data, number);
   const problem = validateOperation(operation);
@@ -76,7 +77,8 @@ function readLine(text: string, number: number): Operation {
   return operation;
 }
 
-function parse(text: string, number: number): unknown {
+/** Parses line `number` of a file. Throws `HistoryFormatError`. */
+export function parseLine(text: string, number: number): unknown {
   try {
     return JSON.parse(text);
   } catch {
@@ -98,6 +100,7 @@ function toLine(operation: Operation): Line {
   if ('created' in outcome) line.created = outcome.created;
   if (outcome.kind === 'stored' && outcome.value !== undefined) line.result = outcome.value;
   if ('reason' in outcome) line.reason = outcome.reason;
+  if (operation.node !== undefined) line.node = operation.node;
   return line;
 }
 
@@ -113,6 +116,7 @@ function fromLine(line: Line, number: number): Operation {
     call: line.call,
     return: line.return,
     outcome: outcomeOf(line, number),
+    ...(line.node !== undefined && { node: line.node }),
   };
 }
 

@@ -61,6 +61,14 @@ export interface Operation {
   /** Null if and only if the outcome is unknown. */
   readonly return: number | null;
   readonly outcome: Outcome;
+  /** The node that responded, if it is known. Only reports use it. */
+  readonly node?: string;
+}
+
+/** A violation, with the few operations that show it. */
+export interface Contradiction {
+  readonly message: string;
+  readonly evidence: readonly Operation[];
 }
 
 const NO_CONDITION: Condition = { kind: 'none' };
@@ -98,8 +106,8 @@ export class HistoryRecorder {
   }
 
   /** Records a response after it arrives, including a failed precondition or a missing key. */
-  ok(id: number, answer: Answer): void {
-    this.#end(id, this.#tick(), answer);
+  ok(id: number, answer: Answer, node?: string): void {
+    this.#end(id, this.#tick(), answer, node);
   }
 
   /** Records that the operation was not and will never be applied. */
@@ -112,16 +120,20 @@ export class HistoryRecorder {
     this.#end(id, null, { kind: 'unknown', reason });
   }
 
-  /** Returns all operations in call order. Those in flight have an unknown outcome. */
-  operations(): readonly Operation[] {
-    return this.#operations.slice();
+  get size(): number {
+    return this.#operations.length;
   }
 
-  #end(id: number, at: number | null, outcome: Outcome): void {
+  /** Returns all operations, or the `latest` ones, in call order. Those in flight have an unknown outcome. */
+  operations(latest = Number.POSITIVE_INFINITY): readonly Operation[] {
+    return this.#operations.slice(-latest);
+  }
+
+  #end(id: number, at: number | null, outcome: Outcome, node?: string): void {
     const operation = this.#operations[id];
     if (operation === undefined) throw new Error(`invariant: no operation #${id} was invoked`);
     if (operation.outcome !== OPEN) throw new Error(`invariant: operation #${id} ended twice`);
-    this.#operations[id] = { ...operation, return: at, outcome };
+    this.#operations[id] = { ...operation, return: at, outcome, ...(node !== undefined && { node }) };
   }
 
   #tick(): number {
@@ -166,18 +178,22 @@ const OUTCOMES: Readonly<Record<OperationKind, ReadonlySet<Outcome['kind']>>> = 
 
 /** Formats an operation, for example `#7 c3 put k "v" → stored revision 5 [10, 20]`. */
 export function describeOperation(operation: Operation): string {
-  const { id, client, kind, key, value, condition, idempotencyKey, call, outcome } = operation;
-  const parts = [`#${id} ${client} ${kind} ${key}`];
+  const { id, client, call } = operation;
+  return `#${id} ${client} ${describeRequest(operation)} → ${describeOutcome(operation.outcome)} [${call}, ${operation.return ?? 'open'}]`;
+}
+
+/** Formats what an operation asked for, for example `put k "v" if-match 4`. */
+export function describeRequest({ kind, key, value, condition, idempotencyKey }: Operation): string {
+  const parts = [`${kind} ${key}`];
   if (value !== null) parts.push(JSON.stringify(value));
   if (condition.kind === 'exists') parts.push('if-match *');
   if (condition.kind === 'absent') parts.push('if-none-match *');
   if (condition.kind === 'revision') parts.push(`if-match ${condition.revision}`);
   if (idempotencyKey !== null) parts.push(`idempotency-key ${idempotencyKey}`);
-  parts.push(`→ ${describeOutcome(outcome)} [${call}, ${operation.return ?? 'open'}]`);
   return parts.join(' ');
 }
 
-function describeOutcome(outcome: Outcome): string {
+export function describeOutcome(outcome: Outcome): string {
   const parts: string[] = [outcome.kind];
   if ('value' in outcome) parts.push(JSON.stringify(outcome.value));
   if ('created' in outcome) parts.push(outcome.created === true ? 'created' : 'replaced');

@@ -2,9 +2,28 @@
 import { hasCode } from '../../client/errors.js';
 import type { GetResult, ListedKey, QuorateClient } from '../../client/index.js';
 import type { SimRandom } from '../support/random.js';
-import { type ClientWorkload, call, type Environment, keysOf, retryOptions } from './workload.js';
+import {
+  type Call,
+  type CheckEnvironment,
+  type Checker,
+  type ClientWorkload,
+  call,
+  checkErrorCode,
+  type Environment,
+  keysOf,
+  required,
+  retryOptions,
+} from './workload.js';
 
 const AUDITS = 3;
+
+/** The input of a call whose result has the balances of all accounts at one instant, unless it is a short page. */
+interface Audit {
+  readonly kind: 'transaction' | 'list';
+}
+
+/** Whether a transfer was applied, or the balances that `transact` should not have reported. */
+type TransferResult = boolean | { readonly inconsistent: string };
 
 const balanceOf = (account: Pick<GetResult | ListedKey, 'value'> | null | undefined): number =>
   Number(account?.value?.toString() ?? 0);
@@ -12,19 +31,15 @@ const balanceOf = (account: Pick<GetResult | ListedKey, 'value'> | null | undefi
 export function bank(env: Environment): ClientWorkload {
   const accounts = keysOf(env, 6);
 
-  function checkTotal(read: string, balances: number[]): number[] {
-    const total = balances.reduce((sum, balance) => sum + balance, 0);
-    if (total !== 0) env.fail(`in a ${read}, the balances ${balances.join(', ')} add up to ${total}, not 0`);
-    return balances;
+  function audit(client: QuorateClient) {
+    const run = async () => (await client.snapshot(accounts)).map(balanceOf);
+    return call(env, 'read all balances', run, { kind: 'transaction' } satisfies Audit);
   }
-
-  const audit = async (client: QuorateClient) =>
-    checkTotal('transaction', (await client.snapshot(accounts)).map(balanceOf));
 
   /** A page with a cursor has ended early, before a key that stayed locked, and lacks some accounts. */
   async function auditByList(client: QuorateClient, random: SimRandom) {
     const { items, cursor } = await client.listPage({ prefix: env.prefix, reverse: random.chance(0.5) });
-    return cursor === null ? checkTotal('list', items.map(balanceOf)) : 'short page';
+    return cursor === null ? items.map(balanceOf) : 'short page';
   }
 
   /** Reads each account separately and writes it under a condition. An empty account is deleted. */
@@ -56,8 +71,8 @@ export function bank(env: Environment): ClientWorkload {
         { timeoutMs: 3_000 },
       )
       .catch((error: unknown) => {
-        if (error instanceof RangeError) env.fail(`transact reported inconsistent balances: ${error.message}`);
-        else if (!hasCode(error, 'precondition_failed')) throw error;
+        if (error instanceof RangeError) return { inconsistent: error.message };
+        if (!hasCode(error, 'precondition_failed')) throw error;
         return false;
       });
 
@@ -66,14 +81,15 @@ export function bank(env: Environment): ClientWorkload {
       if (random.chance(0.4)) {
         // Repeats, so that some read falls between the commits of a transfer that started at the same time.
         for (let i = 0; i < AUDITS; i++) {
-          if (random.chance(0.5)) await call(env, 'audit', () => audit(client));
-          else await call(env, 'list', () => auditByList(client, random));
+          if (random.chance(0.5)) await audit(client);
+          else
+            await call(env, 'list all balances', () => auditByList(client, random), { kind: 'list' } satisfies Audit);
         }
         return;
       }
       const [from, to] = random.shuffle(accounts) as [string, string];
       const amount = random.int(1, 3);
-      await call(env, `transfer ${amount} from ${from} to ${to}`, async () => {
+      await call(env, `transfer ${amount} from ${from} to ${to}`, async (): Promise<TransferResult> => {
         if (random.chance(0.2)) return checkedTransfer(client, from, to, amount);
         const txn = random.chance(0.5)
           ? client.txn().incr(from, -amount).incr(to, amount)
@@ -81,6 +97,20 @@ export function bank(env: Environment): ClientWorkload {
         return (await txn.commit(retryOptions(random))).succeeded;
       });
     },
-    finish: async (client) => void (await audit(client)),
+    finish: async (client) => void required(await audit(client)),
   };
 }
+
+export const bankChecker = (env: CheckEnvironment): Checker => ({
+  observe(call) {
+    checkErrorCode(env, call);
+    const { input, result } = call as Call<number[] | 'short page' | TransferResult, Audit>;
+    if (typeof result === 'object' && 'inconsistent' in result)
+      env.fail(`transact reported inconsistent balances: ${result.inconsistent}`, [call]);
+    if (input === undefined || !Array.isArray(result)) return;
+    const total = result.reduce((sum, balance) => sum + balance, 0);
+    if (total !== 0)
+      env.fail(`in a ${input.kind}, the balances ${result.join(', ')} add up to ${total}, not 0`, [call]);
+  },
+  finish() {},
+});

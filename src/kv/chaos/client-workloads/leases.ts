@@ -1,11 +1,11 @@
-/**
- * Follows leases from their grant to their end. Checks that their keys vanish together, in the end and never early, that
- * keys which have left a lease survive it, and that an ended lease cannot be renewed.
- */
+/** Follows leases from their grant to their end, with requests that race with that end. */
 import { hasCode } from '../../client/errors.js';
 import type { LeaseGrant, QuorateClient } from '../../client/index.js';
 import type { SimRandom } from '../support/random.js';
-import { type ClientWorkload, call, ENDED_WITHIN_MS, type Environment } from './workload.js';
+import { type Input, missingFrom, type Page, type Request } from './leases-checker.js';
+import { type ClientWorkload, call, ENDED_WITHIN_MS, type Environment, required } from './workload.js';
+
+export { leasesChecker } from './leases-checker.js';
 
 const KEYS = 5;
 /** Outlasts a step. */
@@ -35,14 +35,12 @@ class TrackedLease {
   readonly #client: QuorateClient;
   readonly #lease: LeaseGrant;
   readonly #prefix: string;
-  /** A key whose last write has an unknown outcome is in neither set. */
+  /** Leaves out a key whose last write has an unknown outcome. */
   readonly #attached = new Set<string>();
-  readonly #detached = new Set<string>();
   /** The TTL counts from when the last successful grant or renewal was sent. */
   deadlineMs: number;
-  #isRevoking = false;
-  /** How the end of the lease first showed. */
-  ending: string | null = null;
+  #revocation: Request['revocation'];
+  hasEnded = false;
   isGone = false;
 
   constructor(env: Environment, client: QuorateClient, lease: LeaseGrant, sentMs: number) {
@@ -53,22 +51,25 @@ class TrackedLease {
     this.deadlineMs = sentMs + lease.ttlMs;
   }
 
-  #fail(violation: string): void {
-    this.#env.fail(`lease ${this.#lease.id} ${violation}`);
+  #call<Result>(kind: Request['kind'], name: string, run: () => Promise<Result>, keys?: readonly string[]) {
+    return call<Result, Input>(this.#env, name, run, {
+      kind,
+      lease: this.#lease.id,
+      keys,
+      revocation: this.#revocation,
+    });
   }
 
-  #ended(how: string): void {
-    this.ending ??= how;
-    const earlyMs = this.deadlineMs - this.#env.now();
-    if (!this.#isRevoking && earlyMs > this.#env.earlyMs()) this.#fail(`ended ${earlyMs.toFixed(0)} ms early: ${how}`);
-  }
-
-  /** Makes a request that needs a live lease. Returns true if it has succeeded. */
-  async #use(name: string, request: () => Promise<unknown>): Promise<boolean> {
-    const { ending } = this;
-    const { result } = await call(this.#env, `${name} ${this.#lease.id}`, () => isFound(request()));
-    if (result === false) this.#ended(`${name} got 404`);
-    if (result && ending !== null) this.#fail(`came back: ${name} succeeded after ${ending}`);
+  /** Makes a request that needs a live lease, and attaches `keys` to it. Returns true if it has succeeded. */
+  async #use(
+    kind: 'attach' | 'renew',
+    request: () => Promise<unknown>,
+    keys: readonly string[] = [],
+  ): Promise<boolean> {
+    const name = `${kind === 'attach' ? 'attach keys to' : 'renew'} lease ${this.#lease.id}`;
+    const { result } = await this.#call(kind, name, () => isFound(request()), keys);
+    if (result === false) this.hasEnded = true;
+    if (result) for (const key of keys) this.#attached.add(key);
     return result === true;
   }
 
@@ -78,14 +79,13 @@ class TrackedLease {
     const keys = Array.from({ length: KEYS }, (_, i) => this.#prefix + i);
     const txn = this.#client.txn();
     for (const key of keys) txn.put(key, 'leased', { lease });
-    if (await this.#use('attach', () => txn.commit())) for (const key of keys) this.#attached.add(key);
-    return this.#attached.size > 0;
+    return await this.#use('attach', () => txn.commit(), keys);
   }
 
   /** Attaches another key with a single request, which may race with the end. */
   async attachLate(): Promise<void> {
     const key = `${this.#prefix}late`;
-    if (await this.#use('put', () => this.#client.put(key, 'late', { lease: this.#lease }))) this.#attached.add(key);
+    await this.#use('attach', () => this.#client.put(key, 'late', { lease: this.#lease }), [key]);
   }
 
   /** Overwrites a key without a lease, or with another one. */
@@ -93,8 +93,9 @@ class TrackedLease {
     const key = random.pick([...this.#attached]);
     this.#attached.delete(key);
     const options = other ? { lease: other } : { ttl: LONG_TTL };
-    const { result } = await call(this.#env, `detach ${key}`, () => isFound(this.#client.put(key, 'left', options)));
-    if (result) this.#detached.add(key);
+    await this.#call('detach', `detach ${key} from its lease`, () => isFound(this.#client.put(key, 'left', options)), [
+      key,
+    ]);
   }
 
   async renew(): Promise<void> {
@@ -104,12 +105,14 @@ class TrackedLease {
   }
 
   async revoke(): Promise<void> {
-    this.#isRevoking = true;
-    const revoked = call(this.#env, `revoke ${this.#lease.id}`, () => this.#client.revokeLease(this.#lease));
+    this.#revocation = 'sent';
+    const revoked = this.#call('revoke', `revoke lease ${this.#lease.id}`, () => this.#client.revokeLease(this.#lease));
     await this.race();
     const { result } = await revoked;
-    if (result !== undefined) this.ending ??= 'its revocation';
-    if (result && (await this.list()) > 0) this.#fail('has keys after its revocation');
+    if (result !== undefined) this.hasEnded = true;
+    if (!result) return;
+    this.#revocation = 'confirmed';
+    await this.list();
   }
 
   /** Lists without a pause, to fall between two deletions if they are not atomic. */
@@ -118,56 +121,55 @@ class TrackedLease {
     for (let i = 0; i < RACING_LISTS && !this.isGone && this.#env.now() < endMs; i++) await this.list();
   }
 
-  /** Returns how many of the attached keys one page shows. */
-  async list(): Promise<number> {
-    const wasGone = this.isGone;
-    const { result } = await call(this.#env, `list ${this.#prefix}`, async () => {
+  async list(): Promise<void> {
+    const { result } = await this.#call<Page>('list', `list ${this.#prefix}`, async () => {
       const { items, cursor } = await this.#client.listPage({ prefix: this.#prefix, keysOnly: true });
       return { keys: items.map(({ key }) => `${key}`), isComplete: cursor === null };
     });
-    if (result === undefined) return 0;
-    const { keys, isComplete } = result;
-    const isMissing = (key: string) => !keys.includes(key) && (isComplete || key < (keys.at(-1) ?? ''));
-    const present = keys.filter((key) => this.#attached.has(key));
-    const missing = [...this.#attached].filter(isMissing);
-    for (const key of [...this.#detached].filter(isMissing)) this.#fail(`deleted ${key}, which had left it`);
-    if (present.length > 0 && missing.length > 0)
-      this.#fail(`vanished in part: a page has ${present} without ${missing}`);
-    if (present.length > 0 && wasGone) this.#fail(`came back: ${present} reappeared`);
-    if (missing.length > 0) this.#ended('its keys vanished');
-    this.isGone ||= missing.length > 0;
-    return present.length;
+    if (result === undefined || missingFrom(result, this.#attached).length === 0) return;
+    this.hasEnded = true;
+    this.isGone = true;
   }
 }
 
 export function leases(env: Environment): ClientWorkload {
   /** The leases that must have ended in the final check. */
   const shortLeases = new Set<string>();
+  const longLeases: LeaseGrant[] = [];
   let longLease: { readonly grant: LeaseGrant; readonly sentMs: number } | undefined;
 
   const sleepUntil = (atMs: number) => env.sleep(Math.max(0, atMs - env.now()));
 
+  const grantLease = (client: QuorateClient, ttlMs: number) =>
+    call<LeaseGrant, Input>(env, `grant a lease for ${ttlMs / 1_000} s`, () => client.grantLease({ ttlMs }), {
+      kind: 'grant',
+    });
+
   /** Returns a lease that outlasts the step. It is replaced every minute, which also keeps it from filling up. */
   async function otherLease(client: QuorateClient): Promise<LeaseGrant | undefined> {
     if (longLease !== undefined && env.now() - longLease.sentMs < 60_000) return longLease.grant;
-    const { result: grant, callMs } = await call(env, 'grant', () => client.grantLease({ ttl: LONG_TTL }));
-    if (grant !== undefined) longLease = { grant, sentMs: callMs };
+    const { result: grant, callMs } = await call(env, `grant a lease for ${LONG_TTL}`, () =>
+      client.grantLease({ ttl: LONG_TTL }),
+    );
+    if (grant === undefined) return undefined;
+    longLease = { grant, sentMs: callMs };
+    longLeases.push(grant);
     return grant;
   }
 
   /** Renews at about the time when the cluster ends the lease, until it has lost that race or won it a few times. */
   async function renewLate(lease: TrackedLease, random: SimRandom): Promise<void> {
-    for (let renewals = random.int(1, 3); renewals > 0 && lease.ending === null; renewals--) {
+    for (let renewals = random.int(1, 3); renewals > 0 && !lease.hasEnded; renewals--) {
       await sleepUntil(lease.deadlineMs + random.between(...END_MS));
       await lease.renew();
-      if (lease.ending !== null) return;
+      if (lease.hasEnded) return;
       await sleepUntil(lease.deadlineMs - env.earlyMs() - CHECK_AHEAD_MS);
       await lease.list();
     }
   }
 
   async function awaitExpiry(lease: TrackedLease): Promise<void> {
-    if (lease.ending !== null) await lease.race();
+    if (lease.hasEnded) await lease.race();
     await sleepUntil(lease.deadlineMs);
     while (!lease.isGone && env.now() < lease.deadlineMs + OVERDUE_MS) {
       await lease.list();
@@ -177,18 +179,27 @@ export function leases(env: Environment): ClientWorkload {
 
   /** During faults, the grace period mostly postpones the end of a lease until after a late renewal. */
   async function raceWithEnd(client: QuorateClient, lateMs: number): Promise<void> {
-    const sentMs = env.now();
-    const lease = new TrackedLease(env, client, await client.grantLease({ ttlMs: 1_000 }), sentMs);
+    const granted = await grantLease(client, 1_000);
+    const lease = new TrackedLease(env, client, required(granted), granted.callMs);
     await sleepUntil(lease.deadlineMs + lateMs);
     await lease.renew();
     await sleepUntil(lease.deadlineMs - env.earlyMs() - CHECK_AHEAD_MS);
     await lease.renew();
   }
 
+  /** Returns the keys that should vanish once the short leases have ended. */
+  async function listLeftovers(client: QuorateClient): Promise<string[]> {
+    const left: string[] = [];
+    for await (const { key, lease, expiresInMs } of client.list({ prefix: env.prefix, keysOnly: true })) {
+      if (lease === undefined ? expiresInMs === null : shortLeases.has(lease)) left.push(`${key}`);
+    }
+    return left;
+  }
+
   return {
     async step(client, random) {
       const ttlMs = random.pick([1_000, 2_000]);
-      const { result: grant, callMs } = await call(env, 'grant', () => client.grantLease({ ttlMs }));
+      const { result: grant, callMs } = await grantLease(client, ttlMs);
       if (grant === undefined) return;
       shortLeases.add(grant.id);
       const lease = new TrackedLease(env, client, grant, callMs);
@@ -202,19 +213,20 @@ export function leases(env: Environment): ClientWorkload {
           await sleepUntil(lease.deadlineMs + random.between(...END_MS)).then(() => lease.attachLate());
         await awaitExpiry(lease);
       }
-      if (lease.ending !== null) await lease.renew();
+      if (lease.hasEnded) await lease.renew();
     },
     async finish(client) {
       await Promise.all([50, 100, 150, 200].map((lateMs) => raceWithEnd(client, lateMs)));
       for (const sinceMs = env.now(); ; await env.sleep(POLL_MS)) {
-        const listedMs = env.now();
-        const left: string[] = [];
-        for await (const { key, lease, expiresInMs } of client.list({ prefix: env.prefix, keysOnly: true })) {
-          if (lease === undefined ? expiresInMs === null : shortLeases.has(lease)) left.push(`${key}`);
-        }
-        if (left.length === 0) return;
-        if (listedMs - sinceMs > ENDED_WITHIN_MS) return env.fail(`keys have outlived their lease: ${left}`);
+        const input: Input = { kind: 'leftovers', waitedMs: env.now() - sinceMs };
+        const left = required(
+          await call(env, 'list the keys left by short leases', () => listLeftovers(client), input),
+        );
+        if (left.length === 0 || input.waitedMs > ENDED_WITHIN_MS) return;
       }
+    },
+    async cleanUp(client) {
+      await Promise.all(longLeases.map((lease) => client.revokeLease(lease)));
     },
   };
 }

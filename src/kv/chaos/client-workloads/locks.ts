@@ -5,7 +5,20 @@
 import { hasCode } from '../../client/errors.js';
 import { type Lock, LockTimeout, type QuorateClient } from '../../client/index.js';
 import type { SimRandom } from '../support/random.js';
-import { type ClientWorkload, call, ENDED_WITHIN_MS, type Environment } from './workload.js';
+import {
+  type Call,
+  type CheckEnvironment,
+  type Checker,
+  type ClientWorkload,
+  call,
+  checkErrorCode,
+  ENDED_WITHIN_MS,
+  type Environment,
+  evidenceOf,
+  logEvent,
+  type Origin,
+  traced,
+} from './workload.js';
 
 const TTL_MS = 2_000;
 /** Each grant is compared with this many earlier ones. */
@@ -14,13 +27,37 @@ const GRANTS_KEPT = 32;
 interface Grant {
   readonly lock: Lock;
   readonly lease: string;
+  /** Set before the holder releases or breaks the lock. */
+  isGivenUp: boolean;
+}
+
+/** Identifies a grant in the history. */
+interface Holder {
+  readonly key: string;
+  readonly token: string;
+}
+
+interface Granted extends Holder {
+  readonly kind: 'event';
   /** The request was sent after this. */
   readonly calledMs: number;
   /** The lease had its place in the queue, or the lock, before this. */
   readonly queuedMs: number;
-  /** Set before the holder releases or breaks the lock. */
-  isGivenUp: boolean;
 }
+
+/** The result is the token that the write has replaced, or null if the lock was not held. */
+interface GuardedWrite extends Holder {
+  readonly kind: 'guarded write';
+}
+
+/** Follows a sign that the holder has lost its lock. The result is true if its lease is still live. */
+interface Inspection extends Holder {
+  readonly kind: 'inspection';
+  /** The token of a second holder. Without one, the sign was a rejected guarded write. */
+  readonly next: string | undefined;
+}
+
+const holderOf = ({ key, token }: Lock): Holder => ({ key: `${key}`, token: `${token}` });
 
 export function locks(env: Environment): ClientWorkload {
   const names = ['a', 'b'].map((name) => env.prefix + name);
@@ -28,22 +65,15 @@ export function locks(env: Environment): ClientWorkload {
   const clients = new Set<QuorateClient>();
 
   /** Only the end of its lease takes a lock from a holder. The `leases` workload checks when that may happen. */
-  async function expectLeaseEnded(client: QuorateClient, { lock, lease }: Grant, event: string): Promise<void> {
-    const { result } = await call(env, `inspect lease ${lease}`, () => client.inspectLease(lease));
-    if (result) env.fail(`${event} while token ${lock.token} held ${lock.key} with a live lease`);
+  async function inspectLease(client: QuorateClient, { lock, lease, isGivenUp }: Grant, next?: Grant): Promise<void> {
+    if (isGivenUp) return;
+    const input: Inspection = { kind: 'inspection', ...holderOf(lock), next: next?.lock.token.toString() };
+    const run = async () => Boolean(await client.inspectLease(lease));
+    await call(env, `check if the lease of token ${lock.token} is live`, run, input);
   }
 
-  async function compare(client: QuorateClient, first: Grant, second: Grant): Promise<void> {
-    const [{ key, token }, next] = [first.lock, second.lock.token];
-    if (token === next) env.fail(`the fencing token of ${key} was ${token} twice`);
-    if (second.queuedMs < first.calledMs)
-      env.fail(`${key} was granted out of order: token ${token} was requested after token ${next} had its place`);
-    if (!first.isGivenUp) await expectLeaseEnded(client, first, `a second holder got token ${next}`);
-  }
-
-  async function acquire(client: QuorateClient, name: string, waitMs: number, onQueued = () => {}): Promise<Grant> {
+  async function acquire(client: QuorateClient, origin: Origin, name: string, waitMs: number, onQueued = () => {}) {
     const grants = grantsByName.get(name)!;
-    const earlier = Math.max(0, ...grants.map(({ lock }) => Number(lock.token)));
     const calledMs = env.now();
     // A waiter whose lease ends queues again with a new one.
     const places = new Map<string, number>();
@@ -52,24 +82,28 @@ export function locks(env: Environment): ClientWorkload {
       onQueued();
     };
     const lock = await client.lock(name, { ttlMs: TTL_MS, waitMs, onQueued: recordPlace });
-    if (lock.token <= earlier) env.fail(`the fencing token of ${name} went from ${earlier} to ${lock.token}`);
     const { id: lease } = JSON.parse(lock.value) as { id: string };
-    const grant = { lock, lease, calledMs, queuedMs: places.get(lease) ?? env.now(), isGivenUp: false };
-    const checks = grants.map((other) =>
-      other.lock.token < lock.token ? compare(client, other, grant) : compare(client, grant, other),
+    const granted: Granted = { kind: 'event', ...holderOf(lock), calledMs, queuedMs: places.get(lease) ?? env.now() };
+    logEvent(env, `granted ${name} with token ${lock.token}`, origin, granted);
+    const grant: Grant = { lock, lease, isGivenUp: false };
+    const inspections = grants.map((other) =>
+      other.lock.token < lock.token ? inspectLease(client, other, grant) : inspectLease(client, grant, other),
     );
     if (grants.push(grant) > GRANTS_KEPT) grants.shift();
-    await Promise.all(checks);
+    await Promise.all(inspections);
     return grant;
   }
 
   async function guardedWrite(client: QuorateClient, grant: Grant): Promise<void> {
     const { lock } = grant;
     const key = `${lock.key}/resource`;
-    const written = await client.txn().ifHeld(lock).get(key).put(key, String(lock.token)).commit();
-    const earlier = written.succeeded ? BigInt(written.results[0]?.value.toString() ?? 0) : 0n;
-    if (lock.token <= earlier) env.fail(`${key} was written with fencing token ${lock.token} after ${earlier}`);
-    if (!written.succeeded && !grant.isGivenUp) await expectLeaseEnded(client, grant, 'a guarded write was rejected');
+    const run = async () => {
+      const written = await client.txn().ifHeld(lock).get(key).put(key, String(lock.token)).commit();
+      return written.succeeded ? (written.results[0]?.value.toString() ?? '0') : null;
+    };
+    const input: GuardedWrite = { kind: 'guarded write', ...holderOf(lock) };
+    const { result } = await call(env, `write ${key} with token ${lock.token}`, run, input);
+    if (result === null) await inspectLease(client, grant);
   }
 
   /** A client rejects a write to a lock that it holds, so the first client that does not hold this lock sends it. */
@@ -114,8 +148,8 @@ export function locks(env: Environment): ClientWorkload {
   async function contend(client: QuorateClient, random: SimRandom, name: string, count: number): Promise<void> {
     clients.add(client);
     const turns: Promise<unknown>[] = [];
-    const takeTurn = async (index: number, onPlaced: () => void): Promise<string> => {
-      const grant = await acquire(client, name, random.chance(0.15) ? 100 : TTL_MS, onPlaced).catch(
+    const takeTurn = async (origin: Origin, index: number, onPlaced: () => void): Promise<string> => {
+      const grant = await acquire(client, origin, name, random.chance(0.15) ? 100 : TTL_MS, onPlaced).catch(
         (error: unknown) => {
           if (!(error instanceof LockTimeout)) throw error;
         },
@@ -134,7 +168,9 @@ export function locks(env: Environment): ClientWorkload {
       for (let index = 0; index < count; index++) {
         const isPlaced = await new Promise<boolean>((resolve) => {
           turns.push(
-            call(env, `lock ${name}`, () => takeTurn(index, () => resolve(true))).finally(() => resolve(false)),
+            call(env, `lock ${name}`, (origin) => takeTurn(origin, index, () => resolve(true))).finally(() =>
+              resolve(false),
+            ),
           );
         });
         if (!isPlaced) return;
@@ -148,7 +184,82 @@ export function locks(env: Environment): ClientWorkload {
     step: (client, random) => contend(client, random, names[random.chance(0.85) ? 0 : 1]!, random.pick([1, 3])),
     async finish(client) {
       // Abandoned holders and waiters must not block a lock beyond their leases.
-      for (const name of names) await release(await acquire(client, name, ENDED_WITHIN_MS));
+      for (const name of names) {
+        const origin: Origin = {};
+        await release(await traced(env, origin, () => acquire(client, origin, name, ENDED_WITHIN_MS)));
+      }
     },
+  };
+}
+
+interface LoggedGrant extends Granted {
+  readonly call: Call;
+  /** The grant with the highest token among the earlier ones of its lock. */
+  readonly highestBefore: LoggedGrant | undefined;
+}
+
+const isBelow = (a: Holder, b: Holder): boolean => BigInt(a.token) < BigInt(b.token);
+
+/** Returns the grant with the highest token, up to and including `grant`. */
+const highestUntil = (grant: LoggedGrant | undefined): LoggedGrant | undefined =>
+  grant?.highestBefore && isBelow(grant, grant.highestBefore) ? grant.highestBefore : grant;
+
+export function locksChecker(env: CheckEnvironment): Checker {
+  const grantsByKey = new Map<string, LoggedGrant[]>();
+  /** By lock and token. */
+  const writes = new Map<string, Call>();
+  const writeOf = (key: string, token: string) => writes.get(`${key} ${token}`);
+  const grantOf = (key: string, token?: string) => grantsByKey.get(key)?.findLast((each) => each.token === token)?.call;
+
+  function compare(first: LoggedGrant, second: LoggedGrant): void {
+    const [{ key, token }, next] = [first, second.token];
+    const fail = (violation: string) => env.fail(violation, [first.call, second.call]);
+    if (token === next) fail(`the fencing token of ${key} was ${token} twice`);
+    if (second.queuedMs < first.calledMs)
+      fail(`${key} was granted out of order: token ${token} was requested after token ${next} had its place`);
+  }
+
+  function observeGrant(call: Call, granted: Granted): void {
+    const { key, token, calledMs } = granted;
+    const grants = grantsByKey.get(key) ?? [];
+    grantsByKey.set(key, grants);
+    const grant = { ...granted, call, highestBefore: highestUntil(grants.at(-1)) };
+    const earlier = highestUntil(grants.findLast((other) => other.call.returnMs < calledMs));
+    if (BigInt(token) <= BigInt(earlier?.token ?? 0))
+      env.fail(
+        `the fencing token of ${key} went from ${earlier?.token ?? 0} to ${token}`,
+        evidenceOf([earlier?.call, call]),
+      );
+    for (const other of grants.slice(-GRANTS_KEPT)) {
+      if (isBelow(other, grant)) compare(other, grant);
+      else compare(grant, other);
+    }
+    grants.push(grant);
+  }
+
+  function observeWrite(call: Call, { key, token }: GuardedWrite): void {
+    const replaced = call.result;
+    if (typeof replaced === 'string' && BigInt(token) <= BigInt(replaced)) {
+      const evidence = evidenceOf([grantOf(key, token), grantOf(key, replaced), writeOf(key, replaced), call]);
+      env.fail(`${key}/resource was written with fencing token ${token} after ${replaced}`, evidence);
+    }
+    writes.set(`${key} ${token}`, call);
+  }
+
+  function reportLiveLease(call: Call, { key, token, next }: Inspection): void {
+    const sign = next === undefined ? 'a guarded write was rejected' : `a second holder got token ${next}`;
+    const evidence = [grantOf(key, token), next === undefined ? writeOf(key, token) : grantOf(key, next), call];
+    env.fail(`${sign} while token ${token} held ${key} with a live lease`, evidenceOf(evidence));
+  }
+
+  return {
+    observe(call: Call<unknown, Granted | GuardedWrite | Inspection>) {
+      checkErrorCode(env, call);
+      const { input, result } = call;
+      if (input?.kind === 'event') observeGrant(call, input);
+      if (input?.kind === 'guarded write') observeWrite(call, input);
+      if (input?.kind === 'inspection' && result) reportLiveLease(call, input);
+    },
+    finish() {},
   };
 }

@@ -1,98 +1,201 @@
 /** Writes keys while every client watches them, and checks that each watcher's events equal the committed writes. */
 import type { QuorateClient, WatchEvent } from '../../client/index.js';
-import { type ClientWorkload, call, type Environment, keysOf, retryOptions } from './workload.js';
+import {
+  type Call,
+  type CheckEnvironment,
+  type Checker,
+  type ClientWorkload,
+  call,
+  checkErrorCode,
+  type Environment,
+  evidenceOf,
+  keysOf,
+  logEvent,
+  type Origin,
+  required,
+  retryOptions,
+  traced,
+} from './workload.js';
 
 const LAST_VALUE = 'last';
 const CATCH_UP_MS = 30_000;
 
 /** A delete has the value null and the version 0. */
-export interface Change {
+interface Change {
   readonly key: string;
   readonly value: string | null;
   readonly revision: string;
   readonly version: number;
 }
 
-const describe = ({ key, value, revision }: Change): string => `${key} = ${value} at revision ${revision}`;
-
-/**
- * Returns the first difference between one watcher's events and the writes, or null.
- * @param unknown the writes without a response, each of which may explain one event
- */
-export function checkEvents(
-  events: readonly Change[],
-  acknowledged: readonly Change[],
-  unknown: readonly Pick<Change, 'key' | 'value'>[],
-): string | null {
-  const missing = new Set(acknowledged.map(describe));
-  const unused = [...unknown];
-  const latest = new Map<string, Change>();
-  for (const event of events) {
-    const { revision = 0, version = 0 } = latest.get(event.key) ?? {};
-    latest.set(event.key, event);
-    if (Number(event.revision) <= Number(revision)) return `${describe(event)} arrived after revision ${revision}`;
-    if (event.value !== null && event.version !== version + 1) return `an event before ${describe(event)} is missing`;
-    if (missing.delete(describe(event))) continue;
-    const match = unused.findIndex(({ key, value }) => key === event.key && value === event.value);
-    if (match < 0) return `${describe(event)} was never committed`;
-    unused.splice(match, 1);
-  }
-  return missing.size === 0 ? null : `no event for ${[...missing][0]}`;
+/** The start of a watch, unless it has a change or an error. */
+interface Notification {
+  readonly kind: 'event';
+  readonly watcher: number;
+  readonly change?: Change;
+  readonly error?: string;
 }
+
+/** The result has a revision for each key, or null where a delete found no key. */
+interface Write {
+  readonly kind: 'write';
+  readonly keys: readonly string[];
+  readonly value: string | null;
+}
+
+type Revisions = (string | null)[];
+
+const describe = ({ key, value, revision }: Omit<Change, 'version'>): string =>
+  `${key} = ${value} at revision ${revision}`;
 
 export function watch(env: Environment): ClientWorkload {
   const keys = keysOf(env, 12);
-  const watchers: Change[][] = [];
-  const acknowledged: Change[] = [];
-  const unknown: Pick<Change, 'key' | 'value'>[] = [];
+  /** For each watcher, how many events of the final write it has received. */
+  const finalEvents: number[] = [];
   let count = 0;
 
-  async function collect(stream: AsyncIterable<WatchEvent>, events: Change[]): Promise<void> {
-    for await (const event of stream) {
-      if (event.type !== 'put' && event.type !== 'delete') throw new Error(`unexpected ${event.type} event`);
-      const state = event.type === 'put' ? { value: String(event.value), version: event.version } : null;
-      events.push({ key: event.key.toString(), revision: event.revision, value: null, version: 0, ...state });
+  async function startWatcher(client: QuorateClient, origin: Origin): Promise<void> {
+    const stream = client.watch({ prefix: env.prefix });
+    // The first event is `synced`.
+    await stream.next();
+    const watcher = finalEvents.push(0);
+    const log = (name: string, fields?: Pick<Notification, 'change' | 'error'>) =>
+      logEvent<Notification>(
+        env,
+        name,
+        { client: `watcher ${watcher}`, ...origin },
+        { kind: 'event', watcher, ...fields },
+      );
+    async function collect(events: AsyncIterable<WatchEvent>): Promise<void> {
+      for await (const event of events) {
+        if (event.type !== 'put' && event.type !== 'delete') throw new Error(`unexpected ${event.type} event`);
+        const state = event.type === 'put' ? { value: String(event.value), version: event.version } : null;
+        const change = { key: event.key.toString(), revision: event.revision, value: null, version: 0, ...state };
+        log(`watch event: ${describe(change)}`, { change });
+        if (change.value === LAST_VALUE) finalEvents[watcher - 1]!++;
+      }
     }
+    log('watch started');
+    collect(stream).catch(({ message }: Error) => log('watch failed', { error: message }));
   }
 
-  async function write(client: QuorateClient, written: readonly string[], value: string | null, options = {}) {
-    const txn = client.txn();
-    const apply = (target: typeof txn | QuorateClient, key: string) =>
-      value === null ? target.delete(key) : target.put(key, value);
-    for (const key of written) apply(txn, key);
-    const results = written.length === 1 ? [await apply(client, written[0]!)] : (await txn.commit(options)).results;
-    for (const [i, result] of (results as ({ revision: string } | null)[]).entries()) {
-      if (result !== null) acknowledged.push({ version: 0, ...result, key: written[i]!, value });
-    }
+  function write(client: QuorateClient, written: readonly string[], value: string | null, options = {}) {
+    const name = value === null ? `delete ${written.join(', ')}` : `set ${written.join(', ')} to ${value}`;
+    const run = async () => {
+      const txn = client.txn();
+      const apply = (target: typeof txn | QuorateClient, key: string) =>
+        value === null ? target.delete(key) : target.put(key, value);
+      for (const key of written) apply(txn, key);
+      const results = written.length === 1 ? [await apply(client, written[0]!)] : (await txn.commit(options)).results;
+      return (results as ({ revision: string } | null)[]).map((result) => result?.revision ?? null);
+    };
+    return call<Revisions, Write>(env, name, run, { kind: 'write', keys: written, value });
   }
 
   return {
     needsFinish: true,
     async prepare(clients) {
       for (const client of clients) {
-        const stream = client.watch({ prefix: env.prefix });
-        // The first event is `synced`.
-        await stream.next();
-        watchers.push([]);
-        collect(stream, watchers.at(-1)!).catch((error: Error) => env.fail(`a watch failed: ${error.message}`));
+        const origin: Origin = {};
+        await traced(env, origin, () => startWatcher(client, origin));
       }
     },
     async step(client, random) {
       const written = random.shuffle(keys).slice(0, random.pick([1, 1, 3]));
       const value = random.chance(0.2) ? null : `v${++count}`;
-      const run = () => write(client, written, value, retryOptions(random));
-      const { outcome } = await call(env, `set ${written.join(', ')} to ${value}`, run);
-      if (outcome === 'unknown') unknown.push(...written.map((key) => ({ key, value })));
+      await write(client, written, value, retryOptions(random));
     },
     async finish(client) {
-      await write(client, keys, LAST_VALUE);
+      required(await write(client, keys, LAST_VALUE));
       const deadlineMs = env.now() + CATCH_UP_MS;
-      for (const [i, events] of watchers.entries()) {
-        const caughtUp = () => events.filter(({ value }) => value === LAST_VALUE).length >= keys.length;
-        while (!caughtUp() && env.now() < deadlineMs) await env.sleep(50);
-        const difference = checkEvents(events, acknowledged, unknown);
-        if (difference !== null) env.fail(`watcher ${i + 1}: ${difference}`);
-      }
+      while (finalEvents.some((received) => received < keys.length) && env.now() < deadlineMs) await env.sleep(50);
+    },
+  };
+}
+
+/** A change, with the write or the event that shows it. */
+interface Logged extends Omit<Change, 'version'> {
+  readonly call: Call;
+}
+
+interface Watcher {
+  readonly number: number;
+  readonly events: Logged[];
+  readonly latest: Map<string, Logged & Change>;
+  /** Only the first difference is reported, because the later ones may follow from it. */
+  hasFailed: boolean;
+}
+
+export function watchChecker(env: CheckEnvironment): Checker {
+  const watchers = new Map<number, Watcher>();
+  const acknowledged: Logged[] = [];
+  /** By key and value, the number of writes without a response. Each may explain one event. */
+  const unknown = new Map<string, number>();
+  const rejected = new Map<string, Call>();
+  const idOf = (key: string, value: string | null): string => `${key} = ${value}`;
+
+  function fail(watcher: Watcher, difference: string, evidence: readonly (Call | undefined)[]): void {
+    watcher.hasFailed = true;
+    env.fail(`watcher ${watcher.number}: ${difference}`, evidenceOf(evidence));
+  }
+
+  function observeWrite(call: Call<Revisions>, { keys, value }: Write): void {
+    for (const [i, key] of keys.entries()) {
+      const [id, revision] = [idOf(key, value), call.result?.[i]];
+      if (revision) acknowledged.push({ key, value, revision, call });
+      if (call.outcome === 'unknown') unknown.set(id, (unknown.get(id) ?? 0) + 1);
+      if (call.outcome === 'rejected' && value !== null) rejected.set(id, call);
+    }
+  }
+
+  function observeChange(watcher: Watcher, event: Logged & Change): void {
+    const previous = watcher.latest.get(event.key);
+    watcher.latest.set(event.key, event);
+    watcher.events.push(event);
+    const [from, to] = [Number(previous?.revision ?? 0), Number(event.revision)];
+    if (to <= from) {
+      fail(watcher, `${describe(event)} arrived after revision ${from}`, [previous?.call, event.call]);
+    } else if (event.value !== null && event.version !== (previous?.version ?? 0) + 1) {
+      const missed = acknowledged.find(({ key, revision }) => key === event.key && +revision > from && +revision < to);
+      fail(watcher, `an event before ${describe(event)} is missing`, [previous?.call, missed?.call, event.call]);
+    }
+  }
+
+  /** Versions do not show every gap: a delete has no version, and nothing follows the last event. */
+  function compareWithWrites(watcher: Watcher): void {
+    const missing = new Map(acknowledged.map((write) => [describe(write), write]));
+    const unused = new Map(unknown);
+    for (const event of watcher.events) {
+      if (missing.delete(describe(event))) continue;
+      const id = idOf(event.key, event.value);
+      const writes = unused.get(id) ?? 0;
+      unused.set(id, writes - 1);
+      if (writes > 0) continue;
+      fail(watcher, `${describe(event)} was never committed`, [rejected.get(id), event.call]);
+      return;
+    }
+    const [missed] = missing.values();
+    if (missed === undefined) return;
+    const ofKey = watcher.events.filter(({ key }) => key === missed.key);
+    const before = ofKey.findLast(({ revision }) => Number(revision) < Number(missed.revision));
+    const after = ofKey.find(({ revision }) => Number(revision) > Number(missed.revision));
+    fail(watcher, `no event for ${describe(missed)}`, [before?.call, missed.call, after?.call]);
+  }
+
+  return {
+    observe(call: Call<Revisions, Write | Notification>) {
+      checkErrorCode(env, call);
+      const { input } = call;
+      if (input?.kind === 'write') observeWrite(call, input);
+      if (input?.kind !== 'event') return;
+      const { watcher: number, change, error } = input;
+      const watcher = watchers.get(number) ?? { number, events: [], latest: new Map(), hasFailed: false };
+      watchers.set(number, watcher);
+      if (error !== undefined) env.fail(`a watch failed: ${error}`, [call]);
+      if (change !== undefined && !watcher.hasFailed) observeChange(watcher, { ...change, call });
+    },
+    finish() {
+      for (const watcher of watchers.values()) if (!watcher.hasFailed) compareWithWrites(watcher);
     },
   };
 }

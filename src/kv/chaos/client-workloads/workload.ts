@@ -1,4 +1,7 @@
-/** Workloads that use only the client, so that both the simulator and the chaos harness can run them. */
+/**
+ * Workloads that use only the client, so that both the simulator and the chaos harness can run them. A workload only logs
+ * calls. Its checker sees nothing but those calls, so it can also check a saved history.
+ */
 import { OutcomeUnknown, type QuorateClient, QuorateError } from '../../client/index.js';
 import type { SimRandom } from '../support/random.js';
 
@@ -8,7 +11,17 @@ export const REJECTIONS: ReadonlySet<string> = new Set(['no_leader', 'slot_movin
 /** On a recovered cluster, a short lease that nobody renews must have ended after this long. */
 export const ENDED_WITHIN_MS = 30_000;
 
-export interface Call<Result = unknown> {
+const MAX_EVIDENCE_CALLS = 8;
+
+/** The client that sent a request, and the node that answered it. */
+export interface Origin {
+  client?: string;
+  node?: string;
+}
+
+/** An entry of a history. It must survive a round trip through JSON. */
+export interface Call<Result = unknown, Input = unknown> extends Readonly<Origin> {
+  /** Labels the operation in a report. */
   readonly name: string;
   readonly callMs: number;
   readonly returnMs: number;
@@ -16,18 +29,33 @@ export interface Call<Result = unknown> {
   /** Present if the outcome is `committed`. */
   readonly result?: Result;
   readonly error?: string;
+  /** The API's error code, if the outcome is `rejected`. */
+  readonly code?: string;
+  /** What the checker needs to know about the request. An entry that is not a request has the `kind` `event`. */
+  readonly input?: Input;
 }
 
 export interface Environment {
   readonly prefix: string;
-  /** The error codes to tolerate. Any other is a violation. */
-  readonly rejections: ReadonlySet<string>;
   now(): number;
   /** How much the clock faults so far may shorten a TTL. */
   earlyMs(): number;
   sleep(ms: number): Promise<void>;
   log(call: Call): void;
-  fail(violation: string): void;
+  /** Runs `run`, and fills in `origin` as its requests are answered. Absent in the simulator. */
+  trace?<T>(origin: Origin, run: () => Promise<T>): Promise<T>;
+}
+
+export interface CheckEnvironment extends Pick<Environment, 'prefix' | 'earlyMs'> {
+  /** @param evidence the few (1 to 8) logged calls that contradict each other */
+  fail(violation: string, evidence: readonly Call[]): void;
+}
+
+export interface Checker {
+  /** Takes each call in the order of logging, and reports the violations that can be decided so far. */
+  observe(call: Call): void;
+  /** Runs the checks that need the whole history. Call it once, and only if the workload's `finish` has succeeded. */
+  finish(): void;
 }
 
 export interface ClientWorkload {
@@ -35,28 +63,70 @@ export interface ClientWorkload {
   prepare?(clients: readonly QuorateClient[]): Promise<void>;
   /** Performs one operation. Several clients call it concurrently. */
   step(client: QuorateClient, random: SimRandom): Promise<void>;
-  /** Runs the final checks on a recovered cluster. Throws if it is unavailable. */
+  /** Logs the final state of a recovered cluster. Throws if it is unavailable. */
   finish(client: QuorateClient): Promise<void>;
   /** True if the invariant has not been checked at all when `finish` throws. */
   readonly needsFinish?: boolean;
+  /** Revokes the leases that would outlast the run. */
+  cleanUp?(client: QuorateClient): Promise<void>;
 }
 
+export const traced = <T>(env: Environment, origin: Origin, run: () => Promise<T>): Promise<T> =>
+  env.trace ? env.trace(origin, run) : run();
+
 /** Runs a request, and logs and returns its outcome. */
-export async function call<Result>(env: Environment, name: string, run: () => Promise<Result>): Promise<Call<Result>> {
+export async function call<Result, Input = unknown>(
+  env: Environment,
+  name: string,
+  run: (origin: Readonly<Origin>) => Promise<Result>,
+  input?: Input,
+): Promise<Call<Result, Input>> {
+  const origin: Origin = {};
   const callMs = env.now();
-  const ending = await run().then(
+  const ending = await traced(env, origin, () => run(origin)).then(
     (result) => ({ outcome: 'committed', result }) as const,
     (error: unknown) => {
       if (!(error instanceof QuorateError)) throw error;
       if (error instanceof OutcomeUnknown) return { outcome: 'unknown', error: error.message } as const;
-      if (!env.rejections.has(error.code)) env.fail(`${name} failed with ${error.code}: ${error.detail}`);
-      return { outcome: 'rejected', error: error.message } as const;
+      return { outcome: 'rejected', error: error.message, code: error.code } as const;
     },
   );
-  const finished = { name, callMs, returnMs: env.now(), ...ending };
+  const finished = { name, ...origin, callMs, returnMs: env.now(), ...ending, ...(input !== undefined && { input }) };
   env.log(finished);
   return finished;
 }
+
+/** Returns the result of a call that must succeed, and throws if it has failed. */
+export function required<Result>({ name, outcome, result, error }: Call<Result>): Result {
+  if (outcome !== 'committed') throw new Error(`${name} failed: ${error}`);
+  return result as Result;
+}
+
+/** Logs something that a client has observed or decided, as opposed to a request. */
+export function logEvent<Input extends { readonly kind: 'event' }>(
+  env: Pick<Environment, 'now' | 'log'>,
+  name: string,
+  origin: Origin,
+  input: Input,
+): void {
+  const atMs = env.now();
+  env.log({ name, ...origin, callMs: atMs, returnMs: atMs, outcome: 'committed', input });
+}
+
+/** Reports a rejection that faults do not explain. */
+export function checkErrorCode(
+  env: Pick<CheckEnvironment, 'fail'>,
+  call: Call,
+  alsoAllowed: readonly string[] = [],
+): void {
+  const { name, code, error } = call;
+  if (code !== undefined && !REJECTIONS.has(code) && !alsoAllowed.includes(code))
+    env.fail(`${name} failed with ${code}: ${error}`, [call]);
+}
+
+/** Returns the first few distinct calls among those that are known. */
+export const evidenceOf = (calls: readonly (Call | undefined)[]): Call[] =>
+  [...new Set(calls)].filter((call) => call !== undefined).slice(0, MAX_EVIDENCE_CALLS);
 
 /** Returns keys in different slots, except for the first two, so that some transactions always stay in one shard. */
 export const keysOf = ({ prefix }: Environment, count: number): string[] =>

@@ -16,6 +16,8 @@ export interface RawRequest {
   readonly body?: string | Uint8Array;
   /** Socket inactivity timeout. Default: 15 s, which exceeds the server's default request timeout. */
   readonly timeoutMs?: number;
+  /** A connection pool to use instead of the shared one. */
+  readonly agent?: Agent | undefined;
 }
 
 /** A request got no response. If `sent` is false, the connection failed and the request had no effect. */
@@ -61,9 +63,10 @@ export function rawRequest(base: string, target: string, options: RawRequest = {
   return new Promise((resolve, reject) => {
     const length = body === undefined ? {} : { 'Content-Length': String(Buffer.byteLength(body)) };
     const request = httpRequest({
-      agent: secure?.agent ?? agent,
+      agent: options.agent ?? secure?.agent ?? agent,
       protocol,
-      hostname,
+      // A URL has an IPv6 address in brackets.
+      hostname: hostname.replace(/^\[|\]$/g, ''),
       port,
       method,
       path: target,

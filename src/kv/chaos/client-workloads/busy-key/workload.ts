@@ -1,12 +1,21 @@
 /** Bursts of transactions across shards that all name one counter, so that they share commits and contend for its lock. */
 import type { GetResult, IncrResult, ListedKey, QuorateClient } from '../../../client/index.js';
 import type { SimRandom } from '../../support/random.js';
-import { type ClientWorkload, call, type Environment } from '../workload.js';
+import {
+  type Call,
+  type CheckEnvironment,
+  type Checker,
+  type ClientWorkload,
+  call,
+  checkErrorCode,
+  type Environment,
+  evidenceOf,
+  required,
+} from '../workload.js';
 import {
   type Branch,
   type Comparison,
   checkBusyKey,
-  type FinalState,
   MISSING,
   type Request,
   type Result,
@@ -14,6 +23,14 @@ import {
 } from './history.js';
 
 type Transaction = ReturnType<QuorateClient['txn']>;
+type Plan = Omit<Request, 'calls'>;
+type Input = ({ readonly kind: 'transaction' } & Plan) | { readonly kind: 'final read' };
+
+/** The result of the final read. A long run has many receipts, so they are tuples, with names that lack the prefix. */
+interface Listing {
+  readonly counter: State;
+  readonly receipts: readonly (readonly [name: string, value: number, revision: number, version: number])[];
+}
 
 /** With this many more keys, a transaction is wide and uses the three-commit protocol. */
 const WIDE_KEYS = 100;
@@ -33,12 +50,11 @@ const stateOf = (found: GetResult | IncrResult | ListedKey | null | undefined): 
 export function busyKey(env: Environment): ClientWorkload {
   const counter = busyKeyOf(env.prefix);
   const text = `${env.prefix}text`;
-  const failingEnv = { ...env, rejections: new Set([...env.rejections, 'not_a_number']) };
-  const requests: Request[] = [];
   const clients = new Set<QuorateClient>();
   /** The states of the counter that responses have shown, in ascending order. */
   const seen = [MISSING];
   let hasText = false;
+  let requests = 0;
 
   function drawComparison(random: SimRandom): Comparison {
     if (random.chance(0.2)) return { exists: random.chance(0.6) };
@@ -69,14 +85,14 @@ export function busyKey(env: Environment): ClientWorkload {
   }
 
   /** @param unused keys that never exist, which the transaction compares only to involve their shards */
-  function build(client: QuorateClient, request: Request, unused: readonly string[]): Transaction {
+  function build(client: QuorateClient, request: Plan, unused: readonly string[]): Transaction {
     const txn = addBranch(client.txn(), request.success, request.name);
     txn.else((otherwise) => addBranch(otherwise, request.failure, request.name));
     for (const key of unused) txn.ifAbsent(key);
     return request.comparison === null ? txn : addComparison(txn, request.comparison);
   }
 
-  function resultOf(request: Request, { succeeded, results }: Awaited<ReturnType<Transaction['commit']>>): Result {
+  function resultOf(request: Plan, { succeeded, results }: Awaited<ReturnType<Transaction['commit']>>): Result {
     const branch = succeeded ? request.success : request.failure;
     const [first, second] = (results as (GetResult | IncrResult | null)[]).map(stateOf) as [State, State];
     if (branch === 'empty') return { succeeded };
@@ -87,17 +103,18 @@ export function busyKey(env: Environment): ClientWorkload {
 
   /** Sends a new request, and sometimes repeats it through any client, during the first call or after it. */
   async function submit(client: QuorateClient, random: SimRandom, stem: string, unusedKeys: number): Promise<void> {
-    const request: Request = { name: `${stem}${requests.length}`, ...drawBranches(random), calls: [] };
-    const { name, comparison, success, failure, calls } = request;
+    const request: Plan = { name: `${stem}${requests}`, ...drawBranches(random) };
+    const calls: Call[] = [];
+    const { name, comparison, success, failure } = request;
     const description = `${name}: ${comparison ? `if ${JSON.stringify(comparison)} ${success} else ${failure}` : success}`;
-    const idempotencyKey = random.chance(0.85) && `request-${requests.length}`;
-    requests.push(request);
+    const idempotencyKey = random.chance(0.85) && `request-${requests}`;
+    requests++;
     const length = random.chance(0.03) ? WIDE_KEYS : unusedKeys;
     const unused = Array.from({ length }, (_, i) => `${env.prefix}unused${i}`);
     const send = async (sender: QuorateClient): Promise<void> => {
       const options = { idempotencyKey, ...(random.chance(0.15) && { timeoutMs: random.pick(SHORT_TIMEOUTS_MS) }) };
       const run = async () => resultOf(request, await build(sender, request, unused).commit(options));
-      calls.push(await call(success === 'fail' ? failingEnv : env, description, run));
+      calls.push(await call<Result, Input>(env, description, run, { kind: 'transaction', ...request }));
     };
     if (idempotencyKey === false) return send(client);
     const repeat = () => send(random.pick([client, ...clients]));
@@ -106,14 +123,23 @@ export function busyKey(env: Environment): ClientWorkload {
   }
 
   /** Reads again if a request that got no response takes effect between the pages of the list. */
-  async function readFinalState(client: QuorateClient): Promise<FinalState> {
+  async function readFinalState(client: QuorateClient): Promise<Listing> {
     for (;;) {
       const before = stateOf(await client.get(counter));
       const receipts = new Map<string, State & { version: number }>();
       for await (const item of client.list({ prefix: env.prefix }))
         receipts.set(String(item.key), { ...stateOf(item), version: item.version });
       for (const key of [counter, text]) receipts.delete(key);
-      if (stateOf(await client.get(counter)).revision === before.revision) return { counter: before, receipts };
+      if (stateOf(await client.get(counter)).revision !== before.revision) continue;
+      return {
+        counter: before,
+        receipts: [...receipts].map(([key, { value, revision, version }]) => [
+          key.slice(env.prefix.length),
+          value,
+          revision,
+          version,
+        ]),
+      };
     }
   }
 
@@ -136,8 +162,34 @@ export function busyKey(env: Environment): ClientWorkload {
       await env.sleep(PAUSE_MS);
     },
     async finish(client) {
-      const anomaly = checkBusyKey(requests, await readFinalState(client));
-      if (anomaly !== null) env.fail(anomaly);
+      const run = () => readFinalState(client);
+      required(
+        await call<Listing, Input>(env, 'final read of the counter and all receipts', run, { kind: 'final read' }),
+      );
+    },
+  };
+}
+
+export function busyKeyChecker(env: CheckEnvironment): Checker {
+  const requests = new Map<string, Request>();
+  let finalRead: Call | undefined;
+  return {
+    observe(call: Call<Result, Input>) {
+      const { input } = call;
+      checkErrorCode(env, call, input?.kind === 'transaction' && input.success === 'fail' ? ['not_a_number'] : []);
+      if (input?.kind === 'final read') finalRead = call;
+      if (input?.kind !== 'transaction') return;
+      if (!requests.has(input.name)) requests.set(input.name, { ...input, calls: [] });
+      requests.get(input.name)!.calls.push(call);
+    },
+    finish() {
+      if (finalRead?.result === undefined) throw new Error('invariant: the history has a final read');
+      const listing = finalRead.result as Listing;
+      const receipts = new Map(
+        listing.receipts.map(([name, value, revision, version]) => [env.prefix + name, { value, revision, version }]),
+      );
+      const anomaly = checkBusyKey([...requests.values()], { read: finalRead, counter: listing.counter, receipts });
+      if (anomaly !== null) env.fail(anomaly.message, evidenceOf(anomaly.calls));
     },
   };
 }

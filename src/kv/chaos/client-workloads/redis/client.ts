@@ -1,10 +1,9 @@
-/** A client of the Redis workload. It sends pipelines as go-redis does, and checks the kind and time of each reply. */
+/** A client of the Redis workload. It sends pipelines as go-redis does, and logs each step. */
 import type { SimRandom } from '../../support/random.js';
 import { encodeCommand, type Resp, type RespClient } from '../../support/resp-client.js';
-import type { Environment } from '../workload.js';
-import type { StepCall } from './history.js';
+import { type Environment, logEvent } from '../workload.js';
+import { CLOSED, type ListShortener, type Resend, type StepCall, UNEXPECTED, WATCH_CONFLICT } from './calls.js';
 import { databaseAfter, describeStep, isWrite, requestsOf, type Step, select, single } from './pipelines.js';
-import { type TimeLimit, WATCH_CONFLICT } from './time-limit.js';
 
 const MAX_ATTEMPTS = 3;
 /** A node takes 250 ms without input for the end of a pipeline, so one that was sent more slowly is not safe to resend. */
@@ -24,10 +23,7 @@ export interface RedisLink {
 /** Resolves to null if the node refuses the connection. */
 export type Connect = () => Promise<RedisLink | null>;
 
-export interface RedisEnvironment extends Pick<Environment, 'prefix' | 'now' | 'sleep' | 'log' | 'fail'> {
-  /** How much the network, clock drift and the machine's load may add to a time limit. */
-  readonly lateMs: number;
-}
+export type RedisEnvironment = Pick<Environment, 'prefix' | 'now' | 'sleep' | 'log'>;
 
 const fieldOf = (reply: Resp, type: string): string | undefined => (reply as Record<string, string> | null)?.[type];
 
@@ -38,18 +34,19 @@ export class RedisClient {
   readonly #env: RedisEnvironment;
   readonly #random: SimRandom;
   readonly #connect: Connect;
-  readonly #timeLimit: TimeLimit;
+  readonly #lists: ListShortener;
   #link: RedisLink | null = null;
+  #pipelines = 0;
   #steps = 0;
   /** How long it took to send the last pipeline. */
   #sendingMs = 0;
 
-  constructor(name: string, env: RedisEnvironment, random: SimRandom, connect: Connect, timeLimit: TimeLimit) {
+  constructor(name: string, env: RedisEnvironment, random: SimRandom, connect: Connect, lists: ListShortener) {
     this.#name = name;
     this.#env = env;
     this.#random = random;
     this.#connect = connect;
-    this.#timeLimit = timeLimit;
+    this.#lists = lists;
   }
 
   /** Connects unless it is connected. */
@@ -70,16 +67,18 @@ export class RedisClient {
   async send(steps: readonly Step[]): Promise<StepCall[]> {
     const calls: StepCall[] = [];
     const { database } = steps[0]!.commands[0]!;
+    this.#pipelines++;
     for (let attempt = 1; attempt <= MAX_ATTEMPTS; attempt++) {
       if (database !== this.database) await this.sendOnce([single(select(this.database, database))]);
       const sent = await this.sendOnce(steps);
       calls.push(...sent);
       if (this.#link === null || this.#sendingMs > MAX_SENDING_MS || !RETRYABLE.test(sent[0]!.error ?? '')) break;
-      const write = sent.find(({ step, outcome }) => outcome !== 'rejected' && step.commands.some(isWrite));
-      if (write !== undefined)
-        this.#env.fail(
-          `a resend applies a write twice: ${sent[0]!.name} got ${sent[0]!.error}, but ${write.name} is ${write.outcome}`,
-        );
+      logEvent<Resend>(
+        this.#env,
+        'resend the pipeline',
+        { client: this.#name, node: this.#link.node },
+        { kind: 'event' },
+      );
       await this.#env.sleep(this.#random.between(8, 100));
     }
     return calls;
@@ -92,25 +91,26 @@ export class RedisClient {
     const callMs = env.now();
     await this.#write(link, steps.flatMap(requestsOf).map(encodeCommand).join(''));
     const hasWrites = steps.some(({ commands }) => commands.some(isWrite));
-    const wait = { node: link.node, hasWrites, sinceMs: env.now() };
-    this.#sendingMs = wait.sinceMs - callMs;
+    const sentMs = env.now();
+    this.#sendingMs = sentMs - callMs;
     const calls: StepCall[] = [];
-    for (const step of steps) {
+    for (const [index, step] of steps.entries()) {
       const name = `${this.#name}#${++this.#steps} (${describeStep(step)})`;
       const replies = await Promise.all(requestsOf(step).map(() => link.resp.next())).catch(() => null);
-      const call = { name, callMs, returnMs: env.now(), ...this.#outcomeOf(name, step, replies) };
+      const sinceMs = Math.max(sentMs, link.resumedMs());
+      const call: StepCall = {
+        name,
+        client: this.#name,
+        node: link.node,
+        callMs,
+        returnMs: env.now(),
+        ...this.#outcomeOf(step, replies),
+        input: { kind: 'step', step, pipeline: this.#pipelines, index, hasWrites, sinceMs },
+      };
       env.log(call);
-      calls.push({ ...call, step });
-      if (replies === null) {
-        this.close();
-        continue;
-      }
-      const [verb] = step.commands[0]!.args;
-      if (verb === 'SELECT' && call.outcome !== 'committed') env.fail(`a SELECT failed: ${name} got ${call.error}`);
-      wait.sinceMs = Math.max(wait.sinceMs, link.resumedMs());
-      if (this.#timeLimit.excessMs(wait, calls.at(-1)!) > env.lateMs)
-        env.fail(`late reply: ${name} took ${(call.returnMs - callMs).toFixed(0)} ms`);
-      this.database = databaseAfter(step);
+      calls.push(call);
+      if (replies === null) this.close();
+      else this.database = databaseAfter(step);
     }
     return calls;
   }
@@ -129,21 +129,21 @@ export class RedisClient {
   }
 
   /** @param replies null if the connection closed before the last one */
-  #outcomeOf(name: string, step: Step, replies: Resp[] | null): Pick<StepCall, 'outcome' | 'result' | 'error'> {
-    if (replies === null) return { outcome: 'unknown', error: 'the connection was closed' };
+  #outcomeOf(step: Step, replies: Resp[] | null): Pick<StepCall, 'outcome' | 'result' | 'error'> {
+    if (replies === null) return { outcome: 'unknown', error: CLOSED };
     const reply = replies.at(-1) as Resp;
     if (fieldOf(reply, '*') === '-1') return { outcome: 'rejected', error: WATCH_CONFLICT };
     const error = fieldOf(reply, '-');
     if (error === undefined) {
       const result = step.isBlock ? (reply as Resp[]) : [reply];
       const hasErrors = [...replies, ...result].some((each) => fieldOf(each, '-') !== undefined);
-      if (result.length === step.commands.length && !hasErrors) return { outcome: 'committed', result };
+      if (result.length === step.commands.length && !hasErrors)
+        return { outcome: 'committed', result: result.map((each, i) => this.#lists.shorten(step.commands[i]!, each)) };
     } else if (NO_EFFECT.test(error)) {
       return { outcome: 'rejected', error };
     } else if (UNKNOWN_EFFECT.test(error)) {
       return { outcome: 'unknown', error };
     }
-    this.#env.fail(`unexpected reply: ${name} got ${JSON.stringify(replies)}`);
-    return { outcome: 'unknown', error: 'unexpected reply' };
+    return { outcome: 'unknown', error: UNEXPECTED + JSON.stringify(replies) };
   }
 }

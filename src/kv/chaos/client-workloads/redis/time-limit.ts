@@ -1,11 +1,9 @@
 /** Checks the time limit of docs/redis.md: failing commands share one timeout, and successful ones add their time. */
-import type { StepCall } from './history.js';
+import { type StepCall, WATCH_CONFLICT } from './calls.js';
 import { isWrite } from './pipelines.js';
 
 /** 8 s for an outage, and a last attempt on the other shards. */
 const MAX_REPLY_MS = 10_000;
-/** The `error` of an EXEC that has replied nil. */
-export const WATCH_CONFLICT = 'a watched key has changed';
 
 /** A pipeline that waits for its replies. */
 export interface Wait {
@@ -20,7 +18,7 @@ export class TimeLimit {
   readonly #writtenMs = new Map<string, number>();
 
   /** Records a reply, and returns by how much it has exceeded its limit. The result is negative if it was in time. */
-  excessMs(wait: Wait, { step, outcome, error, returnMs }: StepCall): number {
+  excessMs(wait: Wait, { input: { step }, outcome, error, returnMs }: StepCall): number {
     const [verb] = step.commands[0]!.args;
     const hasFlushed = verb === 'FLUSHDB' && outcome !== 'rejected';
     const wasServed = verb !== 'SELECT' && (outcome === 'committed' || error === WATCH_CONFLICT);

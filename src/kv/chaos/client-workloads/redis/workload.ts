@@ -1,9 +1,8 @@
 /** Pipelines with MULTI, WATCH, SELECT and FLUSHDB over the Redis protocol. See docs/design/simulator.md for the checks. */
 import type { SimRandom } from '../../support/random.js';
+import { ListShortener, type StepCall } from './calls.js';
 import { type Connect, RedisClient, type RedisEnvironment } from './client.js';
-import { RedisHistory, type StepCall } from './history.js';
 import { command, isWrite, Pipelines, SHARED_DATABASES, type Step, single } from './pipelines.js';
-import { TimeLimit } from './time-limit.js';
 
 const DATABASES = 16;
 /** A final pipeline may meet a node that is lost, or a leadership transfer. */
@@ -17,15 +16,13 @@ export class RedisWorkload {
   writes = 0;
   readonly #env: RedisEnvironment;
   readonly #pipelines: Pipelines;
-  readonly #history: RedisHistory;
-  readonly #timeLimit = new TimeLimit();
+  readonly #lists = new ListShortener();
   /** The clients, by the database that each has to itself. */
   readonly #clients = new Map<number, RedisClient>();
 
   constructor(env: RedisEnvironment) {
     this.#env = env;
     this.#pipelines = new Pipelines(env.prefix);
-    this.#history = new RedisHistory(this.#pipelines.registers, env.fail);
   }
 
   /** Adds a client, and returns a function that runs its next pipeline. */
@@ -34,8 +31,9 @@ export class RedisWorkload {
     return async () => {
       await client.open();
       const calls = await this.#sendRandom(client, random, own);
-      this.#history.record(calls);
-      this.writes += calls.filter(({ step, outcome }) => outcome === 'committed' && step.commands.some(isWrite)).length;
+      this.writes += calls.filter(
+        ({ input, outcome }) => outcome === 'committed' && input.step.commands.some(isWrite),
+      ).length;
       // Most connections stay open after an error, so that any state that the error has left behind shows.
       if (random.chance(calls.some(({ error }) => error !== undefined) ? 0.25 : 0.05)) client.close();
     };
@@ -44,7 +42,7 @@ export class RedisWorkload {
   #newClient(random: SimRandom, connect: Connect): [number, RedisClient] {
     const own = SHARED_DATABASES.length + this.#clients.size;
     if (own >= DATABASES) throw new Error('invariant: each client has a database of its own');
-    const client = new RedisClient(`c${own}`, this.#env, random, connect, this.#timeLimit);
+    const client = new RedisClient(`c${own}`, this.#env, random, connect, this.#lists);
     this.#clients.set(own, client);
     return [own, client];
   }
@@ -87,18 +85,12 @@ export class RedisWorkload {
       const steps = draw();
       await client.open();
       const calls = await client.send(steps);
-      this.#history.record(calls);
       if (hasCommitted(calls, steps)) return;
       const failed = calls.find(({ error }) => error !== undefined);
       if (attempt === MAX_FINAL_ATTEMPTS)
         throw new Error(`no progress: ${failed ? `${failed.name} got ${failed.error}` : 'cannot connect'}`);
       client.close();
     }
-  }
-
-  /** Checks the history. Call it after `finish` has succeeded. */
-  check(): void {
-    this.#history.check();
   }
 
   close(): void {

@@ -3,6 +3,7 @@ import type { Argv } from 'yargs';
 import type { ClusterView, QuorateClient, RecoveryView } from '../../../client/index.js';
 import { connectionOptions } from '../../args/connection.js';
 import { booleanOption, type GlobalOptions, valueOption } from '../../args/options.js';
+import { ask } from '../../common/confirm.js';
 import { CliError, UsageError, withHints } from '../../common/errors.js';
 import { print } from '../../common/output.js';
 import { renderRecovery } from '../../render/recovery.js';
@@ -27,12 +28,8 @@ interface RecoverArgs extends GlobalOptions {
 
 async function askFor(code: string): Promise<void> {
   if (!process.stdin.isTTY) throw new CliError(`nothing changed; to proceed, add --confirm ${code}`);
-  const { createInterface } = await import('node:readline');
-  process.stderr.write('Type the confirmation code to proceed: ');
-  const lines = createInterface({ input: process.stdin });
-  const { value = '' } = await lines[Symbol.asyncIterator]().next();
-  lines.close();
-  if (value.trim() !== code) throw new CliError('not confirmed; nothing changed');
+  if ((await ask('Type the confirmation code to proceed: ')) !== code)
+    throw new CliError('not confirmed; nothing changed');
 }
 
 /** Returns the status as the nodes at `endpoints` see it, or null if they do not respond. */

@@ -1,0 +1,122 @@
+/**
+ * Injects one fault at a time: inject, hold, heal, then wait for every shard to recover. It works in cycles, each of
+ * which tries every nemesis once.
+ */
+import type { AvailabilityProbe } from '../monitor/availability-probe.js';
+import type { Background, ClusterContext, Nemesis } from '../nemeses/nemesis.js';
+import { sleep } from '../support/sleep.js';
+
+const HOLD_MS = { min: 1_500, max: 4_000 } as const;
+const INTERVAL_MS = { min: 500, max: 1_500 } as const;
+/** Further faults are pointless on a cluster that is this much later than the limit. */
+const GIVE_UP_MS = 30_000;
+/** In each cycle, a nemesis that finds no target gets this many attempts. */
+const MAX_ATTEMPTS = 4;
+/** The background drivers are asked to pause this many faults ahead, so that their last changes can end meanwhile. */
+const HOLD_AHEAD_FAULTS = 2;
+/** Between two cycles, the background drivers always get the time to begin a change. */
+const CYCLE_PAUSE_MS = 3_000;
+/** A cycle gives up its remaining faults if the background change that they wait for takes this long. */
+const HOLD_LIMIT_MS = 90_000;
+
+/** Makes changes to the cluster alongside the faults, and pauses for the faults that exclude it. */
+export interface BackgroundDriver {
+  /** While set, it begins no new change. */
+  isHeld: boolean;
+  /** True if none of its changes is in flight. */
+  readonly isIdle: boolean;
+}
+
+export interface FaultDriverOptions<Context> {
+  readonly nemeses: readonly Nemesis<Context>[];
+  readonly context: Context;
+  readonly background: Readonly<Partial<Record<Background, BackgroundDriver>>>;
+  readonly probe: Pick<AvailabilityProbe, 'whenServed' | 'unservedSince'>;
+  /** Time allowed for every shard to recover after healing. */
+  readonly limitMs: number;
+  /** False to stop after the first cycle. */
+  readonly repeats: boolean;
+  /** Keeps nodes from being added or removed during `work`. */
+  runExclusive<T>(work: () => Promise<T>): Promise<T>;
+}
+
+export class FaultDriver<Context extends ClusterContext> {
+  /** True once the first cycle has ended. */
+  isComplete = false;
+  readonly #options: FaultDriverOptions<Context>;
+  #rounds = 0;
+
+  constructor(options: FaultDriverOptions<Context>) {
+    this.#options = options;
+  }
+
+  /** Runs until aborted, or for one cycle. All faults are healed on return. */
+  async run(): Promise<void> {
+    const { nemeses, context, repeats } = this.#options;
+    do {
+      await this.#runCycle();
+      this.isComplete = true;
+      await sleep(CYCLE_PAUSE_MS, context.signal);
+    } while (repeats && nemeses.length > 0 && !context.signal.aborted);
+  }
+
+  /**
+   * The aimed faults come first, on a cluster in which nothing else changes. The ordinary ones follow, while the
+   * background drivers make their changes. The faults for which those must pause come last.
+   */
+  async #runCycle(): Promise<void> {
+    const { nemeses, context, background } = this.#options;
+    const { journal, random, signal } = context;
+    const rankOf = ({ isAimed, excludes }: Nemesis<Context>): number => (isAimed ? 0 : excludes === undefined ? 1 : 2);
+    const pending = random.shuffle(nemeses).sort((a, b) => rankOf(a) - rankOf(b));
+    const attempts = new Map<Nemesis<Context>, number>();
+    const canRun = ({ excludes }: Nemesis<Context>): boolean => {
+      const driver = excludes && background[excludes];
+      return driver === undefined || (driver.isHeld && driver.isIdle);
+    };
+    const isLastPart = (rest: readonly Nemesis<Context>[]): boolean =>
+      rest.some(({ excludes }) => excludes) && rest.filter(({ excludes }) => !excludes).length <= HOLD_AHEAD_FAULTS;
+    for (let lastMs = journal.now(); pending.length > 0 && journal.now() < lastMs + HOLD_LIMIT_MS; ) {
+      const isHeld = pending.some(({ isAimed }) => isAimed) || isLastPart(pending);
+      for (const driver of Object.values(background)) driver.isHeld = isHeld;
+      await sleep(random.between(INTERVAL_MS.min, INTERVAL_MS.max), signal);
+      const nemesis = pending.find(canRun);
+      if (signal.aborted) break;
+      if (nemesis === undefined) continue;
+      pending.splice(pending.indexOf(nemesis), 1);
+      attempts.set(nemesis, (attempts.get(nemesis) ?? 0) + 1);
+      // The next attempt follows another fault, which gives the cluster time to change.
+      if (!(await this.#runFault(nemesis)) && attempts.get(nemesis)! < MAX_ATTEMPTS) pending.splice(1, 0, nemesis);
+      lastMs = journal.now();
+    }
+    for (const driver of Object.values(background)) driver.isHeld = false;
+  }
+
+  /** Returns false if the nemesis has found no target. */
+  async #runFault(nemesis: Nemesis<Context>): Promise<boolean> {
+    const { context, probe, limitMs, runExclusive } = this.#options;
+    const { journal, signal } = context;
+    const random = context.random.fork(`round-${++this.#rounds}`);
+    // An outage can begin while the fault is still being injected.
+    const { injectedMs, fault } = await runExclusive(async () => ({
+      injectedMs: journal.now(),
+      fault: await nemesis.inject({ ...context, random }),
+    }));
+    if (fault === null) {
+      journal.noteSilently(`${nemesis.name} found no target, or missed its moment`);
+      return false;
+    }
+    const span = journal.begin(nemesis.name, fault.what, 'faults', fault.beganMs ?? injectedMs);
+    await sleep(fault.holdMs ?? random.between(HOLD_MS.min, HOLD_MS.max), signal);
+    await runExclusive(() => fault.heal());
+    span.healedMs = journal.now();
+    if (!(await probe.whenServed(span.healedMs, limitMs))) {
+      const unserved = probe.unservedSince(span.healedMs).join(', ');
+      journal.stall(`${unserved} not served within ${limitMs / 1000} s after this was healed: ${fault.what}`);
+      if (!(await probe.whenServed(span.healedMs, limitMs + GIVE_UP_MS, signal)))
+        journal.endEarly('the cluster does not recover, so the run ends now');
+    }
+    if (!journal.ended.aborted) await fault.settle?.();
+    return true;
+  }
+}

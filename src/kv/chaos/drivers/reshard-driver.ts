@@ -1,0 +1,57 @@
+/** The `reshard` nemesis on a local cluster. Runs split, merge and copy plans one at a time, alongside other faults. */
+import { SLOT_COUNT } from '../../../shardctrl/index.js';
+import { slotOf } from '../nemeses/aim.js';
+import type { FaultContext } from '../nemeses/nemesis.js';
+import type { SimRandom } from '../support/random.js';
+import { sleep } from '../support/sleep.js';
+import type { BackgroundDriver } from './fault-driver.js';
+
+const MAX_SHARDS = 4;
+const MAX_MOVED_SLOTS = 500;
+const INTERVAL_MS = { min: 500, max: 2_000 } as const;
+
+/** For plans that can copy half of all keys. The small moves stay throttled, so that both ways are tested. */
+const FAST = { fast: true };
+
+/** The kinds of plan, as the journal names them. A complete run has finished each. */
+export const RESHARD_KINDS = ['reshard:split', 'reshard:merge', 'reshard:copy'] as const;
+
+export class ReshardDriver implements BackgroundDriver {
+  isHeld = false;
+  isIdle = true;
+  readonly #context: FaultContext;
+
+  constructor(context: FaultContext) {
+    this.#context = context;
+  }
+
+  /** Runs until aborted. A plan may still be running on return. */
+  async run(): Promise<void> {
+    const { plans, monitor, random, signal } = this.#context;
+    for (let round = 1; !signal.aborted; round++) {
+      await sleep(random.between(INTERVAL_MS.min, INTERVAL_MS.max), signal);
+      if (signal.aborted || this.isHeld) continue;
+      this.isIdle = false;
+      await monitor.refresh();
+      if (!plans.isRunning) await this.#begin(random.fork(`reshard-${round}`));
+      await plans.whenEnded(signal, Number.POSITIVE_INFINITY);
+      this.isIdle = true;
+    }
+  }
+
+  /** Begins a kind of plan that the run has not finished yet, or else a random one. */
+  #begin(random: SimRandom): Promise<boolean> {
+    const { plans, monitor, journal, movingKey } = this.#context;
+    const ids = monitor.shards.map(({ id }) => id);
+    const due = RESHARD_KINDS.find((kind) => !journal.hasFinished(kind));
+    if (due === 'reshard:split' || (due !== undefined && ids.length === 1)) return plans.reshard(ids.length + 1);
+    if (due === 'reshard:merge') return plans.reshard(ids.length - 1, FAST);
+    if (due === 'reshard:copy' || (ids.length >= 2 && random.chance(0.3))) {
+      const first = random.chance(0.5) ? slotOf(movingKey) : random.int(0, SLOT_COUNT - MAX_MOVED_SLOTS);
+      const last = Math.min(SLOT_COUNT - 1, first + random.int(1, MAX_MOVED_SLOTS - 1));
+      return plans.move(`${first}-${last}`, random.pick(ids));
+    }
+    const counts = Array.from({ length: MAX_SHARDS }, (_, i) => i + 1).filter((count) => count !== ids.length);
+    return plans.reshard(random.pick(counts), { ...FAST, method: random.chance(0.2) ? 'copy' : 'auto' });
+  }
+}

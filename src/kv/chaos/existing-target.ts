@@ -1,0 +1,169 @@
+/** A cluster that the operator runs, and that may hold other data. The run changes it only as it was told to. */
+import { join } from 'node:path';
+import { type ClusterView, QuorateClient } from '../client/index.js';
+import { type DriverContext, newPrefix, type Target } from './chaos-run.js';
+import { FaultDriver } from './drivers/fault-driver.js';
+import { MAX_MOVED_SLOTS, reshardAndReturn, SPLIT_WEIGHT_RATIO, transferLeaders } from './existing/changes.js';
+import { undoAll } from './existing/undo.js';
+import { UndoLog } from './existing/undo-log.js';
+import { ClusterMonitor } from './monitor/cluster-monitor.js';
+import type { Journal } from './monitor/journal.js';
+import { isOver, Plans } from './monitor/plans.js';
+import { operatorCommand } from './nemeses/operator-command.js';
+import type { ChaosOptions, Connection, ExistingCluster } from './options.js';
+import { clusterJudgement, type Judgement } from './report/judge.js';
+import type { Untested } from './report/run-record.js';
+import { InputError } from './support/input-error.js';
+import type { SimRandom } from './support/random.js';
+import { setAccess } from './support/raw-http.js';
+
+type Options = ChaosOptions & { readonly cluster: ExistingCluster };
+
+/** Returns a client that refuses any cluster but the one with this id, if it is given. */
+export function connect(
+  { endpoints, ca, token }: Connection,
+  clusterId: string | undefined,
+  failFast = false,
+): QuorateClient {
+  for (const endpoint of endpoints) setAccess(endpoint, { ca, token });
+  return new QuorateClient({ endpoints, ca, token, clusterId, failFast, direct: false });
+}
+
+/**
+ * Returns the state of the cluster, without changing it.
+ * @throws InputError if it is unreachable, the token may not do what the run needs, or another reshard could interfere
+ */
+export async function inspect({ cluster, background, seed }: Options): Promise<ClusterView> {
+  const client = connect(cluster, cluster.clusterId, true);
+  try {
+    const view = await client.admin.cluster();
+    // Deleting a key that does not exist tests the permission to write. A shard that is down is no reason to refuse.
+    await client.delete(`${newPrefix(seed)}permission`, { timeoutMs: 2_000 }).catch((error: { code?: string }) => {
+      if (error.code === 'permission_denied') throw error;
+    });
+    if (background.length > 0) await client.admin.listLeases();
+    const plan = background.includes('reshard') ? await client.admin.planStatus() : null;
+    if (plan !== null && !isOver(plan)) throw new Error(`plan ${plan.id} is still ${plan.state}`);
+    if (background.includes('reshard') && view.balance?.auto)
+      throw new Error("automatic balancing could move the same slots; turn it off with 'quorate balance --auto off'");
+    return view;
+  } catch (error) {
+    throw new InputError(`--endpoints: ${(error as Error).message}`);
+  } finally {
+    client.close();
+  }
+}
+
+/** Describes the changes that the operator must confirm. Returns null if there are none. */
+export function describeChanges(
+  { background, cluster }: Options,
+  { cluster_id: id, shards, nodes }: ClusterView,
+): string | null {
+  const keys = shards.reduce((sum, shard) => sum + (shard.keys ?? 0), 0);
+  const changes = {
+    reshard: `  It will repeatedly move up to ${MAX_MOVED_SLOTS} slots of one shard, or split off ${SPLIT_WEIGHT_RATIO * 100}% of that shard, and return the slots each time.`,
+    members: '  It will transfer the leaders of all shards, and return them at the end.',
+  };
+  if (background.length === 0) return null;
+  const head = `The run will change the cluster ${id} at ${cluster.endpoints.join(', ')} (${nodes.length} nodes, ${shards.length} shards, ${keys} keys).`;
+  return [head, ...background.map((name) => changes[name])].join('\n');
+}
+
+export class ExistingTarget implements Target {
+  readonly testbed = null;
+  readonly description: string;
+  readonly prefix: string;
+  readonly endpoints: readonly string[];
+  readonly monitor: ClusterMonitor;
+  readonly planned: readonly string[];
+  readonly skipped: readonly Untested[];
+  readonly #options: Options;
+  readonly #journal: Journal;
+  readonly #random: SimRandom;
+  readonly #client: QuorateClient;
+  readonly #plans: Plans;
+  readonly #log: UndoLog;
+  readonly #violations: string[] = [];
+
+  constructor(options: Options, view: ClusterView, journal: Journal, random: SimRandom) {
+    const { cluster, background, seed, out } = options;
+    this.#options = options;
+    this.#journal = journal;
+    this.#random = random;
+    this.prefix = newPrefix(seed);
+    this.endpoints = cluster.endpoints;
+    this.description = `the cluster ${view.cluster_id} at ${cluster.endpoints.join(', ')}`;
+    this.monitor = new ClusterMonitor(this.endpoints, journal);
+    this.#client = connect(cluster, view.cluster_id);
+    this.#plans = new Plans(this.#client, journal);
+    const kinds = { reshard: 'reshard', members: 'members:leader' };
+    this.planned = [...(cluster.commands ? ['command'] : []), ...background.map((name) => kinds[name])];
+    this.skipped = [
+      ...(cluster.commands
+        ? []
+        : [{ name: 'faults', reason: 'none were injected; cause them yourself, or use --fault and --heal' }]),
+      { name: 'redis', reason: 'this workload flushes databases, so it runs only on a local cluster' },
+    ];
+    this.#log = UndoLog.create(out, {
+      cluster_id: view.cluster_id,
+      endpoints: [...cluster.endpoints],
+      prefix: this.prefix,
+      slots: Object.fromEntries(view.shards.map(({ id, slots }) => [id, slots])),
+      ...{ displaced: null, leaders: {}, fault: null },
+    });
+  }
+
+  drive({ workloads: { movingKey }, probe, signal }: DriverContext): Promise<void>[] {
+    const { monitor, endpoints } = this;
+    const { cluster, background, limitMs, out } = this.#options;
+    const [journal, log] = [this.#journal, this.#log];
+    const contextOf = (name: string) => ({
+      ...{ monitor, endpoints, journal, signal, log, movingKey },
+      random: this.#random.fork(name),
+      client: this.#client,
+      plans: this.#plans,
+    });
+    const { commands } = cluster;
+    const onActive = (node: string | null): void =>
+      log.update({ fault: node === null ? null : { node, heal: commands!.heal } });
+    const nemeses = commands ? [operatorCommand(commands, join(out, 'commands.log'), onActive)] : [];
+    const reportViolation = (message: string): void => void this.#violations.push(message);
+    return [
+      new FaultDriver({
+        nemeses,
+        probe,
+        limitMs,
+        context: contextOf('faults'),
+        background: {},
+        repeats: true,
+        runExclusive: (work) => work(),
+      }).run(),
+      ...(background.includes('reshard') ? [reshardAndReturn(contextOf('reshard'))] : []),
+      ...(background.includes('members')
+        ? [transferLeaders(contextOf('members'), { endpoints: () => endpoints, monitor, journal, reportViolation })]
+        : []),
+    ];
+  }
+
+  /** A run on an existing cluster always has a duration. */
+  isComplete(): boolean {
+    return false;
+  }
+
+  async settle(): Promise<void> {
+    if (this.#plans.isRunning) await this.#plans.finish(this.#journal.ended);
+  }
+
+  async check(): Promise<Judgement> {
+    if (!this.#options.background.includes('members')) return { checks: [], findings: [] };
+    const reason = this.#journal.hasFinished('members:leader') ? null : 'no leader transfer was attempted';
+    return clusterJudgement('members', this.#violations, reason);
+  }
+
+  async cleanUp(): Promise<void> {
+    this.#journal.progress(`deleting the keys with the prefix ${this.prefix}, and undoing all changes`);
+    const failures = await undoAll(this.#client, this.#plans, this.#log).finally(() => this.#client.close());
+    for (const failure of failures)
+      this.#journal.stall(`${failure}; to try again, run: quorate chaos cleanup ${this.#options.out}`);
+  }
+}

@@ -1,0 +1,171 @@
+/** The work of `quorate chaos`, which is the only command that loads this folder. See docs/operators/chaos.md. */
+import { ChaosRun, type Target } from './chaos-run.js';
+import { undoAll } from './existing/undo.js';
+import { UndoLog } from './existing/undo-log.js';
+import { connect, describeChanges, ExistingTarget, inspect } from './existing-target.js';
+import { LocalTarget } from './local-target.js';
+import { Journal } from './monitor/journal.js';
+import { Plans } from './monitor/plans.js';
+import type { ChaosOptions, Connection, ExistingCluster, LocalCluster } from './options.js';
+import { checkNotRunning, claimDirectory, hasReport, keepLogs } from './report/directory.js';
+import { outcomeFields, readReport, writeReport } from './report/files.js';
+import { judgeHistories } from './report/judge.js';
+import { renderRecheck, renderSummary } from './report/terminal.js';
+import { EXIT, verdictOf } from './report/verdict.js';
+import { detectMachine, needsIsolation, planRun } from './run-plan.js';
+import { InputError } from './support/input-error.js';
+import { SimRandom } from './support/random.js';
+import { currentIsolation, enterIsolation, possibleIsolation, runIsolated } from './testbed/isolation.js';
+import type { Program } from './testbed/process-cluster.js';
+import { ScratchDirectory } from './testbed/scratch-directory.js';
+import { Testbed } from './testbed/testbed.js';
+
+export { type ChaosOptions, type Connection, catalog, selectNemeses, selectWorkloads } from './options.js';
+export { defaultDirectory } from './report/directory.js';
+export { EXIT } from './report/verdict.js';
+export { InputError } from './support/input-error.js';
+
+const MIB = 1024 * 1024;
+/** A tmpfs takes memory when it is filled, so it is the smaller one. */
+const BASE_DISK_BYTES = { ext4: 512 * MIB, tmpfs: 256 * MIB };
+/** Leaves room for a key's log entry, its history, and its copies during a move and a snapshot. */
+const DISK_BYTES_PER_KEY = 4_096;
+
+export interface ChaosPorts {
+  /** The installation from which a local cluster's nodes are started. */
+  readonly program: Program;
+  /** Ends the run early, with a report. */
+  readonly interrupt: AbortSignal;
+  /** Ends the process at once. */
+  readonly force: AbortSignal;
+  print(line: string): void;
+  /** Shows the changes to an existing cluster. Rejects if the operator does not agree to them. */
+  confirm(changes: string): Promise<void>;
+  /** Shows the result, either as the summary or as the contents of `events.json`. */
+  report(events: object, summary: string): Promise<void>;
+}
+
+/**
+ * Runs the workloads and faults, and writes the report. Resolves to the exit code.
+ * @throws InputError before it has changed anything
+ */
+export function runChaos(options: ChaosOptions, ports: ChaosPorts): Promise<number> {
+  const { cluster } = options;
+  return cluster.kind === 'local'
+    ? runLocal({ ...options, cluster }, ports)
+    : runExisting({ ...options, cluster }, ports);
+}
+
+async function runLocal(options: ChaosOptions & { cluster: LocalCluster }, ports: ChaosPorts): Promise<number> {
+  const { cluster, background, keys, out } = options;
+  if (process.platform === 'win32')
+    throw new InputError('a local cluster needs Linux or macOS; use WSL, or --endpoints');
+  const isolation = currentIsolation();
+  const possible = isolation === null && needsIsolation(cluster, options) ? possibleIsolation() : null;
+  if (possible !== null) return (await runIsolated(possible, [ports.interrupt, ports.force])) ?? EXIT.crash;
+  if (isolation !== null) enterIsolation(isolation);
+  const { journal, random } = begin(options, ports);
+  const scratch = new ScratchDirectory();
+  try {
+    const plan = planRun(cluster, options, detectMachine(isolation, scratch.path));
+    claimDirectory(out);
+    journal.progress(`starting ${cluster.nodes} nodes with the seed ${options.seed}; the report will be in ${out}`);
+    const testbed = await Testbed.open({
+      ...{ ...cluster, ...plan, scratch, journal, random },
+      program: ports.program,
+      spareHosts: background.includes('members') ? 1 : 0,
+      disks: plan.disks && { kind: plan.disks, sizeBytes: BASE_DISK_BYTES[plan.disks] + keys * DISK_BYTES_PER_KEY },
+    });
+    try {
+      const code = await runOn(new LocalTarget(options, plan, testbed, journal, random), options, journal, ports);
+      if (code !== EXIT.ok && code !== EXIT.interrupted) keepLogs(out, testbed.cluster.dir);
+      return code;
+    } finally {
+      await testbed.close();
+    }
+  } finally {
+    await scratch.close();
+  }
+}
+
+async function runExisting(options: ChaosOptions & { cluster: ExistingCluster }, ports: ChaosPorts): Promise<number> {
+  const { out } = options;
+  const { journal, random } = begin(options, ports);
+  let view = await inspect(options);
+  const changes = describeChanges(options, view);
+  if (changes !== null) {
+    await ports.confirm(changes);
+    // The question may have been open for a long time.
+    view = await inspect({ ...options, cluster: { ...options.cluster, clusterId: view.cluster_id } });
+  }
+  claimDirectory(out);
+  const target = new ExistingTarget(options, view, journal, random);
+  journal.progress(`testing ${target.description}, with keys under ${target.prefix}`);
+  journal.progress(`if this run is killed, undo its changes with: quorate chaos cleanup ${out}`);
+  return runOn(target, options, journal, ports);
+}
+
+function begin({ seed }: ChaosOptions, { interrupt, force, print }: ChaosPorts) {
+  const zeroMs = performance.now();
+  const journal = new Journal(() => performance.now() - zeroMs, print);
+  interrupt.addEventListener('abort', () => journal.endEarly('stopping early; press Ctrl-C again to exit immediately'));
+  force.addEventListener('abort', () => process.exit(EXIT.interrupted));
+  return { journal, random: new SimRandom(seed) };
+}
+
+async function runOn(target: Target, options: ChaosOptions, journal: Journal, ports: ChaosPorts): Promise<number> {
+  await target.monitor.start();
+  const record = await new ChaosRun(options, target, journal, new SimRandom(options.seed)).run(ports.interrupt);
+  await ports.report(writeReport(options.out, record), renderSummary(record, options.out));
+  return EXIT[verdictOf(record)];
+}
+
+/**
+ * Repeats the checks on the histories in a report directory. What needed the cluster is taken from `events.json`.
+ * Resolves to the exit code.
+ * @throws InputError if a file is missing or malformed
+ */
+export async function checkReport(directory: string, ports: Pick<ChaosPorts, 'report'>): Promise<number> {
+  const { histories, ...saved } = readReport(directory);
+  const crashes = [...saved.journal.crashes];
+  const { checks, findings } = judgeHistories(histories, saved.active, (text) => crashes.push({ atMs: 0, text }));
+  const outcome = {
+    ...saved,
+    journal: { ...saved.journal, crashes },
+    checks: [...checks, ...saved.checks],
+    findings: [...findings, ...saved.findings],
+    interrupted: false,
+  };
+  const code = EXIT[verdictOf(outcome)];
+  await ports.report(outcomeFields(outcome), renderRecheck(outcome));
+  return code;
+}
+
+/**
+ * Undoes what a killed run has left in an existing cluster. Resolves to the exit code.
+ * @param connectionTo returns how to reach the cluster, given the endpoints of the run
+ * @throws InputError if the directory is not that of a run, or the run is still going on
+ */
+export async function cleanUp(
+  directory: string,
+  connectionTo: (endpoints: readonly string[]) => Connection,
+  { print }: Pick<ChaosPorts, 'print'>,
+): Promise<number> {
+  checkNotRunning(directory);
+  if (!UndoLog.existsIn(directory)) {
+    if (!hasReport(directory)) throw new InputError(`${directory} is not the directory of a run with --endpoints`);
+    print('nothing to clean up: the run has undone its changes');
+    return EXIT.ok;
+  }
+  const log = UndoLog.open(directory);
+  const { cluster_id: clusterId, endpoints, prefix, fault } = log.changes;
+  // A command from a file is not run, because the directory may have come from someone else.
+  if (fault !== null)
+    print(`the run's last fault may not be healed; if so, run with CHAOS_NODE=${fault.node}: ${fault.heal}`);
+  print(`deleting the keys with the prefix ${prefix} from the cluster ${clusterId}, and undoing all changes`);
+  const client = connect(connectionTo(endpoints), clusterId);
+  const failures = await undoAll(client, new Plans(client, new Journal(() => performance.now(), print)), log);
+  client.close();
+  print(failures.length === 0 ? 'cleaned up' : failures.join('\n'));
+  return failures.length === 0 ? EXIT.ok : EXIT.noProgress;
+}

@@ -1,0 +1,130 @@
+/**
+ * Event log of a run. Timestamps are milliseconds since its start. Property names, in snake_case, are the format of
+ * `events.json`.
+ */
+import { setMaxListeners } from 'node:events';
+
+export interface FaultSpan {
+  readonly nemesis: string;
+  /** For example `kill -9 n1, n3`. */
+  readonly what: string;
+  readonly track: 'faults' | 'reshards' | 'members';
+  readonly beganMs: number;
+  /** When healing began; null while active. */
+  healedMs: number | null;
+  /** Result of a reshard or membership operation. */
+  ended: string;
+}
+
+/** Holds until the group's next change. */
+export interface LeaderChange {
+  readonly atMs: number;
+  /** A shard, or `controller`. */
+  readonly group: string;
+  readonly leader: string | null;
+  readonly term: number | null;
+}
+
+export interface EpochChange {
+  readonly atMs: number;
+  readonly epoch: number;
+  readonly shards: readonly string[];
+}
+
+export interface Note {
+  readonly atMs: number;
+  readonly text: string;
+}
+
+/** Returns `kill` for `kill:one`. */
+export const familyOf = (nemesis: string): string => nemesis.split(':')[0]!;
+
+/** True if `name` is that of the nemesis or of its family. */
+export const matchesName = (nemesis: string, name: string): boolean => nemesis === name || familyOf(nemesis) === name;
+
+export class Journal {
+  readonly faults: FaultSpan[] = [];
+  readonly leaders: LeaderChange[] = [];
+  readonly epochs: EpochChange[] = [];
+  readonly notes: Note[] = [];
+  /** Unexpected node exits and harness failures. */
+  readonly crashes: Note[] = [];
+  /** Liveness failures. */
+  readonly stalls: Note[] = [];
+  readonly #now: () => number;
+  readonly #print: (line: string) => void;
+  readonly #ended = new AbortController();
+
+  constructor(now: () => number, print: (line: string) => void) {
+    this.#now = now;
+    this.#print = print;
+    setMaxListeners(0, this.#ended.signal);
+  }
+
+  /** Aborts at an interrupt, and at the first crash or violation, since further faults would only obscure that. */
+  get ended(): AbortSignal {
+    return this.#ended.signal;
+  }
+
+  /** Ends the run early, and prints why. */
+  endEarly(reason: string): void {
+    if (!this.ended.aborted) this.progress(reason);
+    this.#ended.abort();
+  }
+
+  /** True if a fault of this nemesis has been healed, or an operation of this kind has succeeded or failed. */
+  hasFinished(nemesis: string): boolean {
+    return this.faults.some((span) => matchesName(span.nemesis, nemesis) && span.healedMs !== null);
+  }
+
+  now(): number {
+    return this.#now();
+  }
+
+  begin(nemesis: string, what: string, track: FaultSpan['track'], beganMs = this.#now()): FaultSpan {
+    const span: FaultSpan = {
+      nemesis,
+      what,
+      track,
+      beganMs,
+      healedMs: null,
+      ended: '',
+    };
+    // An aimed fault is recorded after the plan that it has started, although it may have begun before that.
+    this.faults.splice(this.faults.findLastIndex((other) => other.beganMs <= beganMs) + 1, 0, span);
+    this.progress(`${nemesis}: ${what}`);
+    return span;
+  }
+
+  /** Records the result of a reshard or membership operation. */
+  end(span: FaultSpan, ended: string): void {
+    span.healedMs = this.#now();
+    span.ended = ended;
+  }
+
+  /** Adds a note to the report without printing it. */
+  noteSilently(text: string): void {
+    this.notes.push({ atMs: this.#now(), text });
+  }
+
+  note(text: string): void {
+    this.notes.push({ atMs: this.#now(), text });
+    this.progress(text);
+  }
+
+  crash(text: string): void {
+    this.crashes.push({ atMs: this.#now(), text });
+    this.progress(`CRASH: ${text}`);
+    this.#ended.abort();
+  }
+
+  stall(text: string): void {
+    this.stalls.push({ atMs: this.#now(), text });
+    this.progress(`NO PROGRESS: ${text}`);
+  }
+
+  /** Prints a line that the report does not keep. */
+  progress(text: string): void {
+    this.#print(`${(this.#now() / 1000).toFixed(1).padStart(7)} s  ${text}`);
+  }
+}

@@ -1,0 +1,105 @@
+/** Steps that the aimed faults share. Like an operator, they find their targets through the admin API. */
+import { containsSlot, slotOfKey } from '../../../shardctrl/index.js';
+import type { OkToStopView } from '../../client/index.js';
+import { type MonitoredShard, slotsOfShard } from '../monitor/cluster-monitor.js';
+import { bothWays } from '../network/links.js';
+import { callAdmin } from '../support/admin-call.js';
+import { sleep } from '../support/sleep.js';
+import type { ClusterContext, FaultContext } from './nemesis.js';
+
+/** Enough for an election and a few retries. */
+const WRITE_LIMIT_MS = 10_000;
+const RETRY_MS = 100;
+/** Lets the reads reach the socket buffers of a paused node. */
+const QUEUE_MS = 50;
+
+export const slotOf = (key: string): number => slotOfKey(Buffer.from(key));
+
+export const owns = (shard: MonitoredShard, key: string): boolean => containsSlot(slotsOfShard(shard), slotOf(key));
+
+/** True if every group of the node keeps a majority without it. */
+export async function canStop({ endpoints }: ClusterContext, node: string): Promise<boolean> {
+  for (const endpoint of endpoints) {
+    const outcome = await callAdmin<OkToStopView>(endpoint, {
+      method: 'GET',
+      path: `/v1/admin/nodes/${node}/ok-to-stop`,
+    });
+    if (outcome.kind === 'ok') return outcome.value.ok;
+  }
+  return false;
+}
+
+/** Pauses a node and holds the traffic on its links, so that it learns nothing when it resumes. */
+export async function freeze({ testbed }: FaultContext, victim: string): Promise<void> {
+  testbed.pause(victim);
+  await testbed.links.set(bothWays([victim], testbed.ids), { cut: true });
+}
+
+/** Returns the endpoints of the nodes other than `victim`. */
+export const othersOf = ({ testbed }: FaultContext, victim: string): string[] =>
+  testbed.ids.filter((id) => id !== victim).map((id) => testbed.endpointOf(id));
+
+/** Reads the keys through a node. That also leaves connections open, which a paused node could not accept. */
+export const readAll = ({ testbed, requests }: FaultContext, node: string, keys: readonly string[]): Promise<unknown> =>
+  Promise.all(keys.map((key) => requests.read(testbed.endpointOf(node), key)));
+
+/**
+ * Overwrites the keys through other nodes, sends reads of them to the frozen `victim`, and resumes it with its links
+ * still held. The reads are then the first thing that it sees, and none may return an old value.
+ */
+export async function overwriteAndResume(
+  context: FaultContext,
+  victim: string,
+  keys: readonly string[],
+): Promise<void> {
+  const { testbed, journal, random, requests, signal } = context;
+  const endMs = journal.now() + WRITE_LIMIT_MS;
+  const overwrite = async (key: string): Promise<void> => {
+    while (
+      !(await requests.write(random.pick(othersOf(context, victim)), key)) &&
+      journal.now() < endMs &&
+      !signal.aborted
+    )
+      await sleep(RETRY_MS);
+  };
+  await Promise.all(keys.map(overwrite));
+  // The real build answers these only after the heal, if at all.
+  void readAll(context, victim, keys);
+  await sleep(QUEUE_MS);
+  testbed.resume(victim);
+}
+
+/** Gives the leadership of a shard to one of its members outside `avoided`, if it has one and the transfer succeeds. */
+export async function moveLeader(
+  context: FaultContext,
+  shard: string,
+  avoided: readonly (string | null)[],
+): Promise<void> {
+  const { testbed, monitor, random } = context;
+  const leader = monitor.leaderOf(shard);
+  if (leader === null || !avoided.includes(leader)) return;
+  const members = monitor.view?.shards.find(({ id }) => id === shard)?.members ?? [];
+  const candidates = members.filter(({ node, role }) => role === 'follower' && !avoided.includes(node));
+  if (candidates.length === 0) return;
+  const body = { to: random.pick(candidates).node };
+  await callAdmin(testbed.endpointOf(leader), {
+    method: 'POST',
+    path: `/v1/admin/shards/${shard}/transfer-leader`,
+    body,
+  });
+  await monitor.refresh();
+}
+
+/**
+ * Returns the shard that owns the key, and another one to move its slot to. Splits a single shard first. Returns null if
+ * a plan is still running, or the split has failed.
+ */
+export async function routeOf({ monitor, plans, random, signal }: FaultContext, key: string) {
+  await monitor.refresh();
+  if (monitor.shards.length === 1 && (await plans.reshard(2)))
+    await plans.whenEnded(signal).then(() => monitor.refresh());
+  const source = monitor.shards.find((shard) => owns(shard, key));
+  const others = monitor.shards.filter((shard) => shard !== source);
+  if (plans.isRunning || source === undefined || others.length === 0) return null;
+  return { source, destination: random.pick(others) };
+}

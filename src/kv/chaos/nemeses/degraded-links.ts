@@ -1,0 +1,39 @@
+/** Adds latency, packet loss and connection resets to links. */
+
+import { bothWays, type LinkConditions } from '../network/links.js';
+import type { SimRandom } from '../support/random.js';
+import type { Nemesis } from './nemesis.js';
+
+type Draw = (random: SimRandom) => { readonly conditions: Partial<LinkConditions>; readonly what: string };
+
+const slow: Draw = (random) => {
+  const [delayMs, jitterMs] = [random.int(20, 300), random.int(0, 300)];
+  return { conditions: { delayMs, jitterMs }, what: `${delayMs} ms delay, ${jitterMs} ms jitter` };
+};
+
+const lossy: Draw = (random) => {
+  const loss = random.int(2, 20) / 100;
+  const reset = random.chance(0.5) ? 0.01 : 0;
+  return {
+    conditions: { loss, reset },
+    what: `${Math.round(loss * 100)}% lost${reset > 0 ? ', connections break' : ''}`,
+  };
+};
+
+const nemesis = (name: string, description: string, draw: Draw): Nemesis => ({
+  name,
+  description,
+  needs: ['shaped links'],
+  inject: async ({ testbed, random }) => {
+    const { conditions, what } = draw(random);
+    const victim = random.pick(testbed.ids);
+    const all = random.chance(0.5);
+    await testbed.links.set(bothWays(all ? testbed.ids : [victim], testbed.ids), conditions);
+    return { what: `${name} links of ${all ? 'all nodes' : victim}: ${what}`, heal: () => testbed.links.heal() };
+  },
+});
+
+export const DEGRADED_LINKS: readonly Nemesis[] = [
+  nemesis('slow', 'links with delay and jitter', slow),
+  nemesis('lossy', 'links with packet loss and connection resets', lossy),
+];

@@ -1,0 +1,38 @@
+/**
+ * Asks a leader for data after another node has taken over, and before it can know that. A leader that answers a read
+ * without confirming its majority then returns an old value. A random partition hardly ever shows this, because the old
+ * leader steps down before a new one is elected.
+ */
+import { freeze, overwriteAndResume, owns, readAll } from './aim.js';
+import type { Nemesis } from './nemesis.js';
+
+/** How long the resumed node stays cut off. A wrong answer comes within milliseconds. */
+const HOLD_MS = 700;
+
+export const DEPOSED_LEADER: Nemesis = {
+  name: 'deposed-leader',
+  description: 'pause a leader, write through its successor, and read from it the moment that it resumes',
+  needs: [],
+  isAimed: true,
+  async inject(context) {
+    const { testbed, monitor, journal, random, requests } = context;
+    await monitor.refresh();
+    const shard = random.pick(monitor.shards).id;
+    const victim = monitor.leaderOf(shard);
+    if (victim === null) return null;
+    // The other shards are included, because a follower must not answer from its old state either.
+    const keys = monitor.shards.flatMap((each) => requests.keys.filter((key) => owns(each, key)).slice(0, 2));
+    await readAll(context, victim, keys);
+    const beganMs = journal.now();
+    await freeze(context, victim);
+    await overwriteAndResume(context, victim, keys);
+    // Nor may it acknowledge a write.
+    for (const key of keys) void requests.write(testbed.endpointOf(victim), key);
+    return {
+      what: `${victim}, the leader of ${shard}, paused and then asked`,
+      beganMs,
+      holdMs: HOLD_MS,
+      heal: () => testbed.links.heal(),
+    };
+  },
+};

@@ -1,0 +1,15 @@
+/** Fills one node's disk, then frees the space. */
+import type { Nemesis } from './nemesis.js';
+
+export const DISK_FULL: Nemesis = {
+  name: 'disk-full',
+  description: 'fill the file system of one node',
+  needs: ['small disks'],
+  async inject({ testbed, random }) {
+    const disks = testbed.disks!;
+    const victim = random.pick(testbed.ids);
+    const directory = testbed.dataDir(victim);
+    disks.fill(directory);
+    return { what: `disk of ${victim} full`, heal: async () => disks.free(directory) };
+  },
+};

@@ -1,0 +1,116 @@
+/**
+ * Starts a move, waits until it is in a given phase, and then kills or freezes the leader of its source, of its
+ * destination or of the controller. A cutover takes some tens of milliseconds, so a random fault hardly ever meets one.
+ */
+import { formatSlots, intersectSlots } from '../../../shardctrl/index.js';
+import type { PlanView } from '../../client/index.js';
+import { slotsOfShard } from '../monitor/cluster-monitor.js';
+import { bothWays } from '../network/links.js';
+import { callAdmin } from '../support/admin-call.js';
+import { codeOf, keyPath, rawRequest } from '../support/raw-http.js';
+import { sleep } from '../support/sleep.js';
+import { freeze, moveLeader, routeOf, slotOf } from './aim.js';
+import { kill } from './kill.js';
+import type { Fault, FaultContext, Nemesis } from './nemesis.js';
+
+const ROLES = {
+  source: "the source's leader",
+  destination: "the destination's leader",
+  controller: "the controller's leader",
+};
+const PHASES = {
+  copy: 'while the keys are copied',
+  cutover: 'while the slots are frozen',
+  release: 'before the source has released the slots',
+};
+type Role = keyof typeof ROLES;
+type Phase = keyof typeof PHASES;
+
+/** The slots on each side of the busy slot. The move then fits into one batch, and so has each phase once. */
+const RADIUS_SLOTS = 150;
+/** Slow links stretch each phase, so that polling can see it and the fault arrives within it. */
+const LINK_DELAY_MS = 20;
+const POLL_MS = 10;
+const WAIT_LIMIT_MS = 20_000;
+/** Longer than an election timeout, so that another node takes over. */
+const HOLD_MS = { min: 1_500, max: 2_500 } as const;
+
+/** Reads the move's phase from the plan. The plan does not show a cutover, but a frozen slot rejects even a stale read. */
+async function phaseOf({ testbed, plans }: FaultContext, leaders: Record<Role, string>, wanted: Phase, key: string) {
+  const path = `/v1/admin/reshard/${plans.runningId}`;
+  const staleRead = `${keyPath(key)}&consistency=stale&timeout=5ms`;
+  const [plan, read] = await Promise.all([
+    callAdmin<PlanView>(testbed.endpointOf(leaders.controller), { method: 'GET', path }),
+    wanted === 'release' ? null : rawRequest(testbed.endpointOf(leaders.source), staleRead).catch(() => null),
+  ]);
+  if (plan.kind !== 'ok') return 'unknown';
+  if (plan.value.state !== 'running') return 'over';
+  if (plan.value.moves.some(({ phase }) => phase === 'purging')) return 'release';
+  if (read !== null && codeOf(read) === 'slot_moving') return 'cutover';
+  return plan.value.moves.some(({ phase }) => phase === 'moving') ? 'copy' : 'unknown';
+}
+
+/** Returns false if the move has ended, or has not reached the phase in time. */
+async function waitForPhase(context: FaultContext, leaders: Record<Role, string>, wanted: Phase, key: string) {
+  const { journal, signal } = context;
+  for (const endMs = journal.now() + WAIT_LIMIT_MS; journal.now() < endMs && !signal.aborted; await sleep(POLL_MS)) {
+    const phase = await phaseOf(context, leaders, wanted, key);
+    if (phase === wanted || phase === 'over') return phase === wanted;
+  }
+  return false;
+}
+
+/** A frozen leader comes back and continues where it was, which a restarted one does not. */
+async function strike(context: FaultContext, victim: string): Promise<Fault> {
+  const { testbed, random } = context;
+  if (random.chance(0.5)) return kill(testbed, [victim]);
+  await freeze(context, victim);
+  return { what: `SIGSTOP ${victim}`, heal: async () => testbed.resume(victim) };
+}
+
+async function inject(context: FaultContext, role: Role, phase: Phase, key: string): Promise<Fault | null> {
+  const { testbed, monitor, journal, random, plans, signal } = context;
+  const route = await routeOf(context, key);
+  if (route === null) return null;
+  const [from, to] = [route.source.id, route.destination.id];
+  // With three different leaders, the fault hits only one part of the move, and the other two carry on.
+  await moveLeader(context, from, [monitor.leaderOf('controller')]);
+  await moveLeader(context, to, [monitor.leaderOf('controller'), monitor.leaderOf(from)]);
+  const [source, destination, controller] = [from, to, 'controller'].map((group) => monitor.leaderOf(group));
+  if (!source || !destination || !controller) return null;
+  const leaders = { source, destination, controller };
+  const slots = intersectSlots(slotsOfShard(route.source), [[slotOf(key) - RADIUS_SLOTS, slotOf(key) + RADIUS_SLOTS]]);
+  if (testbed.links.shapes) await testbed.links.set(bothWays(testbed.ids, testbed.ids), { delayMs: LINK_DELAY_MS });
+  if (
+    !(await plans.move(formatSlots(slots), to, { fast: true })) ||
+    !(await waitForPhase(context, leaders, phase, key))
+  ) {
+    await testbed.links.heal();
+    await plans.whenEnded(signal);
+    return null;
+  }
+  // A phase has several steps, each of which takes a round trip.
+  if (phase !== 'release') await sleep(random.between(0, 4 * LINK_DELAY_MS));
+  const beganMs = journal.now();
+  const fault = await strike(context, leaders[role]);
+  await testbed.links.set(bothWays(testbed.ids, testbed.ids), { delayMs: 0 });
+  return {
+    what: `${fault.what}, ${ROLES[role]}, ${PHASES[phase]}`,
+    beganMs,
+    holdMs: random.between(HOLD_MS.min, HOLD_MS.max),
+    heal: () => fault.heal().then(() => testbed.links.heal()),
+    settle: () => plans.whenEnded(signal),
+  };
+}
+
+export const MOVES: readonly Nemesis[] = (Object.keys(PHASES) as Phase[]).flatMap((phase) =>
+  (Object.keys(ROLES) as Role[]).map(
+    (role): Nemesis => ({
+      name: `move:${phase}-${role}`,
+      description: `kill or pause ${ROLES[role]} ${PHASES[phase]}`,
+      needs: [],
+      excludes: 'reshard',
+      inject: (context) => inject(context, role, phase, context.movingKey),
+    }),
+  ),
+);

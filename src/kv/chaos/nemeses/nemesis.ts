@@ -1,0 +1,68 @@
+/** A nemesis injects and heals one kind of fault. Register new ones in `registry.ts`. */
+import type { ClusterMonitor } from '../monitor/cluster-monitor.js';
+import type { Journal } from '../monitor/journal.js';
+import type { Plans } from '../monitor/plans.js';
+import type { SimRandom } from '../support/random.js';
+import type { Testbed } from '../testbed/testbed.js';
+import type { AimedRequests } from '../workloads/workload.js';
+
+/** Something that not every machine or network mode can do. */
+export type Capability = 'small disks' | 'power cuts' | 'fake clocks' | 'shaped links';
+
+/** The changes that run in the background, alongside the faults. */
+export type Background = 'reshard' | 'members';
+
+/** What a fault on an existing cluster can use. */
+export interface ClusterContext {
+  readonly endpoints: readonly string[];
+  readonly monitor: ClusterMonitor;
+  readonly journal: Journal;
+  readonly random: SimRandom;
+  /** Aborts when the run ends. A fault that waits for its moment then gives up. */
+  readonly signal: AbortSignal;
+}
+
+export interface FaultContext extends ClusterContext {
+  readonly testbed: Testbed;
+  readonly plans: Plans;
+  readonly requests: AimedRequests;
+  /** A key in the slot where the workloads keep their busiest keys. */
+  readonly movingKey: string;
+}
+
+export interface Fault {
+  /** Description, including the affected nodes. */
+  readonly what: string;
+  /** When the fault took effect, if `inject` first had to wait for its moment. */
+  readonly beganMs?: number;
+  /** How long the fault lasts after `inject` has returned. By default, a few seconds. */
+  readonly holdMs?: number;
+  /** Undoes the fault where possible, without waiting for recovery. */
+  heal(): Promise<void>;
+  /** Runs once the shards serve again. Resolves when the cluster can take the next fault. */
+  settle?(): Promise<void>;
+}
+
+export interface Nemesis<Context = FaultContext> {
+  /** `family` or `family:variant`. */
+  readonly name: string;
+  readonly description: string;
+  readonly needs: readonly Capability[];
+  /** True if it waits for a particular moment, or sends requests of its own. Those run first. */
+  readonly isAimed?: boolean;
+  /** The background changes that must pause for it. */
+  readonly excludes?: Background;
+  /** Returns null if there is no eligible target now. */
+  inject(context: Context): Promise<Fault | null>;
+}
+
+export const names = (ids: readonly string[]): string => ids.join(', ');
+
+const LEADER_FIRST = 0.7;
+
+/** Shuffles `ids`, usually putting a leader first. */
+export function drawVictims({ monitor, random }: ClusterContext, ids: readonly string[]): readonly string[] {
+  const order = random.shuffle(ids);
+  const leader = random.chance(LEADER_FIRST) ? order.find((id) => monitor.leaders.includes(id)) : undefined;
+  return leader === undefined ? order : [leader, ...order.filter((id) => id !== leader)];
+}

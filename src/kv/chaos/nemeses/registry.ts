@@ -1,0 +1,47 @@
+/** Registry of nemeses. */
+import { familyOf, matchesName } from '../monitor/journal.js';
+import { CLOCK } from './clock.js';
+import { COORDINATORS } from './coordinator.js';
+import { DAMAGES } from './damage.js';
+import { DEGRADED_LINKS } from './degraded-links.js';
+import { DEPOSED_LEADER } from './deposed-leader.js';
+import { DISK_FULL } from './disk-full.js';
+import { FORMER_OWNERS } from './former-owner.js';
+import { KILLS } from './kill.js';
+import { MOVES } from './move.js';
+import type { Background, Nemesis } from './nemesis.js';
+import { PARTITIONS } from './partition.js';
+import { POWER_CUTS } from './power-cut.js';
+import { STOPS } from './stop.js';
+
+export const NEMESES: readonly Nemesis[] = [
+  ...KILLS,
+  ...STOPS,
+  ...PARTITIONS,
+  ...DEGRADED_LINKS,
+  DISK_FULL,
+  ...DAMAGES,
+  CLOCK,
+  ...POWER_CUTS,
+  DEPOSED_LEADER,
+  ...FORMER_OWNERS,
+  ...COORDINATORS,
+  ...MOVES,
+];
+
+/** `--nemesis` also selects these. See `reshard-driver.ts` and `membership-driver.ts`. */
+export const BACKGROUND: Readonly<Record<Background, string>> = {
+  reshard: 'split and merge shards and move slots, alongside other faults',
+  members: 'replace nodes, change shard members and transfer leaders, alongside other faults',
+};
+
+export const FAMILIES: readonly string[] = [
+  ...new Set(NEMESES.map(({ name }) => familyOf(name))),
+  ...Object.keys(BACKGROUND),
+];
+
+/** Resolves a variant or a whole family. Null for an unknown name. */
+export function nemesesNamed(name: string): readonly Nemesis[] | null {
+  const found = NEMESES.filter((each) => matchesName(each.name, name));
+  return found.length === 0 ? null : found;
+}

@@ -1,0 +1,178 @@
+/**
+ * Writes the files of a report, and reads them for `quorate chaos check`.
+ *
+ * `history-NAME.jsonl` has a workload's operations on single keys, in the format of `checker/history-file.ts`, and
+ * `history-NAME-calls.jsonl` its other calls. A workload without such operations has its calls in the first file.
+ */
+import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { z } from 'zod';
+import { parseLine, readHistory, writeHistory } from '../checker/history-file.js';
+import type { Call } from '../client-workloads/workload.js';
+import { lengthOf } from '../monitor/availability.js';
+import { InputError } from '../support/input-error.js';
+import { WORKLOADS } from '../workloads/registry.js';
+import type { Workload } from '../workloads/workload.js';
+import type { WorkloadHistory } from '../workloads/workload-set.js';
+import { EVENTS_FILE } from './directory.js';
+import { renderHtml } from './html.js';
+import type { Outcome, Period, RunRecord } from './run-record.js';
+import { CHECK_RESULTS } from './safety-checks.js';
+import { type FaultStats, summarize } from './summary.js';
+import { describeVerdict, EXIT, verdictOf } from './verdict.js';
+
+/** The calls of a long run exceed the length of one string. */
+const CALLS_PER_WRITE = 10_000;
+
+const operationsFile = ({ name }: Workload): string => `history-${name}.jsonl`;
+const callsFile = ({ name, check }: Workload): string => `history-${name}${check === undefined ? '' : '-calls'}.jsonl`;
+
+/** Renames `callMs` to `call_ms`, and so on. */
+const withSnakeCaseTimes = (fields: object, convert = (ms: number): number => ms): object =>
+  Object.fromEntries(
+    Object.entries(fields).map(([key, value]) =>
+      key.endsWith('Ms') ? [key.replace(/Ms$/, '_ms'), value === null ? null : convert(value)] : [key, value],
+    ),
+  );
+const rounded = (fields: object): object => withSnakeCaseTimes(fields, Math.round);
+
+const faultFields = ({ fault, gap, recovery, latency }: FaultStats): object => ({
+  ...fault,
+  outageMs: lengthOf(gap),
+  recovered: recovery?.isComplete ?? null,
+  recoveredMs: recovery?.isComplete ? recovery.durationMs : null,
+  ...latency,
+});
+
+/** The fields of `events.json` that `quorate chaos check` also prints. */
+export const outcomeFields = (outcome: Outcome) => ({
+  exit_code: EXIT[verdictOf(outcome)],
+  verdict: describeVerdict(outcome),
+  safety_checks: outcome.checks,
+  violations: outcome.findings.map((finding) => ({
+    ...rounded(finding),
+    operations: finding.operations.map((each) => withSnakeCaseTimes(each)),
+  })),
+});
+
+/** Returns the contents of `events.json`. */
+export function writeReport(directory: string, record: RunRecord): object {
+  const { journal, histories, command, prefix, limitMs, active, planned } = record;
+  for (const { workload, history } of histories) {
+    if (workload.check !== undefined)
+      writeFileSync(join(directory, operationsFile(workload)), writeHistory(history.operations));
+    for (let first = 0; first === 0 || first < history.calls.length; first += CALLS_PER_WRITE) {
+      const lines = history.calls
+        .slice(first, first + CALLS_PER_WRITE)
+        .map((call) => `${JSON.stringify(withSnakeCaseTimes(call))}\n`);
+      appendFileSync(join(directory, callsFile(workload)), lines.join(''));
+    }
+  }
+  const summary = summarize(record);
+  const sections = ['leaders', 'epochs', 'notes', 'crashes', 'stalls'] as const;
+  const events = {
+    ...outcomeFields(record),
+    not_tested: summary.untested,
+    ...{ command, prefix, planned, limit_ms: limitMs, active: withSnakeCaseTimes(active) },
+    workloads: summary.workloads.map(({ timings, ...counts }, i) => ({
+      ...counts,
+      finished: histories[i]!.history.isFinished,
+    })),
+    faults: summary.faults.map(faultFields).map(rounded),
+    ...Object.fromEntries(sections.map((name) => [name, journal[name].map(rounded)])),
+  };
+  writeFileSync(join(directory, 'timeline.html'), renderHtml(record, summary));
+  writeFileSync(join(directory, EVENTS_FILE), `${JSON.stringify(events, null, 1)}\n`);
+  return events;
+}
+
+const notes = z.array(
+  z.object({ at_ms: z.number(), text: z.string() }).transform(({ at_ms, text }) => ({ atMs: at_ms, text })),
+);
+
+const eventsSchema = z.object({
+  prefix: z.string(),
+  limit_ms: z.number(),
+  active: z.object({ from_ms: z.number(), to_ms: z.number() }),
+  planned: z.array(z.string()),
+  workloads: z.array(z.object({ name: z.enum(WORKLOADS.map(({ name }) => name)), finished: z.boolean() })).min(1),
+  safety_checks: z.array(z.object({ name: z.string(), result: z.enum(CHECK_RESULTS), reason: z.string() })),
+  violations: z.array(z.object({ workload: z.string(), message: z.string() })),
+  faults: z.array(
+    z
+      .object({
+        nemesis: z.string(),
+        what: z.string(),
+        track: z.enum(['faults', 'reshards', 'members']),
+        ended: z.string(),
+        began_ms: z.number(),
+        healed_ms: z.number().nullable(),
+      })
+      .transform(({ began_ms, healed_ms, ...fields }) => ({ ...fields, beganMs: began_ms, healedMs: healed_ms })),
+  ),
+  crashes: notes,
+  stalls: notes,
+});
+
+/** The other fields belong to the workload. */
+const callSchema = z.looseObject({
+  name: z.string(),
+  call_ms: z.number(),
+  return_ms: z.number(),
+  outcome: z.enum(['committed', 'rejected', 'unknown']),
+});
+
+function readCalls(text: string): Call[] {
+  const lines = text.split('\n');
+  if (lines.at(-1) === '') lines.pop();
+  return lines.map((line, i) => {
+    const parsed = callSchema.safeParse(parseLine(line, i + 1));
+    if (!parsed.success) throw new Error(`line ${i + 1}: ${z.prettifyError(parsed.error)}`);
+    const { call_ms: callMs, return_ms: returnMs, ...fields } = parsed.data;
+    return { ...fields, callMs, returnMs };
+  });
+}
+
+export interface SavedRun extends Omit<Outcome, 'interrupted'> {
+  readonly histories: readonly WorkloadHistory[];
+  readonly active: Period;
+}
+
+/**
+ * Reads a report. Its `checks` and `findings` are only those that do not come from a history.
+ * @throws InputError if a file is missing or malformed
+ */
+export function readReport(directory: string): SavedRun {
+  const read = <T>(name: string, parse: (text: string) => T): T => {
+    const path = join(directory, name);
+    try {
+      return parse(readFileSync(path, 'utf8'));
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code === 'ENOENT')
+        throw new InputError(`${path} does not exist; give the directory of a complete report`);
+      throw new InputError(
+        `${path}: ${error instanceof z.ZodError ? z.prettifyError(error) : (error as Error).message}`,
+      );
+    }
+  };
+  const events = read(EVENTS_FILE, (text) => eventsSchema.parse(JSON.parse(text)));
+  const { prefix, planned, faults, crashes, stalls } = events;
+  const histories = events.workloads.map(({ name, finished }): WorkloadHistory => {
+    const workload = WORKLOADS.find((each) => each.name === name)!;
+    const operations = workload.check === undefined ? [] : read(operationsFile(workload), readHistory);
+    const calls = read(callsFile(workload), readCalls);
+    return {
+      workload,
+      history: { operations, calls, prefix: `${prefix}${name}/`, limitMs: events.limit_ms, isFinished: finished },
+    };
+  });
+  const hasNoHistory = (name: string): boolean => !events.workloads.some((each) => each.name === name);
+  return {
+    ...{ prefix, planned, histories, journal: { faults, crashes, stalls } },
+    active: { fromMs: events.active.from_ms, toMs: events.active.to_ms },
+    checks: events.safety_checks.filter(({ name }) => hasNoHistory(name)),
+    findings: events.violations
+      .filter(({ workload }) => hasNoHistory(workload))
+      .map((each) => ({ ...each, atMs: null, operations: [] })),
+  };
+}

@@ -1,0 +1,74 @@
+/** Decides which of the selected nemeses this machine supports, and records why the others cannot run. */
+import type { Capability, Nemesis } from './nemeses/nemesis.js';
+import { hasNetem } from './network/namespace-links.js';
+import type { LocalCluster, Selection } from './options.js';
+import type { Untested } from './report/run-record.js';
+import { InputError } from './support/input-error.js';
+import { type DiskKind, Disks } from './testbed/disks.js';
+import { findFaketime } from './testbed/fake-clocks.js';
+import type { Isolation } from './testbed/isolation.js';
+
+export interface RunPlan {
+  readonly nemeses: readonly Nemesis[];
+  readonly network: 'proxy' | 'namespaces';
+  readonly disks: DiskKind | null;
+  readonly faketime: string | null;
+  readonly skipped: readonly Untested[];
+}
+
+export interface Machine {
+  readonly isolation: Isolation | null;
+  readonly hasNetem: boolean;
+  /** Why a power cut does not work although the run may mount file systems, or null. */
+  readonly powerCutProblem: string | null;
+  readonly faketime: string | null;
+}
+
+/** @param scratch a directory for a trial of a power cut */
+export const detectMachine = (isolation: Isolation | null, scratch: string): Machine => ({
+  isolation,
+  hasNetem: isolation === 'network' && hasNetem(),
+  powerCutProblem: isolation === null ? null : Disks.tryPowerCut(scratch),
+  faketime: findFaketime(),
+});
+
+const needs = (nemeses: readonly Nemesis[], need: Capability): boolean =>
+  nemeses.some((each) => each.needs.includes(need));
+
+/** Whether the run would make use of private namespaces. */
+export const needsIsolation = ({ network }: LocalCluster, { nemeses }: Selection): boolean =>
+  network !== 'proxy' || needs(nemeses, 'small disks');
+
+/** @throws InputError if the machine supports nothing of what was selected */
+export function planRun({ network }: LocalCluster, { nemeses, background }: Selection, machine: Machine): RunPlan {
+  const { isolation, hasNetem, powerCutProblem, faketime } = machine;
+  if (network === 'namespaces' && isolation !== 'network')
+    throw new InputError('--network namespaces: needs Linux, root, and the programs unshare and ip');
+  // Namespaces drop real packets. The aimed faults need proxies, which delay one direction of one link.
+  const prefersProxies = nemeses.some(({ isAimed, excludes }) => isAimed || excludes === 'reshard');
+  const suitsNamespaces = isolation === 'network' && !prefersProxies && (hasNetem || !needs(nemeses, 'shaped links'));
+  const chosen = network === 'auto' ? (suitsNamespaces ? 'namespaces' : 'proxy') : network;
+  const lacking: Readonly<Record<Capability, string | null>> = {
+    'small disks':
+      isolation === null ? 'needs root on Linux, and the right to mount a file system for each node' : null,
+    'power cuts': powerCutProblem && `needs a loop device, mkfs.ext4, and xfs_io or perl (${powerCutProblem})`,
+    'fake clocks':
+      faketime === null ? 'needs libfaketime; install it, or give its path in QUORATE_CHAOS_FAKETIME' : null,
+    'shaped links': chosen === 'proxy' || hasNetem ? null : 'needs netem, which this kernel lacks, or --network proxy',
+  };
+  const skipped: Untested[] = [];
+  const possible = nemeses.filter(({ name, needs }) => {
+    const reason = needs.map((need) => lacking[need]).find((each) => each !== null);
+    if (reason !== undefined) skipped.push({ name, reason });
+    return reason === undefined;
+  });
+  if (nemeses.length > 0 && possible.length + background.length === 0)
+    throw new InputError(`--nemesis ${skipped[0]!.name}: not supported on this machine: ${skipped[0]!.reason}`);
+  return {
+    nemeses: possible,
+    network: chosen,
+    disks: needs(possible, 'power cuts') ? 'ext4' : needs(possible, 'small disks') ? 'tmpfs' : null,
+    faketime: needs(possible, 'fake clocks') ? faketime : null,
+    skipped,
+  };
+}

@@ -1,0 +1,55 @@
+/**
+ * The temporary directory of a run, and the process that cleans up after it.
+ *
+ * A node exits when the harness does, but a paused node cannot, and nothing in this process runs after a SIGKILL. A
+ * small shell therefore reads the nodes' process ids from a pipe. When the pipe closes, for whatever reason, it kills the
+ * nodes and deletes their files.
+ */
+import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtempSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+
+/** Expects the directory in `$1` and the process ids in `$pids`. Data directories are two levels down. */
+const CLEAN_UP = `
+for pid in $pids; do kill -9 "$pid"; rm -f "/dev/shm/faketime_shm_$pid" "/dev/shm/sem.faketime_sem_$pid"; done
+for data in "$1"/*/*/; do [ ! -d "$data" ] || umount -l "$data"; done
+rm -rf "$1" || { sleep 1; rm -rf "$1"; }`;
+
+export class ScratchDirectory {
+  readonly path = mkdtempSync(join(tmpdir(), 'quorate-chaos-'));
+  readonly #cleaner: ChildProcess;
+  readonly #exited: Promise<unknown>;
+  #pids = '';
+  /** A forced exit cleans up itself, so that nothing is left by the time that the shell prompt returns. */
+  readonly #onExit = (): void => {
+    this.#cleaner.kill('SIGKILL');
+    spawnSync('sh', ['-c', `pids=$2${CLEAN_UP}`, 'sh', this.path, this.#pids], { stdio: 'ignore' });
+  };
+
+  constructor() {
+    const script = `while read -r line; do pids=$line; done${CLEAN_UP}`;
+    // Detached, so that a signal to the process group does not end the shell too.
+    this.#cleaner = spawn('sh', ['-c', script, 'sh', this.path], {
+      detached: true,
+      stdio: ['pipe', 'ignore', 'ignore'],
+    });
+    this.#cleaner.stdin!.on('error', () => undefined);
+    this.#exited = once(this.#cleaner, 'exit');
+    process.once('exit', this.#onExit);
+  }
+
+  /** Call whenever a node starts or exits, because the id of a process that has exited can be reused. */
+  setProcesses(pids: readonly number[]): void {
+    this.#pids = pids.join(' ');
+    this.#cleaner.stdin!.write(`${this.#pids}\n`);
+  }
+
+  /** Kills the remaining processes and deletes the directory. */
+  async close(): Promise<void> {
+    this.#cleaner.stdin!.end();
+    await this.#exited;
+    process.off('exit', this.#onExit);
+  }
+}

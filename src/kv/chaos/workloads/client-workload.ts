@@ -1,0 +1,20 @@
+/** Runs a workload from `src/kv/chaos/client-workloads` against real nodes. */
+import type { ClientWorkload, Environment } from '../client-workloads/workload.js';
+import { Clients } from './clients.js';
+import type { Workload } from './workload.js';
+
+const CLIENTS = 3;
+
+export const startWith =
+  (create: (env: Environment) => ClientWorkload): Workload['start'] =>
+  (context) => {
+    const clients = new Clients(CLIENTS, context);
+    const workload = create(context);
+    return {
+      prepare: async () => workload.prepare?.(clients.unpinned),
+      run: () => clients.loop((client, random) => workload.step(client.plain, random)),
+      finish: () => workload.finish(clients.first.plain),
+      cleanUp: async () => workload.cleanUp?.(clients.first.plain),
+      close: () => clients.close(),
+    };
+  };

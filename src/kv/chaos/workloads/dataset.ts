@@ -1,0 +1,145 @@
+/**
+ * Loads keys into all slots, so that moves and snapshots have data to carry. During the run it overwrites, deletes and
+ * reads some of them. At the end, every key must have its last value and its expiry, and no deleted key may be back.
+ */
+import {
+  type Call,
+  type CheckEnvironment,
+  type Checker,
+  call,
+  checkErrorCode,
+  required,
+} from '../client-workloads/workload.js';
+import { Clients } from './clients.js';
+import type { Workload, WorkloadContext, WorkloadRun } from './workload.js';
+
+const INITIAL = 'initial '.repeat(12);
+const LOAD_BATCH_KEYS = 500;
+const LOAD_TIMEOUT_MS = 30_000;
+/** A tenth of the keys have a TTL, which outlasts any run. */
+const TTL = '30d';
+const hasTtl = (index: number): boolean => index % 10 === 0;
+const optionsOf = (index: number) => (hasTtl(index) ? { ttl: TTL } : {}) as { ttl?: typeof TTL };
+
+/** A key's value, or null if it is missing. */
+type Value = string | null;
+type Input =
+  | { readonly kind: 'load' | 'scan' }
+  | { readonly kind: 'read'; readonly index: number }
+  | { readonly kind: 'write'; readonly index: number; readonly value: Value };
+/** The result of a scan: the keys, by index, that differ from how they were loaded. */
+type Differences = Readonly<Record<string, Value>>;
+
+/** A wrong expiry makes the value differ from every value that was written. */
+function contentOf(index: number, found: { value: Buffer | null; expiresInMs: number | null } | null): Value {
+  if (found === null) return null;
+  const expires = found.expiresInMs !== null;
+  return expires === hasTtl(index)
+    ? String(found.value)
+    : `${expires ? 'with a TTL' : 'without its TTL'}: ${found.value}`;
+}
+
+function start(context: WorkloadContext): WorkloadRun {
+  const { prefix, keys } = context;
+  // One client makes all requests in turn, so each must see the previous ones.
+  const clients = new Clients(1, context);
+  const client = clients.first.plain;
+  const changed: number[] = [];
+  let sequence = 0;
+
+  async function load(): Promise<void> {
+    for (let first = 0; first < keys; first += LOAD_BATCH_KEYS) {
+      if (context.signal.aborted) throw new Error('the run ended before all keys were loaded');
+      const indexes = Array.from({ length: Math.min(LOAD_BATCH_KEYS, keys - first) }, (_, i) => first + i);
+      const puts = indexes.map((i) => ({ op: 'put', key: prefix + i, value: INITIAL, ...optionsOf(i) }) as const);
+      for (const result of await client.batch(puts, { timeoutMs: LOAD_TIMEOUT_MS }))
+        if (result.status === 'rejected') throw result.reason;
+    }
+  }
+
+  async function scan(): Promise<Differences> {
+    const differences: Record<string, Value> = {};
+    const seen = new Set<number>();
+    for await (const item of client.list({ prefix, pageSize: 1_000 })) {
+      const index = Number(String(item.key).slice(prefix.length));
+      const value = seen.has(index) ? 'listed twice' : contentOf(index, item);
+      seen.add(index);
+      if (value !== INITIAL) differences[index] = value;
+    }
+    for (let index = 0; index < keys; index++) if (!seen.has(index)) differences[index] = null;
+    return differences;
+  }
+
+  return {
+    prepare: async () => required(await call(context, `load ${keys} keys`, load, { kind: 'load' })),
+    run: () =>
+      clients.loop(async (_, random) => {
+        // Half of the requests return to a key that has changed, where a lost write shows.
+        const index = changed.length > 0 && random.chance(0.5) ? random.pick(changed) : random.int(0, keys - 1);
+        const key = prefix + index;
+        if (random.chance(0.4)) {
+          await call(context, `get ${key}`, async () => contentOf(index, await client.get(key)), {
+            kind: 'read',
+            index,
+          });
+          return;
+        }
+        const value = random.chance(0.4) ? null : `v${sequence++}`;
+        const write = async () =>
+          void (await (value === null ? client.delete(key) : client.put(key, value, optionsOf(index))));
+        changed.push(index);
+        await call(context, value === null ? `delete ${key}` : `put ${key} "${value}"`, write, {
+          kind: 'write',
+          index,
+          value,
+        });
+      }),
+    finish: async () => void required(await call(context, 'list all keys', scan, { kind: 'scan' })),
+    close: () => clients.close(),
+  };
+}
+
+function checker(env: CheckEnvironment): Checker {
+  type Write = Call<unknown, Extract<Input, { kind: 'write' }>>;
+  /** By key, the last acknowledged write, and the writes without a response, which may take effect at any time. */
+  const writes = new Map<number, { last?: Write; unknown: Write[] }>();
+  let load: Call | undefined;
+
+  function check(index: number, value: Value, read: Call): void {
+    const { last, unknown = [] } = writes.get(index) ?? {};
+    const expected = last === undefined ? INITIAL : last.input!.value;
+    if (value === expected || unknown.some(({ input }) => input!.value === value)) return;
+    const show = (each: Value): string => (each === null ? 'missing' : each === INITIAL ? 'as loaded' : `"${each}"`);
+    const evidence = [last ?? load ?? read, { ...read, result: `${env.prefix}${index} is ${show(value)}` }];
+    env.fail(`${env.prefix}${index} must be ${show(expected)}, but is ${show(value)}`, evidence);
+  }
+
+  return {
+    observe(logged) {
+      checkErrorCode(env, logged);
+      const { outcome, result } = logged;
+      const input = logged.input as Input;
+      if (input.kind === 'load') load = logged;
+      if (input.kind === 'write' && outcome !== 'rejected') {
+        const known = writes.get(input.index) ?? { unknown: [] };
+        writes.set(input.index, known);
+        if (outcome === 'unknown') known.unknown.push(logged as Write);
+        else known.last = logged as Write;
+      }
+      if (outcome !== 'committed') return;
+      if (input.kind === 'read') check(input.index, result as Value, logged);
+      if (input.kind !== 'scan') return;
+      const differences = result as Differences;
+      for (const index of new Set([...writes.keys(), ...Object.keys(differences).map(Number)]))
+        check(index, differences[index] === undefined ? INITIAL : differences[index], logged);
+    },
+    finish: () => undefined,
+  };
+}
+
+export const DATASET: Workload = {
+  name: 'dataset',
+  description: 'keys in all slots; none may be lost, lose its TTL, or return after its deletion',
+  start,
+  checker,
+};

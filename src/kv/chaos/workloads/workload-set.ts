@@ -1,0 +1,202 @@
+/** Runs the selected workloads side by side, keeps their histories, and checks as much as it can while they run. */
+import { setMaxListeners } from 'node:events';
+import { HistoryRecorder } from '../checker/history.js';
+import { busyKeyOf } from '../client-workloads/busy-key/workload.js';
+import type { Call } from '../client-workloads/workload.js';
+import type { Journal } from '../monitor/journal.js';
+import { sleep } from '../support/sleep.js';
+import { trace } from '../support/tracing.js';
+import { checkerOf, EARLY_MS, revisionAnomalies } from './check.js';
+import { Pace } from './pace.js';
+import type {
+  AimedRequests,
+  Anomaly,
+  History,
+  HistorySettings,
+  Workload,
+  WorkloadContext,
+  WorkloadRun,
+} from './workload.js';
+
+/** Requests time out after 10 s, so a workload that takes this long to stop is hung. */
+const STOP_LIMIT_MS = 60_000;
+/** For the final reads, apart from those of the data set. */
+const FINISH_LIMIT_MS = 120_000;
+/** More than a workload records between two polls. */
+const RECENT_OPERATIONS = 500;
+
+const NO_REQUESTS: AimedRequests = {
+  keys: [],
+  write: async () => true,
+  read: async () => undefined,
+  commit: async () => true,
+};
+
+type Shared = Pick<WorkloadContext, 'endpoints' | 'currentEndpoints' | 'nodeAt' | 'testbed' | 'keys' | 'random'>;
+
+export interface WorkloadHistory {
+  readonly workload: Workload;
+  readonly history: History;
+}
+
+interface Member extends HistorySettings {
+  readonly workload: Workload;
+  readonly run: WorkloadRun;
+  readonly history: HistoryRecorder;
+  readonly calls: Call[];
+  state: 'new' | 'prepared' | 'finished';
+}
+
+/** Rejects if `work` takes longer than the limit. */
+async function withTimeout(limitMs: number, work: Promise<unknown>): Promise<void> {
+  const done = new AbortController();
+  const timer = sleep(limitMs, done.signal).then(() => {
+    if (!done.signal.aborted) throw new Error(`did not finish within ${limitMs / 1000} s`);
+  });
+  await Promise.race([work, timer]).finally(() => done.abort());
+}
+
+export class WorkloadSet {
+  /** The busy key. Other workloads put some of their keys into its slot. */
+  readonly movingKey: string;
+  readonly pace = new Pace();
+  readonly #members: readonly Member[];
+  readonly #journal: Journal;
+  readonly #keys: number;
+  readonly #stop = new AbortController();
+  #running: Promise<unknown>[] = [];
+
+  constructor(workloads: readonly Workload[], shared: Shared, { prefix, limitMs }: HistorySettings, journal: Journal) {
+    this.#journal = journal;
+    this.#keys = shared.keys;
+    setMaxListeners(0, this.#stop.signal);
+    this.movingKey = busyKeyOf(`${prefix}busy-key/`);
+    const movingTag = this.movingKey.slice(this.movingKey.indexOf('{'));
+    const common = {
+      ...shared,
+      movingTag,
+      pace: this.pace,
+      signal: this.#stop.signal,
+      now: () => journal.now(),
+      earlyMs: () => EARLY_MS,
+      sleep,
+      trace,
+    };
+    this.#members = workloads.map((workload) => {
+      const { name } = workload;
+      const settings = { prefix: `${prefix}${name}/`, limitMs };
+      const [history, calls] = [new HistoryRecorder(common.now), [] as Call[]];
+      const checker = checkerOf(workload, settings, (anomaly) => this.#found(name, anomaly));
+      const log = (call: Call): void => {
+        calls.push(call);
+        checker.observe(call);
+      };
+      const run = workload.start({ ...common, ...settings, name, history, log, random: shared.random.fork(name) });
+      return { ...settings, workload, run, history, calls, state: 'new' };
+    });
+  }
+
+  /** The verdict does not depend on this: the histories are checked again, in full, at the end. */
+  #found(name: string, { message }: Anomaly): void {
+    this.#journal.endEarly(`VIOLATION in ${name}, so the run ends now: ${message.split('\n')[0]}`);
+  }
+
+  /** Requests that a workload would record do nothing if it is not selected. */
+  get aimed(): AimedRequests {
+    return Object.assign({}, NO_REQUESTS, ...this.#members.map(({ run }) => run.aimed));
+  }
+
+  get operationCount(): number {
+    return this.#members.reduce((sum, { history, calls }) => sum + history.size + calls.length, 0);
+  }
+
+  /** Writes the initial data. A workload for which that fails does not run, so its check is inconclusive. */
+  async prepare(): Promise<void> {
+    const { ended } = this.#journal;
+    const stop = (): void => this.#stop.abort();
+    ended.addEventListener('abort', stop);
+    // One at a time, because nodes that have just started are slow.
+    for (const member of this.#members) {
+      if (ended.aborted) break;
+      try {
+        await withTimeout(FINISH_LIMIT_MS + this.#keys, member.run.prepare?.() ?? Promise.resolve());
+        member.state = 'prepared';
+      } catch (error) {
+        this.#journal.note(`${member.workload.name} does not run: ${(error as Error).message}`);
+      }
+    }
+    ended.removeEventListener('abort', stop);
+  }
+
+  start(): void {
+    // Histories are still checked if a client throws.
+    const failed = (error: Error): void => this.#journal.crash(`a client failed: ${error.stack}`);
+    this.#running = this.#members.filter(({ state }) => state === 'prepared').map(({ run }) => run.run().catch(failed));
+  }
+
+  /** Looks for a revision out of order in the latest operations, which is how a stale read or a lost write shows. */
+  checkRecent(): void {
+    for (const { workload, history } of this.#members)
+      for (const anomaly of revisionAnomalies(history.operations(RECENT_OPERATIONS)))
+        this.#found(workload.name, anomaly);
+  }
+
+  /** Stops the clients, and waits for their last operations. */
+  async stop(): Promise<void> {
+    this.#stop.abort();
+    const stopped = withTimeout(STOP_LIMIT_MS, Promise.all(this.#running.splice(0)));
+    await stopped.catch((error: Error) => this.#journal.crash(`the clients ${error.message}`));
+  }
+
+  /** Makes the final reads. Records a stall for each workload for which they fail. */
+  finish(): Promise<void> {
+    return this.#forEach(
+      'prepared',
+      async (member) => {
+        await withTimeout(FINISH_LIMIT_MS + this.#keys, member.run.finish());
+        member.state = 'finished';
+      },
+      (text) => this.#journal.stall(text),
+    );
+  }
+
+  /** Revokes leases, which deleting the keys would leave behind. */
+  cleanUp(): Promise<void> {
+    return this.#forEach(
+      null,
+      async ({ run }) => run.cleanUp?.(),
+      (text) => this.#journal.note(text),
+    );
+  }
+
+  async #forEach(
+    state: Member['state'] | null,
+    work: (member: Member) => Promise<void>,
+    report: (text: string) => void,
+  ) {
+    const members = this.#members.filter((member) => state === null || member.state === state);
+    await Promise.all(
+      members.map((member) =>
+        work(member).catch((error: Error) => report(`${member.workload.name}: ${error.message}`)),
+      ),
+    );
+  }
+
+  /** Returns a copy, because closing the clients makes their watches and requests fail. */
+  histories(): WorkloadHistory[] {
+    return this.#members.map(({ workload, prefix, limitMs, history, calls, state }) => ({
+      workload,
+      history: {
+        prefix,
+        limitMs,
+        operations: history.operations(),
+        calls: [...calls],
+        isFinished: state === 'finished',
+      },
+    }));
+  }
+
+  close(): void {
+    for (const member of this.#members) member.run.close?.();
+  }
+}

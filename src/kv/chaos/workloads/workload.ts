@@ -1,0 +1,95 @@
+/**
+ * A workload runs clients and records what they observe. Its checks see only that history, so `quorate chaos check` can
+ * repeat them on a saved one.
+ */
+import type { HistoryRecorder, Operation } from '../checker/history.js';
+import type { Call, CheckEnvironment, Checker, Environment } from '../client-workloads/workload.js';
+import type { SimRandom } from '../support/random.js';
+import type { Testbed } from '../testbed/testbed.js';
+import type { Pace } from './pace.js';
+
+export interface WorkloadContext extends Environment {
+  readonly name: string;
+  /** Includes the hosts on which a node may start later. */
+  readonly endpoints: readonly string[];
+  /** The endpoints that now have a node, whether or not a fault has hit it. */
+  currentEndpoints(): readonly string[];
+  /** Returns the id of the node at an endpoint, or the endpoint if that is unknown. */
+  nodeAt(endpoint: string): string;
+  /** Null for an existing cluster. */
+  readonly testbed: Testbed | null;
+  /** A hash tag, with its braces, whose slot the aimed faults and many reshards move. */
+  readonly movingTag: string;
+  /** The value of `--keys`. */
+  readonly keys: number;
+  readonly random: SimRandom;
+  readonly pace: Pace;
+  /** Records operations on single keys. All other calls go to `log`. */
+  readonly history: HistoryRecorder;
+  /** Stops new operations. */
+  readonly signal: AbortSignal;
+}
+
+/** Lets an aimed fault send requests to the node that it targets. They become part of a workload's history. */
+export interface AimedRequests {
+  /** Keys in many slots. The first has the moving tag. */
+  readonly keys: readonly string[];
+  /** Writes a new value to one of `keys`. Resolves to true if that was acknowledged. */
+  write(endpoint: string, key: string): Promise<boolean>;
+  /** Reads one of `keys` in every way that promises its latest value. */
+  read(endpoint: string, key: string): Promise<unknown>;
+  /** Commits a transaction across shards. Resolves to true if that was acknowledged. */
+  commit(endpoint: string): Promise<boolean>;
+}
+
+export interface WorkloadRun {
+  /** Writes initial data before faults begin. */
+  prepare?(): Promise<void>;
+  /** Resolves after the signal aborts and the last operation ends. */
+  run(): Promise<void>;
+  /** Performs the final reads after recovery. Throws if the cluster does not serve them. */
+  finish(): Promise<void>;
+  /** Removes what deleting the workload's keys would leave behind. */
+  cleanUp?(): Promise<void>;
+  close?(): void;
+  readonly aimed?: Partial<AimedRequests>;
+}
+
+/** What the checks of a workload need to know about its run. */
+export interface HistorySettings {
+  readonly prefix: string;
+  /** The value of `--limit`, which is raised on slow machines. */
+  readonly limitMs: number;
+}
+
+export interface History extends HistorySettings {
+  readonly operations: readonly Operation[];
+  readonly calls: readonly Call[];
+  /** True if the final reads have succeeded. */
+  readonly isFinished: boolean;
+}
+
+/** A contradiction in a history. The first line of the message sums it up. */
+export interface Anomaly {
+  readonly message: string;
+  /** The few operations that show it. */
+  readonly evidence: readonly (Operation | Call)[];
+  /** The history was too complex to decide, so this is not known to be a violation. */
+  readonly isUndecided?: boolean;
+}
+
+export interface Workload {
+  readonly name: string;
+  readonly description: string;
+  /** True if it cannot run on an existing cluster. */
+  readonly needsTestbed?: boolean;
+  /** True if its invariant is not checked at all without the final reads. */
+  readonly needsFinish?: boolean;
+  /** True if its calls wait on purpose, so that their duration is not a latency. */
+  readonly waits?: boolean;
+  start(context: WorkloadContext): WorkloadRun;
+  /** Checks the calls one by one. By default, only their error codes are checked. */
+  checker?(env: CheckEnvironment & HistorySettings): Checker;
+  /** Checks the operations on single keys. A workload has this if it records any. */
+  check?(history: History): readonly Anomaly[];
+}
