@@ -86,10 +86,10 @@ export function availabilityOf(samples: readonly Sample[], runMs: number): Shard
   const gaps = gapsOf(samples);
   return [...byShard(samples)].map(([shard, all]) => {
     const seconds: (boolean | null)[] = new Array(Math.ceil(runMs / 1000)).fill(null);
-    for (const { sentMs, ok } of all) {
-      const second = Math.floor(sentMs / 1000);
-      if (second < seconds.length) seconds[second] = ok || seconds[second] === true;
-    }
+    // A second counts by its responses. A slow probe leaves seconds without any, which belong to the outage.
+    const secondOf = ({ doneMs }: Sample): number => Math.min(seconds.length - 1, Math.floor(doneMs / 1000));
+    seconds.fill(false, secondOf(all[0]!), secondOf(all.at(-1)!) + 1);
+    for (const sample of all) if (sample.ok) seconds[secondOf(sample)] = true;
     const probed = seconds.filter((each) => each !== null);
     const own = gaps.filter((gap) => gap.shard === shard);
     return {

@@ -7,9 +7,9 @@ import { callAdmin } from '../support/admin-call.js';
 import { sleep } from '../support/sleep.js';
 import type { ClusterContext, FaultContext } from './nemesis.js';
 
-/** Enough for an election and a few retries. */
-const WRITE_LIMIT_MS = 10_000;
-const RETRY_MS = 100;
+/** Enough for an election, or a small move over slow links. */
+const WRITE_LIMIT_MS = 20_000;
+const RETRY_MS = 20;
 /** Lets the reads reach the socket buffers of a paused node. */
 const QUEUE_MS = 50;
 
@@ -35,38 +35,30 @@ export async function freeze({ testbed }: FaultContext, victim: string): Promise
   await testbed.links.set(bothWays([victim], testbed.ids), { cut: true });
 }
 
-/** Returns the endpoints of the nodes other than `victim`. */
-export const othersOf = ({ testbed }: FaultContext, victim: string): string[] =>
-  testbed.ids.filter((id) => id !== victim).map((id) => testbed.endpointOf(id));
-
 /** Reads the keys through a node. That also leaves connections open, which a paused node could not accept. */
 export const readAll = ({ testbed, requests }: FaultContext, node: string, keys: readonly string[]): Promise<unknown> =>
   Promise.all(keys.map((key) => requests.read(testbed.endpointOf(node), key)));
 
 /**
- * Overwrites the keys through other nodes, sends reads of them to the frozen `victim`, and resumes it with its links
- * still held. The reads are then the first thing that it sees, and none may return an old value.
+ * Writes the key through nodes other than `victim` until that is acknowledged. Returns false if it gives up.
+ * @param shard if given, only an acknowledgement from this shard counts
  */
-export async function overwriteAndResume(
-  context: FaultContext,
-  victim: string,
-  keys: readonly string[],
-): Promise<void> {
+export async function overwrite(context: FaultContext, victim: string, key: string, shard?: string): Promise<boolean> {
   const { testbed, journal, random, requests, signal } = context;
-  const endMs = journal.now() + WRITE_LIMIT_MS;
-  const overwrite = async (key: string): Promise<void> => {
-    while (
-      !(await requests.write(random.pick(othersOf(context, victim)), key)) &&
-      journal.now() < endMs &&
-      !signal.aborted
-    )
-      await sleep(RETRY_MS);
-  };
-  await Promise.all(keys.map(overwrite));
-  // The real build answers these only after the heal, if at all.
+  const others = testbed.ids.filter((id) => id !== victim).map((id) => testbed.endpointOf(id));
+  for (const endMs = journal.now() + WRITE_LIMIT_MS; journal.now() < endMs && !signal.aborted; await sleep(RETRY_MS)) {
+    const acknowledgedBy = await requests.write(random.pick(others), key);
+    if (acknowledgedBy !== null && acknowledgedBy === (shard ?? acknowledgedBy)) return true;
+  }
+  return false;
+}
+
+/** Sends reads to a paused node and resumes it, so that they are among the first things that it sees. */
+export async function resumeWithReads(context: FaultContext, victim: string, keys: readonly string[]): Promise<void> {
+  // The real build answers these only once it has caught up, if at all.
   void readAll(context, victim, keys);
   await sleep(QUEUE_MS);
-  testbed.resume(victim);
+  context.testbed.resume(victim);
 }
 
 /** Gives the leadership of a shard to one of its members outside `avoided`, if it has one and the transfer succeeds. */

@@ -72,11 +72,11 @@ async function isRepaired({ testbed }: FaultContext, victim: string, other: stri
   return rebuilds.length === 0 && nodes.some(({ id, state }) => id === victim && state === 'healthy');
 }
 
-/** Follows docs/runbooks/lost-node.md until the node is a healthy member again. */
+/** Starts the node, and follows docs/runbooks/lost-node.md until the node is a healthy member again. */
 async function repair(context: FaultContext, victim: string, replaceAfterMs: number): Promise<void> {
   const { testbed, journal, random } = context;
   const beganMs = journal.now();
-  let [starts, isReplaced] = [1, false];
+  let [starts, isReplaced] = [0, false];
   for (; journal.now() < beganMs + REPAIR_LIMIT_MS; await sleep(POLL_MS)) {
     if (!testbed.running.includes(victim)) {
       if (++starts === MAX_STARTS) empty(testbed.dataDir(victim));
@@ -122,8 +122,7 @@ const nemesis = (
       what: `${victim}: ${damage(testbed.dataDir(victim), random)}`,
       beganMs,
       holdMs: 0,
-      heal: async () => testbed.start(victim),
-      settle: () => repair(context, victim, replaceAfterMs),
+      heal: () => repair(context, victim, replaceAfterMs),
     };
   },
 });

@@ -3,7 +3,7 @@
  * without confirming its majority then returns an old value. A random partition hardly ever shows this, because the old
  * leader steps down before a new one is elected.
  */
-import { freeze, overwriteAndResume, owns, readAll } from './aim.js';
+import { freeze, overwrite, owns, readAll, resumeWithReads } from './aim.js';
 import type { Nemesis } from './nemesis.js';
 
 /** How long the resumed node stays cut off. A wrong answer comes within milliseconds. */
@@ -19,13 +19,14 @@ export const DEPOSED_LEADER: Nemesis = {
     await monitor.refresh();
     const shard = random.pick(monitor.shards).id;
     const victim = monitor.leaderOf(shard);
-    if (victim === null) return null;
+    if (victim === null || requests.keys.length === 0) return null;
     // The other shards are included, because a follower must not answer from its old state either.
     const keys = monitor.shards.flatMap((each) => requests.keys.filter((key) => owns(each, key)).slice(0, 2));
     await readAll(context, victim, keys);
     const beganMs = journal.now();
     await freeze(context, victim);
-    await overwriteAndResume(context, victim, keys);
+    await Promise.all(keys.map((key) => overwrite(context, victim, key)));
+    await resumeWithReads(context, victim, keys);
     // Nor may it acknowledge a write.
     for (const key of keys) void requests.write(testbed.endpointOf(victim), key);
     return {

@@ -4,14 +4,13 @@
  * milliseconds, so hardly any read reaches a former owner.
  */
 import { sleep } from '../support/sleep.js';
-import { freeze, moveLeader, othersOf, overwriteAndResume, readAll, routeOf, slotOf } from './aim.js';
+import { moveLeader, overwrite, readAll, resumeWithReads, routeOf, slotOf } from './aim.js';
 import type { FaultContext, Nemesis } from './nemesis.js';
 
-/** Far below the election timeout, so that the lagging node stays a working member. */
-const LAG_MS = 200;
-const READ_INTERVAL_MS = 70;
-const WRITE_INTERVAL_MS = 15;
-const MOVE_LIMIT_MS = 15_000;
+/** Below the election timeout, so that the lagging node stays a working member. */
+const LAG_MS = { follower: 500, controller: 300 };
+/** The reads are spread over the lag, in which the source may go from frozen to released. */
+const READ_ROUNDS = 3;
 
 /**
  * Chooses the move and the victim, and takes the leadership of both shards away from the victim, so that the move does not
@@ -35,40 +34,29 @@ async function prepare(context: FaultContext, isController: boolean) {
  * The victim receives everything late. If it leads the controller, the move is also published late, so the source stays
  * frozen while the destination already serves. Otherwise the reads find a source that has released the slot.
  */
-const lagging = (variant: string, description: string, isController: boolean): Nemesis => ({
-  name: `former-owner:${variant}`,
+const lagging = (role: keyof typeof LAG_MS, description: string): Nemesis => ({
+  name: `former-owner:${role}`,
   description,
   needs: ['shaped links'],
   isAimed: true,
   excludes: 'reshard',
   async inject(context) {
-    const { testbed, journal, random, requests, plans, signal } = context;
-    const move = await prepare(context, isController);
-    if (move === null) return null;
+    const { testbed, journal, plans, signal } = context;
+    const move = await prepare(context, role === 'controller');
+    if (move === null || !(await plans.move(move.slots, move.destination, { fast: true }))) return null;
     const { key, victim, slots, source, destination } = move;
-    const beganMs = journal.now();
+    const [beganMs, delayMs] = [journal.now(), LAG_MS[role]];
     const inbound = testbed.ids.filter((id) => id !== victim).map((from) => ({ from, to: victim }));
-    await testbed.links.set(inbound, { delayMs: LAG_MS });
-    let isMoving = true;
-    const write = async (): Promise<void> => {
-      for (; isMoving; await sleep(WRITE_INTERVAL_MS))
-        await requests.write(random.pick(othersOf(context, victim)), key);
-    };
-    const read = async (): Promise<void> => {
-      // Each read takes longer than the lag, so the next one must not wait for it.
-      for (; isMoving; await sleep(READ_INTERVAL_MS)) void readAll(context, victim, [key]);
-    };
-    const clients = Promise.all([write(), read()]);
-    const hasStarted = await plans.move(slots, destination, { fast: true });
-    await plans.whenEnded(signal, MOVE_LIMIT_MS);
-    await sleep(LAG_MS);
-    isMoving = false;
-    await clients;
-    if (!hasStarted) return testbed.links.heal().then(() => null);
+    await testbed.links.set(inbound, { delayMs });
+    await overwrite(context, victim, key, destination);
+    for (let round = 0; round < READ_ROUNDS; round++) {
+      void readAll(context, victim, [key]);
+      await sleep(delayMs / (READ_ROUNDS + 1));
+    }
     return {
-      what: `${victim} lags by ${LAG_MS} ms and is asked, while slot ${slots} moves from ${source} to ${destination}`,
+      what: `${victim} lags by ${delayMs} ms and is asked, while slot ${slots} moves from ${source} to ${destination}`,
       beganMs,
-      holdMs: 0,
+      holdMs: delayMs,
       heal: () => testbed.links.heal(),
       settle: () => plans.whenEnded(signal),
     };
@@ -88,21 +76,20 @@ const PAUSED: Nemesis = {
     if (move === null || !(await plans.move(move.slots, move.destination, { fast: true }))) return null;
     const { key, victim, slots, source, destination } = move;
     const beganMs = journal.now();
-    await freeze(context, victim);
-    await plans.whenEnded(signal, MOVE_LIMIT_MS);
-    await overwriteAndResume(context, victim, [key]);
+    testbed.pause(victim);
+    await overwrite(context, victim, key, destination);
     return {
       what: `${victim} paused while slot ${slots} moves from ${source} to ${destination}, and then asked`,
       beganMs,
-      holdMs: 100,
-      heal: () => testbed.links.heal(),
+      holdMs: 0,
+      heal: () => resumeWithReads(context, victim, [key]),
       settle: () => plans.whenEnded(signal),
     };
   },
 };
 
 export const FORMER_OWNERS: readonly Nemesis[] = [
-  lagging('follower', 'move a slot, and read it through a node that hears of the move late', false),
-  lagging('controller', "the same through the controller's leader, which also publishes the move late", true),
+  lagging('follower', 'move a slot, and read it through a node that hears of the move late'),
+  lagging('controller', "the same through the controller's leader, which also publishes the move late"),
   PAUSED,
 ];

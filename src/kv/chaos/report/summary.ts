@@ -14,6 +14,8 @@ import type { RunRecord, Untested } from './run-record.js';
 import { type Latency, latencyOf, type Timing, timingsOf } from './timings.js';
 import { neverRan } from './verdict.js';
 
+const MAX_OPERATION_MS = 10_000;
+
 export interface WorkloadStats {
   readonly name: string;
   readonly timings: readonly Timing[];
@@ -43,12 +45,10 @@ export interface NemesisStats extends Impact {
 
 export interface Summary {
   readonly workloads: readonly WorkloadStats[];
-  /** The operations that do not wait on purpose, in the order of their calls. */
-  readonly requests: readonly Timing[];
   readonly shards: readonly ShardAvailability[];
   readonly faults: readonly FaultStats[];
   readonly nemeses: readonly NemesisStats[];
-  /** Of the operations that were sent while no fault was active. */
+  /** Of the operations that overlap with no fault. */
   readonly baseline: Latency;
   /** One entry for each reason, with the names of all that it applies to. */
   readonly untested: readonly Untested[];
@@ -69,7 +69,7 @@ export function summarize(record: RunRecord): Summary {
   const { journal, histories, samples, runMs, active } = record;
   const workloads = histories.map(({ workload, history }) => statsOf(workload.name, timingsOf(history)));
   const requests = workloads
-    .flatMap(({ timings }, i) => (histories[i]!.workload.waits ? [] : timings))
+    .flatMap(({ timings }, i) => (histories[i]!.workload.isUnmeasured ? [] : timings))
     .sort((a, b) => a.callMs - b.callMs);
   const between = (fromMs: number, toMs: number): Timing[] =>
     requests.slice(indexAt(requests, fromMs), indexAt(requests, toMs));
@@ -85,9 +85,13 @@ export function summarize(record: RunRecord): Summary {
     return { fault, recovery, during, gap: gaps.get(fault) ?? null, latency: latencyOf(during) };
   });
   const disturbed = new Set(faults.flatMap(({ fault, during }) => (fault.track === 'faults' ? during : [])));
+  const starts = journal.faults.flatMap(({ track, beganMs }) => (track === 'faults' ? beganMs : []));
+  // The end of an operation with an unknown outcome is not recorded, so the longest timeout stands in for it.
+  const meetsNextFault = ({ callMs, returnMs }: Timing): boolean =>
+    starts.some((beganMs) => callMs <= beganMs && beganMs <= (returnMs ?? callMs + MAX_OPERATION_MS));
   const names = [...new Set(journal.faults.map(({ nemesis }) => nemesis))].sort();
   return {
-    ...{ workloads, requests, faults },
+    ...{ workloads, faults },
     shards: availabilityOf(samples, runMs),
     nemeses: names.map((name) =>
       combine(
@@ -95,7 +99,9 @@ export function summarize(record: RunRecord): Summary {
         faults.filter(({ fault }) => fault.nemesis === name),
       ),
     ),
-    baseline: latencyOf(between(active.fromMs, active.toMs).filter((timing) => !disturbed.has(timing))),
+    baseline: latencyOf(
+      between(active.fromMs, active.toMs).filter((timing) => !disturbed.has(timing) && !meetsNextFault(timing)),
+    ),
     untested: untestedOf(record),
   };
 }

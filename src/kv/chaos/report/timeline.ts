@@ -155,8 +155,11 @@ function epochBand({ journal }: RunRecord, _summary: Summary, x: X, top: number)
 }
 
 /** Stacked outcome counts per second, with the maximum latency below. */
-function operationBand({ runMs }: RunRecord, { requests }: Summary, x: X, top: number): Band {
-  const counts = countBySecond(requests, runMs);
+function operationBand({ runMs }: RunRecord, { workloads }: Summary, x: X, top: number): Band {
+  const counts = countBySecond(
+    workloads.flatMap(({ timings }) => timings),
+    runMs,
+  );
   const totals = counts.map(({ succeeded, failed, unknown }) => succeeded + failed + unknown);
   const max = largest(totals, 1);
   const slowestMs = largest(

@@ -92,6 +92,7 @@ class AppendRun implements WorkloadRun {
 export const APPEND: Workload = {
   name: 'append',
   description: 'list appends under If-Match; none may be lost, duplicated or reordered',
+  isUnmeasured: true,
   start: (context) => new AppendRun(context),
   check: ({ operations }) => linearizabilityAnomalies(appendModel(), operations),
 };

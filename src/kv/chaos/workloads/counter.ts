@@ -104,6 +104,7 @@ function check({ operations, calls }: History): Anomaly[] {
 export const COUNTER: Workload = {
   name: 'counter',
   description: 'increments resent with an idempotency key; each must apply exactly once',
+  isUnmeasured: true,
   start: (context) => new CounterRun(context),
   check,
 };

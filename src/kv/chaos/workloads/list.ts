@@ -112,6 +112,7 @@ function check({ prefix, operations, calls }: History): Anomaly[] {
 export const LIST: Workload = {
   name: 'list',
   description: 'paginated scans during writes; each unchanged key must appear exactly once',
+  isUnmeasured: true,
   start: (context) => new ListRun(context),
   check,
 };

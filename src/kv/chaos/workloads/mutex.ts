@@ -164,7 +164,7 @@ function checker(env: CheckEnvironment): Checker {
 export const MUTEX: Workload = {
   name: 'mutex',
   description: 'locks with long leases and waiters; each must stay with its holder through failovers and moves',
-  waits: true,
+  isUnmeasured: true,
   start,
   checker,
 };

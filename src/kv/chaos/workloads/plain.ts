@@ -53,25 +53,27 @@ const READS: readonly ((send: Send, key: string) => Promise<Answer>)[] = [
 
 function start(context: WorkloadContext): WorkloadRun {
   const { prefix, movingTag, currentEndpoints, signal } = context;
-  // The suffix keeps each key from being a prefix of another.
-  const keys = Array.from({ length: KEYS }, (_, i) => `${prefix}${i === 0 ? movingTag : i}.`);
+  // No key is a prefix of another, so a list can select one.
+  const keys = Array.from({ length: KEYS }, (_, i) => `${prefix}${i === 0 ? movingTag : String(i).padStart(2, '0')}`);
   let sequence = 0;
 
-  async function write(client: string, endpoint: string, key: string): Promise<boolean> {
+  async function write(client: string, endpoint: string, key: string): Promise<string | null> {
+    let shard: string | null = null;
     const value = `${client}:${sequence++}`;
     const recorder = new Recorder(client, context);
-    const { kind } = await recorder.recorded({ kind: 'put', key, value }, () =>
+    await recorder.recorded({ kind: 'put', key, value }, () =>
       recorder.attempt(async () => {
         const response = await sendPlain(context, client, endpoint, {
           method: 'PUT',
           path: pathOf('kv', key),
           body: value,
         });
-        const { revision, version } = jsonOf<Item>(response);
-        return { kind: 'stored', revision: Number(revision), version };
+        const stored = jsonOf<Item & { shard: string }>(response);
+        shard = stored.shard;
+        return { kind: 'stored', revision: Number(stored.revision), version: stored.version };
       }),
     );
-    return kind === 'answer';
+    return shard;
   }
 
   async function read(client: string, endpoint: string, key: string, how = READS[0]!): Promise<boolean> {
@@ -83,9 +85,9 @@ function start(context: WorkloadContext): WorkloadRun {
 
   async function step(client: string, random: SimRandom): Promise<void> {
     const key = random.chance(0.3) ? keys[0]! : random.pick(keys);
-    const isWritten = await write(client, random.pick(currentEndpoints()), key);
+    const shard = await write(client, random.pick(currentEndpoints()), key);
     const isRead = await read(client, random.pick(currentEndpoints()), key, random.pick(READS));
-    if (!isWritten && !isRead) await sleep(BACKOFF_MS, signal);
+    if (shard === null && !isRead) await sleep(BACKOFF_MS, signal);
   }
 
   return {

@@ -16,7 +16,7 @@ export const REDIS: Workload = {
   needsTestbed: true,
   needsFinish: true,
   // It pauses between the packets of a pipeline.
-  waits: true,
+  isUnmeasured: true,
   start(context) {
     const { testbed, random } = context;
     if (testbed === null) throw new Error('invariant: the Redis workload has a testbed');

@@ -42,6 +42,7 @@ export const WORKLOADS: readonly Workload[] = [
     name: 'busy-key',
     description: 'bursts of transactions on one counter; each applies once, in one order',
     needsFinish: true,
+    isUnmeasured: true,
     start: startWith(busyKey),
     checker: busyKeyChecker,
   },
@@ -54,7 +55,7 @@ export const WORKLOADS: readonly Workload[] = [
   {
     name: 'locks',
     description: 'contended locks that expire or are broken; granted in order of arrival, with rising tokens',
-    waits: true,
+    isUnmeasured: true,
     start: startWith(locks),
     checker: locksChecker,
   },

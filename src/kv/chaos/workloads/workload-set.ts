@@ -27,7 +27,7 @@ const RECENT_OPERATIONS = 500;
 
 const NO_REQUESTS: AimedRequests = {
   keys: [],
-  write: async () => true,
+  write: async () => null,
   read: async () => undefined,
   commit: async () => true,
 };

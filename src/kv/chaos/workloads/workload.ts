@@ -34,8 +34,8 @@ export interface WorkloadContext extends Environment {
 export interface AimedRequests {
   /** Keys in many slots. The first has the moving tag. */
   readonly keys: readonly string[];
-  /** Writes a new value to one of `keys`. Resolves to true if that was acknowledged. */
-  write(endpoint: string, key: string): Promise<boolean>;
+  /** Writes a new value to one of `keys`. Resolves to the shard that has acknowledged it, or to null. */
+  write(endpoint: string, key: string): Promise<string | null>;
   /** Reads one of `keys` in every way that promises its latest value. */
   read(endpoint: string, key: string): Promise<unknown>;
   /** Commits a transaction across shards. Resolves to true if that was acknowledged. */
@@ -85,8 +85,8 @@ export interface Workload {
   readonly needsTestbed?: boolean;
   /** True if its invariant is not checked at all without the final reads. */
   readonly needsFinish?: boolean;
-  /** True if its calls wait on purpose, so that their duration is not a latency. */
-  readonly waits?: boolean;
+  /** True if its operations wait or fail on purpose, or take several requests. Latencies and error counts omit them. */
+  readonly isUnmeasured?: boolean;
   start(context: WorkloadContext): WorkloadRun;
   /** Checks the calls one by one. By default, only their error codes are checked. */
   checker?(env: CheckEnvironment & HistorySettings): Checker;
