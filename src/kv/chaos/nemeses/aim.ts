@@ -10,8 +10,6 @@ import type { ClusterContext, FaultContext } from './nemesis.js';
 /** Enough for an election, or a small move over slow links. */
 const WRITE_LIMIT_MS = 20_000;
 const RETRY_MS = 20;
-/** Lets the reads reach the socket buffers of a paused node. */
-const QUEUE_MS = 50;
 
 export const slotOf = (key: string): number => slotOfKey(Buffer.from(key));
 
@@ -51,14 +49,6 @@ export async function overwrite(context: FaultContext, victim: string, key: stri
     if (acknowledgedBy !== null && acknowledgedBy === (shard ?? acknowledgedBy)) return true;
   }
   return false;
-}
-
-/** Sends reads to a paused node and resumes it, so that they are among the first things that it sees. */
-export async function resumeWithReads(context: FaultContext, victim: string, keys: readonly string[]): Promise<void> {
-  // The real build answers these only once it has caught up, if at all.
-  void readAll(context, victim, keys);
-  await sleep(QUEUE_MS);
-  context.testbed.resume(victim);
 }
 
 /** Gives the leadership of a shard to one of its members outside `avoided`, if it has one and the transfer succeeds. */

@@ -10,7 +10,7 @@ import { drawVictims, type Nemesis } from './nemesis.js';
 const CLIENTS = 12;
 /** On slow links, the coordinator's last messages are still on their way when it dies, and are lost with it. */
 const LINK_DELAY_MS = 40;
-const RAMP_UP_MS = { min: 300, max: 700 } as const;
+const RAMP_UP_MS = { min: 100, max: 400 } as const;
 const ACKNOWLEDGEMENT_LIMIT_MS = 3_000;
 const HOLD_MS = 1_500;
 
@@ -35,7 +35,9 @@ const nemesis = (variant: string, moment: string, isAtAcknowledgement: boolean):
     const acknowledged = new Promise<boolean>((resolve) => {
       onAcknowledged = () => resolve(true);
     });
-    const isAimed = !isAtAcknowledgement || (await Promise.race([acknowledged, sleep(ACKNOWLEDGEMENT_LIMIT_MS)]));
+    // Without an acknowledgement, the node is not coordinating anything.
+    const isAimed = await Promise.race([acknowledged, sleep(ACKNOWLEDGEMENT_LIMIT_MS)]);
+    if (isAimed && !isAtAcknowledgement) await sleep(random.between(0, 8 * LINK_DELAY_MS));
     isAlive = false;
     const beganMs = journal.now();
     const fault = isAimed ? await kill(testbed, [victim]) : null;

@@ -3,9 +3,12 @@
  * without confirming its majority then returns an old value. A random partition hardly ever shows this, because the old
  * leader steps down before a new one is elected.
  */
-import { freeze, overwrite, owns, readAll, resumeWithReads } from './aim.js';
+import { sleep } from '../support/sleep.js';
+import { freeze, overwrite, owns, readAll } from './aim.js';
 import type { Nemesis } from './nemesis.js';
 
+/** Lets the reads reach the socket buffers of the paused node. */
+const QUEUE_MS = 50;
 /** How long the resumed node stays cut off. A wrong answer comes within milliseconds. */
 const HOLD_MS = 700;
 
@@ -26,7 +29,10 @@ export const DEPOSED_LEADER: Nemesis = {
     const beganMs = journal.now();
     await freeze(context, victim);
     await Promise.all(keys.map((key) => overwrite(context, victim, key)));
-    await resumeWithReads(context, victim, keys);
+    // These are the first thing that the node sees. The real build answers them only after the heal, if at all.
+    void readAll(context, victim, keys);
+    await sleep(QUEUE_MS);
+    testbed.resume(victim);
     // Nor may it acknowledge a write.
     for (const key of keys) void requests.write(testbed.endpointOf(victim), key);
     return {

@@ -1,10 +1,11 @@
 /**
  * Moves a key's slot, overwrites the key in its new shard, and reads it through a node that has not heard of the move.
  * That node sends the read to the former owner, which must reject it. Without a fault, every node hears of a move within
- * milliseconds, so hardly any read reaches a former owner.
+ * milliseconds, so hardly any read reaches a former owner. Pausing the node does not work either: the move waits for it
+ * for seconds, and it then receives the new map before it routes a read.
  */
 import { sleep } from '../support/sleep.js';
-import { moveLeader, overwrite, readAll, resumeWithReads, routeOf, slotOf } from './aim.js';
+import { moveLeader, overwrite, readAll, routeOf, slotOf } from './aim.js';
 import type { FaultContext, Nemesis } from './nemesis.js';
 
 /** Below the election timeout, so that the lagging node stays a working member. */
@@ -63,33 +64,7 @@ const lagging = (role: keyof typeof LAG_MS, description: string): Nemesis => ({
   },
 });
 
-const PAUSED: Nemesis = {
-  name: 'former-owner:paused',
-  description: 'pause a node while a slot moves, and read the slot through it the moment that it resumes',
-  needs: [],
-  isAimed: true,
-  excludes: 'reshard',
-  async inject(context) {
-    const { testbed, journal, plans, signal } = context;
-    const move = await prepare(context, false);
-    // The request comes first, because it could go to the victim.
-    if (move === null || !(await plans.move(move.slots, move.destination, { fast: true }))) return null;
-    const { key, victim, slots, source, destination } = move;
-    const beganMs = journal.now();
-    testbed.pause(victim);
-    await overwrite(context, victim, key, destination);
-    return {
-      what: `${victim} paused while slot ${slots} moves from ${source} to ${destination}, and then asked`,
-      beganMs,
-      holdMs: 0,
-      heal: () => resumeWithReads(context, victim, [key]),
-      settle: () => plans.whenEnded(signal),
-    };
-  },
-};
-
 export const FORMER_OWNERS: readonly Nemesis[] = [
   lagging('follower', 'move a slot, and read it through a node that hears of the move late'),
   lagging('controller', "the same through the controller's leader, which also publishes the move late"),
-  PAUSED,
 ];

@@ -11,7 +11,7 @@ import type { Anomaly, History, HistorySettings, Workload } from './workload.js'
 /** How early a lease may end. The nodes agree on the time to about 200 ms, and notice a clock fault after a moment. */
 export const EARLY_MS = 500;
 /** One bug usually shows many times, and the first few explain it. */
-const MAX_ANOMALIES = 5;
+const MAX_ANOMALIES = 3;
 const MAX_EVIDENCE = 8;
 
 /** Returns the checker of a workload's calls, which reports each violation to `onAnomaly`. */
@@ -22,13 +22,13 @@ export function checkerOf(workload: Workload, settings: HistorySettings, onAnoma
   return workload.checker?.(env) ?? { observe: (call) => checkErrorCode(env, call), finish: () => undefined };
 }
 
-/** Returns the first few anomalies of a history. */
+/** Returns the first few anomalies in a history's operations, and those in its calls. */
 export function checkWorkload(workload: Workload, history: History): Anomaly[] {
   const anomalies: Anomaly[] = [];
   const checker = checkerOf(workload, history, (anomaly) => anomalies.push(anomaly));
   for (const call of history.calls) checker.observe(call);
   if (history.isFinished) checker.finish();
-  return anomalies.concat(workload.check?.(history) ?? []).slice(0, MAX_ANOMALIES);
+  return [workload.check?.(history) ?? [], anomalies].flatMap((each) => each.slice(0, MAX_ANOMALIES));
 }
 
 /** Checks that each key's operations are linearizable. Returns at most one anomaly. */

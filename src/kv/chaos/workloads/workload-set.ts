@@ -29,7 +29,7 @@ const NO_REQUESTS: AimedRequests = {
   keys: [],
   write: async () => null,
   read: async () => undefined,
-  commit: async () => true,
+  commit: async () => false,
 };
 
 type Shared = Pick<WorkloadContext, 'endpoints' | 'currentEndpoints' | 'nodeAt' | 'testbed' | 'keys' | 'random'>;
