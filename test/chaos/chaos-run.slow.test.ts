@@ -19,7 +19,7 @@ const server = createServer((req, res) => {
   req.resume();
   const { pathname, searchParams } = new URL(req.url ?? '', 'http://x');
   if (req.method === 'DELETE' && searchParams.has('prefix')) removed.add(searchParams.get('prefix')!);
-  const body = pathname === '/v1/cluster' ? VIEW : { deleted: 0, more: false };
+  const body = pathname.startsWith('/v1/cluster') ? VIEW : { deleted: 0, more: false };
   const headers = { 'Content-Type': 'application/json', ETag: '"1"', 'X-Quorate-Epoch': '1', 'X-Quorate-Cluster': 'c' };
   res.writeHead(200, headers).end(JSON.stringify(body));
 });

@@ -162,9 +162,7 @@ export class ChaosRun {
     for (const id of testbed?.ids ?? []) testbed?.start(id);
     const sinceMs = journal.now();
     if (await this.#probe.whenServed(sinceMs, limitMs)) return true;
-    journal.stall(
-      `${this.#probe.unservedSince(sinceMs).join(', ')} not served within ${limitMs / 1000} s after faults stopped`,
-    );
+    journal.stall(`after faults stopped, ${this.#probe.describeOutage(sinceMs, limitMs)}`);
     return false;
   }
 }

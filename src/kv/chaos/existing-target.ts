@@ -1,6 +1,6 @@
 /** A cluster that the operator runs, and that may hold other data. The run changes it only as it was told to. */
 import { join } from 'node:path';
-import { type ClusterView, QuorateClient } from '../client/index.js';
+import { type ClusterView, type MapView, QuorateClient } from '../client/index.js';
 import { type DriverContext, newPrefix, type Target } from './chaos-run.js';
 import { FaultDriver } from './drivers/fault-driver.js';
 import { MAX_MOVED_SLOTS, reshardAndReturn, SPLIT_WEIGHT_RATIO, transferLeaders } from './existing/changes.js';
@@ -19,6 +19,11 @@ import { setAccess } from './support/raw-http.js';
 
 type Options = ChaosOptions & { readonly cluster: ExistingCluster };
 
+export interface InitialState {
+  readonly view: ClusterView;
+  readonly map: MapView;
+}
+
 /** Returns a client that refuses any cluster but the one with this id, if it is given. */
 export function connect(
   { endpoints, ca, token }: Connection,
@@ -33,7 +38,7 @@ export function connect(
  * Returns the state of the cluster, without changing it.
  * @throws InputError if it is unreachable, the token may not do what the run needs, or another reshard could interfere
  */
-export async function inspect({ cluster, background, seed }: Options): Promise<ClusterView> {
+export async function inspect({ cluster, background, seed }: Options): Promise<InitialState> {
   const client = connect(cluster, cluster.clusterId, true);
   try {
     const view = await client.admin.cluster();
@@ -46,7 +51,7 @@ export async function inspect({ cluster, background, seed }: Options): Promise<C
     if (plan !== null && !isOver(plan)) throw new Error(`plan ${plan.id} is still ${plan.state}`);
     if (background.includes('reshard') && view.balance?.auto)
       throw new Error("automatic balancing could move the same slots; turn it off with 'quorate balance --auto off'");
-    return view;
+    return { view, map: await client.admin.map({ waitEpoch: view.epoch }) };
   } catch (error) {
     throw new InputError(`--endpoints: ${(error as Error).message}`);
   } finally {
@@ -85,7 +90,7 @@ export class ExistingTarget implements Target {
   readonly #log: UndoLog;
   readonly #violations: string[] = [];
 
-  constructor(options: Options, view: ClusterView, journal: Journal, random: SimRandom) {
+  constructor(options: Options, { view, map }: InitialState, journal: Journal, random: SimRandom) {
     const { cluster, background, seed, out } = options;
     this.#options = options;
     this.#journal = journal;
@@ -108,8 +113,13 @@ export class ExistingTarget implements Target {
       cluster_id: view.cluster_id,
       endpoints: [...cluster.endpoints],
       prefix: this.prefix,
-      slots: Object.fromEntries(view.shards.map(({ id, slots }) => [id, slots])),
-      ...{ displaced: null, leaders: {}, fault: null },
+      slots: Object.fromEntries(map.shards.map(({ id, slots }) => [id, slots])),
+      // A transfer also makes its target the preferred leader, which is the first member in the map.
+      leaders: background.includes('members')
+        ? Object.fromEntries(map.shards.map(({ id, members }) => [id, members[0]!]))
+        : {},
+      displaced: null,
+      fault: null,
     });
   }
 
@@ -140,7 +150,7 @@ export class ExistingTarget implements Target {
       }).run(),
       ...(background.includes('reshard') ? [reshardAndReturn(contextOf('reshard'))] : []),
       ...(background.includes('members')
-        ? [transferLeaders(contextOf('members'), { endpoints: () => endpoints, monitor, journal, reportViolation })]
+        ? [transferLeaders({ endpoints: () => endpoints, monitor, journal, reportViolation }, contextOf('members'))]
         : []),
     ];
   }

@@ -91,15 +91,15 @@ async function runLocal(options: ChaosOptions & { cluster: LocalCluster }, ports
 async function runExisting(options: ChaosOptions & { cluster: ExistingCluster }, ports: ChaosPorts): Promise<number> {
   const { out } = options;
   const { journal, random } = begin(options, ports);
-  let view = await inspect(options);
-  const changes = describeChanges(options, view);
+  let state = await inspect(options);
+  const changes = describeChanges(options, state.view);
   if (changes !== null) {
     await ports.confirm(changes);
     // The question may have been open for a long time.
-    view = await inspect({ ...options, cluster: { ...options.cluster, clusterId: view.cluster_id } });
+    state = await inspect({ ...options, cluster: { ...options.cluster, clusterId: state.view.cluster_id } });
   }
   claimDirectory(out);
-  const target = new ExistingTarget(options, view, journal, random);
+  const target = new ExistingTarget(options, state, journal, random);
   journal.progress(`testing ${target.description}, with keys under ${target.prefix}`);
   journal.progress(`if this run is killed, undo its changes with: quorate chaos cleanup ${out}`);
   return runOn(target, options, journal, ports);

@@ -31,7 +31,7 @@ export interface FaultDriverOptions<Context> {
   readonly nemeses: readonly Nemesis<Context>[];
   readonly context: Context;
   readonly background: Readonly<Partial<Record<Background, BackgroundDriver>>>;
-  readonly probe: Pick<AvailabilityProbe, 'whenServed' | 'unservedSince'>;
+  readonly probe: Pick<AvailabilityProbe, 'whenServed' | 'describeOutage'>;
   /** Time allowed for every shard to recover after healing. */
   readonly limitMs: number;
   /** False to stop after the first cycle. */
@@ -111,8 +111,7 @@ export class FaultDriver<Context extends ClusterContext> {
     await runExclusive(() => fault.heal());
     span.healedMs = journal.now();
     if (!(await probe.whenServed(span.healedMs, limitMs))) {
-      const unserved = probe.unservedSince(span.healedMs).join(', ');
-      journal.stall(`${unserved} not served within ${limitMs / 1000} s after this was healed: ${fault.what}`);
+      journal.stall(`after the heal of ${nemesis.name}, ${probe.describeOutage(span.healedMs, limitMs)}`);
       if (!(await probe.whenServed(span.healedMs, limitMs + GIVE_UP_MS, signal)))
         journal.endEarly('the cluster does not recover, so the run ends now');
     }

@@ -72,13 +72,7 @@ export async function reshardAndReturn(context: ChangeContext): Promise<void> {
 }
 
 /** Transfers leaders until aborted. */
-export async function transferLeaders(
-  { client, log, random, signal }: ChangeContext,
-  admin: AdminContext,
-): Promise<void> {
-  // A transfer also makes its target the preferred leader, which is the first member in the map.
-  const { shards } = await client.admin.map();
-  log.update({ leaders: Object.fromEntries(shards.map(({ id, members }) => [id, members[0]!])) });
+export async function transferLeaders(admin: AdminContext, { random, signal }: ClusterContext): Promise<void> {
   for (let round = 1; !signal.aborted; round++) {
     await sleep(random.between(INTERVAL_MS.min, INTERVAL_MS.max), signal);
     if (!signal.aborted) await transferLeader(admin, random.fork(`leader-${round}`));

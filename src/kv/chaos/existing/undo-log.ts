@@ -18,7 +18,7 @@ const schema = z.object({
   slots: z.record(z.string(), z.string()),
   /** The slots that a plan of the run may have taken from their shard `home`. */
   displaced: z.object({ slots: z.string(), home: z.string() }).nullable(),
-  /** The original preferred leader of each shard whose leadership the run has transferred. */
+  /** The original preferred leader of each shard, if the run transfers leaders. */
   leaders: z.record(z.string(), z.string()),
   /** The fault that has not been healed. */
   fault: z.object({ node: z.string(), heal: z.string() }).nullable(),

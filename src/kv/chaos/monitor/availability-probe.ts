@@ -63,6 +63,12 @@ export class AvailabilityProbe {
     return this.#ports.monitor.shards.map(({ id }) => id).filter((id) => (this.#lastServed.get(id) ?? -1) < sinceMs);
   }
 
+  /** Says which shards have not served since `sinceMs`, and how the cluster describes itself. */
+  describeOutage(sinceMs: number, limitMs: number): string {
+    const health = this.#ports.monitor.view?.health;
+    return `${this.unservedSince(sinceMs).join(', ')} not served within ${limitMs / 1000} s (last status: ${health})`;
+  }
+
   /** Waits until every shard has served a probe sent at or after `sinceMs`. Returns false after `limitMs` or the signal. */
   async whenServed(sinceMs: number, limitMs: number, signal?: AbortSignal): Promise<boolean> {
     while (this.#ports.now() < sinceMs + limitMs && !signal?.aborted) {

@@ -67,7 +67,7 @@ function resultOf(
 }
 
 /**
- * @param active the time in which faults were injected. Only its operations count towards a conclusive run.
+ * @param active the time in which faults were injected. Operations before it do not count towards a conclusive run.
  * @param onCrash called if a checker throws. The other checks still run.
  */
 export function judgeHistories(
@@ -76,9 +76,7 @@ export function judgeHistories(
   onCrash: (text: string) => void,
 ): Judgement {
   const { fromMs, toMs } = active;
-  const timings = histories.map(({ history }) =>
-    timingsOf(history).filter(({ callMs }) => fromMs <= callMs && callMs <= toMs),
-  );
+  const timings = histories.map(({ history }) => timingsOf(history).filter(({ callMs }) => callMs >= fromMs));
   const runShortfall = shortfallOf(timings.flat(), active);
   const findings: Finding[] = [];
   const checks = histories.map((each, i): SafetyCheck => {

@@ -16,10 +16,11 @@ export async function loopClients(
   await Promise.all(
     names.map(async (name) => {
       const own = random.fork(name);
-      while (!signal.aborted) {
-        await step(name, own);
+      // Think time comes first, so that the clients do not all connect at once.
+      do {
         await sleep(pace.thinkMs(own), signal);
-      }
+        await step(name, own);
+      } while (!signal.aborted);
     }),
   );
 }

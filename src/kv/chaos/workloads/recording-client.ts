@@ -1,11 +1,5 @@
 /** Wraps QuorateClient and records each operation and its outcome in a history. */
-import {
-  type AxiosSend,
-  createAxiosSend,
-  type HttpRequest,
-  type HttpResponse,
-  QuorateClient,
-} from '../../client/index.js';
+import { type HttpRequest, type HttpResponse, QuorateClient } from '../../client/index.js';
 import type { Condition } from '../checker/history.js';
 import type { SimRandom } from '../support/random.js';
 import { accessOf } from '../support/raw-http.js';
@@ -42,23 +36,19 @@ async function* breaking(stream: AsyncIterable<Uint8Array>, random: SimRandom): 
 export class RecordingClient extends Recorder {
   /** The client itself, whose calls are not recorded. */
   readonly plain: QuorateClient;
-  readonly #transport: AxiosSend;
 
   constructor(name: string, context: WorkloadContext, { isPinned, breaksStreams }: ClientTraits) {
     super(name, context);
     const random = context.random.fork(`${name} connections`);
     const endpoints = random.shuffle(context.endpoints);
-    const { ca, token } = accessOf(endpoints[0]!);
-    this.#transport = createAxiosSend(ca);
+    const { token } = accessOf(endpoints[0]!);
     const send = async (request: HttpRequest): Promise<HttpResponse> => {
       const chosen = request.url.slice(0, request.url.indexOf('/v1/'));
       // A pinned client would do nothing while its host is vacant, so it uses the oldest node meanwhile.
       const current = context.currentEndpoints();
       const endpoint = isPinned && !current.includes(chosen) ? current[0]! : chosen;
       const url = endpoint + request.url.slice(chosen.length);
-      const response = await traceRequest(name, context.nodeAt(endpoint), () =>
-        this.#transport.send({ ...request, url }),
-      );
+      const response = await traceRequest(name, context.nodeAt(endpoint), () => context.send({ ...request, url }));
       return breaksStreams && response.stream ? { ...response, stream: breaking(response.stream, random) } : response;
     };
     this.plain = isPinned
@@ -74,7 +64,6 @@ export class RecordingClient extends Recorder {
 
   close(): void {
     this.plain.close();
-    this.#transport.close();
   }
 
   get(key: string): Promise<Attempt> {

@@ -1,9 +1,11 @@
 /** Runs the selected workloads side by side, keeps their histories, and checks as much as it can while they run. */
 import { setMaxListeners } from 'node:events';
+import { type AxiosSend, createAxiosSend } from '../../client/index.js';
 import { HistoryRecorder } from '../checker/history.js';
 import { busyKeyOf } from '../client-workloads/busy-key/workload.js';
 import type { Call } from '../client-workloads/workload.js';
 import type { Journal } from '../monitor/journal.js';
+import { accessOf } from '../support/raw-http.js';
 import { sleep } from '../support/sleep.js';
 import { trace } from '../support/tracing.js';
 import { checkerOf, EARLY_MS, revisionAnomalies } from './check.js';
@@ -63,12 +65,14 @@ export class WorkloadSet {
   readonly #members: readonly Member[];
   readonly #journal: Journal;
   readonly #keys: number;
+  readonly #transport: AxiosSend;
   readonly #stop = new AbortController();
   #running: Promise<unknown>[] = [];
 
   constructor(workloads: readonly Workload[], shared: Shared, { prefix, limitMs }: HistorySettings, journal: Journal) {
     this.#journal = journal;
     this.#keys = shared.keys;
+    this.#transport = createAxiosSend(accessOf(shared.endpoints[0]!).ca);
     setMaxListeners(0, this.#stop.signal);
     this.movingKey = busyKeyOf(`${prefix}busy-key/`);
     const movingTag = this.movingKey.slice(this.movingKey.indexOf('{'));
@@ -76,6 +80,7 @@ export class WorkloadSet {
       ...shared,
       movingTag,
       pace: this.pace,
+      send: this.#transport.send,
       signal: this.#stop.signal,
       now: () => journal.now(),
       earlyMs: () => EARLY_MS,
@@ -149,37 +154,22 @@ export class WorkloadSet {
   }
 
   /** Makes the final reads. Records a stall for each workload for which they fail. */
-  finish(): Promise<void> {
-    return this.#forEach(
-      'prepared',
-      async (member) => {
+  async finish(): Promise<void> {
+    const finish = async (member: Member): Promise<void> => {
+      try {
         await withTimeout(FINISH_LIMIT_MS + this.#keys, member.run.finish());
         member.state = 'finished';
-      },
-      (text) => this.#journal.stall(text),
-    );
+      } catch (error) {
+        this.#journal.stall(`${member.workload.name}: ${(error as Error).message}`);
+      }
+    };
+    await Promise.all(this.#members.filter(({ state }) => state === 'prepared').map(finish));
   }
 
-  /** Revokes leases, which deleting the keys would leave behind. */
-  cleanUp(): Promise<void> {
-    return this.#forEach(
-      null,
-      async ({ run }) => run.cleanUp?.(),
-      (text) => this.#journal.note(text),
-    );
-  }
-
-  async #forEach(
-    state: Member['state'] | null,
-    work: (member: Member) => Promise<void>,
-    report: (text: string) => void,
-  ) {
-    const members = this.#members.filter((member) => state === null || member.state === state);
-    await Promise.all(
-      members.map((member) =>
-        work(member).catch((error: Error) => report(`${member.workload.name}: ${error.message}`)),
-      ),
-    );
+  /** Revokes leases, which deleting the keys would leave behind. One that remains expires within minutes. */
+  async cleanUp(): Promise<void> {
+    const failed = (error: Error): void => this.#journal.note(`a lease was not revoked: ${error.message}`);
+    await Promise.all(this.#members.map(({ run }) => run.cleanUp?.().catch(failed)));
   }
 
   /** Returns a copy, because closing the clients makes their watches and requests fail. */
@@ -198,5 +188,6 @@ export class WorkloadSet {
 
   close(): void {
     for (const member of this.#members) member.run.close?.();
+    this.#transport.close();
   }
 }

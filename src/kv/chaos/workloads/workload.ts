@@ -2,6 +2,7 @@
  * A workload runs clients and records what they observe. Its checks see only that history, so `quorate chaos check` can
  * repeat them on a saved one.
  */
+import type { HttpSend } from '../../client/index.js';
 import type { HistoryRecorder, Operation } from '../checker/history.js';
 import type { Call, CheckEnvironment, Checker, Environment } from '../client-workloads/workload.js';
 import type { SimRandom } from '../support/random.js';
@@ -24,6 +25,8 @@ export interface WorkloadContext extends Environment {
   readonly keys: number;
   readonly random: SimRandom;
   readonly pace: Pace;
+  /** The transport of all clients. They share connections, because a TLS handshake costs more than many requests. */
+  readonly send: HttpSend;
   /** Records operations on single keys. All other calls go to `log`. */
   readonly history: HistoryRecorder;
   /** Stops new operations. */
