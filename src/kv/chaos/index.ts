@@ -62,7 +62,10 @@ async function runLocal(options: ChaosOptions & { cluster: LocalCluster }, ports
     throw new InputError('a local cluster needs Linux or macOS; use WSL, or --endpoints');
   const isolation = currentIsolation();
   const possible = isolation === null && needsIsolation(cluster, options) ? possibleIsolation() : null;
-  if (possible !== null) return (await runIsolated(possible, [ports.interrupt, ports.force])) ?? EXIT.crash;
+  if (possible !== null) {
+    const code = await runIsolated(possible, [ports.interrupt, ports.force]);
+    return code ?? (ports.interrupt.aborted ? EXIT.interrupted : EXIT.crash);
+  }
   if (isolation !== null) enterIsolation(isolation);
   const { journal, random } = begin(options, ports);
   const scratch = new ScratchDirectory();

@@ -22,7 +22,6 @@ import { PROGRAM } from './program.js';
 export { until } from '../../../src/kv/chaos/support/until.js';
 export {
   type LocalNode,
-  type NodeAddresses,
   type NodeLaunch,
   nodeEnvironment,
 } from '../../../src/kv/chaos/testbed/process-cluster.js';

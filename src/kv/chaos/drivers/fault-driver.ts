@@ -115,7 +115,7 @@ export class FaultDriver<Context extends ClusterContext> {
       if (!(await probe.whenServed(span.healedMs, limitMs + GIVE_UP_MS, signal)))
         journal.endEarly('the cluster does not recover, so the run ends now');
     }
-    if (!journal.ended.aborted) await fault.settle?.();
+    await fault.settle?.();
     return true;
   }
 }

@@ -28,6 +28,8 @@ const POLL_MS = 500;
 const REPLACE_AFTER_MS = 15_000;
 /** A node that exits this often is started on an empty directory instead. */
 const MAX_STARTS = 3;
+/** How long to wait for the node that the previous fault has killed. */
+const READY_LIMIT_MS = 15_000;
 const REPAIR_LIMIT_MS = 120_000;
 
 function filesBelow(directory: string): string[] {
@@ -114,7 +116,8 @@ const nemesis = (
     if (hosts.length === 0 || testbed.damaged.size > 0) return null;
     const victim = random.pick(hosts);
     // Destroying the data of a majority would lose writes through no fault of the cluster.
-    if (!(await canStop(context, victim))) return null;
+    for (const endMs = journal.now() + READY_LIMIT_MS; !(await canStop(context, victim)); await sleep(POLL_MS))
+      if (journal.now() > endMs || context.signal.aborted) return null;
     const beganMs = journal.now();
     testbed.damaged.add(victim);
     await testbed.kill(victim);

@@ -31,6 +31,7 @@ const RADIUS_SLOTS = 150;
 /** Slow links stretch each phase, so that polling can see it and the fault arrives within it. */
 const LINK_DELAY_MS = 20;
 const POLL_MS = 10;
+const WRITE_INTERVAL_MS = 50;
 const WAIT_LIMIT_MS = 20_000;
 /** Longer than an election timeout, so that another node takes over. */
 const HOLD_MS = { min: 1_500, max: 2_500 } as const;
@@ -68,6 +69,21 @@ async function strike(context: FaultContext, victim: string): Promise<Fault> {
   return { what: `SIGSTOP ${victim}`, heal: async () => testbed.resume(victim) };
 }
 
+/**
+ * Keeps changing keys in the moving slot, so that each phase has writes to carry over. Returns a function that stops the
+ * writers and waits for their last requests.
+ */
+function startWriters({ requests }: FaultContext): () => Promise<unknown> {
+  let isWriting = true;
+  const writers = [requests.changeMovingKey, requests.recordMovingRequest].map(async (write) => {
+    for (; isWriting; await sleep(WRITE_INTERVAL_MS)) await write();
+  });
+  return () => {
+    isWriting = false;
+    return Promise.all(writers);
+  };
+}
+
 async function inject(context: FaultContext, role: Role, phase: Phase, key: string): Promise<Fault | null> {
   const { testbed, monitor, journal, random, plans, signal } = context;
   const route = await routeOf(context, key);
@@ -81,25 +97,27 @@ async function inject(context: FaultContext, role: Role, phase: Phase, key: stri
   const leaders = { source, destination, controller };
   const slots = intersectSlots(slotsOfShard(route.source), [[slotOf(key) - RADIUS_SLOTS, slotOf(key) + RADIUS_SLOTS]]);
   if (testbed.links.shapes) await testbed.links.set(bothWays(testbed.ids, testbed.ids), { delayMs: LINK_DELAY_MS });
+  const stopWriters = startWriters(context);
   if (
     !(await plans.move(formatSlots(slots), to, { fast: true })) ||
     !(await waitForPhase(context, leaders, phase, key))
   ) {
     await testbed.links.heal();
-    await plans.whenEnded(signal);
+    await Promise.all([stopWriters(), plans.whenEnded(signal)]);
     return null;
   }
   // A phase has several steps, each of which takes a round trip.
   if (phase !== 'release') await sleep(random.between(0, 4 * LINK_DELAY_MS));
   const beganMs = journal.now();
   const fault = await strike(context, leaders[role]);
+  const written = stopWriters();
   await testbed.links.set(bothWays(testbed.ids, testbed.ids), { delayMs: 0 });
   return {
     what: `${fault.what}, ${ROLES[role]}, ${PHASES[phase]}`,
     beganMs,
     holdMs: random.between(HOLD_MS.min, HOLD_MS.max),
     heal: () => fault.heal().then(() => testbed.links.heal()),
-    settle: () => plans.whenEnded(signal),
+    settle: () => written.then(() => plans.whenEnded(signal)),
   };
 }
 

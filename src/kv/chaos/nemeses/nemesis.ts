@@ -39,7 +39,7 @@ export interface Fault {
   readonly holdMs?: number;
   /** Undoes the fault where possible, without waiting for recovery. */
   heal(): Promise<void>;
-  /** Runs once the shards serve again. Resolves when the cluster can take the next fault. */
+  /** Runs after the recovery. Resolves when the fault's own requests and plans have ended. */
   settle?(): Promise<void>;
 }
 

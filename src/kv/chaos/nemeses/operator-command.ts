@@ -2,9 +2,11 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { appendFileSync, closeSync, openSync } from 'node:fs';
+import { sleep } from '../support/sleep.js';
 import { canStop } from './aim.js';
 import { type ClusterContext, drawVictims, type Nemesis } from './nemesis.js';
 
+const WAIT_MS = 2_000;
 const COMMAND_LIMIT_MS = 300_000;
 /** Long enough for the other nodes to elect new leaders. */
 const HOLD_MS = { min: 3_000, max: 6_000 } as const;
@@ -50,8 +52,12 @@ export const operatorCommand = (
       nodes.map(({ id }) => id),
     )[0];
     // The command may ignore $CHAOS_NODE, so every node must be back from the previous fault.
-    if (node === undefined || nodes.some(({ state }) => state !== 'healthy') || !(await canStop(context, node)))
+    const unhealthy = nodes.filter(({ state }) => state !== 'healthy').map(({ id, state }) => `${id} is ${state}`);
+    if (node === undefined || unhealthy.length > 0 || !(await canStop(context, node))) {
+      journal.progress(`the next fault waits: ${unhealthy.join(', ') || `the cluster cannot do without ${node} now`}`);
+      await sleep(WAIT_MS, context.signal);
       return null;
+    }
     const beganMs = journal.now();
     onActive(node);
     const failure = await run(fault, node, logFile);

@@ -9,7 +9,8 @@ import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
+import { InputError } from '../support/input-error.js';
 
 /** Expects the directory in `$1` and the process ids in `$pids`. Data directories are two levels down. */
 const CLEAN_UP = `
@@ -17,8 +18,18 @@ for pid in $pids; do kill -9 "$pid"; rm -f "/dev/shm/faketime_shm_$pid" "/dev/sh
 for data in "$1"/*/*/; do [ ! -d "$data" ] || umount -l "$data"; done
 rm -rf "$1" || { sleep 1; rm -rf "$1"; }`;
 
+function createDirectory(): string {
+  try {
+    return mkdtempSync(join(resolve(tmpdir()), 'quorate-chaos-'));
+  } catch (error) {
+    throw new InputError(
+      `cannot create a temporary directory (${(error as Error).message}); set TMPDIR to another one`,
+    );
+  }
+}
+
 export class ScratchDirectory {
-  readonly path = mkdtempSync(join(tmpdir(), 'quorate-chaos-'));
+  readonly path = createDirectory();
   readonly #cleaner: ChildProcess;
   readonly #exited: Promise<unknown>;
   #pids = '';
@@ -28,6 +39,7 @@ export class ScratchDirectory {
     spawnSync('sh', ['-c', `pids=$2${CLEAN_UP}`, 'sh', this.path, this.#pids], { stdio: 'ignore' });
   };
 
+  /** @throws InputError if the system's temporary directory cannot be written */
   constructor() {
     const script = `while read -r line; do pids=$line; done${CLEAN_UP}`;
     // Detached, so that a signal to the process group does not end the shell too.

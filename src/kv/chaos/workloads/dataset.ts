@@ -14,6 +14,8 @@ import { Clients } from './clients.js';
 import type { Workload, WorkloadContext, WorkloadRun } from './workload.js';
 
 const INITIAL = 'initial '.repeat(12);
+/** The first keys are in the moving slot. Only the aimed faults change them, in turn, while that slot moves. */
+const MAX_MOVING_KEYS = 200;
 const LOAD_BATCH_KEYS = 500;
 const LOAD_TIMEOUT_MS = 30_000;
 /** A tenth of the keys have a TTL, which outlasts any run. */
@@ -40,18 +42,20 @@ function contentOf(index: number, found: { value: Buffer | null; expiresInMs: nu
 }
 
 function start(context: WorkloadContext): WorkloadRun {
-  const { prefix, keys } = context;
-  // One client makes all requests in turn, so each must see the previous ones.
+  const { prefix, keys, movingTag } = context;
+  const movingKeys = Math.min(MAX_MOVING_KEYS, Math.floor(keys / 2));
+  const keyOf = (index: number): string => `${prefix}${index}${index < movingKeys ? movingTag : ''}`;
+  // The requests for a key never overlap, so each must see the previous ones.
   const clients = new Clients(1, context);
   const client = clients.first.plain;
   const changed: number[] = [];
-  let sequence = 0;
+  let [sequence, movingTurn] = [0, 0];
 
   async function load(): Promise<void> {
     for (let first = 0; first < keys; first += LOAD_BATCH_KEYS) {
       if (context.signal.aborted) throw new Error('the run ended before all keys were loaded');
       const indexes = Array.from({ length: Math.min(LOAD_BATCH_KEYS, keys - first) }, (_, i) => first + i);
-      const puts = indexes.map((i) => ({ op: 'put', key: prefix + i, value: INITIAL, ...optionsOf(i) }) as const);
+      const puts = indexes.map((i) => ({ op: 'put', key: keyOf(i), value: INITIAL, ...optionsOf(i) }) as const);
       for (const result of await client.batch(puts, { timeoutMs: LOAD_TIMEOUT_MS }))
         if (result.status === 'rejected') throw result.reason;
     }
@@ -61,7 +65,7 @@ function start(context: WorkloadContext): WorkloadRun {
     const differences: Record<string, Value> = {};
     const seen = new Set<number>();
     for await (const item of client.list({ prefix, pageSize: 1_000 })) {
-      const index = Number(String(item.key).slice(prefix.length));
+      const index = Number.parseInt(String(item.key).slice(prefix.length), 10);
       const value = seen.has(index) ? 'listed twice' : contentOf(index, item);
       seen.add(index);
       if (value !== INITIAL) differences[index] = value;
@@ -70,29 +74,42 @@ function start(context: WorkloadContext): WorkloadRun {
     return differences;
   }
 
+  const read = (index: number) =>
+    call(context, `get ${keyOf(index)}`, async () => contentOf(index, await client.get(keyOf(index))), {
+      kind: 'read',
+      index,
+    });
+
+  function change(index: number, isDeletion: boolean) {
+    const [key, value] = [keyOf(index), isDeletion ? null : `v${sequence++}`];
+    const write = async () =>
+      void (await (value === null ? client.delete(key) : client.put(key, value, optionsOf(index))));
+    return call(context, value === null ? `delete ${key}` : `put ${key} "${value}"`, write, {
+      kind: 'write',
+      index,
+      value,
+    });
+  }
+
+  async function changeMovingKey(): Promise<void> {
+    if (movingKeys === 0) return;
+    const index = movingTurn++ % movingKeys;
+    // The change would hide the loss of the key's previous one.
+    if (movingTurn > movingKeys) await read(index);
+    await change(index, context.random.chance(0.5));
+  }
+
   return {
+    aimed: { changeMovingKey },
     prepare: async () => required(await call(context, `load ${keys} keys`, load, { kind: 'load' })),
     run: () =>
       clients.loop(async (_, random) => {
         // Half of the requests return to a key that has changed, where a lost write shows.
-        const index = changed.length > 0 && random.chance(0.5) ? random.pick(changed) : random.int(0, keys - 1);
-        const key = prefix + index;
-        if (random.chance(0.4)) {
-          await call(context, `get ${key}`, async () => contentOf(index, await client.get(key)), {
-            kind: 'read',
-            index,
-          });
-          return;
-        }
-        const value = random.chance(0.4) ? null : `v${sequence++}`;
-        const write = async () =>
-          void (await (value === null ? client.delete(key) : client.put(key, value, optionsOf(index))));
+        const index =
+          changed.length > 0 && random.chance(0.5) ? random.pick(changed) : random.int(movingKeys, keys - 1);
+        if (random.chance(0.4)) return void (await read(index));
         changed.push(index);
-        await call(context, value === null ? `delete ${key}` : `put ${key} "${value}"`, write, {
-          kind: 'write',
-          index,
-          value,
-        });
+        await change(index, random.chance(0.4));
       }),
     finish: async () => void required(await call(context, 'list all keys', scan, { kind: 'scan' })),
     close: () => clients.close(),

@@ -55,7 +55,11 @@ class RetriesRun implements WorkloadRun {
   #waiting: Request[] = [];
   #count = 0;
 
-  readonly aimed = { commit: (endpoint: string) => this.#submit(AIMED, endpoint, TRANSACTION_KEYS, DELAYS_MS[0]!) };
+  readonly aimed = {
+    commit: (endpoint: string) => this.#submit(AIMED, endpoint, TRANSACTION_KEYS, DELAYS_MS[0]!),
+    recordMovingRequest: () =>
+      this.#submit(AIMED, this.#random.pick(this.#context.currentEndpoints()), 1, DELAYS_MS[1]!, true),
+  };
 
   constructor(context: WorkloadContext) {
     this.#context = context;
@@ -76,11 +80,17 @@ class RetriesRun implements WorkloadRun {
     });
   }
 
-  async #submit(client: string, endpoint: string, keyCount: number, delayMs: number): Promise<boolean> {
+  async #submit(
+    client: string,
+    endpoint: string,
+    keyCount: number,
+    delayMs: number,
+    isMoving = this.#random.chance(0.2),
+  ): Promise<boolean> {
     const { prefix, movingTag, now } = this.#context;
     const id = this.#count++;
     // The smallest key holds the idempotency record, so the tag goes on the first one.
-    const tag = this.#random.chance(0.2) ? movingTag : '';
+    const tag = isMoving ? movingTag : '';
     const keys = Array.from({ length: keyCount }, (_, i) => `${prefix}${id}/${i}${i === 0 ? tag : ''}`);
     const request = { id, keys, sentMs: now(), dueMs: now() + delayMs };
     const hasSucceeded = await this.#send(client, endpoint, request, 'increment');

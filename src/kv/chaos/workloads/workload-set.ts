@@ -32,6 +32,8 @@ const NO_REQUESTS: AimedRequests = {
   write: async () => null,
   read: async () => undefined,
   commit: async () => false,
+  changeMovingKey: async () => undefined,
+  recordMovingRequest: async () => undefined,
 };
 
 type Shared = Pick<WorkloadContext, 'endpoints' | 'currentEndpoints' | 'nodeAt' | 'testbed' | 'keys' | 'random'>;
@@ -108,7 +110,7 @@ export class WorkloadSet {
 
   /** Requests that a workload would record do nothing if it is not selected. */
   get aimed(): AimedRequests {
-    return Object.assign({}, NO_REQUESTS, ...this.#members.map(({ run }) => run.aimed));
+    return Object.assign({}, NO_REQUESTS, ...this.#members.map(({ run, state }) => state === 'prepared' && run.aimed));
   }
 
   get operationCount(): number {

@@ -43,6 +43,10 @@ export interface AimedRequests {
   read(endpoint: string, key: string): Promise<unknown>;
   /** Commits a transaction across shards. Resolves to true if that was acknowledged. */
   commit(endpoint: string): Promise<boolean>;
+  /** Overwrites or deletes a key with the moving tag. Calls must not overlap. */
+  changeMovingKey(): Promise<unknown>;
+  /** Leaves an idempotency record in the slot of the moving tag, which a later repeat will need. */
+  recordMovingRequest(): Promise<unknown>;
 }
 
 export interface WorkloadRun {

@@ -58,7 +58,7 @@ function clusterOf(args: ChaosArgs): chaos.ChaosOptions['cluster'] {
   if (fault !== undefined) throw new UsageError('--fault: needs --endpoints');
   const nodes = parseInteger('--nodes', args.nodes ?? '3', 3, 9);
   const replicas = parseInteger('--replicas', args.replicas ?? '3', 3, Math.min(7, nodes));
-  const shards = parseInteger('--shards', args.shards ?? '2', 1, 16);
+  const shards = parseInteger('--shards', args.shards ?? '3', 1, 16);
   return { kind: 'local', nodes, replicas, shards, network: args.network ?? 'auto' };
 }
 
