@@ -110,6 +110,7 @@ async function runWith(workloads: readonly Workload[]): Promise<Events> {
     {
       ...{ program: { main: '', flags: [], variables: {} }, interrupt: never, force: never },
       print: () => undefined,
+      makeDirectory: () => undefined,
       confirm: () => Promise.reject(new Error('nothing needs a confirmation')),
       async report(fields) {
         events = fields;

@@ -1,5 +1,5 @@
 /** Runs `quorate chaos --endpoints` on clusters that hold other data. */
-import { existsSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { EXIT } from '../../src/kv/chaos/report/verdict.js';
@@ -39,12 +39,19 @@ const argsOf = (cluster: LocalCluster, out: string): string[] => [
   RELAXED,
 ];
 
+async function killAfterSplit(cluster: LocalCluster, out: string): Promise<void> {
+  const killed = startChaos([...argsOf(cluster, out), '--time=5m', '--nemesis=reshard', '--workload=bank']);
+  await killed.prints('reshard:split');
+  await killed.end('SIGKILL');
+  await until('the split', 120_000, async () => (await cluster.connect().admin.planStatus())?.state === 'done');
+}
+
 it("changes nothing by default, and runs the operator's commands", async () => {
   const [cluster, out] = [await clusterWithData(), temporaryDirectory()];
   const before = await stateOf(cluster);
   const quiet = await chaos([...argsOf(cluster, out), '--time=3s']);
   expect(quiet.code, quiet.stdout).toBe(EXIT.ok);
-  expect(quiet.stdout).toContain('faults: none were injected');
+  expect(quiet.stdout).toContain('failures of nodes: none was injected');
 
   const pids = cluster.nodes.map(({ id, process }) => `${id}=${process!.pid}`).join(' ');
   const signal = (name: string): string => `${pids}; eval "kill -${name} \\$$CHAOS_NODE"`;
@@ -85,15 +92,26 @@ it('returns every slot and leader, also after a SIGKILL in the middle of a split
     stdout: expect.stringMatching(/cleaned up\n$/),
   });
   expect(await stateOf(cluster)).toEqual(before);
-  expect(existsSync(join(out, 'cleanup.json'))).toBe(false);
+  expect(await chaos(['cleanup', out])).toMatchObject({ code: EXIT.ok, stdout: expect.stringMatching(/^nothing/) });
+});
+
+it("removes its shard and keeps someone else's move", async () => {
+  const [cluster, out] = [await clusterWithData(), temporaryDirectory()];
+  await killAfterSplit(cluster, out);
+  const { admin } = cluster.connect();
+  const { home } = JSON.parse(readFileSync(join(out, 'cleanup.json'), 'utf8')).displaced;
+  const [from, to] = (await admin.map({ epoch: 1 })).shards.filter(({ id }) => id !== home);
+  const slot = from!.slots.split('-')[0]!;
+  await outputOf(cluster, ['move', `--slots=${slot}`, `--to=${to!.id}`, '--watch']);
+  expect(await chaos(['cleanup', out])).toMatchObject({ code: EXIT.ok });
+  const { shards } = await stateOf(cluster);
+  expect(shards.map(({ id }) => id)).toEqual(['s1', 's2', 's3']);
+  expect(shards.find(({ id }) => id === from!.id)!.slots).toBe(from!.slots.replace(slot, String(Number(slot) + 1)));
 });
 
 it("does not undo someone else's reshard", async () => {
   const [cluster, out] = [await clusterWithData(), temporaryDirectory()];
-  const killed = startChaos([...argsOf(cluster, out), '--time=5m', '--nemesis=reshard', '--workload=bank']);
-  await killed.prints('reshard:split');
-  await killed.end('SIGKILL');
-  await until('the split', 120_000, async () => (await cluster.connect().admin.planStatus())?.state === 'done');
+  await killAfterSplit(cluster, out);
   await outputOf(cluster, ['reshard', '--shards=5', '--fast', '--watch']);
   const { shards } = await stateOf(cluster);
   const stdout = expect.stringContaining('resharded by someone else');

@@ -31,6 +31,8 @@ describe('quorate chaos', () => {
     [['--endpoints=http://127.0.0.1:1', '--nemesis=all'], "--nemesis all: needs the cluster's processes"],
     [['--fault=true', '--heal=true'], '--fault: needs --endpoints'],
     [['--endpoints=http://127.0.0.1:1', '--fault=true'], '--fault and --heal'],
+    [['--nemesis=coordinator', '--workload=bank'], '--nemesis coordinator:preparing: needs the workload retries'],
+    [['--out=/proc/report'], '--out: '],
     [['check', 'no-such-directory'], 'no-such-directory/events.json does not exist'],
     [['cleanup', 'no-such-directory'], 'no-such-directory is not the directory of a run'],
   ])('exits with 2 and one line for %j', async (args, message) => {
@@ -85,6 +87,8 @@ describe('quorate chaos', () => {
       code: EXIT.violation,
       stdout: expect.stringMatching(/register\d via n\d+ +get register\/.* → found "never written by /),
     });
+    writeFileSync(history, `${text.split('\n').slice(0, 50).join('\n')}\n`);
+    expect((await chaos(['check', out])).code).toBeOneOf([EXIT.inconclusive, EXIT.violation]);
     writeFileSync(history, text.slice(0, -10));
     expect(await chaos(['check', out])).toMatchObject({
       code: EXIT.usage,
@@ -108,6 +112,7 @@ describe('quorate chaos', () => {
     }
     expect(await child.exited, child.out).toBe(code);
     if (signals.join() === 'SIGINT') expect(child.out).toMatch(/INTERRUPTED: no failures so far\n$/);
+    if (signals.join() === 'SIGINT') expect(await chaos(['check', out])).toMatchObject({ code });
     // After a SIGKILL, another process cleans up.
     if (code === null) await until('the cleanup', 60_000, async () => leftIn(scratch).length === 0);
     expect(leftIn(scratch)).toEqual([]);

@@ -59,6 +59,8 @@ export class ChaosRun {
   readonly #journal: Journal;
   readonly #probe: AvailabilityProbe;
   readonly #workloads: WorkloadSet;
+  /** The endpoints that the final reads avoid. */
+  #avoided: readonly string[] = [];
 
   constructor(options: ChaosOptions, target: Target, journal: Journal, random: SimRandom) {
     this.#options = options;
@@ -71,15 +73,29 @@ export class ChaosRun {
       testbed?.hosts.nodeAt(endpoint) ??
       monitor.view?.nodes.find(({ http }) => endpoint.endsWith(`//${http}`))?.id ??
       endpoint;
-    const currentEndpoints = (): readonly string[] => testbed?.cluster.endpoints ?? endpoints;
+    const currentEndpoints = (): readonly string[] => this.#currentEndpoints();
     const shared = { endpoints, currentEndpoints, nodeAt, testbed, random, keys: options.keys };
     this.#workloads = new WorkloadSet(options.workloads, shared, { prefix, limitMs: options.limitMs }, journal);
+  }
+
+  #currentEndpoints(): readonly string[] {
+    const { testbed, endpoints } = this.#target;
+    return (testbed?.cluster.endpoints ?? endpoints).filter((endpoint) => !this.#avoided.includes(endpoint));
+  }
+
+  /** Returns the nodes that do not respond, and names them. None is returned if all are silent. */
+  #noteSilentNodes(): readonly string[] {
+    const all = this.#currentEndpoints();
+    const silent = all.filter((endpoint) => this.#target.monitor.silent.includes(endpoint));
+    if (silent.length > 0) this.#journal.note(`no response from ${silent.join(', ')}`);
+    return silent.length < all.length ? silent : [];
   }
 
   /** Never rejects: a failure of the harness is recorded as a crash, and the histories so far are still checked. */
   async run(interrupt: AbortSignal): Promise<RunRecord> {
     const [journal, workloads, target] = [this.#journal, this.#workloads, this.#target];
     const failed = (error: unknown): void => journal.crash(`the harness failed: ${(error as Error).stack ?? error}`);
+    this.#noteSilentNodes();
     journal.progress('writing the initial keys');
     await workloads.prepare();
     this.#probe.start();
@@ -99,6 +115,8 @@ export class ChaosRun {
     const isServing = await this.#whenServing();
     if (isServing && !journal.ended.aborted) await target.settle().catch(failed);
     await workloads.stop();
+    // The shards can serve without a node that is still down, and each request to it would wait for its timeout.
+    this.#avoided = this.#noteSilentNodes();
     if (isServing) journal.progress('making the final reads');
     if (isServing) await workloads.finish();
     // The probe must stop before the checks: they block the event loop, which it would measure as an outage.

@@ -81,7 +81,6 @@ export class ExistingTarget implements Target {
   readonly endpoints: readonly string[];
   readonly monitor: ClusterMonitor;
   readonly planned: readonly string[];
-  readonly skipped: readonly Untested[];
   readonly #options: Options;
   readonly #journal: Journal;
   readonly #random: SimRandom;
@@ -103,17 +102,11 @@ export class ExistingTarget implements Target {
     this.#plans = new Plans(this.#client, journal);
     const kinds = { reshard: 'reshard', members: 'members:leader' };
     this.planned = [...(cluster.commands ? ['command'] : []), ...background.map((name) => kinds[name])];
-    this.skipped = [
-      ...(cluster.commands
-        ? []
-        : [{ name: 'faults', reason: 'none were injected; cause them yourself, or use --fault and --heal' }]),
-      { name: 'redis', reason: 'this workload flushes databases, so it runs only on a local cluster' },
-    ];
     this.#log = UndoLog.create(out, {
       cluster_id: view.cluster_id,
       endpoints: [...cluster.endpoints],
       prefix: this.prefix,
-      slots: Object.fromEntries(map.shards.map(({ id, slots }) => [id, slots])),
+      shards: map.shards.map(({ id }) => id),
       // A transfer also makes its target the preferred leader, which is the first member in the map.
       leaders: background.includes('members')
         ? Object.fromEntries(map.shards.map(({ id, members }) => [id, members[0]!]))
@@ -121,6 +114,17 @@ export class ExistingTarget implements Target {
       displaced: null,
       fault: null,
     });
+  }
+
+  get skipped(): Untested[] {
+    const reason =
+      this.#options.cluster.commands === null
+        ? 'none was injected or noticed; cause them during the run, or use --fault and --heal'
+        : 'every node stayed healthy, so check that the command of --fault has an effect';
+    return [
+      ...(this.monitor.hasSeenFailure ? [] : [{ name: 'failures of nodes', reason }]),
+      { name: 'redis', reason: 'this workload flushes databases, so it runs only on a local cluster' },
+    ];
   }
 
   drive({ workloads: { movingKey }, probe, signal }: DriverContext): Promise<void>[] {

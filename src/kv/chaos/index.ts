@@ -7,9 +7,10 @@ import { LocalTarget } from './local-target.js';
 import { Journal } from './monitor/journal.js';
 import { Plans } from './monitor/plans.js';
 import type { ChaosOptions, Connection, ExistingCluster, LocalCluster } from './options.js';
-import { checkNotRunning, claimDirectory, hasReport, keepLogs } from './report/directory.js';
-import { outcomeFields, readReport, writeReport } from './report/files.js';
+import { checkNotRunning, claimDirectory, keepLogs } from './report/directory.js';
+import { eventsOf, outcomeFields, readReport, writeReport } from './report/files.js';
 import { judgeHistories } from './report/judge.js';
+import { summarize } from './report/summary.js';
 import { renderRecheck, renderSummary } from './report/terminal.js';
 import { EXIT, verdictOf } from './report/verdict.js';
 import { detectMachine, needsIsolation, planRun } from './run-plan.js';
@@ -31,6 +32,8 @@ const BASE_DISK_BYTES = { ext4: 512 * MIB, tmpfs: 256 * MIB };
 /** Leaves room for a key's log entry, its history, and its copies during a move and a snapshot. */
 const DISK_BYTES_PER_KEY = 4_096;
 
+const TRUNCATED = { result: 'inconclusive', reason: 'entries are missing from its history' } as const;
+
 export interface ChaosPorts {
   /** The installation from which a local cluster's nodes are started. */
   readonly program: Program;
@@ -39,6 +42,8 @@ export interface ChaosPorts {
   /** Ends the process at once. */
   readonly force: AbortSignal;
   print(line: string): void;
+  /** Creates a directory and its parents. */
+  makeDirectory(path: string): void;
   /** Shows the changes to an existing cluster. Rejects if the operator does not agree to them. */
   confirm(changes: string): Promise<void>;
   /** Shows the result, either as the summary or as the contents of `events.json`. */
@@ -71,7 +76,7 @@ async function runLocal(options: ChaosOptions & { cluster: LocalCluster }, ports
   const scratch = new ScratchDirectory();
   try {
     const plan = planRun(cluster, options, detectMachine(isolation, scratch.path));
-    claimDirectory(out);
+    claimDirectory(out, ports.makeDirectory);
     journal.progress(`starting ${cluster.nodes} nodes with the seed ${options.seed}; the report will be in ${out}`);
     const testbed = await Testbed.open({
       ...{ ...cluster, ...plan, scratch, journal, random },
@@ -101,7 +106,7 @@ async function runExisting(options: ChaosOptions & { cluster: ExistingCluster },
     // The question may have been open for a long time.
     state = await inspect({ ...options, cluster: { ...options.cluster, clusterId: state.view.cluster_id } });
   }
-  claimDirectory(out);
+  claimDirectory(out, ports.makeDirectory);
   const target = new ExistingTarget(options, state, journal, random);
   journal.progress(`testing ${target.description}, with keys under ${target.prefix}`);
   journal.progress(`if this run is killed, undo its changes with: quorate chaos cleanup ${out}`);
@@ -119,7 +124,14 @@ function begin({ seed }: ChaosOptions, { interrupt, force, print }: ChaosPorts) 
 async function runOn(target: Target, options: ChaosOptions, journal: Journal, ports: ChaosPorts): Promise<number> {
   await target.monitor.start();
   const record = await new ChaosRun(options, target, journal, new SimRandom(options.seed)).run(ports.interrupt);
-  await ports.report(writeReport(options.out, record), renderSummary(record, options.out));
+  const summary = summarize(record);
+  try {
+    writeReport(options.out, record, summary);
+  } catch (error) {
+    // The result must still be printed, above all if it is a violation.
+    journal.crash(`the report could not be written: ${(error as Error).message}`);
+  }
+  await ports.report(eventsOf(record, summary), renderSummary(record, summary, options.out));
   return EXIT[verdictOf(record)];
 }
 
@@ -129,15 +141,19 @@ async function runOn(target: Target, options: ChaosOptions, journal: Journal, po
  * @throws InputError if a file is missing or malformed
  */
 export async function checkReport(directory: string, ports: Pick<ChaosPorts, 'report'>): Promise<number> {
-  const { histories, ...saved } = readReport(directory);
+  const { histories, truncated, ...saved } = readReport(directory);
   const crashes = [...saved.journal.crashes];
   const { checks, findings } = judgeHistories(histories, saved.active, (text) => crashes.push({ atMs: 0, text }));
   const outcome = {
     ...saved,
     journal: { ...saved.journal, crashes },
-    checks: [...checks, ...saved.checks],
+    checks: [
+      ...checks.map((check) =>
+        check.result === 'passed' && truncated.includes(check.name) ? { ...check, ...TRUNCATED } : check,
+      ),
+      ...saved.checks,
+    ],
     findings: [...findings, ...saved.findings],
-    interrupted: false,
   };
   const code = EXIT[verdictOf(outcome)];
   await ports.report(outcomeFields(outcome), renderRecheck(outcome));
@@ -156,8 +172,9 @@ export async function cleanUp(
 ): Promise<number> {
   checkNotRunning(directory);
   if (!UndoLog.existsIn(directory)) {
-    if (!hasReport(directory)) throw new InputError(`${directory} is not the directory of a run with --endpoints`);
-    print('nothing to clean up: the run has undone its changes');
+    if (!UndoLog.isDoneIn(directory))
+      throw new InputError(`${directory} is not the directory of a run with --endpoints`);
+    print('nothing to clean up: the changes of the run have been undone');
     return EXIT.ok;
   }
   const log = UndoLog.open(directory);

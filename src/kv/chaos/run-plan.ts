@@ -1,7 +1,7 @@
 /** Decides which of the selected nemeses this machine supports, and records why the others cannot run. */
 import type { Capability, Nemesis } from './nemeses/nemesis.js';
 import { hasNetem } from './network/namespace-links.js';
-import type { LocalCluster, Selection } from './options.js';
+import type { ChaosOptions, LocalCluster, Selection } from './options.js';
 import type { Untested } from './report/run-record.js';
 import { InputError } from './support/input-error.js';
 import { type DiskKind, Disks } from './testbed/disks.js';
@@ -40,7 +40,11 @@ export const needsIsolation = ({ network }: LocalCluster, { nemeses }: Selection
   network !== 'proxy' || needs(nemeses, 'small disks');
 
 /** @throws InputError if the machine supports nothing of what was selected */
-export function planRun({ network }: LocalCluster, { nemeses, background }: Selection, machine: Machine): RunPlan {
+export function planRun(
+  { network }: LocalCluster,
+  { nemeses, background, workloads }: ChaosOptions,
+  machine: Machine,
+): RunPlan {
   const { isolation, hasNetem, powerCutProblem, faketime } = machine;
   if (network === 'namespaces' && isolation !== 'network')
     throw new InputError('--network namespaces: needs Linux, root, and the programs unshare and ip');
@@ -57,13 +61,16 @@ export function planRun({ network }: LocalCluster, { nemeses, background }: Sele
     'shaped links': chosen === 'proxy' || hasNetem ? null : 'needs netem, which this kernel lacks, or --network proxy',
   };
   const skipped: Untested[] = [];
-  const possible = nemeses.filter(({ name, needs }) => {
-    const reason = needs.map((need) => lacking[need]).find((each) => each !== null);
+  const possible = nemeses.filter(({ name, needs, workload }) => {
+    const lacksWorkload = workload !== undefined && !workloads.some((each) => each.name === workload);
+    const reason = lacksWorkload
+      ? `needs the workload ${workload}`
+      : needs.map((need) => lacking[need]).find((each) => each !== null);
     if (reason !== undefined) skipped.push({ name, reason });
     return reason === undefined;
   });
   if (nemeses.length > 0 && possible.length + background.length === 0)
-    throw new InputError(`--nemesis ${skipped[0]!.name}: not supported on this machine: ${skipped[0]!.reason}`);
+    throw new InputError(`--nemesis ${skipped[0]!.name}: ${skipped[0]!.reason}`);
   return {
     nemeses: possible,
     network: chosen,

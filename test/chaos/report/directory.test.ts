@@ -7,7 +7,7 @@ import { temporaryDirectory } from '../../support/temporary-directory.js';
 it('moves an earlier report aside, and leaves other files alone', () => {
   const out = temporaryDirectory();
   for (const name of ['events.json', 'history-bank.jsonl', 'n1.log', 'notes.txt']) writeFileSync(join(out, name), name);
-  claimDirectory(out);
+  claimDirectory(out, () => undefined);
   const [kept = '', ...others] = readdirSync(out).sort();
   expect(others).toEqual(['notes.txt', 'running.pid']);
   expect(readdirSync(join(out, kept)).sort()).toEqual(['events.json', 'history-bank.jsonl', 'n1.log']);
@@ -20,5 +20,5 @@ it.each([
 ])('refuses a directory with %s', (name, text, message) => {
   const out = temporaryDirectory();
   writeFileSync(join(out, name), text);
-  expect(() => claimDirectory(out)).toThrow(message);
+  expect(() => claimDirectory(out, () => undefined)).toThrow(message);
 });

@@ -7,6 +7,7 @@ import type { FaultSpan } from '../../../src/kv/chaos/monitor/journal.js';
 import { readReport, writeReport } from '../../../src/kv/chaos/report/files.js';
 import { judgeHistories } from '../../../src/kv/chaos/report/judge.js';
 import type { RunRecord } from '../../../src/kv/chaos/report/run-record.js';
+import { summarize } from '../../../src/kv/chaos/report/summary.js';
 import { renderSummary } from '../../../src/kv/chaos/report/terminal.js';
 import { PLAIN } from '../../../src/kv/chaos/workloads/plain.js';
 import { temporaryDirectory } from '../../support/temporary-directory.js';
@@ -36,8 +37,8 @@ function render(upMs: number, journal: Partial<RunRecord['journal']> = {}, more:
     journal: { faults: [KILL], leaders: [], epochs: [], notes: [], crashes: [], stalls: [], ...journal },
   };
   const out = temporaryDirectory();
-  writeReport(out, record);
-  const terminal = renderSummary(record, out);
+  writeReport(out, record, summarize(record));
+  const terminal = renderSummary(record, summarize(record), out);
   const html = readFileSync(join(out, 'timeline.html'), 'utf8').replaceAll(/&(gt|#62);/g, '>');
   return { out, terminal, html, json: JSON.parse(readFileSync(join(out, 'events.json'), 'utf8')) };
 }

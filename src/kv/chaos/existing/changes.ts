@@ -2,13 +2,13 @@
  * The nemeses `reshard` and `members` on an existing cluster. They make small changes that can be undone exactly: no
  * original shard is ever retired, because it would return under another id.
  */
-import { countSlots, firstSlots, formatSlots, intersectSlots } from '../../../shardctrl/index.js';
+import { countSlots, formatSlots, intersectSlots } from '../../../shardctrl/index.js';
 import { type QuorateClient, QuorateError } from '../../client/index.js';
 import type { AdminContext } from '../drivers/admin-context.js';
 import { transferLeader } from '../drivers/leader-transfer.js';
 import { slotsOfShard } from '../monitor/cluster-monitor.js';
 import type { Plans } from '../monitor/plans.js';
-import { owns, slotOf } from '../nemeses/aim.js';
+import { slotOf } from '../nemeses/aim.js';
 import type { ClusterContext } from '../nemeses/nemesis.js';
 import { sleep } from '../support/sleep.js';
 import { returnSlots } from './undo.js';
@@ -32,35 +32,42 @@ async function split({ client, plans, log }: ChangeContext, home: string): Promi
   const { shards } = await client.admin.map();
   const request = { shards: shards.length + 1, excludeShards: shards.map(({ id }) => id).filter((id) => id !== home) };
   const { new_shards: [added] = [] } = await client.admin.reshard({ ...request, dryRun: true });
-  const weight = Math.max(MIN_WEIGHT, shards.find(({ id }) => id === home)!.weight * SPLIT_WEIGHT_RATIO);
-  const weighted = { ...request, weights: { [added!.id]: weight } };
+  const source = shards.find(({ id }) => id === home)!;
+  const weighted = { ...request, weights: { [added!.id]: Math.max(MIN_WEIGHT, source.weight * SPLIT_WEIGHT_RATIO) } };
   const { moves } = await client.admin.reshard({ ...weighted, dryRun: true });
-  if (moves.length !== 1 || 2 * moves[0]!.slot_count >= countSlots(slotsOfShard({ slots: log.changes.slots[home]! })))
-    return;
-  log.update({ displaced: { slots: moves[0]!.slots, home } });
+  // The merge that undoes the split retires the smaller shard, which must be the new one.
+  if (moves.length !== 1 || 2 * moves[0]!.slot_count >= countSlots(slotsOfShard(source))) return;
+  log.update({ shards: shards.map(({ id }) => id), displaced: { slots: moves[0]!.slots, home, to: null } });
   await plans.start(`split ${moves[0]!.slot_count} slots off ${home}`, () => client.admin.reshard(weighted));
+}
+
+/** Returns false if no move is possible now, for example because there is no other shard. */
+async function move({ client, plans, log, random, movingKey }: ChangeContext, home: string): Promise<boolean> {
+  const { shards } = await client.admin.map();
+  const owned = slotsOfShard(shards.find(({ id }) => id === home)!);
+  const count = Math.min(MAX_MOVED_SLOTS, Math.floor(countSlots(owned) / 2));
+  if (shards.length === 1 || count === 0) return false;
+  const slots = formatSlots(intersectSlots(owned, [[slotOf(movingKey), slotOf(movingKey) + count - 1]]));
+  const to = random.pick(shards.filter(({ id }) => id !== home)).id;
+  // The map may be outdated, and the slots would then be returned to the wrong shard. A dry run asks the controller.
+  const { moves } = await client.admin.move({ slots, to, dryRun: true });
+  if (moves.length !== 1 || moves[0]!.from !== home || moves[0]!.slots !== slots) return false;
+  log.update({ displaced: { slots, home, to } });
+  await plans.move(slots, to);
+  return true;
 }
 
 /** Alternates between a split and a move, and undoes each before the next. Runs until aborted. */
 export async function reshardAndReturn(context: ChangeContext): Promise<void> {
-  const { client, monitor, journal, plans, log, random, signal, movingKey } = context;
-  const shards = monitor.shards;
-  const home = shards.find((shard) => owns(shard, movingKey))!;
-  const others = shards.filter((shard) => shard !== home);
-  // The home keeps at least half of its slots.
-  const count = Math.min(MAX_MOVED_SLOTS, Math.floor(countSlots(slotsOfShard(home)) / 2));
-  const slots = formatSlots(
-    firstSlots(intersectSlots(slotsOfShard(home), [[slotOf(movingKey), slotOf(movingKey) + count]]), count),
-  );
-  for (let round = 0; !signal.aborted; round++) {
+  const { client, journal, plans, log, random, signal, movingKey } = context;
+  for (let changes = 0; !signal.aborted; ) {
     await sleep(random.between(INTERVAL_MS.min, INTERVAL_MS.max), signal);
     if (signal.aborted) return;
     try {
       if (log.changes.displaced !== null) await returnSlots(client, plans, log);
-      else if (round % 4 === 0 || others.length === 0 || count === 0) await split(context, home.id);
       else {
-        log.update({ displaced: { slots, home: home.id } });
-        await plans.move(slots, random.pick(others).id);
+        const { shard: home } = await client.admin.locate(movingKey);
+        if (changes++ % 2 === 0 || !(await move(context, home))) await split(context, home);
       }
       await plans.whenEnded(signal, Number.POSITIVE_INFINITY);
     } catch (error) {

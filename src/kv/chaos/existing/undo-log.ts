@@ -2,22 +2,23 @@
  * Records what a run has changed in an existing cluster, before it makes each change. The file is in the report
  * directory until everything is undone, so that `quorate chaos cleanup` can finish the work of a run that was killed.
  */
-import { existsSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { z } from 'zod';
 import { InputError } from '../support/input-error.js';
 
 const FILE = 'cleanup.json';
+const DONE_FILE = 'cleanup.done';
 
 const schema = z.object({
   cluster_id: z.string(),
   endpoints: z.array(z.string()).min(1),
   /** The pattern keeps an edited file from deleting other keys. */
   prefix: z.string().regex(/^chaos\/[\w-]+\/$/),
-  /** The slots of each shard when the run began. */
-  slots: z.record(z.string(), z.string()),
-  /** The slots that a plan of the run may have taken from their shard `home`. */
-  displaced: z.object({ slots: z.string(), home: z.string() }).nullable(),
+  /** The shards that existed when the run began. */
+  shards: z.array(z.string()),
+  /** The slots that a plan of the run may have taken from the shard `home`. `to` is null if it splits off a new shard. */
+  displaced: z.object({ slots: z.string(), home: z.string(), to: z.string().nullable() }).nullable(),
   /** The original preferred leader of each shard, if the run transfers leaders. */
   leaders: z.record(z.string(), z.string()),
   /** The fault that has not been healed. */
@@ -36,6 +37,8 @@ export class UndoLog {
   }
 
   static existsIn = (directory: string): boolean => existsSync(join(directory, FILE));
+
+  static isDoneIn = (directory: string): boolean => existsSync(join(directory, DONE_FILE));
 
   static create(directory: string, changes: Changes): UndoLog {
     const log = new UndoLog(directory, changes);
@@ -66,7 +69,7 @@ export class UndoLog {
     renameSync(`${this.#path}.tmp`, this.#path);
   }
 
-  remove(): void {
-    rmSync(this.#path, { force: true });
+  markDone(): void {
+    renameSync(this.#path, join(dirname(this.#path), DONE_FILE));
   }
 }

@@ -1,6 +1,6 @@
 /** Undoes what a run has changed in an existing cluster. Every step reads the current state first, so it can be repeated. */
-import { countSlots, equalSlots, formatSlots, NO_SLOTS, subtractSlots } from '../../../shardctrl/index.js';
-import type { QuorateClient } from '../../client/index.js';
+import { countSlots, formatSlots, includesSlots, intersectSlots } from '../../../shardctrl/index.js';
+import type { MapView, QuorateClient } from '../../client/index.js';
 import { slotsOfShard } from '../monitor/cluster-monitor.js';
 import { isOver, type Plans } from '../monitor/plans.js';
 import { sleep } from '../support/sleep.js';
@@ -11,43 +11,52 @@ const MAX_PLANS = 5;
 const QUIET_MS = 1_000;
 const NEVER = new AbortController().signal;
 
+/** Returns the current shards once no plan is running, or null if the node that was asked lags behind the last plan. */
+async function settledShards(client: QuorateClient, plans: Plans): Promise<MapView['shards'] | null> {
+  await plans.finish(NEVER);
+  const latest = await client.admin.planStatus();
+  if (latest !== null && !isOver(latest))
+    throw new Error(`plan ${latest.id} has not ended; see 'quorate reshard status'`);
+  const receipts = latest === null ? [] : await client.admin.planReceipts(latest.id);
+  const waitEpoch = receipts.reduce((max, { epoch }) => Math.max(max, epoch), 1);
+  const { shards, epoch } = await client.admin.map({ waitEpoch });
+  return epoch < waitEpoch ? null : shards;
+}
+
 /**
- * Returns the displaced slots to their shard, and retires a shard that the run has split off.
- * @throws if someone else has changed the shard map meanwhile, because undoing that could move any amount of data
+ * Returns the displaced slots to their shard, and retires a shard that the run has split off. It touches no other slot,
+ * and leaves those alone that someone else has moved on.
+ * @throws if someone else has changed the number of shards or used the new one, since the operator may now rely on it
  */
 export async function returnSlots(client: QuorateClient, plans: Plans, log: UndoLog): Promise<void> {
-  const { displaced, slots: original } = log.changes;
+  const { displaced, shards: original } = log.changes;
   if (displaced === null) return;
-  const [moved, { home }] = [slotsOfShard(displaced), displaced];
+  const [moved, { home, to }] = [slotsOfShard(displaced), displaced];
   for (let attempt = 0; attempt <= MAX_PLANS; attempt++) {
-    await plans.finish(NEVER);
-    const latest = await client.admin.planStatus();
-    if (latest !== null && !isOver(latest))
-      throw new Error(`plan ${latest.id} has not ended; see 'quorate reshard status'`);
-    // A node that lags could show the map from before the plan, with the slots still at home.
-    const receipts = latest === null ? [] : await client.admin.planReceipts(latest.id);
-    const waitEpoch = receipts.reduce((max, { epoch }) => Math.max(max, epoch), 1);
-    const { shards, epoch } = await client.admin.map({ waitEpoch });
-    if (epoch < waitEpoch) continue;
-    const originalOf = (id: string) => (original[id] === undefined ? NO_SLOTS : slotsOfShard({ slots: original[id] }));
-    const isOtherwiseUnchanged = shards.every((shard) =>
-      equalSlots(subtractSlots(slotsOfShard(shard), moved), subtractSlots(originalOf(shard.id), moved)),
-    );
-    if (!isOtherwiseUnchanged || !shards.some(({ id }) => id === home))
-      throw new Error(
-        `the cluster was resharded by someone else, so slots ${displaced.slots} were not returned to ${home}`,
-      );
-    const added = shards.find(({ id }) => original[id] === undefined);
-    const away = subtractSlots(moved, slotsOfShard(shards.find(({ id }) => id === home)!));
-    if (added !== undefined) {
+    const shards = await settledShards(client, plans);
+    if (shards === null) continue;
+    const hasHome = shards.some(({ id }) => id === home);
+    const added = shards.filter(({ id }) => !original.includes(id));
+    const away = intersectSlots(moved, slotsOfShard(shards.find(({ id }) => id === to) ?? { slots: '' }));
+    if (to === null && added.length > 0) {
+      const [{ id, slots }] = added as [MapView['shards'][number]];
+      if (
+        !hasHome ||
+        shards.length !== original.length + 1 ||
+        added.length > 1 ||
+        !includesSlots(moved, slotsOfShard({ slots }))
+      )
+        throw new Error(
+          `the cluster was resharded by someone else, so the small shard that the run split off ${home}, probably ${id}, was kept; ` +
+            `'quorate reshard --shards ${shards.length - 1} --dry-run' shows how to retire it. Then delete cleanup.json`,
+        );
       // Of the two shards that take part, a merge retires the smaller one.
-      const excludeShards = shards.map(({ id }) => id).filter((id) => id !== home && id !== added.id);
-      const merge = { shards: shards.length - 1, excludeShards };
+      const merge = { shards: shards.length - 1, excludeShards: original.filter((each) => each !== home) };
       const { retired_shards: retired } = await client.admin.reshard({ ...merge, dryRun: true });
       // Otherwise, the map is from just before the shard was retired.
-      if (retired?.join() !== added.id) await sleep(QUIET_MS);
-      else await plans.start(`merge ${added.id} back into ${home}`, () => client.admin.reshard(merge));
-    } else if (countSlots(away) > 0) await plans.move(formatSlots(away), home);
+      if (retired?.join() !== id) await sleep(QUIET_MS);
+      else await plans.start(`merge ${id} back into ${home}`, () => client.admin.reshard(merge));
+    } else if (hasHome && countSlots(away) > 0) await plans.move(formatSlots(away), home);
     else return log.update({ displaced: null });
   }
   throw new Error(`slots ${displaced.slots} could not be returned to ${home}`);
@@ -67,7 +76,7 @@ async function deleteKeys(client: QuorateClient, prefix: string): Promise<void> 
   while ((await client.deletePrefix(prefix)) > 0);
 }
 
-/** Tries every step, and returns why some have failed. Removes the log if nothing is left to do. */
+/** Tries every step, and returns why some have failed. Marks the log as done if nothing is left to do. */
 export async function undoAll(client: QuorateClient, plans: Plans, log: UndoLog): Promise<string[]> {
   const { prefix } = log.changes;
   const steps = {
@@ -78,6 +87,6 @@ export async function undoAll(client: QuorateClient, plans: Plans, log: UndoLog)
   const failures: string[] = [];
   for (const [what, step] of Object.entries(steps))
     await step().catch((error: Error) => failures.push(`could not ${what}: ${error.message}`));
-  if (failures.length === 0) log.remove();
+  if (failures.length === 0) log.markDone();
   return failures;
 }

@@ -42,6 +42,10 @@ type GroupState = Pick<ClusterView['shards'][number], 'id' | 'leader' | 'term'>;
 const groupsOf = (view: ClusterView): GroupState[] => [{ id: 'controller', ...view.controller }, ...view.shards];
 
 export class ClusterMonitor {
+  /** The endpoints that have not answered the last poll. */
+  silent: readonly string[] = [];
+  /** True once an endpoint has not answered, or a node has been reported as unhealthy. */
+  hasSeenFailure = false;
   readonly #endpoints: readonly string[];
   readonly #journal: Journal;
   readonly #stop = new AbortController();
@@ -108,6 +112,8 @@ export class ClusterMonitor {
         return view;
       }),
     );
+    this.silent = this.#endpoints.filter((_, i) => views[i] === null);
+    this.hasSeenFailure ||= views.some((view) => view?.nodes.some(({ state }) => state !== 'healthy') ?? true);
     // A leader that no node confirms is dead or cut off, or its shard has retired.
     const reports = views.flatMap((view) => (view === null ? [] : groupsOf(view)));
     for (const [group, known] of this.#terms) {

@@ -19,6 +19,7 @@ const nemesis = (variant: string, moment: string, isAtAcknowledgement: boolean):
   description: `kill the coordinator of commits across shards ${moment}`,
   needs: [],
   isAimed: true,
+  workload: 'retries',
   async inject(context) {
     const { testbed, monitor, journal, random, requests } = context;
     if (monitor.shards.length < 2) return null;

@@ -17,6 +17,7 @@ export const DEPOSED_LEADER: Nemesis = {
   description: 'pause a leader, write through its successor, and read from it the moment that it resumes',
   needs: [],
   isAimed: true,
+  workload: 'plain',
   async inject(context) {
     const { testbed, monitor, journal, random, requests } = context;
     await monitor.refresh();

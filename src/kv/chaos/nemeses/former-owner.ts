@@ -40,6 +40,7 @@ const lagging = (role: keyof typeof LAG_MS, description: string): Nemesis => ({
   description,
   needs: ['shaped links'],
   isAimed: true,
+  workload: 'plain',
   excludes: 'reshard',
   async inject(context) {
     const { testbed, journal, plans, signal } = context;

@@ -50,6 +50,8 @@ export interface Nemesis<Context = FaultContext> {
   readonly needs: readonly Capability[];
   /** True if it waits for a particular moment, or sends requests of its own. Those run first. */
   readonly isAimed?: boolean;
+  /** The workload through which it sends its requests, if it is useless without them. */
+  readonly workload?: 'plain' | 'retries';
   /** The background changes that must pause for it. */
   readonly excludes?: Background;
   /** Returns null if there is no eligible target now. */

@@ -2,7 +2,6 @@
 import {
   copyFileSync,
   existsSync,
-  mkdirSync,
   mkdtempSync,
   readdirSync,
   readFileSync,
@@ -18,9 +17,7 @@ export const EVENTS_FILE = 'events.json';
 /** Holds the process id of the run that uses the directory. */
 const LOCK_FILE = 'running.pid';
 const NODE_LOG = /^n\d+\.log$/;
-const REPORT_FILE = /^(events\.json|timeline\.html|history-.*\.jsonl|n\d+\.log|commands\.log)$/;
-
-export const hasReport = (directory: string): boolean => existsSync(join(directory, EVENTS_FILE));
+const REPORT_FILE = /^(events\.json|timeline\.html|history-.*\.jsonl|n\d+\.log|commands\.log|cleanup\.done)$/;
 
 function isRunning(pid: number): boolean {
   try {
@@ -46,10 +43,10 @@ export function checkNotRunning(directory: string): void {
  * Creates the directory and locks it until this process exits. Moves an earlier report into a new subdirectory.
  * @throws InputError if it cannot be written, is in use, or belongs to a run that has not been cleaned up
  */
-export function claimDirectory(directory: string): void {
+export function claimDirectory(directory: string, makeDirectory: (path: string) => void): void {
   const lock = join(directory, LOCK_FILE);
   try {
-    mkdirSync(directory, { recursive: true });
+    makeDirectory(directory);
     checkNotRunning(directory);
     if (UndoLog.existsIn(directory))
       throw new Error(`an earlier run has not undone its changes; first run: quorate chaos cleanup ${directory}`);
@@ -70,8 +67,12 @@ const timestamp = (): string => new Date().toISOString().slice(0, 19).replaceAll
 /** Returns the directory of a run without `--out`. */
 export const defaultDirectory = (seed: string): string => join('chaos-report', `${timestamp()}-${seed}`);
 
-/** Copies the logs of the nodes, including those of removed nodes. */
+/** Copies the logs of the nodes, including those of removed nodes, as far as the disk allows. */
 export function keepLogs(directory: string, clusterDirectory: string): void {
-  for (const name of readdirSync(clusterDirectory).filter((each) => NODE_LOG.test(each)))
-    copyFileSync(join(clusterDirectory, name), join(directory, name));
+  try {
+    for (const name of readdirSync(clusterDirectory).filter((each) => NODE_LOG.test(each)))
+      copyFileSync(join(clusterDirectory, name), join(directory, name));
+  } catch {
+    // The verdict has been printed, and a failure here must not replace its exit code.
+  }
 }

@@ -18,7 +18,7 @@ import { EVENTS_FILE } from './directory.js';
 import { renderHtml } from './html.js';
 import type { Outcome, Period, RunRecord } from './run-record.js';
 import { CHECK_RESULTS } from './safety-checks.js';
-import { type FaultStats, summarize } from './summary.js';
+import type { FaultStats, Summary } from './summary.js';
 import { describeVerdict, EXIT, verdictOf } from './verdict.js';
 
 /** The calls of a long run exceed the length of one string. */
@@ -26,6 +26,8 @@ const CALLS_PER_WRITE = 10_000;
 
 const operationsFile = ({ name }: Workload): string => `history-${name}.jsonl`;
 const callsFile = ({ name, check }: Workload): string => `history-${name}${check === undefined ? '' : '-calls'}.jsonl`;
+
+const entriesOf = ({ history }: WorkloadHistory): number => history.operations.length + history.calls.length;
 
 /** Renames `callMs` to `call_ms`, and so on. */
 const withSnakeCaseTimes = (fields: object, convert = (ms: number): number => ms): object =>
@@ -56,9 +58,28 @@ export const outcomeFields = (outcome: Outcome) => ({
 });
 
 /** Returns the contents of `events.json`. */
-export function writeReport(directory: string, record: RunRecord): object {
-  const { journal, histories, command, prefix, limitMs, active, planned } = record;
-  for (const { workload, history } of histories) {
+export function eventsOf(record: RunRecord, summary: Summary): object {
+  const { journal, histories, command, prefix, limitMs, active, planned, interrupted } = record;
+  const sections = ['leaders', 'epochs', 'notes', 'crashes', 'stalls'] as const;
+  return {
+    ...outcomeFields(record),
+    not_tested: summary.untested,
+    ...{ command, prefix, planned, interrupted, limit_ms: limitMs, active: withSnakeCaseTimes(active) },
+    workloads: summary.workloads.map(({ timings, ...counts }, i) => ({
+      ...counts,
+      entries: entriesOf(histories[i]!),
+      finished: histories[i]!.history.isFinished,
+    })),
+    faults: summary.faults.map(faultFields).map(rounded),
+    ...Object.fromEntries(sections.map((name) => [name, journal[name].map(rounded)])),
+  };
+}
+
+/** Writes the small files first, which a disk that is nearly full may still take. */
+export function writeReport(directory: string, record: RunRecord, summary: Summary): void {
+  writeFileSync(join(directory, EVENTS_FILE), `${JSON.stringify(eventsOf(record, summary), null, 1)}\n`);
+  writeFileSync(join(directory, 'timeline.html'), renderHtml(record, summary));
+  for (const { workload, history } of record.histories) {
     if (workload.check !== undefined)
       writeFileSync(join(directory, operationsFile(workload)), writeHistory(history.operations));
     for (let first = 0; first === 0 || first < history.calls.length; first += CALLS_PER_WRITE) {
@@ -68,22 +89,6 @@ export function writeReport(directory: string, record: RunRecord): object {
       appendFileSync(join(directory, callsFile(workload)), lines.join(''));
     }
   }
-  const summary = summarize(record);
-  const sections = ['leaders', 'epochs', 'notes', 'crashes', 'stalls'] as const;
-  const events = {
-    ...outcomeFields(record),
-    not_tested: summary.untested,
-    ...{ command, prefix, planned, limit_ms: limitMs, active: withSnakeCaseTimes(active) },
-    workloads: summary.workloads.map(({ timings, ...counts }, i) => ({
-      ...counts,
-      finished: histories[i]!.history.isFinished,
-    })),
-    faults: summary.faults.map(faultFields).map(rounded),
-    ...Object.fromEntries(sections.map((name) => [name, journal[name].map(rounded)])),
-  };
-  writeFileSync(join(directory, 'timeline.html'), renderHtml(record, summary));
-  writeFileSync(join(directory, EVENTS_FILE), `${JSON.stringify(events, null, 1)}\n`);
-  return events;
 }
 
 const notes = z.array(
@@ -95,7 +100,10 @@ const eventsSchema = z.object({
   limit_ms: z.number(),
   active: z.object({ from_ms: z.number(), to_ms: z.number() }),
   planned: z.array(z.string()),
-  workloads: z.array(z.object({ name: z.enum(WORKLOADS.map(({ name }) => name)), finished: z.boolean() })).min(1),
+  interrupted: z.boolean(),
+  workloads: z
+    .array(z.object({ name: z.enum(WORKLOADS.map(({ name }) => name)), finished: z.boolean(), entries: z.number() }))
+    .min(1),
   safety_checks: z.array(z.object({ name: z.string(), result: z.enum(CHECK_RESULTS), reason: z.string() })),
   violations: z.array(z.object({ workload: z.string(), message: z.string() })),
   faults: z.array(
@@ -133,7 +141,9 @@ function readCalls(text: string): Call[] {
   });
 }
 
-export interface SavedRun extends Omit<Outcome, 'interrupted'> {
+export interface SavedRun extends Outcome {
+  /** The workloads whose files have fewer entries than the run has written. */
+  readonly truncated: readonly string[];
   readonly histories: readonly WorkloadHistory[];
   readonly active: Period;
 }
@@ -156,7 +166,7 @@ export function readReport(directory: string): SavedRun {
     }
   };
   const events = read(EVENTS_FILE, (text) => eventsSchema.parse(JSON.parse(text)));
-  const { prefix, planned, faults, crashes, stalls } = events;
+  const { prefix, planned, interrupted, faults, crashes, stalls } = events;
   const histories = events.workloads.map(({ name, finished }): WorkloadHistory => {
     const workload = WORKLOADS.find((each) => each.name === name)!;
     const operations = workload.check === undefined ? [] : read(operationsFile(workload), readHistory);
@@ -168,7 +178,8 @@ export function readReport(directory: string): SavedRun {
   });
   const hasNoHistory = (name: string): boolean => !events.workloads.some((each) => each.name === name);
   return {
-    ...{ prefix, planned, histories, journal: { faults, crashes, stalls } },
+    truncated: events.workloads.flatMap(({ name, entries }, i) => (entriesOf(histories[i]!) < entries ? name : [])),
+    ...{ prefix, planned, interrupted, histories, journal: { faults, crashes, stalls } },
     active: { fromMs: events.active.from_ms, toMs: events.active.to_ms },
     checks: events.safety_checks.filter(({ name }) => hasNoHistory(name)),
     findings: events.violations

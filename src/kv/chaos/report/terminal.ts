@@ -4,7 +4,7 @@ import type { ShardAvailability } from '../monitor/availability.js';
 import { preciseSeconds, seconds } from './durations.js';
 import type { Finding, Outcome, RunRecord } from './run-record.js';
 import { checksHeadline } from './safety-checks.js';
-import { summarize } from './summary.js';
+import type { Summary } from './summary.js';
 import {
   checkTable,
   failuresOf,
@@ -25,8 +25,7 @@ const MAX_TEXT = 100;
 const percent = (share: number): string => `${(share * 100).toFixed(1)}%`;
 
 /** @param out the report directory */
-export function renderSummary(record: RunRecord, out: string): string {
-  const summary = summarize(record);
+export function renderSummary(record: RunRecord, summary: Summary, out: string): string {
   const { shards, untested } = summary;
   return [
     ...section(

@@ -145,10 +145,10 @@ function epochBand({ journal }: RunRecord, _summary: Summary, x: X, top: number)
   let free = 0;
   for (const { atMs, epoch, shards } of journal.epochs) {
     svg.push(
-      line(x(atMs), top, x(atMs), top + ROW - 2, 'epoch', `epoch ${epoch} at ${seconds(atMs)}: ${shards.join(', ')}`),
+      line(x(atMs), top, x(atMs), top + ROW / 2, 'epoch', `epoch ${epoch} at ${seconds(atMs)}: ${shards.join(', ')}`),
     );
     if (x(atMs) < free) continue;
-    svg.push(label(x(atMs) + 3, top + 12, String(epoch)));
+    svg.push(label(x(atMs), top + ROW + 2, String(epoch), 'tick middle'));
     free = x(atMs) + 34;
   }
   return { svg, height: ROW };

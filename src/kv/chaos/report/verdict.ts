@@ -1,5 +1,5 @@
 /** Derives the verdict of a run, and its exit code, from its most severe result. */
-import { matchesName } from '../monitor/journal.js';
+import { matchesName, type Note } from '../monitor/journal.js';
 import type { Outcome } from './run-record.js';
 
 export const EXIT = {
@@ -40,6 +40,10 @@ export function verdictOf(outcome: Outcome): Verdict {
   return doubtOf(outcome) === null ? 'ok' : 'inconclusive';
 }
 
+const MAX_CAUSE_LENGTH = 200;
+
+const firstLineOf = ([first]: readonly Note[]): string => first!.text.split('\n')[0]!.slice(0, MAX_CAUSE_LENGTH);
+
 /** Returns the verdict as one line. */
 export function describeVerdict(outcome: Outcome): string {
   switch (verdictOf(outcome)) {
@@ -48,9 +52,9 @@ export function describeVerdict(outcome: Outcome): string {
     case 'violation':
       return `VIOLATION: a safety check failed (${[...new Set(outcome.findings.map(({ workload }) => workload))].join(', ')})`;
     case 'crash':
-      return 'CRASH: a node exited unexpectedly, or the harness failed';
+      return `CRASH: ${firstLineOf(outcome.journal.crashes)}`;
     case 'noProgress':
-      return 'NO PROGRESS: a shard did not recover or an operation did not finish in time';
+      return `NO PROGRESS: ${firstLineOf(outcome.journal.stalls)}`;
     case 'inconclusive':
       return `INCONCLUSIVE: ${doubtOf(outcome)}`;
     case 'interrupted':

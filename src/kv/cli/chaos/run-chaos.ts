@@ -6,6 +6,7 @@ import type { GlobalOptions } from '../args/options.js';
 import { parseDuration, parseInteger } from '../args/values.js';
 import { confirm } from '../common/confirm.js';
 import { CliError, UsageError } from '../common/errors.js';
+import { makeDirectory } from '../common/make-directory.js';
 import { exitOnStdoutError, info, print } from '../common/output.js';
 import { shellWord } from '../common/shell.js';
 import { waitForSignal } from '../common/stop-signals.js';
@@ -135,6 +136,7 @@ export function run(args: ChaosArgs): Promise<void> {
       program: { main: process.argv[1]!, flags: NODE_FLAGS, variables: ALLOCATOR_VARIABLES },
       interrupt: interrupt.signal,
       force: force.signal,
+      makeDirectory,
       async confirm(changes) {
         info(changes);
         isAsking = true;

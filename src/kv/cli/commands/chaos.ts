@@ -30,7 +30,8 @@ export const chaosCommand = (yargs: Argv<GlobalOptions>) =>
         .example('$0 chaos', 'Try every fault that this machine supports, on a temporary cluster')
         .example('$0 chaos --endpoints http://127.0.0.1:7001', 'Run only the workloads, on an existing cluster')
         .epilogue(
-          'Exit codes: 0 passed, 1 violation, 2 usage error, 3 no progress, 4 crash, 5 inconclusive, 130 interrupted',
+          'Only the flag --endpoints selects an existing cluster; its default and QUORATE_ENDPOINTS are ignored.\n' +
+            'Exit codes: 0 passed, 1 violation, 2 usage error, 3 no progress, 4 crash, 5 inconclusive, 130 interrupted',
         ),
     async (args) => (await load()).run(args),
   );
