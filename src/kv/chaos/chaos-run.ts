@@ -149,7 +149,7 @@ export class ChaosRun {
     const endMs = fromMs + (timeMs ?? MAX_COMPLETE_RUN_MS);
     for (let printedMs = fromMs; !journal.ended.aborted && journal.now() < endMs; ) {
       await sleep(Math.min(POLL_MS, endMs - journal.now()), journal.ended);
-      this.#workloads.pace.adjust();
+      this.#workloads.pace.adjust(this.#probe.latencyMs);
       this.#workloads.checkRecent();
       if (timeMs === null && this.#target.isComplete()) return;
       const { used_heap_size: usedBytes, heap_size_limit: limitBytes } = getHeapStatistics();

@@ -117,12 +117,12 @@ export class ExistingTarget implements Target {
   }
 
   get skipped(): Untested[] {
-    const reason =
-      this.#options.cluster.commands === null
-        ? 'none was injected or noticed; cause them during the run, or use --fault and --heal'
-        : 'every node stayed healthy, so check that the command of --fault has an effect';
+    const hasCommands = this.#options.cluster.commands !== null;
+    const reason = hasCommands
+      ? 'every node stayed healthy, so check that the command of --fault has an effect'
+      : 'none was injected; cause them yourself during the run, or use --fault and --heal';
     return [
-      ...(this.monitor.hasSeenFailure ? [] : [{ name: 'failures of nodes', reason }]),
+      ...(hasCommands && this.monitor.hasSeenFailure ? [] : [{ name: 'failures of nodes', reason }]),
       { name: 'redis', reason: 'this workload flushes databases, so it runs only on a local cluster' },
     ];
   }

@@ -36,7 +36,7 @@ describe('a corrupt value', () => {
     const { port } = server.address() as AddressInfo;
     const enough = new AbortController();
     let reads = 0;
-    server.on('request', ({ method }) => method === 'GET' && ++reads === 100 && enough.abort());
+    server.on('request', ({ method }) => method === 'GET' && ++reads === 10 && enough.abort());
     const endpoints = [`http://127.0.0.1:${port}`];
     const shared = {
       endpoints,

@@ -15,6 +15,7 @@ const SERVER_TIMEOUT_MS = 1_500;
 const REQUEST_TIMEOUT_MS = 2_000;
 const MAX_OPEN_PER_SHARD = 4;
 const HEDGE_MS = 100;
+const LATENCY_SAMPLES = 15;
 
 export interface Sample {
   readonly shard: string;
@@ -56,6 +57,12 @@ export class AvailabilityProbe {
   async stop(): Promise<void> {
     this.#stop.abort();
     await this.#running;
+  }
+
+  /** The median duration of the latest probes, or 0 before the first. */
+  get latencyMs(): number {
+    const durations = this.samples.slice(-LATENCY_SAMPLES).map(({ sentMs, doneMs }) => doneMs - sentMs);
+    return durations.sort((a, b) => a - b)[durations.length >> 1] ?? 0;
   }
 
   /** Shards with no successful probe sent at or after `sinceMs`. */

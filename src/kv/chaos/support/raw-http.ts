@@ -1,6 +1,7 @@
 /** A minimal HTTP client without retries. Unlike `fetch`, it sends paths without normalizing or re-encoding them. */
 import { Agent, request as httpRequest, type IncomingHttpHeaders } from 'node:http';
 import { Agent as HttpsAgent } from 'node:https';
+import { createSecureContext } from 'node:tls';
 
 export interface RawResponse {
   readonly status: number;
@@ -47,7 +48,9 @@ const secureNodes = new Map<string, { readonly agent: Agent; readonly access: Cl
 
 /** Makes `rawRequest` trust the CA for `base`, and send the token unless a request has its own or is `anonymous`. */
 export function setAccess(base: string, { ca, token }: ClientAccess): void {
-  const own = base.startsWith('https:') ? new HttpsAgent({ keepAlive: true, ca }) : agent;
+  // Given `ca` itself, an agent would parse it for every connection.
+  const trust = ca === undefined ? {} : { secureContext: createSecureContext({ ca }) };
+  const own = base.startsWith('https:') ? new HttpsAgent({ keepAlive: true, ...trust }) : agent;
   secureNodes.set(base, { agent: own, access: { ca, token } });
 }
 

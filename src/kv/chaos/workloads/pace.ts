@@ -3,26 +3,43 @@
  * few faults, and would report the machine instead of the store.
  *
  * The harness sends every request and carries the nodes' traffic, so its event loop is a measure of the whole load. The
- * loop also counts as busy while it waits for a core.
+ * loop also counts as busy while it waits for a core. An existing cluster may be weaker than this machine and has other
+ * clients, so there the load starts low, and rises only while the cluster responds quickly.
  */
 import type { SimRandom } from '../support/random.js';
 
 const TARGET_UTILIZATION = 0.4;
-const THINK_MS = { min: 40, initial: 300, max: 1_000 } as const;
+const MAX_LATENCY_MS = 100;
+/** The bounds and the first value of the mean think time. */
+const THINK_MS = {
+  local: { min: 40, initial: 300, max: 1_000 },
+  existing: { min: 100, initial: 1_500, max: 1_500 },
+} as const;
 const SLOW_DOWN = 1.25;
 /** Smaller, because the loop is also idle during an outage, and the clients must not rush the recovery that follows. */
 const SPEED_UP = 1.08;
 
 export class Pace {
-  #meanMs: number = THINK_MS.initial;
+  readonly #cluster: keyof typeof THINK_MS;
+  #meanMs: number;
   #last = performance.eventLoopUtilization();
 
-  /** Call about once a second. */
-  adjust(): void {
+  constructor(cluster: keyof typeof THINK_MS) {
+    this.#cluster = cluster;
+    this.#meanMs = THINK_MS[cluster].initial;
+  }
+
+  /**
+   * Call about once a second.
+   * @param latencyMs the median duration of the latest probes
+   */
+  adjust(latencyMs: number): void {
     const { utilization } = performance.eventLoopUtilization(this.#last);
     this.#last = performance.eventLoopUtilization();
-    const nextMs = utilization > TARGET_UTILIZATION ? this.#meanMs * SLOW_DOWN : this.#meanMs / SPEED_UP;
-    this.#meanMs = Math.min(THINK_MS.max, Math.max(THINK_MS.min, nextMs));
+    const isOverloaded =
+      utilization > TARGET_UTILIZATION || (this.#cluster === 'existing' && latencyMs > MAX_LATENCY_MS);
+    const { min, max } = THINK_MS[this.#cluster];
+    this.#meanMs = Math.min(max, Math.max(min, isOverloaded ? this.#meanMs * SLOW_DOWN : this.#meanMs / SPEED_UP));
   }
 
   /** Returns how long a client waits before its next step. */

@@ -63,7 +63,7 @@ async function withTimeout(limitMs: number, work: Promise<unknown>): Promise<voi
 export class WorkloadSet {
   /** The busy key. Other workloads put some of their keys into its slot. */
   readonly movingKey: string;
-  readonly pace = new Pace();
+  readonly pace: Pace;
   readonly #members: readonly Member[];
   readonly #journal: Journal;
   readonly #keys: number;
@@ -74,6 +74,7 @@ export class WorkloadSet {
   constructor(workloads: readonly Workload[], shared: Shared, { prefix, limitMs }: HistorySettings, journal: Journal) {
     this.#journal = journal;
     this.#keys = shared.keys;
+    this.pace = new Pace(shared.testbed === null ? 'existing' : 'local');
     this.#transport = createAxiosSend(accessOf(shared.endpoints[0]!).ca);
     setMaxListeners(0, this.#stop.signal);
     this.movingKey = busyKeyOf(`${prefix}busy-key/`);
