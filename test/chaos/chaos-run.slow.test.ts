@@ -14,11 +14,13 @@ const VIEW = {
   shards: [{ id: 's1', slots: '0-16383', slot_count: 16_384, members: [], leader: 'n1', term: 1 }],
   controller: { leader: 'n1', term: 1, members: ['n1'] },
 };
+let isDown = false;
 const removed = new Set<string>();
 const server = createServer((req, res) => {
   req.resume();
   const { pathname, searchParams } = new URL(req.url ?? '', 'http://x');
   if (req.method === 'DELETE' && searchParams.has('prefix')) removed.add(searchParams.get('prefix')!);
+  if (isDown && req.method === 'PUT') return void res.writeHead(503).end();
   const body = pathname.startsWith('/v1/cluster') ? VIEW : { deleted: 0, more: false };
   const headers = { 'Content-Type': 'application/json', ETag: '"1"', 'X-Quorate-Epoch': '1', 'X-Quorate-Cluster': 'c' };
   res.writeHead(200, headers).end(JSON.stringify(body));
@@ -97,14 +99,24 @@ it('reports which safety checks ran when the final steps fail', async () => {
   expect(resultsOf(events)).toEqual(['passed', 'incomplete', 'not_run', 'failed', 'inconclusive']);
 });
 
-async function runWith(workloads: readonly Workload[]): Promise<Events> {
+it('reports a cluster that does not recover as that, although a client still waits for it', async () => {
+  isDown = true;
+  const events = await runWith([workload('waiting', { run: () => new Promise(() => undefined) })], 1_000).finally(
+    () => {
+      isDown = false;
+    },
+  );
+  expect(events).toMatchObject({ exit_code: EXIT.noProgress, crashes: [] });
+});
+
+async function runWith(workloads: readonly Workload[], limitMs = 60_000): Promise<Events> {
   const endpoints = [`http://127.0.0.1:${(server.address() as AddressInfo).port}`];
   const never = new AbortController().signal;
   let events: object | undefined;
   await runChaos(
     {
       cluster: { kind: 'existing', endpoints, ca: undefined, token: undefined, clusterId: undefined, commands: null },
-      ...{ workloads, nemeses: [], background: [], timeMs: 1_000, limitMs: 60_000, seed: '1', keys: 1, command: '' },
+      ...{ workloads, nemeses: [], background: [], timeMs: 1_000, limitMs, seed: '1', keys: 1, command: '' },
       out: temporaryDirectory(),
     },
     {

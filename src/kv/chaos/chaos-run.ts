@@ -114,7 +114,7 @@ export class ChaosRun {
     journal.progress('waiting for the cluster to recover');
     const isServing = await this.#whenServing();
     if (isServing && !journal.ended.aborted) await target.settle().catch(failed);
-    await workloads.stop();
+    await workloads.stop(isServing);
     // The shards can serve without a node that is still down, and each request to it would wait for its timeout.
     this.#avoided = this.#noteSilentNodes();
     if (isServing) journal.progress('making the final reads');

@@ -55,7 +55,7 @@ describe('a corrupt value', () => {
       await workloads.prepare();
       workloads.start();
       await once(enough.signal, 'abort');
-      await workloads.stop();
+      await workloads.stop(true);
       await workloads.finish();
       const anomalies = checkWorkload(workload, workloads.histories()[0]!.history);
       expect(journal.crashes).toEqual([]);

@@ -72,8 +72,8 @@ export class AvailabilityProbe {
 
   /** Says which shards have not served since `sinceMs`, and how the cluster describes itself. */
   describeOutage(sinceMs: number, limitMs: number): string {
-    const health = this.#ports.monitor.view?.health;
-    return `${this.unservedSince(sinceMs).join(', ')} not served within ${limitMs / 1000} s (last status: ${health})`;
+    const { health } = this.#ports.monitor;
+    return `${this.unservedSince(sinceMs).join(', ')} not served within ${limitMs / 1000} s (${health})`;
   }
 
   /** Waits until every shard has served a probe sent at or after `sinceMs`. Returns false after `limitMs` or the signal. */

@@ -44,6 +44,8 @@ const groupsOf = (view: ClusterView): GroupState[] => [{ id: 'controller', ...vi
 export class ClusterMonitor {
   /** The endpoints that have not answered the last poll. */
   silent: readonly string[] = [];
+  /** How a node has described the cluster in the last poll. */
+  health = '';
   /** True once an endpoint has not answered, or a node has been reported as unhealthy. */
   hasSeenFailure = false;
   readonly #endpoints: readonly string[];
@@ -112,6 +114,7 @@ export class ClusterMonitor {
         return view;
       }),
     );
+    this.health = views.find((view) => view !== null)?.health ?? 'no node reports the state of the cluster';
     this.silent = this.#endpoints.filter((_, i) => views[i] === null);
     this.hasSeenFailure ||= views.some((view) => view?.nodes.some(({ state }) => state !== 'healthy') ?? true);
     // A leader that no node confirms is dead or cut off, or its shard has retired.

@@ -57,7 +57,7 @@ class CounterRun implements WorkloadRun {
 
   async #untilKnown(client: RecordingClient, key: string, value: string, guard: WriteOptions): Promise<Attempt> {
     let attempt = await client.write(key, value, guard);
-    for (let sent = 1; attempt.kind === 'unknown' && sent < MAX_RESENDS; sent++) {
+    for (let sent = 1; attempt.kind === 'unknown' && sent < MAX_RESENDS && !this.#context.signal.aborted; sent++) {
       await sleep(200, this.#context.signal);
       const next = await client.write(key, value, guard);
       // A failed retry says nothing about earlier attempts.

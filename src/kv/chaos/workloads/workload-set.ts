@@ -69,6 +69,7 @@ export class WorkloadSet {
   readonly #keys: number;
   readonly #transport: AxiosSend;
   readonly #stop = new AbortController();
+  #isClosed = false;
   #running: Promise<unknown>[] = [];
 
   constructor(workloads: readonly Workload[], shared: Shared, { prefix, limitMs }: HistorySettings, journal: Journal) {
@@ -138,7 +139,9 @@ export class WorkloadSet {
 
   start(): void {
     // Histories are still checked if a client throws.
-    const failed = (error: Error): void => this.#journal.crash(`a client failed: ${error.stack}`);
+    const failed = (error: Error): void => {
+      if (!this.#isClosed) this.#journal.crash(`a client failed: ${error.stack}`);
+    };
     this.#running = this.#members.filter(({ state }) => state === 'prepared').map(({ run }) => run.run().catch(failed));
   }
 
@@ -149,9 +152,10 @@ export class WorkloadSet {
         this.#found(workload.name, anomaly);
   }
 
-  /** Stops the clients, and waits for their last operations. */
-  async stop(): Promise<void> {
+  /** Stops the clients. Waits for their last operations only if the cluster serves, since they could not end otherwise. */
+  async stop(isServing: boolean): Promise<void> {
     this.#stop.abort();
+    if (!isServing) return;
     const stopped = withTimeout(STOP_LIMIT_MS, Promise.all(this.#running.splice(0)));
     await stopped.catch((error: Error) => this.#journal.crash(`the clients ${error.message}`));
   }
@@ -190,6 +194,7 @@ export class WorkloadSet {
   }
 
   close(): void {
+    this.#isClosed = true;
     for (const member of this.#members) member.run.close?.();
     this.#transport.close();
   }
