@@ -4,7 +4,7 @@
  */
 import { appendModel, parseList } from '../checker/append-model.js';
 import type { SimRandom } from '../support/random.js';
-import { linearizabilityAnomalies } from './check.js';
+import { singleKeyAnomalies } from './check.js';
 import { Clients } from './clients.js';
 import type { Attempt } from './recorder.js';
 import type { RecordingClient } from './recording-client.js';
@@ -94,5 +94,5 @@ export const APPEND: Workload = {
   description: 'list appends under If-Match; none may be lost, duplicated or reordered',
   isUnmeasured: true,
   start: (context) => new AppendRun(context),
-  check: ({ operations }) => linearizabilityAnomalies(appendModel(), operations),
+  check: ({ operations }) => singleKeyAnomalies(appendModel(), operations),
 };

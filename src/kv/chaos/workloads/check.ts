@@ -32,7 +32,7 @@ export function checkWorkload(workload: Workload, history: History): Anomaly[] {
 }
 
 /** Checks that each key's operations are linearizable. Returns at most one anomaly. */
-export function linearizabilityAnomalies<State>(model: Model<State>, operations: readonly Operation[]): Anomaly[] {
+function linearizabilityAnomalies<State>(model: Model<State>, operations: readonly Operation[]): Anomaly[] {
   const result = checkLinearizable(model, operations);
   if (result.ok) return [];
   if (result.kind === 'too_large') return [{ message: result.message, evidence: [], isUndecided: true }];
@@ -55,8 +55,12 @@ export function revisionAnomalies(operations: readonly Operation[]): Anomaly[] {
   return result.ok ? [] : [{ message: result.message, evidence: result.operations }];
 }
 
-/** Checks a history of puts, gets and deletes. A revision out of order is the shorter explanation, so it comes first. */
-export function registerAnomalies({ operations }: Pick<History, 'operations'>): Anomaly[] {
+/** Runs both checks. A revision out of order is the shorter explanation, so it comes first. */
+export function singleKeyAnomalies<State>(model: Model<State>, operations: readonly Operation[]): Anomaly[] {
   const anomalies = revisionAnomalies(operations);
-  return anomalies.length > 0 ? anomalies : linearizabilityAnomalies(registerModel, operations);
+  return anomalies.length > 0 ? anomalies : linearizabilityAnomalies(model, operations);
 }
+
+/** Checks a history of puts, gets and deletes. */
+export const registerAnomalies = ({ operations }: Pick<History, 'operations'>): Anomaly[] =>
+  singleKeyAnomalies(registerModel, operations);

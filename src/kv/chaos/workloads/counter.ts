@@ -6,7 +6,7 @@ import { counterModel, parseInteger } from '../checker/append-model.js';
 import { checkCounter, checkRepeat, type RepeatedWrite } from '../checker/counter-oracle.js';
 import type { SimRandom } from '../support/random.js';
 import { sleep } from '../support/sleep.js';
-import { linearizabilityAnomalies } from './check.js';
+import { singleKeyAnomalies } from './check.js';
 import { Clients } from './clients.js';
 import type { Attempt } from './recorder.js';
 import type { RecordingClient, WriteOptions } from './recording-client.js';
@@ -98,7 +98,7 @@ function check({ operations, calls }: History): Anomaly[] {
       ? []
       : checkRepeat(call.input as RepeatedWrite).map((message) => ({ message, evidence: [call] })),
   );
-  return [...checkCounter(operations), ...repeats, ...linearizabilityAnomalies(counterModel, operations)];
+  return [...checkCounter(operations), ...repeats, ...singleKeyAnomalies(counterModel, operations)];
 }
 
 export const COUNTER: Workload = {
