@@ -44,5 +44,7 @@ export function runIsolated(isolation: Isolation, signals: readonly AbortSignal[
 /** Call first in the isolated process. It exits if the process that started it is killed. */
 export function enterIsolation(isolation: Isolation): void {
   process.once('disconnect', () => process.exit());
+  // The listener would otherwise keep this process alive after a usage error.
+  process.channel?.unref();
   if (isolation === 'network') command('ip', 'link', 'set', 'lo', 'up');
 }
