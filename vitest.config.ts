@@ -19,7 +19,10 @@ const NOT_UNIT = [
 const EXCLUDED: Record<string, string[]> = { fast: [SLOW_FILES], unit: [SLOW_FILES, ...NOT_UNIT] };
 
 /** These need both cores of a small machine to meet the product's own timeouts, so they run after all others, in turn. */
-const ALONE = ['test/chaos/{main,existing}.slow.test.ts', 'test/e2e/redis/{widest,extremes,huge-collections}.slow.test.ts'];
+const ALONE = [
+  'test/chaos/{main,existing}.slow.test.ts',
+  'test/e2e/redis/{widest,extremes,huge-collections}.slow.test.ts',
+];
 
 const ALL = 'test/**/*.test.ts';
 const PROJECTS: TestProjectConfiguration[] = [
