@@ -93,7 +93,6 @@ export function watch(env: Environment): ClientWorkload {
   }
 
   return {
-    needsFinish: true,
     async prepare(clients) {
       for (const client of clients) {
         const origin: Origin = {};

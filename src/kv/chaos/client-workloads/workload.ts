@@ -11,7 +11,7 @@ export const REJECTIONS: ReadonlySet<string> = new Set(['no_leader', 'slot_movin
 /** On a recovered cluster, a short lease that nobody renews must have ended after this long. */
 export const ENDED_WITHIN_MS = 30_000;
 
-const MAX_EVIDENCE_CALLS = 8;
+export const MAX_EVIDENCE_CALLS = 8;
 
 /** The client that sent a request, and the node that answered it. */
 export interface Origin {
@@ -65,8 +65,6 @@ export interface ClientWorkload {
   step(client: QuorateClient, random: SimRandom): Promise<void>;
   /** Logs the final state of a recovered cluster. Throws if it is unavailable. */
   finish(client: QuorateClient): Promise<void>;
-  /** True if the invariant has not been checked at all when `finish` throws. */
-  readonly needsFinish?: boolean;
   /** Revokes the leases that would outlast the run. */
   cleanUp?(client: QuorateClient): Promise<void>;
 }

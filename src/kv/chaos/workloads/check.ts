@@ -5,14 +5,13 @@ import { checkLinearizable } from '../checker/linearizability.js';
 import type { Model } from '../checker/model.js';
 import { registerModel } from '../checker/register-model.js';
 import { checkRevisions } from '../checker/revision-oracle.js';
-import { type Checker, checkErrorCode } from '../client-workloads/workload.js';
+import { type Checker, checkErrorCode, MAX_EVIDENCE_CALLS } from '../client-workloads/workload.js';
 import type { Anomaly, History, HistorySettings, Workload } from './workload.js';
 
 /** How early a lease may end. The nodes agree on the time to about 200 ms, and notice a clock fault after a moment. */
 export const EARLY_MS = 500;
 /** One bug usually shows many times, and the first few explain it. */
 const MAX_ANOMALIES = 3;
-const MAX_EVIDENCE = 8;
 
 /** Returns the checker of a workload's calls, which reports each violation to `onAnomaly`. */
 export function checkerOf(workload: Workload, settings: HistorySettings, onAnomaly: (found: Anomaly) => void): Checker {
@@ -45,7 +44,7 @@ function linearizabilityAnomalies<State>(model: Model<State>, operations: readon
   const blocked = (longest?.blocked ?? []).flatMap(({ operation, other }) => [operation, other ?? operation]);
   const ids = [...culprits, ...seen, ...lastWrites.slice(-2), ...order.slice(-1), ...blocked].map(({ id }) => id);
   // The prefix shows an operation that returned later as open, so the evidence is taken from the whole history.
-  const shown = new Set([...new Set(ids)].slice(0, MAX_EVIDENCE));
+  const shown = new Set([...new Set(ids)].slice(0, MAX_EVIDENCE_CALLS));
   return [{ message, evidence: operations.filter(({ id }) => shown.has(id)) }];
 }
 

@@ -144,7 +144,6 @@ export function busyKey(env: Environment): ClientWorkload {
   }
 
   return {
-    needsFinish: true,
     async step(client, random) {
       clients.add(client);
       if (!hasText && (await call(env, `put ${text}`, () => client.put(text, TEXT))).result) hasText = true;
