@@ -49,6 +49,7 @@ export const WORKLOADS: readonly Workload[] = [
   {
     name: 'watch',
     description: 'watched writes; the events must equal the committed writes, also after a watch resumes',
+    needsFinish: true,
     start: startWith(watch),
     checker: watchChecker,
   },
