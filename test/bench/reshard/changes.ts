@@ -20,11 +20,15 @@ function whenPlan({ cluster, client }: Subject, id: string, holds: (plan: PlanVi
 }
 
 /** Changes the number of shards. Returns the plan's id and the milliseconds until it was done. */
-export async function reshard(subject: Subject, shards: number): Promise<{ id: string; tookMs: number }> {
+export async function reshard(
+  subject: Subject,
+  shards: number,
+  options: { readonly fast?: boolean } = {},
+): Promise<{ id: string; tookMs: number }> {
   const { client } = subject;
-  const predictedMs = (await client.admin.reshard({ shards, dryRun: true })).predicted?.time_ms;
+  const predictedMs = (await client.admin.reshard({ shards, ...options, dryRun: true })).predicted?.time_ms;
   const elapsedMs = stopwatch();
-  const { id } = await client.admin.reshard({ shards });
+  const { id } = await client.admin.reshard({ shards, ...options });
   await whenPlan(subject, id, ({ state }) => state === 'done');
   const tookMs = elapsedMs();
   const forecast = predictedMs ? [`predicted ${seconds(predictedMs)} (${times(predictedMs / tookMs)})`] : [];
