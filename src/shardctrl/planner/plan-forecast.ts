@@ -43,13 +43,13 @@ export function splitCostOf({ id, moves }: PlanState): SplitCost | null {
   return costs[costs.length >> 1] ?? null;
 }
 
-/** Measured on three nodes sharing two cores with their clients. */
+/** An unthrottled copy on three nodes that share two cores. The forecast adds the throttle's delays separately. */
 export const THROUGHPUT_DEFAULT: PlanThroughput = {
   plan: null,
   batches: 0,
   overheadMs: 200,
   batchMs: 60,
-  keysPerSecond: 8_000,
+  keysPerSecond: 32_000,
   bytesPerSecond: 8 * 1024 * 1024,
   pauseMs: 50,
   longestPauseMs: 150,

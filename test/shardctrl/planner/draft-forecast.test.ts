@@ -58,6 +58,10 @@ it("gives a range from below the idle duration to that at the throttle's minimum
   expect(longestMs / (2 * 4 * 81_920 + (await forecast(2, 1)).longestMs)).toBeCloseTo(1, 3);
 });
 
+it('is within a factor of two of a measured merge without clients, which copied 500,000 keys in 16 s', async () => {
+  expect(Math.abs(Math.log2((await durationMs(2, 1, { keysPerSlot: 61 })) / 16_000))).toBeLessThan(1);
+});
+
 it('ignores the throttle for a fast plan', async () => {
   expect(await forecast(2, 1, { rowMs: 1, fast: true })).toEqual(await forecast(2, 1));
 });
