@@ -29,6 +29,8 @@ const CATCH_UP_FACTOR = { expectedMs: 1.25, longestMs: 2 };
 const UNCERTAINTY = 2.5;
 const { batchMs, keysPerSecond, bytesPerSecond } = THROUGHPUT_DEFAULT;
 const DEFAULT_RATES = { batchMs, keysPerSecond, bytesPerSecond };
+/** The default rate is that of an idle machine. Until a copy has been measured, the range allows for a busy one. */
+const BUSY_KEYS_PER_S = keysPerSecond / 4;
 
 type ThrottledKind = 'copy' | 'import' | 'snapshot';
 /** How long the throttle makes the work take. */
@@ -72,13 +74,14 @@ export function forecastDraft(draft: PlanDraft, inputs: ForecastInputs): DraftFo
   const expected = throttled('expectedMs');
   const copiedBytes = draft.moves.reduce((sum, { split, slots }) => sum + (split ? 0 : sizes.sum(slots)!.bytes), 0);
   const limitedMs = limits.maxRate === null ? 0 : (1_000 * copiedBytes) / limits.maxRate;
-  const measured = forecastWith(draft, inputs, () => 0)!;
+  const slowest = throughput.plan === null ? { ...throughput, keysPerSecond: BUSY_KEYS_PER_S } : throughput;
+  const slow = forecastWith(draft, { ...inputs, throughput: slowest }, () => 0)!;
   const waitingMs = throttled('longestMs').durationMs;
   return {
     ...expected,
     shortestMs: Math.floor(Math.max(limitedMs, best.durationMs / UNCERTAINTY)),
     // A batch waits for the throttle, and then for its cutover.
-    longestMs: Math.round(UNCERTAINTY * measured.durationMs + (throttle.isLimiting && !limits.fast ? waitingMs : 0)),
+    longestMs: Math.round(UNCERTAINTY * slow.durationMs + (throttle.isLimiting && !limits.fast ? waitingMs : 0)),
   };
 }
 

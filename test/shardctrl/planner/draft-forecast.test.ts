@@ -62,6 +62,11 @@ it('is within a factor of two of a measured merge without clients, which copied 
   expect(Math.abs(Math.log2((await durationMs(2, 1, { keysPerSlot: 61 })) / 16_000))).toBeLessThan(1);
 });
 
+it('allows for a busy machine, on which a first merge took three times as long as predicted', async () => {
+  const { durationMs: expectedMs, longestMs } = await forecast(2, 1);
+  expect(longestMs).toBeGreaterThan(3 * expectedMs);
+});
+
 it('ignores the throttle for a fast plan', async () => {
   expect(await forecast(2, 1, { rowMs: 1, fast: true })).toEqual(await forecast(2, 1));
 });
