@@ -1,9 +1,9 @@
 /** The rolling upgrade from release 0.5.0 while it is copying or deleting rows. */
 import { expect, it, type TestContext } from 'vitest';
-import { rawRequest } from '../../../src/kv/chaos/support/raw-http.js';
 import type { PlanView } from '../../../src/kv/client/index.js';
 import { keysNamed } from '../support/keys.js';
 import { type LocalCluster, type LocalNode, until } from '../support/local-cluster.js';
+import { sumMetric } from '../support/sum-metric.js';
 import { clusterForTest, outputOf } from '../support/test-cluster.js';
 import { buildRelease, hasHistory, NEEDS_HISTORY, RELEASES } from './previous-release.js';
 import { TIMEOUT_MS } from './procedure.js';
@@ -20,11 +20,8 @@ const isDeleting = (cleanup: PlanView['cleanup']): boolean =>
   cleanup?.replicas.some(({ phase }) => phase === 'deleting') === true;
 
 /** The rows that cleanup has handled since the nodes started. */
-async function deletedRows({ nodes }: LocalCluster): Promise<number> {
-  const pages = await Promise.all(nodes.map(({ http }) => rawRequest(http, '/metrics')));
-  const series = /^quorate_background_rows_total\{.*kind="cleanup".*\} (\d+)/m;
-  return pages.reduce((sum, { body }) => sum + Number(series.exec(String(body))![1]), 0);
-}
+const deletedRows = (cluster: LocalCluster): Promise<number> =>
+  sumMetric(cluster, 'quorate_background_rows_total\\{.*kind="cleanup".*\\}');
 
 async function startRelease(shards: number, { skip }: Pick<TestContext, 'skip'>) {
   skip(!hasHistory(RELEASE), NEEDS_HISTORY);
