@@ -1,5 +1,6 @@
 /** The `reshard` nemesis on a local cluster. Runs split, merge and copy plans one at a time, alongside other faults. */
-import { SLOT_COUNT } from '../../../shardctrl/index.js';
+import { formatSlots, SLOT_COUNT, subtractSlots } from '../../../shardctrl/index.js';
+import { slotsOfShard } from '../monitor/cluster-monitor.js';
 import { slotOf } from '../nemeses/aim.js';
 import type { FaultContext } from '../nemeses/nemesis.js';
 import type { SimRandom } from '../support/random.js';
@@ -20,6 +21,7 @@ export class ReshardDriver implements BackgroundDriver {
   isHeld = false;
   isIdle = true;
   readonly #context: FaultContext;
+  #hasMovedMany = false;
 
   constructor(context: FaultContext) {
     this.#context = context;
@@ -46,6 +48,8 @@ export class ReshardDriver implements BackgroundDriver {
     const due = RESHARD_KINDS.find((kind) => !journal.hasFinished(kind));
     if (due === 'reshard:split' || (due !== undefined && ids.length === 1)) return plans.reshard(ids.length + 1);
     if (due === 'reshard:merge') return plans.reshard(ids.length - 1, FAST);
+    if (due === undefined && ids.length >= 2 && (!this.#hasMovedMany || random.chance(0.1)))
+      return this.#moveMany(random);
     if (due === 'reshard:copy' || (ids.length >= 2 && random.chance(0.3))) {
       const first = random.chance(0.5) ? slotOf(movingKey) : random.int(0, SLOT_COUNT - MAX_MOVED_SLOTS);
       const last = Math.min(SLOT_COUNT - 1, first + random.int(1, MAX_MOVED_SLOTS - 1));
@@ -53,5 +57,17 @@ export class ReshardDriver implements BackgroundDriver {
     }
     const counts = Array.from({ length: MAX_SHARDS }, (_, i) => i + 1).filter((count) => count !== ids.length);
     return plans.reshard(random.pick(counts), { ...FAST, method: random.chance(0.2) ? 'copy' : 'auto' });
+  }
+
+  /** Moves all but the first slot of a shard. Unlike a small move it has many batches, and unlike a merge its source stays. */
+  async #moveMany(random: SimRandom): Promise<boolean> {
+    const { plans, monitor } = this.#context;
+    const [source, destination] = random.shuffle(monitor.shards);
+    const slots = slotsOfShard(source!);
+    if (slots.length === 0) return false;
+    const moved = subtractSlots(slots, [[slots[0]![0], slots[0]![0]]]);
+    const hasBegun = await plans.move(formatSlots(moved), destination!.id, FAST);
+    this.#hasMovedMany ||= hasBegun;
+    return hasBegun;
   }
 }
