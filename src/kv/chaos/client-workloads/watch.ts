@@ -1,5 +1,5 @@
 /** Writes keys while every client watches them, and checks that each watcher's events equal the committed writes. */
-import type { QuorateClient, WatchEvent } from '../../client/index.js';
+import { type QuorateClient, QuorateError, type WatchEvent } from '../../client/index.js';
 import {
   type Call,
   type CheckEnvironment,
@@ -28,12 +28,14 @@ interface Change {
   readonly version: number;
 }
 
-/** The start of a watch, unless it has a change or an error. */
+/** The start of a watch, unless it has one of the optional fields. */
 interface Notification {
   readonly kind: 'event';
   readonly watcher: number;
   readonly change?: Change;
   readonly error?: string;
+  /** The watch has ended with `cursor_expired` after a full disk, for which a shard shortens its history by design. */
+  readonly hasExpired?: true;
 }
 
 /** The result has a revision for each key, or null where a delete found no key. */
@@ -50,16 +52,19 @@ const describe = ({ key, value, revision }: Omit<Change, 'version'>): string =>
 
 export function watch(env: Environment): ClientWorkload {
   const keys = keysOf(env, 12);
-  /** For each watcher, how many events of the final write it has received. */
-  const finalEvents: number[] = [];
-  let count = 0;
+  /** For each running watcher, how many events of the final write it has received. */
+  const finalEvents = new Map<number, number>();
+  /** The clients whose watch has expired, and has not been replaced yet. */
+  const unwatched: QuorateClient[] = [];
+  let [watchers, count] = [0, 0];
 
   async function startWatcher(client: QuorateClient, origin: Origin): Promise<void> {
     const stream = client.watch({ prefix: env.prefix });
     // The first event is `synced`.
     await stream.next();
-    const watcher = finalEvents.push(0);
-    const log = (name: string, fields?: Pick<Notification, 'change' | 'error'>) =>
+    const watcher = ++watchers;
+    finalEvents.set(watcher, 0);
+    const log = (name: string, fields?: Omit<Notification, 'kind' | 'watcher'>) =>
       logEvent<Notification>(
         env,
         name,
@@ -72,11 +77,28 @@ export function watch(env: Environment): ClientWorkload {
         const state = event.type === 'put' ? { value: String(event.value), version: event.version } : null;
         const change = { key: event.key.toString(), revision: event.revision, value: null, version: 0, ...state };
         log(`watch event: ${describe(change)}`, { change });
-        if (change.value === LAST_VALUE) finalEvents[watcher - 1]!++;
+        if (change.value === LAST_VALUE) finalEvents.set(watcher, finalEvents.get(watcher)! + 1);
       }
     }
     log('watch started');
-    collect(stream).catch(({ message }: Error) => log('watch failed', { error: message }));
+    collect(stream).catch((error: Error) => {
+      finalEvents.delete(watcher);
+      const hasExpired = error instanceof QuorateError && error.code === 'cursor_expired' && env.wasDiskFull?.();
+      if (!hasExpired) return log('watch failed', { error: error.message });
+      log('watch expired after a full disk', { hasExpired });
+      unwatched.push(client);
+    });
+  }
+
+  function watchWith(client: QuorateClient): Promise<void> {
+    const origin: Origin = {};
+    return traced(env, origin, () => startWatcher(client, origin));
+  }
+
+  /** Without a replacement, the rest of a long run would check nothing. If a fault prevents it, a later step tries again. */
+  async function replaceExpiredWatcher(): Promise<void> {
+    const client = unwatched.pop();
+    if (client !== undefined) await watchWith(client).catch(() => unwatched.push(client));
   }
 
   function write(client: QuorateClient, written: readonly string[], value: string | null, options = {}) {
@@ -94,12 +116,10 @@ export function watch(env: Environment): ClientWorkload {
 
   return {
     async prepare(clients) {
-      for (const client of clients) {
-        const origin: Origin = {};
-        await traced(env, origin, () => startWatcher(client, origin));
-      }
+      for (const client of clients) await watchWith(client);
     },
     async step(client, random) {
+      if (unwatched.length > 0) await replaceExpiredWatcher();
       const written = random.shuffle(keys).slice(0, random.pick([1, 1, 3]));
       const value = random.chance(0.2) ? null : `v${++count}`;
       await write(client, written, value, retryOptions(random));
@@ -107,7 +127,8 @@ export function watch(env: Environment): ClientWorkload {
     async finish(client) {
       required(await write(client, keys, LAST_VALUE));
       const deadlineMs = env.now() + CATCH_UP_MS;
-      while (finalEvents.some((received) => received < keys.length) && env.now() < deadlineMs) await env.sleep(50);
+      const isBehind = (): boolean => [...finalEvents.values()].some((received) => received < keys.length);
+      while (isBehind() && env.now() < deadlineMs) await env.sleep(50);
     },
   };
 }
@@ -121,8 +142,17 @@ interface Watcher {
   readonly number: number;
   readonly events: Logged[];
   readonly latest: Map<string, Logged & Change>;
+  /** For a watcher that replaces an expired one, the time of its start. Earlier writes may have no event. */
+  readonly lateStartMs: number | null;
+  hasExpired: boolean;
   /** Only the first difference is reported, because the later ones may follow from it. */
   hasFailed: boolean;
+}
+
+/** A watcher must receive every write that began after its start, and came before its last event if it has expired. */
+function mustHaveSeen({ lateStartMs, hasExpired, latest }: Watcher, { key, revision, call }: Logged): boolean {
+  if (lateStartMs !== null && call.callMs <= lateStartMs) return false;
+  return !hasExpired || Number(revision) < Number(latest.get(key)?.revision ?? 0);
 }
 
 export function watchChecker(env: CheckEnvironment): Checker {
@@ -132,6 +162,13 @@ export function watchChecker(env: CheckEnvironment): Checker {
   const unknown = new Map<string, number>();
   const rejected = new Map<string, Call>();
   const idOf = (key: string, value: string | null): string => `${key} = ${value}`;
+
+  function addWatcher(number: number, startMs: number): Watcher {
+    const lateStartMs = [...watchers.values()].some(({ hasExpired }) => hasExpired) ? startMs : null;
+    const watcher = { number, events: [], latest: new Map(), lateStartMs, hasExpired: false, hasFailed: false };
+    watchers.set(number, watcher);
+    return watcher;
+  }
 
   function fail(watcher: Watcher, difference: string, evidence: readonly (Call | undefined)[]): void {
     watcher.hasFailed = true;
@@ -152,9 +189,12 @@ export function watchChecker(env: CheckEnvironment): Checker {
     watcher.latest.set(event.key, event);
     watcher.events.push(event);
     const [from, to] = [Number(previous?.revision ?? 0), Number(event.revision)];
+    // A late watcher does not know the version that a key had at its start.
+    const expectedVersion =
+      previous === undefined && watcher.lateStartMs !== null ? null : (previous?.version ?? 0) + 1;
     if (to <= from) {
       fail(watcher, `${describe(event)} arrived after revision ${from}`, [previous?.call, event.call]);
-    } else if (event.value !== null && event.version !== (previous?.version ?? 0) + 1) {
+    } else if (event.value !== null && expectedVersion !== null && event.version !== expectedVersion) {
       const missed = acknowledged.find(({ key, revision }) => key === event.key && +revision > from && +revision < to);
       fail(watcher, `an event before ${describe(event)} is missing`, [previous?.call, missed?.call, event.call]);
     }
@@ -173,7 +213,7 @@ export function watchChecker(env: CheckEnvironment): Checker {
       fail(watcher, `${describe(event)} was never committed`, [rejected.get(id), event.call]);
       return;
     }
-    const [missed] = missing.values();
+    const missed = [...missing.values()].find((write) => mustHaveSeen(watcher, write));
     if (missed === undefined) return;
     const ofKey = watcher.events.filter(({ key }) => key === missed.key);
     const before = ofKey.findLast(({ revision }) => Number(revision) < Number(missed.revision));
@@ -187,10 +227,10 @@ export function watchChecker(env: CheckEnvironment): Checker {
       const { input } = call;
       if (input?.kind === 'write') observeWrite(call, input);
       if (input?.kind !== 'event') return;
-      const { watcher: number, change, error } = input;
-      const watcher = watchers.get(number) ?? { number, events: [], latest: new Map(), hasFailed: false };
-      watchers.set(number, watcher);
-      if (error !== undefined) env.fail(`a watch failed: ${error}`, [call]);
+      const { watcher: number, change, error, hasExpired } = input;
+      const watcher = watchers.get(number) ?? addWatcher(number, call.callMs);
+      if (hasExpired) watcher.hasExpired = true;
+      if (error !== undefined) fail(watcher, `the watch failed: ${error}`, [call]);
       if (change !== undefined && !watcher.hasFailed) observeChange(watcher, { ...change, call });
     },
     finish() {

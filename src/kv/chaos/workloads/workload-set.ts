@@ -88,6 +88,7 @@ export class WorkloadSet {
       signal: this.#stop.signal,
       now: () => journal.now(),
       earlyMs: () => EARLY_MS,
+      wasDiskFull: () => shared.testbed?.disks?.wasFull ?? false,
       sleep,
       trace,
     };
