@@ -11,7 +11,7 @@ import { STEPS, type Step } from './steps.js';
 const MAX_UNINSTALL_MS = 30_000;
 const MAX_PRINTED_FAILURES = 10;
 /** The release that the step `upgrade` starts from. */
-const PREVIOUS = '0.4.0';
+const PREVIOUS = '0.5.0';
 
 const flags = readFlags(
   {
@@ -55,7 +55,6 @@ async function runStep(release: Release, name: string, step: Step): Promise<void
   const { httpWrites, redisWrites, transactions, failures, unanswered, slowestMs } = await release.writer('stop');
   const seconds = Math.round((performance.now() - startMs) / 1_000);
   const { acknowledged, lost, appliedWithoutReply, violations } = await release.writer('audit');
-  const unexpected = failures.filter((failure) => !step.knownFailure?.test(failure));
   report(
     `${name}: ${seconds} s, ${httpWrites} HTTP and ${redisWrites} Redis writes (${transactions} transactions), ` +
       `${failures.length} failed, ${unanswered} met a closed Redis connection, slowest ${slowestMs} ms; ` +
@@ -65,7 +64,7 @@ async function runStep(release: Release, name: string, step: Step): Promise<void
       ...violations,
       ...(transactions === 0 ? ['no transaction was committed'] : []),
       ...(httpWrites === 0 || redisWrites === 0 ? ['a protocol wrote nothing'] : []),
-      ...(step.unplanned ? [] : [...appliedWithoutReply.map((key) => `${key} was set without a reply`), ...unexpected]),
+      ...(step.unplanned ? [] : [...appliedWithoutReply.map((key) => `${key} was set without a reply`), ...failures]),
     ],
   );
 }

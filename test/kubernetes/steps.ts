@@ -7,8 +7,6 @@ import { imageFlag, podNames, type Release } from './release.js';
 export interface Step {
   /** Requests may fail in an unplanned step, but no acknowledged write may be lost. */
   readonly unplanned?: true;
-  /** Matches the failures that a planned step reports without failing. */
-  readonly knownFailure?: RegExp;
   /** `size` is the number of pods before the step. */
   run(release: Release, size: number): Promise<void>;
 }
@@ -33,9 +31,6 @@ export const STEPS = {
 
   /** A run that includes this step starts with the chart and the image of the previous release. */
   upgrade: {
-    // A node of 0.4.0 can exit without responding to a forwarded transaction that waits for a lock. The audit still
-    // checks such a transaction, and the step `restart` allows this build no failure.
-    knownFailure: / http-\d+-txn: 504 .*lost its leader or connection/,
     async run(release, size) {
       const upgradeStatus = async () => JSON.parse(await release.quorate('upgrade', 'status', '--output=json'));
       const before = await upgradeStatus();

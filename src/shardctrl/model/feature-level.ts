@@ -10,11 +10,14 @@ export const FIRST_LEVEL = 1;
 /** The level of everything replicated that was added after release 0.3.0, up to 0.4.0. */
 export const LEVEL_2 = 2;
 
-/** The level of everything replicated that was added after release 0.4.0. */
+/** The level of everything replicated that was added after release 0.4.0, up to 0.5.0. */
 export const LEVEL_3 = 3;
 
+/** The level of everything replicated that was added after release 0.5.0. */
+export const LEVEL_4 = 4;
+
 /** The highest level that this build supports. A release that adds anything replicated raises it by one. */
-export const NEWEST_LEVEL = 3;
+export const NEWEST_LEVEL = 4;
 
 /** The level whose features may be used: every shard that owns slots has logged it. */
 export const activeLevel = (map: ShardMap | null): number => map?.level ?? FIRST_LEVEL;

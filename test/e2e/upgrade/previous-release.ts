@@ -11,7 +11,6 @@ export interface Release {
 }
 
 export const RELEASES = {
-  '0.3.0': { commit: '794c47fbddefe028a5abc6b3a6c9a4c43771ab33', level: 1 },
   '0.4.0': { commit: 'cb7d215862df3ee9fdf85ec3f0ff3bf522ce2829', level: 2 },
   '0.5.0': { commit: 'c2f5254e9ccc02b8061fec52ecc3ce366f1bede1', level: 3 },
 } satisfies Record<string, Release>;
@@ -43,6 +42,6 @@ export async function buildRelease({ commit }: Release): Promise<NodeLaunch> {
       rmSync(cwd, { recursive: true, force: true });
     }
   }
-  // This build has no patched LevelDB to select, and release 0.3.0 rejects the variable as an unknown setting.
+  // This build has no patched LevelDB to select.
   return { main: join(directory, 'dist/kv/cli/main.js'), environment: { QUORATE_LEVELDB: undefined } };
 }

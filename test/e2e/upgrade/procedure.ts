@@ -56,13 +56,7 @@ async function startRelease(release: Release) {
 
   async function start(node: LocalNode, version: Version): Promise<void> {
     versions[node.id] = version;
-    const starts = () => cluster.logOf(node).split('"node started"').length;
-    const earlierStarts = starts();
-    // Release 0.4.0 can report that it is ready before it has opened its Redis port.
-    if (version === 'old') balancer.disabled.add(node);
     await cluster.whenReady(node);
-    await until(`${node.id} to open all ports`, WAIT_MS, async () => starts() > earlierStarts);
-    balancer.disabled.delete(node);
     const level = version === 'old' ? release.level : NEWEST_LEVEL;
     const { nodes } = await http(node.http, 'GET /v1/admin/upgrade');
     expect(nodes).toContainEqual(expect.objectContaining({ id: node.id, supported_level: level }));
@@ -118,12 +112,11 @@ export async function upgradeFrom(release: Release, { skip }: Pick<TestContext, 
 
   await whenHealthy();
   expect(await outputOf(cluster, ['upgrade', 'status'])).toContain(`state ready  active level ${release.level}`);
-  expect(await countShared(cluster, 'commits')).toBe(0);
   expect(await outputOf(cluster, ['upgrade', 'finalize'])).toContain(`state finalized  active level ${NEWEST_LEVEL}`);
   await traffic.progress();
   expect(await countShared(cluster, 'commits')).toBeGreaterThan(0);
   await useSetsAndLocks(cluster, n1);
-  // The backup continues its target, and from now on stores a receipt of each point in the cluster.
+  // The backup continues its target.
   await useRestorePoints(cluster, 'stored/98');
   await traffic.progress();
   await traffic.expectNothingLost();

@@ -11,6 +11,9 @@ import type { Heartbeat } from './node-liveness.js';
 /** Long enough for the node to dial again and read the advice. Afterwards it can show that it has been upgraded. */
 const REJECT_MS = 2_000;
 
+/** Release 0.3.0 has level 1, and each minor release since has added one. */
+const releaseOfLevel = (level: number): string => `0.${level + 2}.0`;
+
 interface OutdatedPeersOptions {
   readonly clock: Clock;
   readonly maps: ShardMapCache;
@@ -66,9 +69,10 @@ export class OutdatedPeers {
     if (supportedLevel < level && (isUnsupported || incarnationOf(maps.map, id) !== undefined))
       return `${id} does not support feature level ${level} and is disconnected; upgrade it`;
     if (!isUnsupported) return null;
+    const [own, next, tooNew] = [0, 1, 2].map((ahead) => releaseOfLevel(supportedLevel + ahead));
     return (
-      `${id} runs release 0.3.0, which cannot be in one cluster with 0.5.0 or newer; ` +
-      'first upgrade every node to 0.4.0, or stop all nodes and start them with the new release'
+      `${id} runs release ${own}, which cannot be in one cluster with ${tooNew} or newer; ` +
+      `first upgrade every node to ${next}, or stop all nodes and start them with the new release`
     );
   }
 }
