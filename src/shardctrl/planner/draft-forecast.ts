@@ -57,9 +57,9 @@ export interface DraftForecast extends PlanForecast {
 /** Returns null if the size of a moving slot is unknown, which means that its shard does not respond. */
 export function forecastDraft(draft: PlanDraft, inputs: ForecastInputs): DraftForecast | null {
   const { sizes, throughput, limits, throttle } = inputs;
-  // The measured plan may have been throttled, which says nothing about one that is not.
-  const isSlow = throughput.keysPerSecond < THROUGHPUT_DEFAULT.keysPerSecond;
-  const unthrottled = { ...inputs, throughput: isSlow ? { ...throughput, ...DEFAULT_RATES } : throughput };
+  // The low rate of a throttled plan says nothing about how fast the nodes can copy.
+  const wasThrottled = !throughput.isFast && throughput.keysPerSecond < THROUGHPUT_DEFAULT.keysPerSecond;
+  const unthrottled = { ...inputs, throughput: wasThrottled ? { ...throughput, ...DEFAULT_RATES } : throughput };
   const best = forecastWith(draft, unthrottled, () => 0);
   if (best === null) return null;
   const throttled = (estimate: 'expectedMs' | 'longestMs'): PlanForecast =>

@@ -8,6 +8,8 @@ import { type BatchSizes, countBatches } from './batch-packing.js';
 export interface PlanThroughput {
   /** The plan that was measured, or null for the defaults. */
   readonly plan: PlanId | null;
+  /** Present if the measured plan was not throttled. Otherwise the rates may be far below what the nodes can do. */
+  readonly isFast?: true;
   /** Number of batches measured. */
   readonly batches: number;
   /** Overhead before the first batch and after the last: creating and retiring shards. */
@@ -55,6 +57,9 @@ export const THROUGHPUT_DEFAULT: PlanThroughput = {
   longestPauseMs: 150,
 };
 
+/** How many times as long as the defaults a slow or busy machine takes without any throttle. */
+const SLOW_MACHINE = 2.5;
+
 /** Measures the throughput of a plan's copies. Returns null if they have no receipts. */
 export function throughputOf(plan: PlanState, receipts: readonly StoredReceipt[]): PlanThroughput | null {
   const splits = new Set(plan.moves.filter(({ split }) => split).map(({ id }) => id));
@@ -64,16 +69,23 @@ export function throughputOf(plan: PlanState, receipts: readonly StoredReceipt[]
   const spans = copies.map(({ startedMs, publishedMs }): Span => [startedMs, publishedMs]);
   const keys = copies.reduce((sum, receipt) => sum + receipt.keys, 0);
   const bytes = copies.reduce((sum, receipt) => sum + receipt.bytes, 0);
-  // One plan cannot separate the costs of batches, keys and bytes, so scale all defaults by one factor.
-  const slowdown = busyTimeMs(spans) / workloadTimeMs(THROUGHPUT_DEFAULT, { batches: spans.length, keys, bytes });
+  // One plan cannot separate the costs of batches, keys and bytes, so scale all defaults by one factor. The throttle
+  // delays only keys and bytes, so what exceeds the effect of a slow machine is attributed to those.
   const { batchMs, keysPerSecond, bytesPerSecond } = THROUGHPUT_DEFAULT;
+  const busyMs = busyTimeMs(spans);
+  const dataMs = workloadTimeMs(THROUGHPUT_DEFAULT, { batches: 0, keys, bytes });
+  const slowdown = busyMs / (spans.length * batchMs + dataMs);
+  const isThrottled = !plan.fast && dataMs > 0 && slowdown > SLOW_MACHINE;
+  const measuredBatchMs = batchMs * (isThrottled ? SLOW_MACHINE : slowdown);
+  const dataSlowdown = isThrottled ? (busyMs - spans.length * measuredBatchMs) / dataMs : slowdown;
   return {
     plan: plan.id,
+    ...(plan.fast && { isFast: true }),
     batches: spans.length,
     overheadMs: (onlyCopies ? overheadTimeMs(plan, spans) : null) ?? THROUGHPUT_DEFAULT.overheadMs,
-    batchMs: batchMs * slowdown,
-    keysPerSecond: keysPerSecond / slowdown,
-    bytesPerSecond: bytesPerSecond / slowdown,
+    batchMs: measuredBatchMs,
+    keysPerSecond: keysPerSecond / dataSlowdown,
+    bytesPerSecond: bytesPerSecond / dataSlowdown,
     ...pausesOf(copies),
   };
 }

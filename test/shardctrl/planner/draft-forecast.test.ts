@@ -13,7 +13,11 @@ import {
 import { MemoryController, nodesOf, receiptOf } from '../support/memory-controller.js';
 
 /** `rowMs` is the time that the throttle allows per key, each of which has one byte. */
-async function forecast(from: number, shards: number, { keysPerSlot = 10, rowMs = 0, nodes = 3, fast = false } = {}) {
+async function forecast(
+  from: number,
+  shards: number,
+  { keysPerSlot = 10, rowMs = 0, nodes = 3, fast = false, throughput = THROUGHPUT_DEFAULT } = {},
+) {
   const map = { ...(await MemoryController.cluster(3, from)).map, nodes: nodesOf(nodes) };
   const stats = Array.from({ length: SLOT_COUNT }, (_, slot) => ({ slot, keys: keysPerSlot, bytes: keysPerSlot }));
   const figures = snapshotSlotStats(1, stats, []);
@@ -22,7 +26,7 @@ async function forecast(from: number, shards: number, { keysPerSlot = 10, rowMs 
   return forecastDraft(result.draft, {
     map,
     sizes: new SlotSizes(figures),
-    throughput: THROUGHPUT_DEFAULT,
+    throughput,
     limits: { maxPauseMs: 5_000, maxRate: null, fast },
     throttle: {
       isLimiting: rowMs > 0,
@@ -69,6 +73,14 @@ it('allows for a busy machine, on which a first merge took three times as long a
 
 it('ignores the throttle for a fast plan', async () => {
   expect(await forecast(2, 1, { rowMs: 1, fast: true })).toEqual(await forecast(2, 1));
+});
+
+it('learns from a slow plan how long a fast plan takes, unless the slow plan was throttled', async () => {
+  const throttled = { ...THROUGHPUT_DEFAULT, plan: 'p1', keysPerSecond: THROUGHPUT_DEFAULT.keysPerSecond / 4 };
+  const defaultMs = await durationMs(2, 1, { fast: true });
+  expect(await durationMs(2, 1, { fast: true, throughput: throttled })).toBe(defaultMs);
+  const unthrottled = { ...throttled, isFast: true } as const;
+  expect(await durationMs(2, 1, { fast: true, throughput: unthrottled })).toBeGreaterThan(2 * defaultMs);
 });
 
 it('adds a snapshot for each replica that is relocated', async () => {

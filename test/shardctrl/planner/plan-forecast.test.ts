@@ -38,17 +38,24 @@ describe('throughputOf', () => {
   });
 
   it('scales the defaults by the observed slowdown, counting overlapping batches once', () => {
-    const throughput = throughputOf(ended, [
+    const throughput = throughputOf({ ...ended, fast: true }, [
       receipt(500, 1_500, 4_000),
       receipt(500, 1_560, 4_000),
       receipt(5_500, 6_500, 2_000),
     ])!;
     const expectedMs = 3 * batchMs + 10_000_000 / keysPerSecond + 1_000_000_000 / bytesPerSecond;
     const times = 2_060 / expectedMs;
-    expect(throughput).toMatchObject({ plan: 'p3', batches: 3 });
+    expect(throughput).toMatchObject({ plan: 'p3', batches: 3, isFast: true });
     expect(throughput.batchMs).toBeCloseTo(batchMs * times, 6);
     expect(throughput.keysPerSecond).toBeCloseTo(keysPerSecond / times, 6);
     expect(throughput.bytesPerSecond).toBeCloseTo(bytesPerSecond / times, 3);
+  });
+
+  it("attributes the throttle's delays to the keys, not to the batches", () => {
+    const throughput = throughputOf(ended, [receipt(0, 4_000, 4_000), receipt(4_000, 8_000, 4_000)])!;
+    expect(throughput.batchMs).toBe(2.5 * batchMs);
+    const dataMs = 8_000_000 / throughput.keysPerSecond + 800_000_000 / throughput.bytesPerSecond;
+    expect(2 * throughput.batchMs + dataMs).toBeCloseTo(8_000, 6);
   });
 
   it('measures the overhead before the first batch and after the last', () => {
