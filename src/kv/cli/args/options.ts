@@ -77,6 +77,7 @@ export const booleanOption = (describe: string, initial = false) =>
 
 export const WATCH_OPTION = booleanOption('Show progress until finished');
 export const WAIT_OPTION = booleanOption('Wait for completion (--no-wait returns immediately)', true);
+export const YES_OPTION = booleanOption('Do not ask for confirmation on a terminal');
 export const IDEMPOTENCY_KEY_OPTION = valueOption('Token that makes it safe to rerun this command for 10 minutes');
 
 export const ENC_OPTION = {
