@@ -74,7 +74,8 @@ export class ChaosRun {
       monitor.view?.nodes.find(({ http }) => endpoint.endsWith(`//${http}`))?.id ??
       endpoint;
     const currentEndpoints = (): readonly string[] => this.#currentEndpoints();
-    const shared = { endpoints, currentEndpoints, nodeAt, testbed, random, keys: options.keys };
+    const wasShortOfSpace = (): boolean => monitor.wasShortOfSpace;
+    const shared = { endpoints, currentEndpoints, nodeAt, wasShortOfSpace, testbed, random, keys: options.keys };
     this.#workloads = new WorkloadSet(options.workloads, shared, { prefix, limitMs: options.limitMs }, journal);
   }
 

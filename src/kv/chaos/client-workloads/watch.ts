@@ -83,7 +83,7 @@ export function watch(env: Environment): ClientWorkload {
     log('watch started');
     collect(stream).catch((error: Error) => {
       finalEvents.delete(watcher);
-      const hasExpired = error instanceof QuorateError && error.code === 'cursor_expired' && env.wasDiskFull?.();
+      const hasExpired = error instanceof QuorateError && error.code === 'cursor_expired' && env.wasShortOfSpace?.();
       if (!hasExpired) return log('watch failed', { error: error.message });
       log('watch expired after a full disk', { hasExpired });
       unwatched.push(client);

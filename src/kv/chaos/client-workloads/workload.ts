@@ -40,8 +40,8 @@ export interface Environment {
   now(): number;
   /** How much the clock faults so far may shorten a TTL. */
   earlyMs(): number;
-  /** True if a fault has filled a disk recently. Absent where no such fault exists. */
-  wasDiskFull?(): boolean;
+  /** True if a node is short of disk space, or recently was. Absent in the simulator. */
+  wasShortOfSpace?(): boolean;
   sleep(ms: number): Promise<void>;
   log(call: Call): void;
   /** Runs `run`, and fills in `origin` as its requests are answered. Absent in the simulator. */

@@ -11,6 +11,15 @@ const REQUEST_TIMEOUT_MS = 1_000;
 /** Below the request timeout, so that a node waiting on an unreachable peer still responds. */
 const SERVER_TIMEOUT_MS = 700;
 
+/** A client that a fault has cut off may meet the effects of a full disk this long afterwards. */
+const RECENT_MS = 60_000;
+
+/** A node that has given up a replica for lack of space counts until it has the replica again, which can take minutes. */
+const isShortOfSpace = ({ findings = [], nodes, rebuilds }: ClusterView): boolean =>
+  findings.some(({ code }) => code === 'disk_low') ||
+  nodes.some(({ problems = [] }) => problems.some(({ cause }) => cause === 'disk_full')) ||
+  rebuilds.some(({ cause }) => cause.includes('out of disk space'));
+
 /** Returns null on any failure. */
 async function viewOf(endpoint: string): Promise<ClusterView | null> {
   try {
@@ -53,6 +62,7 @@ export class ClusterMonitor {
   readonly #stop = new AbortController();
   readonly #terms = new Map<string, { leader: string | null; term: number }>();
   #epoch = 0;
+  #shortOfSpaceMs = Number.NEGATIVE_INFINITY;
   #view: ClusterView | null = null;
   #shards: readonly MonitoredShard[] = [];
   #running: Promise<void> = Promise.resolve();
@@ -74,6 +84,15 @@ export class ClusterMonitor {
   /** The last view received at the highest epoch. Health fields reflect only the reporting node. */
   get view(): ClusterView | null {
     return this.#view;
+  }
+
+  /** True if a node is short of disk space, or was within the last minute. Shards then keep little change history. */
+  get wasShortOfSpace(): boolean {
+    return this.#journal.now() < this.#shortOfSpaceMs + RECENT_MS;
+  }
+
+  noteShortOfSpace(): void {
+    this.#shortOfSpaceMs = this.#journal.now();
   }
 
   /** Nodes that lead the controller or a shard. */
@@ -102,6 +121,7 @@ export class ClusterMonitor {
     while (!this.#stop.signal.aborted) {
       await sleep(INTERVAL_MS, this.#stop.signal);
       await this.refresh();
+      if (this.#view !== null && isShortOfSpace(this.#view)) this.noteShortOfSpace();
     }
   }
 

@@ -5,10 +5,12 @@ export const DISK_FULL: Nemesis = {
   name: 'disk-full',
   description: 'fill the file system of one node',
   needs: ['small disks'],
-  async inject({ testbed, random }) {
+  async inject({ testbed, monitor, random }) {
     const disks = testbed.disks!;
     const victim = random.pick(testbed.ids);
     const directory = testbed.dataDir(victim);
+    // The fault may be over before a poll shows it.
+    monitor.noteShortOfSpace();
     disks.fill(directory);
     return { what: `disk of ${victim} full`, heal: async () => disks.free(directory) };
   },

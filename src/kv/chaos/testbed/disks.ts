@@ -11,8 +11,6 @@ export type DiskKind = 'ext4' | 'tmpfs';
 
 const MIB = 1024 * 1024;
 const BALLAST = 'ballast';
-/** A client that a fault has cut off may meet the effects of a full disk this long after the space was freed. */
-const RECENT_MS = 60_000;
 const BLOCK = Buffer.alloc(MIB);
 /** The ioctl `FS_IOC_SHUTDOWN` with the flag `NOLOGFLUSH`, which is what `xfs_io -c shutdown` sends. */
 const PERL_SHUTDOWN =
@@ -24,7 +22,6 @@ export class Disks {
   readonly #kind: DiskKind;
   readonly #sizeBytes: number;
   readonly #mounted = new Set<string>();
-  #fullUntilMs = Number.NEGATIVE_INFINITY;
 
   constructor(kind: DiskKind, sizeBytes: number) {
     this.#kind = kind;
@@ -87,14 +84,8 @@ export class Disks {
     this.#mount(directory);
   }
 
-  /** True if a disk is full, or was within the last minute. */
-  get wasFull(): boolean {
-    return performance.now() < this.#fullUntilMs + RECENT_MS;
-  }
-
   /** Takes all free space. */
   fill(directory: string): void {
-    this.#fullUntilMs = Number.POSITIVE_INFINITY;
     const path = join(directory, BALLAST);
     const { bavail, bsize } = statfsSync(directory);
     // Allocating most of the space is much faster than writing it, and takes no space on the host's disk.
@@ -112,7 +103,6 @@ export class Disks {
 
   free(directory: string): void {
     rmSync(join(directory, BALLAST), { force: true });
-    this.#fullUntilMs = performance.now();
   }
 }
 

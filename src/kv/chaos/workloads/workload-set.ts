@@ -36,7 +36,10 @@ const NO_REQUESTS: AimedRequests = {
   recordMovingRequest: async () => undefined,
 };
 
-type Shared = Pick<WorkloadContext, 'endpoints' | 'currentEndpoints' | 'nodeAt' | 'testbed' | 'keys' | 'random'>;
+type Shared = Pick<
+  WorkloadContext,
+  'endpoints' | 'currentEndpoints' | 'nodeAt' | 'testbed' | 'keys' | 'random' | 'wasShortOfSpace'
+>;
 
 export interface WorkloadHistory {
   readonly workload: Workload;
@@ -88,7 +91,6 @@ export class WorkloadSet {
       signal: this.#stop.signal,
       now: () => journal.now(),
       earlyMs: () => EARLY_MS,
-      wasDiskFull: () => shared.testbed?.disks?.wasFull ?? false,
       sleep,
       trace,
     };
