@@ -40,6 +40,7 @@ export class Authenticator implements AuthService {
   readonly rechecks = new Set<() => void>();
   readonly #options: AuthenticatorOptions;
   #timer: Timer | null = null;
+  #hasLookupFailed = false;
 
   constructor(options: AuthenticatorOptions) {
     this.#options = options;
@@ -57,6 +58,14 @@ export class Authenticator implements AuthService {
     return settings === undefined || cache.isEmpty
       ? undefined
       : Math.max(0, Math.floor(settings.cacheMs - cache.ageMs));
+  }
+
+  /**
+   * True if stored tokens are in use, and this node has to reject them all. A node that has not reached the controller
+   * since its start cannot tell whether there are any, until a client presents one.
+   */
+  get rejectsStoredTokens(): boolean {
+    return this.tokensLeftMs === 0 && (Number.isFinite(this.#options.cache.ageMs) || this.#hasLookupFailed);
   }
 
   start(): void {
@@ -85,9 +94,10 @@ export class Authenticator implements AuthService {
     const cached = this.identify(authorization, origin);
     if (!cached.mayBeNew) return cached;
     const { clock, cache } = this.#options;
-    return withTimeout(clock, cache.refresh(), LOOKUP_TIMEOUT_MS, false).then((refreshed) =>
-      cached.afterLookup(refreshed),
-    );
+    return withTimeout(clock, cache.refresh(), LOOKUP_TIMEOUT_MS, false).then((refreshed) => {
+      this.#hasLookupFailed = !refreshed;
+      return cached.afterLookup(refreshed);
+    });
   }
 
   identify(authorization: string | undefined, origin: RequestOrigin): RequestCaller {

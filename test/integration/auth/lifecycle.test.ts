@@ -70,6 +70,26 @@ it('trusts its cache for a bounded time when cut off, although it has a controll
   expect([await statusAt(node, token), await statusAt(node, UNKNOWN)]).toEqual([200, 401]);
 });
 
+it('fails the check of a load balancer while it rejects all stored tokens', { tags: 'slow' }, async () => {
+  const { cluster, call, issue, statusAt } = await secureCluster({ nodes: 4 });
+  const { token } = await issue();
+  const probe = async () => (await call('', 'GET /readyz?serving', { node: 'n4' })).status;
+  // n4 keeps a majority of its shard, and so is not isolated.
+  const kept = cluster
+    .node('n4')
+    .maps.membersOf(2)
+    .find((id) => id !== 'n4');
+  const lost = ['n1', 'n2', 'n3'].filter((id) => id !== kept);
+  for (const id of lost) cluster.kill(id);
+  await cluster.scheduler.runFor(CACHE_MS / 2);
+  expect([await statusAt('n4', token), await probe()]).toEqual([200, 200]);
+  await cluster.scheduler.runFor(CACHE_MS / 2);
+  expect([await statusAt('n4', token), await probe()]).toEqual([503, 503]);
+  for (const id of lost) await cluster.start(id);
+  await cluster.untilHealthy();
+  expect([await statusAt('n4', token), await probe()]).toEqual([200, 200]);
+});
+
 it('counts a host suspend toward the age of the cache', { tags: 'slow' }, async () => {
   const { cluster, issue, statusAt } = await secureCluster();
   const { token } = await issue();

@@ -36,7 +36,7 @@ export interface AdminContext extends NodeComponents {
   readonly secretBytes: (length: number) => Buffer;
   readonly valueBytes: number;
   readonly kv: Pick<KvService, 'list' | 'leases'>;
-  readonly auth: Pick<Authenticator, 'tokensLeftMs'>;
+  readonly auth: Pick<Authenticator, 'tokensLeftMs' | 'rejectsStoredTokens'>;
   readonly losses: LossReports;
   readonly diskSpace: DiskSpaceGuard;
   readonly diskUse: DiskUse;

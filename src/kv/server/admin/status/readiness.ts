@@ -17,6 +17,7 @@ export function readiness(context: AdminContext): ReadinessView {
   const checks = [
     { name: 'map', ok: maps.map !== null, detail },
     ...serviceCheck(context),
+    ...tokenCheck(context),
     ...diskCheck(context),
     ...replicaChecks(context),
   ];
@@ -26,6 +27,11 @@ export function readiness(context: AdminContext): ReadinessView {
 function serviceCheck({ self, service: { reason } }: AdminContext): ReadinessView['checks'] {
   const cause = reason === 'isolated' ? ': it reaches no majority of the nodes or of any shard' : '';
   return reason === null ? [] : [{ name: 'service', ok: false, detail: `${self} is ${reason}${cause}` }];
+}
+
+function tokenCheck({ auth }: AdminContext): ReadinessView['checks'] {
+  const detail = 'the controller is unreachable and the cached tokens have run out, so requests get 503';
+  return auth.rejectsStoredTokens ? [{ name: 'tokens', ok: false, detail }] : [];
 }
 
 /**
