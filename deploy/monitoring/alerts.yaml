@@ -144,7 +144,7 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "A rebuild, drain, resize, replica move or split cannot proceed."
+          summary: "A plan, rebuild, drain, replica move or split cannot proceed."
           runbook_url: docs/runbooks/alerts.md#quorateautomationblocked
       - alert: QuoratePlanStalled
         expr: quorate_plan_state{state="running"} == 1 and ignoring (state) changes(quorate_map_epoch[15m]) == 0

@@ -38,6 +38,7 @@ export * from './planner/plan-draft.js';
 export * from './planner/plan-forecast.js';
 export * from './planner/receipt-audit.js';
 export type { ReshardSpec } from './planner/reshard-spec.js';
+export * from './planner/undo-planner.js';
 export { decodeControllerCommand, encodeControllerCommand } from './state/command-codec.js';
 export {
   type CheckedCommand,

@@ -18,10 +18,17 @@ class ScopeEnded extends Error {
 
 /** Notified when a shard stops or resumes responding, so that other work can proceed meanwhile. */
 export interface StallListener {
-  setStalled(stalled: boolean): void;
+  /** @param reason what the work is waiting for, or null once it continues */
+  setStall(reason: string | null): void;
 }
 
-export const IGNORE_STALLS: StallListener = { setStalled: () => {} };
+export const IGNORE_STALLS: StallListener = { setStall: () => {} };
+
+/** Work of the controller that cannot proceed for now. `task` stays the same while `reason` changes. */
+export interface Obstacle {
+  readonly task: string;
+  readonly reason: string;
+}
 
 /** When to stop retrying a call. */
 export interface RetryLimit {
@@ -181,9 +188,12 @@ export class LeaderScope {
       const response = await this.#attempt(() => call(limitMs), limit.cancelled);
       this.throwIfEnded();
       if (response === 'cancelled') return null;
+      if (!(response instanceof ShardUnavailable)) {
+        listener.setStall(null);
+        return response.value;
+      }
       // A very short timeout is no evidence that the shard is stalled.
-      if (response !== null || 2 * limitMs >= this.settings.callTimeoutMs) listener.setStalled(response === null);
-      if (response !== null) return response.value;
+      if (2 * limitMs >= this.settings.callTimeoutMs) listener.setStall(response.message);
       await this.sleep(Math.max(0, Math.min(this.backoffMs(attempt), this.#remainingMs(limit))));
     }
   }
@@ -194,11 +204,10 @@ export class LeaderScope {
     return this.retry(IGNORE_STALLS, call, { deadlineMs, cancelled: NEVER });
   }
 
-  /** Returns null if the shard is unavailable. */
   async #attempt<T>(
     call: () => Promise<T>,
     cancelled: RetryLimit['cancelled'],
-  ): Promise<{ readonly value: T } | 'cancelled' | null> {
+  ): Promise<{ readonly value: T } | 'cancelled' | ShardUnavailable> {
     let unsubscribe = (): void => undefined;
     try {
       const response = call().then((value) => ({ value }));
@@ -210,7 +219,7 @@ export class LeaderScope {
       });
       return await Promise.race([response, stop]);
     } catch (error) {
-      if (error instanceof ShardUnavailable) return null;
+      if (error instanceof ShardUnavailable) return error;
       throw error;
     } finally {
       unsubscribe();

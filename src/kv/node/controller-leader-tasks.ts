@@ -95,8 +95,8 @@ export class ControllerLeaderTasks {
 
   /** Empty unless this node leads the controller. */
   get automation(): AutomationStatus {
-    const { obstacles = [], irreplaceable = new Map() } = this.#members?.tracker ?? {};
-    return { obstacles: [...obstacles, ...(this.#balance?.obstacles ?? [])], irreplaceable };
+    const obstacles = [this.#plans, this.#members, this.#balance].flatMap((driver) => driver?.obstacles ?? []);
+    return { obstacles, irreplaceable: this.#members?.tracker.irreplaceable ?? new Map() };
   }
 
   /** Starts or stops the work to match the current leadership. Also runs periodically. */

@@ -3,7 +3,7 @@
  * the measurements and decides when a plan may start.
  */
 import type { Clock, EventSink, GroupId } from '../../raft/index.js';
-import type { Obstacle } from '../membership/obstacles.js';
+import type { Obstacle } from '../leader-scope.js';
 import { nextShardId, type ShardEntry, type ShardMap, shardName } from '../model/shard-map.js';
 import { checkSize } from '../planner/oversized.js';
 import type { ReshardSpec } from '../planner/reshard-spec.js';

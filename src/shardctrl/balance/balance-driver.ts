@@ -8,8 +8,8 @@
  */
 
 import type { GroupId, NodeId, Timer } from '../../raft/index.js';
+import type { Obstacle } from '../leader-scope.js';
 import { awaitsNode, lostAfter } from '../membership/member-repair.js';
-import type { Obstacle } from '../membership/obstacles.js';
 import type { PlanState, SlotMove } from '../model/plan.js';
 import { AUTO_BALANCE_COOLDOWN_MS, type BalanceSettings } from '../model/settings.js';
 import { groupOf, nodesOf, type ShardMap, shardName } from '../model/shard-map.js';

@@ -42,8 +42,8 @@ export class ChangeRun implements StallListener {
   readonly #trackers = new Map<ReplicaId, CatchUpTracker>();
   readonly #transfers = new Map<NodeId, number>();
   #failingSinceMs: number | null = null;
-  /** True while the group's leader does not respond. */
-  #isStalled = false;
+  /** Set while the group's leader does not respond. */
+  #stall: string | null = null;
   #pollMs = FIRST_POLL_MS;
 
   constructor(
@@ -60,11 +60,16 @@ export class ChangeRun implements StallListener {
 
   /** False while the change is stalled or lagging. It may then never end, so it must not block others. */
   isActive(): boolean {
-    return !this.#isStalled && this.laggingNodes.length === 0;
+    return this.obstacle === null;
   }
 
-  setStalled(stalled: boolean): void {
-    this.#isStalled = stalled;
+  /** Why the change makes no progress, or null. */
+  get obstacle(): string | null {
+    return this.#stall ?? (this.laggingNodes.length === 0 ? null : `${this.laggingNodes.join(', ')} cannot catch up`);
+  }
+
+  setStall(reason: string | null): void {
+    this.#stall = reason;
   }
 
   async run(): Promise<void> {

@@ -1,5 +1,7 @@
 /** Predicts whether the nodes have the resources for a drain, a plan or the loss of a node, and says what is missing. */
 import type { GroupId, NodeId } from '../../raft/index.js';
+import { checkDrain } from '../model/drain-check.js';
+import { pendingResizes } from '../model/plan.js';
 import {
   activeNodes,
   CONTROLLER_GROUP,
@@ -7,6 +9,7 @@ import {
   groupOf,
   groupsOf,
   hasReplicaOn,
+  isReplacing,
   newShardEntry,
   nextShardId,
   nodesOf,
@@ -14,10 +17,11 @@ import {
 } from '../model/shard-map.js';
 import { countSlots, NO_SLOTS } from '../model/slot-ranges.js';
 import { SlotSizes } from '../model/slot-stats.js';
-import { eligibleNodes, replicaCounts } from '../planner/placement.js';
+import { drainViewOf, eligibleNodes, replicaCounts } from '../planner/placement.js';
 import { type DraftResult, draftBalance, draftMove, draftReshard, type PlanDraft } from '../planner/plan-draft.js';
 import type { ReshardSpec } from '../planner/reshard-spec.js';
 import { initialShard } from '../planner/split-planner.js';
+import { draftUndo } from '../planner/undo-planner.js';
 import { type ControllerCommand, controllerCommandSchema } from '../state/commands/registry.js';
 import type { ControllerStateMachine } from '../state/controller-state-machine.js';
 import { type Capacity, Headroom } from './headroom.js';
@@ -105,6 +109,16 @@ export function shortageOfPlan(
   return addMissingReplicas({ ...view, map }, headroom, groupsOf(map)).shortageSince(settled(view));
 }
 
+/** Says why a drain of the node could not finish, or returns null. A request that starts no drain is not checked. */
+function drainObstacle(state: ControllerStateMachine, view: DemandView, node: NodeId): string | null {
+  const { map, healthy } = view;
+  if (!activeNodes(map).some(({ id }) => id === node)) return null;
+  const plan = state.runningPlan();
+  const sizes = new Map(pendingResizes(plan?.ending ? null : plan).map(({ shard, after }) => [shard, after.length]));
+  const isRunning = (id: NodeId): boolean => healthy(id) && !isReplacing(map, id);
+  return checkDrain(drainViewOf(map, isRunning, sizes), [node]) ?? shortageWithout(view, node);
+}
+
 /** Returns a function that says what the nodes lack for a command. Null if the command places no data, or is invalid. */
 export function commandCheck(
   state: ControllerStateMachine,
@@ -122,8 +136,12 @@ export function commandCheck(
       return planCheck((map) => draftMove(map, command.slots, command.to, command.downNodes));
     case 'balance':
       return planCheck((map) => draftBalance(map, command.moves, command.downNodes));
+    case 'undo_plan': {
+      const plan = state.plan(command.plan);
+      return plan && planCheck((map) => draftUndo(map, nextShardId(map, state.retired()), { ...command, plan }));
+    }
     case 'drain_node':
-      return (view) => shortageWithout(view, command.node);
+      return (view) => drainObstacle(state, view, command.node);
     case 'change_members':
       return ({ map, capacity }) => {
         const members = groupOf(map, command.group);

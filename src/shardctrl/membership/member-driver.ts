@@ -4,7 +4,7 @@
  */
 
 import type { GroupId, NodeId } from '../../raft/index.js';
-import { LeaderScope } from '../leader-scope.js';
+import { LeaderScope, type Obstacle } from '../leader-scope.js';
 import type { MemberChange } from '../model/member-change.js';
 import {
   CONTROLLER_GROUP,
@@ -76,6 +76,14 @@ export class MemberDriver {
   /** Stops sending and proposing immediately. */
   stop(): void {
     this.#scope.end();
+  }
+
+  /** The changes in flight that make no progress, and those that cannot start. */
+  get obstacles(): readonly Obstacle[] {
+    const stalled = [...this.#runs.values()].flatMap(({ group, obstacle: reason }) =>
+      reason === null ? [] : { task: `the membership change of ${groupName(group)}`, reason },
+    );
+    return [...this.tracker.obstacles, ...stalled];
   }
 
   async #runChange(group: GroupId): Promise<void> {

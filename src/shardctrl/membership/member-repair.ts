@@ -5,7 +5,7 @@
 
 import type { GroupId, NodeId } from '../../raft/index.js';
 import { REPLICAS_DEFAULT } from '../model/limits.js';
-import type { MemberProposal } from '../model/member-change.js';
+import { drainCause, type MemberProposal } from '../model/member-change.js';
 import {
   activeNodes,
   CONTROLLER_GROUP,
@@ -148,7 +148,7 @@ function* drainSteps(view: RepairView): Generator<MemberProposal> {
     for (const [group, members] of groupsOf(map)) {
       // A group without a quorum cannot change and must not block the others.
       if (busy.has(group) || !isMember(members, node) || !hasMajority(nodesOf(members), healthy)) continue;
-      const cause = `${node} is being drained`;
+      const cause = drainCause(node);
       const rest = nodesOf(members).filter((other) => other !== node);
       if (rest.length >= desiredSize(map, group, members, activeNodes(map))) {
         if (hasMajority(rest, healthy)) yield { group, add: [], remove: [node], cause };

@@ -1,8 +1,9 @@
 /** Explains why membership changes that are due cannot start, and warns of a node whose loss could not be repaired. */
 
 import type { EventSink, GroupId, NodeId } from '../../raft/index.js';
-import { type PlanState, pendingResizes } from '../model/plan.js';
-import { groupName, groupsOf, hasMajority, isMember, nodesOf } from '../model/shard-map.js';
+import type { Obstacle } from '../leader-scope.js';
+import { type PlanState, pendingResizes, shardsAwaitingSplit } from '../model/plan.js';
+import { groupName, groupOf, groupsOf, hasMajority, hasReplicaOn, isMember, nodesOf } from '../model/shard-map.js';
 import { addMissingReplicas, shortageWithout } from './demand.js';
 import { type Capacity, Headroom } from './headroom.js';
 import { NO_LIMITS } from './move-limits.js';
@@ -13,12 +14,6 @@ import { colocationMoves, nextSpreadMove } from './spreading.js';
 const MAX_LOSS_CHECKS = 8;
 const MAX_NAMED_GROUPS = 3;
 
-/** Automatic work that cannot proceed without an operator. `task` stays the same while `reason` changes. */
-export interface Obstacle {
-  readonly task: string;
-  readonly reason: string;
-}
-
 export interface AutomationStatus {
   readonly obstacles: readonly Obstacle[];
   /** For each node whose replicas would not fit on the others, what those lack. */
@@ -28,6 +23,27 @@ export interface AutomationStatus {
 function nameGroups(groups: readonly GroupId[]): string {
   const more = groups.length - MAX_NAMED_GROUPS;
   return groups.slice(0, MAX_NAMED_GROUPS).map(groupName).join(', ') + (more > 0 ? ` and ${more} more` : '');
+}
+
+/** Says why the members of some of the groups cannot be changed now, or returns null. */
+function whyUnchangeable({ map, busy, changes, healthy }: RebuildView, groups: readonly GroupId[]): string | null {
+  const about = (found: readonly GroupId[], singular: string, plural: string): string | null =>
+    found.length === 0 ? null : `${nameGroups(found)} ${found.length === 1 ? singular : plural}`;
+  const leaderless = groups.filter((group) => !hasMajority(nodesOf(groupOf(map, group)!), healthy));
+  const changing = groups.filter((group) => changes.some((change) => change.group === group));
+  return (
+    about(leaderless, 'has no majority', 'have no majority') ??
+    about(
+      changing,
+      'has a membership change that makes no progress',
+      'have membership changes that make no progress',
+    ) ??
+    about(
+      groups.filter((group) => busy.has(group)),
+      'is being created or retired',
+      'are being created or retired',
+    )
+  );
 }
 
 /** Assumes that the member driver has started every change that it can. */
@@ -49,8 +65,10 @@ function* findObstacles(view: RebuildView, capacity: Capacity, plan: PlanState |
 
   for (const node of map.draining) {
     const left = idle.filter(([, members]) => isMember(members, node));
-    const reason = shortageOf(left) ?? `no other healthy node can take ${names(left)} now`;
-    if (left.length > 0) yield { task: `the drain of ${node}`, reason };
+    const unplaced =
+      left.length === 0 ? null : (shortageOf(left) ?? `no other healthy node can take ${names(left)} now`);
+    const hosted = groupsOf(map).flatMap(([group, members]) => (hasReplicaOn(members, node) ? group : []));
+    yield { task: `the drain of ${node}`, reason: unplaced ?? whyUnchangeable(view, hosted) };
   }
 
   const planned = new Map(pendingResizes(plan).map(({ shard, after }) => [shard, after.length]));
@@ -59,7 +77,13 @@ function* findObstacles(view: RebuildView, capacity: Capacity, plan: PlanState |
     .filter(([, { members, replicas }]) => members.length < replicas);
   const isPlanned = plan?.status === 'running' && short.some(([group]) => planned.has(group));
   const tooFew = isPlanned && map.nodes.some(({ id }) => !healthy(id)) ? 'too few nodes are healthy' : null;
-  yield { task: `adding replicas to ${names(short)}`, reason: shortageOf(short) ?? tooFew };
+  const adding = `adding replicas to ${names(short)}${isPlanned ? ` for plan ${plan.id}` : ''}`;
+  yield { task: adding, reason: shortageOf(short) ?? tooFew };
+  if (plan?.status === 'running' && plan.ending === null) {
+    const awaitingSplit = shardsAwaitingSplit(plan);
+    const due = [...planned.keys()].filter((shard) => !awaitingSplit.has(shard));
+    yield { task: `plan ${plan.id}`, reason: whyUnchangeable(view, due) };
+  }
 
   // These are the moves that unlimited resources would allow.
   const moves = [...colocationMoves({ ...view, headroom: undefined })];

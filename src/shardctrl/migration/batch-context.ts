@@ -20,7 +20,8 @@ export class BatchContext implements StallListener {
   readonly batch: SlotBatch;
   readonly trace: BatchTrace;
   readonly untilPlanEnds: RetryLimit;
-  isStalled = false;
+  /** What the batch is waiting for, or null while it makes progress. */
+  stall: string | null = null;
   readonly #onStalled: () => void;
   readonly #latestCommitMs = new Map<number, number>();
 
@@ -32,10 +33,10 @@ export class BatchContext implements StallListener {
     this.#onStalled = onStalled;
   }
 
-  setStalled(stalled: boolean): void {
-    if (stalled === this.isStalled) return;
-    this.isStalled = stalled;
-    this.#onStalled();
+  setStall(reason: string | null): void {
+    const hasChanged = (reason === null) !== (this.stall === null);
+    this.stall = reason;
+    if (hasChanged) this.#onStalled();
   }
 
   get nowMs(): number {
@@ -98,7 +99,7 @@ export class BatchContext implements StallListener {
           {},
         );
       }
-      this.setStalled(true);
+      this.setStall(`${shardName(shard)} responds to ${command.kind} with ${response.kind}`);
       await this.scope.sleep(this.scope.backoffMs(attempt));
     }
   }

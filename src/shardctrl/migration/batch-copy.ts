@@ -205,7 +205,7 @@ export class BatchCopy {
     const endMs = context.nowMs + timeoutMs;
     // A call that uses its full timeout may just be slow. The probes that follow decide whether it is stalled.
     const listener: StallListener = {
-      setStalled: (stalled) => context.setStalled(stalled && (context.isStalled || context.nowMs < endMs)),
+      setStall: (reason) => context.setStall(context.stall !== null || context.nowMs < endMs ? reason : null),
     };
     const call = (limitMs: number) => scope.shards.copy(request, limitMs);
     return scope.retry(listener, call, context.within(timeoutMs, limit), timeoutMs).finally(() => release?.());

@@ -50,9 +50,9 @@ export class BatchRun {
     this.#inherited = inherited;
   }
 
-  /** True while waiting for a shard. A stalled batch does not count towards the concurrency limits. */
-  get isStalled(): boolean {
-    return this.#context.isStalled;
+  /** What the batch is waiting for, or null. A stalled batch does not count towards the concurrency limits. */
+  get stall(): string | null {
+    return this.#context.stall;
   }
 
   /** Resolves when the batch is no longer in flight or another driver has advanced it. */

@@ -4,7 +4,7 @@
  * All progress is in the controller log, so a new leader can take over at any point.
  */
 
-import { type DriverOptions, LeaderScope, type StallListener } from '../leader-scope.js';
+import { type DriverOptions, LeaderScope, type Obstacle, type StallListener } from '../leader-scope.js';
 import { activeLevel, FIRST_LEVEL } from '../model/feature-level.js';
 import {
   DRIVER_ENDED,
@@ -29,7 +29,7 @@ import { finalizePlan } from './plan-finalizer.js';
 /** A batch that is being sized and is not in the log yet. */
 interface PendingBatch extends StallListener {
   readonly move: PlanMove;
-  isStalled: boolean;
+  stall: string | null;
 }
 
 /** Serves one leadership, and cannot be restarted. */
@@ -60,6 +60,14 @@ export class PlanDriver {
   /** Stops sending and proposing immediately. Late responses are ignored. */
   stop(): void {
     this.#scope.end();
+  }
+
+  /** What the running plan is waiting for. Of several stalled batches, it names the first. */
+  get obstacles(): readonly Obstacle[] {
+    const plan = this.#scope.controller.state().runningPlan();
+    const [reason] = [...this.#runs.values(), ...this.#pending.values()].flatMap(({ stall }) => stall ?? []);
+    if (plan === null || reason === undefined) return [];
+    return [{ task: `${plan.ending === null ? '' : 'the rollback of '}plan ${plan.id}`, reason }];
   }
 
   #reconcile(): void {
@@ -128,8 +136,8 @@ export class PlanDriver {
     // A rate-limited plan runs one batch at a time, at the full rate.
     const total = plan.maxRate === undefined ? batchesMax : 1;
     const limiter = new ConcurrencyLimiter(map, { total, perNode: batchesPerNodeMax });
-    for (const batch of active) if (this.#runs.get(batch.move)?.isStalled === false) limiter.add(batch);
-    for (const pending of this.#pending.values()) if (!pending.isStalled) limiter.add(pending.move);
+    for (const batch of active) if (this.#runs.get(batch.move)?.stall === null) limiter.add(batch);
+    for (const pending of this.#pending.values()) if (pending.stall === null) limiter.add(pending.move);
     return limiter;
   }
 
@@ -153,11 +161,11 @@ export class PlanDriver {
     const key = `${plan.id}/${move.id}`;
     const pending: PendingBatch = {
       move,
-      isStalled: false,
-      setStalled: (stalled) => {
-        if (pending.isStalled === stalled) return;
-        pending.isStalled = stalled;
-        this.#wake();
+      stall: null,
+      setStall: (reason) => {
+        const hasChanged = (reason === null) !== (pending.stall === null);
+        pending.stall = reason;
+        if (hasChanged) this.#wake();
       },
     };
     this.#pending.set(key, pending);
@@ -169,7 +177,7 @@ export class PlanDriver {
     const { settings } = this.#scope;
     if (move.failures >= settings.attemptsMax) return this.#fail(plan, move);
     if (move.failures > 0) {
-      pending.setStalled(true);
+      pending.setStall(`a batch of ${move.id} failed and will be repeated: ${move.lastFailure}`);
       await this.#scope.sleep(this.#scope.backoffMs(move.failures));
     }
     const limit = this.#scope.untilPlanEnds(plan.id);

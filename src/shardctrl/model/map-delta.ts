@@ -53,6 +53,7 @@ export type MapDelta =
   /** Replaces the whole map, including its epoch. */
   | { readonly kind: 'recovered'; readonly map: ShardMap }
   | { readonly kind: 'draining'; readonly node: NodeId; readonly reusable?: true }
+  | { readonly kind: 'drain_cancelled'; readonly node: NodeId }
   /** Makes the removal of a draining or removed node permanent. */
   | { readonly kind: 'barred'; readonly node: NodeId }
   | { readonly kind: 'gone'; readonly node: NodeId }
@@ -145,6 +146,8 @@ function changedFields(map: ShardMap, delta: MapDelta): Partial<ShardMap> {
         ...withoutReplacement(map, delta.node),
         ...(delta.reusable ? withReusable(map, delta.node, 0) : withoutReusable(map, delta.node)),
       };
+    case 'drain_cancelled':
+      return { draining: map.draining.filter((node) => node !== delta.node), ...withoutReusable(map, delta.node) };
     case 'barred':
       return withoutReusable(map, delta.node);
     case 'gone':

@@ -41,6 +41,9 @@ export interface MemberChange {
   readonly abandoned?: readonly ShardMember[];
 }
 
+/** The cause of a change that moves a replica off a draining node. The state machine matches on this text. */
+export const drainCause = (node: NodeId): string => `${node} is being drained`;
+
 /** An automatic membership change that has not been proposed yet. */
 export interface MemberProposal {
   readonly group: GroupId;

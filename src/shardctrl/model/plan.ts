@@ -7,7 +7,7 @@
  */
 
 import type { GroupId, NodeId } from '../../raft/index.js';
-import type { PlacedShard, ShardMember } from './shard-map.js';
+import type { PlacedShard, ShardMember, ShardWeight } from './shard-map.js';
 import type { FreezeReceipt, Installed, MoveId } from './shard-port.js';
 import { countSlots, type SlotRanges, slotsOf, subtractSlots } from './slot-ranges.js';
 import type { ShareBy } from './slot-stats.js';
@@ -96,12 +96,12 @@ export interface PlanLimits {
 
 export interface PlanState {
   readonly id: PlanId;
-  readonly kind: 'reshard' | 'move' | 'balance';
+  readonly kind: 'reshard' | 'move' | 'balance' | 'undo';
   readonly status: PlanStatus;
   readonly ending: PlanEnding | null;
   /** Why the plan failed or was cancelled. */
   readonly reason: string | null;
-  /** The overload that a balance plan or an automatic split addresses. */
+  /** The overload that a balance plan or an automatic split addresses, or the plan that this one undoes. */
   readonly cause?: string;
   readonly createdMs: number;
   readonly endedMs: number | null;
@@ -131,6 +131,8 @@ export interface PlanState {
   readonly excludedShards: readonly GroupId[];
   readonly excludedNodes: readonly NodeId[];
   readonly balance: readonly ShardBalance[];
+  /** What an undo restores, besides slots and replicas. `weights` lists only those that changed. Absent below level 4. */
+  readonly before?: { readonly by: ShareBy; readonly weights: readonly ShardWeight[] };
 }
 
 type BatchPhase =

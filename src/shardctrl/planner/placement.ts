@@ -5,6 +5,7 @@
  */
 
 import type { GroupId, NodeId } from '../../raft/index.js';
+import type { DrainView } from '../model/drain-check.js';
 import { MAX_REPLICAS, MIN_REPLICAS, REPLICAS_DEFAULT } from '../model/limits.js';
 import {
   activeNodes,
@@ -14,6 +15,7 @@ import {
   groupsOf,
   hasReplicaOn,
   type NodeEntry,
+  nodesOf,
   type PlacedShard,
   type ShardEntry,
   type ShardMap,
@@ -235,18 +237,20 @@ export function replicaCounts(map: ShardMap): ReadonlyMap<NodeId, number> {
 export const eligibleNodes = (map: ShardMap, group: GroupMembers): readonly NodeEntry[] =>
   activeNodes(map).filter((node) => !hasReplicaOn(group, node.id) && !group.avoids.includes(node.id));
 
-/** Returns why the node cannot be drained, or null if it can. */
-export function checkDrain(map: ShardMap, node: NodeId): string | null {
-  const left = activeNodes(map).filter((entry) => entry.id !== node).length;
-  // Shards on other nodes count too, since they may have to leave another draining node.
-  const tooLarge = map.shards.filter((shard) => shard.members.length > left);
-  if (tooLarge.length === 0) return null;
-  const names = tooLarge.map((shard) => shardName(shard.id)).join(', ');
-  const largest = Math.max(...tooLarge.map((shard) => shard.members.length));
-  const shortfall = largest - left;
-  return (
-    `${names} ${tooLarge.length === 1 ? 'has' : 'have'} ${largest} replicas, and only ${left} ` +
-    `${left === 1 ? 'node' : 'nodes'} would be left: add ${shortfall} more ` +
-    `${shortfall === 1 ? 'node' : 'nodes'} first, or remove a replica from each`
-  );
-}
+/**
+ * What `checkDrain` needs to know about a map.
+ * @param plannedSizes by shard, the number of replicas that a running plan is about to give it
+ */
+export const drainViewOf = (
+  map: ShardMap,
+  isRunning: DrainView['isRunning'],
+  plannedSizes: ReadonlyMap<GroupId, number> = new Map(),
+): DrainView => ({
+  nodes: activeNodes(map).map(({ id }) => id),
+  isRunning,
+  groups: map.shards.map((shard) => ({
+    name: shardName(shard.id),
+    members: nodesOf(shard),
+    size: Math.max(shard.members.length, plannedSizes.get(shard.id) ?? 0),
+  })),
+});

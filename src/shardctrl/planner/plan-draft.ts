@@ -60,7 +60,10 @@ export function draftReshard(map: ShardMap, nextShard: GroupId, request: Reshard
   const found = findParticipants(map, created, spec);
   if (!found.ok) return found;
   const { participants, sizes } = found;
-  const { moves, equalized } = movesFor(participants, { sources: splitSourcesOf(map, spec), created }, spec.by, sizes);
+  if (spec.keepSlots && spec.shards !== map.shards.length)
+    return { ok: false, missing: 'the number of shards changed concurrently; retry' };
+  const splits = { sources: splitSourcesOf(map, spec), created };
+  const { moves, equalized } = spec.keepSlots ? NO_MOVES : movesFor(participants, splits, spec.by, sizes);
   const placed = placeNew(map, created, moves, spec);
   // Shrinking places nothing, so a shortage of nodes does not matter.
   if (!placed.ok && (growth > 0 || spec.replicas !== null)) return placed;
@@ -80,7 +83,7 @@ export function draftReshard(map: ShardMap, nextShard: GroupId, request: Reshard
       ...(placed.ok ? placed.warnings : []),
       ...specWarnings(created, resizes, spec),
       ...quorumWarnings(map, moves, [...participants.retiring, ...resizes.map(({ shard }) => shard)], spec.downNodes),
-      ...(sizes === null || spec.by === 'slots'
+      ...(sizes === null || spec.by === 'slots' || spec.keepSlots
         ? []
         : sizeWarnings({ participants, moves, shares, created, by: spec.by, equalized, sizes })),
     ],
@@ -94,12 +97,13 @@ export function draftReshard(map: ShardMap, nextShard: GroupId, request: Reshard
 }
 
 /** A node that is being replaced cannot start a replica, even if the proposer does not see it as down. */
-const unavailableNodes = ({ replacing = [] }: ShardMap, { downNodes }: Required<ReshardSpec>): NodeId[] => [
+export const unavailableNodes = ({ replacing = [] }: ShardMap, { downNodes }: Required<ReshardSpec>): NodeId[] => [
   ...downNodes,
   ...replacing,
 ];
 
-function placeNew(
+/** Chooses the members of the new shards. */
+export function placeNew(
   map: ShardMap,
   created: readonly GroupId[],
   moves: readonly SlotMove[],
@@ -147,6 +151,8 @@ interface PlannedMoves {
   /** The quantity actually equalized: `slots` if there is no data yet. */
   readonly equalized: ShareBy;
 }
+
+const NO_MOVES: PlannedMoves = { moves: [], equalized: 'slots' };
 
 function movesFor(
   { included, retiring, targets }: Participants,
@@ -228,7 +234,8 @@ function draftOfMoves(
   };
 }
 
-function sharesAfter(
+/** The number of slots of each shard once the moves are made. */
+export function sharesAfter(
   map: ShardMap,
   added: readonly GroupId[],
   retired: readonly GroupId[],

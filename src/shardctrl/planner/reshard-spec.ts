@@ -10,6 +10,8 @@ export interface ReshardSpec {
   readonly shards: number;
   /** Replicas per shard. Null gives new shards as many as the others have. */
   readonly replicas: number | null;
+  /** Change only the replicas, however uneven the shards are. `shards` must be their current number. */
+  readonly keepSlots?: boolean | undefined;
   /** Default: slots. */
   readonly by?: ShareBy;
   /** New weights, for existing or new shards. Unlisted shards keep theirs. */
@@ -22,11 +24,12 @@ export interface ReshardSpec {
   readonly downNodes?: readonly NodeId[];
   /** Shards that may be split. The slots of all others are copied. */
   readonly splitSources?: readonly GroupId[];
-  /** Required unless `by` is `slots`. */
+  /** Required to distribute anything but slots. */
   readonly figures?: SlotStatsSnapshot | null;
 }
 
 export const withSpecDefaults = (spec: ReshardSpec): Required<ReshardSpec> => ({
+  keepSlots: false,
   by: 'slots',
   weights: [],
   excludeShards: [],
@@ -102,8 +105,8 @@ function checkNames(map: ShardMap, created: readonly GroupId[], spec: Required<R
   );
 }
 
-function checkStats(included: readonly ShardEntry[], { by, figures }: Required<ReshardSpec>): string | null {
-  if (by === 'slots') return null;
+function checkStats(included: readonly ShardEntry[], { by, figures, keepSlots }: Required<ReshardSpec>): string | null {
+  if (by === 'slots' || keepSlots) return null;
   if (figures === null) return `resharding by ${by} requires slot statistics`;
   const silent = included.filter(({ slots }) => intersectSlots(slots, figures.unknown).length > 0);
   if (silent.length === 0) return null;

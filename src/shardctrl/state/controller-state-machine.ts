@@ -19,7 +19,7 @@ import type { MemberChange } from '../model/member-change.js';
 import type { PlanId, PlanState, PlanSummary, SlotBatch, StoredReceipt, Tombstone } from '../model/plan.js';
 import type { ClusterSettings } from '../model/settings.js';
 import type { ShardMap } from '../model/shard-map.js';
-import type { SlotStatsSnapshot } from '../model/slot-stats.js';
+import type { ShareBy, SlotStatsSnapshot } from '../model/slot-stats.js';
 import type { VerificationRecord } from '../model/verification.js';
 import { type PlanThroughput, splitCostOf, THROUGHPUT_DEFAULT, throughputOf } from '../planner/plan-forecast.js';
 import type { AuditedReceipt, LaterPlan } from '../planner/receipt-audit.js';
@@ -188,11 +188,12 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
 
   /** The moves of all plans after `id`, oldest first. */
   laterPlans(id: PlanId): LaterPlan[] {
-    return this.#opened.plansAfter(id).map((plan) => ({
-      id: plan.id,
-      pruned: plan.pruned,
-      moves: plan.moves.map(({ from, to, moved }) => ({ from, to, moved })),
-    }));
+    return this.#opened.laterPlans(id);
+  }
+
+  /** The quantity that a reshard distributes evenly unless it names one. */
+  shareBy(): ShareBy {
+    return this.#opened.shareBy();
   }
 
   /** The tombstones of the shards that retired with a change history. */

@@ -33,8 +33,9 @@ import { EPOCHS_KEPT, PLAN_EPOCHS_KEPT_MS, PLAN_SUMMARIES_KEPT, PLANS_KEPT } fro
 import { type ClusterSettings, SETTINGS_DEFAULT } from '../model/settings.js';
 import type { ShardEntry, ShardMap } from '../model/shard-map.js';
 import type { MoveId } from '../model/shard-port.js';
-import type { SlotStatsSnapshot } from '../model/slot-stats.js';
+import type { ShareBy, SlotStatsSnapshot } from '../model/slot-stats.js';
 import type { VerificationRecord } from '../model/verification.js';
+import type { LaterPlan } from '../planner/receipt-audit.js';
 import { AccessState } from './access-state.js';
 import { DigestedRows, decodeRow, RowKind, rowKey } from './controller-rows.js';
 import type { RevocationRow } from './revocations.js';
@@ -348,11 +349,6 @@ export class ControllerState {
     return plan !== undefined && plan.id === id ? plan : null;
   }
 
-  /** Oldest first. */
-  plansAfter(id: PlanId): PlanState[] {
-    return [...this.#plans].filter(([number]) => number > planNumber(id)).map(([, plan]) => plan);
-  }
-
   latestPlan(): PlanState | null {
     return this.#plans.get(this.#lastPlan()) ?? null;
   }
@@ -378,6 +374,22 @@ export class ControllerState {
     let last: number | null = null;
     for (const plan of this.#plans.values()) if (plan.kind === kind) last = plan.createdMs;
     return last;
+  }
+
+  /** The quantity that the latest reshard of an operator distributed evenly, unless an undo has restored an earlier one. */
+  shareBy(): ShareBy {
+    const isChosen = ({ kind, cause }: PlanState) => kind === 'undo' || (kind === 'reshard' && cause === undefined);
+    return [...this.#plans.values()].findLast(isChosen)?.by ?? 'slots';
+  }
+
+  /** The moves of all plans after `id`, oldest first. */
+  laterPlans(id: PlanId): LaterPlan[] {
+    const later = [...this.#plans].filter(([number]) => number > planNumber(id));
+    return later.map(([, { id, pruned, moves }]) => ({
+      id,
+      pruned,
+      moves: moves.map(({ from, to, moved }) => ({ from, to, moved })),
+    }));
   }
 
   /**
@@ -410,6 +422,7 @@ export class ControllerState {
       balance: [],
       warnings: [],
       excludedShards: [],
+      ...(old.before && { before: { ...old.before, weights: [] } }),
     };
     this.putPlan({ ...old, ...details, receipts: 0, pruned: true, receiptsToDelete: old.receipts });
     this.#plansBeingPruned.add(number);

@@ -71,3 +71,15 @@ it('gives no estimate for a cancelled plan', async () => {
   controller.apply({ kind: 'plan_control', plan: 'p1', action: 'cancel' }, 12_000);
   expect(etaMs()).toBeNull();
 });
+
+it('never says that no time is left while slots remain', async () => {
+  const controller = await MemoryController.cluster(3, 2);
+  controller.apply({ kind: 'move', slots: [[0, 999]], to: 2 }, 10_000);
+  controller.apply({ kind: 'start_batch', plan: 'p1', planMove: 'm1', slots: [[0, 9]] }, 10_000);
+  // All of the data is in the first batch.
+  const progress = { cursor: null, keys: 10, bytes: 500, moveBytes: 500 };
+  controller.apply({ kind: 'batch_progress', move: controller.index, progress }, 11_000);
+  const { machine } = controller;
+  const view = planView(machine.plan('p1')!, machine.batches(), { nowMs: () => 12_000, dateOf: String });
+  expect(Math.min(view.eta_ms_min!, view.moves[0]!.eta_ms!)).toBeGreaterThan(0);
+});

@@ -46,6 +46,7 @@ it('returns responses that match the schemas, without undeclared fields', async 
   await call(admin.endLease, { id: (await call(admin.leases, {})).leases[0]!.id });
   await call(admin.compact, {});
   await call(admin.compaction, {});
+  await call(admin.cancelCompaction, {});
   await call(admin.settings, {});
   await call(admin.stats, { window_s: 10 });
   await call(admin.events, { limit: 10, level: 'info' });
@@ -89,6 +90,7 @@ it('returns responses that match the schemas, without undeclared fields', async 
   for (const control of [admin.pausePlan, admin.resumePlan, admin.cancelPlan])
     await call(control, { id: cancelled.id });
   await cluster.untilPlanEnds();
+  await call(admin.undoPlan, { id: cancelled.id, dry_run: true });
   await call(admin.reshard, { shards: 3, by: 'bytes', dry_run: true });
   const { id } = await call(admin.reshard, { shards: 3, by: 'keys', exclude_nodes: ['n4'], dry_run: false });
   while ((await call(admin.plan, { id })).state === 'running') await cluster.scheduler.runFor(20);
@@ -104,8 +106,10 @@ it('returns responses that match the schemas, without undeclared fields', async 
   const { members } = await call(admin.members, { id: 's3' });
   await call(admin.transferLeader, { id: 's3', to: members[1]! });
   await call(admin.changeMembers, { id: 's3', add: ['n4'], remove: [] });
+  await call(admin.cancelMemberChange, { id: 's1' });
   await cluster.join('n5', ['nowhere']);
   await call(admin.addNode, { peer: 'n5:7101' });
+  await call(admin.cancelDrain, { id: 'n5' });
   await call(admin.removeNode, { id: 'n5' });
   await call(admin.map, {});
   cluster.kill('n3');

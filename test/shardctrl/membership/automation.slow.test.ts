@@ -10,6 +10,7 @@ import { findSplitSources } from '../../../src/kv/server/admin/plans/split-space
 import {
   type ControllerCommand,
   commandCheck,
+  draftReshard,
   groupsOf,
   nextShardId,
   nodesOf,
@@ -180,7 +181,9 @@ class Run {
     if (!world.isSettled() || !nodesOf(source).every(this.#isUp)) return;
     const child = nextShardId(this.#map, []);
     const spec = { shards: this.#map.shards.length + 1, replicas: null, ...this.#specFor(source.id) };
-    const { splitSources } = findSplitSources(this.#measured, child, spec);
+    const { splitSources } = findSplitSources(this.#measured, (splitSources) =>
+      draftReshard(this.#map, child, { ...spec, splitSources }),
+    );
     if (!splitSources.includes(source.id) || !this.#request({ kind: 'reshard', ...spec, splitSources })) return;
     const { id: plan, moves } = world.controller.latest;
     const started = world.apply({ kind: 'start_batch', plan, planMove: 'm1', slots: moves[0]!.slots });

@@ -3,8 +3,7 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { compareNodeIds, type NodeEntry, type PlacedShard } from '../../../src/shardctrl/index.js';
-import { checkDrain, placeShards } from '../../../src/shardctrl/planner/placement.js';
-import { mapOf } from '../support/map-of.js';
+import { placeShards } from '../../../src/shardctrl/planner/placement.js';
 import { nodeOf, nodesOf } from '../support/memory-controller.js';
 
 function place(
@@ -165,19 +164,5 @@ describe('placeShards', () => {
     const before = placed(nodesOf(3), 4, 3).shards;
     const after = placed(nodesOf(4), 2, 3, before).shards;
     expect(after.every((shard) => members(shard).includes('n4'))).toBe(true);
-  });
-});
-
-describe('checkDrain', () => {
-  const THREE = ['n1', 'n2', 'n3'];
-  const FOUR = [...THREE, 'n4'];
-
-  it('requires enough remaining nodes', () => {
-    expect(checkDrain(mapOf(FOUR, [THREE]), 'n1')).toBeNull();
-    expect(checkDrain(mapOf(THREE, [['n1', 'n2']]), 'n1')).toBeNull();
-    expect(checkDrain(mapOf(THREE, [['n1', 'n2']], { draining: ['n3'] }), 'n1')).toBe(
-      's1 has 2 replicas, and only 1 node would be left: add 1 more node first, or remove a replica from each',
-    );
-    expect(checkDrain(mapOf(THREE, [['n1', 'n2']]), 'n3')).toBeNull();
   });
 });

@@ -33,6 +33,8 @@ const problem = component('NodeProblem', {
 export const node = component('Node', {
   ...nodeFields,
   state: z.enum(['healthy', 'degraded', 'suspect', 'down', 'draining', 'replacing']),
+  draining: z.boolean().optional().describe('Present while the node is being drained, also if it is down'),
+  incarnation: z.string().optional().describe('Changes when the node joins again with an empty data directory'),
   problems: z.array(problem).optional().describe('Why the node is degraded, if it is'),
   since: timestamp,
   certificate_expires: timestamp.optional().describe("With TLS, when the first of the node's certificates expires"),

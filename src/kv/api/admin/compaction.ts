@@ -34,6 +34,13 @@ export const compactionRoutes = {
     status: 202,
     location: () => '/v1/admin/compact',
   },
+  cancelCompaction: {
+    method: 'POST',
+    path: '/v1/admin/compact/cancel',
+    summary: 'Cancel the requested compactions; each node finishes the replica that it has begun (idempotent)',
+    permission: 'admin',
+    response: compaction,
+  },
   compaction: {
     method: 'GET',
     path: '/v1/admin/compact',

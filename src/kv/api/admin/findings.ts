@@ -43,6 +43,7 @@ const KINDS = {
   disk_low: RISK,
   few_replicas: RISK,
   poor_spread: RISK,
+  plan_paused: WARNING,
   automation_blocked: WARNING,
   no_spare_capacity: WARNING,
   backup_corrupt: WARNING,

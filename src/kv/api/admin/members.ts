@@ -66,7 +66,19 @@ export const memberRoutes = {
     }),
     response: node,
     status: 202,
-    errors: { 404: 'The node does not exist or has already been removed' },
+    errors: { 404: 'The node does not exist or has already been removed', 422: 'Too few running nodes would remain' },
+  },
+  cancelDrain: {
+    method: 'POST',
+    path: '/v1/admin/nodes/{id}/drain/cancel',
+    summary: 'Stop draining a node, which then takes replicas again (idempotent)',
+    permission: 'admin',
+    params: z.object({ id: nodeId }),
+    response: node,
+    errors: {
+      404: 'The node does not exist',
+      409: 'The node has already been removed, or the upgrade is not finalized',
+    },
   },
   okToStop: {
     method: 'GET',
@@ -110,6 +122,14 @@ export const memberRoutes = {
     response: members,
     status: 202,
     location: ({ id }: MembersView) => `/v1/admin/shards/${id}/members`,
+  },
+  cancelMemberChange: {
+    method: 'POST',
+    path: '/v1/admin/shards/{id}/members/cancel',
+    summary: "Abort a shard's membership change, if there is one, and restore its previous members",
+    permission: 'admin',
+    params: z.object({ id: shardId }),
+    response: members,
   },
   transferLeader: {
     method: 'POST',

@@ -22,7 +22,7 @@ import {
   timestamp,
 } from './schemas.js';
 
-const shareBy = z.enum(SHARE_BY).describe('The quantity to distribute evenly; default: slots');
+const shareBy = z.enum(SHARE_BY).describe('The quantity to distribute evenly');
 
 const fast = z.boolean().describe("Work at full speed, whatever it does to the clients' latency; includes the cleanup");
 
@@ -38,12 +38,24 @@ export const planRequest = z.strictObject({
   fast: fast.optional(),
 });
 
+const planMethod = z
+  .enum(RESHARD_METHODS)
+  .optional()
+  .describe('auto (default): split where possible; copy: never split');
+
 const reshardRequest = z.strictObject({
-  shards: z.int().min(1).max(SLOT_COUNT),
+  shards: z
+    .int()
+    .min(1)
+    .max(SLOT_COUNT)
+    .optional()
+    .describe('Default: as many as now. Without this field, `by` and `weights`, no slot moves'),
   replicas: z.int().min(1).max(99).optional().describe('Replicas of every shard that is not excluded'),
   ...planRequest.shape,
-  method: z.enum(RESHARD_METHODS).optional().describe('auto (default): split where possible; copy: never split'),
-  by: shareBy.optional(),
+  method: planMethod,
+  by: shareBy
+    .optional()
+    .describe('The quantity to distribute evenly; default: as in the last reshard, and at first slots'),
   weights: z
     .record(shardId, z.number().min(MIN_WEIGHT).max(MAX_WEIGHT))
     .optional()
@@ -51,6 +63,8 @@ const reshardRequest = z.strictObject({
   exclude_shards: boundedArray(shardId, MAX_CLUSTER_SHARDS).optional().describe('Shards whose slots do not change'),
   exclude_nodes: nodeIds.optional().describe('Nodes that receive no new replica'),
 });
+
+const undoRequest = z.strictObject({ ...planRequest.shape, method: planMethod });
 
 const moveRequest = z.strictObject({
   slots: z.string().regex(/^\d{1,5}(-\d{1,5})?(,\d{1,5}(-\d{1,5})?)*$/, 'must be slot ranges such as "0-99,200"'),
@@ -172,8 +186,9 @@ export const plan = component('Plan', {
   id: z.string(),
   state: z.enum(['planned', 'running', 'paused', 'done', 'failed', 'cancelled']),
   reason: z.string().optional(),
-  cause: z.string().optional().describe('Why a rebalancing plan or an automatic split was started'),
+  cause: z.string().optional().describe('Why a rebalancing plan, an automatic split or an undo was started'),
   created: timestamp,
+  ended: timestamp.optional(),
   max_pause_ms: z.int().optional(),
   adaptive_pause: z.boolean().optional().describe('The pause target rises above max_pause_ms if commits are slow'),
   max_rate_bytes: z.int().optional(),
@@ -323,11 +338,23 @@ export const planRoutes = {
     params,
     response: plan,
   },
+  undoPlan: {
+    method: 'POST',
+    path: '/v1/admin/reshard/{id}/undo',
+    summary: 'Start a plan that restores the layout from before a plan that has ended',
+    permission: 'admin',
+    audit: 'body',
+    params,
+    body: undoRequest,
+    ...startsPlan,
+    errors: { 409: 'The plan has not ended, a later plan has moved slots, or the upgrade is not finalized' },
+  },
 } as const satisfies Routes;
 
 export type PlanAction = 'pause' | 'resume' | 'cancel';
 export type PlanRequest = Infer<typeof planRequest>;
 export type ReshardRequest = Infer<typeof reshardRequest>;
+export type UndoRequest = Infer<typeof undoRequest>;
 export type PlanView = Infer<typeof plan>;
 export type CleanupView = Infer<typeof cleanup>;
 export type LatencyView = Infer<typeof latency>;

@@ -50,6 +50,7 @@ import type {
   ReshardOptions,
   SettingsOptions,
   StatsOptions,
+  UndoOptions,
   VerifyOptions,
 } from './types.js';
 
@@ -132,7 +133,7 @@ export class AdminClient extends AccessClient {
   }
 
   /**
-   * Starts a plan that changes the number of shards. Follow it with `planStatus()`.
+   * Starts a plan that changes the number of shards or replicas. Follow it with `planStatus()`.
    * @param spec target shard count, distribution and limits
    * @throws QuorateError `conflict` if another plan is active, `plan_impossible` if the request cannot be satisfied
    * @throws OutcomeUnknown if the plan may have started; check `planStatus()` before retrying
@@ -167,6 +168,19 @@ export class AdminClient extends AccessClient {
    */
   async planAction(id: string, action: PlanAction, options: CallOptions = {}): Promise<PlanView> {
     return this.#admin(`POST /v1/admin/reshard/{id}/${action}`, { id }, options, 'moves');
+  }
+
+  /**
+   * Starts a plan that restores the layout from before a plan that has ended. A retired shard returns under a new ID.
+   * @param id ID of the plan to undo, which may be done, failed or cancelled
+   * @throws QuorateError `conflict` if a plan is active or a later plan has moved slots, `not_found` for an unknown plan
+   * @throws OutcomeUnknown if the plan may have started; check `planStatus()` before retrying
+   * @example await client.admin.undoPlan('p1');
+   */
+  async undoPlan(id: string, spec: UndoOptions = {}): Promise<PlanView> {
+    const { dryRun, maxPauseMs, maxRateBytes, fast, method, ...options } = spec;
+    const body = { dry_run: dryRun, max_pause_ms: maxPauseMs, max_rate_bytes: maxRateBytes, fast, method };
+    return this.#admin('POST /v1/admin/reshard/{id}/undo', { id, ...body }, options, 'moves');
   }
 
   /**
@@ -284,12 +298,22 @@ export class AdminClient extends AccessClient {
    * again makes it join as a new, empty node.
    * @param id node ID
    * @param options.permanent never let this ID join again; takes effect even if the node has already been removed
-   * @throws QuorateError `not_found` if unknown or already removed, `plan_impossible` if too few nodes remain
+   * @throws QuorateError `not_found` if unknown or already removed, `plan_impossible` if too few running nodes remain
    * @example await client.admin.removeNode('n3');
    */
   async removeNode(id: string, options: CallOptions & { readonly permanent?: boolean } = {}): Promise<NodeView> {
     const { permanent, ...call } = options;
     return this.#admin('DELETE /v1/admin/nodes/{id}', { id, ...(permanent && { permanent }) }, call, 'state');
+  }
+
+  /**
+   * Stops draining a node, which then takes replicas again. Does nothing if the node is not being drained.
+   * @param id node ID
+   * @throws QuorateError `not_found` for an unknown node, `conflict` if it has already been removed
+   * @example await client.admin.cancelDrain('n3');
+   */
+  async cancelDrain(id: string, options: CallOptions = {}): Promise<NodeView> {
+    return this.#admin('POST /v1/admin/nodes/{id}/drain/cancel', { id }, options, 'state', IDEMPOTENT);
   }
 
   /**
@@ -334,6 +358,16 @@ export class AdminClient extends AccessClient {
   }
 
   /**
+   * Aborts a shard's membership change, if there is one. A change that the shard has already committed stands.
+   * @param shard shard ID
+   * @throws QuorateError `not_found` for an unknown shard, `conflict` if the change has just ended
+   * @example await client.admin.cancelMemberChange('s1');
+   */
+  async cancelMemberChange(shard: string, options: CallOptions = {}): Promise<MembersView> {
+    return this.#admin('POST /v1/admin/shards/{id}/members/cancel', { id: shard }, options, 'members');
+  }
+
+  /**
    * Transfers the leadership of a shard and waits for it to complete.
    * @param shard shard ID
    * @param to node ID of the new leader
@@ -372,6 +406,15 @@ export class AdminClient extends AccessClient {
    */
   async compact({ node, shard, ...options }: CompactOptions = {}): Promise<CompactionView> {
     return this.#admin('POST /v1/admin/compact', { node, shard }, options, 'nodes');
+  }
+
+  /**
+   * Cancels the compactions that `compact()` has requested. Each node finishes the replica that it has begun.
+   * @throws QuorateError if the cluster is unavailable until the deadline
+   * @example await client.admin.cancelCompaction();
+   */
+  async cancelCompaction(options: CallOptions = {}): Promise<CompactionView> {
+    return this.#admin('POST /v1/admin/compact/cancel', {}, options, 'nodes', IDEMPOTENT);
   }
 
   /**

@@ -24,12 +24,17 @@ export interface PlanOptions extends CallOptions {
   readonly fast?: boolean | undefined;
 }
 
-export interface ReshardOptions extends PlanOptions {
-  readonly shards: number;
-  readonly replicas?: number | undefined;
+export interface UndoOptions extends PlanOptions {
   /** `auto`, the default, splits new shards off existing ones where it can. `copy` always copies key by key. */
   readonly method?: 'auto' | 'copy' | undefined;
-  /** Quantity to distribute evenly. Default `slots`. */
+}
+
+/** Needs at least one of `shards`, `replicas`, `by` and `weights`. With only `replicas`, no slot moves. */
+export interface ReshardOptions extends UndoOptions {
+  /** Default: as many as now. */
+  readonly shards?: number | undefined;
+  readonly replicas?: number | undefined;
+  /** Quantity to distribute evenly. Default: as in the last reshard, and at first `slots`. */
   readonly by?: 'slots' | 'bytes' | 'keys' | undefined;
   /** Relative weights by shard ID. They persist for later plans. */
   readonly weights?: Readonly<Record<string, number>> | undefined;

@@ -17,6 +17,7 @@ import {
   type PlanThroughput,
   type ShardMap,
   type ShardMember,
+  type ShareBy,
   type SlotBatch,
   type StoredReceipt,
   shardMapSchema,
@@ -46,6 +47,8 @@ export interface PlanReport {
   readonly history: readonly PlanSummary[];
   /** Absent if there has been no plan. */
   readonly latest?: PlanId | undefined;
+  /** What a reshard distributes evenly by default. Only in a report with the history, and not from release 0.5.0. */
+  readonly shareBy?: ShareBy | undefined;
 }
 
 export interface LateResponse {
@@ -58,7 +61,8 @@ export interface ProposeResponse {
   readonly report: PlanReport | null;
 }
 
-export type PlanShards = Pick<PlanState, 'status' | 'newShards' | 'retiring'>;
+/** Release 0.5.0 sends no `id`. */
+export type PlanShards = Pick<PlanState, 'status' | 'newShards' | 'retiring'> & { readonly id?: PlanId };
 
 export interface ReceiptsResponse {
   /** Null if there is no such plan. */

@@ -150,13 +150,16 @@ function mapOf(machine: ControllerStateMachine, epoch: number | null): MapRespon
 
 function reportOf(machine: ControllerStateMachine, id: string | null): PlanReport {
   const latest = machine.latestPlan();
-  const plan = id === null ? latest : machine.plan(id);
-  return { plan, batches: machine.batches(), history: id === null ? machine.history() : [], latest: latest?.id };
+  const report = { batches: machine.batches(), latest: latest?.id };
+  if (id !== null) return { ...report, plan: machine.plan(id), history: [] };
+  return { ...report, plan: latest, history: machine.history(), shareBy: machine.shareBy() };
 }
 
 function planShardsOf(machine: ControllerStateMachine): PlanShards | null {
   const plan = machine.runningPlan();
-  return plan === null ? null : { status: plan.status, newShards: plan.newShards, retiring: plan.retiring };
+  return plan === null
+    ? null
+    : { id: plan.id, status: plan.status, newShards: plan.newShards, retiring: plan.retiring };
 }
 
 function auditOf(machine: ControllerStateMachine, id: string): PlanAudit {

@@ -86,9 +86,21 @@ function NodeDetail({ node }: { node: NodeView }) {
   );
 }
 
-function Drain({ node: { id, state } }: { node: NodeView }) {
+function Drain({ node: { id, state, draining } }: { node: NodeView }) {
   const { client } = useSession();
   const { refresh } = useCluster();
+  if (draining) {
+    return (
+      <ConfirmButton
+        label="Cancel drain"
+        title={`Stop draining ${id}?`}
+        action="Stop draining"
+        onConfirm={() => client.admin.cancelDrain(id).then(refresh)}
+      >
+        <p>{id} stays in the cluster and takes replicas again.</p>
+      </ConfirmButton>
+    );
+  }
   return (
     <ConfirmButton
       variant="danger"

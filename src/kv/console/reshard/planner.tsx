@@ -27,6 +27,7 @@ interface PlannerProps {
   onStarted(): void;
 }
 
+const UNCHANGED = 'as before';
 const SPEEDS = ['clients first', 'fast'];
 
 const optional = (text: string, unit = 1) => (text === '' ? undefined : Math.round(Number(text) * unit));
@@ -38,7 +39,7 @@ export function Planner({ preview, onPreview, onStarted }: PlannerProps) {
   const [form, setForm] = useState({
     shards: String(cluster.shards.length),
     replicas: '',
-    by: 'slots',
+    by: UNCHANGED,
     method: 'auto',
     rate: '',
     speed: 'clients first',
@@ -51,8 +52,10 @@ export function Planner({ preview, onPreview, onStarted }: PlannerProps) {
     },
   });
   async function dryRun() {
+    // The field shows the current number of shards. Sending that would even them out, when only the replicas are to change.
+    const keepsShards = form.replicas !== '' && Number(form.shards) === cluster.shards.length;
     const request = {
-      shards: Number(form.shards),
+      shards: keepsShards ? undefined : Number(form.shards),
       replicas: optional(form.replicas),
       by: SHARE_BY.find((quantity) => quantity === form.by),
       method: RESHARD_METHODS.find((method) => method === form.method),
@@ -73,7 +76,7 @@ export function Planner({ preview, onPreview, onStarted }: PlannerProps) {
               <input {...control} type="number" min={1} max={MAX_CLUSTER_REPLICAS} placeholder="Unchanged" />
             )}
           </Field>
-          <Select label="Balance by" options={SHARE_BY} {...bind('by')} />
+          <Select label="Balance by" options={[UNCHANGED, ...SHARE_BY]} {...bind('by')} />
           <Select label="Method" options={RESHARD_METHODS} {...bind('method')} />
           <Select label="Speed" options={SPEEDS} {...bind('speed')} />
           <Field label="Copy limit (MiB/s)" {...bind('rate')}>
@@ -113,7 +116,9 @@ function PreviewSummary({ request, plan, onStarted }: Preview & { onStarted(): v
         <ConfirmButton
           variant="primary"
           label="Start"
-          title={`Reshard to ${plural(request.shards, 'shard')}?`}
+          title={
+            request.shards === undefined ? 'Change the replicas?' : `Reshard to ${plural(request.shards, 'shard')}?`
+          }
           action="Start resharding"
           onConfirm={() => client.admin.reshard(request).then(onStarted)}
         >

@@ -22,10 +22,10 @@ import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
 import { delay, withTimeout } from '../../cluster/rpc/waiting.js';
 import { reclaimPace } from '../../cluster/throttle/reclaim-pace.js';
 
-/** Reports a node's progress. `start` first requests the compaction of one replica or all. */
+/** Reports a node's progress. `start` first requests the compaction of one replica or all, and `cancel` withdraws all requests. */
 export const compactionMethod = defineMethod(
   Method.Compaction,
-  z.object({ start: z.union([z.int(), z.literal('all')]).nullable() }),
+  z.object({ start: z.union([z.int(), z.literal('all')]).nullable(), cancel: z.boolean().optional() }),
   nodeCompaction as z.ZodType<NodeCompactionView>,
 );
 
@@ -95,7 +95,8 @@ export class Compactor {
   constructor(options: CompactorOptions) {
     this.#options = options;
     this.#lastRound = { endMs: options.clock.monotonicMs(), durationMs: 0 };
-    options.rpc.serve(compactionMethod, ({ start }) => {
+    options.rpc.serve(compactionMethod, ({ start, cancel }) => {
+      if (cancel) this.#cancel();
       if (start !== null) this.#request(start);
       return this.#status();
     });
@@ -150,6 +151,12 @@ export class Compactor {
     this.#options.onRequested();
   }
 
+  /** The replica that is being compacted is finished, because the engine cannot be interrupted. */
+  #cancel(): void {
+    for (const group of this.#requested) this.#skipped.set(group, 'cancelled by an operator');
+    this.#requested.clear();
+  }
+
   async #status(): Promise<NodeCompactionView> {
     const { self, host, log } = this.#options;
     const progress = {
@@ -185,6 +192,7 @@ export class Compactor {
     const pace = reclaimPace(this.#options);
     for (const group of groups) {
       if (policy === ROUTINE && this.#isBeingSwept(group)) continue;
+      if (policy === REQUESTED && !this.#requested.has(group)) continue;
       const outcome = await this.#visit(group, ({ engine }) => engine.reclaim(policy.garbageShare, pace));
       if (outcome === 'pinned') onPinned(group);
       if (policy !== REQUESTED) continue;

@@ -57,10 +57,11 @@ export interface AdminContext extends NodeComponents {
   readonly recover: AdminService['recover'];
 }
 
-/** Returns the nodes known to be down. A node that has only just joined is not among them. */
+/** Returns the nodes that have stopped responding. A node that has only just joined is not among them. */
 export function downNodes({ self, maps, liveness }: AdminContext): NodeId[] {
   const nodes = maps.map?.nodes.map(({ id }) => id) ?? [];
-  return nodes.filter((id) => id !== self && (liveness.downForMs(id) ?? 0) > 0);
+  const hasGoneSilent = (id: NodeId): boolean => liveness.lastHeartbeat(id) !== undefined && !liveness.isReachable(id);
+  return nodes.filter((id) => id !== self && (hasGoneSilent(id) || (liveness.downForMs(id) ?? 0) > 0));
 }
 
 export function noMap({ liveness, controllerNodes, readmission, outdatedPeers }: AdminContext): Failure {

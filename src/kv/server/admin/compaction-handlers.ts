@@ -1,4 +1,4 @@
-/** Handlers that start compactions on the nodes and collect their progress. */
+/** Handlers that start and cancel compactions on the nodes and collect their progress. */
 import type { GroupId, NodeId } from '../../../raft/index.js';
 import { shardName } from '../../../shardctrl/index.js';
 import type { CompactionView, compactionRoutes } from '../../api/admin/compaction.js';
@@ -13,12 +13,12 @@ export function compactionHandlers(context: AdminContext): Handlers<typeof compa
 
   async function ask(
     nodes: readonly NodeId[],
-    start: GroupId | 'all' | null,
+    request: { start: GroupId | 'all' | null; cancel?: true },
     timeoutMs: number,
   ): Promise<Result<CompactionView>> {
     if (maps.noMapError !== null) return { ok: false, error: maps.noMapError };
     // Leave time to report a node that does not respond.
-    const results = await Promise.all(nodes.map((id) => rpc.request(id, compactionMethod, { start }, timeoutMs / 2)));
+    const results = await Promise.all(nodes.map((id) => rpc.request(id, compactionMethod, request, timeoutMs / 2)));
     return ok({
       nodes: results.flatMap((result) => (result.kind === 'reply' ? [result.value] : [])),
       unreachable: nodes.filter((_, i) => results[i]!.kind !== 'reply'),
@@ -31,10 +31,11 @@ export function compactionHandlers(context: AdminContext): Handlers<typeof compa
       const start = shard === undefined ? 'all' : maps.map.shards.find(({ id }) => shardName(id) === shard)?.id;
       if (start === undefined) return fail('not_found', `there is no shard ${shard}`);
       const nodes = start === 'all' ? allNodes() : maps.membersOf(start);
-      if (node === undefined) return ask(nodes, start, timeoutMs);
+      if (node === undefined) return ask(nodes, { start }, timeoutMs);
       if (!nodes.includes(node)) return fail('not_found', `there is no node ${node} in ${shard ?? 'the cluster'}`);
-      return ask([node], start, timeoutMs);
+      return ask([node], { start }, timeoutMs);
     },
-    compaction: (_, timeoutMs) => ask(allNodes(), null, timeoutMs),
+    compaction: (_, timeoutMs) => ask(allNodes(), { start: null }, timeoutMs),
+    cancelCompaction: (_, timeoutMs) => ask(allNodes(), { start: null, cancel: true }, timeoutMs),
   };
 }

@@ -2,8 +2,10 @@
 
 import * as z from 'zod';
 import type { GroupId, NodeId, ReplicaId } from '../../../raft/index.js';
-import { FIRST_LEVEL, LEVEL_2 } from '../../model/feature-level.js';
+import { checkDrain } from '../../model/drain-check.js';
+import { FIRST_LEVEL, LEVEL_2, LEVEL_4 } from '../../model/feature-level.js';
 import { MAX_REPLICAS, MIN_REPLICAS } from '../../model/limits.js';
+import { drainCause, type MemberChange } from '../../model/member-change.js';
 import { pendingResizes, type ShardResize } from '../../model/plan.js';
 import {
   CONTROLLER_GROUP,
@@ -22,7 +24,7 @@ import {
   type ShardMap,
   type ShardMember,
 } from '../../model/shard-map.js';
-import { checkDrain } from '../../planner/placement.js';
+import { drainViewOf } from '../../planner/placement.js';
 import { hasSize } from '../../planner/resize-planner.js';
 import type { ControllerState } from '../controller-state.js';
 import { defineCommand, field } from './define.js';
@@ -206,11 +208,15 @@ export const giveUpMembers = defineCommand(
   (state, command) => {
     const change = changeOf(state, command.change);
     if (change === null) return ENDED;
-    if (change.givenUp !== null) return { kind: 'ok' };
-    state.putChange({ ...change, target: change.before, givenUp: command.reason, abandoned: change.target });
+    abortChange(state, change, command.reason);
     return { kind: 'ok' };
   },
 );
+
+function abortChange(state: ControllerState, change: MemberChange, reason: string): void {
+  if (change.givenUp === null)
+    state.putChange({ ...change, target: change.before, givenUp: reason, abandoned: change.target });
+}
 
 function changeOf(state: ControllerState, id: number) {
   for (const change of state.changes.values()) if (change.id === id) return change;
@@ -229,12 +235,34 @@ export const drainNode = defineCommand(
     if (permanent && reusableId(map, node) !== undefined) state.changeMap({ kind: 'barred', node });
     if (map.gone.includes(node) || map.draining.includes(node)) return { kind: 'ok' };
     if (!map.nodes.some((entry) => entry.id === node)) return { kind: 'unknown_node', node };
-    const missing = checkDrain(map, node);
+    // The log does not show which nodes are down. The leader has checked that before it proposed the command.
+    const missing = checkDrain(
+      drainViewOf(map, () => true),
+      [node],
+    );
     if (missing !== null) return { kind: 'plan_impossible', missing };
     state.changeMap({ kind: 'draining', node, ...(state.level >= LEVEL_2 && !permanent && { reusable: true }) });
     return { kind: 'ok' };
   },
   { level: ({ permanent }) => (permanent ? LEVEL_2 : FIRST_LEVEL) },
+);
+
+/** Lets a draining node take replicas again, and aborts the moves of those that it still has. */
+export const cancelDrain = defineCommand(
+  'cancel_drain',
+  { node: field.name },
+  (state, { node }) => {
+    const map = state.requireMap();
+    if (map.gone.includes(node)) return { kind: 'nothing', detail: `${node} has already left the cluster` };
+    if (!map.nodes.some(({ id }) => id === node)) return { kind: 'unknown_node', node };
+    if (!map.draining.includes(node)) return { kind: 'ok' };
+    state.changeMap({ kind: 'drain_cancelled', node });
+    for (const change of [...state.changes.values()]) {
+      if (change.cause === drainCause(node)) abortChange(state, change, `the drain of ${node} was cancelled`);
+    }
+    return { kind: 'ok' };
+  },
+  { level: LEVEL_4 },
 );
 
 /** Completes a drain, once no group or membership change refers to the node. */

@@ -2,6 +2,7 @@
 
 import * as z from 'zod';
 import type { GroupId } from '../../../raft/index.js';
+import { LEVEL_4 } from '../../model/feature-level.js';
 import { isMoved, MAX_WARNINGS, type PlanId, type PlanMove, type PlanState, pendingResizes } from '../../model/plan.js';
 import { isFormed, shardName } from '../../model/shard-map.js';
 import type { ControllerState } from '../controller-state.js';
@@ -108,6 +109,7 @@ export const planFinished = defineCommand(
     const plan = planIfRunning(state, command.plan);
     if (plan === null) return NOT_RUNNING;
     if (state.batches.size > 0) return { kind: 'nothing', detail: 'batches are in flight' };
+    if (plan.ending !== null && state.level >= LEVEL_4) retireEmptyShards(state, plan, timestampMs);
     const complete =
       plan.moves.every(isMoved) &&
       pendingResizes(plan).length === 0 &&
@@ -127,3 +129,11 @@ export const planFinished = defineCommand(
     return { kind: 'ok' };
   },
 );
+
+/** A plan that stops early leaves behind no shard without slots: neither a new one, nor one that it has already emptied. */
+function retireEmptyShards(state: ControllerState, { newShards, retiring }: PlanState, timestampMs: number): void {
+  const affected = new Set([...newShards.map(({ id }) => id), ...retiring]);
+  for (const shard of state.requireMap().shards) {
+    if (affected.has(shard.id) && shard.slots.length === 0) state.retire(shard, timestampMs);
+  }
+}

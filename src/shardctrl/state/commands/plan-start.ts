@@ -1,22 +1,25 @@
 /** Commands that start a plan. Only one plan runs at a time. */
 
 import * as z from 'zod';
-import { targetLevel } from '../../model/feature-level.js';
+import { FIRST_LEVEL, LEVEL_4, targetLevel } from '../../model/feature-level.js';
 import { MAX_WEIGHT, MIN_WEIGHT } from '../../model/limits.js';
 import { isNoop, MAX_PAUSE_DEFAULT_MS, type PlanLimits, type PlanState, ZERO_DIGEST } from '../../model/plan.js';
 import { isRestoring } from '../../model/restore.js';
 import { AUTO_BALANCE_COOLDOWN_MS } from '../../model/settings.js';
-import type { ShardMap } from '../../model/shard-map.js';
+import type { ShardMap, ShardWeight } from '../../model/shard-map.js';
 import { countSlots, equalSlots, SLOT_COUNT } from '../../model/slot-ranges.js';
 import { SHARE_BY, SlotSizes, type SlotStatsSnapshot } from '../../model/slot-stats.js';
 import { checkSize } from '../../planner/oversized.js';
 import { type DraftResult, draftBalance, draftMove, draftReshard, type PlanDraft } from '../../planner/plan-draft.js';
 import { initialShard } from '../../planner/split-planner.js';
+import { draftUndo, undoCause, undoObstacle } from '../../planner/undo-planner.js';
 import type { ControllerState } from '../controller-state.js';
 import { defineCommand, field } from './define.js';
 import type { ControllerResult } from './result.js';
 
 const nodeIds = z.array(field.name).max(1_024).readonly().default([]);
+
+const shardIds = z.array(field.shard).max(1_024).readonly().default([]);
 
 const planFields = {
   maxPauseMs: z.number().min(1).default(MAX_PAUSE_DEFAULT_MS),
@@ -42,15 +45,16 @@ export const reshard = defineCommand(
     shards: z.int(),
     replicas: z.int().nullable().default(null),
     ...planFields,
+    keepSlots: z.boolean().optional(),
     by: z.enum(SHARE_BY).default('slots'),
     weights: z
       .array(z.tuple([field.shard, z.number().min(MIN_WEIGHT).max(MAX_WEIGHT)]).readonly())
       .max(1_024)
       .readonly()
       .default([]),
-    excludeShards: z.array(field.shard).max(1_024).readonly().default([]),
+    excludeShards: shardIds,
     excludeNodes: nodeIds,
-    splitSources: z.array(field.shard).max(1_024).readonly().default([]),
+    splitSources: shardIds,
     figures: statsSchema.nullable().default(null),
     /** Marks a proposal from the balance driver rather than an operator. */
     autoSplit: z.object({ shard: field.shard, cause: field.text }).optional(),
@@ -65,6 +69,22 @@ export const reshard = defineCommand(
     const draft = (map: ShardMap): DraftResult => draftReshard(map, state.nextShard, command);
     return startPlan(state, 'reshard', draft, { ...command, cause: autoSplit?.cause }, timestampMs, command.figures);
   },
+  { level: ({ keepSlots }) => (keepSlots === undefined ? FIRST_LEVEL : LEVEL_4) },
+);
+
+/** Restores the layout from before a plan that has ended. */
+export const undoPlan = defineCommand(
+  'undo_plan',
+  { plan: field.name, splitSources: shardIds, ...planFields },
+  (state, command, { timestampMs }) => {
+    const plan = state.plan(command.plan);
+    if (plan === null) return { kind: 'unknown_plan', plan: command.plan };
+    const obstacle = undoObstacle(plan, state.laterPlans(plan.id));
+    if (obstacle !== null) return { kind: 'conflict', plan: plan.id, detail: obstacle };
+    const draft = (map: ShardMap): DraftResult => draftUndo(map, state.nextShard, { ...command, plan });
+    return startPlan(state, 'undo', draft, { ...command, cause: undoCause(plan.id) }, timestampMs);
+  },
+  { level: LEVEL_4 },
 );
 
 /** If ownership changed after the statistics were collected, slots may have been counted twice or missed. */
@@ -150,7 +170,7 @@ function startPlan(
     return {
       kind: 'conflict',
       plan: running.id,
-      detail: `plan ${running.id} is not finished; one plan runs at a time`,
+      detail: `plan ${running.id} is ${running.status === 'paused' ? 'paused' : 'not finished'}; one plan runs at a time`,
     };
   }
   if (isRestoring(state.map)) return { kind: 'nothing', detail: 'a restore is in progress' };
@@ -160,13 +180,19 @@ function startPlan(
   if (!drafted.ok) return { kind: 'plan_impossible', missing: drafted.missing };
   const { draft } = drafted;
   const noop = isNoop(draft);
+  const weights = state
+    .requireMap()
+    .shards.flatMap(({ id, weight }): ShardWeight[] =>
+      draft.weights.some(([shard]) => shard === id) ? [[id, weight]] : [],
+    );
+  const before = state.level >= LEVEL_4 && { before: { by: state.shareBy(), weights } };
   const shards = draft.newShards.map((shard) => initialShard(state.requireMap(), shard));
   if (shards.length > 0) state.changeMap({ kind: 'shards', shards });
   if (draft.weights.length > 0) state.changeMap({ kind: 'weights', weights: draft.weights });
   // A script that repeats a no-op request must not push real plans out of the history.
   const last = state.latestPlan();
   const replaceLast = noop && last !== null && last.kind === kind && isNoop(last);
-  const plan = state.addPlan(newPlan(kind, draft, noop, limits, timestampMs), stats, replaceLast);
+  const plan = state.addPlan({ ...newPlan(kind, draft, noop, limits, timestampMs), ...before }, stats, replaceLast);
   if (cause !== undefined) state.putPlan({ ...plan, cause });
   return { kind: 'plan_started', plan: plan.id, done: noop };
 }

@@ -80,7 +80,16 @@ export function memberHandlers(context: AdminContext): Handlers<typeof memberRou
         if (latest === null) return unconfirmed('/v1/cluster');
         view = findNode(context, latest.map, id);
       }
-      return view === null ? nodeLeft(id) : ok({ ...view, state: 'draining' });
+      return view === null ? nodeLeft(id) : ok({ ...view, state: 'draining', draining: true });
+    },
+
+    async cancelDrain({ id }, timeoutMs, _principal, isCancelled) {
+      const deadline = new Deadline(clock, timeoutMs, isCancelled);
+      const rejection = await proposeChange(context, { kind: 'cancel_drain', node: id }, deadline);
+      if (rejection !== null) return rejection;
+      // The cached map may still show the drain.
+      const view = findNode(context, (await controller.members(deadline.remainingMs))?.map ?? null, id);
+      return view === null ? unconfirmed('/v1/cluster') : ok(view);
     },
 
     async okToStop({ id }, timeoutMs) {
@@ -122,6 +131,19 @@ export function memberHandlers(context: AdminContext): Handlers<typeof memberRou
       if (view.ok) return view;
       // The change has started, so failing to read it back must not be reported as an error.
       return ok({ id, members: nodesOf(shard.members), joining: add, leaving: remove, waits_for: `${CAUSE}: started` });
+    },
+
+    async cancelMemberChange({ id }, timeoutMs, _principal, isCancelled) {
+      const deadline = new Deadline(clock, timeoutMs, isCancelled);
+      const found = await findShard(context, id, [], deadline);
+      if (!found.ok) return found;
+      const change = found.value.change?.id;
+      const reason = 'cancelled by an operator';
+      const rejection =
+        change === undefined
+          ? null
+          : await proposeChange(context, { kind: 'give_up_members', change, reason }, deadline);
+      return rejection ?? membersView(context, id, deadline);
     },
 
     async transferLeader({ id, to }, timeoutMs, _principal, isCancelled) {

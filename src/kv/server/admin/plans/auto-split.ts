@@ -8,7 +8,7 @@ const TIMEOUT_MS = 5_000;
 
 /** Returns the complete request, or the reason why the shard cannot be split. It never falls back to copying. */
 export async function prepareAutoSplit(context: AdminContext, spec: ReshardSpec): Promise<ReshardSpec | string> {
-  const request = { shards: spec.shards, method: 'auto', dry_run: false } as const;
+  const request = { method: 'auto', dry_run: false } as const;
   const prepared = await prepareReshard(context, spec, request, new Deadline(context.clock, TIMEOUT_MS));
   if (!prepared.ok) return prepared.error.detail;
   const { map, healthy, capacity, unsplittable } = prepared.value;

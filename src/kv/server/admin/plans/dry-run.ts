@@ -6,6 +6,7 @@ import {
   draftBalance,
   draftMove,
   draftReshard,
+  draftUndo,
   forecastDraft,
   intersectSlots,
   nextShardId,
@@ -20,12 +21,13 @@ import {
   shardName,
   shortageOfPlan,
   THROUGHPUT_DEFAULT,
+  undoObstacle,
 } from '../../../../shardctrl/index.js';
-import type { PlanView, ReshardRequest } from '../../../api/index.js';
+import type { PlanView, UndoRequest } from '../../../api/index.js';
 import { fail, ok, type Result } from '../../../api/result.js';
 import { noShard } from '../../../cluster/map/no-shard.js';
 import { Deadline } from '../../../cluster/rpc/deadline.js';
-import { type AdminContext, downNodes, latestMap } from '../admin-context.js';
+import { type AdminContext, controllerTimeout, downNodes, latestMap, noPlan } from '../admin-context.js';
 import { draftView } from './plan-view.js';
 import { collectSlotStats } from './slot-stats-collector.js';
 import { findSplitSources, NO_SPLIT_SOURCES, type SplitSources } from './split-space.js';
@@ -40,23 +42,75 @@ interface PreparedReshard extends DemandView {
   readonly unsplittable: SplitSources['unsplittable'];
 }
 
+/** A reshard without a number of shards keeps the current one. */
+export type RequestedReshard = Omit<ReshardSpec, 'shards'> & { readonly shards: number | undefined };
+
+type Approach = Pick<UndoRequest, 'method' | 'dry_run'>;
+
 /** Adds node liveness, the shards that may be split and, for a dry run or a reshard by size, slot statistics. */
 export async function prepareReshard(
   context: AdminContext,
-  requested: ReshardSpec,
-  { method, dry_run: dryRun }: ReshardRequest,
+  requested: RequestedReshard,
+  { method, dry_run: dryRun }: Approach,
   deadline: Deadline,
 ): Promise<Result<PreparedReshard>> {
   const latest = await latestMap(context, Math.max(1, deadline.remainingMs), dryRun ? 'unavailable' : 'no_leader');
   if (!latest.ok) return latest;
   const { map, retired } = latest.value;
-  const stats = dryRun || requested.by !== 'slots' ? await requiredStats(context, map, requested, deadline) : ok(null);
+  const by = requested.keepSlots ? 'slots' : (requested.by ?? 'slots');
+  const stats = dryRun || by !== 'slots' ? await requiredStats(context, map, { ...requested, by }, deadline) : ok(null);
   if (!stats.ok) return stats;
   const nextShard = nextShardId(map, retired);
-  const spec = { ...requested, downNodes: downNodes(context), figures: stats.value };
+  const spec = {
+    ...requested,
+    shards: requested.shards ?? map.shards.length,
+    downNodes: downNodes(context),
+    figures: stats.value,
+  };
   const view = await context.diskUse.measure(map, halfOf(deadline));
-  const { splitSources, unsplittable } = method === 'copy' ? NO_SPLIT_SOURCES : findSplitSources(view, nextShard, spec);
+  const { splitSources, unsplittable } =
+    method === 'copy' || spec.shards <= map.shards.length
+      ? NO_SPLIT_SOURCES
+      : findSplitSources(view, (splitSources) => draftReshard(map, nextShard, { ...spec, splitSources }));
   return ok({ ...view, nextShard, spec: { ...spec, splitSources }, unsplittable });
+}
+
+interface PreparedUndo extends SplitSources {
+  readonly downNodes: readonly string[];
+  dryRun(limits: PlanLimits): Promise<Result<PlanView>>;
+}
+
+/** Checks that a plan can be undone, and finds the shards from which those that it has retired can be split. */
+export async function prepareUndo(
+  context: AdminContext,
+  id: string,
+  { method }: Approach,
+  deadline: Deadline,
+): Promise<Result<PreparedUndo>> {
+  const [latest, audit] = await Promise.all([
+    latestMap(context, halfOf(deadline)),
+    context.controller.audit(id, halfOf(deadline)),
+  ]);
+  if (!latest.ok) return latest;
+  if (audit === null) return controllerTimeout(context, 'unavailable');
+  if (audit.plan === null) return noPlan(id);
+  const obstacle = undoObstacle(audit.plan, audit.later);
+  if (obstacle !== null) return fail('conflict', obstacle);
+  const { map, retired } = latest.value;
+  const spec = { plan: audit.plan, downNodes: downNodes(context) };
+  const draftWith = (splitSources: readonly number[], figures: SlotStatsSnapshot | null = null) =>
+    draftUndo(map, nextShardId(map, retired), { ...spec, splitSources, figures });
+  const view = await context.diskUse.measure(map, halfOf(deadline));
+  const splits = method === 'copy' ? NO_SPLIT_SOURCES : findSplitSources(view, draftWith);
+  return ok({
+    ...splits,
+    downNodes: spec.downNodes,
+    async dryRun(limits) {
+      const stats = await collectStats(context, map, 'slots', deadline);
+      const draft = withinCapacity(view, draftWith(splits.splitSources, stats));
+      return withForecast(context, draft, { map, stats, limits }, deadline);
+    },
+  });
 }
 
 /** Rejects a draft for which the nodes lack the resources. */
@@ -134,7 +188,7 @@ function collectStats(context: AdminContext, map: ShardMap, by: ShareBy, deadlin
 async function requiredStats(
   context: AdminContext,
   map: ShardMap,
-  { by = 'slots', excludeShards = [] }: ReshardSpec,
+  { by = 'slots', excludeShards = [] }: RequestedReshard,
   deadline: Deadline,
 ): Promise<Result<SlotStatsSnapshot>> {
   const stats = await collectStats(context, map, by, deadline);

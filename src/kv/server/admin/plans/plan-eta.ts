@@ -5,6 +5,9 @@ import type { PlanView } from '../../../api/index.js';
 /** The factor by which an estimate may be off, when the plan starts and when it ends. */
 const UNCERTAINTY = { first: 2, last: 1.25 };
 
+/** The bytes may all have been copied while cutovers and batches of empty slots remain. */
+const MIN_ETA_MS = 1_000;
+
 interface MoveProgress {
   readonly keys: number;
   readonly bytes: number;
@@ -45,7 +48,7 @@ export function progressOf(
     total && bytesPerS > 0
       ? (1_000 * (total * (1 - share) + sum(outlooks, (outlook) => outlook.backlogBytes))) / bytesPerS
       : (elapsedMs * (1 - share)) / share;
-  return { keys, bytes, share, rate, etaMs: Math.round(etaMs) };
+  return { keys, bytes, share, rate, etaMs: Math.max(MIN_ETA_MS, Math.round(etaMs)) };
 }
 
 /** Copies that have not been timed yet are assumed to take as long per slot as the others. */
@@ -64,7 +67,7 @@ export function planEta(
   const timed = copies.filter(({ etaMs }) => etaMs !== null);
   if (timed.length === 0) return {};
   const slotsLeft = sum(copies, (copy) => copy.slotsLeft);
-  const slotsPerMs = sum(timed, (copy) => copy.slotsLeft / Math.max(1, copy.etaMs!));
+  const slotsPerMs = sum(timed, (copy) => copy.slotsLeft / copy.etaMs!);
   const etaMs = Math.round(Math.max(slotsPerMs > 0 ? slotsLeft / slotsPerMs : 0, ...timed.map((copy) => copy.etaMs!)));
   const { first, last } = UNCERTAINTY;
   const factor = last + ((first - last) * slotsLeft) / sum(copies, (copy) => copy.slots);

@@ -1,14 +1,18 @@
 /** Handles the routes that start, inspect and control plans. The controller's leader executes the plans. */
 import {
+  activeNodes,
   type ControllerCommand,
   isFinished,
+  LEVEL_4,
   MAX_PAUSE_DEFAULT_MS,
   type PlanLimits,
   type PlanState,
   parseShardName,
   parseSlots,
   type ReshardSpec,
+  type ShardMap,
   shardName,
+  undoCause,
 } from '../../../../shardctrl/index.js';
 import type { Handlers, PlanAction, PlanRequest, PlanView, planRoutes, ReshardRequest } from '../../../api/index.js';
 import { fail, ok, type Result } from '../../../api/result.js';
@@ -17,8 +21,9 @@ import { noShard } from '../../../cluster/map/no-shard.js';
 import { Deadline } from '../../../cluster/rpc/deadline.js';
 import { cleanupStatus } from '../../../reshard/cleanup/cleanup-methods.js';
 import { type AdminContext, controllerTimeout, downNodes, noPlan, propose } from '../admin-context.js';
-import { dryRunMove, dryRunReshard, prepareReshard } from './dry-run.js';
+import { dryRunMove, dryRunReshard, prepareReshard, prepareUndo, type RequestedReshard } from './dry-run.js';
 import { planView, receiptsView } from './plan-view.js';
+import type { SplitSources } from './split-space.js';
 
 export function planHandlers(context: AdminContext): Handlers<typeof planRoutes> {
   const { clock, controller, maps } = context;
@@ -27,7 +32,7 @@ export function planHandlers(context: AdminContext): Handlers<typeof planRoutes>
   return {
     async reshard(request, timeoutMs) {
       const deadline = new Deadline(clock, timeoutMs);
-      const spec = reshardSpec(request);
+      const spec = await reshardSpec(context, request, deadline);
       if (!spec.ok) return spec;
       const limits = planLimits(request);
       const prepared = await prepareReshard(context, spec.value, request, deadline);
@@ -36,11 +41,22 @@ export function planHandlers(context: AdminContext): Handlers<typeof planRoutes>
       const plan = request.dry_run
         ? await dryRunReshard(context, prepared.value, limits, deadline)
         : await proposePlanCommand(context, command, Math.max(1, deadline.remainingMs));
-      if (!plan.ok) return plan;
-      const copies = prepared.value.unsplittable.map(
-        ([id, why]) => `${shardName(id)} is copied from, not split: ${why}`,
-      );
-      return ok({ ...plan.value, warnings: [...(plan.value.warnings ?? []), ...copies] });
+      return withWarnings(plan, prepared.value, crowdingWarnings(prepared.value.map, prepared.value.spec));
+    },
+
+    async undoPlan({ id, ...request }, timeoutMs) {
+      const error = maps.requireLevel(LEVEL_4, 'an undo');
+      if (error !== null) return { ok: false, error };
+      const deadline = new Deadline(clock, timeoutMs);
+      const prepared = await prepareUndo(context, id, request, deadline);
+      if (!prepared.ok) return prepared;
+      const { splitSources, downNodes } = prepared.value;
+      const limits = planLimits(request);
+      const command = { kind: 'undo_plan', plan: id, splitSources, downNodes, ...limits } as const;
+      const plan = request.dry_run
+        ? await prepared.value.dryRun(limits)
+        : await proposePlanCommand(context, command, Math.max(1, deadline.remainingMs));
+      return withWarnings(plan.ok ? ok({ ...plan.value, cause: undoCause(id) }) : plan, prepared.value);
     },
 
     async move(request, timeoutMs) {
@@ -124,16 +140,53 @@ export const planLimits = (request: Omit<PlanRequest, 'dry_run'>): PlanLimits =>
   ...(request.fast && { fast: true }),
 });
 
-function reshardSpec(request: ReshardRequest): Result<ReshardSpec> {
-  const { shards, replicas = null, by = 'slots', weights = {}, exclude_shards: excluded = [] } = request;
+/** Completes a request so that what it does not name stays as it is. */
+async function reshardSpec(
+  context: AdminContext,
+  request: ReshardRequest,
+  deadline: Deadline,
+): Promise<Result<RequestedReshard>> {
+  const { shards, replicas = null, weights = {}, exclude_shards: excluded = [] } = request;
   const invalid = [...excluded, ...Object.keys(weights)].find((name) => parseShardName(name) === null);
   if (invalid !== undefined) return fail('invalid_argument', `"${invalid}" is not a shard id such as s1`);
+  const keepSlots = shards === undefined && request.by === undefined && Object.keys(weights).length === 0;
+  if (keepSlots && replicas === null)
+    return fail('invalid_body', 'name at least one of shards, replicas, by and weights');
+  const history = request.by === undefined ? await context.controller.plan(null, deadline.remainingMs) : undefined;
+  if (history === null) return controllerTimeout(context, request.dry_run ? 'unavailable' : 'no_leader');
   return ok({
     shards,
     replicas,
-    by,
+    ...(keepSlots && { keepSlots }),
+    by: request.by ?? history?.shareBy ?? 'slots',
     weights: Object.entries(weights).map(([name, weight]) => [parseShardName(name)!, weight] as const),
     excludeShards: excluded.map((name) => parseShardName(name)!),
     excludeNodes: request.exclude_nodes ?? [],
   });
+}
+
+/** Adds the warnings that are not part of the replicated plan. */
+function withWarnings(
+  plan: Result<PlanView>,
+  { unsplittable }: Pick<SplitSources, 'unsplittable'>,
+  more: readonly string[] = [],
+): Result<PlanView> {
+  if (!plan.ok) return plan;
+  const copies = unsplittable.map(([id, why]) => `${shardName(id)} is copied from, not split: ${why}`);
+  return ok({ ...plan.value, warnings: [...(plan.value.warnings ?? []), ...copies, ...more] });
+}
+
+/** With this many replicas, a node writes about half as fast as with one. See docs/operators/benchmarks.md. */
+const MANY_REPLICAS_PER_NODE = 16;
+
+/** Each shard commits its writes separately, so more shards on the same nodes mean smaller batches and more messages. */
+function crowdingWarnings(map: ShardMap, { shards, replicas }: ReshardSpec): string[] {
+  const nodes = activeNodes(map).length;
+  const size = replicas ?? Math.max(...map.shards.map(({ members }) => members.length));
+  const perNode = Math.ceil((shards * size) / nodes);
+  if (shards <= map.shards.length || perNode <= MANY_REPLICAS_PER_NODE) return [];
+  return [
+    `${nodes} nodes are slower with ${shards} shards: each would host ${perNode} replicas, and with ` +
+      `${MANY_REPLICAS_PER_NODE} a node already writes about half as fast as with one. To serve more requests, add nodes`,
+  ];
 }

@@ -42,7 +42,11 @@ export function placedShardView(shard: PlacedShard, map: ShardMap): NewShardView
   return { ...newShardView(shard), placement };
 }
 
-const MIB = 1024 * 1024;
+const KIB = 1024;
+const MIB = 1024 * KIB;
+
+const rateText = (bytesPerS: number): string =>
+  bytesPerS < MIB / 10 ? `${(bytesPerS / KIB).toFixed(1)} KiB/s` : `${(bytesPerS / MIB).toFixed(1)} MiB/s`;
 
 /** @param forecast null if slot statistics are unavailable */
 export function predictedView(
@@ -51,7 +55,7 @@ export function predictedView(
   throughput: PlanThroughput,
   { maxRate }: Pick<PlanLimits, 'maxRate'>,
 ): PredictedView {
-  const rateLimit = maxRate === null ? '' : `; copying is limited to ${(maxRate / MIB).toFixed(1)} MiB/s`;
+  const rateLimit = maxRate === null ? '' : `; copying is limited to ${rateText(maxRate)}`;
   const splitCost = throughput.split ?? SPLIT_COST_DEFAULT;
   const splits = moves.filter(({ split }) => split).length;
   const onlySplits = splits > 0 && splits === moves.length;
@@ -79,7 +83,7 @@ function sourceOf({ plan, batches, overheadMs, batchMs, keysPerSecond, bytesPerS
   const rates = [
     `${Math.round(batchMs)} ms per batch`,
     `${Math.round(keysPerSecond)} keys/s`,
-    `${(bytesPerSecond / MIB).toFixed(1)} MiB/s`,
+    rateText(bytesPerSecond),
     `${(overheadMs / 1_000).toFixed(1)} s for setup`,
   ];
   const origin =

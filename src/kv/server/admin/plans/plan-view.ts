@@ -36,6 +36,7 @@ export function planView(
     ...(reason === null ? {} : { reason }),
     ...(plan.cause === undefined ? {} : { cause: plan.cause }),
     created: clock.dateOf(plan.createdMs),
+    ...(plan.endedMs === null ? {} : { ended: clock.dateOf(plan.endedMs) }),
     max_pause_ms: plan.maxPauseMs,
     ...(plan.adaptivePause && { adaptive_pause: true }),
     ...(plan.maxRate === undefined ? {} : { max_rate_bytes: plan.maxRate }),

@@ -5,14 +5,7 @@
  */
 
 import type { GroupId, NodeId } from '../../../../raft/index.js';
-import {
-  type DemandView,
-  draftReshard,
-  Headroom,
-  nodesOf,
-  type PlanDraft,
-  type ReshardSpec,
-} from '../../../../shardctrl/index.js';
+import { type DemandView, type DraftResult, Headroom, nodesOf, type PlanDraft } from '../../../../shardctrl/index.js';
 
 export interface SplitSources {
   readonly splitSources: readonly GroupId[];
@@ -22,15 +15,17 @@ export interface SplitSources {
 
 export const NO_SPLIT_SOURCES: SplitSources = { splitSources: [], unsplittable: [] };
 
-/** Returns the shards that the reshard may split. `nextShard` is the lowest shard id never used. */
-export function findSplitSources(view: DemandView, nextShard: GroupId, spec: ReshardSpec): SplitSources {
+/** Returns the shards that a plan may split. `draftWith` drafts the plan, given the shards that it may split. */
+export function findSplitSources(
+  view: DemandView,
+  draftWith: (splitSources: readonly GroupId[]) => DraftResult,
+): SplitSources {
   const { map } = view;
-  if (spec.shards <= map.shards.length) return NO_SPLIT_SOURCES;
   const unsplittable: [GroupId, string][] = [];
   // Without one source the planner may choose another, which has to be checked in turn.
   for (let splitSources = map.shards.map(({ id }) => id); ; ) {
-    const result = draftReshard(map, nextShard, { ...spec, splitSources });
-    if (!result.ok) return NO_SPLIT_SOURCES;
+    const result = draftWith(splitSources);
+    if (!result.ok || result.draft.newShards.length === 0) return NO_SPLIT_SOURCES;
     const shortages = shortagesOf(view, result.draft);
     if (shortages.size === 0) return { splitSources, unsplittable };
     unsplittable.push(...shortages);

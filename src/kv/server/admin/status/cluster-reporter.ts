@@ -32,6 +32,7 @@ import type {
 } from '../../../api/index.js';
 import { RATE_WINDOW_S } from '../../../api/limits/cluster-limits.js';
 import type { PlanShards } from '../../../cluster/map/controller-methods.js';
+import { controllerMachineOf } from '../../../cluster/map/controller-service.js';
 import { kvMachineOf } from '../../../cluster/replica/state-access.js';
 import { defineMethod, Method } from '../../../cluster/rpc/typed-rpc.js';
 import { delay } from '../../../cluster/rpc/waiting.js';
@@ -218,6 +219,7 @@ export class ClusterReporter {
       hasLeader: (group) => (group === CONTROLLER_GROUP ? leader !== null : led.has(group)),
       replicaState: (node, group) => reports.get(node)?.find((report) => report.group === group)?.state,
       resharding: map.shards.flatMap(({ id }, i) => (['creating', 'retiring'].includes(shards[i]!.state) ? id : [])),
+      plan,
       autoReplace: members?.settings.autoReplace === true,
       automation: leading?.automation ?? [],
       diverged,
@@ -283,6 +285,7 @@ export class ClusterReporter {
       hasLeader: (group) => hasMajority(maps.membersOf(group), (node) => knowsLeader(node, group)),
       replicaState: (node, group) => (!responds(node) ? undefined : hasFailed(node, group) ? 'damaged' : 'ok'),
       resharding: map.shards.flatMap((shard) => (isFormed(shard) ? [] : shard.id)),
+      plan: isCurrent ? controllerMachineOf(host.get(CONTROLLER_GROUP)!).runningPlan() : null,
       autoReplace: false,
       automation: automationFindings(this.#context),
       diverged: host.diverged().map(({ group, reason }) => ({ group: groupLabel(group), node: self, cause: reason })),

@@ -30,6 +30,7 @@ import { affectsHealth, hasHealthyMembers } from '../../../api/telemetry/cluster
 import { CLOCK_WARNING_MS } from '../../../api/telemetry/node-concerns.js';
 import { formatDuration } from '../../../api/text/duration.js';
 import { listText } from '../../../api/text/list.js';
+import type { PlanShards } from '../../../cluster/map/controller-methods.js';
 import { reportedFault } from '../../../cluster/replica/stop-guard.js';
 import type { AdminContext } from '../admin-context.js';
 
@@ -51,6 +52,8 @@ export interface Observation {
   readonly replicaState: (node: NodeId, group: GroupId) => 'ok' | 'damaged' | 'snapshot' | undefined;
   /** The shards that a plan is creating or retiring, unless they have a fault. */
   readonly resharding: readonly GroupId[];
+  /** The unfinished plan. Null if there is none, or the controller did not respond. */
+  readonly plan: PlanShards | null;
   readonly autoReplace: boolean;
   /** The controller leader's `automationFindings`. */
   readonly automation: readonly Finding[];
@@ -64,7 +67,7 @@ export interface Observation {
 export function assessCluster(seen: Observation, context: AdminContext): ClusterAssessment {
   const { map } = seen;
   const { liveness, health } = context;
-  const checks = [dataFindings, leaderFindings, nodeFindings, linkFindings, maintenanceFindings];
+  const checks = [dataFindings, planFindings, leaderFindings, nodeFindings, linkFindings, maintenanceFindings];
   const findings = checks.flatMap((check) => [...check(seen, context)]);
   const servesKeys = findings.every(({ severity }) => severity !== 'critical');
   if (!seen.hasLeader(CONTROLLER_GROUP)) findings.push(...controllerOutage(seen, context, servesKeys));
@@ -116,7 +119,7 @@ function about(code: FindingCode, subjects: readonly (GroupId | NodeId)[], predi
 
 const inSeconds = (ms: number): string => formatDuration(Math.round(ms / 1_000) * 1_000);
 
-function* dataFindings({ map, diverged, verification, resharding }: Observation, { diskSpace }: AdminContext) {
+function* dataFindings({ map, diverged, verification }: Observation, { diskSpace }: AdminContext) {
   for (const { group, node, cause } of diverged) {
     const text = `${group} on ${node} has diverged and may hold the only copy of acknowledged writes (${cause})`;
     yield findingOf('replica_diverged', `${text}: see docs/runbooks/diverged-replica.md`);
@@ -135,7 +138,18 @@ function* dataFindings({ map, diverged, verification, resharding }: Observation,
   );
   if (different.length > 0)
     yield findingOf('verification_differences', `verification found differences in ${listed(different)}`);
-  yield* about('resharding', resharding, 'is|are being created or retired');
+}
+
+/** A paused plan changes nothing, so it is no reason to delay a restart. It is easily forgotten, however. */
+function* planFindings({ plan, resharding }: Observation) {
+  const name = plan?.id === undefined ? 'a plan' : `plan ${plan.id}`;
+  if (plan?.status === 'paused') {
+    const effect = 'no other plan, automatic split or upgrade can proceed';
+    yield findingOf(
+      'plan_paused',
+      `${name} is paused, and ${effect}: run 'quorate reshard resume' or 'quorate reshard cancel'`,
+    );
+  } else yield* about('resharding', resharding, `is|are being created or retired by ${name}`);
 }
 
 function* leaderFindings(seen: Observation, context: AdminContext) {
@@ -257,11 +271,11 @@ function wholeZones(ids: readonly NodeId[], nodes: readonly NodeView[]): string 
 }
 
 function nodeFault(
-  { id, state, problems }: NodeView,
+  { id, state, problems, draining }: NodeView,
   { map, responds, autoReplace }: Observation,
   { self, liveness, losses, diskSpace }: AdminContext,
 ): readonly [FindingCode, state: string] | null {
-  if (state === 'replacing') return ['node_down', 'being replaced'];
+  if (state === 'replacing') return ['node_down', 'being replaced: it must start with an empty data_dir'];
   if (state === 'down' && losses.claimants(id).some((claimant) => isNewIncarnation(map, claimant))) {
     const next = autoReplace ? 'waiting for its automatic replacement' : `run 'quorate nodes replace ${id}'`;
     return ['node_down', `running without its data: ${next}`];
@@ -270,7 +284,7 @@ function nodeFault(
   if (problems) return ['node_degraded', `${summary}: ${problems.map(({ detail }) => detail).join(', ')}`];
   if (responds(id) && liveness.relaysTo(id).length > 0 && (state === 'suspect' || liveness.isLinkDown(self, id)))
     return ['link_down', `unreachable from ${self} but reachable from other nodes`];
-  if (state === 'down' || state === 'suspect') return ['node_down', state];
+  if (state === 'down' || state === 'suspect') return ['node_down', draining ? `${state} and being drained` : state];
   if (liveness.isStopping(id)) return ['node_leaving', 'stopping'];
   if (state === 'draining') return ['node_leaving', state];
   return diskSpace.isNearlyFull(id) ? ['disk_low', 'short of disk space'] : null;

@@ -23,6 +23,8 @@ export function nodeView(node: NodeEntry, map: ShardMap, { self, liveness, healt
     peer,
     labels,
     state: contact === 'healthy' ? ownState : contact,
+    ...(map.draining.includes(id) && { draining: true }),
+    incarnation: node.incarnation,
     ...(problems.length > 0 && { problems }),
     since: new Date(liveness.stateSinceMs(id)).toISOString(),
     ...(expiresMs !== undefined && { certificate_expires: new Date(expiresMs).toISOString() }),
