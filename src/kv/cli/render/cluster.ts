@@ -2,7 +2,7 @@
 import type { SnapshotTransferView } from '../../api/index.js';
 import type { ClusterView, NodeView } from '../../client/index.js';
 import type { Colors } from '../common/output.js';
-import { byteText, durationText, labelText } from './format.js';
+import { byteText, durationText, labelText, plural } from './format.js';
 import { numeric, renderTable } from './table.js';
 
 function nodeStateText(colors: Colors, state: string): string {
@@ -35,6 +35,14 @@ export function replicasOn(node: string, { shards, controller }: ClusterView): N
     leads: ids((shard) => shard.leader === node),
     controller: controller.members.includes(node),
   };
+}
+
+/** Example: `3 replicas with 2000 keys (1.2 MiB)`. Omits the controller, and the data of shards without a leader. */
+export function replicasText(node: string, view: ClusterView): string {
+  const { replicas } = replicasOn(node, view);
+  const hosted = view.shards.filter(({ id }) => replicas.includes(id));
+  const total = (field: 'keys' | 'bytes'): number => hosted.reduce((sum, shard) => sum + (shard[field] ?? 0), 0);
+  return `${plural(replicas.length, 'replica')} with ${plural(total('keys'), 'key')} (${byteText(total('bytes'))})`;
 }
 
 /** Describes a transfer as `s1 to n4: 1.0 GiB of 4.0 GiB, ETA 1m05s`. */

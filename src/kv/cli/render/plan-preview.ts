@@ -1,4 +1,5 @@
 /** Renders a plan before it starts: moves, new shards, resulting distribution and estimated duration. */
+import { listText } from '../../api/text/list.js';
 import type { PlanMoveView, PlanView } from '../../client/index.js';
 import type { Colors } from '../common/output.js';
 import { byteText, countText, durationText, plural, shorten } from './format.js';
@@ -9,14 +10,30 @@ type NewShard = NonNullable<PlanView['new_shards']>[number];
 
 const BALANCE_COLUMNS = ['SHARD', numeric('WEIGHT'), numeric('SLOTS'), numeric('KEYS'), numeric('BYTES'), 'NOTE'];
 
+/** A plan may have thousands of moves. Lists that are longer than this are cut short. */
+export const MAX_ROWS = 32;
+const ABRIDGED_ROWS = 5;
+
+/** Renders the items, or the first few and a line that counts the rest. `noun` is the plural. */
+export async function abridged<T>(
+  items: readonly T[],
+  noun: string,
+  render: (shown: readonly T[]) => string | Promise<string>,
+): Promise<string[]> {
+  if (items.length === 0) return [];
+  if (items.length <= MAX_ROWS) return [await render(items)];
+  const more = `… and ${items.length - ABRIDGED_ROWS} more ${noun}; -o json lists all`;
+  return [await render(items.slice(0, ABRIDGED_ROWS)), more];
+}
+
 const change = (before: string, after: string): string => (before === after ? after : `${before} → ${after}`);
 
-function renderBalance(colors: Colors, plan: PlanView): Promise<string> {
+function renderBalance(colors: Colors, plan: PlanView, shards: readonly Balance[]): Promise<string> {
   const created = new Set((plan.new_shards ?? []).map(({ id }) => id));
   const retired = new Set(plan.retired_shards ?? []);
   const noteOf = ({ shard, excluded }: Balance): string =>
     excluded ? 'excluded' : created.has(shard) ? 'new' : retired.has(shard) ? 'retired' : '';
-  const rows = (plan.balance ?? []).map((share) => [
+  const rows = shards.map((share) => [
     share.shard,
     String(share.weight),
     change(String(share.slots_before), String(share.slots_after)),
@@ -38,8 +55,9 @@ function newShardText({ id, members, placement }: NewShard): string {
 }
 
 /** Lists the non-default reshard options. Empty if there are none. */
-function specText({ by = 'slots', excluded_shards = [], excluded_nodes = [] }: PlanView): string {
+function specText({ cause, by = 'slots', excluded_shards = [], excluded_nodes = [] }: PlanView): string {
   const parts = [
+    cause ?? '',
     by === 'slots' ? '' : `balanced by ${by}`,
     excluded_shards.length === 0 ? '' : `excluded shards: ${excluded_shards.join(', ')}`,
     excluded_nodes.length === 0 ? '' : `excluded nodes: ${excluded_nodes.join(', ')}`,
@@ -94,17 +112,47 @@ export const replicaChangeLines = ({ replica_changes: changes = [] }: PlanView):
     return `${shard} ${change(String(before.length), String(after.length))} replicas (${nodes}): ${phase}`;
   });
 
+export const replicaChangeList = (plan: PlanView): Promise<string[]> =>
+  abridged(replicaChangeLines(plan), 'replica changes', (lines) => lines.join('\n'));
+
+function sharesText(shares: readonly (readonly [shard: string, slots: number])[]): string {
+  if (shares.length <= MAX_ROWS) return shares.map(([id, count]) => `${id} ${count}`).join(', ');
+  const counts = shares.map(([, count]) => count);
+  const [least, most] = [Math.min(...counts), Math.max(...counts)];
+  return `${least === most ? least : `${least} to ${most}`} in each of ${shares.length} shards`;
+}
+
+/** Sums up the data of a dry run. Example: `splits off 100 keys (2.0 KiB), copies 50 keys (1.0 KiB)`. */
+export function amountsText({ moves, replica_changes: changes = [], retired_shards: retired = [] }: PlanView): string {
+  const amountOf = (method: PlanMoveView['method'], verb: string): string[] => {
+    const alike = moves.filter((move) => move.method === method);
+    const total = (field: 'slot_count' | 'keys' | 'bytes') => alike.reduce((sum, move) => sum + (move[field] ?? 0), 0);
+    const size = alike.some(({ keys }) => keys === null)
+      ? 'size unknown'
+      : `${plural(total('keys'), 'key')}, ${byteText(total('bytes'))}`;
+    return alike.length === 0 ? [] : [`${verb} ${plural(total('slot_count'), 'slot')} (${size})`];
+  };
+  return [
+    ...amountOf('split', 'splits off'),
+    ...amountOf('copy', 'copies'),
+    ...(changes.length === 0 ? [] : [`changes the replicas of ${plural(changes.length, 'shard')}`]),
+    ...(retired.length === 0 ? [] : [`retires ${plural(retired.length, 'shard')}`]),
+  ].join(', ');
+}
+
 export async function renderPlan(colors: Colors, plan: PlanView): Promise<string> {
   const spec = specText(plan);
   const lines = [colors.bold(planSummary(plan) + (spec === '' ? '' : `; ${spec}`))];
-  if (plan.moves.length > 0) lines.push(await renderPlanned(colors, plan));
-  for (const shard of plan.new_shards ?? []) lines.push(newShardText(shard));
-  lines.push(...replicaChangeLines(plan));
+  const isLarge = plan.moves.length > MAX_ROWS;
+  if (isLarge && plan.state === 'planned') lines.push(amountsText(plan));
+  lines.push(...(await abridged(plan.moves, 'moves', (moves) => renderPlanned(colors, { ...plan, moves }))));
+  lines.push(...(await abridged(plan.new_shards ?? [], 'new shards', (shards) => shards.map(newShardText).join('\n'))));
+  lines.push(...(await replicaChangeList(plan)));
   const retired = plan.retired_shards ?? [];
-  if (retired.length > 0) lines.push(`shards to retire: ${retired.join(', ')}`);
+  if (retired.length > 0) lines.push(`shards to retire: ${listText(retired, MAX_ROWS)}`);
   const shares = Object.entries(plan.shares ?? {});
-  if (shares.length > 0) lines.push(`resulting slots: ${shares.map(([id, count]) => `${id} ${count}`).join(', ')}`);
-  if ((plan.balance ?? []).length > 0) lines.push(await renderBalance(colors, plan));
+  if (shares.length > 0) lines.push(`resulting slots: ${sharesText(shares)}`);
+  lines.push(...(await abridged(plan.balance ?? [], 'shards', (shards) => renderBalance(colors, plan, shards))));
   const predicted = predictedText(plan);
   if (predicted !== '') lines.push(predicted);
   return lines.join('\n');

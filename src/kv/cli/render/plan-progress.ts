@@ -1,8 +1,8 @@
 /** Shows the progress of a running plan, as one bar per move or as log lines. */
 import type { PlanMoveView, PlanView } from '../../client/index.js';
 import { info } from '../common/output.js';
-import { replicaChangeLines } from './plan-preview.js';
-import { amountText, isFinished, planStateText, rateAndEta } from './plan-status.js';
+import { MAX_ROWS, replicaChangeLines } from './plan-preview.js';
+import { amountText, isFinished, movesDoneText, planStateText, rateAndEta } from './plan-status.js';
 
 export interface PlanProgress {
   show(plan: PlanView): void;
@@ -95,11 +95,12 @@ export async function planBars(stream: BarStream): Promise<PlanProgress> {
   };
 }
 
-/** Prints a line per state or phase change, and at intervals while a move advances. For pipes and files. */
+/** Prints a line per state or phase change, and at intervals while a move advances. Of a large plan, it prints only totals. For pipes and files. */
 export function planLog(): PlanProgress {
   const logged = new Map<string, PlanMoveView & { atMs: number }>();
   let state = '';
   let replicaLines: readonly string[] = [];
+  let summary = { text: '', atMs: Number.NEGATIVE_INFINITY };
 
   function logState(plan: PlanView): void {
     const previous = state;
@@ -115,13 +116,30 @@ export function planLog(): PlanProgress {
     info(`${move.id} ${move.from}→${move.to} ${move.phase}: ${[amountText(move), ...rateAndEta(move)].join(', ')}`);
   }
 
+  function logEach(plan: PlanView): void {
+    const previous = replicaLines;
+    replicaLines = replicaChangeLines(plan);
+    for (const [i, line] of replicaLines.entries()) if (line !== previous[i]) info(line);
+    for (const move of plan.moves) logMove(move);
+  }
+
+  function logSummary(plan: PlanView): void {
+    const changes = plan.replica_changes ?? [];
+    const changed = `${changes.filter(({ phase }) => phase === 'done').length} of ${changes.length} replica changes done`;
+    const text = [plan.moves.length > 0 && movesDoneText(plan), changes.length > 0 && changed]
+      .filter(Boolean)
+      .join(', ');
+    const atMs = performance.now();
+    if (text === summary.text || atMs - summary.atMs < LOG_INTERVAL_MS) return;
+    summary = { text, atMs };
+    info(text);
+  }
+
   return {
     show(plan) {
       if (!isFinished(plan)) logState(plan);
-      const previous = replicaLines;
-      replicaLines = replicaChangeLines(plan);
-      for (const [i, line] of replicaLines.entries()) if (line !== previous[i]) info(line);
-      for (const move of plan.moves) logMove(move);
+      if (Math.max(plan.moves.length, plan.replica_changes?.length ?? 0) > MAX_ROWS) logSummary(plan);
+      else logEach(plan);
       if (isFinished(plan)) logState(plan);
     },
     end() {},

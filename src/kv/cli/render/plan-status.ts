@@ -5,11 +5,13 @@ import { cleanupSummary } from './cleanup.js';
 import { byteText, countText, durationText, plural, shorten } from './format.js';
 import { impactLines } from './plan-impact.js';
 import {
+  abridged,
   estimateText,
+  MAX_ROWS,
   PLAN_COLUMNS,
   planCells,
   planSummary,
-  replicaChangeLines,
+  replicaChangeList,
   SIZE_COLUMNS,
 } from './plan-preview.js';
 import { numeric, renderTable } from './table.js';
@@ -34,8 +36,20 @@ export const rateAndEta = (move: PlanMoveView): string[] => [
   ...(move.eta_ms === null ? [] : [`ETA ${durationText(move.eta_ms)}`]),
 ];
 
-function renderMoves(colors: Colors, plan: PlanView): Promise<string> {
-  const rows = plan.moves.map((move) => [
+/** Example: `12 of 397 moves done`. */
+export const movesDoneText = ({ moves }: PlanView): string =>
+  `${moves.filter(({ phase }) => phase === 'done').length} of ${plural(moves.length, 'move')} done`;
+
+/** Of a plan with many moves, only those that are in progress are of interest. */
+async function moveLines(colors: Colors, plan: PlanView): Promise<string[]> {
+  const render = (moves: readonly PlanMoveView[]) => renderMoves(colors, moves);
+  if (plan.moves.length <= MAX_ROWS) return abridged(plan.moves, 'moves', render);
+  const active = plan.moves.filter(({ phase }) => ['moving', 'purging', 'undoing'].includes(phase));
+  return [`${movesDoneText(plan)}; -o json lists all`, ...(await abridged(active, 'moves in progress', render))];
+}
+
+function renderMoves(colors: Colors, moves: readonly PlanMoveView[]): Promise<string> {
+  const rows = moves.map((move) => [
     ...planCells(move),
     move.phase === 'done' ? colors.green(move.phase) : move.phase,
     countText(move.keys),
@@ -69,8 +83,12 @@ function outcomeText(colors: Colors, { outcome, undone, not_begun }: NonNullable
 const hasOutcomes = (plan: PlanView): boolean => plan.moves.some(({ ending }) => ending !== undefined);
 
 /** For a cancelled or failed plan: how many slots of each move were completed or rolled back. */
-function renderOutcomes(colors: Colors, plan: PlanView): Promise<string> {
-  const rows = plan.moves.flatMap(({ id, from, to, ending }) => {
+async function renderOutcomes(colors: Colors, { moves }: PlanView): Promise<string> {
+  return (await abridged(moves, 'moves', (shown) => renderOutcomeTable(colors, shown))).join('\n');
+}
+
+function renderOutcomeTable(colors: Colors, moves: readonly PlanMoveView[]): Promise<string> {
+  const rows = moves.flatMap(({ id, from, to, ending }) => {
     if (ending === undefined) return [];
     const { forward, undoing, undone, not_begun, why } = ending;
     const counts = [forward, undoing, undone, not_begun].map(({ slot_count }) => String(slot_count));
@@ -119,13 +137,15 @@ export const speedText = ({ fast }: PlanView): string =>
   fast ? "speed: fast, regardless of the clients' latency" : "speed: as fast as the clients' latency allows";
 
 export async function renderStatus(colors: Colors, plan: PlanView): Promise<string> {
-  const lines = [`${planHeadline(colors, plan)}  (${planSummary(plan)}, created ${plan.created})`];
+  const took =
+    plan.ended === undefined ? '' : `, took ${durationText(Date.parse(plan.ended) - Date.parse(plan.created))}`;
+  const lines = [`${planHeadline(colors, plan)}  (${planSummary(plan)}, created ${plan.created}${took})`];
   if (plan.cause !== undefined) lines.push(plan.cause);
   if (plan.fast) lines.push(speedText(plan));
-  if (plan.moves.length > 0) lines.push(await renderMoves(colors, plan));
+  lines.push(...(await moveLines(colors, plan)));
   if (plan.eta_ms !== undefined)
     lines.push(`time left: ${estimateText(plan.eta_ms, plan.eta_ms_min, plan.eta_ms_max)}`);
-  lines.push(...replicaChangeLines(plan));
+  lines.push(...(await replicaChangeList(plan)));
   if (plan.serving && plan.moves.length > 0) lines.push('serving from the new owners');
   if (plan.cleanup !== undefined) lines.push(cleanupSummary(plan.cleanup));
   if (hasOutcomes(plan)) lines.push('', await renderOutcomes(colors, plan));

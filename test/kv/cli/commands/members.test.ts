@@ -227,6 +227,24 @@ describe('nodes drain', () => {
     expect(JSON.parse(out)).toEqual(node('n3', 'gone'));
   });
 
+  test('does not start the drain again when someone cancels it', { tags: 'slow' }, async () => {
+    const withN3 = (epoch: number, n3: object) => ({ ...view(epoch, 'healthy', ['s1']), nodes: [n3] });
+    const responses = [withN3(5, { ...node('n3', 'draining'), draining: true, incarnation: 'a' })];
+    const cancelled = withN3(6, { ...node('n3', 'healthy'), incarnation: 'a' });
+    const { exit, err, requests } = await runAgainst(
+      ({ method }) => (method === 'DELETE' ? draining : json(200, responses.shift() ?? cancelled)),
+      args,
+    );
+    expect([exit, err]).toEqual([1, 'quorate: the drain of n3 was cancelled\n']);
+    expect(requests.filter(({ method }) => method === 'DELETE')).toHaveLength(1);
+  });
+
+  test('--cancel ends the drain', async () => {
+    const { exit, out, requests } = await runAgainst(() => json(200, node('n3', 'healthy')), [...args, '--cancel']);
+    expect([exit, out]).toEqual([0, 'n3 is not being drained, and takes replicas\n']);
+    expect(summarize(requests)).toEqual(['POST /v1/admin/nodes/n3/drain/cancel']);
+  });
+
   test('--no-wait returns immediately', async () => {
     const { exit, out, requests } = await runAgainst(() => draining, [...args, '--no-wait']);
     expect([exit, out, requests.length]).toEqual([0, "n3 draining; see 'quorate nodes list' for progress\n", 1]);

@@ -1,6 +1,6 @@
 /** Starting, watching and controlling plans with `quorate reshard` and `quorate move`. */
 import { describe, expect, test } from 'vitest';
-import { json, problem, type RecordedRequest, runAgainst } from '../fake-node.js';
+import { json, problem, type RecordedRequest, runAgainst, summarize } from '../fake-node.js';
 
 describe('reshard', () => {
   const move = (id: string, phase: string, more: object = {}) => ({
@@ -41,6 +41,45 @@ describe('reshard', () => {
     ...DONE,
     serving: true,
     cleanup: { state, replicas: [{ shard: 's1', node: 'n1', phase, bytes: 9 }], unreachable: [] },
+  });
+
+  test('undo previews and starts the way back from the latest plan', async () => {
+    const { exit, requests } = await runAgainst(
+      (request) => json(200, isDryRun(request) ? DRAFT : DONE),
+      ['reshard', 'undo'],
+    );
+    expect([exit, ...summarize(requests)]).toEqual([
+      0,
+      'GET /v1/admin/reshard',
+      'POST /v1/admin/reshard/5/undo {"dry_run":true}',
+      'POST /v1/admin/reshard/5/undo {"dry_run":false}',
+    ]);
+  });
+
+  test('summarizes a plan with hundreds of moves', async () => {
+    const shards = Array.from({ length: 400 }, (_, i) => `s${i + 1}`);
+    const moves = shards.map((to, i) => move(`m${i + 1}`, 'planned', { to, slot_count: 40, keys: 10, bytes: 1_024 }));
+    const large = plan('planned', moves, {
+      new_shards: shards.map((id) => ({ id, members: ['n1', 'n2'] })),
+      shares: Object.fromEntries(shards.map((id, i) => [id, 40 + (i % 2)])),
+    });
+    const { out, rows } = await runAgainst(() => json(200, large), ['reshard', '--shards', '400', '--dry-run']);
+    expect(rows.length).toBeLessThan(25);
+    expect(out).toContain('copies 16000 slots (4000 keys, 400.0 KiB)');
+    expect(out).toContain('resulting slots: 40 to 41 in each of 400 shards');
+  });
+
+  test('--replicas alone starts no plan that would move slots, as it would before an upgrade is finalized', async () => {
+    const bodies: Record<string, object> = {
+      '/v1/admin/upgrade': { level: 3, newest_level: 4 },
+      '/v1/cluster/map': { shards: [{}, {}] },
+    };
+    const { exit, err, requests } = await runAgainst(
+      ({ target }) => json(200, bodies[target] ?? DRAFT),
+      ['reshard', '--replicas', '2'],
+    );
+    expect([exit, err]).toEqual([1, expect.stringContaining('would also move slots')]);
+    expect(requests.filter(({ method }) => method === 'POST').every(isDryRun)).toBe(true);
   });
 
   test('status tells serving from reclaimed space', async () => {

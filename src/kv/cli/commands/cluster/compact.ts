@@ -1,8 +1,8 @@
 /** `quorate compact`: frees the disk space of deleted data now, and shows each node's usage before and after. */
 import type { Argv } from 'yargs';
 import type { CompactionView, QuorateClient } from '../../../client/index.js';
-import { type GlobalOptions, valueOption, WAIT_OPTION } from '../../args/options.js';
-import { CliError } from '../../common/errors.js';
+import { booleanOption, type GlobalOptions, valueOption, WAIT_OPTION } from '../../args/options.js';
+import { CliError, UsageError } from '../../common/errors.js';
 import { type Colors, print, printAndFail } from '../../common/output.js';
 import { poll } from '../../common/poll.js';
 import { byteText } from '../../render/format.js';
@@ -57,9 +57,23 @@ export const compactCommand = (yargs: Argv<GlobalOptions>) =>
       command
         .option('node', valueOption('Compact only this node'))
         .option('shard', valueOption('Compact only the replicas of this shard'))
+        .option('cancel', booleanOption('Cancel the compactions that were requested earlier'))
         .option('wait', WAIT_OPTION),
     (args) =>
       withClient(args, async (client) => {
+        if (args.cancel) {
+          if ((args.node ?? args.shard) !== undefined)
+            throw new UsageError('--cancel: applies to all nodes and shards');
+          const cancelled = await client.admin.cancelCompaction();
+          const failure = failureOf({ ...cancelled, nodes: [] });
+          return printAndFail(failure, () =>
+            print(
+              args.output,
+              cancelled,
+              () => 'compaction cancelled; each node finishes the replica that it has begun',
+            ),
+          );
+        }
         const started = await client.admin.compact({ node: args.node, shard: args.shard });
         const view = args.wait ? await follow(client, started) : started;
         await printAndFail(failureOf(view), () => print(args.output, view, (colors) => render(colors, started, view)));

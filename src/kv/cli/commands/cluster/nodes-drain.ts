@@ -2,11 +2,12 @@
 import type { Argv } from 'yargs';
 import { QuorateError } from '../../../client/errors.js';
 import type { ClusterView, QuorateClient } from '../../../client/index.js';
-import { booleanOption, type GlobalOptions, WAIT_OPTION } from '../../args/options.js';
-import { withHints } from '../../common/errors.js';
+import { booleanOption, type GlobalOptions, WAIT_OPTION, YES_OPTION } from '../../args/options.js';
+import { confirmChange } from '../../common/confirm.js';
+import { CliError, UsageError, withHints } from '../../common/errors.js';
 import { print } from '../../common/output.js';
 import { poll } from '../../common/poll.js';
-import { replicasOn, transfersIn, withTransfers } from '../../render/cluster.js';
+import { replicasOn, replicasText, transfersIn, withTransfers } from '../../render/cluster.js';
 import { plural, shorten } from '../../render/format.js';
 import { progressLine } from '../../render/progress-line.js';
 import { withClient } from '../with-client.js';
@@ -57,7 +58,7 @@ async function stallText(client: QuorateClient, id: string, remaining: readonly 
   }
   const reason = shard === undefined ? null : await blockedReason(client, shard);
   const hint = reason === null ? "see 'quorate status'" : `${shard} is blocked: ${reason}`;
-  return `${remainingText(id, remaining)}, no recent progress; ${hint}`;
+  return `${remainingText(id, remaining)}, no recent progress; ${hint}; 'quorate nodes drain ${id} --cancel' ends the drain`;
 }
 
 /**
@@ -75,12 +76,16 @@ export async function requestRemoval(client: QuorateClient, id: string): Promise
   }
 }
 
+/** @throws CliError if someone cancels the drain meanwhile */
 export async function waitUntilRemoved(client: QuorateClient, id: string): Promise<void> {
   const before = await client.admin.cluster();
   const total = remainingOn(id, before).length;
   const line = await progressLine(total);
   let newest = before;
   let removed = false;
+  const nodeIn = (view: ClusterView) => view.nodes.find((node) => node.id === id);
+  /** The node as it was last seen draining. */
+  let draining = nodeIn(before)?.draining ? nodeIn(before) : undefined;
   await poll({
     fetch: async () => {
       try {
@@ -92,8 +97,12 @@ export async function waitUntilRemoved(client: QuorateClient, id: string): Promi
         removed = await requestRemoval(client, id);
         if (!removed) throw error;
       }
+      const node = nodeIn(newest);
+      if (node?.draining) draining = node;
+      else if (node !== undefined && draining !== undefined && node.incarnation === draining.incarnation)
+        throw new CliError(`the drain of ${id} was cancelled`);
       // A node that restarts right after its removal joins again. Repeating the request then starts another drain.
-      const state = newest.nodes.find((node) => node.id === id)?.state;
+      const state = node?.state;
       removed ||= (state === undefined || state === 'healthy') && (await requestRemoval(client, id));
       return newest;
     },
@@ -104,6 +113,17 @@ export async function waitUntilRemoved(client: QuorateClient, id: string): Promi
       line.note(isCopying(id, view) ? progressText(id, view) : await stallText(client, id, remainingOn(id, view))),
   }).finally(() => line.end());
 }
+
+export const confirmDrain = (client: QuorateClient, yes: boolean, ids: readonly string[]): Promise<void> =>
+  confirmChange(client, yes, async () => {
+    const view = await client.admin.cluster();
+    const lines = ids.map((id) => {
+      const state = view.nodes.find((node) => node.id === id)?.state;
+      if (state === undefined) return `${id} is not in the cluster.`;
+      return `${id} (${state}) is removed, once its ${replicasText(id, view)} are on other nodes.`;
+    });
+    return lines.join('\n');
+  });
 
 async function startDrain(
   client: QuorateClient,
@@ -128,11 +148,19 @@ export const nodesDrainCommand = (yargs: Argv<GlobalOptions>) =>
       command
         .positional('id', { type: 'string', demandOption: true, describe: 'Node ID, e.g. n3' })
         .option('permanent', booleanOption('Never let this ID join again'))
+        .option('cancel', booleanOption('Stop draining the node, so that it takes replicas again'))
         .option('wait', WAIT_OPTION)
+        .option('yes', YES_OPTION)
         .example('$0 nodes drain n3', 'Decommission n3'),
     async (args) => {
       const { id, wait, permanent } = args;
+      if (args.cancel) {
+        if (permanent) throw new UsageError('--cancel and --permanent exclude each other');
+        const kept = await withClient(args, (client) => withHints(HINTS, () => client.admin.cancelDrain(id)));
+        return print(args.output, kept, (colors) => `${colors.green(id)} is not being drained, and takes replicas`);
+      }
       const node = await withClient(args, async (client) => {
+        await confirmDrain(client, args.yes, [id]);
         const draining = await withHints(HINTS, () => startDrain(client, id, permanent));
         if (wait) await waitUntilRemoved(client, id);
         return wait ? { ...draining, state: 'gone' } : draining;

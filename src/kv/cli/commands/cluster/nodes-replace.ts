@@ -1,9 +1,10 @@
 /** `quorate nodes replace`: readmits a node that has lost its data and waits until its replicas are rebuilt. */
 import type { Argv } from 'yargs';
-import { type GlobalOptions, WAIT_OPTION } from '../../args/options.js';
+import { type GlobalOptions, WAIT_OPTION, YES_OPTION } from '../../args/options.js';
+import { confirmChange } from '../../common/confirm.js';
 import { withHints } from '../../common/errors.js';
 import { print } from '../../common/output.js';
-import { renderNodes } from '../../render/cluster.js';
+import { renderNodes, replicasText } from '../../render/cluster.js';
 import { withClient } from '../with-client.js';
 import { waitUntilRebuilt } from './rebuild-progress.js';
 
@@ -22,9 +23,14 @@ export const nodesReplaceCommand = (yargs: Argv<GlobalOptions>) =>
       command
         .positional('id', { type: 'string', demandOption: true, describe: 'Node ID, e.g. n3' })
         .option('wait', WAIT_OPTION)
+        .option('yes', YES_OPTION)
         .example('$0 nodes replace n3', 'Readmit n3 with a new disk'),
     (args) =>
       withClient(args, async (client) => {
+        await confirmChange(client, args.yes, async () => {
+          const replicas = replicasText(args.id, await client.admin.cluster());
+          return `${args.id} gives up its ${replicas}, and gets new copies once it starts with an empty data_dir.`;
+        });
         const { epoch, ...started } = await withHints(HINTS, () => client.admin.replaceNode(args.id));
         const view = args.wait ? await waitUntilRebuilt(client, args.id, epoch) : null;
         const node = view?.nodes.find(({ id }) => id === args.id) ?? started;

@@ -1,15 +1,15 @@
 /** `quorate nodes scale-down`: drains several nodes in a way that is safe to repeat. The Helm chart's hooks run it. */
 import type { Argv } from 'yargs';
+import { checkDrain } from '../../../../shardctrl/model/drain-check.js';
 import { LEVEL_2 } from '../../../../shardctrl/model/feature-level.js';
 import type { QuorateClient } from '../../../client/index.js';
-import type { GlobalOptions } from '../../args/options.js';
+import { type GlobalOptions, YES_OPTION } from '../../args/options.js';
 import { CliError } from '../../common/errors.js';
 import { print } from '../../common/output.js';
-import { plural } from '../../render/format.js';
 import { withClient } from '../with-client.js';
-import { requestRemoval, waitUntilRemoved } from './nodes-drain.js';
+import { confirmDrain, requestRemoval, waitUntilRemoved } from './nodes-drain.js';
 
-/** Returns why not all drains could finish, or null. A drain cannot be cancelled, so this precedes the first one. */
+/** Returns why not all drains could finish, or null. The controller makes the same check, but for one node at a time. */
 async function findObstacle(client: QuorateClient, ids: readonly string[]): Promise<string | null> {
   const view = await client.admin.cluster();
   if (!view.nodes.some(({ id }) => ids.includes(id))) return null;
@@ -17,12 +17,10 @@ async function findObstacle(client: QuorateClient, ids: readonly string[]): Prom
   const [map, { level }] = await Promise.all([client.admin.map(), client.admin.upgradeStatus()]);
   if (level < LEVEL_2)
     return "their IDs could never be used again; upgrade all nodes and run 'quorate upgrade finalize' first";
-  const left = view.nodes.filter(
-    ({ id, state }) => !ids.includes(id) && !['down', 'draining', 'replacing'].includes(state),
-  );
-  const shard = map.shards.find(({ members }) => members.length > left.length);
-  if (shard === undefined) return null;
-  return `${shard.id} has ${shard.members.length} replicas, and only ${plural(left.length, 'running node')} would be left`;
+  const running = view.nodes.flatMap(({ id, state }) => (state === 'down' || state === 'replacing' ? [] : id));
+  const nodes = view.nodes.flatMap(({ id, state, draining }) => (draining || state === 'draining' ? [] : id));
+  const groups = map.shards.map(({ id, members }) => ({ name: id, members, size: members.length }));
+  return checkDrain({ nodes, groups, isRunning: (node) => running.includes(node) }, ids);
 }
 
 export const nodesScaleDownCommand = (yargs: Argv<GlobalOptions>) =>
@@ -32,12 +30,14 @@ export const nodesScaleDownCommand = (yargs: Argv<GlobalOptions>) =>
     (command) =>
       command
         .positional('ids', { type: 'string', demandOption: true, describe: 'Comma-separated node IDs' })
+        .option('yes', YES_OPTION)
         .example('$0 nodes scale-down n4,n5', 'Go from five nodes to three'),
     async (args) => {
       const ids = args.ids.split(',');
       await withClient(args, async (client) => {
         const obstacle = await findObstacle(client, ids);
         if (obstacle !== null) throw new CliError(`cannot drain ${ids.join(', ')}: ${obstacle}`);
+        await confirmDrain(client, args.yes, ids);
         // All drains start together, so that no replica moves to a node that leaves next. The
         // check repeats, because a node that restarts while others are draining joins again.
         for (let isDone = false; !isDone; ) {

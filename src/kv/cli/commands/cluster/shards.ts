@@ -1,12 +1,14 @@
 /** `quorate shards members` and `quorate shards transfer-leader`. */
 import type { Argv } from 'yargs';
 import type { MembersView, QuorateClient } from '../../../client/index.js';
-import { type GlobalOptions, valueOption, WAIT_OPTION } from '../../args/options.js';
+import { booleanOption, type GlobalOptions, valueOption, WAIT_OPTION, YES_OPTION } from '../../args/options.js';
 import { parseNameLists } from '../../args/values.js';
+import { confirmChange } from '../../common/confirm.js';
 import { CliError, UsageError, withHints } from '../../common/errors.js';
 import { type Colors, print, warn } from '../../common/output.js';
 import { poll } from '../../common/poll.js';
 import { transfersIn, transferText, twoReplicaWarning } from '../../render/cluster.js';
+import { byteText, countText } from '../../render/format.js';
 import { progressLine } from '../../render/progress-line.js';
 import { renderTable } from '../../render/table.js';
 import { withClient } from '../with-client.js';
@@ -85,6 +87,15 @@ async function waitForChange(
   }).finally(() => line.end());
 }
 
+async function changeText(client: QuorateClient, shard: string, { add, remove }: Change): Promise<string> {
+  const { keys = null, bytes = null } = (await client.admin.cluster()).shards.find(({ id }) => id === shard) ?? {};
+  const steps = [
+    add.length > 0 && `copied to ${add.join(', ')}`,
+    remove.length > 0 && `deleted from ${remove.join(', ')}`,
+  ];
+  return `${shard} (${countText(keys)} keys, ${byteText(bytes)}) is ${steps.filter(Boolean).join(' and ')}.`;
+}
+
 const shardsMembersCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'members <shard>',
@@ -94,7 +105,9 @@ const shardsMembersCommand = (yargs: Argv<GlobalOptions>) =>
         .positional('shard', { type: 'string', demandOption: true, describe: 'Shard ID, e.g. s1' })
         .option('add', valueOption('Nodes to add, e.g. n4,n5'))
         .option('remove', valueOption('Nodes to remove, e.g. n1'))
+        .option('cancel', booleanOption('Abort the change in progress'))
         .option('wait', WAIT_OPTION)
+        .option('yes', YES_OPTION)
         .example('$0 shards members s1 --add n4 --remove n1', 'Move a replica from n1 to n4'),
     async (args) => {
       const { shard, wait } = args;
@@ -103,8 +116,15 @@ const shardsMembersCommand = (yargs: Argv<GlobalOptions>) =>
         conflict: `see 'quorate shards members ${shard}' and 'quorate reshard status'`,
         outcome_unknown: `check 'quorate shards members ${shard}' before retrying`,
       };
+      if (args.cancel && add.length + remove.length > 0)
+        throw new UsageError('--cancel: cannot be combined with --add or --remove');
       const view = await withClient(args, async (client) => {
+        if (args.cancel) {
+          const aborted = await client.admin.cancelMemberChange(shard);
+          return wait ? waitForChange(client, shard, aborted, { add, remove }) : aborted;
+        }
         if (add.length + remove.length === 0) return client.admin.members(shard);
+        await confirmChange(client, args.yes, () => changeText(client, shard, { add, remove }));
         const started = await withHints(hints, () => client.admin.changeMembers(shard, { add, remove }));
         return wait ? waitForChange(client, shard, started, { add, remove }) : started;
       });

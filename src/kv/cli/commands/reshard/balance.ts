@@ -11,6 +11,7 @@ import {
   parsePlanLimits,
   valueOption,
   WATCH_OPTION,
+  YES_OPTION,
 } from '../../args/options.js';
 import { parseDuration, parseInteger } from '../../args/values.js';
 import { CliError, UsageError } from '../../common/errors.js';
@@ -79,10 +80,11 @@ export const balanceCommand = (yargs: Argv<GlobalOptions>) =>
         .option('hold', valueOption('Set how long an overload must last, e.g. 2m'))
         .options(PLAN_LIMIT_OPTIONS)
         .option('watch', WATCH_OPTION)
+        .option('yes', YES_OPTION)
         .example('$0 balance --dry-run', 'Preview a rebalance')
         .example('$0 balance --auto on', 'Enable automatic balancing'),
     async (args) => {
-      const { auto, limit, hold, output, dryRun, watch } = args;
+      const { auto, limit, hold, output, dryRun, watch, yes } = args;
       const limits = parsePlanLimits(args);
       const settings = {
         ...(auto === undefined ? {} : { auto: auto === 'on' }),
@@ -106,7 +108,7 @@ export const balanceCommand = (yargs: Argv<GlobalOptions>) =>
         if (view.plan.moves.length === 0) return output === 'table' ? undefined : print(output, view.plan, () => '');
         const submit = (dry: boolean): Promise<PlanView> =>
           dry ? Promise.resolve(view.plan) : startRebalance(client, limits);
-        return runPlan(client, { output, dryRun, watch, submit });
+        return runPlan(client, { output, dryRun, watch, yes, submit });
       });
     },
   );

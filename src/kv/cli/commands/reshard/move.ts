@@ -7,6 +7,7 @@ import {
   parsePlanLimits,
   valueOption,
   WATCH_OPTION,
+  YES_OPTION,
 } from '../../args/options.js';
 import { withClient } from '../with-client.js';
 import { runPlan } from './run-plan.js';
@@ -21,15 +22,17 @@ export const moveCommand = (yargs: Argv<GlobalOptions>) =>
         .option('to', { ...valueOption('Destination shard, e.g. s2'), demandOption: true })
         .option('dry-run', booleanOption('Show the plan without starting it'))
         .options(PLAN_LIMIT_OPTIONS)
-        .option('watch', WATCH_OPTION),
+        .option('watch', WATCH_OPTION)
+        .option('yes', YES_OPTION),
     async (args) => {
-      const { slots, to, output, dryRun, watch } = args;
+      const { slots, to, output, dryRun, watch, yes } = args;
       const limits = parsePlanLimits(args);
       await withClient(args, (client) =>
         runPlan(client, {
           output,
           dryRun,
           watch,
+          yes,
           submit: (dry) => client.admin.move({ slots, to, dryRun: dry, ...limits }),
         }),
       );

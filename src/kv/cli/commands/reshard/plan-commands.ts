@@ -8,9 +8,8 @@ import { impactLines } from '../../render/plan-impact.js';
 import { planHeadline, renderCancellation, renderReceipts, renderStatus, speedText } from '../../render/plan-status.js';
 import { withClient } from '../with-client.js';
 import { cleanup } from './cleanup.js';
-import { latestPlan, NO_PLAN, planFailure, watchPlan } from './run-plan.js';
-
-const PLAN_ID = { type: 'string', describe: 'Plan ID (default: the latest plan)' } as const;
+import { latestPlan, NO_PLAN, PLAN_ID, planFailure, watchPlan } from './run-plan.js';
+import { undo } from './undo.js';
 
 const status = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
@@ -105,4 +104,5 @@ export const PLAN_COMMANDS = [
   control('resume', 'Resume a paused plan'),
   speed,
   cancel,
+  undo,
 ];

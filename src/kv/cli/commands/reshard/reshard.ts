@@ -1,27 +1,15 @@
 /** `quorate reshard`: changes the number of shards or replicas. */
 
 import type { Argv } from 'yargs';
-import {
-  MAX_CLUSTER_REPLICAS,
-  MAX_CLUSTER_SHARDS,
-  RESHARD_METHODS,
-  SHARE_BY,
-} from '../../../api/limits/cluster-limits.js';
-import {
-  booleanOption,
-  type GlobalOptions,
-  localOptions,
-  PLAN_LIMIT_OPTIONS,
-  parsePlanLimits,
-  valueOption,
-  WATCH_OPTION,
-} from '../../args/options.js';
+import { LEVEL_4 } from '../../../../shardctrl/model/feature-level.js';
+import { MAX_CLUSTER_REPLICAS, MAX_CLUSTER_SHARDS, SHARE_BY } from '../../../api/limits/cluster-limits.js';
+import { type GlobalOptions, localOptions, parsePlanLimits, valueOption } from '../../args/options.js';
 import { parseInteger, parseNameLists, parseWeights } from '../../args/values.js';
-import { UsageError } from '../../common/errors.js';
+import { CliError, UsageError } from '../../common/errors.js';
 import { warn } from '../../common/output.js';
 import { withClient } from '../with-client.js';
 import { PLAN_COMMANDS } from './plan-commands.js';
-import { runPlan } from './run-plan.js';
+import { RUN_OPTIONS, runPlan } from './run-plan.js';
 
 interface DistributionFlags {
   readonly by: (typeof SHARE_BY)[number] | undefined;
@@ -43,21 +31,21 @@ function parseDistribution({ by, weight, excludeShard, excludeNode }: Distributi
 
 const RATE_IGNORED = '--max-rate does not apply to splits; use --method copy to limit every move';
 
+const WOULD_MOVE_SLOTS =
+  "this would also move slots: run 'quorate upgrade finalize' first, or add --shards to accept that";
+
 const OPTIONS = localOptions({
   shards: valueOption('Target number of shards'),
-  replicas: valueOption('Target number of replicas per shard'),
-  method: {
-    choices: RESHARD_METHODS,
+  replicas: valueOption('Target number of replicas per shard; alone, it moves no slots'),
+  by: {
+    choices: SHARE_BY,
     requiresArg: true,
-    describe: 'Split where possible (auto, the default) or copy; splits ignore --max-rate',
+    describe: 'Quantity to distribute evenly (default: as in the last reshard)',
   },
-  by: { choices: SHARE_BY, requiresArg: true, describe: 'Quantity to distribute evenly (default: slots)' },
   weight: valueOption('Persistent shard weight, e.g. s1=2 (repeatable)'),
   'exclude-shard': valueOption('Shard to leave unchanged (repeatable)'),
   'exclude-node': valueOption('Node to avoid when placing new replicas (repeatable)'),
-  'dry-run': booleanOption('Show the plan without starting it'),
-  ...PLAN_LIMIT_OPTIONS,
-  watch: WATCH_OPTION,
+  ...RUN_OPTIONS,
 });
 
 export const reshardCommand = (yargs: Argv<GlobalOptions>) =>
@@ -73,13 +61,14 @@ export const reshardCommand = (yargs: Argv<GlobalOptions>) =>
       return parent;
     },
     async (args) => {
-      if (args.shards === undefined && args.replicas === undefined) {
+      const keepsSlots = args.shards === undefined && args.by === undefined && args.weight === undefined;
+      if (keepsSlots && args.replicas === undefined) {
         if (args.fast)
           throw new UsageError(
             "--shards or --replicas is required; to speed up a plan that has started, run 'quorate reshard speed --fast'",
           );
         throw new UsageError(
-          '--shards, --replicas or a subcommand is required: status, receipts, cleanup, pause, resume, speed or cancel',
+          '--shards, --replicas or a subcommand is required: status, receipts, cleanup, pause, resume, speed, cancel or undo',
         );
       }
       const requested =
@@ -89,11 +78,11 @@ export const reshardCommand = (yargs: Argv<GlobalOptions>) =>
       const limits = parsePlanLimits(args);
       const distribution = parseDistribution(args);
       await withClient(args, async (client) => {
-        const shards = requested ?? (await client.admin.map()).shards.length;
+        // Until an upgrade from 0.5.0 is finalized, a request must name the number of shards, and evens them out.
+        const needsCount = requested === undefined && (await client.admin.upgradeStatus()).level < LEVEL_4;
+        const shards = needsCount ? (await client.admin.map()).shards.length : requested;
         await runPlan(client, {
-          output: args.output,
-          dryRun: args.dryRun,
-          watch: args.watch,
+          ...args,
           async submit(dryRun) {
             const plan = await client.admin.reshard({
               shards,
@@ -103,6 +92,7 @@ export const reshardCommand = (yargs: Argv<GlobalOptions>) =>
               ...limits,
               ...distribution,
             });
+            if (dryRun && needsCount && keepsSlots && plan.moves.length > 0) throw new CliError(WOULD_MOVE_SLOTS);
             if (dryRun && args.maxRate !== undefined && plan.moves.some(({ method }) => method === 'split'))
               warn(RATE_IGNORED);
             return plan;

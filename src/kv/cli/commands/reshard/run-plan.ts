@@ -1,23 +1,42 @@
-/** The steps shared by `reshard`, `move` and `balance`: preview a plan, start it and optionally watch it. */
+/** The steps shared by `reshard`, `undo`, `move` and `balance`: preview a plan, confirm it, start it and optionally watch it. */
+import { RESHARD_METHODS } from '../../../api/limits/cluster-limits.js';
 import type { PlanView, QuorateClient } from '../../../client/index.js';
+import { booleanOption, PLAN_LIMIT_OPTIONS, WATCH_OPTION, YES_OPTION } from '../../args/options.js';
+import { confirmChange } from '../../common/confirm.js';
 import { CliError, ExitCode } from '../../common/errors.js';
 import { colorsFor, info, type OutputFormat, print, printAndFail, warn, write } from '../../common/output.js';
 import { poll } from '../../common/poll.js';
-import { renderPlan } from '../../render/plan-preview.js';
+import { amountsText, renderPlan } from '../../render/plan-preview.js';
 import { planBars, planLog } from '../../render/plan-progress.js';
 import { isFinished, planHeadline, planStateText, renderStatus } from '../../render/plan-status.js';
 
 export const NO_PLAN = 'no plan found: this cluster has not been resharded yet';
 
+export const PLAN_ID = { type: 'string', describe: 'Plan ID (default: the latest plan)' } as const;
+
+/** The options of the commands whose plans can create shards. */
+export const RUN_OPTIONS = {
+  method: {
+    choices: RESHARD_METHODS,
+    requiresArg: true,
+    describe: 'Split where possible (auto, the default) or copy; splits ignore --max-rate',
+  },
+  'dry-run': booleanOption('Show the plan without starting it'),
+  ...PLAN_LIMIT_OPTIONS,
+  watch: WATCH_OPTION,
+  yes: YES_OPTION,
+} as const;
+
 export interface PlanRun {
   readonly output: OutputFormat;
   readonly dryRun: boolean;
   readonly watch: boolean;
+  readonly yes: boolean;
   readonly submit: (dryRun: boolean) => Promise<PlanView>;
 }
 
 /** JSON and YAML output is a single document, so it contains only the last state of the plan. */
-export async function runPlan(client: QuorateClient, { output, dryRun, watch, submit }: PlanRun): Promise<void> {
+export async function runPlan(client: QuorateClient, { output, dryRun, watch, yes, submit }: PlanRun): Promise<void> {
   const colors = colorsFor(process.stdout);
   const preview = await submit(true);
   for (const warning of preview.warnings ?? []) warn(warning);
@@ -25,6 +44,8 @@ export async function runPlan(client: QuorateClient, { output, dryRun, watch, su
   // If stdout closes during the preview, the process exits before starting the plan and must not report success.
   process.exitCode = ExitCode.Failed;
   if (output === 'table') await write(`${await renderPlan(colors, preview)}\n`);
+  const amounts = amountsText(preview);
+  if (amounts !== '') await confirmChange(client, yes, () => `The plan ${amounts}.`);
 
   const started = await submit(false);
   process.exitCode = ExitCode.Ok;

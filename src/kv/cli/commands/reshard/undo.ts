@@ -1,0 +1,24 @@
+/** `quorate reshard undo`: starts a plan that restores the layout from before an earlier plan. */
+import type { Argv } from 'yargs';
+import { type GlobalOptions, parsePlanLimits } from '../../args/options.js';
+import { withClient } from '../with-client.js';
+import { latestPlan, PLAN_ID, RUN_OPTIONS, runPlan } from './run-plan.js';
+
+export const undo = (yargs: Argv<GlobalOptions>) =>
+  yargs.command(
+    'undo [id]',
+    'Restore the layout from before a plan that has ended',
+    (command) =>
+      command
+        .positional('id', PLAN_ID)
+        .options(RUN_OPTIONS)
+        .example('$0 reshard undo --dry-run', 'Preview the way back from the latest plan'),
+    async (args) => {
+      const limits = parsePlanLimits(args);
+      await withClient(args, async (client) => {
+        const id = args.id ?? (await latestPlan(client)).id;
+        const submit = (dryRun: boolean) => client.admin.undoPlan(id, { dryRun, method: args.method, ...limits });
+        await runPlan(client, { ...args, submit });
+      });
+    },
+  );
