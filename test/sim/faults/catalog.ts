@@ -73,6 +73,7 @@ export const FAULTS = [
   'txn_interruption',
   'scheduled_verify',
   'slow_member',
+  'reversal',
 ] as const;
 export type Fault = (typeof FAULTS)[number];
 
@@ -149,6 +150,7 @@ const INDEPENDENT_FAULTS: ReadonlyMap<Fault, number> = new Map([
   ['address_takeover', 0.4],
   ['scheduled_verify', 0.25],
   ['slow_member', 0.25],
+  ['reversal', 0.25],
 ]);
 
 /** Faults that would heal a joint partition, or react to the same membership change. */
@@ -202,6 +204,7 @@ const DISTURBS_AUTO_BALANCE: readonly Fault[] = [
   'all_down',
   'splits',
   'txn_interruption',
+  'reversal',
 ];
 
 /** Draws a non-empty set of faults, adding prerequisites and removing conflicting faults. */

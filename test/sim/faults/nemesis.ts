@@ -25,6 +25,7 @@ import { DisableAutomation } from './admin/disable-automation.js';
 import { PendingCalls } from './admin/pending-calls.js';
 import { PlanControl } from './admin/plan-control.js';
 import { RandomReshards } from './admin/random-reshards.js';
+import { reverseSomething } from './admin/reversals.js';
 import { type Fault, losesData, networkFaults, TIMED_FAULTS } from './catalog.js';
 import { LostResponses } from './client/lost-responses.js';
 import { DiskNemesis } from './disk/disk-nemesis.js';
@@ -97,6 +98,7 @@ const ENGINE_FAILURE_RATE = 0.3;
 /** Mean intervals. Long-running faults are spaced out so that others see a healthy network and disks in between. */
 const LATE_SYNC_INTERVAL_MS = 12_000;
 const PLAN_CONTROL_INTERVAL_MS = 2_000;
+const REVERSAL_INTERVAL_MS = 1_500;
 const SNAPSHOT_RACE_INTERVAL_MS = 8_000;
 const MEMBERSHIP_INTERVAL_MS = 4_000;
 const VERIFY_INTERVAL_MS = 5_000;
@@ -336,6 +338,10 @@ export class Nemesis {
       this.#repeat(READ_FLOOD_INTERVAL_MS, () => floodWithReads(this.#anyNode(), this.#random, this.#options.trace));
     if (faults.has('mid_step_crash')) this.#repeat(MID_STEP_INTERVAL_MS, () => this.#midStep.inject(this.#anyNode()));
     if (faults.has('plan_options')) this.#repeat(PLAN_OPTIONS_INTERVAL_MS, () => this.#randomReshards.begin());
+    if (faults.has('reversal')) {
+      const options = { ...this.#options, random: this.#random.fork('reversals'), calls: this.#calls };
+      this.#repeat(REVERSAL_INTERVAL_MS, () => reverseSomething(options));
+    }
     if (faults.has('splits')) this.#repeat(SPLIT_INTERVAL_MS, () => this.#randomReshards.splitOrMerge());
     if (faults.has('txn_interruption'))
       this.#repeat(TXN_INTERRUPTION_INTERVAL_MS, () => this.#interruptedCommit.begin());

@@ -5,17 +5,10 @@
 import type { ClusterView, PlanView, Result } from '../../../src/kv/api/index.js';
 import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import type { ClusterNode } from '../../../src/kv/node/index.js';
-import {
-  formatSlots,
-  hasMajority,
-  isFormed,
-  nodesOf,
-  type ShardMap,
-  SLOT_COUNT,
-  shardName,
-} from '../../../src/shardctrl/index.js';
+import { hasMajority, isFormed, nodesOf, type ShardMap, SLOT_COUNT, shardName } from '../../../src/shardctrl/index.js';
 import { put, SimCluster, unwrap } from '../../support/sim-cluster.js';
 import { check } from '../disaster/ledger.js';
+import { checkNoEmptyShard, checkSameLayout } from '../invariants/controller/plan-outcome.js';
 
 const STEPS = 25;
 const KEYS = 120;
@@ -30,13 +23,6 @@ const DETECTION_MS = 12_000;
 const REFUSALS = ['conflict', 'plan_impossible', 'not_found', 'no_leader', 'unavailable', 'outcome_unknown'];
 /** The findings that a cluster may have at the end. Two replicas are the operator's choice. */
 const HARMLESS = ['few_replicas', 'no_spare_capacity'];
-
-/** The sets of slots that share a shard. */
-const layoutOf = ({ shards }: ShardMap): string =>
-  shards
-    .flatMap(({ slots }) => (slots.length === 0 ? [] : formatSlots(slots)))
-    .sort()
-    .join(' | ');
 
 /** By command or check, how often it was accepted or made. */
 export type Coverage = Record<string, number>;
@@ -347,17 +333,16 @@ class Operator {
     const controller = this.#cluster.controller();
     const [plan, map] = [controller.latestPlan(), controller.map()!];
     if (plan === null) return;
-    const planned = [...plan.newShards.map(({ id }) => id), ...plan.retiring];
-    const empty = map.shards.find(({ id, slots }) => planned.includes(id) && slots.length === 0);
-    check(plan.status === 'done' || empty === undefined, `${plan.id} has left s${empty?.id} without slots`);
+    const leftover = plan.status === 'done' ? null : checkNoEmptyShard(map, plan);
+    check(leftover === null, `after ${plan.id}, ${leftover}`);
     if (plan.kind !== 'undo' || plan.status !== 'done') return;
     const undone = controller.plan(plan.cause!.split(' ').at(-1)!)!;
     // No plan in between has moved slots, so without a receipt the layout must be as it was when the undo began.
     const [first] = [...controller.receipts(undone.id, 0, 1), ...controller.receipts(plan.id, 0, 1)];
     if (first === undefined) return;
     this.#count('undo checked');
-    const before = layoutOf(controller.mapAt(first.epoch - 1)!);
-    check(layoutOf(map) === before, `${plan.id} has not restored the layout from before ${undone.id}`);
+    const difference = checkSameLayout(controller.mapAt(first.epoch - 1)!, map);
+    check(difference === null, `after ${plan.id}, ${difference}`);
   }
 
   /** Starts just enough of the dead nodes for every group to have a majority. The others are lost for good. */

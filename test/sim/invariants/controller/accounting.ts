@@ -41,7 +41,15 @@ import { DRY_RUN_PAUSE_MS } from '../../common/constants.js';
 import { spyOn, withSpies } from '../../common/spy.js';
 import type { SlotStatus } from '../migration/guards-table.js';
 import { checkAutoSplit } from './auto-split.js';
-import { checkArrived, checkOwners, checkReshardOutcome, checkReshardStart, checkSources } from './plan-outcome.js';
+import {
+  checkArrived,
+  checkNoEmptyShard,
+  checkOwners,
+  checkReshardOutcome,
+  checkReshardStart,
+  checkSameLayout,
+  checkSources,
+} from './plan-outcome.js';
 
 export interface ControllerAccountingOptions {
   readonly nowMs: () => number;
@@ -78,7 +86,7 @@ interface Attempt {
   readonly driver: number;
 }
 
-type PlanCommand = Extract<CheckedCommand, { kind: 'reshard' | 'move' | 'balance' }>;
+type PlanCommand = Extract<CheckedCommand, { kind: 'reshard' | 'move' | 'balance' | 'undo_plan' }>;
 
 /** The expected state of the running plan. */
 interface RunningPlan {
@@ -100,6 +108,8 @@ export class ControllerAccounting {
   #running: RunningPlan | null = null;
   /** Ids of plans that had moves. */
   readonly #moving = new Set<string>();
+  /** By plan, the map when it was requested. */
+  readonly #mapsBefore = new Map<string, ShardMap>();
   #index = 0;
   #driver = 0;
 
@@ -278,6 +288,7 @@ export class ControllerAccounting {
     if (plan.moves.some(({ from, to }) => from === to)) return `plan ${plan.id} moves slots to their current owner`;
     if (plan.moves.length > 0) this.#moving.add(plan.id);
     const { request, before } = running;
+    this.#mapsBefore.set(plan.id, before);
     if (plan.maxPauseMs === DRY_RUN_PAUSE_MS) return `plan ${plan.id} was a dry run`;
     if (request.kind === 'balance' && request.auto && !machine.settings().balance.auto)
       return `plan ${plan.id} started while automatic balancing is disabled`;
@@ -289,7 +300,7 @@ export class ControllerAccounting {
         : null);
     if (violation !== null) return violation;
     // A plan with nothing to do must already satisfy the request.
-    if (plan.status === 'done') return checkOutcome(machine.map()!, plan, running);
+    if (plan.status === 'done') return this.#checkOutcome(machine.map()!, plan, running);
     this.#running = running;
     return null;
   }
@@ -374,7 +385,26 @@ export class ControllerAccounting {
     this.#running = null;
     const plan = machine.plan(id);
     if (plan === null || running?.id !== id) return `plan ${id} did not run`;
-    return checkTotals(machine, plan) ?? checkOutcome(machine.map()!, plan, running);
+    return checkTotals(machine, plan) ?? this.#checkOutcome(machine.map()!, plan, running);
+  }
+
+  #checkOutcome(after: ShardMap, plan: PlanState, { request, before }: RunningPlan): string | null {
+    const violation = checkOwners(before, after, plan.moves);
+    if (violation !== null) return violation;
+    if (plan.status !== 'done') return checkNoEmptyShard(after, plan);
+    switch (request.kind) {
+      case 'reshard':
+        return checkReshardOutcome({ before, after, request }, plan.moves);
+      case 'move':
+        return checkArrived(after, request.slots, request.to);
+      case 'balance':
+        return request.moves.reduce<string | null>(
+          (found, move) => found ?? checkArrived(after, move.slots, move.to),
+          null,
+        );
+      case 'undo_plan':
+        return checkSameLayout(this.#mapsBefore.get(request.plan)!, after);
+    }
   }
 }
 
@@ -430,7 +460,7 @@ function membersDiffer(machine: ControllerStateMachine, { id, members }: Changed
 }
 
 const isPlanRequest = (command: CheckedCommand): command is PlanCommand =>
-  command.kind === 'reshard' || command.kind === 'move' || command.kind === 'balance';
+  ['reshard', 'move', 'balance', 'undo_plan'].includes(command.kind);
 
 const failuresOf = (machine: ControllerStateMachine, { plan, planMove }: SlotBatch): number =>
   machine.plan(plan)?.moves.find(({ id }) => id === planMove)?.failures ?? 0;
@@ -444,22 +474,6 @@ function checkFailuresReset(machine: ControllerStateMachine, batch: SlotBatch | 
 function checkFailureCount({ reason }: SlotBatch, before: number, after: number): string | null {
   const expected = reason === DRIVER_ENDED ? before : before + 1;
   return after === expected ? null : `expected ${expected} failed attempts (last: ${reason}), found ${after}`;
-}
-
-function checkOutcome(after: ShardMap, { status, moves }: PlanState, { request, before }: RunningPlan): string | null {
-  const violation = checkOwners(before, after, moves);
-  if (violation !== null || status !== 'done') return violation;
-  switch (request.kind) {
-    case 'reshard':
-      return checkReshardOutcome({ before, after, request }, moves);
-    case 'move':
-      return checkArrived(after, request.slots, request.to);
-    case 'balance':
-      return request.moves.reduce<string | null>(
-        (found, move) => found ?? checkArrived(after, move.slots, move.to),
-        null,
-      );
-  }
 }
 
 /** Checks that each move's totals equal the sum of its receipts. */

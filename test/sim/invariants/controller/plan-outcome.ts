@@ -11,7 +11,7 @@
  *                  A split may take empty slots along.
  *                  An empty store is balanced by slots, and only if shards are added or removed.
  *
- * Dry runs are held to the same rules, as far as their response shows.
+ * An undo restores the layout from before its plan. Dry runs are held to the same rules, as far as their response shows.
  */
 import type { PlanView, ReshardRequest } from '../../../../src/kv/api/index.js';
 import type { GroupId } from '../../../../src/raft/index.js';
@@ -21,8 +21,10 @@ import {
   eachSlot,
   equalSlots,
   formatSlots,
+  LEVEL_4,
   NO_SLOTS,
   type PlanMove,
+  type PlanState,
   type ShardMap,
   SLOT_COUNT,
   type SlotMove,
@@ -112,6 +114,24 @@ export function checkArrived(after: ShardMap, slots: SlotRanges, to: GroupId): s
   for (const slot of eachSlot(slots))
     if (owners[slot] !== to) return `slot ${slot} should be with ${shardName(to)}, but is with s${owners[slot]}`;
   return null;
+}
+
+/** Checks that exactly the slots that shared a shard in `expected` do so in `found`, whatever the shards' ids. */
+export function checkSameLayout(expected: ShardMap, found: ShardMap): string | null {
+  const [wanted, actual] = [expected, found].map(({ shards }) =>
+    shards
+      .flatMap(({ slots }) => (slots.length === 0 ? [] : formatSlots(slots)))
+      .sort()
+      .join(' | '),
+  );
+  return wanted === actual ? null : `the shards have the slots ${actual} instead of ${wanted}`;
+}
+
+/** Checks that a plan that has stopped early leaves none of its new or retiring shards without slots. */
+export function checkNoEmptyShard(after: ShardMap, { newShards, retiring }: PlanState): string | null {
+  const planned = [...newShards.map(({ id }) => id), ...retiring];
+  const empty = after.shards.find(({ id, slots }) => planned.includes(id) && slots.length === 0);
+  return empty === undefined || after.level < LEVEL_4 ? null : `${shardName(empty.id)} is left without slots`;
 }
 
 export interface Reshard {

@@ -18,6 +18,8 @@ const TRACKED_KINDS: ReadonlySet<string> = new Set([
   'reshard',
   'move',
   'plan_control',
+  'undo_plan',
+  'cancel_drain',
   'change_settings',
   'balance_settings',
 ]);

@@ -1,0 +1,60 @@
+/** The `reversal` fault: undoes the latest plan, and cancels drains and membership changes, at random moments. */
+import type { AdminService, Result } from '../../../../src/kv/api/index.js';
+import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
+import { shardName } from '../../../../src/shardctrl/index.js';
+import { newestMap } from '../../cluster/newest-map.js';
+import type { SimNode } from '../../cluster/sim-node.js';
+import type { Trace } from '../../common/trace.js';
+import { EXPECTED_PLAN_ERRORS } from './expected-errors.js';
+import type { PendingCalls } from './pending-calls.js';
+
+export interface ReversalsOptions {
+  readonly nodes: readonly SimNode[];
+  readonly random: SimRandom;
+  readonly trace: Trace;
+  readonly failed: (what: string) => void;
+  readonly calls: PendingCalls;
+}
+
+const TIMEOUT_MS = 5_000;
+/** There may have been no plan yet, and the cluster may be in the middle of a rolling upgrade. */
+const EXPECTED_ERRORS: ReadonlySet<string> = new Set([...EXPECTED_PLAN_ERRORS, 'not_found', 'upgrade_required']);
+
+export function reverseSomething(options: ReversalsOptions): void {
+  const { nodes, random } = options;
+  const map = newestMap(nodes);
+  const [draining] = map?.draining ?? [];
+  const changing = map?.shards.find(({ joining }) => joining.length > 0);
+  if (draining !== undefined && random.chance(0.5)) {
+    request(options, `cancel the drain of ${draining}`, (admin) => admin.cancelDrain({ id: draining }, TIMEOUT_MS));
+  } else if (changing !== undefined && random.chance(0.3)) {
+    const id = shardName(changing.id);
+    request(options, `cancel the change of ${id}`, (admin) => admin.cancelMemberChange({ id }, TIMEOUT_MS));
+  } else {
+    const method = random.pick(['auto', 'copy'] as const);
+    request(options, 'undo the latest plan', async (admin) => {
+      const latest = await admin.latestPlan({}, TIMEOUT_MS);
+      if (!latest.ok) return latest;
+      return admin.undoPlan({ id: latest.value.id, method, max_pause_ms: TIMEOUT_MS, dry_run: false }, TIMEOUT_MS);
+    });
+  }
+}
+
+function request(
+  options: ReversalsOptions,
+  what: string,
+  call: (admin: AdminService) => Promise<Result<unknown>>,
+): void {
+  const { nodes, random, trace, failed, calls } = options;
+  const node = random.pick(nodes);
+  const admin = node.node?.admin;
+  if (admin === undefined) return;
+  trace.add('nemesis', `request to ${node.id}: ${what}`);
+  node.clock?.run(() => {
+    void calls.track(call(admin), 2 * TIMEOUT_MS).then((result) => {
+      trace.add('nemesis', result.ok ? `accepted: ${what}` : `rejected: ${result.error.code}`);
+      if (!result.ok && !EXPECTED_ERRORS.has(result.error.code))
+        failed(`${what} rejected with ${result.error.code}: ${result.error.detail}`);
+    });
+  });
+}
