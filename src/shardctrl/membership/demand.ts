@@ -116,7 +116,7 @@ function drainObstacle(state: ControllerStateMachine, view: DemandView, node: No
   const plan = state.runningPlan();
   const sizes = new Map(pendingResizes(plan?.ending ? null : plan).map(({ shard, after }) => [shard, after.length]));
   const isRunning = (id: NodeId): boolean => healthy(id) && !isReplacing(map, id);
-  return checkDrain(drainViewOf(map, isRunning, sizes), [node]) ?? shortageWithout(view, node);
+  return checkDrain(drainViewOf(map, isRunning, sizes, state.changes()), [node]) ?? shortageWithout(view, node);
 }
 
 /** Returns a function that says what the nodes lack for a command. Null if the command places no data, or is invalid. */

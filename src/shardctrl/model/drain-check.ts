@@ -8,13 +8,21 @@ export interface DrainView {
   readonly nodes: readonly string[];
   /** True if the node is up, and so can take over replicas. */
   readonly isRunning: (node: string) => boolean;
-  /** `size` is the number of replicas that the remaining nodes must be able to host. */
-  readonly groups: readonly { readonly name: string; readonly members: readonly string[]; readonly size: number }[];
+  readonly groups: readonly DrainedGroup[];
+}
+
+interface DrainedGroup {
+  readonly name: string;
+  readonly members: readonly string[];
+  /** The members after a change that is in flight. The group may be using them already. */
+  readonly target?: readonly string[] | undefined;
+  /** The number of replicas that the remaining nodes must be able to host. */
+  readonly size: number;
 }
 
 const MAX_NAMED_GROUPS = 8;
 
-function subject(groups: DrainView['groups']): string {
+function subject(groups: readonly DrainedGroup[]): string {
   const names = groups.slice(0, MAX_NAMED_GROUPS).map(({ name }) => name);
   const more = groups.length > names.length ? ` and ${groups.length - names.length} more` : '';
   return `${names.join(', ')}${more} ${groups.length === 1 ? 'has' : 'have'}`;
@@ -40,11 +48,14 @@ export function checkDrain({ nodes, isRunning, groups }: DrainView, leaving: rea
     const advice = `add ${nodeCount(largest - left, 'more ')} first, or remove a replica from each`;
     return `${subject(tooLarge)} ${largest} replicas, and only ${remaining} ${advice}`;
   }
+  const lacksMajority = (voters: readonly string[]): boolean => 2 * voters.filter(isRunning).length <= voters.length;
   const stuck = groups.filter(
-    ({ members }) =>
-      members.some((node) => leaving.includes(node)) && 2 * members.filter(isRunning).length <= members.length,
+    ({ members, target = members }) =>
+      members.some((node) => leaving.includes(node)) && (lacksMajority(members) || lacksMajority(target)),
   );
   if (stuck.length === 0) return null;
-  const missing = [...new Set(stuck.flatMap(({ members }) => members.filter((node) => !isRunning(node))))];
+  const missing = [...new Set(stuck.flatMap(({ members, target = [] }) => [...members, ...target]))].filter(
+    (node) => !isRunning(node),
+  );
   return `${subject(stuck)} no majority while ${areDown(missing)}, and a replica cannot move without one`;
 }

@@ -7,6 +7,7 @@
 import type { GroupId, NodeId } from '../../raft/index.js';
 import type { DrainView } from '../model/drain-check.js';
 import { MAX_REPLICAS, MIN_REPLICAS, REPLICAS_DEFAULT } from '../model/limits.js';
+import type { MemberChange } from '../model/member-change.js';
 import {
   activeNodes,
   CONTROLLER_GROUP,
@@ -240,17 +241,20 @@ export const eligibleNodes = (map: ShardMap, group: GroupMembers): readonly Node
 /**
  * What `checkDrain` needs to know about a map.
  * @param plannedSizes by shard, the number of replicas that a running plan is about to give it
+ * @param changes the membership changes in flight
  */
 export const drainViewOf = (
   map: ShardMap,
   isRunning: DrainView['isRunning'],
   plannedSizes: ReadonlyMap<GroupId, number> = new Map(),
+  changes: readonly MemberChange[] = [],
 ): DrainView => ({
   nodes: activeNodes(map).map(({ id }) => id),
   isRunning,
   groups: map.shards.map((shard) => ({
     name: shardName(shard.id),
     members: nodesOf(shard),
+    target: changes.find(({ group }) => group === shard.id)?.target.map(({ node }) => node),
     size: Math.max(shard.members.length, plannedSizes.get(shard.id) ?? 0),
   })),
 });
