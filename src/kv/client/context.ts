@@ -44,7 +44,7 @@ const CLIENT_OPTIONS: OptionTypes<QuorateClientOptions> = {
   clusterId: STRING,
   followRestore: BOOLEAN,
   timeoutMs: NUMBER,
-  direct: BOOLEAN,
+  direct: [...BOOLEAN, ...STRING],
   coalesce: BOOLEAN,
   failFast: BOOLEAN,
   send: FUNCTION,
@@ -81,6 +81,8 @@ export function createContext(options: QuorateClientOptions): ClientContext {
   checkType('endpoints', options.endpoints, CLIENT_OPTIONS.endpoints);
   if (options.endpoints.length === 0) throw new RangeError('endpoints: must not be empty');
   const { clock = systemClock, random = systemRandom, direct = true, coalesce = true, failFast = false } = options;
+  const fallback = direct === 'fallback';
+  if (typeof direct === 'string' && !fallback) throw new TypeError("direct: expected a boolean or 'fallback'");
   const timeoutMs = checkTimeout(options.timeoutMs ?? TIMEOUT_MS_DEFAULT);
   const endpoints = [...new Set(options.endpoints.map(checkEndpoint))];
   const token = checkWord('token', options.token);
@@ -90,7 +92,8 @@ export function createContext(options: QuorateClientOptions): ClientContext {
     endpoints,
     nowMs: () => clock.monotonicMs(),
     random: () => random.next(),
-    direct,
+    direct: direct === true,
+    fallback,
   });
   const closing = new AbortController();
   const closed = closing.signal;
@@ -101,8 +104,9 @@ export function createContext(options: QuorateClientOptions): ClientContext {
     session.token = null;
   };
   const identity = new ClusterIdentity({ send, clock, directory, endpoints, closed, clusterId, follow, onMove });
-  const needsWitnesses = follow && !direct && endpoints.length === 1;
-  const dispatcher = new Dispatcher({ send, clock, directory, identity, session, token, needsWitnesses });
+  const needsWitnesses = follow && direct !== true && endpoints.length === 1;
+  const ports = { send, clock, directory, identity, session, closed };
+  const dispatcher = new Dispatcher({ ...ports, token, needsWitnesses, fallback });
   const sender = coalesce ? new Coalescer(dispatcher, directory, clock) : dispatcher;
   return {
     caller: new RetryingCaller({ sender, clock, random, directory, identity, closed, failFast, timeoutMs }),

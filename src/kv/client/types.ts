@@ -25,8 +25,11 @@ export interface QuorateClientOptions {
   readonly clock?: ClientClock;
   /** Source of jitter and idempotency keys. Default: `Math.random` and Web Crypto respectively. */
   readonly random?: ClientRandom;
-  /** Cache the shard map and send requests directly to leaders. Default true. */
-  readonly direct?: boolean;
+  /**
+   * Cache the shard map and send requests directly to leaders. Default true. With `fallback`, requests go to the
+   * endpoints, and to other nodes of the cluster only after all endpoints have failed.
+   */
+  readonly direct?: boolean | 'fallback';
   /** Send concurrent calls as batches. Default true. */
   readonly coalesce?: boolean;
 }

@@ -32,8 +32,9 @@ export async function withClient<T>(
   const { QuorateClient } = await import('../../client/index.js');
   const clusterId = globals['cluster-id'] ?? (env['QUORATE_CLUSTER_ID'] || undefined);
   const identity = { clusterId, followRestore: followRestore && clusterId === undefined };
-  // Fetching the shard map does not pay off for a few requests: any node forwards them.
-  const client = new QuorateClient({ ...connection, ...identity, timeoutMs, failFast: true, direct: false });
+  // Fetching the shard map does not pay off for a few requests: any node forwards them. A command that runs for
+  // long must still outlive the nodes at its endpoints.
+  const client = new QuorateClient({ ...connection, ...identity, timeoutMs, failFast: true, direct: 'fallback' });
   try {
     return await (globals.session === undefined ? use(client) : inSession(client, globals.session, use));
   } finally {

@@ -46,6 +46,7 @@ export class ClusterIdentity {
   #isProvisional = false;
   /** Counts the responses of this cluster, each of which shows that it still exists. */
   #responses = 0;
+  #fallbackProbes = 0;
   #discovery: Promise<string | null> | null = null;
   #nextSurveyMs = Number.NEGATIVE_INFINITY;
 
@@ -72,6 +73,11 @@ export class ClusterIdentity {
   /** True if the endpoints must be compared before a request is sent. */
   get needsDiscovery(): boolean {
     return this.#id === null && this.#options.endpoints.length > 1;
+  }
+
+  /** True while `checkFallbacks` may still find a node. */
+  get isCheckingFallbacks(): boolean {
+    return this.#fallbackProbes > 0;
   }
 
   /** Records the cluster that a response has named. Returns false if it is another one than the client's. */
@@ -178,10 +184,29 @@ export class ClusterIdentity {
     }
   }
 
+  /**
+   * Looks for other nodes of this cluster if all addresses in use have failed. An advertised address may be unreachable
+   * from here, or belong to something else, so it gets no request and no token until it has named this cluster.
+   */
+  checkFallbacks(): void {
+    const { directory } = this.#options;
+    for (const base of directory.takeFallbacks()) {
+      this.#fallbackProbes++;
+      void this.#probe(base, PROBE_TIMEOUT_MS).then((id) => {
+        this.#fallbackProbes--;
+        if (id === this.#id) directory.addFallback(base);
+      });
+    }
+  }
+
   async #check(base: string): Promise<string | undefined> {
-    const id = await this.#probe(base, PROBE_TIMEOUT_MS);
-    if (id === undefined || !this.observe(id)) return id;
     const { directory, endpoints } = this.#options;
+    const id = await this.#probe(base, PROBE_TIMEOUT_MS);
+    if (id === undefined) return id;
+    if (!this.observe(id)) {
+      directory.recordOtherCluster(base);
+      return id;
+    }
     directory.clearSuspicion(base);
     if (this.#isProvisional && endpoints.includes(base)) this.survey();
     return id;

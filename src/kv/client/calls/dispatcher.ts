@@ -1,5 +1,6 @@
 /** Sends one attempt to the best node, and updates the leader directory and the session from its response. */
 import type { RoutingView } from '../../api/index.js';
+import { ignore, sleep } from '../abort.js';
 import type { ClientClock } from '../system-ports.js';
 import { type HttpSend, TlsFailure } from '../transport/http-send.js';
 import { classifyAttempt, isFromNode } from './attempt-outcome.js';
@@ -21,6 +22,7 @@ function targetOf(call: Call, nominalMs: number): string {
 
 /** `needsWitnesses` applies from this age of the client on, which saves short-lived programs a request. */
 const SHORT_LIVED_MS = 1_000;
+const NODE_LIST_INTERVAL_MS = 5_000;
 
 interface DispatcherOptions {
   readonly send: HttpSend;
@@ -34,6 +36,9 @@ interface DispatcherOptions {
    * nodes shows whether the original cluster still exists.
    */
   readonly needsWitnesses: boolean;
+  /** Keep the node list current, so that the client can fall back to other nodes when its endpoints are gone. */
+  readonly fallback: boolean;
+  readonly closed: AbortSignal;
 }
 
 export class Dispatcher {
@@ -41,6 +46,7 @@ export class Dispatcher {
   readonly #credentials: Readonly<Record<string, string>>;
   readonly #createdMs: number;
   #refreshing: Promise<void> | null = null;
+  #isTrackingNodes = false;
 
   constructor(options: DispatcherOptions) {
     this.#options = options;
@@ -51,12 +57,33 @@ export class Dispatcher {
   /** Sends one attempt of the call. Never rejects: a failure is part of the result. */
   async attempt(call: Call, plan: AttemptPlan): Promise<Attempt> {
     const attempt = await this.#exchange(call, targetOf(call, plan.nominalMs), plan);
-    const { clock, directory, identity, needsWitnesses } = this.#options;
+    const { clock, directory, identity, needsWitnesses, fallback } = this.#options;
     if (needsWitnesses && (call.stream || clock.monotonicMs() - this.#createdMs > SHORT_LIVED_MS))
       directory.requireMap();
+    // A client whose endpoints have never worked reports that, instead of hiding it by using other nodes.
+    if (fallback && !this.#isTrackingNodes && identity.id !== null && classifyAttempt(attempt) === null)
+      this.#trackNodes().catch(ignore);
     void this.refresh();
     identity.checkSuspects();
+    if (this.#isTrackingNodes) identity.checkFallbacks();
     return attempt;
+  }
+
+  /**
+   * Fetches the node list at intervals, and rejects when the client is closed. Responses alone would not do: a watch or
+   * a daily backup may send no request while every known node is replaced.
+   */
+  async #trackNodes(): Promise<never> {
+    const { clock, directory, identity, closed } = this.#options;
+    this.#isTrackingNodes = true;
+    for (let delayMs = SHORT_LIVED_MS; ; delayMs = NODE_LIST_INTERVAL_MS) {
+      await sleep(clock, delayMs, closed);
+      directory.requireMap();
+      directory.expireMap();
+      await this.refresh();
+      identity.checkSuspects();
+      identity.checkFallbacks();
+    }
   }
 
   async #exchange(call: Call, target: string, plan: Omit<AttemptPlan, 'nominalMs'>): Promise<Attempt> {
@@ -76,6 +103,7 @@ export class Dispatcher {
       const responder = received['x-quorate-cluster'];
       if (responder !== undefined && !identity.observe(responder)) {
         directory.recordFailure(base, slot, 'suspect');
+        directory.recordOtherCluster(base);
         identity.survey();
         return { kind: 'misdirected', base, status, cluster: responder };
       }

@@ -10,6 +10,8 @@ const PENALTY_MS = { first: 250, max: 10_000 } as const;
 /** Leaders change without a new epoch, so the cache also expires by age. */
 const REFRESH_AFTER_MS = 15_000;
 const REFRESH_GAP_MS = 500;
+/** How often the other nodes are probed while all addresses in use fail. */
+const FALLBACK_GAP_MS = 3_000;
 /** A node becomes a suspect after this long without a response, whether the request failed or was aborted. */
 export const SILENCE_MS = 100;
 
@@ -45,6 +47,8 @@ export interface DirectoryOptions {
   readonly random: () => number;
   /** If false, use only the endpoints round-robin. */
   readonly direct: boolean;
+  /** Without `direct`: also use the nodes that respond to a probe after all addresses in use have failed. */
+  readonly fallback?: boolean;
 }
 
 const UNOWNED = 0xffff;
@@ -60,13 +64,20 @@ export class LeaderDirectory {
   readonly #silences = new Map<string, { readonly waitedMs: number; readonly untilMs: number }>();
   /** Leader node by shard. */
   readonly #leaders = new Map<string, string>();
+  /** The addresses whose latest attempt has failed. */
+  readonly #failing = new Set<string>();
   #map: CachedMap | null = null;
   #candidates: readonly string[];
   #nextIndex: number;
   #newestEpoch = -1;
   #refreshedMs = Number.NEGATIVE_INFINITY;
-  #leaderLost = false;
+  #isStale = false;
   #mapRequired = false;
+  /** True if an endpoint is or was the advertised address of a node. Otherwise the endpoints count as load balancers. */
+  #hasNodeEndpoint = false;
+  /** True while a load balancer leads to another cluster. */
+  #isRedirected = false;
+  #nextFallbackMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: DirectoryOptions) {
     this.#options = options;
@@ -87,13 +98,14 @@ export class LeaderDirectory {
    */
   get addresses(): readonly string[] {
     const nodes = [...(this.#map?.nodes.values() ?? [])];
-    const isNode = this.#options.endpoints.some((base) => nodes.includes(base));
-    return isNode ? [...new Set([...this.#candidates, ...nodes])] : this.#candidates;
+    return this.#hasNodeEndpoint ? [...new Set([...this.#candidates, ...nodes])] : this.#candidates;
   }
 
   /** Forgets everything that was learned about a cluster. */
   reset(): void {
-    for (const each of [this.#penalties, this.#silences, this.#leaders]) each.clear();
+    for (const each of [this.#penalties, this.#silences, this.#leaders, this.#failing]) each.clear();
+    this.#hasNodeEndpoint = false;
+    this.#isRedirected = false;
     this.#map = null;
     this.#candidates = this.#options.endpoints;
     this.#newestEpoch = -1;
@@ -106,6 +118,11 @@ export class LeaderDirectory {
   /** Makes the first refresh due now, and keeps the map current even without direct routing. */
   requireMap(): void {
     this.#mapRequired = true;
+  }
+
+  /** Makes a refresh due, although no response has shown a change. */
+  expireMap(): void {
+    this.#isStale = true;
   }
 
   /** Returns the slot's leader if known and reachable, otherwise the next node. Skips `avoid` if possible. */
@@ -146,11 +163,14 @@ export class LeaderDirectory {
   recordResponse(base: string, epoch: number | null): void {
     this.#penalties.delete(base);
     this.#silences.delete(base);
+    this.#failing.delete(base);
+    if (this.#isRedirected && this.#options.endpoints.includes(base)) this.#isRedirected = false;
     if (epoch !== null && epoch > this.#newestEpoch) this.#newestEpoch = epoch;
   }
 
   /** Records a failed attempt. Forgets the slot's leader if it was `base`. */
   recordFailure(base: string, slot: number | null, blame: Blame): void {
+    this.#failing.add(base);
     if (blame !== 'declined') {
       const failures = this.#penalties.get(base)?.failures ?? 0;
       const untilMs = this.#options.nowMs() + penaltyAfter(failures);
@@ -159,7 +179,32 @@ export class LeaderDirectory {
     if (slot === null || this.#leaderOf(slot) !== base) return;
     const shard = this.shardOf(slot);
     if (shard !== undefined) this.#leaders.delete(shard);
-    this.#leaderLost = true;
+    this.#isStale = true;
+  }
+
+  /**
+   * Records that an address belongs to another cluster. An operator may have pointed a load balancer there on purpose,
+   * so the client must then stop bypassing that load balancer.
+   */
+  recordOtherCluster(base: string): void {
+    const { endpoints, fallback } = this.#options;
+    if (!fallback || this.#hasNodeEndpoint || !endpoints.includes(base)) return;
+    this.#isRedirected = true;
+    this.#candidates = endpoints;
+  }
+
+  /** Returns the unused nodes if they are due for a probe, because all addresses in use have failed. */
+  takeFallbacks(): string[] {
+    if (!this.#options.fallback || this.#map === null || this.#isRedirected) return [];
+    const nowMs = this.#options.nowMs();
+    if (nowMs < this.#nextFallbackMs || !this.#candidates.every((base) => this.#failing.has(base))) return [];
+    this.#nextFallbackMs = nowMs + FALLBACK_GAP_MS;
+    return [...this.#map.nodes.values()].filter((base) => !this.#candidates.includes(base));
+  }
+
+  /** Uses a node that has responded to the probe, for as long as the map lists it. */
+  addFallback(base: string): void {
+    if (!this.#isRedirected) this.#candidates = [...new Set([...this.#candidates, base])];
   }
 
   /**
@@ -212,7 +257,7 @@ export class LeaderDirectory {
     const due =
       map === null
         ? this.#newestEpoch >= 0 || this.#mapRequired
-        : map.epoch < this.#newestEpoch || this.#leaderLost || nowMs - map.atMs > REFRESH_AFTER_MS;
+        : map.epoch < this.#newestEpoch || this.#isStale || nowMs - map.atMs > REFRESH_AFTER_MS;
     if (due) this.#refreshedMs = nowMs;
     return due;
   }
@@ -238,9 +283,13 @@ export class LeaderDirectory {
       nodes,
       atMs: this.#options.nowMs(),
     };
-    this.#leaderLost = false;
-    if (this.#options.direct) this.#candidates = [...new Set([...this.#options.endpoints, ...nodes.values()])];
-    for (const byAddress of [this.#penalties, this.#silences]) {
+    this.#isStale = false;
+    const { endpoints, direct } = this.#options;
+    const advertised = [...nodes.values()];
+    this.#hasNodeEndpoint ||= endpoints.some((base) => advertised.includes(base));
+    const used = direct ? advertised : this.#candidates.filter((base) => advertised.includes(base));
+    this.#candidates = [...new Set([...endpoints, ...used])];
+    for (const byAddress of [this.#penalties, this.#silences, this.#failing]) {
       for (const base of byAddress.keys()) if (!this.#candidates.includes(base)) byAddress.delete(base);
     }
   }

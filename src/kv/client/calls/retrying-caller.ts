@@ -307,7 +307,7 @@ export class RetryingCaller {
     if (
       (maybeApplied && call.safety === 'once') ||
       (retry === 'few' && ++state.internalErrors >= MAX_INTERNAL_ERRORS) ||
-      (failFast && state.connectFailures >= 2 * directory.size)
+      (failFast && state.connectFailures >= 2 * directory.size && !identity.isCheckingFallbacks)
     ) {
       throw this.#finalError(call, state, problem);
     }
