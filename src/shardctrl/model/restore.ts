@@ -9,6 +9,8 @@ export const restoreSchema = z.object({
   /** The backup's id and number of keys. */
   backup: z.string().min(1).max(255),
   keys: count,
+  /** The ids of the backup's cluster and of that cluster's ancestors, nearest first. Absent below feature level 4. */
+  ancestors: z.array(z.string()).optional(),
   /** The cluster time at which the restore began. */
   clockMs: count,
   /** Converts the Unix expiry times of uploaded records to cluster time when added to them. */
@@ -27,3 +29,7 @@ export type Restore = Readonly<z.output<typeof restoreSchema>>;
 /** True while shards may be closed for a restore. */
 export const isRestoring = (map: { readonly restore?: Restore | undefined } | null): boolean =>
   map?.restore !== undefined && map.restore.phase !== 'done' && map.restore.phase !== 'aborted';
+
+/** Returns the restore from which the cluster has its keys, if there is one. */
+export const committedRestore = (map: { readonly restore?: Restore | undefined }): Restore | undefined =>
+  map.restore?.phase === 'opening' || map.restore?.phase === 'done' ? map.restore : undefined;

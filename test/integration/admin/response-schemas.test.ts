@@ -33,6 +33,7 @@ it('returns responses that match the schemas, without undeclared fields', async 
   await call(admin.loadRestore, { id: restore.id, upload: Buffer.alloc(0) });
   await call(admin.commitRestore, { id: restore.id });
   await untilRestore('done');
+  await call(admin.ancestry, {});
 
   for (let i = 0; i < 100; i++) await cluster.put('n1', i % 2 === 0 ? 'hot' : `key-${i}`, 'value');
   await cluster.scheduler.runFor(5_000);

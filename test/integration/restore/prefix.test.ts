@@ -3,6 +3,7 @@ import { expect, it, vi } from 'vitest';
 import { newLeaseId } from '../../../src/kv/api/data/leases.js';
 import { membersKey } from '../../../src/kv/api/format/lease-codec.js';
 import type { PageRecord } from '../../../src/kv/api/format/page-codec.js';
+import { QuorateError } from '../../../src/kv/client/index.js';
 import type { PrefixOptions } from '../../../src/kv/tools/backup/restore-prefix.js';
 import { keyRecord, keyRecords } from '../../kv/tools/backup/sample-backup.js';
 import { backupOf, Destination, INTERRUPTED } from '../../sim/restore/destination.js';
@@ -114,6 +115,22 @@ it('compares binary keys, and empty and large values', SLOW, async () => {
     writes: 1,
   });
   expect(await restore()).toEqual({ writes: 0 });
+});
+
+it('checks the values that it would write against the limit before it writes any', SLOW, async () => {
+  const large = keyRecord('z', 0, { value: Buffer.alloc(1024 * 1024 + 1) });
+  const { restore, put, values } = await setUp(() => [keyRecord('a'), large]);
+  await expect(restore()).rejects.toThrow(/"z" has 1048577 bytes.*limits.value_bytes/);
+  expect(await values('a')).toEqual([null]);
+  await put('z', 'small');
+  expect(await restore({ keepExisting: true })).toMatchObject({ writes: 1 });
+});
+
+it('names the key whose write fails', SLOW, async () => {
+  const { client, restore } = await setUp(() => [keyRecord('a')]);
+  const reason = new QuorateError({ code: 'no_leader', status: 503, detail: 's1 has no leader' });
+  vi.spyOn(client, 'batch').mockResolvedValueOnce([{ status: 'rejected', reason }]);
+  await expect(restore()).rejects.toMatchObject({ code: 'no_leader', detail: 'cannot restore "a": s1 has no leader' });
 });
 
 it('continues after an interruption, and compares a prefix in ranges if it exceeds the memory', SLOW, async () => {

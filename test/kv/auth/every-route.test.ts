@@ -110,6 +110,7 @@ it('declares no more than intended for callers without the admin role', () => {
     '/v1/time',
     '/v1/limits',
     '/v1/whoami',
+    '/v1/ancestry',
     '/openapi.json',
   ]);
   expect(open('monitor').filter((path) => /roles|tokens|access|pages/.test(path))).toEqual([]);

@@ -3,7 +3,17 @@
 import * as z from 'zod';
 import { MAX_POINT_INTERVAL_MS } from '../limits/cluster-limits.js';
 import type { Routes } from './route.js';
-import { binary, component, type Infer, integerIn, nodeId, shardId, slotRanges, timestamp } from './schemas.js';
+import {
+  binary,
+  component,
+  type Infer,
+  integerIn,
+  nodeId,
+  shardId,
+  slotRanges,
+  strings,
+  timestamp,
+} from './schemas.js';
 
 const params = z.object({ id: z.string().regex(/^[0-9a-f]{32}$/, 'must be a backup id of 32 hexadecimal digits') });
 
@@ -24,6 +34,7 @@ const cut = component('BackupCut', {
     .record(z.string(), z.int())
     .describe('For each shard, also a retired one, the log index up to which the cut has its changes'),
   restored_from: z.string().nullable().describe('The id of the backup that was restored into this cluster'),
+  ancestors: strings.exactOptional().describe('The clusters from which this one was restored, if they are known'),
   shards: z.array(
     z.object({
       shard: z.string(),

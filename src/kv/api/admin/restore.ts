@@ -1,12 +1,17 @@
 /** Routes that load a backup into an empty cluster. All are idempotent. */
 import * as z from 'zod';
 import type { Routes } from './route.js';
-import { component, type Infer, integerIn } from './schemas.js';
+import { boundedArray, component, type Infer, integerIn, strings } from './schemas.js';
 
 /** A page of records, and one more record with the largest value that any cluster allows. */
 const MAX_UPLOAD_BYTES = 17 * 1024 * 1024;
 /** Leaves room below 2^52, the highest revision with which slots can migrate. */
 export const MAX_REVISION = 2 ** 52 - 2 ** 48;
+
+export const MAX_ANCESTORS = 32;
+/** Commands print it, so it must not hold control characters. */
+export const clusterId = z.string().regex(/^[ -~]{0,255}$/);
+export const ancestors = boundedArray(clusterId, MAX_ANCESTORS);
 
 export const restore = component('Restore', {
   id: z.string(),
@@ -28,6 +33,16 @@ export const restoreRoutes = {
     permission: 'monitor',
     response: component('LatestRestore', { restore: restore.nullable() }),
   },
+  ancestry: {
+    method: 'GET',
+    path: '/v1/ancestry',
+    summary: 'Get the backup and the clusters from which this cluster was restored',
+    permission: 'authenticated',
+    response: component('Ancestry', {
+      backup: z.string().nullable().describe('The id of the backup; null if the cluster was not restored'),
+      ancestors: strings.describe('Cluster ids, nearest first. Empty after a restore below feature level 4'),
+    }),
+  },
   beginRestore: {
     method: 'PUT',
     path: '/v1/admin/restore',
@@ -40,6 +55,7 @@ export const restoreRoutes = {
       keys: integerIn(0),
       revision: integerIn(0, MAX_REVISION).describe("The highest revision counter of the backup's shards"),
       clock_ms: integerIn(0).describe('The Unix time of the backup. Uploaded records expire at Unix times.'),
+      ancestors: ancestors.optional().describe("The backup's cluster and its ancestors. Needs feature level 4"),
     }),
     response: restore,
     status: 202,

@@ -46,16 +46,17 @@ export async function describeCluster({ admin }: QuorateClient): Promise<string>
 /**
  * Shows the cluster and a change that is about to be made to it, and asks whether to continue. Does nothing with
  * `--yes` or without a terminal.
- * @param describe returns what will change, with amounts. It is called only if there is a question.
+ * @param describe returns what will change, with amounts. If it returns null, there is nothing to ask about.
  * @throws CliError if the answer is not yes
  */
 export async function confirmChange(
   client: QuorateClient,
   yes: boolean,
-  describe: () => string | Promise<string>,
+  describe: () => string | null | Promise<string | null>,
 ): Promise<void> {
   if (yes || !process.stdin.isTTY) return;
   const change = await describe();
+  if (change === null) return;
   info(`This changes ${await describeCluster(client)}.\n${change}`);
   await confirm(ExitCode.Failed);
 }

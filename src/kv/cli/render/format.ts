@@ -32,6 +32,10 @@ export function printable(bytes: Uint8Array): string {
   return escaped;
 }
 
+/** Names the keys with a prefix. An empty prefix, as from an unset variable, must stand out in a confirmation. */
+export const scopeText = (prefix: Uint8Array): string =>
+  prefix.length === 0 ? 'in the WHOLE cluster' : `with the prefix "${printable(prefix)}"`;
+
 export const shorten = (text: string, length: number): string =>
   text.length <= length ? text : `${text.slice(0, length - 1)}…`;
 

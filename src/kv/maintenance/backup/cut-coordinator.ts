@@ -6,6 +6,7 @@
 import type { GroupId, NodeId } from '../../../raft/index.js';
 import {
   activeLevel,
+  committedRestore,
   formatSlots,
   isFormed,
   type ShardEntry,
@@ -89,13 +90,15 @@ export class CutCoordinator {
     const parts = assignParts(samples);
     if (parts === null) throw new CutFailed('some slots have no owner');
     const selected = await Promise.all(parts.map((part) => this.#select(id, part, deadline)));
+    const restore = committedRestore(map);
     return {
       id,
       cluster_id: map.clusterId,
       level: activeLevel(map),
       ...instant,
       positions: Object.fromEntries([...positionsOf(samples)].map(([shard, index]) => [shardName(shard), index])),
-      restored_from: map.restore?.phase === 'done' ? map.restore.backup : null,
+      restored_from: restore?.backup ?? null,
+      ...(restore?.ancestors && { ancestors: restore.ancestors }),
       shards: selected,
     };
   }

@@ -1,6 +1,7 @@
 /** Handles the restore routes. The controller leader closes and opens the shards: see ../backup/restore. */
 import {
   type ControllerCommand,
+  committedRestore,
   isRestoring,
   type Restore,
   type ShardMap,
@@ -10,7 +11,7 @@ import type { Handlers, InputOf, RestoreView, restoreRoutes } from '../../api/in
 import { fail, ok, type Result } from '../../api/result.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { loadPage } from '../../maintenance/restore/load-page.js';
-import { type AdminContext, latestMap, propose } from './admin-context.js';
+import { type AdminContext, latestMap, noMap, propose } from './admin-context.js';
 
 type Outcome = Promise<Result<RestoreView>>;
 
@@ -31,6 +32,12 @@ export function restoreHandlers(context: AdminContext): Handlers<typeof restoreR
   const request = (timeoutMs: number) => new RestoreRequest(context, timeoutMs);
   return {
     latestRestore: (_, timeoutMs) => request(timeoutMs).latest(),
+    async ancestry() {
+      const { map } = context.maps;
+      if (map === null) return noMap(context);
+      const restore = committedRestore(map);
+      return ok({ backup: restore?.backup ?? null, ancestors: restore?.ancestors ?? [] });
+    },
     beginRestore: (input, timeoutMs) => request(timeoutMs).begin(input).catch(unavailable),
     loadRestore: ({ id, upload }, timeoutMs) => request(timeoutMs).load(id, upload).catch(unavailable),
     commitRestore: ({ id }, timeoutMs) => request(timeoutMs).commit(id).catch(unavailable),
@@ -57,12 +64,18 @@ class RestoreRequest {
     return map.ok ? ok({ restore: map.value.restore ? restoreView(map.value.restore) : null }) : map;
   }
 
-  async begin({ clock_ms: createdMs, ...input }: InputOf<typeof restoreRoutes.beginRestore>): Outcome {
+  async begin({ clock_ms: createdMs, ancestors, ...input }: InputOf<typeof restoreRoutes.beginRestore>): Outcome {
     const map = await this.#newestMap();
     if (!map.ok) return map;
     // Each shard checks again as it closes. This check spares a cluster that is in use any interruption.
     const keys = isRestoring(map.value) ? 0 : await this.#countKeys(map.value);
-    if (keys === 0) return this.#propose({ kind: 'begin_restore', ...input, createdMs, after: numberOf(input.after) });
+    const fields = {
+      ...input,
+      createdMs,
+      after: numberOf(input.after),
+      ...(ancestors && { ancestors: [...ancestors] }),
+    };
+    if (keys === 0) return this.#propose({ kind: 'begin_restore', ...fields });
     const { restore } = map.value;
     const note =
       restore?.backup === input.backup && isCommitted(restore) ? ', and this backup was restored into it' : '';

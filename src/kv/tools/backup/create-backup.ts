@@ -78,7 +78,7 @@ export class PinnedCut {
 
   /** Writes a full backup. */
   async copy(writer: Writer, { access, onProgress }: Pick<CreateOptions, 'access' | 'onProgress'>): Promise<Manifest> {
-    const { cluster_id, level, created, cluster_time_ms, shards } = this.cut;
+    const { cluster_id, ancestors, level, created, cluster_time_ms, shards } = this.cut;
     const totalKeys = sumOf(shards, ({ keys }) => keys);
     let copiedKeys = 0;
     const onKeys = (keys: number): void => {
@@ -90,7 +90,8 @@ export class PinnedCut {
       for (const part of remaining) await writer.part(part.shard, this.pages(part, undefined, onKeys));
     };
     await Promise.all(Array.from({ length: CONCURRENT_SHARDS }, worker));
-    return writer.finish({ cluster_id, level, created, cluster_time_ms, shards: shards.map(savedShard), access });
+    const cluster = { cluster_id, ...(ancestors && { ancestors }) };
+    return writer.finish({ ...cluster, level, created, cluster_time_ms, shards: shards.map(savedShard), access });
   }
 
   /** Never rejects: if the request fails, the lease expires. */

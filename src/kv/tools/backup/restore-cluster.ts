@@ -1,10 +1,17 @@
 /** The client's side of a restore into an empty cluster. */
 
+import { LEVEL_4 } from '../../../shardctrl/model/feature-level.js';
+import { MAX_ANCESTORS } from '../../api/admin/restore.js';
 import { joinRecords } from '../../api/format/backup-page.js';
+import { keyOfPageRecord, rowOfPageRecord } from '../../api/format/page-codec.js';
+import { decodeRecord } from '../../api/format/record-codec.js';
 import type { AccessChanges, RestoreView } from '../../api/index.js';
 import type { QuorateClient } from '../../client/index.js';
+import { readClusterTime } from '../cluster-time.js';
+import { DestinationLimits } from '../destination-limits.js';
 import type { Restorable } from './archive/backup-reader.js';
 import { dependsOnLease } from './archive/leased-records.js';
+import { USERS_KEYS } from './archive/name-range.js';
 import { BackupError } from './archive/target.js';
 
 const PAGE_BYTES = 512 * 1024;
@@ -39,13 +46,34 @@ export const restorableKeys = ({ manifest, leased }: Restorable): number =>
   manifest.shards.reduce((sum, { keys }) => sum + keys, 0) - leased.records;
 
 /**
+ * Checks a verified backup against the cluster's limits, and returns them. The cluster would load any record, but a
+ * value above its limit could not be updated afterwards.
+ * @throws Error that names the keys and the setting
+ */
+export async function checkLimits(backup: Restorable, client: QuorateClient): Promise<DestinationLimits> {
+  const limits = await DestinationLimits.read(client);
+  if (!limits.mayReject(backup.largestValueBytes)) return limits;
+  const nowMs = Math.max(await readClusterTime(client), Date.parse(backup.manifest.created));
+  for await (const records of backup.records(undefined, USERS_KEYS)) {
+    for (const record of records) {
+      const { value, contentType, expiresMs, lease } = decodeRecord(rowOfPageRecord(record));
+      if (lease === undefined && (expiresMs === 0 || expiresMs > nowMs))
+        limits.observe({ key: keyOfPageRecord(record), value, contentType });
+    }
+  }
+  limits.throwIfExceeded();
+  return limits;
+}
+
+/**
  * Restores a backup that has been verified, or completes its interrupted restore. Leases are left out with their keys
  * and locks, because any of them may have ended after the backup.
  */
 export async function restoreCluster(backup: Restorable, options: RestoreOptions): Promise<Restored> {
+  const { level } = await checkLimits(backup, options.client);
   // Roles and tokens that the cluster rejects must fail the restore before it closes the cluster.
   await importAccess(backup, options, true);
-  let restore = await settle(await begin(backup, options), options);
+  let restore = await settle(await begin(backup, level, options), options);
   if (restore.phase === 'loading' && restore.keys !== restorableKeys(backup))
     throw new BackupError("an older version began this restore, with leases; run 'quorate restore --abort' first");
   if (restore.phase === 'loading') await upload(backup, restore.id, options);
@@ -78,8 +106,8 @@ export async function abortRestore(options: RestoreOptions): Promise<RestoreView
 const latest = async ({ client }: RestoreOptions): Promise<RestoreView | null> =>
   (await client.admin.request('GET /v1/admin/restore', {})).restore;
 
-async function begin(backup: Restorable, options: RestoreOptions): Promise<RestoreView> {
-  const { id, created, shards } = backup.manifest;
+async function begin(backup: Restorable, level: number, options: RestoreOptions): Promise<RestoreView> {
+  const { id, cluster_id: clusterId, ancestors = [], created, shards } = backup.manifest;
   const previous = await latest(options);
   if (previous?.phase === 'opening' && previous.backup === id) return previous;
   if (previous?.phase === 'aborting') await settle(previous, options);
@@ -89,6 +117,7 @@ async function begin(backup: Restorable, options: RestoreOptions): Promise<Resto
     keys: restorableKeys(backup),
     revision: Math.max(...shards.map(({ revision }) => revision)),
     clock_ms: Date.parse(created),
+    ...(level >= LEVEL_4 && { ancestors: [...new Set([clusterId, ...ancestors])].slice(0, MAX_ANCESTORS) }),
   });
 }
 

@@ -8,8 +8,11 @@ import { isMirrorKey } from '../../api/data/mirror-keys.js';
 import { keyOfPageRecord, nameOfPageRecord, rowOfPageRecord } from '../../api/format/page-codec.js';
 import { decodeRecord } from '../../api/format/record-codec.js';
 import { MAX_EXPIRES_AT_MS } from '../../api/limits/cluster-limits.js';
+import { quotedKey } from '../../api/text/key-json.js';
+import { OutcomeUnknown, QuorateError } from '../../client/errors.js';
 import type { ListedPage, QuorateClient } from '../../client/index.js';
 import { readClockOffset } from '../cluster-time.js';
+import { DestinationLimits } from '../destination-limits.js';
 import { BulkWriter, type Item, type Removal } from '../import/bulk-writer.js';
 import type { Restorable } from './archive/backup-reader.js';
 import { namesOf, type Selection } from './archive/name-range.js';
@@ -68,12 +71,25 @@ const digestOf = (contentType: string | null, value: Uint8Array): string =>
 const expiresAlike = ({ expiry }: LiveKey, atMs: number | undefined): boolean =>
   expiry === null ? atMs === undefined : atMs !== undefined && expiry[0] <= atMs && atMs <= expiry[1];
 
-/** The backup must have been verified. After a failure, another call writes only what still differs. */
+function namingKey(error: Error, { key, value }: Item | Removal): Error {
+  const detail = `cannot ${value === null ? 'delete' : 'restore'} ${quotedKey(key)}: ${error.message}`;
+  if (error instanceof OutcomeUnknown) return new OutcomeUnknown(detail, null);
+  return error instanceof QuorateError ? new QuorateError({ ...error.problem, detail }) : new Error(detail);
+}
+
+/**
+ * The backup must have been verified. After a failure, another call writes only what still differs.
+ * @throws Error before the first write, and also in a dry run, if a key that must be written exceeds a limit
+ */
 export async function restorePrefix(backup: Restorable, options: PrefixOptions): Promise<PrefixCounts> {
-  const { client, monotonicMs } = options;
+  const { client, monotonicMs, dryRun, onKey: _, ...rest } = options;
+  const limits = await DestinationLimits.read(client);
+  // Only a comparison shows which keys will be written. A large value that has not changed is no obstacle.
+  if (!dryRun && limits.mayReject(backup.largestValueBytes))
+    await restorePrefix(backup, { ...rest, client, monotonicMs, dryRun: true });
   // The local clock may be wrong. So may the backup's date, which then counts as the present, as in a full restore.
   const { minMs, maxMs, unixMs } = await readClockOffset(client, monotonicMs);
-  return new PrefixRestore(options, {
+  return new PrefixRestore(options, limits, {
     earliestMs: () => monotonicMs() + minMs,
     latestMs: () => monotonicMs() + maxMs,
     backupAheadMs: Math.max(0, Date.parse(backup.manifest.created) - unixMs),
@@ -89,6 +105,7 @@ interface ClusterClock {
 
 class PrefixRestore {
   readonly #options: PrefixOptions;
+  readonly #limits: DestinationLimits;
   readonly #clock: ClusterClock;
   readonly #writer: BulkWriter<Item | Removal>;
   /** The keys of the current range that have not been found in the backup yet, by name. */
@@ -98,10 +115,11 @@ class PrefixRestore {
     ...{ restored: 0, deleted: 0, conflict: 0, kept: 0, leased: 0, expired: 0 },
   };
 
-  constructor(options: PrefixOptions, clock: ClusterClock) {
+  constructor(options: PrefixOptions, limits: DestinationLimits, clock: ClusterClock) {
+    this.#limits = limits;
     this.#options = options;
     this.#clock = clock;
-    this.#writer = new BulkWriter(options.client, undefined, (write, isApplied) => this.#settle(write, isApplied));
+    this.#writer = new BulkWriter(options.client, namingKey, (write, isApplied) => this.#settle(write, isApplied));
   }
 
   async run(backup: Restorable): Promise<PrefixCounts> {
@@ -123,6 +141,7 @@ class PrefixRestore {
       await this.#finishRange();
       [start, bytes] = [end, 0];
     } while (cursor !== null);
+    this.#limits.throwIfExceeded();
     return this.#counts;
   }
 
@@ -168,6 +187,7 @@ class PrefixRestore {
     }
     this.#report(live ? 'changed' : 'missing', key);
     if (live && this.#options.keepExisting) return this.#report('kept', key);
+    if (this.#options.dryRun) this.#limits.observe({ key, value, contentType });
     // Without the copies, each queued write would keep its whole file in memory.
     const copies = { key: Buffer.from(key), value: Buffer.from(value) };
     await this.#write({ ...copies, contentType, expiresInMs: null, expiresAtMs, ifRevision: live?.revision ?? null });

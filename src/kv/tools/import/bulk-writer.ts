@@ -1,9 +1,6 @@
 /** Stores a stream of keys as ordinary writes, with bounded memory. */
 
-import { collectionTypeOf } from '../../api/format/collection-codec.js';
 import { MAX_DURATION_MS } from '../../api/limits/cluster-limits.js';
-import { REDIS_LEVEL } from '../../api/redis/redis-keys.js';
-import { upgradeRequired } from '../../api/result.js';
 import type { BatchOperation, QuorateClient } from '../../client/index.js';
 
 /** A key with everything that can be carried to another cluster. Revisions and versions cannot. */
@@ -51,7 +48,6 @@ export class BulkWriter<T extends Item | Removal = Item> {
   #window: T[] = [];
   #windowBytes = 0;
   #written = 0;
-  #level: number | undefined;
 
   /**
    * @param errorOf returns the error to throw for the first item that could not be stored
@@ -74,13 +70,6 @@ export class BulkWriter<T extends Item | Removal = Item> {
 
   /** Queues an item, and stores the queue if it is full. Await each call, and call `flush()` after the last. */
   async add(item: T): Promise<void> {
-    const type = item.value === null ? null : collectionTypeOf(item.contentType ?? '');
-    if (type === 'list' || type === 'zset') {
-      // The HTTP API stores any content type, and after a rollback, 0.3.0 would serve these two as Redis strings.
-      this.#level ??= (await this.#client.admin.request('GET /v1/limits', {})).level;
-      if (this.#level < REDIS_LEVEL)
-        throw this.#errorOf(new Error(upgradeRequired('lists and sorted sets').error.detail), item);
-    }
     this.#windowBytes += item.key.length + (item.value?.length ?? 0);
     if (this.#window.push(item) >= WINDOW_ITEMS || this.#windowBytes >= WINDOW_BYTES) await this.flush();
   }

@@ -4,6 +4,7 @@ import { ByteReader } from '../../../raft/byte-reader.js';
 import { hasPrefix } from '../../api/data/key-range.js';
 import { ByteWriter } from '../../api/format/byte-writer.js';
 import { MAX_JSON_BODY_BYTES } from '../../api/limits/cluster-limits.js';
+import { quotedKey } from '../../api/text/key-json.js';
 
 /** The new state of a key. A null value deletes it. */
 export type Change =
@@ -48,9 +49,7 @@ export async function* inSets(
     const { key, value } = change;
     if (value !== null && value.length > maxBytes) {
       const limit = maxBytes < MAX_VALUE_BYTES ? "the destination's limits.value_bytes" : "a mirror's limit";
-      throw new Error(
-        `the value of ${JSON.stringify(String(key))} has ${value.length} bytes, but ${limit} is ${maxBytes}`,
-      );
+      throw new Error(`the value of ${quotedKey(key)} has ${value.length} bytes, but ${limit} is ${maxBytes}`);
     }
     byKey.set(key.toString('latin1'), change);
     bytes += bytesOf(change);

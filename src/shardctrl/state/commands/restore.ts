@@ -1,4 +1,5 @@
 /** Commands that begin a restore and change its phase. A restore and a plan exclude each other. */
+import { FIRST_LEVEL, LEVEL_4 } from '../../model/feature-level.js';
 import { REVISIONS_PER_MS } from '../../model/limits.js';
 import { isRestoring, type Restore, restoreSchema } from '../../model/restore.js';
 import { defineCommand, field } from './define.js';
@@ -17,8 +18,15 @@ const { shape } = restoreSchema;
 /** `after` is the id of the previous restore, or 0. It keeps a late duplicate from beginning another restore. */
 export const beginRestore = defineCommand(
   'begin_restore',
-  { after: field.count, backup: shape.backup, keys: field.count, revision: field.count, createdMs: field.count },
-  (state, { after, backup, keys, revision: saved, createdMs }, { index, timestampMs, unixMs }) => {
+  {
+    after: field.count,
+    backup: shape.backup,
+    keys: field.count,
+    revision: field.count,
+    createdMs: field.count,
+    ancestors: shape.ancestors,
+  },
+  (state, { after, backup, keys, revision: saved, createdMs, ancestors }, { index, timestampMs, unixMs }) => {
     const map = state.requireMap();
     if (map.restore !== undefined && (isRestoring(map) || map.restore.id !== after)) {
       if (map.restore.backup === backup) return { kind: 'restore', restore: map.restore };
@@ -32,10 +40,20 @@ export const beginRestore = defineCommand(
     const clockMs = Math.floor(timestampMs);
     // A backup from the future was taken with wrong clocks. Its keys get the TTLs that they had left at that moment.
     const shiftMs = clockMs - Math.max(Math.floor(unixMs), createdMs);
-    const restore = { id: index, backup, keys, clockMs, shiftMs, revision, ...initial };
+    const restore = {
+      id: index,
+      backup,
+      keys,
+      clockMs,
+      shiftMs,
+      revision,
+      ...initial,
+      ...(ancestors && { ancestors }),
+    };
     state.changeMap({ kind: 'restore', restore });
     return { kind: 'restore', restore };
   },
+  { level: ({ ancestors }) => (ancestors === undefined ? FIRST_LEVEL : LEVEL_4) },
 );
 
 /** Enters `phase` if it may follow the current one. Returns the restore either way. */

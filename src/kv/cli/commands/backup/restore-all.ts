@@ -9,11 +9,13 @@ import type { RestorePoints } from '../../../tools/backup/points/restore-points.
 import { type RemainingAccess, remainingAccess } from '../../../tools/backup/restore-access.js';
 import {
   abortRestore,
+  checkLimits,
   type RestoreOptions,
   restorableKeys,
   restoreCluster,
 } from '../../../tools/backup/restore-cluster.js';
 import type { GlobalOptions } from '../../args/options.js';
+import { confirmChange } from '../../common/confirm.js';
 import { print, warn } from '../../common/output.js';
 import { poll } from '../../common/poll.js';
 import { withAccess } from '../../render/access.js';
@@ -22,7 +24,7 @@ import { withProgress } from '../../render/progress-line.js';
 import { withClient } from '../with-client.js';
 import { findPoints, secretOf } from './options.js';
 
-type Arguments = GlobalOptions & { access: boolean; dryRun: boolean; keyFile: string | undefined };
+type Arguments = GlobalOptions & { access: boolean; dryRun: boolean; yes: boolean; keyFile: string | undefined };
 
 /** A verified backup, and the restore points from which it was chosen. */
 export type Chosen =
@@ -78,6 +80,17 @@ function leftOut({ leased: { records, leases, keys, sample } }: Restorable) {
   };
 }
 
+function changeText(backup: Restorable, access: Restorable['manifest']['access']): string {
+  const { cluster_id: origin, created } = backup.manifest;
+  const keys = `${plural(restorableKeys(backup), 'key')} of cluster ${origin} as of ${created}`;
+  const added =
+    access && `It also adds ${plural(access.roles.length, 'role')} and ${plural(access.tokens.length, 'token')}.`;
+  return [
+    `If the cluster is empty, it will be closed to clients until it has loaded ${keys}.`,
+    ...(added ? [added] : []),
+  ].join(' ');
+}
+
 export async function restoreAll(args: Arguments, chosen: Chosen): Promise<void> {
   const { backup } = chosen;
   const { created } = backup.manifest;
@@ -87,7 +100,10 @@ export async function restoreAll(args: Arguments, chosen: Chosen): Promise<void>
   const { fields, lines } = leftOut(backup);
   const common = { created, left_out: fields, warnings };
   if (args.dryRun) {
-    const { shards } = await withClient(args, (client) => client.admin.request('GET /v1/cluster', {}));
+    const { shards } = await withClient(args, async (client) => {
+      await checkLimits(backup, client);
+      return client.admin.request('GET /v1/cluster', {});
+    });
     if (shards.some((shard) => shard.keys))
       warnings.push('the cluster is not empty, so it accepts only a restore with --prefix or --key');
     const keys = restorableKeys(backup);
@@ -97,9 +113,10 @@ export async function restoreAll(args: Arguments, chosen: Chosen): Promise<void>
     );
   } else {
     const options = { poll: pollRestore, access: args.access ? (remaining?.access ?? backup.manifest.access) : null };
-    const view = await withProgress('restoring', (onProgress) =>
-      withClient(args, (client) => restoreCluster(backup, { ...options, client, onProgress })),
-    );
+    const view = await withClient(args, async (client) => {
+      await confirmChange(client, args.yes, () => changeText(backup, options.access));
+      return withProgress('restoring', (onProgress) => restoreCluster(backup, { ...options, client, onProgress }));
+    });
     const access = view.access && {
       roles: [...view.access.roles, ...withdrawn.roles],
       tokens: [...view.access.tokens, ...withdrawn.tokens],
@@ -118,7 +135,14 @@ export async function restoreAll(args: Arguments, chosen: Chosen): Promise<void>
   for (const warning of warnings) warn(warning);
 }
 
-export async function abort(args: GlobalOptions): Promise<void> {
-  const view = await withClient(args, (client) => abortRestore({ client, poll: pollRestore }));
+export async function abort(args: Arguments): Promise<void> {
+  const view = await withClient(args, async (client) => {
+    await confirmChange(client, args.yes, async () => {
+      const { restore } = await client.admin.request('GET /v1/admin/restore', {});
+      if (restore?.phase !== 'closing' && restore?.phase !== 'loading') return null;
+      return `It will delete what has been loaded of the ${plural(restore.keys, 'key')} of backup ${restore.backup}.`;
+    });
+    return abortRestore({ client, poll: pollRestore });
+  });
   await print(args.output, view, () => `aborted the restore of backup ${view.backup}; the cluster is open`);
 }

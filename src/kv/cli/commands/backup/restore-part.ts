@@ -1,27 +1,32 @@
 /** `quorate restore` with `--prefix` or `--key`: undoes the differences in a live cluster, and names the keys. */
 
-import type { Restorable } from '../../../tools/backup/archive/backup-reader.js';
+import type { QuorateClient } from '../../../client/index.js';
+import { isOfAncestor } from '../../../tools/backup/ancestry.js';
 import type { Selection } from '../../../tools/backup/archive/name-range.js';
 import {
   type Difference,
   type PrefixCounts,
+  type PrefixOptions,
   restorePrefix,
   type SkipReason,
 } from '../../../tools/backup/restore-prefix.js';
 import { readClusterId } from '../../../tools/cluster-time.js';
 import type { GlobalOptions } from '../../args/options.js';
+import { confirmChange } from '../../common/confirm.js';
 import { CliError } from '../../common/errors.js';
 import { printWithLists, SpooledList } from '../../common/long-lists.js';
 import { print, warn } from '../../common/output.js';
-import { keyFields, keyLines, plural } from '../../render/format.js';
+import { keyFields, keyLines, plural, printable, scopeText } from '../../render/format.js';
 import { withStatus } from '../../render/progress-line.js';
 import { withClient } from '../with-client.js';
+import type { Chosen } from './restore-all.js';
 
 /** For each finding, in the table format. */
 const KEYS_SHOWN = 100;
 
 type Finding = Difference | SkipReason;
-type Arguments = GlobalOptions & Readonly<Record<'keepExisting' | 'exact' | 'dryRun', boolean>>;
+type Arguments = GlobalOptions &
+  Readonly<Record<'keepExisting' | 'exact' | 'dryRun' | 'fromOtherCluster' | 'yes', boolean>>;
 
 function summaryOf({ dryRun, exact }: Arguments, counts: PrefixCounts, created: string): string {
   const [restored, deleted, kept, skipped] = dryRun
@@ -51,9 +56,30 @@ function findingLines({ exact, keepExisting }: Arguments, counts: PrefixCounts, 
   });
 }
 
-export async function restorePart(args: Arguments, backup: Restorable, selection: Selection): Promise<void> {
+/** With the backup of an unrelated cluster, every live key counts as added since, and `--exact` would delete them all. */
+async function checkOrigin(args: Arguments, client: QuorateClient, { backup, points }: Chosen): Promise<void> {
+  const [origin, clusterId] = [backup.manifest.cluster_id, await readClusterId(client)];
+  if (origin === clusterId || (await isOfAncestor(client, backup, points))) return;
+  const problem = `the backup is of cluster ${origin}, not of this one (${clusterId})`;
+  if (!args.exact || args.fromOtherCluster) return warn(problem);
+  const advice = 'check the target and --endpoints, or add --from-other-cluster';
+  const rejection = `${problem} or a known ancestor, and --exact deletes the keys that it lacks; ${advice}`;
+  if (!args.dryRun) throw new CliError(rejection);
+  warn(rejection);
+}
+
+/** Returns null if nothing would change. */
+function changeText({ kind, bytes }: Selection, { restored, deleted, missing }: PrefixCounts, created: string) {
+  if (restored + deleted === 0) return null;
+  const scope = kind === 'key' ? `for the key "${printable(bytes)}"` : scopeText(bytes);
+  const amounts = `create ${missing}, overwrite ${restored - missing} and delete ${plural(deleted, 'key')}`;
+  return `It will ${amounts} ${scope}, to return to the state of ${created}.`;
+}
+
+export async function restorePart(args: Arguments, chosen: Chosen, selection: Selection): Promise<void> {
+  const { backup } = chosen;
   const { keepExisting, exact, dryRun, output } = args;
-  const { created, cluster_id: origin } = backup.manifest;
+  const { created } = backup.manifest;
   const samples = new Map<Finding, Buffer[]>();
   const differences = { missing: new SpooledList(), changed: new SpooledList(), added: new SpooledList() };
   const skipped = new SpooledList();
@@ -65,14 +91,20 @@ export async function restorePart(args: Arguments, backup: Restorable, selection
     else skipped.add({ ...keyFields(key), reason: finding });
   };
   const counts = await withClient(args, async (client) => {
-    const clusterId = await readClusterId(client);
-    if (clusterId !== origin) warn(`the backup is of cluster ${origin}, not of this one (${clusterId})`);
-    return withStatus(null, (show) => {
-      const onProgress = ({ listed, saved, restored, deleted }: PrefixCounts): void =>
-        show(`keys read: ${listed} live, ${saved} from the backup${dryRun ? '' : `; written: ${restored + deleted}`}`);
-      const monotonicMs = () => performance.now();
-      return restorePrefix(backup, { client, selection, keepExisting, exact, dryRun, monotonicMs, onKey, onProgress });
-    });
+    const run = (options: Pick<PrefixOptions, 'dryRun' | 'onKey'>) =>
+      withStatus(null, (show) => {
+        const onProgress = ({ listed, saved, restored, deleted }: PrefixCounts): void => {
+          const written = options.dryRun ? '' : `; written: ${restored + deleted}`;
+          show(`keys read: ${listed} live, ${saved} from the backup${written}`);
+        };
+        const monotonicMs = () => performance.now();
+        return restorePrefix(backup, { client, selection, keepExisting, exact, monotonicMs, onProgress, ...options });
+      });
+    await checkOrigin(args, client, chosen);
+    await confirmChange(client, args.yes || dryRun, async () =>
+      changeText(selection, await run({ dryRun: true }), created),
+    );
+    return run({ dryRun, onKey });
   });
   if (counts.saved === 0) {
     const problem = `the backup has no ${selection.kind === 'key' ? 'such key' : 'key with this prefix'} as of ${created}`;

@@ -1,6 +1,6 @@
 /** `quorate restore`: loads a backup into an empty cluster, or writes part of one to a live cluster. */
 import type { Argv } from 'yargs';
-import { booleanOption, type GlobalOptions, valueOption } from '../../args/options.js';
+import { booleanOption, type GlobalOptions, valueOption, YES_OPTION } from '../../args/options.js';
 import { parseTime } from '../../args/values.js';
 import { CliError, UsageError, withHints } from '../../common/errors.js';
 import { info } from '../../common/output.js';
@@ -47,9 +47,11 @@ export const restoreCommand = (yargs: Argv<GlobalOptions>) =>
         .option('at', valueOption('Use the newest restore point up to an RFC 3339 time, or a duration ago such as 15m'))
         .option('dry-run', booleanOption('Verify the backup and show the differences, but change nothing'))
         .option('exact', booleanOption('With --prefix or --key, also delete keys that were added since'))
+        .option('from-other-cluster', booleanOption('Allow --exact with a backup of an unrelated cluster'))
         .option('keep-existing', booleanOption('With --prefix or --key, write only missing keys'))
         .option('access', booleanOption("Add the backup's roles and tokens (--no-access leaves them out)", true))
         .option('abort', booleanOption('Discard an unfinished restore and reopen the empty cluster'))
+        .option('yes', YES_OPTION)
         .example('$0 restore /backups/monday', 'Restore everything, or complete an interrupted restore')
         .example('$0 restore /backups --at 15m --prefix cfg/ --dry-run', 'Show what has changed since')
         .example('$0 restore /backups --at 15m --prefix cfg/ --exact', 'Undo those changes'),
@@ -72,7 +74,7 @@ export const restoreCommand = (yargs: Argv<GlobalOptions>) =>
       await withHints(HINTS, async () =>
         selection === null
           ? (await import('./restore-all.js')).restoreAll(args, chosen)
-          : (await import('./restore-part.js')).restorePart(args, chosen.backup, selection),
+          : (await import('./restore-part.js')).restorePart(args, chosen, selection),
       );
     },
   );

@@ -1,17 +1,19 @@
 /** `quorate import`: stores the keys of an export, of etcd or of a running Redis. */
 
-import { open } from 'node:fs/promises';
+import { open, stat } from 'node:fs/promises';
 import type { Argv } from 'yargs';
 import { VALUE_BYTES_DEFAULT } from '../../../api/limits/cluster-limits.js';
 import type { QuorateClient } from '../../../client/index.js';
 import { readClusterTime } from '../../../tools/cluster-time.js';
+import { DestinationLimits } from '../../../tools/destination-limits.js';
 import { BulkWriter } from '../../../tools/import/bulk-writer.js';
 import type { InputItem } from '../../../tools/import/import-formats.js';
-import type { RedisSource } from '../../../tools/import/redis-connection.js';
+import type { RedisConnection, RedisSource } from '../../../tools/import/redis-connection.js';
 import type { Destination } from '../../../tools/import/redis-reader.js';
 import { SkippedKeys } from '../../../tools/import/skipped-keys.js';
-import { booleanOption, type GlobalOptions, valueOption } from '../../args/options.js';
+import { booleanOption, type GlobalOptions, valueOption, YES_OPTION } from '../../args/options.js';
 import { REDIS_SOURCE_OPTIONS, redisSource } from '../../args/redis-source.js';
+import { confirmChange } from '../../common/confirm.js';
 import { reworded, UsageError } from '../../common/errors.js';
 import { print, warn } from '../../common/output.js';
 import { plural } from '../../render/format.js';
@@ -27,7 +29,28 @@ async function openInput(file = '-'): Promise<AsyncIterable<Buffer>> {
   return handle.createReadStream();
 }
 
-async function store(client: QuorateClient, items: AsyncIterable<InputItem>): Promise<number> {
+const changeText = (keys: string): string => `It will store ${keys}, and overwrite those that exist.`;
+
+/** Checks a file against the limits before anything is stored. Resolves to the number of keys that will be stored. */
+async function precheck(items: AsyncIterable<InputItem>, limits: DestinationLimits): Promise<number> {
+  let keys = 0;
+  try {
+    for await (const item of items) {
+      keys++;
+      limits.observe(item, item.position);
+    }
+  } catch {
+    // The import reports a bad line itself, after it has stored the lines before it.
+  }
+  limits.throwIfExceeded();
+  return keys;
+}
+
+async function store(
+  client: QuorateClient,
+  limits: DestinationLimits,
+  items: AsyncIterable<InputItem>,
+): Promise<number> {
   const writer = new BulkWriter<InputItem>(client, (error, item) =>
     reworded(error, (line) => `${item.position}: ${line}`),
   );
@@ -35,6 +58,8 @@ async function store(client: QuorateClient, items: AsyncIterable<InputItem>): Pr
   const progress = await progressLine(null);
   const queueAll = async (): Promise<void> => {
     for await (const item of items) {
+      const problem = limits.problemOf(item);
+      if (problem !== null) throw new Error(`${item.position}: ${problem}`);
       await writer.add(item);
       progress.show(imported());
     }
@@ -71,12 +96,21 @@ const summaryOf = (keys: number, dryRun: boolean): string =>
 /** A dry run needs no cluster. */
 const ASSUMED_DESTINATION: Destination = { valueBytes: VALUE_BYTES_DEFAULT, nowMs: async () => Date.now() };
 
-async function destinationOf(client: QuorateClient): Promise<Destination> {
-  const { value_bytes: valueBytes } = await client.admin.request('GET /v1/limits', {});
-  return { valueBytes, nowMs: () => readClusterTime(client) };
+async function redisKeysText(connection: RedisConnection, { host, port, database }: RedisSource): Promise<string> {
+  // A restricted user may not run INFO. The error then matches no database.
+  const counts = [...String(await connection.attempt(['INFO'])).matchAll(/^db(\d+):keys=(\d+)/gm)];
+  const total = counts.reduce(
+    (sum, [, db, keys]) => sum + ((database ?? Number(db)) === Number(db) ? Number(keys) : 0),
+    0,
+  );
+  return `${counts.length === 0 ? 'the keys' : `up to ${plural(total, 'key')}`} from ${host}:${port}`;
 }
 
-async function importRedis(globals: GlobalOptions, source: RedisSource, dryRun: boolean): Promise<void> {
+async function importRedis(
+  globals: GlobalOptions & { readonly yes: boolean },
+  source: RedisSource,
+  dryRun: boolean,
+): Promise<void> {
   const { RedisConnection } = await import('../../../tools/import/redis-connection.js');
   const { RedisReader } = await import('../../../tools/import/redis-reader.js');
   const connection = await RedisConnection.open(source);
@@ -93,7 +127,12 @@ async function importRedis(globals: GlobalOptions, source: RedisSource, dryRun: 
   try {
     if (dryRun) await copy(ASSUMED_DESTINATION, count);
     else
-      await withClient(globals, async (client) => copy(await destinationOf(client), (items) => store(client, items)));
+      await withClient(globals, async (client) => {
+        await confirmChange(client, globals.yes, async () => changeText(await redisKeysText(connection, source)));
+        const limits = await DestinationLimits.read(client);
+        const destination = { valueBytes: limits.valueBytes, nowMs: () => readClusterTime(client) };
+        await copy(destination, (items) => store(client, limits, items));
+      });
   } finally {
     connection.close();
   }
@@ -113,6 +152,7 @@ export const importCommand = (yargs: Argv<GlobalOptions>) =>
         )
         .options(REDIS_SOURCE_OPTIONS)
         .option('dry-run', booleanOption('Only check the input'))
+        .option('yes', YES_OPTION)
         .example(`etcdctl get --prefix '' -w json | $0 import --format etcd`, 'Copy all keys from etcd')
         .example('$0 import --from redis://127.0.0.1:6379', 'Copy strings and collections from Redis'),
     async (args) => {
@@ -129,9 +169,22 @@ export const importCommand = (yargs: Argv<GlobalOptions>) =>
       }
       const { readEtcd, readEtcdTtls, readJsonLines } = await import('../../../tools/import/import-formats.js');
       const ttls = etcdLeases === undefined ? undefined : await readEtcdTtls(await openInput(etcdLeases));
-      const input = await openInput(args.file);
-      const items = format === 'etcd' ? readEtcd(input, warn, ttls) : readJsonLines(input, warn);
-      const keys = await (dryRun ? count(items) : withClient(args, (client) => store(client, items)));
+      const { file = '-' } = args;
+      const read = async (onWarning: typeof warn) => {
+        const input = await openInput(file);
+        return format === 'etcd' ? readEtcd(input, onWarning, ttls) : readJsonLines(input, onWarning);
+      };
+      const items = await read(warn);
+      const checkAndStore = async (client: QuorateClient): Promise<number> => {
+        const limits = await DestinationLimits.read(client);
+        // A pipe can be read only once. `/dev/stdin` may share its position with the first reader.
+        const isFile = file !== '-' && !/^\/dev\/(stdin$|fd\/)/.test(file) && (await stat(file)).isFile();
+        const amount = isFile ? plural(await precheck(await read(() => {}), limits), 'key') : 'the keys';
+        // Keys that are typed on the terminal would be taken for the answer.
+        await confirmChange(client, args.yes || file === '-', () => changeText(`${amount} from ${file}`));
+        return store(client, limits, items);
+      };
+      const keys = await (dryRun ? count(items) : withClient(args, checkAndStore));
       await print(args.output, { keys, dry_run: dryRun }, () => summaryOf(keys, dryRun));
     },
   );

@@ -3,7 +3,8 @@ import { gunzipSync } from 'node:zlib';
 import { DecodeError } from '../../../../raft/byte-reader.js';
 import { containsSlot } from '../../../../shardctrl/model/slot-ranges.js';
 import { decodeStoredItem, RecordTally, shiftExpiry, splitRecords } from '../../../api/format/backup-page.js';
-import { kindOfPageRecord, nameOfPageRecord, PageKind } from '../../../api/format/page-codec.js';
+import { kindOfPageRecord, nameOfPageRecord, PageKind, rowOfPageRecord } from '../../../api/format/page-codec.js';
+import { decodeRecord } from '../../../api/format/record-codec.js';
 import type { StoredItem } from '../../../api/format/restorable.js';
 import { Cipher, sha256 } from './cipher.js';
 import { DuplicateKeys } from './duplicate-keys.js';
@@ -19,11 +20,13 @@ export type ProgressListener = (share: number) => void;
 
 /** A full backup or a restore point. */
 export interface Restorable {
-  readonly manifest: Pick<Manifest, 'id' | 'cluster_id' | 'created' | 'access'> & {
+  readonly manifest: Pick<Manifest, 'id' | 'cluster_id' | 'ancestors' | 'created' | 'access'> & {
     readonly shards: readonly { readonly keys: number; readonly revision: number }[];
   };
   /** Known once the backup has been verified. */
   readonly leased: LeasedRecords;
+  /** No value is larger. Known once the backup has been verified. */
+  readonly largestValueBytes: number;
   /**
    * Yields groups of encoded records, with each key once. They expire at Unix times.
    * @param range selects keys, and leaves out the idempotency records
@@ -31,10 +34,15 @@ export interface Restorable {
   records(onProgress?: ProgressListener, range?: NameRange): AsyncIterable<Iterable<Buffer>>;
 }
 
+/** Returns the size of the value in a key's record, or `bytes` if that is more. */
+export const largerValue = (bytes: number, record: Buffer): number =>
+  record.length <= bytes ? bytes : Math.max(bytes, decodeRecord(rowOfPageRecord(record)).value.length);
+
 export class BackupReader implements Restorable {
   readonly manifest: Manifest;
   readonly location: string;
   leased = new LeasedRecords();
+  largestValueBytes = 0;
   /** The lowest and highest key of each verified file. A shard's keys are mostly sorted, so a range needs few files. */
   readonly #bounds = new Map<DataFile, { first: string; last: string }>();
   readonly #target: Target;
@@ -105,6 +113,7 @@ export class BackupReader implements Restorable {
         tally.add(item);
         if (item.kind !== 'key') return;
         this.leased.observe(record);
+        this.largestValueBytes = largerValue(this.largestValueBytes, record);
         const name = nameOfPageRecord(record);
         if (name < bounds.first) bounds.first = name;
         if (name > bounds.last) bounds.last = name;

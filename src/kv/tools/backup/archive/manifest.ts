@@ -2,7 +2,7 @@
 import * as z from 'zod';
 import { NEWEST_LEVEL } from '../../../../shardctrl/model/feature-level.js';
 import { countSlots, isNormalized, normalizeSlots, SLOT_COUNT } from '../../../../shardctrl/model/slot-ranges.js';
-import { MAX_REVISION } from '../../../api/admin/restore.js';
+import { ancestors, clusterId, MAX_REVISION } from '../../../api/admin/restore.js';
 import { accessSnapshot } from '../../../api/admin/roles-and-tokens.js';
 import { boundedArray, type Infer, shardId } from '../../../api/admin/schemas.js';
 import { exceededJsonLimit } from '../../../api/limits/json-shape.js';
@@ -44,7 +44,9 @@ export const fileSchema = z.object({
 /** Commands print these fields, so none of them may hold control characters. */
 export const manifestSchema = z.object({
   id: backupId,
-  cluster_id: z.string().regex(/^[ -~]{0,255}$/),
+  cluster_id: clusterId,
+  /** The clusters from which that cluster was restored, nearest first. Absent below feature level 4. */
+  ancestors: ancestors.exactOptional(),
   level: count,
   created: z.iso
     .datetime({ offset: true })

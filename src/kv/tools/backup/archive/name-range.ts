@@ -22,3 +22,6 @@ export function namesOf(selection: Selection): NameRange {
 }
 
 export const isInRange = (name: string, { start, end }: NameRange): boolean => name >= start && name < end;
+
+/** All keys except the reserved ones. */
+export const USERS_KEYS = namesOf({ kind: 'prefix', bytes: Buffer.alloc(0) });

@@ -1,21 +1,20 @@
 /** Reads the state at a restore point: its base, overlaid with the changes since. Rejects with `BackupError`. */
 import { decodeStoredItem, shiftExpiry } from '../../../api/format/backup-page.js';
 import { kindOfPageRecord, PageKind } from '../../../api/format/page-codec.js';
-import { BackupReader, type ProgressListener, type Restorable } from '../archive/backup-reader.js';
+import { BackupReader, largerValue, type ProgressListener, type Restorable } from '../archive/backup-reader.js';
 import { LeasedRecords } from '../archive/leased-records.js';
 import { isDamage, KeyError, MANIFEST_FILE } from '../archive/manifest.js';
-import { ALL_NAMES, type NameRange, namesOf } from '../archive/name-range.js';
+import { ALL_NAMES, type NameRange, USERS_KEYS } from '../archive/name-range.js';
 import { BackupError, folderOf, readAhead, type Target } from '../archive/target.js';
 import type { Entry } from './catalog.js';
 import { ChangeFiles, INDEX_BYTES, inPoint } from './change-files.js';
 import { readPoint, type StoredPoint } from './point-file.js';
 
-const USERS_KEYS = namesOf({ kind: 'prefix', bytes: Buffer.alloc(0) });
-
 export class PointReader implements Restorable {
   manifest: Restorable['manifest'];
   point: StoredPoint;
   leased = new LeasedRecords();
+  largestValueBytes = 0;
   indexBytes = INDEX_BYTES;
   readonly #base: BackupReader;
   /** The changes of all points, and the leases of the last point. */
@@ -69,7 +68,7 @@ export class PointReader implements Restorable {
     this.#changes.add(entry, point, 'changes');
     (isLast ? this.#changes : this.#oldLeases).add(entry, point, 'leases');
     this.point = point;
-    this.manifest = { id, cluster_id, created, access, shards: [point] };
+    this.manifest = { ...this.#base.manifest, id, cluster_id, created, access, shards: [point] };
   }
 
   /**
@@ -83,12 +82,16 @@ export class PointReader implements Restorable {
         throw isDamage(error) ? new BackupError(`${error.message} (in ${this.#base.location})`) : error;
       });
     this.leased = this.#base.leased;
+    this.largestValueBytes = this.#base.largestValueBytes;
     if (this.point.id === this.#base.manifest.id) return;
     if (isWholeChain) await this.#oldLeases.verify();
     this.leased = new LeasedRecords();
     let keys = 0;
     for await (const records of this.#merged((share) => onProgress?.((1 + 3 * share) / 4))) {
-      for (const record of records) this.leased.observe(record);
+      for (const record of records) {
+        this.leased.observe(record);
+        this.largestValueBytes = largerValue(this.largestValueBytes, record);
+      }
       keys += records.length;
     }
     if (keys !== this.point.keys)

@@ -13,7 +13,10 @@ const SLACK_MS = 5_000;
 const MAX_WATCH_MS = 65_000;
 const POLL_MS = 1_000;
 
-type TakeOverOptions = Pick<FollowOptions, 'client' | 'clock' | 'storage' | 'secret' | 'log'>;
+interface TakeOverOptions extends Pick<FollowOptions, 'client' | 'clock' | 'storage' | 'secret' | 'log'> {
+  /** Receives the owner's last point before anything is changed, and may reject. */
+  readonly confirm?: (last: StoredPoint) => Promise<void>;
+}
 
 /**
  * Changes only the owner file, and nothing if the cluster is the owner already.
@@ -33,7 +36,10 @@ export async function takeOver(options: TakeOverOptions) {
   if (!changed) return result;
 
   const last = newest?.point ?? [...lastPoints.values()].at(-1);
-  if (last !== undefined) await checkStopped(options, last, Date.parse(cut.created));
+  if (last !== undefined) {
+    await options.confirm?.(last);
+    await checkStopped(options, last, Date.parse(cut.created));
+  }
   const id = cut.id.slice(0, 16);
   const receipt =
     cut.level >= LEVEL_3 && (await client.admin.request('PUT /v1/admin/backup-receipt', { id, order: 0 }));

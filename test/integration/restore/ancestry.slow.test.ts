@@ -1,0 +1,49 @@
+/** Which clusters a restored cluster counts as its ancestors. */
+import { expect, it, vi } from 'vitest';
+import { QuorateError } from '../../../src/kv/client/index.js';
+import { isOfAncestor } from '../../../src/kv/tools/backup/ancestry.js';
+import type { Restorable } from '../../../src/kv/tools/backup/archive/backup-reader.js';
+import { LEVEL_3 } from '../../../src/shardctrl/model/feature-level.js';
+import { keyRecords } from '../../kv/tools/backup/sample-backup.js';
+import { backupOf, Destination, INTERRUPTED } from '../../sim/restore/destination.js';
+import { collectBackup } from '../../support/collect-backup.js';
+
+const [restored, sibling] = [await backupOf(keyRecords(100)), await backupOf([])];
+
+async function backupWith(fields: Partial<Restorable['manifest']>): Promise<Restorable> {
+  const backup = await backupOf([]);
+  Object.assign(backup.manifest, fields);
+  return backup;
+}
+
+const descends = ({ cluster, client }: Destination, backup: Restorable) =>
+  cluster.settle(isOfAncestor(client, backup, null));
+
+it('passes the ancestors on through backups and restores', async () => {
+  const parent = await Destination.start();
+  await parent.restore(restored);
+  const { cluster, client } = parent;
+  const { cluster_id, ancestors = [] } = (await cluster.settle(collectBackup(cluster.scheduler, { client }))).manifest;
+  const child = await Destination.start({ seed: 2 });
+  await child.restore(await backupWith({ cluster_id, ancestors }));
+  expect(await descends(child, sibling)).toBe(true);
+  expect(await descends(child, await backupWith({ cluster_id }))).toBe(true);
+  expect(await descends(child, await backupWith({ cluster_id: 'unrelated' }))).toBe(false);
+});
+
+it('does not count an aborted restore', async () => {
+  const destination = await Destination.start();
+  await expect(destination.restore(restored, 0.5)).rejects.toBe(INTERRUPTED);
+  await destination.abort();
+  expect(await descends(destination, restored)).toBe(false);
+});
+
+it('recognizes the restored backup below level 4, also on a node without the route', async () => {
+  const destination = await Destination.start({ level: LEVEL_3 });
+  await destination.restore(restored);
+  expect(destination.cluster.controller().map()!.restore).not.toHaveProperty('ancestors');
+  expect([await descends(destination, restored), await descends(destination, sibling)]).toEqual([true, false]);
+  const missing = new QuorateError({ code: 'not_found', status: 404, detail: 'no such route' });
+  vi.spyOn(destination.client.admin, 'request').mockRejectedValueOnce(missing);
+  expect(await descends(destination, restored)).toBe(true);
+});
