@@ -7,14 +7,18 @@ import { run } from '../../../src/kv/cli/program.js';
 import { type CliResult, cleanEnvironment, type RunOptions } from './run-cli.js';
 
 /** Like `runCli`, but captures this process's standard streams. Not for commands that print help or exit. */
-export async function runInProcess(args: readonly string[], { stdin = '', env }: RunOptions = {}): Promise<CliResult> {
+export async function runInProcess(
+  args: readonly string[],
+  { stdin = '', env, isTerminal = false }: RunOptions & { readonly isTerminal?: boolean } = {},
+): Promise<CliResult> {
   const out: Buffer[] = [];
   const err: Buffer[] = [];
   const original = { env: process.env, exitCode: process.exitCode };
+  const input = Object.assign(Readable.from([Buffer.from(stdin)]), { isTTY: isTerminal });
   const spies = [
     vi.spyOn(process.stdout, 'write').mockImplementation((data) => out.push(Buffer.from(data)) > 0),
     vi.spyOn(process.stderr, 'write').mockImplementation((data) => err.push(Buffer.from(data)) > 0),
-    vi.spyOn(process, 'stdin', 'get').mockReturnValue(Readable.from([Buffer.from(stdin)]) as typeof process.stdin),
+    vi.spyOn(process, 'stdin', 'get').mockReturnValue(input as typeof process.stdin),
   ];
   process.env = cleanEnvironment(env);
   try {

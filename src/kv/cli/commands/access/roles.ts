@@ -1,12 +1,13 @@
 /** `quorate roles`: lists, stores and deletes roles. */
 import type { Argv } from 'yargs';
 import type { Grant, Limits } from '../../../client/index.js';
-import { ENC_OPTION, type GlobalOptions, valueOption } from '../../args/options.js';
+import { ENC_OPTION, type GlobalOptions, valueOption, YES_OPTION } from '../../args/options.js';
 import { parseByteSize, parseInteger, parseKey } from '../../args/values.js';
+import { confirmChange } from '../../common/confirm.js';
 import { UsageError, withHints } from '../../common/errors.js';
 import { print } from '../../common/output.js';
 import { renderRoles } from '../../render/access.js';
-import { keyFields } from '../../render/format.js';
+import { keyFields, plural } from '../../render/format.js';
 import { withClient } from '../with-client.js';
 
 const NAME = { type: 'string', demandOption: true, describe: 'Name of the role' } as const;
@@ -89,9 +90,15 @@ const deleteCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'delete <name>',
     'Delete a role and take it from all tokens',
-    (command) => command.positional('name', NAME),
+    (command) => command.positional('name', NAME).option('yes', YES_OPTION),
     async ({ name, ...args }) => {
-      await withClient(args, (client) => withHints(HINTS, () => client.admin.deleteRole(name)));
+      await withClient(args, async (client) => {
+        await confirmChange(client, args.yes, async () => {
+          const { length } = (await client.admin.tokens()).filter(({ roles }) => roles.includes(name));
+          return length === 0 ? null : `It will delete the role ${name}, and take it from ${plural(length, 'token')}.`;
+        });
+        await withHints(HINTS, () => client.admin.deleteRole(name));
+      });
       await print(args.output, { name, deleted: true }, () => `deleted role ${name}`);
     },
   );

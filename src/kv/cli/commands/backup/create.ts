@@ -2,14 +2,16 @@
 
 import type { Argv } from 'yargs';
 import { MAX_POINT_INTERVAL_MS } from '../../../api/limits/cluster-limits.js';
+import { formatDuration } from '../../../api/text/duration.js';
 import { systemClock } from '../../../client/system-ports.js';
 import type { Manifest } from '../../../tools/backup/archive/manifest.js';
 import { openTarget } from '../../../tools/backup/archive/open-target.js';
 import type { CreateOptions } from '../../../tools/backup/create-backup.js';
 import type { FollowOptions } from '../../../tools/backup/points/continuous-backup.js';
 import { readClusterId } from '../../../tools/cluster-time.js';
-import { booleanOption, type GlobalOptions, valueOption } from '../../args/options.js';
+import { booleanOption, type GlobalOptions, valueOption, YES_OPTION } from '../../args/options.js';
 import { parseDuration } from '../../args/values.js';
+import { confirmChange } from '../../common/confirm.js';
 import { CliError, ExitCode, UsageError, withHints } from '../../common/errors.js';
 import { info, print, printStreamed, warn } from '../../common/output.js';
 import { waitForSignal } from '../../common/stop-signals.js';
@@ -80,11 +82,21 @@ function parseSchedule({ interval = '10s', keep = '7d' }: Record<'interval' | 'k
   return { intervalMs, keepMs };
 }
 
-async function follow(
-  args: GlobalOptions,
-  options: Omit<FollowOptions, 'client' | 'clock' | 'onPoint' | 'onBase' | 'log'>,
-) {
-  const signal = abortOnSignal();
+type FollowFlags = Omit<FollowOptions, 'client' | 'clock' | 'onPoint' | 'onBase' | 'log'>;
+
+/** Describes the restore points that expire because `--keep` is shorter than before, as with `7m` for `7d`. */
+async function expiryText({ storage, secret, keepMs }: FollowFlags): Promise<string | null> {
+  const { readCatalog } = await import('../../../tools/backup/points/catalog.js');
+  const { readOwnership } = await import('../../../tools/backup/points/ownership.js');
+  const { newest, catalog } = await readOwnership(storage, secret, await readCatalog(storage, secret));
+  const formerMs = newest?.point.keep_ms;
+  if (newest === null || formerMs === undefined || formerMs <= keepMs) return null;
+  const { length } = catalog.entries.filter(({ order }) => order < newest.point.order - keepMs);
+  const shorter = `It will keep restore points for ${formatDuration(keepMs)} instead of ${formatDuration(formerMs)}`;
+  return `${shorter}. In ${storage.location}, ${length} of ${catalog.entries.length} are older than that, and may be deleted at once.`;
+}
+
+async function follow(args: GlobalOptions & { readonly yes: boolean }, options: FollowFlags) {
   // Other commands succeed if their reader has seen enough. A supervisor must restart this one.
   process.stdout.prependListener('error', () => (process.exitCode = ExitCode.Failed));
   const { ContinuousBackup } = await import('../../../tools/backup/points/continuous-backup.js');
@@ -92,7 +104,7 @@ async function follow(
     new ContinuousBackup({
       ...options,
       client,
-      signal,
+      signal: abortOnSignal(),
       clock: systemClock,
       log: (level, message) => (level === 'warn' ? warn : info)(message),
       onPoint({ id, created, keys, files, had_base: hadBase }, restorable) {
@@ -111,7 +123,11 @@ async function follow(
         );
       },
     }).run();
-  await withClient(args, run, { followRestore: true });
+  const confirmAndRun = async (client: FollowOptions['client']) => {
+    await confirmChange(client, args.yes, () => expiryText(options));
+    await run(client);
+  };
+  await withClient(args, confirmAndRun, { followRestore: true });
 }
 
 export const backupCreateCommand = (yargs: Argv<GlobalOptions>) =>
@@ -126,6 +142,7 @@ export const backupCreateCommand = (yargs: Argv<GlobalOptions>) =>
         .option('timestamped', booleanOption('Write to a new folder under the target, named after the UTC time'))
         .option('max-pause', valueOption('Longest pause of writes at the start, up to 5s (default: 500ms)'))
         .option('access', booleanOption('Include roles and token hashes (--no-access leaves them out)', true))
+        .option('yes', YES_OPTION)
         .example('$0 backup create s3://backups/prod --follow', 'Keep the last week restorable')
         .example('$0 backup create s3://backups/prod --timestamped', 'Add a backup under s3://backups/prod/'),
     async (args) => {

@@ -2,22 +2,37 @@
 import type { Argv } from 'yargs';
 import { systemClock } from '../../../client/system-ports.js';
 import { openTarget } from '../../../tools/backup/archive/open-target.js';
-import type { GlobalOptions } from '../../args/options.js';
+import type { StoredPoint } from '../../../tools/backup/points/point-file.js';
+import { type GlobalOptions, YES_OPTION } from '../../args/options.js';
+import { confirmChange } from '../../common/confirm.js';
 import { info, print, warn } from '../../common/output.js';
+import { plural } from '../../render/format.js';
 import { withClient } from '../with-client.js';
 import { secretOf, withTarget } from './options.js';
+
+const changeText = (location: string, { cluster_id: owner, keys, created }: StoredPoint): string =>
+  `It will take ${location} from cluster ${owner}, which had ${plural(keys, 'key')} at ${created}. The restore points of that cluster will expire.`;
 
 export const backupTakeOverCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'take-over <target>',
     'Make this cluster the owner of a continuous backup whose owner has stopped',
     (command) =>
-      withTarget(command).example('$0 backup take-over s3://backups/prod', 'Continue the backup of a lost cluster'),
+      withTarget(command)
+        .option('yes', YES_OPTION)
+        .example('$0 backup take-over s3://backups/prod', 'Continue the backup of a lost cluster'),
     async (args) => {
       const { takeOver } = await import('../../../tools/backup/points/take-over.js');
       const [storage, secret] = [await openTarget(args.target), await secretOf(args)];
       const result = await withClient(args, (client) =>
-        takeOver({ client, storage, secret, clock: systemClock, log: (level, text) => ({ info, warn })[level](text) }),
+        takeOver({
+          client,
+          storage,
+          secret,
+          clock: systemClock,
+          log: (level, text) => ({ info, warn })[level](text),
+          confirm: (last) => confirmChange(client, args.yes, () => changeText(storage.location, last)),
+        }),
       );
       const { location } = storage;
       const line = `${location} ${result.changed ? 'now' : 'already'} belongs to cluster ${result.cluster_id}`;

@@ -2,9 +2,11 @@
 import type { Argv } from 'yargs';
 import { MAX_VALUE_BYTES } from '../../../api/limits/cluster-limits.js';
 import type { Mix } from '../../../tools/bench/workload.js';
-import { booleanOption, type GlobalOptions, valueOption } from '../../args/options.js';
+import { booleanOption, type GlobalOptions, valueOption, YES_OPTION } from '../../args/options.js';
 import { parseByteSize, parseDuration, parseInteger } from '../../args/values.js';
+import { confirmChange } from '../../common/confirm.js';
 import { UsageError } from '../../common/errors.js';
+import { byteText, plural } from '../../render/format.js';
 import { withClient } from '../with-client.js';
 
 const MAX_KEYS = 1_000_000_000;
@@ -42,6 +44,7 @@ export const benchCommand = (yargs: Argv<GlobalOptions>) =>
         concurrency: { ...valueOption('Most requests in flight'), default: '64' },
         keep: booleanOption('Do not delete the keys afterwards'),
         json: booleanOption('The same as --output json'),
+        yes: YES_OPTION,
       }),
     async (args) => {
       const keys = parseInteger('--keys', args.keys, 1, MAX_KEYS);
@@ -59,8 +62,15 @@ export const benchCommand = (yargs: Argv<GlobalOptions>) =>
       };
       const globals = { ...args, output: args.json ? 'json' : args.output };
       const { runBench } = await import('./run-bench.js');
-      await withClient(globals, (client) =>
-        runBench(client, { keys, mix, valueBytes, schedule, keep: args.keep }, globals),
-      );
+      await withClient(globals, async (client) => {
+        const data = `${plural(keys, 'key')} (${byteText(keys * valueBytes)}) under a new prefix`;
+        const rate = schedule.rate === 0 ? 'at full speed' : `at ${schedule.rate} per second`;
+        await confirmChange(
+          client,
+          args.yes,
+          () => `It will write ${data}, and send requests ${rate} for ${args.time}.`,
+        );
+        await runBench(client, { keys, mix, valueBytes, schedule, keep: args.keep }, globals);
+      });
     },
   );

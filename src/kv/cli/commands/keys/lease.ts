@@ -4,8 +4,9 @@ import type { Argv } from 'yargs';
 import type { LeaseListView } from '../../../api/index.js';
 import { formatDuration } from '../../../api/text/duration.js';
 import type { LeaseGrant, QuorateClient } from '../../../client/index.js';
-import { booleanOption, type GlobalOptions, valueOption } from '../../args/options.js';
+import { booleanOption, type GlobalOptions, valueOption, YES_OPTION } from '../../args/options.js';
 import { parseDuration } from '../../args/values.js';
+import { confirmChange } from '../../common/confirm.js';
 import { CliError } from '../../common/errors.js';
 import { info, print } from '../../common/output.js';
 import { waitForSignal } from '../../common/stop-signals.js';
@@ -34,6 +35,17 @@ async function allLeases(client: QuorateClient): Promise<LeaseListView['leases']
   for (let from = pages[0]!.next; from !== undefined; from = pages.at(-1)!.next)
     pages.push(await client.admin.listLeases({ from }));
   return pages.flatMap(({ leases }) => leases);
+}
+
+/** Returns null if no key would be deleted. */
+async function revocationText(client: QuorateClient, id: string, force: boolean): Promise<string | null> {
+  // The lease of another token cannot be inspected.
+  const lease = await client.inspectLease(id).catch((error: unknown) => (force ? null : Promise.reject(error)));
+  if (lease === null) return force ? `It will end the lease ${id}, and delete all its keys and locks.` : null;
+  const { length } = lease.keys;
+  return length === 0
+    ? null
+    : `It will end the lease ${id}, and delete ${plural(length, 'key or lock', 'keys and locks')}.`;
 }
 
 const subcommands = (yargs: Argv<GlobalOptions>) =>
@@ -84,10 +96,15 @@ const subcommands = (yargs: Argv<GlobalOptions>) =>
       'revoke <id>',
       'End a lease and delete its keys',
       (command) =>
-        withId(command).option('force', booleanOption('End the lease of another token; needs the admin role')),
+        withId(command)
+          .option('force', booleanOption('End the lease of another token; needs the admin role'))
+          .option('yes', YES_OPTION),
       async ({ id, ...args }) => {
-        if (args.force) await withClient(args, (client) => client.admin.endLease(id));
-        else if (!(await withClient(args, (client) => client.revokeLease(id)))) throw notFound(id);
+        await withClient(args, async (client) => {
+          await confirmChange(client, args.yes, () => revocationText(client, id, args.force));
+          if (args.force) await client.admin.endLease(id);
+          else if (!(await client.revokeLease(id))) throw notFound(id);
+        });
         await print(args.output, { id, deleted: true }, (colors) => `${colors.green('revoked')} ${id}`);
       },
     );

@@ -1,12 +1,20 @@
 /** `quorate mirror`: replicates to another cluster, and manages the checkpoint there. */
 import type { Argv } from 'yargs';
-import { checkpointKey } from '../../../api/data/mirror-keys.js';
+import { checkpointKey, isMirrorKey } from '../../../api/data/mirror-keys.js';
 import type { QuorateClient } from '../../../client/index.js';
-import { booleanOption, ENC_OPTION, type GlobalOptions, localOptions, valueOption } from '../../args/options.js';
+import {
+  booleanOption,
+  ENC_OPTION,
+  type GlobalOptions,
+  localOptions,
+  valueOption,
+  YES_OPTION,
+} from '../../args/options.js';
 import { parseDuration, parseKey } from '../../args/values.js';
+import { confirmChange, describeCluster } from '../../common/confirm.js';
 import { CliError, reworded, UsageError } from '../../common/errors.js';
 import { print, printAndFail, warn } from '../../common/output.js';
-import { durationText, keyFields, printable } from '../../render/format.js';
+import { durationText, keyFields, plural, printable, scopeText } from '../../render/format.js';
 import { renderTable } from '../../render/table.js';
 import { withClient } from '../with-client.js';
 
@@ -76,6 +84,38 @@ async function printStatus(args: MirrorArgs, destination: QuorateClient, within:
   await printAndFail(failure, () => print(args.output, { mirrors }, (colors) => renderTable(colors, COLUMNS, rows)));
 }
 
+/** Counts the keys with the prefix, without a mirror's own. */
+async function countKeys(client: QuorateClient, prefix: Buffer): Promise<number> {
+  let keys = 0;
+  for await (const { key } of client.list({ prefix, keysOnly: true, pageSize: 1_000, atomic: false }))
+    if (!isMirrorKey(key)) keys++;
+  return keys;
+}
+
+async function promotionText(destination: QuorateClient, within: Buffer): Promise<string | null> {
+  const { listCheckpoints, statusOf } = await checkpoints();
+  const lines = (await listCheckpoints(destination, within)).flatMap(({ prefix, checkpoint }) => {
+    const { consistent, lag_ms: lagMs } = statusOf(checkpoint, Date.now());
+    const state = consistent ? `is up to ${durationText(lagMs)} behind` : 'is not consistent';
+    return checkpoint.promoted
+      ? []
+      : `It will permanently stop mirroring the keys ${scopeText(prefix)}. The copy ${state}.`;
+  });
+  return lines.join('\n') || null;
+}
+
+/** After a reset, the mirror accepts any source, so a wrong or empty one would erase the destination. */
+async function replacementText(source: QuorateClient, destination: QuorateClient, prefix: Buffer) {
+  const found = await (await checkpoints()).listCheckpoints(destination, prefix);
+  const isReset = found.some(
+    (each) => each.prefix.equals(prefix) && each.checkpoint.owner === null && !each.checkpoint.promoted,
+  );
+  const keys = isReset ? await countKeys(destination, prefix) : 0;
+  if (keys === 0) return null;
+  const replacement = `${plural(await countKeys(source, prefix), 'key')} from ${await describeCluster(source)}`;
+  return `It will replace ${plural(keys, 'key')} ${scopeText(prefix)} by ${replacement}.`;
+}
+
 const subcommands = (command: Argv<MirrorArgs>) =>
   command
     .command(
@@ -90,9 +130,10 @@ const subcommands = (command: Argv<MirrorArgs>) =>
     .command(
       'promote',
       'Stop mirroring permanently, so that applications can write to the destination',
-      (sub) => sub,
+      (sub) => sub.option('yes', YES_OPTION),
       (args) =>
         withDestination(args, async (destination, prefix) => {
+          await confirmChange(destination, args.yes, () => promotionText(destination, prefix));
           const { promote } = await import('../../../tools/mirror/destination.js');
           await promote(destination, prefix).catch((error: unknown) => {
             warn(UNFINISHED);
@@ -107,7 +148,12 @@ const subcommands = (command: Argv<MirrorArgs>) =>
       (sub) => sub.option('yes', booleanOption('Confirm that keys at the destination may be deleted')),
       (args) =>
         withDestination(args, async (destination, prefix) => {
-          if (!args.yes) throw new UsageError('the mirror will delete keys that the source lacks; confirm with --yes');
+          if (!args.yes && !process.stdin.isTTY)
+            throw new UsageError('the mirror will delete keys that the source lacks; confirm with --yes');
+          await confirmChange(destination, args.yes, async () => {
+            const keys = plural(await countKeys(destination, prefix), 'key');
+            return `It will let a mirror overwrite or delete ${keys} ${scopeText(prefix)}.`;
+          });
           await (await checkpoints()).reset(destination, prefix);
           await printStatus(args, destination, prefix);
         }),
@@ -117,6 +163,7 @@ const RUN_OPTIONS = localOptions({
   once: booleanOption('Exit when the destination has caught up'),
   'max-pause': valueOption("Longest pause of the source's writes per point, up to 5s (default: 500ms)"),
   'metrics-listen': valueOption('Serve Prometheus metrics at this HOST:PORT'),
+  yes: YES_OPTION,
 });
 
 export const mirrorCommand = (yargs: Argv<GlobalOptions>) =>
@@ -136,7 +183,10 @@ export const mirrorCommand = (yargs: Argv<GlobalOptions>) =>
       const maxPauseMs = args.maxPause === undefined ? undefined : parseDuration('--max-pause', args.maxPause);
       const { runMirror } = await import('./run-mirror.js');
       await withDestination(args, (destination, prefix) =>
-        withClient(args, (source) => runMirror({ source, destination, prefix, maxPauseMs }, args)),
+        withClient(args, async (source) => {
+          await confirmChange(destination, args.yes, () => replacementText(source, destination, prefix));
+          await runMirror({ source, destination, prefix, maxPauseMs }, args);
+        }),
       );
     },
   );
