@@ -27,7 +27,8 @@ async function replaceAll(cluster: LocalCluster): Promise<void> {
     const { id } = await cluster.join(`new-${node.id}`);
     await cluster.whenReady(cluster.node(id));
     await until(`${id} to join`, WAIT_MS, async () => (await cluster.map()).nodes.some((each) => each.id === id));
-    await outputOf(cluster, ['nodes', 'drain', node.id]);
+    // With this node as its only endpoint, the command must follow the cluster too.
+    await outputOf(cluster, ['nodes', 'drain', node.id, '--endpoints', node.http]);
     if (node !== old.at(-1)) await cluster.kill(node);
   }
 }
@@ -46,8 +47,7 @@ it('continues a backup, a mirror, a watch, a lock, its waiter and a lease', asyn
   const waiter = start(env, 'lock', 'job', '--', 'echo', 'my turn');
   await expect.poll(() => outputOf(source, ['lock-status', 'job']), { timeout: WAIT_MS }).toContain('1 waiter');
 
-  await replaceAll(source);
-  await replaceAll(standby);
+  await Promise.all([replaceAll(source), replaceAll(standby)]);
 
   const [client, copy] = [source.connect(), standby.connect()];
   await client.put('after', 'the replacement');
