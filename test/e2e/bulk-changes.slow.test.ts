@@ -57,7 +57,8 @@ describe('--exact', () => {
   it('rejects the backup of an unrelated cluster, unless it is meant', async () => {
     await Promise.all([fill(a, 'other/', 1), fill(b, 'p/', 20)]);
     const args = ['restore', await backUp(first), '--prefix', 'p/', '--exact'];
-    expect(await runOn(second, [...args, '--yes'])).toMatchObject(failure('--from-other-cluster'));
+    for (const flags of [[], ['--yes']])
+      expect(await runOn(second, [...args, ...flags])).toMatchObject(failure('--from-other-cluster'));
     expect(await runOn(second, [...args, '--dry-run'])).toMatchObject({
       exit: 0,
       err: expect.stringContaining('--from-other-cluster'),
