@@ -59,9 +59,9 @@ function findingLines({ exact, keepExisting }: Arguments, counts: PrefixCounts, 
 /** With the backup of an unrelated cluster, every live key counts as added since, and `--exact` would delete them all. */
 async function checkOrigin(args: Arguments, client: QuorateClient, { backup, points }: Chosen): Promise<void> {
   const [origin, clusterId] = [backup.manifest.cluster_id, await readClusterId(client)];
-  if (origin === clusterId || (await isOfAncestor(client, backup, points))) return;
+  if (origin === clusterId) return;
   const problem = `the backup is of cluster ${origin}, not of this one (${clusterId})`;
-  if (!args.exact || args.fromOtherCluster) return warn(problem);
+  if (!args.exact || args.fromOtherCluster || (await isOfAncestor(client, backup, points))) return warn(problem);
   const advice = 'check the target and --endpoints, or add --from-other-cluster';
   const rejection = `${problem} or a known ancestor, and --exact deletes the keys that it lacks; ${advice}`;
   if (!args.dryRun) throw new CliError(rejection);
