@@ -1,6 +1,7 @@
 /** Starting, watching and controlling plans with `quorate reshard` and `quorate move`. */
 import { describe, expect, test } from 'vitest';
-import { json, problem, type RecordedRequest, runAgainst, summarize } from '../fake-node.js';
+import { json, problem, type RecordedRequest, runAgainst, runInProcess, summarize } from '../fake-node.js';
+import { CLUSTER } from './cluster-view.js';
 
 describe('reshard', () => {
   const move = (id: string, phase: string, more: object = {}) => ({
@@ -54,6 +55,21 @@ describe('reshard', () => {
       'POST /v1/admin/reshard/5/undo {"dry_run":true}',
       'POST /v1/admin/reshard/5/undo {"dry_run":false}',
     ]);
+  });
+
+  test.each([
+    ['n', [], 1],
+    ['y', [], 0],
+    ['n', ['--yes'], 0],
+  ])('on a terminal, the answer %s with the flags %j ends with %i', async (answer, flags, expected) => {
+    const { exit, err, requests } = await runAgainst(
+      (request) => json(200, request.method === 'GET' ? CLUSTER : isDryRun(request) ? DRAFT : DONE),
+      ['reshard', '--shards', '3', ...flags],
+      (args) => runInProcess(args, { stdin: `${answer}\n`, isTerminal: true }),
+    );
+    const starts = requests.filter((request) => request.method === 'POST' && !isDryRun(request));
+    expect([exit, starts.length]).toEqual([expected, 1 - expected]);
+    expect(err.includes('The plan copies 8192 slots')).toBe(flags.length === 0);
   });
 
   test('summarizes a plan with hundreds of moves', async () => {

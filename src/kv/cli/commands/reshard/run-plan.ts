@@ -45,7 +45,7 @@ export async function runPlan(client: QuorateClient, { output, dryRun, watch, ye
   process.exitCode = ExitCode.Failed;
   if (output === 'table') await write(`${await renderPlan(colors, preview)}\n`);
   const amounts = amountsText(preview);
-  if (amounts !== '') await confirmChange(client, yes, () => `The plan ${amounts}.`);
+  await confirmChange(client, yes, () => (amounts === '' ? null : `The plan ${amounts}.`));
 
   const started = await submit(false);
   process.exitCode = ExitCode.Ok;
