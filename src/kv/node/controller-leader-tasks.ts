@@ -95,7 +95,9 @@ export class ControllerLeaderTasks {
 
   /** Empty unless this node leads the controller. */
   get automation(): AutomationStatus {
-    const obstacles = [this.#plans, this.#members, this.#balance].flatMap((driver) => driver?.obstacles ?? []);
+    const all = [this.#members, this.#plans, this.#balance].flatMap((driver) => driver?.obstacles ?? []);
+    // Two drivers may report the same plan.
+    const obstacles = all.filter(({ task }, i) => all.findIndex((other) => other.task === task) === i);
     return { obstacles, irreplaceable: this.#members?.tracker.irreplaceable ?? new Map() };
   }
 

@@ -2,7 +2,7 @@
 
 import type { EventSink, GroupId, NodeId } from '../../raft/index.js';
 import type { Obstacle } from '../leader-scope.js';
-import { type PlanState, pendingResizes, shardsAwaitingSplit } from '../model/plan.js';
+import { isMoved, type PlanState, pendingResizes, shardsAwaitingSplit } from '../model/plan.js';
 import { groupName, groupOf, groupsOf, hasMajority, hasReplicaOn, isMember, nodesOf } from '../model/shard-map.js';
 import { addMissingReplicas, shortageWithout } from './demand.js';
 import { type Capacity, Headroom } from './headroom.js';
@@ -25,24 +25,27 @@ function nameGroups(groups: readonly GroupId[]): string {
   return groups.slice(0, MAX_NAMED_GROUPS).map(groupName).join(', ') + (more > 0 ? ` and ${more} more` : '');
 }
 
+const about = (groups: readonly GroupId[], singular: string, plural: string): string | null =>
+  groups.length === 0 ? null : `${nameGroups(groups)} ${groups.length === 1 ? singular : plural}`;
+
+/** Names those of the groups that have no majority, or returns null. */
+function lostMajorities({ map, healthy }: RebuildView, groups: readonly GroupId[]): string | null {
+  const lost = [...new Set(groups)].filter((group) => !hasMajority(nodesOf(groupOf(map, group)!), healthy));
+  return about(lost, 'has no majority', 'have no majority');
+}
+
 /** Says why the members of some of the groups cannot be changed now, or returns null. */
-function whyUnchangeable({ map, busy, changes, healthy }: RebuildView, groups: readonly GroupId[]): string | null {
-  const about = (found: readonly GroupId[], singular: string, plural: string): string | null =>
-    found.length === 0 ? null : `${nameGroups(found)} ${found.length === 1 ? singular : plural}`;
-  const leaderless = groups.filter((group) => !hasMajority(nodesOf(groupOf(map, group)!), healthy));
-  const changing = groups.filter((group) => changes.some((change) => change.group === group));
+function whyUnchangeable(view: RebuildView, groups: readonly GroupId[]): string | null {
+  const changing = groups.filter((group) => view.changes.some((change) => change.group === group));
+  const resharding = groups.filter((group) => view.busy.has(group));
   return (
-    about(leaderless, 'has no majority', 'have no majority') ??
+    lostMajorities(view, groups) ??
     about(
       changing,
       'has a membership change that makes no progress',
       'have membership changes that make no progress',
     ) ??
-    about(
-      groups.filter((group) => busy.has(group)),
-      'is being created or retired',
-      'are being created or retired',
-    )
+    about(resharding, 'is being created or retired', 'are being created or retired')
   );
 }
 
@@ -82,7 +85,9 @@ function* findObstacles(view: RebuildView, capacity: Capacity, plan: PlanState |
   if (plan?.status === 'running' && plan.ending === null) {
     const awaitingSplit = shardsAwaitingSplit(plan);
     const due = [...planned.keys()].filter((shard) => !awaitingSplit.has(shard));
-    yield { task: `plan ${plan.id}`, reason: whyUnchangeable(view, due) };
+    // The plan driver also reports a shard that does not respond, but a call with a low rate limit takes minutes to fail.
+    const moving = plan.moves.flatMap((move) => (isMoved(move) ? [] : [move.from, move.to]));
+    yield { task: `plan ${plan.id}`, reason: lostMajorities(view, moving) ?? whyUnchangeable(view, due) };
   }
 
   // These are the moves that unlimited resources would allow.

@@ -51,7 +51,8 @@ export function checkDrain({ nodes, isRunning, groups }: DrainView, leaving: rea
   const lacksMajority = (voters: readonly string[]): boolean => 2 * voters.filter(isRunning).length <= voters.length;
   const stuck = groups.filter(
     ({ members, target = members }) =>
-      members.some((node) => leaving.includes(node)) && (lacksMajority(members) || lacksMajority(target)),
+      [...members, ...target].some((node) => leaving.includes(node)) &&
+      (lacksMajority(members) || lacksMajority(target)),
   );
   if (stuck.length === 0) return null;
   const missing = [...new Set(stuck.flatMap(({ members, target = [] }) => [...members, ...target]))].filter(

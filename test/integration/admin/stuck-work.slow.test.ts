@@ -114,7 +114,7 @@ describe('the status', () => {
     const { cluster, admin, lose, untilStatusSays } = await start({ nodes: 5, shards: 2 });
     await lose('n4', 'n5');
     unwrap(await cluster.settle(admin.move({ slots: '0-99', to: 's2', dry_run: false }, TIMEOUT_MS)));
-    await untilStatusSays(/plan p1 is waiting: shard s2 did not respond/);
+    await untilStatusSays(/plan p1 is waiting: s2 has no majority/);
     expect(errorOf(await cluster.settle(admin.removeNode({ id: 'n5' }, TIMEOUT_MS))).detail).toContain(
       's2 has no majority',
     );

@@ -32,6 +32,10 @@ it("needs a majority in the node's shards, and in no others", () => {
   expect(check(7, ['n4'], ['n2', 'n3'])).toBeNull();
 });
 
+it('needs a majority in a shard that the node is joining', () => {
+  expect(check(7, ['n4'], ['n2', 'n3'], { target: ['n1', 'n2', 'n4'] })).toContain('s1 has no majority');
+});
+
 it('needs a majority among the members that a change in flight may have left', () => {
   expect(check(5, ['n1'], ['n3'], { target: ['n2', 'n3'] })).toContain('s1 has no majority while n3 is down');
 });
