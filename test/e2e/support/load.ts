@@ -31,6 +31,7 @@ export interface LoadOptions {
   readonly name?: string;
   /** Default: a new recorder. */
   readonly history?: HistoryRecorder;
+  readonly onFailure?: (failure: Failure) => void;
 }
 
 /** An operation that failed or has an unknown outcome. */
@@ -153,7 +154,9 @@ export class Load {
   }
 
   #recordFailure(kind: Failure['kind'], operation: OperationKind, key: string, code: string, detail: string): void {
-    this.failures.push({ kind, operation, key, code, detail });
+    const failure = { kind, operation, key, code, detail };
+    this.failures.push(failure);
+    this.#options.onFailure?.(failure);
   }
 }
 

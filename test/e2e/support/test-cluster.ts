@@ -1,13 +1,31 @@
 /** Starts a real cluster for one test, and runs the built CLI against a cluster. */
+import { cpSync, readdirSync, readFileSync } from 'node:fs';
+import { basename, join } from 'node:path';
 import { expect, onTestFinished } from 'vitest';
 import { type CliResult, runCli } from '../../kv/cli/run-cli.js';
 import { startFollower } from './follower.js';
 import { LocalCluster, type LocalClusterOptions } from './local-cluster.js';
 
-/** Starts a cluster that is closed when the current test ends. */
+const KEPT_LOGS = join(import.meta.dirname, '../../../.tmp/failed-tests');
+const SHOWN_LINES = 20;
+
+/** Copies the logs of all nodes, including former ones, and prints their last warnings and errors. */
+function keepLogs({ dir }: LocalCluster): void {
+  for (const name of readdirSync(dir).filter((name) => name.endsWith('.log'))) {
+    const copy = join(KEPT_LOGS, basename(dir), name);
+    cpSync(join(dir, name), copy);
+    // A crash leaves lines that are not JSON.
+    const problems = readFileSync(copy, 'utf8').match(/^(?!.*"level":[123]0,).+$/gm) ?? [];
+    console.error([`${copy}:`, ...problems.slice(-SHOWN_LINES)].join('\n'));
+  }
+}
+
+/** Starts a cluster that is closed when the current test ends. If the test fails, the nodes' logs are kept. */
 export async function clusterForTest(options: LocalClusterOptions = {}): Promise<LocalCluster> {
   const cluster = await LocalCluster.start(options);
   onTestFinished(() => cluster.close());
+  // These hooks run in reverse order, and before those of `onTestFailed`.
+  onTestFinished(({ task }) => void (task.result?.state === 'fail' && keepLogs(cluster)));
   return cluster;
 }
 

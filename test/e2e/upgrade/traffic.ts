@@ -40,7 +40,7 @@ export class Traffic {
   readonly #cluster: LocalCluster;
   readonly #balancer: Balancer;
   readonly #clients = new Map<LocalNode | Balancer, Client[]>();
-  readonly #failures: unknown[] = [];
+  readonly #failures: string[] = [];
   readonly #history = newHistory();
   /** The acknowledged keys that are written only once, with their names as values. */
   readonly #written = { http: [] as string[], redis: [] as string[] };
@@ -58,7 +58,11 @@ export class Traffic {
     this.#cluster = cluster;
     this.#balancer = balancer;
     setAccess(balancer.http, cluster.access);
-    onTestFinished(() => void this.pause());
+    onTestFinished(({ task }) => {
+      // The test can fail in a step that does not check the requests, and a failed request may be the cause.
+      if (task.result?.state === 'fail') console.error(['failed requests:', ...this.#failures].join('\n'));
+      void this.pause();
+    });
   }
 
   async start(): Promise<void> {
@@ -119,10 +123,10 @@ export class Traffic {
       pauseMs: 100,
       name,
       history,
+      onFailure: (failure) => this.#recordFailure(`registers on ${node.id}`, failure),
     });
     const stop = async () => {
       await Promise.all([load.stop(), everyKind.stop()]);
-      this.#failures.push(...load.failures);
       connection.close();
     };
     this.#clients.set(node, [everyKind, locks, orders, { progress: () => load.progress(5), stop }]);
@@ -136,7 +140,7 @@ export class Traffic {
   /** Waits until every running client has completed further requests. */
   async progress(): Promise<void> {
     await Promise.all([...this.#clients.values()].flat().map((client) => client.progress()));
-    expect(this.#failures, inspect(this.#failures)).toEqual([]);
+    expect(this.#failures).toEqual([]);
   }
 
   /**
@@ -162,7 +166,7 @@ export class Traffic {
   /** Stops the clients, reads their writes back, and checks the history for linearizability. */
   async expectNothingLost(): Promise<void> {
     await this.pause();
-    expect(this.#failures, inspect(this.#failures)).toEqual([]);
+    expect(this.#failures).toEqual([]);
     await this.expectLastWritesVisible();
     const cluster = this.#cluster;
     const { http: puts, redis: sets } = this.#written;
@@ -197,7 +201,7 @@ export class Traffic {
     const collect = async () => {
       for await (const event of events) if (event.type === 'put') keys.push(String(event.key));
     };
-    collect().catch((error) => this.#failures.push(`watch on ${node.id}: ${error}`));
+    collect().catch((error) => this.#recordFailure(`watch on ${node.id}`, error));
   }
 
   /** Sends concurrent transactions across shards, which all nodes' clients make contend for one key. */
@@ -226,6 +230,11 @@ export class Traffic {
     }
   }
 
+  /** Includes the time, by which the failure can be found in the nodes' logs. */
+  #recordFailure(client: string, error: unknown): void {
+    this.#failures.push(`${new Date().toISOString()} ${client}: ${inspect(error)}`);
+  }
+
   /** Calls `round` with 1, 2, 3 and so on, until it fails or is stopped. */
   #repeat(name: string, round: (n: number) => Promise<void>, pauseMs = PAUSE_MS): Client {
     let isRunning = true;
@@ -236,7 +245,7 @@ export class Traffic {
         completed++;
       }
     };
-    const ended = loop().catch((error) => void this.#failures.push(`${name}: ${error}`));
+    const ended = loop().catch((error) => this.#recordFailure(name, error));
     return {
       progress: () => {
         // A round in flight does not count, because it began before the event that the caller tests.
