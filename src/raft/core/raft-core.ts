@@ -101,6 +101,10 @@ export class RaftCore {
   get conf(): ConfState {
     return this.#core.conf;
   }
+  /** True if this replica has applied its own removal from the group. */
+  get isRemoved(): boolean {
+    return !this.#core.isVoter && !this.#core.isLearner;
+  }
   /**
    * Index of the change that produced `conf`, or a later index after a snapshot or restart. Replicas may report
    * different indexes for one configuration, but never the same index for two.

@@ -116,6 +116,7 @@ export class Replica {
   #currentTicks = 0;
   /** See `keepCurrent`. */
   #catchingUp: Promise<void> | null = null;
+  readonly #haltListeners = new Set<() => void>();
   #sealed = false;
   #stopping: Promise<void> | null = null;
 
@@ -323,6 +324,20 @@ export class Replica {
     return this.#lifecycle.diverged;
   }
 
+  /**
+   * True if the replica has stopped, failed or been removed from its group, so that its state no longer advances. A
+   * removed replica gets no entries, but keeps running until it is deleted, because the group may still need its vote.
+   */
+  get halted(): boolean {
+    return !this.#lifecycle.active || this.#core.isRemoved;
+  }
+
+  /** Calls `listener` when the replica halts. It must only schedule work. Returns a function to unsubscribe. */
+  onHalt(listener: () => void): () => void {
+    this.#haltListeners.add(listener);
+    return () => this.#haltListeners.delete(listener);
+  }
+
   get snapshotIncoming(): boolean {
     return this.#installer.inProgress;
   }
@@ -422,7 +437,7 @@ export class Replica {
   }
 
   read(waiter: ReadWaiter): void {
-    if (this.#lifecycle.active && this.#reads.add(waiter)) this.#schedule();
+    if (!this.halted && this.#reads.add(waiter)) this.#schedule();
     else waiter.rejected();
   }
 
@@ -571,6 +586,8 @@ export class Replica {
     try {
       this.#readyLoop.turn();
       this.#reportRoleChange();
+      // Committed entries are applied first, because their proposals still get a result.
+      if (this.#core.isRemoved && this.applied === this.commit) this.#abandon();
     } catch (error) {
       this.#lifecycle.fail(asError(error));
     }
@@ -594,10 +611,13 @@ export class Replica {
     this.#env.changed(this.group);
   }
 
+  /** Completes everything that waits for a replica that has halted. */
   #abandon(): void {
     this.#inbox.rejectAll('not_leader');
     this.#proposals.abandonAll();
     this.#reads.abandonAll();
+    for (const listener of this.#haltListeners) listener();
+    this.#haltListeners.clear();
     this.#forgetFollowers();
   }
 

@@ -1,5 +1,5 @@
 /** Tests adding and removing replicas in a running group. */
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { Channel, type ConfChangeStep } from '../../../src/raft/index.js';
 import { slowLink } from '../../support/transport/slow-link.js';
 import { chainOf } from './chain-machine.js';
@@ -147,7 +147,37 @@ describe('a membership change', () => {
   });
 });
 
+describe('a follower that is removed', () => {
+  it('halts, and rejects the reads that wait for entries it will never get', async () => {
+    const { world, change } = await withFourth('removed follower');
+    const [n1, , n3] = world.nodes as [WorldNode, WorldNode, WorldNode];
+    const onHalt = vi.fn();
+    n3.replica.onHalt(onHalt);
+    n3.proc!.log.setSyncLatency(200, 200);
+    change({ op: 'remove', id: 3 });
+    await world.until(() => n1.replica.conf.voters.length === 2 && n1.replica.confSettled);
+    const waiting = n3.read(() => true);
+    expect([n3.replica.halted, waiting.rejected]).toEqual([false, false]);
+    await world.until(() => n3.replica.halted);
+    expect([waiting.rejected, n3.read(() => true).rejected]).toEqual([true, true]);
+    expect(onHalt).toHaveBeenCalledOnce();
+    await world.end();
+  });
+});
+
 describe('a leader that is removed', () => {
+  it('reports an unknown outcome at once for a proposal that follows its removal', async () => {
+    const { world, change } = await withFourth('late proposal');
+    const n1 = world.nodes[0]!;
+    for (const node of world.running) node.proc!.log.setSyncLatency(20, 20);
+    change({ op: 'remove', id: 1 });
+    await world.scheduler.runFor(10);
+    const late = n1.propose('late=1');
+    await world.until(() => n1.replica.halted);
+    expect(late.outcome).toEqual({ kind: 'unknown' });
+    await world.end();
+  });
+
   it('hands over to a successor that does not need its vote', async () => {
     const world = await World.ready('removed leader', {}, 2);
     const [n1, n2] = world.nodes as [WorldNode, WorldNode];

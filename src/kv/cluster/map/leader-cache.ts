@@ -64,17 +64,17 @@ export class LeaderCache {
     return hint.node;
   }
 
-  /** Returns this node's replica of the group, unless it has failed. */
+  /** Returns this node's replica of the group, unless it has halted. */
   localReplica(group: GroupId): Replica | undefined {
     const replica = this.#options.host.get(group);
-    return replica?.failure === null ? replica : undefined;
+    return replica?.halted === false ? replica : undefined;
   }
 
   #localView(group: GroupId): NodeId | null {
     const replica = this.localReplica(group);
     if (replica === undefined) return null;
     if (replica.isLeader) return this.#options.self;
-    // A replica that was removed from its group never learns of later leaders.
+    // A replica that has missed its own removal from the group never learns of later leaders.
     return replica.leaderAgeMs() <= STALE_MS ? replica.leaderNode : null;
   }
 

@@ -69,9 +69,9 @@ export interface LocalExecutorOptions extends Components<'clock' | 'lockQueues' 
   readonly coordinate: (home: Replica, txn: TxnPart, waiter: KeyWriteWaiter) => void;
 }
 
-/** Continues a read after a wait, unless the replica has stopped. */
+/** Continues a read after a wait, unless the replica has halted. */
 function resume(replica: Replica, waiter: KeyReadWaiter, ready: () => void): void {
-  if (replica.stopped || replica.failure !== null || !readStateSync(replica, { ready })) waiter.rejected('no_replica');
+  if (replica.halted || !readStateSync(replica, { ready })) waiter.rejected('no_replica');
 }
 
 /** Returns a waiter that also calls `action`, whatever the result. */
@@ -274,13 +274,11 @@ export class LocalExecutor {
 
   /** Continues once the transaction that holds the key now, if any, has finished. */
   #whenUnlocked(replica: Replica, key: Buffer, waiter: KeyReadWaiter): void {
-    const { txns } = kvMachineOf(replica);
-    const holder = txns.holderOf(key);
+    const holder = kvMachineOf(replica).txns.holderOf(key);
     if (holder === undefined) return this.#whenLoaded(replica, key, waiter);
-    void awaitUnlock(this.#options.clock, txns, holder).then((unlocked) => {
-      if (!unlocked) waiter.rejected('locked');
-      else resume(replica, waiter, () => this.#whenLoaded(replica, key, waiter));
-    });
+    void awaitUnlock(this.#options.clock, replica, holder).then((unlocked) =>
+      resume(replica, waiter, () => (unlocked ? this.#whenLoaded(replica, key, waiter) : waiter.rejected('locked'))),
+    );
   }
 
   /**

@@ -33,6 +33,29 @@ export function withTimeout<T, L>(clock: Clock, promise: Promise<T>, timeoutMs: 
   });
 }
 
+/**
+ * Waits for an event that applying entries causes. Resolves to true when `subscribe` reports it, or to false after
+ * `timeoutMs`. Also resolves to false as soon as the replica halts, so that the request can move to another replica.
+ * @param subscribe returns a function to unsubscribe
+ */
+export function awaitApplied(
+  clock: Clock,
+  replica: Pick<Replica, 'halted' | 'onHalt'>,
+  timeoutMs: number,
+  subscribe: (listener: () => void) => () => void,
+): Promise<boolean> {
+  if (replica.halted) return Promise.resolve(false);
+  return new Promise((resolve) => {
+    const settle = (hasOccurred: boolean): void => {
+      timer.cancel();
+      for (const unsubscribe of subscriptions) unsubscribe();
+      resolve(hasOccurred);
+    };
+    const timer = clock.after(timeoutMs, () => settle(false));
+    const subscriptions = [subscribe(() => settle(true)), replica.onHalt(() => settle(false))];
+  });
+}
+
 export const delay = (clock: Pick<Clock, 'after'>, delayMs: number): Promise<void> =>
   new Promise((resolve) => {
     clock.after(delayMs, resolve);

@@ -85,7 +85,7 @@ function get(options: ForwardServiceOptions, body: Buffer, reply: Reply, isFull?
   const { host, maps, executor } = options;
   const { shard, maxStalenessMs, sessionIndex, key } = request;
   const replica = host.get(shard);
-  if (replica?.failure !== null) return reply(encodeRejection('no_replica', null));
+  if (replica?.halted !== false) return reply(encodeRejection('no_replica', null));
   executor.read(replica, key, maxStalenessMs, sessionIndex, {
     ready: () => {
       if (isFull?.()) return reply(encodeRejection('overloaded', null));

@@ -157,7 +157,7 @@ export class PageReader {
   async read(list: PageRequest): Promise<PageResponse | null> {
     const { host, clock, clusterClock, maps } = this.#snapshots.options;
     const replica = host.get(list.shard);
-    if (replica === undefined || replica.failure !== null) return null;
+    if (replica === undefined || replica.halted) return null;
     const { request, atomic, maxStalenessMs: staleMs } = list;
     // Keys that expired by this time may be omitted. It is read before the barrier, so that any timely renewal of such
     // a key is either in the page or still in the leader's log.
@@ -172,7 +172,7 @@ export class PageReader {
     }
     const isGone = needsBarrier && replica.isLeader ? goneKeys(replica, overdueMs) : null;
     const page = await readState(host, replica, async (machine) => {
-      const blocker = staleMs === null ? await awaitRangeUnlock(clock, machine.txns, request) : null;
+      const blocker = staleMs === null ? await awaitRangeUnlock(clock, replica, request) : null;
       const locked = blocker?.bound ?? null;
       let hadTurn = false;
       // Queue for at most half of the timeout, leaving the rest for the read.
@@ -190,7 +190,7 @@ export class PageReader {
           return page;
         });
       };
-      if (replica.machine !== machine) return null;
+      if (replica.halted || replica.machine !== machine) return null;
       const index = atomic === undefined ? 0 : this.#snapshots.mark(replica, list.timeoutMs);
       const lockedAtMark = atomic === 'current' ? [...machine.txns.locks.keys()] : [];
       // The page ends before a key that stays locked.

@@ -13,7 +13,7 @@ import type { SnapshotOptions } from './snapshot-service.js';
  * @param needsNoLeader true if the local replica can serve the request without a read barrier
  */
 export async function readShard<Request extends { readonly shard: GroupId; readonly timeoutMs: number }, Response>(
-  { host, maps, leaders, self }: SnapshotOptions,
+  { maps, leaders, self }: SnapshotOptions,
   { retry, deadline }: { readonly retry: Retry; readonly deadline: Deadline },
   method: RpcMethod<Request, Response | null>,
   request: NoInfer<Omit<Request, 'timeoutMs'>> & { readonly shard: GroupId },
@@ -24,7 +24,7 @@ export async function readShard<Request extends { readonly shard: GroupId; reado
     return result.kind === 'reply' && result.value !== null ? { ...result.value, node } : null;
   };
   const { shard } = request;
-  const replica = host.get(shard);
+  const replica = leaders.localReplica(shard);
   const canReadLocally =
     replica !== undefined &&
     !(retry.attempt === 1 && leaders.prefersLeader(shard)) &&

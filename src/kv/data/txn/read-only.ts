@@ -405,7 +405,8 @@ export class ReadOnlyTransactions {
       const { txns } = machine;
       const holders = new Set(keys.flatMap(({ name }) => txns.locks.get(name) ?? []));
       if (holders.size > 0) {
-        const unlocked = await Promise.all([...holders].map((holder) => awaitUnlock(clock, txns, holder)));
+        const unlocked = await Promise.all([...holders].map((holder) => awaitUnlock(clock, replica, holder)));
+        if (replica.halted) return null;
         const remaining = [...holders].filter((_, i) => !unlocked[i]);
         if (remaining.length > 0)
           return { kind: remaining.some((holder) => this.#snapshots.isStuck(holder)) ? 'stuck' : 'locked' };

@@ -1,12 +1,13 @@
 /** The replica's side of a watch: serves history, samples and pinned records to this node and its peers. */
 
-import { type Clock, type GroupId, type Replica, type ReplicaHost, readBarrier } from '../../../raft/index.js';
+import { type GroupId, type Replica, type ReplicaHost, readBarrier } from '../../../raft/index.js';
 import { CONTROLLER_GROUP } from '../../../shardctrl/index.js';
 import type { Components } from '../../cluster/replica/components.js';
 import { awaitRangeUnlock } from '../../cluster/replica/locked-reads.js';
 import type { PinnedViews } from '../../cluster/replica/pinned-views.js';
 import { kvMachineOf, readState } from '../../cluster/replica/state-access.js';
 import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';
+import { awaitApplied } from '../../cluster/rpc/waiting.js';
 import type { PinnedRecords } from '../../storage/store/index.js';
 import type { Retention } from './retention.js';
 import { type HistoryPage, type Sample, watchMethods } from './watch-methods.js';
@@ -45,7 +46,7 @@ export function serveHistory(options: HistoryServiceOptions): void {
 
 function runningReplica(host: ReplicaHost, shard: GroupId): Replica | null {
   const replica = shard === CONTROLLER_GROUP ? undefined : host.get(shard);
-  if (replica === undefined || replica.failure !== null || replica.stopped || replica.lastIndex === 0) return null;
+  if (replica === undefined || replica.halted || replica.lastIndex === 0) return null;
   // While a snapshot is being installed, the applied index need not match the state machine. A page would then claim to
   // cover entries whose events it lacks, and the watcher would skip them.
   return replica.snapshotIncoming && !replica.isLeader ? null : replica;
@@ -62,7 +63,8 @@ async function read(
   // retired shard may have no leader, but its history is final: any replica that has something after `after` will do.
   if (isRetired ? replica.applied <= after : replica.stalenessMs() > maxStalenessMs) return null;
   void replica.keepCurrent();
-  if (replica.applied <= after && waitMs > 0) await nextRound(clock, replica, waitMs);
+  if (replica.applied <= after && waitMs > 0)
+    await awaitApplied(clock, replica, waitMs, (listener) => kvMachineOf(replica).history.onRound(listener));
   if (runningReplica(host, shard) !== replica || replica.applied < after) return null;
   return readState(host, replica, (machine) =>
     machine.query(() => {
@@ -77,18 +79,6 @@ async function read(
   );
 }
 
-function nextRound(clock: Clock, replica: Replica, timeoutMs: number): Promise<void> {
-  return new Promise((resolve) => {
-    const done = (): void => {
-      timer.cancel();
-      unsubscribe();
-      resolve();
-    };
-    const timer = clock.after(timeoutMs, done);
-    const unsubscribe = kvMachineOf(replica).history.onRound(done);
-  });
-}
-
 async function sample(
   { clock, random, host, views, maxStalenessMs }: HistoryServiceOptions,
   { shard, range, pin, timeoutMs }: RequestOf<typeof watchMethods.sample>,
@@ -98,7 +88,7 @@ async function sample(
   if (!(await readBarrier(replica, clock, timeoutMs))) return null;
   // A transaction is acknowledged before its participants have applied it. Wait for its locks, or a write that
   // completed before the watch began would be missing from the initial state and arrive as a change.
-  const locked = await awaitRangeUnlock(clock, kvMachineOf(replica).txns, range);
+  const locked = await awaitRangeUnlock(clock, replica, range);
   if (locked !== null || runningReplica(host, shard) !== replica) return null;
   const machine = kvMachineOf(replica);
   // The random part keeps the name unique. A watcher may still hold a name from before this node restarted, and must

@@ -12,7 +12,7 @@ export interface ReadWaiter {
    * `rejected` is then called.
    */
   ready(): void;
-  /** The replica is stopping, is cut off from its leader or has too many pending reads. Try another replica. */
+  /** The replica has halted, is cut off from its leader or has too many pending reads. Try another replica. */
   rejected(): void;
 }
 

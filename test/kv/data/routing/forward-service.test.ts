@@ -87,6 +87,8 @@ function setup(replica: Record<string, unknown> = {}, synced = true) {
   const load = new CountedRequests();
   const fake = {
     failure: null,
+    halted: false,
+    onHalt: () => () => {},
     group: 1,
     applied: 1,
     isLeader: true,
@@ -169,7 +171,7 @@ describe('serveForwarded', () => {
 
   it.each([
     ['no replica', 2, {}, { kind: 'rejected', reason: 'no_replica', leader: null }],
-    ['damaged', 1, { failure: 'checksum' }, { kind: 'rejected', reason: 'no_replica', leader: null }],
+    ['damaged', 1, { failure: 'checksum', halted: true }, { kind: 'rejected', reason: 'no_replica', leader: null }],
     [
       'not the leader',
       1,

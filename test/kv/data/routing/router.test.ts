@@ -42,6 +42,7 @@ class FakeReplica {
   isReadyLeader = false;
   leaderNode: string | null = null;
   failure: string | null = null;
+  halted = false;
   staleMs = 0;
   /** Time since the last contact with the leader. */
   leaderMs = 0;
