@@ -1,6 +1,7 @@
 /** Behind a load balancer, the nodes must act as one server: in scripts, PUBSUB and INFO. */
 import { describe, expect, it, vi } from 'vitest';
 import { OK } from '../../../src/kv/chaos/support/resp-client.js';
+import { kvMachineOf, shardReplicas } from '../../../src/kv/cluster/replica/state-access.js';
 import { type SimConnection, SimRedis } from '../../support/sim-redis.js';
 import { secureCluster } from '../auth/secure-cluster.js';
 import { sleep } from '../snapshot/helpers.js';
@@ -68,6 +69,19 @@ describe('INFO', () => {
     cluster.isolate('n1');
     await cluster.settle(sleep(cluster, 1_000));
     expect(await client.call('info')).toMatch(/db0:keys=2,/);
+  });
+
+  it('reports the keys later if estimating them takes longer than it waits', { tags: 'slow' }, async () => {
+    const { cluster, client } = await start();
+    await client.run('set a 1');
+    for (const replica of cluster.nodes.flatMap(({ host }) => shardReplicas(host))) {
+      const machine = kvMachineOf(replica);
+      const estimate = machine.estimateKeys.bind(machine);
+      machine.estimateKeys = (...args) => sleep(cluster, 3_000).then(() => estimate(...args));
+    }
+    expect(await client.call('info keyspace')).toBe('# Keyspace\r\n');
+    await cluster.settle(sleep(cluster, 5_000));
+    expect(await client.call('info keyspace')).toContain('db0:keys=1,');
   });
 
   it('answers the ready check of ioredis without asking other nodes', async () => {

@@ -9,7 +9,7 @@ import { grantedPrefixes } from '../keyspace/grants.js';
 import { toBuffer } from '../protocol/reply.js';
 
 /** Some clients send INFO whenever they connect, so an outage must not delay it for long. */
-const TIMEOUT_MS = { totals: 500, keys: 2_000 } as const;
+const TIMEOUT_MS = { totals: 500, keys: 2_000, keysInBackground: 20_000 } as const;
 /** A token's estimate is reused for this many times as long as it took, which bounds the load that INFO can cause. */
 const REUSE_FACTOR = 10;
 const MAX_PREFIXES = 64;
@@ -25,7 +25,7 @@ export class ServerFigures implements Figures {
   /** The latest totals of each peer. They stand in for a late response, so that the counters do not fall and rise again. */
   readonly #peerTotals = new Map<string, Totals>();
   /** By the prefixes that they cover. */
-  readonly #estimates = new LRUCache<string, { readonly result: Promise<Databases>; untilMs: number }>({ max: 64 });
+  readonly #estimates = new LRUCache<string, { result: Promise<Databases>; untilMs: number }>({ max: 64 });
 
   constructor(kv: KvService, monotonicMs: () => number, local: () => Totals) {
     this.#kv = kv;
@@ -63,23 +63,38 @@ export class ServerFigures implements Figures {
     const cached = this.#estimates.get(id);
     if (cached !== undefined && startMs < cached.untilMs) return cached.result;
     if (this.#kv.unreachableShards().length > 0) return cached?.result ?? Promise.resolve(new Map());
-    const prefixes = covered.map(({ prefix }) => toBuffer(prefix));
-    const result = this.#kv.estimateKeys(prefixes, TIMEOUT_MS.keys).then((estimates) => {
-      entry.untilMs = startMs + REUSE_FACTOR * (this.#monotonicMs() - startMs);
-      const sums = new Map<number, KeyEstimate>();
-      for (const [i, { keys, expiring, ttlSumMs }] of estimates?.entries() ?? []) {
-        const { database } = covered[i]!;
-        const sum = sums.get(database) ?? { keys: 0, expiring: 0, ttlSumMs: 0 };
-        sums.set(database, {
-          keys: sum.keys + keys,
-          expiring: sum.expiring + expiring,
-          ttlSumMs: sum.ttlSumMs + ttlSumMs,
-        });
+    const estimate = async (timeoutMs: number): Promise<Databases | null> => {
+      const prefixes = covered.map(({ prefix }) => toBuffer(prefix));
+      const estimates = await this.#kv.estimateKeys(prefixes, timeoutMs);
+      return estimates && sumByDatabase(covered, estimates);
+    };
+    const reuseUntilMs = (): number => startMs + REUSE_FACTOR * (this.#monotonicMs() - startMs);
+    const result: Promise<Databases> = estimate(TIMEOUT_MS.keys).then((sums) => {
+      const untilMs = reuseUntilMs();
+      if (sums !== null) {
+        entry.untilMs = untilMs;
+        return sums;
       }
-      return estimates === null && cached ? cached.result : sums;
+      // An estimate takes over a hundred reads in a row. On a busy machine it can time out every time, and INFO would
+      // never report any keys. Repeat it with more time, for the calls that follow.
+      void estimate(TIMEOUT_MS.keysInBackground).then((late) => {
+        if (late !== null) entry.result = Promise.resolve(late);
+        entry.untilMs = late === null ? untilMs : reuseUntilMs();
+      });
+      return cached?.result ?? new Map();
     });
     const entry = { result, untilMs: Number.POSITIVE_INFINITY };
     this.#estimates.set(id, entry);
     return result;
   }
+}
+
+function sumByDatabase(ranges: readonly { readonly database: number }[], estimates: readonly KeyEstimate[]): Databases {
+  const sums = new Map<number, KeyEstimate>();
+  for (const [i, { keys, expiring, ttlSumMs }] of estimates.entries()) {
+    const { database } = ranges[i]!;
+    const sum = sums.get(database) ?? { keys: 0, expiring: 0, ttlSumMs: 0 };
+    sums.set(database, { keys: sum.keys + keys, expiring: sum.expiring + expiring, ttlSumMs: sum.ttlSumMs + ttlSumMs });
+  }
+  return sums;
 }
