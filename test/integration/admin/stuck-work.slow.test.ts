@@ -18,7 +18,10 @@ async function start(options: ConstructorParameters<typeof SimCluster>[0]) {
     drain: (id: string) => cluster.settle(admin.removeNode({ id }, TIMEOUT_MS)),
     async lose(...ids: string[]): Promise<void> {
       for (const id of ids) cluster.kill(id);
-      await cluster.until(() => ids.every((id) => admin.assessment()!.health.includes(`${id} is down`)), `${ids} to be down`);
+      await cluster.until(
+        () => ids.every((id) => admin.assessment()!.health.includes(`${id} is down`)),
+        `${ids} to be down`,
+      );
     },
     async untilStatusSays(text: RegExp): Promise<void> {
       const says = async (): Promise<string> => (await findings()).map(({ message }) => message).join('\n');

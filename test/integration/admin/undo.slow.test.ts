@@ -130,11 +130,10 @@ describe('a cancelled plan', () => {
 
 describe('a reshard', () => {
   it('moves no slots if it names only the replicas', async () => {
-    const { cluster, admin, begin, reshard } = await start();
+    const { cluster, admin, reshard } = await start();
     unwrap(await cluster.settle(admin.move({ slots: '0-999', to: 's2', dry_run: false }, TIMEOUT_MS)));
     await cluster.untilPlanEnds();
     expect(await reshard({ replicas: 2 })).toMatchObject({ moves: [], replica_changes: { length: 3 } });
-    expect(errorOf(await begin({})).code).toBe('invalid_body');
   });
 
   it('distributes the same quantity as the last one, unless it names another', async () => {

@@ -43,26 +43,34 @@ const planMethod = z
   .optional()
   .describe('auto (default): split where possible; copy: never split');
 
-const reshardRequest = z.strictObject({
-  shards: z
-    .int()
-    .min(1)
-    .max(SLOT_COUNT)
-    .optional()
-    .describe('Default: as many as now. Without this field, `by` and `weights`, no slot moves'),
-  replicas: z.int().min(1).max(99).optional().describe('Replicas of every shard that is not excluded'),
-  ...planRequest.shape,
-  method: planMethod,
-  by: shareBy
-    .optional()
-    .describe('The quantity to distribute evenly; default: as in the last reshard, and at first slots'),
-  weights: z
-    .record(shardId, z.number().min(MIN_WEIGHT).max(MAX_WEIGHT))
-    .optional()
-    .describe('Relative shard sizes, kept until changed'),
-  exclude_shards: boundedArray(shardId, MAX_CLUSTER_SHARDS).optional().describe('Shards whose slots do not change'),
-  exclude_nodes: nodeIds.optional().describe('Nodes that receive no new replica'),
-});
+const reshardRequest = z
+  .strictObject({
+    shards: z
+      .int()
+      .min(1)
+      .max(SLOT_COUNT)
+      .optional()
+      .describe('Default: as many as now. Without this field, `by` and `weights`, no slot moves'),
+    replicas: z.int().min(1).max(99).optional().describe('Replicas of every shard that is not excluded'),
+    ...planRequest.shape,
+    method: planMethod,
+    by: shareBy
+      .optional()
+      .describe('The quantity to distribute evenly; default: as in the last reshard, and at first slots'),
+    weights: z
+      .record(shardId, z.number().min(MIN_WEIGHT).max(MAX_WEIGHT))
+      .optional()
+      .describe('Relative shard sizes, kept until changed'),
+    exclude_shards: boundedArray(shardId, MAX_CLUSTER_SHARDS).optional().describe('Shards whose slots do not change'),
+    exclude_nodes: nodeIds.optional().describe('Nodes that receive no new replica'),
+  })
+  .refine(
+    ({ shards, replicas, by, weights = {} }) => (shards ?? replicas ?? by ?? Object.keys(weights)[0]) !== undefined,
+    {
+      path: ['shards'],
+      error: 'is required unless replicas, by or weights is given',
+    },
+  );
 
 const undoRequest = z.strictObject({ ...planRequest.shape, method: planMethod });
 

@@ -242,7 +242,7 @@ describe('nodes drain', () => {
   test('--cancel ends the drain', async () => {
     const { exit, out, requests } = await runAgainst(() => json(200, node('n3', 'healthy')), [...args, '--cancel']);
     expect([exit, out]).toEqual([0, 'n3 is not being drained, and takes replicas\n']);
-    expect(summarize(requests)).toEqual(['POST /v1/admin/nodes/n3/drain/cancel']);
+    expect(summarize(requests)).toEqual(['POST /v1/admin/nodes/n3/drain/cancel {}']);
   });
 
   test('--no-wait returns immediately', async () => {

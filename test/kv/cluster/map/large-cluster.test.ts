@@ -30,7 +30,13 @@ function leaderWith(machine: object): (from: string, request: Buffer) => Promise
 it('omits the history from a plan requested by id', async () => {
   const history = Array.from({ length: 10_000 }, (_, i) => ({ id: `p${i + 1}`, state: 'done', createdMs: i }));
   const plan = { id: 'p10000' };
-  const send = leaderWith({ plan: () => plan, latestPlan: () => plan, batches: () => [], history: () => history });
+  const send = leaderWith({
+    plan: () => plan,
+    latestPlan: () => plan,
+    batches: () => [],
+    history: () => history,
+    shareBy: () => 'slots',
+  });
   const one = await send('n2', pack({ op: 'plan', id: plan.id }));
   expect(unpack(one)).toMatchObject({ value: { plan } });
   expect(one.length).toBeLessThan(1_000);

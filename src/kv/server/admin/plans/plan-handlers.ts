@@ -150,8 +150,6 @@ async function reshardSpec(
   const invalid = [...excluded, ...Object.keys(weights)].find((name) => parseShardName(name) === null);
   if (invalid !== undefined) return fail('invalid_argument', `"${invalid}" is not a shard id such as s1`);
   const keepSlots = shards === undefined && request.by === undefined && Object.keys(weights).length === 0;
-  if (keepSlots && replicas === null)
-    return fail('invalid_body', 'name at least one of shards, replicas, by and weights');
   const history = request.by === undefined ? await context.controller.plan(null, deadline.remainingMs) : undefined;
   if (history === null) return controllerTimeout(context, request.dry_run ? 'unavailable' : 'no_leader');
   return ok({
