@@ -34,6 +34,11 @@ export interface DemandView {
   readonly healthy: (node: NodeId) => boolean;
 }
 
+interface CommandView extends DemandView {
+  /** True if the node has stopped responding. A node that has just joined is not `healthy` yet, but not missing either. */
+  readonly isMissing: (node: NodeId) => boolean;
+}
+
 /** Counts the replicas on each node, including the controller's and those that are joining. */
 export function hostedReplicas(map: ShardMap): Map<NodeId, number> {
   const counts = new Map(map.nodes.map(({ id }) => [id, 0]));
@@ -110,12 +115,12 @@ export function shortageOfPlan(
 }
 
 /** Says why a drain of the node could not finish, or returns null. A request that starts no drain is not checked. */
-function drainObstacle(state: ControllerStateMachine, view: DemandView, node: NodeId): string | null {
-  const { map, healthy } = view;
+function drainObstacle(state: ControllerStateMachine, view: CommandView, node: NodeId): string | null {
+  const { map, isMissing } = view;
   if (!activeNodes(map).some(({ id }) => id === node)) return null;
   const plan = state.runningPlan();
   const sizes = new Map(pendingResizes(plan?.ending ? null : plan).map(({ shard, after }) => [shard, after.length]));
-  const isRunning = (id: NodeId): boolean => healthy(id) && !isReplacing(map, id);
+  const isRunning = (id: NodeId): boolean => !isMissing(id) && !isReplacing(map, id);
   return checkDrain(drainViewOf(map, isRunning, sizes, state.changes()), [node]) ?? shortageWithout(view, node);
 }
 
@@ -123,7 +128,7 @@ function drainObstacle(state: ControllerStateMachine, view: DemandView, node: No
 export function commandCheck(
   state: ControllerStateMachine,
   proposed: ControllerCommand,
-): ((view: DemandView) => string | null) | null {
+): ((view: CommandView) => string | null) | null {
   const command = controllerCommandSchema.safeParse(proposed).data;
   const planCheck = (draft: (map: ShardMap) => DraftResult, spec?: ReshardSpec) => (view: DemandView) => {
     const result = state.runningPlan() === null ? draft(view.map) : null;

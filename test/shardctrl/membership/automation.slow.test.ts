@@ -159,7 +159,8 @@ class Run {
 
   /** Applies a command unless the controller leader's check rejects it. Returns true if a plan has started. */
   #request(command: ControllerCommand): boolean {
-    if (commandCheck(this.#world.controller.machine, command)!(this.#measured) !== null) return false;
+    const view = { ...this.#measured, isMissing: (node: string) => !this.#isUp(node) };
+    if (commandCheck(this.#world.controller.machine, command)!(view) !== null) return false;
     return this.#world.apply(command).kind === 'plan_started';
   }
 

@@ -303,7 +303,7 @@ export const REGRESSIONS: readonly TestedMutant[] = [
     name: 'drain-counts-dead-nodes',
     property: 'a drain is refused unless enough running nodes remain',
     file: 'src/shardctrl/membership/demand.ts',
-    find: 'healthy(id) && !isReplacing(map, id)',
+    find: '!isMissing(id) && !isReplacing(map, id)',
     replace: '!isReplacing(map, id)',
     test: ['test/integration/admin/stuck-work.slow.test.ts', 'is refused if too few running nodes'],
   },

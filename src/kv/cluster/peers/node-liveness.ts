@@ -377,6 +377,12 @@ export class NodeLiveness {
     return this.state(node) === 'down' ? (this.#downtimeMs.get(node) ?? 0) : null;
   }
 
+  /** True if the node has stopped responding, or never has. Unlike `isReachable`, it allows for a node that has just joined. */
+  isMissing(node: NodeId): boolean {
+    if (node === this.#options.rpc.self || this.isReachable(node)) return false;
+    return this.#records.has(node) || (this.downForMs(node) ?? 0) > 0;
+  }
+
   /** True if the node is healthy or reachable through a relay. */
   isReachable(node: NodeId): boolean {
     return this.isHealthy(node) || this.relaysTo(node).length > 0;

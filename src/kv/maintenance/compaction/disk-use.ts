@@ -102,6 +102,6 @@ export class DiskUse {
     this.#measuring.set(map.nodes, measured);
     const view = await measured;
     // Other commands may have been applied since the measurement began.
-    return () => check({ ...view, map: state.map()! });
+    return () => check({ ...view, map: state.map()!, isMissing: (node) => this.#options.liveness.isMissing(node) });
   }
 }

@@ -58,11 +58,8 @@ export interface AdminContext extends NodeComponents {
 }
 
 /** Returns the nodes that have stopped responding. A node that has only just joined is not among them. */
-export function downNodes({ self, maps, liveness }: AdminContext): NodeId[] {
-  const nodes = maps.map?.nodes.map(({ id }) => id) ?? [];
-  const hasGoneSilent = (id: NodeId): boolean => liveness.lastHeartbeat(id) !== undefined && !liveness.isReachable(id);
-  return nodes.filter((id) => id !== self && (hasGoneSilent(id) || (liveness.downForMs(id) ?? 0) > 0));
-}
+export const downNodes = ({ maps, liveness }: AdminContext): NodeId[] =>
+  maps.map?.nodes.map(({ id }) => id).filter((id) => liveness.isMissing(id)) ?? [];
 
 export function noMap({ liveness, controllerNodes, readmission, outdatedPeers }: AdminContext): Failure {
   const reason = readmission.reason ?? outdatedPeers.reason;
