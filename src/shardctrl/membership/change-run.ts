@@ -41,7 +41,8 @@ export class ChangeRun implements StallListener {
   readonly #onAbort: (failure: ChangeFailure) => void;
   readonly #trackers = new Map<ReplicaId, CatchUpTracker>();
   readonly #transfers = new Map<NodeId, number>();
-  #failingSinceMs: number | null = null;
+  /** Set while a learner does not work, or the target members have no majority. That aborts the change if it lasts. */
+  #failing: { readonly sinceMs: number; readonly reason: string } | null = null;
   /** Set while the group's leader does not respond. */
   #stall: string | null = null;
   #pollMs = FIRST_POLL_MS;
@@ -60,12 +61,16 @@ export class ChangeRun implements StallListener {
 
   /** False while the change is stalled or lagging. It may then never end, so it must not block others. */
   isActive(): boolean {
-    return this.obstacle === null;
+    return this.#stall === null && this.laggingNodes.length === 0;
   }
 
   /** Why the change makes no progress, or null. */
   get obstacle(): string | null {
-    return this.#stall ?? (this.laggingNodes.length === 0 ? null : `${this.laggingNodes.join(', ')} cannot catch up`);
+    const lagging = this.laggingNodes.length === 0 ? null : `${this.laggingNodes.join(', ')} cannot catch up`;
+    // Every learner is without a replica until it has heard of the change.
+    const { sinceMs = Number.POSITIVE_INFINITY, reason = null } = this.#failing ?? {};
+    const hasLasted = this.#scope.clock.monotonicMs() - sinceMs >= this.#scope.settings.callTimeoutMs;
+    return this.#stall ?? lagging ?? (hasLasted ? reason : null);
   }
 
   setStall(reason: string | null): void {
@@ -165,12 +170,17 @@ export class ChangeRun implements StallListener {
     // A node with a corrupt replica still sends heartbeats, so only the group's leader notices.
     const unreachable = change.target.filter(({ node, replica }) => !healthy(node) || silent.includes(replica));
     if (failed.length === 0 && 2 * unreachable.length < change.target.length) {
-      this.#failingSinceMs = null;
+      this.#failing = null;
       return this.#findStuckLearners(learners);
     }
-    this.#failingSinceMs ??= clock.monotonicMs();
-    if (clock.monotonicMs() - this.#failingSinceMs < settings.learnerTimeoutMs) return null;
     const duration = `${settings.learnerTimeoutMs / 1000} s`;
+    const sinceMs = this.#failing?.sinceMs ?? clock.monotonicMs();
+    const absent = nodeList(failed.length === 0 ? unreachable : failed);
+    this.#failing = {
+      sinceMs,
+      reason: `no working replica on ${absent}; the change is aborted after ${duration} of that`,
+    };
+    if (clock.monotonicMs() - sinceMs < settings.learnerTimeoutMs) return null;
     if (failed.length === 0) {
       const reason = `the target members had no majority for ${duration}: ${nodeList(unreachable)} did not respond`;
       return { reason, avoidNodes: [], avoidGroup: unreachable.some(({ node }) => healthy(node)) };
@@ -193,7 +203,7 @@ export class ChangeRun implements StallListener {
     this.#scope.event('warn', 'membership change aborted', { group, cause, reason, avoided_nodes: avoidNodes });
     this.#onAbort(failure);
     await this.#scope.propose({ kind: 'give_up_members', change: id, reason });
-    this.#failingSinceMs = null;
+    this.#failing = null;
     this.#trackers.clear();
   }
 }

@@ -27,7 +27,9 @@ async function expectEverywhere(cluster: SimCluster, code: FindingCode, text: Re
     const [found, tolerated] = [await scrape('finding'), await scrape('tolerated_failures')];
     const view = await statusOf(cluster, id);
     expect(view.findings, view.health).toContainEqual(findingOf(code, expect.stringMatching(text)));
-    expect(Object.keys(found).filter((each) => found[each] === 1)).toEqual([...new Set(codesOf(view))]);
+    // Only the controller's leader can tell what its drivers wait for without sending a request.
+    const known = codesOf(view).filter((each) => each !== 'automation_blocked' || id === cluster.leaderOf(0));
+    expect(Object.keys(found).filter((each) => found[each] === 1)).toEqual([...new Set(known)]);
     expect({ hosts: null, zones: null, ...tolerated }).toEqual(view.tolerates);
     views.push(view);
     expect(view.tolerates).toEqual(views[0]!.tolerates);

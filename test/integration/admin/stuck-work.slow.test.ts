@@ -79,10 +79,11 @@ describe('a drain', () => {
   });
 });
 
-it('rolls a membership change back when it is cancelled', async () => {
-  const { cluster, admin } = await start({ nodes: 4, shards: 1 });
+it('names a membership change that waits for a dead node, and rolls it back when it is cancelled', async () => {
+  const { cluster, admin, untilStatusSays } = await start({ nodes: 4, shards: 1 });
   cluster.kill('n4');
   unwrap(await cluster.settle(admin.changeMembers({ id: 's1', add: ['n4'], remove: ['n3'] }, TIMEOUT_MS)));
+  await untilStatusSays(/the membership change of s1 is waiting: no working replica on n4/);
   unwrap(await cluster.settle(admin.cancelMemberChange({ id: 's1' }, TIMEOUT_MS)));
   await cluster.until(() => cluster.controller().changes().length === 0, 'the rollback', 5_000);
   expect(mapOf(cluster).shards[0]).toMatchObject({ joining: [], members: { length: 3 } });
