@@ -20,6 +20,7 @@ export class DestinationLimits {
   readonly level: number;
   readonly #problems: string[] = [];
   #rejected = 0;
+  #largestBytes = 0;
 
   private constructor(valueBytes: number, level: number) {
     this.valueBytes = valueBytes;
@@ -49,6 +50,7 @@ export class DestinationLimits {
   /** Remembers the entry for `throwIfExceeded` if the cluster cannot hold it. */
   observe(entry: Entry, position?: string): void {
     const problem = this.problemOf(entry);
+    this.#largestBytes = Math.max(this.#largestBytes, entry.value.length);
     if (problem !== null && this.#rejected++ < KEYS_NAMED)
       this.#problems.push(position === undefined ? problem : `${position}: ${problem}`);
   }
@@ -57,6 +59,10 @@ export class DestinationLimits {
   throwIfExceeded(): void {
     if (this.#rejected === 0) return;
     const more = this.#rejected > KEYS_NAMED ? [`${this.#rejected} keys in all exceed a limit`] : [];
-    throw new Error([...this.#problems, ...more, 'nothing was changed'].join('; '));
+    const advice =
+      this.#largestBytes > this.valueBytes
+        ? [`set limits.value_bytes to at least ${this.#largestBytes} on every node`]
+        : [];
+    throw new Error([...this.#problems, ...more, ...advice, 'nothing was changed'].join('; '));
   }
 }

@@ -45,7 +45,7 @@ export function checkDrain({ nodes, isRunning, groups }: DrainView, leaving: rea
       down.length === 0
         ? `${nodeCount(left)} would be left:`
         : `${nodeCount(left, 'running ')} would be left, because ${areDown(down)}: start ${down.join(', ')},`;
-    const advice = `add ${nodeCount(largest - left, 'more ')} first, or remove a replica from each`;
+    const advice = `add ${nodeCount(largest - left, 'more ')} first, or remove a replica from each with 'quorate reshard --replicas'`;
     return `${subject(tooLarge)} ${largest} replicas, and only ${remaining} ${advice}`;
   }
   const lacksMajority = (voters: readonly string[]): boolean => 2 * voters.filter(isRunning).length <= voters.length;

@@ -28,6 +28,7 @@ export const undoCause = (plan: PlanId): string => `undoes plan ${plan}`;
 
 /** Returns why the plan cannot be undone, or null. `later` are the plans that were started after it. */
 export function undoObstacle(plan: PlanState, later: readonly LaterPlan[]): string | null {
+  if (plan.ending !== null) return `plan ${plan.id} is still stopping: wait for it to end`;
   if (!isFinished(plan)) return `plan ${plan.id} is not finished: cancel it first, or wait for it to end`;
   if (plan.pruned) return `the moves of plan ${plan.id} are no longer kept`;
   const last = later.findLast(({ moves }) => moves.some(({ moved }) => moved.length > 0));

@@ -30,7 +30,7 @@ describe('usage errors exit with 2 and one line', () => {
     ],
     [
       ['reshard'],
-      `quorate: --shards, --replicas or a subcommand is required: status, receipts, cleanup, pause, resume, speed or cancel${HELP}`,
+      `quorate: --shards, --replicas or a subcommand is required: status, receipts, cleanup, pause, resume, speed, cancel or undo${HELP}`,
     ],
     [['reshard', '--shards', '0'], `quorate: --shards: must be an integer from 1 to 1024, not "0"${HELP}`],
     [['reshard', '--shards', '1025'], `quorate: --shards: must be an integer from 1 to 1024, not "1025"${HELP}`],

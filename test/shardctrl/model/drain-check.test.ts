@@ -19,7 +19,7 @@ it('accepts a drain that leaves enough running nodes, also of a node that is dow
 
 it('says how many nodes are missing', () => {
   expect(check(4, ['n1', 'n4'])).toBe(
-    's1 has 3 replicas, and only 2 nodes would be left: add 1 more node first, or remove a replica from each',
+    "s1 has 3 replicas, and only 2 nodes would be left: add 1 more node first, or remove a replica from each with 'quorate reshard --replicas'",
   );
 });
 

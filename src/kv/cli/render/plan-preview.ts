@@ -55,10 +55,10 @@ function newShardText({ id, members, placement }: NewShard): string {
 }
 
 /** Lists the non-default reshard options. Empty if there are none. */
-function specText({ cause, by = 'slots', excluded_shards = [], excluded_nodes = [] }: PlanView): string {
+function specText({ cause, moves, by = 'slots', excluded_shards = [], excluded_nodes = [] }: PlanView): string {
   const parts = [
     cause ?? '',
-    by === 'slots' ? '' : `balanced by ${by}`,
+    by === 'slots' || moves.length === 0 ? '' : `balanced by ${by}`,
     excluded_shards.length === 0 ? '' : `excluded shards: ${excluded_shards.join(', ')}`,
     excluded_nodes.length === 0 ? '' : `excluded nodes: ${excluded_nodes.join(', ')}`,
   ];

@@ -239,10 +239,16 @@ describe('nodes drain', () => {
     expect(requests.filter(({ method }) => method === 'DELETE')).toHaveLength(1);
   });
 
-  test('--cancel ends the drain', async () => {
-    const { exit, out, requests } = await runAgainst(() => json(200, node('n3', 'healthy')), [...args, '--cancel']);
-    expect([exit, out]).toEqual([0, 'n3 is not being drained, and takes replicas\n']);
-    expect(summarize(requests)).toEqual(['POST /v1/admin/nodes/n3/drain/cancel {}']);
+  test.each([
+    [true, 'the drain of n3 is cancelled; it stays in the cluster\n'],
+    [undefined, 'n3 was not being drained\n'],
+  ])('--cancel says whether there was a drain (%s)', async (isDraining, expected) => {
+    const before = { ...view(5, 'down'), nodes: [{ ...node('n3', 'down'), draining: isDraining }] };
+    const { exit, out, requests } = await runAgainst(
+      ({ method }) => json(200, method === 'GET' ? before : node('n3', 'down')),
+      [...args, '--cancel'],
+    );
+    expect([exit, out, summarize(requests).at(-1)]).toEqual([0, expected, 'POST /v1/admin/nodes/n3/drain/cancel {}']);
   });
 
   test('--no-wait returns immediately', async () => {
@@ -324,7 +330,7 @@ describe('shards members', () => {
       1,
       [
         "still waiting: s1: n3 joining; requested: n3 is down; see 'quorate status'",
-        "quorate: membership change aborted (requested: n3 is down); s1: members are n1, n2; 'quorate events' shows the reason",
+        "quorate: membership change aborted (n3 is down); s1: members are n1, n2; 'quorate events' shows the reason",
         '',
       ],
     ]);

@@ -72,6 +72,17 @@ describe('reshard', () => {
     expect(err.includes('The plan copies 8192 slots')).toBe(flags.length === 0);
   });
 
+  test('does not start another plan than the one that was confirmed', async () => {
+    const drafts = [DRAFT, { ...DRAFT, retired_shards: ['s2'] }];
+    const { exit, err, requests } = await runAgainst(
+      ({ method }) => json(200, method === 'GET' ? CLUSTER : drafts.shift()),
+      ['reshard', '--shards', '3'],
+      (args) => runInProcess(args, { stdin: 'y\n', isTerminal: true }),
+    );
+    expect([exit, err]).toEqual([1, expect.stringContaining('has changed since the preview')]);
+    expect(requests.filter(({ method }) => method === 'POST').every(isDryRun)).toBe(true);
+  });
+
   test('summarizes a plan with hundreds of moves', async () => {
     const shards = Array.from({ length: 400 }, (_, i) => `s${i + 1}`);
     const moves = shards.map((to, i) => move(`m${i + 1}`, 'planned', { to, slot_count: 40, keys: 10, bytes: 1_024 }));

@@ -63,7 +63,7 @@ async function checkOrigin(args: Arguments, client: QuorateClient, { backup, poi
   const problem = `the backup is of cluster ${origin}, not of this one (${clusterId})`;
   if (!args.exact || args.fromOtherCluster || (await isOfAncestor(client, backup, points))) return warn(problem);
   const advice = 'check the target and --endpoints, or add --from-other-cluster';
-  const rejection = `${problem} or a known ancestor, and --exact deletes the keys that it lacks; ${advice}`;
+  const rejection = `${problem} or a known ancestor, and --exact deletes the keys that are not in the backup; ${advice}`;
   if (!args.dryRun) throw new CliError(rejection);
   warn(rejection);
 }

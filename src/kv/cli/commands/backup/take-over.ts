@@ -31,7 +31,9 @@ export const backupTakeOverCommand = (yargs: Argv<GlobalOptions>) =>
           secret,
           clock: systemClock,
           log: (level, text) => ({ info, warn })[level](text),
-          confirm: (last) => confirmChange(client, args.yes, () => changeText(storage.location, last)),
+          async confirm(last) {
+            await confirmChange(client, args.yes, () => changeText(storage.location, last));
+          },
         }),
       );
       const { location } = storage;

@@ -65,7 +65,8 @@ export const compactCommand = (yargs: Argv<GlobalOptions>) =>
           if ((args.node ?? args.shard) !== undefined)
             throw new UsageError('--cancel: applies to all nodes and shards');
           const cancelled = await client.admin.cancelCompaction();
-          const failure = failureOf({ ...cancelled, nodes: [] });
+          const silent = cancelled.unreachable.join(', ');
+          const failure = silent === '' ? null : new CliError(`${silent} did not respond, and may still be compacting`);
           return printAndFail(failure, () =>
             print(
               args.output,

@@ -114,7 +114,12 @@ export async function waitUntilRemoved(client: QuorateClient, id: string): Promi
   }).finally(() => line.end());
 }
 
-export const confirmDrain = (client: QuorateClient, yes: boolean, ids: readonly string[]): Promise<void> =>
+export const confirmDrain = (
+  client: QuorateClient,
+  yes: boolean,
+  ids: readonly string[],
+  permanent = false,
+): Promise<unknown> =>
   confirmChange(client, yes, async () => {
     const view = await client.admin.cluster();
     const lines = ids.map((id) => {
@@ -122,6 +127,7 @@ export const confirmDrain = (client: QuorateClient, yes: boolean, ids: readonly 
       if (state === undefined) return `${id} is not in the cluster.`;
       return `${id} (${state}) is removed, once its ${replicasText(id, view)} are on other nodes.`;
     });
+    if (permanent) lines.push(`${ids.join(', ')} can never join again under this ID. That cannot be undone.`);
     return lines.join('\n');
   });
 
@@ -156,11 +162,17 @@ export const nodesDrainCommand = (yargs: Argv<GlobalOptions>) =>
       const { id, wait, permanent } = args;
       if (args.cancel) {
         if (permanent) throw new UsageError('--cancel and --permanent exclude each other');
-        const kept = await withClient(args, (client) => withHints(HINTS, () => client.admin.cancelDrain(id)));
-        return print(args.output, kept, (colors) => `${colors.green(id)} is not being drained, and takes replicas`);
+        return withClient(args, async (client) => {
+          const wasDraining = (await client.admin.cluster()).nodes.some((node) => node.id === id && node.draining);
+          const kept = await withHints({ not_found: HINTS.not_found }, () => client.admin.cancelDrain(id));
+          const text = wasDraining
+            ? `the drain of ${id} is cancelled; it stays in the cluster`
+            : `${id} was not being drained`;
+          await print(args.output, kept, () => text);
+        });
       }
       const node = await withClient(args, async (client) => {
-        await confirmDrain(client, args.yes, [id]);
+        await confirmDrain(client, args.yes, [id], permanent);
         const draining = await withHints(HINTS, () => startDrain(client, id, permanent));
         if (wait) await waitUntilRemoved(client, id);
         return wait ? { ...draining, state: 'gone' } : draining;

@@ -81,7 +81,8 @@ async function waitForChange(
         line.note(`still waiting: ${progressText(view)}; ${transfers || "see 'quorate status'"}`);
         return;
       }
-      const why = waitedFor === null ? '' : ` (${waitedFor})`;
+      // The text begins with who or what started the change, which would read as who aborted it.
+      const why = waitedFor === null ? '' : ` (${waitedFor.replace(/^[^:]*: /, '')})`;
       throw new CliError(`membership change aborted${why}; ${progressText(view)}; 'quorate events' shows the reason`);
     },
   }).finally(() => line.end());

@@ -45,7 +45,9 @@ export async function runPlan(client: QuorateClient, { output, dryRun, watch, ye
   process.exitCode = ExitCode.Failed;
   if (output === 'table') await write(`${await renderPlan(colors, preview)}\n`);
   const amounts = amountsText(preview);
-  await confirmChange(client, yes, () => (amounts === '' ? null : `The plan ${amounts}.`));
+  const hasAsked = await confirmChange(client, yes, () => (amounts === '' ? null : `The plan ${amounts}.`));
+  if (hasAsked && outlineOf(await submit(true)) !== outlineOf(preview))
+    throw new CliError('the cluster has changed since the preview, so the plan was not started; run the command again');
 
   const started = await submit(false);
   process.exitCode = ExitCode.Ok;
@@ -65,6 +67,14 @@ export async function runPlan(client: QuorateClient, { output, dryRun, watch, ye
   const ended = await watchPlan(client, started);
   return printAndFail(planFailure(ended), () => print(output, ended, () => renderStatus(colors, ended)));
 }
+
+/** The shards that a plan affects. Its exact slots may vary with the data. */
+const outlineOf = ({ moves, retired_shards: retired, replica_changes: changes }: PlanView): string =>
+  JSON.stringify([
+    moves.map(({ from, to, method }) => [from, to, method]),
+    retired,
+    changes?.map(({ shard }) => shard),
+  ]);
 
 /** A plan by bytes or keys can change between the preview and the start. */
 const sameMoves = (a: PlanView, b: PlanView): boolean => {

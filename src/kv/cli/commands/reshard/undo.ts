@@ -1,6 +1,8 @@
 /** `quorate reshard undo`: starts a plan that restores the layout from before an earlier plan. */
 import type { Argv } from 'yargs';
 import { type GlobalOptions, parsePlanLimits } from '../../args/options.js';
+import { warn } from '../../common/output.js';
+import { amountsText } from '../../render/plan-preview.js';
 import { withClient } from '../with-client.js';
 import { latestPlan, PLAN_ID, RUN_OPTIONS, runPlan } from './run-plan.js';
 
@@ -17,7 +19,14 @@ export const undo = (yargs: Argv<GlobalOptions>) =>
       const limits = parsePlanLimits(args);
       await withClient(args, async (client) => {
         const id = args.id ?? (await latestPlan(client)).id;
-        const submit = (dryRun: boolean) => client.admin.undoPlan(id, { dryRun, method: args.method, ...limits });
+        async function submit(dryRun: boolean) {
+          const plan = await client.admin.undoPlan(id, { dryRun, method: args.method, ...limits });
+          if (dryRun && args.id === undefined && amountsText(plan) === '')
+            warn(
+              `the latest plan, ${id}, has left nothing to undo; for an earlier plan, run 'quorate reshard undo ID'`,
+            );
+          return plan;
+        }
         await runPlan(client, { ...args, submit });
       });
     },

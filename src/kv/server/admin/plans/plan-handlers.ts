@@ -184,7 +184,7 @@ function crowdingWarnings(map: ShardMap, { shards, replicas }: ReshardSpec): str
   const perNode = Math.ceil((shards * size) / nodes);
   if (shards <= map.shards.length || perNode <= MANY_REPLICAS_PER_NODE) return [];
   return [
-    `${nodes} nodes are slower with ${shards} shards: each would host ${perNode} replicas, and with ` +
-      `${MANY_REPLICAS_PER_NODE} a node already writes about half as fast as with one. To serve more requests, add nodes`,
+    `${nodes} nodes are slower with ${shards} shards, because each node would host ${perNode} replicas. ` +
+      `Writes are already about half as fast with ${MANY_REPLICAS_PER_NODE} per node. To serve more requests, add nodes`,
   ];
 }
