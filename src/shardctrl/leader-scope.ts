@@ -24,7 +24,7 @@ export interface StallListener {
 
 export const IGNORE_STALLS: StallListener = { setStall: () => {} };
 
-/** Work of the controller that cannot proceed for now. `task` stays the same while `reason` changes. */
+/** Work of the controller that is blocked. `task` stays the same while `reason` changes. */
 export interface Obstacle {
   readonly task: string;
   readonly reason: string;

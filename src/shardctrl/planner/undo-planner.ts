@@ -3,7 +3,7 @@
 import type { GroupId, NodeId } from '../../raft/index.js';
 import { MAX_SHARDS, WEIGHT_DEFAULT } from '../model/limits.js';
 import { isFinished, type PlanId, type PlanState, type ShardResize, type SlotMove } from '../model/plan.js';
-import { groupOf, type ShardEntry, type ShardMap, type ShardWeight, shardName } from '../model/shard-map.js';
+import { type ShardEntry, type ShardMap, type ShardWeight, shardName } from '../model/shard-map.js';
 import { countSlots, includesSlots, NO_SLOTS } from '../model/slot-ranges.js';
 import { SlotSizes, type SlotStatsSnapshot } from '../model/slot-stats.js';
 import { balanceOf } from './plan-balance.js';
@@ -92,7 +92,7 @@ export function draftUndo(map: ShardMap, nextShard: GroupId, undo: UndoSpec): Dr
   };
 }
 
-const shardOf = (map: ShardMap, id: GroupId): ShardEntry | undefined => groupOf(map, id) as ShardEntry | undefined;
+const shardOf = (map: ShardMap, id: GroupId): ShardEntry | undefined => map.shards.find((shard) => shard.id === id);
 
 /**
  * Plans the former number of replicas for each shard that still has the number that the plan gave it. Too few nodes for

@@ -345,7 +345,7 @@ class Operator {
     check(difference === null, `after ${plan.id}, ${difference}`);
   }
 
-  /** Starts just enough of the dead nodes for every group to have a majority. The others are lost for good. */
+  /** Starts just enough of the dead nodes for every group to have a majority. The others are permanently lost. */
   async #restoreMajorities(): Promise<void> {
     for (;;) {
       await this.#wait(DETECTION_MS);

@@ -1,5 +1,6 @@
 /** Writes keys while every client watches them, and checks that each watcher's events equal the committed writes. */
-import { type QuorateClient, QuorateError, type WatchEvent } from '../../client/index.js';
+import { hasCode } from '../../client/errors.js';
+import type { QuorateClient, WatchEvent } from '../../client/index.js';
 import {
   type Call,
   type CheckEnvironment,
@@ -83,7 +84,7 @@ export function watch(env: Environment): ClientWorkload {
     log('watch started');
     collect(stream).catch((error: Error) => {
       finalEvents.delete(watcher);
-      const hasExpired = error instanceof QuorateError && error.code === 'cursor_expired' && env.wasShortOfSpace?.();
+      const hasExpired = hasCode(error, 'cursor_expired') && env.wasShortOfSpace?.();
       if (!hasExpired) return log('watch failed', { error: error.message });
       log('watch expired after a full disk', { hasExpired });
       unwatched.push(client);

@@ -1,4 +1,5 @@
 /** Asks the operator on the terminal. */
+import { hasCode } from '../../client/errors.js';
 import type { QuorateClient } from '../../client/index.js';
 import { plural } from '../render/format.js';
 import { CliError, ExitCode } from './errors.js';
@@ -28,8 +29,8 @@ const NODES_SHOWN = 5;
 /** Identifies a cluster to the operator: `cluster 3f2a (n1 at 10.0.0.1:7001, ...) with 2000 keys`. */
 export async function describeCluster({ admin }: QuorateClient): Promise<string> {
   // An application's token may not read the status. The routing table has no key counts.
-  const view = await admin.cluster().catch((error: { code?: string }) => {
-    if (error.code !== 'permission_denied') throw error;
+  const view = await admin.cluster().catch((error: unknown) => {
+    if (!hasCode(error, 'permission_denied')) throw error;
     return admin.request('GET /v1/routing', {});
   });
   const nodes = view.nodes.slice(0, NODES_SHOWN).map(({ id, http }) => `${id} at ${http}`);

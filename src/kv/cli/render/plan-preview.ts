@@ -122,7 +122,7 @@ function sharesText(shares: readonly (readonly [shard: string, slots: number])[]
   return `${least === most ? least : `${least} to ${most}`} in each of ${shares.length} shards`;
 }
 
-/** Sums up the data of a dry run. Example: `splits off 100 keys (2.0 KiB), copies 50 keys (1.0 KiB)`. */
+/** Sums up a dry run. Example: `splits off 4096 slots (100 keys, 2.0 KiB), retires 1 shard`. */
 export function amountsText({ moves, replica_changes: changes = [], retired_shards: retired = [] }: PlanView): string {
   const amountOf = (method: PlanMoveView['method'], verb: string): string[] => {
     const alike = moves.filter((move) => move.method === method);
