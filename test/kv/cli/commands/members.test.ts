@@ -149,7 +149,6 @@ describe('nodes scale-down', () => {
     ['an upgrade that is not finalized', 'n3', 1, healthy, 'quorate upgrade finalize'],
     ['too few nodes', 'n2,n3', 2, healthy, 's1 has 2 replicas'],
     ['a remaining node that is down', 'n2', 2, { ...view(5, 'down'), shards: [] }, 's1 has 2 replicas'],
-    ['no controller leader', 'n3', 2, { ...healthy, controller: { leader: null }, health: 'no leader' }, 'no leader'],
   ])('drains nothing with %s', async (_, ids, level, cluster, reason) => {
     const bodies: Record<string, object> = {
       'GET /v1/cluster': cluster,
@@ -159,6 +158,33 @@ describe('nodes scale-down', () => {
     const respond = (request: RecordedRequest) => json(200, bodies[summarize([request])[0]!]);
     const { exit, err, requests } = await runAgainst(respond, ['nodes', 'scale-down', ids]);
     expect([exit, err]).toEqual([1, expect.stringContaining(reason)]);
+    expect(requests.map(({ method }) => method)).not.toContain('DELETE');
+  });
+
+  const leaderless = [
+    ['the controller', { ...healthy, controller: { leader: null }, health: 'no leader' }],
+    ['a shard', { ...healthy, shards: [{ id: 's1', state: 'no_leader' }], health: 'no leader' }],
+  ] as const;
+  const responses = (clusterView: () => object) => (request: RecordedRequest) => {
+    if (request.method === 'DELETE') return problem(404, 'not_found', 'n3 has left the cluster');
+    const bodies: Record<string, () => object> = {
+      'GET /v1/cluster': clusterView,
+      'GET /v1/cluster/map': () => ({ epoch: 5, shards: [{ id: 's1', members: ['n1', 'n2'] }] }),
+      'GET /v1/admin/upgrade': () => ({ level: 2, newest_level: 2 }),
+    };
+    return json(200, bodies[summarize([request])[0]!]!());
+  };
+
+  test.each(leaderless)('waits for an election in %s', { tags: 'slow' }, async (_, during) => {
+    const views: object[] = [during];
+    const respond = responses(() => views.shift() ?? healthy);
+    expect(await runAgainst(respond, ['nodes', 'scale-down', 'n3'])).toMatchObject({ exit: 0, err: '' });
+  });
+
+  test.each(leaderless)('drains nothing if %s has no leader until the timeout', { tags: 'slow' }, async (_, during) => {
+    const respond = responses(() => during);
+    const { exit, err, requests } = await runAgainst(respond, ['nodes', 'scale-down', 'n3', '--timeout', '1s']);
+    expect([exit, err]).toEqual([1, expect.stringContaining('no leader')]);
     expect(requests.map(({ method }) => method)).not.toContain('DELETE');
   });
 });

@@ -2,18 +2,28 @@
 import type { Argv } from 'yargs';
 import { checkDrain } from '../../../../shardctrl/model/drain-check.js';
 import { LEVEL_2 } from '../../../../shardctrl/model/feature-level.js';
-import type { QuorateClient } from '../../../client/index.js';
-import { type GlobalOptions, YES_OPTION } from '../../args/options.js';
+import type { ClusterView, QuorateClient } from '../../../client/index.js';
+import { type GlobalOptions, timeoutMsOf, YES_OPTION } from '../../args/options.js';
 import { CliError } from '../../common/errors.js';
 import { print } from '../../common/output.js';
+import { poll } from '../../common/poll.js';
 import { withClient } from '../with-client.js';
 import { confirmDrain, requestRemoval, waitUntilRemoved } from './nodes-drain.js';
 
+const lacksLeader = ({ controller, shards }: ClusterView): boolean =>
+  controller.leader === null || shards.some(({ state }) => state === 'no_leader');
+
 /** Returns why not all drains could finish, or null. The controller makes the same check, but for one node at a time. */
-async function findObstacle(client: QuorateClient, ids: readonly string[]): Promise<string | null> {
-  const view = await client.admin.cluster();
-  if (!view.nodes.some(({ id }) => ids.includes(id))) return null;
-  if (view.controller.leader === null || view.shards.some(({ state }) => state === 'no_leader')) return view.health;
+async function findObstacle(client: QuorateClient, ids: readonly string[], timeoutMs: number): Promise<string | null> {
+  const isAnyMember = ({ nodes }: ClusterView): boolean => nodes.some(({ id }) => ids.includes(id));
+  const deadlineMs = performance.now() + timeoutMs;
+  // A healthy cluster also lacks a leader for a moment, whenever it transfers a leadership to balance its nodes.
+  const view = await poll({
+    fetch: () => client.admin.cluster(),
+    isDone: (latest) => !isAnyMember(latest) || !lacksLeader(latest) || performance.now() >= deadlineMs,
+  });
+  if (!isAnyMember(view)) return null;
+  if (lacksLeader(view)) return view.health;
   const [map, { level }] = await Promise.all([client.admin.map(), client.admin.upgradeStatus()]);
   if (level < LEVEL_2)
     return "their IDs could never be used again; upgrade all nodes and run 'quorate upgrade finalize' first";
@@ -35,7 +45,7 @@ export const nodesScaleDownCommand = (yargs: Argv<GlobalOptions>) =>
     async (args) => {
       const ids = args.ids.split(',');
       await withClient(args, async (client) => {
-        const obstacle = await findObstacle(client, ids);
+        const obstacle = await findObstacle(client, ids, timeoutMsOf(args));
         if (obstacle !== null) throw new CliError(`cannot drain ${ids.join(', ')}: ${obstacle}`);
         await confirmDrain(client, args.yes, ids);
         // All drains start together, so that no replica moves to a node that leaves next. The
