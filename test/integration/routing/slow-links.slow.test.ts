@@ -21,7 +21,13 @@ it('commits promptly while forwarded writes saturate the links', async () => {
 });
 
 it('keeps the clock synced while forwarded writes saturate the links', async () => {
-  const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
+  const cluster = new SimCluster({ nodes: 3, shards: 1 });
+  for (const machine of cluster.machines.values()) {
+    // Otherwise the leader counts as slow and hands over to a node whose links have no limit, which ends the saturation.
+    machine.slowMarginMs = 600_000;
+    await cluster.start(machine.id);
+  }
+  await cluster.untilHealthy();
   const leader = cluster.leaderOf(1)!;
   const others = ['n1', 'n2', 'n3'].filter((id) => id !== leader);
   let done = false;
@@ -38,6 +44,7 @@ it('keeps the clock synced while forwarded writes saturate the links', async () 
   }
   await cluster.scheduler.runFor(35_000);
   expect([...outcomes]).toEqual(['stored']);
+  expect(cluster.leaderOf(1)).toBe(leader);
   const permanent = await cluster.put(leader, 'lasts', 'v');
   expect(permanent, JSON.stringify([permanent, leader, cluster.leaderOf(1), cluster.describe()])).toMatchObject({
     kind: 'stored',
