@@ -43,7 +43,7 @@ export const REGRESSIONS: readonly TestedMutant[] = [
   {
     name: 'conflicts-found-one-by-one',
     property: 'a transaction with several conflicts does not waste an attempt on each',
-    file: 'src/kv/data/txn/coordinator.ts',
+    file: 'src/kv/data/txn/commit-plan.ts',
     find: 'conflicted.length > 1',
     replace: 'false',
     test: ['test/integration/txn/sharing.slow.test.ts', 'wastes few attempts'],

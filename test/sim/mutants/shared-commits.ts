@@ -117,8 +117,8 @@ export const SHARED_COMMIT_MUTANTS: readonly TestedMutant[] = [
   {
     name: 'busy-key-forgotten',
     property: 'an attempt that is known to fail is skipped',
-    file: 'src/kv/data/txn/coordinator.ts',
-    find: ': shardsOf(busy)',
+    file: 'src/kv/data/txn/commit-plan.ts',
+    find: ': shardsOf(contendedKeys)',
     replace: ': []',
     test: ['test/integration/txn/sharing.slow.test.ts', 'take turns'],
   },

@@ -6,7 +6,8 @@ import type { Clock } from '../../../raft/index.js';
 import { valueBytesOf } from '../../api/data/op-traits.js';
 import { withTimeout } from '../../cluster/rpc/waiting.js';
 import type { TxnPart } from '../../storage/store/index.js';
-import type { Member, Plan } from './shared-commit.js';
+import type { CommitPlan } from './commit-plan.js';
+import type { Member } from './shared-commit.js';
 
 const MAX_MEMBERS = 128;
 /** Limit on the weight of a commit: its comparisons and operations, plus the KiB of their keys and values. */
@@ -30,7 +31,7 @@ function weightOf({ compare, success, failure }: TxnPart): number {
 export const mayShare = (txn: TxnPart): boolean => !txn.limitsStoredBytes && weightOf(txn) <= MAX_MEMBER_WEIGHT;
 
 /** Settles all members, and never rejects. */
-type Run = (plan: Plan, members: readonly Member[]) => Promise<void>;
+type Run = (plan: CommitPlan, members: readonly Member[]) => Promise<void>;
 
 export class CommitQueues {
   readonly #clock: Clock;
@@ -46,11 +47,10 @@ export class CommitQueues {
     this.#run = run;
   }
 
-  /**
-   * Returns false if the queue was idle.
-   * @param name is the same for members that may share a commit. They must have the same home and plan.
-   */
-  add(name: string, plan: Plan, member: Member): boolean {
+  /** Queues the member with those whose plan is equal. Returns false if that queue was idle. */
+  add(plan: CommitPlan, member: Member): boolean {
+    // A `Map` compares objects by identity, so it needs the plan's content as its key.
+    const name = JSON.stringify(plan);
     if (this.#queues.get(name)?.push(member)) return true;
     const waiting = [member];
     this.#queues.set(name, waiting);
@@ -58,7 +58,7 @@ export class CommitQueues {
     return false;
   }
 
-  async #drain(name: string, plan: Plan, waiting: Member[]): Promise<void> {
+  async #drain(name: string, plan: CommitPlan, waiting: Member[]): Promise<void> {
     do {
       // Lets the requests and retries join that arrive in the same turn of the event loop.
       await new Promise<void>((resolve) => this.#clock.soon(resolve));

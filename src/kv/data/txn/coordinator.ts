@@ -12,17 +12,17 @@ import type { KeyMatcher } from '../../cluster/replica/write-barriers.js';
 import {
   isRefutable,
   LOCKED,
-  type LockKey,
   type ShardPart,
   split,
   type TxnId,
   type TxnPart,
   txnName,
 } from '../../storage/store/index.js';
+import { type CommitPlan, planCommit } from './commit-plan.js';
 import { CommitQueues, mayShare } from './commit-queues.js';
 import { BusyKeys, SlowShards } from './obstacles.js';
 import { LEADERSHIP_LOST, MAX_UNFINISHED_BYTES, type Proposed, seemsRefuted } from './participant.js';
-import { type Member, type MemberResult, type Plan, SharedCommit, type SharedCommitServices } from './shared-commit.js';
+import { type Member, type MemberResult, SharedCommit, type SharedCommitServices } from './shared-commit.js';
 import { type Locking, SoloCommit } from './solo-commit.js';
 import { Transaction } from './transaction.js';
 
@@ -205,34 +205,31 @@ export class Coordinator {
     })?.shard;
   }
 
-  /** Queues the transaction with those that face the same obstacles, so that none waits for an obstacle of another. */
+  /** Makes one attempt, in a commit that the transaction shares with the others that have the same plan. */
   async #join(transaction: Transaction, refuter: GroupId | undefined): Promise<MemberResult> {
     const { remote, slowShards, nowMs } = this.#options;
     const { home, txn, keys } = transaction;
-    const shardsOf = (some: readonly LockKey[]): GroupId[] =>
-      [...new Set(some.map(({ slot }) => this.#ownerOf(transaction, slot)))].sort((a, b) => a - b);
-    const shards = refuter === undefined ? shardsOf(keys) : [refuter];
-    const conflicted = refuter === undefined ? keys.filter(({ name }) => this.#busyKeys.stateOf(name)) : [];
-    // With conflicts on several keys, the remaining keys are likely to have some too. Finding those one by one would
-    // waste an attempt each.
-    const waitsEverywhere = conflicted.length > 1;
-    const busy = conflicted.filter(({ name }) => waitsEverywhere || this.#busyKeys.isBusy(name));
-    const contended = waitsEverywhere ? shards : shardsOf(busy);
-    // With a short timeout, there is no time to find out that the shard of another member is slow.
-    const isUrgent = nowMs() - txn.startedMs + transaction.remainingMs < 2 * slowShards.timeoutMs;
-    const awaited = shards.filter(
-      (shard) => shard !== home.group && (isUrgent || slowShards.has(shard) || remote.isSuspect(shard)),
-    );
-    const isStuck = busy.some(({ name }) => this.#busyKeys.stateOf(name) === 'stuck');
-    const queue = `${home.group} ${contended} ${awaited} ${isStuck} ${isUrgent}`;
+    const { plan, contendedKeys } = planCommit({
+      home: home.group,
+      keys: keys.map(({ name, slot }) => ({
+        name,
+        shard: this.#ownerOf(transaction, slot),
+        state: this.#busyKeys.stateOf(name),
+      })),
+      refuter,
+      budgetMs: nowMs() - txn.startedMs + transaction.remainingMs,
+      slowAfterMs: slowShards.timeoutMs,
+      isSlow: (shard) => slowShards.has(shard) || remote.isSuspect(shard),
+    });
+    const { contended, awaited } = plan;
     transaction.obstacle = {
       kind: 'blocked',
       cause: contended.length > 0 ? 'locked' : 'unreachable',
       shard: contended[0] ?? awaited[0] ?? home.group,
     };
     const result = await new Promise<MemberResult>((settle) => {
-      const mustWait = this.#queues.add(queue, { contended, awaited }, { transaction, refuter, settle });
-      if (mustWait) for (const { name } of busy) this.#busyKeys.renew(name);
+      const mustWait = this.#queues.add(plan, { transaction, refuter, settle });
+      if (mustWait) for (const { name } of contendedKeys) this.#busyKeys.renew(name);
     });
     this.attempts[contended.length > 0 ? 'ordered' : 'parallel'][
       outcomeOf(transaction.hasGivenUp ? transaction.obstacle : result)
@@ -240,7 +237,7 @@ export class Coordinator {
     return result;
   }
 
-  async #runShared(plan: Plan, members: readonly Member[]): Promise<void> {
+  async #runShared(plan: CommitPlan, members: readonly Member[]): Promise<void> {
     const { home } = members[0]!.transaction;
     const settleAll = (result: Proposed): void => {
       for (const { settle } of members) settle(result);

@@ -15,7 +15,7 @@ const MAX_TIMEOUT_MS = 1_500;
 const SMOOTHING = { up: 1 / 2, down: 1 / 8 };
 
 /** See `Blocked.isStuck` for `stuck`. */
-type KeyState = 'conflicted' | 'busy' | 'stuck';
+export type KeyState = 'conflicted' | 'busy' | 'stuck';
 
 export class BusyKeys {
   readonly #clock: Clock;
@@ -31,11 +31,6 @@ export class BusyKeys {
   stateOf(name: string): KeyState | undefined {
     const known = this.#keys.get(name);
     return known !== undefined && known.untilMs > this.#clock.monotonicMs() ? known.state : undefined;
-  }
-
-  /** True if transactions should wait for the key, because an attempt without waiting would probably fail. */
-  isBusy(name: string): boolean {
-    return (this.stateOf(name) ?? 'conflicted') !== 'conflicted';
   }
 
   recordConflict(name: string, isStuck = false): void {

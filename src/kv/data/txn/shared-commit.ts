@@ -26,6 +26,7 @@ import {
   traitsOfAll,
   type Verdict,
 } from '../../storage/store/index.js';
+import type { CommitPlan } from './commit-plan.js';
 import type { BusyKeys, SlowShards } from './obstacles.js';
 import { type Command, LEADERSHIP_LOST, type Proposed } from './participant.js';
 import type { CommitServices } from './solo-commit.js';
@@ -45,14 +46,6 @@ export interface Member {
   readonly refuter: GroupId | undefined;
   /** Ends the transaction's part in the commit. Only the first call counts. */
   readonly settle: (result: MemberResult) => void;
-}
-
-/** How a commit takes its locks. All of its members need the shards that are listed here. */
-export interface Plan {
-  /** The shards on which to wait for locks, in ascending order. */
-  readonly contended: readonly GroupId[];
-  /** The shards to wait for even if they are slow to respond. */
-  readonly awaited: readonly GroupId[];
 }
 
 export interface SharedCommitServices extends CommitServices {
@@ -83,7 +76,7 @@ export class SharedCommit {
   readonly #home: Replica;
   readonly #id: TxnId;
   readonly #term: number;
-  readonly #plan: Plan;
+  readonly #plan: CommitPlan;
   readonly #entries: readonly Entry[];
   /** The shards of all members, except the home. */
   readonly #others: readonly GroupId[];
@@ -95,7 +88,7 @@ export class SharedCommit {
   #unpin: (() => void) | null = null;
 
   /** @param home must be a ready leader */
-  constructor(services: SharedCommitServices, home: Replica, id: TxnId, plan: Plan, members: readonly Member[]) {
+  constructor(services: SharedCommitServices, home: Replica, id: TxnId, plan: CommitPlan, members: readonly Member[]) {
     this.#services = services;
     this.#home = home;
     this.#id = id;
