@@ -4,6 +4,8 @@ import { slotOfKey } from '../../shardctrl/index.js';
 import { isReadOnly } from '../api/data/keys.js';
 import type { KvService } from '../api/index.js';
 import { LocalExecutor } from '../cluster/replica/local-executor.js';
+import { Proposer } from '../cluster/replica/proposer.js';
+import { countReads } from '../cluster/replica/request-counter.js';
 import { Broadcaster } from '../data/broadcast/broadcaster.js';
 import { CursorTable } from '../data/broadcast/cursor-table.js';
 import { peerQueries } from '../data/broadcast/peer-queries.js';
@@ -48,19 +50,21 @@ export class KeyServices {
     const recordLatency = (latencyMs: number): void => context.rateController.recordRequest(latencyMs);
     this.meter = new LoadMeter(clock, random);
     context.lockQueues.onWait = (key) => this.meter.countWait(key);
+    const proposer = new Proposer({ clock, diskGuard, proposalClockOf });
+    // The lease service is created last, because it needs the router. See `BeforePart`.
+    this.transactions = new Transactions(context, proposer, this.meter, (replica, part) =>
+      this.coordination.expiry.releaseEndedLocks(replica, part),
+    );
     const executor = new LocalExecutor({
       diskGuard,
-      proposalClockOf,
       load: this.meter,
       clock,
       lockQueues: context.lockQueues,
       writeBarriers: context.writeBarriers,
-      coordinate: (home, txn, waiter) => this.transactions.coordinator.execute(home, txn, waiter),
+      proposer,
+      coordinator: this.transactions.coordinator,
     });
     this.cacheReads = executor.cacheReads;
-    this.transactions = new Transactions(context, executor, (replica, part) =>
-      this.coordination.expiry.releaseEndedLocks(replica, part),
-    );
     this.hasForwardedWrites = serveForwarded({ host, rpc, maps, clusterClock, executor });
     this.router = new Router({
       self,
@@ -81,7 +85,7 @@ export class KeyServices {
     });
     this.snapshots = new SnapshotService(context, (keys) => this.transactions.coordinator.ended(keys));
     const lists = new ListService(this.snapshots);
-    const readOnly = new ReadOnlyTransactions(this.snapshots, setup.readBytes, (keys) => executor.recordReads(keys));
+    const readOnly = new ReadOnlyTransactions(this.snapshots, setup.readBytes, (keys) => countReads(this.meter, keys));
     const timed = async <T>(read: Promise<T>, succeeded: (outcome: T) => boolean): Promise<T> => {
       const startedMs = clock.monotonicMs();
       const outcome = await read;

@@ -182,7 +182,7 @@ export const SHARED_COMMIT_MUTANTS: readonly TestedMutant[] = [
     name: 'running-commit-resolved',
     property: 'the home reports no abort while it may still commit',
     file: 'src/kv/data/txn/txn-rpc.ts',
-    find: 'isRunning(command.id) ?',
+    find: 'coordinator.isRunning(command.id) ?',
     replace: 'false ?',
     test: ['test/integration/txn/sharing.slow.test.ts', 'keeps its locks'],
   },

@@ -457,7 +457,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
   {
     name: 'late-write-proposed',
     property: 'a write is not proposed after its timeout',
-    file: 'src/kv/cluster/replica/local-executor.ts',
+    file: 'src/kv/cluster/replica/proposer.ts',
     find: 'clock.monotonicMs() >= deadlineMs',
     replace: 'false',
     caughtBy: 'a late ',

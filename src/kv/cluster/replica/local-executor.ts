@@ -4,69 +4,45 @@
  * to Raft unwrapped, which saves an allocation per request; the waiter calls back `recordWrite` or `lookup`.
  */
 
-import type { GroupId, ProposalWaiter, ReadWaiter, Replica } from '../../../raft/index.js';
-import type { Span } from '../../api/telemetry/tracing.js';
+import type { ReadWaiter, Replica } from '../../../raft/index.js';
 import {
-  addsData,
   decodeCommand,
-  hasExpiryTime,
-  hasTtl,
-  isKeyWrite,
   isTxn,
   type KvResult,
   LOCKED,
-  type LockKey,
   type LookupResult,
-  levelOf,
   lockKey,
-  setTimestamp,
   type TxnPart,
-  toClusterTime,
   writeTarget,
 } from '../../storage/store/index.js';
 import type { DiskSpaceGuard } from '../map/disk-space-guard.js';
-import type { ProposalClock } from '../map/proposal-clock.js';
-import { withCommitSpan } from './commit-span.js';
 import type { Components } from './components.js';
-import { type AdmittedWrite, proposeJoined, type StepProposer, type WriteRejection } from './joined-writes.js';
 import { waitBudgetMs } from './lock-queue.js';
 import { awaitUnlock } from './locked-reads.js';
+import type { KeyWriteWaiter, Proposer, Rejection } from './proposer.js';
+import type { RequestCounter } from './request-counter.js';
 import { hasReached } from './session-position.js';
 import { kvMachineOf, readStateSync } from './state-access.js';
 
 /** Limit on the reads that wait for the disk. Without it, retries would pile up while the disk is stalled. */
 const MAX_LOADING_READS = 65_536;
 
-/** Why a request was not executed. A rejected write was certainly not applied. */
-export type Rejection = WriteRejection | 'no_replica' | 'too_stale' | 'locked';
-
-export interface KeyWriteWaiter extends ProposalWaiter {
-  /** Set if the write is traced. */
-  readonly span?: Span | undefined;
-  /** The monotonic time from which the write is rejected as `late` instead of proposed. */
-  readonly deadlineMs?: number | undefined;
-  applied(result: KvResult): void;
-  rejected(reason: Rejection): void;
-}
-
 export interface KeyReadWaiter extends ReadWaiter {
   /** `reason` is absent if Raft rejected the read. */
   rejected(reason?: Rejection): void;
 }
 
-/** Receives load statistics. The count methods return true if the request's key should be sampled. */
-export interface RequestCounter {
-  countRead(slot: number): boolean;
-  countWrite(slot: number): boolean;
-  sampleKey(key: Uint8Array): void;
+/** Implemented by `Coordinator` in src/kv/data/txn, which this layer may not import. */
+export interface TxnCoordinator {
+  /** Runs a transaction, and completes the waiter exactly once. `home` must be a ready leader that serves its first key. */
+  execute(home: Replica, txn: TxnPart, waiter: KeyWriteWaiter): void;
 }
 
 export interface LocalExecutorOptions extends Components<'clock' | 'lockQueues' | 'writeBarriers'> {
-  readonly diskGuard: Pick<DiskSpaceGuard, 'mayAppend' | 'mayDelete'>;
-  readonly proposalClockOf: (shard: GroupId) => ProposalClock;
+  readonly diskGuard: Pick<DiskSpaceGuard, 'mayDelete'>;
   readonly load: RequestCounter;
-  /** Runs a transaction on a ready leader that serves its anchor key. */
-  readonly coordinate: (home: Replica, txn: TxnPart, waiter: KeyWriteWaiter) => void;
+  readonly proposer: Proposer;
+  readonly coordinator: TxnCoordinator;
 }
 
 /** Continues a read after a wait, unless the replica has halted. */
@@ -96,17 +72,11 @@ export class LocalExecutor {
   readonly cacheReads = { hit: 0, miss: 0 };
   readonly #options: LocalExecutorOptions;
   #loading = 0;
-  /** The writes that `together` has collected so far. Null outside of it. */
-  #collected: Map<Replica, AdmittedWrite[]> | null = null;
-  readonly #proposer: StepProposer;
+  readonly #proposer: Proposer;
 
   constructor(options: LocalExecutorOptions) {
     this.#options = options;
-    this.#proposer = {
-      clock: options.clock,
-      recheck: (replica, command, deadlineMs) => this.check(replica, command, deadlineMs),
-      append: (replica, entry, waiter) => this.#append(replica, entry, waiter),
-    };
+    this.#proposer = options.proposer;
   }
 
   /**
@@ -143,9 +113,10 @@ export class LocalExecutor {
     }
     const target = queue.isIdle || !replica.isReadyLeader ? null : writeTarget(command);
     const key = target === null ? null : lockKey(target.key);
-    if (key === null || !queue.isLocked(key.name)) return this.propose(replica, command, buffer, waiter, slot);
+    if (key === null || !queue.isLocked(key.name))
+      return this.#proposer.propose(replica, command, buffer, waiter, slot);
     // A single write takes no lock and so delays nobody. It goes ahead of all transactions.
-    const proceed = (): void => this.propose(replica, command, buffer, waiter);
+    const proceed = (): void => this.#proposer.propose(replica, command, buffer, waiter);
     const giveUp = (): void => waiter.applied(LOCKED);
     const maxWaitMs = waitBudgetMs(this.#options.clock, waiter.deadlineMs);
     queue.enter({ keys: [key], startedMs: 0, takesLocks: false, maxWaitMs, proceed, giveUp }, true);
@@ -156,51 +127,7 @@ export class LocalExecutor {
     const decoded = decodeCommand(bytes);
     if (!('command' in decoded)) return waiter.applied(decoded);
     if (decoded.command.kind !== 'txn') throw new Error('invariant: not a transaction');
-    this.#options.coordinate(replica, decoded.command.part, waiter);
-  }
-
-  /**
-   * Checks the deadline, disk space and the clock, then timestamps and proposes a command. See also `write`.
-   * @param slot given for a write that may share its entry with others
-   */
-  propose(replica: Replica, command: Buffer, buffer: 'owned' | 'shared', waiter: KeyWriteWaiter, slot?: number): void {
-    const { deadlineMs } = waiter;
-    const rejection = this.check(replica, command, deadlineMs);
-    if (rejection !== null) return waiter.rejected(rejection);
-    const traced = waiter.span === undefined ? waiter : withCommitSpan(waiter.span, replica, waiter);
-    // An absolute expiry is converted from Unix time to cluster time here, because the leader has just checked that its
-    // clock is synced. The clock of the node that received the request may not be.
-    const { unixOffsetMs, ttlMarginMs } = this.#options.proposalClockOf(replica.group);
-    const needsConversion = ttlMarginMs > 0 ? hasTtl(command) : hasExpiryTime(command);
-    const entry = needsConversion ? toClusterTime(command, unixOffsetMs, ttlMarginMs) : command;
-    if (this.#collected !== null && slot !== undefined && isKeyWrite(entry)) {
-      const writes = this.#collected.get(replica) ?? [];
-      const storedBytes = kvMachineOf(replica).averageBytes(slot);
-      if (writes.push({ command: entry, storedBytes, deadlineMs, waiter: traced }) === 1)
-        this.#collected.set(replica, writes);
-    } else {
-      this.#append(replica, entry === command && buffer === 'shared' ? Buffer.from(entry) : entry, traced);
-    }
-  }
-
-  /** Returns why `propose` would reject the command now, or null. */
-  check(replica: Replica, command: Buffer, deadlineMs = Number.POSITIVE_INFINITY): WriteRejection | null {
-    const { clock, diskGuard, proposalClockOf } = this.#options;
-    if (!replica.isLeader) return 'not_leader';
-    // A client that was told of its timeout may have sent further writes, which this one would undo. No check is needed
-    // after this one, because proposals keep their order.
-    if (clock.monotonicMs() >= deadlineMs) return 'late';
-    const machine = kvMachineOf(replica);
-    // The router only sends commands of the cluster's feature level, so this shard is about to reach that level.
-    // `not_leader` makes the router retry.
-    if (levelOf(command, machine.level) > machine.level) return 'not_leader';
-    if (addsData(command) && !diskGuard.mayAppend(replica.group)) return 'disk_full';
-    return proposalClockOf(replica.group).mustDefer(command, machine.clockMs) ? 'clock_unsynced' : null;
-  }
-
-  #append(replica: Replica, entry: Buffer, waiter: ProposalWaiter): void {
-    setTimestamp(entry, this.#options.proposalClockOf(replica.group).next(kvMachineOf(replica).clockMs));
-    replica.propose(entry, waiter);
+    this.#options.coordinator.execute(replica, decoded.command.part, waiter);
   }
 
   /**
@@ -208,15 +135,7 @@ export class LocalExecutor {
    * itself. One that has to wait, such as for a lock, gets its own entry later.
    */
   together(run: () => void): void {
-    if (this.#collected !== null) return run();
-    const collected = new Map<Replica, AdmittedWrite[]>();
-    this.#collected = collected;
-    try {
-      run();
-    } finally {
-      this.#collected = null;
-      for (const [replica, writes] of collected) proposeJoined(this.#proposer, replica, writes);
-    }
+    this.#proposer.together(run);
   }
 
   /** Counts a write as load. Call from `applied`, so that rejected attempts and their retries are not counted. */
@@ -225,18 +144,6 @@ export class LocalExecutor {
     if (result.kind === 'not_serving' || result.kind === 'blocked' || isTxn(command) || !load.countWrite(slot)) return;
     const target = writeTarget(command);
     if (target !== null) load.sampleKey(target.key);
-  }
-
-  /** Counts each of a transaction's keys on this shard as a write. */
-  recordKeys(keys: readonly LockKey[]): void {
-    const { load } = this.#options;
-    for (const { slot, key } of keys) if (load.countWrite(slot)) load.sampleKey(key);
-  }
-
-  /** Counts each of a read-only transaction's keys on this shard as a read. */
-  recordReads(keys: readonly LockKey[]): void {
-    const { load } = this.#options;
-    for (const { slot, key } of keys) if (load.countRead(slot)) load.sampleKey(key);
   }
 
   /**

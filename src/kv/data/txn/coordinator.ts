@@ -3,21 +3,13 @@
  * two-phase commit. The router that sent it retries a result of `blocked`. See docs/design/transactions.md.
  */
 import type { GroupId, Replica, ReplicaHost } from '../../../raft/index.js';
-import { LEVEL_3, slotOfKey } from '../../../shardctrl/index.js';
+import { LEVEL_3 } from '../../../shardctrl/index.js';
 import { inSpan, type Span } from '../../api/telemetry/tracing.js';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
-import type { KeyWriteWaiter } from '../../cluster/replica/local-executor.js';
+import type { TxnCoordinator } from '../../cluster/replica/local-executor.js';
+import type { KeyWriteWaiter } from '../../cluster/replica/proposer.js';
 import { kvMachineOf, readState } from '../../cluster/replica/state-access.js';
 import type { KeyMatcher } from '../../cluster/replica/write-barriers.js';
-import {
-  isRefutable,
-  LOCKED,
-  type ShardPart,
-  split,
-  type TxnId,
-  type TxnPart,
-  txnName,
-} from '../../storage/store/index.js';
+import { isRefutable, LOCKED, type ShardPart, type TxnId, type TxnPart, txnName } from '../../storage/store/index.js';
 import { type CommitPlan, planCommit } from './commit-plan.js';
 import { CommitQueues, mayShare } from './commit-queues.js';
 import { BusyKeys, SlowShards } from './obstacles.js';
@@ -34,9 +26,8 @@ const MAX_RETRY_MS = 1_500;
 const MAX_ATTEMPTS = 16;
 const OVERLOADED: Proposed = { kind: 'rejected', reason: 'overloaded' };
 
-export interface CoordinatorOptions extends Omit<SharedCommitServices, 'split' | 'busyKeys' | 'slowShards'> {
+export interface CoordinatorOptions extends Omit<SharedCommitServices, 'busyKeys' | 'slowShards'> {
   readonly host: ReplicaHost;
-  readonly maps: ShardMapCache;
   readonly failed: (error: unknown) => void;
   readonly busyMs: () => number;
   /** Returns the cluster time. */
@@ -62,7 +53,7 @@ function outcomeOf(result: MemberResult): keyof typeof NO_ATTEMPTS {
   return result.kind === 'committed' || result.kind === 'unknown' ? result.kind : 'rejected';
 }
 
-export class Coordinator {
+export class Coordinator implements TxnCoordinator {
   /** Counts attempts by mode and outcome. */
   readonly attempts = { single: { ...NO_ATTEMPTS }, parallel: { ...NO_ATTEMPTS }, ordered: { ...NO_ATTEMPTS } };
   /** Counts the shared commits, and their members. */
@@ -81,7 +72,6 @@ export class Coordinator {
       ...options,
       busyKeys: this.#busyKeys,
       slowShards: new SlowShards(clock),
-      split: (transaction) => this.#split(transaction),
     };
     this.#queues = new CommitQueues(clock, options.busyMs, (plan, members) => this.#runShared(plan, members));
   }
@@ -119,21 +109,10 @@ export class Coordinator {
     inSpan(waiter.span?.child('txn'), run).then(respond, onError).catch(failed);
   }
 
-  /** The anchor's slot counts as the home's even if it has left since the request arrived. The home then declines it. */
-  #ownerOf({ home, keys }: Transaction, slot: number): GroupId {
-    // The home's own state is more recent than the map, which may not show a slot here yet.
-    if (slot === keys[0]!.slot || kvMachineOf(home).serves(slot)) return home.group;
-    return this.#options.maps.ownerOf(slot) || home.group;
-  }
-
-  #split(transaction: Transaction): ShardPart[] {
-    return split(transaction.txn, transaction.home.group, (key) => this.#ownerOf(transaction, slotOfKey(key)));
-  }
-
   async #run(transaction: Transaction): Promise<Proposed> {
     const { maps, participant } = this.#options;
     const { home, txn, keys } = transaction;
-    const isLocal = keys.every(({ slot }) => this.#ownerOf(transaction, slot) === home.group);
+    const isLocal = keys.every(({ slot }) => transaction.ownerOf(slot, maps) === home.group);
     const runAtHome = async (isRefuted: boolean): Promise<Proposed> => {
       const result = await participant.acquire(
         home,
@@ -198,7 +177,7 @@ export class Coordinator {
     const { txn, keys } = transaction;
     const states = isRefutable(txn) ? keys.flatMap(({ name }) => this.#busyKeys.stateOf(name) ?? []) : [];
     if (states.length === 0) return undefined;
-    return this.#split(transaction).find(({ shard, part }) => {
+    return transaction.split(this.#options.maps).find(({ shard, part }) => {
       if (asked.has(shard) || part.compare.length === 0) return false;
       const replica = this.#options.host.get(shard);
       return replica === undefined ? states.includes('stuck') : seemsRefuted(replica, txn);
@@ -207,13 +186,13 @@ export class Coordinator {
 
   /** Makes one attempt, in a commit that the transaction shares with the others that have the same plan. */
   async #join(transaction: Transaction, refuter: GroupId | undefined): Promise<MemberResult> {
-    const { remote, slowShards, nowMs } = this.#options;
+    const { maps, remote, slowShards, nowMs } = this.#options;
     const { home, txn, keys } = transaction;
     const { plan, contendedKeys } = planCommit({
       home: home.group,
       keys: keys.map(({ name, slot }) => ({
         name,
-        shard: this.#ownerOf(transaction, slot),
+        shard: transaction.ownerOf(slot, maps),
         state: this.#busyKeys.stateOf(name),
       })),
       refuter,
@@ -258,8 +237,8 @@ export class Coordinator {
   }
 
   async #runSolo(transaction: Transaction): Promise<Proposed> {
-    const { remote } = this.#options;
-    const parts = this.#split(transaction);
+    const { maps, remote } = this.#options;
+    const parts = transaction.split(maps);
     const shard = await remote.findUnreachable(parts.map((part) => part.shard).filter((id) => remote.isSuspect(id)));
     if (shard !== null) return { kind: 'blocked', cause: 'unreachable', shard };
     const result = await this.#attempt(transaction, parts, 'parallel');

@@ -1,7 +1,8 @@
 /** Proposes transaction commands on the shards that this node leads, in the order that their lock queues grant. */
 import type { Clock, Replica } from '../../../raft/index.js';
-import type { KeyWriteWaiter, LocalExecutor, Rejection } from '../../cluster/replica/local-executor.js';
 import { type LockQueue, type LockQueues, type LockRequest, waitBudgetMs } from '../../cluster/replica/lock-queue.js';
+import type { KeyWriteWaiter, Proposer, Rejection } from '../../cluster/replica/proposer.js';
+import { countWrites, type RequestCounter } from '../../cluster/replica/request-counter.js';
 import { kvMachineOf, readStateSync } from '../../cluster/replica/state-access.js';
 import {
   type Blocked,
@@ -39,7 +40,12 @@ export type Proposed =
 /** What a proposal takes from the request that it serves. */
 type Origin = Pick<KeyWriteWaiter, 'span' | 'deadlineMs'>;
 
-/** Work that must precede the evaluation of a part. Returns null if there is none. */
+/**
+ * Work that must precede the evaluation of a transaction's keys on a shard. Returns null if there is no such work.
+ *
+ * This is the only call from a transaction back to the layers above it. After an outage, the lease service uses it to
+ * release the client locks of expired leases, and sends requests of its own through the router for that.
+ */
 export type BeforePart = (replica: Replica, part: TxnPart) => Promise<void> | null;
 
 /** Why each member of a shared commit was left out, or null. */
@@ -47,7 +53,8 @@ type Obstacles = readonly (Blocked | null)[];
 
 interface ParticipantOptions {
   readonly clock: Clock;
-  readonly executor: LocalExecutor;
+  readonly proposer: Proposer;
+  readonly load: RequestCounter;
   readonly queues: LockQueues;
   readonly beforePart: BeforePart;
   /** Returns the cluster time. */
@@ -123,7 +130,7 @@ export class Participant {
     const propose = async (request: LockRequest): Promise<Proposed> => {
       const result = await this.propose(replica, command, origin);
       queue.settled(request);
-      if (result.kind !== 'blocked' && result.kind !== 'rejected') this.#options.executor.recordKeys(keys);
+      if (result.kind !== 'blocked' && result.kind !== 'rejected') countWrites(this.#options.load, keys);
       return result;
     };
     return new Promise((resolve) => {
@@ -194,7 +201,7 @@ export class Participant {
     mayWait: boolean,
     proceed: (obstacles: Obstacles, settle: () => void) => void,
   ): void {
-    const { executor, queues, nowMs } = this.#options;
+    const { load, queues, nowMs } = this.#options;
     const queue = queues.of(replica);
     const { locks } = kvMachineOf(replica).txns;
     const present = parts.filter((part) => part !== null);
@@ -227,7 +234,7 @@ export class Participant {
         mayWaitLonger: () =>
           keys.every((own) => own.length === 0 || own.some(queue.blocks({ startedMs: -1, takesLocks }))),
         proceed: () => {
-          for (const [i, own] of keys.entries()) if (obstacles[i] === null) executor.recordKeys(own);
+          for (const [i, own] of keys.entries()) if (obstacles[i] === null) countWrites(load, own);
           proceed(obstacles, () => queue.settled(request));
         },
         giveUp: () => (waits ? enter(findObstacles(), false) : declineAll()),
@@ -251,7 +258,7 @@ export class Participant {
   check(replica: Replica, part: TxnPart, deadlineMs?: number): Rejection | null {
     const traits = traitsOf(part);
     this.#probes[traits] ??= encodeCommand({ ...EMPTY_COMMIT, traits }, 0);
-    return this.#options.executor.check(replica, this.#probes[traits], deadlineMs);
+    return this.#options.proposer.check(replica, this.#probes[traits], deadlineMs);
   }
 
   /** Proposes a command that unlocks the keys of its transaction. */
@@ -267,7 +274,7 @@ export class Participant {
   /** Proposes a command without regard to the lock queue. */
   propose(replica: Replica, command: KvCommand, { span, deadlineMs }: Origin): Promise<Proposed> {
     return new Promise((resolve) => {
-      this.#options.executor.propose(replica, encodeCommand(command, 0), 'owned', {
+      this.#options.proposer.propose(replica, encodeCommand(command, 0), 'owned', {
         span,
         deadlineMs,
         applied: resolve,

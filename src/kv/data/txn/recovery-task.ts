@@ -4,15 +4,14 @@
  */
 import type { LedShard, MaintenanceTask } from '../../cluster/replica/shard-maintenance.js';
 import type { Prepared, TxnId } from '../../storage/store/index.js';
-import type { CoordinatorOptions } from './coordinator.js';
+import type { Coordinator, CoordinatorOptions } from './coordinator.js';
 import { finishCommand } from './finisher.js';
 
 /** How long a participant holds a lock before it asks the home for the outcome, and between further requests. */
 const RESOLVE_AFTER_MS = 1_000;
 
 interface RecoveryOptions extends CoordinatorOptions {
-  /** True while this node coordinates the transaction. */
-  readonly isRunning: (id: TxnId) => boolean;
+  readonly coordinator: Pick<Coordinator, 'isRunning'>;
 }
 
 export class RecoveryTask implements MaintenanceTask {
@@ -32,13 +31,13 @@ export class RecoveryTask implements MaintenanceTask {
 
   /** Awaits only the shard's own log, so that an unreachable shard delays no other transaction. */
   async run(shard: LedShard): Promise<void> {
-    const { participant, finisher, isRunning } = this.#options;
+    const { participant, finisher, coordinator } = this.#options;
     const { txns } = shard.machine;
     for (const prepared of txns.allPrepared()) this.#resolveIfOld(shard, prepared);
     const proposals: Promise<unknown>[] = [];
     const delivered: TxnId[] = [];
     for (const { id, decision } of txns.allRecords()) {
-      if (isRunning(id)) continue;
+      if (coordinator.isRunning(id)) continue;
       if (decision === null) proposals.push(participant.release(shard.replica, { kind: 'txn_resolve', id }));
       else if (finisher.commit(id, decision)) delivered.push(id);
     }

@@ -7,6 +7,7 @@ import { type Clock, type GroupId, type Replica, readBarrier } from '../../../ra
 import { shardName } from '../../../shardctrl/index.js';
 import type { TxnOp } from '../../api/data/keys.js';
 import type { Span } from '../../api/telemetry/tracing.js';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import { withTimeout } from '../../cluster/rpc/waiting.js';
 import {
   type Committed,
@@ -19,7 +20,6 @@ import {
   NO_SHIFT,
   positionsOf,
   readNames,
-  type ShardPart,
   type ShardVote,
   type TxnId,
   type TxnPart,
@@ -50,8 +50,7 @@ export interface Member {
 
 export interface SharedCommitServices extends CommitServices {
   readonly clock: Clock;
-  /** Divides a transaction by the current owners of its keys. */
-  readonly split: (transaction: Transaction) => ShardPart[];
+  readonly maps: ShardMapCache;
   readonly busyKeys: BusyKeys;
   readonly slowShards: SlowShards;
 }
@@ -102,7 +101,7 @@ export class SharedCommit {
         isRefutable(part) && part.failure.length === txn.failure.length ? { ...part, hasWholeFailure: true } : part;
       return {
         ...member,
-        parts: new Map(services.split(member.transaction).map(({ shard, part }) => [shard, mark(part)])),
+        parts: new Map(member.transaction.split(services.maps).map(({ shard, part }) => [shard, mark(part)])),
       };
     });
     this.#others = [...new Set(this.#entries.flatMap(({ parts }) => [...parts.keys()]))].filter(

@@ -1,9 +1,20 @@
 /** A transaction on the leader of its home, from its arrival to its response. It may take several attempts. */
-import type { Clock, Replica, Timer } from '../../../raft/index.js';
+import type { Clock, GroupId, Replica, Timer } from '../../../raft/index.js';
+import { slotOfKey } from '../../../shardctrl/index.js';
 import type { Span } from '../../api/telemetry/tracing.js';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import { waitBudgetMs } from '../../cluster/replica/lock-queue.js';
+import { kvMachineOf } from '../../cluster/replica/state-access.js';
 import { MAX_REQUEST_AGE_MS } from '../../cluster/rpc/deadline.js';
-import { type Blocked, keysOf, LOCKED, type LockKey, type TxnPart } from '../../storage/store/index.js';
+import {
+  type Blocked,
+  keysOf,
+  LOCKED,
+  type LockKey,
+  type ShardPart,
+  split,
+  type TxnPart,
+} from '../../storage/store/index.js';
 
 export class Transaction {
   readonly home: Replica;
@@ -47,6 +58,19 @@ export class Transaction {
   /** True once the router has been told that the transaction was not applied. */
   get hasGivenUp(): boolean {
     return this.#hasGivenUp;
+  }
+
+  /** The anchor's slot counts as the home's even if it has left since the request arrived. The home then declines it. */
+  ownerOf(slot: number, maps: ShardMapCache): GroupId {
+    const { home, keys } = this;
+    // The home's own state is more recent than the map, which may not show a slot here yet.
+    if (slot === keys[0]!.slot || kvMachineOf(home).serves(slot)) return home.group;
+    return maps.ownerOf(slot) || home.group;
+  }
+
+  /** Divides the transaction by the current owners of its keys. */
+  split(maps: ShardMapCache): ShardPart[] {
+    return split(this.txn, this.home.group, (key) => this.ownerOf(slotOfKey(key), maps));
   }
 
   /** Gives up shortly before the deadline, whatever the attempt is waiting for then, unless it is being decided. */

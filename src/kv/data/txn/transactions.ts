@@ -1,13 +1,21 @@
-/** Assembles a node's roles in transactions: coordinator, participant and recovery. */
+/**
+ * Assembles a node's roles in transactions. Each class is created after the classes that it calls:
+ *
+ *     LocalExecutor ──► Coordinator ──► Participant ──► Proposer ──► Raft                 for the coordinator's own shard
+ *                            └────────► RemoteShards ──► Participant of the leader   for any other shard
+ *
+ * `RecoveryTask` completes the transactions whose coordinator has failed. For the one call in the opposite direction,
+ * see `BeforePart`.
+ */
 import type { Clock, ReplicaHost } from '../../../raft/index.js';
 import type { ClusterClock } from '../../cluster/map/cluster-clock.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
-import type { LocalExecutor } from '../../cluster/replica/local-executor.js';
 import type { LockQueues } from '../../cluster/replica/lock-queue.js';
+import type { Proposer } from '../../cluster/replica/proposer.js';
+import type { RequestCounter } from '../../cluster/replica/request-counter.js';
 import type { ShardClient } from '../../cluster/replica/shard-client.js';
 import type { ShardOutages } from '../../cluster/replica/shard-outages.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
-import type { TxnId } from '../../storage/store/index.js';
 import { Coordinator } from './coordinator.js';
 import { Finisher } from './finisher.js';
 import { type BeforePart, Participant } from './participant.js';
@@ -33,17 +41,18 @@ export class Transactions {
 
   constructor(
     { clock, busyMs, clusterClock, host, rpc, maps, shardClient, outages, lockQueues, failed }: TransactionsOptions,
-    executor: LocalExecutor,
+    proposer: Proposer,
+    load: RequestCounter,
     beforePart: BeforePart,
   ) {
     const nowMs = (): number => clusterClock.nowMs();
-    const participant = new Participant({ clock, executor, queues: lockQueues, beforePart, nowMs });
+    const participant = new Participant({ clock, proposer, load, queues: lockQueues, beforePart, nowMs });
     const remote = new RemoteShards(shardClient, outages);
     const finisher = new Finisher({ remote, maps, failed });
     const services = { clock, busyMs, host, maps, participant, remote, finisher, nowMs, failed };
-    const isRunning = (id: TxnId): boolean => this.coordinator.isRunning(id);
-    this.coordinator = new Coordinator(services);
-    this.recovery = new RecoveryTask({ ...services, isRunning });
-    serveTxnCommands({ rpc, host, participant, isRunning });
+    const coordinator = new Coordinator(services);
+    this.coordinator = coordinator;
+    this.recovery = new RecoveryTask({ ...services, coordinator });
+    serveTxnCommands({ rpc, host, participant, coordinator });
   }
 }

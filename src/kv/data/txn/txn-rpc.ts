@@ -101,8 +101,7 @@ interface ServerOptions {
   readonly rpc: Rpc;
   readonly host: ReplicaHost;
   readonly participant: Participant;
-  /** True while this node coordinates the transaction. */
-  readonly isRunning: (id: TxnId) => boolean;
+  readonly coordinator: { isRunning(id: TxnId): boolean };
 }
 
 export function serveTxnCommands(options: ServerOptions): void {
@@ -119,7 +118,7 @@ export function serveTxnCommands(options: ServerOptions): void {
 }
 
 async function execute(
-  { participant, isRunning }: ServerOptions,
+  { participant, coordinator }: ServerOptions,
   replica: Replica,
   data: Buffer,
   wait: boolean,
@@ -137,7 +136,7 @@ async function execute(
     case 'txn_resolve':
       // A participant asks about any old lock. Resolving would abort an attempt that is only waiting for other locks.
       // A shared commit has no pending record to abort, and could still commit after the participant has unlocked.
-      return isRunning(command.id) ? LOCKED : participant.release(replica, command, { span });
+      return coordinator.isRunning(command.id) ? LOCKED : participant.release(replica, command, { span });
     default:
       throw new Error('invalid transaction command');
   }

@@ -4,6 +4,7 @@ import type { ProposalClock } from '../../../../src/kv/cluster/map/proposal-cloc
 import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.js';
 import { LocalExecutor } from '../../../../src/kv/cluster/replica/local-executor.js';
 import { LockQueues } from '../../../../src/kv/cluster/replica/lock-queue.js';
+import { Proposer } from '../../../../src/kv/cluster/replica/proposer.js';
 import { WriteBarriers } from '../../../../src/kv/cluster/replica/write-barriers.js';
 import type { Handler, Rpc } from '../../../../src/kv/cluster/rpc/rpc.js';
 import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
@@ -121,10 +122,14 @@ function setup(replica: Record<string, unknown> = {}, synced = true) {
       clock,
       lockQueues: new LockQueues(clock),
       writeBarriers: new WriteBarriers(clock),
-      coordinate: (_home, _txn, waiter) => waiter.unknown(),
-      proposalClockOf: () => ({ next: () => 123, mustDefer }) as unknown as ProposalClock,
+      coordinator: { execute: (_home, _txn, waiter) => waiter.unknown() },
+      proposer: new Proposer({
+        clock,
+        proposalClockOf: () => ({ next: () => 123, mustDefer }) as unknown as ProposalClock,
+        diskGuard: { mayAppend: () => true },
+      }),
       load,
-      diskGuard: { mayAppend: () => true, mayDelete: () => true },
+      diskGuard: { mayDelete: () => true },
     }),
   });
   const send = (method: Method, body: Buffer): Buffer[] => {

@@ -5,9 +5,9 @@ import type { KvOutcome, KvRequest, RequestContext } from '../../../../src/kv/ap
 import { LeaderCache } from '../../../../src/kv/cluster/map/leader-cache.js';
 import { ProposalClock } from '../../../../src/kv/cluster/map/proposal-clock.js';
 import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.js';
-import type { Rejection } from '../../../../src/kv/cluster/replica/local-executor.js';
 import { LocalExecutor } from '../../../../src/kv/cluster/replica/local-executor.js';
 import { LockQueues } from '../../../../src/kv/cluster/replica/lock-queue.js';
+import { Proposer, type Rejection } from '../../../../src/kv/cluster/replica/proposer.js';
 import type { ShardOutages } from '../../../../src/kv/cluster/replica/shard-outages.js';
 import { WriteBarriers } from '../../../../src/kv/cluster/replica/write-barriers.js';
 import type { CallResult, Rpc } from '../../../../src/kv/cluster/rpc/rpc.js';
@@ -155,10 +155,14 @@ class Fixture {
         clock: this.clock,
         lockQueues: new LockQueues(this.clock),
         writeBarriers: new WriteBarriers(this.clock),
-        coordinate: (_home, _txn, waiter) => waiter.unknown(),
+        coordinator: { execute: (_home, _txn, waiter) => waiter.unknown() },
         load: this.load,
-        proposalClockOf: () => proposalClock,
-        diskGuard: { mayAppend: () => true, mayDelete: () => true },
+        proposer: new Proposer({
+          clock: this.clock,
+          proposalClockOf: () => proposalClock,
+          diskGuard: { mayAppend: () => true },
+        }),
+        diskGuard: { mayDelete: () => true },
       }),
       outages: { isEmpty: true } as ShardOutages,
       attemptMs: 1_000,
