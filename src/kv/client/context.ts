@@ -4,10 +4,10 @@ import { BOOLEAN, BYTES, checkOptions, checkType, FUNCTION, NUMBER, type OptionT
 import { ClusterIdentity } from './calls/cluster-identity.js';
 import { Coalescer } from './calls/coalescer.js';
 import { Dispatcher } from './calls/dispatcher.js';
+import { KeyTurns } from './calls/key-turns.js';
 import { LeaderDirectory } from './calls/leader-directory.js';
 import { checkTimeout, RetryingCaller } from './calls/retrying-caller.js';
 import { Session } from './calls/session.js';
-import { Turns } from './calls/turns.js';
 import { type ClientClock, type ClientRandom, idGenerator, systemClock, systemRandom } from './system-ports.js';
 import { createAxiosSend } from './transport/axios-send.js';
 import { type HttpSend, NotSent } from './transport/http-send.js';
@@ -18,7 +18,7 @@ export interface ClientContext {
   readonly directory: LeaderDirectory;
   readonly identity: ClusterIdentity;
   readonly session: Session;
-  readonly turns: Turns;
+  readonly turns: KeyTurns;
   /** The fencing token of each lock that this client holds, by the lock's name in Latin-1. */
   readonly heldLocks: Map<string, bigint>;
   readonly clock: ClientClock;
@@ -115,7 +115,7 @@ export function createContext(options: QuorateClientOptions): ClientContext {
     session,
     clock,
     random,
-    turns: new Turns(),
+    turns: new KeyTurns(),
     heldLocks: new Map(),
     timeoutMs,
     isTimeoutSet: options.timeoutMs !== undefined,

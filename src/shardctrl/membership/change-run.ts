@@ -14,7 +14,7 @@ import {
   nextMemberStep,
 } from '../model/member-change.js';
 import { CONTROLLER_GROUP, isReplacing, type ShardMember } from '../model/shard-map.js';
-import { CatchUpTracker } from './catch-up.js';
+import { LearnerMonitor } from './learner-monitor.js';
 import { currentChange, type MemberDriverOptions, nodeList, sendStep } from './member-context.js';
 
 /** Leadership transfers attempted to one node before trying another. */
@@ -39,7 +39,7 @@ export class ChangeRun implements StallListener {
   readonly #scope: LeaderScope;
   readonly #options: MemberDriverOptions;
   readonly #onAbort: (failure: ChangeFailure) => void;
-  readonly #trackers = new Map<ReplicaId, CatchUpTracker>();
+  readonly #monitors = new Map<ReplicaId, LearnerMonitor>();
   readonly #transfers = new Map<NodeId, number>();
   /** Set while a learner does not work, or the target members have no majority. That aborts the change if it lasts. */
   #failing: { readonly sinceMs: number; readonly reason: string } | null = null;
@@ -131,10 +131,10 @@ export class ChangeRun implements StallListener {
     for (const { node, replica } of change.givenUp === null ? addedMembers(change) : []) {
       const progress = learners.find(({ id }) => id === replica);
       if (progress === undefined) continue;
-      const tracker = this.#trackers.get(replica) ?? new CatchUpTracker();
-      this.#trackers.set(replica, tracker);
-      tracker.record(progress, term, clock.monotonicMs());
-      if (tracker.isLagging(settings.learnerTimeoutMs)) lagging.push(node);
+      const monitor = this.#monitors.get(replica) ?? new LearnerMonitor();
+      this.#monitors.set(replica, monitor);
+      monitor.record(progress, term, clock.monotonicMs());
+      if (monitor.isLagging(settings.learnerTimeoutMs)) lagging.push(node);
     }
     this.laggingNodes = lagging;
   }
@@ -192,7 +192,7 @@ export class ChangeRun implements StallListener {
 
   #findStuckLearners(learners: readonly ShardMember[]): ChangeFailure | null {
     const { catchUpTimeoutMs } = this.#scope.settings;
-    const stuck = learners.filter(({ replica }) => this.#trackers.get(replica)?.isStuck(catchUpTimeoutMs) === true);
+    const stuck = learners.filter(({ replica }) => this.#monitors.get(replica)?.isStuck(catchUpTimeoutMs) === true);
     if (stuck.length === 0) return null;
     const reason = `${nodeList(stuck)} made no catch-up progress for ${catchUpTimeoutMs / 1000} s`;
     return { reason, avoidNodes: stuck.map(({ node }) => node) };
@@ -204,6 +204,6 @@ export class ChangeRun implements StallListener {
     this.#onAbort(failure);
     await this.#scope.propose({ kind: 'give_up_members', change: id, reason });
     this.#failing = null;
-    this.#trackers.clear();
+    this.#monitors.clear();
   }
 }

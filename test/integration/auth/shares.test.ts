@@ -7,7 +7,7 @@ import { delay } from '../../../src/kv/cluster/rpc/waiting.js';
 import type { ClusterNode } from '../../../src/kv/node/cluster-node.js';
 import { BytePool, Claim, Share } from '../../../src/kv/server/admission/byte-pool.js';
 import { Clients, RequestClaim } from '../../../src/kv/server/admission/clients.js';
-import { TurnScheduler } from '../../../src/kv/server/admission/turns.js';
+import { TurnScheduler } from '../../../src/kv/server/admission/turn-scheduler.js';
 import { listRequest, SimCluster } from '../../support/sim-cluster.js';
 import { APP_GRANTS, secureCluster } from './secure-cluster.js';
 

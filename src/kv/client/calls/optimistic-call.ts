@@ -8,8 +8,8 @@ import type { ClientContext } from '../context.js';
 import { clientError, hasCode, OutcomeUnknown } from '../errors.js';
 import type { ClientTimer } from '../system-ports.js';
 import type { CallOptions } from '../types.js';
+import type { KeyModes, Pace, Turn } from './key-turns.js';
 import { checkTimeout } from './retrying-caller.js';
-import type { KeyModes, Pace, Turn } from './turns.js';
 
 /** A turn may last twice as long as the call's first run and a commit, within these bounds. Then the next call starts. */
 const TURN_MS = { min: 1_000, max: 4_000 } as const;

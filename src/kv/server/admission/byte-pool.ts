@@ -8,7 +8,7 @@
  */
 import type { ApiError } from '../../api/index.js';
 import { OVERLOADS, type Reservation, type Size, UNCOUNTED_BYTES } from '../../api/limits/allowance.js';
-import type { Turns } from './turns.js';
+import type { ClientTurnBudget } from './turn-scheduler.js';
 
 /** A transfer is stalled if it makes no progress for this long. It is ended only if its client needs the memory. */
 export const STALLED_MS = 5_000;
@@ -42,7 +42,7 @@ class Category {
 /** A client's part of a pool. */
 export class Share {
   readonly pool: BytePool;
-  readonly turns: Turns;
+  readonly turns: ClientTurnBudget;
   readonly categories = new Map<string, Category>();
   /** By category; see `Reservation`. */
   readonly recentBytes = new Map<string, number>();
@@ -54,7 +54,7 @@ export class Share {
   /** Set by the client's roles. */
   limitBytes = Number.POSITIVE_INFINITY;
 
-  constructor(pool: BytePool, turns: Turns) {
+  constructor(pool: BytePool, turns: ClientTurnBudget) {
     this.pool = pool;
     this.turns = turns;
   }

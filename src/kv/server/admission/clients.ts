@@ -2,7 +2,7 @@
 import { ANONYMOUS, type Limits, type Principal } from '../../api/auth/access.js';
 import { type Allowance, OVERLOADS, type Reservation } from '../../api/limits/allowance.js';
 import { BytePool, Claim, Share } from './byte-pool.js';
-import { TurnScheduler, Turns } from './turns.js';
+import { ClientTurnBudget, TurnScheduler } from './turn-scheduler.js';
 
 const MIB = 1_048_576;
 const NO_LIMITS: Limits = {};
@@ -25,7 +25,7 @@ export class Client extends Share {
    */
   #paidAtMs = 0;
 
-  constructor(name: string, pool: BytePool, work: BytePool, turns: Turns) {
+  constructor(name: string, pool: BytePool, work: BytePool, turns: ClientTurnBudget) {
     super(pool, turns);
     this.work = new Share(work, turns);
     this.name = name;
@@ -142,7 +142,7 @@ export class Clients {
         name,
         pool,
         this.#work,
-        pool === this.pools.anonymous ? scheduler.anonymous : new Turns(scheduler),
+        pool === this.pools.anonymous ? scheduler.anonymous : new ClientTurnBudget(scheduler),
       );
       this.#byName.set(name, client);
     }

@@ -6,7 +6,7 @@ import { createServer as createTlsServer } from 'node:tls';
 import type { KvService } from '../../api/index.js';
 import type { ConnectionProtocol } from '../admission/connection-limit.js';
 import type { ApiCertificate } from '../admission/tls-handshakes.js';
-import { Turns } from '../admission/turns.js';
+import { ClientTurnBudget } from '../admission/turn-scheduler.js';
 import { Connection, type ConnectionServices, TOO_MANY_CLIENTS } from './connections/connection.js';
 import { ServerFigures } from './connections/server-figures.js';
 import { resetCollectionCache } from './keyspace/collection.js';
@@ -71,7 +71,7 @@ export function createRedisApi({ certificate, ...options }: RedisApiOptions): Re
     random: Math.random,
   });
   const uniqueId = randomBytes(12).toString('base64url');
-  const peerTurns = new Turns(gate.clients.scheduler);
+  const peerTurns = new ClientTurnBudget(gate.clients.scheduler);
   const services: ConnectionServices = {
     ...options,
     executor: new Executor({ kv, scripts, valueBytes, monotonicMs, random: Math.random, uniqueId }),

@@ -3,7 +3,7 @@ import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { ANONYMOUS } from '../../../../src/kv/api/auth/access.js';
 import { BytePool, Claim, Share, STALLED_MS } from '../../../../src/kv/server/admission/byte-pool.js';
 import { Clients, RequestClaim } from '../../../../src/kv/server/admission/clients.js';
-import { TurnScheduler, Turns } from '../../../../src/kv/server/admission/turns.js';
+import { ClientTurnBudget, TurnScheduler } from '../../../../src/kv/server/admission/turn-scheduler.js';
 
 const MIB = 1_048_576;
 const FOREVER = Number.POSITIVE_INFINITY;
@@ -15,7 +15,7 @@ beforeEach(() => {
 });
 afterEach(() => void vi.useRealTimers());
 
-const newShare = (): Share => new Share(pool, new Turns(new TurnScheduler()));
+const newShare = (): Share => new Share(pool, new ClientTurnBudget(new TurnScheduler()));
 
 /** A request that waits for memory. */
 function request(share: Share, mib: number, category = 'category', maxWaitMs = 8_000) {

@@ -63,7 +63,7 @@ export interface ContentionServices {
   readonly scatteredKeys: HotKeys;
 }
 
-/** The conflicts of one shared commit, and the keys that it has reserved to avoid another. */
+/** The conflicts of one optimistic commit, and the keys that it has reserved to avoid another. */
 export class Contention {
   readonly #services: ContentionServices;
   readonly #jobs: JobQueue;

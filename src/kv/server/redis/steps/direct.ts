@@ -40,7 +40,7 @@ export function directBlock(
 }
 
 /**
- * Returns the reply to a direct call, or undefined if the command has changed nothing and must run in a shared commit:
+ * Returns the reply to a direct call, or undefined if the command has changed nothing and must run in an optimistic commit:
  * either the outcomes do not determine the reply, or the values do not fit in memory, which only a commit waits for.
  */
 export function directReply(call: DirectCall, outcomes: readonly KvOutcome[], allowance: Allowance): Reply | undefined {

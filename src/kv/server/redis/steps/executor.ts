@@ -1,6 +1,6 @@
 /**
  * Decides how the steps of a node's connections run. A single command with a counterpart in the store becomes a direct
- * call. A slow script runs alone. Any other job starts a shared commit, or queues behind a running one that writes one
+ * call. A slow script runs alone. Any other job starts an optimistic commit, or queues behind a running one that writes one
  * of its keys, because the two would make each other fail. See docs/design/redis.md.
  */
 
@@ -15,11 +15,11 @@ import { HotKeys, scriptsOf } from './contention.js';
 import { directBlock, directReply } from './direct.js';
 import { DirectBlocks } from './direct-blocks.js';
 import { DEADLINE_SLACK_MS, extraTimeoutMs, type Job, JobQueue, namesOf, type Requester } from './jobs.js';
-import { SharedCommit, type SharedCommitServices } from './shared-commit.js';
+import { OptimisticCommit, type OptimisticCommitServices } from './optimistic-commit.js';
 import { mayBeSlow, plainResult, type Step, type StepResult } from './step.js';
 import { contextOf, Store } from './store.js';
 
-interface ExecutorOptions extends Pick<SharedCommitServices, 'scripts' | 'valueBytes' | 'monotonicMs' | 'random'> {
+interface ExecutorOptions extends Pick<OptimisticCommitServices, 'scripts' | 'valueBytes' | 'monotonicMs' | 'random'> {
   readonly kv: KvService;
   /** See `Store`. */
   readonly uniqueId: string;
@@ -30,8 +30,8 @@ const isKnownSlow = (step: Step): boolean => step.isSlow;
 export class Executor {
   readonly commits = { applied: 0, conflict: 0 };
   readonly store: Store;
-  readonly #services: SharedCommitServices;
-  /** For each id from `#queueIdsOf`, the queue of the latest shared commit that is running with it. */
+  readonly #services: OptimisticCommitServices;
+  /** For each id from `#queueIdsOf`, the queue of the latest optimistic commit that is running with it. */
   readonly #queues = new Map<string, JobQueue>();
   readonly #blocks: DirectBlocks;
 
@@ -147,7 +147,7 @@ export class Executor {
 
   #startCommit(jobs: Job[], queueIds: readonly string[]): void {
     const queue = new JobQueue(jobs);
-    const commit = new SharedCommit(this.#services, queue);
+    const commit = new OptimisticCommit(this.#services, queue);
     for (const id of queueIds) this.#queues.set(id, queue);
     void commit.run().then(() => {
       for (const id of queueIds) if (this.#queues.get(id) === queue) this.#queues.delete(id);

@@ -47,7 +47,7 @@ export interface Job {
 export const namesOf = ({ steps }: Job): Bytes[] =>
   ([] as Bytes[]).concat(...steps.map((step) => (hasFailed(step) ? [] : step.names)));
 
-/** The jobs of one shared commit: the active ones take part in it, and the waiting ones may join it or run after it. */
+/** The jobs of one optimistic commit: the active ones take part in it, and the waiting ones may join it or run after it. */
 export class JobQueue {
   readonly waiting: Job[];
   readonly active: Job[] = [];

@@ -38,7 +38,7 @@ export class ScriptNode {
     this.pool = new ScriptPool({ createThread, valueBytes: 1_048_576, monotonicMs, random: Math.random });
   }
 
-  /** Returns a function that runs a command in rounds, as a shared commit does. */
+  /** Returns a function that runs a command in rounds, as an optimistic commit does. */
   connect(token = 'a', isCancelled = () => false): (...args: string[]) => Promise<Reply> {
     const scripts = new SessionScripts(this.#cache, () => token);
     return async (...args) => {

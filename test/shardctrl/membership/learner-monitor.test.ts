@@ -1,7 +1,7 @@
 /** Detection of stuck and lagging learners. */
 
 import { describe, expect, it } from 'vitest';
-import { CatchUpTracker } from '../../../src/shardctrl/membership/catch-up.js';
+import { LearnerMonitor } from '../../../src/shardctrl/membership/learner-monitor.js';
 
 const TIMEOUT_MS = 10_000;
 
@@ -10,20 +10,20 @@ function tracked(
   seconds: number,
   report: (second: number) => { match?: number; behind?: number; frames?: number },
   termAt: (second: number) => number = () => 1,
-): CatchUpTracker {
-  const tracker = new CatchUpTracker();
+): LearnerMonitor {
+  const monitor = new LearnerMonitor();
   for (let second = 0; second <= seconds; second++) {
     const progress = { id: 9, match: 0, behind: 100, frames: 0, ...report(second) };
-    tracker.record(progress, termAt(second), second * 1_000);
+    monitor.record(progress, termAt(second), second * 1_000);
   }
-  return tracker;
+  return monitor;
 }
 
-describe('CatchUpTracker', () => {
+describe('LearnerMonitor', () => {
   it('accepts slow but steady progress', () => {
     for (const report of [(s: number) => ({ frames: s }), (s: number) => ({ match: s, behind: 1_000 - s })]) {
-      const tracker = tracked(600, report);
-      expect([tracker.isStuck(TIMEOUT_MS), tracker.isLagging(TIMEOUT_MS)]).toEqual([false, false]);
+      const monitor = tracked(600, report);
+      expect([monitor.isStuck(TIMEOUT_MS), monitor.isLagging(TIMEOUT_MS)]).toEqual([false, false]);
     }
   });
 
@@ -35,13 +35,13 @@ describe('CatchUpTracker', () => {
   });
 
   it('is lagging if the gap never shrinks', () => {
-    const tracker = tracked(60, (s) => ({ match: s, behind: 100 }));
-    expect([tracker.isStuck(TIMEOUT_MS), tracker.isLagging(TIMEOUT_MS)]).toEqual([false, true]);
+    const monitor = tracked(60, (s) => ({ match: s, behind: 100 }));
+    expect([monitor.isStuck(TIMEOUT_MS), monitor.isLagging(TIMEOUT_MS)]).toEqual([false, true]);
   });
 
   it('is neither stuck nor lagging once caught up', () => {
-    const tracker = tracked(60, () => ({ match: 100, behind: 0 }));
-    expect([tracker.isStuck(TIMEOUT_MS), tracker.isLagging(TIMEOUT_MS)]).toEqual([false, false]);
+    const monitor = tracked(60, () => ({ match: 100, behind: 0 }));
+    expect([monitor.isStuck(TIMEOUT_MS), monitor.isLagging(TIMEOUT_MS)]).toEqual([false, false]);
   });
 
   it('resets on a new term and ignores gaps between reports', () => {
@@ -52,10 +52,10 @@ describe('CatchUpTracker', () => {
         (s) => Math.floor(s / 9),
       ).isStuck(TIMEOUT_MS),
     ).toBe(false);
-    const tracker = new CatchUpTracker();
+    const monitor = new LearnerMonitor();
     const report = { id: 9, match: 0, behind: 100, frames: 0 };
-    tracker.record(report, 1, 0);
-    tracker.record(report, 1, 600_000);
-    expect(tracker.isStuck(TIMEOUT_MS)).toBe(false);
+    monitor.record(report, 1, 0);
+    monitor.record(report, 1, 600_000);
+    expect(monitor.isStuck(TIMEOUT_MS)).toBe(false);
   });
 });

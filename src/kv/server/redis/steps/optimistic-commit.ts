@@ -26,7 +26,7 @@ import { contextOf, isOnShard, typicalBytes, unreachableError, waitForRoom } fro
 const MAX_ON_LOOP = { ms: 100, msPerKey: 0.003 } as const;
 const TIMED_OUT = `the command could not be completed within ${REQUEST_TIMEOUT_MS} ms`;
 
-export interface SharedCommitServices extends ContentionServices {
+export interface OptimisticCommitServices extends ContentionServices {
   readonly scripts: ScriptRunner;
   readonly valueBytes: number;
   readonly monotonicMs: () => number;
@@ -38,10 +38,10 @@ export interface SharedCommitServices extends ContentionServices {
 /** A snapshot, and the memory that it takes. */
 type Read = { readonly snapshot: Snapshot; readonly memoryBytes: number };
 
-export class SharedCommit {
+export class OptimisticCommit {
   /** True once a script has been stopped for being slow. */
   hadSlowStep = false;
-  readonly #services: SharedCommitServices;
+  readonly #services: OptimisticCommitServices;
   readonly #jobs: JobQueue;
   /** All jobs have the same token, so the first job's connection stands for all of them in grants and limits. */
   readonly #requester: Requester;
@@ -67,7 +67,7 @@ export class SharedCommit {
   /** True once a run has taken too long for the event loop. */
   #needsThread = false;
 
-  constructor(services: SharedCommitServices, jobs: JobQueue) {
+  constructor(services: OptimisticCommitServices, jobs: JobQueue) {
     jobs.admit(MAX_TXN_KEYS);
     this.#services = services;
     this.#jobs = jobs;

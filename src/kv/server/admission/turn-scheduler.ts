@@ -24,7 +24,7 @@ const SLOW_PERIOD = { ms: 1_000, turns: 20 };
 
 export class TurnScheduler {
   /** For connections that have not sent a token yet. It carries no debt over, which would delay every new client. */
-  readonly anonymous: Turns = new Turns(this, ANONYMOUS_MS);
+  readonly anonymous: ClientTurnBudget = new ClientTurnBudget(this, ANONYMOUS_MS);
   /** The time that all clients have spent in this turn. */
   spentMs = 0;
   /** One callback for each client that has debt or waiting work. */
@@ -32,7 +32,7 @@ export class TurnScheduler {
   /** The number of clients whose callbacks are being run. */
   #running = 0;
   /** The last two clients that ran without waiting, the most recent first. */
-  readonly #light: [Turns | null, Turns | null] = [null, null];
+  readonly #light: [ClientTurnBudget | null, ClientTurnBudget | null] = [null, null];
   /** `performance.now()` when the turn began, or when a client last ran without waiting. */
   nowMs = 0;
   /** The current period of consecutive turns with debt or waiting work. */
@@ -44,7 +44,7 @@ export class TurnScheduler {
     return this.spentMs >= MAX_TURN_MS;
   }
 
-  quantumOf(turns: Turns): number {
+  quantumOf(turns: ClientTurnBudget): number {
     if (turns === this.anonymous) return ANONYMOUS_MS;
     if (this.#catchUpMs > CONTENDED_MS) return this.#catchUpMs;
     const other = this.#light[this.#light[0] === turns ? 1 : 0];
@@ -55,7 +55,7 @@ export class TurnScheduler {
   }
 
   /** Records that a client has run without waiting, which shows that its load is light. */
-  markLight(turns: Turns, nowMs: number): void {
+  markLight(turns: ClientTurnBudget, nowMs: number): void {
     turns.ranMs = this.nowMs = nowMs;
     if (turns === this.anonymous || turns === this.#light[0]) return;
     this.#light[1] = this.#light[0];
@@ -85,7 +85,7 @@ export class TurnScheduler {
 }
 
 /** One client's time on the event loop. */
-export class Turns extends TurnBudget {
+export class ClientTurnBudget extends TurnBudget {
   readonly #scheduler: TurnScheduler;
   /** `performance.now()` when the client last ran without waiting. Set by the scheduler. */
   ranMs = Number.NEGATIVE_INFINITY;

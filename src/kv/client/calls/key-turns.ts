@@ -38,7 +38,7 @@ interface Group {
   readonly members: Set<(pace: Pace) => void>;
 }
 
-export class Turns {
+export class KeyTurns {
   readonly #queues = new Map<string, Group[]>();
 
   /** Asks for a turn on all of `keys`. The caller must end it. */

@@ -10,7 +10,7 @@ const MAX_REPORT_GAP_MS = 2_000;
 /** After this many consecutive snapshot restarts, snapshot frames no longer count as progress. */
 const MAX_SNAPSHOT_RESTARTS = 5;
 
-export class CatchUpTracker {
+export class LearnerMonitor {
   #previous: LearnerProgress | null = null;
   #term = 0;
   #reportedMs: number | null = null;
