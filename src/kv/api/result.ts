@@ -10,8 +10,10 @@ export interface ApiError {
   readonly epoch?: number;
   readonly leader?: string;
   readonly phase?: string;
-  /** With `unavailable`, `lock_held` or `not_found`: a cause that a prompt retry does not cure. */
-  readonly reason?: 'disk_full' | 'not_a_lock' | 'node_left';
+  /** With `unavailable`, `no_leader`, `lock_held` or `not_found`: a cause that a prompt retry does not cure. */
+  readonly reason?: 'disk_full' | 'shard_lost' | 'key_locked' | 'not_a_lock' | 'node_left';
+  /** With the reasons `shard_lost` and `key_locked`: how long `shard` has been without a leader. */
+  readonly outageMs?: number;
 }
 
 export interface Failure {

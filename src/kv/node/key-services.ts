@@ -125,9 +125,8 @@ export class KeyServices {
       clusterId: () => maps.map?.clusterId ?? setup.clusterId,
       unixMs: () => clusterClock.unixMs(),
       shardOf,
-      unreachableShards: () =>
-        (maps.map?.shards ?? []).map(({ id }) => id).filter((id) => leaders.lacksMajority(id, maps.replicasOf(id))),
-      lockersOf: (names) => context.outages.lockersOf(names),
+      unreachableShards: () => context.outages.unreachable,
+      lockersOf: (names) => context.outages.locks.on(names).map(({ home }) => home),
       openSession: (sessionToken) => openSession(maps, sessionToken),
       execute,
       batch: (requests, context) => runBatch({ clock, rpc, executor, router: { execute }, shardOf }, requests, context),

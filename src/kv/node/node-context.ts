@@ -166,6 +166,7 @@ export async function openNodeContext(
     deadlines: clusterClock.deadlines,
     members: controllerNodes,
   });
+  const shardClient = new ShardClient({ clock, rpc, leaders, maps });
   const diskGuard: DiskSpaceGuard = new DiskSpaceGuard({
     self,
     clock,
@@ -213,8 +214,8 @@ export async function openNodeContext(
     capacity,
     diskGuard,
     controller,
-    shardClient: new ShardClient({ clock, rpc, leaders, maps }),
-    outages: new ShardOutages({ clock, transport, rpc, host, maps, liveness, health, electionTimeoutMs }),
+    shardClient,
+    outages: new ShardOutages({ clock, transport, rpc, host, maps, liveness, health, shardClient, electionTimeoutMs }),
     lockQueues: new LockQueues(clock),
     writeBarriers: new WriteBarriers(clock),
     throttle,

@@ -20,7 +20,7 @@ export class WatchServices {
   readonly service: WatchService;
 
   constructor(context: NodeContext, { raft, watch, maxWatchers, budget }: NodeSetup) {
-    const { self, clock, host, rpc, maps, clusterClock, diskGuard, health, isDown } = context;
+    const { self, clock, host, maps, clusterClock, diskGuard, health, isDown } = context;
     const nowMs = (): number => clusterClock.nowMs();
     // Cached per map, because every shard asks several times a second.
     let awaiting = { map: null as ShardMap | null, rebuilds: [] as ReturnType<typeof rebuildsOf> };
@@ -55,7 +55,7 @@ export class WatchServices {
       retention: this.retention,
       maxStalenessMs: 2 * raft.electionTimeoutMs,
     });
-    this.history = new HistoryClient({ clock, rpc, maps, health, retention: this.retention });
+    this.history = new HistoryClient({ ...context, retention: this.retention });
     const maxStreams = (): number => budget?.streams(host.size) ?? Number.POSITIVE_INFINITY;
     const progressLagMs = raft.electionTimeoutMs;
     this.service = new WatchService({
@@ -66,7 +66,7 @@ export class WatchServices {
       maxWatchers,
       maxStreams,
     });
-    health.onPoll(() => this.service.endCutOff());
+    health.onPoll(() => this.service.endInterrupted());
   }
 
   close(): void {

@@ -3,49 +3,14 @@ import { describe, expect, it } from 'vitest';
 import { leaseKey } from '../../../src/kv/api/format/lease-codec.js';
 import { scraperOf } from '../../support/scrape.js';
 import { errorOf, get, put, SimCluster } from '../../support/sim-cluster.js';
-import { SimRedis } from '../../support/sim-redis.js';
 import { dropMessages } from '../../support/transport/raft-frames.js';
 import { error, times } from '../redis/helpers.js';
 import { sleep } from '../snapshot/helpers.js';
-import { afterFirst, keyOn, readAll, send, transfer } from '../txn/helpers.js';
+import { afterFirst, readAll, send, transfer } from '../txn/helpers.js';
 import { batch, call } from './http-calls.js';
+import { LOST, PROMPT_MS, start } from './lost-shard-scene.js';
 
-const PROMPT_MS = 150;
-const LOST = 1;
 const TRY_AGAIN = error(/^TRYAGAIN/);
-
-async function start(fault: 'kill' | 'isolate') {
-  const cluster = await SimCluster.healthy({ nodes: 7, shards: 6 });
-  const { maps } = cluster.node('n1');
-  const [survivor, ...victims] = maps.membersOf(LOST) as [string, string, string];
-  const outsider = [...cluster.machines.keys()].find((id) => !maps.membersOf(LOST).includes(id))!;
-  const healthy = maps.map!.shards.find(({ id }) => !victims.some((node) => maps.membersOf(id).includes(node)))!.id;
-  // In a transaction, `first` is the anchor before `lost`, and `lost` before `last`.
-  const [first, lost, last] = [healthy, LOST, healthy].map((shard, i) => keyOn(cluster, shard, `redis/0/${i}-`)) as [
-    string,
-    string,
-    string,
-  ];
-  for (const key of [first, lost, last]) await cluster.put(survivor, key, '0');
-  await cluster.untilApplied();
-  const pass = (ms: number) => cluster.settle(sleep(cluster, ms));
-  const lose = (): void => {
-    for (const id of victims) cluster[fault](id);
-  };
-  const restore = async () => (fault === 'kill' ? cluster.start(victims[0]) : cluster.heal());
-  const promptly = async <T>(run: () => Promise<T>): Promise<T> => {
-    const startMs = cluster.scheduler.nowMs;
-    const result = await run();
-    expect(cluster.scheduler.nowMs - startMs, JSON.stringify(result)).toBeLessThan(PROMPT_MS);
-    return result;
-  };
-  const redis = new SimRedis(cluster);
-  /** Sends a pipeline whose keys are written as HTTP sees them. */
-  const pipeline = (node: string, ...commands: string[]) =>
-    redis.connect(node).run(...commands.map((command) => command.replaceAll('redis/0/', '')));
-  const nodes = [survivor, outsider];
-  return { cluster, nodes, survivor, outsider, victims, first, lost, last, pipeline, pass, lose, restore, promptly };
-}
 
 describe.each(['kill', 'isolate'] as const)('after the fault "%s" on two members', (fault) => {
   it('fails every kind of request at once, also on a node that has sent none', async () => {

@@ -1,6 +1,7 @@
 /** Watches across slot moves, retired shards, snapshots, lagging replicas and outages. */
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import { SimCluster } from '../../support/sim-cluster.js';
+import { LEVEL_3, NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
+import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 import { reshard } from '../scenarios/helpers.js';
 import { moveKey, ownerOf, rejection, TestWatch } from './test-watch.js';
 
@@ -12,27 +13,31 @@ afterEach(() => {
 const values = (key: string, count: number): string[] => Array.from({ length: count }, (_, i) => `${key}=${i}`);
 const only = (key: string, changes: string[]): string[] => changes.filter((change) => change.startsWith(`${key}=`));
 
-describe.each(['key=a', 'prefix=a'])('a watch with %s', (query) => {
+describe.each([
+  ['key=a', 'a'],
+  ['prefix=a', 'a'],
+  ['prefix=%7Ba%7D', '{a}1'],
+])('a watch with %s', (query, key) => {
   it('follows a key there and back, and through a shard that is created and retired', async () => {
     cluster = await SimCluster.healthy({ nodes: 4, shards: 2 });
     const bookmark = await TestWatch.bookmark(cluster, query);
     const live = await TestWatch.open(cluster, 'n4', query);
     const steps = [
-      () => moveKey(cluster, 'a', 1),
-      () => moveKey(cluster, 'a', 2),
+      () => moveKey(cluster, key, 1),
+      () => moveKey(cluster, key, 2),
       () => reshard(cluster, 3),
-      () => (ownerOf(cluster, 'a') === 3 ? null : moveKey(cluster, 'a', 3)),
+      () => (ownerOf(cluster, key) === 3 ? null : moveKey(cluster, key, 3)),
       () => reshard(cluster, 1),
       () => null,
     ];
     for (const [i, step] of steps.entries()) {
-      await cluster.put('n1', 'a', `${i}`);
+      await cluster.put('n1', key, `${i}`);
       await step();
     }
     expect(cluster.controller().retired()).toContain(3);
-    expect(await live.read(6)).toEqual(values('a', 6));
+    expect(await live.read(6)).toEqual(values(key, 6));
     for (const node of cluster.machines.keys()) {
-      expect(await (await TestWatch.open(cluster, node, bookmark)).read(6)).toEqual(values('a', 6));
+      expect(await (await TestWatch.open(cluster, node, bookmark)).read(6)).toEqual(values(key, 6));
     }
 
     cluster.watch.retentionMs = 1_000;
@@ -41,8 +46,8 @@ describe.each(['key=a', 'prefix=a'])('a watch with %s', (query) => {
       'retired shards to be deleted',
     );
     expect(await rejection(cluster, 'n2', bookmark)).toMatchObject({ status: 410 });
-    await cluster.put('n1', 'a', '6');
-    expect(await (await TestWatch.open(cluster, 'n2', `${query}&cursor=${live.cursor}`)).read(1)).toEqual(['a=6']);
+    await cluster.put('n1', key, '6');
+    expect(await (await TestWatch.open(cluster, 'n2', `${query}&cursor=${live.cursor}`)).read(1)).toEqual([`${key}=6`]);
   });
 
   it('reads writes and a move that reached the local replicas in snapshots', async () => {
@@ -59,13 +64,13 @@ describe.each(['key=a', 'prefix=a'])('a watch with %s', (query) => {
     cluster.isolate('n3');
     await cluster.scheduler.runFor(6_000);
     for (let i = 0; i < 200; i++) {
-      if (i === 100) await moveKey(cluster, 'a', 1);
-      await cluster.put('n1', 'a', `${i}`);
+      if (i === 100) await moveKey(cluster, key, 1);
+      await cluster.put('n1', key, `${i}`);
     }
     cluster.heal();
     await cluster.until(() => machines().every((machine) => !before.includes(machine)), 'snapshots on n3');
     await cluster.scheduler.runFor(500);
-    expect(await (await TestWatch.open(cluster, 'n3', bookmark)).read(200)).toEqual(values('a', 200));
+    expect(await (await TestWatch.open(cluster, 'n3', bookmark)).read(200)).toEqual(values(key, 200));
     await pinned.next('synced');
     expect(pinned.events.slice(-10)[0]!.event).toBe('reset');
   });
@@ -74,14 +79,37 @@ describe.each(['key=a', 'prefix=a'])('a watch with %s', (query) => {
     cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
     const first = await TestWatch.open(cluster, 'n1', query);
     cluster.isolate('n3');
-    await cluster.put('n1', 'a', '0');
+    await cluster.put('n1', key, '0');
     await first.read(1);
     cluster.scheduler.after(500, () => cluster.heal());
     const resumed = await TestWatch.open(cluster, 'n3', `${query}&cursor=${first.cursor}`);
     expect(resumed.cursor).toBe(first.cursor);
-    await cluster.put('n1', 'a', '1');
-    expect(await resumed.read(1)).toEqual(['a=1']);
+    await cluster.put('n1', key, '1');
+    expect(await resumed.read(1)).toEqual([`${key}=1`]);
   });
+});
+
+it('keeps the kind of a cursor for a hash tag across an upgrade, so that nodes of the previous release accept it', async () => {
+  cluster = await SimCluster.healthy({ nodes: 3, shards: 2, level: LEVEL_3 });
+  const restart = async (id: string) => {
+    cluster.kill(id);
+    cluster.machine(id).supportedLevel = NEWEST_LEVEL;
+    await cluster.start(id);
+    await cluster.untilHealthy();
+  };
+  for (const id of cluster.machines.keys()) await restart(id);
+  const query = 'prefix=%7Ba%7D';
+  const shardsIn = (bookmark: string): number => bookmark.split('.').length - 2;
+  const before = await TestWatch.bookmark(cluster, query);
+  unwrap(await cluster.settle(cluster.node('n1').admin.finalizeUpgrade({}, 8_000)));
+  await cluster.until(() => cluster.nodes.every(({ maps }) => maps.level === NEWEST_LEVEL), 'the upgrade');
+  const after = await TestWatch.bookmark(cluster, query);
+  expect([before, after].map(shardsIn)).toEqual([2, 1]);
+  await cluster.put('n1', '{a}1', '0');
+  await moveKey(cluster, '{a}1', 3 - ownerOf(cluster, '{a}1'));
+  await cluster.put('n1', '{a}1', '1');
+  for (const bookmark of [before, after])
+    expect(await (await TestWatch.open(cluster, 'n2', bookmark)).read(2)).toEqual(values('{a}1', 2));
 });
 
 it('keeps the order of two keys that swap shards', async () => {

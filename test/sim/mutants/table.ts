@@ -797,7 +797,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     name: 'watch-ignores-departure',
     property: 'a key watch follows its key to another shard',
     file: 'src/kv/data/watch/filter.ts',
-    find: "kind === 'key' && containsSlot(event.slots, slotOfKey(bytes))",
+    find: "kind !== 'prefix' && containsSlot(event.slots, slotOfKey(bytes))",
     replace: 'false',
     faults: ['slot_moves'],
     seconds: 15,

@@ -25,6 +25,7 @@ const KINDS = {
   restore_in_progress: CRITICAL,
   no_leader: CRITICAL,
   majority_lost: CRITICAL,
+  keys_locked: CRITICAL,
   tokens_expired: CRITICAL,
   shard_full: CRITICAL,
   removed_node_running: RISK,

@@ -1,5 +1,6 @@
 /** Converts keys and prefixes to ranges, and describes the cheapest way to list one. */
 
+import { slotOfKey } from '../../../shardctrl/model/slots.js';
 import type { WatchFilter } from '../watch/watch.js';
 import type { KeyRange } from './keys.js';
 
@@ -17,6 +18,17 @@ export const rangeOf = ({ kind, bytes }: WatchFilter): KeyRange => ({
   start: bytes,
   end: kind === 'key' ? Buffer.concat([bytes, Buffer.of(0)]) : prefixSuccessor(bytes),
 });
+
+/** Returns the slot of a range that holds one key, or whose keys all begin with the same hash tag. Otherwise null. */
+export function slotOfRange({ start, end }: KeyRange): number | null {
+  if (end === null) return null;
+  if (end.length === start.length + 1 && end.at(-1) === 0 && hasPrefix(end, start)) return slotOfKey(start);
+  const open = start.indexOf('{');
+  const close = open < 0 ? -1 : start.indexOf('}', open);
+  if (close <= open + 1) return null;
+  const tagged = start.subarray(0, close + 1);
+  return end.compare(prefixSuccessor(tagged)!) <= 0 ? slotOfKey(tagged) : null;
+}
 
 /** Returns the bound at which a page stops just short of `key`: the next page's start, or its end in a reverse list. */
 export const boundBefore = (key: Buffer, reverse: boolean): Buffer =>

@@ -105,6 +105,7 @@ export const problemSchema = component('Problem', {
   leader: z.string().optional(),
   phase: z.string().optional(),
   reason: z.string().optional(),
+  outage_ms: z.int().optional().describe('How long a lost shard has been without a leader'),
 });
 
 export const itemSchema = component('Item', {

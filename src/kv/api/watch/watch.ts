@@ -3,7 +3,8 @@ import type { ListedItem } from '../data/keys.js';
 import type { ApiError } from '../result.js';
 
 export interface WatchFilter {
-  readonly kind: 'key' | 'prefix';
+  /** `tag` is a prefix that contains a whole hash tag. Its keys share a slot, so the watch needs only that slot's shard. */
+  readonly kind: 'key' | 'prefix' | 'tag';
   readonly bytes: Buffer;
 }
 

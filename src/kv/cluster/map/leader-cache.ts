@@ -101,12 +101,6 @@ export class LeaderCache {
     return leader !== null && degradation(leader, group) < own && !isUnreachable(leader);
   }
 
-  /** True if at least half of the group's replicas are unreachable, and no local replica has a leader. */
-  lacksMajority(group: GroupId, replicas: readonly NodeId[]): boolean {
-    const unreachable = replicas.filter((node) => this.#options.isUnreachable(node));
-    return unreachable.length > 0 && 2 * unreachable.length >= replicas.length && this.#localView(group) === null;
-  }
-
   /** Filters out unreachable nodes, unless that leaves none. */
   reachable(nodes: readonly NodeId[]): readonly NodeId[] {
     const reachable = nodes.filter((node) => !this.#options.isUnreachable(node));

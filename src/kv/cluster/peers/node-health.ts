@@ -38,10 +38,6 @@ const CURRENT = 2;
 const LEADERLESS = 3;
 /** Older heartbeats do not prove that a group has a leader: their senders may have failed since. */
 const EVIDENCE_MS = 2_000;
-/** How long a majority must be unreachable to count as cut off. Gives peers time to respond after a process pause. */
-const CUT_OFF_MS = 3 * POLL_MS;
-/** After a start, it takes up to this long until an unreachable group counts as cut off. */
-const STARTING_MS = 5_000;
 const MAX_NAMED_GROUPS = 5;
 
 const NO_PROBLEMS: readonly Problem[] = [];
@@ -121,8 +117,6 @@ export class NodeHealth {
   readonly #progress = new WeakMap<Replica, ReplicaProgress>();
   /** By node, the last time at which it had a problem. */
   readonly #degradedAtMs = new Map<NodeId, number>();
-  /** The groups of which this node reaches no majority, and since when. */
-  #minoritySinceMs = new Map<GroupId, number>();
   #slowSync = { startedMs: -1, seenMs: Number.NEGATIVE_INFINITY, isRepeated: false };
   #problems = NO_PROBLEMS;
   #loggedCauses = '';
@@ -229,31 +223,11 @@ export class NodeHealth {
     return liveness.lastHeartbeat(node)?.leaderless?.includes(group) === true && liveness.isHealthy(node);
   }
 
-  /** True if this node reaches no majority of the group, and knows no leader of it. */
-  isCutOff(group: GroupId): boolean {
-    return this.#nowMs - (this.#minoritySinceMs.get(group) ?? this.#nowMs) >= CUT_OFF_MS;
-  }
-
-  /**
-   * True if this node can serve no shard, and other nodes may do better. A node that reaches most nodes is never
-   * isolated, or the outage of a cluster's only shard would take every node out of service.
-   */
-  get isIsolated(): boolean {
-    const { self, maps, liveness } = this.#options;
-    if (maps.map === null) return false;
-    const { nodes, shards } = maps.map;
-    const reached = nodes.filter(({ id }) => id === self || (liveness.responds(id) && liveness.isReachable(id)));
-    if (2 * reached.length > nodes.length) return false;
-    const isStarting = this.#nowMs < STARTING_MS;
-    return !shards.some(({ id }) => this.#knowsLeader(id) || !(isStarting || this.isCutOff(id)));
-  }
-
   #poll(): void {
     const { host, maps, stallTimeoutMs, fatal } = this.#options;
     this.#nowMs += POLL_MS;
     host.disk.advance(POLL_MS);
     this.#findLeaderless();
-    this.#findMinorities();
     this.slowness.poll(this.#options.clock.monotonicMs());
     this.#problems = this.#findProblems();
     this.#publish();
@@ -281,17 +255,6 @@ export class NodeHealth {
     const { self, maps } = this.#options;
     const groups = maps.map === null ? [] : groupsOf(maps.map).map(([group]) => group);
     this.#leaderless = groups.filter((group) => maps.membersOf(group).includes(self) && !this.#knowsLeader(group));
-  }
-
-  #findMinorities(): void {
-    const { maps } = this.#options;
-    const before = this.#minoritySinceMs;
-    this.#minoritySinceMs = new Map();
-    if (maps.map === null || maps.map.nodes.every(({ id }) => this.#options.liveness.responds(id))) return;
-    for (const { id } of maps.map.shards) {
-      if (this.#knowsLeader(id) || this.#reachesMajority(id)) continue;
-      this.#minoritySinceMs.set(id, before.get(id) ?? this.#nowMs);
-    }
   }
 
   #reachesMajority(group: GroupId): boolean {

@@ -3,13 +3,12 @@ import type { NodeId } from '../../../raft/index.js';
 import { hasAnyReplica } from '../../../shardctrl/index.js';
 import type { OutOfService } from '../../api/admin/cluster.js';
 import type { ShardMapCache } from '../map/shard-map-cache.js';
-import type { NodeHealth } from './node-health.js';
 import type { NodeLiveness } from './node-liveness.js';
 
 interface ServiceStateOptions {
   readonly self: NodeId;
   readonly maps: ShardMapCache;
-  readonly health: NodeHealth;
+  readonly outages: { readonly isIsolated: boolean };
   readonly liveness: NodeLiveness;
   readonly isRemoved: () => boolean;
 }
@@ -33,9 +32,9 @@ export class ServiceState {
 
   /** Null while the node is in service. */
   get reason(): OutOfService | null {
-    const { self, maps, health, isRemoved } = this.#options;
+    const { self, maps, outages, isRemoved } = this.#options;
     if (isRemoved()) return 'removed';
-    if (health.isIsolated) return 'isolated';
+    if (outages.isIsolated) return 'isolated';
     if (this.isStopping) return 'stopping';
     // Moving the replicas can take hours, during which an unready pod would block every eviction.
     return maps.map?.draining.includes(self) && !hasAnyReplica(maps.map, self) ? 'drained' : null;

@@ -1,20 +1,26 @@
 /**
- * Tracks how long each shard has been without a leader, from the nodes' heartbeats. Once that is longer than a request's
- * timeout, the request fails at once. Waiting would delay the requests for other shards that share its connection or
- * its batch. See docs/design/routing.md, "Lost shards".
+ * Judges whether this node can use a shard. Key requests, transactions, lists, watches, leases and Redis commands all
+ * use this judgement, so they agree with each other. It has three levels. See docs/design/routing.md, "Lost shards".
+ *
+ *   suspect       The first sign of trouble, which may be wrong. Work that has a choice avoids the shard, or probes it.
+ *   unreachable   This node reaches no majority of the members. The shard may still work beyond a partition, so
+ *                 streams end and let their clients try another node.
+ *   lost          The shard has had no leader for longer than an election takes. Once that is also longer than a
+ *                 request's timeout, the request fails at once. Waiting would delay the requests for other shards that
+ *                 share its connection or its batch.
  */
-import * as z from 'zod';
-import type { Clock, GroupId, NodeId, ReplicaHost, Transport } from '../../../raft/index.js';
+import type { GroupId, NodeId, Transport } from '../../../raft/index.js';
 import { shardName } from '../../../shardctrl/index.js';
 import type { ApiError } from '../../api/index.js';
+import { formatDuration } from '../../api/text/duration.js';
+import { quotedKey } from '../../api/text/key-json.js';
 import type { ShardMapCache } from '../map/shard-map-cache.js';
 import type { NodeHealth } from '../peers/node-health.js';
 import { HEARTBEAT_INTERVAL_MS, type NodeLiveness } from '../peers/node-liveness.js';
-import type { Rpc } from '../rpc/rpc.js';
 import { sharedRead } from '../rpc/shared-read.js';
-import { defineMethod, Method } from '../rpc/typed-rpc.js';
 import { shardMethods } from './shard-methods.js';
-import { kvMachineOf, shardReplicas } from './state-access.js';
+import { ShardProbes, type ShardProbesOptions } from './shard-probes.js';
+import { type StuckLock, StuckLocks, type StuckLocksOptions } from './stuck-locks.js';
 
 /** A shorter outage fails no request early, whatever its timeout. Heartbeats take this long to show that a node is lost. */
 const MIN_OUTAGE_MS = 3_000;
@@ -23,22 +29,16 @@ const ELECTION_TIMEOUTS = 8;
 /** A longer gap between two polls means that this process was paused. */
 const MAX_POLL_GAP_MS = 2_000;
 const PROBE_TIMEOUT_MS = 250;
-const LOCK_POLL_MS = 2_000;
-/** Limits the locked keys that one node reports. Requests for further ones wait until their timeout. */
-const MAX_LOCKED_KEYS = 4_096;
+/** A majority must be silent in this many polls to be unreachable. That gives peers time to respond after a process pause. */
+const UNREACHABLE_POLLS = 4;
+/** After a start, it takes up to this many polls until a silent majority counts as unreachable. */
+const STARTING_POLLS = 20;
 
-/** Returns the keys that transactions of the `homes` have locked on the receiver's leaders, each with its home. */
-const lockedKeysMethod = defineMethod(
-  Method.LockedKeys,
-  z.object({ homes: z.array(z.int()) }),
-  z.array(z.tuple([z.string(), z.int()])),
-);
+/** How an operator ends the outage of a lost shard. */
+export const LOST_SHARD_REMEDY = "restart its nodes, or run 'quorate recover' if they cannot return";
 
-interface ShardOutagesOptions {
-  readonly clock: Clock;
+interface ShardOutagesOptions extends ShardProbesOptions, StuckLocksOptions {
   readonly transport: Transport;
-  readonly rpc: Rpc;
-  readonly host: ReplicaHost;
   readonly maps: ShardMapCache;
   readonly liveness: NodeLiveness;
   readonly health: NodeHealth;
@@ -55,28 +55,27 @@ interface Outage {
 }
 
 export class ShardOutages {
+  readonly locks: StuckLocks;
   readonly #options: ShardOutagesOptions;
+  readonly #probes: ShardProbes;
   readonly #outages = new Map<GroupId, Outage>();
+  /** The shards whose latest call or probe has timed out. A shard with stalled disks sends heartbeats all the same. */
+  readonly #unresponsive = new Set<GroupId>();
+  /** For each shard with a silent majority and no known leader, the number of consecutive polls that have seen that. */
+  #silentPolls = new Map<GroupId, number>();
+  #polls = 0;
   /** The peers whose port is closed. Unlike a silent peer, they are not serving behind a partition. */
   readonly #exited = new Set<NodeId>();
-  /** For each key that a lost shard's transaction has locked on another shard, the lost shard. */
-  #lockedKeys = new Map<string, GroupId>();
-  #locksPolledMs = Number.NEGATIVE_INFINITY;
   #polledMs = Number.NEGATIVE_INFINITY;
   /** The end of this node's latest pause or isolation. The silence of peers before then says nothing about them. */
   #observingSinceMs = 0;
 
   constructor(options: ShardOutagesOptions) {
     this.#options = options;
+    this.locks = new StuckLocks(options);
+    this.#probes = new ShardProbes(options, (shard, hasResponded) => this.recordCall(shard, hasResponded));
     options.health.onPoll(() => this.#poll());
     options.transport.onPeer((peer, { kind }) => void this.#exited[kind === 'gone' ? 'add' : 'delete'](peer));
-    options.rpc.serve(lockedKeysMethod, ({ homes }) =>
-      shardReplicas(options.host)
-        .flatMap((replica) => (replica.isLeader ? kvMachineOf(replica).txns.allPrepared() : []))
-        .filter(({ id }) => homes.includes(id.home))
-        .flatMap(({ id, keys }) => keys.map(({ name }): [string, GroupId] => [name, id.home]))
-        .slice(0, MAX_LOCKED_KEYS),
-    );
   }
 
   /** True if every shard has a leader. Callers then need not work out the arguments of `check`. */
@@ -95,9 +94,25 @@ export class ShardOutages {
     return outage === undefined ? 0 : this.#options.clock.monotonicMs() - outage.sinceMs;
   }
 
-  /** True at the first sign of a lost majority. It may be wrong, so use it only to avoid a shard or to probe it. */
+  /** True if heartbeats or the local replica show that the shard has no leader now, if only during an election. */
+  lacksLeader(shard: GroupId): boolean {
+    const hasReplica = this.#options.host.has(shard);
+    return this.#outages.has(shard) || this.isUnreachable(shard) || (hasReplica && !this.#knowsLeader(shard));
+  }
+
+  /** True at the first sign of an outage. It may be wrong, so use it only to avoid a shard or to probe it. */
   isSuspect(shard: GroupId): boolean {
-    return this.#hasExited(shard) || this.durationMs(shard) > MIN_OUTAGE_MS;
+    return this.#unresponsive.has(shard) || this.#hasExited(shard) || this.durationMs(shard) > MIN_OUTAGE_MS;
+  }
+
+  /** Records whether the shard's leader has responded to a call before its timeout. */
+  recordCall(shard: GroupId, hasResponded: boolean): void {
+    this.#unresponsive[hasResponded ? 'delete' : 'add'](shard);
+  }
+
+  /** Resolves to true if the shard has a leader that reaches a majority. Takes at most half a second. */
+  responds(shard: GroupId): Promise<boolean> {
+    return this.#probes.responds(shard);
   }
 
   /** Resolves once a probe has shown whether the shard is back. Heartbeats show that only a second or two later. */
@@ -105,27 +120,61 @@ export class ShardOutages {
     await this.#outages.get(shard)?.probe();
   }
 
-  /** Returns the lost shards whose transactions have locked any of these keys, which are given by `lockName`. */
-  lockersOf(names: readonly string[]): GroupId[] {
-    return names.flatMap((name) => this.#lockedKeys.get(name) ?? []);
+  /** True if this node has reached no majority of the shard's members for some seconds, and knows no leader of it. */
+  isUnreachable(shard: GroupId): boolean {
+    return (this.#silentPolls.get(shard) ?? 0) >= UNREACHABLE_POLLS && this.#isMajoritySilent(shard);
+  }
+
+  get unreachable(): GroupId[] {
+    return [...this.#silentPolls.keys()].filter((shard) => this.isUnreachable(shard));
   }
 
   /**
-   * Returns null unless one of the shards has been lost for longer than `timeoutMs`. Heartbeats can be a second old, so
-   * such a shard is probed first. The promise resolves to the request's error, or to null if the shard is back.
+   * True if this node can serve no shard, and other nodes may do better. A node that reaches most nodes is never
+   * isolated, or the outage of a cluster's only shard would take every node out of service.
    */
-  check(shards: readonly GroupId[], timeoutMs: number): Promise<ApiError | null> | null {
-    const overdue = [...new Set(shards)].filter((shard) => this.#isLost(shard, timeoutMs));
+  get isIsolated(): boolean {
+    const { rpc, maps, liveness } = this.#options;
+    if (maps.map === null) return false;
+    const { nodes, shards } = maps.map;
+    const reached = nodes.filter(({ id }) => id === rpc.self || (liveness.responds(id) && liveness.isReachable(id)));
+    if (2 * reached.length > nodes.length) return false;
+    const isStarting = this.#polls < STARTING_POLLS;
+    return !shards.some(({ id }) => this.#knowsLeader(id) || !(isStarting || this.isUnreachable(id)));
+  }
+
+  /**
+   * Returns null unless a request needs a shard that has been lost for longer than `timeoutMs`. Heartbeats can be a
+   * second old, so such a shard is probed first. The promise resolves to the request's error, or to null if it is back.
+   * @param shards the shards that own the request's keys
+   * @param locks the stuck locks on those keys, whose homes the request needs too
+   */
+  check(shards: readonly GroupId[], locks: readonly StuckLock[], timeoutMs: number): Promise<ApiError | null> | null {
+    const needed = new Set([...shards, ...locks.map(({ home }) => home)]);
+    const overdue = [...needed].filter((shard) => this.#isLost(shard, timeoutMs));
     if (overdue.length === 0) return null;
-    return Promise.all(overdue.map((shard) => this.#outages.get(shard)!.probe())).then(() => {
-      const { maps, liveness } = this.#options;
-      const lost = overdue.filter((shard) => this.#isLost(shard, timeoutMs)).sort((a, b) => a - b);
-      if (lost.length === 0) return null;
-      const members = liveness.describeUnhealthy(maps.membersOf(lost[0]!));
-      const names = lost.map(shardName);
-      const detail = `no leader for ${names.join(', ')} for longer than the timeout${members && ` (${members})`}`;
-      return { code: 'no_leader', detail, shard: names[0]!, epoch: maps.epoch };
-    });
+    return Promise.all(overdue.map((shard) => this.refresh(shard))).then(() => this.errorOf(shards, locks, timeoutMs));
+  }
+
+  /** Like `check`, without the probe. */
+  errorOf(shards: readonly GroupId[], locks: readonly StuckLock[], timeoutMs = 0): ApiError | null {
+    const { maps, liveness } = this.#options;
+    const lost = [...new Set(shards)].filter((shard) => this.#isLost(shard, timeoutMs)).sort((a, b) => a - b);
+    const lock = lost.length > 0 ? undefined : locks.find(({ home }) => this.#isLost(home, timeoutMs));
+    const id = lock?.home ?? lost[0];
+    if (id === undefined) return null;
+    const shard = shardName(id);
+    const outageMs = Math.floor(this.durationMs(id));
+    const members = liveness.describeUnhealthy(maps.membersOf(id));
+    const outage = `for ${formatDuration(outageMs - (outageMs % 1_000))}${members && ` (${members})`}`;
+    const fields = { code: 'no_leader', shard, epoch: maps.epoch, outageMs } as const;
+    if (lock === undefined)
+      return { ...fields, reason: 'shard_lost', detail: `no leader for ${lost.map(shardName).join(', ')} ${outage}` };
+    const detail =
+      `key ${quotedKey(lock.key)} on ${shardName(maps.ownerOf(lock.slot))} is locked by a transaction that only ` +
+      `${shard} can decide, and ${shard} has had no leader ${outage}. The lock is released when ${shard} has a ` +
+      `majority again: ${LOST_SHARD_REMEDY}`;
+    return { ...fields, reason: 'key_locked', detail };
   }
 
   #isLost(shard: GroupId, timeoutMs = 0): boolean {
@@ -143,16 +192,41 @@ export class ShardOutages {
   readonly #isReachable = (node: NodeId): boolean =>
     node === this.#options.rpc.self || this.#options.liveness.isReachable(node);
 
+  #knowsLeader(shard: GroupId): boolean {
+    return (this.#options.host.get(shard)?.leaderNode ?? null) !== null;
+  }
+
+  #isMajoritySilent(shard: GroupId): boolean {
+    const { maps, liveness } = this.#options;
+    const members = maps.membersOf(shard);
+    return !this.#knowsLeader(shard) && 2 * members.filter((node) => liveness.responds(node)).length <= members.length;
+  }
+
+  /** Counts polls instead of reading the clock, so that a pause of this process does not look like silent peers. */
+  #countSilentPolls(): void {
+    const { maps, liveness } = this.#options;
+    this.#polls++;
+    const allRespond = maps.map?.nodes.every(({ id }) => liveness.responds(id)) ?? true;
+    const silent = allRespond ? [] : maps.map!.shards.filter(({ id }) => this.#isMajoritySilent(id));
+    this.#silentPolls = new Map(silent.map(({ id }) => [id, (this.#silentPolls.get(id) ?? 0) + 1]));
+  }
+
   #poll(): void {
-    const { clock, maps, health } = this.#options;
+    const { clock, maps } = this.#options;
+    this.#countSilentPolls();
     const nowMs = clock.monotonicMs();
     const wasPaused = nowMs - this.#polledMs > MAX_POLL_GAP_MS;
-    const { isIsolated } = health;
+    const { isIsolated } = this;
     this.#polledMs = nowMs;
     if (wasPaused || isIsolated) this.#observingSinceMs = nowMs;
     for (const shard of this.#outages.keys()) if (wasPaused || !maps.shard(shard)) this.#outages.delete(shard);
     for (const { id } of maps.map?.shards ?? []) this.#update(id, isIsolated);
-    if (nowMs - this.#locksPolledMs >= LOCK_POLL_MS) void this.#pollLocks();
+    // Callers avoid a suspect, so without a probe it could remain one after it has recovered.
+    for (const shard of this.#unresponsive) {
+      if (!maps.shard(shard)) this.#unresponsive.delete(shard);
+      else if (!this.#outages.has(shard) && !this.isUnreachable(shard)) void this.responds(shard);
+    }
+    void this.locks.poll(this.lost, () => maps.map!.nodes.map(({ id }) => id).filter(this.#isReachable));
   }
 
   #update(shard: GroupId, isIsolated: boolean): void {
@@ -173,25 +247,12 @@ export class ShardOutages {
   }
 
   async #probe(shard: GroupId): Promise<void> {
-    const { rpc, maps, health } = this.#options;
+    const { rpc, maps } = this.#options;
     const ask = (node: NodeId) => rpc.request(node, shardMethods.ready, { kind: 'ready', shard }, PROBE_TIMEOUT_MS);
     const results = await Promise.all(maps.replicasOf(shard).filter(this.#isReachable).map(ask));
+    if (results.some((result) => result.kind === 'reply' && result.value.ok)) this.recordCall(shard, true);
     if (results.some((result) => result.kind === 'reply' && (result.value.ok || result.value.leader !== null)))
       this.#outages.delete(shard);
-    else this.#update(shard, health.isIsolated);
-  }
-
-  /** Only a transaction's home can decide it, so the keys that a lost shard has locked stay locked until it returns. */
-  async #pollLocks(): Promise<void> {
-    const { clock, rpc, maps } = this.#options;
-    const homes = this.lost;
-    if (homes.length === 0) return this.#lockedKeys.clear();
-    this.#locksPolledMs = clock.monotonicMs();
-    const nodes = maps.map!.nodes.map(({ id }) => id).filter(this.#isReachable);
-    // Releases up to 0.4.0 reject the method. Requests for the keys that they lead then wait until their timeout.
-    const results = await Promise.all(
-      nodes.map((node) => rpc.request(node, lockedKeysMethod, { homes }, LOCK_POLL_MS)),
-    );
-    this.#lockedKeys = new Map(results.flatMap((result) => (result.kind === 'reply' ? result.value : [])));
+    else this.#update(shard, this.isIsolated);
   }
 }

@@ -117,7 +117,8 @@ export class Rpc {
   /** The peers whose latest direct reply to a `Get` was large. */
   readonly #sendsLargeValues = new Set<NodeId>();
   #onStall: (peer: NodeId) => void = NOOP;
-  readonly #suspects = new Set<NodeId>();
+  /** The peers that did not reply to their latest typed request, and to their latest heartbeat. */
+  readonly #suspects = { request: new Set<NodeId>(), heartbeat: new Set<NodeId>() };
   /** Requests that arrived before their handler was registered: peers connect while a node still reads its disk. */
   #early: EarlyRequest[] = [];
   #earlyBytes = 0;
@@ -140,6 +141,8 @@ export class Rpc {
     transport.onPeer((peer, event) => {
       if (event.kind === 'up') {
         this.#connected.add(peer);
+        // Suspects are tried last, so one that has merely restarted might never get the request that clears it.
+        for (const suspects of Object.values(this.#suspects)) suspects.delete(peer);
         this.#flushReplies(peer);
         return;
       }
@@ -177,16 +180,20 @@ export class Rpc {
     const result = await new Promise<CallResult>((done) =>
       this.call(to, method.id, pack(request), timeoutMs, done, span),
     );
-    // A node with a stalled disk or a saturated link still answers heartbeats, so those do not clear a suspect.
-    if (method.id !== Method.Hello) this.#suspects[result.kind === 'reply' ? 'delete' : 'add'](to);
+    // A node with a stalled disk or a saturated link still answers heartbeats, so those do not make up for a request.
+    this.#suspects[method.id === Method.Hello ? 'heartbeat' : 'request'][result.kind === 'reply' ? 'delete' : 'add'](
+      to,
+    );
     if (result.kind !== 'reply') return result;
     const parsed = method.response.safeParse(unpack(result.body));
     return parsed.success ? { kind: 'reply', value: parsed.data } : { kind: 'error', message: 'invalid response' };
   }
 
-  /** Sorts suspects to the end. A suspect is a peer that did not reply to the latest typed request. */
+  /** Sorts suspects to the end. A suspect is a peer that did not reply to its latest typed request or heartbeat. */
   suspectsLast(nodes: readonly NodeId[]): NodeId[] {
-    return nodes.toSorted((a, b) => Number(this.#suspects.has(a)) - Number(this.#suspects.has(b)));
+    const { request, heartbeat } = this.#suspects;
+    const rank = (node: NodeId): number => Number(request.has(node)) + Number(heartbeat.has(node));
+    return nodes.toSorted((a, b) => rank(a) - rank(b));
   }
 
   /** Registers a raw handler. `body` shares memory with other frames: copy it to keep it. */

@@ -2,7 +2,6 @@
 import type { Clock, ReplicaHost } from '../../../raft/index.js';
 import type { LeaseService, RequestContext, Result } from '../../api/index.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
-import type { ShardOutages } from '../../cluster/replica/shard-outages.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { withTimeout } from '../../cluster/rpc/waiting.js';
 import { EndedLeases, type EndedLeasesOptions } from './ended-leases.js';
@@ -18,7 +17,6 @@ const MAX_CLEANUP_WAIT_MS = 3_000;
 interface CoordinationOptions extends LockWaitsOptions, EndedLeasesOptions {
   readonly host: ReplicaHost;
   readonly maps: ShardMapCache;
-  readonly outages: ShardOutages;
   readonly heartbeatMs: number;
   /** The cluster time. */
   readonly nowMs: () => number;

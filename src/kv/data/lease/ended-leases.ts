@@ -7,8 +7,8 @@ import { decodeMembers, encodeMembers, leaseKey, membersKey } from '../../api/fo
 import type { LeaseMember, RequestContext, TxnOp } from '../../api/index.js';
 import { MAX_NARROW_TXN_KEYS } from '../../api/limits/cluster-limits.js';
 import { ok, type Result } from '../../api/result.js';
+import type { Components } from '../../cluster/replica/components.js';
 import { withTimeout } from '../../cluster/rpc/waiting.js';
-import { ShardProbes, type ShardProbesOptions } from './shard-probes.js';
 import {
   background,
   EMPTY_PUT,
@@ -25,7 +25,7 @@ const TIMEOUT_MS = 5_000;
 const TOGETHER_MS = 1_000;
 const CONCURRENT_RELEASES = 64;
 
-export type EndedLeasesOptions = StoreOptions & ShardProbesOptions;
+export type EndedLeasesOptions = StoreOptions & Components<'outages'>;
 
 /** The session positions from which replicas show the lease as gone, or null if some of it is left. */
 type Cleanup = ReadonlySet<string> | null;
@@ -35,12 +35,10 @@ const releaseOf = (lease: string, member: LeaseMember) =>
 
 export class EndedLeases {
   readonly #options: EndedLeasesOptions;
-  readonly #probes: ShardProbes;
   readonly #running = new Map<string, Promise<Cleanup>>();
 
   constructor(options: EndedLeasesOptions) {
     this.#options = options;
-    this.#probes = new ShardProbes(options);
   }
 
   /** The calls of `cleanUp` in progress, by lease. */
@@ -82,10 +80,10 @@ export class EndedLeases {
   }
 
   async #onAvailableShards(lease: string, members: readonly LeaseMember[]): Promise<LeaseMember[]> {
-    const { shardOf } = this.#options;
+    const { shardOf, outages } = this.#options;
     const home = shardOf(membersKey(lease));
     const shards = members.map(({ key }) => shardOf(key));
-    const responds = await Promise.all(shards.map((shard) => !shard || shard === home || this.#probes.responds(shard)));
+    const responds = await Promise.all(shards.map((shard) => !shard || shard === home || outages.responds(shard)));
     return members.filter((_, i) => responds[i]);
   }
 

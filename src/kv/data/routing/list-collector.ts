@@ -6,11 +6,10 @@ import {
   intersectSlots,
   SLOT_COUNT,
   type SlotRanges,
-  slotOfKey,
   subtractSlots,
 } from '../../../shardctrl/index.js';
-import { prefixSuccessor } from '../../api/data/key-range.js';
-import type { KeyRange, ListRangeRequest, RequestContext } from '../../api/index.js';
+import { slotOfRange } from '../../api/data/key-range.js';
+import type { ListRangeRequest, RequestContext } from '../../api/index.js';
 import { UNLIMITED } from '../../api/limits/allowance.js';
 import { hasReached } from '../../cluster/replica/session-position.js';
 import type { Deadline } from '../../cluster/rpc/deadline.js';
@@ -81,7 +80,8 @@ export class ListCollector {
     this.#call = call;
     this.#memory = memory;
     this.#obstacles = obstacles;
-    this.#slots = slotsOfRange(call.request);
+    const slot = slotOfRange(call.request);
+    this.#slots = slot === null ? ALL_SLOTS : [[slot, slot]];
   }
 
   /** The pages so far. Null at first and after `dropAll`: memory must then be reserved before the next `collect`. */
@@ -252,15 +252,6 @@ export class ListCollector {
 
 const contendedAt = ({ parts }: Coverage, next: Buffer | null) =>
   parts.filter((part) => part.source.lock === 'contended' && next !== null && part.next?.equals(next));
-
-/** Returns the slots that can have keys of the range: just one if all its keys begin with the same hash tag. */
-function slotsOfRange({ start, end }: KeyRange): SlotRanges {
-  const open = start.indexOf('{');
-  const close = open < 0 ? -1 : start.indexOf('}', open);
-  if (close <= open + 1 || end === null) return ALL_SLOTS;
-  const tagged = start.subarray(0, close + 1);
-  return end.compare(prefixSuccessor(tagged)!) <= 0 ? [[slotOfKey(tagged), slotOfKey(tagged)]] : ALL_SLOTS;
-}
 
 /**
  * Returns the most that one shard is asked for. Merging full pages from a thousand shards would block this node long

@@ -79,7 +79,9 @@ class Listing {
     while (hasTime) {
       if (!options.outages.isEmpty) {
         const shards = collector.missingShards.map(({ id }) => id);
-        const error = await options.outages.check(shards, Math.max(context.timeoutMs, leaderlessBound(request)));
+        // A page ends before a locked key, so the lock matters only once the list can get no further.
+        const locks = this.#obstacles.lockedShard === null ? [] : options.outages.locks.within(request);
+        const error = await options.outages.check(shards, locks, Math.max(context.timeoutMs, leaderlessBound(request)));
         if (error !== null) return { kind: 'failed', error };
       }
       if (collector.coverage === null) {

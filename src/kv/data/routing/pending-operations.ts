@@ -1,5 +1,6 @@
 /** Holds the router's operations from admission to their outcome. One timer drives all retries and timeouts. */
 import type { GroupId, Timer } from '../../../raft/index.js';
+import type { ApiError } from '../../api/index.js';
 import { UNLIMITED } from '../../api/limits/allowance.js';
 import type { Components } from '../../cluster/replica/components.js';
 import { Admission } from './admission.js';
@@ -41,6 +42,7 @@ const clientOf = ({ context }: Operation): string => (context.allowance ?? UNLIM
 export class PendingOperations {
   readonly #options: PendingOperationsOptions;
   readonly #startAttempt: (operation: Operation) => void;
+  readonly #stuckLockError: (operation: Operation) => ApiError | null;
   readonly #active = new InflightRequests();
   readonly #admission: Admission;
   readonly #waiting = new Set<Operation>();
@@ -48,7 +50,13 @@ export class PendingOperations {
   #wakeScheduled = false;
   #closed = false;
 
-  constructor(options: PendingOperationsOptions, startAttempt: (operation: Operation) => void) {
+  /** @param stuckLockError returns the error for an operation with a key that a lost shard keeps locked, or null */
+  constructor(
+    options: PendingOperationsOptions,
+    startAttempt: (operation: Operation) => void,
+    stuckLockError: (operation: Operation) => ApiError | null,
+  ) {
+    this.#stuckLockError = stuckLockError;
     this.#options = options;
     this.#startAttempt = startAttempt;
     this.#admission = new Admission(
@@ -174,13 +182,20 @@ export class PendingOperations {
     return leaders.leaderOf(shard) !== to || nowMs >= retryAtMs + attemptMs * (RESEND_BACKOFF ** maybeApplied - 1);
   }
 
+  #expire(operation: Operation): void {
+    const { maps, describeUnhealthy } = this.#options;
+    const lockError = operation.maybeApplied === 0 ? this.#stuckLockError(operation) : null;
+    if (lockError !== null) operation.fail({ slot: operation.slot, ...lockError });
+    else operation.expire(maps.epoch, describeUnhealthy(operation.awaitedShard));
+  }
+
   #sweep(): void {
     this.#sweeper = null;
     const now = this.#options.clock.monotonicMs();
     for (const operation of this.#active.all()) {
       if (operation.finished) continue;
       if (operation.deadlineMs <= now) {
-        operation.expire(this.#options.maps.epoch, this.#options.describeUnhealthy(operation.awaitedShard));
+        this.#expire(operation);
       } else if (now - operation.startedMs >= CANCELLABLE_MS && operation.context.isCancelled?.()) {
         operation.abandon(this.#options.maps.epoch, 'the request was cancelled');
       } else if (operation.retryAtMs <= now && this.#mayRetry(operation, now)) {

@@ -7,6 +7,7 @@ import type { NodeId, Replica, ReplicaHost } from '../../../raft/index.js';
 import type { GetRequest, KvOutcome, KvRequest, RequestContext, TxnOutcome } from '../../api/index.js';
 import { hasReached } from '../../cluster/replica/session-position.js';
 import type { ShardOutages } from '../../cluster/replica/shard-outages.js';
+import type { StuckLock } from '../../cluster/replica/stuck-locks.js';
 import { MAX_REQUEST_AGE_MS } from '../../cluster/rpc/deadline.js';
 import type { CallResult, Rpc } from '../../cluster/rpc/rpc.js';
 import { Method } from '../../cluster/rpc/typed-rpc.js';
@@ -38,6 +39,9 @@ interface RouterOptions extends PendingOperationsOptions, AttemptHandlerOptions 
   readonly outages: ShardOutages;
 }
 
+const keysOfRequest = (request: RoutedRequest) =>
+  request.kind === 'txn' ? keysOf(request.part) : [lockKey(request.key)];
+
 export class Router {
   readonly #options: RouterOptions;
   readonly #pending: PendingOperations;
@@ -47,7 +51,11 @@ export class Router {
 
   constructor(options: RouterOptions) {
     this.#options = options;
-    this.#pending = new PendingOperations(options, (operation) => this.#attempt(operation));
+    this.#pending = new PendingOperations(
+      options,
+      (operation) => this.#attempt(operation),
+      (operation) => (options.outages.isEmpty ? null : options.outages.errorOf([], this.#stuckLocksOf(operation))),
+    );
     this.#readTimeouts = new AdaptiveTimeout(options.attemptMs);
     this.#search = new LeaderSearch(options, () => this.wake());
     this.#handler = new AttemptHandler(options, this.#pending, this.#search);
@@ -111,12 +119,9 @@ export class Router {
     // A write that may have been applied keeps its time to learn the outcome. The others fail with a more specific error.
     if (operation.maybeApplied > 0 || (operation.addsData && isFull(shard))) return false;
     if (context.noForward && leaders.localReplica(shard) === undefined) return false;
-    const keys = request.kind === 'txn' ? keysOf(request.part) : [lockKey(request.key)];
-    const ignoresLocks = request.kind === 'get' && request.consistency === 'stale';
-    const lockers = ignoresLocks ? [] : outages.lockersOf(keys.map(({ name }) => name));
-    const shards = [...keys.map((key) => maps.ownerOf(key.slot)), ...lockers];
     const check = outages.check(
-      shards,
+      keysOfRequest(request).map((key) => maps.ownerOf(key.slot)),
+      this.#stuckLocksOf(operation),
       Math.max(context.timeoutMs, request.kind === 'get' ? leaderlessBound(request) : 0),
     );
     if (check === null) return false;
@@ -126,6 +131,11 @@ export class Router {
       error === null ? this.#pending.attemptNow(operation) : operation.reject(maps.epoch, { slot, ...error }),
     );
     return true;
+  }
+
+  #stuckLocksOf({ request }: Operation): StuckLock[] {
+    const ignoresLocks = request.kind === 'get' && request.consistency === 'stale';
+    return ignoresLocks ? [] : this.#options.outages.locks.on(keysOfRequest(request).map(({ name }) => name));
   }
 
   /** True if a host suspend or process pause may have delayed the request by more than `MAX_REQUEST_AGE_MS`. */

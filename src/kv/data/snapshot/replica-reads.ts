@@ -13,7 +13,7 @@ import type { SnapshotOptions } from './snapshot-service.js';
  * @param needsNoLeader true if the local replica can serve the request without a read barrier
  */
 export async function readShard<Request extends { readonly shard: GroupId; readonly timeoutMs: number }, Response>(
-  { maps, leaders, self }: SnapshotOptions,
+  { maps, leaders, rpc, self }: SnapshotOptions,
   { retry, deadline }: { readonly retry: Retry; readonly deadline: Deadline },
   method: RpcMethod<Request, Response | null>,
   request: NoInfer<Omit<Request, 'timeoutMs'>> & { readonly shard: GroupId },
@@ -34,16 +34,18 @@ export async function readShard<Request extends { readonly shard: GroupId; reado
     if (response !== null || deadline.isExpired()) return response;
   }
   const others = maps.replicasOf(shard).filter((node) => node !== self);
-  const leader = leaders.leaderOf(shard);
+  // A node without a replica may not know the leader. The map lists the preferred leader first, which is a better guess
+  // than any follower: a frozen follower would hold the read, although the shard works without it.
+  const leader = leaders.leaderOf(shard) ?? rpc.suspectsLast(others)[0];
   // Try the leader first, then each member: any of them can serve a read, and the leader may be unreachable.
-  const useLeader = leader !== null && leader !== self && retry.attempt === 1;
+  const useLeader = leader !== undefined && leader !== self && retry.attempt === 1;
   const to = useLeader ? leader : (retry.pick(others) ?? (canReadLocally ? self : undefined));
   return to === undefined ? null : readFrom(to);
 }
 
 /** Describes a read that timed out for lack of a map, or because of `failedShards`. Otherwise returns null. */
 export function unavailableError(
-  { maps, leaders }: SnapshotOptions,
+  { maps, outages }: SnapshotOptions,
   failedShards: readonly GroupId[],
   timeoutMs: number,
 ): ApiError | null {
@@ -52,7 +54,7 @@ export function unavailableError(
     return { code: 'unavailable', detail: 'this node has no shard map: the controller is unreachable', epoch };
   }
   if (failedShards.length === 0) return null;
-  const leaderless = failedShards.filter((shard) => leaders.leaderOf(shard) === null);
+  const leaderless = failedShards.filter((shard) => outages.lacksLeader(shard));
   // Sorted so that the message does not depend on the order of the failures.
   const reported = (leaderless.length > 0 ? leaderless : [...failedShards]).sort((a, b) => a - b);
   const shard = shardName(reported[0]!);

@@ -302,8 +302,9 @@ export class ReadOnlyTransactions {
     if (options.maps.map === null) return { error: unavailableError(options, [], context.timeoutMs)! };
     if (kept.size === 0) reading.slices = reading.plan();
     if (!options.outages.isEmpty) {
-      const awaited = reading.slices.flatMap(({ shard, names }) => [shard, ...options.outages.lockersOf(names)]);
-      const error = await options.outages.check(awaited, context.timeoutMs);
+      const owners = reading.slices.map(({ shard }) => shard);
+      const locks = reading.slices.flatMap(({ names }) => options.outages.locks.on(names));
+      const error = await options.outages.check(owners, locks, context.timeoutMs);
       if (error !== null) return { error, isFinal: true };
     }
     const shards = [...new Set(reading.slices.map(({ shard }) => shard))];

@@ -5,7 +5,6 @@ import { CONTROLLER_GROUP, ShardUnavailable } from '../../../shardctrl/index.js'
 import type { Span } from '../../api/telemetry/tracing.js';
 import { defineLeaderMethod } from '../../cluster/map/leader-call.js';
 import type { ShardClient } from '../../cluster/replica/shard-client.js';
-import { shardMethods } from '../../cluster/replica/shard-methods.js';
 import type { ShardOutages } from '../../cluster/replica/shard-outages.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
 import { Method } from '../../cluster/rpc/typed-rpc.js';
@@ -41,8 +40,6 @@ const txnMethod = defineLeaderMethod(
 export class RemoteShards {
   readonly #client: ShardClient;
   readonly #outages: ShardOutages;
-  /** Shards whose latest call timed out. */
-  readonly #unreachable = new Set<GroupId>();
 
   constructor(client: ShardClient, outages: ShardOutages) {
     this.#client = client;
@@ -69,7 +66,7 @@ export class RemoteShards {
 
   /** True if the shard failed recently or seems lost. */
   isSuspect(shard: GroupId): boolean {
-    return this.#unreachable.has(shard) || this.#outages.isSuspect(shard);
+    return this.#outages.isSuspect(shard);
   }
 
   /**
@@ -77,21 +74,18 @@ export class RemoteShards {
    * shard, so without a probe, retries would keep the keys of healthy shards locked throughout an outage.
    */
   async findUnreachable(shards: readonly GroupId[]): Promise<GroupId | null> {
-    for (const shard of shards) {
-      const probe = this.#client.call(shard, shardMethods.ready, { kind: 'ready', shard }, CALL_MS);
-      if ((await this.#track(shard, probe)) === null) return shard;
-    }
+    for (const shard of shards) if (!(await this.#outages.responds(shard))) return shard;
     return null;
   }
 
   async #track<T>(shard: GroupId, call: Promise<T>): Promise<T | null> {
     try {
       const reply = await call;
-      this.#unreachable.delete(shard);
+      this.#outages.recordCall(shard, true);
       return reply;
     } catch (error) {
       if (!(error instanceof ShardUnavailable)) throw error;
-      this.#unreachable.add(shard);
+      this.#outages.recordCall(shard, false);
       return null;
     }
   }

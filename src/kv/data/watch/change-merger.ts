@@ -2,7 +2,7 @@
  * Merges the histories of several shards for one watcher, keeping each key's changes in order while its slot moves.
  *
  * A prefix watch reads all shards, and passes an `arrived` marker only once it has read the source up to the freeze. A
- * key watch reads one shard, and jumps to the next at a `departed` marker.
+ * watch of a key or a hash tag reads one shard, and jumps to the next at a `departed` marker.
  */
 import type { GroupId } from '../../../raft/index.js';
 import type { LogPosition } from '../../../shardctrl/index.js';
@@ -73,7 +73,7 @@ export class ChangeMerger {
   /** Call when a shard was created or retired. */
   shardsChanged(): void {
     const { maps, filter } = this.#options;
-    if (filter.kind === 'key') return;
+    if (filter.kind !== 'prefix') return;
     const { newestShard, positions } = alignWithMap(this.cursor, maps);
     this.#newestShard = newestShard;
     for (const [shard, position] of positions) if (!this.#sources.has(shard)) this.#open(shard, position);

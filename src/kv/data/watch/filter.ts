@@ -6,10 +6,10 @@ import type { HistoryEvent } from '../../storage/store/index.js';
 
 type Marker = Exclude<HistoryEvent, { readonly key: Buffer }>;
 
-/** Prefix watches follow a move by its `arrived` marker, and key watches by `departed` (see change-merger.ts). */
+/** Prefix watches follow a move by its `arrived` marker, and watches of one slot by `departed` (see change-merger.ts). */
 function followsMarker({ kind, bytes }: WatchFilter, event: Marker): boolean {
   if (event.kind === 'arrived') return kind === 'prefix';
-  return kind === 'key' && containsSlot(event.slots, slotOfKey(bytes));
+  return kind !== 'prefix' && containsSlot(event.slots, slotOfKey(bytes));
 }
 
 /** The watchers that have equal filters. */
@@ -22,7 +22,7 @@ interface FilterBucket<T> {
 export class FilterIndex<T extends { readonly filter: WatchFilter }> {
   /** By kind and bytes. */
   readonly #buckets = new Map<string, FilterBucket<T>>();
-  /** The number of prefix buckets of each length. */
+  /** The number of prefix and tag buckets of each length. */
   readonly #prefixLengths = new Map<number, number>();
 
   get isEmpty(): boolean {
@@ -66,7 +66,9 @@ export class FilterIndex<T extends { readonly filter: WatchFilter }> {
     const text = event.key.toString('latin1');
     const buckets = [this.#buckets.get(`key ${text}`)];
     for (const length of this.#prefixLengths.keys()) {
-      if (length <= text.length) buckets.push(this.#buckets.get(`prefix ${text.slice(0, length)}`));
+      if (length > text.length) continue;
+      const prefix = text.slice(0, length);
+      buckets.push(this.#buckets.get(`prefix ${prefix}`), this.#buckets.get(`tag ${prefix}`));
     }
     return buckets.filter((bucket) => bucket !== undefined);
   }

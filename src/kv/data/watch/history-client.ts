@@ -6,6 +6,7 @@ import type { KeyRange } from '../../api/index.js';
 import { type Failure, ok, type Result } from '../../api/result.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import type { NodeHealth } from '../../cluster/peers/node-health.js';
+import type { ShardOutages } from '../../cluster/replica/shard-outages.js';
 import type { Deadline } from '../../cluster/rpc/deadline.js';
 import { Retry, type RetryOptions, type RetryPolicy } from '../../cluster/rpc/retry.js';
 import { delay } from '../../cluster/rpc/waiting.js';
@@ -27,6 +28,7 @@ const BEFORE_SPLIT: Sample = { index: 0, served: [], handoffs: [], view: null };
 interface HistoryClientOptions extends RetryOptions {
   readonly maps: ShardMapCache;
   readonly health: NodeHealth;
+  readonly outages: ShardOutages;
   readonly retention: Pick<Retention, 'keepsRetired'>;
 }
 
@@ -59,9 +61,12 @@ export class HistoryClient {
     return new Retry(this.#options, deadline, START_RETRY);
   }
 
-  /** Returns an error if this node is cut off from the shard. Waiting would only keep the client from moving on. */
-  cutOffFrom(shard: GroupId): Failure | null {
-    return this.#options.health.isCutOff(shard) ? unavailable(shard) : null;
+  /** Returns an error if the shard is lost or unreachable. Waiting would only keep the client from moving on. */
+  outageOf(shard: GroupId): Failure | null {
+    const { outages } = this.#options;
+    const error = outages.isEmpty ? null : outages.errorOf([shard], []);
+    if (error !== null) return { ok: false, error };
+    return outages.isUnreachable(shard) ? unavailable(shard) : null;
   }
 
   /**
@@ -84,7 +89,7 @@ export class HistoryClient {
     return unavailable(shard);
   }
 
-  /** Fails with `cursor_expired`, or with `unavailable` at the deadline or once this node is cut off. */
+  /** Fails with `cursor_expired`, with `unavailable` at the deadline, or with the result of `outageOf`. */
   read(shard: GroupId, range: HistoryRange, deadline: Deadline): Promise<Result<HistoryPage>> {
     return this.#read(shard, range, new Retry(this.#options, deadline, RETRY));
   }
@@ -116,7 +121,8 @@ export class HistoryClient {
       const isRetired = maps.retiredHistory(shard) !== undefined;
       let mayExist = false;
       for (const node of this.#replicasOf(shard)) {
-        if (this.cutOffFrom(shard)) return unavailable(shard);
+        const outage = this.outageOf(shard);
+        if (outage !== null) return outage;
         const result = await retry.request(node, watchMethods.read, () => request, range.waitMs);
         if (result.kind !== 'reply' || result.value === null) mayExist = true;
         else if (result.value !== 'expired') return ok(result.value);
@@ -143,13 +149,14 @@ export class HistoryClient {
     // A planned shard cannot respond before its split, so it counts as serving nothing. If the split has run and the
     // map is behind, the source no longer serves those slots either: the cut is incomplete, and the caller samples
     // again.
-    return isFormed(maps.shard(shard)) ? unavailable(shard) : ok({ ...BEFORE_SPLIT, shard, node: rpc.self });
+    if (!isFormed(maps.shard(shard))) return ok({ ...BEFORE_SPLIT, shard, node: rpc.self });
+    return this.outageOf(shard) ?? unavailable(shard);
   }
 
   async #sampleReplicas(shard: GroupId, keys: SampledKeys, retry: Retry): Promise<ShardSample | null> {
     const request = (timeoutMs: number) => ({ kind: 'sample', shard, ...keys, timeoutMs }) as const;
     for (const node of this.#replicasOf(shard)) {
-      if (this.cutOffFrom(shard)) break;
+      if (this.outageOf(shard)) break;
       const result = await retry.request(node, watchMethods.sample, request);
       if (result.kind === 'reply' && result.value !== null) return { ...result.value, shard, node };
     }

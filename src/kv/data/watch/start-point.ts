@@ -30,6 +30,10 @@ const FORGED = fail('invalid_argument', 'cursor (or Last-Event-ID) names shards 
 const newestShardOf = ({ map, retired }: ShardMapCache): GroupId =>
   Math.max(map?.shards.at(-1)?.id ?? 0, retired.at(-1) ?? 0);
 
+/** Returns the shards that a new watch must read. */
+export const shardsOf = (maps: ShardMapCache, { kind, bytes }: WatchFilter): GroupId[] =>
+  kind === 'prefix' ? maps.map!.shards.map(({ id }) => id) : [maps.ownerOf(slotOfKey(bytes))];
+
 /** Returns the log index after which no key changes in the shard. Infinity unless it has retired. */
 export function historyEndOf(maps: ShardMapCache, shard: GroupId): number {
   if (maps.shard(shard) !== undefined || !maps.retired.includes(shard)) return Number.POSITIVE_INFINITY;
@@ -52,7 +56,7 @@ export async function startAtCursor(
   deadline: Deadline,
 ): Promise<Result<StartPoint>> {
   const { maps, client } = options;
-  if (filter.kind === 'key' && from.positions.length > 1) return FORGED;
+  if (filter.kind !== 'prefix' && from.positions.length > 1) return FORGED;
   const failure = await awaitShard(options, from.newestShard, deadline);
   if (failure !== null) return failure;
   const cursor = filter.kind === 'prefix' ? alignWithMap(from, maps) : from;
@@ -86,12 +90,12 @@ export async function startNow(
   pin: boolean,
   deadline: Deadline,
 ): Promise<Result<StartPoint>> {
-  const slot = filter.kind === 'key' ? slotOfKey(filter.bytes) : null;
+  const slot = filter.kind === 'prefix' ? null : slotOfKey(filter.bytes);
   const keys = { range: rangeOf(filter), pin };
   const retry = client.retryUntil(deadline);
   for (;;) {
     const newestShard = newestShardOf(maps);
-    const shards = slot === null ? maps.map!.shards.map(({ id }) => id) : [maps.ownerOf(slot)];
+    const shards = shardsOf(maps, filter);
     const results = await Promise.all(shards.map((shard) => client.sample(shard, keys, retry)));
     const samples = results.flatMap((result) => (result.ok ? [result.value] : []));
     const failure = results.find((result) => !result.ok);
@@ -103,7 +107,7 @@ export async function startNow(
     if (maps.restoreError !== null) return { ok: false, error: maps.restoreError };
     // The shard responded but does not serve the key, so an ownership hint that led there is outdated.
     if (!failure && slot !== null) maps.dropHint(slot, shards[0]!);
-    if ((failure && shards.some((shard) => client.cutOffFrom(shard))) || !(await retry.again())) {
+    if ((failure && shards.some((shard) => client.outageOf(shard))) || !(await retry.again())) {
       return failure ?? fail('slot_moving', 'the watched slots were still migrating when the request timed out');
     }
   }

@@ -1,14 +1,18 @@
 /** Admits and tracks the watches that clients open on this node. See docs/design/watch.md. */
 
-import type { ApiError, RequestContext, WatchEvent, WatchRequest, WatchStream } from '../../api/index.js';
+import { LEVEL_4 } from '../../../shardctrl/index.js';
+import { rangeOf, slotOfRange } from '../../api/data/key-range.js';
+import type { ApiError, RequestContext, WatchEvent, WatchFilter, WatchRequest, WatchStream } from '../../api/index.js';
 import { type Allowance, UNLIMITED } from '../../api/limits/allowance.js';
 import { FairSet } from '../../api/limits/fair-set.js';
 import { fail, ok, type Result } from '../../api/result.js';
 import { TurnBudget } from '../../api/turn-budget.js';
 import { CursorCodec } from '../../api/watch/watch-cursor.js';
 import type { ControllerClient } from '../../cluster/map/controller-client.js';
+import type { ShardOutages } from '../../cluster/replica/shard-outages.js';
 import { sharedRead } from '../../cluster/rpc/shared-read.js';
 import { ShardFeeds } from './shard-feed.js';
+import { shardsOf } from './start-point.js';
 import { Watcher, type WatcherOptions } from './watcher.js';
 
 /** Limits the load that forged cursors can put on the controller. */
@@ -23,6 +27,7 @@ const DISPLACED: ApiError = {
 
 interface WatchServiceOptions extends Omit<WatcherOptions, 'feeds' | 'turnBudget' | 'refreshMap' | 'onClose'> {
   readonly controller: Pick<ControllerClient, 'map'>;
+  readonly outages: ShardOutages;
   readonly maxWatchers: number;
   /** The number of client connections that watches may currently hold. */
   readonly maxStreams: () => number;
@@ -53,10 +58,10 @@ export class WatchService {
   }
 
   async watch(request: WatchRequest, context: RequestContext): Promise<Result<WatchStream>> {
-    const { maps } = this.#options;
-    const rejection = this.#closed ? SHUTTING_DOWN : maps.noMapError;
-    if (rejection !== null) return { ok: false, error: rejection };
-    const codec = new CursorCodec(maps.map!.clusterId, request.filter);
+    const { maps, outages } = this.#options;
+    if (maps.noMapError !== null) return { ok: false, error: this.#closed ? SHUTTING_DOWN : maps.noMapError };
+    const filter = this.#narrow(request);
+    const codec = new CursorCodec(maps.map!.clusterId, filter);
     const cursor = request.cursor === null ? null : codec.decode(request.cursor);
     if (request.cursor !== null && cursor === null) {
       return fail(
@@ -64,6 +69,11 @@ export class WatchService {
         'cursor (or Last-Event-ID) is malformed, or is for another key, prefix or cluster',
       );
     }
+    const outage = outages.isEmpty
+      ? null
+      : await outages.check(shardsOf(maps, filter), outages.locks.within(rangeOf(filter)), 0);
+    const rejection = this.#closed ? SHUTTING_DOWN : outage;
+    if (rejection !== null) return { ok: false, error: rejection };
     const allowance = context.allowance ?? UNLIMITED;
     const overload = this.#makeRoom(allowance);
     if (overload !== null) return fail('overloaded', overload);
@@ -72,12 +82,25 @@ export class WatchService {
       this.eventCounts[event.kind]++;
       return request.encode(event);
     };
-    const watcher = new Watcher(this.#options, { ...request, encode }, codec, context);
+    const watcher = new Watcher(this.#options, { ...request, filter, encode }, codec, context);
     this.#watchers.add(watcher, allowance.client);
     const error = await watcher.start(cursor);
     if (error === null) return ok(watcher);
     watcher.close();
     return { ok: false, error };
+  }
+
+  /**
+   * Turns a prefix that lies within one slot into a `tag`, so that the watch does not depend on the other shards. The two
+   * kinds have different cursors, and nodes below feature level 4 reject those of a tag. A cursor keeps its kind.
+   */
+  #narrow({ filter, cursor }: WatchRequest): WatchFilter {
+    const { maps } = this.#options;
+    if (filter.kind !== 'prefix' || slotOfRange(rangeOf(filter)) === null) return filter;
+    const tag = { ...filter, kind: 'tag' } as const;
+    const isTag =
+      cursor === null ? maps.level >= LEVEL_4 : new CursorCodec(maps.map!.clusterId, tag).decode(cursor) !== null;
+    return isTag ? tag : filter;
   }
 
   /** Returns why there is no room for another watch, or null. At the limit, the client with the most loses one. */
@@ -93,10 +116,19 @@ export class WatchService {
       : "too many watches; raise the node's open file limit (ulimit -n) or memory";
   }
 
-  /** Ends the watches of shards from which this node is cut off, so that their clients resume on another node. */
-  endCutOff(): void {
-    const { feeds, client } = this.#options;
-    feeds.failWhere((shard) => client.cutOffFrom(shard));
+  /**
+   * Ends the watches that this node cannot keep current, so that their clients learn of it and try another node. Those
+   * are the watches that need an unavailable shard, or that cover a key which a lost shard keeps locked: the transaction
+   * may have committed, but its event cannot arrive.
+   */
+  endInterrupted(): void {
+    const { feeds, client, outages } = this.#options;
+    feeds.failWhere((shard) => client.outageOf(shard));
+    if (outages.locks.isEmpty) return;
+    for (const watcher of this.#watchers) {
+      const error = outages.errorOf([], outages.locks.within(watcher.range));
+      if (error !== null) watcher.end(error);
+    }
   }
 
   async #readMap(): Promise<boolean> {

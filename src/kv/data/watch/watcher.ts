@@ -89,7 +89,7 @@ export class Watcher implements WatchStream {
   async #reserve(hasInitialState: boolean, deadline: Deadline): Promise<ApiError | null> {
     const { readers, views, page } = this.#memory;
     const { filter, valueBytes } = this.#request;
-    const shards = filter.kind === 'key' ? 1 : this.#options.maps.map!.shards.length;
+    const shards = filter.kind === 'prefix' ? this.#options.maps.map!.shards.length : 1;
     const reserve = async (reservation: Reservation, bytes: number): Promise<ApiError | null> =>
       (await reservation.reserve(bytes, deadline.remainingMs / 2)) ? null : reservation.rejection;
     if (!hasInitialState) return reserve(readers, shards * READER_BYTES);
@@ -97,6 +97,10 @@ export class Watcher implements WatchStream {
     if ((await reserve(page, pageBytesFor(valueBytes))) !== null) return page.rejection;
     page.set(0);
     return (await reserve(readers, shards * READER_BYTES)) ?? reserve(views, shards * VIEW_BYTES);
+  }
+
+  get range(): KeyRange {
+    return rangeOf(this.#request.filter);
   }
 
   next(): Promise<string | null> {
@@ -162,7 +166,7 @@ export class Watcher implements WatchStream {
   async #sendInitialState(pinned: readonly ShardSample[]): Promise<boolean> {
     if (pinned.length === 0) return true;
     const { clock, client } = this.#options;
-    const range = rangeOf(this.#request.filter);
+    const { range } = this;
     const lagging = () => (this.#queue.isFull ? (this.#merger?.cursor.positions ?? []).map(([shard]) => shard) : []);
     const lease = new StartLease(clock, client, pinned, lagging);
     this.#lease?.close();

@@ -31,6 +31,7 @@ import { CLOCK_WARNING_MS } from '../../../api/telemetry/node-concerns.js';
 import { formatDuration } from '../../../api/text/duration.js';
 import { listText } from '../../../api/text/list.js';
 import type { PlanShards } from '../../../cluster/map/controller-methods.js';
+import { LOST_SHARD_REMEDY } from '../../../cluster/replica/shard-outages.js';
 import { reportedFault } from '../../../cluster/replica/stop-guard.js';
 import type { AdminContext } from '../admin-context.js';
 
@@ -71,7 +72,7 @@ export function assessCluster(seen: Observation, context: AdminContext): Cluster
   const findings = checks.flatMap((check) => [...check(seen, context)]);
   const servesKeys = findings.every(({ severity }) => severity !== 'critical');
   if (!seen.hasLeader(CONTROLLER_GROUP)) findings.push(...controllerOutage(seen, context, servesKeys));
-  const isOpen = !findings.some(({ code }) => code === 'tokens_expired' || code === 'restore_in_progress');
+  const isOpen = !findings.some(({ code }) => ['tokens_expired', 'restore_in_progress', 'keys_locked'].includes(code));
   findings.push(...redundancyFindings(seen, context, isOpen));
   findings.push(...seen.automation);
   findings.sort((a, b) => FINDING_CODES.indexOf(a.code) - FINDING_CODES.indexOf(b.code));
@@ -156,6 +157,20 @@ function* leaderFindings(seen: Observation, context: AdminContext) {
   const shards = seen.map.shards.flatMap(({ id }) => (seen.hasLeader(id) || seen.resharding.includes(id) ? [] : id));
   yield* about('no_leader', shards, 'has|have no leader and cannot serve');
   yield* lostMajorities('majority_lost', shards, seen, context);
+  const locks = stuckLocks(seen, context);
+  if (locks.length === 0) return;
+  // The keys are not named, because a token may read the status without being allowed to read them.
+  const keys = `${locks.length === 1 ? '1 key' : `${locks.length} keys`} on ${listed(locks.map(({ shard }) => shard))}`;
+  const homes = listed(locks.map(({ home }) => home));
+  const cause = `locked by transactions that only ${homes} can decide`;
+  const remedy = `the locks are released when that shard has a majority again: ${LOST_SHARD_REMEDY}`;
+  yield findingOf('keys_locked', `${keys} ${locks.length === 1 ? 'is' : 'are'} ${cause}; ${remedy}`);
+}
+
+/** The locks that lost shards hold on the keys of shards that have a leader. */
+function stuckLocks({ hasLeader }: Observation, { outages, maps }: AdminContext) {
+  const locks = outages.locks.all.map(({ slot, home }) => ({ shard: maps.ownerOf(slot), home }));
+  return locks.filter(({ shard, home }) => hasLeader(shard) && !hasLeader(home)).sort((a, b) => a.shard - b.shard);
 }
 
 /** Finds the groups that no election can help. No rebuild can either, because it needs a leader. */
@@ -200,7 +215,7 @@ function* controllerOutage(seen: Observation, context: AdminContext, servesKeys:
   yield* lostMajorities('controller_majority_lost', [CONTROLLER_GROUP], seen, context);
 }
 
-/** @param isOpen false if requests are rejected whatever the state of their shard */
+/** @param isOpen false if some requests are rejected although their shard has a leader */
 function* redundancyFindings(
   { map, hasLeader, replicaState, responds }: Observation,
   { health }: AdminContext,

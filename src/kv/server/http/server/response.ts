@@ -95,6 +95,7 @@ export function problemJson(error: ApiError, options: ProblemOptions = {}): stri
     leader: error.leader,
     phase: error.phase,
     reason: error.reason,
+    outage_ms: error.outageMs,
     ...options.extra,
   });
   return escapeInJson(json, NON_ASCII);

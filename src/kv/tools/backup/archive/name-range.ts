@@ -4,7 +4,7 @@ import { RESERVED_START } from '../../../api/data/reserved-keys.js';
 import type { WatchFilter } from '../../../api/watch/watch.js';
 
 /** One key, or all keys with a prefix. */
-export type Selection = WatchFilter;
+export type Selection = WatchFilter & { readonly kind: 'key' | 'prefix' };
 
 /** Includes `start` and excludes `end`. */
 export interface NameRange {

@@ -1,12 +1,12 @@
 /**
- * Finds the shards that do not respond. Callers share one probe per shard, and stop waiting for it at the same moment,
- * so a thousand leases with a key on an unavailable shard take no longer than one.
+ * Asks a shard's leader whether it reaches a majority, which shows an outage sooner than heartbeats do. Callers share one
+ * probe per shard, and stop waiting for it at the same moment, so a thousand of them take no longer than one.
  */
 import type { Clock, GroupId } from '../../../raft/index.js';
 import { ShardUnavailable } from '../../../shardctrl/index.js';
-import type { ShardClient } from '../../cluster/replica/shard-client.js';
-import { shardMethods } from '../../cluster/replica/shard-methods.js';
-import { withTimeout } from '../../cluster/rpc/waiting.js';
+import { withTimeout } from '../rpc/waiting.js';
+import type { ShardClient } from './shard-client.js';
+import { shardMethods } from './shard-methods.js';
 
 /** A shard counts as unavailable while its probe has been unanswered for longer than this. */
 const RESPONSE_MS = 500;
@@ -19,12 +19,17 @@ export interface ShardProbesOptions {
   readonly shardClient: Pick<ShardClient, 'call'>;
 }
 
+type ResultListener = (shard: GroupId, hasResponded: boolean) => void;
+
 export class ShardProbes {
   readonly #options: ShardProbesOptions;
+  readonly #onResult: ResultListener;
   readonly #results = new Map<GroupId, Promise<boolean>>();
 
-  constructor(options: ShardProbesOptions) {
+  /** @param onResult called when a probe ends, which can be after its callers have stopped waiting */
+  constructor(options: ShardProbesOptions, onResult: ResultListener) {
     this.#options = options;
+    this.#onResult = onResult;
   }
 
   /** Resolves to true if the shard has a leader that reaches a majority. */
@@ -40,9 +45,11 @@ export class ShardProbes {
       await shardClient.call(shard, shardMethods.ready, { kind: 'ready', shard }, PROBE_TIMEOUT_MS, RESPONSE_MS);
     } catch (error) {
       this.#results.delete(shard);
-      if (error instanceof ShardUnavailable) return false;
-      throw error;
+      if (!(error instanceof ShardUnavailable)) throw error;
+      this.#onResult(shard, false);
+      return false;
     }
+    this.#onResult(shard, true);
     void this.#results.get(shard)!.then((wasPrompt) => {
       if (wasPrompt) return void this.#results.delete(shard);
       this.#results.set(shard, Promise.resolve(true));
