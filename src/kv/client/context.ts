@@ -1,4 +1,5 @@
 /** Checks the client's options and wires the parts that all its methods share. */
+
 import { abortable, onAbort } from './abort.js';
 import { BOOLEAN, BYTES, checkOptions, checkType, FUNCTION, NUMBER, type OptionTypes, STRING } from './arguments.js';
 import { ClusterIdentity } from './calls/cluster-identity.js';
@@ -6,6 +7,7 @@ import { Coalescer } from './calls/coalescer.js';
 import { Dispatcher } from './calls/dispatcher.js';
 import { KeyTurns } from './calls/key-turns.js';
 import { LeaderDirectory } from './calls/leader-directory.js';
+import { NodeProbes } from './calls/node-probes.js';
 import { checkTimeout, RetryingCaller } from './calls/retrying-caller.js';
 import { Session } from './calls/session.js';
 import { type ClientClock, type ClientRandom, idGenerator, systemClock, systemRandom } from './system-ports.js';
@@ -105,11 +107,12 @@ export function createContext(options: QuorateClientOptions): ClientContext {
   };
   const identity = new ClusterIdentity({ send, clock, directory, endpoints, closed, clusterId, follow, onMove });
   const needsWitnesses = follow && direct !== true && endpoints.length === 1;
-  const ports = { send, clock, directory, identity, session, closed };
+  const probes = new NodeProbes({ send, clock, directory });
+  const ports = { send, clock, directory, identity, probes, session, closed };
   const dispatcher = new Dispatcher({ ...ports, token, needsWitnesses, fallback });
   const sender = coalesce ? new Coalescer(dispatcher, directory, clock) : dispatcher;
   return {
-    caller: new RetryingCaller({ sender, clock, random, directory, identity, closed, failFast, timeoutMs }),
+    caller: new RetryingCaller({ sender, clock, random, directory, identity, probes, closed, failFast, timeoutMs }),
     directory,
     identity,
     session,

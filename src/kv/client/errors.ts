@@ -13,8 +13,13 @@ export interface Problem {
   readonly epoch?: number;
   readonly leader?: string;
   readonly phase?: string;
-  /** With `unavailable`: `disk_full` if the shard has no disk space for the write. */
+  /**
+   * With `unavailable`: `disk_full` if the shard has no disk space for the write. With `no_leader`: `shard_lost` if
+   * `shard` has lost its majority, or `key_locked` if that lost shard keeps a key of another shard locked.
+   */
   readonly reason?: string;
+  /** With the reasons `shard_lost` and `key_locked`: how long `shard` has been without a leader. */
+  readonly outageMs?: number;
   /** With `precondition_failed`: the key's current revision, or null if it does not exist. */
   readonly revision?: string | null;
 }
@@ -88,6 +93,13 @@ export const isTransient = (error: unknown): boolean =>
   error instanceof QuorateError &&
   (error.retryable || ERRORS[error.code].retryable || ERRORS[error.code].status >= 500);
 
+/** A shard that regains its majority needs up to about this long to elect a leader. */
+const ELECTION_MS = 2_000;
+
+/** True if a node reports a lost shard whose outage is already too long for a call with this timeout to wait out. */
+export const outlastsTimeout = ({ outageMs }: Problem, timeoutMs: number): boolean =>
+  outageMs !== undefined && outageMs + ELECTION_MS >= timeoutMs;
+
 /** For an operation that cannot continue in the cluster that the client has moved to. */
 export const clusterReplaced = (): QuorateError =>
   new QuorateError({
@@ -115,7 +127,7 @@ export function readProblem(response: HttpResponse): Problem | null {
     return null;
   }
   if (!isFields(body) || !isCode(body['code'])) return null;
-  const { code, detail, title, retryable, shard, slot, epoch, leader, phase, reason } = body;
+  const { code, detail, title, retryable, shard, slot, epoch, leader, phase, reason, outage_ms: outageMs } = body;
   return {
     code,
     status: response.status,
@@ -127,6 +139,7 @@ export function readProblem(response: HttpResponse): Problem | null {
     ...(typeof leader === 'string' ? { leader } : {}),
     ...(typeof phase === 'string' ? { phase } : {}),
     ...(typeof reason === 'string' ? { reason } : {}),
+    ...(typeof outageMs === 'number' ? { outageMs } : {}),
     ...(code === 'precondition_failed' ? { revision: revisionOf(response) } : {}),
   };
 }

@@ -63,6 +63,7 @@ export type { LeaseGrant, LeaseInfo, LockInfo } from './coordination/lease-calls
 export type { Lock } from './coordination/lock.js';
 export type { LockOptions } from './coordination/lock-request.js';
 export type { Snapshot, SnapshotsOptions } from './coordination/snapshots.js';
+export type { StreamOptions } from './coordination/staleness.js';
 export type { TransactScope, TransactValue } from './coordination/transact.js';
 export type { Transaction, TxnJson, TxnResult, TxnResultJson } from './coordination/transaction.js';
 export type { WatchOptions } from './coordination/watch.js';

@@ -148,7 +148,8 @@ export class QuorateClient extends KeyClient {
    * Yields all keys of a small prefix as they were at one instant: first at once, and then after changes. A state has
    * all of a transaction's writes or none. States may be skipped, but none is older than the previous one.
    * @throws QuorateError `value_too_large` if the prefix exceeds one list page, of at most 1,000 keys and 4 MiB
-   * @throws QuorateError if the cluster is unavailable before the first state; later outages only delay the next one
+   * @throws QuorateError if the cluster is unavailable before the first state
+   * @throws QuorateError if the last state can no longer be kept current, unless `onStale` is given
    * @example for await (const state of client.snapshots({ prefix: 'config/' })) mode = state.get('config/mode')?.value;
    */
   snapshots(options: SnapshotsOptions): AsyncGenerator<Snapshot, void, void> {
@@ -167,7 +168,8 @@ export class QuorateClient extends KeyClient {
 
   /**
    * Yields every change of a key or prefix, once and in order per key, and reconnects as needed. Connects when
-   * iteration starts; the `synced` event marks the point from which no change is missed.
+   * iteration starts; the `synced` event marks the point from which no change is missed. During a long outage, the
+   * watch yields `stale`, and `synced` again once it has resumed.
    * @throws QuorateError if the first connection fails, or `cursor_expired` if changes were missed without `initial`
    * @example for await (const event of client.watch({ prefix: 'config/', initial: true })) console.log(event.type);
    */

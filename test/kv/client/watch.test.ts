@@ -40,10 +40,17 @@ test.each(['end', 'fail', 'hang'] as const)('resumes after the last complete eve
   });
 });
 
-test('reports an outage only before the first connection', async () => {
+test('throws for an outage before the first connection, and yields one stale event for a later one', async () => {
   const outage = Array(100).fill(new NotSent('refused'));
   expect(await follow(outage)).toMatchObject({ code: 'unavailable' });
-  expect((await follow([stream(frame('synced', '0')), ...outage, stream(put('1'))])).events).toEqual(['synced', '1=é']);
+  expect(
+    (await follow([stream(frame('synced', '0')), ...outage, stream(frame('synced', '0') + put('1'))])).events,
+  ).toEqual(['synced', 'stale', 'synced', '1=é']);
+});
+
+test('stays current behind a proxy that closes every connection before its first progress', async () => {
+  const connections = Array.from({ length: 100 }, () => stream(frame('synced', '0')));
+  expect((await follow(connections)).events).toEqual(['synced']);
 });
 
 test.each([

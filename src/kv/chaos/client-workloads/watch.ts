@@ -74,6 +74,8 @@ export function watch(env: Environment): ClientWorkload {
       );
     async function collect(events: AsyncIterable<WatchEvent>): Promise<void> {
       for await (const event of events) {
+        // A long outage interrupts the watch. It must deliver every change all the same.
+        if (event.type === 'stale' || event.type === 'synced') continue;
         if (event.type !== 'put' && event.type !== 'delete') throw new Error(`unexpected ${event.type} event`);
         const state = event.type === 'put' ? { value: String(event.value), version: event.version } : null;
         const change = { key: event.key.toString(), revision: event.revision, value: null, version: 0, ...state };

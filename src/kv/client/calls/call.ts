@@ -47,6 +47,8 @@ export interface CallResponse extends HttpResponse {
 export interface AttemptPlan extends Pick<HttpRequest, 'timeoutMs' | 'signal'> {
   /** The node of the previous attempt, or null for the first. */
   readonly avoid: string | null;
+  /** The node to use, instead of the directory's choice. */
+  readonly base?: string | undefined;
   /** The cluster that the attempt is meant for, or null if no node has responded yet. */
   readonly cluster: string | null;
   readonly connectMs: number;

@@ -1,18 +1,21 @@
 /** Sends one attempt to the best node, and updates the leader directory and the session from its response. */
 import type { RoutingView } from '../../api/index.js';
-import { ignore, sleep } from '../abort.js';
+import { childController, ignore, sleep } from '../abort.js';
 import type { ClientClock } from '../system-ports.js';
 import { type HttpSend, TlsFailure } from '../transport/http-send.js';
 import { classifyAttempt, isFromNode } from './attempt-outcome.js';
 import type { Attempt, AttemptPlan, Call } from './call.js';
 import type { ClusterIdentity } from './cluster-identity.js';
 import { type LeaderDirectory, SILENCE_MS } from './leader-directory.js';
+import type { NodeProbes } from './node-probes.js';
 import type { Session } from './session.js';
 
 /** The server times out this much earlier than the client, so that its more informative error arrives. */
 const RESPONSE_MARGIN_MS = 250;
 const MAX_SERVER_TIMEOUT_MS = 60_000;
 const REFRESH_TIMEOUT_MS = 3_000;
+/** If a read that any node can serve takes longer than this, the client checks whether its node is frozen. */
+const SLOW_READ_MS = 200;
 
 function targetOf(call: Call, nominalMs: number): string {
   const serverMs = Math.min(MAX_SERVER_TIMEOUT_MS, Math.max(nominalMs - RESPONSE_MARGIN_MS, nominalMs / 2));
@@ -29,6 +32,7 @@ interface DispatcherOptions {
   readonly clock: ClientClock;
   readonly directory: LeaderDirectory;
   readonly identity: ClusterIdentity;
+  readonly probes: NodeProbes;
   readonly session: Session;
   readonly token: string | undefined;
   /**
@@ -56,8 +60,13 @@ export class Dispatcher {
 
   /** Sends one attempt of the call. Never rejects: a failure is part of the result. */
   async attempt(call: Call, plan: AttemptPlan): Promise<Attempt> {
-    const attempt = await this.#exchange(call, targetOf(call, plan.nominalMs), plan);
     const { clock, directory, identity, needsWitnesses, fallback } = this.#options;
+    const target = targetOf(call, plan.nominalMs);
+    const mayMove =
+      call.safety === 'read' && call.slot === undefined && !call.waitMs && plan.avoid === null && directory.size > 1;
+    const attempt = await (mayMove
+      ? this.#exchangeUnlessFrozen(call, target, plan)
+      : this.#exchange(call, target, plan));
     if (needsWitnesses && (call.stream || clock.monotonicMs() - this.#createdMs > SHORT_LIVED_MS))
       directory.requireMap();
     // A client whose endpoints have never worked reports that, instead of hiding it by using other nodes.
@@ -86,6 +95,26 @@ export class Dispatcher {
     }
   }
 
+  /**
+   * Ends the attempt early if its node is frozen. A request without a key, such as a list, can go to any node. It would
+   * otherwise wait for a whole attempt at a node that no shard needs. A slow node that responds to a probe keeps the request.
+   */
+  async #exchangeUnlessFrozen(call: Call, target: string, plan: AttemptPlan): Promise<Attempt> {
+    const { clock, directory, probes } = this.#options;
+    const base = directory.pick(null, null);
+    const stop = childController(plan.signal);
+    let isPending = true;
+    const timer = clock.after(SLOW_READ_MS, async () => {
+      if ((await probes.isFrozen(base)) && isPending) stop.abort(new Error('the node does not respond'));
+    });
+    const attempt = await this.#exchange(call, target, { ...plan, base, signal: stop.signal });
+    isPending = false;
+    timer.cancel();
+    // This unsubscribes from the caller's signal, which an open stream still needs.
+    if (attempt.kind !== 'response' || attempt.response.stream === undefined) stop.abort();
+    return attempt;
+  }
+
   async #exchange(call: Call, target: string, plan: Omit<AttemptPlan, 'nominalMs'>): Promise<Attempt> {
     const { send, clock, directory, identity, session } = this.#options;
     const { avoid, cluster, connectMs, signal, trace } = plan;
@@ -93,7 +122,7 @@ export class Dispatcher {
     const [timeoutMs, longPoll] = [plan.timeoutMs + waitMs, waitMs > 0];
     const headers: Record<string, string> = { ...this.#credentials, ...call.headers, ...trace?.headers };
     if (cluster !== null) headers['X-Quorate-Cluster'] = cluster;
-    const base = directory.pick(slot, avoid);
+    const base = plan.base ?? directory.pick(slot, avoid);
     const sentMs = clock.monotonicMs();
     try {
       const url = base + target;

@@ -101,6 +101,11 @@ export class LeaderDirectory {
     return this.#hasNodeEndpoint ? [...new Set([...this.#candidates, ...nodes])] : this.#candidates;
   }
 
+  /** The addresses in use, without the suspects. */
+  get trusted(): string[] {
+    return this.#candidates.filter((base) => !this.#penalties.get(base)?.isSuspect);
+  }
+
   /** Forgets everything that was learned about a cluster. */
   reset(): void {
     for (const each of [this.#penalties, this.#silences, this.#leaders, this.#failing]) each.clear();

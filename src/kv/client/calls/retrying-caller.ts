@@ -6,7 +6,7 @@
  */
 import type { ErrorCode } from '../../api/index.js';
 import { abortable, childController, sleep } from '../abort.js';
-import { clusterReplaced, OutcomeUnknown, type Problem, QuorateError } from '../errors.js';
+import { clusterReplaced, OutcomeUnknown, outlastsTimeout, type Problem, QuorateError } from '../errors.js';
 import type { ClientClock, ClientRandom } from '../system-ports.js';
 import type { CallOptions } from '../types.js';
 import { activeTrace } from './active-trace.js';
@@ -16,6 +16,7 @@ import type { Attempt, Call, CallResponse } from './call.js';
 import type { ClusterIdentity } from './cluster-identity.js';
 import type { Dispatcher } from './dispatcher.js';
 import type { LeaderDirectory } from './leader-directory.js';
+import type { NodeProbes } from './node-probes.js';
 
 export interface CallerPorts {
   readonly sender: Pick<Dispatcher, 'attempt'>;
@@ -23,6 +24,7 @@ export interface CallerPorts {
   readonly random: ClientRandom;
   readonly directory: LeaderDirectory;
   readonly identity: ClusterIdentity;
+  readonly probes: NodeProbes;
   readonly closed: AbortSignal;
   /** See `QuorateClientOptions.failFast`. */
   readonly failFast: boolean;
@@ -76,6 +78,8 @@ interface CallState {
   unusable: Set<string> | null;
   /** Addresses at which another cluster has responded. */
   foreign: Set<string> | null;
+  /** A node's report that the call needs a lost shard, and the addresses that have failed since. */
+  lost: { readonly problem: Problem; readonly tried: Set<string> } | null;
   /** Longest time to a response. */
   slowestMs: number;
 }
@@ -149,9 +153,11 @@ export class RetryingCaller {
       connectFailures: 0,
       unusable: null,
       foreign: null,
+      lost: null,
       slowestMs: 0,
     };
     const trace = activeTrace();
+    let base: string | undefined;
     for (;;) {
       if (identity.needsDiscovery) await this.#discover(call, state, signal);
       const remainingMs = state.deadlineMs - clock.monotonicMs();
@@ -161,6 +167,7 @@ export class RetryingCaller {
         call.safety === 'once' || (call.longRunning === true && (state.timeouts > 0 || state.lastServerError !== null));
       const plan = {
         avoid: state.avoid,
+        base,
         cluster: identity.id,
         signal,
         trace,
@@ -183,8 +190,12 @@ export class RetryingCaller {
         }
       }
       const delayMs = this.#retryDelay(call, state, attempt, failure);
+      if (outlastsTimeout(failure.problem, timeoutMs)) state.lost ??= { problem: failure.problem, tried: new Set() };
+      // A write that may have been applied keeps its whole timeout to learn the outcome.
+      const isLost = state.lost !== null && state.uncertain === null;
+      base = isLost ? await abortable(this.#alternative(state.lost!, attempt.base), signal) : undefined;
       // The backoff ends early if the client switches to another cluster, where the next attempt can succeed.
-      await this.#wait(delayMs, signal, state.moved);
+      if (!isLost) await this.#wait(delayMs, signal, state.moved);
       this.#checkDeadline(call, state);
       if (state.moved.aborted) call = this.#carryOver(call, state);
     }
@@ -206,6 +217,13 @@ export class RetryingCaller {
     const options = { timeoutMs: Math.min(checkTimeout(timeoutMs), checkTimeLeft()), signal };
     // Check again afterwards: a request that was held up until the record expired conflicts with its own first attempt.
     return this.call(call, options, state.decode, state.uncertain).finally(checkTimeLeft);
+  }
+
+  /** Returns the next node to try for a lost shard. Throws the report of the loss if no node is left. */
+  async #alternative({ problem, tried }: NonNullable<CallState['lost']>, failedAt: string): Promise<string> {
+    const base = await this.#ports.probes.alternativeFor(problem.shard ?? '', tried.add(failedAt));
+    if (base === null) throw new QuorateError(problem);
+    return base;
   }
 
   /** Resolves after the delay, or when the client is closed or `until` aborts. Rejects with the reason of `signal`. */
@@ -241,6 +259,7 @@ export class RetryingCaller {
     state.lastServerError = null;
     state.unusable = null;
     state.foreign = null;
+    state.lost = null;
     return withoutSession(call);
   }
 

@@ -1,5 +1,5 @@
 /** Leader election: the leader is the holder of a lock. */
-import { CALL_OPTIONS, checkedKey, checkOptions, checkType, type KeyInput, STRING } from '../arguments.js';
+import { checkedKey, checkOptions, checkType, type KeyInput, STRING } from '../arguments.js';
 import type { ClientContext } from '../context.js';
 import type { KeyClient } from '../keys/key-client.js';
 import { checkedHolder } from '../keys/lock-keys.js';
@@ -7,6 +7,7 @@ import type { CallOptions } from '../types.js';
 import type { Lock } from './lock.js';
 import type { LockLeases } from './lock-leases.js';
 import { CAMPAIGN_OPTIONS, type LockOptions, LockRequest } from './lock-request.js';
+import { reportStale, STREAM_OPTIONS, type StreamOptions } from './staleness.js';
 import { Watch } from './watch.js';
 
 export class Election {
@@ -42,18 +43,25 @@ export class Election {
 
   /**
    * Yields the current leader and then every change. Null means that there is none.
+   * @throws QuorateError if the leader can no longer be observed, unless `onStale` is given
    * @example for await (const leader of election.observe()) console.log(leader);
    */
-  observe(options: CallOptions = {}): AsyncGenerator<string | null, void, void> {
-    checkOptions(options, CALL_OPTIONS);
-    const watch = new Watch(this.#context, this.#client, { ...options, key: this.#key, initial: true });
-    return watch.endWith(this.#leaders(watch));
+  observe(options: StreamOptions = {}): AsyncGenerator<string | null, void, void> {
+    checkOptions(options, STREAM_OPTIONS);
+    const { timeoutMs, signal } = options;
+    const watch = new Watch(this.#context, this.#client, { timeoutMs, signal, key: this.#key, initial: true });
+    return watch.endWith(this.#leaders(watch, options));
   }
 
-  async *#leaders(watch: Watch): AsyncGenerator<string | null, void, void> {
+  async *#leaders(watch: Watch, options: StreamOptions): AsyncGenerator<string | null, void, void> {
     let leader: string | null = null;
     let reported: string | null | undefined;
     for await (const event of watch.events()) {
+      if (event.type === 'stale') {
+        reportStale(options.onStale, event.error);
+        reported = undefined;
+        continue;
+      }
       if (event.type === 'put') leader = event.value === null ? leader : checkedHolder(this.#key, event);
       else if (event.type !== 'synced') leader = null;
       if (event.type === 'reset' || leader === reported) continue;

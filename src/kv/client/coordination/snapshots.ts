@@ -5,16 +5,18 @@
  */
 import { Signal } from '../../api/signal.js';
 import { abortable, childController, ignore, sleep } from '../abort.js';
-import { BYTES, CALL_OPTIONS, type KeyInput, keyBytes, type OptionTypes } from '../arguments.js';
+import { BYTES, type KeyInput, keyBytes, type OptionTypes } from '../arguments.js';
 import { backoffMs } from '../calls/backoff.js';
 import type { ClientContext } from '../context.js';
 import { clientError, isTransient, QuorateError } from '../errors.js';
 import type { KeyClient } from '../keys/key-client.js';
 import { MAX_PAGE_SIZE } from '../keys/ranges.js';
 import type { CallOptions, ListedKey } from '../types.js';
+import { isOverdue, reportStale, STREAM_OPTIONS, type StreamOptions } from './staleness.js';
 import { Watch } from './watch.js';
+import type { WatchEvent } from './watch-events.js';
 
-export interface SnapshotsOptions extends CallOptions {
+export interface SnapshotsOptions extends StreamOptions {
   /** Its keys must fit one list page: at most 1,000 keys and 4 MiB. */
   readonly prefix: KeyInput;
 }
@@ -22,7 +24,7 @@ export interface SnapshotsOptions extends CallOptions {
 /** The keys of a prefix at one instant, in byte order. The map's keys include the prefix. */
 export type Snapshot<T = Buffer> = Map<string, ListedKey<T>>;
 
-export const SNAPSHOTS_OPTIONS: OptionTypes<SnapshotsOptions> = { prefix: BYTES, ...CALL_OPTIONS };
+export const SNAPSHOTS_OPTIONS: OptionTypes<SnapshotsOptions> = { prefix: BYTES, ...STREAM_OPTIONS };
 /** An atomic list of a busy range delays its writers, so each list is followed by a pause that grows with its duration. */
 const PAUSE = { minMs: 20, listDurations: 2, maxMs: 1_000 } as const;
 
@@ -40,16 +42,22 @@ export class Snapshots {
   readonly #context: ClientContext;
   readonly #client: KeyClient;
   readonly #options: CallOptions;
+  readonly #onStale: StreamOptions['onStale'];
   readonly #prefix: Buffer;
   readonly #watch: Watch;
   readonly #changed = new Signal();
   /** True if an event has arrived since the last list began. */
   #isOutdated = false;
+  /** True from the watch's `stale` event until its next `synced`. */
+  #isWatchStale = false;
+  /** True if the consumer has been told that its last state is stale. */
+  #isStale = false;
 
-  constructor(context: ClientContext, client: KeyClient, { prefix, timeoutMs, signal }: SnapshotsOptions) {
+  constructor(context: ClientContext, client: KeyClient, { prefix, timeoutMs, signal, onStale }: SnapshotsOptions) {
     this.#context = context;
     this.#client = client;
     this.#options = { timeoutMs, signal };
+    this.#onStale = onStale;
     this.#prefix = keyBytes(prefix, 'prefix');
     this.#watch = new Watch(context, client, { prefix, timeoutMs, signal }, true);
   }
@@ -72,9 +80,13 @@ export class Snapshots {
         const startMs = clock.monotonicMs();
         const items = await this.#listWithRetries(stop.signal, previous === null);
         const endMs = clock.monotonicMs();
+        // A new state would tell the consumer that the stream is current. `synced` will trigger another list.
+        if (this.#isWatchStale) continue;
         // The events of one transaction can trigger several lists, which then return the same state.
         const version = JSON.stringify([identity.id, items.map(({ key, revision }) => [nameOf(key), revision])]);
-        if (version !== previous) yield new Map(items.map((item) => [nameOf(item.key), decode(item)]));
+        const isNew = version !== previous || this.#isStale;
+        this.#isStale = false;
+        if (isNew) yield new Map(items.map((item) => [nameOf(item.key), decode(item)]));
         previous = version;
         const pauseMs = Math.min(PAUSE.maxMs, Math.max(PAUSE.minMs, PAUSE.listDurations * (endMs - startMs)));
         await sleep(clock, Math.max(0, endMs + pauseMs - clock.monotonicMs()), stop.signal);
@@ -89,28 +101,43 @@ export class Snapshots {
   }
 
   /** Reads the watch regardless of the consumer's pace. Its first event is `synced`, which triggers the first list. */
-  async #drain(events: AsyncIterable<unknown>): Promise<void> {
-    for await (const _ of events) {
+  async #drain(events: AsyncIterable<WatchEvent>): Promise<void> {
+    for await (const event of events) {
+      if (event.type === 'stale') {
+        this.#isWatchStale = true;
+        this.#reportStale(event.error);
+        continue;
+      }
+      if (event.type === 'synced') this.#isWatchStale = false;
       this.#isOutdated = true;
       this.#changed.notifyAll();
     }
   }
 
-  /** Retries through an outage. Only the first list gives up at the timeout, so that a starting application can fail. */
+  #reportStale(error: QuorateError): void {
+    if (!this.#isStale) reportStale(this.#onStale, error);
+    this.#isStale = true;
+  }
+
+  /** Retries through an outage. The first list gives up at the timeout, so that a starting application can fail. */
   async #listWithRetries(signal: AbortSignal, isFirst: boolean): Promise<readonly ListedKey[]> {
-    const { clock, random, timeoutMs } = this.#context;
-    const deadlineMs = clock.monotonicMs() + (this.#options.timeoutMs ?? timeoutMs);
+    const { clock, random } = this.#context;
+    const timeoutMs = this.#options.timeoutMs ?? this.#context.timeoutMs;
+    const startMs = clock.monotonicMs();
     for (let failures = 0; ; failures++) {
+      let failure: QuorateError;
       try {
         const items = await this.#list(signal);
         if (items !== null) return items;
+        const detail = `a transaction kept a key with the prefix "${this.#prefix}" locked until the timeout`;
+        failure = new QuorateError({ code: 'unavailable', status: 503, detail, retryable: true });
       } catch (error) {
         if (isFirst || !isTransient(error)) throw error;
+        failure = error as QuorateError;
       }
-      if (isFirst && clock.monotonicMs() >= deadlineMs) {
-        const detail = `a transaction kept a key with the prefix "${this.#prefix}" locked until the timeout`;
-        throw new QuorateError({ code: 'unavailable', status: 503, detail, retryable: true });
-      }
+      const elapsedMs = clock.monotonicMs() - startMs;
+      if (isFirst && elapsedMs >= timeoutMs) throw failure;
+      if (isOverdue(failure, elapsedMs, timeoutMs)) this.#reportStale(failure);
       await sleep(clock, backoffMs(failures, random), signal);
     }
   }

@@ -11,8 +11,10 @@ export type WatchEvent<T = Buffer | null> = {
 } /** `value` is null only if it is above 4 KiB and has changed again, so that a later event follows. */ & (
   | ({ readonly type: 'put' } & ListedKey<T>)
   | { readonly type: 'delete' | 'expire'; readonly key: Buffer; readonly revision: string }
-  /** The watch is established, and any initial keys have been sent. */
+  /** The watch is established, and any initial keys have been sent. Also follows `stale` once the watch has resumed. */
   | { readonly type: 'synced' }
+  /** Changes are not arriving, for the reason in `error`. The watch keeps trying, and will miss none of them. */
+  | { readonly type: 'stale'; readonly error: QuorateError }
   /** Discard the state built from earlier events: the initial keys follow again. */
   | { readonly type: 'reset' }
   /** Only the cursor has advanced. */

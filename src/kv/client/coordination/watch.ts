@@ -20,6 +20,7 @@ import type { KeyClient } from '../keys/key-client.js';
 import { malformed } from '../responses.js';
 import type { CallOptions, ParseOptions } from '../types.js';
 import { ChunkReader } from './chunk-reader.js';
+import { isOverdue } from './staleness.js';
 import { createEventDecoder, type WatchEvent } from './watch-events.js';
 
 export interface WatchOptions extends CallOptions {
@@ -84,6 +85,10 @@ export class Watch {
   /** The node of the last connection. It may have ended the stream because it is cut off, so the next one avoids it. */
   #base: string | null = null;
   #everConnected = false;
+  /** Since when the watch has been without a working connection, on the monotonic clock. Null while it has one. */
+  #interruptedMs: number | null = null;
+  /** True from a `stale` event until the next `synced`. */
+  #isStale = false;
   /** What the consumer has received since the start or the last reset. */
   #phase: 'nothing' | 'partial' | 'synced';
 
@@ -141,7 +146,7 @@ export class Watch {
       for (let failures = 0; ; failures++) {
         for await (const event of this.#connection(stop.signal, firstDeadlineMs)) {
           stop.signal.throwIfAborted();
-          if (event.type !== 'synced' && event.type !== 'reset') failures = 0;
+          if (event.type !== 'synced' && event.type !== 'reset' && event.type !== 'stale') failures = 0;
           if (this.#advance(event)) yield event;
         }
         await sleep(clock, backoffMs(failures, random), stop.signal);
@@ -159,9 +164,16 @@ export class Watch {
     const phase = this.#phase;
     this.#cursor = cursor;
     if (type === 'progress') return this.#options.progress === true;
+    if (type === 'stale') {
+      const isNew = !this.#isStale;
+      this.#isStale = true;
+      return isNew;
+    }
     if (type === 'reset' || type === 'synced') {
+      const hasResumed = type === 'synced' && this.#isStale;
+      if (hasResumed) this.#isStale = false;
       this.#phase = type === 'reset' ? 'nothing' : 'synced';
-      return this.#phase !== phase;
+      return this.#phase !== phase || hasResumed;
     }
     if (phase === 'nothing') this.#phase = 'partial';
     return true;
@@ -171,33 +183,50 @@ export class Watch {
   async *#connection(signal: AbortSignal, firstDeadlineMs: number): AsyncGenerator<WatchEvent> {
     const { clock, directory, identity } = this.#context;
     const connection = childController(signal);
+    let isOpen = false;
+    let failure: QuorateError;
     try {
       const { chunks, base } = await this.#open(connection);
+      isOpen = true;
       const { moved } = identity;
       const unsubscribe = onAbort(moved, () => connection.abort());
       onAbort(connection.signal, unsubscribe);
       if (this.#cursor === '') yield { type: 'reset', cursor: '' };
       const decode = createEventDecoder();
+      let hasEvents = false;
       for (let chunk = await chunks.next(); chunk; chunk = await chunks.next()) {
         this.#everConnected = true;
         for (const event of decode(chunk)) {
           const complete = await this.#withValue(event, signal);
           if (moved.aborted) return;
+          hasEvents = true;
+          // Every connection begins with `synced` or `reset`, also if its node then turns out to be unable to serve it.
+          if (complete.type !== 'synced' && complete.type !== 'reset') this.#interruptedMs = null;
           yield complete;
         }
       }
       if (chunks.wasSilent) directory.recordFailure(base, null, 'suspect');
+      // A proxy may close a working connection before its first `progress`.
+      else if (hasEvents) this.#interruptedMs = null;
       if (!this.#everConnected && !signal.aborted && clock.monotonicMs() >= firstDeadlineMs) throw noEvents(base);
+      failure = noEvents(base);
     } catch (error) {
       if (this.#mustStartOver(error)) {
         this.#cursor = '';
         this.#sendsState = !this.#isTrigger;
+        return;
       }
       // Errors before the first event are not retried, or a wrong endpoint would look like a watch without changes.
-      else if (!this.#everConnected || !isTransient(error)) throw error;
+      if (!this.#everConnected || !isTransient(error)) throw error;
+      failure = error as QuorateError;
     } finally {
       connection.abort();
     }
+    this.#interruptedMs ??= clock.monotonicMs();
+    const timeoutMs = this.#options.timeoutMs ?? this.#context.timeoutMs;
+    // An error within a stream comes from one node. The next connection shows whether the other nodes agree.
+    if (isOverdue(isOpen ? null : failure, clock.monotonicMs() - this.#interruptedMs, timeoutMs))
+      yield { type: 'stale', error: failure, cursor: this.#cursor };
   }
 
   #mustStartOver(error: unknown): boolean {

@@ -9,6 +9,7 @@ import { withClient } from '../with-client.js';
 
 function fieldsOf(event: WatchEvent): object {
   if (event.type === 'put') return { ...itemFields(event), ...(event.value === null && { value_omitted: true }) };
+  if (event.type === 'stale') return { detail: event.error.detail };
   return 'key' in event ? { ...keyFields(event.key), revision: event.revision } : {};
 }
 
@@ -22,6 +23,7 @@ function lineOf(event: WatchEvent, colors: Colors): string {
 async function printEvent(format: OutputFormat, event: WatchEvent): Promise<void> {
   const document = { event: event.type, ...fieldsOf(event), cursor: event.cursor };
   if (format === 'table' && event.type === 'synced') return info('synced; watching for changes');
+  if (format === 'table' && event.type === 'stale') return info(`stale: ${event.error.detail}; retrying`);
   await printStreamed(format, document, (colors) => lineOf(event, colors));
 }
 

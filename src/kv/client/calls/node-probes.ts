@@ -1,0 +1,72 @@
+/**
+ * Asks nodes about their state when a call has reason to doubt the node that it went to. Calls that succeed promptly
+ * send no probe. A probe carries no token.
+ */
+import type { ClientClock } from '../system-ports.js';
+import type { HttpResponse, HttpSend } from '../transport/http-send.js';
+import type { LeaderDirectory } from './leader-directory.js';
+
+const PROBE_TIMEOUT_MS = 300;
+/** How long the result of a round of probes is used. */
+const RESULT_MS = 1_000;
+
+interface NodeProbesOptions {
+  readonly send: HttpSend;
+  readonly clock: ClientClock;
+  readonly directory: LeaderDirectory;
+}
+
+export class NodeProbes {
+  readonly #options: NodeProbesOptions;
+  #serving: { readonly untilMs: number; readonly addresses: Promise<string[]> } | null = null;
+  /** For each shard that no node could serve, the time until which one node's report of its loss is enough. */
+  readonly #lostUntilMs = new Map<string, number>();
+
+  constructor(options: NodeProbesOptions) {
+    this.#options = options;
+  }
+
+  /**
+   * Resolves to true if the node does not respond to a probe, while another node does. If both are silent, the cause is
+   * more likely this client's own link or event loop, and moving the call would not help.
+   */
+  async isFrozen(base: string): Promise<boolean> {
+    const other = this.#options.directory.pick(null, base);
+    const [own, others] = await Promise.all([this.#probe(base, '/livez'), this.#probe(other, '/livez')]);
+    return own === null && others !== null;
+  }
+
+  /**
+   * Returns a node that might serve a shard which another node has reported as lost, or null if none is left. During a
+   * partition, the shard may work on the other side, and a client can often reach both sides.
+   * @param tried the addresses at which the call has failed since that report
+   */
+  async alternativeFor(shard: string, tried: ReadonlySet<string>): Promise<string | null> {
+    const { clock } = this.#options;
+    for (const [each, untilMs] of this.#lostUntilMs) if (untilMs <= clock.monotonicMs()) this.#lostUntilMs.delete(each);
+    if (this.#lostUntilMs.has(shard)) return null;
+    const untried = this.#options.directory.trusted.some((base) => !tried.has(base));
+    const next = untried ? (await this.#findServing()).find((base) => !tried.has(base)) : undefined;
+    if (next === undefined) this.#lostUntilMs.set(shard, clock.monotonicMs() + RESULT_MS);
+    return next ?? null;
+  }
+
+  /** Leaves out frozen and isolated nodes, each of which would hold the call for a whole attempt. */
+  #findServing(): Promise<string[]> {
+    const { clock, directory } = this.#options;
+    if (this.#serving !== null && clock.monotonicMs() < this.#serving.untilMs) return this.#serving.addresses;
+    const probes = directory.trusted.map(async (base) => {
+      const response = await this.#probe(base, '/readyz?serving');
+      if (response === null) directory.recordFailure(base, null, 'suspect');
+      return response === null || response.status >= 500 ? [] : [base];
+    });
+    const addresses = Promise.all(probes).then((found) => found.flat());
+    this.#serving = { untilMs: clock.monotonicMs() + RESULT_MS, addresses };
+    return addresses;
+  }
+
+  #probe(base: string, path: string): Promise<HttpResponse | null> {
+    const request = { method: 'GET', url: base + path, headers: {}, timeoutMs: PROBE_TIMEOUT_MS } as const;
+    return this.#options.send(request).catch(() => null);
+  }
+}
