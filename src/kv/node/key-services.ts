@@ -5,7 +5,6 @@ import { isReadOnly } from '../api/data/keys.js';
 import type { KvService } from '../api/index.js';
 import { LocalExecutor } from '../cluster/replica/local-executor.js';
 import { Proposer } from '../cluster/replica/proposer.js';
-import { countReads } from '../cluster/replica/request-counter.js';
 import { Broadcaster } from '../data/broadcast/broadcaster.js';
 import { CursorTable } from '../data/broadcast/cursor-table.js';
 import { peerQueries } from '../data/broadcast/peer-queries.js';
@@ -21,6 +20,7 @@ import { transact } from '../data/routing/transact.js';
 import { serveEstimates } from '../data/snapshot/key-estimates.js';
 import { reserve } from '../data/snapshot/reserve.js';
 import { SnapshotService } from '../data/snapshot/snapshot-service.js';
+import { servePartReads } from '../data/txn/part-reader.js';
 import { ReadOnlyTransactions } from '../data/txn/read-only.js';
 import { Transactions } from '../data/txn/transactions.js';
 import type { WatchService } from '../data/watch/watch-service.js';
@@ -85,7 +85,8 @@ export class KeyServices {
     });
     this.snapshots = new SnapshotService(context, (keys) => this.transactions.coordinator.ended(keys));
     const lists = new ListService(this.snapshots);
-    const readOnly = new ReadOnlyTransactions(this.snapshots, setup.readBytes, (keys) => countReads(this.meter, keys));
+    const readOnly = new ReadOnlyTransactions(this.snapshots, setup.readBytes);
+    servePartReads({ snapshots: this.snapshots, load: this.meter });
     const timed = async <T>(read: Promise<T>, succeeded: (outcome: T) => boolean): Promise<T> => {
       const startedMs = clock.monotonicMs();
       const outcome = await read;

@@ -1,26 +1,24 @@
 /**
- * Runs transactions that write nothing as snapshot reads, on any replicas and without a log entry or a lock. Their
- * idempotency key is ignored: a repeat reads again. See docs/design/snapshot-reads.md.
+ * Runs transactions that write nothing, on any replicas and without a log entry or a lock. Shards keep no old versions
+ * of a key, so a read of several shards works in *rounds*:
+ *
+ * 1. Read the keys in *slices*, each of which is one call to one shard (see part-reader.ts).
+ * 2. Once all slices have been read, *confirm* with each replica that its keys have not changed since.
+ *
+ * If all replicas confirm, the results were true at the instant between the two steps. Otherwise another round follows.
+ * An idempotency key is ignored, because a repeat can simply read again. See docs/design/snapshot-reads.md.
  */
 
-import * as z from 'zod';
-import { type GroupId, type Replica, readBarrier } from '../../../raft/index.js';
-import { SlotState, shardName, slotOfKey, slotsOf } from '../../../shardctrl/index.js';
+import type { GroupId } from '../../../raft/index.js';
+import { shardName, slotOfKey, slotsOf } from '../../../shardctrl/index.js';
 import type { ApiError, KvOutcome, ReadKeysRequest, RequestContext, TxnOutcome, TxnRequest } from '../../api/index.js';
 import { MAX_NARROW_TXN_KEYS, MAX_TXN_KEYS, MAX_TXN_RESULT_BYTES } from '../../api/limits/cluster-limits.js';
-import { awaitUnlock } from '../../cluster/replica/locked-reads.js';
-import { positionOf } from '../../cluster/replica/session-position.js';
-import { readState } from '../../cluster/replica/state-access.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { Retry, type RetryPolicy } from '../../cluster/rpc/retry.js';
-import { defineMethod, Method, type RequestOf } from '../../cluster/rpc/typed-rpc.js';
 import {
   conclude,
-  decodePart,
   encodePart,
-  type KvStateMachine,
   keysOf,
-  type LockKey,
   lockKey,
   type ReadPart,
   type ShardPart,
@@ -29,95 +27,84 @@ import {
   type TxnPart,
 } from '../../storage/store/index.js';
 import { lockedError, overdueError } from '../routing/operation.js';
-import { bytes } from '../routing/page-reader.js';
 import { conflictError, readShard, unavailableError } from '../snapshot/replica-reads.js';
 import type { Conflict } from '../snapshot/snapshot-methods.js';
 import { SnapshotRead } from '../snapshot/snapshot-read.js';
-import { isFresh, type SnapshotService } from '../snapshot/snapshot-service.js';
+import type { SnapshotService } from '../snapshot/snapshot-service.js';
+import { type PartRequest, type PartResponse, readPartMethod } from './part-reader.js';
 
-/** The timeout doubles after every second timeout, by which time more than one replica has been tried. */
+/**
+ * A call that times out may have met a slow replica, so the next call tries another replica with the same timeout. If
+ * that call times out too, the read itself is probably slow, and the timeout doubles.
+ */
 const RETRY: RetryPolicy = {
   delayMs: 20,
   maxDelayMs: 100,
   attemptMs: (timeouts) => 1_000 * 2 ** Math.floor(timeouts / 2),
 };
 
-/** The size at which a divided slice aims. On a slow link, responses of the maximum size would run into that timeout. */
+/**
+ * A slice whose values exceed one response is divided into slices of about this size. On a slow link, responses of the
+ * maximum size would exceed the timeout in `RETRY`.
+ */
 const DIVIDED_SLICE_BYTES = MAX_TXN_RESULT_BYTES / 4;
-
-const responseSchema = z.discriminatedUnion('kind', [
-  z.object({
-    kind: z.literal('read'),
-    vote: z.custom<ReadPart['vote']>((vote) => typeof vote === 'object' && vote !== null),
-    clockMs: z.number(),
-    expiresMs: z.number(),
-    index: z.number(),
-    position: z.string(),
-  }),
-  z.object({ kind: z.literal('not_serving'), slot: z.number(), isImporting: z.boolean() }),
-  z.object({ kind: z.literal('too_large'), detail: z.string() }),
-  /** Both mean that a key is locked. See `SnapshotService.isStuck`. */
-  z.object({ kind: z.enum(['stuck', 'locked']) }),
-]);
-type PartResponse = z.infer<typeof responseSchema>;
-
-const readMethod = defineMethod(
-  Method.ReadPart,
-  z.object({
-    shard: z.number(),
-    part: bytes,
-    /** Set if the part is one get per key. */
-    knownRevisions: z.array(z.number()).optional(),
-    isAlone: z.boolean(),
-    mayLag: z.boolean(),
-    timeoutMs: z.number(),
-  }),
-  responseSchema.nullable(),
-);
 
 /** The keys of one call to a shard. */
 interface Slice {
   readonly shard: GroupId;
+  /** The keys as Latin-1 strings. */
   readonly names: string[];
   readonly slots: readonly number[];
-  encode(): Pick<RequestOf<typeof readMethod>, 'part' | 'knownRevisions'>;
+  encode(): Pick<PartRequest, 'part' | 'knownRevisions'>;
   /**
-   * Takes the results, which replace any earlier ones. If they are too large, returns smaller slices to read instead,
-   * or the error's detail.
+   * Stores the slice's results, replacing those of an earlier round, and returns undefined. If the values are too
+   * large, it returns smaller slices to read instead, or the error's detail if dividing cannot help.
    */
   accept(read: ReadPart): Slice[] | string | undefined;
 }
 
-/** The latest evaluation of a transaction on each shard, by the shard's name. */
+/** By the name of each shard: the transaction's comparisons and gets on that shard, with their latest results. */
 type Parts = Map<string, ShardPart & ReadPart>;
 
+/** True if the comparisons hold on all shards. */
 const allHold = (parts: Parts): boolean => [...parts.values()].every(({ vote }) => vote.holds);
 
-/** Where and when a slice was read. */
+/** Where and when a slice was read, which its confirmation needs. The values have gone to `Slice.accept`. */
 type Read = Omit<Extract<PartResponse, { kind: 'read' }>, 'vote'> & { readonly slice: Slice; readonly node: string };
 type SliceResponse = Read | Exclude<PartResponse, { kind: 'read' }> | null;
 
-/** Why a round has no result: it is repeated at once after conflicts, and otherwise after a delay. */
+/** Why a round has no result. */
 interface Setback {
   /** What to report if there is no time for another round. */
   readonly error: ApiError;
+  /** True if another round would be futile, because a shard that the read needs is lost. */
   readonly isFinal?: boolean;
+  /**
+   * Set if the round has met writes or locks, in which case the next round starts at once. Otherwise it waits first.
+   */
   readonly retry?: { readonly conflicts: Conflict[]; readonly shards: GroupId[] };
 }
 
+/** The state of one read across its rounds. */
 interface Reading {
   /** Divides the keys by their current shards. */
   readonly plan: () => Slice[];
   slices: Slice[];
-  /** The reads that the next round only has to confirm. */
+  /**
+   * The slices that have been read and are not known to have changed. A round only confirms these, and reads the
+   * others.
+   */
   readonly kept: Map<Slice, Read>;
   readonly context: RequestContext;
   readonly deadline: Deadline;
   readonly retry: Retry;
   readonly snapshot: SnapshotRead;
-  /** The cluster time at arrival, or 0 if it is not synced. The result must have no key that had expired by then. */
+  /**
+   * The cluster time at which the request arrived, or 0 if this node's clock is not synchronized. The result must not
+   * contain a key that had expired by then.
+   */
   readonly expiredByMs: number;
-  /** The reads of an earlier round whose confirmation found nothing but expired keys. */
+  /** The reads of the previous round, if their confirmation found no write or lock, but only keys that have expired. */
   unchanged: readonly Read[] | null;
 }
 
@@ -126,19 +113,17 @@ const expiresBy = ({ expiresMs }: Read, timeMs: number): boolean => expiresMs !=
 export class ReadOnlyTransactions {
   readonly #snapshots: SnapshotService;
   readonly #maxBytes: number;
-  readonly #recordReads: (keys: readonly LockKey[]) => void;
 
-  /**
-   * @param maxBytes the limit on the values that a transaction returns
-   * @param recordReads counts keys as load
-   */
-  constructor(snapshots: SnapshotService, maxBytes: number, recordReads: (keys: readonly LockKey[]) => void) {
+  /** @param maxBytes the limit on the values that a transaction returns */
+  constructor(snapshots: SnapshotService, maxBytes: number) {
     this.#snapshots = snapshots;
     this.#maxBytes = maxBytes;
-    this.#recordReads = recordReads;
-    snapshots.options.rpc.serve(readMethod, (request) => this.#readLocalPart(request));
   }
 
+  /**
+   * First reads the comparisons and both branches, with one call to each shard. That suffices unless the values are
+   * large.
+   */
   async run(request: TxnRequest, context: RequestContext): Promise<TxnOutcome> {
     const deadline = new Deadline(this.#snapshots.options.clock, context.timeoutMs, context.isCancelled);
     const txn = { ...request, idempotency: null, startedMs: 0 };
@@ -153,8 +138,10 @@ export class ReadOnlyTransactions {
   }
 
   /**
-   * Reads the keys of one branch in slices, and evaluates the comparisons at the same instant. Starts over with the
-   * other branch if their result is no longer `succeeded`.
+   * Runs a transaction whose values exceed one response. It reads only the branch that the first attempt has selected,
+   * in as many slices as necessary, and evaluates the comparisons again at the same instant. If the comparisons now
+   * select the other branch, it starts over with that branch.
+   * @param succeeded whether the comparisons held in the previous attempt
    */
   async #runLarge(txn: TxnPart, succeeded: boolean, context: RequestContext, deadline: Deadline): Promise<TxnOutcome> {
     const branch = succeeded ? 'success' : 'failure';
@@ -241,14 +228,18 @@ export class ReadOnlyTransactions {
       accept: ({ vote: { success }, clockMs }) => {
         if (success?.every((step, i) => onRead(names[i]!, this.#outcomeOf(step, shard, clockMs)))) return undefined;
         if (success !== null || names.length === 1 || maxBytes <= MAX_TXN_RESULT_BYTES) return tooLarge;
-        // The values exceed one response. If they have similar sizes and are within the limit, one division is enough.
+        // `success` is null, so the values exceed one response. If they have similar sizes and their total is within
+        // `maxBytes`, slices of this many keys fit. A slice that is still too large is divided again.
         const maxKeys = Math.ceil((names.length * DIVIDED_SLICE_BYTES) / maxBytes);
         return this.#planKeys({ ...request, names }, maxKeys, () => keys.shard);
       },
     };
   }
 
-  /** @param clockMs the shard's clock when it was read */
+  /**
+   * Converts the result of one get to the form that the API returns.
+   * @param clockMs the shard's clock when it was read
+   */
   #outcomeOf(step: StepResult, shard: string, clockMs: number): KvOutcome {
     if (step.kind !== 'found') return { kind: 'missing', shard };
     const { kind, contentType, revision, version, lease, omittedBytes } = step;
@@ -257,12 +248,15 @@ export class ReadOnlyTransactions {
     if (step.expiresInMs === null) return found;
     const { clusterClock } = this.#snapshots.options;
     const expiresMs = clockMs + step.expiresInMs;
-    // A shard's clock advances only with its log, so an idle shard would overstate the time left.
+    // A shard's clock advances only with its log, so an idle shard overstates the time left. Use this node's clock too.
     const expiresInMs = Math.max(1, Math.min(step.expiresInMs, expiresMs - clusterClock.nowMs()));
     return { ...found, expiresInMs, expiresAtMs: expiresMs + clusterClock.unixOffsetMs };
   }
 
-  /** Resolves to null once the results that the slices have accepted were true at one instant. */
+  /**
+   * Runs rounds until the results that the slices have accepted were true at one instant, and then resolves to null.
+   * Resolves to an error if that is impossible, or if the time is up.
+   */
   async #read(context: RequestContext, plan: Reading['plan'], deadline: Deadline): Promise<ApiError | null> {
     const { options } = this.#snapshots;
     const { clusterClock, maps } = options;
@@ -282,7 +276,8 @@ export class ReadOnlyTransactions {
         }
         if (result.isFinal || result.error.code === 'value_too_large') return result.error;
         if (maps.restoreError !== null) return maps.restoreError;
-        // Keep the earlier error if the deadline cut this round short, because its shards then only seem unavailable.
+        // If the deadline has cut this round short, its shards only seem unavailable. Report the earlier round's error
+        // then.
         if (error === undefined || !deadline.isExpired()) error = result.error;
         const names = reading.slices.flatMap((slice) => slice.names);
         hasTime = await (result.retry === undefined
@@ -295,7 +290,9 @@ export class ReadOnlyTransactions {
     return { epoch: maps.epoch, ...error! };
   }
 
-  /** Reads all shards, and returns their parts if those were true at one instant. */
+  /**
+   * Reads the slices that are not in `reading.kept`, and confirms all slices. Returns the reads if all were confirmed.
+   */
   async #runRound(reading: Reading): Promise<Read[] | Setback> {
     const { options } = this.#snapshots;
     const { context, snapshot, kept } = reading;
@@ -311,10 +308,12 @@ export class ReadOnlyTransactions {
     const responses = await Promise.all(shards.map((shard) => this.#readSlices(reading, shard)));
     const isAlone = reading.slices.length === 1;
     const reads = reading.slices.flatMap((slice) => kept.get(slice) ?? []);
-    // Old reads are less likely to be confirmed, so they are kept only if reading all slices again would take long.
+    // The older a read is, the less likely it is to be confirmed. So the next round reads everything again, unless that
+    // would take long because some shard has several slices.
     if (reading.slices.length === shards.length) kept.clear();
     const hasMoved = ({ shard, slots }: Slice): boolean => slots.some((slot) => options.maps.ownerOf(slot) !== shard);
-    // If slots have moved, the next round divides the keys again. A shard that has retired does not respond.
+    // If slots have moved, the next round must divide the keys again, which it does when no read is kept. The former
+    // owner normally responds with `not_serving`, but a shard that a reshard has removed does not respond at all.
     if (responses.includes(null) && reading.slices.some(hasMoved)) kept.clear();
     for (const [i, response] of responses.entries()) {
       if (response?.kind === 'not_serving') kept.clear();
@@ -325,14 +324,17 @@ export class ReadOnlyTransactions {
     const locked = shards.find((_, i) => responses[i]?.kind === 'locked');
     if (locked !== undefined)
       return { error: lockedError(locked, context.timeoutMs), retry: { conflicts: ['locked'], shards } };
-    // The shard is about to delete the key. Reporting it as missing could contradict a node with a slower clock.
+    // A key had expired when the request arrived, but its shard has not deleted it yet. Read the slice again until the
+    // key is gone. Reporting it as missing now could contradict a later read through a node with a slower clock.
     const overdue = reads.filter((read) => expiresBy(read, reading.expiredByMs));
     for (const { slice } of overdue) kept.delete(slice);
     if (overdue.length > 0) return { error: overdueError(overdue[0]!.slice.shard, '') };
+    // A single slice was read from one state after a read barrier, so it needs no confirmation.
     if (isAlone) return reads;
 
-    // If the last confirmation found only expired keys, confirm from that round's indexes and ignore expiry. With no
-    // write since then, no expiry can appear out of order with a write.
+    // A key that expires during a round fails the confirmation. If keys expire all the time, no round would succeed. So
+    // after a round that found only expired keys, this round ignores expiry, but looks for writes since the earlier
+    // round's reads. If there was no write in all that time, no expiry can appear out of order with a write.
     const { unchanged } = reading;
     reading.unchanged = null;
     const verdicts = await snapshot.confirm(
@@ -355,7 +357,10 @@ export class ReadOnlyTransactions {
     return conflicts.length === 0 ? reads : { error: conflictError(context.timeoutMs), retry: { conflicts, shards } };
   }
 
-  /** Reads a shard's slices in turn into `reading.kept`. Stops at a response that is not a read, and returns the last. */
+  /**
+   * Reads a shard's slices one after another into `reading.kept`. Returns the first response that is not a successful
+   * read, or else the read of the last slice. Null means that the shard did not respond in time.
+   */
   async #readSlices(reading: Reading, shard: GroupId): Promise<SliceResponse> {
     const { options } = this.#snapshots;
     const { slices, kept, snapshot, deadline } = reading;
@@ -363,10 +368,10 @@ export class ReadOnlyTransactions {
     const mayLag = !isAlone && snapshot.isFirstRound;
     const own = slices.filter((slice) => slice.shard === shard);
     for (const [i, slice] of own.filter((each) => !kept.has(each)).entries()) {
-      // A local read of cached rows does not return to the event loop.
+      // A local read of cached rows never returns to the event loop, so many slices in a row would block the node.
       if (i > 0) await new Promise<void>((next) => options.clock.soon(next));
       if (i > 0 && deadline.isExpired()) return null;
-      const response = await readShard(options, reading, readMethod, { shard, ...slice.encode(), isAlone, mayLag });
+      const response = await readShard(options, reading, readPartMethod, { shard, ...slice.encode(), isAlone, mayLag });
       if (response?.kind !== 'read') return response;
       const rejection = slice.accept(response);
       if (typeof rejection === 'string') return { kind: 'too_large', detail: rejection };
@@ -381,7 +386,9 @@ export class ReadOnlyTransactions {
     return kept.get(own.at(-1)!)!;
   }
 
-  /** Returns what keeps a shard from being read, as the error to report if that lasts. */
+  /**
+   * Returns null unless a shard could not be read. Otherwise returns the error to report if later rounds do no better.
+   */
   #obstacle(shards: GroupId[], responses: SliceResponse[], { timeoutMs }: RequestContext): ApiError | null {
     for (const [i, response] of responses.entries()) {
       if (response?.kind === 'too_large') return { code: 'value_too_large', detail: response.detail };
@@ -393,48 +400,5 @@ export class ReadOnlyTransactions {
     }
     const silent = shards.filter((_, i) => responses[i] === null);
     return unavailableError(this.#snapshots.options, silent, timeoutMs);
-  }
-
-  async #readLocalPart(request: RequestOf<typeof readMethod>): Promise<PartResponse | null> {
-    const { clock, host, leaders } = this.#snapshots.options;
-    const replica = leaders.localReplica(request.shard);
-    if (replica === undefined) return null;
-    if (!(request.mayLag && isFresh(replica)) && !(await readBarrier(replica, clock, request.timeoutMs))) return null;
-    const part = decodePart(request.part);
-    const keys = request.knownRevisions ? part.success.map(({ key }) => lockKey(key)) : keysOf(part);
-    return readState(host, replica, async (machine) => {
-      const { txns } = machine;
-      const holders = new Set(keys.flatMap(({ name }) => txns.locks.get(name) ?? []));
-      if (holders.size > 0) {
-        const unlocked = await Promise.all([...holders].map((holder) => awaitUnlock(clock, replica, holder)));
-        if (replica.halted) return null;
-        const remaining = [...holders].filter((_, i) => !unlocked[i]);
-        if (remaining.length > 0)
-          return { kind: remaining.some((holder) => this.#snapshots.isStuck(holder)) ? 'stuck' : 'locked' };
-      }
-      return machine.withRecords(part, () => this.#evaluate(replica, machine, part, keys, request));
-    });
-  }
-
-  #evaluate(
-    replica: Replica,
-    machine: KvStateMachine,
-    part: TxnPart,
-    keys: readonly LockKey[],
-    { isAlone, knownRevisions }: RequestOf<typeof readMethod>,
-  ): PartResponse | null {
-    if (replica.stopped || replica.failure !== null || replica.machine !== machine) return null;
-    const slot = keys.find((key) => !machine.serves(key.slot))?.slot;
-    if (slot !== undefined)
-      return { kind: 'not_serving', slot, isImporting: machine.stateOf(slot) === SlotState.Importing };
-    // A lock taken since the read barrier does not block a single key: like a GET, the read is ordered before that
-    // transaction. With several keys that is unsafe, because another key may already show a write that followed it.
-    const isGet = isAlone && keys.length === 1;
-    if (!isGet && keys.some(({ name }) => machine.txns.locks.has(name))) return { kind: 'locked' };
-    this.#recordReads(keys);
-    const index = isAlone ? 0 : this.#snapshots.mark(replica, 0);
-    const position = positionOf(replica, this.#snapshots.options.maps);
-    const read = machine.readPart(part, keys, knownRevisions);
-    return read.kind === 'read' ? { ...read, index, position } : { kind: 'too_large', detail: read.detail };
   }
 }

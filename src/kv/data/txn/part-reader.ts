@@ -1,0 +1,126 @@
+/**
+ * The replica's side of a read-only transaction (see read-only.ts). It evaluates a *part*, which is some of the
+ * transaction's comparisons and gets on one shard, on a leader or a follower.
+ */
+import * as z from 'zod';
+import { type Replica, readBarrier } from '../../../raft/index.js';
+import { SlotState } from '../../../shardctrl/index.js';
+import { awaitUnlock } from '../../cluster/replica/locked-reads.js';
+import { countReads, type RequestCounter } from '../../cluster/replica/request-counter.js';
+import { positionOf } from '../../cluster/replica/session-position.js';
+import { readState } from '../../cluster/replica/state-access.js';
+import { defineMethod, Method, type RequestOf } from '../../cluster/rpc/typed-rpc.js';
+import {
+  decodePart,
+  type KvStateMachine,
+  keysOf,
+  type LockKey,
+  lockKey,
+  type ReadPart,
+  type TxnPart,
+} from '../../storage/store/index.js';
+import { bytes } from '../routing/page-reader.js';
+import { isFresh, type SnapshotService } from '../snapshot/snapshot-service.js';
+
+const responseSchema = z.discriminatedUnion('kind', [
+  z.object({
+    kind: z.literal('read'),
+    /** The results of the comparisons, and of the gets in both branches. */
+    vote: z.custom<ReadPart['vote']>((vote) => typeof vote === 'object' && vote !== null),
+    /** The shard's clock at the time of the read. */
+    clockMs: z.number(),
+    /** The earliest time at which one of the keys expires, or 0 if no key has an expiry. */
+    expiresMs: z.number(),
+    /** The log index after which a confirmation has to look for changes. 0 if the read needs no confirmation. */
+    index: z.number(),
+    /** The replica's log position, for the client's session token. */
+    position: z.string(),
+  }),
+  z.object({ kind: z.literal('not_serving'), slot: z.number(), isImporting: z.boolean() }),
+  z.object({ kind: z.literal('too_large'), detail: z.string() }),
+  /**
+   * Both mean that a key is locked. `stuck` means that the lock is too old to be explained by contention, so delaying
+   * other transactions would not free the key.
+   */
+  z.object({ kind: z.enum(['stuck', 'locked']) }),
+]);
+export type PartResponse = z.infer<typeof responseSchema>;
+
+/** The response is null if the node has no replica that can serve the read now. */
+export const readPartMethod = defineMethod(
+  Method.ReadPart,
+  z.object({
+    shard: z.number(),
+    part: bytes,
+    /**
+     * Set if the part is just one get for each key: for each get, the revision whose value the caller already has. The
+     * response omits the value of a key that still has that revision.
+     */
+    knownRevisions: z.array(z.number()).optional(),
+    /** True if this part is the whole read. No confirmation follows then. */
+    isAlone: z.boolean(),
+    /** True if the replica may skip the read barrier, because the confirmation finds any write that it has missed. */
+    mayLag: z.boolean(),
+    timeoutMs: z.number(),
+  }),
+  responseSchema.nullable(),
+);
+export type PartRequest = RequestOf<typeof readPartMethod>;
+
+interface PartReaderOptions {
+  readonly snapshots: SnapshotService;
+  readonly load: RequestCounter;
+}
+
+export function servePartReads(options: PartReaderOptions): void {
+  options.snapshots.options.rpc.serve(readPartMethod, (request) => readLocalPart(options, request));
+}
+
+/** Waits until the replica is current, the keys are unlocked and their records are in memory, and then reads them. */
+async function readLocalPart(options: PartReaderOptions, request: PartRequest): Promise<PartResponse | null> {
+  const { snapshots } = options;
+  const { clock, host, leaders } = snapshots.options;
+  const replica = leaders.localReplica(request.shard);
+  if (replica === undefined) return null;
+  if (!(request.mayLag && isFresh(replica)) && !(await readBarrier(replica, clock, request.timeoutMs))) return null;
+  const part = decodePart(request.part);
+  const keys = request.knownRevisions ? part.success.map(({ key }) => lockKey(key)) : keysOf(part);
+  return readState(host, replica, async (machine) => {
+    const { txns } = machine;
+    // The holder of a lock may have committed already, so the stored value of a locked key may be outdated.
+    const holders = new Set(keys.flatMap(({ name }) => txns.locks.get(name) ?? []));
+    if (holders.size > 0) {
+      const unlocked = await Promise.all([...holders].map((holder) => awaitUnlock(clock, replica, holder)));
+      if (replica.halted) return null;
+      const remaining = [...holders].filter((_, i) => !unlocked[i]);
+      if (remaining.length > 0)
+        return { kind: remaining.some((holder) => snapshots.isStuck(holder)) ? 'stuck' : 'locked' };
+    }
+    return machine.withRecords(part, () => evaluate(options, replica, machine, part, keys, request));
+  });
+}
+
+/** Reads all keys from one state. The replica may have changed during the waits, so it is checked again. */
+function evaluate(
+  { snapshots, load }: PartReaderOptions,
+  replica: Replica,
+  machine: KvStateMachine,
+  part: TxnPart,
+  keys: readonly LockKey[],
+  { isAlone, knownRevisions }: PartRequest,
+): PartResponse | null {
+  if (replica.stopped || replica.failure !== null || replica.machine !== machine) return null;
+  const slot = keys.find((key) => !machine.serves(key.slot))?.slot;
+  if (slot !== undefined)
+    return { kind: 'not_serving', slot, isImporting: machine.stateOf(slot) === SlotState.Importing };
+  // A key may have been locked since the read barrier. A read of a single key can ignore that lock: like a GET, the
+  // read is ordered before the lock's transaction. With several keys that is unsafe, because another key may already
+  // show a write that followed that transaction.
+  const isGet = isAlone && keys.length === 1;
+  if (!isGet && keys.some(({ name }) => machine.txns.locks.has(name))) return { kind: 'locked' };
+  countReads(load, keys);
+  const index = isAlone ? 0 : snapshots.mark(replica, 0);
+  const position = positionOf(replica, snapshots.options.maps);
+  const read = machine.readPart(part, keys, knownRevisions);
+  return read.kind === 'read' ? { ...read, index, position } : { kind: 'too_large', detail: read.detail };
+}
