@@ -1,6 +1,10 @@
 /**
  * Collects concurrent transactions into shared commits (Lu et al., "Epoch-based Commit and Replication in Distributed
- * OLTP Databases", VLDB 2021). A transaction starts at once if its queue is idle. Otherwise it joins the next commit.
+ * OLTP Databases", VLDB 2021). A shared commit runs several transactions, its *members*, in one two-phase commit.
+ * Without sharing, a busy key would allow only one transaction in the time that a commit takes.
+ *
+ * There is one queue for each `CommitPlan`. A transaction starts at once if its queue is idle. Otherwise it waits, and
+ * shares the queue's next commit with the other transactions that have arrived meanwhile.
  */
 import type { Clock } from '../../../raft/index.js';
 import { valueBytesOf } from '../../api/data/op-traits.js';
@@ -10,10 +14,16 @@ import type { CommitPlan } from './commit-plan.js';
 import type { Member } from './shared-commit.js';
 
 const MAX_MEMBERS = 128;
-/** Limit on the weight of a commit: its comparisons and operations, plus the KiB of their keys and values. */
+/**
+ * Limit on the weight of a commit, which estimates how long a replica needs to apply it. Each comparison and operation
+ * weighs 1, and so does each KiB of keys and values.
+ */
 const MAX_WEIGHT = 1_024;
 const MAX_MEMBER_WEIGHT = MAX_WEIGHT / 4;
-/** An `attach` rewrites the list of a lease's keys, and often comes with a rewrite of a lock's queue. */
+/**
+ * An `attach` adds a key to a lease. It weighs more than other operations because it rewrites the lease's whole list of
+ * keys, and often comes with a rewrite of the list of clients that wait for a lock.
+ */
 const ATTACH_WEIGHT = 32;
 /** See `#delayNext`. */
 const DELAY = { stepMs: 50, maxMs: 250, minBusyShare: 0.5 } as const;
@@ -27,17 +37,20 @@ function weightOf({ compare, success, failure }: TxnPart): number {
   return weight;
 }
 
-/** False for a wide or large transaction, which would delay the other members. */
+/**
+ * False for a transaction that must commit alone because it would delay the other members: it is heavy, or it has more
+ * than `MAX_NARROW_TXN_KEYS` keys, which `limitsStoredBytes` indicates.
+ */
 export const mayShare = (txn: TxnPart): boolean => !txn.limitsStoredBytes && weightOf(txn) <= MAX_MEMBER_WEIGHT;
 
-/** Settles all members, and never rejects. */
+/** Runs one shared commit. It must give every member a result, and never reject. */
 type Run = (plan: CommitPlan, members: readonly Member[]) => Promise<void>;
 
 export class CommitQueues {
   readonly #clock: Clock;
   readonly #busyMs: () => number;
   readonly #run: Run;
-  /** The waiting members of each queue that is not idle. */
+  /** The waiting members for each plan. A queue is idle if it has no entry here; an empty list is not idle. */
   readonly #queues = new Map<string, Member[]>();
 
   /** @param busyMs returns the total time for which the event loop has been busy */
@@ -47,7 +60,9 @@ export class CommitQueues {
     this.#run = run;
   }
 
-  /** Queues the member with those whose plan is equal. Returns false if that queue was idle. */
+  /**
+   * Queues the member with the others that have an equal plan. Returns true if it has to wait for an earlier commit.
+   */
   add(plan: CommitPlan, member: Member): boolean {
     // A `Map` compares objects by identity, so it needs the plan's content as its key.
     const name = JSON.stringify(plan);
@@ -58,19 +73,23 @@ export class CommitQueues {
     return false;
   }
 
+  /** Starts one commit after another until no member is waiting. */
   async #drain(name: string, plan: CommitPlan, waiting: Member[]): Promise<void> {
     do {
-      // Lets the requests and retries join that arrive in the same turn of the event loop.
+      // Requests and retries that arrive in the same turn of the event loop should share this commit, so wait for them.
       await new Promise<void>((resolve) => this.#clock.soon(resolve));
       const commit = this.#run(plan, takeMembers(waiting));
+      // Commits that wait for busy keys run in turn. A second commit would only wait for the locks of the first.
       await (plan.contended.length > 0 ? commit : this.#delayNext(commit));
     } while (waiting.length > 0);
     this.#queues.delete(name);
   }
 
   /**
-   * Without a busy key, sharing only saves CPU time. So the next commit waits long for this one only while the node is
-   * busy. If this one is slow because of the network, waiting would just add latency.
+   * Resolves when the next commit of a queue without busy keys should start. Such commits can run concurrently, and
+   * sharing them only saves CPU time. So the next commit waits for the running one for a single step, and for further
+   * steps only while the event loop is busy. If the running commit is slow because of the network, waiting for it would
+   * just add latency.
    */
   async #delayNext(commit: Promise<void>): Promise<void> {
     for (let waitedMs = 0; waitedMs < DELAY.maxMs; waitedMs += DELAY.stepMs) {
@@ -81,7 +100,7 @@ export class CommitQueues {
   }
 }
 
-/** Removes the oldest members that fit into one commit. */
+/** Removes and returns the oldest members that fit into one commit, and always at least one. */
 function takeMembers(waiting: Member[]): Member[] {
   waiting.sort((a, b) => a.transaction.txn.startedMs - b.transaction.txn.startedMs);
   let weight = 0;

@@ -1,6 +1,13 @@
 /**
- * Runs a transaction on the leader of its anchor key: as one log entry if that shard serves all keys, and otherwise by
- * two-phase commit. The router that sent it retries a result of `blocked`. See docs/design/transactions.md.
+ * Runs a transaction on the leader of its *home*, the shard that serves its smallest key (the *anchor*). There are
+ * three ways to commit:
+ *
+ * - If the home serves all keys, the transaction is one log entry.
+ * - Otherwise it normally joins other transactions in a two-phase commit (`SharedCommit`).
+ * - A transaction that is too large for that gets a two-phase commit of its own (`SoloCommit`).
+ *
+ * A result of `blocked` means that nothing was applied. The router that sent the transaction then retries it until the
+ * request's deadline. See docs/design/transactions.md.
  */
 import type { GroupId, Replica, ReplicaHost } from '../../../raft/index.js';
 import { LEVEL_3 } from '../../../shardctrl/index.js';
@@ -20,20 +27,29 @@ import { Transaction } from './transaction.js';
 
 /** Limit on the transactions across shards that this node coordinates at once. */
 const MAX_RUNNING = 4_096;
-/** A transaction that has waited this long for a stuck key returns to its router, which notices cancellations and outages. */
+/**
+ * A transaction that has waited this long for a stuck key (see `KeyState`) is no longer retried here, but returns to
+ * its router. Only the router notices that the client has cancelled, or that the lock belongs to a lost shard.
+ */
 const MAX_RETRY_MS = 1_500;
-/** A full lock queue declines at once. After this many attempts, the router takes over and retries with a delay. */
+/**
+ * A full lock queue declines a transaction at once, so retries here could become a busy loop. After this many attempts,
+ * the transaction returns to its router, which retries with a delay.
+ */
 const MAX_ATTEMPTS = 16;
 const OVERLOADED: Proposed = { kind: 'rejected', reason: 'overloaded' };
 
 export interface CoordinatorOptions extends Omit<SharedCommitServices, 'busyKeys' | 'slowShards'> {
   readonly host: ReplicaHost;
+  /** Reports an unexpected exception. */
   readonly failed: (error: unknown) => void;
+  /** Returns the total time for which the event loop has been busy. */
   readonly busyMs: () => number;
   /** Returns the cluster time. */
   readonly nowMs: () => number;
 }
 
+/** The initial counters of `Coordinator.attempts`, one for each outcome. */
 const NO_ATTEMPTS = {
   committed: 0,
   locked: 0,
@@ -54,13 +70,17 @@ function outcomeOf(result: MemberResult): keyof typeof NO_ATTEMPTS {
 }
 
 export class Coordinator implements TxnCoordinator {
-  /** Counts attempts by mode and outcome. */
+  /**
+   * Counts attempts by mode and outcome. `single` is one log entry. Across shards, `ordered` waits for locks, and
+   * `parallel` does not.
+   */
   readonly attempts = { single: { ...NO_ATTEMPTS }, parallel: { ...NO_ATTEMPTS }, ordered: { ...NO_ATTEMPTS } };
-  /** Counts the shared commits, and their members. */
+  /** Counts the shared commits, and the transactions in them. */
   readonly shared = { commits: 0, members: 0 };
   readonly #options: CoordinatorOptions & SharedCommitServices;
   readonly #busyKeys: BusyKeys;
   readonly #queues: CommitQueues;
+  /** The `txnName` of each two-phase commit that this node is coordinating. */
   readonly #running = new Set<string>();
   /** The transactions across shards, from their arrival to their result. */
   readonly #results = new Map<Transaction, Promise<Proposed>>();
@@ -73,15 +93,20 @@ export class Coordinator implements TxnCoordinator {
       busyKeys: this.#busyKeys,
       slowShards: new SlowShards(clock),
     };
-    this.#queues = new CommitQueues(clock, options.busyMs, (plan, members) => this.#runShared(plan, members));
+    this.#queues = new CommitQueues(clock, options.busyMs, (plan, members) => this.#runSharedCommit(plan, members));
   }
 
-  /** True while this node coordinates the attempt. Recovery aborts a pending record for which this is false. */
+  /**
+   * True while this node coordinates the attempt. If that is false and the home has no decision, recovery aborts it.
+   */
   isRunning(id: TxnId): boolean {
     return this.#running.has(txnName(id));
   }
 
-  /** Resolves once the transactions across shards that are now running on matching keys have their results. */
+  /**
+   * Resolves once the transactions across shards that are now running on matching keys have their results. A snapshot
+   * read that keeps conflicting with transactions delays new ones, and then waits here for the running ones.
+   */
   ended(matches: KeyMatcher): Promise<unknown> {
     const matching = [...this.#results].filter(([{ keys }]) => keys.some(({ name }) => matches(name)));
     return Promise.allSettled(matching.map(([, result]) => result));
@@ -99,6 +124,7 @@ export class Coordinator implements TxnCoordinator {
       failed(error);
       waiter.unknown();
     };
+    // The first result counts: either the transaction gives up at its deadline, or `#run` ends.
     const run = (span: Span | undefined) =>
       new Promise<Proposed>((resolve, reject) => {
         this.#run(new Transaction(clock, { home, txn, span, deadlineMs: waiter.deadlineMs }, resolve)).then(
@@ -109,6 +135,7 @@ export class Coordinator implements TxnCoordinator {
     inSpan(waiter.span?.child('txn'), run).then(respond, onError).catch(failed);
   }
 
+  /** Chooses between one log entry on the home and a two-phase commit. */
   async #run(transaction: Transaction): Promise<Proposed> {
     const { maps, participant } = this.#options;
     const { home, txn, keys } = transaction;
@@ -124,10 +151,14 @@ export class Coordinator implements TxnCoordinator {
       this.attempts.single[outcomeOf(result)]++;
       return result;
     };
+    // If the home is likely to find a comparison false, it may be able to answer alone and without waiting for locks
+    // (see `seemsRefuted`). Try that first if the transaction would otherwise have to wait. If the home cannot answer
+    // after all, the result is `blocked`, and the transaction takes the usual path.
     const mayWait = !isLocal || kvMachineOf(home).txns.locks.size > 0;
     let result = mayWait && maps.level >= LEVEL_3 && seemsRefuted(home, txn) ? await runAtHome(true) : LOCKED;
     if (result.kind !== 'blocked') return result;
     result = await (isLocal ? runAtHome(false) : this.#runAcrossShards(transaction));
+    // A shard did not serve a slot. If a hint about a migration led there, the retry must not follow that hint again.
     if (result.kind === 'blocked' && result.slot !== undefined) maps.dropHint(result.slot, result.shard ?? home.group);
     return result;
   }
@@ -136,7 +167,9 @@ export class Coordinator implements TxnCoordinator {
     const { txn } = transaction;
     if (this.#results.size >= MAX_RUNNING) return OVERLOADED;
     const running =
-      this.#options.maps.level >= LEVEL_3 && mayShare(txn) ? this.#share(transaction) : this.#runSolo(transaction);
+      this.#options.maps.level >= LEVEL_3 && mayShare(txn)
+        ? this.#runAsMember(transaction)
+        : this.#runSolo(transaction);
     this.#results.set(transaction, running);
     try {
       return await running;
@@ -146,21 +179,24 @@ export class Coordinator implements TxnCoordinator {
     }
   }
 
-  async #share(transaction: Transaction): Promise<Proposed> {
+  /** Joins one shared commit after another, until the transaction has a result or should return to its router. */
+  async #runAsMember(transaction: Transaction): Promise<Proposed> {
     const { clock, host, nowMs } = this.#options;
     const { home, txn, keys, deadlineMs = Number.POSITIVE_INFINITY } = transaction;
     const startedMs = clock.monotonicMs();
     if (startedMs >= deadlineMs) return { kind: 'rejected', reason: 'late' };
-    // The retry of a committed transaction gets its result even if its other shards are now unavailable or full.
+    // This request may be the retry of a transaction that has committed. The home has recorded that result under the
+    // idempotency key, so look there first: the other shards may have become unavailable or full since.
     const recorded =
       txn.idempotency && (await readState(host, home, (machine) => machine.recordedResult(txn, keys[0]!, nowMs())));
     if (recorded) return recorded;
+    // Each shard gets one chance to refute the transaction. The home has had its chance in `#run`.
     const asked = new Set([home.group]);
     for (let attempt = 1; ; attempt++) {
       const refuter = this.#findRefuter(transaction, asked);
       if (refuter !== undefined) asked.add(refuter);
       transaction.startWaiting();
-      const result = await this.#join(transaction, refuter);
+      const result = await this.#attemptShared(transaction, refuter);
       if (transaction.hasGivenUp) return transaction.obstacle;
       if (result.kind === 'too_large') return this.#runSolo(transaction);
       if (result.kind === 'deferred') continue;
@@ -170,8 +206,12 @@ export class Coordinator implements TxnCoordinator {
   }
 
   /**
-   * For a transaction that would have to wait, returns a shard that may refute it instead. A local replica predicts that.
-   * Without one, the extra round trip is only worthwhile if the wait would be long.
+   * Returns a shard that is likely to *refute* the transaction: to find a comparison false, and to answer without
+   * locks. Asking that shard first costs a round trip, so it is done only if the transaction would have to wait for a
+   * key.
+   *
+   * If this node has a replica of the shard, that replica predicts the answer. Without a replica, the shard is asked
+   * only if a key is stuck, because the wait would then be long.
    */
   #findRefuter(transaction: Transaction, asked: ReadonlySet<GroupId>): GroupId | undefined {
     const { txn, keys } = transaction;
@@ -184,8 +224,8 @@ export class Coordinator implements TxnCoordinator {
     })?.shard;
   }
 
-  /** Makes one attempt, in a commit that the transaction shares with the others that have the same plan. */
-  async #join(transaction: Transaction, refuter: GroupId | undefined): Promise<MemberResult> {
+  /** Makes one attempt, in a commit that the transaction shares with other transactions that have the same plan. */
+  async #attemptShared(transaction: Transaction, refuter: GroupId | undefined): Promise<MemberResult> {
     const { maps, remote, slowShards, nowMs } = this.#options;
     const { home, txn, keys } = transaction;
     const { plan, contendedKeys } = planCommit({
@@ -208,6 +248,7 @@ export class Coordinator implements TxnCoordinator {
     };
     const result = await new Promise<MemberResult>((settle) => {
       const mustWait = this.#queues.add(plan, { transaction, refuter, settle });
+      // A queue has formed, so the keys are still busy, although queued transactions cause no conflicts that show it.
       if (mustWait) for (const { name } of contendedKeys) this.#busyKeys.renew(name);
     });
     this.attempts[contended.length > 0 ? 'ordered' : 'parallel'][
@@ -216,12 +257,14 @@ export class Coordinator implements TxnCoordinator {
     return result;
   }
 
-  async #runShared(plan: CommitPlan, members: readonly Member[]): Promise<void> {
+  /** Gives a shared commit its id, and runs it. Called by `CommitQueues`. */
+  async #runSharedCommit(plan: CommitPlan, members: readonly Member[]): Promise<void> {
     const { home } = members[0]!.transaction;
     const settleAll = (result: Proposed): void => {
       for (const { settle } of members) settle(result);
     };
-    // A ready leader has applied an entry of its own term. No other process can use that index for an id.
+    // The id must be unique across leaders and restarts. A ready leader has applied an entry of its own term, so no
+    // other leader can use its applied index for an id. The serial number distinguishes this leader's commits.
     if (!home.isReadyLeader) return settleAll(LEADERSHIP_LOST);
     if (kvMachineOf(home).txns.bytes > MAX_UNFINISHED_BYTES) return settleAll(OVERLOADED);
     const id = { home: home.group, index: home.applied, serial: this.shared.commits++ % 2 ** 32 };
@@ -236,19 +279,23 @@ export class Coordinator implements TxnCoordinator {
     this.#running.delete(txnName(id));
   }
 
+  /**
+   * Commits the transaction alone. The first attempt locks all shards at once, which is fastest without contention.
+   * After a lock conflict, a second attempt waits for the locks on one shard after another.
+   */
   async #runSolo(transaction: Transaction): Promise<Proposed> {
     const { maps, remote } = this.#options;
     const parts = transaction.split(maps);
     const shard = await remote.findUnreachable(parts.map((part) => part.shard).filter((id) => remote.isSuspect(id)));
     if (shard !== null) return { kind: 'blocked', cause: 'unreachable', shard };
-    const result = await this.#attempt(transaction, parts, 'parallel');
+    const result = await this.#attemptSolo(transaction, parts, 'parallel');
     if (result.kind !== 'blocked' || result.cause !== 'locked') return result;
     transaction.obstacle = result;
     transaction.startWaiting();
-    return this.#attempt(transaction, parts, 'ordered');
+    return this.#attemptSolo(transaction, parts, 'ordered');
   }
 
-  async #attempt(transaction: Transaction, parts: readonly ShardPart[], locking: Locking): Promise<Proposed> {
+  async #attemptSolo(transaction: Transaction, parts: readonly ShardPart[], locking: Locking): Promise<Proposed> {
     const commit = new SoloCommit(this.#options, transaction, parts, locking);
     let result = await commit.begin();
     if (result.kind === 'begun') {

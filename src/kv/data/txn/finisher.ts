@@ -1,4 +1,8 @@
-/** Tells participants the outcome of a transaction, and tracks which decisions all of them have applied. */
+/**
+ * Sends the outcome of a two-phase commit to its *participants*, the shards other than the *home* whose log has decided
+ * it. A participant keeps its keys locked until it has applied the outcome, so this file also tracks which participants
+ * have confirmed a commit.
+ */
 import type { GroupId } from '../../../raft/index.js';
 import { shardName } from '../../../shardctrl/index.js';
 import { inSpan, type Span } from '../../api/telemetry/tracing.js';
@@ -15,7 +19,11 @@ interface FinisherOptions {
 
 type Delivery = 'sending' | 'confirmed';
 
-/** Returns the command that applies a decision on `shard`. Aborts unless the decision lists the shard. */
+/**
+ * Returns the command that applies an outcome on `shard`. A decision lists the shards whose votes counted, each with
+ * the log index of its vote. Locks on any other shard are not part of the commit, so that shard is told to abort.
+ * @param decision null if the attempt has aborted
+ */
 export function finishCommand(id: TxnId, decision: Decision | null, shard: GroupId): Command<'txn_finish'> {
   const prepareIndex = decision?.participants.find(([participant]) => participant === shard)?.[1];
   if (decision === null || prepareIndex === undefined) return { kind: 'txn_finish', id, commit: null };
@@ -26,8 +34,9 @@ export function finishCommand(id: TxnId, decision: Decision | null, shard: Group
 export class Finisher {
   readonly #options: FinisherOptions;
   /**
-   * Keyed by the state machine's own objects, so that an entry goes away with its record. Confirmations are not
-   * replicated: a new leader sends the decision to every participant again, which is harmless.
+   * The progress of each decision, by participant. The keys are the objects in the home's state machine, so an entry is
+   * garbage collected once the home has deleted the decision. Confirmations are not replicated: a new leader sends the
+   * decision to every participant again, which is harmless.
    */
   readonly #deliveries = new WeakMap<Decision, Map<GroupId, Delivery>>();
 
@@ -36,8 +45,11 @@ export class Finisher {
   }
 
   /**
-   * Sends the decision to the participants that lack it. Returns true once all have confirmed it or have retired. The
-   * record must be kept until then, because a participant that finds no record aborts its part.
+   * Starts sending the decision to each participant that has not confirmed it and has no call in flight. Returns true
+   * once every participant has confirmed it or has retired (was removed by a reshard).
+   *
+   * The home must keep the decision until then. A participant that asks the home and finds no decision aborts, so the
+   * transaction would be applied on some shards only.
    */
   commit(id: TxnId, decision: Decision, span?: Span): boolean {
     const { remote, maps, failed } = this.#options;
@@ -56,7 +68,9 @@ export class Finisher {
     return missing.length === 0;
   }
 
-  /** Best effort: a participant that misses the abort learns of it through recovery. */
+  /**
+   * Tells a shard to release the locks of an attempt. There is no retry: a shard that misses this later asks the home.
+   */
   abort(id: TxnId, shard: GroupId): void {
     this.#options.remote.send(shard, finishCommand(id, null, shard)).catch(this.#options.failed);
   }

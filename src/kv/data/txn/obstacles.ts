@@ -1,9 +1,13 @@
-/** Remembers what has recently held up this node's shared commits. It only affects which transactions share one. */
+/**
+ * Remembers the keys and shards that have recently delayed this node's shared commits. `planCommit` uses that to decide
+ * where a transaction waits, and which transactions share a commit. Outdated information only costs time.
+ */
 import { LRUCache } from 'lru-cache';
 import type { Clock, GroupId } from '../../../raft/index.js';
 
+/** A key is forgotten this long after its last conflict. */
 const BUSY_MS = 2_000;
-/** Fewer conflicts on a key are likely to be chance: one transaction meets a holder, and so does its retry. */
+/** A key is busy from this many conflicts. Two can be chance: a transaction meets a lock, and so does its retry. */
 const BUSY_CONFLICTS = 3;
 const MAX_KEYS = 4_096;
 const SLOW_MS = 5_000;
@@ -14,7 +18,12 @@ const MAX_TIMEOUT_MS = 1_500;
 /** The estimate rises faster than it falls. A timeout that is too short splits commits, which makes matters worse. */
 const SMOOTHING = { up: 1 / 2, down: 1 / 8 };
 
-/** See `Blocked.isStuck` for `stuck`. */
+/**
+ * What recent lock conflicts have shown about a key:
+ * - `conflicted`: it has had few conflicts, so the next attempt will probably find it free.
+ * - `busy`: an attempt that does not wait for its lock would probably fail.
+ * - `stuck`: it is unlikely to be free soon, because its lock is old or its slot is about to migrate.
+ */
 export type KeyState = 'conflicted' | 'busy' | 'stuck';
 
 export class BusyKeys {
@@ -28,6 +37,7 @@ export class BusyKeys {
     this.#clock = clock;
   }
 
+  /** Returns undefined if the key has had no recent conflict. */
   stateOf(name: string): KeyState | undefined {
     const known = this.#keys.get(name);
     return known !== undefined && known.untilMs > this.#clock.monotonicMs() ? known.state : undefined;
@@ -39,7 +49,10 @@ export class BusyKeys {
     this.#keys.set(name, { state, conflicts, untilMs: this.#clock.monotonicMs() + BUSY_MS });
   }
 
-  /** Keeps a key's state. Transactions that wait for a key have no further conflicts on it. */
+  /**
+   * Keeps a key's state for longer. Transactions that queue for a busy key have no conflicts on it, so the key would
+   * otherwise be forgotten while it is still busy. A stuck key is not renewed, since its lock may have been released.
+   */
   renew(name: string): void {
     const known = this.#keys.get(name);
     if (known !== undefined && known.state !== 'stuck') known.untilMs = this.#clock.monotonicMs() + BUSY_MS;

@@ -1,4 +1,12 @@
-/** Proposes transaction commands on the shards that this node leads, in the order that their lock queues grant. */
+/**
+ * Proposes the commands of transactions on the shards that this node leads. A command that needs keys first waits in
+ * the shard's lock queue, which lets the oldest transaction go first. The queue only provides fairness: the state
+ * machine checks the locks again when it applies the command.
+ *
+ * A *part* is what one transaction compares, reads and writes on one shard. The commands of a shared commit have a part
+ * for each of the commit's transactions, its *members*. A member is identified by its position in that list, and its
+ * part is null if the member has nothing to do on the shard. The *home* is the shard whose log decides the commit.
+ */
 import type { Clock, Replica } from '../../../raft/index.js';
 import { type LockQueue, type LockQueues, type LockRequest, waitBudgetMs } from '../../cluster/replica/lock-queue.js';
 import type { KeyWriteWaiter, Proposer, Rejection } from '../../cluster/replica/proposer.js';
@@ -21,17 +29,20 @@ import {
   traitsOf,
 } from '../../storage/store/index.js';
 
-/** A shard takes no new locks while its unfinished transactions, which every replica holds in memory, exceed this. */
+/** Every replica holds its shard's unfinished transactions in memory. Above this size, the shard takes no new locks. */
 export const MAX_UNFINISHED_BYTES = 32 * 1024 * 1024;
 
-/** A lock of this age is held up by a failure, or by a wide transaction. */
+/**
+ * A commit normally holds its locks for far less than this. An older lock is *stuck*: its transaction is delayed by a
+ * failure or has very many keys, so the key is unlikely to be free soon.
+ */
 const STUCK_LOCK_MS = 1_000;
 /** The rejections that another attempt at the same shard would only repeat. */
 const LASTING_REJECTIONS = ['overloaded', 'disk_full', 'clock_unsynced'] as const;
 
 export type Command<Kind extends KvCommand['kind']> = Extract<KvCommand, { kind: Kind }>;
 
-/** The result of a proposal. `rejected` is certainly not applied. */
+/** The result of a proposal. A `rejected` command was certainly not applied, and an `unknown` one may have been. */
 export type Proposed =
   | KvResult
   | { readonly kind: 'rejected'; readonly reason: Rejection }
@@ -48,7 +59,7 @@ type Origin = Pick<KeyWriteWaiter, 'span' | 'deadlineMs'>;
  */
 export type BeforePart = (replica: Replica, part: TxnPart) => Promise<void> | null;
 
-/** Why each member of a shared commit was left out, or null. */
+/** For each member of a shared commit, why it cannot have its keys on this shard, or null if it can. */
 type Obstacles = readonly (Blocked | null)[];
 
 interface ParticipantOptions {
@@ -61,6 +72,7 @@ interface ParticipantOptions {
   readonly nowMs: () => number;
 }
 
+/** The template of the commands in `Participant.#emptyCommands`. It is never proposed. */
 const EMPTY_COMMIT = {
   kind: 'txn_commit',
   id: { home: 0, index: 0, serial: 0 },
@@ -71,15 +83,20 @@ const EMPTY_COMMIT = {
   refuted: [],
 } as const;
 
+/** Tells the router that nothing was applied, and that it should retry at the home's current leader. */
 export const LEADERSHIP_LOST: Proposed = { kind: 'rejected', reason: 'not_leader' };
 
-/** Returns null unless another attempt at the same shard would be rejected too. */
+/** Converts a rejection that a retry would only repeat into the result `blocked`. Returns null for any other reason. */
 export function lastingRejection(reason: Rejection | null): Blocked | null {
   const cause = LASTING_REJECTIONS.find((lasting) => lasting === reason);
   return cause === undefined ? null : { kind: 'blocked', cause };
 }
 
-/** Predicts from any replica whether its shard will refute the part. A wrong prediction only costs time. */
+/**
+ * Predicts whether a shard will *refute* a part: find a comparison false, with a failure branch that only reads
+ * unlocked keys of that shard. A refuted transaction needs no locks. The replica may be a follower that lags, because a
+ * wrong prediction only costs time.
+ */
 export function seemsRefuted(replica: Replica, part: TxnPart): boolean {
   let isRefuted = false;
   const ready = (): void => {
@@ -89,8 +106,12 @@ export function seemsRefuted(replica: Replica, part: TxnPart): boolean {
   return isRefuted;
 }
 
-/** Calls `enter` after the delay for writes to migrating slots, if that applies to any of the keys. */
-function afterBrake({ brake }: LockQueue, keys: readonly LockKey[], enter: (isFresh: boolean) => void): void {
+/**
+ * Writes to a migrating slot are delayed while its copy cannot keep up with them. Calls `enter` after that delay, or at
+ * once if no key is affected. `isFresh` is false if the request must be dropped, because a host suspend made it too
+ * old.
+ */
+function afterMigrationDelay({ brake }: LockQueue, keys: readonly LockKey[], enter: (isFresh: boolean) => void): void {
   const delayMs = Math.max(0, ...keys.map(({ slot }) => brake.delayOf(slot)));
   if (delayMs === 0) enter(true);
   else brake.delay(delayMs, enter);
@@ -98,16 +119,21 @@ function afterBrake({ brake }: LockQueue, keys: readonly LockKey[], enter: (isFr
 
 export class Participant {
   readonly #options: ParticipantOptions;
-  /** A command without members for each combination of traits, by which `check` judges a single member. */
-  readonly #probes: Buffer[] = [];
+  /**
+   * Encoded commands for `check`, indexed by their traits. Traits are the bits of a command that say what it needs from
+   * the leader, such as disk space or a synchronized clock. `Proposer.check` does not look at the operations, so an
+   * empty command with a member's traits can stand for that member, which saves encoding it.
+   */
+  readonly #emptyCommands: Buffer[] = [];
 
   constructor(options: ParticipantOptions) {
     this.#options = options;
   }
 
   /**
-   * Proposes a command once its keys are unlocked. Returns `LOCKED` after a timeout, or at once without `mayWait`.
-   * @param isRefuted the command is expected to need no unlocked key
+   * Proposes the command of a single transaction once its keys are unlocked. Returns `LOCKED` if the wait times out, or
+   * if a key is locked and `mayWait` is false.
+   * @param isRefuted true if `seemsRefuted` holds for the part. The command then waits for no key.
    */
   async acquire(
     replica: Replica,
@@ -121,7 +147,7 @@ export class Participant {
     if (!replica.isLeader) return LEADERSHIP_LOST;
     const { txns } = kvMachineOf(replica);
     // The coordinator repeats a prepare whose response was lost. In the queue, the repeat would wait for the locks that
-    // the first one took, so it bypasses the queue and gets the same vote.
+    // the original prepare has taken. So the repeat bypasses the queue, and the state machine returns the same vote.
     if ('id' in command && txns.prepared(command.id) !== undefined) return this.propose(replica, command, origin);
     const takesLocks = command.kind !== 'txn';
     if (takesLocks && txns.bytes > MAX_UNFINISHED_BYTES) return { kind: 'rejected', reason: 'overloaded' };
@@ -144,20 +170,28 @@ export class Participant {
         proceed: () => resolve(propose(request)),
         giveUp: () => resolve(LOCKED),
       };
-      afterBrake(queue, request.keys, (isFresh) => (isFresh ? queue.enter(request, mayWait) : request.giveUp()));
+      afterMigrationDelay(queue, request.keys, (isFresh) =>
+        isFresh ? queue.enter(request, mayWait) : request.giveUp(),
+      );
     });
   }
 
-  /** Proposes a `txn_lock` with those members whose keys are free, now or with `mayWait` in time. */
+  /**
+   * Locks the keys of a shared commit on a shard other than its home, and returns a verdict for each member. A member
+   * whose keys are not free is declined, and the other members go on. With `mayWait`, the commit first waits for the
+   * keys.
+   */
   async lock(replica: Replica, command: Command<'txn_lock'>, mayWait: boolean, origin: Origin): Promise<Proposed> {
     await this.#beforeParts(replica, command.parts);
     if (!replica.isLeader) return LEADERSHIP_LOST;
     const { txns } = kvMachineOf(replica);
-    // As in `acquire`, a repeat must not wait for its own locks.
+    // As in `acquire`, a repeated command bypasses the queue, where it would wait for its own locks.
     if (txns.prepared(command.id) !== undefined) return this.propose(replica, command, origin);
     if (txns.bytes > MAX_UNFINISHED_BYTES) return { kind: 'rejected', reason: 'overloaded' };
+    // A member that the shard is going to refute takes no locks, so the commit does not wait for that member's keys.
     const locking = command.parts.map((part) => (part?.hasWholeFailure && seemsRefuted(replica, part) ? null : part));
     const propose = async (obstacles: Obstacles): Promise<Proposed> => {
+      // Each member is checked by itself, so that a member that adds data to a full shard does not fail the others.
       const declined = command.parts.map(
         (part, i) => obstacles[i] ?? (part && lastingRejection(this.check(replica, part))),
       );
@@ -169,20 +203,21 @@ export class Participant {
       return { ...result, verdicts: result.verdicts.map((verdict, i) => declined[i] ?? verdict) };
     };
     return new Promise((resolve) =>
-      this.#enter(replica, locking, 'lock', mayWait, (obstacles, settle) =>
+      this.#enqueueMembers(replica, locking, 'lock', mayWait, (obstacles, settle) =>
         resolve(propose(obstacles).finally(settle)),
       ),
     );
   }
 
   /**
-   * Keeps other transactions from locking the home's keys of a shared commit, so that its `txn_commit` finds them free.
-   * This needs no log entry, because that command checks the locks itself. Call `unpin` exactly once.
+   * *Pins* the keys of a shared commit on its home: other transactions cannot lock them, so the commit's `txn_commit`
+   * will find them free. A pin exists only in the leader's memory and may be lost. That is safe, because the state
+   * machine checks the locks when it applies `txn_commit`. Call `unpin` exactly once.
    */
   async pin(home: Replica, parts: MemberParts, mayWait: boolean): Promise<{ obstacles: Obstacles; unpin(): void }> {
     await this.#beforeParts(home, parts);
     return new Promise((resolve) =>
-      this.#enter(home, parts, 'pin', mayWait, (obstacles, unpin) => resolve({ obstacles, unpin })),
+      this.#enqueueMembers(home, parts, 'pin', mayWait, (obstacles, unpin) => resolve({ obstacles, unpin })),
     );
   }
 
@@ -191,10 +226,12 @@ export class Participant {
   }
 
   /**
-   * Queues the members as one request, with the rank of the oldest. If that may not wait or has waited too long, it
-   * proceeds without the members whose keys are not free.
+   * Puts the members of a shared commit into the lock queue as one request, which is as old as the oldest member. If
+   * the request may not wait, or has waited too long, it goes on without the members whose keys are not free.
+   * @param proceed is called once, with the members that were left out. Call its `settle` once the lock command has its
+   *   result, or to remove the pins.
    */
-  #enter(
+  #enqueueMembers(
     replica: Replica,
     parts: MemberParts,
     purpose: 'lock' | 'pin',
@@ -208,6 +245,7 @@ export class Participant {
     const startedMs = Math.min(...present.map((part) => part.startedMs));
     const keys = keysOfMembers(parts);
     const takesLocks = purpose === 'lock';
+    // A draining slot is about to migrate, and grants no locks until then.
     const isStuck = ({ name, slot }: LockKey): boolean =>
       queue.isDraining(slot) || (locks.has(name) && nowMs() - locks.get(name)!.clockMs > STUCK_LOCK_MS);
     const findObstacles = (): Obstacles => {
@@ -230,22 +268,26 @@ export class Participant {
         startedMs,
         takesLocks,
         pinsKeys: !takesLocks,
-        // Leaving only helps members that could proceed. The others might miss their turn on the way to their home and back.
+        // A shared commit that waits too long for a lock is split up, so that its unblocked members can go on. If all
+        // members are blocked, keep waiting: a retry through their home would only lose their place in the queue. With
+        // `startedMs: -1`, keys that other requests are merely waiting for do not count as blocked.
         mayWaitLonger: () =>
           keys.every((own) => own.length === 0 || own.some(queue.blocks({ startedMs: -1, takesLocks }))),
         proceed: () => {
           for (const [i, own] of keys.entries()) if (obstacles[i] === null) countWrites(load, own);
           proceed(obstacles, () => queue.settled(request));
         },
+        // After a wait, enter once more without the blocked members and without waiting.
         giveUp: () => (waits ? enter(findObstacles(), false) : declineAll()),
       };
       queue.enter(request, waits);
     };
-    afterBrake(queue, keys.flat(), (isFresh) => {
+    afterMigrationDelay(queue, keys.flat(), (isFresh) => {
       if (!isFresh) return declineAll();
       const obstacles = findObstacles();
       if (!mayWait) return enter(obstacles, false);
-      // Members wait for a stuck key only if that delays no member that does not need one.
+      // A wait for a stuck key is long, and all members would share it. So the members that need a stuck key are left
+      // out at once, unless every member needs such a key.
       const areAllStuck = obstacles.filter((obstacle) => obstacle?.isStuck).length === present.length;
       enter(
         obstacles.map((obstacle) => (obstacle?.isStuck && !areAllStuck ? obstacle : null)),
@@ -254,14 +296,20 @@ export class Participant {
     });
   }
 
-  /** Returns why the shard would reject an entry with this member now, or null. A full shard still takes deletes. */
+  /**
+   * Returns why the leader would now reject a command with only this part, or null. The answer depends on the part: a
+   * shard whose disk is full, for example, still accepts deletes.
+   */
   check(replica: Replica, part: TxnPart, deadlineMs?: number): Rejection | null {
     const traits = traitsOf(part);
-    this.#probes[traits] ??= encodeCommand({ ...EMPTY_COMMIT, traits }, 0);
-    return this.#options.proposer.check(replica, this.#probes[traits], deadlineMs);
+    this.#emptyCommands[traits] ??= encodeCommand({ ...EMPTY_COMMIT, traits }, 0);
+    return this.#options.proposer.check(replica, this.#emptyCommands[traits], deadlineMs);
   }
 
-  /** Proposes a command that unlocks the keys of its transaction. */
+  /**
+   * Proposes a command that unlocks the keys of its transaction. The lock queue treats those keys as free at once, so
+   * that the next transaction's command can follow in the same append to the log.
+   */
   release(
     replica: Replica,
     command: Command<'txn_decide' | 'txn_resolve' | 'txn_finish'>,

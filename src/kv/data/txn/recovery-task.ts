@@ -1,6 +1,11 @@
 /**
- * Completes the transactions that a crash, a leader change or a lost message left unfinished. As their home, a shard
- * aborts those without a coordinator and delivers its decisions. As a participant, it asks the home about old locks.
+ * Completes the two-phase commits that a crash, a leader change or a lost message left unfinished. It runs periodically
+ * on the leader of each shard, which can have two roles:
+ *
+ * - As the *home*, whose log decides a transaction, the shard aborts the undecided attempts that have lost their
+ *   coordinator. It also resends its decisions, and deletes each decision once all participants have confirmed it.
+ * - As a *participant*, which has locked keys for an attempt (a *prepared part*), the shard asks the home for the
+ *   outcome if the locks have become old.
  */
 import type { LedShard, MaintenanceTask } from '../../cluster/replica/shard-maintenance.js';
 import type { Prepared, TxnId } from '../../storage/store/index.js';
@@ -29,7 +34,7 @@ export class RecoveryTask implements MaintenanceTask {
     return machine.txns.bytes > 0;
   }
 
-  /** Awaits only the shard's own log, so that an unreachable shard delays no other transaction. */
+  /** Starts calls to other shards but does not await them, so that an unreachable shard delays no other transaction. */
   async run(shard: LedShard): Promise<void> {
     const { participant, finisher, coordinator } = this.#options;
     const { txns } = shard.machine;
@@ -38,6 +43,7 @@ export class RecoveryTask implements MaintenanceTask {
     const delivered: TxnId[] = [];
     for (const { id, decision } of txns.allRecords()) {
       if (coordinator.isRunning(id)) continue;
+      // Only a coordinator can decide an attempt, and this attempt has none any more. `txn_resolve` aborts it.
       if (decision === null) proposals.push(participant.release(shard.replica, { kind: 'txn_resolve', id }));
       else if (finisher.commit(id, decision)) delivered.push(id);
     }
@@ -45,6 +51,7 @@ export class RecoveryTask implements MaintenanceTask {
     await Promise.all(proposals);
   }
 
+  /** Asks the home about a part that this leader has seen for `RESOLVE_AFTER_MS`, with one request at a time. */
   #resolveIfOld(shard: LedShard, prepared: Prepared): void {
     const { clock, failed } = this.#options;
     const postpone = (): void => void this.#resolveAtMs.set(prepared, clock.monotonicMs() + RESOLVE_AFTER_MS);
@@ -57,8 +64,8 @@ export class RecoveryTask implements MaintenanceTask {
 
   async #resolve(shard: LedShard, id: TxnId): Promise<void> {
     const { maps, remote, participant } = this.#options;
-    // A retired home cannot be asked. It retired only after every participant had confirmed all of its decisions, so a
-    // part that is still prepared did not commit, and is aborted.
+    // A home that a reshard has removed (retired) cannot be asked. It retired only after every participant had
+    // confirmed all of its decisions. So a part that is still prepared did not commit, and is aborted.
     const outcome = maps.retired.includes(id.home) ? null : await remote.send(id.home, { kind: 'txn_resolve', id });
     // Without a response from the home, the locks must stay: the transaction may have committed on other shards.
     if (outcome !== null && outcome.kind !== 'resolved') return;

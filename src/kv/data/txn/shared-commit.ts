@@ -1,7 +1,16 @@
 /**
- * One attempt to commit one or more transactions of the same home, in two commits: `txn_lock` on the other shards, and
- * then `txn_commit` on the home. A member that meets an obstacle leaves, and the others continue. Only this object ever
- * proposes the attempt's decision, so it may abort the participants whenever that did not happen.
+ * One attempt to commit several transactions, its *members*, under one set of locks. A lone transaction is a commit
+ * with one member. All members have the same *home*: the shard that this node leads, and whose log decides them.
+ *
+ * 1. Each other shard applies `txn_lock`. It locks the members' keys, and responds with their records, its *vote*.
+ * 2. The home applies `txn_commit`. It runs the members in order on its own keys and the votes, and so commits them.
+ * 3. `Finisher` sends the decision to the other shards, which write and unlock. The clients do not wait for this.
+ *
+ * A member that meets a locked key, a slow shard or its deadline *leaves* with a result of its own, and the other
+ * members continue. A shard can also *refute* a member: it finds a comparison false, and can answer without any locks.
+ *
+ * Only this object ever proposes the attempt's `txn_commit`. As long as it has not done so, nothing can have committed,
+ * and it may tell the other shards to abort.
  */
 import { type Clock, type GroupId, type Replica, readBarrier } from '../../../raft/index.js';
 import { shardName } from '../../../shardctrl/index.js';
@@ -35,16 +44,20 @@ import type { Transaction } from './transaction.js';
 /** Limits on the values in one vote and in all votes, which become part of the home's log entry. */
 const MAX_VOTE_BYTES = 256 * 1024;
 const MAX_VOTES_BYTES = 2 * 1024 * 1024;
+/** How long the home may take to confirm with a majority that this node is still its leader. */
 const LEADER_CHECK_MS = 2_000;
 const NO_VALUE = Buffer.alloc(0);
 
+/** Besides the results of a proposal, `deferred` asks for another shared commit, and `too_large` for a solo commit. */
 export type MemberResult = Proposed | Declined;
 
 export interface Member {
   readonly transaction: Transaction;
-  /** A shard that is expected to refute the transaction. No other shard is asked then. */
+  /**
+   * A shard that is expected to refute the transaction. If it is set, this attempt sends the member to no other shard.
+   */
   readonly refuter: GroupId | undefined;
-  /** Ends the transaction's part in the commit. Only the first call counts. */
+  /** Gives the member its result for this attempt. Only the first call counts. */
   readonly settle: (result: MemberResult) => void;
 }
 
@@ -55,18 +68,27 @@ export interface SharedCommitServices extends CommitServices {
   readonly slowShards: SlowShards;
 }
 
+/** A member's progress in this attempt. */
 interface Entry extends Member {
+  /** The member's comparisons and operations, divided by the shards that own their keys. */
   readonly parts: ReadonlyMap<GroupId, TxnPart>;
-  /** Set once it is known that the member will not be executed. */
+  /**
+   * Why the member will not be executed. Until the member has left, another shard's response can still replace this.
+   */
   result?: MemberResult;
-  /** Takes precedence over `result`: a refuted transaction needs none of its other shards. */
+  /**
+   * The result of a refuted member that still has to pass through the home's log; see `#onVerdict`. It takes precedence
+   * over `result`, because a refuted transaction needs none of its other shards.
+   */
   refuted?: Committed;
+  /** True once the member has been settled with `result`. It is not part of the decision then. */
   hasLeft?: boolean;
 }
 
+/** True if the member still needs locks. */
 const isActive = ({ result, refuted, transaction }: Entry): boolean => !result && !refuted && !transaction.hasGivenUp;
 
-/** True if another shared commit may succeed at once. */
+/** True if the member may succeed in the very next shared commit. */
 const isRetriable = (result: MemberResult): boolean =>
   result.kind === 'deferred' || (result.kind === 'blocked' && result.cause === 'locked');
 
@@ -74,16 +96,23 @@ export class SharedCommit {
   readonly #services: SharedCommitServices;
   readonly #home: Replica;
   readonly #id: TxnId;
+  /**
+   * The home's term at the start. `txn_commit` has no effect in a later term, because another leader may have reported
+   * the attempt as aborted in between.
+   */
   readonly #term: number;
   readonly #plan: CommitPlan;
   readonly #entries: readonly Entry[];
   /** The shards of all members, except the home. */
   readonly #others: readonly GroupId[];
   readonly #votes: ShardVote[] = [];
-  /** The other shards that may hold locks. */
+  /** The shards other than the home that may hold locks of this attempt. */
   readonly #locked = new Set<GroupId>();
-  /** The shards whose response is outstanding and still wanted. */
+  /**
+   * The shards whose response to `txn_lock` is outstanding. A shard is removed early if the commit goes on without it.
+   */
   readonly #pending = new Set<GroupId>();
+  /** Set while the home's keys are pinned. See `Participant.pin`. */
   #unpin: (() => void) | null = null;
 
   /** @param home must be a ready leader */
@@ -93,10 +122,12 @@ export class SharedCommit {
     this.#id = id;
     this.#term = home.term;
     this.#plan = plan;
-    // All members are divided at one instant. `txn_commit` takes a key to be on the shard that has voted for it, which
-    // would lose the write of a member that had assigned the key to another shard.
+    // All members are divided among the shards at one instant, so that they agree on the owner of each key.
+    // `txn_commit` takes a key to be on the shard that has voted for it. If a migration in between made a member assign
+    // the key to another shard, that member's write would be lost.
     this.#entries = members.map((member) => {
       const { txn } = member.transaction;
+      // A shard can refute a member only if it has all keys of the failure branch, and the shard cannot tell by itself.
       const mark = (part: TxnPart): TxnPart =>
         isRefutable(part) && part.failure.length === txn.failure.length ? { ...part, hasWholeFailure: true } : part;
       return {
@@ -109,13 +140,14 @@ export class SharedCommit {
     );
   }
 
-  /** Settles every member. */
+  /** Runs the attempt. Unless it throws, every member has its result afterwards. */
   async run(): Promise<void> {
     const { clock, slowShards } = this.#services;
     const { home } = this.#id;
-    // A leader takes an election timeout to notice that it has lost its majority. A decision that it proposes meanwhile
-    // would keep keys of healthy shards locked until the home returns. So it confirms its majority while it takes the
-    // locks, or first if that was slow last time. Safety does not depend on this.
+    // A leader takes an election timeout to notice that it has lost its majority. A decision that it proposed meanwhile
+    // would have an unknown outcome, and keep keys of healthy shards locked until the home is available again. So the
+    // home confirms its majority before the decision. To save time, the locks are taken during that check, unless a
+    // recent check was slow. Safety does not depend on any of this.
     const startedMs = clock.monotonicMs();
     const isLeader = readBarrier(this.#home, clock, LEADER_CHECK_MS);
     void isLeader.then((isConfirmed) => isConfirmed && slowShards.recordCommit(clock.monotonicMs() - startedMs));
@@ -127,19 +159,22 @@ export class SharedCommit {
       }
       await this.#commit();
     } finally {
-      this.#releaseHome();
+      this.#unpinHome();
     }
   }
 
   /**
-   * Waits for locks only in ascending order of shard, and before taking any other lock, so waits form no cycle. The
-   * remaining shards are locked in parallel.
+   * Takes the locks on all shards. It first waits for the locks on the plan's contended shards, in ascending order and
+   * before taking any other lock. All commits use that order, so they cannot deadlock. It then locks the remaining
+   * shards in parallel, without waiting for keys that are locked.
    */
   async #lockAll(): Promise<void> {
     const { clock, remote, slowShards } = this.#services;
     const { contended, awaited } = this.#plan;
     const { home } = this.#id;
-    for (const entry of this.#entries) this.#screen(entry);
+    for (const entry of this.#entries) this.#leaveIfRejected(entry);
+    // If a shard may be down, probe it before taking any lock. Otherwise keys on healthy shards would stay locked until
+    // the call to that shard times out.
     const probed = awaited.filter(
       (shard) => remote.isSuspect(shard) || (contended.length > 0 && slowShards.has(shard)),
     );
@@ -150,18 +185,19 @@ export class SharedCommit {
     }
     for (const shard of contended) {
       await this.#lock(shard, true);
-      this.#dismiss();
+      this.#settleDeclined();
     }
     if (!contended.includes(home)) await this.#lock(home, false);
-    this.#dismiss();
+    this.#settleDeclined();
     const calls = new Map(
       this.#others.filter((shard) => !contended.includes(shard)).map((shard) => [shard, this.#lock(shard, false)]),
     );
     if (this.#pending.size === 0) return;
     const called = [...this.#pending];
     await withTimeout(clock, Promise.all(calls.values()), slowShards.timeoutMs, null);
-    // A shard that is slow to respond must not delay the members that do not need it, nor the commits that wait for
-    // this one's busy keys. Its members are deferred to a commit in which all members need it.
+    // The shards that are still pending now are slow. A slow shard must delay neither the members that do not need it,
+    // nor other commits that wait for this commit's busy keys. So this commit goes on without the members that need the
+    // shard. Their next plan lists the shard as awaited, which puts them into a commit of their own.
     const delaysOthers = (shard: GroupId): boolean =>
       contended.length > 0 ||
       this.#entries.some((entry) => entry.refuted || (isActive(entry) && !entry.parts.has(shard)));
@@ -170,17 +206,21 @@ export class SharedCommit {
       this.#pending.delete(shard);
       this.#declineAll(shard, DEFERRED);
     }
-    this.#dismiss();
+    this.#settleDeclined();
     await Promise.all([...this.#pending].map((shard) => calls.get(shard)));
   }
 
-  /** Declines a member that the home would reject, such as for its deadline or for lack of disk space. */
-  #screen(entry: Entry): void {
+  /**
+   * Makes a member leave if the home would reject it, such as for its deadline or for lack of disk space. The rejection
+   * would otherwise hit `txn_commit`, and with it all members.
+   */
+  #leaveIfRejected(entry: Entry): void {
     const { transaction, parts } = entry;
     const reason = this.#services.participant.check(this.#home, parts.get(this.#id.home)!, transaction.deadlineMs);
     if (reason !== null) this.#leave(entry, { kind: 'rejected', reason });
   }
 
+  /** Locks the active members' keys on one shard, or pins them on the home, and records the verdict on each member. */
   async #lock(shard: GroupId, mayWait: boolean): Promise<void> {
     const { participant, remote, finisher } = this.#services;
     const parts = this.#entries.map(
@@ -202,8 +242,9 @@ export class SharedCommit {
     this.#pending.add(shard);
     this.#blamePending();
     const result = await inPhase('prepare', shard, asked, (span) => remote.send(shard, command, mayWait, span));
-    // A request that got no response may have been applied, so that shard is sent an abort as well.
+    // A request that got no response may have been applied, so that shard may hold locks and must be sent an abort too.
     const mayHoldLocks = result.kind !== 'verdicts' || (result.vote?.records.length ?? 0) > 0;
+    // If the commit has gone on without this shard, the vote comes too late, and its locks are released.
     if (!this.#pending.delete(shard)) return mayHoldLocks ? finisher.abort(this.#id, shard) : undefined;
     this.#blamePending();
     if (mayHoldLocks) this.#locked.add(shard);
@@ -211,10 +252,14 @@ export class SharedCommit {
     const vote = result.vote && { ...result.vote, shard };
     if (mayHoldLocks) this.#votes.push(vote!);
     for (const [i, entry] of this.#entries.entries())
-      if (parts[i]) this.#accept(entry, shard, result.verdicts[i]!, vote);
+      if (parts[i]) this.#onVerdict(entry, shard, result.verdicts[i]!, vote);
   }
 
-  /** Without contention, a member that runs out of time reports a shard that has not responded. */
+  /**
+   * Records a pending shard as the obstacle of the members that need it, so that a member that runs out of time names
+   * that shard in its error. If the commit waits for busy keys, those keys are the likelier cause, and remain the
+   * obstacle.
+   */
   #blamePending(): void {
     if (this.#plan.contended.length > 0) return;
     for (const shard of this.#pending) {
@@ -224,18 +269,24 @@ export class SharedCommit {
     }
   }
 
-  #accept(entry: Entry, shard: GroupId, verdict: Verdict, vote: ShardVote | undefined): void {
+  /** Handles one shard's verdict on one member. */
+  #onVerdict(entry: Entry, shard: GroupId, verdict: Verdict, vote: ShardVote | undefined): void {
     if (verdict.kind === 'admitted' || entry.hasLeft) return;
     if (verdict.kind !== 'refuted') return this.#decline(entry, shard, verdict);
     const { txn } = entry.transaction;
     const result = conclude(txn, [{ shard, part: entry.parts.get(shard)!, vote: verdict.vote }], positionsOf([vote!]));
-    // With an idempotency key, the home has the last word: the request's own first attempt may have changed the key.
+    // The member is refuted, and without an idempotency key that is its result. With an idempotency key, the request
+    // may be a retry whose comparison is false only because its first attempt has committed. The result then has to
+    // pass through the home's log, where the recorded result of that first attempt takes precedence.
     if (txn.idempotency === null) this.#leave(entry, result);
     else if (result.kind === 'committed') entry.refuted = result;
     else entry.result = { kind: 'too_large' };
   }
 
-  /** Of several obstacles, one that another attempt would meet again takes precedence. */
+  /**
+   * Records why a shard has declined a member. If several shards decline it, a lasting reason such as a full disk
+   * replaces a temporary one such as a lock. Otherwise the member would be retried in vain.
+   */
   #decline(entry: Entry, shard: GroupId, result: MemberResult): void {
     if (result.kind === 'blocked' && result.key !== undefined)
       this.#services.busyKeys.recordConflict(result.key, result.isStuck);
@@ -243,11 +294,13 @@ export class SharedCommit {
       entry.result = result.kind === 'blocked' ? { ...result, shard } : result;
   }
 
+  /** Declines every member that needs the shard. */
   #declineAll(shard: GroupId, result: MemberResult): void {
     for (const entry of this.#entries) if (entry.parts.has(shard)) this.#decline(entry, shard, result);
   }
 
-  #dismiss(): void {
+  /** Lets the declined members leave, so that their retries need not wait for the rest of this commit. */
+  #settleDeclined(): void {
     for (const entry of this.#entries) if (entry.result && !entry.refuted) this.#leave(entry, entry.result);
   }
 
@@ -257,16 +310,20 @@ export class SharedCommit {
     entry.settle(result);
   }
 
+  /**
+   * Proposes the decision for the remaining members, sends the outcome to the other shards, and settles the members.
+   */
   async #commit(): Promise<void> {
     const { clock, participant, finisher, slowShards } = this.#services;
     const { home } = this.#id;
-    this.#dismiss();
+    this.#settleDeclined();
     for (const entry of this.#entries.filter(({ hasLeft }) => !hasLeft)) {
       const { transaction, refuter, refuted, parts } = entry;
+      // A member that was sent only to its expected refuter, and was not refuted, lacks the locks on its other shards.
       const hasAllVotes =
         refuter === undefined && [...parts.keys()].every((shard) => shard === home || this.#locked.has(shard));
       if (!refuted && !hasAllVotes) this.#leave(entry, DEFERRED);
-      else if (transaction.mayDecide()) this.#screen(entry);
+      else if (transaction.mayDecide()) this.#leaveIfRejected(entry);
       else this.#leave(entry, LEADERSHIP_LOST);
     }
     const deciding = this.#entries.filter(({ hasLeft }) => !hasLeft);
@@ -280,7 +337,8 @@ export class SharedCommit {
     const proposal = inPhase('decide', home, deciding, (span) =>
       participant.propose(this.#home, command, { span, deadlineMs }),
     );
-    this.#releaseHome();
+    // Any lock that is granted from now on follows `txn_commit` in the log, so the pins are no longer needed.
+    this.#unpinHome();
     const outcome = await proposal;
     if (outcome.kind === 'decided') slowShards.recordCommit(clock.monotonicMs() - startedMs);
     if (outcome.kind === 'decided' && outcome.decision !== null) {
@@ -291,17 +349,23 @@ export class SharedCommit {
       );
       for (const [shard] of outcome.decision.participants) this.#locked.delete(shard);
     }
-    // The entry may still commit under the next leader. The participants then keep their locks until recovery has found
-    // the outcome in the home's log.
+    // Abort the shards that the decision does not list, or all shards if there is no decision. After an unknown
+    // outcome, however, the entry may still commit under the next leader. The shards then have to keep their locks
+    // until recovery has found the outcome in the home's log.
     if (outcome.kind !== 'unknown') this.#abort();
     for (const [i, { hasLeft, settle }] of this.#entries.entries()) {
       if (!hasLeft) settle(outcome.kind === 'decided' ? outcome.results[i]! : outcome);
     }
   }
 
+  /**
+   * Builds the home's log entry. A member that has left keeps its position as null, because the votes refer to
+   * positions.
+   */
   #commandFor(deciding: readonly Entry[]): Command<'txn_commit'> {
     const id = this.#id;
-    // The home's log gets no value that only another shard stores, unless a member's result depends on it.
+    // A shard that has voted for a key already has the values that members put there, from `txn_lock`. The home needs
+    // such a value only if some member reads the key, so the other values are left out to keep the home's log small.
     const unread = new Set(this.#votes.flatMap(({ records }) => records.map(([name]) => name)));
     for (const { transaction } of deciding) for (const name of readNames(transaction.txn)) unread.delete(name);
     const trim = (op: TxnOp): TxnOp =>
@@ -309,7 +373,7 @@ export class SharedCommit {
     const parts = this.#entries.map(({ hasLeft, refuted, transaction: { txn, keys } }): TxnPart | null => {
       if (hasLeft) return null;
       if (!refuted) return { ...txn, success: txn.success.map(trim), failure: txn.failure.map(trim) };
-      // Only names the anchor, with which the result is recorded.
+      // A refuted member is not executed. Its part only names its first key, under which the home records the result.
       return { ...emptyPart(txn), idempotency: txn.idempotency, compare: [{ key: keys[0]!.key, exists: true }] };
     });
     const refuted = this.#entries.flatMap((entry, i) => (entry.refuted ? [[i, entry.refuted] as const] : []));
@@ -321,13 +385,16 @@ export class SharedCommit {
     for (const shard of this.#locked) this.#services.finisher.abort(this.#id, shard);
   }
 
-  #releaseHome(): void {
+  #unpinHome(): void {
     this.#unpin?.();
     this.#unpin = null;
   }
 }
 
-/** Gives each traced member a span for the phase. The work itself is traced below the first of them. */
+/**
+ * Runs one phase of the commit, with a span in the trace of each traced member. A span has only one parent, so the
+ * spans of the work itself appear in the first of those traces.
+ */
 function inPhase<T>(
   name: string,
   shard: GroupId,

@@ -1,8 +1,16 @@
 /**
- * One attempt to commit a single transaction across shards, in three commits. Each shard evaluates its own part, so that
- * stored values need not pass through the home's log. This serves transactions that are too wide or too large for a
- * shared commit, and all of them below feature level 3. Only this object ever proposes the attempt's decision, and only
- * once, so it may abort the participants whenever that did not happen.
+ * One attempt to commit a single transaction across shards. It serves the transactions that are too large for a
+ * `SharedCommit`, and all transactions below feature level 3. Each shard evaluates its own *part* of the transaction,
+ * so stored values need not pass through the log of the *home*, the shard that this node leads and whose log decides.
+ *
+ * 1. The home applies `txn_begin`, which stores a *pending record* of the attempt and prepares the home's part.
+ * 2. Each other shard applies `txn_prepare`. It locks its keys, and responds with the results of its part, its *vote*.
+ * 3. The home applies `txn_decide`, which commits if the record is still pending. Deleting the record aborts the
+ * attempt.
+ * 4. `Finisher` sends the decision to the other shards, which write and unlock. The client does not wait for this.
+ *
+ * Only this object ever proposes the attempt's `txn_decide`, and only once. As long as it has not done so, nothing can
+ * have committed, and it may tell the other shards to abort.
  */
 
 import type { GroupId } from '../../../raft/index.js';
@@ -26,8 +34,8 @@ import type { Transaction } from './transaction.js';
 import type { RemoteShards } from './txn-rpc.js';
 
 /**
- * `parallel` locks all shards at once and fails on any conflict. `ordered` locks them in ascending order, which rules
- * out deadlock, and waits its turn on each.
+ * `parallel` locks all shards at once, and fails if any key is locked. `ordered` waits for the locks on one shard after
+ * another. It goes in ascending order of shard, like every commit that waits, which rules out deadlock.
  */
 export type Locking = 'parallel' | 'ordered';
 
@@ -38,8 +46,9 @@ export interface CommitServices {
 }
 
 /**
- * A begin or prepare with an unknown outcome may have taken locks, which recovery releases, but it cannot have
- * committed anything. Report it as a rejection, so that the router may retry even without an idempotency key.
+ * Converts the result of a command that precedes the decision. If its outcome is unknown, the command may have taken
+ * locks, which recovery releases, but it cannot have committed anything. It is therefore reported as a rejection, so
+ * that the router may retry even without an idempotency key.
  */
 const beforeDecision = (result: Proposed): Proposed => (result.kind === 'unknown' ? LEADERSHIP_LOST : result);
 
@@ -53,7 +62,7 @@ export class SoloCommit {
   readonly #parts: readonly ShardPart[];
   readonly #isOrdered: boolean;
   readonly #votes = new Map<GroupId, Vote>();
-  /** The other shards that may hold locks. */
+  /** The shards other than the home that may hold locks of this attempt. */
   readonly #locked: GroupId[] = [];
 
   constructor(services: CommitServices, transaction: Transaction, parts: readonly ShardPart[], locking: Locking) {
@@ -63,13 +72,14 @@ export class SoloCommit {
     this.#isOrdered = locking === 'ordered';
   }
 
-  /** Creates the record. If the result is `begun`, call `complete` with its id. */
+  /** Stores the pending record on the home. If the result is `begun`, call `complete` with its id. */
   async begin(): Promise<Proposed> {
     const { home, txn, deadlineMs } = this.#transaction;
     const parts = this.#parts;
     const at = parts.findIndex(({ shard }) => shard === home.group);
     if (at < 0) throw new Error('invariant: the home of a transaction has none of its keys');
-    // Ordered locking must not lock the home before a lower shard. The id is needed first, so begin without keys.
+    // Ordered locking must not lock the home before a shard with a lower number. But every prepare needs the attempt's
+    // id, which comes from `txn_begin`. In that case, begin without keys, and prepare the home later in its turn.
     const part = this.#isOrdered && at > 0 ? emptyPart(txn) : parts[at]!.part;
     const command = { kind: 'txn_begin', home: home.group, part } as const;
     const result = await this.#phase('begin', home.group, (span) =>
@@ -79,6 +89,7 @@ export class SoloCommit {
     return beforeDecision(result);
   }
 
+  /** Collects the remaining votes, and then commits or aborts. */
   async complete(id: TxnId): Promise<Proposed> {
     const failure = await this.#prepareAll(id);
     if (failure === null && this.#transaction.mayDecide()) return this.#decide(id);
@@ -86,14 +97,14 @@ export class SoloCommit {
     return failure ?? LEADERSHIP_LOST;
   }
 
-  /** Returns null once every shard has voted, or else the result of one that did not. */
+  /** Returns null once every shard has voted. Otherwise returns the result of a shard that did not vote. */
   async #prepareAll(id: TxnId): Promise<Proposed | null> {
     const parts = this.#parts.filter(({ shard }) => !this.#votes.has(shard));
     for (const step of this.#isOrdered ? parts.map((part) => [part]) : [parts]) {
       const results = await Promise.all(step.map((part) => this.#prepare(id, part)));
       const failures = results.filter(({ kind }) => kind !== 'voted');
-      // A lock conflict makes the coordinator try again with ordered locking. If another shard failed for a different
-      // reason, that attempt would fail too, so the other reason takes precedence.
+      // A lock conflict makes the coordinator try again with ordered locking. If another shard has failed for a
+      // different reason, that second attempt would fail too, so report the other reason instead of the conflict.
       if (failures.length > 0) return failures.find((result) => !isBlocked(result, 'locked')) ?? failures[0]!;
     }
     return null;
@@ -109,11 +120,12 @@ export class SoloCommit {
       isHome ? participant.acquire(home, command, mayWait, { span }) : remote.send(shard, command, mayWait, span),
     );
     if (result.kind === 'voted') this.#votes.set(shard, result);
-    // A prepare that got no response may have been applied, so that shard is sent an abort as well.
+    // A prepare that got no response may have been applied, so that shard may hold locks and must be sent an abort too.
     if (!isHome && (result.kind === 'voted' || isBlocked(result, 'unreachable'))) this.#locked.push(shard);
     return result.kind === 'blocked' ? { ...result, shard } : beforeDecision(result);
   }
 
+  /** Combines the votes into the transaction's result, and proposes the decision. */
   async #decide(id: TxnId): Promise<Proposed> {
     const { participant, finisher } = this.#services;
     const { home, txn, deadlineMs } = this.#transaction;
@@ -123,8 +135,11 @@ export class SoloCommit {
     const others = voted.filter(({ shard }) => shard !== home.group);
     const participants = others.map(({ shard, vote }): LogPosition => [shard, vote.index]);
     const result = conclude(txn, voted, positionsOf(others.map(({ shard, vote }) => ({ shard, ...vote }))));
+    // The votes show an error, such as an increment of a non-number. It may be reported only if `#abort` returns true.
     if (result.kind !== 'committed') return (await this.#abort(id)) ? result : LEADERSHIP_LOST;
 
+    // If several shards write, the decision lists their keys in a manifest. After a shard has lost its majority, the
+    // forced recovery uses the manifest to find transactions that survived only in part.
     const written = voted.flatMap((part) => writtenPart(part, result.succeeded));
     const manifest = written.length > 1 ? { startedMs: txn.startedMs, parts: written } : undefined;
     const decision = { succeeded: result.succeeded, revision: commitRevision(voted), participants, manifest };
@@ -145,8 +160,9 @@ export class SoloCommit {
   }
 
   /**
-   * Releases all locks. Resolves to true if the record was still pending. Otherwise a new leader may have aborted the
-   * attempt while it collected votes, which then need not describe one instant and must not be reported to the client.
+   * Aborts the attempt, and releases its locks. Resolves to true if the record was still pending, which proves that all
+   * locks were held until now. Otherwise a new leader may have aborted the attempt while votes were being collected.
+   * The votes then need not describe one instant, and no result that is based on them may be reported to the client.
    */
   async #abort(id: TxnId): Promise<boolean> {
     const { participant, finisher } = this.#services;
@@ -158,12 +174,13 @@ export class SoloCommit {
     return outcome.kind === 'resolved' && outcome.wasPending;
   }
 
+  /** Runs one command of the attempt in a span of its own. */
   #phase(name: string, shard: GroupId, run: (span: Span | undefined) => Promise<Proposed>): Promise<Proposed> {
     return inSpan(this.#transaction.span?.child(`txn ${name}`, { 'quorate.shard': shardName(shard) }), run);
   }
 }
 
-/** Returns nothing for a part that only compares or reads. */
+/** Returns the manifest's entry for a shard, or no entry if the chosen branch writes nothing there. */
 function writtenPart({ shard, part, vote }: ShardPart & { readonly vote: Vote }, succeeded: boolean): WrittenPart[] {
   const keys = writtenNames(succeeded ? part.success : part.failure);
   return keys.length === 0 ? [] : [{ shard, index: vote.index, keys }];

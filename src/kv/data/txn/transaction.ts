@@ -1,4 +1,7 @@
-/** A transaction on the leader of its home, from its arrival to its response. It may take several attempts. */
+/**
+ * The state of one transaction on the node that coordinates it, from its arrival to its response. It outlives the
+ * attempts to commit, and ensures that no attempt commits after the transaction was reported as not applied.
+ */
 import type { Clock, GroupId, Replica, Timer } from '../../../raft/index.js';
 import { slotOfKey } from '../../../shardctrl/index.js';
 import type { Span } from '../../api/telemetry/tracing.js';
@@ -17,23 +20,27 @@ import {
 } from '../../storage/store/index.js';
 
 export class Transaction {
+  /** The local leader of the shard that serves the anchor. That shard's log decides the transaction. */
   readonly home: Replica;
+  /** The comparisons and operations on all shards. */
   readonly txn: TxnPart;
-  /** In byte order. The first is the anchor. */
+  /** The distinct keys, in byte order. The first key is the *anchor*. */
   readonly keys: readonly LockKey[];
   readonly span: Span | undefined;
-  /** The monotonic time from which the transaction is neither begun nor decided. */
+  /** The request's deadline, in monotonic time. From then on, the home proposes neither a begin nor a decision. */
   readonly deadlineMs: number | undefined;
-  /** What the transaction is waiting for. This is its result if it gives up. */
+  /** What the transaction is waiting for. If it gives up, this is its result, from which the client's error is made. */
   obstacle: Blocked = LOCKED;
   readonly #clock: Clock;
   readonly #onGiveUp: (obstacle: Blocked) => void;
-  /** Wall time, because the monotonic clock stops during a host suspend. */
+  /** For the limit on a request's age. It is wall time, because the monotonic clock stops during a host suspend. */
   readonly #arrivedWallMs: number;
+  /** Monotonic time. It is earlier than the deadline, so that the response still reaches the router in time. */
   readonly #giveUpAtMs: number;
   #timer: Timer | null = null;
   #hasGivenUp = false;
 
+  /** @param onGiveUp sends the response if the transaction runs out of time while an attempt is still waiting */
   constructor(
     clock: Clock,
     { home, txn, span, deadlineMs }: Pick<Transaction, 'home' | 'txn' | 'span' | 'deadlineMs'>,
@@ -55,12 +62,17 @@ export class Transaction {
     return Math.max(0, this.#giveUpAtMs - this.#clock.monotonicMs());
   }
 
-  /** True once the router has been told that the transaction was not applied. */
+  /** True once the router that sent the transaction has been told that it was not applied. It must not commit then. */
   get hasGivenUp(): boolean {
     return this.#hasGivenUp;
   }
 
-  /** The anchor's slot counts as the home's even if it has left since the request arrived. The home then declines it. */
+  /**
+   * Returns the shard to which an attempt sends the keys of a slot. That shard checks the ownership again.
+   *
+   * The anchor's slot counts as the home's even if it has migrated since the request arrived, because the commit code
+   * relies on the home having a part. The home then declines the transaction, and the router finds the new owner.
+   */
   ownerOf(slot: number, maps: ShardMapCache): GroupId {
     const { home, keys } = this;
     // The home's own state is more recent than the map, which may not show a slot here yet.
@@ -68,12 +80,17 @@ export class Transaction {
     return maps.ownerOf(slot) || home.group;
   }
 
-  /** Divides the transaction by the current owners of its keys. */
+  /**
+   * Divides the transaction into one part for each shard that now owns some of its keys, in ascending order of shard.
+   */
   split(maps: ShardMapCache): ShardPart[] {
     return split(this.txn, this.home.group, (key) => this.ownerOf(slotOfKey(key), maps));
   }
 
-  /** Gives up shortly before the deadline, whatever the attempt is waiting for then, unless it is being decided. */
+  /**
+   * Starts a timer that gives up shortly before the deadline, whatever the attempt is waiting for at that time. Without
+   * a response by the deadline, the router would have to report an unknown outcome instead of "not applied".
+   */
   startWaiting(): void {
     this.#timer ??= this.#clock.after(this.remainingMs, () => {
       this.#hasGivenUp = true;
@@ -86,7 +103,13 @@ export class Transaction {
     this.#timer = null;
   }
 
-  /** Call right before proposing a decision. A very old request may have outlived the idempotency record of a duplicate. */
+  /**
+   * Returns true if a commit may still be proposed. Call it right before the proposal: it stops the timer, because the
+   * transaction must not be reported as not applied once it may commit.
+   *
+   * After a host suspend, a request can be so old that the client's retry has committed elsewhere, and the idempotency
+   * record of that retry has expired. Committing such a request would apply it twice.
+   */
   mayDecide(): boolean {
     this.stopWaiting();
     return !this.#hasGivenUp && this.#clock.wallMs() - this.#arrivedWallMs <= MAX_REQUEST_AGE_MS;

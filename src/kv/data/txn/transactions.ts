@@ -1,11 +1,15 @@
 /**
- * Assembles a node's roles in transactions. Each class is created after the classes that it calls:
+ * Assembles a node's roles in transactions that write. Start here, and see docs/design/transactions.md for the
+ * protocol.
  *
- *     LocalExecutor ──► Coordinator ──► Participant ──► Proposer ──► Raft                 for the coordinator's own shard
- *                            └────────► RemoteShards ──► Participant of the leader   for any other shard
+ * A transaction names all of its keys in advance. The smallest key is its *anchor*, the shard that serves the anchor is
+ * its *home*, and any other shard with one of its keys is a *participant*. The comparisons and operations on the keys
+ * of one shard are that shard's *part*. The home's leader coordinates the commit. Calls go in one direction:
  *
- * `RecoveryTask` completes the transactions whose coordinator has failed. For the one call in the opposite direction,
- * see `BeforePart`.
+ *     LocalExecutor ──► Coordinator ──┬──► Participant ──► Proposer                        on the home
+ *                                     └──► RemoteShards ──► Participant ──► Proposer       on another shard's leader
+ *
+ * The only exception is `BeforePart`. `RecoveryTask` completes the transactions whose coordinator has failed.
  */
 import type { Clock, ReplicaHost } from '../../../raft/index.js';
 import type { ClusterClock } from '../../cluster/map/cluster-clock.js';

@@ -1,4 +1,7 @@
-/** Carries the commands of two-phase commit to another shard's leader. All of them are safe to repeat. */
+/**
+ * Carries the commands of two-phase commit to the leader of another shard: `RemoteShards` sends them, and
+ * `serveTxnCommands` receives them. Every command is safe to repeat, so a call is retried through leader changes.
+ */
 import * as z from 'zod';
 import type { GroupId, Replica, ReplicaHost } from '../../../raft/index.js';
 import { CONTROLLER_GROUP, ShardUnavailable } from '../../../shardctrl/index.js';
@@ -21,8 +24,8 @@ import {
 import { type Command, lastingRejection, type Participant, type Proposed } from './participant.js';
 
 /**
- * The timeout of a call: enough for a lock wait and a commit, or for an election. It is no longer than that because the
- * transaction holds its locks on other shards meanwhile.
+ * The timeout of a call, which is enough for a lock wait and a commit, or for an election. It is kept short because the
+ * transaction holds its locks on other shards during the call.
  */
 const CALL_MS = 2_000;
 /** Extends the timeout for large commands, assuming at least 1 MB/s and 2,000 operations per second. */
@@ -46,7 +49,11 @@ export class RemoteShards {
     this.#outages = outages;
   }
 
-  /** After the result `blocked` with the cause `unreachable`, the command may still be applied. */
+  /**
+   * Runs a command on a shard's leader. If the shard does not respond in time, the result is `blocked` with the cause
+   * `unreachable`. Unlike with other causes, the command may then have been applied, or be applied later.
+   * @param wait whether the command may wait for locked keys
+   */
   async send(
     shard: GroupId,
     command: Command<'txn_lock' | 'txn_prepare' | 'txn_finish' | 'txn_resolve'>,
@@ -70,14 +77,16 @@ export class RemoteShards {
   }
 
   /**
-   * Probes the shards, and returns one that does not respond. An attempt holds its other locks while it waits for a
-   * shard, so without a probe, retries would keep the keys of healthy shards locked throughout an outage.
+   * Probes the shards, and returns the first that does not respond, or null. Call it before taking any lock. An attempt
+   * holds its locks while it waits for a shard, so without a probe, retries would keep the keys of healthy shards
+   * locked throughout an outage.
    */
   async findUnreachable(shards: readonly GroupId[]): Promise<GroupId | null> {
     for (const shard of shards) if (!(await this.#outages.responds(shard))) return shard;
     return null;
   }
 
+  /** Records whether the shard has responded to the call. Returns null if it has not. */
   async #track<T>(shard: GroupId, call: Promise<T>): Promise<T | null> {
     try {
       const reply = await call;
@@ -98,6 +107,7 @@ interface ServerOptions {
   readonly coordinator: { isRunning(id: TxnId): boolean };
 }
 
+/** Serves the calls of `RemoteShards` for the shards that this node leads, and redirects the other calls. */
 export function serveTxnCommands(options: ServerOptions): void {
   options.rpc.serve(txnMethod, async ({ shard, command, wait }, _from, span) => {
     const replica = shard === CONTROLLER_GROUP ? undefined : options.host.get(shard);
@@ -128,15 +138,20 @@ async function execute(
     case 'txn_finish':
       return participant.release(replica, command, { span });
     case 'txn_resolve':
-      // A participant asks about any old lock. Resolving would abort an attempt that is only waiting for other locks.
-      // A shared commit has no pending record to abort, and could still commit after the participant has unlocked.
+      // A shard with an old lock is asking this shard, the transaction's home, for the outcome. While this node still
+      // coordinates the attempt, the response is "ask again later". Resolving would abort a solo commit that is only
+      // waiting for other locks. For a shared commit it would be unsafe: the home stores nothing before the decision,
+      // so it would report an abort, and the attempt could still commit after the other shard has unlocked its keys.
       return coordinator.isRunning(command.id) ? LOCKED : participant.release(replica, command, { span });
     default:
       throw new Error('invalid transaction command');
   }
 }
 
-/** Returns null if the caller should retry at the leader, which is safe even after an unknown outcome. */
+/**
+ * Returns the response, or null if the caller should repeat the command at the current leader. That is safe even after
+ * an unknown outcome.
+ */
 function replyTo(proposed: Proposed): KvResult | null {
   if (proposed.kind === 'unknown') return null;
   return proposed.kind === 'rejected' ? lastingRejection(proposed.reason) : proposed;
