@@ -1,75 +1,56 @@
 /**
- * Reserves keys that several writers compete for. Otherwise the node that leads a key would win every race for it,
- * because its rounds are the shortest, and steps on other nodes would starve. See docs/design/redis.md.
+ * Lets an optimistic commit succeed on keys that several writers compete for. Such a commit works in *rounds*: it reads
+ * its keys, computes its writes, and commits them only if the keys are unchanged. The node that leads a key's shard has
+ * the shortest rounds, so it would win every race, and commands on the other nodes would starve.
+ *
+ * After a conflict, a commit therefore *reserves* its keys before it reads: their leaders delay other writes until the
+ * commit has ended. Only progress depends on that, since the commit still compares revisions. See docs/design/redis.md.
  */
 import type { Idempotency, RequestContext } from '../../../api/index.js';
 import { type Bytes, toBuffer } from '../protocol/reply.js';
 import type { JobQueue } from './jobs.js';
+import type { RecentKeys } from './recent-keys.js';
 import { isScriptUse, mayBeSlow, type Step } from './step.js';
 import type { Store } from './store.js';
 
-const HOT_MS = 1_000;
-const MAX_HOT_KEYS = 4_096;
-/** Keys are normally released after the commit, and otherwise after this many times the duration of the last round. */
+/**
+ * A reservation normally ends with its commit. In case the node stalls first, the reservation also expires after
+ * `rounds` times the duration of the last round, within these bounds.
+ */
 const RESERVED_FOR = { rounds: 3, minMs: 100, maxMs: 2_000 } as const;
-/** On all shards, a reservation first waits for the transactions that are queued for its keys. */
+/** A reservation on all shards lasts longer, because it first waits for the transactions queued for its keys. */
 const MIN_MS_ON_ALL_SHARDS = 500;
-/** After this many conflicts, the cause may be transactions that other shards coordinate, so those are delayed too. */
+/**
+ * A reservation normally goes only to the leaders of its keys, and so misses the transactions that other shards
+ * coordinate. After this many conflicts, those may be the cause, so the reservation goes to all shards.
+ */
 const CONFLICTS_BEFORE_ALL_SHARDS = 3;
 
-/** Returns the SHA-1 of the steps' scripts. In `HotKeys`, that stands for the keys that a script does not declare. */
+/** Returns the SHA-1 of each script. In `hotKeys`, the SHA-1 stands for the keys that a script does not declare. */
 export const scriptsOf = (steps: readonly Step[]): string[] =>
   steps.flatMap(({ scripts }) => scripts.filter(isScriptUse).map(({ script }) => script.sha));
 
-/** The keys on which this node has recently met other writers. The next step reserves them instead of failing first. */
-export class HotKeys {
-  readonly #monotonicMs: () => number;
-  readonly #hotMs: number;
-  /** The monotonic time until which each key counts as hot, earliest first. */
-  readonly #untilMs = new Map<Bytes, number>();
-
-  constructor(monotonicMs: () => number, hotMs = HOT_MS) {
-    this.#hotMs = hotMs;
-    this.#monotonicMs = monotonicMs;
-  }
-
-  add(names: readonly Bytes[]): void {
-    this.#prune();
-    const untilMs = this.#monotonicMs() + this.#hotMs;
-    for (const name of names) {
-      this.#untilMs.delete(name);
-      this.#untilMs.set(name, untilMs);
-    }
-  }
-
-  includesAny(names: readonly Bytes[]): boolean {
-    this.#prune();
-    return names.some((name) => this.#untilMs.has(name));
-  }
-
-  #prune(): void {
-    const nowMs = this.#monotonicMs();
-    for (const [name, untilMs] of this.#untilMs) {
-      if (untilMs > nowMs && this.#untilMs.size <= MAX_HOT_KEYS) break;
-      this.#untilMs.delete(name);
-    }
-  }
-}
-
 export interface ContentionServices {
   readonly store: Store;
-  readonly hotKeys: HotKeys;
-  /** See `DirectBlocks`. */
-  readonly scatteredKeys: HotKeys;
+  /** The keys on which this node has recently met other writers. A commit reserves them without failing first. */
+  readonly hotKeys: RecentKeys;
+  /**
+   * Keys that MULTI blocks are writing in transactions across shards, against which an unreserved commit would lose
+   * every race. See `DirectBlocks`.
+   */
+  readonly scatteredKeys: RecentKeys;
 }
 
-/** The conflicts of one optimistic commit, and the keys that it has reserved to avoid another. */
+/** The conflicts of one optimistic commit, and the keys that it has reserved to avoid a further conflict. */
 export class Contention {
   readonly #services: ContentionServices;
   readonly #jobs: JobQueue;
   #conflicts = 0;
   #reserved: { readonly idempotency: Idempotency; readonly release: () => void } | null = null;
-  /** The duration of the last round that tried to commit, and of those since. */
+  /**
+   * How long a reservation is expected to be needed: the duration of the last round that tried to commit, plus any
+   * later rounds that ended before a commit.
+   */
   roundMs = 0;
 
   constructor(services: ContentionServices, jobs: JobQueue) {
@@ -81,14 +62,17 @@ export class Contention {
     return this.#conflicts > 0;
   }
 
+  /** True if the next round should reserve the keys that it is about to read. */
   shouldReserve(names: readonly Bytes[], steps: readonly Step[]): boolean {
     const { hotKeys, scatteredKeys } = this.#services;
     if (this.#reserved !== null || !(hotKeys.includesAny(names) || scatteredKeys.includesAny(names))) return false;
     if (steps.every(({ isReadOnly }) => isReadOnly)) return false;
-    // A slow script may never end, so it may delay other writers only after it has run to its end and lost a race.
+    // A script that may be slow may also never end, and its reservations would delay other writers for nothing. So it
+    // reserves keys only after a conflict, which shows that it has run to its end.
     return this.#conflicts > 0 || !steps.every(mayBeSlow);
   }
 
+  /** Resolves once the keys are reserved. Call `release` afterwards. */
   async reserve(names: readonly Bytes[], context: RequestContext): Promise<void> {
     const { rounds, minMs, maxMs } = RESERVED_FOR;
     const idempotency = this.#services.store.nextIdempotency();
@@ -98,10 +82,11 @@ export class Contention {
     const request = { keys: names.map(toBuffer), idempotencyKey: idempotency.key, durationMs, isOnAllShards };
     const { hasWaited, release } = await this.#services.store.kv.reserve(request, context);
     this.#reserved = { idempotency, release };
+    // Reservations prevent conflicts, so having to wait for another reservation is the only sign that the keys are hot.
     if (hasWaited) this.#markHot(names);
   }
 
-  /** Returns the idempotency key for the commit. Leaders recognize by it the write that the keys are reserved for. */
+  /** Returns the idempotency key for the commit. Leaders let the write with this key pass the reservation. */
   idempotency(): Idempotency {
     return this.#reserved?.idempotency ?? this.#services.store.nextIdempotency();
   }

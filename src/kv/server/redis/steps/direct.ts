@@ -1,4 +1,8 @@
-/** Expresses a step as plain requests to the store, which need no snapshot and never conflict. */
+/**
+ * Helpers for *direct calls*. A direct call expresses a command or a MULTI block as plain requests to the store. Unlike
+ * an optimistic commit, it reads no snapshot first, so it takes one round trip and never has to be repeated for a
+ * conflict.
+ */
 import type { KvOutcome } from '../../../api/index.js';
 import { type Allowance, UNCOUNTED_BYTES } from '../../../api/limits/allowance.js';
 import { MAX_NARROW_TXN_KEYS } from '../../../api/limits/cluster-limits.js';
@@ -10,8 +14,11 @@ import type { Step } from './step.js';
 import { bytesFound } from './store.js';
 
 /**
- * Returns a MULTI block as one transaction, if each of its commands is an unconditional write of a different key.
- * Otherwise returns null. A block with an invalid command must apply the others, which needs a snapshot.
+ * Returns a MULTI block as one transaction, if the block is small, watches no key, and each of its commands is an
+ * unconditional write of a different key. Otherwise returns null.
+ *
+ * A block with an invalid command also returns null. Redis applies the other commands of such a block and replies with
+ * an error for the invalid one, which only an optimistic commit can do.
  */
 export function directBlock(
   { calls, names, watched, bytes }: Step,
@@ -40,8 +47,9 @@ export function directBlock(
 }
 
 /**
- * Returns the reply to a direct call, or undefined if the command has changed nothing and must run in an optimistic commit:
- * either the outcomes do not determine the reply, or the values do not fit in memory, which only a commit waits for.
+ * Returns the reply to a direct call. Returns undefined if the call has changed nothing and the command must run again
+ * in an optimistic commit. That happens if the outcomes do not determine the reply, or if the values that were read
+ * exceed the client's free memory: an optimistic commit can wait for memory, and a direct call cannot.
  */
 export function directReply(call: DirectCall, outcomes: readonly KvOutcome[], allowance: Allowance): Reply | undefined {
   if (outcomes.length === 0) return undefined;

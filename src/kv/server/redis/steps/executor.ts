@@ -1,7 +1,14 @@
 /**
- * Decides how the steps of a node's connections run. A single command with a counterpart in the store becomes a direct
- * call. A slow script runs alone. Any other job starts an optimistic commit, or queues behind a running one that writes one
- * of its keys, because the two would make each other fail. See docs/design/redis.md.
+ * Runs the Redis commands of a node's connections on the key-value store. Start here, and see docs/design/redis.md.
+ *
+ * A *step* is what takes effect atomically: a command, a script or a MULTI block. A connection submits its consecutive
+ * steps as one *job*, which runs in one of three ways:
+ *
+ * - A single step that the store can execute itself, such as GET or SET, becomes a *direct call* to the store.
+ * - A slow script gets an `OptimisticCommit` of its own, so that no other step waits for it.
+ * - Any other job runs in an `OptimisticCommit`, which reads keys, computes writes, and commits them if the keys are
+ *   unchanged. Two such commits that write the same key would make each other fail. So a job queues behind a running
+ *   commit on any of its keys, and the queued jobs then share the next commit.
  */
 
 import type { KvService } from '../../../api/index.js';
@@ -11,17 +18,18 @@ import type { DirectCall } from '../commands/definition.js';
 import { findCommand } from '../commands/table.js';
 import type { Snapshot } from '../keyspace/workspace.js';
 import { type Bytes, errorReply, replyOf, toBuffer } from '../protocol/reply.js';
-import { HotKeys, scriptsOf } from './contention.js';
+import { scriptsOf } from './contention.js';
 import { directBlock, directReply } from './direct.js';
 import { DirectBlocks } from './direct-blocks.js';
 import { DEADLINE_SLACK_MS, extraTimeoutMs, type Job, JobQueue, namesOf, type Requester } from './jobs.js';
 import { OptimisticCommit, type OptimisticCommitServices } from './optimistic-commit.js';
+import { RecentKeys } from './recent-keys.js';
 import { mayBeSlow, plainResult, type Step, type StepResult } from './step.js';
 import { contextOf, Store } from './store.js';
 
 interface ExecutorOptions extends Pick<OptimisticCommitServices, 'scripts' | 'valueBytes' | 'monotonicMs' | 'random'> {
   readonly kv: KvService;
-  /** See `Store`. */
+  /** The prefix of this process's idempotency keys. See the constructor of `Store`. */
   readonly uniqueId: string;
 }
 
@@ -31,7 +39,7 @@ export class Executor {
   readonly commits = { applied: 0, conflict: 0 };
   readonly store: Store;
   readonly #services: OptimisticCommitServices;
-  /** For each id from `#queueIdsOf`, the queue of the latest optimistic commit that is running with it. */
+  /** For each id from `#queueIdsOf`, the queue of the running commit that a job with this id waits for. */
   readonly #queues = new Map<string, JobQueue>();
   readonly #blocks: DirectBlocks;
 
@@ -39,14 +47,15 @@ export class Executor {
     this.store = new Store(kv, uniqueId, services.monotonicMs, services.valueBytes);
     this.#blocks = new DirectBlocks(kv.peers, services.monotonicMs);
     const { scatteredKeys } = this.#blocks;
-    const hotKeys = new HotKeys(services.monotonicMs);
+    const hotKeys = new RecentKeys(services.monotonicMs);
     this.#services = { ...services, store: this.store, commits: this.commits, hotKeys, scatteredKeys };
   }
 
   /**
-   * Runs a connection's steps in order, and resolves to the results of the first ones. The others must be submitted
-   * again. There may be no results if a later step has been given a `failure`.
-   * @param steps if there are several, they must have at most `MAX_TXN_KEYS` names
+   * Runs a connection's steps in order. It may run only the first steps, and resolves to their results; the caller must
+   * submit the remaining steps again. The results can even be empty, if an error has only set the `failure` of a later
+   * step.
+   * @param steps if there are several steps, they must name at most `MAX_TXN_KEYS` keys together
    */
   run(steps: readonly Step[], requester: Requester, timeoutMs: number): Promise<readonly StepResult[]> {
     const deadlineMs = this.#services.monotonicMs() + timeoutMs + extraTimeoutMs(steps[0]!);
@@ -55,42 +64,52 @@ export class Executor {
     );
   }
 
-  #leftMs({ deadlineMs }: Job): number {
+  #remainingMs({ deadlineMs }: Job): number {
     return Math.ceil(deadlineMs - this.#services.monotonicMs());
   }
 
   #submit(job: Job): void {
     if (this.#tryStartSlow(job, isKnownSlow) || this.#tryStartDirect(job)) return;
     const queueIds = this.#queueIdsOf(job);
+    // This job has to read its keys before it writes. If other writers compete for a key, the job will reserve it, and
+    // MULTI blocks that run as direct calls on that key would delay each reservation.
     if (queueIds.length > 0 && !job.isPlainBlock) {
       const hot = namesOf(job).filter((name) => this.#services.hotKeys.includesAny([name]));
-      if (hot.length > 0 && this.#hasSharedCommits) this.#blocks.keepInQueues(hot);
+      if (hot.length > 0 && this.#storeSharesCommits) this.#blocks.keepInQueues(hot);
     }
     const busyId = queueIds.find((id) => this.#queues.has(id));
-    // A running commit can take the whole timeout, so a job that has less time cannot wait for it.
-    if (busyId === undefined || this.#leftMs(job) < REQUEST_TIMEOUT_MS - DEADLINE_SLACK_MS)
+    // A running commit can take the whole request timeout. A job that has less time left could expire in the queue
+    // without a single attempt, so it starts its own commit.
+    if (busyId === undefined || this.#remainingMs(job) < REQUEST_TIMEOUT_MS - DEADLINE_SLACK_MS)
       this.#startCommit([job], queueIds);
     else this.#queues.get(busyId)!.waiting.push(job);
   }
 
-  /** If the job's first step is slow, runs it alone and returns true. If a later one is, ends the job before it. */
+  /**
+   * If the job's first step is slow, runs that step alone and returns true. If a later step is slow, shortens the job
+   * to the steps before it. The connection submits the dropped steps again.
+   */
   #tryStartSlow(job: Job, isSlow: (step: Step) => boolean): boolean {
     const slowAt = job.steps.findIndex(isSlow);
     if (slowAt > 0) job.steps = job.steps.slice(0, slowAt);
     if (slowAt !== 0) return false;
-    // Without queue ids, no other job waits for it.
+    // The commit gets no queue ids, so no other job waits for it.
     this.#startCommit([{ ...job, steps: job.steps.slice(0, 1), mayRunDirectly: false }], []);
     return true;
   }
 
-  /** If the job is one step that needs no snapshot, sends it to the store and returns true. */
+  /**
+   * Tries to run the job as a direct call. Returns false if the job needs an optimistic commit instead. A job gets only
+   * one try, and is submitted again if the call has changed nothing and its outcome does not determine the reply.
+   */
   #tryStartDirect(job: Job): boolean {
     if (job.steps.length > 1 || !job.mayRunDirectly) return false;
     job.mayRunDirectly = false;
     const step = job.steps[0]!;
-    // A pipeline reads before it writes, so that an outage ends in "not applied" instead of an unknown outcome.
+    // If the shard is down, a direct write ends with an unknown outcome. A write from a pipeline runs in an optimistic
+    // commit instead, which first reads from an unreachable shard, and can therefore report "not applied".
     if (step.isSegmented && !step.isReadOnly) return false;
-    const timeoutMs = this.#leftMs(job);
+    const timeoutMs = this.#remainingMs(job);
     if (step.failure !== null || timeoutMs <= 0) return false;
     const { store, valueBytes } = this.#services;
     const args = step.calls[0]!;
@@ -114,33 +133,38 @@ export class Executor {
     return true;
   }
 
-  get #hasSharedCommits(): boolean {
+  /** True if the cluster's feature level lets the store combine transactions in one two-phase commit. */
+  get #storeSharesCommits(): boolean {
     return this.store.kv.requireLevel(SHARED_COMMIT_LEVEL, 'shared commits') === null;
   }
 
+  /** Returns the direct call for a MULTI block, or null if the block cannot be one or is faster in a queue. */
   #directBlock(job: Job, snapshot: Omit<Snapshot, 'keys'>): DirectCall | null {
     const step = job.steps[0]!;
     const call = directBlock(step, snapshot);
     job.isPlainBlock = call !== null;
-    return call && this.#hasSharedCommits && this.#blocks.admit(step.names, this.#shardsOf(step.names)) ? call : null;
+    return call && this.#storeSharesCommits && this.#blocks.admit(step.names, this.#shardsOf(step.names)) ? call : null;
   }
 
+  /** Returns the shards of the keys as a string, which is equal for equal sets of shards. */
   #shardsOf(names: readonly Bytes[]): string {
     return [...new Set(names.map((name) => this.store.kv.shardOf(toBuffer(name))))].sort().join();
   }
 
   /**
-   * Returns an id for each key of a job that writes. Jobs with a common id may share a commit, so the id includes the
-   * token and all shards of the job. Otherwise one job could fail because of another's grants or unavailable shard.
+   * Returns the ids of the queues in which the job may wait: one for each key, or no ids if the job only reads. Jobs
+   * with a common id may share a commit, so an id also includes the job's access token and all of its shards. Otherwise
+   * a job could fail because of another job's grants, or because of a shard that only another job needs.
    */
   #queueIdsOf(job: Job): string[] {
     const { steps, requester } = job;
     if (steps.every(({ isReadOnly }) => isReadOnly)) return [];
     const names = namesOf(job);
-    // A job with more keys shares no commit.
+    // Jobs share a commit only up to this many keys, so a wider job would gain nothing from waiting.
     if (names.length > MAX_TXN_KEYS) return [];
     const shards = this.#shardsOf(names);
-    // The calls of a script that competes for undeclared keys probably have one of those in common.
+    // A script can use keys that it does not declare. If it has recently had a conflict on such a key, its calls
+    // probably all use that key, so they queue by the script's SHA-1.
     const scripts = scriptsOf(steps).filter((sha) => this.#services.hotKeys.includesAny([sha]));
     return [...names, ...scripts].map((name) => `${requester.caller.idempotencyScope}${shards} ${name}`);
   }
@@ -151,12 +175,16 @@ export class Executor {
     for (const id of queueIds) this.#queues.set(id, queue);
     void commit.run().then(() => {
       for (const id of queueIds) if (this.#queues.get(id) === queue) this.#queues.delete(id);
-      // If one script in a queue was slow, others may be too, and each would delay all the jobs behind it.
+      // If one script of this commit was slow, the waiting scripts may be slow too, and each would delay all jobs
+      // behind it. So every script that has never been fast then runs alone.
       this.#startWaiting(queue.waiting, commit.hadSlowStep ? mayBeSlow : isKnownSlow);
     });
   }
 
-  /** Starts the jobs that a commit has left. They join no other queue, or a job with several busy keys could starve. */
+  /**
+   * Starts the jobs that were waiting for a commit that has ended. They do not queue behind any other running commit,
+   * because a job with several busy keys could otherwise move from queue to queue forever.
+   */
   #startWaiting(waiting: readonly Job[], isSlow: (step: Step) => boolean): void {
     const jobs = waiting.filter((job) => !this.#tryStartSlow(job, isSlow) && !this.#tryStartDirect(job));
     const queueIds = jobs.flatMap((job) => this.#queueIdsOf(job));

@@ -1,4 +1,7 @@
-/** The work that connections submit to the executor, and the choice of the jobs that share a commit. */
+/**
+ * A *job* is what a connection submits to the executor: consecutive *steps*, each of which is a command, a script or a
+ * MULTI block. `JobQueue` chooses the jobs that share one `OptimisticCommit`, and passes their results back.
+ */
 
 import type { Caller } from '../../../api/auth/access.js';
 import type { Allowance } from '../../../api/limits/allowance.js';
@@ -10,13 +13,16 @@ import { hasFailed, plainResult, type Step, type StepResult } from './step.js';
 
 /** Steps share a commit up to this total size of their arguments. */
 export const MAX_SHARED_BYTES = 1_048_576;
-/** What a healthy shard is given to respond, even if an outage elsewhere has used up the timeout. */
+/** The least time that a healthy shard gets to respond, even if waiting for another shard has used up the timeout. */
 export const MIN_ATTEMPT_MS = 1_000;
 /** A deadline this close counts as reached. The time left is too short for another attempt. */
 export const DEADLINE_SLACK_MS = 200;
 const WIDE_KEY_MS = 0.2;
 
-/** Returns the time that a wide step gets beyond its timeout. The widest take seconds even on a healthy cluster. */
+/**
+ * Returns the time that a step gets beyond its timeout for the keys that exceed `MAX_TXN_KEYS`. The steps with the most
+ * keys take seconds even on a healthy cluster.
+ */
 export const extraTimeoutMs = ({ names }: Step): number => WIDE_KEY_MS * Math.max(0, names.length - MAX_TXN_KEYS);
 
 /** The connection that waits for a job. */
@@ -32,22 +38,22 @@ export interface Job {
   /** The executor may drop steps from the end. The connection then submits those again. */
   steps: readonly Step[];
   readonly requester: Requester;
-  /** False once the first step has been offered to `Command.direct`, or is known to be a slow script. */
+  /** False once the job has had its try as a direct call to the store, or is known to be a slow script. */
   mayRunDirectly: boolean;
-  /** True for a MULTI block that could be a direct call, because it only writes. */
+  /** True for a MULTI block that only writes, and so could be a direct call. See `directBlock`. */
   isPlainBlock?: boolean;
-  /** Monotonic time. It includes the wait in a queue. */
+  /** The monotonic time at which the job fails. The wait in a queue counts towards it. */
   deadlineMs: number;
   /** See `Executor.run`. */
   readonly resolve: (results: readonly StepResult[]) => void;
   readonly reject: (error: unknown) => void;
 }
 
-/** Returns the names of the steps that have not failed. The others' keys may be on an unavailable shard. */
+/** Returns the key names of the job's steps. Failed steps are left out, since their keys may be on a lost shard. */
 export const namesOf = ({ steps }: Job): Bytes[] =>
   ([] as Bytes[]).concat(...steps.map((step) => (hasFailed(step) ? [] : step.names)));
 
-/** The jobs of one optimistic commit: the active ones take part in it, and the waiting ones may join it or run after it. */
+/** The jobs of one optimistic commit. Active jobs take part in it, and waiting jobs may join it or run later. */
 export class JobQueue {
   readonly waiting: Job[];
   readonly active: Job[] = [];
@@ -62,6 +68,7 @@ export class JobQueue {
     this.waiting = waiting;
   }
 
+  /** True if no connection waits for the result of an active job any more. */
   readonly isCancelled = (): boolean => this.active.every(({ requester }) => requester.isCancelled());
 
   /** The earliest deadline of the active jobs. */
@@ -69,7 +76,10 @@ export class JobQueue {
     return this.active.reduce((earliest, job) => Math.min(earliest, job.deadlineMs), Number.POSITIVE_INFINITY);
   }
 
-  /** Activates waiting jobs in order, up to `maxNames` and `MAX_SHARED_BYTES` in total. The first job always fits. */
+  /**
+   * Activates waiting jobs in order, as long as the commit has at most `maxNames` keys and `MAX_SHARED_BYTES` of
+   * arguments. The first job is admitted whatever its size.
+   */
   admit(maxNames: number): void {
     while (this.waiting.length > 0 && !this.#wasTruncated) {
       const { steps } = this.waiting[0]!;
@@ -84,7 +94,10 @@ export class JobQueue {
     this.steps = this.active.flatMap(({ steps }) => steps);
   }
 
-  /** Keeps only the first `count` steps, and admits no more. Jobs that have none of those steps wait again. */
+  /**
+   * Reduces the commit to its first `count` steps, and admits no further jobs. A job that loses all of its steps waits
+   * again. A job that loses some steps gets fewer results, and its connection submits those steps again.
+   */
   truncate(count: number): void {
     let kept = 0;
     for (let left = count; left > 0; kept++) {
@@ -98,8 +111,9 @@ export class JobQueue {
   }
 
   /**
-   * Ends the commit after an error. Jobs in which it has failed a step return to their connections, which decide how
-   * long the remaining steps may take. The other jobs wait again.
+   * Ends the commit after an error that has failed some steps. A job with such a step returns to its connection, with
+   * results for the failed steps at its start. The connection then decides how long the remaining steps may take. The
+   * other jobs wait for the next commit.
    */
   abort(failed: ReadonlySet<Step>): void {
     const unaffected: Job[] = [];
@@ -112,7 +126,7 @@ export class JobQueue {
     this.waiting.unshift(...unaffected);
   }
 
-  /** Passes the results of the first steps to their jobs. Afterwards no job is active. */
+  /** Passes each job its results, and ends the commit. Steps at the end that have no result run again later. */
   resolve(results: readonly StepResult[]): void {
     if (results.length < this.steps.length) this.truncate(results.length);
     let at = 0;

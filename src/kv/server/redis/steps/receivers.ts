@@ -1,4 +1,8 @@
-/** Counts subscribers in advance: a script needs the result of PUBLISH, but messages are sent only after the commit. */
+/**
+ * Provides the result of PUBLISH in a script, which is the number of receivers. The script needs that number while it
+ * runs, but its messages may be sent only after its writes have committed. So the script is first told 0. The receivers
+ * are then counted with a *probe*, a message that is not delivered, and the script runs again if there are any.
+ */
 
 import type { Message, MessageBus } from '../../../api/index.js';
 import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.js';
@@ -8,13 +12,18 @@ import type { Bytes } from '../protocol/reply.js';
 import type { Requester } from './jobs.js';
 import type { CompletedRun } from './step.js';
 
-/** Returns a probe for each channel that a script has published on, or null if all have been counted already. */
+/**
+ * Returns a probe for each channel on which a script has published. Returns null if `known` has the counts for all of
+ * those channels.
+ */
 export function probesOf({ results }: CompletedRun, known: Snapshot['receivers']): Map<Bytes, Message> | null {
   let probes: Map<Bytes, Message> | null = null;
   for (const { published = [] } of results) {
     for (const { message, replyAt } of published) {
+      // This PUBLISH is not in a script. Its reply is filled in once the message has been sent.
       if (replyAt !== null) continue;
-      // The payload of a notification is a key, which decides who may receive it.
+      // The probe keeps the start of the payload. In a keyspace notification that is a key, and only subscribers that
+      // may read the key count.
       const probe = { ...message, payload: message.payload.slice(0, MAX_KEY_BYTES), isProbe: true };
       probes = (probes ?? new Map<Bytes, Message>()).set(audienceOf(message), probe);
     }
@@ -22,6 +31,7 @@ export function probesOf({ results }: CompletedRun, known: Snapshot['receivers']
   return probes !== null && [...probes.keys()].some((name) => !known?.has(name)) ? probes : null;
 }
 
+/** Has all nodes count the receivers of each probe. If that fails, the counts are 0. */
 export async function countReceivers(
   bus: MessageBus,
   probes: ReadonlyMap<Bytes, Message>,

@@ -1,14 +1,16 @@
 /**
- * Keeps short pipelines out of two-phase commits. Steps that share such a commit lock their keys on all their shards. If
- * its home shard is lost at that moment, the keys on healthy shards stay locked too. See docs/design/redis.md.
+ * Keeps short pipelines out of two-phase commits. The steps (commands, scripts or MULTI blocks) of a pipeline normally
+ * share one commit. If they write and use several shards, that is a two-phase commit, which locks keys on all of those
+ * shards. Should the coordinating shard be lost at that moment, the keys on the healthy shards would stay locked too.
  *
- * A segment is a sequence of steps that needs no two-phase commit, because it only reads or uses only one shard.
+ * A short pipeline therefore runs as *segments*, one after another. A segment is a sequence of steps that needs no
+ * two-phase commit, because it only reads or uses only one shard. See docs/design/redis.md.
  */
 import type { KvService } from '../../../api/index.js';
 import { toBuffer } from '../protocol/reply.js';
 import { hasFailed, type Step } from './step.js';
 
-/** Between distant nodes, more segments in turn would take much longer than one two-phase commit. */
+/** Each segment costs a round trip. Between distant nodes, more segments would be slower than a two-phase commit. */
 const MAX_SEGMENTS = 3;
 const MAX_WRITING_SEGMENTS = 2;
 
@@ -20,8 +22,8 @@ interface Segment {
 }
 
 /**
- * Returns the steps to submit together: the first segment if there are few segments, and otherwise all steps. In the
- * first case, it sets `isSegmented` on all steps.
+ * Returns the steps to submit together. If the steps form a few segments, that is the first segment, and `isSegmented`
+ * is set on all steps. If they form too many segments, or one step needs a two-phase commit anyway, it is all steps.
  */
 export function firstSegmentOrAll(steps: readonly Step[], kv: Pick<KvService, 'shardOf'>): readonly Step[] {
   if (steps.length === 1 || steps.every(({ isReadOnly }) => isReadOnly)) return steps;

@@ -1,4 +1,11 @@
-/** Runs atomic steps against a snapshot. Everything here is plain data, so that it can pass to another thread. */
+/**
+ * Runs steps against a snapshot of keys. A *step* is what takes effect atomically: a command, a script or a MULTI
+ * block. A *run* executes some steps in order, and returns their replies and writes without changing the store.
+ *
+ * The keys that a step needs are only known by running it. A key that the snapshot lacks is treated as absent and
+ * reported as *missing*; the caller then reads it and repeats the run. Keys are identified by their *name*, which is
+ * the key with its database's prefix. Steps and runs are plain data, so that they can be passed to another thread.
+ */
 import type { Access } from '../../../api/auth/access.js';
 import type { Message } from '../../../api/index.js';
 import { keyword } from '../commands/arguments.js';
@@ -16,7 +23,7 @@ import {
   replyOf,
 } from '../protocol/reply.js';
 
-/** Further steps wait for another run, so that the replies of one run stay small. */
+/** Once the work and the replies of a run exceed this, it starts no further step, which bounds its memory. */
 const RUN_COST_BYTES = 1_048_576;
 
 /** An entry of a token's script cache. */
@@ -25,7 +32,10 @@ export interface Script {
   readonly source: Bytes;
   /** The source does not compile, so EVALSHA and SCRIPT EXISTS treat the script as unknown. */
   isInvalid: boolean;
-  /** Whether any run has been fast, and whether any has been slow. */
+  /**
+   * Whether any run of the script has kept within the limits of the fast thread, and whether any has exceeded them.
+   * Scripts first run in that thread, and move to a slow thread if they need more time or memory.
+   */
   wasFast: boolean;
   wasSlow: boolean;
 }
@@ -33,13 +43,17 @@ export interface Script {
 /** A command's use of a script. */
 export interface ScriptUse {
   readonly script: Script;
-  /** Identifies the token. */
+  /** Identifies the client's access token. Scripts of different tokens never share a Lua engine. */
   readonly token: string;
-  /** Null if the script is only compiled. */
+  /** How many of the arguments are keys. Null if the script is only compiled, as for SCRIPT LOAD. */
   readonly keyCount: number | null;
   readonly isReadOnly: boolean;
-  /** The size of the cached source that EVALSHA keeps alive, or 0 if that is already counted. */
+  /**
+   * The memory to charge for the script's source, which a waiting EVALSHA keeps alive even if the cache drops it. 0 if
+   * the source is already charged, as an argument or to an earlier command.
+   */
   readonly bytes: number;
+  /** True if earlier runs suggest that the script should skip the fast thread. */
   readonly isExpectedSlow: boolean;
   /** Null until this use of the script has run. */
   wasSlow: boolean | null;
@@ -52,21 +66,24 @@ export const isScriptUse = (use: ScriptUse | ErrorReply | undefined): use is Scr
 export interface Step {
   readonly database: number;
   readonly calls: readonly Args[];
-  /** Parallel to `calls`: a call's script, the error from looking that up, or undefined for other commands. */
+  /** For each of `calls`: its script, or the error from looking the script up, or undefined for other commands. */
   readonly scripts: readonly (ScriptUse | ErrorReply | undefined)[];
-  /** The revisions that WATCH saw; the step does not run if one has changed. Null unless the step is a MULTI block. */
+  /**
+   * Null unless the step is a MULTI block. Then it has the revision of each key at the time of WATCH, and the block
+   * does not run if any of those keys has changed.
+   */
   readonly watched: ReadonlyMap<Bytes, number> | null;
-  /** The names of the keys that it watches or has as arguments. A script may use others too. */
+  /** The names of the keys that the step watches or has as arguments. A script may use other keys too. */
   readonly names: readonly Bytes[];
-  /** The size of its arguments. */
+  /** The size of the step's arguments. */
   readonly bytes: number;
   readonly isReadOnly: boolean;
   readonly hasScript: boolean;
   /** A script of the step is too slow to make other steps wait, so the step runs alone in the slow thread. */
   isSlow: boolean;
-  /** True if the step arrived in a batch that runs in segments. See `firstSegmentOrAll`. */
+  /** True if the step is part of a pipeline that runs in several commits. See `firstSegmentOrAll`. */
   isSegmented?: boolean;
-  /** Once set, it is the step's reply, and the step does not run. */
+  /** An error that ends the step. Once it is set, the step does not run, and has this error as its reply. */
   failure: ErrorReply | null;
 }
 
@@ -83,9 +100,15 @@ export interface StepResult {
   readonly reply: Reply;
   /** The selected database after the step. */
   readonly database: number;
-  /** The keys that its scripts have used. They are checked against the token's grants before the commit. */
+  /**
+   * The keys that the step's scripts have used, or null without scripts. A script's keys are unknown until it runs, so
+   * they are checked against the token's grants afterwards, before the commit.
+   */
   readonly accesses: ReadonlyMap<Bytes, Access> | null;
-  /** To be sent once the step has taken effect. `replyAt` is the position of the PUBLISH, or null in a script. */
+  /**
+   * The messages to send once the step has taken effect. `replyAt` is the index of the PUBLISH in `Step.calls`, whose
+   * reply will be the number of receivers. It is null for a message from a script.
+   */
   readonly published?: readonly { readonly message: Message; readonly replyAt: number | null }[];
 }
 
@@ -93,15 +116,15 @@ export interface StepResult {
 export const plainResult = ({ database }: Step, reply: Reply): StepResult => ({ reply, database, accesses: null });
 
 interface RunBase {
-  /** The names whose state in the snapshot was used, including the missing ones. */
+  /** The keys that the steps have read, including the missing keys. The commit requires all of them to be unchanged. */
   readonly reads: readonly Bytes[];
-  /** The names that the snapshot lacks. If there are any, the rest of the run is void. */
+  /** The keys that the steps needed and the snapshot lacks. If there are any, the run's results must not be used. */
   readonly missing: readonly Bytes[];
-  /** The missing names whose values are needed. */
+  /** The missing keys whose values are needed. For the other keys, metadata such as the revision suffices. */
   readonly missingValues: readonly Bytes[];
 }
 
-/** At least the first step has run. */
+/** A run with results for the first steps, and for at least one step. The remaining steps need another run. */
 export interface CompletedRun extends RunBase {
   readonly kind: 'completed';
   readonly results: readonly StepResult[];
@@ -109,7 +132,7 @@ export interface CompletedRun extends RunBase {
   readonly costBytes: number;
 }
 
-/** The step at `index` has exceeded a limit, possibly together with those before it. No step has a result. */
+/** A run without results, because the step at `index` has exceeded a limit, alone or together with earlier steps. */
 export interface StoppedRun extends RunBase {
   readonly kind: 'stopped';
   readonly index: number;
@@ -119,9 +142,9 @@ export interface StoppedRun extends RunBase {
 
 export type Run = CompletedRun | StoppedRun;
 
-/** Runs steps in another thread. A step with `isSlow` is passed alone. Never rejects. */
+/** Runs steps in another thread. A step with `isSlow` must be passed alone. Never rejects. */
 export interface ScriptRunner {
-  /** @param client steps of different clients take turns */
+  /** @param client identifies the client, so that the thread can alternate between clients */
   run(snapshot: Snapshot, steps: readonly Step[], client: string, isCancelled?: () => boolean): Promise<Run>;
 }
 
@@ -141,8 +164,8 @@ function call(db: Workspace, command: Command, args: Args): Reply {
   try {
     return command.run!(db, args);
   } finally {
-    // A key that the snapshot lacks seems absent, which can end the command before it reads its other keys. Read those
-    // too, or discovering each would take another round.
+    // A key that the snapshot lacks seems absent, which can end the command before it reads its other keys. Mark those
+    // keys as missing too. Otherwise each run would discover only one of them, and need another read from the store.
     const keys = db.missing.size > missingBefore ? keysOf(command, args) : [];
     const needsValues = db.missingValues.size > valuesBefore;
     if (keys.length > db.missing.size - missingBefore) for (const key of keys) db.prefetch(key, needsValues);
@@ -160,7 +183,8 @@ function* runStep(db: Workspace, step: Step): Generator<ScriptCall, StepResult, 
   const callFromScript = (command: Command, args: Args): Reply => {
     for (const key of keysOf(command, args)) {
       const name = nameOf(db.database, key);
-      // A script can make up any number of keys, and they are kept even if their command fails.
+      // A script can generate any number of keys. `accesses` keeps each key even if its command fails, so it needs a
+      // limit of its own.
       if (!accesses!.has(name)) keyBytes += ELEMENT_BYTES + key.length;
       if (keyBytes > requestBytesMax(db.valueBytes)) db.fail(tooManyKeyBytes(db.valueBytes));
       if (accesses!.get(name) !== 'readwrite') accesses!.set(name, command.access!);
@@ -195,6 +219,7 @@ function* runStep(db: Workspace, step: Step): Generator<ScriptCall, StepResult, 
   return published.length === 0 ? result : { ...result, published };
 }
 
+/** Returns the run that ends because the step at `index` has exceeded a limit. */
 export const stoppedRun = (db: Workspace, index: number): StoppedRun => ({
   kind: 'stopped',
   index,
@@ -204,7 +229,10 @@ export const stoppedRun = (db: Workspace, index: number): StoppedRun => ({
   missingValues: [...db.missingValues],
 });
 
-/** Runs steps without scripts in order, each on the writes of those before it. See `Workspace` for `isOverdue`. */
+/**
+ * Runs steps that have no scripts, in order. Each step sees the writes of the steps before it.
+ * @param isOverdue is polled during long commands, and stops the run with `INTERRUPTED` by returning true
+ */
 export function runSteps(snapshot: Snapshot, steps: readonly Step[], isOverdue?: () => boolean): Run {
   const { done, value } = runStepwise(new Workspace(snapshot, isOverdue), steps, () => true).next();
   if (!done) throw new Error('invariant: scripts run in their own threads');
@@ -212,9 +240,10 @@ export function runSteps(snapshot: Snapshot, steps: readonly Step[], isOverdue?:
 }
 
 /**
- * Like `runSteps`, but yields each script and takes its reply. The Lua engine keeps compiled scripts only while it
- * runs, so it has to call this code and not the other way round.
- * @param mayBegin is asked before each step, and must allow the first
+ * Like `runSteps`, but yields each script to the caller, which runs it and passes its reply to `next`. This is a
+ * generator because the Lua engine keeps compiled scripts only during one call into the engine. To compile a script
+ * once for many steps, the loop over the steps has to be driven from within that call.
+ * @param mayBegin is called before each step, and ends the run by returning false. It must allow the first step.
  */
 export function* runStepwise(
   db: Workspace,

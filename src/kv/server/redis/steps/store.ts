@@ -1,4 +1,8 @@
-/** The requests to the key-value service by which steps are read and committed. */
+/**
+ * Translates the reads and commits of Redis commands into requests to the key-value service, which HTTP uses too. A
+ * *name* is a Redis key with its database's prefix, which is the key in the store. A *step* is what takes effect
+ * atomically: a command, a script or a MULTI block. A write is *wide* here if it has more than `MAX_TXN_KEYS` keys.
+ */
 
 import { LRUCache } from 'lru-cache';
 import { ANY_REVISION } from '../../../api/data/keys.js';
@@ -40,9 +44,13 @@ import { type Bytes, toBuffer } from '../protocol/reply.js';
 import type { Step } from './step.js';
 
 const UNCONDITIONAL: Condition = { kind: 'none' };
-/** A fingerprint detects the reuse of an idempotency key. Generated keys are never reused, so theirs is constant. */
+/**
+ * A fingerprint lets the store detect that a client has reused an idempotency key for a different request. The keys
+ * that this file generates are never reused, so their fingerprint can be constant.
+ */
 const FINGERPRINT = new Uint8Array(FINGERPRINT_BYTES);
 
+/** A wide write that has waited this long for its client's earlier wide writes is rejected as overloaded. */
 const MAX_WIDE_WAIT_MS = 6_000;
 const MAX_CACHED_BYTES = 16 * 1_048_576;
 /** A collection that is written with this share of the value limit counts as nearly full. */
@@ -52,7 +60,7 @@ const LONG_NAMES = `too much data: the limit for the keys of one atomic step tha
 /** The state of some keys at one instant. */
 export interface KeysRead {
   readonly keys: Snapshot['keys'];
-  /** The size of the values, and the part of it that is shared with the cache. */
+  /** The total size of the values, and how much of that is shared with the cache and so takes no further memory. */
   readonly bytes: number;
   readonly cachedBytes: number;
 }
@@ -94,17 +102,21 @@ function requestOf(write: Write, condition: Condition, idempotency: Idempotency 
 
 const typeOf = (write: Write) => (write.kind === 'put' ? collectionTypeOf(write.contentType) : null);
 
+/** Returns the total size of the values that gets have returned. */
 export const bytesFound = (outcomes: readonly KvOutcome[]): number =>
   outcomes.reduce((sum, outcome) => sum + (outcome.kind === 'found' ? outcome.value.length : 0), 0);
 
-/** Returns the memory to reserve for a read: what recent reads needed, or else the maximum if it has several keys. */
+/**
+ * Estimates the memory to reserve before reading this many keys, whose sizes are still unknown. The estimate is what
+ * the client's recent reads needed. Without recent reads it is the largest response, or 0 for a single key.
+ */
 export function typicalBytes(reservation: Reservation, keys: number): number {
   if (keys > MAX_TXN_KEYS) return KEY_BYTES * keys + stepBytesMax(0, keys);
   return keys === 0 ? 0 : (reservation.recentBytes ?? (keys > 1 ? MAX_TXN_RESULT_BYTES : 0));
 }
 
-/** Resolves to null once the reservation has the size, or to the reason why the request must fail. */
-export async function waitForRoom(
+/** Waits for memory, for up to half of the timeout. Resolves to null once it is reserved, or else to the failure. */
+export async function reserveOrFail(
   reservation: Reservation,
   bytes: Size,
   { timeoutMs }: RequestContext,
@@ -114,21 +126,30 @@ export async function waitForRoom(
 
 export class Store {
   readonly kv: KvService;
-  /** Counts the reads of large collections, and the attempts to write one that is nearly full. */
+  /** Counts the cache's hits and misses, and the attempts to write a collection that is nearly full. */
   readonly counts = { hit: 0, miss: 0, nearlyFull: 0 };
-  /** The latest monotonic deadline of a wide write with an unknown outcome. It can be later than that of its step. */
+  /**
+   * The monotonic time until which some wide write with an unknown outcome may still be accepted. The timeout of a wide
+   * write starts only after its wait, so this can be later than the deadline of its step.
+   */
   wideDeadlineMs = 0;
   readonly #prefix: string;
   readonly #monotonicMs: () => number;
   readonly #valueBytes: number;
   readonly #tooLarge: string;
-  /** Large collections by name. Each read still asks the shard, which omits the value if the revision is the same. */
+  /**
+   * Large hashes, sets, lists and sorted sets, by name. The cache needs no invalidation: every read still goes to the
+   * shard, which omits the value if the key still has the cached revision.
+   */
   readonly #cache = new LRUCache<Bytes, Stored>({ maxSize: MAX_CACHED_BYTES, sizeCalculation: ({ bytes }) => bytes });
-  /** Each client's latest write of more than `MAX_TXN_KEYS` keys, until it has ended. */
+  /** Each client's latest wide write, until it has ended. The client's next wide write waits for it. */
   readonly #wideWrites = new Map<string, Promise<unknown>>();
   #writes = 0;
 
-  /** @param uniqueId visible ASCII that no other process of the cluster has had, and that no client can guess */
+  /**
+   * @param uniqueId the prefix of all idempotency keys. It must be visible ASCII that no other process of the cluster
+   *   has used and that no client can guess. Otherwise a write could be mistaken for the repeat of another write.
+   */
   constructor(kv: KvService, uniqueId: string, monotonicMs: () => number, valueBytes: number) {
     this.#valueBytes = valueBytes;
     this.#tooLarge = `too much data: the limit for the values that one atomic step reads is ${kv.maxReadBytes} bytes (limits.read_bytes); nothing was applied`;
@@ -142,7 +163,11 @@ export class Store {
     return { key: this.#prefix + (this.#writes++).toString(36), fingerprint: FINGERPRINT };
   }
 
-  /** Reads one or more keys at one instant. A key that had expired when the read began is reported as missing. */
+  /**
+   * Reads one or more keys at one instant. A key that had expired when the read began is reported as absent.
+   * @param needsValue returns false for a key whose metadata suffices
+   * @param maxBytes the total size of the values above which the read fails with `value_too_large`
+   */
   async read(
     names: readonly Bytes[],
     needsValue: (name: Bytes) => boolean,
@@ -150,7 +175,8 @@ export class Store {
     maxBytes = this.kv.maxReadBytes,
   ): Promise<Result<KeysRead>> {
     const read = { keys: new Map<Bytes, Stored | null>(), bytes: 0, cachedBytes: 0 };
-    // The cache may evict a value while its revision is being compared.
+    // The cached entries whose revisions were sent to the shards. The cache may evict an entry before the response
+    // arrives, and the response may omit the value, so the entries are kept here.
     const offered = new Map<Bytes, Stored>();
     const knownRevision = (name: Bytes): number => {
       if (!needsValue(name)) return ANY_REVISION;
@@ -179,12 +205,14 @@ export class Store {
       if (!result.ok) return result.error;
       const found = result.value[0]!;
       onRead(names[0]!, found);
-      // A get returns an expired key until its deletion has committed, whereas a snapshot read waits for that.
+      // A get returns an expired key until its deletion has committed. Redis must not show such a key, so fall back to
+      // `readKeys`, which waits for the deletion.
       if (found.kind !== 'found' || (found.expiresAtMs ?? Number.POSITIVE_INFINITY) > nowMs) return null;
     }
     return this.kv.readKeys(request, this.#remaining(context, startMs));
   }
 
+  /** Converts the outcome of a get, takes an omitted value from `cached`, and caches a large collection. */
   #storedOf(name: Bytes, outcome: KvOutcome, cached: Stored | undefined): Stored | null {
     if (outcome.kind !== 'found') return null;
     const { contentType, revision, omittedBytes, expiresAtMs = null } = outcome;
@@ -201,26 +229,29 @@ export class Store {
   async revisions(names: readonly Bytes[], context: RequestContext): Promise<Result<number[]>> {
     const reservation = (context.allowance ?? UNLIMITED).reservation('redis');
     const startMs = this.#monotonicMs();
-    const failure = await waitForRoom(reservation, KEY_BYTES * names.length, context);
+    const failure = await reserveOrFail(reservation, KEY_BYTES * names.length, context);
     const result = failure ?? (await this.read(names, () => false, this.#remaining(context, startMs)));
     return result.ok ? ok(names.map((name) => result.value.keys.get(name)?.revision ?? 0)) : result;
   }
 
-  /** Runs one request per key of the step, atomically. Returns no outcomes if an increment finds a non-number. */
+  /**
+   * Runs a step without a snapshot, as one request for each of its keys, atomically. If an increment finds a value that
+   * is not a number, nothing is applied and the list of outcomes is empty.
+   */
   run(
     build: (key: Buffer, idempotency: Idempotency | null) => KvRequest,
     { names, bytes, isReadOnly }: Step,
     context: RequestContext,
   ): Promise<Result<readonly KvOutcome[]>> {
     const idempotency = isReadOnly ? null : this.nextIdempotency();
-    return this.#inTurn(names, bytes, context, (context) => {
+    return this.#whenAdmitted(names, bytes, context, (context) => {
       if (names.length === 1) return this.#execute(build(toBuffer(names[0]!), idempotency), context);
       const requests = names.map((name) => build(toBuffer(name), null));
       return this.#transact([], requests, idempotency, context).then(resultsOf);
     });
   }
 
-  /** Applies the writes if the keys in `reads` are still as in the snapshot. Returns false if they are not. */
+  /** Applies the writes if the keys in `reads` still have the snapshot's revisions. Resolves to false if not. */
   commit(
     { keys }: Snapshot,
     { reads, writes }: { readonly reads: readonly Bytes[]; readonly writes: readonly Write[] },
@@ -230,8 +261,8 @@ export class Store {
     const compare = reads.map((name) => ({ key: toBuffer(name), revision: keys.get(name)?.revision ?? 0 }));
     const names = [...new Set([...writes.map(({ name }) => name), ...reads])];
     const bytes = writes.reduce((sum, write) => sum + (write.kind === 'put' ? write.value.length : 0), 0);
-    return this.#inTurn(names, bytes, context, async (context) => {
-      // At level 1, the cluster can still be rolled back to 0.3.0, which would take these types for strings.
+    return this.#whenAdmitted(names, bytes, context, async (context) => {
+      // At feature level 1, the cluster can still be rolled back to 0.3.0, which would take these types for strings.
       const hasNewType = writes.some((write) => typeOf(write) === 'list' || typeOf(write) === 'zset');
       const error = hasNewType ? this.kv.requireLevel(REDIS_LEVEL, 'lists and sorted sets') : null;
       if (error !== null) return { ok: false, error };
@@ -243,6 +274,7 @@ export class Store {
         const outcome = await this.#transact(compare, requests, idempotency, context);
         return outcome.kind === 'failed' ? { ok: false, error: outcome.error } : ok(outcome.succeeded);
       }
+      // A single key needs no transaction. The write's own condition compares the revision, if the key was read.
       const condition = conditionOf(compare[0]?.revision);
       const result = await this.#execute(requestOf(writes[0]!, condition, idempotency), context);
       if (!result.ok) return result;
@@ -251,8 +283,11 @@ export class Store {
     });
   }
 
-  /** Starts a costly write once there is room for it among the node's work in flight. */
-  #inTurn<T>(
+  /**
+   * Calls `write` once the node's limit on work in flight admits it. A small write starts at once. The context that
+   * `write` gets has the remaining timeout.
+   */
+  #whenAdmitted<T>(
     names: readonly Bytes[],
     bytes: number,
     context: RequestContext,
@@ -269,12 +304,12 @@ export class Store {
     const allowance = context.allowance ?? UNLIMITED;
     const reservation = allowance.work(`shard ${this.kv.shardOf(toBuffer(names[0]!))}`);
     const start = (sinceMs: number) =>
-      waitForRoom(reservation, work, context)
+      reserveOrFail(reservation, work, context)
         .then((failure) => failure ?? write(this.#remaining(context, sinceMs)))
         .finally(() => reservation.set(0));
     if (!isWide) return start(startMs);
-    // A wide write can take a good part of its timeout. Several at once would all end with an unknown outcome, so those
-    // of a client run in turn, each with the whole timeout.
+    // A wide write can take a good part of its timeout. Several at once would slow each other down, and all end with an
+    // unknown outcome. So a client's wide writes run one after another, and each gets the whole timeout.
     const next = async (): Promise<Result<T>> => {
       const turnMs = this.#monotonicMs();
       if (context.isCancelled?.() || turnMs - startMs > MAX_WIDE_WAIT_MS) return { ok: false, error: OVERLOADS.work };
@@ -290,7 +325,7 @@ export class Store {
     );
   }
 
-  /** Returns the context without the time that has passed since `startMs`. */
+  /** Returns the context with its timeout reduced by the time since `startMs`. */
   #remaining(context: RequestContext, startMs: number): RequestContext {
     return { ...context, timeoutMs: Math.max(1, Math.ceil(context.timeoutMs - (this.#monotonicMs() - startMs))) };
   }
@@ -317,5 +352,6 @@ function conditionOf(revision: number | undefined): Condition {
 const resultsOf = (outcome: TxnOutcome): Result<readonly KvOutcome[]> =>
   outcome.kind === 'failed' ? failureOf(outcome.error) : ok(outcome.results);
 
+/** An increment of a non-number is not an error here: the caller reads the value to find the reply that Redis gives. */
 const failureOf = (error: ApiError): Result<readonly KvOutcome[]> =>
   error.code === 'not_a_number' ? ok([]) : { ok: false, error };
