@@ -60,9 +60,7 @@ export class CommitQueues {
     this.#run = run;
   }
 
-  /**
-   * Queues the member with the others that have an equal plan. Returns true if it has to wait for an earlier commit.
-   */
+  /** Queues the member with those whose plan is equal. Returns true if it has to wait for an earlier commit. */
   add(plan: CommitPlan, member: Member): boolean {
     // A `Map` compares objects by identity, so it needs the plan's content as its key.
     const name = JSON.stringify(plan);

@@ -96,9 +96,7 @@ export class Coordinator implements TxnCoordinator {
     this.#queues = new CommitQueues(clock, options.busyMs, (plan, members) => this.#runSharedCommit(plan, members));
   }
 
-  /**
-   * True while this node coordinates the attempt. If that is false and the home has no decision, recovery aborts it.
-   */
+  /** True while this node coordinates the attempt. Recovery aborts any other undecided attempt of this home. */
   isRunning(id: TxnId): boolean {
     return this.#running.has(txnName(id));
   }

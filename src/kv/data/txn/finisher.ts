@@ -68,9 +68,7 @@ export class Finisher {
     return missing.length === 0;
   }
 
-  /**
-   * Tells a shard to release the locks of an attempt. There is no retry: a shard that misses this later asks the home.
-   */
+  /** Tells a shard to release the locks of an attempt. A shard that misses this asks the home later. */
   abort(id: TxnId, shard: GroupId): void {
     this.#options.remote.send(shard, finishCommand(id, null, shard)).catch(this.#options.failed);
   }

@@ -79,9 +79,7 @@ interface Setback {
   readonly error: ApiError;
   /** True if another round would be futile, because a shard that the read needs is lost. */
   readonly isFinal?: boolean;
-  /**
-   * Set if the round has met writes or locks, in which case the next round starts at once. Otherwise it waits first.
-   */
+  /** Set if the round has met writes or locks. The next round then starts at once, and otherwise after a delay. */
   readonly retry?: { readonly conflicts: Conflict[]; readonly shards: GroupId[] };
 }
 
@@ -290,9 +288,7 @@ export class ReadOnlyTransactions {
     return { epoch: maps.epoch, ...error! };
   }
 
-  /**
-   * Reads the slices that are not in `reading.kept`, and confirms all slices. Returns the reads if all were confirmed.
-   */
+  /** Reads the slices that are not in `reading.kept`, and confirms all slices. Returns the reads on success. */
   async #runRound(reading: Reading): Promise<Read[] | Setback> {
     const { options } = this.#snapshots;
     const { context, snapshot, kept } = reading;
@@ -386,9 +382,7 @@ export class ReadOnlyTransactions {
     return kept.get(own.at(-1)!)!;
   }
 
-  /**
-   * Returns null unless a shard could not be read. Otherwise returns the error to report if later rounds do no better.
-   */
+  /** If a shard could not be read, returns the error to report in case later rounds do no better. */
   #obstacle(shards: GroupId[], responses: SliceResponse[], { timeoutMs }: RequestContext): ApiError | null {
     for (const [i, response] of responses.entries()) {
       if (response?.kind === 'too_large') return { code: 'value_too_large', detail: response.detail };

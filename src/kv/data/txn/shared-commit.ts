@@ -53,9 +53,7 @@ export type MemberResult = Proposed | Declined;
 
 export interface Member {
   readonly transaction: Transaction;
-  /**
-   * A shard that is expected to refute the transaction. If it is set, this attempt sends the member to no other shard.
-   */
+  /** A shard that is expected to refute the transaction. If set, this attempt asks no other shard about it. */
   readonly refuter: GroupId | undefined;
   /** Gives the member its result for this attempt. Only the first call counts. */
   readonly settle: (result: MemberResult) => void;
@@ -72,9 +70,7 @@ export interface SharedCommitServices extends CommitServices {
 interface Entry extends Member {
   /** The member's comparisons and operations, divided by the shards that own their keys. */
   readonly parts: ReadonlyMap<GroupId, TxnPart>;
-  /**
-   * Why the member will not be executed. Until the member has left, another shard's response can still replace this.
-   */
+  /** Why the member will not be executed. Until the member has left, another shard's response can replace this. */
   result?: MemberResult;
   /**
    * The result of a refuted member that still has to pass through the home's log; see `#onVerdict`. It takes precedence
@@ -108,14 +104,12 @@ export class SharedCommit {
   readonly #votes: ShardVote[] = [];
   /** The shards other than the home that may hold locks of this attempt. */
   readonly #locked = new Set<GroupId>();
-  /**
-   * The shards whose response to `txn_lock` is outstanding. A shard is removed early if the commit goes on without it.
-   */
+  /** The shards whose response to `txn_lock` is outstanding. A shard is removed if the commit goes on without it. */
   readonly #pending = new Set<GroupId>();
   /** Set while the home's keys are pinned. See `Participant.pin`. */
   #unpin: (() => void) | null = null;
 
-  /** @param home must be a ready leader */
+  /** @param home must be a ready leader: a leader that has applied an entry of its own term */
   constructor(services: SharedCommitServices, home: Replica, id: TxnId, plan: CommitPlan, members: readonly Member[]) {
     this.#services = services;
     this.#home = home;
@@ -195,9 +189,19 @@ export class SharedCommit {
     if (this.#pending.size === 0) return;
     const called = [...this.#pending];
     await withTimeout(clock, Promise.all(calls.values()), slowShards.timeoutMs, null);
-    // The shards that are still pending now are slow. A slow shard must delay neither the members that do not need it,
-    // nor other commits that wait for this commit's busy keys. So this commit goes on without the members that need the
-    // shard. Their next plan lists the shard as awaited, which puts them into a commit of their own.
+    this.#deferSlowShards(called);
+    await Promise.all([...this.#pending].map((shard) => calls.get(shard)));
+  }
+
+  /**
+   * Called once the shards have had their time to respond, so those still pending are slow. A slow shard must delay
+   * neither the members that do not need it, nor other commits that wait for this commit's busy keys. So this commit
+   * goes on without the members that need the shard. Their next plan lists the shard as awaited, which puts them into
+   * a commit of their own.
+   */
+  #deferSlowShards(called: readonly GroupId[]): void {
+    const { slowShards } = this.#services;
+    const { contended, awaited } = this.#plan;
     const delaysOthers = (shard: GroupId): boolean =>
       contended.length > 0 ||
       this.#entries.some((entry) => entry.refuted || (isActive(entry) && !entry.parts.has(shard)));
@@ -207,7 +211,6 @@ export class SharedCommit {
       this.#declineAll(shard, DEFERRED);
     }
     this.#settleDeclined();
-    await Promise.all([...this.#pending].map((shard) => calls.get(shard)));
   }
 
   /**
@@ -310,9 +313,7 @@ export class SharedCommit {
     entry.settle(result);
   }
 
-  /**
-   * Proposes the decision for the remaining members, sends the outcome to the other shards, and settles the members.
-   */
+  /** Proposes the decision for the remaining members, tells the other shards, and settles the members. */
   async #commit(): Promise<void> {
     const { clock, participant, finisher, slowShards } = this.#services;
     const { home } = this.#id;
@@ -358,10 +359,7 @@ export class SharedCommit {
     }
   }
 
-  /**
-   * Builds the home's log entry. A member that has left keeps its position as null, because the votes refer to
-   * positions.
-   */
+  /** Builds the home's log entry. A member that has left stays in it as null, because all shards count positions. */
   #commandFor(deciding: readonly Entry[]): Command<'txn_commit'> {
     const id = this.#id;
     // A shard that has voted for a key already has the values that members put there, from `txn_lock`. The home needs

@@ -80,9 +80,7 @@ export class Transaction {
     return maps.ownerOf(slot) || home.group;
   }
 
-  /**
-   * Divides the transaction into one part for each shard that now owns some of its keys, in ascending order of shard.
-   */
+  /** Divides the transaction into one part for each shard that now owns some keys, in ascending order of shard. */
   split(maps: ShardMapCache): ShardPart[] {
     return split(this.txn, this.home.group, (key) => this.ownerOf(slotOfKey(key), maps));
   }

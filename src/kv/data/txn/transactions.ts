@@ -1,6 +1,5 @@
 /**
- * Assembles a node's roles in transactions that write. Start here, and see docs/design/transactions.md for the
- * protocol.
+ * Assembles a node's roles in transactions that write. docs/design/transactions.md describes the protocol.
  *
  * A transaction names all of its keys in advance. The smallest key is its *anchor*, the shard that serves the anchor is
  * its *home*, and any other shard with one of its keys is a *participant*. The comparisons and operations on the keys
