@@ -17,18 +17,19 @@ interface WatcherOptions {
   readonly failed: (what: string) => void;
 }
 
-const RETRYABLE = new Set(['unavailable', 'slot_moving']);
+const RETRYABLE = new Set(['unavailable', 'slot_moving', 'no_leader']);
 const MAX_CONNECTION_MS = 8_000;
 /** Long enough for slots to move several times meanwhile. */
 const MAX_ABSENCE_MS = 5_000;
 
-/** Starts watchers of all keys, of a prefix and of two of `keys`. */
+/** Starts watchers of all keys, of a prefix, of two of `keys`, and of the hash tag that some of `keys` have. */
 export function startWatchers(options: WatcherOptions, keys: readonly string[]): SimWatcher[] {
   const filters = [
     ['prefix', ''],
     ['prefix', options.random.pick(['k', '{'])],
     ['key', keys[0]!],
     ['key', keys[1]!],
+    ['prefix', '{t}'],
   ] as const;
   return filters.map(([kind, text]) => new SimWatcher(options, kind, text));
 }
