@@ -186,7 +186,7 @@ it('does not wait for the frozen members of a lost shard', async () => {
   expect(tookMs).toBeLessThan(500);
 });
 
-it('tells the consumer of a stream if no node responds for three timeouts', async () => {
+it('tells the consumer of a stream if no node responds for 30 s', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
   const { client } = new TappedClient(cluster);
   const [events, states] = [collect(client.watch({ prefix: '' })), collect(client.snapshots({ prefix: '' }))];

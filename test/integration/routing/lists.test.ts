@@ -142,7 +142,8 @@ describe('a list', () => {
       kind: 'failed',
       error: {
         code: 'no_leader',
-        detail: 'no leader for s1, s2, s3 for longer than the timeout (n2 is down, n3 is down)',
+        detail: expect.stringMatching(/^no leader for s1, s2, s3 for \d+s \(n2 is down, n3 is down\)$/),
+        reason: 'shard_lost',
         shard: 's1',
       },
     });

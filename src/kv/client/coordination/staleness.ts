@@ -14,12 +14,13 @@ export interface StreamOptions extends CallOptions {
 
 export const STREAM_OPTIONS: OptionTypes<StreamOptions> = { onStale: FUNCTION, ...CALL_OPTIONS };
 
-/** Unless a node reports a lost shard, a stream waits this many timeouts, so that it outlasts a restart of all nodes. */
-const TIMEOUTS_UNTIL_STALE = 3;
+/** Unless a node reports a lost shard, a stream waits at least this long, so that it outlasts a restart of all nodes. */
+const MIN_INTERRUPTION_MS = 30_000;
 
 /** @param error the error of the stream's latest call, if that has failed */
 export const isOverdue = (error: QuorateError | null, interruptedForMs: number, timeoutMs: number): boolean =>
-  (error !== null && outlastsTimeout(error.problem, timeoutMs)) || interruptedForMs >= TIMEOUTS_UNTIL_STALE * timeoutMs;
+  (error !== null && outlastsTimeout(error.problem, timeoutMs)) ||
+  interruptedForMs >= Math.max(MIN_INTERRUPTION_MS, timeoutMs);
 
 /** Passes the error to the consumer's callback, or throws it if there is none. */
 export function reportStale(onStale: StreamOptions['onStale'], error: QuorateError): void {
