@@ -130,7 +130,8 @@ test('lock waits, passes on the token and the exit code, and releases', async ()
 
 // The output pipes stay open, and these tests time out, if `sleep` survives.
 test('lock kills the command and its children when the lock is lost', async () => {
-  const result = await lock('lost --ttl 3s', `trap '' TERM; ${QUORATE} del lost; sleep 60; true`);
+  const breakLock = `${QUORATE} lease revoke $(echo "$QUORATE_LOCK_VALUE" | cut -d'"' -f4) --force --yes`;
+  const result = await lock('lost --ttl 3s', `trap '' TERM; ${breakLock}; sleep 60; true`);
   expect(result).toMatchObject({ exit: 1, err: expect.stringContaining('lock lost was lost') });
 });
 
@@ -140,9 +141,12 @@ test('lock releases after SIGTERM and after a command that cannot start', async 
   expect(await client.get('term')).toBeNull();
 });
 
-test('lock rejects the name of a record, and reports a command that overwrites its key', async () => {
-  const overwriting = await lock('users/42', `${QUORATE} put users/42 Ada`);
-  expect(overwriting).toMatchObject({ exit: 1, err: expect.stringContaining('its key expired or was changed') });
+test('lock rejects the name of a record, and a write to the key of a held lock', async () => {
+  for (const write of ['put users/42 Ada', 'del --prefix users/42 --yes']) {
+    const err = expect.stringMatching(/stores a held lock.*quorate lease revoke [0-9a-f]{32} --force/);
+    expect(await lock('users/42', `${QUORATE} ${write}`)).toMatchObject({ exit: 1, err });
+  }
+  await client.put('users/42', 'Ada');
   expect(await lock('users/42 --max-wait 20s', 'echo ran')).toMatchObject({
     exit: 1,
     out: '',

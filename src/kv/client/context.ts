@@ -21,8 +21,8 @@ export interface ClientContext {
   readonly identity: ClusterIdentity;
   readonly session: Session;
   readonly turns: KeyTurns;
-  /** The fencing token of each lock that this client holds, by the lock's name in Latin-1. */
-  readonly heldLocks: Map<string, bigint>;
+  /** The fencing token and lease of each lock that this client holds, by the lock's name in Latin-1. */
+  readonly heldLocks: Map<string, { readonly token: bigint; readonly lease: string }>;
   readonly clock: ClientClock;
   readonly random: ClientRandom;
   /** The default timeout of a call. */

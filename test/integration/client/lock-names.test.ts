@@ -1,11 +1,14 @@
 /** A lock and a record with the same name. */
 import { expect, test } from 'vitest';
 import type { QuorateClient } from '../../../src/kv/client/index.js';
-import { simulate } from './tapped-client.js';
+import { BREAKABLE_LOCKS, simulate } from './tapped-client.js';
 
 const KEY = 'users/42';
 const NOT_A_LOCK = { code: 'conflict', message: expect.stringContaining('users/42 is not a lock') };
-const IS_A_LOCK = { code: 'conflict', message: expect.stringContaining('stores a held lock') };
+const IS_A_LOCK = {
+  code: 'lock_held',
+  message: expect.stringMatching(/stores a held lock.*lease revoke [0-9a-f]{32}/),
+};
 
 test.each(['plain', 'ttl', 'lease'] as const)(
   'rejects a lock or election with the name of a record: %s',
@@ -36,7 +39,7 @@ test('ends a wait when a record replaces the lock', { tags: 'slow' }, () =>
   simulate(async ({ client, other }) => {
     await other.lock(KEY);
     await expect(client.lock(KEY, { onQueued: () => client.put(KEY, 'Ada') })).rejects.toMatchObject(NOT_A_LOCK);
-  }),
+  }, BREAKABLE_LOCKS),
 );
 
 const editsBy = (client: QuorateClient) => [
@@ -71,7 +74,7 @@ test('rejects writes to the key of a held lock, and keeps the lock', { tags: 'sl
 test('protects a new leadership when an earlier one of the same client ends', { tags: 'slow' }, () =>
   simulate(async ({ client }) => {
     const broken = await client.election(KEY).campaign('ada');
-    await client.delete(KEY);
+    await client.revokeLease(JSON.parse(broken.value).id);
     await client.election(KEY).campaign('bob');
     await broken.release();
     await expect(client.put(KEY, '')).rejects.toMatchObject(IS_A_LOCK);
@@ -81,7 +84,10 @@ test('protects a new leadership when an earlier one of the same client ends', { 
 test('does not return a lock to its holder as if it were the record', () =>
   simulate(async ({ client }) => {
     for (const read of [() => client.getJson(KEY), () => client.transact((tx) => tx.getJson(KEY))])
-      await expect(client.withLock(KEY, read)).rejects.toMatchObject(IS_A_LOCK);
+      await expect(client.withLock(KEY, read)).rejects.toMatchObject({
+        code: 'conflict',
+        message: expect.stringContaining('stores a held lock'),
+      });
   }));
 
 test('waits for a broken lock that is about to expire', () =>
@@ -89,4 +95,4 @@ test('waits for a broken lock that is about to expire', () =>
     const broken = await other.lock(KEY);
     await client.touch(KEY, '500ms');
     expect((await client.lock(KEY)).token).toBeGreaterThan(broken.token);
-  }));
+  }, BREAKABLE_LOCKS));

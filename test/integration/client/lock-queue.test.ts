@@ -9,7 +9,7 @@ import {
   OutcomeUnknown,
   type QuorateClient,
 } from '../../../src/kv/client/index.js';
-import { simulate, TappedClient } from './tapped-client.js';
+import { BREAKABLE_LOCKS, simulate, TappedClient } from './tapped-client.js';
 
 const isAcquire = ({ method, url }: HttpRequest) => method === 'POST' && url.includes('/v1/locks/');
 const isPoll = ({ url }: HttpRequest) => url.includes('wait=');
@@ -172,4 +172,4 @@ test('does not count a broken lock as held when a delayed request has acquired i
     await cluster.http.send(tap.sent.find(isAcquire)!);
     expect(`${(await client.get('l'))?.value}`).toBe(lock.value);
     expect((await client.txn().ifHeld(lock).put('data', '').commit()).succeeded).toBe(false);
-  }));
+  }, BREAKABLE_LOCKS));

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { expect, test } from 'vitest';
 import { type Lock, LockLost, LockTimeout, NotSent, type QuorateClient } from '../../../src/kv/client/index.js';
 import { unwrap } from '../scenarios/helpers.js';
-import { loseResponse, simulate } from './tapped-client.js';
+import { BREAKABLE_LOCKS, loseResponse, simulate } from './tapped-client.js';
 
 const TTL = { ttlMs: 3_000 };
 const guardedWrite = async (client: QuorateClient, lock: Lock) =>
@@ -71,7 +71,7 @@ test('keeps a lock through a jump of all clocks, and fences a holder whose key i
     expect([old.held, await guardedWrite(client, old)]).toEqual([true, false]);
     await once(old.signal, 'abort');
     expect(old.signal.reason.message).toBe('lock l was lost: its key expired or was changed');
-  }),
+  }, BREAKABLE_LOCKS),
 );
 
 test('signals the loss of a lock whose key is overwritten, and leaves that key alone', { tags: 'slow' }, () =>
@@ -82,7 +82,7 @@ test('signals the loss of a lock whose key is overwritten, and leaves that key a
     expect(lock.signal.reason).toBeInstanceOf(LockLost);
     await lock.release();
     expect(await other.get('l')).not.toBeNull();
-  }),
+  }, BREAKABLE_LOCKS),
 );
 
 test('a late release does not remove the successor', { tags: 'slow' }, () =>
@@ -115,7 +115,7 @@ test('withLock reports a takeover between two renewals', () =>
     const takeOver = () => other.delete('l').then(() => other.lock('l'));
     await expect(client.withLock('l', takeOver)).rejects.toThrow(LockLost);
     expect(await other.get('l')).not.toBeNull();
-  }));
+  }, BREAKABLE_LOCKS));
 
 test('withLock succeeds if the response to its release is lost', { tags: 'slow' }, () =>
   simulate(({ client, tap }) => client.withLock('l', () => tap.interceptOnce(loseResponse))),
@@ -188,3 +188,9 @@ test('an election rejects a key that is not a lock', { tags: 'slow' }, () =>
     await expect(client.election('e').leader()).rejects.toThrow('the value of e is not a lock');
   }),
 );
+
+test('withLock reports that its lock was broken on purpose', () =>
+  simulate(async ({ client, other }) => {
+    const takeOver = ({ value }: Lock) => other.admin.endLease(JSON.parse(value).id).then(() => other.lock('l'));
+    await expect(client.withLock('l', takeOver)).rejects.toThrow(LockLost);
+  }));

@@ -5,6 +5,7 @@ import {
   QuorateClient,
   type QuorateClientOptions,
 } from '../../../src/kv/client/index.js';
+import { LEVEL_3 } from '../../../src/shardctrl/index.js';
 import { SimClock } from '../../support/clock.js';
 import { nodeIds, SimCluster } from '../scenarios/helpers.js';
 
@@ -53,9 +54,14 @@ interface Scene {
   sleep(delayMs: number): Promise<void>;
 }
 
+type Shape = Partial<Parameters<typeof SimCluster.healthy>[0]>;
+
+/** A cluster whose upgrade from 0.5.0 is not finalized, so that a write to a lock's key still breaks the lock. */
+export const BREAKABLE_LOCKS: Shape = { level: LEVEL_3 };
+
 /** Runs `play` on three nodes and two shards while simulated time advances. */
-export async function simulate(play: (scene: Scene) => Promise<void>): Promise<void> {
-  const cluster = await SimCluster.healthy({ nodes: 3, shards: 2 });
+export async function simulate(play: (scene: Scene) => Promise<void>, shape: Shape = {}): Promise<void> {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, ...shape });
   const tap = new TappedClient(cluster);
   const sleep = (delayMs: number) => new Promise<void>((resolve) => cluster.scheduler.after(delayMs, resolve));
   const scene = { cluster, tap, client: tap.client, other: new TappedClient(cluster).client, sleep };

@@ -1,6 +1,7 @@
 /** Fair locks over HTTP. */
 import { expect, it } from 'vitest';
 import { MAX_LOCK_HOLDER_BYTES, MAX_LOCK_QUEUE_BYTES } from '../../../src/kv/api/limits/cluster-limits.js';
+import { LEVEL_3 } from '../../../src/shardctrl/index.js';
 import { ownerOf, TestWatch } from '../watch/test-watch.js';
 import { LeaseCluster } from './lease-cluster.js';
 
@@ -144,8 +145,10 @@ it('keeps the queue when the node of a waiter dies and the slot moves', { tags: 
   expect(await cluster.sim.settle(grants[2]!)).toMatchObject({ status: 200 });
 });
 
-it('passes to the next waiter when its key is deleted or expires', { tags: 'slow' }, async () => {
-  const cluster = await LeaseCluster.start();
+it('passes to the next waiter when its key is deleted or expires, below feature level 4', {
+  tags: 'slow',
+}, async () => {
+  const cluster = await LeaseCluster.start({ level: LEVEL_3 });
   const { grants } = await queue(cluster, 2);
   await cluster.call('DELETE /v1/kv/a/l');
   expect(await cluster.sim.settle(grants[1]!, 100)).toMatchObject({ status: 200 });

@@ -207,3 +207,15 @@ slowScenario('passes the maximum pause to the cuts of the source', async ({ star
   await expectEqual(mirror);
   expect([...pauses]).toEqual([1_234]);
 });
+
+slowScenario('waits for a lock that is held in the destination under a mirrored key', async (scene) => {
+  const { source, destination, warnings, start, until, expectEqual } = scene;
+  const { mirror } = start();
+  await expectEqual(mirror);
+  const lock = await destination.lock('k');
+  await source.put('k', 'v');
+  await until(() => warnings.some((text) => text.includes('stores a held lock')));
+  expect(await destination.inspectLock('k')).toMatchObject({ token: lock.token });
+  await lock.release();
+  await expectEqual(mirror);
+});

@@ -28,15 +28,40 @@ export const leaseTtlMs = (lease: string): number => Number.parseInt(lease.slice
 
 export const leaseIdOf = (name: string): string => name.replace(SCOPE, '');
 
-/** Returns the holder's description, or null if the key is not a lock. The value of a lock names the key's lease. */
+/** Returns the value of a lock's key. The lease may be given by name or by id. */
+export const lockValue = (lease: string, holder: string, sequence?: number): string =>
+  JSON.stringify({ id: leaseIdOf(lease), holder, sequence });
+
+/**
+ * Returns the holder's description, or null if the key is not a lock. A key is a lock if it has exactly the value that a
+ * grant to its lease would store. Replicas reject writes by this rule, so changing it needs a new feature level.
+ */
 export function lockHolderOf(value: Buffer | null, lease: string | undefined): string | null {
-  if (lease === undefined) return null;
+  if (value === null || lease === undefined) return null;
+  // Other values can be large, and are told apart without parsing them.
+  const start = `{"id":"${leaseIdOf(lease)}","holder":"`;
+  if (value.toString('latin1', 0, start.length) !== start) return null;
+  const text = value.toString();
   try {
-    const { id, holder } = JSON.parse(`${value}`);
-    return id === leaseIdOf(lease) && typeof holder === 'string' ? holder : null;
+    const { holder, sequence } = JSON.parse(text);
+    return text === lockValue(lease, holder, sequence) ? holder : null;
   } catch {
     return null;
   }
+}
+
+/** Names a lock in a message, by the start of a long name. */
+export const quotedLockName = (name: Buffer): string => JSON.stringify(name.toString('utf8', 0, 100));
+
+/** The error of a write to the key of a held lock. The holder's lease may be given by name or by id. */
+export function writeToHeldLock(key: Buffer, lease: string): Pick<ApiError, 'code' | 'detail'> {
+  const id = leaseIdOf(lease);
+  return {
+    code: 'lock_held',
+    detail:
+      `the key ${quotedLockName(key)} stores a held lock, and cannot be written or deleted; to break the lock, end its ` +
+      `holder's lease with 'quorate lease revoke ${id} --force' or DELETE /v1/admin/leases/${id}`,
+  };
 }
 
 /** Returns null if `id` is malformed. */

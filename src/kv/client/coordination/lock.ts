@@ -1,4 +1,5 @@
 /** Holds a lock through a lease that serves no other acquisition meanwhile. */
+import { lockValue } from '../../api/data/leases.js';
 import { ignore, onAbort, sleep } from '../abort.js';
 import type { ClientContext } from '../context.js';
 import { LockLost } from '../errors.js';
@@ -22,16 +23,10 @@ export interface Lock extends AsyncDisposable {
   release(): Promise<void>;
 }
 
-/** The JSON value of a lock's key. */
-interface LockValue {
-  /** The holder's lease. */
-  readonly id: string;
+interface Acquisition {
   readonly holder: string;
   /** Present if the lease has been used before. */
   readonly sequence?: number | undefined;
-}
-
-interface Acquisition extends Omit<LockValue, 'id'> {
   readonly key: Buffer;
   readonly token: bigint;
   readonly lease: KeptLease;
@@ -56,16 +51,16 @@ export class HeldLock implements Lock {
 
   constructor(context: ClientContext, client: KeyClient, { key, holder, sequence, token, lease, leases }: Acquisition) {
     this.key = key;
-    this.value = JSON.stringify({ id: lease.id, holder, sequence } satisfies LockValue);
+    this.value = lockValue(lease.id, holder, sequence);
     this.token = token;
     this.signal = lease.signal;
     this.#context = context;
     this.#lease = lease;
     this.#leases = leases;
     const name = key.toString('latin1');
-    context.heldLocks.set(name, token);
+    context.heldLocks.set(name, { token, lease: lease.id });
     // The client may acquire the lock again before it notices that this acquisition was lost.
-    onAbort(this.signal, () => context.heldLocks.get(name) === token && context.heldLocks.delete(name));
+    onAbort(this.signal, () => context.heldLocks.get(name)?.token === token && context.heldLocks.delete(name));
     // Rejects when the lock ends.
     this.#keepChecking(client).catch(ignore);
   }
@@ -113,7 +108,10 @@ export class HeldLock implements Lock {
     return this.#released;
   }
 
-  /** Deleting or overwriting the key breaks the lock but leaves the lease alive, so renewals do not reveal it. */
+  /**
+   * Notices a lock that is lost while its lease lives on, which renewals do not reveal. Another process may release it in
+   * the lease's name, and below feature level 4 any write to its key breaks it.
+   */
   async #keepChecking(client: KeyClient): Promise<void> {
     const lease = this.#lease;
     for (;;) {

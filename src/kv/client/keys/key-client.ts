@@ -141,6 +141,7 @@ export class KeyClient extends DeprecatedAliases implements Record<OpName, unkno
    * error, some keys may be gone.
    * @param prefix must not be empty
    * @param options the timeout applies per request
+   * @throws QuorateError `lock_held` if the prefix covers held locks, after all other keys have been deleted
    * @example await client.deletePrefix('cache/');
    */
   deletePrefix(prefix: KeyInput, options: CallOptions & ProgressOptions = {}): Promise<number> {

@@ -1,8 +1,9 @@
 /**
  * Keeps locks and data apart. A lock is stored in the key with its name, and the server treats any key of that name as
- * a held lock. A waiter would therefore wait for a record forever, and writing a lock's key breaks the lock.
+ * a held lock. A waiter would therefore wait for a record forever. The server rejects writes to a held lock, but only from
+ * feature level 4 on, and only after the function of an `update` has taken the lock's value for a record.
  */
-import { lockHolderOf } from '../../api/data/leases.js';
+import { lockHolderOf, writeToHeldLock } from '../../api/data/leases.js';
 import type { OpName } from '../../api/index.js';
 import type { ClientContext } from '../context.js';
 import { clientError } from '../errors.js';
@@ -12,14 +13,15 @@ interface Stored {
   readonly lease?: string;
 }
 
-/** A delete is the way to break a lock. */
+/** A delete is left to the server: it breaks the lock below feature level 4, and is rejected from then on. */
 const ALLOWED_ON_LOCK: Record<OpName, boolean> = { get: true, put: false, delete: true, incr: false, touch: false };
 
 const nameClash = (key: Buffer, problem: string) =>
   clientError('conflict', `${problem}; a lock needs a key of its own, such as locks/${key}`);
 
-const isOwnLock = ({ heldLocks }: ClientContext, key: Buffer): boolean =>
-  heldLocks.size > 0 && heldLocks.has(key.toString('latin1'));
+/** Returns the lease with which this client holds the lock, if it does. */
+const ownLeaseOf = ({ heldLocks }: ClientContext, key: Buffer): string | undefined =>
+  heldLocks.size > 0 ? heldLocks.get(key.toString('latin1'))?.lease : undefined;
 
 export const notALock = (key: Buffer) => nameClash(key, `the value of ${key} is not a lock`);
 
@@ -31,18 +33,19 @@ export function checkedHolder(key: Buffer, stored: Stored): string {
 }
 
 /**
- * Throws `conflict` if a write would change the key of a lock.
+ * Throws `lock_held` if a write would change the key of a lock.
  * @param stored the key's record, if the caller has read it. Without it, only this client's own locks are detected.
  */
 export function checkNotLock(context: ClientContext, op: OpName, key: Buffer, stored?: Stored | null): void {
   if (ALLOWED_ON_LOCK[op]) return;
-  if (isOwnLock(context, key) || (stored && lockHolderOf(stored.value, stored.lease) !== null)) {
-    throw nameClash(key, `cannot write ${key}, because that key stores a held lock`);
-  }
+  const lease = stored && lockHolderOf(stored.value, stored.lease) !== null ? stored.lease : ownLeaseOf(context, key);
+  if (lease === undefined) return;
+  const { code, detail } = writeToHeldLock(key, lease);
+  throw clientError(code, detail);
 }
 
 /** Throws `conflict` for a lock of this client. Its value is valid JSON, which the caller would take for the record. */
 export function checkJsonRead(context: ClientContext, key: Buffer): void {
-  if (isOwnLock(context, key))
+  if (ownLeaseOf(context, key) !== undefined)
     throw nameClash(key, `cannot read ${key} as a record, because that key stores a held lock`);
 }

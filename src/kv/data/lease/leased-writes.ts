@@ -196,11 +196,12 @@ export class LeasedWrites {
 
   async #putAll(puts: readonly QueuedPut[], mayPrune = true): Promise<void> {
     const outcome = await this.#attempt(puts, mayPrune);
-    if (isFull(outcome) && puts.length > 1) {
-      // Some of the keys may still fit.
+    const hasHeldLock = outcome.kind === 'failed' && outcome.error.code === 'lock_held';
+    if ((isFull(outcome) || hasHeldLock) && puts.length > 1) {
+      // Some of the keys may still fit, and a put to a held lock must not fail the others. A full lease has been pruned.
       const half = puts.length >> 1;
-      await this.#putAll(puts.slice(0, half), false);
-      return this.#putAll(puts.slice(half), false);
+      await this.#putAll(puts.slice(0, half), mayPrune && hasHeldLock);
+      return this.#putAll(puts.slice(half), mayPrune && hasHeldLock);
     }
     complete(puts, outcome);
   }

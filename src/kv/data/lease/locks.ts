@@ -1,7 +1,7 @@
 /** Acquires, releases and describes fair locks. See docs/design/leases.md. */
 
 import { LEVEL_2 } from '../../../shardctrl/index.js';
-import { leaseIdOf, lockHolderOf, type ReleaseRequest } from '../../api/data/leases.js';
+import { leaseIdOf, lockHolderOf, quotedLockName, type ReleaseRequest } from '../../api/data/leases.js';
 import { decodeQueue, FOREVER_MS, leaseKey, queueKey } from '../../api/format/lease-codec.js';
 import type { AcquireRequest, KvOutcome, LockState, RequestContext } from '../../api/index.js';
 import { type Failure, fail, ok, type Result } from '../../api/result.js';
@@ -35,14 +35,12 @@ interface LocksOptions extends LockWaitsOptions {
 const mayBeLate = ({ pausedMs = 0, timeoutMs }: RequestContext): boolean => pausedMs > timeoutMs;
 const MAYBE_LATE = fail('unavailable', 'this node was paused for longer than the timeout of the request; repeat it');
 
-const quoted = (name: Buffer): string => JSON.stringify(name.toString('utf8', 0, 100));
-
-const held = (name: Buffer): Failure => fail('lock_held', `the lock ${quoted(name)} is held by someone else`);
+const held = (name: Buffer): Failure => fail('lock_held', `the lock ${quotedLockName(name)} is held by someone else`);
 
 const interrupted = (name: Buffer, cause: string): Failure =>
   fail(
     'outcome_unknown',
-    `the lease may still get the lock ${quoted(name)}; repeat the request or release it: ${cause}`,
+    `the lease may still get the lock ${quotedLockName(name)}; repeat the request or release it: ${cause}`,
   );
 
 function fencingTokenOf(outcome: KvOutcome): number | null {
@@ -58,7 +56,7 @@ async function isRecord(calls: StoreCalls, name: Buffer): Promise<boolean> {
   const found = await calls.get(name);
   if (!found.ok || found.value === null) return false;
   const { value, lease, expiresInMs } = found.value;
-  // A lock that somebody breaks with a short TTL has no lease in its last moment. That must not fail its waiters.
+  // Below feature level 4, a touch with a short TTL breaks a lock and removes its lease. That must not fail its waiters.
   return lockHolderOf(value, lease) === null && (expiresInMs === null || expiresInMs > ABOUT_TO_EXPIRE_MS);
 }
 
@@ -126,7 +124,7 @@ export class Locks {
     if (result.ok || result.error.code !== 'lock_held') return result;
     const calls = new StoreCalls(this.#options, { ...context, timeoutMs: Math.min(context.timeoutMs, MAX_EXPLAIN_MS) });
     if (!(await isRecord(calls, request.name))) return result;
-    const detail = `the key ${quoted(request.name)} exists and is not a lock; give the lock another name`;
+    const detail = `the key ${quotedLockName(request.name)} exists and is not a lock; give the lock another name`;
     return { ok: false, error: { code: 'lock_held', detail, reason: 'not_a_lock' } };
   }
 
@@ -209,8 +207,8 @@ export class Locks {
     if (outcome.kind === 'deleted' || outcome.kind === 'dequeued') return ok(outcome.kind === 'deleted');
     const state =
       token === null
-        ? `neither holds the lock ${quoted(name)} nor waits for it`
-        : `does not hold the lock ${quoted(name)} with that token`;
+        ? `neither holds the lock ${quotedLockName(name)} nor waits for it`
+        : `does not hold the lock ${quotedLockName(name)} with that token`;
     const detail = `the lease "${leaseIdOf(lease)}" ${state}`;
     return this.#unlessEnded(lease, fail('lock_not_found', detail), {
       ...context,
@@ -229,7 +227,7 @@ export class Locks {
     const found = key.value;
     const waiting = decodeQueue(queue.value?.value).filter(({ untilMs }) => untilMs > nowMs);
     const waiters = new Set(waiting.flatMap(({ lease }) => (lease === found?.lease ? [] : lease))).size;
-    if (found === null && waiters === 0) return fail('lock_not_found', `nobody holds the lock ${quoted(name)}`);
+    if (found === null && waiters === 0) return fail('lock_not_found', `nobody holds the lock ${quotedLockName(name)}`);
     return ok({
       holder: found && { description: lockHolderOf(found.value, found.lease), token: found.revision },
       waiters,

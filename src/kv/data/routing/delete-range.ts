@@ -1,10 +1,32 @@
-/** Deletes the first keys of a range: lists them, then deletes them in a batch. */
+/**
+ * Deletes the first keys of a range: lists them, then deletes them in a batch. Held locks are kept, and the request that
+ * finds nothing else to delete fails with `lock_held`.
+ */
 import type { Clock } from '../../../raft/index.js';
 import { LIST_KEYS } from '../../api/data/key-range.js';
-import type { DeleteRangeOutcome, KeyRange, KvRequest, KvService, RequestContext } from '../../api/index.js';
+import type {
+  ApiError,
+  DeleteRangeOutcome,
+  KeyRange,
+  KvRequest,
+  KvService,
+  ListedItem,
+  RequestContext,
+} from '../../api/index.js';
 import { MAX_BATCH_OPS } from '../../api/limits/cluster-limits.js';
 
-const CANCELLED = { kind: 'failed', error: { code: 'unavailable', detail: 'the request was cancelled' } } as const;
+const CANCELLED: ApiError = { code: 'unavailable', detail: 'the request was cancelled' };
+
+const deletionOf = ({ key }: ListedItem): KvRequest => ({
+  kind: 'delete',
+  key,
+  condition: { kind: 'none' },
+  idempotency: null,
+});
+
+/** The error promises that nothing was applied. If keys have been deleted, it is left to the client's next request. */
+const stoppedBy = (error: ApiError, count: number): DeleteRangeOutcome =>
+  count === 0 ? { kind: 'failed', error } : { kind: 'deleted', count, more: true };
 
 export async function deleteRange(
   kv: Pick<KvService, 'list' | 'batch'>,
@@ -14,21 +36,25 @@ export async function deleteRange(
 ): Promise<DeleteRangeOutcome> {
   const deadlineMs = clock.monotonicMs() + context.timeoutMs;
   const remaining = () => ({ ...context, noForward: false, timeoutMs: Math.ceil(deadlineMs - clock.monotonicMs()) });
-  let deletes: KvRequest[] = [];
+  let count = 0;
+  let heldLock: ApiError | undefined;
   let next: Buffer | null = start;
-  // A page may be empty before the end of the range. The client has no cursor, so stopping there would never progress.
-  while (next !== null && deletes.length === 0) {
-    const page = await kv.list({ ...LIST_KEYS, start: next, end, limit: MAX_BATCH_OPS }, remaining());
-    if (page.kind === 'failed') return page;
-    if (context.isCancelled?.()) return CANCELLED;
-    deletes = page.items.map(({ key }) => ({ kind: 'delete', key, condition: { kind: 'none' }, idempotency: null }));
+  // The client has no cursor, so each request starts at the first key again. It must therefore get past empty pages and
+  // held locks, and delete enough keys behind the locks that the next request is worth reading them once more.
+  while (next !== null && count < (heldLock ? MAX_BATCH_OPS / 2 : 1)) {
+    const page = await kv.list({ ...LIST_KEYS, start: next, end, limit: MAX_BATCH_OPS - count }, remaining());
+    if (page.kind === 'failed') return stoppedBy(page.error, count);
+    if (context.isCancelled?.()) return stoppedBy(CANCELLED, count);
     next = page.next;
+    const outcomes = await kv.batch(page.items.map(deletionOf), remaining());
+    count += outcomes.filter(({ kind }) => kind === 'deleted').length;
+    const errors = outcomes.flatMap((outcome) => (outcome.kind === 'failed' ? [outcome.error] : []));
+    const unknown = errors.find(({ code }) => code === 'outcome_unknown');
+    if (unknown !== undefined) return { kind: 'failed', error: unknown };
+    const failure = errors.find(({ code }) => code !== 'lock_held');
+    if (failure !== undefined) return stoppedBy(failure, count);
+    heldLock ??= errors[0];
   }
-  const outcomes = await kv.batch(deletes, remaining());
-  const count = outcomes.filter(({ kind }) => kind === 'deleted').length;
-  const failures = outcomes.filter((outcome) => outcome.kind === 'failed');
-  const unknown = failures.find(({ error }) => error.code === 'outcome_unknown');
-  // Any error but `outcome_unknown` promises that nothing was applied, so it is reported only if nothing was deleted.
-  const failure = unknown ?? (count === 0 ? failures[0] : undefined);
-  return failure ?? { kind: 'deleted', count, more: next !== null || failures.length > 0 };
+  if (heldLock === undefined) return { kind: 'deleted', count, more: next !== null };
+  return stoppedBy({ ...heldLock, detail: `only held locks remain under the prefix: ${heldLock.detail}` }, count);
 }

@@ -22,6 +22,11 @@ import { pointChanges } from './point-changes.js';
 
 /** Each cut pauses the source's writes briefly, so a shorter interval would show in their latency. */
 const POINT_INTERVAL_MS = 2_000;
+/**
+ * `not_found` means that a node has lost its view of the cut, and `lock_held` that a client of the destination holds a
+ * lock with the name of a mirrored key.
+ */
+const TEMPORARY_REJECTIONS = ['not_found', 'cursor_expired', 'lock_held'] as const;
 const RETRY_MS = 1_000;
 const REPEAT_WARNING_MS = 60_000;
 /** A reading of the destination's clock is repeated if it takes longer than this. */
@@ -82,8 +87,7 @@ export class Mirror {
         await this.#resume(signal);
         return await this.#replicate(signal);
       } catch (error) {
-        // `not_found` means that a node has lost its view of the cut.
-        const mayPass = isTransient(error) || hasCode(error, 'not_found') || hasCode(error, 'cursor_expired');
+        const mayPass = isTransient(error) || TEMPORARY_REJECTIONS.some((code) => hasCode(error, code));
         if (!this.#hasConnected || !mayPass) throw error;
         const text = `${originOf(error as Error)}: ${(error as Error).message}; retrying`;
         if (text !== warned.text || clock.monotonicMs() - warned.atMs >= REPEAT_WARNING_MS) {

@@ -63,10 +63,10 @@ const deletePrefix = defineRoute({
   name: 'deletePrefix',
   method: 'DELETE',
   path: '/v1/kv',
-  summary: 'Delete up to 1,000 keys with a prefix; not atomic',
+  summary: 'Delete up to 1,000 keys with a prefix, except held locks; not atomic',
   query: { prefix: z.string().min(1), enc },
   responses: () => ({ 200: json('The number of keys deleted', deletedKeys) }),
-  errors: ['invalid_key', 'key_too_large', 'outcome_unknown'],
+  errors: ['invalid_key', 'key_too_large', 'lock_held', 'outcome_unknown'],
   parse({ query, headers }) {
     if (conditionHeader(headers) !== undefined) {
       return fail('invalid_argument', 'If-Match and If-None-Match apply only to single keys');

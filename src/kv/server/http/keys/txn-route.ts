@@ -74,6 +74,7 @@ export const txnRoute = defineRoute({
     'not_a_number',
     'lease_not_found',
     'lease_full',
+    'lock_held',
     'upgrade_required',
     'wrong_shard',
     'outcome_unknown',

@@ -21,6 +21,10 @@ export const WRITES: Record<WriteCommand['kind'], WriteDefinition<WriteCommand>>
 
 export const WRITES_BY_TAG = new Map(Object.values(WRITES).map((definition) => [definition.tag, definition]));
 
-/** Ignores the command's idempotency key. */
-export const applyWrite = (key: KeyAccess, command: WriteCommand): WriteResult =>
-  WRITES[command.kind].applyTo(key, command);
+/**
+ * Ignores the command's idempotency key.
+ * @param sparesLock refuses the write if the key stores a held lock. Set it only while a transaction is being evaluated.
+ * Once it has committed, every shard must apply its writes, even one whose feature level has risen since its vote.
+ */
+export const applyWrite = (key: KeyAccess, command: WriteCommand, sparesLock = false): WriteResult =>
+  WRITES[command.kind].applyTo(key, command, sparesLock);

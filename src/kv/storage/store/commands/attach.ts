@@ -16,7 +16,7 @@ export const attach = defineWrite<AttachCommand>({
   kind: 'attach',
   tag: 22,
   level: FIRST_LEVEL,
-  results: ['touched', 'refused'],
+  results: ['touched'],
   addsData: true,
   payload: ({ members }) => encodeMembers(members),
   build: (key, condition, idempotency, payload) => ({

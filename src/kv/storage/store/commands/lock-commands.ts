@@ -10,7 +10,7 @@
 import { ByteReader, DecodeError } from '../../../../raft/byte-reader.js';
 import { FIRST_LEVEL } from '../../../../shardctrl/index.js';
 import type { AcquireCommand, ReleaseKeyCommand, WithdrawCommand, WriteResult } from '../../../api/data/keys.js';
-import { leaseIdOf } from '../../../api/data/leases.js';
+import { lockValue } from '../../../api/data/leases.js';
 import { ByteWriter } from '../../../api/format/byte-writer.js';
 import { decodeQueue, encodeQueue, FOREVER_MS, queueKey, type Waiter } from '../../../api/format/lease-codec.js';
 import { MAX_LOCK_QUEUE_BYTES } from '../../../api/limits/cluster-limits.js';
@@ -44,7 +44,7 @@ class LockChange {
     if (first === undefined) return null;
     this.remove(first.lease);
     const { holder, sequence } = first;
-    const value = Buffer.from(JSON.stringify({ id: leaseIdOf(first.lease), holder, sequence }));
+    const value = Buffer.from(lockValue(first.lease, holder, sequence));
     return { lease: first.lease, revision: this.#key.put(value, JSON_TYPE, 0, first.lease) };
   }
 
@@ -84,7 +84,8 @@ export const acquire = defineWrite<AcquireCommand>({
   kind: 'acquire',
   tag: 23,
   level: FIRST_LEVEL,
-  results: ['granted', 'held', 'queued', 'missing', 'refused'],
+  results: ['granted', 'held', 'queued', 'missing'],
+  mayChangeLock: true,
   addsData: true,
   takesTtl: true,
   payload: ({ keepsPlace, hasOwnEntry, sequence, holder }) =>
@@ -132,6 +133,7 @@ export const withdraw = defineWrite<WithdrawCommand>({
   tag: 24,
   level: FIRST_LEVEL,
   results: ['granted', 'held', 'missing'],
+  mayChangeLock: true,
   addsData: false,
   payload: ({ untilMs }) => new ByteWriter().f64(untilMs).done(),
   build: (key, condition, idempotency, payload, _ttlMs, _type, lease) => ({
@@ -151,6 +153,7 @@ export const releaseKey = defineWrite<ReleaseKeyCommand>({
   tag: 33,
   level: FIRST_LEVEL,
   results: ['deleted', 'dequeued', 'missing'],
+  mayChangeLock: true,
   addsData: false,
   payload: ({ isLock }) => Buffer.of(Number(isLock)),
   build: (key, condition, idempotency, payload, _ttlMs, _type, lease) => ({

@@ -1,9 +1,12 @@
 /**
- * The steps shared by all writes to a key: slot ownership, locks, idempotent replay, the precondition, and lazy expiry.
- * Ownership is checked at apply time because a slot can freeze between the proposal of a write and its commit.
+ * The steps shared by all writes to a key: slot ownership, locks, idempotent replay, the precondition, the protection
+ * of held locks, and lazy expiry. Ownership is checked at apply time because a slot can freeze between the proposal of a
+ * write and its commit.
  */
-import { slotOfKey } from '../../../../shardctrl/index.js';
+import { asBuffer } from '../../../../raft/byte-reader.js';
+import { LEVEL_4, slotOfKey } from '../../../../shardctrl/index.js';
 import type { Condition, Expiry, WriteCommand, WriteResult } from '../../../api/data/keys.js';
+import { lockHolderOf, writeToHeldLock } from '../../../api/data/leases.js';
 import { isRefusal } from '../../../api/data/op-traits.js';
 import { recordKey } from '../format/key-layout.js';
 import { keysOfOp } from '../format/txn-keys.js';
@@ -24,6 +27,8 @@ export interface KeyAccess
 interface WriteSpec<Command extends Tagged>
   extends WriteCodec<Command>,
     Required<Pick<CommandDefinition<Command, WriteResult>, 'kind' | 'tag' | 'results' | 'level' | 'addsData'>> {
+  /** The write belongs to the protocol of locks. All others are refused while their key stores a held lock. */
+  readonly mayChangeLock?: true;
   /**
    * Performs the write. Called only if the slot is served, the request is not a replay and its condition holds.
    * `key.put` does not check `limits.value_bytes`, which can differ between replicas. A write that can enlarge the
@@ -36,9 +41,16 @@ export interface WriteDefinition<Command extends Tagged>
   extends CommandDefinition<Command, WriteResult | Conflict | NotServing | Blocked> {
   /** Like `apply`, for a caller that has the row key of the record. */
   applyAt(state: StoreState, command: Command, rowKey: Buffer): WriteResult | Conflict | NotServing | Blocked;
-  /** Checks the condition and performs the write, without the other shared steps. */
-  applyTo(key: KeyAccess, command: Command): WriteResult;
+  /** Checks the condition and performs the write, without the other shared steps. See `applyWrite` for `sparesLock`. */
+  applyTo(key: KeyAccess, command: Command, sparesLock: boolean): WriteResult;
 }
+
+/** True if the shard refuses writes to the keys of held locks. Builds below level 4 apply them, so all replicas must. */
+export const protectsLocks = ({ level }: StoreState): boolean => level >= LEVEL_4;
+
+/** A key without a lease is never a lock, so its value is not read. */
+const isHeldLock = (key: KeyAccess): boolean =>
+  key.lease !== undefined && lockHolderOf(key.read()!.value, key.lease) !== null;
 
 /** Adds the rows that a write may read to `rows`. */
 export function rowsOfWrite(
@@ -54,14 +66,17 @@ export function rowsOfWrite(
 
 /** Defines a client's write to one key. */
 export function defineWrite<Command extends WriteCommand>(spec: WriteSpec<Command>): WriteDefinition<Command> {
-  function applyTo(key: KeyAccess, command: Command): WriteResult {
+  function applyTo(key: KeyAccess, command: Command, sparesLock: boolean): WriteResult {
     const { revision } = key;
-    return holds(command.condition, revision) ? spec.apply(key, command) : { kind: 'precondition_failed', revision };
+    if (!holds(command.condition, revision)) return { kind: 'precondition_failed', revision };
+    if (sparesLock && !spec.mayChangeLock && isHeldLock(key))
+      return { kind: 'refused', error: writeToHeldLock(asBuffer(command.key), key.lease!) };
+    return spec.apply(key, command);
   }
 
   function execute(state: StoreState, slot: number, command: Command, rowKey: Buffer): WriteResult {
     const key = new KeyHandle(state, slot, command.key, state.clockMs, undefined, rowKey);
-    const result = applyTo(key, command);
+    const result = applyTo(key, command, protectsLocks(state));
     key.removeIfExpired();
     return result;
   }
@@ -83,7 +98,7 @@ export function defineWrite<Command extends WriteCommand>(spec: WriteSpec<Comman
   return {
     kind: spec.kind,
     tag: spec.tag,
-    results: [...spec.results, 'precondition_failed', 'conflict', 'not_serving', 'blocked'],
+    results: [...spec.results, 'precondition_failed', 'refused', 'conflict', 'not_serving', 'blocked'],
     level: spec.level,
     isWrite: true,
     addsData: spec.addsData,

@@ -120,7 +120,10 @@ export type Verdict =
   | { readonly kind: 'refuted'; readonly vote: Evaluation }
   | Declined;
 
-/** A locked key's record, or only its name if it is missing. Type and value are empty unless a member reads them. */
+/**
+ * A locked key's record, or only its name if it is missing. Type and value are empty unless a member reads them, except
+ * that a held lock has a short value by which it can be recognized.
+ */
 export type VotedRecord =
   | readonly [name: string]
   | readonly [

@@ -9,7 +9,7 @@ import { MAX_NARROW_TXN_KEYS, MAX_TXN_RESULT_BYTES, MAX_TXN_STORED_BYTES } from 
 import { applyWrite } from '../commands/apply-write.js';
 import { type Conflict, IdempotencyHandle, idempotencyRows } from '../commands/idempotency.js';
 import { KeyHandle } from '../commands/key-handle.js';
-import type { KeyAccess } from '../commands/write.js';
+import { type KeyAccess, protectsLocks } from '../commands/write.js';
 import { recordKey } from '../format/key-layout.js';
 import { keysOf, keysOfOp, type LockKey, lockName } from '../format/txn-keys.js';
 import type { Committed, Evaluation, Invalid, StepResult, TxnPart } from '../format/txn-types.js';
@@ -112,7 +112,10 @@ export function evaluate(state: StoreState, part: TxnPart, clockMs: number, copi
     const results: StepResult[] = [];
     let bytes = 0;
     for (const op of ops) {
-      const result = op.kind === 'get' ? getResult(open(op.key).read(), clockMs) : applyWrite(dryRun(open(op.key)), op);
+      const result =
+        op.kind === 'get'
+          ? getResult(open(op.key).read(), clockMs)
+          : applyWrite(dryRun(open(op.key)), op, protectsLocks(state));
       bytes += resultBytes(result);
       if (bytes > MAX_TXN_RESULT_BYTES) return null;
       results.push(result);

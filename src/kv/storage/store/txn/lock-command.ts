@@ -6,10 +6,13 @@
  *   body := traits:u8 id max_value_bytes:u32 members
  */
 import { LEVEL_3 } from '../../../../shardctrl/index.js';
+import type { KvRecord } from '../../../api/data/keys.js';
+import { lockHolderOf, lockValue } from '../../../api/data/leases.js';
 import { ByteWriter } from '../../../api/format/byte-writer.js';
 import { decodeCheckedRecord, expiresOf, leaseOf, revisionOf, versionOf } from '../../../api/format/record-codec.js';
 import { defineCommand } from '../commands/definition.js';
 import { KeyHandle } from '../commands/key-handle.js';
+import { protectsLocks } from '../commands/write.js';
 import { recordKey } from '../format/key-layout.js';
 import { readId, writeId } from '../format/txn-codec.js';
 import { distinctKeys, keysOfMembers, type LockKey, readNames } from '../format/txn-keys.js';
@@ -105,6 +108,17 @@ function judge(state: StoreState, { parts, maxValueBytes }: LockCommand): Verdic
   });
 }
 
+/**
+ * A vote leaves out the values that no member reads. But the home must refuse a write to a held lock, which it recognizes
+ * by its value. So a lock is voted with a value that lacks only the holder's description, which can be long.
+ */
+function unreadFields(state: StoreState, key: Buffer, row: Buffer): Partial<KvRecord> {
+  const lease = leaseOf(row);
+  if (lease === undefined || !protectsLocks(state)) return {};
+  const isLock = lockHolderOf(decodeCheckedRecord(key, row).value, lease) !== null;
+  return isLock ? { value: Buffer.from(lockValue(lease, '')) } : {};
+}
+
 function voteOf(
   state: StoreState,
   { index, clockMs, keys }: Pick<Prepared, 'index' | 'clockMs' | 'keys'>,
@@ -114,7 +128,7 @@ function voteOf(
   const recordOf = ({ key, name }: LockKey): VotedRecord => {
     const row = readRecord(state, key, recordKey(key));
     if (row === undefined) return [name];
-    const { contentType = '', value } = read.has(name) ? decodeCheckedRecord(key, row) : {};
+    const { contentType = '', value } = read.has(name) ? decodeCheckedRecord(key, row) : unreadFields(state, key, row);
     return [
       name,
       revisionOf(row),
