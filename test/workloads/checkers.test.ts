@@ -102,6 +102,10 @@ describe('locks', () => {
     input: { kind: 'inspection', key: 'a', token, next },
     result,
   });
+  const stray = (token: string) => ({
+    input: { kind: 'stray write', key: 'a', token, isProtected: true },
+    result: true,
+  });
   testChecker(
     locksChecker,
     [grant('9', 0), grant('20', 2), inspect('9', false, '20'), write('20', '0')],
@@ -111,6 +115,7 @@ describe('locks', () => {
       ['granted out of order', [grant('30', 0)], '1 4'],
       ['written with fencing token 9 after 20', [write('9', '20')], '0 1 3 4'],
       ['a second holder got token 20', [inspect('9', true, '20')], '0 1 4'],
+      ['broke the lock with token 20', [stray('20')], '1 4'],
       ['a guarded write was rejected', [write('9', null), inspect('9', true)], '0 4 5'],
     ],
   );

@@ -1,8 +1,8 @@
 /**
  * Contends for locks. Checks that they have one holder at a time, are granted in order of arrival, and have fencing
- * tokens that only rise, both in real time and at a guarded key.
+ * tokens that only rise, both in real time and at a guarded key, and that no write to a lock's key breaks it.
  */
-import { hasCode } from '../../client/errors.js';
+import { LEVEL_4 } from '../../../shardctrl/index.js';
 import { type Lock, LockTimeout, type QuorateClient } from '../../client/index.js';
 import type { SimRandom } from '../support/random.js';
 import {
@@ -57,12 +57,20 @@ interface Inspection extends Holder {
   readonly next: string | undefined;
 }
 
+/** A write to the lock's own key. The result is true if it was applied. */
+interface StrayWrite extends Holder {
+  readonly kind: 'stray write';
+  /** The cluster had a feature level that protects held locks. */
+  readonly isProtected: boolean;
+}
+
 const holderOf = ({ key, token }: Lock): Holder => ({ key: `${key}`, token: `${token}` });
 
 export function locks(env: Environment): ClientWorkload {
   const names = ['a', 'b'].map((name) => env.prefix + name);
   const grantsByName = new Map(names.map((name) => [name, [] as Grant[]]));
   const clients = new Set<QuorateClient>();
+  let isProtected = false;
 
   /** Only the end of its lease takes a lock from a holder. The `leases` workload checks when that may happen. */
   async function inspectLease(client: QuorateClient, { lock, lease, isGivenUp }: Grant, next?: Grant): Promise<void> {
@@ -106,23 +114,31 @@ export function locks(env: Environment): ClientWorkload {
     if (result === null) await inspectLease(client, grant);
   }
 
-  /** A client rejects a write to a lock that it holds, so the first client that does not hold this lock sends it. */
-  async function expire({ key, token }: Lock): Promise<void> {
-    for (const client of clients) {
-      try {
-        return void (await client.txn().ifRevision(key, `${token}`).touch(key, '1ms').commit());
-      } catch (error) {
-        if (!hasCode(error, 'conflict')) throw error;
-      }
-    }
+  /**
+   * The ways to write a lock's key, each resolving to true if it was applied. The condition spares a successor from a
+   * delayed request. The other keys make either shard the home of a transaction.
+   */
+  function strayWrites(client: QuorateClient, { key, token }: Lock): (() => Promise<boolean>)[] {
+    const txn = () => client.txn().ifRevision(key, `${token}`);
+    const isApplied = ({ succeeded }: { succeeded: boolean }) => succeeded;
+    return [
+      () => client.delete(key, { ifMatch: `${token}` }).then(Boolean),
+      () => txn().touch(key, '1ms').commit().then(isApplied),
+      () => txn().delete(key).delete(`${env.prefix}0`).commit().then(isApplied),
+      () => txn().delete(key).delete(`${env.prefix}z`).commit().then(isApplied),
+    ];
   }
 
-  /** Takes the lock away without its holder noticing, as during a long pause. A delayed request spares a successor. */
-  const breakers = ({ lock, lease }: Grant) => [
-    () => expire(lock),
-    (client: QuorateClient) => client.txn().ifRevision(lock.key, `${lock.token}`).delete(lock.key).commit(),
-    (client: QuorateClient) => client.revokeLease(lease),
-  ];
+  /** Writes the key of a held lock. That must be rejected, but below feature level 4 it breaks the lock. */
+  async function strayWrite(client: QuorateClient, random: SimRandom, grant: Grant): Promise<void> {
+    const { lock } = grant;
+    isProtected ||= (await client.admin.request('GET /v1/limits', {})).level >= LEVEL_4;
+    grant.isGivenUp ||= !isProtected;
+    const input: StrayWrite = { kind: 'stray write', ...holderOf(lock), isProtected };
+    // Any client may send it, because the holder's own rejects a touch without asking the cluster.
+    const write = random.pick(strayWrites(random.pick([...clients]), lock));
+    await call(env, `write the key of ${lock.key} at token ${lock.token}`, write, input);
+  }
 
   function release(grant: Grant): Promise<void> {
     grant.isGivenUp = true;
@@ -131,9 +147,11 @@ export function locks(env: Environment): ClientWorkload {
 
   /** @param successor resolves when the client's next request has ended, if it has one */
   async function use(client: QuorateClient, random: SimRandom, grant: Grant, successor?: Promise<unknown>) {
+    if (random.chance(0.3)) await strayWrite(client, random, grant);
     if (random.chance(0.3)) {
+      // This takes the lock away without its holder noticing, as during a long pause.
       grant.isGivenUp = true;
-      await random.pick(breakers(grant))(client);
+      await client.revokeLease(grant.lease);
       // The former holder then writes after its successor, or releases while that holds the lock.
       if (random.chance(0.5)) await successor;
     }
@@ -253,9 +271,14 @@ export function locksChecker(env: CheckEnvironment): Checker {
   }
 
   return {
-    observe(call: Call<unknown, Granted | GuardedWrite | Inspection>) {
-      checkErrorCode(env, call);
+    observe(call: Call<unknown, Granted | GuardedWrite | Inspection | StrayWrite>) {
       const { input, result } = call;
+      checkErrorCode(env, call, input?.kind === 'stray write' ? ['lock_held', 'precondition_failed'] : []);
+      if (input?.kind === 'stray write' && input.isProtected && result)
+        env.fail(
+          `a write to the key of ${input.key} broke the lock with token ${input.token}`,
+          evidenceOf([grantOf(input.key, input.token), call]),
+        );
       if (input?.kind === 'event') observeGrant(call, input);
       if (input?.kind === 'guarded write') observeWrite(call, input);
       if (input?.kind === 'inspection' && result) reportLiveLease(call, input);

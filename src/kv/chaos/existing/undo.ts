@@ -1,5 +1,6 @@
 /** Undoes what a run has changed in an existing cluster. Every step reads the current state first, so it can be repeated. */
 import { countSlots, formatSlots, includesSlots, intersectSlots } from '../../../shardctrl/index.js';
+import { hasCode } from '../../client/errors.js';
 import type { MapView, QuorateClient } from '../../client/index.js';
 import { slotsOfShard } from '../monitor/cluster-monitor.js';
 import { isOver, type Plans } from '../monitor/plans.js';
@@ -9,6 +10,8 @@ import type { UndoLog } from './undo-log.js';
 const MAX_PLANS = 5;
 /** Gives a write that was still in flight the time to arrive, so that the next deletion finds its key. */
 const QUIET_MS = 1_000;
+/** A broken lock passes to its next waiter, whose lease must be revoked too. */
+const MAX_HANDOVERS = 100;
 const NEVER = new AbortController().signal;
 
 /** Returns the current shards once no plan is running, or null if the node that was asked lags behind the last plan. */
@@ -70,10 +73,22 @@ async function returnLeaders(client: QuorateClient, log: UndoLog): Promise<void>
   log.update({ leaders: {} });
 }
 
+/** Like `deletePrefix`, but also breaks the locks that the run has left, by revoking their leases. */
+async function deleteWithLocks(client: QuorateClient, prefix: string): Promise<number> {
+  for (let round = 0; ; round++) {
+    try {
+      return await client.deletePrefix(prefix);
+    } catch (error) {
+      if (!hasCode(error, 'lock_held') || round === MAX_HANDOVERS) throw error;
+    }
+    for await (const { lease } of client.list({ prefix, atomic: false })) if (lease) await client.revokeLease(lease);
+  }
+}
+
 async function deleteKeys(client: QuorateClient, prefix: string): Promise<void> {
-  await client.deletePrefix(prefix);
+  await deleteWithLocks(client, prefix);
   do await sleep(QUIET_MS);
-  while ((await client.deletePrefix(prefix)) > 0);
+  while ((await deleteWithLocks(client, prefix)) > 0);
 }
 
 /** Tries every step, and returns why some have failed. Marks the log as done if nothing is left to do. */

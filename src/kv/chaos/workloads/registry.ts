@@ -55,7 +55,8 @@ export const WORKLOADS: readonly Workload[] = [
   },
   {
     name: 'locks',
-    description: 'contended locks that expire or are broken; granted in order of arrival, with rising tokens',
+    description:
+      'contended locks that expire, are revoked or get stray writes; granted in order of arrival, with rising tokens',
     isUnmeasured: true,
     start: startWith(locks),
     checker: locksChecker,
