@@ -418,7 +418,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'return isLock ?',
     replace: 'return false ?',
     caughtBy: 'broke the lock',
-    seed: 1,
+    seed: 2,
   },
   {
     name: 'release-deletes-successor',
