@@ -31,6 +31,7 @@ export interface ScriptJob {
   readonly seeds: readonly number[];
 }
 
+const UNKNOWN_COMMAND = 'ERR Unknown command called from script';
 const MISSING_GLOBAL = /__RLUA_E__:global-read:(.*)(?= script: on )/s;
 
 const PREPARED = { countMax: 128, bytesMax: 16_384 } as const;
@@ -46,6 +47,19 @@ function preparedOf(sha: string, source: Bytes): Buffer {
   return buffer;
 }
 
+/**
+ * Returns the error for a command that only Valkey has, or null for any other. It names the command, because a script
+ * calls many. It ends with a period, because `redis.call` appends " script: on @user_script:LINE." as in Valkey.
+ */
+function unsupportedError(args: Args): CommandError | null {
+  const words = args.slice(0, 2).map(keyword);
+  const name = [words[0]!, words.join('|')].find((each) => UNSUPPORTED.has(each));
+  if (name === undefined) return null;
+  return new CommandError(
+    `${UNKNOWN_COMMAND}: '${name.replace('|', ' ')}' is not supported; ${UNSUPPORTED.get(name)}.`,
+  );
+}
+
 /** @throws CommandError unless a script may call the command */
 function commandInScript(args: Args, isReadOnly: boolean): Command {
   if (args.length === 0) throw new CommandError('ERR Please specify at least one argument for this call');
@@ -54,9 +68,7 @@ function commandInScript(args: Args, isReadOnly: boolean): Command {
     command = findCommand(args);
   } catch (error) {
     if (error instanceof ArityError) throw new CommandError('ERR Wrong number of args calling command from script');
-    if (!(error instanceof UnknownCommandError)) throw error;
-    const limit = UNSUPPORTED.get(keyword(args[0]!));
-    throw new CommandError(`ERR Unknown command called from script${limit ? `: not supported; ${limit}` : ''}`);
+    throw unsupportedError(args) ?? (error instanceof UnknownCommandError ? new CommandError(UNKNOWN_COMMAND) : error);
   }
   if (command.isDatabaseWide) throw databaseWideError(command.name);
   if (command.run === undefined) throw new CommandError('ERR This Valkey command is not allowed from script');

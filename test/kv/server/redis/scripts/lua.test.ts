@@ -1,6 +1,8 @@
 import { readFileSync } from 'node:fs';
 import { afterAll, describe, expect, it } from 'vitest';
 import { parseReply } from '../../../../../src/kv/chaos/support/resp-client.js';
+import { COMMANDS } from '../../../../../src/kv/server/redis/commands/table.js';
+import { UNSUPPORTED } from '../../../../../src/kv/server/redis/commands/unsupported.js';
 import { encodeReply } from '../../../../../src/kv/server/redis/protocol/reply.js';
 import { decodeResult, formatInteger } from '../../../../../src/kv/server/redis/scripts/lua-values.js';
 import { realThreads, ScriptNode } from './script-node.js';
@@ -26,6 +28,28 @@ it.each(RECORDED)('replies like Valkey to %j', async (source, expected) => {
 it('names the limit for commands that a script cannot call', async () => {
   expect(await evaluate("return redis.call('xadd', 'k', 1, 'a')")).toEqual(error('Quorate has no streams'));
   expect(await evaluate("return redis.call('keys', '*')")).toEqual(error('works on a whole database'));
+});
+
+it('names an unsupported command in a sentence that ends before the position in the script', async () => {
+  for (const name of UNSUPPORTED.keys()) {
+    const words = name.split('|');
+    const reply = await evaluate(`return redis.call('${words.join("', '")}')`);
+    const text = new RegExp(`'${words.join(' ')}' is not supported; .*\\. script: on @user_script:1\\.$`);
+    expect(reply).toEqual({ error: expect.stringMatching(text) });
+  }
+});
+
+it('knows every command that the node has', async () => {
+  for (const { name, arity } of COMMANDS) {
+    const args = name
+      .split('|')
+      .concat(Array(Math.abs(arity)).fill('1'))
+      .slice(0, Math.abs(arity));
+    const reply = await evaluate(`return redis.pcall('${args.join("', '")}')`);
+    expect(reply, name).not.toEqual({ error: expect.stringMatching(/unknown (sub)?command/i) });
+  }
+  const rename = "redis.call('SET', 'k', 'v') redis.call('RENAME', 'k', 'other') return redis.call('GET', 'other')";
+  expect(await evaluate(rename)).toBe('v');
 });
 
 it('passes thousands of numbers to a command', async () => {
