@@ -46,6 +46,7 @@ const EXEMPT: Readonly<Record<string, string>> = {
   'memory|help': 'as CLIENT HELP',
   'script|help': 'as CLIENT HELP',
   'script|kill': 'always fails, because no script keeps a node busy',
+  flushall: 'would empty the databases of other sequences; it has a test of its own below',
   auth: 'takes a token instead of a password',
   quit: 'ends the sequence',
 };
@@ -333,5 +334,15 @@ it('describes the arity and the keys of each command as Valkey does', async () =
       return entries.map(([name, arity, , first, last, step]) => [name, arity, first, last, step].join(' '));
     }),
   );
+  expect(ours).toEqual(valkeys);
+});
+
+it('replies as Valkey does to FLUSHALL', async () => {
+  const flushes = ['flushall x', 'flushall sync async', 'flushall', 'flushall async', 'flushall SYNC'];
+  const lines = flushes.flatMap((flush) => ['set k 1', 'select 15', 'sadd k 1', flush, 'dbsize', 'select 0', 'get k']);
+  const commands = ['flushall', ...lines].map((line) => line.split(' '));
+  const connections = await connectBoth(0);
+  const [ours, valkeys] = await Promise.all(connections.map((connection) => connection.pipeline(commands)));
+  for (const connection of connections) connection.close();
   expect(ours).toEqual(valkeys);
 });

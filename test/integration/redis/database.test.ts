@@ -113,7 +113,7 @@ describe('SCAN', () => {
   });
 });
 
-describe('KEYS, DBSIZE and FLUSHDB', () => {
+describe('KEYS, DBSIZE, FLUSHDB and FLUSHALL', () => {
   it('stay within their database', { tags: 'slow' }, async () => {
     const { cluster, client } = await start();
     const outside = ['redis/1', 'redis/10/a', 'redis/1x', 'redis/0/a', 'redis/2/', 'other'];
@@ -123,6 +123,19 @@ describe('KEYS, DBSIZE and FLUSHDB', () => {
     await fill(client, keys);
     expect(await client.run('keys *', 'keys *499', 'dbsize')).toEqual([keys, ['k00499', 'k01499'], 1_500]);
     expect(await client.run('flushdb async', 'dbsize', 'flushdb now')).toEqual([OK, 0, { '-': 'ERR syntax error' }]);
+    for (const key of outside) expect(await cluster.value('n1', key)).toBe('v');
+  });
+
+  it('FLUSHALL empties all databases, and keeps every key that is in none', async () => {
+    const { cluster, client } = await start();
+    const outside = ['app/k', 'redis', 'redis/', 'redis/0', 'redis/00/k', 'redis/16/k', 'redis/1x', 'redis/config'];
+    for (const key of outside) await cluster.put('n1', key, 'v');
+    const inEach = (command: string) => Array.from({ length: 16 }, (_, i) => [`select ${i}`, command]).flat();
+    for (const flush of ['flushall', 'flushall async', 'flushall SYNC']) {
+      await client.run(...inEach('set k v'));
+      expect(await client.run('flushall now', 'dbsize', flush)).toEqual([{ '-': 'ERR syntax error' }, 1, OK]);
+      expect(await client.run(...inEach('dbsize'))).toEqual(Array(16).fill([OK, 0]).flat());
+    }
     for (const key of outside) expect(await cluster.value('n1', key)).toBe('v');
   });
 
@@ -162,7 +175,7 @@ describe('KEYS, DBSIZE and FLUSHDB', () => {
 
   it('are rejected in a block', async () => {
     const { client } = await start();
-    const [, error] = await client.run('multi', 'flushdb');
-    expect(error).toEqual({ '-': expect.stringContaining('works on a whole database') });
+    const error = { '-': expect.stringContaining('works on a whole database') };
+    expect(await client.run('multi', 'flushdb', 'flushall')).toEqual([OK, error, error]);
   });
 });

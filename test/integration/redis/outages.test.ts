@@ -111,8 +111,8 @@ it('lets no write follow one of the same key that may still arrive', async () =>
   vi.spyOn(kv, 'execute').mockImplementationOnce((_request, _context, done) =>
     done({ kind: 'failed', error: { code: 'outcome_unknown', detail: '' } }),
   );
-  const replies = await client.run('set k 1', 'client id', 'set k 2', 'set other 2', 'flushdb');
-  expect(replies).toEqual([error(/^ERR outcome unknown/), 1, TRY_AGAIN, OK, TRY_AGAIN]);
+  const replies = await client.run('set k 1', 'client id', 'set k 2', 'set other 2', 'flushdb', 'flushall');
+  expect(replies).toEqual([error(/^ERR outcome unknown/), 1, TRY_AGAIN, OK, TRY_AGAIN, TRY_AGAIN]);
   expect(await client.call('set k 3')).toEqual(OK);
 });
 

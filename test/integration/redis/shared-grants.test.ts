@@ -14,6 +14,8 @@ const GRANTS = [
   { prefix: 'redis/0/app:x', access: 'read' },
   { prefix: 'redis/0/shared:', access: 'read' },
 ];
+/** Begins like the keys of databases, but is in none. */
+const OUTSIDE = [{ prefix: 'redis/16/', access: 'readwrite' }];
 const contents = ({ messages }: SimConnection): string[] =>
   messages.map((message) => (message as Resp[]).slice(-2).join(' '));
 
@@ -40,6 +42,18 @@ it('shows the union of the readable prefixes, and flushes only the writable ones
   expect(await root.call('keys *')).toEqual(['app', 'app;', 'secret', 'shared:1', 'shared:2']);
   await root.run('select 1', 'set app:1 1');
   expect(await app.run('select 1', 'keys *', 'dbsize', 'scan 0', 'flushdb')).toEqual([OK, [], 0, ['0', []], NOPERM]);
+});
+
+it('FLUSHALL deletes only the writable keys of each database, and denies a token that has none', async () => {
+  const { root, connect, issue } = await start();
+  for (const database of [0, 1, 2]) await root.run(`select ${database}`, 'mset app:1 1 shared:1 1');
+  const grants = [...GRANTS, { prefix: 'redis/2/', access: 'readwrite' }];
+  const writer = await connect((await issue('writer', grants)).token);
+  expect(await writer.run('select 1', 'flushall')).toEqual([OK, OK]);
+  const reader = await connect((await issue('reader', [{ prefix: '', access: 'read' }, ...OUTSIDE])).token);
+  expect(await reader.call('flushall')).toEqual(NOPERM);
+  const left = await root.run(...[0, 1, 2].flatMap((database) => [`select ${database}`, 'keys *']));
+  expect(left).toEqual([OK, ['shared:1'], OK, ['app:1', 'shared:1'], OK, []]);
 });
 
 it("does not continue at another token's cursor", async () => {

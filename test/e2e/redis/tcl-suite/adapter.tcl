@@ -3,7 +3,6 @@ rename ::redis::__dispatch__ ::redis::send_unchanged
 proc ::redis::__dispatch__ {id method args} {
     set words [string tolower "$method [lindex $args 0] [lindex $args 1]"]
     switch -glob -- $words {
-        {flushall *} { set method flushdb }
         {bl*pop *} - {brpop*} - {blmove *} - {bz*} {
             # The suite does not read the error, but waits for the client to block.
             send_data_packet $::test_server_fd unsupported $method

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs Redis 7.0's own tests against the server on a local port, whose database 0 it clears. Needs tclsh and apt.
+# Runs Redis 7.0's own tests against the server on a local port, whose Redis databases it clears. Needs tclsh and apt.
 # Usage: run.sh PORT [UNIT...]. The suite is downloaded into REDIS_SUITE_DIR. See docs/redis.md for the results.
 set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"

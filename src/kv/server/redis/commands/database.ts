@@ -1,11 +1,11 @@
-/** The commands on a whole database. They work on the part of it that the token may use, and are not atomic. */
+/** The commands on whole databases. They work on the part that the token may use, and are not atomic. */
 import { createHash } from 'node:crypto';
 import { type Access, toWrite } from '../../../api/auth/access.js';
 import { collectionTypeOf } from '../../../api/format/collection-codec.js';
 import type { ApiError, KvRequest, ListedItem } from '../../../api/index.js';
 import { UNLIMITED, workOf } from '../../../api/limits/allowance.js';
 import { MAX_BATCH_OPS } from '../../../api/limits/cluster-limits.js';
-import { databasePrefix } from '../../../api/redis/redis-keys.js';
+import { databasePrefix, REDIS_DATABASES } from '../../../api/redis/redis-keys.js';
 import { grantedPrefixes, prefixRange } from '../keyspace/grants.js';
 import { KeyWalk } from '../keyspace/key-walk.js';
 import { Glob } from '../protocol/glob.js';
@@ -32,12 +32,18 @@ const SCAN_GROWTH = { share: 1 / 8, keysMax: 1_000 } as const;
 /** Pattern matching can yield to other clients after this many steps, which take about a millisecond. */
 const SLICE_STEPS = 250_000;
 
+/** FLUSHALL takes these one by one. Their common prefix would also cover keys that are in none, such as `redis/config`. */
+const ALL_DATABASES = Array.from({ length: REDIS_DATABASES }, (_, database) => database);
+
 /** A list returns an expired key, with the least possible TTL, until its deletion has committed. */
 const isLive = ({ expiresInMs }: ListedItem): boolean => expiresInMs !== 1;
 
-/** Walks over the keys that begin with `prefix`. The token can lose its access meanwhile, so each page is checked. */
-function walkOf(session: Session, access: Access, prefix: Bytes, from?: Bytes): KeyWalk {
-  const prefixes = grantedPrefixes(session.caller.principal, access, databasePrefix(session.database) + prefix);
+/**
+ * Walks over the granted keys with one of the prefixes. The token can lose its access meanwhile, so each page is checked.
+ * @param within sorted prefixes of stored names, which include the database
+ */
+function walkOf(session: Session, access: Access, within: readonly Bytes[], from?: Bytes): KeyWalk {
+  const prefixes = within.flatMap((prefix) => grantedPrefixes(session.caller.principal, access, prefix));
   return new KeyWalk(session.node.kv, prefixes, (keys) => session.check([{ access, keys }]), from);
 }
 
@@ -98,7 +104,7 @@ async function scan(session: Session, args: Args, context: ServeContext): Promis
   // An unknown cursor starts over. That repeats keys, which SCAN may do, but skips none.
   const state = (cursor === 0n ? null : await node.kv.cursors.find(`${owner} ${cursor}`)) ?? '[0,""]';
   const [before, from] = JSON.parse(state) as [number, Bytes];
-  const walk = walkOf(session, 'read', glob.prefix, from);
+  const walk = walkOf(session, 'read', [databasePrefix(database) + glob.prefix], from);
   const matches = new Matches(database, glob, type, context);
   const grown = Math.min(SCAN_GROWTH.keysMax, Math.floor(before * SCAN_GROWTH.share));
   const wanted = Math.min(MAX_PER_SCAN.keys, Math.max(count, grown));
@@ -118,7 +124,8 @@ async function scan(session: Session, args: Args, context: ServeContext): Promis
 async function keys(session: Session, [, pattern]: Args, context: ServeContext): Promise<Reply> {
   const glob = new Glob(pattern!);
   const matches = new Matches(session.database, glob, null, context);
-  for (const walk = walkOf(session, 'read', glob.prefix); walk.position !== null; ) {
+  const walk = walkOf(session, 'read', [databasePrefix(session.database) + glob.prefix]);
+  while (walk.position !== null) {
     await matches.add(await walk.next(PAGE_KEYS, context));
     if (matches.bytes > MAX_KEYS_REPLY_BYTES)
       throw new CommandError(`ERR too many keys: the limit for the reply is ${MAX_KEYS_REPLY_BYTES} bytes; use SCAN`);
@@ -128,7 +135,7 @@ async function keys(session: Session, [, pattern]: Args, context: ServeContext):
 
 async function countKeys(session: Session, _args: Args, context: ServeContext): Promise<Reply> {
   let count = 0;
-  for (const walk = walkOf(session, 'read', ''); walk.position !== null; ) {
+  for (const walk = walkOf(session, 'read', [databasePrefix(session.database)]); walk.position !== null; ) {
     const { items, counted = 0 } = await walk.nextPage({ limit: PAGE_KEYS, isCount: true }, context);
     count += counted + items.filter(isLive).length;
   }
@@ -200,9 +207,14 @@ async function deleteKeys(session: Session, walk: KeyWalk, context: ServeContext
 }
 
 /** ASYNC waits too: in Valkey it only defers freeing the memory, and the keys are gone when it replies. */
-async function flush(session: Session, args: Args, context: ServeContext): Promise<Reply> {
+async function flush(
+  databases: readonly number[],
+  session: Session,
+  args: Args,
+  context: ServeContext,
+): Promise<Reply> {
   if (args.length > 2 || !['sync', 'async'].includes(keyword(args[1] ?? 'sync'))) throw syntaxError();
-  const walk = walkOf(session, 'readwrite', '');
+  const walk = walkOf(session, 'readwrite', databases.map(databasePrefix).sort());
   // Deny a token that may delete nothing here. OK would make its client believe that the database is empty.
   if (walk.position === null) session.check([toWrite(prefixRange(databasePrefix(session.database)))]);
   try {
@@ -217,5 +229,11 @@ export const DATABASE_COMMANDS = defineCommands('generic', [
   { name: 'scan', arity: -2, isDatabaseWide: true, serve: scan },
   { name: 'keys', arity: 2, isDatabaseWide: true, serve: keys },
   { name: 'dbsize', arity: 1, isDatabaseWide: true, serve: countKeys },
-  { name: 'flushdb', arity: -1, isDatabaseWide: true, serve: flush },
+  {
+    name: 'flushdb',
+    arity: -1,
+    isDatabaseWide: true,
+    serve: (session, ...rest) => flush([session.database], session, ...rest),
+  },
+  { name: 'flushall', arity: -1, isDatabaseWide: true, serve: (...call) => flush(ALL_DATABASES, ...call) },
 ]);

@@ -26,7 +26,7 @@ const COMMANDS_BY_SYNTAX: Readonly<Record<string, string>> = {
   'key unix-time-milliseconds [NX|XX|GT|LT]': 'pexpireat',
   [`${SCAN} [TYPE type]`]: 'scan',
   pattern: 'keys',
-  '[ASYNC|SYNC]': 'flushdb script|flush',
+  '[ASYNC|SYNC]': 'flushall flushdb script|flush',
   'key field': 'hget hexists hstrlen',
   'key field...': 'hmget hdel',
   'key field value': 'hsetnx',

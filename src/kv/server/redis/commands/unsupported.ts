@@ -15,7 +15,7 @@ const LIMITS: Readonly<Record<string, string>> = {
     'asking client|capa cluster sentinel pubsub|shardchannels pubsub|shardnumsub spublish ssubscribe sunsubscribe',
   'Quorate replicates by Raft, and a majority has stored every write that it acknowledges':
     'failover psync replconf replicaof role slaveof sync wait waitaof bgrewriteaof bgsave lastsave save',
-  'Quorate clears one database at a time; use FLUSHDB': 'flushall swapdb',
+  'the number of a database is part of the name of each of its keys': 'swapdb',
   'Quorate has no functions; use EVAL': 'fcall fcall_ro function',
   'Quorate has no script debugger': 'script|debug script|show',
   'Quorate has no client-side caching': 'client|tracking client|caching client|trackinginfo client|getredir',

@@ -90,7 +90,7 @@ export class WaitBudget {
     this.#refresh(startMs);
     const timeoutMs = this.#timeoutOf(scope, startMs);
     if (typeof timeoutMs !== 'number') return timeoutMs;
-    if (call.command.name === 'flushdb' && this.#mayBeOvertaken(scope)) return BEHIND_UNKNOWN;
+    if (['flushdb', 'flushall'].includes(call.command.name) && this.#mayBeOvertaken(scope)) return BEHIND_UNKNOWN;
     const reply = await run(timeoutMs);
     this.#record(startMs, timeoutMs, isTransient(reply));
     return reply;
