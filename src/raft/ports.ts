@@ -337,6 +337,8 @@ export type TransferError = Error & { readonly file?: string };
 export interface StateEngines {
   /** True while any engine is `full`, and shortly afterwards. */
   readonly full?: boolean;
+  /** True while open snapshots keep more write buffers in memory than one snapshot of each engine could. */
+  readonly retainsTooMuch?: boolean;
   /**
    * Opens or creates an engine. Rejects with code `ENGINE_CORRUPT` if replaying the log cannot repair it. Other errors
    * (such as too many open files) do not imply corruption.

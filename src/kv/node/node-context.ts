@@ -40,6 +40,7 @@ const FAST_WORK_TIMEOUT_MS = 2_000;
 /** For the wiring in this folder only. The options type of each service names the members that it needs. */
 export interface NodeContext extends NodeComponents {
   readonly busyMs: NodePorts['busyMs'];
+  readonly engines: NodePorts['engines'];
   /** Logs an unexpected error of a background task. */
   readonly failed: (error: unknown) => void;
   readonly idempotencyChecks: IdempotencyChecks;
@@ -203,6 +204,7 @@ export async function openNodeContext(
     failed,
     rpc,
     host,
+    engines,
     idempotencyChecks,
     maps,
     levels,

@@ -20,7 +20,7 @@ export class WatchServices {
   readonly service: WatchService;
 
   constructor(context: NodeContext, { raft, watch, maxWatchers, budget }: NodeSetup) {
-    const { self, clock, host, maps, clusterClock, diskGuard, health, isDown } = context;
+    const { self, clock, host, engines, maps, clusterClock, diskGuard, health, isDown } = context;
     const nowMs = (): number => clusterClock.nowMs();
     // Cached per map, because every shard asks several times a second.
     let awaiting = { map: null as ShardMap | null, rebuilds: [] as ReturnType<typeof rebuildsOf> };
@@ -47,6 +47,7 @@ export class WatchServices {
       clock,
       host,
       ...VIEW_LIMITS,
+      isShortOfMemory: () => engines.retainsTooMuch === true,
       open: (machine, replica) => replica.settled().then(() => machine.pinRecords()),
     });
     serveHistory({

@@ -5,6 +5,7 @@ import { ControllerClient } from '../../../src/kv/cluster/map/controller-client.
 import { PinnedViews } from '../../../src/kv/cluster/replica/pinned-views.js';
 import { Rpc } from '../../../src/kv/cluster/rpc/rpc.js';
 import { Method } from '../../../src/kv/cluster/rpc/typed-rpc.js';
+import { HistoryClient } from '../../../src/kv/data/watch/history-client.js';
 import { handleApi } from '../../support/http-exchange.js';
 import { put, SimCluster } from '../../support/sim-cluster.js';
 import { reshard } from '../scenarios/helpers.js';
@@ -73,6 +74,32 @@ it('gives the place of a stalled view to a new one, but not that of a view in us
   expect([await pin('active'), await pin('stalled'), await pin('new')]).toEqual([true, true, false]);
   views.renew('stalled', true);
   expect([await pin('new'), views.renew('active'), views.renew('stalled')]).toEqual([true, true, false]);
+});
+
+it('releases the stalled views for a new one while views keep too much memory', async () => {
+  const replica = cluster.replica('n1', 1);
+  const open = async () => ({ index: replica.applied, close: async () => {} });
+  const { host } = cluster.node('n1');
+  const isShortOfMemory = vi.fn(() => false);
+  const limits = { maxViews: 10, lifetimeMs: 60_000, isShortOfMemory };
+  const views = new PinnedViews({ clock: cluster.machine('n1').clock!, host, open, ...limits });
+  const ids = ['stalled 1', 'stalled 2', 'active'];
+  const renewAll = () => ids.map((id) => views.renew(id, id !== 'active'));
+  for (const id of ids) await cluster.settle(views.pin(id, replica));
+  expect(renewAll()).toEqual([true, true, true]);
+  isShortOfMemory.mockReturnValue(true);
+  expect(await cluster.settle(views.pin('new', replica))).not.toBeNull();
+  expect(renewAll()).toEqual([false, false, true]);
+});
+
+it('keeps no page from another node while it waits to read the next', { tags: 'slow' }, async () => {
+  const valueBytes = 200_000;
+  await cluster.join('n4', ['n1']);
+  await cluster.untilHealthy();
+  for (const key of ['{k}1', '{k}2']) await cluster.put('n1', key, 'v'.repeat(valueBytes));
+  const pages = vi.spyOn(HistoryClient.prototype, 'page');
+  await (await TestWatch.open(cluster, 'n4', 'initial=true')).read(2);
+  expect(Math.max(...pages.mock.calls.map(([, { start }]) => start.buffer.byteLength))).toBeLessThan(valueBytes);
 });
 
 it('spreads the events of many watchers over turns of the event loop', { tags: 'slow' }, async () => {

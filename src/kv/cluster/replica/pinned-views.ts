@@ -19,6 +19,8 @@ interface PinnedViewsOptions<T> {
   readonly clock: Clock;
   readonly host: ReplicaHost;
   readonly maxViews: number;
+  /** True while the open views keep too much memory. A new view then replaces all stalled ones. */
+  readonly isShortOfMemory?: () => boolean;
   /** The longest time for which a view can be renewed, counted from when it was pinned. */
   readonly lifetimeMs: number;
   /** Called synchronously by `pin`. */
@@ -49,7 +51,9 @@ export class PinnedViews<T extends View> {
    * `id` is in use.
    */
   async pin(id: string, replica: Replica): Promise<T | null> {
-    const { clock, host, maxViews, lifetimeMs, open } = this.#options;
+    const { clock, host, maxViews, lifetimeMs, open, isShortOfMemory } = this.#options;
+    // Each view keeps the write buffer of its time in memory, so that views of different times add up without a bound.
+    if (isShortOfMemory?.()) for (const stalled of this.#stalled) this.release(stalled);
     // At the limit, evict a stalled view. Otherwise clients that stop reading could occupy all views.
     const [stalled] = this.#stalled;
     if (this.#leases.size >= maxViews && stalled !== undefined) this.release(stalled);

@@ -200,7 +200,8 @@ export class Watcher implements WatchStream {
     if (!turnBudget.hasTime) await turnBudget.nextTurn();
     memory.set(0);
     for (const item of page.items) this.#sendPut(item, false);
-    return page.next;
+    // A key from another node shares its memory with the whole response.
+    return page.next && Buffer.from(page.next);
   }
 
   #scheduleProgress(delayMs = PROGRESS_MS): void {

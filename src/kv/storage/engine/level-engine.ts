@@ -256,6 +256,7 @@ export class LevelEngine implements Omit<StateEngine, 'sizeBytes'> {
 
   #snapshotOf(view: LevelView): EngineSnapshot {
     this.#views.add(view);
+    const freeMemtable = this.#shared.writeBuffers.retain(this);
     const sinceMs = performance.now();
     let open = true;
     return {
@@ -266,6 +267,7 @@ export class LevelEngine implements Omit<StateEngine, 'sizeBytes'> {
       close: async () => {
         if (!open) return;
         open = false;
+        freeMemtable();
         await this.#closeView(view);
         if (performance.now() - sinceMs >= LONG_READ_MS) this.#releaseTablesAfterRead().catch(() => undefined);
       },

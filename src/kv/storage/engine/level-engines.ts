@@ -101,6 +101,10 @@ class LevelEngines implements StateEngines {
     return this.#fullUntilMs > 0 && performance.now() < this.#fullUntilMs;
   }
 
+  get retainsTooMuch(): boolean {
+    return this.#writeBuffers.retainsTooMuch;
+  }
+
   /** Rejects with `EngineCorruptError` if the files are corrupt, and with other errors if they cannot be read. */
   open(name: string): Promise<StateEngine> {
     // The patched build verifies each block when it reads it, so a restart need not read the data.

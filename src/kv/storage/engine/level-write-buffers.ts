@@ -10,11 +10,22 @@ interface BufferOwner {
   evictMemtable(): void;
 }
 
+interface Memtable {
+  bytes: number;
+  /** The open snapshots that were taken while this memtable received the writes. */
+  snapshots: number;
+}
+
+/** One snapshot of each engine can keep up to this multiple of the budget, because memtables grow until their flush. */
+const RETAINED_BUDGETS = 2;
+
 export class WriteBuffers {
   readonly #eachBytes: number;
   readonly #totalBytes: () => number;
-  readonly #sizes = new Map<BufferOwner, number>();
+  readonly #current = new Map<BufferOwner, Memtable>();
   #sumBytes = 0;
+  /** The size of the memtables that were flushed, but stay in memory for snapshots. */
+  #retainedBytes = 0;
 
   /** @param eachBytes The size at which LevelDB flushes a memtable by itself. */
   constructor(eachBytes: number, totalBytes: () => number) {
@@ -22,20 +33,42 @@ export class WriteBuffers {
     this.#totalBytes = totalBytes;
   }
 
+  /** See `StateEngines.retainsTooMuch`. */
+  get retainsTooMuch(): boolean {
+    return this.#retainedBytes > RETAINED_BUDGETS * this.#totalBytes();
+  }
+
   grow(owner: BufferOwner, bytes: number): void {
-    const size = (this.#sizes.get(owner) ?? 0) + bytes;
-    this.#sizes.set(owner, size);
+    const memtable = this.#memtableOf(owner);
+    memtable.bytes += bytes;
     this.#sumBytes += bytes;
-    if (size > this.#eachBytes) this.release(owner);
+    if (memtable.bytes > this.#eachBytes) this.release(owner);
     if (this.#sumBytes <= this.#totalBytes()) return;
-    const [largest] = [...this.#sizes].reduce((a, b) => (b[1] > a[1] ? b : a));
+    const [largest] = [...this.#current].reduce((a, b) => (b[1].bytes > a[1].bytes ? b : a));
     this.release(largest);
     largest.evictMemtable();
   }
 
   /** Call when a memtable is flushed or closed. */
   release(owner: BufferOwner): void {
-    this.#sumBytes -= this.#sizes.get(owner) ?? 0;
-    this.#sizes.delete(owner);
+    const { bytes, snapshots } = this.#memtableOf(owner);
+    this.#current.delete(owner);
+    this.#sumBytes -= bytes;
+    if (snapshots > 0) this.#retainedBytes += bytes;
+  }
+
+  /** Call when a snapshot is taken, which keeps the current memtable. Call the result once when the snapshot is closed. */
+  retain(owner: BufferOwner): () => void {
+    const memtable = this.#memtableOf(owner);
+    memtable.snapshots++;
+    return () => {
+      if (--memtable.snapshots === 0 && this.#current.get(owner) !== memtable) this.#retainedBytes -= memtable.bytes;
+    };
+  }
+
+  #memtableOf(owner: BufferOwner): Memtable {
+    const memtable = this.#current.get(owner) ?? { bytes: 0, snapshots: 0 };
+    this.#current.set(owner, memtable);
+    return memtable;
   }
 }

@@ -1,10 +1,12 @@
-/** Tests how engines use memory: the budget for memtables, and the compression estimate. */
+/** Tests how engines use memory: the budget for memtables, what snapshots keep, and the compression estimate. */
 import { randomBytes } from 'node:crypto';
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
+import { setImmediate } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
 import { openLevelEngines, writeBufferBytesFor } from '../../../../src/kv/storage/engine/index.js';
 import { maxOpenFilesFor } from '../../../../src/kv/storage/engine/level-tuning.js';
+import { collectGarbage } from '../../../support/collect-garbage.js';
 import { temporaryDirectory } from '../../../support/temporary-directory.js';
 
 const MIB = 1024 * 1024;
@@ -50,4 +52,34 @@ it.each([1, 2])('estimates a compression ratio of %i', async (ratio) => {
   expect(await engines.compressionRatio()).toBe(1);
   await (await filled('shard', 1_000, () => Buffer.concat([randomBytes(1_024 / ratio)], 1_024))).flush();
   expect(Math.abs((await engines.compressionRatio()) / ratio - 1)).toBeLessThan(0.15);
+});
+
+it('keeps none of the rows that an open snapshot has returned', async () => {
+  const { filled } = await open();
+  const engine = await filled('shard', 2);
+  const snapshot = engine.snapshot();
+  // After a write, all reads of the snapshot share one iterator.
+  await engine.write([{ key: Buffer.from('other'), value: null }]);
+  const range = { gte: Buffer.from('k'), lt: Buffer.from('l'), limit: 1 };
+  const value = await snapshot.range(range).then((rows) => new WeakRef(rows[0]!.value));
+  await setImmediate();
+  collectGarbage();
+  expect(value.deref()).toBeUndefined();
+  await snapshot.close();
+});
+
+it('reports when snapshots keep more flushed memtables than twice the budget', async () => {
+  const { engines, filled } = await open();
+  const engine = await filled('shard', 1);
+  const snapshots = [];
+  for (let i = 0; i < 3; i++) {
+    expect(engines.retainsTooMuch).toBe(false);
+    snapshots.push(engine.snapshot(), engine.snapshot());
+    await engine.write([{ key: Buffer.from('k'), value: Buffer.alloc(3 * MIB) }]);
+    await engine.flush();
+  }
+  await snapshots.pop()!.close();
+  expect(engines.retainsTooMuch).toBe(true);
+  await snapshots.pop()!.close();
+  expect(engines.retainsTooMuch).toBe(false);
 });

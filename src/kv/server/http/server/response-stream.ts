@@ -76,7 +76,10 @@ export class BodyWriter {
 
   async #write(bytes: Buffer): Promise<void> {
     for (let at = 0; at < bytes.length && !this.#res.destroyed; at += SLICE_BYTES) {
-      if (this.#res.write(bytes.subarray(at, at + SLICE_BYTES))) continue;
+      const slice = bytes.subarray(at, at + SLICE_BYTES);
+      // A short last slice can stay in a full socket without making this loop wait. It is copied, because it would keep
+      // all of `bytes` in memory after their reservation has ended.
+      if (this.#res.write(at > 0 && slice.length < SLICE_BYTES ? Buffer.from(slice) : slice)) continue;
       this.#claim.blockedSinceMs = performance.now();
       await new Promise<void>((resolve) => {
         this.#resume = resolve;

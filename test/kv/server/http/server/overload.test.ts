@@ -1,5 +1,6 @@
 /** Tests how requests use the byte budget and the limits of roles. The budget's own rules are in admission/. */
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { ServerResponse } from 'node:http';
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { STALLED_MS } from '../../../../../src/kv/server/admission/byte-pool.js';
 import { eventually } from '../../../../support/eventually.js';
 import { ApiFixture, authByToken, parseRaw, type RawSocket, VALUE_BYTES } from '../api-fixture.js';
@@ -134,6 +135,15 @@ it('refuses reads of large values while responses are unread, until their reader
   const served = get('a');
   await afterWaiting(eventually(() => pool().counts.evicted === 2));
   expect((await served).body.length).toBe(value.length);
+});
+
+it("leaves no part of a stream's large chunk in the socket once its memory is released", async () => {
+  const chunks = ['x'.repeat(MIB + 1)];
+  api.kv.watch = async () => ({ ok: true, value: { next: async () => chunks.pop() ?? null, close() {} } });
+  const write = vi.spyOn(ServerResponse.prototype, 'write');
+  onTestFinished(() => write.mockRestore());
+  expect((await api.call('GET', '/v1/watch', { headers: as('a') })).body.length).toBe(MIB + 1);
+  expect((write.mock.lastCall![0] as Buffer).buffer.byteLength).toBeLessThan(MIB);
 });
 
 it("limits a token's rate, counting each operation of a batch but no admin request", async () => {
