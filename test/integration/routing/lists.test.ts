@@ -59,7 +59,7 @@ describe('a list', () => {
     expect(query).toHaveLength(64);
     expect(query.reduce((sum, { limit }) => sum + limit, 0)).toBeLessThanOrEqual(17 * 1_000);
     expect(query.reduce((sum, { maxBytes }) => sum + maxBytes, 0)).toBeLessThanOrEqual(2 * PAGE_BYTES);
-    // A hash tag puts all keys in one shard: pages end early but miss nothing.
+    // A hash tag puts all keys in one shard: it is read again for more.
     const tagged = Array.from({ length: 300 }, (_, i) => `{tag}-${String(i).padStart(4, '0')}`);
     await cluster.settle(Promise.all(tagged.map((key) => cluster.send('n1', put(key, 'v')))));
     const listed: string[] = [];

@@ -152,8 +152,8 @@ export class Snapshots {
     if (cursor === null) return null;
     throw clientError(
       'value_too_large',
-      `the prefix "${this.#prefix}" exceeds the limit of one list page: ${MAX_PAGE_SIZE} keys and 4 MiB, or less if ` +
-        `one of many shards has most of it. The page was full after ${items.length} keys; use watch() instead`,
+      `the prefix "${this.#prefix}" exceeds the limit of one list page: ${MAX_PAGE_SIZE} keys and 4 MiB. ` +
+        `The page was full after ${items.length} keys; use watch() instead`,
     );
   }
 }

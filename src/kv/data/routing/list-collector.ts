@@ -18,18 +18,22 @@ import type { ListItem } from '../../storage/store/index.js';
 import { readShard } from '../snapshot/replica-reads.js';
 import type { Sample } from '../snapshot/snapshot-read.js';
 import type { SnapshotOptions } from '../snapshot/snapshot-service.js';
-import { ListCoverage, type MergedPage } from './list-coverage.js';
+import { bytesOf, ListCoverage, type MergedPage } from './list-coverage.js';
 import { type ListMemory, PAGE_BYTES, READ_BYTES } from './list-memory.js';
 import type { ListObstacles } from './list-obstacles.js';
 import { sessionIndexOf, stalenessBound } from './operation.js';
 import { listMethod, type PageRequest, type PageResponse, rangeUpTo } from './page-reader.js';
 
-/** The lower bound on a shard's share of a page. It keeps pages useful when a hash tag puts all keys in one shard. */
+/** The lower bound on a shard's share of a page. It saves further rounds when a hash tag puts all keys in one shard. */
 const MIN_SHARE = { items: 16, bytes: 64 * 1024 } as const;
 /** A list requests up to this multiple of its limit from all shards together. */
 const ITEM_OVERFETCH = 16;
-/** A count has a higher limit than any list, but requests no more items than the largest list. */
-const MAX_READ_ITEMS = ITEM_OVERFETCH * 1_001;
+/**
+ * The highest limit that a client can choose. Such pages are filled however their keys are spread over the shards. Counts
+ * and scans have higher limits, but request no more items, and accept a short page because they go on to the next.
+ */
+const MAX_CLIENT_LIMIT = 1_000;
+const MAX_READ_ITEMS = ITEM_OVERFETCH * (MAX_CLIENT_LIMIT + 1);
 /**
  * How many keys the shards together scan for one page of a count. An atomic count can delay writes while a page is read,
  * and may have to read it several times within its timeout.
@@ -53,12 +57,7 @@ export interface ListCall {
 }
 
 /** Where a shard page was read, and why it ends where it does. */
-interface Source
-  extends Pick<Sample, 'shard' | 'node' | 'index'>,
-    Pick<PageResponse, 'isSettled' | 'lock' | 'counted'> {
-  /** The shard has more keys, but only its `likelyShare` was requested. */
-  readonly isCutShort: boolean;
-}
+type Source = Pick<Sample, 'shard' | 'node' | 'index'> & Pick<PageResponse, 'isSettled' | 'lock' | 'counted'>;
 
 type TimedItem = ListItem & { readonly expiresInMs: number | null };
 export type Coverage = ListCoverage<TimedItem, Source>;
@@ -116,12 +115,14 @@ export class ListCollector {
     this.#obstacles.failedShards = [];
     if (map === null || deadline.remainingMs === 0) return;
     const shardCount = Math.min(map.shards.length, countSlots(this.#slots));
-    const share = shardShare(request, this.#stopAt, shardCount);
+    const shards = this.missingShards;
+    const share = shardShare(request, this.#stopAt, Math.min(shardCount, shards.length));
+    const wanted = request.limit <= MAX_CLIENT_LIMIT ? shardShare(request, this.#stopAt, 1) : share;
     const isEstimated = this.#isEstimating && shardCount > 1;
     // Pages of several shards pass a read barrier when they are confirmed, so the first round tries without one.
     const freshness = shardCount > 1 && isFirstRound ? 'lagging' : 'current';
     await Promise.all(
-      this.missingShards.map(async ({ id: shard, slots }) => {
+      shards.map(async ({ id: shard, slots }) => {
         const limit = isEstimated ? Math.min(share.limit, likelyShare(request.limit, slots)) : share.limit;
         const page = await this.#read(
           shard,
@@ -131,8 +132,9 @@ export class ListCollector {
         );
         if (page?.isBusy) this.#obstacles.hadBusyReplica = true;
         if (page === null || page.isBusy) return void this.#obstacles.failedShards.push(shard);
-        const isCutShort = limit < share.limit && page.items.length === limit && page.next !== null;
-        this.#onPage(shard, page, isCutShort);
+        const lacksItems = limit < wanted.limit && page.items.length === limit;
+        const lacksBytes = share.maxBytes < wanted.maxBytes && bytesOf(page.items) >= share.maxBytes;
+        this.#onPage(shard, page, page.next !== null && page.lock === undefined && (lacksItems || lacksBytes));
       }),
     );
   }
@@ -141,14 +143,23 @@ export class ListCollector {
     this.#coverage = null;
   }
 
-  /** If the merged page is short only because of `likelyShare`, drops the pages that it cut short and returns true. */
+  /**
+   * If the merged page is short only because shards were asked for a share of it, drops the pages of the shards that may
+   * have more of its keys and returns true.
+   *
+   * The next round divides the same total among these shards only. Each has filled its share with keys that fit the
+   * page, and the shares add up to two pages or more, so their number about halves with each round.
+   */
   dropUnderestimates(coverage: Coverage, { items, next }: MergedPage): boolean {
-    if (!this.#isEstimating || next === null || items.length === this.#call.request.limit) return false;
-    const cut = coverage.parts.filter(({ source }) => source.isCutShort);
-    if (!cut.some((part) => part.next?.equals(next))) return false;
-    for (const part of cut) coverage.remove(part);
+    const { limit } = this.#call.request;
+    if (next === null || items.length === limit) return false;
+    const cut = coverage.parts.filter(({ isCutShort }) => isCutShort);
+    if (!cut.some((part) => part.next!.equals(next))) return false;
+    const end = coverage.furthestEnd(limit, PAGE_BYTES);
+    const lacking = cut.filter((part) => coverage.isBefore(part.next!, end));
+    for (const part of lacking) coverage.remove(part);
     this.#isEstimating = false;
-    return true;
+    return lacking.length > 0;
   }
 
   /** If the merged page ends at a lock that is worth waiting for, drops the pages that end there and returns true. */
@@ -227,11 +238,11 @@ export class ListCollector {
     // A page that ends where it begins would not advance the client's cursor, so its slots stay missing.
     const origin = request.reverse ? request.end : request.start;
     if (!waitsForLock && origin !== null && next?.equals(origin)) this.#obstacles.lockedShard ??= shard;
-    else this.#keep(page, { shard, node, index, isSettled, lock, isCutShort, counted });
+    else this.#keep(page, { shard, node, index, isSettled, lock, counted }, isCutShort);
   }
 
   /** Keeps the page if there is memory for it. Otherwise drops all pages, and the list starts over with more memory. */
-  #keep(page: PageResponse, source: Source): void {
+  #keep(page: PageResponse, source: Source, isCutShort: boolean): void {
     const { options, request } = this.#call;
     const coverage = this.#coverage;
     if (coverage === null) return;
@@ -243,7 +254,7 @@ export class ListCollector {
     this.#skippedBytes += page.skippedBytes ?? 0;
     // TTLs are computed on arrival. After a wait for slower shards, a key renewed meanwhile would seem to have expired.
     const items = withTimeLeft(page.items, options.clusterClock.earliestMs());
-    coverage.add({ served: page.served, items, next: page.next ?? this.#stopAt }, source);
+    coverage.add({ served: page.served, items, next: page.next ?? this.#stopAt }, source, isCutShort);
     // A shard returns its first value even if that exceeds its share, so the total can exceed what was requested.
     if (coverage.bytes > READ_BYTES) coverage.prune(request.limit, PAGE_BYTES);
     if (!this.#memory.tryFit(coverage.bytes)) this.dropAll();

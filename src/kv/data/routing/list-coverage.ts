@@ -22,6 +22,8 @@ export interface CoveredPart<Item, Source> {
   readonly slots: SlotRanges;
   items: readonly Item[];
   next: Buffer | null;
+  /** The page ends at `next` only because the shard was asked for less than a whole page. It can be read further. */
+  isCutShort: boolean;
 }
 
 export interface MergedPage<Item = ListItem> {
@@ -31,7 +33,8 @@ export interface MergedPage<Item = ListItem> {
   readonly next: Buffer | null;
 }
 
-const bytesOf = (items: readonly ListItem[]): number =>
+/** Returns the size of the items' keys and values. */
+export const bytesOf = (items: readonly ListItem[]): number =>
   items.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
 
 export class ListCoverage<Item extends ListItem = ListItem, Source = void> {
@@ -65,13 +68,13 @@ export class ListCoverage<Item extends ListItem = ListItem, Source = void> {
   }
 
   /** Uses the page for those of its slots that are still missing. All pages must be for the same key range. */
-  add(page: Omit<ListPage, 'items'> & { readonly items: readonly Item[] }, source: Source): void {
+  add(page: Omit<ListPage, 'items'> & { readonly items: readonly Item[] }, source: Source, isCutShort = false): void {
     const slots = intersectSlots(page.served, this.#missing);
     if (slots.length === 0) return;
     this.#missing = subtractSlots(this.#missing, slots);
     const isWhole = equalSlots(slots, page.served);
     const items = isWhole ? page.items : page.items.filter(({ key }) => containsSlot(slots, slotOfKey(key)));
-    this.#parts.push({ source, slots, items, next: page.next });
+    this.#parts.push({ source, slots, items, next: page.next, isCutShort });
     this.#bytes += bytesOf(items);
   }
 
@@ -93,10 +96,18 @@ export class ListCoverage<Item extends ListItem = ListItem, Source = void> {
 
   /** Drops the items that cannot be part of the result of `merge` with these arguments, whatever pages follow. */
   prune(limit: number, maxBytes: number): void {
-    const { next } = this.merge(limit, maxBytes);
+    const next = this.furthestEnd(limit, maxBytes);
     for (const part of this.#parts) {
-      if (this.removeItems(part, ({ key }) => !this.isBefore(key, next))) part.next = next;
+      if (!this.removeItems(part, ({ key }) => !this.isBefore(key, next))) continue;
+      part.next = next;
+      part.isCutShort = false;
     }
+  }
+
+  /** Returns where the result of `merge` ends at the latest, even if the parts that were cut short are read further. */
+  furthestEnd(limit: number, maxBytes: number): Buffer | null {
+    const finalParts = this.#parts.filter(({ isCutShort }) => !isCutShort);
+    return this.#mergeUpTo(finalParts, limit, maxBytes).next;
   }
 
   /** True if the key belongs to a page that ends at `next`. */
@@ -109,8 +120,13 @@ export class ListCoverage<Item extends ListItem = ListItem, Source = void> {
    * where the earliest truncated page stops, because that shard may hold further keys.
    */
   merge(limit: number, maxBytes: number): MergedPage<Item> {
+    return this.#mergeUpTo(this.#parts, limit, maxBytes);
+  }
+
+  /** Merges the items of all parts, up to the earliest end of the parts in `limiting`. */
+  #mergeUpTo(limiting: readonly CoveredPart<Item, Source>[], limit: number, maxBytes: number): MergedPage<Item> {
     let bound: Buffer | null = null;
-    for (const { next } of this.#parts) if (next !== null && this.isBefore(next, bound)) bound = next;
+    for (const { next } of limiting) if (next !== null && this.isBefore(next, bound)) bound = next;
     const all: Item[] = [];
     for (const { items } of this.#parts) for (const item of items) if (this.isBefore(item.key, bound)) all.push(item);
     const direction = this.#reverse ? -1 : 1;
