@@ -1,11 +1,11 @@
 /**
- * Encodes keys for URLs. Percent-encodes all but `/` and unreserved bytes (RFC 3986 section 2.3). Keys with an empty,
- * `.` or `..` segment use base64url instead, because URL parsers collapse those segments even when percent-encoded
- * (WHATWG URL, "double-dot path segment").
+ * Encodes keys for URLs. Percent-encodes all but `/` and unreserved bytes (RFC 3986 section 2.3). A key uses base64url
+ * instead if a URL parser or a proxy might reject its path, or turn it into the path of another key.
  */
 
 const SLASH = 0x2f;
 const DOT = 0x2e;
+const DELIMITERS: ReadonlySet<number> = new Set(Array.from('%?#;\\', (character) => character.charCodeAt(0)));
 
 const ESCAPED: readonly string[] = Array.from({ length: 256 }, (_, byte) => {
   const character = String.fromCharCode(byte);
@@ -19,6 +19,16 @@ export function encodeBytes(bytes: Uint8Array): string {
   return text;
 }
 
+/**
+ * Proxies decode a path to route the request. They reject some control characters then, as nginx does NUL, and some
+ * forward the decoded path, in which the other characters here have a meaning of their own.
+ */
+const isUnsafeDecoded = (byte: number): boolean => byte <= 0x20 || byte === 0x7f || DELIMITERS.has(byte);
+
+/**
+ * True for a key with an empty, `.` or `..` segment. URL parsers and proxies collapse those even when they are
+ * percent-encoded (WHATWG URL, "double-dot path segment").
+ */
 function collapses(bytes: Uint8Array): boolean {
   let dots = 0;
   let others = 0;
@@ -40,7 +50,7 @@ const base64url = (bytes: Uint8Array): string =>
 
 /** Returns the path after `/v1/kv/`, and whether it needs `enc=b64url`. */
 export function encodeKeyPath(key: Uint8Array): { readonly path: string; readonly base64url: boolean } {
-  if (collapses(key)) return { path: base64url(key), base64url: true };
+  if (collapses(key) || key.some(isUnsafeDecoded)) return { path: base64url(key), base64url: true };
   let path = '';
   for (const byte of key) path += byte === SLASH ? '/' : ESCAPED[byte];
   return { path, base64url: false };

@@ -57,7 +57,8 @@ describe('keys in URLs', () => {
 
   test.each([
     ['users/42', 'users/42', false],
-    ['a b+c', 'a%20b%2Bc', false],
+    ['a:b+c', 'a%3Ab%2Bc', false],
+    ['a b', 'YSBi', true],
     ['ключ', '%D0%BA%D0%BB%D1%8E%D1%87', false],
     ['...', '...', false],
     ['.', 'Lg', true],
@@ -65,6 +66,10 @@ describe('keys in URLs', () => {
     ['a//b', 'YS8vYg', true],
     ['/a', 'L2E', true],
     ['a/', 'YS8', true],
+    ['a\0', 'YQA', true],
+    ['a\n', 'YQo', true],
+    ['a?b', 'YT9i', true],
+    ['%41', 'JTQx', true],
   ])('%s', (key, path, base64url) => {
     expect(encodeKeyPath(keyBytes(key))).toEqual({ path, base64url });
   });
