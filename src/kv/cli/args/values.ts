@@ -123,4 +123,4 @@ export function parseKey(text: string, enc: string): Uint8Array {
 }
 
 /** Accepts a revision with or without the quotes of an ETag. */
-export const parseRevision = (text: string | undefined) => text?.replace(/^"(.*)"$/, '$1');
+export const parseRevision = (text: string | undefined) => text?.replace(/^(?:W\/)?"(.*)"$/, '$1');

@@ -44,7 +44,7 @@ const NO_FORWARD = {
 const WRITE_HEADERS = {
   'If-Match': z
     .string()
-    .regex(/^(\*|"(0|[1-9][0-9]*)")$/)
+    .regex(/^(\*|(W\/)?"(0|[1-9][0-9]*)")$/)
     .optional()
     .describe('The required revision, in double quotes like an ETag; `*`: any'),
   'If-None-Match': z.string().regex(/^\*$/).optional().describe('`*`: the key must not exist'),

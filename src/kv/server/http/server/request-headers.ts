@@ -12,7 +12,11 @@ export type RequestHeaders = Readonly<Record<string, string | readonly string[] 
 export const CONTENT_TYPE_DEFAULT = 'application/octet-stream';
 
 const REQUEST_ID = /^[\x21-\x7e]{1,128}$/;
-const REVISION_TAG = /^"(0|[1-9][0-9]*)"$/;
+/**
+ * A proxy that compresses a response marks its ETag as weak, and clients send that back. RFC 9110 would never let it
+ * match, but it still names exactly one revision.
+ */
+const REVISION_TAG = /^(?:W\/)?"(0|[1-9][0-9]*)"$/;
 
 const NONE: Parsed<Condition> = { ok: true, value: { kind: 'none' } };
 const EXISTS: Parsed<Condition> = { ok: true, value: { kind: 'exists' } };

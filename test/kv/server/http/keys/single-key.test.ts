@@ -239,6 +239,7 @@ describe('DELETE', () => {
 describe('conditions', () => {
   it.each([
     ['If-Match', '"41"', { kind: 'revision', revision: 41 }],
+    ['If-Match', 'W/"41"', { kind: 'revision', revision: 41 }],
     ['If-Match', '*', { kind: 'exists' }],
     ['If-None-Match', '*', { kind: 'absent' }],
     ['If-Match', '"99999999999999999999"', { kind: 'revision', revision: Number.MAX_SAFE_INTEGER }],
@@ -261,7 +262,7 @@ describe('conditions', () => {
   it.each([
     { 'If-Match': '"1"', 'If-None-Match': '*' },
     { 'If-Match': '1' },
-    { 'If-Match': 'W/"1"' },
+    { 'If-Match': 'W/1' },
     { 'If-Match': '"1", "2"' },
     { 'If-Match': '"abc"' },
     { 'If-Match': '""' },
