@@ -102,6 +102,32 @@ it('keeps no page from another node while it waits to read the next', { tags: 's
   expect(Math.max(...pages.mock.calls.map(([, { start }]) => start.buffer.byteLength))).toBeLessThan(valueBytes);
 });
 
+it('starts many watches of many shards a few at a time', { tags: 'slow' }, async () => {
+  cluster = await SimCluster.healthy({ nodes: 3, shards: 32 });
+  const { sample } = HistoryClient.prototype;
+  const inFlight = { now: 0, most: 0 };
+  vi.spyOn(HistoryClient.prototype, 'sample').mockImplementation(function (this: HistoryClient, ...call) {
+    inFlight.most = Math.max(inFlight.most, ++inFlight.now);
+    return sample.apply(this, call).finally(() => inFlight.now--);
+  });
+  const responses = await cluster.settle(Promise.all(Array.from({ length: 40 }, () => request('initial=true'))));
+  expect(new Set(responses.map(({ status }) => status))).toEqual(new Set([200]));
+  expect(inFlight.most).toBeLessThanOrEqual(256);
+});
+
+it('releases a view that was pinned too late for its watch', { tags: 'slow' }, async () => {
+  const { pin } = PinnedViews.prototype;
+  const late = vi.spyOn(PinnedViews.prototype, 'pin');
+  late.mockImplementationOnce(function (this: PinnedViews<never>, ...call) {
+    return new Promise<void>((resolve) => cluster.scheduler.after(1_500, resolve)).then(() => pin.apply(this, call));
+  });
+  await cluster.put('n1', 'k', 'v');
+  await (await TestWatch.open(cluster, 'n1', 'key=k&initial=true')).read(1);
+  await cluster.scheduler.runFor(1_000);
+  const views = late.mock.contexts[0] as PinnedViews<never>;
+  expect([1, 2].map((shard) => views.isPinned(shard))).toEqual([false, false]);
+});
+
 it('spreads the events of many watchers over turns of the event loop', { tags: 'slow' }, async () => {
   const { kv } = cluster.node('n2');
   const counts = { total: 0, inTurn: 0, mostInTurn: 0 };

@@ -3,12 +3,14 @@
 import type { GroupId, NodeId } from '../../../raft/index.js';
 import { isFormed, shardName } from '../../../shardctrl/index.js';
 import type { KeyRange } from '../../api/index.js';
+import { OVERLOADS } from '../../api/limits/allowance.js';
 import { type Failure, ok, type Result } from '../../api/result.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import type { NodeHealth } from '../../cluster/peers/node-health.js';
 import type { ShardOutages } from '../../cluster/replica/shard-outages.js';
 import type { Deadline } from '../../cluster/rpc/deadline.js';
 import { Retry, type RetryOptions, type RetryPolicy } from '../../cluster/rpc/retry.js';
+import { Semaphore } from '../../cluster/rpc/semaphore.js';
 import { delay } from '../../cluster/rpc/waiting.js';
 import type { Retention } from './retention.js';
 import { type HistoryPage, type Sample, type ViewPage, watchMethods } from './watch-methods.js';
@@ -17,6 +19,11 @@ import { type HistoryPage, type Sample, type ViewPage, watchMethods } from './wa
 const RETRY: RetryPolicy = { delayMs: 50, attemptMs: (timeouts) => Math.min(1_000 * (timeouts + 1), 4_000) };
 /** Starts back off further than reads: each watch retries its own start, whereas all watches share the later reads. */
 const START_RETRY: RetryPolicy = { ...RETRY, maxDelayMs: 500 };
+/**
+ * Limits the samples in flight for watches of several shards. Such a watch starts only if all its samples succeed in one
+ * attempt. If many watches sampled hundreds of shards at once, some samples of each would time out, again and again.
+ */
+const MAX_SAMPLES = 256;
 const VIEW_TIMEOUT_MS = 10_000;
 /** One request retains a shard's history for all watchers of this node. */
 const RETAIN_GAP_MS = 1_000;
@@ -44,6 +51,13 @@ interface SampledKeys {
   readonly pin: boolean;
 }
 
+/** The request that starts a watch. */
+export interface Starter {
+  /** Clients take turns at sampling shards. */
+  readonly client: string;
+  readonly deadline: Deadline;
+}
+
 export interface ShardSample extends Sample {
   readonly shard: GroupId;
   readonly node: NodeId;
@@ -52,6 +66,7 @@ export interface ShardSample extends Sample {
 export class HistoryClient {
   readonly #options: HistoryClientOptions;
   readonly #retained = new Set<GroupId>();
+  readonly #samples = new Semaphore(MAX_SAMPLES, { usesTimers: true });
 
   constructor(options: HistoryClientOptions) {
     this.#options = options;
@@ -139,6 +154,16 @@ export class HistoryClient {
       if (isGone || (await isBeyondCommit?.())) return expired(shard);
     } while (await retry.again());
     return unavailable(shard);
+  }
+
+  /** Calls `sample` for each shard. One shard never waits for its turn, so that others cannot delay a watch of one key. */
+  sampleAll(shards: readonly GroupId[], keys: SampledKeys, retry: Retry, { client, deadline }: Starter) {
+    const sample = async (shard: GroupId): Promise<Result<ShardSample>> => {
+      if (shards.length === 1) return this.sample(shard, keys, retry);
+      const result = await this.#samples.run(client, deadline, () => this.sample(shard, keys, retry));
+      return result ?? { ok: false, error: OVERLOADS.turn };
+    };
+    return Promise.all(shards.map(sample));
   }
 
   /** Tries each replica once. With `pin`, the caller must read the view to its end or release it. */

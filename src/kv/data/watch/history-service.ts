@@ -6,6 +6,7 @@ import type { Components } from '../../cluster/replica/components.js';
 import { awaitRangeUnlock } from '../../cluster/replica/locked-reads.js';
 import type { PinnedViews } from '../../cluster/replica/pinned-views.js';
 import { kvMachineOf, readState } from '../../cluster/replica/state-access.js';
+import { Deadline } from '../../cluster/rpc/deadline.js';
 import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';
 import { awaitApplied } from '../../cluster/rpc/waiting.js';
 import type { PinnedRecords } from '../../storage/store/index.js';
@@ -83,6 +84,7 @@ async function sample(
   { clock, random, host, views, maxStalenessMs }: HistoryServiceOptions,
   { shard, range, pin, timeoutMs }: RequestOf<typeof watchMethods.sample>,
 ): Promise<Sample | null> {
+  const deadline = new Deadline(clock, timeoutMs);
   const replica = runningReplica(host, shard);
   if (replica === null || replica.leaderAgeMs() > maxStalenessMs) return null;
   if (!(await readBarrier(replica, clock, timeoutMs))) return null;
@@ -96,6 +98,11 @@ async function sample(
   const view = pin ? `${shard}/${replica.applied}/${random.next()}` : null;
   const state =
     view === null ? { index: replica.applied, served: machine.servedSlots() } : await views.pin(view, replica);
+  // The watcher has stopped waiting and never learns the view's name, so the view would stay until its lease ends.
+  if (view !== null && deadline.isExpired()) {
+    views.release(view);
+    return null;
+  }
   // Entries may have been applied while the view was being pinned, so the handoff vector can be newer than the sample.
   // That is safe: it only grows, and a higher one can only make `isConsistentCut` reject the samples.
   return state === null ? null : { index: state.index, served: state.served, view, handoffs: [...machine.handoffs] };

@@ -9,7 +9,7 @@ import { type Cursor, endOfEntry } from '../../api/watch/watch-cursor.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import type { Deadline } from '../../cluster/rpc/deadline.js';
 import { withTimeout } from '../../cluster/rpc/waiting.js';
-import type { HistoryClient, ShardSample } from './history-client.js';
+import type { HistoryClient, ShardSample, Starter } from './history-client.js';
 
 export interface StartOptions {
   readonly clock: Clock;
@@ -88,15 +88,15 @@ export async function startNow(
   { maps, client }: StartOptions,
   filter: WatchFilter,
   pin: boolean,
-  deadline: Deadline,
+  starter: Starter,
 ): Promise<Result<StartPoint>> {
   const slot = filter.kind === 'prefix' ? null : slotOfKey(filter.bytes);
   const keys = { range: rangeOf(filter), pin };
-  const retry = client.retryUntil(deadline);
+  const retry = client.retryUntil(starter.deadline);
   for (;;) {
     const newestShard = newestShardOf(maps);
     const shards = shardsOf(maps, filter);
-    const results = await Promise.all(shards.map((shard) => client.sample(shard, keys, retry)));
+    const results = await client.sampleAll(shards, keys, retry, starter);
     const samples = results.flatMap((result) => (result.ok ? [result.value] : []));
     const failure = results.find((result) => !result.ok);
     if (!failure && (slot === null ? isConsistentCut(samples, newestShard) : containsSlot(samples[0]!.served, slot))) {

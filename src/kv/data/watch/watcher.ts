@@ -65,7 +65,7 @@ export class Watcher implements WatchStream {
   /** Resolves to null once the watch is established, or to the reason why it cannot be. */
   async start(cursor: Cursor | null): Promise<ApiError | null> {
     const { filter, initial } = this.#request;
-    const { timeoutMs, isCancelled } = this.#context;
+    const { timeoutMs, isCancelled, allowance = UNLIMITED } = this.#context;
     const deadline = new Deadline(
       this.#options.clock,
       timeoutMs,
@@ -76,7 +76,7 @@ export class Watcher implements WatchStream {
     if (rejection !== null) return rejection;
     const start =
       cursor === null || cursor === UNSYNCED
-        ? await startNow(this.#options, filter, hasInitialState, deadline)
+        ? await startNow(this.#options, filter, hasInitialState, { client: allowance.client, deadline })
         : await startAtCursor(this.#options, filter, cursor, deadline);
     if (!start.ok) return start.error;
     if (cursor === UNSYNCED) this.#send('reset');
