@@ -16,25 +16,18 @@ import {
   type TxnPart,
 } from '../../../../../src/kv/storage/store/index.js';
 import { shiftPart } from '../../../../../src/kv/storage/store/txn/members.js';
-import { LEVEL_3, type SlotRanges, slotOfKey, slotsOf, subtractSlots } from '../../../../../src/shardctrl/index.js';
+import { slotOfKey, slotsOf, subtractSlots } from '../../../../../src/shardctrl/index.js';
 import { del, EVERYTHING, idempotencyOf, part, put } from '../support/commands.js';
-import { Machine } from '../support/machine.js';
+import type { Machine } from '../support/machine.js';
+import { get, recordOf, shardWith } from '../support/transactions.js';
 
 const id = { home: 1, index: 2, serial: 0 };
 const ANCHOR = Buffer.from('a');
 const HOME_SLOTS = slotsOf([slotOfKey(ANCHOR)]);
 const COMMIT = { kind: 'txn_commit', traits: 0, id, term: 1, shift: NO_SHIFT, votes: [], refuted: [] } as const;
-const get = (key: string): TxnOp => ({ kind: 'get', key: Buffer.from(key) });
 
 let home: Machine;
 let other: Machine;
-
-async function shardWith(slots: SlotRanges): Promise<Machine> {
-  const shard = await Machine.create();
-  await shard.run({ kind: 'set_level', level: LEVEL_3 });
-  await shard.run({ kind: 'init', slots });
-  return shard;
-}
 
 async function start(): Promise<void> {
   [home, other] = [await shardWith(HOME_SLOTS), await shardWith(subtractSlots(EVERYTHING, HOME_SLOTS))];
@@ -82,63 +75,58 @@ const essence = (value: unknown): unknown =>
     ),
   );
 
-function recordOf(shard: Machine, key: Buffer) {
-  const found = shard.machine.lookup(key);
-  return found.kind === 'found' ? found.record : null;
+/** Runs each list of transactions as a shared commit, and compares the outcome with that on a single shard. */
+async function expectSameAsOneByOne(commits: readonly TxnPart[][]): Promise<void> {
+  const shift = { unixOffsetMs: -5, ttlMarginMs: 7 };
+  const single = await shardWith(EVERYTHING);
+  const reported: number[] = [];
+  for (const [serial, parts] of commits.entries()) {
+    const { vote } = await lock(
+      parts.map((txn) => split(txn, 1, (key) => (ANCHOR.equals(key) ? 1 : 2))[1]!.part),
+      serial,
+      shift,
+    );
+    const outcome = await home.run({ ...COMMIT, id: { ...id, serial }, shift, parts, votes: [vote] });
+    assert(outcome.kind === 'decided');
+    for (const [i, result] of outcome.results.entries()) {
+      expect(essence(result)).toEqual(
+        essence(await single.run({ kind: 'txn', shard: 1, part: shiftPart(parts[i]!, shift) })),
+      );
+      if (result.kind === 'committed' && result.results[1]!.kind === 'stored')
+        reported.push(result.results[1]!.revision);
+    }
+    await Promise.all([home.reopen(), other.reopen()]);
+    const finish = finishCommand({ ...id, serial }, home.machine.txns.record({ ...id, serial })?.decision ?? null, 2);
+    const writes = unfinishedWrites(other.machine.txns.allPrepared(), finish.commit ? [finish.commit] : []);
+    const rowOf = async (key: Buffer) => other.engine.get(recordKey(key));
+    const backedUp = await Promise.all(writes.map((write) => rowChange(write, rowOf)));
+    await other.run(finish);
+    await other.reopen();
+    const stored = await Promise.all(writes.map(({ key }) => rowOf(key)));
+    expect(backedUp.map(({ after }) => after && decodeRecord(after))).toEqual(
+      stored.map((row) => row && decodeRecord(row)),
+    );
+    for (const name of KEYS)
+      for (const key of [Buffer.from(name), queueKey(Buffer.from(name))])
+        expect(essence(recordOf(name === 'a' ? home : other, key))).toEqual(essence(recordOf(single, key)));
+  }
+  const putsOf = ({ machine }: Machine) =>
+    decodeEvents(machine.history.read(0, 1e6).events).flatMap((event) =>
+      event.kind === 'put' && `${event.key}` === 'b' ? event.record : [],
+    );
+  expect(essence(putsOf(other))).toEqual(essence(putsOf(single)));
+  const revisions = putsOf(other).map(({ revision }) => revision);
+  expect(revisions).toEqual([...new Set([...revisions, ...reported])].sort((x, y) => x - y));
 }
 
 it('has the results, records and events of its members run one by one', { tags: 'slow' }, async () => {
-  const shift = { unixOffsetMs: -5, ttlMarginMs: 7 };
-  const property = fc.asyncProperty(
-    fc.array(fc.array(transaction, { minLength: 1 }), { maxLength: 3 }),
-    async (commits) => {
-      await start();
-      const single = await shardWith(EVERYTHING);
-      const reported: number[] = [];
-      for (const [serial, parts] of commits.entries()) {
-        const { vote } = await lock(
-          parts.map((txn) => split(txn, 1, (key) => (ANCHOR.equals(key) ? 1 : 2))[1]!.part),
-          serial,
-          shift,
-        );
-        const outcome = await home.run({ ...COMMIT, id: { ...id, serial }, shift, parts, votes: [vote] });
-        assert(outcome.kind === 'decided');
-        for (const [i, result] of outcome.results.entries()) {
-          expect(essence(result)).toEqual(
-            essence(await single.run({ kind: 'txn', shard: 1, part: shiftPart(parts[i]!, shift) })),
-          );
-          if (result.kind === 'committed' && result.results[1]!.kind === 'stored')
-            reported.push(result.results[1]!.revision);
-        }
-        await Promise.all([home.reopen(), other.reopen()]);
-        const finish = finishCommand(
-          { ...id, serial },
-          home.machine.txns.record({ ...id, serial })?.decision ?? null,
-          2,
-        );
-        const writes = unfinishedWrites(other.machine.txns.allPrepared(), finish.commit ? [finish.commit] : []);
-        const rowOf = async (key: Buffer) => other.engine.get(recordKey(key));
-        const backedUp = await Promise.all(writes.map((write) => rowChange(write, rowOf)));
-        await other.run(finish);
-        await other.reopen();
-        const stored = await Promise.all(writes.map(({ key }) => rowOf(key)));
-        expect(backedUp.map(({ after }) => after && decodeRecord(after))).toEqual(
-          stored.map((row) => row && decodeRecord(row)),
-        );
-        for (const name of KEYS)
-          for (const key of [Buffer.from(name), queueKey(Buffer.from(name))])
-            expect(essence(recordOf(name === 'a' ? home : other, key))).toEqual(essence(recordOf(single, key)));
-      }
-      const putsOf = ({ machine }: Machine) =>
-        decodeEvents(machine.history.read(0, 1e6).events).flatMap((event) =>
-          event.kind === 'put' && `${event.key}` === 'b' ? event.record : [],
-        );
-      expect(essence(putsOf(other))).toEqual(essence(putsOf(single)));
-      const revisions = putsOf(other).map(({ revision }) => revision);
-      expect(revisions).toEqual([...new Set([...revisions, ...reported])].sort((x, y) => x - y));
-    },
-  );
-  await fc.assert(property, { numRuns: 150 });
+  const commits = fc.array(fc.array(transaction, { minLength: 1 }), { maxLength: 3 });
+  await fc.assert(fc.asyncProperty(commits, expectSameAsOneByOne).beforeEach(start), { numRuns: 150 });
+});
+
+it('evaluates every kind of operation on the copy of a record as its shard does', async () => {
+  const inOrder = opsOn('b').map((op) => part([get('a'), op]));
+  await expectSameAsOneByOne([inOrder, inOrder.toReversed()]);
 });
 
 it('declines only the members whose keys are locked or not served, and repeats its vote', async () => {
