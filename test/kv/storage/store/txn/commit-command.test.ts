@@ -123,6 +123,15 @@ it("converts the expiry times of each key with the clock and the time shift of t
   expect(results[1]).toMatchObject({ results: [{ expiresInMs: 103 }, { expiresInMs: 107 }] });
 });
 
+it("shows later members all of a member's writes on one participant", async () => {
+  const votes = [voteOf(2, [['b'], ['{b}2']])];
+  const parts = [
+    part([get('a'), put('b', 'one'), put('{b}2', 'two')]),
+    when([isMissing('a')], [get('b'), get('{b}2')]),
+  ];
+  expect((await commit(parts, { votes })).results[1]).toMatchObject({ results: [found('one'), found('two')] });
+});
+
 it('hides a key from later members once an earlier one has deleted it or let it expire', async () => {
   const votes = [voteOf(2, [['b', 1, 1, 0, '', '', '']]), voteOf(3, [['c']])];
   const removal = part([get('a'), del('b'), { ...put('c', 'v'), expiresAtMs: 1 }]);

@@ -47,6 +47,7 @@ const COMMANDS: [name: string, command: KvCommand, earlier: KvCommand[]][] = [
   ['a transaction', txnOf(TXN), []],
   ['a transaction without an idempotency key', txnOf({ ...TXN, idempotency: null }), []],
   ['a transaction that limits its stored bytes', txnOf({ ...TXN, limitsStoredBytes: true }), []],
+  ['a wide transaction with one key on this shard', txnOf({ ...WIDE, success: [get('c')] }), []],
   ['a begin', { kind: 'txn_begin', home: 1, part: TXN }, []],
   ['a prepare', prepareOf(TXN), []],
   [
@@ -62,6 +63,7 @@ const COMMANDS: [name: string, command: KvCommand, earlier: KvCommand[]][] = [
   ['a finish', { kind: 'txn_finish', id: SOLO_ID, commit: { ...OUTCOME, prepareIndex: 4 } }, [prepareOf(TXN)]],
   ['a lock', lockOf([null, TXN]), []],
   ['the repeat of a lock with other members', lockOf([part([del('{a}other')])]), [lockOf([TXN])]],
+  ['a shared commit of one member', commitOf([TXN]), []],
   ['a shared commit', commitOf([null, part([del('b')]), TXN]), []],
 ];
 

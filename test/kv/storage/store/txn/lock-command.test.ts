@@ -103,6 +103,12 @@ it('fills a vote up to its limit, and defers a member that takes at most a sixte
   expect(kinds).toEqual(['admitted', 'admitted', 'deferred', 'deferred', 'too_large', 'admitted']);
 });
 
+it('charges each value of a member once, however many later members read it', async () => {
+  for (const key of ['a', 'b']) await store(key, 5_000);
+  const members = [[get('a'), get('b')], [get('a')], [get('b')]].map(part);
+  expect((await lock([...members, refuted()])).kinds).toEqual(['admitted', 'admitted', 'admitted', 'refuted']);
+});
+
 it('charges neither a blocked member nor a value that is only overwritten', async () => {
   for (const key of ['a', 'b']) await store(key, 6_000);
   const members = [[get('b'), del('z')], [put('b', 'v')], [get('a')], [get('b')]].map(part);
@@ -119,7 +125,8 @@ it('returns the reads of a refuted member, and charges them to the vote', async 
 
 it('refutes a member whose reads exceed a response without returning them', async () => {
   await shard.run(put('a', 'v'.repeat(MAX_TXN_RESULT_BYTES / 4)));
-  expect((await lock([refuted('a', 'a', 'a', 'a')])).verdicts).toMatchObject([{ vote: { failure: null } }]);
+  const { verdicts } = await lock([refuted('a', 'a', 'a', 'a'), part([get('a')])], { maxValueBytes: 0 });
+  expect(verdicts).toMatchObject([{ vote: { failure: null } }, { kind: 'too_large' }]);
 });
 
 it('does not refute a member that compares a locked key with revision 0', async () => {

@@ -8,9 +8,9 @@ const expiringAt = (expiresAtMs: number) => ({ ...put('a', 'v'), expiresAtMs });
 
 it.each([
   { unixOffsetMs: 0, ttlMarginMs: 0, expiresAtMs: 1_000, ttlMs: 1 },
-  { unixOffsetMs: 30, ttlMarginMs: 0, expiresAtMs: 970, ttlMs: 1 },
+  { unixOffsetMs: 1, ttlMarginMs: 0, expiresAtMs: 999, ttlMs: 1 },
   { unixOffsetMs: -30, ttlMarginMs: 0, expiresAtMs: 1_030, ttlMs: 1 },
-  { unixOffsetMs: 0, ttlMarginMs: 7, expiresAtMs: 1_000, ttlMs: 8 },
+  { unixOffsetMs: 0, ttlMarginMs: 1, expiresAtMs: 1_000, ttlMs: 2 },
 ])(
   'shifts both branches by an offset of $unixOffsetMs and a margin of $ttlMarginMs',
   ({ expiresAtMs, ttlMs, ...shift }) => {

@@ -66,6 +66,7 @@ it('keeps the log encoding of shared commits and of the flags of a part stable',
     { ...commitOf([FULL, null]), traits: 1, term: 16, shift, votes: [VOTE], refuted: [[1, RESULT]] },
     txnOf({ ...part([get('a')]), limitsStoredBytes: true }),
     { ...DECIDE, result: null },
+    { kind: 'txn_finish', id: SHARED_ID, commit: null },
   ];
   for (const command of commands) expect(decodeCommand(encodeCommand(command, 0))).toEqual({ timestampMs: 0, command });
   expect(commands.map((command) => encodeCommand(command, 0).toString('hex'))).toMatchSnapshot();
@@ -88,7 +89,7 @@ it.each<[string, TxnOp, number]>([
 
 it('gives a lock the traits of all its members, and a commit those that its leader has set', () => {
   const parts = [part([put('a', 'v')]), null, part([touch('b', 1)]), part([get('c')])];
-  const commands = [lockOf(parts), lockOf([part([del('a')])]), { ...commitOf(parts), traits: Trait.HasTtl }];
+  const commands = [lockOf(parts), lockOf([null, part([del('a')])]), { ...commitOf(parts), traits: Trait.HasTtl }];
   const traits = commands.map((command) => encodeCommand(command, 0)).map((bytes) => [addsData(bytes), hasTtl(bytes)]);
   expect(traits).toEqual([
     [true, true],

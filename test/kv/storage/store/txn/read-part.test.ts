@@ -42,15 +42,15 @@ describe.each([
   });
 
   it('reports when the first key will expire, and treats a key that is due as missing', async () => {
-    const ttls = { a: 300, b: 200, c: 100, d: 400, '{d}2': 0 };
+    const ttls = { a: 300, b: 101, c: 100, d: 400, '{d}2': 0 };
     for (const [key, ttlMs] of Object.entries(ttls)) await shard.run(put(key, 'v', { ttlMs }));
     await advance(100);
     expect(readKeys(...Object.keys(ttls))).toMatchObject({
-      expiresMs: shard.nowMs + 100,
+      expiresMs: shard.nowMs + 1,
       vote: {
         success: [
           { expiresInMs: 200 },
-          { expiresInMs: 100 },
+          { expiresInMs: 1 },
           { kind: 'missing' },
           { expiresInMs: 300 },
           { expiresInMs: null },

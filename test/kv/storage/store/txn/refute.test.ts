@@ -137,12 +137,21 @@ it('does not record a result if it does not serve the anchor', async () => {
   expect(await shard.run(txnOf(txn))).toMatchObject({ cause: 'slot_moving' });
 });
 
+it.each([
+  ['false', isMissing('a')],
+  ['true', exists('a')],
+])('reads no row of another shard, which may differ between replicas, if its comparison is %s', async (_, compare) => {
+  const cold = await ColdShard.open(shard);
+  cold.apply(txnOf(spanning([isMissing('z'), compare])));
+  expect(cold.blockingReads).toEqual([recordKey(Buffer.from('a'))]);
+});
+
 it('predicts from cached records only, and loads the others for the next prediction', async () => {
   const cold = await ColdShard.open(shard, { cacheBytes: MIB });
-  const txn = spanning([isMissing('a'), exists('z')]);
-  expect(cold.machine.seemsRefuted(spanning([isMissing('b')], [del('b')]))).toBe(false);
+  const txn = spanning([exists('z'), exists('b'), isMissing('a')]);
+  expect(cold.machine.seemsRefuted(spanning([isMissing('c')], [del('c')]))).toBe(false);
   expect(cold.machine.seemsRefuted(txn)).toBe(false);
   await turn();
   expect(cold.machine.seemsRefuted(txn)).toBe(true);
-  expect([cold.loads, cold.blockingReads]).toEqual([[recordKey(Buffer.from('a'))], []]);
+  expect([cold.loads, cold.blockingReads]).toEqual([['b', 'a'].map((key) => recordKey(Buffer.from(key))), []]);
 });

@@ -47,12 +47,15 @@ const decide = (id: TxnId, decision = DECISION, result: Committed | null = null)
 it('votes with the results of both branches, the revision counter and the handoff vector, and writes nothing', async () => {
   await moveSlots(await shardWith(slotsOfKeys('d')), shard, 1, slotsOfKeys('d'));
   await shard.run(put('a', 'v'));
-  expect(await prepare(when([exists('a')], [del('a')], [get('b')]))).toEqual({
+  expect(await prepare(when([exists('a')], [del('a'), put('c', 'v')], [get('b')]))).toEqual({
     kind: 'voted',
     index: shard.index,
     handoff: [HANDOFF.freeze],
     holds: true,
-    success: [{ kind: 'deleted', revision: 0 }],
+    success: [
+      { kind: 'deleted', revision: 0 },
+      { kind: 'stored', created: true, revision: 0, version: 1 },
+    ],
     failure: [{ kind: 'missing' }],
     revision: 1,
   });
@@ -79,6 +82,7 @@ it('repeats a vote as of the time of the first prepare', async () => {
   await shard.run(put('a', 'v', { ttlMs: 100 }));
   const txn = when([exists('a')], [get('a')]);
   const first = await prepare(txn);
+  expect(first.success).toMatchObject([{ expiresInMs: 100 }]);
   shard.nowMs += 500;
   expect(await prepare(txn)).toEqual(first);
 });
@@ -116,6 +120,13 @@ it.each([true, false])("writes the home's branch as of its prepare, and unlocks:
   expect(await decide(id, decision)).toEqual({ kind: 'resolved', decision, wasPending: true });
   expect(recordOf(shard, 'a')).toMatchObject({ revision: 50, expiresMs });
   expect([textOf(shard, 'a'), lockedKeys(shard)]).toEqual([succeeded ? 'success' : 'failure', []]);
+});
+
+it('does not shift an expiry time, which its leader has already converted', async () => {
+  const expiresAtMs = shard.nowMs + 100;
+  const { index } = await prepare(part([{ ...put('a', 'v'), expiresAtMs }]));
+  await finish({ prepareIndex: index, succeeded: true, revision: 50 });
+  expect(recordOf(shard, 'a')).toMatchObject({ expiresMs: expiresAtMs });
 });
 
 it('stores the decision and the result for retries with the anchor', async () => {

@@ -33,6 +33,8 @@ const LARGE = times(MAX_TXN_STORED_BYTES / MIB, (i) => `{a}large${i}`);
 const SMALL = '{a}small';
 /** Missing keys that sort after all others. */
 const MISSING = times(2 * ROWS_PER_LOAD, (i) => `{a}void${i}`);
+/** A missing key that sorts before all others. */
+const ABSENT = '{a}absent';
 const TOO_MUCH_STORED = {
   kind: 'txn_invalid',
   code: 'value_too_large',
@@ -98,7 +100,7 @@ describe('a wide transaction', () => {
 
   it('has the same limit if it only reads', () => {
     const read = (txn: TxnPart) => shard.machine.readPart(txn, keysOf(txn));
-    expect(read(wide([...LARGE, SMALL]))).toEqual(TOO_MUCH_STORED);
+    expect(read(wide([ABSENT, ...LARGE, SMALL]))).toEqual(TOO_MUCH_STORED);
     expect(kindsOf([wide([...LARGE, ...MISSING]), naming([...LARGE, SMALL])].map(read))).toEqual(['read', 'read']);
   });
 });
@@ -111,20 +113,25 @@ describe('a read with known revisions', () => {
     );
 
   it('limits the omitted values only if it is wide', () => {
-    expect(readWithoutValues([...LARGE, SMALL]).kind).toBe('read');
-    expect(readWithoutValues([...LARGE, SMALL, '{a}tiny'])).toEqual(TOO_MUCH_STORED);
+    expect(readWithoutValues([ABSENT, ...LARGE, SMALL]).kind).toBe('read');
+    expect(readWithoutValues([ABSENT, ...LARGE, SMALL, '{a}tiny'])).toEqual(TOO_MUCH_STORED);
     expect(readWithoutValues([...LARGE.slice(1), '{a}huge']).kind).toBe('read');
   });
 
   it('returns values up to the limit of a response', () => {
-    const result = readKeys(['{a}response', MISSING[0]!], []);
-    expect(result.kind === 'read' && kindsOf(result.vote.success!)).toEqual(['found', 'missing']);
+    const result = readKeys([ABSENT, '{a}response', ABSENT], []);
+    expect(result.kind === 'read' && kindsOf(result.vote.success!)).toEqual(['missing', 'found', 'missing']);
   });
 
   it('stops reading and returns no values above that limit', () => {
     const result = readKeys(['{a}response', '{a}tiny', SMALL], []);
     expect(result.kind === 'read' && result.vote.success === null).toBe(true);
     expect(shard.blockingReads).toHaveLength(2);
+  });
+
+  it('returns no values if the second of two keys exceeds that limit', () => {
+    const result = readKeys([ABSENT, '{a}huge'], []);
+    expect(result.kind === 'read' && result.vote.success === null).toBe(true);
   });
 
   it('returns a single value of any size', () => {

@@ -3,6 +3,7 @@ import { beforeEach, expect, it } from 'vitest';
 import type { Compare } from '../../../../../src/kv/api/data/keys.js';
 import { queueKey } from '../../../../../src/kv/api/format/lease-codec.js';
 import { MAX_TXN_RESULT_BYTES } from '../../../../../src/kv/api/limits/cluster-limits.js';
+import { IDEMPOTENCY_TTL_MS } from '../../../../../src/kv/storage/store/commands/idempotency.js';
 import type { TxnPart } from '../../../../../src/kv/storage/store/format/txn-types.js';
 import { slotOfKey } from '../../../../../src/shardctrl/index.js';
 import { del, idempotencyOf, part, put } from '../support/commands.js';
@@ -143,6 +144,17 @@ it('replays a retry, and rejects another request with the same idempotency key',
   expect(await commit(txn)).toEqual(first);
   await runFor('conflict', shard, txnOf({ ...txn, idempotency: idempotencyOf('t', 2) }));
   expect(textOf(shard, 'a')).toBe('1');
+});
+
+it('runs a request again once its idempotency record has expired', async () => {
+  const txn = { ...part([incr('a')]), idempotency: idempotencyOf('t', 1) };
+  const values = [];
+  for (const waitMs of [0, IDEMPOTENCY_TTL_MS - 1, 1]) {
+    shard.nowMs += waitMs;
+    await commit(txn);
+    values.push(textOf(shard, 'a'));
+  }
+  expect(values).toEqual(['1', '1', '2']);
 });
 
 it('replays a retry whose keys are locked, although its comparison is false by now', async () => {
