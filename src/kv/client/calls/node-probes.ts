@@ -1,6 +1,6 @@
 /**
- * Asks nodes about their state when a call has reason to doubt the node that it went to. Calls that succeed promptly
- * send no probe. A probe carries no token.
+ * Probes the health endpoints of nodes, to decide whether a call should be retried on another node. That is done only
+ * if a call is slow or a node has reported a shard as lost. A probe carries no access token.
  */
 import type { ClientClock } from '../system-ports.js';
 import type { HttpResponse, HttpSend } from '../transport/http-send.js';
@@ -19,7 +19,10 @@ interface NodeProbesOptions {
 export class NodeProbes {
   readonly #options: NodeProbesOptions;
   #serving: { readonly untilMs: number; readonly addresses: Promise<string[]> } | null = null;
-  /** For each shard that no node could serve, the time until which one node's report of its loss is enough. */
+  /**
+   * The shards for which a call has recently run out of nodes to try. Until the given time, other calls accept the
+   * first report that the shard is lost, instead of trying every node again.
+   */
   readonly #lostUntilMs = new Map<string, number>();
 
   constructor(options: NodeProbesOptions) {
@@ -51,7 +54,10 @@ export class NodeProbes {
     return next ?? null;
   }
 
-  /** Leaves out frozen and isolated nodes, each of which would hold the call for a whole attempt. */
+  /**
+   * Returns the addresses of the nodes that are ready to serve. A node that is frozen or cut off from the cluster is
+   * left out, because a call to it would wait for the whole timeout of an attempt.
+   */
   #findServing(): Promise<string[]> {
     const { clock, directory } = this.#options;
     if (this.#serving !== null && clock.monotonicMs() < this.#serving.untilMs) return this.#serving.addresses;

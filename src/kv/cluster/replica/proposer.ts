@@ -55,7 +55,7 @@ export class Proposer {
    * Checks the deadline, disk space and the clock, then timestamps and proposes a command. Completes the waiter
    * once, possibly synchronously.
    * @param buffer whether `command` may be modified and kept in the log ('owned') or must be copied first ('shared')
-   * @param slot given for a write that may share its entry with others
+   * @param slot the key's slot. Pass it to let the write share a log entry with other writes; see `together`.
    */
   propose(replica: Replica, command: Buffer, buffer: 'owned' | 'shared', waiter: KeyWriteWaiter, slot?: number): void {
     const { deadlineMs } = waiter;
@@ -63,7 +63,8 @@ export class Proposer {
     if (rejection !== null) return waiter.rejected(rejection);
     const traced = waiter.span === undefined ? waiter : withCommitSpan(waiter.span, replica, waiter);
     // An absolute expiry is converted from Unix time to cluster time here, because the leader has just checked that its
-    // clock is synced. The clock of the node that received the request may not be.
+    // clock is synced. The clock of the node that received the request may not be. A TTL is extended by `ttlMarginMs`,
+    // because later timestamps can jump ahead by that much, which would expire the key early.
     const { unixOffsetMs, ttlMarginMs } = this.#options.proposalClockOf(replica.group);
     const needsConversion = ttlMarginMs > 0 ? hasTtl(command) : hasExpiryTime(command);
     const entry = needsConversion ? toClusterTime(command, unixOffsetMs, ttlMarginMs) : command;
@@ -81,12 +82,12 @@ export class Proposer {
   check(replica: Replica, command: Buffer, deadlineMs = Number.POSITIVE_INFINITY): WriteRejection | null {
     const { clock, diskGuard, proposalClockOf } = this.#options;
     if (!replica.isLeader) return 'not_leader';
-    // A client that was told of its timeout may have sent further writes, which this one would undo. No check is needed
-    // after this one, because proposals keep their order.
+    // After the deadline, the client may have seen a timeout and sent a newer write, which this write would overwrite.
+    // Checking before the proposal is enough: a write that is proposed in time precedes the newer write in the log.
     if (clock.monotonicMs() >= deadlineMs) return 'late';
     const machine = kvMachineOf(replica);
-    // The router only sends commands of the cluster's feature level, so this shard is about to reach that level.
-    // `not_leader` makes the router retry.
+    // The command needs a higher feature level than this shard has applied. The router only sends commands that the
+    // cluster's level allows, so the shard is about to reach that level. `not_leader` makes the router retry.
     if (levelOf(command, machine.level) > machine.level) return 'not_leader';
     if (addsData(command) && !diskGuard.mayAppend(replica.group)) return 'disk_full';
     return proposalClockOf(replica.group).mustDefer(command, machine.clockMs) ? 'clock_unsynced' : null;
@@ -98,8 +99,8 @@ export class Proposer {
   }
 
   /**
-   * Calls `run`, and appends one log entry per shard for the writes that are proposed meanwhile with a `slot`. Each
-   * write is still checked by itself.
+   * Calls `run`, and collects the key writes that it proposes with a `slot`. The writes of each shard then share one
+   * log entry, or several if they are large. Each write is still checked by itself.
    */
   together(run: () => void): void {
     if (this.#collected !== null) return run();

@@ -22,16 +22,25 @@ import { shardMethods } from './shard-methods.js';
 import { ShardProbes, type ShardProbesOptions } from './shard-probes.js';
 import { type StuckLock, StuckLocks, type StuckLocksOptions } from './stuck-locks.js';
 
-/** A shorter outage fails no request early, whatever its timeout. Heartbeats take this long to show that a node is lost. */
+/**
+ * A shard never counts as lost after a shorter outage, even for a request with a shorter timeout. Heartbeats take this
+ * long to show that a node is down.
+ */
 const MIN_OUTAGE_MS = 3_000;
 /** A reachable majority gets this many election timeouts to elect a leader, before its shard counts as lost. */
 const ELECTION_TIMEOUTS = 8;
-/** A longer gap between two polls means that this process was paused. */
+/** `NodeHealth` triggers a poll several times a second. A longer gap than this means that this process was paused. */
 const MAX_POLL_GAP_MS = 2_000;
 const PROBE_TIMEOUT_MS = 250;
-/** A majority must be silent in this many polls to be unreachable. That gives peers time to respond after a process pause. */
+/**
+ * A shard is unreachable once no majority of its members has responded in this many consecutive polls. After a pause of
+ * this process all peers seem silent, and these polls give them time to respond.
+ */
 const UNREACHABLE_POLLS = 4;
-/** After a start, it takes up to this many polls until a silent majority counts as unreachable. */
+/**
+ * A node that has just started takes up to this many polls to find that a shard is unreachable. Until then,
+ * `isIsolated` assumes that any shard without a known leader is unreachable.
+ */
 const STARTING_POLLS = 20;
 
 /** How an operator ends the outage of a lost shard. */
@@ -59,15 +68,23 @@ export class ShardOutages {
   readonly #options: ShardOutagesOptions;
   readonly #probes: ShardProbes;
   readonly #outages = new Map<GroupId, Outage>();
-  /** The shards whose latest call or probe has timed out. A shard with stalled disks sends heartbeats all the same. */
+  /**
+   * The shards whose latest call or probe has timed out. Heartbeats do not show every such failure: a node whose disk
+   * has stalled still sends them.
+   */
   readonly #unresponsive = new Set<GroupId>();
   /** For each shard with a silent majority and no known leader, the number of consecutive polls that have seen that. */
   #silentPolls = new Map<GroupId, number>();
   #polls = 0;
-  /** The peers whose port is closed. Unlike a silent peer, they are not serving behind a partition. */
+  /**
+   * The peers whose port is closed. Their process has exited, whereas a silent peer may be serving behind a partition.
+   */
   readonly #exited = new Set<NodeId>();
   #polledMs = Number.NEGATIVE_INFINITY;
-  /** The end of this node's latest pause or isolation. The silence of peers before then says nothing about them. */
+  /**
+   * When this node's latest pause or isolation ended. No outage is dated earlier, because this node could not have
+   * heard from its peers then.
+   */
   #observingSinceMs = 0;
 
   constructor(options: ShardOutagesOptions) {
@@ -78,7 +95,7 @@ export class ShardOutages {
     options.transport.onPeer((peer, { kind }) => void this.#exited[kind === 'gone' ? 'add' : 'delete'](peer));
   }
 
-  /** True if every shard has a leader. Callers then need not work out the arguments of `check`. */
+  /** True if no outage is recorded. `check` then returns null, so callers need not compute its arguments. */
   get isEmpty(): boolean {
     return this.#outages.size === 0;
   }
@@ -88,7 +105,7 @@ export class ShardOutages {
     return [...this.#outages.keys()].filter((shard) => this.#isLost(shard));
   }
 
-  /** How long the shard has been without a leader, or 0. */
+  /** How long the shard's recorded outage has lasted, or 0 if it has none. */
   durationMs(shard: GroupId): number {
     const outage = this.#outages.get(shard);
     return outage === undefined ? 0 : this.#options.clock.monotonicMs() - outage.sinceMs;
@@ -115,7 +132,10 @@ export class ShardOutages {
     return this.#probes.responds(shard);
   }
 
-  /** Resolves once a probe has shown whether the shard is back. Heartbeats show that only a second or two later. */
+  /**
+   * If the shard has an outage, probes the shard and ends the outage if it has a leader again. Heartbeats would show
+   * that only a second or two later.
+   */
   async refresh(shard: GroupId): Promise<void> {
     await this.#outages.get(shard)?.probe();
   }
@@ -130,8 +150,9 @@ export class ShardOutages {
   }
 
   /**
-   * True if this node can serve no shard, and other nodes may do better. A node that reaches most nodes is never
-   * isolated, or the outage of a cluster's only shard would take every node out of service.
+   * True if this node can serve no shard, and other nodes may be able to. A node that reaches a majority of the
+   * cluster's nodes never counts as isolated. Otherwise the outage of a cluster's only shard would take every node out
+   * of service.
    */
   get isIsolated(): boolean {
     const { rpc, maps, liveness } = this.#options;
@@ -144,10 +165,11 @@ export class ShardOutages {
   }
 
   /**
-   * Returns null unless a request needs a shard that has been lost for longer than `timeoutMs`. Heartbeats can be a
-   * second old, so such a shard is probed first. The promise resolves to the request's error, or to null if it is back.
+   * Checks whether a request should fail at once, because a shard that it needs has been lost for longer than
+   * `timeoutMs`. Returns null if there is no such shard. Otherwise probes the shard, since heartbeats can be a second
+   * old, and resolves to the request's error, or to null if the shard has a leader again.
    * @param shards the shards that own the request's keys
-   * @param locks the stuck locks on those keys, whose homes the request needs too
+   * @param locks the stuck locks on those keys. The request also needs each lock's `home`, the shard that can end it.
    */
   check(shards: readonly GroupId[], locks: readonly StuckLock[], timeoutMs: number): Promise<ApiError | null> | null {
     const needed = new Set([...shards, ...locks.map(({ home }) => home)]);
@@ -221,7 +243,8 @@ export class ShardOutages {
     if (wasPaused || isIsolated) this.#observingSinceMs = nowMs;
     for (const shard of this.#outages.keys()) if (wasPaused || !maps.shard(shard)) this.#outages.delete(shard);
     for (const { id } of maps.map?.shards ?? []) this.#update(id, isIsolated);
-    // Callers avoid a suspect, so without a probe it could remain one after it has recovered.
+    // An unresponsive shard stays suspect until a call to it succeeds, but callers avoid suspect shards. Probe it, or
+    // it could remain suspect after it has recovered.
     for (const shard of this.#unresponsive) {
       if (!maps.shard(shard)) this.#unresponsive.delete(shard);
       else if (!this.#outages.has(shard) && !this.isUnreachable(shard)) void this.responds(shard);
@@ -233,14 +256,17 @@ export class ShardOutages {
     const { clock, maps, liveness, health } = this.#options;
     const members = maps.membersOf(shard);
     const mayHaveLeader = members.some((node) => this.#isReachable(node) && !health.isLeaderless(node, shard));
-    // The shard may be working on the other side of a partition, and an isolated node has no other requests to protect.
+    // An isolated node records an outage only if the shard's members have exited. Otherwise the shard may be working on
+    // the other side of a partition. Failing requests early would gain nothing either, because this node has no
+    // requests for healthy shards that they could delay.
     if (mayHaveLeader || !maps.isActive(shard) || (isIsolated && !this.#hasExited(shard)))
       return void this.#outages.delete(shard);
     const silencesMs = members.filter((node) => !this.#isReachable(node)).map((node) => liveness.silentForMs(node));
     const hasMajority = 2 * silencesMs.length < members.length;
     if (this.#outages.get(shard)?.hasMajority === hasMajority) return;
-    // A majority was lost when a heartbeat failed to arrive. When it returns the time starts over, so that requests wait
-    // for the election.
+    // A lost majority is noticed late, so the outage is backdated to when the last member to fall silent missed its
+    // first heartbeat, by at most `MIN_OUTAGE_MS`. When a majority is reachable again, the outage starts over at 0, so
+    // that requests wait for the election instead of failing at once.
     const elapsedMs = hasMajority ? 0 : Math.min(MIN_OUTAGE_MS, Math.min(...silencesMs) - HEARTBEAT_INTERVAL_MS);
     const sinceMs = Math.max(this.#observingSinceMs, clock.monotonicMs() - elapsedMs);
     this.#outages.set(shard, { sinceMs, hasMajority, probe: sharedRead(clock, 0, () => this.#probe(shard)) });

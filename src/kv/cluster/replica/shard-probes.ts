@@ -1,6 +1,7 @@
 /**
- * Asks a shard's leader whether it reaches a majority, which shows an outage sooner than heartbeats do. Callers share one
- * probe per shard, and stop waiting for it at the same moment, so a thousand of them take no longer than one.
+ * Asks a shard's leader whether it reaches a majority, which shows an outage sooner than heartbeats do. A shard has at
+ * most one probe in flight. All callers share its result and its timeout, so a caller that arrives after the timeout
+ * gets false at once instead of waiting again.
  */
 import type { Clock, GroupId } from '../../../raft/index.js';
 import { ShardUnavailable } from '../../../shardctrl/index.js';
@@ -11,7 +12,10 @@ import { shardMethods } from './shard-methods.js';
 /** A shard counts as unavailable while its probe has been unanswered for longer than this. */
 const RESPONSE_MS = 500;
 const PROBE_TIMEOUT_MS = 5_000;
-/** How long a slow response counts. Without that, a shard behind a slow link would never count as available. */
+/**
+ * If a probe succeeds after `RESPONSE_MS`, its callers have already got false. The shard then counts as available for
+ * this long without a new probe. Otherwise a shard behind a slow link would never count as available.
+ */
 const SLOW_RESULT_TTL_MS = 2_000;
 
 export interface ShardProbesOptions {

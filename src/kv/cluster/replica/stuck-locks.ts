@@ -1,6 +1,8 @@
 /**
- * Finds the keys that a lost shard keeps locked on other shards. Only a transaction's home shard can decide it, so its
- * locks stay until that shard has a majority again. While a shard is lost, each node asks all others for those keys.
+ * Finds the keys that are locked on healthy shards by transactions of a *lost* shard, one that has long had no leader.
+ * Only a transaction's *home* shard can commit or abort it, so if the home is lost, the locks stay until it has a
+ * majority again. While a shard is lost, each node asks all reachable nodes for those keys, so that requests for the
+ * keys can fail at once instead of waiting for their timeout.
  */
 import * as z from 'zod';
 import type { Clock, GroupId, NodeId, ReplicaHost } from '../../../raft/index.js';
@@ -12,10 +14,13 @@ import { defineMethod, Method } from '../rpc/typed-rpc.js';
 import { kvMachineOf, shardReplicas } from './state-access.js';
 
 const POLL_MS = 2_000;
-/** Limits the locked keys that one node reports. Requests for further ones wait until their timeout. */
+/** Limits the locked keys that one node reports. A request for an unreported key waits until its timeout. */
 const MAX_LOCKED_KEYS = 4_096;
 
-/** Returns the keys that transactions of the `homes` have locked on the receiver's leaders, each with its home. */
+/**
+ * Returns the keys that transactions of the `homes` have locked on the shards that the receiver leads, each with its
+ * transaction's home.
+ */
 const lockedKeysMethod = defineMethod(
   Method.LockedKeys,
   z.object({ homes: z.array(z.int()) }),
@@ -63,7 +68,10 @@ export class StuckLocks {
     return names.flatMap((name) => this.#byName.get(name) ?? []);
   }
 
-  /** Returns the locks in a range of one slot. A wider range needs no such check, because it needs the lost shard itself. */
+  /**
+   * Returns the locks in a range whose keys all have the same slot. For any other range it returns no locks: such a
+   * range can have keys on every shard, so a request for it needs the lost shard anyway.
+   */
   within(range: KeyRange): StuckLock[] {
     const slot = slotOfRange(range);
     const locks = slot === null ? undefined : this.#bySlot.get(slot);

@@ -1,7 +1,7 @@
 /**
- * Decides how a transaction across shards takes its locks, from what this node has recently seen of its keys and shards.
- * Transactions share a commit only if their plans are equal, so that no transaction waits for a key or a shard that
- * only another one needs. A plan affects latency and never correctness: the shards check every lock themselves.
+ * Decides how a transaction across shards takes its locks, from what this node has recently seen of its keys and
+ * shards. Transactions share a commit only if their plans are equal, so that no transaction waits for a key or a shard
+ * that only another one needs. A plan affects latency and never correctness: the shards check every lock themselves.
  */
 import type { GroupId } from '../../../raft/index.js';
 import type { KeyState } from './obstacles.js';
@@ -19,7 +19,10 @@ export interface CommitPlan {
    * the commit may go on without the transactions that need that shard.
    */
   readonly awaited: readonly GroupId[];
-  /** The commit waits for a stuck key. Such a wait is long, so transactions whose keys are only busy must not join it. */
+  /**
+   * True if the commit waits for a stuck key (see `KeyState`). Such a wait is long, so transactions whose keys are only
+   * busy must not join the commit.
+   */
   readonly isStuck: boolean;
   /** The timeout is too short for a second attempt, so the transaction must not queue behind slower commits. */
   readonly isUrgent: boolean;
@@ -63,8 +66,8 @@ export function planCommit({ home, keys, refuter, budgetMs, slowAfterMs, isSlow 
   const contendedKeys = conflicted.filter(({ state }) => waitsEverywhere || state !== 'conflicted');
   const contended = waitsEverywhere ? shards : shardsOf(contendedKeys);
   // A commit takes `slowAfterMs` to find out that one of its shards is slow. A transaction with a short timeout cannot
-  // afford that for a shard that it does not need. Awaiting all of its shards puts them into the plan, so that it shares
-  // a commit only with transactions on the same shards.
+  // afford that for a shard that it does not need. Awaiting all of its shards puts them into the plan, so that it
+  // shares a commit only with transactions on the same shards.
   const isUrgent = budgetMs < 2 * slowAfterMs;
   const awaited = shards.filter((shard) => shard !== home && (isUrgent || isSlow(shard)));
   const isStuck = contendedKeys.some(({ state }) => state === 'stuck');

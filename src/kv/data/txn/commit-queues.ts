@@ -38,8 +38,8 @@ function weightOf({ compare, success, failure }: TxnPart): number {
 }
 
 /**
- * False for a transaction that must commit alone because it would delay the other members: it is heavy, or it has more
- * than `MAX_NARROW_TXN_KEYS` keys, which `limitsStoredBytes` indicates.
+ * False for a transaction that must commit alone because it would delay the other members: it is heavy, or its sender
+ * has set `limitsStoredBytes`, which marks a transaction with many keys.
  */
 export const mayShare = (txn: TxnPart): boolean => !txn.limitsStoredBytes && weightOf(txn) <= MAX_MEMBER_WEIGHT;
 
@@ -85,9 +85,9 @@ export class CommitQueues {
 
   /**
    * Resolves when the next commit of a queue without busy keys should start. Such commits can run concurrently, and
-   * sharing them only saves CPU time. So the next commit waits for the running one for a single step, and for further
-   * steps only while the event loop is busy. If the running commit is slow because of the network, waiting for it would
-   * just add latency.
+   * sharing them only saves CPU time. So the next commit waits up to `DELAY.stepMs` for the running commit, and longer
+   * (up to `DELAY.maxMs`) only while the event loop is busy. If the running commit is slow because of the network,
+   * waiting for it would just add latency.
    */
   async #delayNext(commit: Promise<void>): Promise<void> {
     for (let waitedMs = 0; waitedMs < DELAY.maxMs; waitedMs += DELAY.stepMs) {

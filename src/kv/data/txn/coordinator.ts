@@ -96,7 +96,7 @@ export class Coordinator implements TxnCoordinator {
     this.#queues = new CommitQueues(clock, options.busyMs, (plan, members) => this.#runSharedCommit(plan, members));
   }
 
-  /** True while this node coordinates the attempt. Recovery aborts any other undecided attempt of this home. */
+  /** True while this node coordinates the attempt. Recovery must not abort the attempt during that time. */
   isRunning(id: TxnId): boolean {
     return this.#running.has(txnName(id));
   }
@@ -156,7 +156,8 @@ export class Coordinator implements TxnCoordinator {
     let result = mayWait && maps.level >= LEVEL_3 && seemsRefuted(home, txn) ? await runAtHome(true) : LOCKED;
     if (result.kind !== 'blocked') return result;
     result = await (isLocal ? runAtHome(false) : this.#runAcrossShards(transaction));
-    // A shard did not serve a slot. If a hint about a migration led there, the retry must not follow that hint again.
+    // `slot` is set if a shard did not serve that slot. The map cache may have named the shard because of a *hint*, an
+    // early report that the slot has migrated. Drop the hint, or the retry would go to the same shard again.
     if (result.kind === 'blocked' && result.slot !== undefined) maps.dropHint(result.slot, result.shard ?? home.group);
     return result;
   }

@@ -12,10 +12,16 @@ const BUSY_CONFLICTS = 3;
 const MAX_KEYS = 4_096;
 const SLOW_MS = 5_000;
 const MIN_TIMEOUT_MS = 250;
-/** A call to another shard takes about two commits: the round trip, and the commit itself. */
+/**
+ * A shard counts as slow after this many average commit times. That leaves a margin, because a call to a healthy shard
+ * takes about two: one for the round trip, and one for the shard's own commit.
+ */
 const COMMITS_PER_TIMEOUT = 5;
 const MAX_TIMEOUT_MS = 1_500;
-/** The estimate rises faster than it falls. A timeout that is too short splits commits, which makes matters worse. */
+/**
+ * The average commit time rises faster than it falls. If it were too low, healthy shards would count as slow, and their
+ * transactions would be retried in further commits, which adds load.
+ */
 const SMOOTHING = { up: 1 / 2, down: 1 / 8 };
 
 /**
@@ -74,7 +80,7 @@ export class SlowShards {
     return Math.min(MAX_TIMEOUT_MS, Math.max(MIN_TIMEOUT_MS, COMMITS_PER_TIMEOUT * this.#commitMs));
   }
 
-  /** Takes the time that a home needed for a round trip to its majority. */
+  /** Adds a sample to the average: the time that a home needed for a round trip to its majority. */
   recordCommit(durationMs: number): void {
     this.#commitMs += SMOOTHING[durationMs > this.#commitMs ? 'up' : 'down'] * (durationMs - this.#commitMs);
   }

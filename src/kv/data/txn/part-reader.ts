@@ -1,6 +1,7 @@
 /**
  * The replica's side of a read-only transaction (see read-only.ts). It evaluates a *part*, which is some of the
- * transaction's comparisons and gets on one shard, on a leader or a follower.
+ * transaction's comparisons and gets on one shard, on a leader or a follower. If a read has several parts, a
+ * *confirmation* follows: a second call that checks that the part's keys have not changed since they were read.
  */
 import * as z from 'zod';
 import { type Replica, readBarrier } from '../../../raft/index.js';

@@ -79,7 +79,10 @@ interface Setback {
   readonly error: ApiError;
   /** True if another round would be futile, because a shard that the read needs is lost. */
   readonly isFinal?: boolean;
-  /** Set if the round has met writes or locks. The next round then starts at once, and otherwise after a delay. */
+  /**
+   * Set if the round has met writes or locks. The next round then starts without a backoff, but `prepareRetry` may
+   * first block writes to the keys. If not set, the next round starts after a delay.
+   */
   readonly retry?: { readonly conflicts: Conflict[]; readonly shards: GroupId[] };
 }
 
@@ -119,8 +122,8 @@ export class ReadOnlyTransactions {
   }
 
   /**
-   * First reads the comparisons and both branches, with one call to each shard. That suffices unless the values are
-   * large.
+   * Runs a read-only transaction. It reads the comparisons and both branches together, with one call to each shard. If
+   * the values are too large for that, it falls back to `#runLarge`.
    */
   async run(request: TxnRequest, context: RequestContext): Promise<TxnOutcome> {
     const deadline = new Deadline(this.#snapshots.options.clock, context.timeoutMs, context.isCancelled);
@@ -328,9 +331,10 @@ export class ReadOnlyTransactions {
     // A single slice was read from one state after a read barrier, so it needs no confirmation.
     if (isAlone) return reads;
 
-    // A key that expires during a round fails the confirmation. If keys expire all the time, no round would succeed. So
-    // after a round that found only expired keys, this round ignores expiry, but looks for writes since the earlier
-    // round's reads. If there was no write in all that time, no expiry can appear out of order with a write.
+    // A key that expires during a round fails the confirmation. Otherwise the result could show that key together with
+    // a write that was made after its expiry. But if keys expire all the time, no round would succeed. So after a round
+    // that found only expired keys, this round ignores expiry, and looks for writes since the earlier round's reads
+    // instead. If there are none, no key was written during this round, so the result cannot show such a write.
     const { unchanged } = reading;
     reading.unchanged = null;
     const verdicts = await snapshot.confirm(

@@ -121,7 +121,8 @@ export class SharedCommit {
     // the key to another shard, that member's write would be lost.
     this.#entries = members.map((member) => {
       const { txn } = member.transaction;
-      // A shard can refute a member only if it has all keys of the failure branch, and the shard cannot tell by itself.
+      // A shard can refute a member only if it has all keys of the failure branch. A shard sees only its own part and
+      // cannot check that, so the part is marked with `hasWholeFailure`.
       const mark = (part: TxnPart): TxnPart =>
         isRefutable(part) && part.failure.length === txn.failure.length ? { ...part, hasWholeFailure: true } : part;
       return {
@@ -359,7 +360,10 @@ export class SharedCommit {
     }
   }
 
-  /** Builds the home's log entry. A member that has left stays in it as null, because all shards count positions. */
+  /**
+   * Builds the home's log entry. A member that has left stays in the list as null, because the other shards identify
+   * each member by its position.
+   */
   #commandFor(deciding: readonly Entry[]): Command<'txn_commit'> {
     const id = this.#id;
     // A shard that has voted for a key already has the values that members put there, from `txn_lock`. The home needs

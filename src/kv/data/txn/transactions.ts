@@ -8,7 +8,8 @@
  *     LocalExecutor ──► Coordinator ──┬──► Participant ──► Proposer                        on the home
  *                                     └──► RemoteShards ──► Participant ──► Proposer       on another shard's leader
  *
- * The only exception is `BeforePart`. `RecoveryTask` completes the transactions whose coordinator has failed.
+ * The only call in the other direction is `BeforePart`, a hook that `Participant` runs before it evaluates a part.
+ * Separately, `RecoveryTask` completes the transactions whose coordinator has failed.
  */
 import type { Clock, ReplicaHost } from '../../../raft/index.js';
 import type { ClusterClock } from '../../cluster/map/cluster-clock.js';

@@ -54,9 +54,12 @@ export class DirectBlocks {
   }
 
   /**
-   * Stops direct calls for the blocks on these keys, on all nodes and for `QUEUED_MS`. Call it for contended keys of
-   * steps that read before they write. Such a step reserves its keys, and each reservation would otherwise have to wait
-   * for the direct calls in flight, which makes it take over twice as long.
+   * Stops direct calls for the blocks on these keys for `QUEUED_MS`. Call it for contended keys of steps that read
+   * before they write. Such a step reserves its keys, and each reservation would otherwise have to wait for the direct
+   * calls in flight, which makes it take over twice as long.
+   *
+   * The other nodes are told on a best-effort basis: announcements are limited in rate and size, and a key that misses
+   * one is sent only if this method is called again.
    */
   keepInQueues(names: readonly Bytes[]): void {
     this.#queuedKeys.add(names);

@@ -71,8 +71,9 @@ export class Executor {
   #submit(job: Job): void {
     if (this.#tryStartSlow(job, isKnownSlow) || this.#tryStartDirect(job)) return;
     const queueIds = this.#queueIdsOf(job);
-    // This job has to read its keys before it writes. If other writers compete for a key, the job will reserve it, and
-    // MULTI blocks that run as direct calls on that key would delay each reservation.
+    // A job that writes and is not a plain MULTI block usually reads its keys first. It reserves the keys that other
+    // writers compete for (see contention.ts), and a reservation has to wait for the direct calls in flight. So stop
+    // running MULTI blocks on those keys as direct calls.
     if (queueIds.length > 0 && !job.isPlainBlock) {
       const hot = namesOf(job).filter((name) => this.#services.hotKeys.includesAny([name]));
       if (hot.length > 0 && this.#storeSharesCommits) this.#blocks.keepInQueues(hot);
@@ -106,8 +107,9 @@ export class Executor {
     if (job.steps.length > 1 || !job.mayRunDirectly) return false;
     job.mayRunDirectly = false;
     const step = job.steps[0]!;
-    // If the shard is down, a direct write ends with an unknown outcome. A write from a pipeline runs in an optimistic
-    // commit instead, which first reads from an unreachable shard, and can therefore report "not applied".
+    // If the shard is down, a direct write ends with an unknown outcome. So a write from a pipeline runs in an
+    // optimistic commit instead. If the shard seems unreachable, that commit tries a read first, and can report "not
+    // applied" when the read fails.
     if (step.isSegmented && !step.isReadOnly) return false;
     const timeoutMs = this.#remainingMs(job);
     if (step.failure !== null || timeoutMs <= 0) return false;

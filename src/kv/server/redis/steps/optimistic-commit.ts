@@ -156,8 +156,8 @@ export class OptimisticCommit {
     const read = await this.#read();
     if (read === null) return;
     const run = await this.#evaluate(read);
-    // This round ends without a commit, such as to read further keys. A key reservation has to last for such rounds
-    // too.
+    // Without a run, this round ends before the commit, for example to read further keys. A key reservation has to last
+    // through such rounds too, so their time is added to `roundMs`, which determines its duration.
     if (run === null) this.#contention.roundMs += monotonicMs() - startMs;
     if (run === null || !this.#tryFit(read.memoryBytes + run.costBytes)) return;
     if (run.writes.length === 0) return this.#resolve(run);
@@ -319,8 +319,9 @@ export class OptimisticCommit {
       step.isSlow = true;
       this.hadSlowStep = true;
     }
-    // A later step may have exceeded the limit only because of the steps before it, so only the first step fails.
-    // Otherwise the commit continues with the steps before the stopped one, which runs again in a later commit.
+    // A step fails for a limit only if it ran first, since a later step may have exceeded the limit only because of the
+    // steps before it. In all other cases the commit continues with the steps before the stopped step, which runs again
+    // in a later commit.
     if (error !== null && index === 0) step.failure = error;
     else this.#truncate(index);
   }

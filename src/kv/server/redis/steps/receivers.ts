@@ -22,8 +22,8 @@ export function probesOf({ results }: CompletedRun, known: Snapshot['receivers']
     for (const { message, replyAt } of published) {
       // This PUBLISH is not in a script. Its reply is filled in once the message has been sent.
       if (replyAt !== null) continue;
-      // The probe keeps the start of the payload. In a keyspace notification that is a key, and only subscribers that
-      // may read the key count.
+      // The probe keeps as much of the payload as a key can take. The payload of a keyspace notification can be a key,
+      // and then only the subscribers that may read that key count as receivers.
       const probe = { ...message, payload: message.payload.slice(0, MAX_KEY_BYTES), isProbe: true };
       probes = (probes ?? new Map<Bytes, Message>()).set(audienceOf(message), probe);
     }

@@ -107,8 +107,9 @@ export const bytesFound = (outcomes: readonly KvOutcome[]): number =>
   outcomes.reduce((sum, outcome) => sum + (outcome.kind === 'found' ? outcome.value.length : 0), 0);
 
 /**
- * Estimates the memory to reserve before reading this many keys, whose sizes are still unknown. The estimate is what
- * the client's recent reads needed. Without recent reads it is the largest response, or 0 for a single key.
+ * Estimates the memory to reserve before reading this many keys, whose sizes are still unknown. Above `MAX_TXN_KEYS`,
+ * the estimate follows from the number of keys. Otherwise it is what the client's recent reads needed. Without recent
+ * reads it is the largest response, or 0 for a single key.
  */
 export function typicalBytes(reservation: Reservation, keys: number): number {
   if (keys > MAX_TXN_KEYS) return KEY_BYTES * keys + stepBytesMax(0, keys);
