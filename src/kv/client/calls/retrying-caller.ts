@@ -340,8 +340,10 @@ export class RetryingCaller {
   #backoff(call: Call, state: CallState, problem: Problem, retryAfterMs: number): number {
     const { clock, random } = this.#ports;
     const delayMs = Math.max(retryAfterMs, backoffMs(state.attempts, random));
-    // Do not start a write that is likely to time out: a definite failure would become an unknown outcome.
-    const neededMs = call.safety === 'read' ? 0 : Math.min(2 * state.slowestMs, state.attemptMs);
+    // Do not start a write that is likely to time out: a definite failure would become an unknown outcome. If the
+    // outcome is unknown already, another attempt can only help.
+    const neededMs =
+      call.safety === 'read' || state.uncertain !== null ? 0 : Math.min(2 * state.slowestMs, state.attemptMs);
     if (clock.monotonicMs() + delayMs + neededMs >= state.deadlineMs) {
       throw this.#finalError(call, state, state.lastServerError ?? problem);
     }
