@@ -189,4 +189,6 @@ it('fails at once on the last node of three, but not on a node that is cut off',
   for (const id of ['n2', 'n3']) cluster.kill(id);
   await cluster.settle(sleep(cluster, 9_500));
   expect(errorOf(await cluster.settle(cluster.send('n1', get('k')), PROMPT_MS)).code).toBe('no_leader');
+  const ending = cluster.node('n1').admin.endLease({ id: '1'.repeat(32) }, 8_000);
+  expect(await cluster.settle(ending, PROMPT_MS)).toMatchObject({ error: { code: 'no_leader' } });
 });

@@ -191,6 +191,8 @@ export interface ListRangeRequest extends KeyRange, ReadMode {
   readonly atomic?: boolean;
   /** The page may have any number of keys as `counted`, besides its items. Of those, only key and expiry are then valid. */
   readonly isCount?: boolean;
+  /** Leaves out the keys of these shards, so that the list works while they are unavailable. */
+  readonly skippedShards?: readonly number[];
 }
 
 /** What a client has seen, including through the current request. */

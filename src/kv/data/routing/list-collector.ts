@@ -81,6 +81,8 @@ export class ListCollector {
     this.#obstacles = obstacles;
     const slot = slotOfRange(call.request);
     this.#slots = slot === null ? ALL_SLOTS : [[slot, slot]];
+    for (const shard of call.request.skippedShards ?? [])
+      this.#slots = subtractSlots(this.#slots, call.options.maps.shard(shard)?.slots ?? []);
   }
 
   /** The pages so far. Null at first and after `dropAll`: memory must then be reserved before the next `collect`. */

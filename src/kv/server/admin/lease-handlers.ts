@@ -15,9 +15,12 @@ const PAGE = { ...LIST_KEYS, limit: 1_000 };
 
 const nameOf = (key: Buffer): string => subjectOf(key).toString();
 
-export function leaseHandlers({ kv, clock }: AdminContext): Handlers<typeof leaseAdminRoutes> {
-  const list = (from: string, prefix: string, timeoutMs: number): Promise<ListOutcome> =>
-    kv.list({ ...PAGE, start: leaseKey(from), end: prefixSuccessor(leaseKey(prefix)) }, background(timeoutMs));
+export function leaseHandlers({ kv, clock, outages }: AdminContext): Handlers<typeof leaseAdminRoutes> {
+  const list = (from: string, prefix: string, timeoutMs: number, skippedShards: number[] = []): Promise<ListOutcome> =>
+    kv.list(
+      { ...PAGE, skippedShards, start: leaseKey(from), end: prefixSuccessor(leaseKey(prefix)) },
+      background(timeoutMs),
+    );
   return {
     async leases({ from = '' }, timeoutMs) {
       const page = await list(from, '', timeoutMs);
@@ -33,7 +36,12 @@ export function leaseHandlers({ kv, clock }: AdminContext): Handlers<typeof leas
 
     async endLease({ id }, timeoutMs) {
       const deadline = new Deadline(clock, timeoutMs);
-      const page = await list(id, id, timeoutMs);
+      // A lease's shard depends on its token, which the id does not reveal, so every shard must be searched. This is how
+      // an operator breaks a lock, which must work while an unrelated shard is lost. So search the other shards first.
+      const { lost } = outages;
+      let page = await list(id, id, timeoutMs, lost);
+      if (lost.length > 0 && page.kind === 'page' && page.items.length === 0)
+        page = await list(id, id, deadline.limit(timeoutMs));
       if (page.kind === 'failed') return { ok: false, error: page.error };
       const [found] = page.items;
       if (found === undefined) return fail('not_found', `there is no lease ${id}`);
