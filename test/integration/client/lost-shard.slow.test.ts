@@ -5,7 +5,7 @@ import { slotOfKey } from '../../../src/shardctrl/index.js';
 import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 import { call } from '../routing/http-calls.js';
 import { LOST, start } from '../routing/lost-shard-scene.js';
-import { afterFirst, send, transfer } from '../txn/helpers.js';
+import { afterFirst, keyOn, send, transfer } from '../txn/helpers.js';
 import { TappedClient } from './tapped-client.js';
 
 const SHARD_LOST = { code: 'no_leader', problem: { shard: 's1', reason: 'shard_lost' } };
@@ -196,6 +196,49 @@ it('tells the consumer of a stream if no node responds for 30 s', async () => {
   expect(events.length + states.length).toBe(2);
   await cluster.scheduler.runFor(17_000);
   expect([events[1], states[1]]).toMatchObject([{ type: 'stale' }, { code: 'unavailable' }]);
+});
+
+it('keeps retrying a write with an unknown outcome until its timeout', async () => {
+  const { cluster, survivor, lost, lose } = await start('kill');
+  const { client } = new TappedClient(cluster, { endpoints: [`http://${survivor}`], direct: false });
+  lose();
+  const [tookMs, error] = await timed(cluster, client.put(lost, '1'));
+  expect(error).toMatchObject({ code: 'outcome_unknown' });
+  expect(tookMs).toBeGreaterThan(8_500);
+});
+
+it('lets an administrator break a lock on a healthy shard, and does not deny a lease of the lost one', async () => {
+  const { cluster, first, lost, outsider, lose, pass } = await start('kill');
+  const { client } = new TappedClient(cluster);
+  const grant = async (near: string): Promise<string> =>
+    (await call(cluster, outsider, `POST /v1/leases?near=${near}`, { ttl: '10m' })).json().id;
+  const [lease, lostLease] = [await grant(first), await grant(lost)];
+  expect((await call(cluster, outsider, `POST /v1/locks/{${first}}?lease=${lease}`)).status).toBe(200);
+  lose();
+  await pass(12_000);
+  await cluster.settle(client.admin.endLease(lease));
+  expect(await cluster.settle(client.inspectLock(`{${first}}`))).toBeNull();
+  expect((await timed(cluster, client.admin.endLease(lostLease)))[1]).toMatchObject(SHARD_LOST);
+});
+
+it('reads promptly through every node while a former leader is frozen', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 7, shards: 6 });
+  const ids = [...cluster.machines.keys()];
+  const keys = [1, 2].map((shard) => keyOn(cluster, shard, 'k'));
+  // This makes every node cache the leader.
+  for (const id of ids) await cluster.put(id, keys[0]!, '0');
+  const [former, next] = cluster.node('n1').maps.membersOf(1) as [string, string];
+  await cluster.settle(new TappedClient(cluster).client.admin.transferLeader('s1', next));
+  cluster.isolate(former);
+  const clients = ids
+    .filter((id) => id !== former)
+    .map((id) => new TappedClient(cluster, { endpoints: [`http://${id}`], direct: false }).client);
+  for (const limitMs of [800, 150]) {
+    const reads = clients.flatMap((client) => [client.listPage({}), client.snapshot(keys)]);
+    const [tookMs, results] = await timed(cluster, Promise.all(reads));
+    expect(results).toHaveLength(reads.length);
+    expect(tookMs).toBeLessThan(limitMs);
+  }
 });
 
 it('lists promptly through every node while a follower is frozen', async () => {

@@ -17,6 +17,9 @@ import type { RpcMethod } from './typed-rpc.js';
 /** A growing delay is this share of the time spent so far, so it lengthens a call by at most that share. */
 const DELAY_SHARE = 0.1;
 
+/** With `leavesFrozenPeer`, a peer is pinged once its reply has taken this long. */
+const SLOW_REPLY_MS = 200;
+
 export interface RetryPolicy {
   /** The delay between attempts. */
   readonly delayMs: number;
@@ -27,6 +30,12 @@ export interface RetryPolicy {
   readonly maxDelayMs?: number;
   /** The timeout of a request after this many attempts have timed out. It must grow if slow nodes are to succeed. */
   readonly attemptMs: (timeouts: number) => number;
+  /**
+   * For reads that any replica can serve. A slow request of the first attempt counts as lost if its peer does not answer
+   * a ping either, so that a frozen node does not hold the read. Later attempts wait, or an overloaded cluster might
+   * never finish one.
+   */
+  readonly leavesFrozenPeer?: true;
 }
 
 export interface RetryOptions {
@@ -79,11 +88,23 @@ export class Retry {
     const { clock, rpc } = this.#options;
     const timeoutMs = waitMs + this.#deadline.limit(this.#policy.attemptMs(this.#timeouts));
     const startMs = clock.monotonicMs();
-    const result = await rpc.request(to, method, build(timeoutMs), timeoutMs, this.#span);
+    const reply = rpc.request(to, method, build(timeoutMs), timeoutMs, this.#span);
+    const mayLeave = this.#policy.leavesFrozenPeer && this.#attempt === 1 && to !== rpc.self;
+    const result = await (mayLeave ? this.#unlessFrozen(to, reply) : reply);
     // Counts as a timeout from 90% on: timers start with the event loop iteration, and so can fire early.
     this.#hasTimedOut ||= clock.monotonicMs() - startMs >= 0.9 * timeoutMs;
     this.#hasErrorReply ||= result.kind === 'error';
     return result;
+  }
+
+  #unlessFrozen<T>(peer: NodeId, reply: Promise<RpcResult<T>>): Promise<RpcResult<T>> {
+    const { clock, rpc } = this.#options;
+    return new Promise((resolve, reject) => {
+      const timer = clock.after(SLOW_REPLY_MS, async () => {
+        if (!(await rpc.responds(peer))) resolve({ kind: 'lost' });
+      });
+      reply.then(resolve, reject).finally(() => timer.cancel());
+    });
   }
 
   /** Waits for the next attempt. Resolves to false if there is no time for one, or if the call was cancelled. */

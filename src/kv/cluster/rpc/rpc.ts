@@ -22,6 +22,7 @@ const VERSION = 1;
 const Kind = { Request: 0, Reply: 1, Error: 2 } as const;
 const HEADER_BYTES = 11;
 const SWEEP_MS = 50;
+const PING_TIMEOUT_MS = 300;
 /** Larger replies (values, list pages) use their own lane, so that they cannot delay write replies on a slow link. */
 const SMALL_REPLY_BYTES = 16_384;
 const LaneId = { Calls: 0, LargeReplies: 1, LargeControl: 2 } as const;
@@ -117,8 +118,9 @@ export class Rpc {
   /** The peers whose latest direct reply to a `Get` was large. */
   readonly #sendsLargeValues = new Set<NodeId>();
   #onStall: (peer: NodeId) => void = NOOP;
-  /** The peers that did not reply to their latest typed request, and to their latest heartbeat. */
+  /** The peers that did not reply to their latest typed request, and to their latest heartbeat or ping. */
   readonly #suspects = { request: new Set<NodeId>(), heartbeat: new Set<NodeId>() };
+  readonly #pings = new Map<NodeId, Promise<boolean>>();
   /** Requests that arrived before their handler was registered: peers connect while a node still reads its disk. */
   #early: EarlyRequest[] = [];
   #earlyBytes = 0;
@@ -187,6 +189,21 @@ export class Rpc {
     if (result.kind !== 'reply') return result;
     const parsed = method.response.safeParse(unpack(result.body));
     return parsed.success ? { kind: 'reply', value: parsed.data } : { kind: 'error', message: 'invalid response' };
+  }
+
+  /** Resolves to true if the peer answers a ping in time, and otherwise makes it a suspect. Callers share one ping. */
+  responds(peer: NodeId): Promise<boolean> {
+    const pending = this.#pings.get(peer);
+    if (pending !== undefined) return pending;
+    const ping = new Promise<boolean>((resolve) =>
+      this.call(peer, Method.Ping, Buffer.alloc(0), PING_TIMEOUT_MS, ({ kind }) => {
+        this.#pings.delete(peer);
+        if (kind !== 'reply') this.#suspects.heartbeat.add(peer);
+        resolve(kind === 'reply');
+      }),
+    );
+    this.#pings.set(peer, ping);
+    return ping;
   }
 
   /** Sorts suspects to the end. A suspect is a peer that did not reply to its latest typed request or heartbeat. */

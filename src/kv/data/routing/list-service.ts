@@ -23,6 +23,7 @@ import { listMethod, PageReader, rangeUpTo, selectionOf } from './page-reader.js
 const RETRY: RetryPolicy = {
   delayMs: 25,
   maxDelayMs: 250,
+  leavesFrozenPeer: true,
   attemptMs: (timeouts) => 2_000 * 2 ** Math.floor(timeouts / 2),
 };
 

@@ -21,6 +21,7 @@ export async function readShard<Request extends { readonly shard: GroupId; reado
 ): Promise<(Response & { readonly node: NodeId }) | null> {
   const readFrom = async (node: NodeId) => {
     const result = await retry.request(node, method, (timeoutMs) => ({ ...request, timeoutMs }) as unknown as Request);
+    if (result.kind === 'lost') leaders.invalidate(request.shard, node);
     return result.kind === 'reply' && result.value !== null ? { ...result.value, node } : null;
   };
   const { shard } = request;

@@ -40,6 +40,7 @@ import { type PartRequest, type PartResponse, readPartMethod } from './part-read
 const RETRY: RetryPolicy = {
   delayMs: 20,
   maxDelayMs: 100,
+  leavesFrozenPeer: true,
   attemptMs: (timeouts) => 1_000 * 2 ** Math.floor(timeouts / 2),
 };
 
