@@ -38,10 +38,15 @@ export function checkedHolder(key: Buffer, stored: Stored): string {
  */
 export function checkNotLock(context: ClientContext, op: OpName, key: Buffer, stored?: Stored | null): void {
   if (ALLOWED_ON_LOCK[op]) return;
-  const lease = stored && lockHolderOf(stored.value, stored.lease) !== null ? stored.lease : ownLeaseOf(context, key);
+  const isStoredLock = stored && lockHolderOf(stored.value, stored.lease) !== null;
+  const lease = isStoredLock ? stored.lease : ownLeaseOf(context, key);
   if (lease === undefined) return;
   const { code, detail } = writeToHeldLock(key, lease);
-  throw clientError(code, detail);
+  // The client has not asked the cluster, and learns that its lock was broken only when it next renews the lease.
+  throw clientError(
+    code,
+    isStoredLock ? detail : `this client has not released its lock, so as far as it knows, ${detail}`,
+  );
 }
 
 /** Throws `conflict` for a lock of this client. Its value is valid JSON, which the caller would take for the record. */
