@@ -11,6 +11,7 @@ const VIEW = {
   cluster_id: 'c',
   epoch: 1,
   nodes: [],
+  rebuilds: [],
   shards: [{ id: 's1', slots: '0-16383', slot_count: 16_384, members: [], leader: 'n1', term: 1 }],
   controller: { leader: 'n1', term: 1, members: ['n1'] },
 };
