@@ -219,7 +219,7 @@ export class NodeHealth {
   /** True if a member reports that it knows no leader of the group. False if its heartbeats do not arrive. */
   isLeaderless(node: NodeId, group: GroupId): boolean {
     const { self, liveness } = this.#options;
-    if (node === self) return !this.#knowsLeader(group);
+    if (node === self) return !this.knowsLeader(group);
     return liveness.lastHeartbeat(node)?.leaderless?.includes(group) === true && liveness.isHealthy(node);
   }
 
@@ -247,17 +247,19 @@ export class NodeHealth {
     fatal(new DiskStalledError(`disk stalled: no progress for ${stallTimeoutMs} ms (disk.stall_timeout_ms)`));
   }
 
-  #knowsLeader(group: GroupId): boolean {
+  /** True if this node has a replica of the group, and that replica knows a leader. */
+  knowsLeader(group: GroupId): boolean {
     return (this.#options.host.get(group)?.leaderNode ?? null) !== null;
   }
 
   #findLeaderless(): void {
     const { self, maps } = this.#options;
     const groups = maps.map === null ? [] : groupsOf(maps.map).map(([group]) => group);
-    this.#leaderless = groups.filter((group) => maps.membersOf(group).includes(self) && !this.#knowsLeader(group));
+    this.#leaderless = groups.filter((group) => maps.membersOf(group).includes(self) && !this.knowsLeader(group));
   }
 
-  #reachesMajority(group: GroupId): boolean {
+  /** True if a majority of the group's members respond to this node, directly or through a relay. */
+  reachesMajority(group: GroupId): boolean {
     const members = this.#options.maps.membersOf(group);
     return 2 * members.filter((node) => this.#options.liveness.responds(node)).length > members.length;
   }
@@ -267,7 +269,7 @@ export class NodeHealth {
     const { maps, liveness } = this.#options;
     const knowsLeader = (node: NodeId): boolean =>
       liveness.silentForMs(node) < EVIDENCE_MS && liveness.lastHeartbeat(node)!.leaderless?.includes(group) !== true;
-    return this.#reachesMajority(group) && maps.membersOf(group).some(knowsLeader);
+    return this.reachesMajority(group) && maps.membersOf(group).some(knowsLeader);
   }
 
   #findProblems(): Problem[] {
@@ -316,7 +318,7 @@ export class NodeHealth {
     const progress = this.#progress.get(replica) ?? { mark: 0, markedMs: nowMs, isLagging: false, ledMs: nowMs };
     this.#progress.set(replica, progress);
     this.#updateLag(replica, progress);
-    const hasLeader = this.#knowsLeader(group);
+    const hasLeader = this.knowsLeader(group);
     if (hasLeader || !this.#isLedElsewhere(group)) progress.ledMs = nowMs;
     if (nowMs - progress.ledMs >= LEADERLESS * this.#unitMs) return 'no_leader';
     return hasLeader && progress.isLagging ? 'lagging' : null;

@@ -113,8 +113,8 @@ export class ShardOutages {
 
   /** True if heartbeats or the local replica show that the shard has no leader now, if only during an election. */
   lacksLeader(shard: GroupId): boolean {
-    const hasReplica = this.#options.host.has(shard);
-    return this.#outages.has(shard) || this.isUnreachable(shard) || (hasReplica && !this.#knowsLeader(shard));
+    const { host, health } = this.#options;
+    return this.#outages.has(shard) || this.isUnreachable(shard) || (host.has(shard) && !health.knowsLeader(shard));
   }
 
   /** True at the first sign of an outage. It may be wrong, so use it only to avoid a shard or to probe it. */
@@ -155,13 +155,13 @@ export class ShardOutages {
    * of service.
    */
   get isIsolated(): boolean {
-    const { rpc, maps, liveness } = this.#options;
+    const { rpc, maps, liveness, health } = this.#options;
     if (maps.map === null) return false;
     const { nodes, shards } = maps.map;
     const reached = nodes.filter(({ id }) => id === rpc.self || (liveness.responds(id) && liveness.isReachable(id)));
     if (2 * reached.length > nodes.length) return false;
     const isStarting = this.#polls < STARTING_POLLS;
-    return !shards.some(({ id }) => this.#knowsLeader(id) || !(isStarting || this.isUnreachable(id)));
+    return !shards.some(({ id }) => health.knowsLeader(id) || !(isStarting || this.isUnreachable(id)));
   }
 
   /**
@@ -214,14 +214,9 @@ export class ShardOutages {
   readonly #isReachable = (node: NodeId): boolean =>
     node === this.#options.rpc.self || this.#options.liveness.isReachable(node);
 
-  #knowsLeader(shard: GroupId): boolean {
-    return (this.#options.host.get(shard)?.leaderNode ?? null) !== null;
-  }
-
   #isMajoritySilent(shard: GroupId): boolean {
-    const { maps, liveness } = this.#options;
-    const members = maps.membersOf(shard);
-    return !this.#knowsLeader(shard) && 2 * members.filter((node) => liveness.responds(node)).length <= members.length;
+    const { health } = this.#options;
+    return !health.knowsLeader(shard) && !health.reachesMajority(shard);
   }
 
   /** Counts polls instead of reading the clock, so that a pause of this process does not look like silent peers. */

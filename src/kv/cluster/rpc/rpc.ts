@@ -183,9 +183,8 @@ export class Rpc {
       this.call(to, method.id, pack(request), timeoutMs, done, span),
     );
     // A node with a stalled disk or a saturated link still answers heartbeats, so those do not make up for a request.
-    this.#suspects[method.id === Method.Hello ? 'heartbeat' : 'request'][result.kind === 'reply' ? 'delete' : 'add'](
-      to,
-    );
+    const suspects = method.id === Method.Hello ? this.#suspects.heartbeat : this.#suspects.request;
+    suspects[result.kind === 'reply' ? 'delete' : 'add'](to);
     if (result.kind !== 'reply') return result;
     const parsed = method.response.safeParse(unpack(result.body));
     return parsed.success ? { kind: 'reply', value: parsed.data } : { kind: 'error', message: 'invalid response' };
