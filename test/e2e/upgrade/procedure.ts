@@ -1,4 +1,4 @@
-/** Upgrades a cluster of an earlier release to this build under load, as docs/operators/operations.md#upgrading describes. */
+/** Upgrades a cluster of an earlier release to this build under load, as docs/operators/upgrading.md describes. */
 import { expect, type TestContext } from 'vitest';
 import { NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
 import { hasValkey, NEEDS_VALKEY } from '../../support/valkey.js';

@@ -359,7 +359,7 @@ class Operator {
     }
   }
 
-  /** Follows "When nothing makes progress" in docs/operators/operations.md. */
+  /** Follows "When nothing makes progress" in docs/operators/failures.md. */
   async #makeHealthy(): Promise<void> {
     this.#note('make healthy');
     if ((await this.#latestPlan())?.state === 'paused') await this.#control(this.#random.pick(['resume', 'cancel']));
