@@ -39,7 +39,7 @@ it('brings back a prefix as it was just before its deletion', async () => {
     /missing: 2000 keys\n.*and 1900 more.*changed: 1 key\n {2}users\/large\n$/s,
   );
   expect(await outputOf(cluster, [...undo, '--keep-existing'], env)).toContain(
-    `restored 2000 keys as of ${created}, kept 1 existing key\n`,
+    `restored 2000 keys as of ${created}, kept 1 existing key\nmissing before this restore: 2000 keys\n`,
   );
   expect(await follower.stop('SIGTERM')).toBe(0);
 

@@ -41,11 +41,14 @@ function summaryOf({ dryRun, exact }: Arguments, counts: PrefixCounts, created: 
   return parts.join(', ') + (counts.unchanged > 0 ? `; ${plural(counts.unchanged, 'key')} did not differ` : '');
 }
 
-function findingLines({ exact, keepExisting }: Arguments, counts: PrefixCounts, samples: Map<Finding, Buffer[]>) {
+function findingLines(args: Arguments, counts: PrefixCounts, samples: Map<Finding, Buffer[]>) {
+  const { exact, keepExisting, dryRun } = args;
+  // After a restore, a bare "missing" would read as if the keys were still missing.
+  const when = dryRun ? '' : ' before this restore';
   const titles: [Finding, string][] = [
-    ['missing', 'missing'],
-    keepExisting ? ['kept', 'changed, but kept because of --keep-existing'] : ['changed', 'changed'],
-    ['added', exact ? 'added since' : 'added since, and kept without --exact'],
+    ['missing', `missing${when}`],
+    keepExisting ? ['kept', 'changed, but kept because of --keep-existing'] : ['changed', `changed${when}`],
+    ['added', exact ? `added${when || ' since'}` : 'added since, and kept without --exact'],
     ['expired', "skipped because the backup's value has expired"],
     ['leased', 'skipped because of a lease, then or now'],
     ['conflict', 'skipped because of a write since the comparison'],
