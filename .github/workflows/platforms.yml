@@ -26,4 +26,4 @@ jobs:
       - run: npx vitest run test/e2e/platforms
       - run: npm test
       - if: runner.os == 'macOS'
-        run: brew install redis && npx vitest run test/e2e/readme-tour
+        run: brew install redis && npx vitest run test/e2e/walks

@@ -6,6 +6,7 @@ import { EXIT } from '../../src/kv/chaos/report/verdict.js';
 import { until } from '../../src/kv/chaos/support/until.js';
 import { WORKLOADS } from '../../src/kv/chaos/workloads/registry.js';
 import { temporaryDirectory } from '../support/temporary-directory.js';
+import { walkIn } from '../support/walks.js';
 import { chaos, eventsIn, RELAXED, startChaos } from './run-command.js';
 
 function readProc(pid: string, name: string): string {
@@ -94,6 +95,15 @@ describe('quorate chaos', () => {
       code: EXIT.usage,
       stderr: expect.stringContaining('invalid JSON'),
     });
+  }, 480_000);
+
+  it("passes with the README's command", async () => {
+    const [step, ...others] = walkIn('README.md', '### Break it');
+    expect([step!.expected, others]).toEqual([['PASSED'], []]);
+    const args = step!.commands.replace('npx quorate chaos ', '').split(' ');
+    const { code, stdout } = await chaos([...args, `--out=${temporaryDirectory()}`]);
+    expect(code, stdout).toBe(EXIT.ok);
+    expect(stdout).toMatch(/\nreport: .*\nPASSED/s);
   }, 480_000);
 
   it.each([
