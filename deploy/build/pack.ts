@@ -14,6 +14,9 @@ const ROOT = join(import.meta.dirname, '../..');
 const OUT = resolve(process.argv[2] ?? 'release');
 const STAGING = mkdtempSync(join(tmpdir(), 'quorate-pack-'));
 
+/** The README and what it links to. The project has no web site, so a reader of the package has no other copy. */
+const DOCUMENTS = ['README.md', 'CHANGELOG.md', 'CONTRIBUTING.md', 'SECURITY.md', 'LICENSE', 'docs'];
+
 /** The fields of a CycloneDX document that are used here. A `bom-ref` is `name@version`. */
 interface Sbom {
   components: { 'bom-ref': string; scope: string; properties: { name: string; value: string }[] }[];
@@ -34,7 +37,7 @@ function stage(name: string, contents: Record<string, string>): string {
 }
 
 function stageServer(): string {
-  const paths = ['dist', 'deploy', 'README.md', 'CHANGELOG.md', 'LICENSE', 'package-lock.json', '.npmrc'];
+  const paths = ['dist', 'deploy', ...DOCUMENTS, 'package-lock.json', '.npmrc'];
   const directory = stage('quorate', Object.fromEntries(paths.map((path) => [path, path])));
   const { packages } = JSON.parse(readFileSync(join(ROOT, 'package-lock.json'), 'utf8'));
   const { scripts, devDependencies, overrides, allowScripts, ...published } = root;

@@ -1,6 +1,6 @@
 /** Packs Quorate and uses it from a project that has only its runtime dependencies. */
 
-import { cpSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { parse } from 'yaml';
@@ -36,6 +36,12 @@ test('has checksums, one version, and nothing to build', async () => {
   expect(read('CHANGELOG.md')).toContain(`\n## ${version} - `);
   expect(JSON.parse(read('package.json'))).not.toHaveProperty('scripts');
   expect(readdirSync(join(DIST, '../deploy'))).toEqual(expect.arrayContaining(['quorate@.service', 'monitoring']));
+});
+
+test('contains every page and picture that its README links to', () => {
+  const links = read('README.md').match(/(?<=\]\()[\w./-]+/g)!;
+  expect(links).toContain('docs/images/how-it-works.svg');
+  expect(links.filter((link) => !existsSync(join(DIST, '..', link)))).toEqual([]);
 });
 
 test('lists installed libraries in the shrinkwrap, and bundled ones too in the SBOM', () => {

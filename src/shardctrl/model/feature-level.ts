@@ -13,7 +13,7 @@ export const LEVEL_2 = 2;
 /** The level of everything replicated that was added after release 0.4.0, up to 0.5.0. */
 export const LEVEL_3 = 3;
 
-/** The level of everything replicated that was added after release 0.5.0. */
+/** The level of everything replicated that was added after release 0.5.0, up to 0.6.0. */
 export const LEVEL_4 = 4;
 
 /** The highest level that this build supports. A release that adds anything replicated raises it by one. */
