@@ -1,4 +1,4 @@
-/** The mutable state shared by the modules of the core (Raft paper, Figure 2), and the transitions between roles. */
+/** The mutable state shared by the modules of the core (Figure 3.1), and the transitions between roles. */
 
 import { DivergedError } from './errors.js';
 import { Leadership } from './leadership/leadership.js';
@@ -51,8 +51,8 @@ export class CoreState {
   /** Remaining election attempts with a short timeout. */
   fastElections = 0;
   /**
-   * Set if TimeoutNow arrived while a committed membership change was not applied. The campaign starts once it is,
-   * because votes must be counted under the current configuration.
+   * Set if TimeoutNow arrived while a committed membership change was not applied yet. The campaign starts when the
+   * change has been applied, because votes must be counted under the current configuration.
    */
   campaignWhenApplied = false;
   /** See `RaftCore.deferCommits`. */
@@ -82,6 +82,7 @@ export class CoreState {
     this.randomizeElectionTimeout();
   }
 
+  /** Replicas with equal timeouts would campaign together and split the vote again and again (section 3.4). */
   randomizeElectionTimeout(): void {
     const { electionTicks, random } = this.options;
     this.electionTimeout = electionTicks + Math.floor(random() * electionTicks);
@@ -92,8 +93,9 @@ export class CoreState {
   }
 
   /**
-   * Advances the election timer and returns true if it has expired. Without a leader, the timer pauses during disk
-   * writes; otherwise disks slower than the timeout would prevent any election from finishing.
+   * Advances the election timer and returns true if it has expired. While no leader is known, the timer pauses during
+   * disk writes, which is our addition. Section 3.9 assumes that a write takes much less than the timeout; on a slower
+   * disk, every election would time out before its votes are durable.
    */
   tickElection(): boolean {
     if (this.role === 'candidate') this.candidateTicks++;
@@ -137,7 +139,10 @@ export class CoreState {
     return this.role === 'leader' && this.log.termOrZero(this.log.commit) === this.term;
   }
 
-  /** A new leader does not know the commit index yet, but it cannot be past the first entry of its term. */
+  /**
+   * An upper bound on the commit index. A new leader does not know yet which entries of earlier terms are committed,
+   * but all of them precede the no-op that starts its term.
+   */
   get commitBound(): number {
     return Math.max(this.log.commit, this.leading?.firstOwn ?? 0);
   }
@@ -145,8 +150,8 @@ export class CoreState {
   // ---- Role transitions
 
   /**
-   * Resets everything that belongs to one role. The vote is cleared only with a new term, since a replica that steps
-   * down within a term could otherwise vote twice in it.
+   * Resets everything that belongs to one role. The vote is cleared only when the term changes (section 3.4). A
+   * candidate that steps down within its term has voted for itself, and could otherwise vote a second time.
    */
   #enter(newTerm: Term, leader: ReplicaId): void {
     if (newTerm !== this.term) {
@@ -169,7 +174,7 @@ export class CoreState {
     if (leader !== NO_REPLICA) this.fastElections = 0;
   }
 
-  /** Starts a PreVote round (section 9.6). The term and the vote stay, so losing the round disturbs nobody. */
+  /** Starts a PreVote round (section 9.6). Term and vote do not change, so a lost round has no effect on the group. */
   becomePreCandidate(): void {
     if (this.role === 'leader') throw new Error('invariant: the leader starts a pre-vote');
     this.#enter(this.term, NO_REPLICA);
@@ -200,8 +205,9 @@ export class CoreState {
   }
 
   /**
-   * Starts leading with a no-op. Entries of earlier terms can be committed only through one of the current term
-   * (section 3.6.2), and reads must wait for that.
+   * Starts leading, and appends a no-op (section 6.4). A leader commits the entries of earlier terms only by committing
+   * an entry of its own term (section 3.6.2). Without the no-op, those entries would stay uncommitted until a client
+   * writes, and reads and membership changes would wait just as long.
    */
   becomeLeader(): void {
     if (this.role !== 'candidate' || this.vote !== this.id)
@@ -213,7 +219,7 @@ export class CoreState {
     this.leading = new Leadership(this.options, this.conf, firstOwn, this.candidateTicks);
     const self = this.leading.self;
     if (self !== undefined) {
-      // The leader counts towards a quorum only with what its own disk holds, like any other member.
+      // The leader counts towards a quorum only with the entries that are durable on its disk (section 10.2.1).
       self.match = this.log.stable;
       self.becomeReplicate();
       self.next = firstOwn + 1;
@@ -221,14 +227,20 @@ export class CoreState {
     this.appendOwn(EntryKind.Noop, NO_DATA);
   }
 
-  /** Appends a new entry as the leader. For `isAwaited`, see `RaftCore.propose`. */
+  /**
+   * Appends a new entry as the leader. A leader only ever adds to its log (section 3.5), so an index and a term
+   * identify one entry in the whole group. For `isAwaited`, see `RaftCore.propose`.
+   */
   appendOwn(kind: Kind, data: Uint8Array, isAwaited = true): void {
     if (this.role !== 'leader') throw new Error(`invariant: a ${this.role} creates an entry`);
     this.log.append({ term: this.term, index: index(this.log.last + 1), kind, data });
     if (isAwaited) this.leadership.awaitedIndex = this.log.last;
   }
 
-  /** Records a message from the leader of the current term. */
+  /**
+   * Records a message from the leader of the current term. A candidate of that term has lost, and becomes a follower
+   * (section 3.4). A second leader in one term proves that some member has voted twice, so the replica stops.
+   */
   onLeaderMessage(from: ReplicaId): void {
     if (this.leader === from && this.role === 'follower') {
       this.restartElectionTimer();
@@ -242,7 +254,8 @@ export class CoreState {
 
   /**
    * Clears the leader after its process has exited. An election starts within a few ticks and is retried quickly, since
-   * other members may notice the exit later.
+   * other members may notice the exit later. This shortcut is not in the dissertation. A false report can at worst
+   * cause a needless election, because safety does not depend on timing (section 3.9).
    */
   forgetLeader(): void {
     if (this.role !== 'follower' || this.leader === NO_REPLICA) return;

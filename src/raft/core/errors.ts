@@ -1,4 +1,7 @@
-/** Evidence that a disk has lost synced data. Either error stops the replica, also across restarts. */
+/**
+ * Evidence that a disk has lost synced data, which Raft assumes never happens (section 3.8). Either error stops the
+ * replica, also across restarts.
+ */
 
 /** The log lacks entries that this replica has acknowledged, for example because its disk was restored from a copy. */
 export class LostEntriesError extends Error {

@@ -83,6 +83,10 @@ export interface AppendRejection extends Header<'AppendResponse'> {
   readonly hintTerm: Term;
 }
 
+/**
+ * Keeps followers from starting an election (section 3.4). In the dissertation, a heartbeat is an Append without
+ * entries. As in etcd, ours is a message of its own that does not compare the logs, so it may overtake Appends.
+ */
 export interface Heartbeat extends Header<'Heartbeat'> {
   /** The leader's commit index, capped at what the follower has acknowledged. */
   readonly commit: Index;

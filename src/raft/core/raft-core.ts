@@ -114,8 +114,8 @@ export class RaftCore {
   }
 
   /**
-   * Leader only: no change is pending and a majority durably knows the current configuration. Until then, removed
-   * members may still be needed for an election.
+   * Leader only: no change is pending, and a majority has stored that the latest change is committed. Until then,
+   * removed members may still be needed for an election (membership.ts).
    */
   get confSettled(): boolean {
     return isSettled(this.#core);
@@ -258,6 +258,7 @@ export class RaftCore {
     const core = this.#core;
     const lead = core.leading;
     if (lead === null) return { ok: false, reason: 'not_leader' };
+    // During a transfer the log must stop growing, or the target might never hold all of it (section 3.10).
     if (lead.transferTo !== NO_REPLICA) return { ok: false, reason: 'transferring' };
     const { log } = core;
     let bytes = 0;
@@ -309,7 +310,10 @@ export class RaftCore {
     reportSnapshot(this.#core, id, ok, at);
   }
 
-  /** Reports that all Readys up to `seq` are durable. */
+  /**
+   * Reports that all Readys up to `seq` are durable. Only now do their entries and this replica's own vote count
+   * towards a quorum (section 3.8).
+   */
   persisted(seq: number): void {
     const core = this.#core;
     const { log, writes } = core;
@@ -333,7 +337,8 @@ export class RaftCore {
   }
 
   /**
-   * Discards entries up to `to`, which must be applied. Followers that need them get a snapshot.
+   * Discards entries up to `to` (section 5.1). They must be applied, and the applied state must be durable, because it
+   * is then the only local record of them. Followers that need them get a snapshot.
    * @param retainAfter The driver can still read the entries after this index, and passes them to `sendRetained`.
    */
   compact(to: Index, retainAfter = to): void {
@@ -386,7 +391,8 @@ export class RaftCore {
       messagesAfterAppend = afterAppend;
     } else if (afterAppend.length > 0) {
       // This Ready writes nothing, but its messages may acknowledge entries or repeat a vote that an earlier Ready is
-      // still writing. They wait for those writes.
+      // still writing. The messages wait for those writes, or a duplicated request would get a response that a crash
+      // could make untrue.
       if (core.writes.idle) outbox.sendAll(afterAppend);
       else core.writes.defer(afterAppend);
     }
@@ -406,8 +412,16 @@ export class RaftCore {
   }
 
   /**
-   * Returns the hard state if it must be written. Term and vote are written whenever they change. A lost commit index
-   * can be learned again from the leader, so it is not worth a sync of its own and goes only with other data.
+   * Returns the hard state if it must be written.
+   *
+   * Term and vote are written whenever they change (section 3.8). A replica that forgot its vote in a restart could
+   * vote for a second candidate in the same term. A replica that forgot its term would accept entries from a deposed
+   * leader.
+   *
+   * Section 3.8 does not store the commit index, which can be learned again from the leader. We must store it, because
+   * our membership changes take effect only after their commit: a replica that stores a change must also store that the
+   * previous change is committed (membership.ts). Writing the commit index along with entries is enough for that, so it
+   * never gets a sync of its own.
    */
   #takeHardState(withOthers: boolean): HardState | null {
     const { term, vote } = this.#core;

@@ -1,4 +1,4 @@
-/** Handles an incoming message: applies the term rules (Raft paper, Figure 2), then dispatches by type. */
+/** Handles an incoming message: applies the term rules (section 3.3), then dispatches by type. */
 
 import type { CoreState } from './core-state.js';
 import {
@@ -18,8 +18,8 @@ import { handleAppendResponse, handleHeartbeatResponse } from './replication/rep
 import { index, NO_REPLICA } from './types.js';
 
 export function step(core: CoreState, incoming: Message): void {
-  // A node whose replica is rebuilt gets a new replica id. Messages for the old id assume its log and its votes, so
-  // they are dropped, as are those with an impossible sender.
+  // A rebuilt replica gets a new id (section 3.8). A message for the old id relies on entries and votes that the new
+  // replica does not have, so it is dropped. So is a message with an impossible sender.
   if (incoming.to !== core.id || incoming.from === core.id || incoming.from === NO_REPLICA) return;
   if (incoming.term > core.term && !acceptHigherTerm(core, incoming)) return;
   if (isVoteRequest(incoming) || isVoteResponse(incoming)) learnCommitted(core, incoming);
@@ -30,22 +30,31 @@ export function step(core: CoreState, incoming: Message): void {
 const isFromLeader = (type: MessageType): boolean =>
   type === MessageType.Append || type === MessageType.Heartbeat || type === MessageType.InstallSnapshot;
 
-/** Returns false if the message must be ignored. */
+/**
+ * Handles a term above ours: the replica adopts it and becomes a follower, whatever its role was (section 3.3). The
+ * later term may already have a leader, so a leader or candidate of our term is out of date. There are two exceptions,
+ * leader stickiness and PreVote. Returns false if the message must be ignored.
+ */
 function acceptHigherTerm(core: CoreState, incoming: Message): boolean {
   const { type } = incoming;
   if (isVoteRequest(incoming) && ignoresVoteRequest(core, incoming)) return false;
-  // A pre-vote request and its grant carry a term that has not begun; adopting it would defeat the purpose of PreVote.
-  // A rejection carries the sender's actual term, which we adopt as usual.
+  // A pre-vote request and its grant carry a term that has not begun. Adopting that term would depose the leader, which
+  // PreVote exists to prevent (section 9.6). A rejection carries the sender's actual term, which we adopt as usual.
   if (type === MessageType.PreVote || (type === MessageType.PreVoteResponse && !incoming.reject)) return true;
   core.becomeFollower(incoming.term, isFromLeader(type) ? incoming.from : NO_REPLICA);
   return true;
 }
 
+/**
+ * A message of an earlier term never adds an entry or wins a vote (section 3.3). Otherwise a deposed leader could
+ * overwrite its successor's entries, or commit an entry with the help of a replica that has already voted for a
+ * candidate without that entry. Leaders and candidates get a response with the current term.
+ */
 function handleLowerTerm(core: CoreState, incoming: Message): void {
   if (isFromLeader(incoming.type)) {
     // Our term can exceed that of a working leader, if we started an election just before a partition. We then ignore
-    // the leader, and its followers ignore our vote requests while they hear from it. This response tells it our term,
-    // so that it steps down. Index 0 acknowledges nothing.
+    // the leader, and its followers ignore our vote requests, so we could never rejoin. This response carries our term,
+    // which makes the leader step down. Index 0 acknowledges nothing.
     core.outbox.send({
       type: MessageType.AppendResponse,
       from: core.id,
@@ -56,8 +65,8 @@ function handleLowerTerm(core: CoreState, incoming: Message): void {
       defersCommits: false,
     });
   } else if (isVoteRequest(incoming)) {
-    // A replica with a longer log but a lower term may be the only one that can win. The rejection tells it our term;
-    // without it, neither of us would ever be elected.
+    // The sender may have the most up-to-date log, and so be the only replica that can win. Its pre-votes fail as long
+    // as its term is behind ours, so the rejection tells it our term. Otherwise the group might never elect a leader.
     rejectVote(core, incoming);
   }
 }

@@ -1,7 +1,4 @@
-/**
- * Data types of the Raft core. Names follow etcd-io/raft and Ongaro's dissertation, "Consensus: Bridging Theory and
- * Practice" (2014). Section numbers in this folder refer to the dissertation.
- */
+/** Data types of the Raft core. Names follow etcd-io/raft and Ongaro's dissertation, whose sections are cited here. */
 
 declare const brand: unique symbol;
 
@@ -13,7 +10,10 @@ export type Index = number & { readonly [brand]: 'index' };
 export const term = (n: number): Term => n as Term;
 export const index = (n: number): Index => n as Index;
 
-/** Identifies a member within its group. Never reused: a rebuilt replica gets a new id. */
+/**
+ * Identifies a member within its group. An id is never reused, and a rebuilt replica gets a new one (section 3.8).
+ * Under its old id, it would be trusted to remember the votes and entries that it has lost.
+ */
 export type ReplicaId = number;
 /** A node's name, such as `n1`. */
 export type NodeId = string;
@@ -27,7 +27,7 @@ export const EntryKind = {
   Command: 0,
   /** An encoded `ConfChange` (confchange-codec.ts). */
   ConfChange: 1,
-  /** An empty entry, such as the one that starts a leader's term (section 6.4). */
+  /** An empty entry. One starts each leader's term (`CoreState.becomeLeader`). */
   Noop: 2,
 } as const;
 export type EntryKind = (typeof EntryKind)[keyof typeof EntryKind];
@@ -39,7 +39,10 @@ export interface Entry {
   readonly data: Uint8Array;
 }
 
-/** Raft's persistent state, plus the commit index as a hint for restarts. */
+/**
+ * What a replica stores besides its entries. Term and vote are Raft's persistent state (section 3.8). The stored commit
+ * index may lag behind the real one; see `RaftCore.#takeHardState`.
+ */
 export interface HardState {
   readonly term: Term;
   readonly vote: ReplicaId;
@@ -79,7 +82,10 @@ export interface ConfChange {
   readonly transition: 'auto' | 'joint_implicit' | 'joint_explicit';
 }
 
-/** The last entry included in a snapshot, and the configuration at that entry. */
+/**
+ * The last entry included in a snapshot, and the configuration at that entry (section 5.1). The next Append is checked
+ * against the index and term, and the entries that produced the configuration may be gone.
+ */
 export interface SnapshotMeta {
   readonly index: Index;
   readonly term: Term;

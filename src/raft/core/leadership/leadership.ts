@@ -27,10 +27,10 @@ export class Leadership {
   transferTo: ReplicaId = NO_REPLICA;
   transferElapsed = 0;
   timeoutNowSent = false;
-  /** The commit index at `diskMarkedAt`, which the local disk must reach in time (slow-disk.ts). */
+  /** The commit index at `diskMarkedAt`. The leader steps down if its disk is too slow to reach it (slow-disk.ts). */
   diskMark = 0;
   diskMarkedAt = 0;
-  /** The last index at `latencyMarkedAt`. `quorumTicks` is how long the previous such index took to commit. */
+  /** The last index at `latencyMarkedAt`. `quorumTicks` is how long the previous mark took to commit. */
   latencyMark = 0;
   latencyMarkedAt = 0;
   quorumTicks = 0;
@@ -52,8 +52,8 @@ export class Leadership {
     this.settlesAt = firstOwn;
     this.caughtUpMark = this.nextCaughtUpMark = firstOwn;
     this.setConf(conf, firstOwn);
-    // `setConf` has given every member one election timeout to respond before CheckQuorum fails. None has responded
-    // yet, though, so none may be sent a snapshot or chosen as a successor.
+    // `setConf` has marked every member as active, which gives it one election timeout before CheckQuorum fails. No
+    // member has really responded yet, though, so it must not be sent a snapshot or chosen as a successor.
     for (const member of this.members) member.recentActive = member.id === this.#self;
   }
 
@@ -89,7 +89,7 @@ export class Leadership {
     this.outgoing = resolve(conf.outgoing);
   }
 
-  /** The highest index that a quorum holds. */
+  /** The highest index that is durable on a quorum. Learners do not count (section 4.2.1). */
   quorumIndex(): number {
     return committedIndex(this.voters, this.outgoing);
   }
@@ -112,7 +112,13 @@ export class Leadership {
     return committedIndex(acks(this.voters), acks(this.outgoing));
   }
 
-  /** CheckQuorum (section 6.2): true if a quorum has responded within the last election timeout. */
+  /**
+   * CheckQuorum (section 6.2): true if a quorum has responded within the last election timeout. Otherwise the leader
+   * steps down. A leader without a quorum cannot commit, so its clients would wait forever, and its heartbeats would
+   * keep the followers that it still reaches from voting for a successor (section 4.2.3).
+   *
+   * Reads do not rely on this check: a deposed leader can pass it until the timeout ends (reads.ts).
+   */
   checkQuorum(): boolean {
     const { now } = this;
     const { electionTicks } = this.#options;
@@ -127,8 +133,8 @@ export class Leadership {
   }
 
   /**
-   * Advances `caughtUpMark`. A lag below one election timeout counts as caught up (section 4.2.1), because a member
-   * with a slow disk or link is always a few heartbeats behind.
+   * Advances `caughtUpMark`. As in section 4.2.1, a learner counts as caught up if it lags by less than about an
+   * election timeout. Requiring the whole log would never promote a learner while writes continue.
    */
   markCaughtUp(commit: number): void {
     if (2 * (this.now - this.caughtUpMarkedAt) < this.#options.electionTicks) return;

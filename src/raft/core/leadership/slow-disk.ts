@@ -1,10 +1,10 @@
 /**
  * Makes a leader step down when its disk is much slower than the quorum's. Entries are applied only once they are
- * locally durable, so such a leader delays every client.
+ * locally durable, so such a leader delays every client. This rule is ours, and safety does not depend on it.
  *
- * The disk is compared with the commit index, because stepping down does not help if all disks are slow or full. An
- * equally slow disk can lag by a whole write, so the limit is twice the quorum's latency, and at least an election
- * timeout.
+ * The leader compares its durable index with the commit index, not with a fixed time, because stepping down does not
+ * help if all disks are slow or full. A disk that is as slow as the others can still lag by a whole write, so the
+ * allowed lag is twice the time that the quorum takes to commit, and at least an election timeout.
  */
 
 import type { CoreState } from '../core-state.js';
@@ -27,8 +27,8 @@ export function checkSlowDisk(core: CoreState, lead: Leadership): boolean {
     lead.diskMarkedAt = lead.now;
     return false;
   }
-  // If all disks have just become slow, the last complete measurement is from before that. The unfinished one shows
-  // how long the quorum took to reach `diskMark`. Later time does not count: the quorum may be waiting for this disk.
+  // If all disks have just become slow, `lead.quorumTicks` still dates from when they were fast. The measurement in
+  // progress is used too, but only up to `diskMarkedAt`: since then, the quorum may have been waiting for this disk.
   const quorumTicks = Math.max(lead.quorumTicks, lead.diskMarkedAt - lead.latencyMarkedAt);
   if (lead.now - lead.diskMarkedAt < Math.max(options.electionTicks, 2 * quorumTicks)) return false;
   const successor = mostUpToDateVoter(core, lead);

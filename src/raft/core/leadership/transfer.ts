@@ -1,6 +1,7 @@
 /**
  * Leadership transfer (section 3.10). The leader rejects proposals, waits for the target to catch up, then sends
- * TimeoutNow. It aborts the transfer after one election timeout.
+ * TimeoutNow. The target wins an ordinary election, so a transfer cannot violate safety, even if TimeoutNow arrives
+ * late.
  */
 
 import type { CoreState } from '../core-state.js';
@@ -26,8 +27,8 @@ export function transferLeader(core: CoreState, to: ReplicaId): TransferResult {
 }
 
 /**
- * Sends TimeoutNow once the target holds the whole log. With a shorter log it could lose the election, which would
- * depose this leader without a successor.
+ * Sends TimeoutNow once the target holds the whole log. With a shorter log, the target could fail the election
+ * restriction. Its higher term would still depose this leader, and leave the group without one.
  */
 export function maybeSendTimeoutNow(core: CoreState): void {
   const lead = core.leading;
@@ -37,7 +38,10 @@ export function maybeSendTimeoutNow(core: CoreState): void {
   core.outbox.send({ type: MessageType.TimeoutNow, from: core.id, to: lead.transferTo, term: core.term });
 }
 
-/** Returns true if the transfer has just timed out. */
+/**
+ * Aborts a transfer after one election timeout (section 3.10), or a target that has crashed would block proposals
+ * forever. Returns true if the transfer has just been aborted.
+ */
 export function tickTransfer(core: CoreState, lead: Leadership): boolean {
   if (lead.transferTo === NO_REPLICA) return false;
   lead.transferElapsed++;

@@ -117,7 +117,11 @@ export class LogView {
     return i >= this.#base && i <= this.last && this.termOrZero(i) === t;
   }
 
-  /** Section 3.6.1: the later last term wins; with equal terms, the longer log. */
+  /**
+   * True if a log that ends with this index and term is at least as up to date as ours (section 3.6.1). The later last
+   * term wins; with equal terms, the longer log. Length alone would not do: a deposed leader can have a long log of
+   * uncommitted entries, and lack what its successor has committed.
+   */
   isUpToDate(lastIndex: number, lastTerm: number): boolean {
     return lastTerm > this.lastTerm || (lastTerm === this.lastTerm && lastIndex >= this.last);
   }
@@ -154,7 +158,10 @@ export class LogView {
     if (entry.kind === EntryKind.ConfChange) this.#confIndexes.push(entry.index);
   }
 
-  /** Drops the entries from `from` on. Throws if any is committed. */
+  /**
+   * Drops the entries from `from` on. Throws if any is committed: it may already be applied, and no leader can have a
+   * different entry there (section 3.6.3).
+   */
   truncateFrom(from: number): void {
     if (from <= this.#commit) {
       throw new Error(`invariant: entry ${from} conflicts with the leader's, but is committed (${this.#commit})`);
@@ -172,7 +179,10 @@ export class LogView {
     this.#sliced = NO_ENTRIES;
   }
 
-  /** Returns true if the commit index advanced. */
+  /**
+   * Returns true if the commit index advanced. It never moves back, although a delayed message or a new leader may
+   * report a lower one.
+   */
   commitTo(to: number): boolean {
     if (to <= this.#commit) return false;
     if (to > this.last) throw new LostEntriesError(`commit index ${to} beyond the last entry ${this.last}`);
@@ -202,8 +212,9 @@ export class LogView {
   }
 
   /**
-   * An entry is applied only once it is durable here, even if others have committed it. Otherwise a crash could leave
-   * the applied state ahead of the log.
+   * An entry is applied only once it is committed (section 3.5), because until then a new leader may replace it. We
+   * also wait until it is durable here, even if others have committed it. The applied state is on disk too, and a crash
+   * could otherwise leave it ahead of the log.
    */
   get hasEntriesToApply(): boolean {
     return this.#handedToApply < Math.min(this.#commit, this.#stable);
@@ -273,6 +284,10 @@ export class LogView {
     while (conf.length > 0 && (conf[0] as number) <= this.#applied) conf.shift();
   }
 
+  /**
+   * Discards the entries up to `to`. The term of the last one is kept, because the consistency check of the next Append
+   * and the election restriction may need it (section 5.1).
+   */
   compact(to: number): void {
     if (to > this.#applied) throw new Error(`invariant: compaction to ${to}, but applied only up to ${this.#applied}`);
     if (to <= this.#base) return;

@@ -1,6 +1,7 @@
 /**
- * Computes the configuration that results from a membership change (chapter 4). A single step applies directly, because
- * old and new majorities intersect. Larger changes use joint consensus.
+ * Computes the configuration that results from a membership change. A single step applies directly: when one voter is
+ * added or removed, every old majority shares a voter with every new one (section 4.1). That is not true of larger
+ * changes, which therefore pass through a joint configuration (section 4.3, and quorum.ts).
  */
 import type { ConfChange, ConfChangeStep, ConfState, Member, ReplicaId } from '../types.js';
 
@@ -76,7 +77,8 @@ function applyStep(conf: ConfState, step: ConfChangeStep): ConfState {
       };
     case 'add_learner': {
       const voters = without(conf.voters, step.member.id);
-      // An outgoing voter becomes a learner only when the joint configuration is left.
+      // The outgoing half still needs this voter, so it becomes a learner only when the joint configuration is left.
+      // `learnersNext` comes from etcd.
       if (has(conf.outgoing, step.member.id)) {
         return { ...conf, voters, learnersNext: adding(conf.learnersNext, step.member) };
       }

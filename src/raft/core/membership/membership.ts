@@ -1,10 +1,19 @@
 /**
- * Membership changes (chapter 4). One change is pending at a time, and takes effect when its entry is applied.
+ * Membership changes (chapter 4). Quorums are certain to intersect only between consecutive configurations, so no
+ * replica may act under a configuration that is two changes old.
  *
- * The commit index is persisted only along with other writes, so a restarted member can fall back to the previous
- * configuration and need votes from removed members. The leader therefore appends a no-op after changing the voters.
- * Once it commits, a majority durably knows the change and the configuration is "settled". Removed replicas must not be
- * deleted before that.
+ * In section 4.1, a change takes effect as soon as it is in a replica's log. As in etcd, ours takes effect when it is
+ * applied, so a configuration never has to be rolled back. Three rules keep that safe:
+ *
+ * 1. A leader appends a change only after it has applied the previous one (`proposeConfChange`).
+ * 2. An Append carries the commit index, which the follower writes together with the entries. A replica that holds a
+ *    change therefore knows that the previous one is committed, even after a restart.
+ * 3. A replica does not campaign before it has applied the changes that it knows to be committed (`startElection`).
+ *
+ * A replica can still be one change behind. The commit index is written only along with other data, so a restarted
+ * member can fall back to the previous configuration and need votes from removed members. We therefore have the leader
+ * append a no-op after changing the voters. Once the no-op commits, a majority has stored that the change is committed,
+ * and the configuration is "settled". Removed replicas must not be deleted before that.
  */
 
 import { type CoreState, NO_DATA } from '../core-state.js';
@@ -36,14 +45,16 @@ export function proposeConfChange(core: CoreState, change: ConfChange, seenAt: n
   if (lead === null) return reject('not_leader', 'only the leader can change the membership');
   if (lead.transferTo !== NO_REPLICA)
     return reject('transferring', `leadership is being transferred to ${lead.transferTo}`);
-  // An earlier leader may have appended a change that we never received. If we committed another one, that leader could
-  // still be elected with a majority that does not intersect ours. Committing an entry of our term first rules out its
-  // election (Ongaro, "bug in single-server membership changes", raft-dev, July 2015).
+  // An earlier leader may have appended a change that we never received. Its change and ours would start from the same
+  // configuration, but their majorities need not intersect, so that leader could be elected again and overwrite what we
+  // commit. Committing an entry of our term first rules out its election. This rule is a later correction to
+  // section 4.1 (Ongaro, "bug in single-server membership changes", raft-dev, July 2015).
   if (!core.committedInTerm) {
     return reject('term_not_committed', "the leader's first entry of its term is not committed yet");
   }
   const pending = core.log.firstUnappliedConf;
-  // Majorities are certain to intersect only between consecutive configurations, so changes must not overlap.
+  // One change at a time (section 4.1). If D and E were added to {A, B, C} by overlapping changes, A and B would be a
+  // majority of the first configuration while C, D and E are a majority of the last.
   if (pending !== 0) return reject('change_in_progress', `the change at ${pending} is not applied yet`);
   if (seenAt !== null && seenAt !== core.confIndex) {
     return reject('outdated', `the configuration index is ${core.confIndex}, not ${seenAt}`);
@@ -59,7 +70,11 @@ export function proposeConfChange(core: CoreState, change: ConfChange, seenAt: n
   return { ok: true, first: index(core.log.last), term: core.term };
 }
 
-/** Returns the first learner that the change would promote before it has caught up (section 4.2.1). */
+/**
+ * Returns the first learner that the change would promote before it has caught up (section 4.2.1). A voter that lags
+ * enlarges the quorum without helping to reach it: with three voters and an empty fourth, one failure stops all commits
+ * until the fourth has caught up. A replica that is added directly as a voter is not checked.
+ */
 function learnerBehind(core: CoreState, lead: Leadership, change: ConfChange): ReplicaId {
   for (const step of change.steps) {
     if (step.op !== 'add_voter') continue;
@@ -112,8 +127,9 @@ function switchTo(core: CoreState, conf: ConfState): void {
 }
 
 /**
- * A transfer to a departing voter is aborted, unless TimeoutNow was sent and it can still campaign. Its campaign ends
- * this term regardless, and appending more entries would make it lose and leave the group without a leader.
+ * False if the new configuration aborts the transfer, because the target is no longer an incoming voter. The exception
+ * is an outgoing voter that has been sent TimeoutNow. Its campaign will end this term in any case. If we aborted and
+ * appended more entries, it would lose the election and leave the group without a leader.
  */
 function transferContinues({ transferTo, timeoutNowSent }: Leadership, { voters, outgoing }: ConfState): boolean {
   const isTarget = ({ id }: Member): boolean => id === transferTo;
@@ -121,8 +137,9 @@ function transferContinues({ transferTo, timeoutNowSent }: Leadership, { voters,
 }
 
 /**
- * True if the old majority stops being required: the voters change directly, or a joint configuration ends. Additions
- * count too, since two of three voters can form a majority without the old leader.
+ * True if the change needs a no-op to settle: the voters change directly, or a joint configuration ends. An added voter
+ * counts too. When {A, B} becomes {A, B, C}, the group should survive the loss of A, but B still needs A's vote if a
+ * restart takes it back to {A, B}.
  */
 function quorumChanges(before: ConfState, after: ConfState): boolean {
   if (after.outgoing.length > 0) return false;
@@ -132,7 +149,12 @@ function quorumChanges(before: ConfState, after: ConfState): boolean {
   );
 }
 
-/** Steps down after removal (section 4.2.2) and tells an up-to-date voter to campaign immediately. */
+/**
+ * Steps down once the leader has applied a change that leaves it without a vote (section 4.2.2). It keeps leading until
+ * that change is committed, because the remaining voters may be unable to elect a leader on their own before then. In
+ * addition to the dissertation's rule, it sends TimeoutNow to a voter that holds the whole log, which saves the group
+ * an election timeout.
+ */
 function stepDownRemoved(core: CoreState, lead: Leadership): void {
   let successor = NO_REPLICA;
   for (const { id } of core.conf.voters) {
@@ -143,7 +165,11 @@ function stepDownRemoved(core: CoreState, lead: Leadership): void {
   core.becomeFollower(core.term, NO_REPLICA);
 }
 
-/** Appends the entry that leaves a joint configuration or settles a change, if one is due. */
+/**
+ * Appends the entry that leaves a joint configuration or settles a change, if one is due. Leaving is a change like any
+ * other, so it waits until the joint configuration is committed and applied (section 4.3). Any leader does this, so a
+ * change is finished even if the leader that began it has crashed.
+ */
 export function maybeFinishChange(core: CoreState): void {
   const lead = core.leading;
   if (lead === null || lead.transferTo !== NO_REPLICA) return;

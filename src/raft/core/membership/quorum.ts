@@ -1,4 +1,11 @@
-/** Quorum arithmetic. A joint configuration needs a majority of both incoming and outgoing voters (section 4.3). */
+/**
+ * Quorum arithmetic. A joint configuration has two halves, the incoming and the outgoing voters. Elections, commits and
+ * reads all need a majority of each half (section 4.3).
+ *
+ * Replicas switch configurations at different times. If {A, B, C} became {C, D, E} in one step, A and B could decide
+ * under the old configuration while D and E decide under the new. A joint quorum shares a voter with every majority of
+ * either.
+ */
 import type { Member, ReplicaId } from '../types.js';
 
 type VoteResult = 'won' | 'lost' | 'pending';
@@ -59,7 +66,9 @@ function halfResult(half: readonly Member[], votes: ReadonlyMap<ReplicaId, boole
   return isMajority(half.length - no, half.length) ? 'pending' : 'lost';
 }
 
-/** Tallies an election, ignoring votes from non-voters. */
+/**
+ * Tallies an election. Votes from replicas that are not voters in our configuration, such as learners, do not count.
+ */
 export function voteResult(
   voters: readonly Member[],
   outgoing: readonly Member[],

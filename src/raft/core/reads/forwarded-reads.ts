@@ -1,6 +1,7 @@
 /**
- * Batches a follower's ReadIndex requests to the leader. One request is in flight at a time, and is retried until the
- * leader responds or changes. Ids start at a random value, so that a response from before a restart cannot match.
+ * Batches a follower's ReadIndex requests to the leader (section 6.4). One request is in flight at a time, and is
+ * retried until the leader responds or changes. Ids start at a random value. If they started at 0, a delayed response
+ * from before a restart could match a new request, and give it a read index that is too old.
  */
 
 const ID_RANGE = 2 ** 48;

@@ -1,7 +1,7 @@
 /**
  * Batches ReadIndex requests on the leader (section 6.4). A round records the commit index and confirms leadership with
- * a quorum of heartbeats. Requests that arrive during a round wait for the next, because the heartbeats must be sent
- * after the request.
+ * a quorum of heartbeats. A request that arrives during a round waits for the next. The current round's index and
+ * heartbeats are older than the request, so they could miss a write that was acknowledged in between.
  */
 import type { ReplicaId } from '../types.js';
 

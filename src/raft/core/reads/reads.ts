@@ -1,4 +1,14 @@
-/** The ReadIndex protocol (section 6.4): linearizable reads on leaders and followers without a log entry. */
+/**
+ * The ReadIndex protocol (section 6.4): linearizable reads on leaders and followers without a log entry.
+ *
+ * 1. The leader waits until it has committed an entry of its term.
+ * 2. It takes its commit index as the read index.
+ * 3. It confirms with a quorum that it was still the leader after the read arrived.
+ * 4. The replica that serves the read waits until it has applied the read index (runtime/read/pending-reads.ts).
+ *
+ * Without step 3, a partitioned leader would return old values after its successor has acknowledged new writes. We do
+ * not replace that step with a lease (section 6.4.1), which would make linearizability depend on clocks.
+ */
 
 import type { CoreState } from '../core-state.js';
 import type { Leadership } from '../leadership/leadership.js';
@@ -28,8 +38,8 @@ export function startReads(core: CoreState): void {
     if (core.forwarded.due) forwardRead(core, core.forwarded.start());
     return;
   }
-  // A new leader holds all committed entries, but does not know which they are until it has committed one of its own
-  // term. A read at its current commit index could miss an acknowledged write.
+  // A new leader holds all committed entries, but its commit index may be behind its predecessor's until it has
+  // committed an entry of its own term. A read at that commit index could miss an acknowledged write.
   if (!lead.reads.due || !core.committedInTerm) return;
   lead.reads.start(core.log.commit);
   if (lead.isOnlyVoter) respond(core, lead.reads.finish(), lead.reads.index);
@@ -47,8 +57,8 @@ export function retryForwardedRead(core: CoreState): void {
 }
 
 /**
- * Counts a heartbeat response towards the round. A response to an earlier round does not count: it may have been sent
- * before the reads arrived, and another leader may have been elected since.
+ * Counts a heartbeat response towards the round in flight. A response to an earlier round does not count: it may have
+ * been sent before the reads arrived, and another leader may have been elected in between.
  */
 export function countRoundAck(core: CoreState, lead: Leadership, member: MemberProgress, round: number): void {
   if (round === 0 || round !== lead.reads.inFlight) return;
@@ -87,9 +97,10 @@ function respondTo(core: CoreState, follower: ReplicaId, requestId: number, at: 
 /**
  * Responds to a follower's request, or queues it for a round. Rejects it if we are not the leader or the queue is full.
  *
- * The request has our term and was sent after its reads arrived, so it proves what a heartbeat response would: its
- * sender had not voted in a later term by then. If the sender and the leader are a quorum, as among three voters, no
- * round is needed. That halves the round trips of a read on a follower.
+ * Section 6.4 runs a round for every such request; this shortcut is ours. The request has our term and was sent after
+ * its reads arrived, so it proves what a heartbeat response would: its sender had not voted in a later term by then. If
+ * the sender and the leader are a quorum, as among three voters, no round is needed. That halves the round trips of a
+ * read on a follower.
  */
 export function handleReadIndex(core: CoreState, { from, requestId }: ReadIndex): void {
   if (core.leading?.isQuorumWith(from) && core.committedInTerm) respondTo(core, from, requestId, core.log.commit);

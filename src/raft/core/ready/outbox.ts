@@ -1,4 +1,7 @@
-/** Collects messages for the next Ready, separating those that must wait for a durable write (votes, acceptances). */
+/**
+ * Collects messages for the next Ready. Vote requests, granted votes and acceptances state something that must survive
+ * a crash, so they wait for a durable write (section 3.8). Other messages, including pre-votes, are sent at once.
+ */
 import { isAcceptance, type Message } from '../messages.js';
 
 const NO_MESSAGES: readonly Message[] = Object.freeze([]);

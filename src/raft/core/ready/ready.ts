@@ -5,9 +5,11 @@ import type { Entry, HardState, ReadState, ReplicaId, SnapshotMeta } from '../ty
 /**
  * Work for the driver, in this order:
  *
- * 1. Send `messages`.
+ * 1. Send `messages`. They depend on no write, so a leader's Appends travel while it writes the same entries itself
+ *    (section 10.2.1).
  * 2. Write `snapshot`, `entries` and `hardState` to the log atomically, in `seq` order.
- * 3. Once that is durable, send `messagesAfterAppend` and call `persisted(seq)`.
+ * 3. Once that is durable, send `messagesAfterAppend` and call `persisted(seq)`. Doing either earlier lets a crash undo
+ *    a vote or an acknowledgement that has already been counted (section 3.8).
  *
  * Independently, apply `committed` in order and call `applied(index)`.
  */

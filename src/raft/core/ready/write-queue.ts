@@ -1,9 +1,10 @@
 /**
  * Tracks log writes that the driver has not yet reported durable, and the messages waiting for them.
  *
- * A new leader can replace entries while their write is still in flight. When that write completes, it must not count
- * for the new entries at the same indexes, which are not on disk yet. Truncation therefore shrinks the range that
- * pending writes cover.
+ * A replica handles messages while it writes, so a new leader can replace entries whose write is still in flight. The
+ * dissertation does not cover this case. Suppose that entry 5 of term 2 is being written when entry 5 of term 3
+ * replaces it. If the first write marked index 5 as durable, the replica could apply the new entry before storing it,
+ * or count it towards a commit as the next leader. Truncation therefore shrinks the range that pending writes cover.
  */
 import { isAcceptance, type Message } from '../messages.js';
 import type { Term } from '../types.js';

@@ -1,7 +1,8 @@
 /**
- * Compares a follower's log with what the leader's messages reveal about its own. Raft guarantees that a leader holds
- * every committed entry, so none of these checks can fail unless a member has lost synced data. They throw
- * `DivergedError` before anything is acknowledged or overwritten.
+ * Compares a follower's log with what the leader's messages reveal about the leader's log. Raft guarantees that a
+ * leader holds every committed entry (section 3.6.3), so none of these checks can fail unless a member has lost synced
+ * data. The checks are ours: the dissertation assumes that such a member never returns under its old id (section 3.8).
+ * They throw `DivergedError` before anything is acknowledged or overwritten.
  */
 import { DivergedError } from '../errors.js';
 import type { LogView } from '../log/log-view.js';
@@ -22,18 +23,22 @@ export function entryChecksum({ data }: Entry): number {
 export const checksumAt = (log: LogView, at: number): number =>
   at > log.base && at <= log.last ? entryChecksum(log.at(at)) : 0;
 
-/** Checks the leader's entry `at` against the committed entries. Of compacted ones, only the last term is known. */
+/**
+ * Throws if the leader's entry `at`, whose term is `leaderTerm`, contradicts our committed entries. If our entry `at`
+ * is compacted or not committed, the nearest committed entry with a known term is compared instead.
+ */
 export function checkLeaderTerm(log: LogView, at: number, leaderTerm: number): void {
   const ownAt = Math.min(Math.max(at, log.base), log.commit);
   const own = log.termOrZero(ownAt);
-  // Terms never decrease along a log.
+  // Terms never decrease along a log, so an earlier entry cannot have a higher term, nor a later entry a lower one.
   if (at === ownAt ? leaderTerm === own : at < ownAt ? leaderTerm <= own : leaderTerm >= own) return;
   throw conflict(ownAt, own, at, leaderTerm);
 }
 
 /**
- * Checks that all committed entries from `from` on are of the leader's term, as they are in its log. This also covers
- * entries that the leader has compacted or does not have. A `from` of 0 is unknown.
+ * The leader's log has only entries of its own term from index `from` on. Throws if we have committed an entry of
+ * another term there. This needs no entry from the leader, so it also covers entries that the leader has compacted or
+ * does not have. A `from` of 0 means unknown.
  */
 export function checkLeaderTermFrom(log: LogView, from: number, leaderTerm: number): void {
   if (from === 0 || from > log.commit) return;

@@ -1,6 +1,6 @@
 /**
- * Follower side of log replication: handles Append, Heartbeat and InstallSnapshot. Acceptances are sent only after the
- * entries are durable; rejections are sent immediately.
+ * Follower side of log replication (sections 3.5, 5.1): handles Append, Heartbeat and InstallSnapshot. Acceptances are
+ * sent only after the entries are durable; rejections are sent immediately.
  */
 
 import type { CoreState } from '../core-state.js';
@@ -23,8 +23,9 @@ function wellFormed(append: Append): boolean {
 }
 
 /**
- * Acknowledges the log up to `upTo`, once it is durable. The leader counts the acknowledgement towards a commit, so
- * sending it earlier would let a power cut lose a committed entry.
+ * Acknowledges the log up to `upTo`, once it is durable (section 3.8). The leader counts the acknowledgement towards a
+ * commit. If it were sent earlier, a power cut could leave a committed entry on a minority, and the others could elect
+ * a leader without it.
  */
 function accept(core: CoreState, request: Append | InstallSnapshot, upTo: number): void {
   core.outbox.sendAfterAppend({
@@ -43,15 +44,19 @@ export function handleAppend(core: CoreState, append: Append): void {
   if (!wellFormed(append)) return;
   checkLeaderTermFrom(log, append.termStartIndex, append.term);
   checkLeaderTerm(log, append.prevIndex, append.prevTerm);
-  // A delayed Append can start in the compacted part of our log, where entries cannot be compared. Every leader holds
-  // all committed entries, so we acknowledge that part, and it continues from there.
+  // A delayed Append can start in the compacted part of our log, where entries cannot be compared. That part is
+  // committed, and every leader holds all committed entries (section 3.6.3). So we acknowledge up to the compaction
+  // point, and the leader continues from there.
   if (append.prevIndex < log.base) {
     accept(core, append, log.base);
     return;
   }
   // A group's initial configuration is not in its log, so a joining replica cannot learn it from entries. It rejects
-  // every Append, even at index 0, which makes the leader send a snapshot with the configuration.
+  // every Append, even at index 0, which makes the leader send a snapshot with the configuration. This rule is ours.
   const joining = core.conf.voters.length === 0;
+  // The consistency check (section 3.5): entries are accepted only after an entry with the index and term that the
+  // leader names. By induction, two logs that share an entry are equal up to it (Log Matching). Without the check, we
+  // could keep a deposed leader's entry 5, append this leader's entry 6, and apply both when 6 commits.
   if (joining || !log.matches(append.prevIndex, append.prevTerm)) {
     reject(core, append);
     return;
@@ -59,15 +64,22 @@ export function handleAppend(core: CoreState, append: Append): void {
   checkSameEntry(log, append.prevIndex, append.prevChecksum);
   appendEntries(core, append.entries);
   const lastNew = append.prevIndex + append.entries.length;
-  // This Append proves only that our log equals the leader's up to `lastNew`. Later entries may be left from an earlier
-  // leader, and must not be committed by this leader's commit index.
+  // This Append proves that our log equals the leader's only up to `lastNew`, so we commit no further (section 3.5,
+  // Figure 3.1). A later entry may be left from a deposed leader, while the group has committed another at its index.
   log.commitTo(Math.min(append.commit, lastNew));
-  // If the leader's log ended with this Append and we have committed more, either the Append was delayed or the leader
-  // lacks committed entries. Only the leader can tell, from an acknowledgement beyond its log.
+  // Normally we acknowledge only what was compared. If we have committed entries beyond the end of the leader's log,
+  // however, either this Append was delayed or the leader lacks committed entries. We then acknowledge our commit
+  // index, and the leader stops if its log is still shorter (`handleAppendResponse`).
   accept(core, append, append.reachesLogEnd ? Math.max(lastNew, log.commit) : lastNew);
 }
 
-/** Truncates only on a conflict, since a delayed Append must not remove acknowledged entries (section 3.5). */
+/**
+ * Appends the entries that the log lacks. An existing entry with another term conflicts with the leader's, and is
+ * removed with all that follow it (section 3.5). They cannot be committed, or the leader would have them.
+ *
+ * Nothing is removed without a conflict. Suppose that we have acknowledged entries 5 and 6, and a delayed Append with
+ * only entry 5 arrives. Cutting the log after 5 would drop an entry that the leader has counted towards a commit.
+ */
 function appendEntries(core: CoreState, entries: readonly Entry[]): void {
   const { log } = core;
   for (const entry of entries) {
@@ -84,7 +96,7 @@ function appendEntries(core: CoreState, entries: readonly Entry[]): void {
   }
 }
 
-/** Rejects an Append, hinting at the last index where the logs may match. */
+/** Rejects an Append, with a hint at the last index where the logs may match. See `backTrack` in replication.ts. */
 function reject(core: CoreState, append: Append): void {
   const { log } = core;
   const hint = log.lastIndexWithTermAtMost(Math.min(append.prevIndex, log.last), append.prevTerm);
@@ -101,9 +113,12 @@ function reject(core: CoreState, append: Append): void {
 }
 
 /**
- * Applies a heartbeat's commit index, which never exceeds what we acknowledged. Throws if that entry is missing (say,
- * after restoring an old disk image) rather than committing a different one. Only entries of the leader's term can be
- * verified here; older ones are committed through Appends.
+ * Adopts a heartbeat's commit index, which the leader caps at what we have acknowledged. We do not rely on that alone,
+ * because a disk that was restored from an old copy may lack the entry or hold another in its place:
+ *
+ * - If our entry is of the leader's term, it came from this leader, and is committed.
+ * - If we have no such entry, or ours is older although the leader's is of its own term, we have lost data and throw.
+ * - Otherwise the heartbeat does not show whether the entries are equal, and a later Append commits ours.
  */
 function commitFromHeartbeat({ log }: CoreState, { commit, term: leaderTerm, isCommitInTerm }: Heartbeat): void {
   const own = log.termOrZero(commit);
@@ -126,25 +141,28 @@ export function handleHeartbeat(core: CoreState, heartbeat: Heartbeat): void {
   });
 }
 
-/** Restores from a fully received snapshot, unless it is obsolete. */
+/** Handles a fully received snapshot (section 5.1). It replaces the log only if the log lacks its last entry. */
 export function handleInstallSnapshot(core: CoreState, install: InstallSnapshot): void {
   const { log } = core;
   const snapshot = install.snapshot;
   if (snapshot.term > install.term) return;
   checkLeaderTerm(log, snapshot.index, snapshot.term);
-  // Restoring a snapshot at or below the commit index would move the state backwards. One whose configuration lacks
-  // this replica dates from before it was added; the leader sends a newer one.
+  // Restoring a snapshot at or below the commit index would move the state backwards. A snapshot whose configuration
+  // lacks this replica was taken before the replica was added; the leader will send a newer one.
   if (snapshot.index <= log.commit || !isMember(snapshot.conf, core.id)) {
     accept(core, install, log.commit);
     return;
   }
   if (log.matches(snapshot.index, snapshot.term)) {
-    // The log already covers the snapshot and may hold later entries, so only advance the commit index.
+    // The log already holds everything in the snapshot, so only the commit index advances. Discarding the log would
+    // drop later entries that we may have acknowledged.
     log.commitTo(snapshot.index);
     accept(core, install, log.commit);
     return;
   }
-  // The entry at the snapshot's index is missing or conflicts, so the whole log is discarded.
+  // The entry at the snapshot's index is missing or conflicts. Any entries after it follow an entry that was never
+  // committed, so the whole log is discarded. The configuration comes from the snapshot too: we will never apply the
+  // changes that it covers, and would otherwise count votes among outdated members.
   log.restore(snapshot);
   core.writes.restarted();
   core.conf = snapshot.conf;

@@ -17,7 +17,12 @@ type ProgressState = 'probe' | 'replicate' | 'snapshot';
 export class MemberProgress {
   readonly id: ReplicaId;
   readonly inflights: Inflights;
+  /**
+   * The member's log is durable and equal to the leader's up to this index. Every leader starts at 0 (Figure 3.1),
+   * because entries that the member acknowledged in an earlier term may have been replaced since.
+   */
   match = 0;
+  /** The next index to send. It is a guess, which the follower's consistency check corrects (section 3.5). */
   next: number;
   state: ProgressState = 'probe';
   learner = false;
@@ -33,7 +38,7 @@ export class MemberProgress {
   sentTo = 0;
   /** The highest commit index sent. Always below `next`. */
   sentCommit = 0;
-  /** The member reported that nothing there waits for commits, so it can learn of them with the next message. */
+  /** The member has reported that it needs no commit notices. See `RaftCore.deferCommits`. */
   defersCommits = false;
   /** A read on the member may be waiting for entries up to this index. */
   awaitedIndex = 0;
@@ -117,8 +122,8 @@ export class MemberProgress {
   }
 
   /**
-   * Records an Append of `entries` entries that start at `next`. Only in `replicate` does `next` advance before the
-   * acknowledgement; a probe may still be rejected.
+   * Records an Append of `entries` entries that start at `next`. In `replicate`, `next` advances without waiting for
+   * the acknowledgement (section 10.2.2). In `probe` it does not, because the logs may not match there.
    */
   sent(entries: number, sizeBytes: number, commit: number): void {
     if (this.state === 'snapshot')
@@ -134,7 +139,7 @@ export class MemberProgress {
     this.sentCommit = Math.min(Math.max(this.sentCommit, commit), this.next - 1);
   }
 
-  /** Returns true if `match` advanced. */
+  /** Returns true if `match` advanced. It never moves back, since responses can be reordered. */
   acknowledge(upTo: number): boolean {
     if (upTo <= this.match) return false;
     this.match = upTo;
@@ -143,8 +148,9 @@ export class MemberProgress {
   }
 
   /**
-   * Lowers `next` after the Append at `rejected` failed; the logs may match at `hint`. Returns false for a stale
-   * rejection. If `next` cannot move (the follower lost acknowledged entries), stays paused to avoid a busy loop.
+   * Lowers `next` after the Append that followed index `rejected` was rejected; the logs may match at `hint`. Returns
+   * false for a stale rejection. `next` never falls to `match` or below. If the follower has lost acknowledged entries,
+   * `next` therefore cannot move, and the member stays paused to avoid a busy loop.
    */
   backTrack(rejected: number, hint: number): boolean {
     if (this.state === 'snapshot') return false;

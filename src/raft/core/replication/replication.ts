@@ -1,6 +1,6 @@
 /**
- * Leader side of log replication (sections 3.5, 10.2.1). Appends are pipelined and flow-controlled. They are built when
- * the driver takes a Ready, so that proposals are batched.
+ * Leader side of log replication (section 3.5). Appends are pipelined and flow-controlled. They are built when the
+ * driver takes a Ready, so that proposals are batched (section 10.2.2).
  */
 
 import type { CoreState } from '../core-state.js';
@@ -13,8 +13,16 @@ import { checksumAt } from './divergence.js';
 import type { MemberProgress } from './progress.js';
 
 /**
- * Advances the commit index to the quorum's. Only entries of the current term are committed by counting replicas
- * (section 3.6.2; Figure 8 of the Raft paper).
+ * Advances the commit index to the highest entry that a quorum holds, but only if that entry is of the current term
+ * (section 3.6.2, Figure 3.7). Earlier entries are committed along with it.
+ *
+ * An entry of an earlier term can be overwritten even when a majority holds it. Among A, B and C:
+ *
+ * 1. A leads term 2 and stores x at index 5. C then leads term 3 and stores y at index 5. Neither entry is replicated.
+ * 2. A leads term 4 and copies x to B, so a majority holds x.
+ * 3. A crashes. B votes for C, whose last term, 3, is later than B's 2. C replaces x with y.
+ *
+ * Once B also holds an entry of term 4, it rejects C, and x is safe.
  */
 export function maybeCommit(core: CoreState): boolean {
   const lead = core.leadership;
@@ -23,7 +31,12 @@ export function maybeCommit(core: CoreState): boolean {
   return core.log.commitTo(replicated);
 }
 
-/** Counts the leader's own durable entries like a follower's acknowledgement (section 10.2.1). */
+/**
+ * Counts the leader's own durable entries like a follower's acknowledgement (section 10.2.1). The leader sends entries
+ * while it is still writing them, so an entry in its memory must not count. Otherwise leader A could commit an entry
+ * that only B has stored, lose it in a power cut, and then elect C, which never had it. A majority of followers may
+ * commit an entry before the leader's own write has finished.
+ */
 export function ownLogPersisted(core: CoreState): void {
   const self = core.leading?.self;
   if (self?.acknowledge(core.log.stable)) maybeCommit(core);
@@ -113,7 +126,8 @@ function sendAppend(core: CoreState, member: MemberProgress, entries: readonly E
     // The checksum lets the follower detect diverged logs (divergence.ts). Once the logs match, it would add nothing.
     prevChecksum: member.state === 'probe' || member.isFirstAppend ? checksumAt(log, previous) : 0,
     entries,
-    // The follower's log may hold entries of an earlier leader after this Append's last one. It must not commit those.
+    // After this Append's last entry, the follower may hold entries of an earlier leader, which it must not commit. The
+    // follower applies the same bound (`handleAppend`).
     commit: index(Math.min(log.commit, previous + entries.length)),
     termStartIndex: index(core.leadership.firstOwn),
     reachesLogEnd: previous + entries.length === log.last,
@@ -136,8 +150,8 @@ export function sendHeartbeatsToVoters(core: CoreState): void {
 }
 
 function sendHeartbeat(core: CoreState, lead: Leadership, member: MemberProgress): void {
-  // A heartbeat has no consistency check. Beyond `match`, the follower may hold entries of an earlier leader, which a
-  // higher commit index would make it apply.
+  // A heartbeat has no consistency check, so its commit index is capped at `match`, as in etcd. Beyond `match`, the
+  // follower may hold entries of an earlier leader, which a higher commit index would make it apply.
   const commit = Math.min(member.match, core.log.commit);
   core.outbox.send({
     type: MessageType.Heartbeat,
@@ -158,7 +172,8 @@ export function handleAppendResponse(core: CoreState, response: AppendAcceptance
   const member = lead.member(response.from);
   // A removed member may still respond.
   if (member === undefined) return;
-  // A leader's log only grows, so the member has committed entries that this leader never had.
+  // A leader's log only grows, so the member has committed entries that this leader never had. Leader Completeness
+  // (section 3.6.3) rules that out, unless a voter has lost synced data.
   if (!response.reject && response.matchIndex > core.log.last) {
     throw new DivergedError(
       `replica ${member.id} has committed entry ${response.matchIndex}, but this leader's log ends at ${core.log.last}`,
@@ -187,8 +202,10 @@ export function handleAppendResponse(core: CoreState, response: AppendAcceptance
 }
 
 /**
- * Skips conflicting entries a term at a time: probes our last entry, at or before the follower's hint, whose term is
- * not above the follower's term there.
+ * Moves `next` back after a rejection. The next probe is at our last entry, at or before the follower's hint, whose
+ * term is not above the follower's term there. Our entries between the two have later terms than the follower's, and
+ * cannot match. This skips a term per round trip instead of an entry. Section 3.5 suggests the idea; this form of it is
+ * etcd's.
  */
 function backTrack(core: CoreState, member: MemberProgress, response: AppendRejection): void {
   // All logs match at index 0, so only a joining replica rejects that. It needs a snapshot to learn the configuration.
@@ -235,7 +252,7 @@ export function reportSnapshot(core: CoreState, id: ReplicaId, ok: boolean, at: 
   member.paused = true;
 }
 
-/** Followers that wait for a snapshot and were not listed in this heartbeat interval. */
+/** Returns the followers that wait for a snapshot, each at most once per heartbeat interval. */
 export function takeSnapshotsDue(core: CoreState): readonly ReplicaId[] {
   const due: ReplicaId[] = [];
   for (const member of core.leadership.members) {
