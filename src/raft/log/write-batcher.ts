@@ -38,7 +38,11 @@ export class WriteBatcher {
     return this.#encoder.empty;
   }
 
-  /** Throws on an invalid write, before encoding any of it. */
+  /**
+   * Adds a write to the open batch. Recovery keeps or drops a batch as a whole, so a crash cannot separate a truncation
+   * from the entries that replace the old ones, or entries from their hard state. Throws on an invalid write, before
+   * encoding any of it.
+   */
   append(write: LogWrite): Promise<void> {
     const known = this.#check(write);
     const { group, snapshot, hardState, entries } = write;

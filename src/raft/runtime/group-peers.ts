@@ -64,7 +64,11 @@ export class GroupPeers {
     return this.#nodeOf.get(id) ?? (this.#unknownSender?.id === id ? this.#unknownSender.node : undefined);
   }
 
-  /** Records where an unknown sender lives. Returns false if `id` belongs to a node other than `from`. */
+  /**
+   * Records where an unknown sender lives. Returns false if `id` belongs to a node other than `from`. Senders outside
+   * our configuration are accepted (dissertation section 4.1), or a replica that has missed a membership change could
+   * never catch up from a leader that the change added.
+   */
   acceptSender(id: ReplicaId, from: NodeId): boolean {
     const known = this.nodeOf(id);
     if (known === undefined) this.#unknownSender = { id, node: from };

@@ -1,4 +1,8 @@
-/** Writes a replica's `Ready` to the log. Once it is durable, sends the dependent messages and notifies the core. */
+/**
+ * Writes a replica's `Ready` to the log. Only when the write is durable does it send the dependent messages and notify
+ * the core (dissertation section 3.8). Those messages are votes and acknowledgements. If a crash could undo them, the
+ * replica could vote twice in a term, or lose an entry that the leader has counted towards a commit.
+ */
 import type { Message, Ready } from '../core/index.js';
 import type { SnapshotRecord } from '../ports.js';
 import { asError } from './context/corruption.js';
@@ -32,7 +36,8 @@ export class LogWriter implements SwitchWriter {
     this.#inFlight++;
     const durable = environment.log.append({ group, hardState, snapshot: null, entries });
     environment.disk.track('log', durable);
-    // Wait for a pending install: acknowledging a later write would make the core treat the snapshot as applied.
+    // `persisted(seq)` covers all earlier writes too. If a snapshot is still being installed, this write waits for it,
+    // or the core would treat the snapshot as applied while the old state is still active.
     const acknowledged = this.#switching === null ? durable : durable.then(() => this.#switching);
     acknowledged.then(
       () => {

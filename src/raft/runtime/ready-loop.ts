@@ -92,6 +92,8 @@ export class ReadyLoop {
   #handle(ready: Ready): void {
     const { core, schedule } = this.#context;
     const { peers, installer, logWriter, applier, reads } = this.#parts;
+    // These messages need not wait for the write below, so a leader and its followers write the same entries in
+    // parallel (dissertation section 10.2.1). Votes and acknowledgements are not among them; `LogWriter` sends those.
     peers.sendAll(ready.messages);
     if (ready.hardState !== null) installer.enterTerm(ready.hardState.term);
     if (ready.snapshot !== null) installer.install(ready);
@@ -110,6 +112,8 @@ export class ReadyLoop {
   #apply(): void {
     const { applier, logWriter, reads, compaction } = this.#parts;
     const { switching } = logWriter;
+    // Nothing is applied or compacted while a snapshot is being installed. The core's log already starts at the
+    // snapshot, but the old state is still the active one.
     const applies = !switching && applier.apply();
     // Runs even if applying is paused, since earlier reads may already be satisfied.
     reads.applied(this.#context.core.appliedIndex);

@@ -8,7 +8,12 @@ import { type ReplicaEnvironment, TICKS_PER_HEARTBEAT } from './context/environm
 import { isForcedFrom } from './forced-log.js';
 import { holdsSourceState } from './fork-state.js';
 
-/** Returns the engine's applied position. Throws `ReplicaCorruptError` if the log does not cover it. */
+/**
+ * Returns the engine's applied position, from which applying resumes. Entries are applied only when they are durable,
+ * and compacted only when their effects are, so the log must cover that position. If it does not, the log or the engine
+ * has lost synced data, and the replica must not rejoin under its id (dissertation section 3.8). Throws
+ * `ReplicaCorruptError` in that case.
+ */
 export function recoverMeta(engine: StateEngine, recovered: RecoveredGroup): AppliedMeta {
   if (holdsSourceState(recovered.group, recovered.snapshot.engine, engine))
     throw new ReplicaCorruptError('the state has reverted to that of the group it was forked from');

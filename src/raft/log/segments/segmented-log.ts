@@ -273,7 +273,11 @@ export class SegmentedLog {
     this.#endsWithMarker = false;
   }
 
-  /** Makes all writes durable. If it throws, the log must be abandoned. */
+  /**
+   * Makes all writes durable. No vote or entry may be acknowledged before this returns (dissertation section 3.8). If
+   * it throws, the log must be abandoned: the kernel may have dropped the unwritten pages, and a retry could report
+   * success for them.
+   */
   sync(): void {
     const head = this.#head;
     if (this.#synced === head.lengthBytes) return;

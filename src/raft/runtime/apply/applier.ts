@@ -1,6 +1,10 @@
 /**
- * Applies committed entries to the state machine in rounds. Each round's rows are written atomically with the applied
- * index. Proposals complete at the end of their round, without waiting for the engine.
+ * Applies committed entries to the state machine in rounds. Every replica applies each entry once and in index order,
+ * which is what keeps their states equal (dissertation section 3.6.3).
+ *
+ * Each round's rows are written atomically with the applied index (section 3.8). If a crash could separate the two, a
+ * restart would apply an entry twice or skip it. Proposals complete at the end of their round, without waiting for the
+ * engine: their entries are durable in the log, and are applied again if a crash loses the rows.
  */
 import { type Entry, EntryKind, index } from '../../core/index.js';
 import type { Fork, StateEngine } from '../../ports.js';
@@ -195,6 +199,8 @@ export class Applier {
     if (to === from) return to;
     const last = entries[to - 1]!;
     machine.endRound();
+    // Membership changes take effect in this call, so `core.conf` must be read after it. Otherwise a restart would
+    // resume after a change, but with the configuration from before it.
     core.applied(last.index);
     rows.endRound({ index: last.index, term: last.term, conf: core.conf, terms: this.#terms });
     environment.stats.applies.record(environment.clock.monotonicMs() - startMs);

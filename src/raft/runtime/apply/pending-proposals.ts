@@ -1,6 +1,8 @@
 /**
- * Matches committed entries to waiting proposals. A proposal succeeds if the entry committed at its index has its term.
- * Otherwise it can never be applied (State Machine Safety).
+ * Matches committed entries to waiting proposals. A proposal succeeds if the entry committed at its index has its term,
+ * because index and term identify an entry (dissertation section 3.5). The index alone is not enough: a new leader may
+ * have replaced the entry, and the client would get the result of another command. A replaced proposal can never be
+ * applied, since only one entry is ever committed at an index (section 3.6.3).
  */
 
 import type { Index, Term } from '../../core/index.js';
@@ -108,7 +110,10 @@ export class PendingProposals {
     }
   }
 
-  /** Rejects proposals of earlier terms: they cannot commit after an entry of `term` has. */
+  /**
+   * Rejects the waiting proposals of earlier terms. Terms never decrease along a log, so these proposals cannot commit
+   * after an entry of `term`.
+   */
   #supersede(term: Term): void {
     const superseded = this.#queues.filter((queue) => queue.term < term);
     if (superseded.length === 0) return;

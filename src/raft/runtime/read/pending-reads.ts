@@ -79,6 +79,10 @@ export class PendingReads {
     }
   }
 
+  /**
+   * Serves the reads whose read index is at most the applied `index`. A write may be acknowledged as soon as the leader
+   * has applied it, so a read that was served from an earlier state could miss an acknowledged write.
+   */
   applied(index: Index): void {
     for (;;) {
       const at = this.#confirmed.findIndex((confirmed) => confirmed.index <= index);

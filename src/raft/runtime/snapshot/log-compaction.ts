@@ -1,6 +1,7 @@
 /**
- * Compacts a group's log when it exceeds `snapshotLogBytes`. The engine is flushed first, so only entries whose effects
- * are durable are discarded. A leader retains those that followers still need on disk.
+ * Compacts a group's log when it exceeds `snapshotLogBytes`. The engine on disk serves as the snapshot (dissertation
+ * section 5.2). It is flushed first, because its writes are not synced: a power cut would otherwise lose rows whose
+ * entries are no longer in the log. A leader retains on disk the entries that followers still need.
  */
 
 import { type Index, index, type RaftCore } from '../../core/index.js';

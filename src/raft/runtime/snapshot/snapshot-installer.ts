@@ -1,9 +1,11 @@
 /**
- * Replaces a replica's state with a received snapshot.
+ * Replaces a replica's state with a received snapshot (dissertation section 5.1).
  *
  * The staged engine is opened first, so an unusable snapshot is never installed. It is then offered to the core. If the
- * core accepts it, one log record naming the new engine makes the switch atomic across crashes. A snapshot that is
- * obsolete, or that arrives while another is staged, is dropped.
+ * core accepts it, one log record discards the entries and names the new engine. A crash thus leaves either the old log
+ * with the old state or the new log with the new state, never a gap between state and log. The leader gets its
+ * acknowledgement only when that record is durable. A snapshot that is obsolete, or that arrives while another is
+ * staged, is dropped.
  */
 import { type Message, MessageType, type NodeId, type Ready, type Term } from '../../core/index.js';
 import type { SnapshotRecord } from '../../ports.js';

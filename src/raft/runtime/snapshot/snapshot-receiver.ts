@@ -216,6 +216,8 @@ export class SnapshotReceiver {
       this.#options.charge({ rows: rows.length, bytes: bytesOfRows(rows) });
       await stream.engine!.write(rows);
     } else if (frame.kind === 'end') {
+      // The rows must be durable before the snapshot replaces the log (dissertation section 5.1). Otherwise a power cut
+      // could leave the replica with neither the entries that it has acknowledged nor their effects.
       await stream.engine!.flush();
     }
     return null;
