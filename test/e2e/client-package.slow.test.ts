@@ -28,7 +28,7 @@ const APP = `
       await client.withLock('lock', (lock) => client.txn().ifHeld(lock).putJson(prefix, ['ü']).commit());
     }
     seen.push(await client.deletePrefix(prefix));
-    seen.push((await client.admin.locate('a')).slot === (await client.locate('a')).slot); // A deprecated alias
+    seen.push(Number.isInteger((await client.admin.locate('a')).slot));
     client.close();
     return seen.join(' ');
   }

@@ -2,7 +2,6 @@
 
 import type { OpName } from '../../api/index.js';
 import { AdminClient } from '../admin/admin-client.js';
-import { DeprecatedAliases } from '../admin/deprecated-aliases.js';
 import { checkedKey, checkOptions, FUNCTION, type KeyInput, type ValueInput } from '../arguments.js';
 import type { ClientContext } from '../context.js';
 import type {
@@ -33,14 +32,13 @@ import { checkJsonRead } from './lock-keys.js';
 import { checkListOptions, count, deletePrefix, fetchPage, fetchPages, flatten, LIST_JSON_OPTIONS } from './ranges.js';
 
 /** The basic data methods of `QuorateClient`, on which updates, watches and locks are built. */
-export class KeyClient extends DeprecatedAliases implements Record<OpName, unknown> {
+export class KeyClient implements Record<OpName, unknown> {
   /** Inspects and manages the cluster: shards, nodes, settings, roles and tokens. */
   readonly admin: AdminClient;
   readonly #context: ClientContext;
   readonly #calls: KeyCalls;
 
   constructor(context: ClientContext) {
-    super();
     this.admin = new AdminClient(context);
     this.#context = context;
     this.#calls = new KeyCalls(context);

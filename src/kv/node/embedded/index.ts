@@ -60,8 +60,7 @@ export async function startCluster(options: ClusterOptions = {}): Promise<Embedd
     client,
     stopNode: (id) => nodes.stop(id),
     startNode: (id) => nodes.start(id),
-    // The application may have installed the client of 0.4.0, which has the administrative methods on itself.
-    reshard: (target) => reshard(client.admin ?? client, target),
+    reshard: (target) => reshard(client.admin, target),
     close() {
       client.close();
       return nodes.close();
