@@ -43,7 +43,7 @@ export const REJECTIONS = [
   'wrong_incarnation',
   'wrong_node',
   'unknown_version',
-  // Only with a `Removal`: releases up to 0.4.0 take any other detail for a permanent removal.
+  // Only with a `Removal`. An outdated node (release 0.4.0 or older) takes any other detail for its permanent removal.
   'not_admitted',
   'duplicate',
 ] as const;

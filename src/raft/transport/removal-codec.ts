@@ -1,5 +1,5 @@
 /**
- * Encodes a `Removal` in the detail of a handshake's rejection, because release 0.4.0 accepts no further field:
+ * Encodes a `Removal` in the detail of a handshake's rejection, since a further field would need a new protocol version:
  *
  *   detail = '[' code (' ' argument)* '] ' text
  *
@@ -9,7 +9,6 @@
 import type { NodeId } from '../core/index.js';
 import type { Removal } from '../ports.js';
 
-/** Release 0.4.0 sends and reads only these texts, so they must not change while its nodes can be peers. */
 const TEXTS: Record<Removal['code'], string> = {
   removed: 'was removed from this cluster; a joining node needs a new id and an empty data_dir',
   drained: 'this data_dir was drained in epoch',
@@ -36,13 +35,7 @@ export const encodeDetail = (text: string, removal: Removal | undefined): string
   removal === undefined ? text : `[${[removal.code, ...argumentsOf(removal)].join(' ')}] ${text}`;
 
 export function decodeDetail(detail: string): { readonly detail: string; readonly removal?: Removal } {
-  const [prefix = '', words] = /^\[([^\]]*)\] /.exec(detail) ?? [];
-  const removal = removalOf(words?.split(' ') ?? wordsFromRelease040(detail));
+  const [prefix = '', words = ''] = /^\[([^\]]*)\] /.exec(detail) ?? [];
+  const removal = removalOf(words.split(' '));
   return removal === undefined ? { detail } : { detail: detail.slice(prefix.length), removal };
-}
-
-/** Returns the code and the arguments that a text of release 0.4.0 stands for, or nothing for any other text. */
-function wordsFromRelease040(detail: string): string[] {
-  const [code, text] = Object.entries(TEXTS).find(([, text]) => detail.includes(text)) ?? [];
-  return text === undefined ? [] : `${code}${detail.split(text)[1]}`.split(' ');
 }

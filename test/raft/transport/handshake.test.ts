@@ -132,36 +132,23 @@ describe('a removal', () => {
     new HandshakeReader().push(encodeHelloResponse({ ...identity('a'), rejection, maxFrameBytes: 1 }))!.body;
   const received = (rejection: Rejection) => decodeHelloResponse(encode(rejection)).rejection!.removal;
 
-  describe.each<[Removal, Rejection['name'], textOf040: string]>([
-    [
-      { code: 'removed' },
-      'not_admitted',
-      'n4 was removed from this cluster; a joining node needs a new id and an empty data_dir',
-    ],
-    [{ code: 'drained', epoch: 17 }, 'not_admitted', 'this data_dir was drained in epoch 17'],
-    [
-      { code: 'replaced', incarnations: ['a1', 'b2'] },
-      'not_admitted',
-      'this data_dir was replaced by a new incarnation of the node; replaced: a1 b2',
-    ],
-    [
-      { code: 'id_free' },
-      'wrong_incarnation',
-      'the id belonged to a drained node; reconnect with the cluster id to take it',
-    ],
-  ])('%j', (removal, name, textOf040) => {
+  describe.each<[Removal, Rejection['name'], prefix: string]>([
+    [{ code: 'removed' }, 'not_admitted', '[removed] '],
+    [{ code: 'drained', epoch: 17 }, 'not_admitted', '[drained 17] '],
+    [{ code: 'replaced', incarnations: ['a1', 'b2'] }, 'not_admitted', '[replaced a1 b2] '],
+    [{ code: 'id_free' }, 'wrong_incarnation', '[id_free] '],
+  ])('%j', (removal, name, prefix) => {
     it('does not depend on the text', () => {
       expect(received({ ...removalRejection('n4', removal), detail: 'other words' })).toEqual(removal);
     });
 
-    it('is understood from release 0.4.0', () => {
-      expect(received({ name, detail: textOf040 })).toEqual(removal);
+    it('is not concluded from the text alone', () => {
+      expect(received({ name, detail: removalRejection('n4', removal).detail })).toBeUndefined();
     });
 
-    it('ends with the text that release 0.4.0 looks for', () => {
+    it('begins with the code that the previous release reads', () => {
       const body = encode(removalRejection('n4', removal));
-      const detail = body.toString('utf8', 3, 3 + body.readUInt16LE(1));
-      expect([REJECTIONS[body[0]! - 1], detail.slice(-textOf040.length)]).toEqual([name, textOf040]);
+      expect([REJECTIONS[body[0]! - 1], body.toString('utf8', 3, 3 + prefix.length)]).toEqual([name, prefix]);
     });
   });
 
@@ -171,7 +158,6 @@ describe('a removal', () => {
     '[paused] this data_dir was drained in epoch 17',
     '[drained] no epoch',
     '[drained soon] no number',
-    'this data_dir was drained in epoch undefined',
   ])('is not concluded from %j', (detail) => {
     expect(received({ name: 'not_admitted', detail })).toBeUndefined();
   });
