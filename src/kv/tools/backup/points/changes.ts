@@ -1,5 +1,4 @@
 /** Reads what has changed between two cuts. See "Restore points" in docs/design/backup.md. */
-import { LEVEL_3 } from '../../../../shardctrl/model/feature-level.js';
 import { containsSlot } from '../../../../shardctrl/model/slot-ranges.js';
 import { slotOfKey } from '../../../../shardctrl/model/slots.js';
 import { LOOKUP_KEYS } from '../../../api/admin/backup.js';
@@ -81,8 +80,7 @@ export async function* changedRecords(
 }
 
 async function* history({ client, cut, signal }: PinnedCut, shard: string, after: number, prefix: Buffer) {
-  // A node of 0.4.0 rejects the parameter.
-  const filter = prefix.length > 0 && cut.level >= LEVEL_3 && { prefix: prefix.toString('base64url') };
+  const filter = prefix.length > 0 && { prefix: prefix.toString('base64url') };
   const range = { shard, after, through: cut.positions[shard]!, ...filter };
   while (range.after < range.through) {
     const page = decodeFrame(await client.admin.request('GET /v1/admin/backup-changes', range, { signal }));
