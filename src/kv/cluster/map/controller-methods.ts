@@ -107,7 +107,7 @@ export const controllerMethods = {
   ),
   map: method('map', { epoch: z.number().nullable() }, mapResponse.nullable()),
   members: method('members', {}, z.custom<MembersResponse | null>()),
-  plan: method('plan', { id: z.string().nullable(), brief: z.literal(false).default(false) }, z.custom<PlanReport>()),
+  plan: method('plan', { id: z.string().nullable(), brief: z.literal(false) }, z.custom<PlanReport>()),
   planShards: method('plan', { id: z.null(), brief: z.literal(true) }, z.custom<{ plan: PlanShards | null }>()),
   fastWork: method('fast_work', {}, z.custom<FastWork | null>()),
   receipts: method('receipts', { id: z.string(), after: count, limit: count }, z.custom<ReceiptsResponse>()),

@@ -37,6 +37,7 @@ export interface Problem {
 const levelDbReportSchema = z.object({ build: levelDbBuild, warns: z.boolean() });
 export type LevelDbReport = z.infer<typeof levelDbReportSchema>;
 
+/** A new field must stay optional: an outdated node is recognized by its heartbeat (see outdated-peers.ts). */
 const heartbeatSchema = z.object({
   node: nodeEntrySchema,
   clocks: clockReportSchema,
@@ -58,7 +59,7 @@ const heartbeatSchema = z.object({
   minLevel: z.int().min(1),
   /** Nodes that responded to the sender recently, to which it can relay requests. */
   reaches: z.array(z.string()),
-  /** The checksum of the receiver's `reaches` as the sender has it. Not sent by releases up to 0.4.0. */
+  /** The checksum of the receiver's `reaches` as the sender has it. Omitted until the sender has a copy. */
   heldReaches: z.number().optional(),
   /** If true, `reaches` is left empty, because the receiver's `heldReaches` shows that it has the current list. */
   sameReaches: z.boolean().optional(),
@@ -82,7 +83,7 @@ const heartbeatSchema = z.object({
   /** Sent only with TLS. */
   certificateExpiresMs: z.number().optional(),
   levelDb: levelDbReportSchema.optional(),
-  /** See `Authenticator.tokensLeftMs`. Not sent by releases up to 0.4.0. */
+  /** See `Authenticator.tokensLeftMs`. */
   tokensLeftMs: z.number().optional(),
   /** Present once the sender has been asked to stop. It may serve for a while longer. */
   stopping: z.literal(true).optional(),

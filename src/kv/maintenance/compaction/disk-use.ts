@@ -26,8 +26,8 @@ const FILES_TIMEOUT_MS = 400;
 const KEY_OVERHEAD_BYTES = 64;
 
 const diskUse = z.object({
-  /** Release 0.4.0 requires it. */
-  freeBytes: z.number(),
+  /** Unused, but release 0.5.0 requires it. Optional here, so that the next release can stop sending it. */
+  freeBytes: z.number().optional(),
   /** What can be written before the disk is nearly full. */
   spareBytes: z.number(),
   /** `copyBytes` estimates the size of a new copy, which has no garbage. */

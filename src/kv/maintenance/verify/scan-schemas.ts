@@ -21,7 +21,7 @@ const prepare = z.object({
   bytesPerS: z.number().positive(),
   giveUpMs: z.number().positive(),
   /** A scheduled scan yields to other work. */
-  scheduled: z.boolean().default(false),
+  scheduled: z.boolean(),
 });
 export type PrepareRequest = z.infer<typeof prepare>;
 

@@ -93,7 +93,7 @@ export const loadResponseSchema = z.object({
     z.object({ shard: z.number(), term: z.number(), sizes: bytes.refine(isValidSizeTable, 'invalid size table') }),
   ),
   ...heavyKeys.shape,
-  /** The keys whose locks requests wait for. Nodes of 0.4.0 do not report them. */
-  waits: heavyKeys.optional(),
+  /** The keys whose locks requests wait for. */
+  waits: heavyKeys,
 });
 export type LoadResponse = z.infer<typeof loadResponseSchema>;

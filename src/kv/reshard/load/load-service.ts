@@ -138,7 +138,7 @@ function mergeReports(map: ShardMap, reports: readonly LoadResponse[], silentNod
     .filter(isFormed)
     .map(({ id }) => id)
     .filter((id) => !leaders.has(id));
-  const waits = mergeKeys(reports.flatMap((report) => report.waits ?? []));
+  const waits = mergeKeys(reports.map((report) => report.waits));
   return { reads, writes, bytes, keys: mergeKeys(reports), waits, silentNodes, silentShards };
 }
 

@@ -159,7 +159,7 @@ describe('downForMs', () => {
 });
 
 describe('the list of reached nodes', () => {
-  it('is left out only for a peer that holds it, which a peer of release 0.4.0 never reports', async () => {
+  it('is left out only for a peer that reports holding it', async () => {
     const { scheduler, liveness, receive } = singleNode({ getsResponses: true });
     await scheduler.runFor(100);
     for (let i = 0; i < 3; i++) expect((await receive()).reaches).toEqual(['n2']);

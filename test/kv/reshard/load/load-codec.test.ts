@@ -18,6 +18,7 @@ const report = (table: Uint8Array, size: Uint8Array = Buffer.alloc(0)) => ({
   leads: [{ shard: 1, term: 2, sizes: size }],
   keys: [],
   floor: 0,
+  waits: { keys: [], floor: 0 },
 });
 
 describe('a load report', () => {

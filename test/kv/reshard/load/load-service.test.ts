@@ -20,7 +20,7 @@ const MAP: ShardMap = completeMap({
   nodes: ['n1', 'n2', 'n3', 'n4'].map((id) => ({ id, http: id, peer: id, labels: {}, incarnation: id })),
 });
 
-const NOTHING: LoadResponse = { rates: Buffer.alloc(0), leads: [], keys: [], floor: 0 };
+const NOTHING: LoadResponse = { rates: Buffer.alloc(0), leads: [], keys: [], floor: 0, waits: { keys: [], floor: 0 } };
 const key = (name: string, rate: number, excess = 0, deviation = 0) => ({
   key: Buffer.from(name),
   rate,
@@ -71,7 +71,7 @@ describe('LoadService', () => {
     expect(queried).toEqual(['n2', 'n3']);
   });
 
-  it('sums the waits, and accepts the report of a 0.4.0 node, which has none', async () => {
+  it('sums the waits', async () => {
     const { load } = await gathered({
       n2: { ...NOTHING, waits: { keys: [key('a', 3), key('b', 2)], floor: 0 } },
       n3: { ...NOTHING, waits: { keys: [key('b', 2)], floor: 0 } },

@@ -67,7 +67,7 @@ const replicaSchema = z.object({
   transfers: z.array(snapshotTransfer).optional(),
   /** Set only by the controller's leader. */
   balance: balanceSummary.nullable(),
-  /** Empty except on the controller's leader. Not sent by releases up to 0.4.0. */
+  /** Set only by controller replicas, and empty except on their leader. */
   automation: z.array(finding).optional(),
   /** Set only by controller replicas, after the first backup. */
   backup_corruption: backupCorruption.optional(),
