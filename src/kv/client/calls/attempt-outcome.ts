@@ -94,7 +94,7 @@ function classifyForeign(base: string, response: HttpResponse): FailedAttempt {
     return ended('rejected', { code: 'value_too_large', status, detail: `a proxy at ${base} limits the request size` });
   }
   if (status === 501) {
-    const detail = `${base} runs an older version that does not support this request`;
+    const detail = `${base} does not support this request`;
     return ended('rejected', { code: 'upgrade_required', status, detail });
   }
   // A proxy may have forwarded the request before any of these, even before 503 or 408.
