@@ -80,8 +80,7 @@ async function runInContext(context: string): Promise<number> {
     if (previousDir === undefined) await release.install(logDir);
     else await release.install(logDir, join(previousDir, 'deploy/helm'), flags['previous-image']);
     await release.whenHealthy(3);
-    // The chart of 0.4.0 passes no zone.
-    if (previousDir === undefined) await release.whenLabelled();
+    await release.whenLabelled();
     report(current, []);
     for (const name of flags.steps) {
       current = name;

@@ -61,7 +61,7 @@ export const STEPS = {
     },
   },
 
-  /** Before Kubernetes 1.35, the first upgrade leaves the pods without a zone, like an installation of 0.4.0. */
+  /** Before Kubernetes 1.35, the first upgrade leaves the pods without a zone. */
   zone: {
     async run(release, size) {
       await release.upgrade('--set=zoneFrom=pod');
