@@ -1,4 +1,4 @@
-/** The features that release 0.4.0 added, which must work while its nodes run beside this build's. */
+/** The features of level 2, which must work while nodes of the previous release run beside this build's. */
 import { join } from 'node:path';
 import { expect, onTestFinished } from 'vitest';
 import { codeOf, rawRequest } from '../../../src/kv/chaos/support/raw-http.js';
