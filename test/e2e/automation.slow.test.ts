@@ -127,7 +127,7 @@ it('keeps the controller through the loss of a zone after one of five nodes has 
   const cluster = await clusterForTest({ nodes: 5, shards: 3, launch });
   await enableRebuilds(cluster);
   await cluster.kill(cluster.node('n4'));
-  await untilView(cluster, 'the rebuild', (view) => shardsOn(view, 'n4') === 0 && view.tolerates?.zones === 1);
+  await untilView(cluster, 'the rebuild', (view) => shardsOn(view, 'n4') === 0 && view.tolerates.zones === 1);
   await Promise.all(['n2', 'n5'].map((id) => cluster.kill(cluster.node(id))));
   await cluster.whenHealthy();
   await outputOf(cluster, ['settings', 'rebuild-after=1h']);
@@ -145,7 +145,7 @@ it('gives every shard a replica in a zone of one node again when that zone retur
       .sort()
       .join('') === 'abc';
   await untilView(cluster, 'one replica in each zone', ({ shards }) => shards.every(isSpread));
-  await untilView(cluster, 'the status', ({ tolerates }) => tolerates?.zones === 1);
+  await untilView(cluster, 'the status', ({ tolerates }) => tolerates.zones === 1);
 
   await Promise.all(['n1', 'n4'].map((id) => cluster.kill(cluster.node(id))));
   await cluster.whenHealthy();

@@ -168,7 +168,7 @@ describe.skipIf(!HAS_CHROMIUM)('the web console', () => {
       .poll(
         async () => {
           await Promise.all(Array.from({ length: 32 }, (_, i) => order(i)));
-          return (await client.admin.hot()).contended_keys?.[0]?.key;
+          return (await client.admin.hot()).contended_keys[0]?.key;
         },
         { timeout: 60_000 },
       )

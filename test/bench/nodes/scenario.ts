@@ -39,7 +39,7 @@ function isSpread(view: ClusterView, count: number): boolean {
     return Math.max(...counts) - Math.min(...counts) <= 1;
   };
   const isComplete = view.nodes.length === count && view.nodes.every(({ state }) => state === 'healthy');
-  return isComplete && isFullyReplicated(view) && view.tolerates?.zones === 1 && ZONES.every(isEven);
+  return isComplete && isFullyReplicated(view) && view.tolerates.zones === 1 && ZONES.every(isEven);
 }
 
 /** True if every shard is led by its preferred leader, and none of its members leads two shards fewer. */

@@ -130,7 +130,7 @@ it.each([
     await cluster.until(() => cluster.nodes.every(({ maps }) => maps.membersOf(group).length === size), 'the rebuild');
     corrupt(cluster, cluster.leaderOf(group)!, group);
     await cluster.scheduler.runFor(15_000);
-    expect((await expectEverywhere(cluster, code, /corrupt data.*'quorate recover'/)).tolerates!.nodes).toBe(0);
+    expect((await expectEverywhere(cluster, code, /corrupt data.*'quorate recover'/)).tolerates.nodes).toBe(0);
     const { admin } = cluster.node('n2');
     const { confirm } = unwrap(await cluster.settle(admin.recover({ lost: [] }, 30_000)));
     unwrap(await cluster.settle(admin.recover({ lost: [], confirm: confirm! }, 30_000)));
@@ -159,7 +159,7 @@ it('does not count on a node that is stopping', async () => {
   const cluster = await started();
   await cluster.settle(cluster.node('n3').prepareStop(5_000));
   const view = await expectEverywhere(cluster, 'node_leaving', /n3 is stopping/);
-  expect([view.tolerates!.nodes, blocksStop(view)]).toEqual([0, true]);
+  expect([view.tolerates.nodes, blocksStop(view)]).toEqual([0, true]);
 });
 
 it.each([
@@ -182,7 +182,7 @@ it.each([
 it('warns of the published LevelDB', async () => {
   vi.spyOn(NodeLiveness.prototype, 'levelDb', 'get').mockReturnValue({ build: 'published', warns: true });
   const view = await expectEverywhere(await started(), 'leveldb_unpatched', /on n1, n2, n3/);
-  expect([view.storage_warnings, blocksStop(view)]).toEqual([[view.findings![0]!.message], false]);
+  expect([view.storage_warnings, blocksStop(view)]).toEqual([[view.findings[0]!.message], false]);
 });
 
 it('stays short when half of 24 nodes with 48 shards are down', async () => {

@@ -10,7 +10,7 @@ async function start(options: ConstructorParameters<typeof SimCluster>[0]) {
   const cluster = await SimCluster.healthy(options);
   await fill(cluster, 'n1');
   const { admin } = cluster.node('n1');
-  const findings = async () => unwrap(await cluster.settle(admin.cluster({}, TIMEOUT_MS))).findings!;
+  const findings = async () => unwrap(await cluster.settle(admin.cluster({}, TIMEOUT_MS))).findings;
   return {
     cluster,
     admin,

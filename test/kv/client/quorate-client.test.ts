@@ -175,7 +175,7 @@ test('fetches all pages of receipts', async () => {
 
 test('encodes load and balance requests', async () => {
   const plan = { id: '5', state: 'running', created: 'now', moves: [] };
-  const hot = { slots: [], keys: [] };
+  const hot = { slots: [], keys: [], contended_keys: [] };
   const settings = { auto: true, limit_percent: 30, hold_s: 60 };
   const { client, sent } = fixture(({ method, url }) => {
     if (url.includes('/hot')) return json(200, hot);

@@ -377,7 +377,7 @@ class Operator {
       check(await this.#awaitWork(), `the dead node ${id} cannot be removed`);
     }
     for (const endMs = this.#cluster.scheduler.nowMs + STALL_MS; ; await this.#wait(1_000)) {
-      const faults = (await this.#status()).findings!.filter(({ code }) => !HARMLESS.includes(code));
+      const faults = (await this.#status()).findings.filter(({ code }) => !HARMLESS.includes(code));
       if (faults.length === 0) return;
       check(this.#cluster.scheduler.nowMs < endMs, `not healthy: ${faults.map(({ message }) => message).join('; ')}`);
     }

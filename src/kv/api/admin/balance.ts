@@ -70,7 +70,7 @@ const hot = component('Hot', {
   shards: z.array(z.object({ id: z.string(), ...rates })),
   slots: z.array(slotLoad),
   keys: z.array(keyLoad).describe('Only keys that the caller may read'),
-  contended_keys: z.array(keyWaits).optional().describe('Only keys that the caller may read. Absent from 0.4.0'),
+  contended_keys: z.array(keyWaits).describe('Only keys that the caller may read'),
   silent_shards: strings.describe('Shards whose leader did not report'),
   silent_nodes: strings,
 });
@@ -92,7 +92,7 @@ export const balanceRoutes = {
     redact: (view: HotView, principal: Principal) => {
       const mayRead = ({ key, key_encoding }: Infer<typeof locatedKey>) =>
         principal.allows(toRead(Buffer.from(key, key_encoding)));
-      return { ...view, keys: view.keys.filter(mayRead), contended_keys: view.contended_keys?.filter(mayRead) };
+      return { ...view, keys: view.keys.filter(mayRead), contended_keys: view.contended_keys.filter(mayRead) };
     },
   },
   balance: {

@@ -93,10 +93,8 @@ const cluster = component('Cluster', {
   cluster_id: z.string(),
   epoch: z.int(),
   health: z.string().describe('A one-line summary'),
-  tolerates: tolerance
-    .exactOptional()
-    .describe('How many can fail now with every group keeping a connected majority; absent up to release 0.4.0'),
-  findings: z.array(finding).exactOptional().describe('Most severe first; absent up to release 0.4.0'),
+  tolerates: tolerance.describe('How many can fail now with every group keeping a connected majority'),
+  findings: z.array(finding).describe('Most severe first'),
   nodes: z.array(node),
   shards: z.array(shard),
   rate_window_s: z.int().describe("The shards' rates are averages over this many seconds"),
@@ -228,7 +226,7 @@ export type NodeView = Infer<typeof node>;
 export type MissingReplicaView = Infer<typeof missingReplica>;
 export type SnapshotTransferView = Infer<typeof snapshotTransfer>;
 export type ClusterView = Infer<typeof cluster>;
-export type ClusterAssessment = Required<Pick<ClusterView, 'health' | 'tolerates' | 'findings'>>;
+export type ClusterAssessment = Pick<ClusterView, 'health' | 'tolerates' | 'findings'>;
 export type MapView = Infer<typeof map>;
 export type RoutingView = Infer<typeof routing>;
 export type LocateView = Infer<typeof location>;

@@ -13,26 +13,6 @@ export const affectsHealth = ({ severity }: Finding): boolean => severity === 'c
 export const hasHealthyMembers = (findings: readonly Finding[]): boolean =>
   findings.filter(affectsHealth).every(({ code }) => code === 'removed_node_running');
 
-/**
- * Returns the findings. Nodes up to release 0.4.0 send none, but `status --strict` must still guard their upgrade, so
- * their summary and their warnings are converted.
- */
-export function findingsIn(view: ClusterView): readonly Finding[] {
-  if (view.findings !== undefined) return view.findings;
-  const { shards, nodes, health } = view;
-  const warnings = [view.certificate_warnings, view.clock_warnings, view.storage_warnings]
-    .flatMap((messages) => messages ?? [])
-    .map((message): Finding => ({ code: 'unknown', severity: 'warning', blocks_stop: false, message }));
-  const fails =
-    view.diverged_replicas || view.restore || view.full_shards || shards.some(({ state }) => state === 'no_leader');
-  const isRedundant =
-    view.verification?.result !== 'differences' &&
-    [...shards, ...nodes].every(({ state }) => state === 'ok' || state === 'healthy');
-  if (!fails && isRedundant) return warnings;
-  const code = nodes.some(({ problems }) => problems) ? 'node_degraded' : 'unknown';
-  return [{ code, severity: fails ? 'critical' : 'degraded', blocks_stop: true, message: health }, ...warnings];
-}
-
 /** Shortens the findings for display, for example when the certificates of all nodes expire together. */
 export const abridged = (findings: readonly Finding[]): Finding[] =>
   findings.flatMap((finding) => {
@@ -56,7 +36,7 @@ export function missingReplicaLines({ missing_replicas: missing }: ClusterView, 
 }
 
 /** Returns text such as `tolerates the failure of 1 node, 1 host, 0 zones`. */
-export function toleranceText({ nodes, hosts, zones }: NonNullable<ClusterView['tolerates']>): string {
+export function toleranceText({ nodes, hosts, zones }: ClusterView['tolerates']): string {
   const counts = Object.entries({ node: nodes, host: hosts, zone: zones }).flatMap(([unit, count]) =>
     count === null ? [] : `${count} ${unit}${count === 1 ? '' : 's'}`,
   );

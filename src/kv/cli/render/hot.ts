@@ -29,7 +29,7 @@ export async function renderHot(colors: Colors, view: HotView): Promise<string> 
   const shards = view.shards.map((shard) => [shard.id, ...loadCells(shard)]);
   const slots = view.slots.map((slot) => [String(slot.slot), slot.shard, ...loadCells(slot)]);
   const keys = view.keys.map((key) => keyCells(key, key.requests_per_s));
-  const waits = (view.contended_keys ?? []).map((key) => keyCells(key, key.waits_per_s));
+  const waits = view.contended_keys.map((key) => keyCells(key, key.waits_per_s));
   const averaging =
     view.rate_window_s === undefined
       ? `moving average, half-life ${view.half_life_s}s`

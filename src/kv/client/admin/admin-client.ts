@@ -242,7 +242,7 @@ export class AdminClient extends AccessClient {
     recent,
     ...options
   }: CallOptions & { readonly limit?: number; readonly recent?: boolean } = {}): Promise<HotView> {
-    return this.#admin('GET /v1/cluster/hot', { limit, recent }, options, 'slots');
+    return this.#admin('GET /v1/cluster/hot', { limit, recent }, options, 'contended_keys');
   }
 
   /**

@@ -2,7 +2,6 @@
 import {
   abridged,
   affectsHealth,
-  findingsIn,
   hasHealthyMembers,
   missingReplicaLines,
   toleranceText,
@@ -15,7 +14,7 @@ import { Notice } from '../ui/states.js';
 
 export function Health() {
   const { cluster } = useCluster();
-  const findings = abridged(findingsIn(cluster));
+  const findings = abridged(cluster.findings);
   const faults = findings.filter(affectsHealth);
   const isFailing = faults.some(({ severity, code }) => severity === 'critical' || code === 'verification_differences');
   const tone = isFailing ? 'error' : faults.length > 0 ? 'warning' : 'good';
@@ -31,7 +30,7 @@ export function Health() {
           {[...details, ...missingReplicaLines(cluster)].map((detail) => (
             <p key={detail}>{sentence(detail)}.</p>
           ))}
-          {cluster.tolerates && <p>The cluster {toleranceText(cluster.tolerates)}.</p>}
+          <p>The cluster {toleranceText(cluster.tolerates)}.</p>
         </div>
       </div>
       {findings

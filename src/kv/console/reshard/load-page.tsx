@@ -16,7 +16,7 @@ import { type Column, numeric, Table } from '../ui/table.js';
 import { SlotMap } from './slot-map.js';
 
 type HotKey = HotView['keys'][number];
-type ContendedKey = NonNullable<HotView['contended_keys']>[number];
+type ContendedKey = HotView['contended_keys'][number];
 
 const nameOf = ({ key, key_encoding }: HotKey | ContendedKey): string => keyText(Buffer.from(key, key_encoding));
 
@@ -68,7 +68,7 @@ function HotSpots({ hot }: { hot: HotView }) {
   const { shards, balance } = useCluster().cluster;
   const silent = [...hot.silent_nodes, ...hot.silent_shards];
   const keys = hot.keys.toSorted((a, b) => b.requests_per_s - a.requests_per_s);
-  const contended = hot.contended_keys ?? [];
+  const contended = hot.contended_keys;
   const averaging =
     hot.rate_window_s === undefined
       ? `Moving average with a half-life of ${hot.half_life_s} s`

@@ -18,6 +18,7 @@ const HOT = {
     { key: '{hot}1', key_encoding: 'utf8', slot: 5474, shard: 's1', requests_per_s: 600, error_per_s: 14.2 },
     { key: '/wA=', key_encoding: 'base64', slot: 12, shard: 's2', requests_per_s: 8.04, error_per_s: 2.26 },
   ],
+  contended_keys: [],
   silent_shards: [],
   silent_nodes: [],
 };
@@ -92,7 +93,7 @@ stock            12  s2          41  0.0
 
 describe('status', () => {
   const shown = async (balance: object | null) =>
-    (await runAgainst(() => json(200, { ...CLUSTER, balance }), ['status'])).out.split('\n').slice(0, 2);
+    (await runAgainst(() => json(200, { ...CLUSTER, balance }), ['status'])).out.split('\n').slice(0, 3);
   const detail = "s1 carries 71 % of the load (fair: 50 %): 'quorate balance' would move 120 slots";
 
   test.each([
@@ -100,13 +101,13 @@ describe('status', () => {
     [{ auto: true, state: 'unbalanced', detail }, `${detail} (starts automatically once the cluster is stable)`],
     [{ auto: true, state: 'stuck', detail: 'no help' }, 'no help'],
   ])('reports an imbalance: %j', async (balance, line) => {
-    expect(await shown(balance)).toEqual(['shard s2 runs without n2', line]);
+    expect(await shown(balance)).toEqual(['shard s2 runs without n2', 'tolerates the failure of 0 nodes', line]);
   });
 
   test.each([{ auto: false, state: 'watching', detail }, { auto: true, state: 'balanced', detail }, null])(
     'omits a balanced, transient or unknown state: %j',
     async (balance) => {
-      expect((await shown(balance))[1]).toMatch(/^cluster c0ffee/);
+      expect((await shown(balance))[2]).toMatch(/^cluster c0ffee/);
     },
   );
 });

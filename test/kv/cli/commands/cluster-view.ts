@@ -1,4 +1,6 @@
 /** A sample cluster view with one node down and one shard without a leader. */
+import { findingOf } from '../../../../src/kv/api/admin/findings.js';
+
 export const member = (id: string, role: string, applied: number | null, lag: number | null, state = 'ok') => ({
   node: id,
   role,
@@ -11,6 +13,8 @@ export const CLUSTER = {
   cluster_id: 'c0ffee',
   epoch: 4,
   health: 'shard s2 runs without n2',
+  tolerates: { nodes: 0, hosts: null, zones: null },
+  findings: [findingOf('no_leader', 'shard s2 runs without n2')],
   nodes: ['n1', 'n2'].map((id, i) => ({
     id,
     http: `127.0.0.1:700${i + 1}`,

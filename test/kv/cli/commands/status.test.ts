@@ -10,8 +10,9 @@ describe('status', () => {
   test('shows health, shards and nodes', async () => {
     const { exit, rows, out } = await runAgainst(() => json(200, CLUSTER), ['status']);
     expect(exit).toBe(1);
-    expect(rows.slice(0, 2)).toEqual([
+    expect(rows.slice(0, 3)).toEqual([
       ['shard s2 runs without n2'],
+      ['tolerates the failure of 0 nodes'],
       ['cluster c0ffee', 'epoch 4', 'controller n1 (term 1, members n1, n2)'],
     ]);
     expect(rows).toContainEqual(['SHARD', 'STATE', 'SLOTS', 'LEADER', 'TERM', 'KEYS', 'BYTES', 'n1', 'n2']);
@@ -30,19 +31,10 @@ describe('status', () => {
     expect(out).not.toContain('\u001b');
   });
 
-  test.each(['table', 'json'])('exits with 1 only if a shard of release 0.4.0 cannot serve (%s)', async (format) => {
-    const statusWith = (state: string) =>
-      runAgainst(() => json(200, { ...CLUSTER, shards: [{ ...CLUSTER.shards[1], state }] }), ['status', '-o', format]);
-    expect(await statusWith('no_leader')).toMatchObject({ exit: 1, err: expect.stringContaining(CLUSTER.health) });
-    for (const state of ['degraded', 'creating']) expect(await statusWith(state)).toMatchObject({ exit: 0, err: '' });
-  });
-
-  test.each([
-    ['a full shard', { full_shards: ['s1'] }],
-    ['a degraded node', { nodes: [{ ...CLUSTER.nodes[0], state: 'degraded', problems: [{ cause: 'disk_stalled' }] }] }],
-  ])('exits with 1 for %s of release 0.4.0', async (_, changes) => {
-    const result = await runAgainst(() => json(200, { ...CLUSTER, shards: [], ...changes }), ['status']);
-    expect(result).toMatchObject({ exit: 1, err: expect.stringContaining(CLUSTER.health) });
+  test.each(['table', 'json'])('fails for a node that is too old to send findings (%s)', async (format) => {
+    const view = { ...CLUSTER, nodes: [], shards: [], findings: undefined, tolerates: undefined };
+    const result = await runAgainst(() => json(200, view), ['status', '--strict', '-o', format]);
+    expect(result).toMatchObject({ exit: 1, out: '', err: expect.stringContaining('too old for this CLI') });
   });
 
   const withFindings = (codes: FindingCode[], ...flags: string[]) => {
@@ -101,9 +93,10 @@ describe('status', () => {
     const lines = out.trimEnd().split('\n');
     const summary = [
       CLUSTER.health,
+      'tolerates the failure of 0 nodes',
       `missing replica of s1, s2, s3, s4, s5, s6, s7, s8 and 192 more: n1, n2, n3 and 30 more down; ${text}`,
     ];
-    expect([lines.slice(0, 2), lines.slice(-2)]).toEqual([summary, summary]);
+    expect([lines.slice(0, 3), lines.slice(-3)]).toEqual([summary, summary]);
   });
 
   test('groups missing replicas by cause', async () => {
@@ -124,8 +117,9 @@ describe('status', () => {
     };
     const { exit, rows } = await runAgainst(() => json(200, view), ['status']);
     expect(exit).toBe(1);
-    expect(rows.slice(0, 4)).toEqual([
+    expect(rows.slice(0, 5)).toEqual([
       ['shard s2 runs without n2'],
+      ['tolerates the failure of 0 nodes'],
       ['missing replica of controller: n2 down since 2026-11-20T10:00:00Z; it is being rebuilt on n4'],
       ['missing replica of s1, s2: n2 down since 2026-11-20T10:00:00Z; rebuild-after is off'],
       ['cluster c0ffee', 'epoch 4', 'controller n1 (term 1, members n1, n2)'],
@@ -133,11 +127,7 @@ describe('status', () => {
   });
 
   test('fails with --strict if a node is down', async () => {
-    const view = {
-      ...CLUSTER,
-      shards: CLUSTER.shards.map((shard) => ({ ...shard, state: 'degraded' })),
-      nodes: CLUSTER.nodes.map((node, i) => ({ ...node, state: i === 0 ? 'down' : 'healthy' })),
-    };
+    const view = { ...CLUSTER, findings: [findingOf('node_down', 'n2 is down')] };
     const exitOf = async (...args: string[]) => (await runAgainst(() => json(200, view), args)).exit;
     expect([await exitOf('status'), await exitOf('status', '--strict')]).toEqual([0, 1]);
   });

@@ -3,7 +3,6 @@ import type { Argv } from 'yargs';
 import {
   abridged,
   affectsHealth,
-  findingsIn,
   hasHealthyMembers,
   missingReplicaLines,
   toleranceText,
@@ -116,13 +115,13 @@ function backupLines(view: ClusterView): string[] {
 async function render(colors: Colors, status: NodeStatus): Promise<string> {
   const { view } = status;
   const { controller } = view;
-  const findings = abridged(findingsIn(view));
+  const findings = abridged(view.findings);
   const faults = findings
     .filter(affectsHealth)
     .map(({ severity, message }) => (severity === 'critical' ? colors.red(message) : colors.yellow(message)));
   const summary = [
     ...(hasHealthyMembers(findings) ? [(faults.length > 0 ? colors.yellow : colors.green)(view.health)] : faults),
-    ...(view.tolerates ? [toleranceText(view.tolerates)] : []),
+    toleranceText(view.tolerates),
     ...missingReplicaLines(view, { withTime: true }).map((line) => colors.yellow(line)),
     ...balanceLines(colors, view),
     ...findings.flatMap(({ severity, message }) =>
@@ -147,7 +146,7 @@ async function render(colors: Colors, status: NodeStatus): Promise<string> {
 
 /** Returns the error to exit with, if any. */
 function failure(view: ClusterView, strict = false): CliError | null {
-  const findings = abridged(findingsIn(view));
+  const findings = abridged(view.findings);
   // A degraded node looks alive, so a script without `--strict` might go on to stop another.
   const errors = findings.filter(({ severity, code }) => severity === 'critical' || code === 'node_degraded');
   if (errors.length > 0) return new CliError(errors.map(({ message }) => message).join('; '));
@@ -185,6 +184,8 @@ export const statusCommand = (yargs: Argv<GlobalOptions>) =>
         args.output === 'table' ? loadNodeStatus(client) : { view: await client.admin.cluster(), stats: null },
       );
       const { view } = status;
+      if (!Object.hasOwn(view, 'findings'))
+        throw new CliError("the node's release is too old for this CLI; use the CLI of that release");
       return printAndFail(failure(view, args.strict), () =>
         print(args.output, view, (colors) => render(colors, status)),
       );
