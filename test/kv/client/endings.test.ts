@@ -1,4 +1,4 @@
-/** Each row of the table in docs/applications/client.md, "How a call ends", against real sockets. */
+/** Each row of the table in docs/design/routing.md, "The client", against real sockets. */
 import { once } from 'node:events';
 import { createServer, type RequestListener, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';

@@ -1,4 +1,4 @@
-/** Classifies the way in which an attempt has ended. docs/applications/client.md has the same table. */
+/** Classifies the way in which an attempt has ended. docs/design/routing.md has the same table. */
 import { type Problem, readProblem } from '../errors.js';
 import { type HttpResponse, NotSent, TlsFailure } from '../transport/http-send.js';
 import type { Attempt } from './call.js';
