@@ -2,6 +2,7 @@
 import * as z from 'zod';
 import type { AccessTable } from '../../shardctrl/index.js';
 import type { Components } from '../cluster/replica/components.js';
+import { gather } from '../cluster/rpc/gather.js';
 import { defineMethod, Method } from '../cluster/rpc/typed-rpc.js';
 
 const ANNOUNCE_TIMEOUT_MS = 500;
@@ -23,7 +24,7 @@ export async function readAccess(
 
 /** Makes healthy nodes refresh their caches, before a change is acknowledged. Other nodes find it by polling. */
 export async function announceChange({ maps, liveness, rpc }: Cluster, timeoutMs: number): Promise<void> {
-  const nodes = maps.map?.nodes.filter(({ id }) => id === rpc.self || liveness.isHealthy(id)) ?? [];
+  const nodes = maps.map?.nodes.map(({ id }) => id) ?? [];
   const waitMs = Math.min(timeoutMs, ANNOUNCE_TIMEOUT_MS);
-  await Promise.all(nodes.map(({ id }) => rpc.request(id, accessChangedMethod, {}, waitMs)));
+  await gather(rpc, nodes, accessChangedMethod, {}, waitMs, (peer) => !liveness.isHealthy(peer));
 }

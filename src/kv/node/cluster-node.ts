@@ -176,7 +176,7 @@ export class ClusterNode {
       readiness: () => this.admin.readiness(),
       recentEvents: hooks.recentEvents,
     });
-    const loads = new LoadService({ self, host, rpc, meter, down: isDown });
+    const loads = new LoadService({ host, rpc, meter, down: isDown });
     this.#controllerTasks = new ControllerLeaderTasks({
       ...context,
       self: setup.self,

@@ -39,7 +39,7 @@ export class ShardServices {
     keyTasks: readonly MaintenanceTask[],
     blocksWork: (shard: GroupId) => boolean,
   ) {
-    const { self, clock, host, rpc, maps, controller, shardClient, diskGuard, proposalClockOf, failed } = context;
+    const { clock, host, rpc, maps, controller, shardClient, diskGuard, proposalClockOf, failed } = context;
     const shards = new LocalShards({ clock, host, proposalClockOf, onSlotsChanged });
     const hints = new OwnershipHints({ rpc, maps, onSlotsChanged });
     const orphans = new OrphanedMoves({ clock, maps, shards, shardClient, hints, failed });
@@ -62,7 +62,7 @@ export class ShardServices {
       this.#scans.abortForReclaim(shard);
       watches.views.releaseAll(shard);
     };
-    this.port = new ShardPortAdapter({ self, clock, host, rpc, maps, shardClient, diskGuard, isDown: context.isDown });
+    this.port = new ShardPortAdapter({ clock, host, rpc, maps, shardClient, diskGuard, isDown: context.isDown });
 
     rpc.serve(shardMethods.slotCommand, ({ shard, command }) => shards.slotCommand(shard, command));
     rpc.serve(shardMethods.copy, (request) => source.copy(request));

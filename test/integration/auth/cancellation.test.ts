@@ -82,7 +82,8 @@ it('shares the polls of routing requests with a short timeout', { tags: 'slow' }
   await secure.cluster.settle(
     Promise.all(Array.from({ length: 200 }, (_, i) => send(ROOT_TOKEN, `GET /v1/routing?timeout=${100 + i}ms`))),
   );
-  expect(rpcs.mock.calls.filter(([, { id }]) => id === Method.NodeReport).length).toBeLessThanOrEqual(6);
+  const toPeers = rpcs.mock.calls.filter(([to], i) => to !== (rpcs.mock.contexts[i] as Rpc).self);
+  expect(toPeers.filter(([, { id }]) => id === Method.NodeReport).length).toBeLessThanOrEqual(6);
 });
 
 it("runs few of one token's monitoring requests at once, and another token's without delay", {

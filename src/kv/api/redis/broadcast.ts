@@ -42,10 +42,10 @@ export interface PeerQueries {
   nodes(): string[];
   /**
    * Serves a kind of query on this node, and returns a function that sends it, by default to all of `nodes()`. That
-   * resolves to the responses that arrive in time. A node without a listener responds with null.
+   * resolves to the responses that arrive in time, by node. A node without a listener responds with null.
    */
   define<Request, Response>(
     query: { kind: string; request: z.ZodType<Request>; response: z.ZodType<Response>; timeoutMs: number },
     serve: NoInfer<(request: Request) => Response | Promise<Response>>,
-  ): (request: Request, to?: readonly string[]) => Promise<(Response | null)[]>;
+  ): (request: Request, to?: readonly string[]) => Promise<ReadonlyMap<string, Response | null>>;
 }

@@ -17,6 +17,7 @@ import { quotedKey } from '../../api/text/key-json.js';
 import type { ShardMapCache } from '../map/shard-map-cache.js';
 import type { NodeHealth } from '../peers/node-health.js';
 import { HEARTBEAT_INTERVAL_MS, type NodeLiveness } from '../peers/node-liveness.js';
+import { gather } from '../rpc/gather.js';
 import { sharedRead } from '../rpc/shared-read.js';
 import { shardMethods } from './shard-methods.js';
 import { ShardProbes, type ShardProbesOptions } from './shard-probes.js';
@@ -269,11 +270,11 @@ export class ShardOutages {
 
   async #probe(shard: GroupId): Promise<void> {
     const { rpc, maps } = this.#options;
-    const ask = (node: NodeId) => rpc.request(node, shardMethods.ready, { kind: 'ready', shard }, PROBE_TIMEOUT_MS);
-    const results = await Promise.all(maps.replicasOf(shard).filter(this.#isReachable).map(ask));
-    if (results.some((result) => result.kind === 'reply' && result.value.ok)) this.recordCall(shard, true);
-    if (results.some((result) => result.kind === 'reply' && (result.value.ok || result.value.leader !== null)))
-      this.#outages.delete(shard);
+    const nodes = maps.replicasOf(shard).filter(this.#isReachable);
+    const { replies } = await gather(rpc, nodes, shardMethods.ready, { kind: 'ready', shard }, PROBE_TIMEOUT_MS);
+    const responses = [...replies.values()];
+    if (responses.some(({ ok }) => ok)) this.recordCall(shard, true);
+    if (responses.some((response) => response.ok || response.leader !== null)) this.#outages.delete(shard);
     else this.#update(shard, this.isIsolated);
   }
 }

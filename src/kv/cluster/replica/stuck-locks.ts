@@ -9,6 +9,7 @@ import type { Clock, GroupId, NodeId, ReplicaHost } from '../../../raft/index.js
 import { slotOfRange } from '../../api/data/key-range.js';
 import type { KeyRange } from '../../api/index.js';
 import { type LockKey, lockKey } from '../../storage/store/index.js';
+import { gather } from '../rpc/gather.js';
 import type { Rpc } from '../rpc/rpc.js';
 import { defineMethod, Method } from '../rpc/typed-rpc.js';
 import { kvMachineOf, shardReplicas } from './state-access.js';
@@ -84,8 +85,8 @@ export class StuckLocks {
     if (homes.length === 0) return this.#replace([]);
     if (clock.monotonicMs() - this.#polledMs < POLL_MS) return;
     this.#polledMs = clock.monotonicMs();
-    const results = await Promise.all(nodes().map((node) => rpc.request(node, lockedKeysMethod, { homes }, POLL_MS)));
-    const found = results.flatMap((result) => (result.kind === 'reply' ? result.value : []));
+    const { replies } = await gather(rpc, nodes(), lockedKeysMethod, { homes }, POLL_MS);
+    const found = [...replies.values()].flat();
     this.#replace(found.map(([name, home]) => ({ ...lockKey(Buffer.from(name, 'latin1')), home })));
   }
 

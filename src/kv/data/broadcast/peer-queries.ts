@@ -1,6 +1,7 @@
 /** Carries the queries between Redis listeners. A node serves the method even without a listener, so that no peer waits. */
 import * as z from 'zod';
 import type { PeerQueries } from '../../api/index.js';
+import { gather } from '../../cluster/rpc/gather.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
 
@@ -17,10 +18,7 @@ export function peerQueries(rpc: Rpc, nodes: PeerQueries['nodes']): PeerQueries 
     define({ kind, request, response, timeoutMs }, serve) {
       const method = defineMethod(Method.PeerQuery, envelope, response.nullable());
       handlers.set(kind, (body) => serve(request.parse(body)));
-      return async (body, to = nodes()) => {
-        const results = await Promise.all(to.map((node) => rpc.request(node, method, { kind, body }, timeoutMs)));
-        return results.flatMap((result) => (result.kind === 'reply' ? [result.value] : []));
-      };
+      return async (body, to = nodes()) => (await gather(rpc, to, method, { kind, body }, timeoutMs)).replies;
     },
   };
 }

@@ -13,6 +13,7 @@ import type { ShortageCheck } from '../../cluster/map/controller-service.js';
 import type { DiskSpaceGuard } from '../../cluster/map/disk-space-guard.js';
 import type { Components } from '../../cluster/replica/components.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';
+import { gather } from '../../cluster/rpc/gather.js';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
 import { withTimeout } from '../../cluster/rpc/waiting.js';
 import { stateBytesOf } from './compactor.js';
@@ -82,11 +83,9 @@ export class DiskUse {
   async measure(map: ShardMap, timeoutMs = TIMEOUT_MS): Promise<DemandView> {
     const { self, liveness, rpc, capacity } = this.#options;
     const healthy = (node: NodeId): boolean => node === self || liveness.isReachable(node);
-    const disks = map.nodes.map(async ({ id }) => {
-      const result = healthy(id) ? await rpc.request(id, diskUseMethod, {}, Math.min(timeoutMs, TIMEOUT_MS)) : null;
-      return result?.kind === 'reply' ? [[id, result.value] as const] : [];
-    });
-    return { map, healthy, capacity: capacity.with(map, new Map((await Promise.all(disks)).flat())) };
+    const nodes = map.nodes.map(({ id }) => id).filter(healthy);
+    const { replies } = await gather(rpc, nodes, diskUseMethod, {}, Math.min(timeoutMs, TIMEOUT_MS));
+    return { map, healthy, capacity: capacity.with(map, replies) };
   }
 
   /**

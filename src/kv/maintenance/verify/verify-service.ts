@@ -18,6 +18,7 @@ import { fail } from '../../api/result.js';
 import { noShard } from '../../cluster/map/no-shard.js';
 import type { Components } from '../../cluster/replica/components.js';
 import { shardMethods } from '../../cluster/replica/shard-methods.js';
+import { gather } from '../../cluster/rpc/gather.js';
 import { defineMethod, Method, type RequestOf } from '../../cluster/rpc/typed-rpc.js';
 import type { AuditedPlan } from './plan-verification.js';
 import { repairShard } from './repair.js';
@@ -69,7 +70,7 @@ export class VerifyService {
   constructor(options: VerifyServiceOptions) {
     this.#options = options;
     options.rpc.serve(runMethod, (request) => this.#handle(request));
-    options.rpc.serve(listMethod, () => this.#summaries());
+    options.rpc.serve(listMethod, () => this.#runs.map((run) => run.summary));
   }
 
   async start(request: VerifyRequest, timeoutMs: number): Promise<Result<VerifyView>> {
@@ -208,24 +209,12 @@ export class VerifyService {
   /** Lists the runs of all nodes, newest first. */
   async list(timeoutMs: number): Promise<Result<VerifyRunsView>> {
     const { self, rpc, maps, isDown } = this.#options;
-    const silent: NodeId[] = [];
     const others = (maps.map?.nodes ?? []).map(({ id }) => id).filter((id) => id !== self);
-    const remote = await Promise.all(
-      others.map(async (node) => {
-        const limitMs = Math.min(LIST_TIMEOUT_MS, timeoutMs);
-        const result = isDown(node) ? null : await rpc.request(node, listMethod, { op: 'list' }, limitMs);
-        if (result?.kind === 'reply') return result.value;
-        silent.push(node);
-        return [];
-      }),
-    );
-    const runs = [this.#summaries(), ...remote].flat();
+    const limitMs = Math.min(LIST_TIMEOUT_MS, timeoutMs);
+    const { replies, missing } = await gather(rpc, [self, ...others], listMethod, { op: 'list' }, limitMs, isDown);
+    const runs = [...replies.values()].flat();
     runs.sort((a, b) => (a.started < b.started ? 1 : -1));
-    return { ok: true, value: { runs, silent: silent.sort() } };
-  }
-
-  #summaries(): VerifySummary[] {
-    return this.#runs.map((run) => run.summary);
+    return { ok: true, value: { runs, silent: missing.sort() } };
   }
 
   #handle(request: Request): VerifyView | null {

@@ -14,6 +14,7 @@ import {
   SLOT_COUNT,
 } from '../../../shardctrl/index.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';
+import { gather } from '../../cluster/rpc/gather.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
 import {
@@ -32,7 +33,6 @@ const loadMethod = defineMethod(Method.Load, loadRequestSchema, loadResponseSche
 type LoadRequest = z.infer<typeof loadRequestSchema>;
 
 interface LoadServiceOptions {
-  readonly self: NodeId;
   readonly host: Pick<ReplicaHost, 'groups' | 'get'>;
   readonly rpc: Rpc;
   readonly meter: LoadMeter;
@@ -103,18 +103,10 @@ export class LoadService implements LoadPort {
 
   /** Queries all nodes in parallel, waiting at most `timeoutMs`. */
   async gather(map: ShardMap, request: LoadRequest, timeoutMs: number): Promise<ClusterLoad> {
-    const { self, rpc, down } = this.#options;
-    const reports = new Map<NodeId, LoadResponse>();
-    const query = async (node: NodeId): Promise<void> => {
-      if (node === self) reports.set(node, this.#localReport(request));
-      else if (!down(node)) {
-        const called = await rpc.request(node, loadMethod, request, timeoutMs);
-        if (called.kind === 'reply') reports.set(node, called.value);
-      }
-    };
-    await Promise.all(map.nodes.map(({ id }) => query(id)));
-    const silentNodes = map.nodes.map(({ id }) => id).filter((id) => !reports.has(id));
-    return mergeReports(map, [...reports.values()], silentNodes);
+    const { rpc, down } = this.#options;
+    const nodes = map.nodes.map(({ id }) => id);
+    const { replies, missing } = await gather(rpc, nodes, loadMethod, request, timeoutMs, down);
+    return mergeReports(map, [...replies.values()], missing);
   }
 }
 

@@ -1,7 +1,7 @@
 /** Implements the controller's `ShardPort` with RPCs to shard leaders and, for disk operations, to each member. */
 
 import * as z from 'zod';
-import type { GroupId, Index, NodeId } from '../../../raft/index.js';
+import type { GroupId, Index } from '../../../raft/index.js';
 import {
   type CopyRequest,
   type CopyResponse,
@@ -24,6 +24,7 @@ import type { DiskSpaceGuard } from '../../cluster/map/disk-space-guard.js';
 import type { Components } from '../../cluster/replica/components.js';
 import { membersMethods } from '../../cluster/replica/members-methods.js';
 import { shardMethods } from '../../cluster/replica/shard-methods.js';
+import { gather } from '../../cluster/rpc/gather.js';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
 import { expediteCleanup } from '../cleanup/cleanup-methods.js';
 import { SplitMembers } from './split-members.js';
@@ -39,8 +40,7 @@ type Status = z.infer<typeof statusResponseSchema>;
 
 const statusMethod = defineMethod(Method.NodeStatus, statusRequestSchema, statusResponseSchema);
 
-export interface ShardPortOptions
-  extends Components<'self' | 'clock' | 'host' | 'rpc' | 'maps' | 'shardClient' | 'isDown'> {
+export interface ShardPortOptions extends Components<'clock' | 'host' | 'rpc' | 'maps' | 'shardClient' | 'isDown'> {
   readonly diskGuard: Pick<DiskSpaceGuard, 'acceptsWrites'>;
 }
 
@@ -112,8 +112,10 @@ export class ShardPortAdapter implements ShardPort {
   }
 
   async isReplicaHealthy(group: GroupId, { node, replica }: ShardMember, timeoutMs: number): Promise<boolean | null> {
-    const status = await this.#status(node, group, timeoutMs);
-    return status === null ? null : status.healthyReplica === replica;
+    const { rpc, isDown } = this.#options;
+    const { replies } = await gather(rpc, [node], statusMethod, { group }, timeoutMs, isDown);
+    const status = replies.get(node);
+    return status === undefined ? null : status.healthyReplica === replica;
   }
 
   #localStatus(group: GroupId): Status {
@@ -127,22 +129,9 @@ export class ShardPortAdapter implements ShardPort {
     members: readonly ShardMember[],
     timeoutMs: number,
   ): Promise<LeftoverReplicas> {
-    const hosting: NodeId[] = [];
-    const silent: NodeId[] = [];
-    const check = async ({ node }: ShardMember): Promise<void> => {
-      const status = await this.#status(node, shard, timeoutMs);
-      if (status?.hosted !== false) (status === null ? silent : hosting).push(node);
-    };
-    await Promise.all(members.map(check));
-    return { hosting, silent };
-  }
-
-  /** Returns null if the node does not respond. */
-  async #status(node: NodeId, group: GroupId, timeoutMs: number): Promise<Status | null> {
-    const { rpc, self, isDown } = this.#options;
-    if (node === self) return this.#localStatus(group);
-    if (isDown(node)) return null;
-    const result = await rpc.request(node, statusMethod, { group }, timeoutMs);
-    return result.kind === 'reply' ? result.value : null;
+    const { rpc, isDown } = this.#options;
+    const nodes = members.map(({ node }) => node);
+    const { replies, missing } = await gather(rpc, nodes, statusMethod, { group: shard }, timeoutMs, isDown);
+    return { hosting: nodes.filter((node) => replies.get(node)?.hosted), silent: missing };
   }
 }

@@ -4,6 +4,7 @@ import { shardName } from '../../../shardctrl/index.js';
 import type { CompactionView, compactionRoutes } from '../../api/admin/compaction.js';
 import type { Handlers } from '../../api/admin/route.js';
 import { fail, ok, type Result } from '../../api/result.js';
+import { gather } from '../../cluster/rpc/gather.js';
 import { compactionMethod } from '../../maintenance/compaction/compactor.js';
 import { type AdminContext, noMap } from './admin-context.js';
 
@@ -18,11 +19,8 @@ export function compactionHandlers(context: AdminContext): Handlers<typeof compa
   ): Promise<Result<CompactionView>> {
     if (maps.noMapError !== null) return { ok: false, error: maps.noMapError };
     // Leave time to report a node that does not respond.
-    const results = await Promise.all(nodes.map((id) => rpc.request(id, compactionMethod, request, timeoutMs / 2)));
-    return ok({
-      nodes: results.flatMap((result) => (result.kind === 'reply' ? [result.value] : [])),
-      unreachable: nodes.filter((_, i) => results[i]!.kind !== 'reply'),
-    });
+    const { replies, missing } = await gather(rpc, nodes, compactionMethod, request, timeoutMs / 2);
+    return ok({ nodes: [...replies.values()], unreachable: missing });
   }
 
   return {

@@ -5,6 +5,7 @@ import type { Handlers, UpgradeView, upgradeRoutes } from '../../api/index.js';
 import { fail, ok, type Result } from '../../api/result.js';
 import { raiseMinLevelMethod } from '../../cluster/map/node-levels.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
+import { gather } from '../../cluster/rpc/gather.js';
 import { delay } from '../../cluster/rpc/waiting.js';
 import { type AdminContext, controllerTimeout, noMap, propose } from './admin-context.js';
 import { upgradeView } from './status/upgrade-view.js';
@@ -45,16 +46,15 @@ async function readStatus(context: AdminContext, deadline: Deadline): Promise<Re
 /** Raises the minimum level of every node, commits the level, and returns the new status. */
 async function raiseLevel(context: AdminContext, view: UpgradeView, deadline: Deadline): Promise<Result<UpgradeView>> {
   const level = view.newest_level;
-  const raiseMin = (id: NodeId, to: number) =>
-    context.rpc.request(id, raiseMinLevelMethod, { level: to }, deadline.remainingMs);
+  const { rpc } = context;
+  const nodes = view.nodes.map(({ id }) => id);
   // A node that has just stopped still counts as healthy. Find it with a request that changes nothing, while the others
   // can still be rolled back.
-  const probes = await Promise.all(view.nodes.map(({ id }) => raiseMin(id, view.level)));
-  const silent = view.nodes.find((_, i) => probes[i]!.kind !== 'reply');
-  if (silent) return fail('unavailable', `${silent.id} did not respond; start or drain it, and finalize again`);
+  const { missing } = await gather(rpc, nodes, raiseMinLevelMethod, { level: view.level }, deadline.remainingMs);
+  if (missing[0]) return fail('unavailable', `${missing[0]} did not respond; start or drain it, and finalize again`);
   const incarnations: string[] = [];
-  for (const { id } of view.nodes) {
-    const result = await raiseMin(id, level);
+  for (const id of nodes) {
+    const result = await rpc.request(id, raiseMinLevelMethod, { level }, deadline.remainingMs);
     if (result.kind !== 'reply') {
       const cause = result.kind === 'error' ? result.message : 'no response';
       return fail(

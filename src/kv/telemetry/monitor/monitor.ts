@@ -9,6 +9,7 @@ import { event, eventLevel, monitoringRoutes, type NodeStats, nodeStats } from '
 import type { ClientLatencyView, EventsView, EventView, InputOf, StatsView } from '../../api/index.js';
 import { RATE_WINDOW_S } from '../../api/limits/cluster-limits.js';
 import type { DiskSpaceGuard } from '../../cluster/map/disk-space-guard.js';
+import { gather } from '../../cluster/rpc/gather.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
 import { defineMethod, Method, type RpcMethod } from '../../cluster/rpc/typed-rpc.js';
 import { stateBytesOf } from '../../maintenance/compaction/compactor.js';
@@ -160,14 +161,9 @@ export class Monitor {
   async #gather<Request, Response>(method: RpcMethod<Request, Response>, request: Request, timeoutMs: number) {
     const { self, maps, liveness, rpc } = this.#options;
     const nodes = [...new Set([...(maps.map?.nodes.map(({ id }) => id) ?? []), self])];
-    const canRespond = (node: NodeId): boolean => node === self || liveness.isReachable(node);
     const limitMs = Math.min(timeoutMs, GATHER_TIMEOUT_MS);
-    const results = await Promise.all(
-      nodes.map((node) => (canRespond(node) ? rpc.request(node, method, request, limitMs) : null)),
-    );
-    return {
-      replies: results.flatMap((result) => (result?.kind === 'reply' ? [result.value] : [])),
-      missing: nodes.filter((_, i) => results[i]?.kind !== 'reply'),
-    };
+    const isUnreachable = (peer: NodeId): boolean => !liveness.isReachable(peer);
+    const { replies, missing } = await gather(rpc, nodes, method, request, limitMs, isUnreachable);
+    return { replies: [...replies.values()], missing };
   }
 }

@@ -45,7 +45,6 @@ function gathered(reports: Readonly<Record<string, LoadResponse | 'nonsense'>>, 
     },
   });
   const service = new LoadService({
-    self: 'n1',
     host: { groups: () => [], get: () => undefined },
     rpc,
     meter: { slots: () => [], keys: () => ({ keys: [], floor: 0 }) } as unknown as LoadMeter,

@@ -75,7 +75,7 @@ export class FakeKv implements KvService {
   lockersOf = (): number[] => [];
   unreachableShards = (): number[] => [];
   unixMs = Date.now;
-  peers: KvService['peers'] = { nodes: () => [], define: () => async () => [] };
+  peers: KvService['peers'] = { nodes: () => [], define: () => async () => new Map() };
   requireLevel = () => null;
   estimateKeys = async () => null;
   readKeys: KvService['readKeys'] = async () => ({ code: 'unavailable', detail: 'no snapshot reads' });

@@ -34,6 +34,7 @@ import { RATE_WINDOW_S } from '../../../api/limits/cluster-limits.js';
 import type { PlanShards } from '../../../cluster/map/controller-methods.js';
 import { controllerMachineOf } from '../../../cluster/map/controller-service.js';
 import { kvMachineOf } from '../../../cluster/replica/state-access.js';
+import { gather } from '../../../cluster/rpc/gather.js';
 import { defineMethod, Method } from '../../../cluster/rpc/typed-rpc.js';
 import { delay } from '../../../cluster/rpc/waiting.js';
 import { backupCorruptionOf, lastBackupOf, lastPointOf } from '../../../maintenance/backup/last-backup.js';
@@ -177,22 +178,13 @@ export class ClusterReporter {
     const { self, rpc, liveness, controller, clock, diskSpace } = this.#context;
     this.#lastPollMs = clock.monotonicMs();
     const reportTimeoutMs = Math.max(1, Math.min(REPORT_TIMEOUT_MS, timeoutMs - RESPONSE_MARGIN_MS));
-    const reports = new Map<NodeId, NodeReport>();
     const pendingPlan = controller.planShards(reportTimeoutMs);
     const missing = anyDown(map, liveness, self);
     const pendingMembers = missing ? controller.members(reportTimeoutMs) : null;
     const pendingDisks = missing ? this.#context.diskUse.measure(map, reportTimeoutMs) : null;
-    await Promise.all(
-      map.nodes.map(async ({ id }) => {
-        if (id === self) {
-          reports.set(id, this.#localReport());
-          return;
-        }
-        if (liveness.state(id) === 'down') return;
-        const response = await rpc.request(id, nodeReportMethod, {}, reportTimeoutMs);
-        if (response.kind === 'reply') reports.set(id, response.value);
-      }),
-    );
+    const ids = map.nodes.map(({ id }) => id);
+    const isDown = (peer: NodeId): boolean => liveness.isDown(peer);
+    const { replies: reports } = await gather(rpc, ids, nodeReportMethod, {}, reportTimeoutMs, isDown);
     const plan = await pendingPlan;
     const shards = map.shards.map((shard) => this.#shard(shard, reports, plan));
     const nodes = map.nodes.map((node): NodeView => {

@@ -45,9 +45,9 @@ export class ServerFigures implements Figures {
 
   async totals(): Promise<Totals> {
     const nodes = this.#kv.peers.nodes();
-    const responses = await Promise.all(nodes.map((node) => this.#queryTotals(null, [node])));
+    const responses = await this.#queryTotals(null, nodes);
     for (const node of this.#peerTotals.keys()) if (!nodes.includes(node)) this.#peerTotals.delete(node);
-    for (const [i, [totals]] of responses.entries()) if (totals) this.#peerTotals.set(nodes[i]!, totals);
+    for (const [node, totals] of responses) if (totals) this.#peerTotals.set(node, totals);
     const sums: Record<string, number> = {};
     for (const totals of [this.#local(), ...this.#peerTotals.values()])
       for (const [name, value] of Object.entries(totals)) sums[name] = (sums[name] ?? 0) + value;

@@ -63,7 +63,8 @@ export class Hub {
 
   /** Resolves to the number of subscribers of each topic, on the nodes that respond. Rejects with `CommandError`. */
   async census(query: CensusQuery, context: ServeContext): Promise<ReadonlyMap<Bytes, number>> {
-    const responses = fitsCensus([query.names].flat()) ? await this.#queryPeers(query) : ['too_large' as const];
+    const fits = fitsCensus([query.names].flat());
+    const responses = fits ? (await this.#queryPeers(query)).values() : ['too_large' as const];
     const counts = new Map<Bytes, number>();
     for (const response of [...responses, await runInTurn(context, () => this.#count(query))]) {
       if (response === 'too_large')

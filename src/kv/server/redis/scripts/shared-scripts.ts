@@ -49,8 +49,8 @@ export class SharedScripts {
     const isMissing = (sha: string): boolean => this.cache.find(token, sha) === undefined;
     for (let missing = wanted.filter(isMissing); missing.length > 0; ) {
       const responses = await this.#send.find([token, missing], from);
-      for (const scripts of responses) this.#add(scripts ?? []);
-      if (missing.every(isMissing)) return responses.length === from.length;
+      for (const scripts of responses.values()) this.#add(scripts ?? []);
+      if (missing.every(isMissing)) return responses.size === from.length;
       missing = missing.filter(isMissing);
     }
     return true;
@@ -68,7 +68,7 @@ export class SharedScripts {
     const nodes = this.#peers.nodes();
     this.#copied = this.#copied.filter((node) => nodes.includes(node));
     for (const node of nodes.filter((each) => !this.#copied.includes(each))) {
-      const [lists] = await this.#send.list(null, [node]);
+      const lists = (await this.#send.list(null, [node])).get(node);
       let isComplete = lists !== undefined;
       for (const [token, loaded] of lists ?? []) isComplete &&= await this.fetch(token, loaded, [node]);
       if (isComplete) this.#copied.push(node);

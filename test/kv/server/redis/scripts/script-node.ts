@@ -32,7 +32,7 @@ export async function realThreads(): Promise<ScriptPoolOptions['createThread']> 
 
 export class ScriptNode {
   readonly pool: ScriptPool;
-  readonly #cache = new SharedScripts(new ScriptCache(), { nodes: () => [], define: () => async () => [] });
+  readonly #cache = new SharedScripts(new ScriptCache(), { nodes: () => [], define: () => async () => new Map() });
 
   constructor(createThread: ScriptPoolOptions['createThread'], monotonicMs = () => performance.now()) {
     this.pool = new ScriptPool({ createThread, valueBytes: 1_048_576, monotonicMs, random: Math.random });
