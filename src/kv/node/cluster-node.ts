@@ -4,19 +4,16 @@
  */
 
 import type { Admission, GroupId, Identity, ReplicaHost } from '../../raft/index.js';
-import { CONTROLLER_GROUP, isRecovering } from '../../shardctrl/index.js';
+import { CONTROLLER_GROUP } from '../../shardctrl/index.js';
 import type { AdminService, KvService } from '../api/index.js';
 import type { Authenticator } from '../auth/authenticator.js';
 import type { ClusterClock } from '../cluster/map/cluster-clock.js';
 import { serveController } from '../cluster/map/controller-service.js';
-import { MapWatcher } from '../cluster/map/map-watcher.js';
 import type { ShardMapCache } from '../cluster/map/shard-map-cache.js';
 import type { NodeHealth } from '../cluster/peers/node-health.js';
-import { PeerManager } from '../cluster/peers/peer-manager.js';
 import { installRpcRelay } from '../cluster/peers/rpc-relay.js';
 import { ServiceState } from '../cluster/peers/service-state.js';
-import { ReplicaReconciler } from '../cluster/replica/replica-reconciler.js';
-import { StopGuard } from '../cluster/replica/stop-guard.js';
+import type { StopGuard } from '../cluster/replica/stop-guard.js';
 import { transferLeaderships, transferWhileDegraded } from '../cluster/replica/transfer-leaderships.js';
 import { delay } from '../cluster/rpc/waiting.js';
 import type { RateController } from '../cluster/throttle/rate-controller.js';
@@ -25,28 +22,18 @@ import type { Router } from '../data/routing/router.js';
 import type { SnapshotService } from '../data/snapshot/snapshot-service.js';
 import type { Transactions } from '../data/txn/transactions.js';
 import type { WatchService } from '../data/watch/watch-service.js';
-import { CutCoordinator } from '../maintenance/backup/cut-coordinator.js';
-import { Compactor } from '../maintenance/compaction/compactor.js';
 import { DiskUse } from '../maintenance/compaction/disk-use.js';
-import { recover } from '../maintenance/recovery/coordinator.js';
 import { serveRecovery } from '../maintenance/recovery/survivor.js';
-import { serveRestores } from '../maintenance/restore/restore-driver.js';
-import { startVerifyDriver } from '../maintenance/verify/verify-driver.js';
-import { VerifyService } from '../maintenance/verify/verify-service.js';
-import { Cleaner } from '../reshard/cleanup/cleaner.js';
-import { BalanceService } from '../reshard/load/balance-service.js';
 import type { LoadMeter } from '../reshard/load/load-meter.js';
-import { LoadService } from '../reshard/load/load-service.js';
-import type { AdminContext } from '../server/admin/admin-context.js';
-import { createAdminService } from '../server/admin/admin-service.js';
 import { rejectWhenRemoved } from '../server/admin/members/removed-node.js';
-import { prepareAutoSplit } from '../server/admin/plans/auto-split.js';
-import { Monitor } from '../telemetry/monitor/monitor.js';
+import type { Monitor } from '../telemetry/monitor/monitor.js';
+import { AdminServices } from './admin-services.js';
 import { createAuthenticator } from './auth-services.js';
-import { ControllerLeaderTasks } from './controller-leader-tasks.js';
 import { KeyServices } from './key-services.js';
 import { bootstrapVoters, type NodeContext, openNodeContext } from './node-context.js';
 import type { NodeHooks, NodePorts, NodeSetup } from './node-options.js';
+import { PeerServices } from './peer-services.js';
+import { ReplicaServices } from './replica-services.js';
 import { ShardServices } from './shard-services.js';
 import { WatchServices } from './watch-services.js';
 
@@ -57,21 +44,15 @@ export class ClusterNode {
   readonly kv: KvService;
   readonly admin: AdminService;
   readonly auth: Authenticator;
-  readonly monitor: Monitor;
   readonly service: ServiceState;
-  readonly stopGuard: StopGuard;
   readonly #context: NodeContext;
   readonly #setup: NodeSetup;
   readonly #watches: WatchServices;
   readonly #keys: KeyServices;
   readonly #shards: ShardServices;
-  readonly #cleaner: Cleaner;
-  readonly #compactor: Compactor;
-  readonly #reconciler: ReplicaReconciler;
-  readonly #mapWatcher: MapWatcher;
-  readonly #peers: PeerManager;
-  readonly #controllerTasks: ControllerLeaderTasks;
-  readonly #verifier: VerifyService;
+  readonly #replicas: ReplicaServices;
+  readonly #peers: PeerServices;
+  readonly #admin: AdminServices;
 
   /** @throws if the node cannot safely start from the state on its disk */
   static async start(setup: NodeSetup, ports: NodePorts, hooks: NodeHooks): Promise<ClusterNode> {
@@ -91,160 +72,47 @@ export class ClusterNode {
     return node;
   }
 
+  /** Creates the services, lowest layer first. A service reaches a later one only through a callback. */
   private constructor(context: NodeContext, setup: NodeSetup, ports: NodePorts, hooks: NodeHooks) {
     this.#context = context;
     this.#setup = setup;
-    const { self, clock, event, failed, rpc, host, maps, leaders, controller } = context;
-    const { clusterClock, liveness, diskGuard, shardClient, isDown } = context;
-    const proposalClock = context.proposalClockOf(CONTROLLER_GROUP);
-    // The log takes precedence, because the configuration may have changed since the replica was created.
-    const configuredVoters = bootstrapVoters(setup);
-    const initialVoters = () => (host.get(CONTROLLER_GROUP)?.conf.voters ?? configuredVoters).map(({ node }) => node);
+    const isRemoved = (): boolean => this.#peers.manager.decommission.reason !== null;
+    const blocksWork = (shard: GroupId): boolean => this.#replicas.compactor.needsSnapshotsClosed(shard);
+    const readiness = () => this.admin.readiness();
 
-    installRpcRelay({ clock, host, rpc, liveness });
+    installRpcRelay(context);
     transferWhileDegraded(context);
     const diskUse = new DiskUse({ ...context, diskSpace: ports.diskSpace });
-    const prepareCheck = diskUse.prepareCheck.bind(diskUse);
-    serveController({ clock, host, rpc, clusterClock, proposalClock, prepareCheck });
-    const isRemoved = (): boolean => this.#peers.decommission.reason !== null;
+    serveController({
+      ...context,
+      proposalClock: context.proposalClockOf(CONTROLLER_GROUP),
+      prepareCheck: diskUse.prepareCheck.bind(diskUse),
+    });
     this.service = new ServiceState({ ...context, isRemoved });
     this.auth = createAuthenticator(context, setup, hooks, isRemoved);
     serveRecovery({ ...context, self: setup.self, clusterId: setup.clusterId });
+
     this.#watches = new WatchServices(context, setup);
     this.#keys = new KeyServices(context, setup, this.#watches.service, ports.secretBytes);
-    const { meter, router, transactions, coordination } = this.#keys;
-    const keyTasks = [transactions.recovery, ...coordination.expiry.tasks];
-    const blocksWork = (shard: GroupId) => this.#compactor.needsSnapshotsClosed(shard);
-    this.#shards = new ShardServices(context, this.#watches, () => router.wake(), keyTasks, blocksWork);
-    const shards = this.#shards.port;
-    this.stopGuard = new StopGuard({ ...context, diskUse, shards });
-    this.#cleaner = new Cleaner({ ...context, shortOfSpace: ports.shortOfSpace });
-    this.#compactor = new Compactor({
-      ...context,
-      log: ports.log,
-      raft: setup.raft,
-      shortOfSpace: ports.shortOfSpace,
-      isReachable: (node) => node === self || liveness.state(node) === 'healthy',
-      onRequested: () => this.#shards.yieldScheduledScan(),
-      onPinned: (group) => {
-        if (diskGuard.isNearlyFull(self)) this.#shards.releaseSnapshots(group);
-      },
-    });
-    this.#reconciler = new ReplicaReconciler({
-      ...context,
-      incarnation: setup.self.incarnation,
-      canCreate: () => setup.budget === undefined || host.size < setup.budget.openReplicas,
-      keepsRetired: (shard) => this.#watches.retention.keepsRetired(shard) || this.#shards.isInBackup(shard),
-      newestMap: async (timeoutMs) => {
-        const response = await controller.map(null, timeoutMs);
-        return response === 'missing' ? null : response;
-      },
-    });
-    this.#mapWatcher = new MapWatcher({ clock, host, maps, controller, failed });
-    this.#peers = new PeerManager({
-      ...context,
-      self: setup.self,
-      clusterId: setup.clusterId,
-      savedPeers: setup.knownPeers ?? new Map(),
-      savedFences: setup.fences,
-      bootstrapAddresses: setup.bootstrap?.nodes ?? new Map(),
-      joinAddresses: setup.join ?? [],
-      initialVoters,
-      mapWatcher: this.#mapWatcher,
-      requests: {
-        active: () => router.active,
-        close: (detail) => {
-          router.close();
-          this.#watches.service.close({ code: 'unavailable', detail });
-        },
-      },
-      servesClients: () => this.service.servesClients,
-      tokensLeftMs: () => this.auth.tokensLeftMs,
-      store: hooks,
-      fatal: hooks.fatal,
-    });
-    const { registrar, decommission, losses, readmission, outdatedPeers } = this.#peers;
-    this.monitor = new Monitor({
-      ...context,
-      log: ports.log,
-      diskSpace: ports.diskSpace,
-      resourceUse: ports.resourceUse,
-      operations: () => {
-        const { reads, writes } = meter.recent.totals;
-        return { operations: router.admitted, keyReads: reads, keyWrites: writes };
-      },
-      readiness: () => this.admin.readiness(),
-      recentEvents: hooks.recentEvents,
-    });
-    const loads = new LoadService({ host, rpc, meter, down: isDown });
-    this.#controllerTasks = new ControllerLeaderTasks({
-      ...context,
-      self: setup.self,
-      bootstrap: setup.bootstrap,
-      defaultRebuildAfterMs: setup.defaultRebuildAfterMs,
-      supportedLevel: context.levels.supported,
-      initialMembers: this.#peers.initialMembers,
-      prepareSplit: (spec) => prepareAutoSplit(adminContext, spec),
-      drivers: [
-        serveRestores(context),
-        (options) =>
-          startVerifyDriver({
-            ...options,
-            verifier: this.#verifier,
-            isDown,
-            nowMs: () => (proposalClock.isSynced ? clusterClock.nowMs() : null),
-          }),
-      ],
-      proposalClock,
-      shards,
-      loads,
-      diskUse,
-      losses,
-      servesClients: (node) => (node === self ? this.service.servesClients : liveness.servesClients(node)),
-      pauses: this.monitor.migrationPauses,
-      tracer: ports.tracer,
-    });
-    maps.onChange(() => {
-      if (isRecovering(maps.map)) this.#controllerTasks.check();
-    });
-    const balance = new BalanceService({
-      ...context,
-      caller: shardClient,
-      driver: () => this.#controllerTasks.balance,
-    });
-    this.#verifier = new VerifyService({
-      ...context,
-      shards,
-      leaderOf: (shard) => leaders.leaderOf(shard),
-    });
-    const adminContext: AdminContext = {
-      ...context,
-      losses,
-      auth: this.auth,
-      secretBytes: ports.secretBytes,
-      valueBytes: setup.valueBytes,
-      kv: this.#keys.kv,
-      diskSpace: diskGuard,
-      diskUse,
-      automation: () => this.#controllerTasks.automation,
-      stopGuard: this.stopGuard,
-      shards,
-      registrar,
-      readmission,
-      outdatedPeers,
-      removedIds: this.#peers.removedIds,
-      service: this.service,
-      meter,
-      monitor: this.monitor,
-      loads,
-      backups: new CutCoordinator({ ...context, history: this.#watches.history }),
-      balance,
-      verifier: this.#verifier,
-      recover: (request, timeoutMs, _principal, isCancelled) =>
-        recover({ clock, rpc, event, clusterClock }, request, timeoutMs, isCancelled),
-    };
-    const admin = createAdminService(adminContext);
-    ({ kv: this.kv, admin: this.admin } = rejectWhenRemoved({ kv: this.#keys.kv, admin }, self, decommission));
+    this.#shards = new ShardServices(context, this.#watches, this.#keys, blocksWork);
+    const { service, auth } = this;
+    const lower = { diskUse, service, auth, watches: this.#watches, keys: this.#keys, shards: this.#shards };
+    this.#replicas = new ReplicaServices(context, setup, ports, lower);
+    this.#peers = new PeerServices(context, setup, hooks, lower);
+    const peers = this.#peers.manager;
+    const { stopGuard } = this.#replicas;
+    this.#admin = new AdminServices(context, setup, ports, hooks, { ...lower, stopGuard, peers, readiness });
+
+    const entryPoints = { kv: this.#keys.kv, admin: this.#admin.service };
+    ({ kv: this.kv, admin: this.admin } = rejectWhenRemoved(entryPoints, context.self, peers.decommission));
+  }
+
+  get monitor(): Monitor {
+    return this.#admin.monitor;
+  }
+
+  get stopGuard(): StopGuard {
+    return this.#replicas.stopGuard;
   }
 
   get host(): ReplicaHost {
@@ -318,23 +186,23 @@ export class ClusterNode {
 
   /** Returns the reason to reject an incoming connection from the node, or null. */
   admit(peer: Identity): Admission {
-    return this.#peers.admit(peer);
+    return this.#peers.manager.admit(peer);
   }
 
   async #start(): Promise<void> {
     this.#keys.start();
     this.#context.rateController.start();
-    this.#mapWatcher.start();
-    this.#peers.start();
+    this.#peers.mapWatcher.start();
+    this.#peers.manager.start();
     this.#context.health.start();
     this.auth.start();
-    this.#controllerTasks.start();
+    this.#admin.controllerTasks.start();
     this.#shards.start();
-    this.#cleaner.start();
-    this.#compactor.start();
+    this.#replicas.cleaner.start();
+    this.#replicas.compactor.start();
     this.monitor.start();
     // This publishes the stored map, so all of its listeners must be registered by now.
-    this.#mapWatcher.controllerChanged();
+    this.#peers.mapWatcher.controllerChanged();
     await this.#bootstrapController();
   }
 
@@ -349,8 +217,8 @@ export class ClusterNode {
 
   #onReplicaChange(group: GroupId): void {
     if (group === CONTROLLER_GROUP) {
-      this.#mapWatcher.controllerChanged();
-      this.#controllerTasks.check();
+      this.#peers.mapWatcher.controllerChanged();
+      this.#admin.controllerTasks.check();
     }
     this.monitor.onReplicaChange(group);
     this.router.wake();
@@ -363,7 +231,7 @@ export class ClusterNode {
 
   /** Shuts down gracefully. The caller closes the ports afterwards. */
   async close(): Promise<void> {
-    await this.#compactor.compactForRestart();
+    await this.#replicas.compactor.compactForRestart();
     // The controller may have moved a leadership back while the caller was draining requests.
     await transferLeaderships(this.#context, TRANSFER_TIMEOUT_MS, this.#keys.hasForwardedWrites);
     this.#stopServices();
@@ -386,17 +254,17 @@ export class ClusterNode {
 
   #stopServices(): void {
     this.#watches.close();
-    this.#verifier.close();
+    this.#admin.verifier.close();
     this.stopGuard.close();
     this.monitor.close();
     this.#shards.close();
-    this.#cleaner.close();
-    this.#compactor.close();
-    this.#controllerTasks.close();
-    this.#mapWatcher.close();
-    this.#reconciler.close();
+    this.#replicas.cleaner.close();
+    this.#replicas.compactor.close();
+    this.#admin.controllerTasks.close();
+    this.#peers.mapWatcher.close();
+    this.#replicas.reconciler.close();
     this.auth.close();
-    this.#peers.close();
+    this.#peers.manager.close();
     this.#context.health.close();
     this.#context.rateController.close();
     this.#keys.close();

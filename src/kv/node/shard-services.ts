@@ -5,7 +5,7 @@ import { expiryTask, filterTask } from '../cluster/replica/expiry-task.js';
 import { initialSlotsTask } from '../cluster/replica/initial-slots-task.js';
 import { levelTask } from '../cluster/replica/level-task.js';
 import { serveMembers } from '../cluster/replica/members-service.js';
-import { type MaintenanceTask, ShardMaintenance } from '../cluster/replica/shard-maintenance.js';
+import { ShardMaintenance } from '../cluster/replica/shard-maintenance.js';
 import { shardMethods } from '../cluster/replica/shard-methods.js';
 import { BackupSource } from '../maintenance/backup/backup-source.js';
 import { ScanService } from '../maintenance/verify/scan-service.js';
@@ -17,6 +17,7 @@ import { OwnershipHints } from '../reshard/migration/ownership-hints.js';
 import { ShardPortAdapter } from '../reshard/migration/shard-port-adapter.js';
 import { serveShardQueries } from '../reshard/migration/shard-queries.js';
 import { MigrationSource } from '../reshard/migration/source.js';
+import type { KeyServices } from './key-services.js';
 import type { NodeContext } from './node-context.js';
 import type { WatchServices } from './watch-services.js';
 
@@ -28,18 +29,15 @@ export class ShardServices {
   readonly #scans: ScanService;
   readonly #maintenance: ShardMaintenance;
 
-  /**
-   * @param onSlotsChanged wakes requests that are waiting for a slot
-   * @param blocksWork whether an open snapshot of the shard's engine would block other work
-   */
+  /** @param blocksWork whether an open snapshot of the shard's engine would block other work */
   constructor(
     context: NodeContext,
     watches: WatchServices,
-    onSlotsChanged: () => void,
-    keyTasks: readonly MaintenanceTask[],
+    keys: KeyServices,
     blocksWork: (shard: GroupId) => boolean,
   ) {
     const { clock, host, rpc, maps, controller, shardClient, diskGuard, proposalClockOf, failed } = context;
+    const onSlotsChanged = (): void => keys.router.wake();
     const shards = new LocalShards({ clock, host, proposalClockOf, onSlotsChanged });
     const hints = new OwnershipHints({ rpc, maps, onSlotsChanged });
     const orphans = new OrphanedMoves({ clock, maps, shards, shardClient, hints, failed });
@@ -52,7 +50,8 @@ export class ShardServices {
       filterTask(context.throttle),
       watches.retention.trimTask,
       orphans.adoptionTask,
-      ...keyTasks,
+      keys.transactions.recovery,
+      ...keys.coordination.expiry.tasks,
     ];
     this.#maintenance = new ShardMaintenance({ clock, host, proposalClockOf, tasks, failed });
     this.#scans = new ScanService({ ...context, blocksWork });

@@ -1,0 +1,148 @@
+/** Wires the services that act on the whole cluster: monitoring, the controller leader's tasks and the admin routes. */
+
+import { CONTROLLER_GROUP, isRecovering } from '../../shardctrl/index.js';
+import type { AdminService } from '../api/index.js';
+import type { Authenticator } from '../auth/authenticator.js';
+import type { PeerManager } from '../cluster/peers/peer-manager.js';
+import type { ServiceState } from '../cluster/peers/service-state.js';
+import type { StopGuard } from '../cluster/replica/stop-guard.js';
+import { CutCoordinator } from '../maintenance/backup/cut-coordinator.js';
+import type { DiskUse } from '../maintenance/compaction/disk-use.js';
+import { recover } from '../maintenance/recovery/coordinator.js';
+import { serveRestores } from '../maintenance/restore/restore-driver.js';
+import { startVerifyDriver } from '../maintenance/verify/verify-driver.js';
+import { VerifyService } from '../maintenance/verify/verify-service.js';
+import { BalanceService } from '../reshard/load/balance-service.js';
+import { LoadService } from '../reshard/load/load-service.js';
+import type { AdminContext } from '../server/admin/admin-context.js';
+import { createAdminService } from '../server/admin/admin-service.js';
+import { prepareAutoSplit } from '../server/admin/plans/auto-split.js';
+import { Monitor } from '../telemetry/monitor/monitor.js';
+import { ControllerLeaderTasks } from './controller-leader-tasks.js';
+import type { KeyServices } from './key-services.js';
+import type { NodeContext } from './node-context.js';
+import type { NodeHooks, NodePorts, NodeSetup } from './node-options.js';
+import type { ShardServices } from './shard-services.js';
+import type { WatchServices } from './watch-services.js';
+
+interface Dependencies {
+  readonly diskUse: DiskUse;
+  readonly service: ServiceState;
+  readonly auth: Authenticator;
+  readonly watches: WatchServices;
+  readonly keys: KeyServices;
+  readonly shards: ShardServices;
+  readonly stopGuard: StopGuard;
+  readonly peers: PeerManager;
+  /** The readiness that clients see. Unlike `AdminServices.service`, it reports a removed node as not ready. */
+  readonly readiness: AdminService['readiness'];
+}
+
+export class AdminServices {
+  readonly monitor: Monitor;
+  readonly controllerTasks: ControllerLeaderTasks;
+  readonly verifier: VerifyService;
+  readonly service: AdminService;
+  readonly #loads: LoadService;
+  readonly #balance: BalanceService;
+  readonly #adminContext: AdminContext;
+
+  constructor(context: NodeContext, setup: NodeSetup, ports: NodePorts, hooks: NodeHooks, dependencies: Dependencies) {
+    const { host, rpc, maps, leaders, shardClient, isDown } = context;
+    const { keys, shards } = dependencies;
+    this.monitor = this.#createMonitor(context, ports, hooks, dependencies);
+    this.#loads = new LoadService({ host, rpc, meter: keys.meter, down: isDown });
+    this.controllerTasks = this.#createControllerTasks(context, setup, ports, dependencies);
+    maps.onChange(() => {
+      if (isRecovering(maps.map)) this.controllerTasks.check();
+    });
+    this.#balance = new BalanceService({ ...context, caller: shardClient, driver: () => this.controllerTasks.balance });
+    this.verifier = new VerifyService({
+      ...context,
+      shards: shards.port,
+      leaderOf: (shard) => leaders.leaderOf(shard),
+    });
+    this.#adminContext = this.#createAdminContext(context, setup, ports, dependencies);
+    this.service = createAdminService(this.#adminContext);
+  }
+
+  #createMonitor(context: NodeContext, ports: NodePorts, hooks: NodeHooks, { keys, readiness }: Dependencies): Monitor {
+    const { meter, router } = keys;
+    return new Monitor({
+      ...context,
+      log: ports.log,
+      diskSpace: ports.diskSpace,
+      resourceUse: ports.resourceUse,
+      operations: () => {
+        const { reads, writes } = meter.recent.totals;
+        return { operations: router.admitted, keyReads: reads, keyWrites: writes };
+      },
+      readiness,
+      recentEvents: hooks.recentEvents,
+    });
+  }
+
+  #createControllerTasks(context: NodeContext, setup: NodeSetup, ports: NodePorts, dependencies: Dependencies) {
+    const { self, clusterClock, liveness, isDown } = context;
+    const { diskUse, service, shards, peers } = dependencies;
+    const proposalClock = context.proposalClockOf(CONTROLLER_GROUP);
+    const nowMs = () => (proposalClock.isSynced ? clusterClock.nowMs() : null);
+    return new ControllerLeaderTasks({
+      ...context,
+      self: setup.self,
+      bootstrap: setup.bootstrap,
+      defaultRebuildAfterMs: setup.defaultRebuildAfterMs,
+      supportedLevel: context.levels.supported,
+      initialMembers: peers.initialMembers,
+      prepareSplit: (spec) => prepareAutoSplit(this.#adminContext, spec),
+      drivers: [
+        serveRestores(context),
+        (options) => startVerifyDriver({ ...options, verifier: this.verifier, isDown, nowMs }),
+      ],
+      proposalClock,
+      shards: shards.port,
+      loads: this.#loads,
+      diskUse,
+      losses: peers.losses,
+      servesClients: (node) => (node === self ? service.servesClients : liveness.servesClients(node)),
+      pauses: this.monitor.migrationPauses,
+      tracer: ports.tracer,
+    });
+  }
+
+  #createAdminContext(
+    context: NodeContext,
+    setup: NodeSetup,
+    ports: NodePorts,
+    dependencies: Dependencies,
+  ): AdminContext {
+    const { clock, rpc, event, clusterClock } = context;
+    const { diskUse, service, auth, watches, keys, shards, stopGuard, peers } = dependencies;
+    return {
+      ...context,
+      losses: peers.losses,
+      auth,
+      secretBytes: ports.secretBytes,
+      valueBytes: setup.valueBytes,
+      kv: keys.kv,
+      diskSpace: context.diskGuard,
+      diskUse,
+      automation: () => this.controllerTasks.automation,
+      stopGuard,
+      shards: shards.port,
+      registrar: peers.registrar,
+      readmission: peers.readmission,
+      outdatedPeers: peers.outdatedPeers,
+      removedIds: peers.removedIds,
+      service,
+      meter: keys.meter,
+      monitor: this.monitor,
+      loads: this.#loads,
+      backups: new CutCoordinator({ ...context, history: watches.history }),
+      balance: this.#balance,
+      verifier: this.verifier,
+      recover: (request, timeoutMs, _principal, isCancelled) =>
+        recover({ clock, rpc, event, clusterClock }, request, timeoutMs, isCancelled),
+    };
+  }
+}

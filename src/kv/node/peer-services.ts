@@ -1,0 +1,53 @@
+/** Wires the services that keep this node in its cluster: following the shard map, and finding and admitting peers. */
+
+import { CONTROLLER_GROUP } from '../../shardctrl/index.js';
+import type { Authenticator } from '../auth/authenticator.js';
+import { MapWatcher } from '../cluster/map/map-watcher.js';
+import { PeerManager } from '../cluster/peers/peer-manager.js';
+import type { ServiceState } from '../cluster/peers/service-state.js';
+import type { KeyServices } from './key-services.js';
+import { bootstrapVoters, type NodeContext } from './node-context.js';
+import type { NodeHooks, NodeSetup } from './node-options.js';
+import type { WatchServices } from './watch-services.js';
+
+interface Dependencies {
+  readonly service: ServiceState;
+  readonly auth: Authenticator;
+  readonly watches: WatchServices;
+  readonly keys: KeyServices;
+}
+
+export class PeerServices {
+  readonly mapWatcher: MapWatcher;
+  readonly manager: PeerManager;
+
+  constructor(context: NodeContext, setup: NodeSetup, hooks: NodeHooks, dependencies: Dependencies) {
+    const { service, auth, watches, keys } = dependencies;
+    const configuredVoters = bootstrapVoters(setup);
+    this.mapWatcher = new MapWatcher(context);
+    this.manager = new PeerManager({
+      ...context,
+      self: setup.self,
+      clusterId: setup.clusterId,
+      savedPeers: setup.knownPeers ?? new Map(),
+      savedFences: setup.fences,
+      bootstrapAddresses: setup.bootstrap?.nodes ?? new Map(),
+      joinAddresses: setup.join ?? [],
+      // The log takes precedence, because the configuration may have changed since the replica was created.
+      initialVoters: () =>
+        (context.host.get(CONTROLLER_GROUP)?.conf.voters ?? configuredVoters).map(({ node }) => node),
+      mapWatcher: this.mapWatcher,
+      requests: {
+        active: () => keys.router.active,
+        close: (detail) => {
+          keys.router.close();
+          watches.service.close({ code: 'unavailable', detail });
+        },
+      },
+      servesClients: () => service.servesClients,
+      tokensLeftMs: () => auth.tokensLeftMs,
+      store: hooks,
+      fatal: hooks.fatal,
+    });
+  }
+}
