@@ -48,6 +48,6 @@ const nemesis = (variant: string, moment: string, isAtAcknowledgement: boolean):
 });
 
 export const COORDINATORS: readonly Nemesis[] = [
-  nemesis('preparing', 'while they are in flight', false),
-  nemesis('decided', 'as it acknowledges one, which the other shards have yet to apply', true),
+  nemesis('preparing', 'while several commits are in flight', false),
+  nemesis('decided', 'after it has acknowledged a commit, and before the other shards apply it', true),
 ];

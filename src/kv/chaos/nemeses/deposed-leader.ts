@@ -37,7 +37,7 @@ export const DEPOSED_LEADER: Nemesis = {
     // Nor may it acknowledge a write.
     for (const key of keys) void requests.write(testbed.endpointOf(victim), key);
     return {
-      what: `${victim}, the leader of ${shard}, paused and then asked`,
+      what: `${victim}, the leader of ${shard}, paused, replaced, and then sent reads and writes`,
       beganMs,
       holdMs: HOLD_MS,
       heal: () => testbed.links.heal(),

@@ -56,7 +56,7 @@ const lagging = (role: keyof typeof LAG_MS, description: string): Nemesis => ({
       await sleep(delayMs / (READ_ROUNDS + 1));
     }
     return {
-      what: `${victim} lags by ${delayMs} ms and is asked, while slot ${slots} moves from ${source} to ${destination}`,
+      what: `${victim} gets reads and lags by ${delayMs} ms, while slot ${slots} moves from ${source} to ${destination}`,
       beganMs,
       holdMs: delayMs,
       heal: () => testbed.links.heal(),
