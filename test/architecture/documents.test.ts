@@ -2,6 +2,7 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, it } from 'vitest';
+import root from '../../package.json' with { type: 'json' };
 import { pathsBelow } from '../support/repository.js';
 
 const ROOT = join(import.meta.dirname, '../..');
@@ -57,6 +58,15 @@ it('has every path in the first column of a table headed "Path in `folder`"', ()
 it('lists every page in the index', () => {
   const index = read('docs/README.md');
   expect(pages.filter((page) => !index.includes(`](${page.replace('docs/', '')})`))).toEqual([]);
+});
+
+it('names earlier releases only in the changelog and on the page about upgrades', () => {
+  const current = root.version.split('.', 2).join('.');
+  const offenders = files
+    .filter((file) => file.endsWith('.md') && !/^(CHANGELOG|docs\/operators\/upgrading|test\/fixtures)/.test(file))
+    .flatMap((file) => (read(file).match(/(?<![\d.])0\.\d\.\d(?!\.?\d)/g) ?? []).map((name) => ({ file, name })))
+    .filter(({ name }) => !name.startsWith(`${current}.`));
+  expect(offenders).toEqual([]);
 });
 
 // An interactive zsh passes a comment to the command as arguments, and rejects a pattern that matches no file.
