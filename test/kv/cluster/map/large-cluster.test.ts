@@ -37,10 +37,12 @@ it('omits the history from a plan requested by id', async () => {
     history: () => history,
     shareBy: () => 'slots',
   });
-  const one = await send('n2', pack({ op: 'plan', id: plan.id }));
+  const one = await send('n2', pack({ op: 'plan', id: plan.id, brief: false }));
   expect(unpack(one)).toMatchObject({ value: { plan } });
   expect(one.length).toBeLessThan(1_000);
-  expect(unpack(await send('n2', pack({ op: 'plan', id: null })))).toMatchObject({ value: { plan, history } });
+  expect(unpack(await send('n2', pack({ op: 'plan', id: null, brief: false })))).toMatchObject({
+    value: { plan, history },
+  });
 });
 
 it('encodes a map once for all nodes', async () => {
