@@ -428,8 +428,8 @@ export class Interpreter {
 
   #deliver(words: readonly string[], options: Options): void {
     const matches = this.#matching(words[0], options.get('type'));
-    const arriving = this.#network.filter(matches);
-    this.#network = this.#network.filter((message) => !matches(message));
+    const arriving = this.#network.filter(matches).slice(0, Number(options.get('count') ?? Number.POSITIVE_INFINITY));
+    this.#network = this.#network.filter((message) => !arriving.includes(message));
     if (arriving.length === 0) this.#print('nothing there');
     for (const message of arriving) this.#deliverOne(message);
   }
