@@ -22,6 +22,15 @@ export interface Level2Facts {
   readonly point: string;
 }
 
+export interface Level4Facts {
+  /** A plan that added a shard, gave s1 the weight `WEIGHT`, and was cancelled. */
+  readonly cancelled: string;
+  /** The plan that undid the cancelled one. */
+  readonly undo: string;
+  /** A cursor of a watch of the hash tag `{PHASE}`, from before the write to `{PHASE}key`. */
+  readonly tagCursor: string;
+}
+
 /** What the cluster chose during a phase. */
 export interface PhaseFacts {
   /** A watch cursor from before the writes. */
@@ -35,6 +44,8 @@ export interface PhaseFacts {
   readonly level2?: Level2Facts;
   /** The id of a stored backup receipt. Absent below feature level 3, as are the keys of `placeOrders`. */
   readonly receipt?: string;
+  /** Absent below feature level 4. */
+  readonly level4?: Level4Facts;
 }
 
 /** The content of `facts.json`. */
@@ -43,6 +54,8 @@ export interface Facts extends Record<Phase, PhaseFacts> {
   readonly stoppedMs: number;
   readonly clusterId: string;
   readonly plan: string;
+  /** The cluster whose backup this one restored before its first write. Absent below feature level 4. */
+  readonly ancestor?: string;
 }
 
 export interface FixtureCluster {
@@ -87,6 +100,8 @@ export const spreadKeys = (phase: Phase): string[] => [...'abcdefghijkl'].map((n
 /** More keys than one transaction could write at feature level 1. */
 export const wideKeys = (phase: Phase): string[] => keysNamed(`${phase}:w`, 1_001);
 
+export const WEIGHT = 2;
+
 /** Nodes that have been drained. Only the first may join again. */
 export const DRAINED = { reusable: 'n4', permanent: 'n5' };
 
@@ -99,6 +114,15 @@ export async function writeOnce(client: QuorateClient, phase: Phase) {
     counter: (await client.incr(`${phase}/counter`, 41, { idempotencyKey: `${phase}-incr` })).value,
     deleted: (await client.delete(`${phase}/deleted`, { idempotencyKey: `${phase}-delete` })) !== null,
   };
+}
+
+/** Tries to overwrite, delete and transact on the phase's held lock. Returns the error code of each attempt. */
+export function writeToHeldLock(client: QuorateClient, phase: Phase): Promise<unknown[]> {
+  const lock = `${phase}-lock`;
+  const txn = client.txn().put(lock, 'broken');
+  for (const key of spreadKeys(phase)) txn.incr(key);
+  const writes = [client.put(lock, 'broken'), client.delete(lock), txn.commit()];
+  return Promise.all(writes.map((write) => write.then(() => 'written').catch(({ code }) => code)));
 }
 
 export const orderKeys = (phase: Phase): string[] => keysNamed(`${phase}-orders/`, 20);

@@ -17,19 +17,35 @@ import {
   type Facts,
   FIXTURES,
   type Level2Facts,
+  type Level4Facts,
   type Phase,
   type PhaseFacts,
   placeOrders,
   ROOT_TOKEN,
   startFixtureCluster,
+  WEIGHT,
   wideKeys,
   writeOnce,
+  writeToHeldLock,
 } from './fixture.js';
 
 const OUT = join(FIXTURES, `data-${root.version}`);
 assert(!existsSync(OUT), `${OUT} exists, and the fixture of a release must never change`);
 
-const { cluster, client, redis, close } = await startFixtureCluster();
+const { cluster, client, redis, close } = await startFixtureCluster({
+  // The delay keeps the node's first drain from finishing before it is cancelled.
+  launch: (id) => ({ environment: id === DRAINED.reusable ? { QUORATE_HTTP_UNREADY_DELAY_MS: '4000' } : {} }),
+});
+
+const whenPlan = (id: string, state: string) =>
+  until(`plan ${id} to be ${state}`, 60_000, async () => (await client.admin.planStatus(id))?.state === state);
+
+async function cursorOf(filter: { key: string } | { prefix: string }): Promise<string> {
+  const watch = client.watch(filter);
+  const { cursor } = (await watch.next()).value!;
+  await watch.return();
+  return cursor;
+}
 
 /** Adds restore points to `points`. The first is a full copy, and each later one has the changes since the one before. */
 async function takeRestorePoint(token: string): Promise<string> {
@@ -66,18 +82,41 @@ async function writeLevel3(phase: Phase): Promise<string> {
   return id;
 }
 
+async function writeLevel4(phase: Phase): Promise<Level4Facts> {
+  const { admin } = client;
+  assert.deepEqual(await writeToHeldLock(client, phase), Array(3).fill('lock_held'));
+  const tagCursor = await cursorOf({ prefix: `{${phase}}` });
+  await client.put(`{${phase}}key`, 'tagged');
+
+  const shards = (await admin.map()).shards.length;
+  const slowCopy = { method: 'copy', maxRateBytes: 1_024 } as const;
+  const cancelled = (await admin.reshard({ shards: shards + 1, weights: { s1: WEIGHT }, ...slowCopy })).id!;
+  await admin.planAction(cancelled, 'cancel');
+  await whenPlan(cancelled, 'cancelled');
+  await until('the empty shard to be removed', 10_000, async () => (await admin.map()).shards.length === shards);
+  // Without a number of shards, the plan keeps the slots where they are, although the weights now differ.
+  assert.deepEqual((await admin.reshard({ replicas: 3 })).moves, []);
+  const undo = (await admin.undoPlan(cancelled)).id!;
+  await whenPlan(undo, 'done');
+  // None of three nodes can be drained, so this only puts the command into the log. `addAndDrain` cancels a real drain.
+  await admin.cancelDrain('n2');
+  return { cancelled, undo, tagCursor };
+}
+
 async function addAndDrain(id: string, ...flags: string[]): Promise<void> {
   const node = await cluster.join(id);
   await cluster.whenReady(node);
+  if (id === DRAINED.reusable) {
+    await client.admin.removeNode(id);
+    await client.admin.cancelDrain(id);
+  }
   await quorate('nodes', 'drain', id, ...flags);
   await cluster.kill(node);
   cluster.forget(node);
 }
 
 async function writeEveryKind(phase: Phase): Promise<PhaseFacts> {
-  const watch = client.watch({ key: `${phase}/text` });
-  const { cursor } = (await watch.next()).value!;
-  await watch.return();
+  const cursor = await cursorOf({ key: `${phase}/text` });
   await client.put(`${phase}/text`, 'first');
   const text = await client.put(`${phase}/text`, 'grüße', { contentType: 'text/plain; charset=utf-8' });
   await client.put(binaryKey(phase), ALL_BYTES);
@@ -105,8 +144,10 @@ async function writeEveryKind(phase: Phase): Promise<PhaseFacts> {
   const revoked = await client.admin.createToken({ name: 'revoked', roles: [phase] });
   await client.admin.revokeToken(revoked.id);
   const receipt = await writeLevel3(phase);
+  const level4 = await writeLevel4(phase);
   const level2 = await writeLevel2(phase, lease);
-  return { cursor, textRevision: text.revision, lease, lockToken, token, revokedToken: revoked.token, level2, receipt };
+  const tokens = { lockToken, token, revokedToken: revoked.token };
+  return { cursor, textRevision: text.revision, lease, ...tokens, level2, receipt, level4 };
 }
 
 async function quorate(...args: string[]): Promise<void> {
@@ -116,11 +157,14 @@ async function quorate(...args: string[]): Promise<void> {
 
 try {
   mkdirSync(OUT);
+  await quorate('restore', join(FIXTURES, 'backup-0.2.0/plain'));
+  const [ancestor] = (await client.admin.request('GET /v1/ancestry', {})).ancestors;
+  assert(ancestor !== undefined, 'the restore recorded no ancestor');
   await addAndDrain(DRAINED.reusable);
   await addAndDrain(DRAINED.permanent, '--permanent');
   const applied = await writeEveryKind('applied');
   const plan = (await client.admin.reshard({ shards: 3 })).id!;
-  await until('the split', 60_000, async () => (await client.admin.planStatus(plan))?.state === 'done');
+  await whenPlan(plan, 'done');
 
   for (const node of cluster.nodes) await cluster.kill(node, 'SIGTERM');
   const state = join(cluster.node('n1').dataDir, 'state');
@@ -143,7 +187,7 @@ try {
   const flags = '--exclude=reserve --exclude=LOG --exclude=LOG.old --owner=0 --group=0 --numeric-owner --sort=name';
   for (const { id, dataDir } of cluster.nodes)
     execFileSync('tar', [...flags.split(' '), '-czf', join(OUT, `${id}.tar.gz`), '-C', dataDir, '.']);
-  const facts: Facts = { stoppedMs: Date.now(), clusterId, plan, applied, logged };
+  const facts: Facts = { stoppedMs: Date.now(), clusterId, plan, ancestor, applied, logged };
   writeFileSync(join(OUT, 'facts.json'), `${JSON.stringify(facts, null, 2)}\n`);
 } catch (error) {
   rmSync(OUT, { recursive: true, force: true });

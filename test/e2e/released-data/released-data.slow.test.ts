@@ -22,11 +22,17 @@ import {
   ROOT_TOKEN,
   spreadKeys,
   startFixtureCluster,
+  WEIGHT,
   wideKeys,
   writeOnce,
+  writeToHeldLock,
 } from './fixture.js';
 
 const HOUR_MS = 3_600_000;
+/** Oldest first. */
+const NAMES = readdirSync(FIXTURES)
+  .filter((name) => name.startsWith('data-'))
+  .sort(new Intl.Collator('en', { numeric: true }).compare);
 
 /** Does not apply to a restore point, which has no idempotency records. */
 async function expectReplayed({ client }: FixtureCluster, phase: Phase, facts: PhaseFacts): Promise<void> {
@@ -107,6 +113,34 @@ async function expectLevel2Cluster({ cluster, client }: FixtureCluster, facts: F
   }
 }
 
+/** Checks the state of feature level 4 that only the data directories have. The phase's lock must still be held. */
+async function expectLevel4Phase({ client }: FixtureCluster, phase: Phase, { level4 }: PhaseFacts): Promise<void> {
+  if (level4 === undefined) return;
+  expect(await writeToHeldLock(client, phase)).toEqual(Array(3).fill('lock_held'));
+  expect(await client.admin.planStatus(level4.cancelled)).toMatchObject({ state: 'cancelled' });
+  expect(await client.admin.planStatus(level4.undo)).toMatchObject({
+    state: 'done',
+    cause: `undoes plan ${level4.cancelled}`,
+  });
+  for await (const event of client.watch({ prefix: `{${phase}}`, cursor: level4.tagCursor })) {
+    if (event.type !== 'put') continue;
+    expect(String(event.value)).toBe('tagged');
+    break;
+  }
+}
+
+/** Undoes an undo. That restores the weight of s1 only if the stored plan still has the layout from before it. */
+async function expectUndoable({ client: { admin } }: FixtureCluster, undo: string): Promise<void> {
+  const weight = async () => (await admin.map()).shards[0]!.weight;
+  expect(await weight()).not.toBe(WEIGHT);
+  await admin.undoPlan(undo);
+  await expect.poll(weight, { timeout: 30_000 }).toBe(WEIGHT);
+}
+
+async function expectAncestors({ client }: FixtureCluster, ancestors: readonly string[]): Promise<void> {
+  expect(await client.admin.request('GET /v1/ancestry', {})).toMatchObject({ ancestors });
+}
+
 async function expectWritable({ client, redis }: FixtureCluster, phase: Phase, facts: PhaseFacts): Promise<void> {
   const written = await client.put(`${phase}/text`, 'new');
   expect(BigInt(written.revision)).toBeGreaterThan(BigInt(facts.textRevision));
@@ -114,7 +148,8 @@ async function expectWritable({ client, redis }: FixtureCluster, phase: Phase, f
   if (facts.level2) expect(await redis(`LPOP ${phase}:list`, `ZINCRBY ${phase}:zset 1 x`)).toEqual(['b', '2.5']);
 }
 
-describe.each(readdirSync(FIXTURES).filter((name) => name.startsWith('data-')))('%s', (name) => {
+describe.each(NAMES)('%s', (name) => {
+  const [isOldest, isNewest] = [name === NAMES[0], name === NAMES.at(-1)];
   const directory = join(FIXTURES, name);
   const facts: Facts = JSON.parse(readFileSync(join(directory, 'facts.json'), 'utf8'));
 
@@ -162,11 +197,15 @@ describe.each(readdirSync(FIXTURES).filter((name) => name.startsWith('data-')))(
       expect(await client.inspectLock(`${phase}-lock`)).toMatchObject({ token: BigInt(facts[phase].lockToken) });
       const id = facts[phase].receipt;
       if (id !== undefined) await client.admin.request('PUT /v1/admin/backup-receipt', { id, order: 1, check: true });
+      await expectLevel4Phase(started, phase, facts[phase]);
       await expectAndEndLease(started, phase, facts[phase]);
       await expectReplayed(started, phase, facts[phase]);
       await expectPhase(started, phase, facts[phase]);
       await expectWritable(started, phase, facts[phase]);
     }
+
+    if (facts.ancestor) await expectAncestors(started, [facts.ancestor]);
+    if (facts.logged.level4) await expectUndoable(started, facts.logged.level4.undo);
 
     // Compares the rows that this build derived from the log of n1 with those that the release wrote on the others.
     await quorate('verify', '--watch');
@@ -183,7 +222,8 @@ describe.each(readdirSync(FIXTURES).filter((name) => name.startsWith('data-')))(
     await expect.poll(() => cluster.logOf(rejected), { timeout: 60_000 }).toContain('was removed from this cluster');
   });
 
-  it('lets each node gain, change and lose its zone at a restart', async () => {
+  // This is not about a format, so the lowest and the highest feature level are enough.
+  it.runIf(isOldest || isNewest)('lets each node gain, change and lose its zone at a restart', async () => {
     const zones: Record<string, string> = { n1: 'a', n2: 'b', n3: '' };
     const { cluster, client } = await start({
       prepare: ({ id, dataDir }) => execFileSync('tar', ['-xzf', join(directory, `${id}.tar.gz`), '-C', dataDir]),
@@ -200,12 +240,17 @@ describe.each(readdirSync(FIXTURES).filter((name) => name.startsWith('data-')))(
     await expect.poll(labels, { timeout: 60_000 }).toEqual([{}, { zone: 'a' }, { zone: 'c' }]);
   });
 
-  it.each(PHASES.filter((phase) => facts[phase].level2))('restores the point after the %s writes', async (phase) => {
+  // The later point is restored on top of the earlier one, so it reads the files of both.
+  const points = PHASES.filter((phase) => facts[phase].level2 && (isNewest || phase === 'logged'));
+  it.each(points)('restores the point after the %s writes', async (phase) => {
     const started = await start({ nodes: 2 });
     await started.quorate('restore', join(directory, 'points'), '--at', facts[phase].level2!.point);
     expect((await started.client.get('logged/text')) !== null).toBe(phase === 'logged');
-    await expectPhase(started, phase, facts[phase]);
-    await expectWritable(started, phase, facts[phase]);
+    if (facts.ancestor) await expectAncestors(started, [facts.clusterId, facts.ancestor]);
+    for (const written of PHASES.slice(0, PHASES.indexOf(phase) + 1)) {
+      await expectPhase(started, written, facts[written]);
+      await expectWritable(started, written, facts[written]);
+    }
   });
 
   it.each(facts.logged.level2 ? ['points'] : [])(
@@ -227,6 +272,7 @@ describe.each(readdirSync(FIXTURES).filter((name) => name.startsWith('data-')))(
   it('restores the backup', async () => {
     const started = await start({ nodes: 2 });
     await started.quorate('restore', join(directory, 'backup'));
+    if (facts.ancestor) await expectAncestors(started, [facts.clusterId, facts.ancestor]);
     for (const phase of PHASES) {
       await expectReplayed(started, phase, facts[phase]);
       await expectPhase(started, phase, facts[phase]);
