@@ -77,18 +77,15 @@ export function predictedView(
 }
 
 const splitSourceOf = ({ plan, durationMs }: SplitCost): string =>
-  `a whole split takes ${Math.round(durationMs)} ms (${plan === null ? 'default' : `as in plan ${plan}`})`;
+  `each split takes ${(durationMs / 1_000).toFixed(1)} s ` +
+  (plan === null ? '(a typical value, as this cluster has measured no split yet)' : `(measured in plan ${plan})`);
 
 function sourceOf({ plan, batches, overheadMs, batchMs, keysPerSecond, bytesPerSecond }: PlanThroughput): string {
-  const rates = [
-    `${Math.round(batchMs)} ms per batch`,
-    `${Math.round(keysPerSecond)} keys/s`,
-    rateText(bytesPerSecond),
-    `${(overheadMs / 1_000).toFixed(1)} s for setup`,
-  ];
+  const rates = `${Math.round(keysPerSecond)} keys/s or ${rateText(bytesPerSecond)}`;
+  const fixed = `${Math.round(batchMs)} ms per batch and ${(overheadMs / 1_000).toFixed(1)} s for setup`;
   const origin =
     plan === null
-      ? 'defaults: no plan has moved enough yet to measure'
+      ? 'typical values, as no plan has moved enough yet to measure'
       : `measured from the ${batches} receipts of plan ${plan}`;
-  return `copies run at ${rates.join(', ')} (${origin})`;
+  return `copies run at ${rates}, plus ${fixed} (${origin})`;
 }
