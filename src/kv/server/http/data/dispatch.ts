@@ -175,5 +175,6 @@ function inputOf({ route, head, input }: Accepted, body: Buffer): Parsed<unknown
   if (typeof route.body !== 'object') return { ok: true, value: input };
   const json = parseJson(body, route.jsonValuesMax);
   const valid = json.ok ? validate(route.body, json.value, 'invalid_body') : json;
-  return valid.ok ? route.parse(head, valid.value) : valid;
+  if (valid.ok) return route.parse(head, valid.value);
+  return route.bodyAdvice === undefined ? valid : fail('invalid_body', `${valid.error.detail}; ${route.bodyAdvice}`);
 }

@@ -149,6 +149,8 @@ const update = defineRoute({
   },
   headers: WRITE_HEADERS,
   body: z.strictObject({}, 'the body must be empty; op, by and ttl are query parameters'),
+  // `curl -d` sends a POST unless it is told otherwise.
+  bodyAdvice: 'to store a value, use PUT instead of POST',
   responses: () => ({ 200: tagged(json('Updated', updated)) }),
   errors: [...WRITE_ERRORS, 'key_not_found', 'not_a_number', 'upgrade_required'],
   parse: parseUpdate,

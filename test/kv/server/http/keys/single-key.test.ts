@@ -31,6 +31,11 @@ function lastRequest(): KvRequest {
 }
 
 describe('PUT', () => {
+  it.each(['Ada', '{"name":"Ada"}'])('is suggested for a POST of the value %s', async (body) => {
+    const problem = await expectProblem(await api.call('POST', '/v1/kv/users/42', { body }), 400, 'invalid_body');
+    expect(problem['detail']).toContain('use PUT');
+  });
+
   it('returns 201 for a new key and 200 for a replaced one', async () => {
     const created = await api.call('PUT', '/v1/kv/users/42', {
       body: 'one',
