@@ -21,6 +21,8 @@ const STRIP = 60;
 const MAX_FINDINGS = 3;
 const MAX_FAILURES = 8;
 const MAX_TEXT = 100;
+const ERRORS_NOTE =
+  'Errors are expected, also just after a fault. Only a wrong answer or a late recovery fails the run.';
 
 const percent = (share: number): string => `${(share * 100).toFixed(1)}%`;
 
@@ -28,10 +30,10 @@ const percent = (share: number): string => `${(share * 100).toFixed(1)}%`;
 export function renderSummary(record: RunRecord, summary: Summary, out: string): string {
   const { shards, untested } = summary;
   return [
-    ...section(
-      `faults (all shards must be served within ${seconds(record.limitMs)} of the heal)`,
-      table(nemesisTable(summary, record.limitMs)),
-    ),
+    ...section(`faults (all shards must be served within ${seconds(record.limitMs)} of the heal)`, [
+      ...table(nemesisTable(summary, record.limitMs)),
+      ERRORS_NOTE,
+    ]),
     ...section(
       'availability by shard (█ full, ▄ partial, _ none, · no such shard)',
       table([
