@@ -79,8 +79,10 @@ test('cleans up if stdout is closed', async () => {
 test('exits at a second Ctrl-C, and prints how to delete the keys', async () => {
   const run = bench('--keys 100 --rate 20 --time 1h --mix reads=1 --timeout 1m');
   await run.prints('PER S');
-  // The paused nodes keep the first signal from ending the run.
+  // Requests that wait for the paused nodes keep the first signal from ending the run. Without such a request, the
+  // command would send its deletion, which the nodes would apply when they resume.
   for (const node of cluster.nodes) node.process!.kill('SIGSTOP');
+  await expect.poll(() => run.out, { timeout: 30_000 }).toMatch(/^ +\d+s +0 /m);
   run.process.kill('SIGINT');
   await run.prints('Ctrl-C again');
   const exit = await run.end('SIGINT');
