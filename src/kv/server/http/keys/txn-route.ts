@@ -4,7 +4,7 @@ import { boundedArray, component, named } from '../../../api/admin/schemas.js';
 import { type Requirement, toRead, toRun } from '../../../api/auth/access.js';
 import { isReadOnly } from '../../../api/data/keys.js';
 import { keyFields, opResultSchema, opSchema, revisionInput, valueFields } from '../../../api/data/ops.js';
-import type { Compare, KvRequest, Op, TxnOutcome, TxnRequest } from '../../../api/index.js';
+import type { Compare, KvOutcome, KvRequest, Op, TxnOutcome, TxnRequest } from '../../../api/index.js';
 import { READ_COPIES, UNLIMITED } from '../../../api/limits/allowance.js';
 import {
   MAX_NARROW_TXN_KEYS,
@@ -115,11 +115,17 @@ export const txnRoute = defineRoute({
     const error = reservation.trySet(bytes()) ? null : await waitForRoom(reservation, bytes, call, requirementsOf(txn));
     if (error !== null) return respond(problemResponse(error, kv.epoch()));
     const outcome = await kv.transact(request, context);
-    reservation.record(bytesRead(outcome));
+    const readBytes = bytesRead(outcome);
+    reservation.record(readBytes);
     if (outcome.kind === 'failed') return respond(problemResponse(outcome.error, kv.epoch()));
     const ops = outcome.succeeded ? txn.success : txn.failure;
-    const results = outcome.results.map((result, i) => renderResult(ops[i]!.key, result));
-    respond(jsonResponse(200, `{"succeeded":${outcome.succeeded},"results":[${results.join(',')}]}`, kv.epoch()));
+    const render = (result: KvOutcome, i: number): string => (i === 0 ? '' : ',') + renderResult(ops[i]!.key, result);
+    const [head, tail] = [`{"succeeded":${outcome.succeeded},"results":[`, ']}'];
+    if (readBytes <= MAX_TXN_RESULT_BYTES)
+      return respond(jsonResponse(200, head + outcome.results.map(render).join('') + tail, kv.epoch()));
+    // Joining the results of a large read as strings would copy all values twice more than `READ_COPIES` allows for.
+    const results = outcome.results.map((result, i) => Buffer.from(render(result, i)));
+    respond(jsonResponse(200, Buffer.concat([Buffer.from(head), ...results, Buffer.from(tail)]), kv.epoch()));
   },
 });
 

@@ -26,8 +26,8 @@ import {
   type Bytes,
   CommandError,
   type ErrorReply,
+  encodeInParts,
   encodePush,
-  encodeReply,
   errorReply,
   isError,
   type Reply,
@@ -211,9 +211,9 @@ export class Connection implements Peer {
     if (command !== null) commandCounts.set(command.name, (commandCounts.get(command.name) ?? 0) + 1);
     this.#lastCommand = command ?? this.#lastCommand;
     this.#lastError = code ?? this.#lastError;
-    const bytes = encodeReply(reply, this.#session.protocol);
-    if (bytes.length > UNCOUNTED_BYTES) this.#client.turns.spend(this.#nowMs() - nowMs);
-    this.#retryGuard.send(bytes, reply, command);
+    const parts = encodeInParts(reply, this.#session.protocol);
+    if (parts.length > 1 || parts[0]!.length > UNCOUNTED_BYTES) this.#client.turns.spend(this.#nowMs() - nowMs);
+    for (const bytes of parts) this.#retryGuard.send(bytes, reply, command);
   }
 
   push(message: { readonly push: readonly Bytes[] }): boolean {

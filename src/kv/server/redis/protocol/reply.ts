@@ -158,6 +158,22 @@ export function encodePush(elements: readonly Bytes[], protocol: Protocol): Byte
   return [`${head}$${elements.at(-1)!.length}\r\n`, elements.at(-1)!, '\r\n'];
 }
 
+/** The least size of a value that `encodeInParts` does not copy. */
+const MIN_SEPARATE_BYTES = 65_536;
+
+const isSeparate = (reply: Reply): reply is Bytes => typeof reply === 'string' && reply.length >= MIN_SEPARATE_BYTES;
+
+/**
+ * Returns the bytes of `encodeReply` in parts, in which each large value of an array stands alone. Joining them would
+ * copy the values twice, and an MGET of megabytes would then take more memory than it has reserved.
+ */
+export function encodeInParts(reply: Reply, protocol: Protocol): Bytes[] {
+  if (!Array.isArray(reply) || !reply.some(isSeparate)) return [encodeReply(reply, protocol)];
+  const parts = (element: Reply): Bytes[] =>
+    isSeparate(element) ? [`$${element.length}\r\n`, element, '\r\n'] : [encodeReply(element, protocol)];
+  return [`*${reply.length}\r\n`, ...reply.flatMap(parts)];
+}
+
 export function encodeReply(reply: Reply, protocol: Protocol): Bytes {
   if (typeof reply === 'string') return bulk(reply);
   if (reply === OK) return '+OK\r\n';
