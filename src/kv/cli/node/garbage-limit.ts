@@ -1,5 +1,5 @@
 /**
- * Collects garbage early while the process is close to its `memory`. V8 lets 32 MiB of young and 64 MiB of old buffers
+ * Collects garbage early while the process uses much of its `memory`. V8 lets 32 MiB of young and 64 MiB of old buffers
  * die before it collects them, and the allocator keeps most of the peak. With large values, that alone would take a
  * small node far beyond its setting.
  */
@@ -8,8 +8,8 @@ import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 
 const STATUS_FILE = '/proc/self/status';
-/** Below this share of the memory, V8 is left alone. */
-const ACTIVE_SHARE = 3 / 4;
+/** Below this share of the memory, V8 is left alone. A burst of large reads can fill the rest within a few polls. */
+const ACTIVE_SHARE = 1 / 2;
 const GARBAGE_SHARE = 1 / 16;
 const POLL_MS = { active: 25, inactive: 250 } as const;
 /** After a full collection, the next one waits this many times its CPU time. */
