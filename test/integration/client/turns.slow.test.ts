@@ -106,8 +106,10 @@ test('runs calls that only read a common key in parallel, also after it has chan
 
 test('ends a wait at once on a signal and on close', () =>
   simulate(async ({ client, tap, sleep }) => {
-    void times(2, () => add(client, ['k'], (run) => run > 0 && never()));
-    await sleep(200);
+    // One of two calls conflicts, and then keeps the turn in its second run.
+    await new Promise<void>((onTurn) => {
+      void times(2, () => add(client, ['k'], (run) => run > 0 && Promise.resolve(onTurn()).then(never)));
+    });
     const stop = new AbortController();
     const [aborted, closed] = [add(client, ['k'], undefined, { signal: stop.signal }), add(client, ['k'])];
     await sleep(200);
