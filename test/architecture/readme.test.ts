@@ -1,12 +1,11 @@
 /** Keeps the README short and true, and the first `npm install` free of warnings. */
-import { readFileSync } from 'node:fs';
 import { satisfies } from 'semver';
 import { expect, it } from 'vitest';
 import root from '../../package.json' with { type: 'json' };
+import { readRepositoryFile } from '../support/repository.js';
 import { walkIn } from '../support/walks.js';
 
-const read = (path: string): string => readFileSync(new URL(`../../${path}`, import.meta.url), 'utf8');
-const README = read('README.md');
+const README = readRepositoryFile('README.md');
 
 it('has at most 900 words outside code', () => {
   expect(README.replaceAll(/```.*?```/gs, '').match(/\S+/g)!.length).toBeLessThanOrEqual(900);
@@ -23,7 +22,7 @@ it('has commands only at its start and in the three walks, which slow tests run'
 it('takes its figures from the benchmarks page', () => {
   const pairs = README.match(/\| [\d.,]+(\/s| s) \| [\d.,]+(\/s| s) \|/g) ?? [];
   expect(pairs).not.toEqual([]);
-  const benchmarks = read('docs/operators/benchmarks.md');
+  const benchmarks = readRepositoryFile('docs/operators/benchmarks.md');
   expect(pairs.filter((pair) => !benchmarks.includes(pair))).toEqual([]);
 });
 
@@ -31,7 +30,7 @@ it('takes its figures from the benchmarks page', () => {
 it('locks no package that demands a newer Node.js than the oldest supported one', () => {
   const oldest = `${root.engines.node.replace('>=', '')}.0`;
   const packages: Record<string, { engines?: { node?: string }; optional?: boolean }> = JSON.parse(
-    read('package-lock.json'),
+    readRepositoryFile('package-lock.json'),
   ).packages;
   const demanding = Object.entries(packages).filter(
     ([, { engines, optional }]) => !optional && !satisfies(oldest, engines?.node ?? '*'),

@@ -2,15 +2,9 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
+import { readRepositoryFile } from '../support/repository.js';
 import { temporaryDirectory } from '../support/temporary-directory.js';
-import {
-  HAS_PROMETHEUS,
-  promtool,
-  RULES,
-  RULES_FILE,
-  readRepositoryFile,
-  startPrometheus,
-} from './support/prometheus.js';
+import { HAS_PROMETHEUS, promtool, RULES, RULES_FILE, startPrometheus } from './support/prometheus.js';
 import { clusterForTest, outputOf } from './support/test-cluster.js';
 
 /** Values are a number, or `start+increase` per minute. */

@@ -4,15 +4,9 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { rawRequest } from '../../src/kv/chaos/support/raw-http.js';
 import { RespClient } from '../../src/kv/chaos/support/resp-client.js';
 import type { QuorateClient } from '../../src/kv/client/index.js';
+import { readRepositoryFile } from '../support/repository.js';
 import { LocalCluster, until } from './support/local-cluster.js';
-import {
-  HAS_PROMETHEUS,
-  type Prometheus,
-  promtool,
-  RULES,
-  readRepositoryFile,
-  startPrometheus,
-} from './support/prometheus.js';
+import { HAS_PROMETHEUS, type Prometheus, promtool, RULES, startPrometheus } from './support/prometheus.js';
 import { outputOf } from './support/test-cluster.js';
 
 const POLLING = { timeout: 30_000, interval: 500 };

@@ -1,5 +1,5 @@
 /** Reads the commands that a page tells its reader to run, and the output that it promises. */
-import { readFileSync } from 'node:fs';
+import { readRepositoryFile } from './repository.js';
 
 export interface WalkStep {
   /** The content of one `sh` block. */
@@ -14,7 +14,7 @@ export interface WalkStep {
  * @param heading The section's whole heading line, such as `### Break it`.
  */
 export function walkIn(page: string, heading: string): WalkStep[] {
-  const text = readFileSync(new URL(`../../${page}`, import.meta.url), 'utf8');
+  const text = readRepositoryFile(page);
   const level = heading.indexOf(' ');
   const section = text.split(new RegExp(`^(?=#{1,${level}} )`, 'm')).find((part) => part.startsWith(`${heading}\n`));
   const steps = Array.from((section ?? '').matchAll(/(.*?)^```sh\n(.*?)\n```/gms), ([, prose, commands]) => ({

@@ -1,9 +1,11 @@
 /** Runs the system's Prometheus and promtool with the shipped alert rules. */
+
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parse, stringify } from 'yaml';
+import { readRepositoryFile } from '../../support/repository.js';
 import type { LocalCluster } from './local-cluster.js';
 import { freePorts } from './ports.js';
 
@@ -11,8 +13,6 @@ const ROOT = join(import.meta.dirname, '../../..');
 
 export const HAS_PROMETHEUS = ['prometheus', 'promtool'].every((name) => spawnSync(name, ['--version']).status === 0);
 if (!HAS_PROMETHEUS) console.warn('skipping monitoring tests: prometheus or promtool is not on PATH');
-
-export const readRepositoryFile = (path: string): string => readFileSync(join(ROOT, path), 'utf8');
 
 interface AlertRule {
   readonly alert: string;
