@@ -107,7 +107,7 @@ export function createContext(options: QuorateClientOptions): ClientContext {
   };
   const identity = new ClusterIdentity({ send, clock, directory, endpoints, closed, clusterId, follow, onMove });
   const needsWitnesses = follow && direct !== true && endpoints.length === 1;
-  const probes = new NodeProbes({ send, clock, directory });
+  const probes = new NodeProbes({ send, clock, directory, identity });
   const ports = { send, clock, directory, identity, probes, session, closed };
   const dispatcher = new Dispatcher({ ...ports, token, needsWitnesses, fallback });
   const sender = coalesce ? new Coalescer(dispatcher, directory, clock) : dispatcher;

@@ -4,6 +4,7 @@
  */
 import type { ClientClock } from '../system-ports.js';
 import type { HttpResponse, HttpSend } from '../transport/http-send.js';
+import type { ClusterIdentity } from './cluster-identity.js';
 import type { LeaderDirectory } from './leader-directory.js';
 
 const PROBE_TIMEOUT_MS = 300;
@@ -14,6 +15,7 @@ interface NodeProbesOptions {
   readonly send: HttpSend;
   readonly clock: ClientClock;
   readonly directory: LeaderDirectory;
+  readonly identity: Pick<ClusterIdentity, 'id'>;
 }
 
 export class NodeProbes {
@@ -56,15 +58,18 @@ export class NodeProbes {
 
   /**
    * Returns the addresses of the nodes that are ready to serve. A node that is frozen or cut off from the cluster is
-   * left out, because a call to it would wait for the whole timeout of an attempt.
+   * left out, because a call to it would wait for the whole timeout of an attempt. So is a node of another cluster, which
+   * may have taken over the address of a lost node.
    */
   #findServing(): Promise<string[]> {
-    const { clock, directory } = this.#options;
+    const { clock, directory, identity } = this.#options;
     if (this.#serving !== null && clock.monotonicMs() < this.#serving.untilMs) return this.#serving.addresses;
     const probes = directory.trusted.map(async (base) => {
       const response = await this.#probe(base, '/readyz?serving');
-      if (response === null) directory.recordFailure(base, null, 'suspect');
-      return response === null || response.status >= 500 ? [] : [base];
+      const cluster = response?.headers['x-quorate-cluster'] ?? identity.id;
+      if (response !== null && cluster === identity.id) return response.status >= 500 ? [] : [base];
+      directory.recordFailure(base, null, 'suspect');
+      return [];
     });
     const addresses = Promise.all(probes).then((found) => found.flat());
     this.#serving = { untilMs: clock.monotonicMs() + RESULT_MS, addresses };
@@ -72,7 +77,8 @@ export class NodeProbes {
   }
 
   #probe(base: string, path: string): Promise<HttpResponse | null> {
-    const request = { method: 'GET', url: base + path, headers: {}, timeoutMs: PROBE_TIMEOUT_MS } as const;
-    return this.#options.send(request).catch(() => null);
+    const { send, identity } = this.#options;
+    const headers: Record<string, string> = identity.id === null ? {} : { 'X-Quorate-Cluster': identity.id };
+    return send({ method: 'GET', url: base + path, headers, timeoutMs: PROBE_TIMEOUT_MS }).catch(() => null);
   }
 }
