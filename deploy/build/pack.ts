@@ -6,7 +6,7 @@ import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join, resolve } from 'node:path';
+import { join, posix, resolve } from 'node:path';
 import root from '../../package.json' with { type: 'json' };
 import { bundledPackages } from './licenses.js';
 
@@ -59,6 +59,19 @@ function stageServer(): string {
   return directory;
 }
 
+/** The client's README is its page in `docs/`. The package has no other page, so links to them become their paths. */
+function stageClient(): string {
+  const directory = stage('quorate-client', { '.': 'dist/kv/client', LICENSE: 'LICENSE' });
+  const page = readFileSync(join(ROOT, 'docs/applications/client.md'), 'utf8').replaceAll(
+    /\[([^\]]+)\]\((?!#|https:)([^)]+)\)/g,
+    (_, text, link) => `${text} (\`${posix.join('docs/applications', link)}\`)`,
+  );
+  const note =
+    "Paths on this page are in Quorate's repository. The server's package, `quorate`, also contains `docs/`.";
+  writeFileSync(join(directory, 'README.md'), `${page.trimEnd()}\n\n${note}\n`);
+  return directory;
+}
+
 const sbomOf = (directory: string): Sbom =>
   JSON.parse(npm(directory, 'sbom', '--sbom-format=cyclonedx', '--sbom-type=application', '--package-lock-only'));
 
@@ -83,12 +96,7 @@ const sha256 = (name: string): string =>
 try {
   mkdirSync(OUT, { recursive: true });
   const server = stageServer();
-  const client = stage('quorate-client', {
-    '.': 'dist/kv/client',
-    LICENSE: 'LICENSE',
-    'README.md': 'docs/applications/client.md',
-  });
-  if (!npm(OUT, 'pack', '--json', server, client).includes('npm-shrinkwrap.json'))
+  if (!npm(OUT, 'pack', '--json', server, stageClient()).includes('npm-shrinkwrap.json'))
     throw new Error('npm left the shrinkwrap out of the package, as version 12 does; use npm 11');
   const sbom = `quorate-${root.version}.cdx.json`;
   writeJson(join(OUT, sbom), withBundled(sbomOf(server)));

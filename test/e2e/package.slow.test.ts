@@ -44,6 +44,12 @@ test('contains every page and picture that its README links to', () => {
   expect(links.filter((link) => !existsSync(join(DIST, '..', link)))).toEqual([]);
 });
 
+test("has no link in the client's README to a file that its package lacks", async () => {
+  const readme = await project.run('tar', '-xzOf', project.tarball('quorate-client'), join('package', 'README.md'));
+  expect(readme.match(/\]\((?!#|https:)[^)]*\)/g)).toBeNull();
+  expect(readme).toContain('(`docs/api.md#expiry`)');
+});
+
 test('lists installed libraries in the shrinkwrap, and bundled ones too in the SBOM', () => {
   const shrinkwrap = read('npm-shrinkwrap.json');
   const sbom = readFileSync(project.path(`release/quorate-${root.version}.cdx.json`), 'utf8');
