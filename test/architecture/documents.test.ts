@@ -1,13 +1,12 @@
 /** Checks that code and documentation refer only to files, headings and names that exist. */
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, it } from 'vitest';
 import root from '../../package.json' with { type: 'json' };
-import { pathsBelow } from '../support/repository.js';
+import { pathsBelow, readRepositoryFile as read } from '../support/repository.js';
 
 const ROOT = join(import.meta.dirname, '../..');
 const files = [...readdirSync(ROOT), ...['src', 'test', 'deploy', 'docs', 'examples'].flatMap(pathsBelow)];
-const read = (file: string): string => readFileSync(join(ROOT, file), 'utf8');
 const exists = (...path: string[]): boolean => existsSync(join(ROOT, ...path));
 const words = new Set(files.filter((file) => /\.tsx?$/.test(file)).flatMap((file) => read(file).match(/\w+/g)));
 
