@@ -160,9 +160,12 @@ describe('a degraded node', () => {
   it('hands over its leaderships but does not fail if its disk is full', async () => {
     const { leader } = await start(1, 2_000);
     cluster.machine(leader).disk.limitTo(0);
-    await writeFor(leader, 10_000);
-    expect([causesOf(leader), cluster.errors]).toEqual([['disk_full'], []]);
+    // A little later, the node gives up its replica of the shard. Its remaining writes may then fit, which ends the problem.
+    await writeFor(leader, 5_000);
+    expect(causesOf(leader)).toEqual(['disk_full']);
     expect([0, 1].map((group) => cluster.leaderOf(group))).not.toContain(leader);
+    await writeFor(leader, 5_000);
+    expect(cluster.errors).toEqual([]);
   });
 });
 

@@ -4,6 +4,8 @@ import { SimCluster } from '../../support/sim-cluster.js';
 
 const KEYS = Array.from({ length: 40 }, (_, i) => `key-${i}`);
 const RECORD_TABLE = 0x10;
+/** The seed picks the flipped bit. A record's format and lengths are checked first, since they locate what the checksums cover. */
+const CORRUPT_RECORD = /checksum|unknown record format|record lengths do not add up/;
 
 async function corruptLeader(seed: number, rest = '') {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, seed });
@@ -28,7 +30,7 @@ describe('a corrupt row on the leader', () => {
     await cluster.untilPlanEnds();
     expect(cluster.controller().latestPlan()).toMatchObject({ status: 'done' });
     for (const key of KEYS) expect(await cluster.value('n2', key)).toBe(`value of ${key}`);
-    expect(replica.failure).toMatch(/checksum/);
+    expect(replica.failure).toMatch(CORRUPT_RECORD);
   });
 
   it('stops the replica, and reads fail over', async () => {
@@ -36,7 +38,7 @@ describe('a corrupt row on the leader', () => {
     const long = 'x'.repeat(5_000);
     const { cluster, leader, replica } = await corruptLeader(40, long);
     for (const key of KEYS) expect(await cluster.value(leader, key)).toBe(`value of ${key}${long}`);
-    expect(replica.failure).toMatch(/checksum/);
+    expect(replica.failure).toMatch(CORRUPT_RECORD);
     expect(cluster.leaderOf(1)).not.toBe(leader);
   });
 
@@ -50,7 +52,7 @@ describe('a corrupt row on the leader', () => {
     expect(outcome.items.map(({ key, value }) => [String(key), String(value)])).toEqual(
       [...KEYS].sort().map((key) => [key, `value of ${key}`]),
     );
-    expect(replica.failure).toMatch(/checksum/);
+    expect(replica.failure).toMatch(CORRUPT_RECORD);
     expect(cluster.leaderOf(1)).not.toBe(leader);
   });
 });

@@ -202,6 +202,8 @@ it.each([
     const cluster = await upgraded({ shards: 1, raft: { snapshotLogBytes, catchUpLogBytes: 0 } });
     await cluster.put('n1', 'old', 'v');
     const absent = ['n2', 'n3'].find((id) => id !== cluster.leaderOf(0))!;
+    // Without a flush, the seed would decide how much of the state survives the power cut, and so at which level it restarts.
+    await cluster.settle(cluster.replica(absent, 1).compactLog());
     expect((await finalizeWithout(cluster, [absent])).state).toBe('finalized');
     expect(await cluster.execute('n1', INCREMENT)).toMatchObject({ kind: 'incremented' });
     for (let i = 0; i < 50; i++) await cluster.put('n1', `new${i}`, 'v');
