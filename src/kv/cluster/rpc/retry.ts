@@ -31,9 +31,9 @@ export interface RetryPolicy {
   /** The timeout of a request after this many attempts have timed out. It must grow if slow nodes are to succeed. */
   readonly attemptMs: (timeouts: number) => number;
   /**
-   * For reads that any replica can serve. A slow request of the first attempt counts as lost if its peer does not answer
-   * a ping either, so that a frozen node does not hold the read. Later attempts wait, or an overloaded cluster might
-   * never finish one.
+   * For reads that any replica can serve. A slow request counts as lost if its peer does not answer a ping either, so
+   * that a frozen node does not hold the read. This ends at most one attempt. Later attempts wait for their timeout, or
+   * an overloaded cluster might never finish one.
    */
   readonly leavesFrozenPeer?: true;
 }
@@ -53,6 +53,8 @@ export class Retry {
   #timeouts = 0;
   #hasTimedOut = false;
   #hasErrorReply = false;
+  /** The attempt in which this call has left a frozen peer, if any. */
+  #leftInAttempt: number | null = null;
 
   constructor(options: RetryOptions, deadline: Deadline, policy: RetryPolicy, span?: Span) {
     this.#options = options;
@@ -89,7 +91,8 @@ export class Retry {
     const timeoutMs = waitMs + this.#deadline.limit(this.#policy.attemptMs(this.#timeouts));
     const startMs = clock.monotonicMs();
     const reply = rpc.request(to, method, build(timeoutMs), timeoutMs, this.#span);
-    const mayLeave = this.#policy.leavesFrozenPeer && this.#attempt === 1 && to !== rpc.self;
+    const hasLeftBefore = this.#leftInAttempt !== null && this.#leftInAttempt < this.#attempt;
+    const mayLeave = this.#policy.leavesFrozenPeer && !hasLeftBefore && to !== rpc.self;
     const result = await (mayLeave ? this.#unlessFrozen(to, reply) : reply);
     // Counts as a timeout from 90% on: timers start with the event loop iteration, and so can fire early.
     this.#hasTimedOut ||= clock.monotonicMs() - startMs >= 0.9 * timeoutMs;
@@ -99,9 +102,12 @@ export class Retry {
 
   #unlessFrozen<T>(peer: NodeId, reply: Promise<RpcResult<T>>): Promise<RpcResult<T>> {
     const { clock, rpc } = this.#options;
+    const attempt = this.#attempt;
     return new Promise((resolve, reject) => {
       const timer = clock.after(SLOW_REPLY_MS, async () => {
-        if (!(await rpc.responds(peer))) resolve({ kind: 'lost' });
+        if (await rpc.responds(peer)) return;
+        this.#leftInAttempt ??= attempt;
+        resolve({ kind: 'lost' });
       });
       reply.then(resolve, reject).finally(() => timer.cancel());
     });

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import * as z from 'zod';
 import { Deadline } from '../../../../src/kv/cluster/rpc/deadline.js';
-import { Retry } from '../../../../src/kv/cluster/rpc/retry.js';
+import { Retry, type RetryPolicy } from '../../../../src/kv/cluster/rpc/retry.js';
 import type { CallResult } from '../../../../src/kv/cluster/rpc/rpc.js';
 import { defineMethod, Method, pack } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
 import { delay } from '../../../../src/kv/cluster/rpc/waiting.js';
@@ -13,7 +13,7 @@ const POLICY = { delayMs: 10, attemptMs: (timeouts: number) => 100 * 2 ** timeou
 const REPLY: CallResult = { kind: 'reply', body: pack(null) };
 
 /** Nodes without an entry in `results` time out. `run` never succeeds, and returns "node@time+timeout" per request. */
-function setup(results: Record<string, CallResult>) {
+function setup(results: Record<string, CallResult>, policy: RetryPolicy = POLICY) {
   const scheduler = new SimScheduler();
   const clock = new SimClock(scheduler);
   const calls: string[] = [];
@@ -29,7 +29,7 @@ function setup(results: Record<string, CallResult>) {
     while (await retry.again());
   }
   async function run(nodes: string[], timeoutMs: number, isCancelled?: () => boolean): Promise<string[]> {
-    const retry = new Retry({ clock, rpc }, new Deadline(clock, timeoutMs, isCancelled), POLICY);
+    const retry = new Retry({ clock, rpc }, new Deadline(clock, timeoutMs, isCancelled), policy);
     await Promise.all([loop(nodes, retry), scheduler.runFor(10_000)]);
     return calls.splice(0);
   }
@@ -65,4 +65,11 @@ it('skips a node that failed another call at first, and clears it by a reply oth
   // The first call is the heartbeat.
   expect((await run(['a', 'b'], 30)).map((call) => call[0])).toEqual(['b', 'a', 'a', 'b']);
   expect(rpc.suspectsLast(['b', 'a'])).toEqual(['b', 'a']);
+});
+
+it('leaves a frozen peer in any attempt, but in only one', async () => {
+  const policy: RetryPolicy = { delayMs: 10, attemptMs: () => 2_000, leavesFrozenPeer: true };
+  const calls = await setup({ b: REPLY }, policy).run(['a', 'b'], 5_000);
+  // The calls with a timeout of 300 ms are pings.
+  expect(calls.slice(0, 6)).toEqual(['b@0+2000', 'a@10+2000', 'a@210+300', 'b@520+2000', 'a@530+2000', 'b@2540+2000']);
 });
