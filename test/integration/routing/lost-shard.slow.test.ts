@@ -82,14 +82,17 @@ describe.each(['kill', 'isolate'] as const)('after the fault "%s" on two members
   });
 
   it('serves a request that is sent as soon as the shard has a leader', async () => {
-    const { cluster, nodes, outsider, victims, lost, pass, lose, restore } = await start(fault);
+    const { cluster, survivor, outsider, victims, lost, pass, lose, restore } = await start(fault);
     lose();
     await pass(15_000);
     await restore();
     // This node gets no heartbeat from the returning members.
     cluster.isolate(outsider, victims);
     await cluster.until(() => cluster.leaderOf(LOST) !== null, 'a leader');
-    const outcomes = await cluster.settle(Promise.all(nodes.map((node) => cluster.send(node, get(lost)))));
+    const onSurvivor = cluster.send(survivor, get(lost));
+    // The outsider can learn of the leader only from the survivor, which may have had no part in the election.
+    await cluster.until(() => cluster.node(survivor).host.get(LOST)!.leaderNode !== null, "the survivor's leader");
+    const outcomes = await cluster.settle(Promise.all([onSurvivor, cluster.send(outsider, get(lost))]));
     expect(outcomes).toMatchObject([{ kind: 'found' }, { kind: 'found' }]);
   });
 
