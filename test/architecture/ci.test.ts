@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { outcomeOfTests } from '../../.ci/outcome.js';
 import { fixedFiles, gateFiles, NEEDS_WINE, ROTATING_SHARES, testFiles } from '../../.ci/selection.js';
+import { pathsBelow } from '../support/repository.js';
 
 describe("the gate's test files", () => {
   const files = testFiles();
@@ -19,6 +20,11 @@ describe("the gate's test files", () => {
   it('cannot lose a main path through a rename', () => {
     expect(() => fixedFiles(files.map((file) => file.replace('smoke', 'basic')))).toThrow('test/e2e/smoke.');
   });
+});
+
+// A tier leaves out the tests of the other tier. With CI=true, Vitest then fails the file for their unused snapshots.
+it('has no snapshot files', () => {
+  expect(pathsBelow('test').filter((path) => path.endsWith('.snap'))).toEqual([]);
 });
 
 it.each([
