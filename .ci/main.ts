@@ -9,7 +9,8 @@ import { type Outcome, outcomeOfTests } from './outcome.js';
 import { ENGINE, fixedFiles, gateFiles, ROTATING_SHARES, shareOf, testFiles } from './selection.js';
 
 const GATE_PARTS = ['static', 'fast', 'sim', 'node24'] as const;
-const ALL_PARTS = [...GATE_PARTS, 'slow', 'model', 'mutants', 'broken-builds', 'bench'] as const;
+/** `slow` takes longest and runs last, so that a failure in another part shows early. */
+const ALL_PARTS = [...GATE_PARTS, 'model', 'mutants', 'broken-builds', 'bench', 'slow'] as const;
 type Part = (typeof ALL_PARTS)[number];
 
 const TOOLS = resolve('.tmp/ci-tools');
