@@ -186,7 +186,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: '',
     scenario: 'lateFork',
     seconds: 1,
-    seed: 2,
+    seed: 6,
   },
   {
     name: 'child-founded-empty',
@@ -409,7 +409,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'applyTo(key, command, protectsLocks(state))',
     replace: 'applyTo(key, command, false)',
     caughtBy: 'broke the lock',
-    seed: 1,
+    seed: 2,
   },
   {
     name: 'vote-hides-lock',
@@ -626,7 +626,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/kv/cluster/replica/joined-writes.ts',
     find: '? result.results :',
     replace: '? result.results.toReversed() :',
-    seed: 2,
+    seed: 3,
   },
   {
     name: 'shard-clock-goes-back',
@@ -835,7 +835,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     file: 'src/kv/data/watch/history-service.ts',
     find: 'after < history.floor',
     replace: 'false',
-    seed: 5,
+    seed: 1,
   },
   {
     name: 'watch-misses-expiry',
@@ -896,7 +896,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: '[]',
     caughtBy: 'restore point',
     seconds: 15,
-    seed: 1000,
+    seed: 1002,
   },
   {
     name: 'aborted-restore-kept',
@@ -988,7 +988,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: "if (outcome.kind === 'unknown') return LEADERSHIP_LOST;",
     faults: ['txn_messages'],
     seconds: 15,
-    seed: 100,
+    seed: 6,
   },
   {
     name: 'participant-presumes-abort',
@@ -1028,7 +1028,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: 'continue;',
     faults: ['txn_messages', 'txn_interruption', 'all_down'],
     seconds: 30,
-    seed: 12,
+    seed: 14,
   },
   {
     name: 'list-ignores-locks',
@@ -1039,7 +1039,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'dependency cycle',
     faults: ['txn_messages'],
     seconds: 15,
-    seed: 16,
+    seed: 4,
   },
   {
     name: 'session-omits-participants',
@@ -1152,7 +1152,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'dependency cycle',
     faults: ['txn_messages'],
     seconds: 15,
-    seed: 2,
+    seed: 13,
   },
   {
     name: 'redis-select-fails-with-shard',
@@ -1221,7 +1221,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'the balances',
     faults: ['slow_network'],
     seconds: 30,
-    seed: 11,
+    seed: 268,
   },
   {
     name: 'confirmation-ignores-writes',
