@@ -2,6 +2,7 @@
  * Checks that a write takes effect at most once. With an idempotency key, a repeat must return the first result, even
  * after the slot has moved. Without one, the write must not be applied twice.
  */
+import { isRefusal } from '../../../../src/kv/api/data/op-traits.js';
 import { isWrite, type KvCommand, type KvResult } from '../../../../src/kv/storage/store/index.js';
 
 type WriteCommand = Extract<KvCommand, { readonly idempotency: unknown; readonly key: unknown }>;
@@ -40,7 +41,8 @@ export class AtMostOnce {
     const now = JSON.stringify(result);
     const first = this.#results.get(name);
     if (first === undefined) {
-      this.#results.set(name, { fingerprint, result: now });
+      // A refusal changes nothing and is not recorded, so a repeat of the write is executed anew.
+      if (!isRefusal(result)) this.#results.set(name, { fingerprint, result: now });
       return null;
     }
     const expected = first.fingerprint === fingerprint ? first.result : '{"kind":"conflict"}';

@@ -1,11 +1,12 @@
 /**
- * Checks that a forwarded write is reported as rejected only if it cannot be in the log. After a rejection, the
+ * Checks that a forwarded write is reported as rejected only if it cannot take effect. After a rejection, the
  * forwarding node retries it or tells the client that it was not applied.
  */
 
 import { type Handler, Rpc } from '../../../../src/kv/cluster/rpc/rpc.js';
 import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
 import { decodeForwardReply } from '../../../../src/kv/data/routing/forward-codec.js';
+import type { KvResult } from '../../../../src/kv/storage/store/index.js';
 import { Replica } from '../../../../src/raft/runtime/replica.js';
 import { spyOn, withSpies } from '../../common/spy.js';
 
@@ -42,7 +43,11 @@ export class ForwardedOutcome {
             if (write === null) return propose.call(this, data, waiter);
             write.mayHaveEffect = true;
             propose.call(this, data, {
-              applied: (result, index) => waiter.applied(result, index),
+              applied: (result, index) => {
+                // A blocked entry changes nothing. A transaction can then go on to a two-phase commit, which may reject it.
+                if ((result as KvResult).kind === 'blocked') write.mayHaveEffect = false;
+                waiter.applied(result, index);
+              },
               unknown: () => waiter.unknown(),
               rejected: (reason) => {
                 write.mayHaveEffect = false;

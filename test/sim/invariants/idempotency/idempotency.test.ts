@@ -1,10 +1,15 @@
 /** Shows each idempotency invariant a violation, to prove that it can fail. */
 import { describe, expect, it } from 'vitest';
+import { type Handler, Rpc } from '../../../../src/kv/cluster/rpc/rpc.js';
+import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
+import { encodeRejection } from '../../../../src/kv/data/routing/forward-codec.js';
 import type { KvCommand, KvResult } from '../../../../src/kv/storage/store/index.js';
 import type { ProposalWaiter } from '../../../../src/raft/index.js';
 import { PendingProposals } from '../../../../src/raft/runtime/apply/pending-proposals.js';
 import { Replica } from '../../../../src/raft/runtime/replica.js';
+import { spyOn, withSpies } from '../../common/spy.js';
 import { AtMostOnce } from './at-most-once.js';
+import { ForwardedOutcome } from './forwarded-outcome.js';
 import { RejectionIsFinal } from './rejection-is-final.js';
 
 describe('AtMostOnce', () => {
@@ -46,6 +51,54 @@ describe('AtMostOnce', () => {
       /at most once: put of k .*"revision":6.* expected .*"revision":5/,
     );
     expect(invariant.applied(write('t', 2), stored(5))).toMatch(/expected \{"kind":"conflict"\}/);
+  });
+
+  it.each<KvResult>([{ kind: 'refused', error: { code: 'lock_held', detail: '' } }, { kind: 'not_a_number' }])(
+    'accepts a new result after $kind, but not $kind after a recorded result',
+    (refusal) => {
+      const invariant = new AtMostOnce();
+      expect(invariant.applied(write('t', 1), refusal)).toBeNull();
+      expect(invariant.applied(write('t', 1), stored(5))).toBeNull();
+      expect(invariant.applied(write('t', 1), refusal)).toMatch(/expected .*"revision":5/);
+    },
+  );
+});
+
+describe('ForwardedOutcome', () => {
+  /** Returns the violations of a handler that proposes a forwarded write, and rejects it after `complete`. */
+  async function rejectAfter(complete: (waiter: ProposalWaiter) => void): Promise<string[]> {
+    const violations: string[] = [];
+    const ignore = (): void => {};
+    const handleWrite: Handler = (_from, body, reply) => {
+      Replica.prototype.propose(body, { applied: ignore, rejected: ignore, unknown: ignore });
+      reply(encodeRejection('not_leader', null));
+    };
+    await withSpies(
+      () =>
+        new ForwardedOutcome((what) => violations.push(what)).during(async () =>
+          Rpc.prototype.handle(Method.Write, handleWrite),
+        ),
+      [
+        spyOn(Rpc.prototype, 'handle', () => (_method, handler) => handler('n1', Buffer.alloc(0), ignore)),
+        spyOn(Replica.prototype, 'propose', () => (_data, waiter) => complete(waiter)),
+      ],
+    );
+    return violations;
+  }
+
+  it.each<[string, (waiter: ProposalWaiter) => void]>([
+    ['is pending', () => {}],
+    ['has an unknown outcome', (waiter) => waiter.unknown()],
+    ['was applied', (waiter) => waiter.applied({ kind: 'committed' }, 7 as never)],
+  ])('detects the rejection of a write whose entry %s', async (_state, complete) => {
+    expect(await rejectAfter(complete)).toEqual([expect.stringContaining('n1 got a rejection')]);
+  });
+
+  it.each<[string, (waiter: ProposalWaiter) => void]>([
+    ['rejected', (waiter) => waiter.rejected('not_leader')],
+    ['blocked', (waiter) => waiter.applied({ kind: 'blocked', cause: 'slot_moving' }, 7 as never)],
+  ])('accepts the rejection of a write whose entry was %s', async (_state, complete) => {
+    expect(await rejectAfter(complete)).toEqual([]);
   });
 });
 
