@@ -9,8 +9,8 @@ import { type Outcome, outcomeOfTests } from './outcome.js';
 import { ENGINE, fixedFiles, gateFiles, ROTATING_SHARES, shareOf, testFiles } from './selection.js';
 
 const GATE_PARTS = ['static', 'fast', 'sim', 'node24'] as const;
-/** `slow` takes longest and runs last, so that a failure in another part shows early. */
-const ALL_PARTS = [...GATE_PARTS, 'model', 'mutants', 'broken-builds', 'bench', 'slow'] as const;
+/** `slow` is the most likely to fail of the parts beyond the gate, so it runs before the others. */
+const ALL_PARTS = [...GATE_PARTS, 'slow', 'model', 'mutants', 'broken-builds', 'bench'] as const;
 type Part = (typeof ALL_PARTS)[number];
 
 const TOOLS = resolve('.tmp/ci-tools');
