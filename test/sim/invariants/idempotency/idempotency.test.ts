@@ -105,21 +105,17 @@ describe('ForwardedOutcome', () => {
 describe('RejectionIsFinal', () => {
   it('detects a rejected proposal that is committed', async () => {
     const refused = new RejectionIsFinal(() => {});
-    const { propose } = Replica.prototype;
     const reasons: string[] = [];
-    Replica.prototype.propose = function (this: Replica, _data, waiter) {
+    const supersede = spyOn(Replica.prototype, 'propose', () => (_data, waiter) => {
       const pending = new PendingProposals();
       pending.add(7 as never, 3 as never, waiter);
       pending.committed(7 as never, 4 as never, null);
+    });
+    const propose = async (): Promise<void> => {
+      const waiter = { rejected: (reason: string) => reasons.push(reason) } as unknown as ProposalWaiter;
+      Replica.prototype.propose.call({ group: 1 } as unknown as Replica, Buffer.alloc(0), waiter);
     };
-    try {
-      await refused.during(async () => {
-        const waiter = { rejected: (reason: string) => reasons.push(reason) } as unknown as ProposalWaiter;
-        Replica.prototype.propose.call({ group: 1 } as unknown as Replica, Buffer.alloc(0), waiter);
-      });
-    } finally {
-      Replica.prototype.propose = propose;
-    }
+    await withSpies(() => refused.during(propose), [supersede]);
     expect(reasons).toEqual(['superseded']);
     expect([refused.finalCheck(() => undefined), refused.finalCheck(() => 4)]).toEqual([null, null]);
     expect(refused.finalCheck((group, index) => (group === 1 && index === 7 ? 3 : undefined))).toMatch(
