@@ -17,6 +17,7 @@ import {
 } from './args/argv.js';
 import { type Command, commandTree, definitionOf, readCommandLine } from './args/command-tree.js';
 import { type GlobalOptions, withGlobalOptions } from './args/options.js';
+import { expandPaths } from './args/paths.js';
 import { correctedLine, unknownCommand, unknownFlag, withTtlHint } from './args/suggestions.js';
 import { rolesCommand } from './commands/access/roles.js';
 import { tokensCommand } from './commands/access/tokens.js';
@@ -159,6 +160,7 @@ function parser(args: readonly string[], env: NodeJS.ProcessEnv): Argv<GlobalOpt
       'duplicate-arguments-array': false,
     })
     .middleware(unmarkArguments)
+    .middleware(expandPaths)
     .middleware((parsed) => checkBooleanFlags(args, parsed))
     .middleware((parsed) => checkRepeatedFlags(joined, parsed, OVERRIDABLE))
     .locale('en')

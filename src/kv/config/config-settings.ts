@@ -3,8 +3,8 @@
  * variable (`QUORATE_RAFT_HEARTBEAT_MS`) and the flag (`--raft-heartbeat-ms`).
  */
 
-/** As text, a list is `a,b` and a map is `k=v,k=v`. */
-export type SettingKind = 'text' | 'integer' | 'boolean' | 'list' | 'map';
+/** As text, a list is `a,b` and a map is `k=v,k=v`. A path may begin with `~/`. */
+export type SettingKind = 'text' | 'path' | 'integer' | 'boolean' | 'list' | 'map';
 
 export interface Setting {
   /** Dotted path in the file. */
@@ -15,7 +15,7 @@ export interface Setting {
 
 export const SETTINGS: readonly Setting[] = [
   { path: 'id', kind: 'text', describe: 'Node ID, unique in the cluster' },
-  { path: 'data_dir', kind: 'text', describe: 'Data directory' },
+  { path: 'data_dir', kind: 'path', describe: 'Data directory' },
   { path: 'listen.http', kind: 'text', describe: 'Listen address for clients (host:port)' },
   { path: 'listen.peer', kind: 'text', describe: 'Listen address for peers (host:port)' },
   { path: 'listen.redis', kind: 'text', describe: 'Listen address for the Redis protocol (host:port; default: off)' },
@@ -40,11 +40,11 @@ export const SETTINGS: readonly Setting[] = [
     kind: 'list',
     describe: 'Comma-separated peer addresses of a cluster to join',
   },
-  { path: 'tls.cert_file', kind: 'text', describe: "This node's PEM certificate; {id} stands for the node ID" },
-  { path: 'tls.key_file', kind: 'text', describe: 'Private key of tls.cert_file' },
-  { path: 'tls.ca_file', kind: 'text', describe: 'CA certificates that peers are verified against' },
-  { path: 'tls.api_cert_file', kind: 'text', describe: 'Certificate shown to clients (default: tls.cert_file)' },
-  { path: 'tls.api_key_file', kind: 'text', describe: 'Private key of tls.api_cert_file' },
+  { path: 'tls.cert_file', kind: 'path', describe: "This node's PEM certificate; {id} stands for the node ID" },
+  { path: 'tls.key_file', kind: 'path', describe: 'Private key of tls.cert_file' },
+  { path: 'tls.ca_file', kind: 'path', describe: 'CA certificates that peers are verified against' },
+  { path: 'tls.api_cert_file', kind: 'path', describe: 'Certificate shown to clients (default: tls.cert_file)' },
+  { path: 'tls.api_key_file', kind: 'path', describe: 'Private key of tls.api_cert_file' },
   { path: 'insecure', kind: 'boolean', describe: 'Allow listening beyond loopback without TLS and authentication' },
   { path: 'memory', kind: 'text', describe: "Memory to plan for, e.g. 512MiB (default: the container's limit)" },
   { path: 'raft.heartbeat_ms', kind: 'integer', describe: 'Heartbeat interval' },
@@ -63,9 +63,9 @@ export const SETTINGS: readonly Setting[] = [
   { path: 'limits.read_bytes', kind: 'text', describe: 'Maximum total size of the values in one atomic read' },
   { path: 'limits.inflight_bytes', kind: 'text', describe: 'Memory for requests and unread responses' },
   { path: 'limits.watchers', kind: 'integer', describe: 'Maximum open watches before new ones get 429' },
-  { path: 'auth.root_token_file', kind: 'text', describe: 'File with the root token; enables authentication' },
-  { path: 'auth.monitor_token_file', kind: 'text', describe: 'File with a token for metrics and cluster status' },
-  { path: 'auth.backup_token_file', kind: 'text', describe: 'File with a token for taking backups' },
+  { path: 'auth.root_token_file', kind: 'path', describe: 'File with the root token; enables authentication' },
+  { path: 'auth.monitor_token_file', kind: 'path', describe: 'File with a token for metrics and cluster status' },
+  { path: 'auth.backup_token_file', kind: 'path', describe: 'File with a token for taking backups' },
   { path: 'auth.cache_ms', kind: 'integer', describe: 'How long tokens are trusted without reaching the controller' },
   { path: 'watch.retention_ms', kind: 'integer', describe: 'How long changes are kept for watches to resume' },
   { path: 'watch.history_bytes', kind: 'text', describe: 'Maximum size of the change history per shard' },
@@ -127,6 +127,7 @@ const splitList = (text: string): string[] =>
 export function parseSettingText(kind: SettingKind, text: string): ParsedText {
   switch (kind) {
     case 'text':
+    case 'path':
       return { ok: true, value: text };
     case 'integer':
       return /^-?[0-9]+$/.test(text.trim())

@@ -13,6 +13,7 @@ import {
   replicasOf,
 } from './config-schema.js';
 import { environmentName, flagName, parseSettingText, SETTINGS, unknownVariable } from './config-settings.js';
+import { expandHome } from './home-path.js';
 
 export type { LogLevel } from './config-schema.js';
 
@@ -163,6 +164,19 @@ function overlay(tree: Fields, { file, env, flags }: ConfigSources): Overlay {
   return { sources, error: null };
 }
 
+/** Returns the error of the first path that cannot be used, or null. */
+function expandPaths(tree: Fields): string | null {
+  for (const { path, kind } of SETTINGS) {
+    const value = read(tree, path);
+    try {
+      if (kind === 'path' && typeof value === 'string') write(tree, path, expandHome(value));
+    } catch (error) {
+      return `${path}: ${(error as Error).message}`;
+    }
+  }
+  return null;
+}
+
 function authOf({ auth }: CheckedConfig): AuthConfig | null {
   if (auth === undefined) return null;
   const { root_token_file: rootTokenFile, monitor_token_file: monitorTokenFile = null, cache_ms: cacheMs } = auth;
@@ -236,7 +250,8 @@ export function loadNodeConfig(sources: ConfigSources): LoadedConfig {
   if (stray !== null) return { ok: false, error: `${stray}: unknown environment variable` };
 
   const tree = structuredClone(file.data) as Fields;
-  const { sources: origins, error } = overlay(tree, sources);
+  const { sources: origins, error: overlayError } = overlay(tree, sources);
+  const error = overlayError ?? expandPaths(tree);
   if (error !== null) return { ok: false, error };
 
   const checked = configSchema.safeParse(tree, { reportInput: true });
