@@ -40,7 +40,7 @@ const ADAPTERS = [
   /^src\/kv\/server\/redis\/(redis-api|scripts\/script-(thread|worker)|connections\/connection)\.ts$/,
   /^src\/kv\/client\/(transport\/.*|system-ports)\.ts$/,
   /^src\/kv\/(auth\/token-files|config\/(config|secret)-file|config\/resources\/process-limits|telemetry\/telemetry)\.ts$/,
-  /^src\/kv\/node\/(address-file|data-dir|disk-probe|disk-reserve|fence-files|identity|listeners|quarantine|start-node|system-ports)\.ts$/,
+  /^src\/kv\/node\/(address-file|data-dir|disk-probe|disk-reserve|marker-files|identity|listeners|quarantine|start-node|system-ports)\.ts$/,
 ];
 const IO_MODULE =
   /^(node:(fs|net|https?|tls|dgram|child_process|worker_threads|os)\b|(level|express|axios|ioredis)$|@opentelemetry\/(sdk|exporter))/;

@@ -38,6 +38,7 @@ export class SimMachine {
   /** The feature level of the build. */
   supportedLevel = NEWEST_LEVEL;
   auth: NodeSetup['auth'];
+  commonSettings: NodeSetup['commonSettings'] = {};
   budget: NodeSetup['budget'];
   stallTimeoutMs = 0;
   defaultRebuildAfterMs: NodeSetup['defaultRebuildAfterMs'];
@@ -56,6 +57,7 @@ export class SimMachine {
   knownPeers: ReadonlyMap<string, PeerAddress> = new Map();
   /** As in the files next to it. */
   fences: NodeSetup['fences'] = new Map();
+  markers: NodeSetup['markers'] = [];
 
   // The process. All are null while it is down, and `node` also while it starts.
   clock: SimClock | null = null;
@@ -99,6 +101,8 @@ export class SimMachine {
         clockOffsetMs: this.clockOffsetMs,
         knownPeers: this.knownPeers,
         fences: this.fences,
+        markers: this.markers,
+        commonSettings: this.commonSettings,
         auth: this.auth,
         budget: this.budget,
         stallTimeoutMs: this.stallTimeoutMs,
@@ -136,6 +140,8 @@ export class SimMachine {
           return true;
         },
         saveFence: (fenced, kind) => update({ fences: new Map(this.fences).set(fenced, kind) }),
+        saveMarker: (name, isPresent) =>
+          update({ markers: [...this.markers.filter((other) => other !== name), ...(isPresent ? [name] : [])] }),
         saveClockOffset: (clockOffsetMs) => {
           update({ clockOffsetMs });
           return true;
@@ -196,5 +202,6 @@ export class SimMachine {
     this.clockOffsetMs = 0;
     this.knownPeers = new Map();
     this.fences = new Map();
+    this.markers = [];
   }
 }

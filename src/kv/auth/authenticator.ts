@@ -21,6 +21,8 @@ export const hashToken = (token: string): string => digest('sha256', token);
 export interface AuthSettings {
   /** Finds a token of this node's token files. */
   readonly findLocal: (hash: string) => Principal | undefined;
+  /** A digest of the tokens in each token file, by the name of its setting. Absent if there are no files. */
+  readonly fingerprints?: () => Readonly<Record<string, string>>;
   /** How long stored tokens are accepted after the controller last confirmed them. */
   readonly cacheMs: number;
 }
@@ -28,6 +30,8 @@ export interface AuthSettings {
 interface AuthenticatorOptions {
   /** If absent, every caller is `ANONYMOUS`. */
   readonly settings: AuthSettings | undefined;
+  /** Why a node without `settings` must reject every caller, or null; see `OpenAccess`. */
+  readonly refusal: () => string | null;
   readonly clock: Clock;
   /** Cluster time. */
   readonly nowMs: () => number;
@@ -79,13 +83,22 @@ export class Authenticator implements AuthService {
   /** Fetches changes, and ends the streams that they no longer allow. Resolves to false if nothing was fetched. */
   async refresh(): Promise<boolean> {
     const refreshed = this.#options.settings !== undefined && (await this.#options.cache.refresh());
-    for (const recheck of this.rechecks) recheck();
+    this.recheck();
     return refreshed;
+  }
+
+  /** Ends the streams and waiting requests whose callers have lost their access. */
+  recheck(): void {
+    for (const recheck of this.rechecks) recheck();
+  }
+
+  get refusal(): string | null {
+    return this.#options.refusal();
   }
 
   #poll(): void {
     // Recheck open streams without awaiting the refresh: tokens also expire while the controller is unreachable.
-    for (const recheck of this.rechecks) recheck();
+    this.recheck();
     void this.#options.cache.refresh();
     this.#timer = this.#options.clock.after(POLL_MS, () => this.#poll());
   }

@@ -19,6 +19,8 @@ interface Shared {
   readonly audit: AuditLog;
   /** One permission check per open stream. All are run periodically, and when roles or tokens change. */
   readonly rechecks: Set<() => void>;
+  /** Why the node rejects every caller, or null. */
+  readonly refusal: string | null;
 }
 
 export class RequestCaller implements Caller {
@@ -56,6 +58,8 @@ export class RequestCaller implements Caller {
   }
 
   check(requirements: readonly Requirement[]): Failure | null {
+    const { refusal } = this.#shared;
+    if (refusal !== null) return this.#deny('unverifiable', fail('unavailable', refusal));
     const principal = this.principal === null ? this.#initial : this.#verify();
     if (typeof principal === 'string') return this.#deny(principal, UNVERIFIED[principal]);
     const unmet = requirements.find((required) => !principal.allows(required));

@@ -4,13 +4,13 @@
  */
 import { readFileSync } from 'node:fs';
 import type { Clock, EventSink } from '../../raft/index.js';
-import type { Principal } from '../api/auth/access.js';
 import { withoutTokens } from '../api/auth/token.js';
 import type { AuthConfig } from '../config/config.js';
 import { type AuthSettings, hashToken } from './authenticator.js';
 import { createPrincipal } from './principal.js';
 
 const RELOAD_MS = 1_000;
+const NO_HASHES: ReadonlySet<string> = new Set();
 
 /** Returns the hashes of a token file's tokens. Errors never quote a line, because it may be a secret. */
 function parseHashes(text: string): string[] {
@@ -23,8 +23,11 @@ function parseHashes(text: string): string[] {
   });
 }
 
-/** Loads a token file and keeps reloading it. Returns a function that tests whether it contains a token's hash. */
-function followFile(setting: string, path: string, clock: Clock, event: EventSink): (hash: string) => boolean {
+/** Equal for files with the same tokens, whatever their order, their comments, and the form of each line. */
+const fingerprintOf = (hashes: ReadonlySet<string>): string => hashToken([...hashes].sort().join()).slice(0, 16);
+
+/** Loads a token file and keeps reloading it. Returns a function that gives the current hashes of its tokens. */
+function followFile(setting: string, path: string, clock: Clock, event: EventSink): () => ReadonlySet<string> {
   const load = (): string[] | Error => {
     try {
       return parseHashes(readFileSync(path, 'utf8'));
@@ -52,7 +55,7 @@ function followFile(setting: string, path: string, clock: Clock, event: EventSin
     }
   };
   clock.after(RELOAD_MS, reload);
-  return (hash) => hashes.has(hash);
+  return () => hashes;
 }
 
 /**
@@ -61,12 +64,18 @@ function followFile(setting: string, path: string, clock: Clock, event: EventSin
  */
 export function loadAuthSettings(config: AuthConfig, clock: Clock, event: EventSink): AuthSettings {
   const follow = (name: string, role: string, path: string | null) => {
+    const setting = `auth.${name}_token_file`;
     const principal = createPrincipal({ id: null, name, roles: [role], expiresMs: null });
-    const has = path === null ? null : followFile(`auth.${name}_token_file`, path, clock, event);
-    return (hash: string): Principal | undefined => (has?.(hash) ? principal : undefined);
+    return { setting, principal, hashes: path === null ? () => NO_HASHES : followFile(setting, path, clock, event) };
   };
-  const root = follow('root', 'admin', config.rootTokenFile);
-  const monitor = follow('monitor', 'monitor', config.monitorTokenFile);
-  const backup = follow('backup', 'backup', config.backupTokenFile);
-  return { findLocal: (hash) => root(hash) ?? monitor(hash) ?? backup(hash), cacheMs: config.cacheMs };
+  const files = [
+    follow('root', 'admin', config.rootTokenFile),
+    follow('monitor', 'monitor', config.monitorTokenFile),
+    follow('backup', 'backup', config.backupTokenFile),
+  ];
+  return {
+    findLocal: (hash) => files.find(({ hashes }) => hashes().has(hash))?.principal,
+    fingerprints: () => Object.fromEntries(files.map(({ setting, hashes }) => [setting, fingerprintOf(hashes())])),
+    cacheMs: config.cacheMs,
+  };
 }

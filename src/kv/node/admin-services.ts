@@ -3,6 +3,8 @@
 import { CONTROLLER_GROUP, isRecovering } from '../../shardctrl/index.js';
 import type { AdminService } from '../api/index.js';
 import type { Authenticator } from '../auth/authenticator.js';
+import type { OpenAccess } from '../auth/open-access.js';
+import type { CommonSettings } from '../cluster/peers/common-settings.js';
 import type { PeerManager } from '../cluster/peers/peer-manager.js';
 import type { ServiceState } from '../cluster/peers/service-state.js';
 import type { StopGuard } from '../cluster/replica/stop-guard.js';
@@ -29,6 +31,8 @@ interface Dependencies {
   readonly diskUse: DiskUse;
   readonly service: ServiceState;
   readonly auth: Authenticator;
+  readonly openAccess: OpenAccess;
+  readonly commonSettings: CommonSettings;
   readonly watches: WatchServices;
   readonly keys: KeyServices;
   readonly shards: ShardServices;
@@ -122,6 +126,8 @@ export class AdminServices {
       ...context,
       losses: peers.losses,
       auth,
+      openAccess: dependencies.openAccess,
+      commonSettings: dependencies.commonSettings,
       secretBytes: ports.secretBytes,
       valueBytes: setup.valueBytes,
       kv: keys.kv,

@@ -3,20 +3,29 @@ import { AccessCache } from '../auth/access-cache.js';
 import { accessChangedMethod, readAccess } from '../auth/access-sync.js';
 import { AuditLog } from '../auth/audit-log.js';
 import { Authenticator } from '../auth/authenticator.js';
+import { OpenAccess } from '../auth/open-access.js';
 import type { NodeContext } from './node-context.js';
 import type { NodeHooks, NodeSetup } from './node-options.js';
 
 const READ_TIMEOUT_MS = 2_000;
 
-export function createAuthenticator(
+export function createAuthServices(
   context: NodeContext,
   setup: NodeSetup,
   hooks: NodeHooks,
   isRemoved: () => boolean,
-): Authenticator {
-  const { clock, clusterClock, rpc, failed } = context;
-  const authenticator = new Authenticator({
+): { auth: Authenticator; openAccess: OpenAccess } {
+  const { clock, clusterClock, rpc, maps, health, failed } = context;
+  const openAccess = new OpenAccess({
+    ...context,
+    hasAuth: setup.auth !== undefined,
+    onRefusing: () => auth.recheck(),
+  });
+  health.onPoll(() => openAccess.review());
+  maps.onChange(() => openAccess.review());
+  const auth: Authenticator = new Authenticator({
     settings: setup.auth,
+    refusal: () => openAccess.refusal,
     clock,
     nowMs: () => clusterClock.unixMs(),
     cache: new AccessCache({
@@ -27,6 +36,6 @@ export function createAuthenticator(
     }),
     audit: new AuditLog(clock, hooks.audit),
   });
-  rpc.serve(accessChangedMethod, () => authenticator.refresh());
-  return authenticator;
+  rpc.serve(accessChangedMethod, () => auth.refresh());
+  return { auth, openAccess };
 }

@@ -7,6 +7,7 @@ import type { Admission, GroupId, Identity, ReplicaHost } from '../../raft/index
 import { CONTROLLER_GROUP } from '../../shardctrl/index.js';
 import type { AdminService, KvService } from '../api/index.js';
 import type { Authenticator } from '../auth/authenticator.js';
+import type { OpenAccess } from '../auth/open-access.js';
 import type { ClusterClock } from '../cluster/map/cluster-clock.js';
 import { serveController } from '../cluster/map/controller-service.js';
 import type { ShardMapCache } from '../cluster/map/shard-map-cache.js';
@@ -28,7 +29,7 @@ import type { LoadMeter } from '../reshard/load/load-meter.js';
 import { rejectWhenRemoved } from '../server/admin/members/removed-node.js';
 import type { Monitor } from '../telemetry/monitor/monitor.js';
 import { AdminServices } from './admin-services.js';
-import { createAuthenticator } from './auth-services.js';
+import { createAuthServices } from './auth-services.js';
 import { KeyServices } from './key-services.js';
 import { bootstrapVoters, type NodeContext, openNodeContext } from './node-context.js';
 import type { NodeHooks, NodePorts, NodeSetup } from './node-options.js';
@@ -47,6 +48,7 @@ export class ClusterNode {
   readonly service: ServiceState;
   readonly #context: NodeContext;
   readonly #setup: NodeSetup;
+  readonly #openAccess: OpenAccess;
   readonly #watches: WatchServices;
   readonly #keys: KeyServices;
   readonly #shards: ShardServices;
@@ -89,19 +91,29 @@ export class ClusterNode {
       prepareCheck: diskUse.prepareCheck.bind(diskUse),
     });
     this.service = new ServiceState({ ...context, isRemoved });
-    this.auth = createAuthenticator(context, setup, hooks, isRemoved);
+    const { auth, openAccess } = createAuthServices(context, setup, hooks, isRemoved);
+    [this.auth, this.#openAccess] = [auth, openAccess];
     serveRecovery({ ...context, self: setup.self, clusterId: setup.clusterId });
 
     this.#watches = new WatchServices(context, setup);
     this.#keys = new KeyServices(context, setup, this.#watches.service, ports.secretBytes);
     this.#shards = new ShardServices(context, this.#watches, this.#keys, blocksWork);
-    const { service, auth } = this;
-    const lower = { diskUse, service, auth, watches: this.#watches, keys: this.#keys, shards: this.#shards };
+    const { service } = this;
+    const lower = {
+      diskUse,
+      service,
+      auth,
+      openAccess,
+      watches: this.#watches,
+      keys: this.#keys,
+      shards: this.#shards,
+    };
     this.#replicas = new ReplicaServices(context, setup, ports, lower);
     this.#peers = new PeerServices(context, setup, hooks, lower);
-    const peers = this.#peers.manager;
+    const { manager: peers, commonSettings } = this.#peers;
     const { stopGuard } = this.#replicas;
-    this.#admin = new AdminServices(context, setup, ports, hooks, { ...lower, stopGuard, peers, readiness });
+    const upper = { stopGuard, peers, commonSettings, readiness };
+    this.#admin = new AdminServices(context, setup, ports, hooks, { ...lower, ...upper });
 
     const entryPoints = { kv: this.#keys.kv, admin: this.#admin.service };
     ({ kv: this.kv, admin: this.admin } = rejectWhenRemoved(entryPoints, context.self, peers.decommission));
@@ -190,6 +202,7 @@ export class ClusterNode {
   }
 
   async #start(): Promise<void> {
+    this.#openAccess.start();
     this.#keys.start();
     this.#context.rateController.start();
     this.#peers.mapWatcher.start();

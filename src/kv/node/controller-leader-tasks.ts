@@ -244,6 +244,7 @@ export class ControllerLeaderTasks {
       isNearlyFull: (node) => this.#options.diskGuard.isNearlyFull(node),
       servesClients: this.#options.servesClients,
       claimants: (node) => losses.claimants(node),
+      duplicates: (node) => losses.duplicates().flatMap((claim) => (claim.node === node ? claim.incarnation : [])),
       isStopping: (node) => liveness.isStopping(node),
     });
     this.#members.start();

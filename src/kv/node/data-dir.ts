@@ -7,8 +7,8 @@ import { existsSync, lstatSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { diskSpace, type EventSink, LogCorruptError, type LogStorage, openLogStorage } from '../../raft/index.js';
 import type { NodeConfig } from '../config/config.js';
-import { loadFences } from './fence-files.js';
 import { hasLog, type Identity, newIncarnation, openIdentity, saveIdentity } from './identity.js';
+import { loadFences } from './marker-files.js';
 import { QUARANTINE, quarantineFiles, unfinishedMark } from './quarantine.js';
 
 /** Enough for elections, the writes in flight when a disk fills up, and some ten thousand deletions. */

@@ -19,6 +19,7 @@ import { ProposalClock } from '../cluster/map/proposal-clock.js';
 import { ShardMapCache } from '../cluster/map/shard-map-cache.js';
 import { AddressBook } from '../cluster/peers/address-book.js';
 import { findControllerNodes } from '../cluster/peers/controller-nodes.js';
+import { Markers } from '../cluster/peers/markers.js';
 import { NodeHealth } from '../cluster/peers/node-health.js';
 import { NodeLiveness } from '../cluster/peers/node-liveness.js';
 import type { NodeComponents } from '../cluster/replica/components.js';
@@ -45,6 +46,7 @@ export interface NodeContext extends NodeComponents {
   readonly failed: (error: unknown) => void;
   readonly idempotencyChecks: IdempotencyChecks;
   readonly diskGuard: DiskSpaceGuard;
+  readonly markers: Markers;
   readonly rateController: RateController;
 }
 
@@ -55,7 +57,7 @@ export interface NodeContext extends NodeComponents {
 export async function openNodeContext(
   setup: NodeSetup,
   ports: NodePorts,
-  { event, fatal, saveMinLevel, saveClockOffset, beforeResume }: NodeHooks,
+  { event, fatal, saveMinLevel, saveClockOffset, saveMarker, beforeResume }: NodeHooks,
   onReplicaChange: (group: GroupId) => void,
 ): Promise<NodeContext> {
   const { clock, random, log, transport, engines, busyMs, nearlyFull, shortOfSpace, tracer } = ports;
@@ -215,6 +217,7 @@ export async function openNodeContext(
     leaders,
     capacity,
     diskGuard,
+    markers: new Markers(setup.markers, saveMarker, fatal),
     controller,
     shardClient,
     outages: new ShardOutages({ clock, transport, rpc, host, maps, liveness, health, shardClient, electionTimeoutMs }),

@@ -18,6 +18,7 @@ import type { EventView } from '../api/index.js';
 import type { Tracer } from '../api/telemetry/tracing.js';
 import type { AuditSink } from '../auth/audit-log.js';
 import type { AuthSettings } from '../auth/authenticator.js';
+import type { SettingValues } from '../cluster/peers/common-settings.js';
 import type { FenceKind } from '../cluster/peers/fences.js';
 import type { LevelDbReport } from '../cluster/peers/node-liveness.js';
 import type { MembershipStore } from '../cluster/peers/peer-manager.js';
@@ -85,6 +86,10 @@ export interface NodeSetup {
   readonly knownPeers?: ReadonlyMap<NodeId, PeerAddress>;
   /** All that was passed to `NodeHooks.saveFence`, oldest first. */
   readonly fences: ReadonlyMap<string, FenceKind>;
+  /** The markers that were last saved as present through `NodeHooks.saveMarker`, oldest first. */
+  readonly markers: readonly string[];
+  /** The settings that should be equal on all nodes. */
+  readonly commonSettings: SettingValues;
   readonly raft: RaftSettings;
   /** The setting `raft.slow_margin_ms`. */
   readonly slowMarginMs: number;
@@ -124,6 +129,8 @@ export interface NodeHooks extends MembershipStore {
   readonly recentEvents: () => readonly EventView[];
   /** Durably records that builds without this feature level must not start on this node's data. */
   readonly saveMinLevel: (level: number) => void;
+  /** Durably adds or deletes one of the node's `Markers`. */
+  readonly saveMarker: (name: string, isPresent: boolean) => void;
   /** Durably records cluster time minus the local wall clock. Returns false if the disk is full. */
   readonly saveClockOffset: (offsetMs: number) => boolean;
   /** Called with the number of replicas on disk before any is opened. May throw to prevent the start. */

@@ -2,7 +2,9 @@
 
 import { CONTROLLER_GROUP } from '../../shardctrl/index.js';
 import type { Authenticator } from '../auth/authenticator.js';
+import type { OpenAccess } from '../auth/open-access.js';
 import { MapWatcher } from '../cluster/map/map-watcher.js';
+import { CommonSettings } from '../cluster/peers/common-settings.js';
 import { PeerManager } from '../cluster/peers/peer-manager.js';
 import type { ServiceState } from '../cluster/peers/service-state.js';
 import type { KeyServices } from './key-services.js';
@@ -13,18 +15,22 @@ import type { WatchServices } from './watch-services.js';
 interface Dependencies {
   readonly service: ServiceState;
   readonly auth: Authenticator;
+  readonly openAccess: OpenAccess;
   readonly watches: WatchServices;
   readonly keys: KeyServices;
 }
 
 export class PeerServices {
   readonly mapWatcher: MapWatcher;
+  readonly commonSettings: CommonSettings;
   readonly manager: PeerManager;
 
   constructor(context: NodeContext, setup: NodeSetup, hooks: NodeHooks, dependencies: Dependencies) {
-    const { service, auth, watches, keys } = dependencies;
+    const { service, auth, openAccess, watches, keys } = dependencies;
     const configuredVoters = bootstrapVoters(setup);
     this.mapWatcher = new MapWatcher(context);
+    const settings = () => ({ ...setup.commonSettings, ...setup.auth?.fingerprints?.() });
+    this.commonSettings = new CommonSettings(context.self, context.liveness, settings);
     this.manager = new PeerManager({
       ...context,
       self: setup.self,
@@ -45,7 +51,14 @@ export class PeerServices {
         },
       },
       servesClients: () => service.servesClients,
-      tokensLeftMs: () => auth.tokensLeftMs,
+      auth: {
+        report: () => {
+          const { tokensLeftMs } = auth;
+          return { auth: openAccess.mode, ...(tokensLeftMs !== undefined && { tokensLeftMs }) };
+        },
+        onHeartbeat: (heartbeat) => openAccess.onHeartbeat(heartbeat),
+      },
+      commonSettings: this.commonSettings,
       store: hooks,
       fatal: hooks.fatal,
     });

@@ -10,6 +10,7 @@ import { DrainedWhileDownError } from '../cluster/peers/decommission.js';
 import { Fences } from '../cluster/peers/fences.js';
 import { logLimitBytes } from '../cluster/replica/log-memory.js';
 import { delay } from '../cluster/rpc/waiting.js';
+import { commonSettingsOf } from '../config/common-settings.js';
 import type { NodeConfig } from '../config/config.js';
 import { Budget } from '../config/resources/budget.js';
 import { MemoryPlan } from '../config/resources/memory-plan.js';
@@ -34,10 +35,10 @@ import { ClusterNode } from './cluster-node.js';
 import { openDataDir } from './data-dir.js';
 import { DiskProbe } from './disk-probe.js';
 import { DiskReserve } from './disk-reserve.js';
-import { loadFences, saveFence } from './fence-files.js';
 import { type Identity, saveIdentity, savePeersUnlessDiskFull } from './identity.js';
 import { Lifecycle } from './lifecycle.js';
 import { listenClients, listenPeers } from './listeners.js';
+import { loadFences, loadMarkers, saveFence, saveMarker } from './marker-files.js';
 import type { NodeSetup } from './node-options.js';
 import { deleteQuarantineOnceAdmitted } from './quarantine.js';
 import { Supervisor } from './supervisor.js';
@@ -242,6 +243,7 @@ async function openNode(
         });
         return isSaved;
       },
+      saveMarker: (name, isPresent) => reserve.retrying(() => saveMarker(config.dataDir, name, isPresent)),
       saveFence: (incarnation, kind) => reserve.retrying(() => saveFence(config.dataDir, incarnation, kind)),
     },
   );
@@ -354,6 +356,8 @@ function setupOf(
     bootstrap: config.bootstrap && { ...config.bootstrap, nodes: new Map(Object.entries(config.bootstrap.nodes)) },
     join: config.join,
     knownPeers: identity.peers,
+    markers: loadMarkers(config.dataDir),
+    commonSettings: commonSettingsOf(config),
     raft,
     slowMarginMs: config.raft.slowMarginMs,
     stallTimeoutMs: config.disk.stallTimeoutMs,

@@ -30,8 +30,10 @@ export interface MemberDriverOptions extends DriverOptions {
   readonly isNearlyFull: (node: NodeId) => boolean;
   /** The corrupt replicas that the node currently reports. */
   readonly corruptReplicas: (node: NodeId) => readonly CorruptReplica[];
-  /** The incarnations that some member has recently rejected under this node's id. */
+  /** The incarnations that some member has recently rejected under this node's id, except for `duplicates`. */
   readonly claimants: (node: NodeId) => readonly string[];
+  /** The rejected incarnations that appeared while this node was alive, so that they are not the node without its data. */
+  readonly duplicates: (node: NodeId) => readonly string[];
   /** True if the node responds, and has not yet sent its clients to other nodes. */
   readonly servesClients: (node: NodeId) => boolean;
   readonly healthy: (node: NodeId) => boolean;

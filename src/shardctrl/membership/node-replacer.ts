@@ -16,6 +16,11 @@ export class NodeReplacer {
   readonly #healthySinceMs = new Map<NodeId, number>();
   /** The last reason logged per node. */
   readonly #blockers = new Map<NodeId, string>();
+  /**
+   * The nodes whose replacement, if one has begun, was requested by an operator. The map does not record that, so this
+   * is known only of the nodes that this leader has seen without a replacement, and has not begun to replace since.
+   */
+  readonly #notAutomatic = new Set<NodeId>();
 
   constructor(scope: LeaderScope, options: MemberDriverOptions) {
     this.#scope = scope;
@@ -25,13 +30,17 @@ export class NodeReplacer {
   async advance(map: ShardMap): Promise<void> {
     const { autoReplace = false } = this.#scope.controller.state().settings();
     for (const node of map.nodes) {
-      if (isReplacing(map, node.id)) await this.#finish(map, node);
+      if (isReplacing(map, node.id)) await this.#finish(map, node, !autoReplace || this.#notAutomatic.has(node.id));
       else if (autoReplace && this.#isSuperseded(map, node)) await this.#start(map, node);
+      else this.#notAutomatic.add(node.id);
     }
   }
 
-  #successorOf(map: ShardMap, node: NodeId): string | undefined {
-    return this.#options.claimants(node).find((claimant) => isNewIncarnation(map, claimant));
+  /** @param isRequested true if an operator wants the node replaced, which lets a duplicate succeed it as a last choice */
+  #successorOf(map: ShardMap, node: NodeId, isRequested = false): string | undefined {
+    const { claimants, duplicates } = this.#options;
+    const candidates = [...claimants(node), ...(isRequested ? duplicates(node) : [])];
+    return candidates.find((candidate) => isNewIncarnation(map, candidate));
   }
 
   #isSuperseded(map: ShardMap, { id, incarnation }: NodeEntry): boolean {
@@ -50,11 +59,12 @@ export class NodeReplacer {
       return;
     }
     this.#blockers.delete(id);
+    this.#notAutomatic.delete(id);
     const result = await this.#scope.propose({ kind: 'replace_node', node: id, incarnation, automatic: true });
     if (result.kind === 'registered') event('warn', `replacing ${id}, which has lost its data`, { peer: id });
   }
 
-  async #finish(map: ShardMap, node: NodeEntry): Promise<void> {
+  async #finish(map: ShardMap, node: NodeEntry, isRequested: boolean): Promise<void> {
     const { id, incarnation } = node;
     if (this.#options.healthy(id)) {
       const nowMs = this.#scope.clock.monotonicMs();
@@ -64,7 +74,7 @@ export class NodeReplacer {
       return;
     }
     this.#healthySinceMs.delete(id);
-    const successor = this.#successorOf(map, id);
+    const successor = this.#successorOf(map, id, isRequested);
     if (successor !== undefined && !hasAnyReplica(map, id)) await this.#readmit(node, successor);
   }
 

@@ -29,6 +29,16 @@ function keepDisk(cluster: SimCluster, id: string) {
   };
 }
 
+/** Sends handshakes under the id n3 once a second. @param claims the incarnation that each node sees */
+async function claimFor(cluster: SimCluster, seconds: number, claims: Record<string, string>): Promise<void> {
+  const { clusterId } = cluster.machine('n1');
+  for (let i = 0; i < seconds; i++) {
+    for (const [id, incarnation] of Object.entries(claims))
+      cluster.node(id).admit({ node: 'n3', incarnation, clusterId });
+    await cluster.scheduler.runFor(1_000);
+  }
+}
+
 describe('replacing a node', () => {
   it('waits for the operator, then admits the node without replicas and adds them as learners', async () => {
     const cluster = await populatedCluster();
@@ -163,6 +173,73 @@ describe('the old disk', { tags: 'slow' }, () => {
   });
 });
 
+describe('a second process with the id of a running member', () => {
+  const duplicatesOf = async (cluster: SimCluster) =>
+    (await viewOf(cluster)).findings.flatMap(({ code, message }) => (code === 'duplicate_node' ? message : []));
+
+  async function clusterWithDuplicate(seenBy = 'n2') {
+    const cluster = await populatedCluster();
+    await enableAutoReplace(cluster);
+    await claimFor(cluster, 3, { [seenBy]: 'twin' });
+    return cluster;
+  }
+
+  it.each(['n2', 'n3'])('is reported while it runs, if it contacts %s', { tags: 'slow' }, async (seenBy) => {
+    const cluster = await clusterWithDuplicate(seenBy);
+    expect(await duplicatesOf(cluster)).toEqual([expect.stringContaining('a second process has the id n3')]);
+    await cluster.scheduler.runFor(8_000);
+    expect(await duplicatesOf(cluster)).toEqual([]);
+  });
+
+  it('does not take over while the member reboots', async () => {
+    const cluster = await clusterWithDuplicate();
+    cluster.kill('n3');
+    await claimFor(cluster, 20, { n2: 'twin' });
+    expect(mapOf(cluster).replacing).toBeUndefined();
+    expect(await duplicatesOf(cluster)).toEqual([expect.stringContaining("only 'quorate nodes replace n3'")]);
+    await cluster.start('n3');
+    await expectRestored(cluster, 'n3');
+  });
+
+  it('is remembered by all nodes through a power cut', { tags: 'slow' }, async () => {
+    const cluster = await clusterWithDuplicate('n3');
+    for (const id of ['n1', 'n2', 'n3']) cluster.kill(id, 'power-cut');
+    for (const id of ['n1', 'n2']) await cluster.start(id);
+    await claimFor(cluster, 30, { n1: 'twin', n2: 'twin' });
+    expect(mapOf(cluster).replacing).toBeUndefined();
+  });
+
+  it('is not preferred to the member that has lost its disk', { tags: 'slow' }, async () => {
+    const cluster = await clusterWithDuplicate('n1');
+    await restartWiped(cluster, 'n3');
+    await claimFor(cluster, 30, { n1: 'twin', n2: 'twin' });
+    await expectRestored(cluster, 'n3');
+  });
+
+  it('does not finish an automatic replacement that another node began', { tags: 'slow' }, async () => {
+    const cluster = await clusterWithDuplicate();
+    await restartWiped(cluster, 'n3');
+    await cluster.until(() => isReplacing(mapOf(cluster), 'n3'), 'the replacement to begin');
+    cluster.isolate('n3');
+    const leader = cluster.leaderOf(0)!;
+    cluster.kill(leader);
+    await cluster.scheduler.runFor(10_000);
+    await cluster.start(leader);
+    await claimFor(cluster, 30, { n1: 'twin', n2: 'twin' });
+    expect(incarnationOf(mapOf(cluster), 'n3')).toBe('i-n3');
+  });
+
+  it('becomes the replacement if an operator requests one', { tags: 'slow' }, async () => {
+    const cluster = await clusterWithDuplicate();
+    cluster.kill('n3');
+    await claimFor(cluster, 15, { n2: 'twin' });
+    unwrap(await replace(cluster, 'n3'));
+    await claimFor(cluster, 15, { n2: 'twin' });
+    expect(incarnationOf(mapOf(cluster), 'n3')).toBe('twin');
+    expect(await duplicatesOf(cluster)).toEqual([]);
+  });
+});
+
 describe('automatic replacement', { tags: 'slow' }, () => {
   it('readmits a node that uses join', async () => {
     const cluster = await populatedCluster({ shards: 4 });
@@ -179,20 +256,13 @@ describe('automatic replacement', { tags: 'slow' }, () => {
   it('never displaces a live node, or a down one whose id nobody claims', async () => {
     const cluster = await populatedCluster();
     await enableAutoReplace(cluster);
-    const claimant = { node: 'n3', incarnation: 'other', clusterId: mapOf(cluster).clusterId };
-    const claimFor = async (seconds: number) => {
-      for (let i = 0; i < seconds; i++) {
-        cluster.node('n2').admit(claimant);
-        await cluster.scheduler.runFor(1_000);
-      }
-    };
     // Only n2 reaches it.
     cluster.isolate('n3', ['n1']);
-    await claimFor(30);
+    await claimFor(cluster, 30, { n2: 'early' });
     cluster.kill('n3');
     await cluster.scheduler.runFor(30_000);
     expect(mapOf(cluster).replacing).toBeUndefined();
-    await claimFor(10);
+    await claimFor(cluster, 10, { n2: 'other' });
     expect(incarnationOf(mapOf(cluster), 'n3')).toBe('other');
   });
 

@@ -22,6 +22,7 @@ export class SecureFixture extends ApiFixture {
 
   override auth = new Authenticator({
     settings: authSettings(600_000),
+    refusal: () => null,
     clock: this.#clock,
     nowMs: () => Date.now(),
     cache: new AccessCache({

@@ -1,5 +1,6 @@
 /** Loading node configuration: precedence, defaults and error messages. */
 import { writeFileSync } from 'node:fs';
+import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, test } from 'vitest';
 import {
@@ -7,6 +8,7 @@ import {
   MAX_CLUSTER_SHARDS,
   MAX_CLUSTER_TEXT_LENGTH,
 } from '../../../src/kv/api/limits/cluster-limits.js';
+import { commonSettingsOf } from '../../../src/kv/config/common-settings.js';
 import { loadNodeConfig } from '../../../src/kv/config/config.js';
 import {
   decodeControllerCommand,
@@ -47,6 +49,38 @@ const errorOf = (text: string, env: Record<string, string> = {}, flags: Record<s
   const loaded = load(text, env, flags);
   return loaded.ok ? 'accepted' : loaded.error;
 };
+
+describe('paths', () => {
+  const NODE = 'id: n1\njoin: [a:1]\n';
+
+  test('expands ~ in every path, from the file, a variable or a flag', () => {
+    const text = `${NODE}data_dir: ~/x\ntls: { cert_file: '~/{id}.crt', key_file: a~/k, ca_file: ./~/ca }`;
+    expect(load(text, { QUORATE_AUTH_ROOT_TOKEN_FILE: '~/root' }, { 'auth.backup_token_file': '~/b' })).toMatchObject({
+      config: {
+        dataDir: join(homedir(), 'x'),
+        tls: { cert_file: join(homedir(), 'n1.crt'), key_file: 'a~/k', ca_file: './~/ca' },
+        auth: { rootTokenFile: join(homedir(), 'root'), backupTokenFile: join(homedir(), 'b') },
+      },
+    });
+  });
+
+  test.each(['~ada/x', '$HOME/x', '$(HOME)/x', '%APPDATA%/x'])('rejects %s, which only a shell would expand', (path) =>
+    expect(errorOf(`${NODE}data_dir: '${path}'`)).toContain(`data_dir: ${path} is not expanded`),
+  );
+});
+
+test('lists the settings that should be equal on all nodes, and none that may differ', () => {
+  const commonOf = (flags: Record<string, string>) => {
+    const loaded = load(EXAMPLE, {}, flags);
+    return loaded.ok ? commonSettingsOf(loaded.config) : {};
+  };
+  const usual = commonOf({});
+  expect(commonOf({ memory: '1GiB', 'log.level': 'warn', labels: 'zone=b', 'limits.value_bytes': '1MiB' })).toEqual(
+    usual,
+  );
+  const changes = { 'limits.value_bytes': '2097152', 'defaults.rebuild_after_ms': '0', 'cors.origins': '*' };
+  expect(commonOf(changes)).toEqual({ ...usual, ...changes });
+});
 
 describe('valid configuration', () => {
   test('loads a file and applies defaults', () => {

@@ -13,7 +13,7 @@ it.skipIf(!MAY_MOUNT)('saves a fence and survives a partial write on a full disk
     `
 import { openSync, writeSync, rmSync, truncateSync } from 'node:fs';
 import { openIdentity, savePeers } from '${join(import.meta.dirname, '../../../src/kv/node/identity.ts')}';
-import { loadFences, saveFence } from '${join(import.meta.dirname, '../../../src/kv/node/fence-files.ts')}';
+import { loadFences, saveFence } from '${join(import.meta.dirname, '../../../src/kv/node/marker-files.ts')}';
 const dir = process.argv[2];
 const identity = openIdentity(dir, 'n1');
 const fd = openSync(dir + '/ballast', 'a');

@@ -367,6 +367,7 @@ export class MemberWorld {
       measure: async (map) => this.measure(map),
       isNearlyFull: (node) => this.spareBytes(node) < 0,
       claimants: () => [],
+      duplicates: () => [],
       servesClients: () => false,
       steady: (node) => this.#isReachable(node),
       confirm: () => this.#call(handle, 'confirm', 0, 500, () => handle.cutOff === null, false),

@@ -9,9 +9,9 @@ const MAX_FINDINGS_PER_CODE = 5;
 /** True if the finding keeps the cluster from being called healthy. */
 export const affectsHealth = ({ severity }: Finding): boolean => severity === 'critical' || severity === 'degraded';
 
-/** True if the summary calls the nodes healthy. A removed node that still runs is not one of them. */
+/** True if the summary calls the nodes healthy. A removed node or a duplicate that runs is not one of them. */
 export const hasHealthyMembers = (findings: readonly Finding[]): boolean =>
-  findings.filter(affectsHealth).every(({ code }) => code === 'removed_node_running');
+  findings.filter(affectsHealth).every(({ code }) => code === 'removed_node_running' || code === 'duplicate_node');
 
 /** Shortens the findings for display, for example when the certificates of all nodes expire together. */
 export const abridged = (findings: readonly Finding[]): Finding[] =>

@@ -37,6 +37,10 @@ export interface Problem {
 const levelDbReportSchema = z.object({ build: levelDbBuild, warns: z.boolean() });
 export type LevelDbReport = z.infer<typeof levelDbReportSchema>;
 
+/** Whether a node requires tokens, serves anyone, or serves nobody because only its cluster requires tokens. */
+const authModeSchema = z.enum(['required', 'open', 'refusing']);
+export type AuthMode = z.infer<typeof authModeSchema>;
+
 /** A new field must stay optional: an outdated node is recognized by its heartbeat (see outdated-peers.ts). */
 const heartbeatSchema = z.object({
   node: nodeEntrySchema,
@@ -85,6 +89,10 @@ const heartbeatSchema = z.object({
   levelDb: levelDbReportSchema.optional(),
   /** See `Authenticator.tokensLeftMs`. */
   tokensLeftMs: z.number().optional(),
+  auth: authModeSchema.optional(),
+  /** See `CommonSettings`. */
+  settingsChecksum: z.number().optional(),
+  settings: z.record(z.string(), z.string()).optional(),
   /** Present once the sender has been asked to stop. It may serve for a while longer. */
   stopping: z.literal(true).optional(),
 });

@@ -37,12 +37,15 @@ import type { ShardMapCache } from '../map/shard-map-cache.js';
 import { sharedRead } from '../rpc/shared-read.js';
 import { delay } from '../rpc/waiting.js';
 import type { AddressBook, NodeAddress } from './address-book.js';
+import type { CommonSettings } from './common-settings.js';
 import { findControllerNodes } from './controller-nodes.js';
 import { Decommission, DrainedWhileDownError } from './decommission.js';
 import { type FenceKind, Fences } from './fences.js';
+import { IdClaims } from './id-claims.js';
 import { InitialMembers } from './initial-members.js';
 import { JoinRegistrar } from './join-registrar.js';
 import { LossReports } from './loss-reports.js';
+import type { Markers } from './markers.js';
 import type { NodeHealth } from './node-health.js';
 import type { Heartbeat, LocalStatus, NodeLiveness } from './node-liveness.js';
 import { OutdatedPeers } from './outdated-peers.js';
@@ -87,7 +90,13 @@ interface PeerManagerOptions {
   /** Client requests in flight, which are drained and then closed if this node is removed. */
   readonly requests: { readonly active: () => number; readonly close: (reason: string) => void };
   readonly servesClients: () => boolean;
-  readonly tokensLeftMs: () => number | undefined;
+  /** The part of this node's heartbeats that concerns authentication, and a listener for the heartbeats of peers. */
+  readonly auth: {
+    readonly report: () => Pick<Heartbeat, 'auth' | 'tokensLeftMs'>;
+    readonly onHeartbeat: (heartbeat: Heartbeat) => void;
+  };
+  readonly commonSettings: CommonSettings;
+  readonly markers: Markers;
   readonly levels: NodeLevels;
   readonly store: MembershipStore;
   readonly event: EventSink;
@@ -104,6 +113,7 @@ export class PeerManager {
   readonly outdatedPeers: OutdatedPeers;
   readonly initialMembers: InitialMembers;
   readonly #options: PeerManagerOptions;
+  readonly #claims: IdClaims;
   readonly #fences: Fences;
   readonly #discovery: SeedDiscovery;
   readonly #announceEpoch: () => Promise<void>;
@@ -132,8 +142,10 @@ export class PeerManager {
       event,
     });
     this.registrar = new JoinRegistrar({ controller, event, failed });
+    this.#claims = new IdClaims({ ...options, self: self.id });
     const reportFrom = (peer: NodeId) => (liveness.isHealthy(peer) ? liveness.lastHeartbeat(peer)?.losses : undefined);
-    this.losses = new LossReports({ self: self.id, clock, host, maps, shortage: options.health.shortage, reportFrom });
+    const { shortage } = options.health;
+    this.losses = new LossReports({ self: self.id, host, maps, shortage, claims: this.#claims, reportFrom });
     this.readmission = new Readmission({
       self,
       clock,
@@ -197,7 +209,7 @@ export class PeerManager {
       this.removedIds.recordRejection(peer);
       return rejection;
     }
-    this.losses.observeHandshake(peer);
+    this.#claims.observeHandshake(peer);
     return (
       this.removedIds.admit(peer, this.decommission.isInGracePeriod(peer.node)) ?? this.outdatedPeers.admit(peer.node)
     );
@@ -277,7 +289,6 @@ export class PeerManager {
     const { self, maps, leaders, liveness, diskGuard, initialVoters } = this.#options;
     const hasOurMap = liveness.isHealthy(to) && liveness.lastHeartbeat(to)!.epoch >= maps.epoch;
     const losses = this.losses.refresh();
-    const tokensLeftMs = this.#options.tokensLeftMs();
     const incarnations = this.#incarnationsFor(to);
     return {
       node: self,
@@ -294,7 +305,8 @@ export class PeerManager {
       capacity: this.#options.capacity.reportOf(self.id),
       nearlyFull: diskGuard.isNearlyFull(self.id),
       ...(this.#options.servesClients() && { servesClients: true }),
-      ...(tokensLeftMs !== undefined && { tokensLeftMs }),
+      ...this.#options.auth.report(),
+      ...this.#options.commonSettings.reportFor(to),
       ...this.#options.health.report(),
       ...(losses === undefined ? {} : { losses }),
       ...this.#ipsFor(to),
@@ -343,7 +355,9 @@ export class PeerManager {
 
   #onHeartbeat(heartbeat: Heartbeat): void {
     if (!this.#checkBuild(heartbeat)) return;
+    this.#options.auth.onHeartbeat(heartbeat);
     this.initialMembers.onHeartbeat(heartbeat);
+    this.#claims.onHeartbeat(heartbeat);
     const { node, controllers, controllerLeader, epoch, joins } = heartbeat;
     const { self, host, maps, mapWatcher, leaders, addressBook } = this.#options;
     addressBook.learnControllers(controllers, epoch);

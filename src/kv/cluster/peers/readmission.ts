@@ -23,7 +23,8 @@ interface ReadmissionOptions {
 
 /** Holds for either value of the setting, which only the controller's members can read. */
 export const replaceHint = (node: NodeId): string =>
-  `if ${node} has lost its data, it is replaced automatically; with auto-replace off, run 'quorate nodes replace ${node}'`;
+  `if ${node} has lost its data, it is replaced automatically; with auto-replace off, run 'quorate nodes replace ${node}'; ` +
+  `if ${node} runs on another machine, give the new node another id`;
 
 export class Readmission {
   readonly #options: ReadmissionOptions;

@@ -10,7 +10,7 @@ import type { Operation, Outcome, WaitReason } from './operation.js';
 
 const SWEEP_MS = 20;
 const RETRY_MS = 20;
-/** Younger operations are not checked for cancellation, which keeps its cost off the hot path. */
+/** Younger operations are checked for cancellation only before a retry, which keeps its cost off the hot path. */
 const CANCELLABLE_MS = 100;
 /** After this many attempts, the retry interval grows to `SLOW_RETRY_MS` (including the sweep delay). */
 const FAST_ATTEMPTS = 10;
@@ -120,8 +120,13 @@ export class PendingOperations {
 
   attemptNow(operation: Operation): void {
     if (operation.finished || this.#closed) return;
-    this.#waiting.delete(operation);
-    this.#startAttempt(operation);
+    // However briefly it has waited, the operation must not run if its client has lost its access meanwhile.
+    if (this.#waiting.delete(operation) && operation.context.isCancelled?.()) this.#cancel(operation);
+    else this.#startAttempt(operation);
+  }
+
+  #cancel(operation: Operation): void {
+    operation.abandon(this.#options.maps.epoch, 'the request was cancelled');
   }
 
   /** Parks the operation until `wake` or its next retry. Polling covers events on other nodes, such as an unfreeze. */
@@ -197,7 +202,7 @@ export class PendingOperations {
       if (operation.deadlineMs <= now) {
         this.#expire(operation);
       } else if (now - operation.startedMs >= CANCELLABLE_MS && operation.context.isCancelled?.()) {
-        operation.abandon(this.#options.maps.epoch, 'the request was cancelled');
+        this.#cancel(operation);
       } else if (operation.retryAtMs <= now && this.#mayRetry(operation, now)) {
         this.attemptNow(operation);
       }

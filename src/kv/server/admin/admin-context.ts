@@ -13,9 +13,11 @@ import {
 import type { AdminService, KvService } from '../../api/index.js';
 import { type Failure, fail, ok, type Result, upgradeRequired } from '../../api/result.js';
 import type { Authenticator } from '../../auth/authenticator.js';
+import type { OpenAccess } from '../../auth/open-access.js';
 import type { ControllerOutcome } from '../../cluster/map/controller-client.js';
 import type { MapResponse } from '../../cluster/map/controller-methods.js';
 import type { DiskSpaceGuard } from '../../cluster/map/disk-space-guard.js';
+import type { CommonSettings } from '../../cluster/peers/common-settings.js';
 import type { JoinRegistrar } from '../../cluster/peers/join-registrar.js';
 import type { LossReports } from '../../cluster/peers/loss-reports.js';
 import type { OutdatedPeers } from '../../cluster/peers/outdated-peers.js';
@@ -37,6 +39,8 @@ export interface AdminContext extends NodeComponents {
   readonly valueBytes: number;
   readonly kv: Pick<KvService, 'list' | 'leases'>;
   readonly auth: Pick<Authenticator, 'tokensLeftMs' | 'rejectsStoredTokens'>;
+  readonly openAccess: Pick<OpenAccess, 'mode' | 'refusal'>;
+  readonly commonSettings: CommonSettings;
   readonly losses: LossReports;
   readonly diskSpace: DiskSpaceGuard;
   readonly diskUse: DiskUse;

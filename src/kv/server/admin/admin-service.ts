@@ -10,6 +10,7 @@ import { leaseHandlers } from './lease-handlers.js';
 import { memberHandlers } from './members/member-handlers.js';
 import { withMiddleware } from './middleware.js';
 import { limitMonitoring } from './monitor-limit.js';
+import { guardOpenNode } from './open-node.js';
 import { balanceHandlers } from './plans/balance-handlers.js';
 import { planHandlers } from './plans/plan-handlers.js';
 import { restoreHandlers } from './restore-handlers.js';
@@ -41,5 +42,5 @@ export function createAdminService(context: AdminContext): AdminService {
     cancelVerification: ({ id }, timeoutMs) => verifier.cancel(id, timeoutMs),
     readiness: () => readiness(context),
   };
-  return withMiddleware(service, limitMonitoring(context.clock));
+  return withMiddleware(withMiddleware(service, guardOpenNode(context)), limitMonitoring(context.clock));
 }

@@ -31,6 +31,7 @@ import { CLOCK_WARNING_MS } from '../../../api/telemetry/node-concerns.js';
 import { formatDuration } from '../../../api/text/duration.js';
 import { listText } from '../../../api/text/list.js';
 import type { PlanShards } from '../../../cluster/map/controller-methods.js';
+import type { AuthMode } from '../../../cluster/peers/node-liveness.js';
 import { LOST_SHARD_REMEDY } from '../../../cluster/replica/shard-outages.js';
 import { reportedFault } from '../../../cluster/replica/stop-guard.js';
 import type { AdminContext } from '../admin-context.js';
@@ -68,7 +69,15 @@ export interface Observation {
 export function assessCluster(seen: Observation, context: AdminContext): ClusterAssessment {
   const { map } = seen;
   const { liveness, health } = context;
-  const checks = [dataFindings, planFindings, leaderFindings, nodeFindings, linkFindings, maintenanceFindings];
+  const checks = [
+    dataFindings,
+    planFindings,
+    leaderFindings,
+    nodeFindings,
+    configurationFindings,
+    linkFindings,
+    maintenanceFindings,
+  ];
   const findings = checks.flatMap((check) => [...check(seen, context)]);
   const servesKeys = findings.every(({ severity }) => severity !== 'critical');
   if (!seen.hasLeader(CONTROLLER_GROUP)) findings.push(...controllerOutage(seen, context, servesKeys));
@@ -303,6 +312,33 @@ function nodeFault(
   if (liveness.isStopping(id)) return ['node_leaving', 'stopping'];
   if (state === 'draining') return ['node_leaving', state];
   return diskSpace.isNearlyFull(id) ? ['disk_low', 'short of disk space'] : null;
+}
+
+/** Reports nodes whose configurations contradict each other. A node that does not respond may have been changed since. */
+function* configurationFindings({ nodes, responds }: Observation, context: AdminContext) {
+  const { self, liveness, openAccess, losses, commonSettings } = context;
+  const running = nodes.map(({ id }) => id).filter(responds);
+  const withAuth = (mode: AuthMode): NodeId[] =>
+    running.filter((id) => (id === self ? openAccess.mode : liveness.lastHeartbeat(id)?.auth) === mode);
+  const remedy = 'set auth.root_token_file on every node';
+  yield* about('auth_missing', withAuth('refusing'), `has|have no auth settings and cannot serve clients: ${remedy}`);
+  if (withAuth('required').length > 0)
+    yield* about('auth_incomplete', withAuth('open'), `serves|serve anyone, but other nodes require tokens: ${remedy}`);
+
+  for (const id of new Set(losses.duplicates().map(({ node }) => node))) {
+    const advice = responds(id)
+      ? 'stop it, or give it another id; the log has its address'
+      : `it appeared while ${id} was running, so only 'quorate nodes replace ${id}' makes it the replacement`;
+    yield findingOf('duplicate_node', `a second process has the id ${id}, with another data_dir: ${advice}`);
+  }
+
+  for (const { setting, nodesByValue } of commonSettings.differences(running)) {
+    // The digest of a token file would let a `monitor` token test guesses of the root token.
+    const textOf = (value: string, i: number): string =>
+      setting.endsWith('_token_file') ? `${i === 0 ? 'one set of tokens' : 'another'}` : value;
+    const values = [...nodesByValue].map(([value, ids], i) => `${textOf(value, i)} on ${listed(ids)}`);
+    yield findingOf('settings_differ', `${setting} should be equal on all nodes, but is ${values.join(', and ')}`);
+  }
 }
 
 /** Reports the links between other nodes. `nodeFault` reports those of this node. */

@@ -29,7 +29,8 @@ function serviceCheck({ self, service: { reason } }: AdminContext): ReadinessVie
   return reason === null ? [] : [{ name: 'service', ok: false, detail: `${self} is ${reason}${cause}` }];
 }
 
-function tokenCheck({ auth }: AdminContext): ReadinessView['checks'] {
+function tokenCheck({ auth, openAccess }: AdminContext): ReadinessView['checks'] {
+  if (openAccess.refusal !== null) return [{ name: 'tokens', ok: false, detail: openAccess.refusal }];
   const detail = 'the controller is unreachable and the cached tokens have run out, so requests get 503';
   return auth.rejectsStoredTokens ? [{ name: 'tokens', ok: false, detail }] : [];
 }

@@ -19,11 +19,18 @@ export class Cancellation {
   /** Access is rechecked periodically only from the first call on, because most requests never call this. */
   readonly isCancelled = (): boolean => {
     if (this.#ended) return false;
-    this.#stopChecking ??= this.#caller.keepChecking(this.#requirements, (error) => {
-      this.#denial = error;
-    });
+    this.#stopChecking ??= this.#startChecking();
     return this.#denial !== null || this.#isClientGone();
   };
+
+  #startChecking(): () => void {
+    // Access may have been lost since the request arrived, and the next periodic check could come too late.
+    this.#denial = this.#caller.check(this.#requirements)?.error ?? null;
+    if (this.#denial !== null) return () => undefined;
+    return this.#caller.keepChecking(this.#requirements, (error) => {
+      this.#denial = error;
+    });
+  }
 
   /** Cancelled work fails with 503. If the cause was lost access, returns the error to send instead. */
   denialFor(status: number): ApiError | null {
