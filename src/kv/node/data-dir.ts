@@ -3,7 +3,7 @@
  * log, so a member whose log is lost or unreadable continues as a new incarnation, which must be readmitted. What is
  * left of the old one is quarantined until then. A drained node starts in the same way.
  */
-import { existsSync, lstatSync, rmSync } from 'node:fs';
+import { chmodSync, existsSync, lstatSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { diskSpace, type EventSink, LogCorruptError, type LogStorage, openLogStorage } from '../../raft/index.js';
 import type { NodeConfig } from '../config/config.js';
@@ -13,6 +13,7 @@ import { QUARANTINE, quarantineFiles, unfinishedMark } from './quarantine.js';
 
 /** Enough for elections, the writes in flight when a disk fills up, and some ten thousand deletions. */
 const LOG_HEADROOM_BYTES = 2 * 1024 * 1024;
+const GROUP_AND_OTHERS = 0o077;
 
 /** The end mark lies outside `log/`, so that it also reveals a directory that was replaced by an older copy. */
 const openLog = (dataDir: string): Promise<LogStorage> =>
@@ -72,4 +73,20 @@ async function reincarnate(dataDir: string, old: Identity, isDrained: boolean): 
   // A member never starts on a log that was created by the same open.
   await (await openLog(dataDir)).close();
   return identity;
+}
+
+/**
+ * Closes the subdirectories that hold keys and values to other users of the host. The node creates `data_dir` with a
+ * private mode, but operators often create it themselves, and it may be shared with other programs.
+ */
+export function hideData(dataDir: string, event: EventSink): void {
+  for (const path of ['log', 'state', QUARANTINE].map((name) => join(dataDir, name))) {
+    const mode = statSync(path, { throwIfNoEntry: false })?.mode ?? 0;
+    try {
+      if ((mode & GROUP_AND_OTHERS) !== 0) chmodSync(path, mode & ~GROUP_AND_OTHERS);
+    } catch (error) {
+      // Such as a mount point that root owns, and that the node may write to as a member of its group.
+      event('warn', `cannot make ${path} private`, { reason: (error as Error).message });
+    }
+  }
 }

@@ -32,7 +32,7 @@ import { startTelemetry } from '../telemetry/telemetry.js';
 import { startTracing } from '../telemetry/traces/start-tracing.js';
 import { keepAddressSaved, loadAddress } from './address-file.js';
 import { ClusterNode } from './cluster-node.js';
-import { openDataDir } from './data-dir.js';
+import { hideData, openDataDir } from './data-dir.js';
 import { DiskProbe } from './disk-probe.js';
 import { DiskReserve } from './disk-reserve.js';
 import { type Identity, saveIdentity, savePeersUnlessDiskFull } from './identity.js';
@@ -159,6 +159,7 @@ async function openNode(
   const levelDb = { build, warns: build === 'published' && !options.isDevelopment };
   if (levelDb.warns) log.warn({ reason }, 'using the published LevelDB binding, which does not verify block checksums');
   const engines = await openEngines(config, memory, reserve);
+  hideData(config.dataDir, event);
   // Closed after the transport, so that peers are not left connected to a node that no longer responds.
   const telemetry = startTelemetry(config.id, log);
   lifecycle.onStop(() => telemetry.close());

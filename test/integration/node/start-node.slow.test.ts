@@ -1,6 +1,6 @@
 /** Runs real nodes, with disks and sockets, inside the test process. */
 import { once } from 'node:events';
-import { mkdirSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { dirname, join } from 'node:path';
 import { pino } from 'pino';
@@ -63,6 +63,12 @@ it('rejects a replaced peer that connects while the node is still starting', asy
     return startClusterNode(...args);
   });
   await start(1);
+});
+
+it('hides its data from other users in a data_dir that the operator has created', async () => {
+  mkdirSync(join(dataDir(1), 'log'), { recursive: true, mode: 0o755 });
+  await start(1);
+  for (const name of ['log', 'state']) expect(statSync(join(dataDir(1), name)).mode & 0o777).toBe(0o700);
 });
 
 it('serves in-process requests without HTTP and writes to the given logger', async () => {
