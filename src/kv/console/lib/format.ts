@@ -2,7 +2,7 @@
 import { listText } from '../../api/text/list.js';
 
 type Quantity = number | null | undefined;
-/** Sizes with their suffixes, ascending. */
+/** Sizes with their suffixes. */
 type Units = readonly (readonly [size: number, suffix: string])[];
 
 export const UNKNOWN = '–';
@@ -10,6 +10,7 @@ export const UNKNOWN = '–';
 const grouped = new Intl.NumberFormat('en', { maximumFractionDigits: 0 });
 const precise = new Intl.NumberFormat('en', { maximumFractionDigits: 1 });
 
+/** `units` must be ascending. */
 const scaled =
   (units: Units) =>
   (value: Quantity): string => {
@@ -38,18 +39,25 @@ export const durationText = scaled([
 
 export const plural = (count: number, noun: string): string => `${countText(count)} ${noun}${count === 1 ? '' : 's'}`;
 
-const relative = new Intl.RelativeTimeFormat('en', { style: 'narrow' });
-const PERIODS = [
-  ['day', 864e5],
-  ['hour', 36e5],
-  ['minute', 6e4],
-  ['second', 1e3],
-] as const;
+const PERIODS: Units = [
+  [864e5, 'd'],
+  [36e5, 'h'],
+  [6e4, 'm'],
+  [1e3, 's'],
+];
+/** Below this count, rounding to one unit would be far off: 89 minutes are not `1h`. */
+const MIN_COUNT_FOR_ONE_UNIT = 30;
 
-/** Formats an offset from now as `5m ago` or `in 30d`. */
+/** Formats an offset from now as `45m ago` or `in 1h 30m`. */
 export function relativeText(offsetMs: number): string {
-  const period = PERIODS.find(([, ms]) => Math.abs(offsetMs) >= ms);
-  return period === undefined ? 'now' : relative.format(Math.round(offsetMs / period[1]), period[0]);
+  const distanceMs = Math.abs(offsetMs);
+  const [large, next] = PERIODS.filter(([ms]) => distanceMs >= ms);
+  if (large === undefined) return 'now';
+  const small = next !== undefined && distanceMs < MIN_COUNT_FOR_ONE_UNIT * large[0] ? next : large;
+  const roundedMs = Math.round(distanceMs / small[0]) * small[0];
+  const rest = (roundedMs % large[0]) / small[0];
+  const text = `${countText(Math.floor(roundedMs / large[0]))}${large[1]}${rest > 0 ? ` ${rest}${small[1]}` : ''}`;
+  return offsetMs > 0 ? `in ${text}` : `${text} ago`;
 }
 
 const shortenShardLists = (text: string): string => text.replace(/s\d+(, s\d+)+/g, (ids) => listText(ids.split(', ')));
