@@ -22,6 +22,25 @@ describe('key text', () => {
   it('reveals characters that would disguise a key', () => {
     expect(keyText(Buffer.from('é\u202e\n'))).toBe('é\\xe2\\x80\\xae\\x0a');
   });
+
+  it.each([
+    ['a b c', 'a b c'],
+    [' a ', '\\x20a\\x20'],
+    ['a  b', 'a\\x20\\x20b'],
+    ['a\tb', 'a\\x09b'],
+    ['a\u00a0b', 'a\\xc2\\xa0b'],
+    ['a\u3000b', 'a\\xe3\\x80\\x80b'],
+    ['a\u200bb', 'a\\xe2\\x80\\x8bb'],
+    ['a\u3164', 'a\\xe3\\x85\\xa4'],
+    ['a\ufe0f', 'a\\xef\\xb8\\x8f'],
+    ['a\u2800', 'a\\xe2\\xa0\\x80'],
+  ])('leaves only single spaces between words blank: %j', (key, text) => {
+    expect(keyText(Buffer.from(key))).toBe(text);
+  });
+
+  it('reveals the spaces of a key that is not UTF-8', () => {
+    expect(keyText(Buffer.from('\xff  a ', 'latin1'))).toBe('\\xff\\x20\\x20a\\x20');
+  });
 });
 
 describe('values', () => {

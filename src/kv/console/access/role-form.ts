@@ -13,9 +13,7 @@ export interface RoleForm {
   readonly watches: string;
 }
 
-/** Also escapes a space at either end: pasted by accident, it would deny access for no visible reason. */
-export const prefixText = ({ prefix, prefix_encoding }: Grant): string =>
-  keyText(Buffer.from(prefix, prefix_encoding)).replace(/^ | $/g, '\\x20');
+export const prefixText = ({ prefix, prefix_encoding }: Grant): string => keyText(Buffer.from(prefix, prefix_encoding));
 
 export const formOf = ({ name, grants, limits = {} }: Omit<RoleView, 'built_in'>): RoleForm => ({
   name,

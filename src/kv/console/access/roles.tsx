@@ -1,6 +1,7 @@
 /** The table of roles. */
 import type { RoleView, TokenView } from '../../client/index.js';
 import { byteText, countText, plural } from '../lib/format.js';
+import { nameText } from '../lib/key-text.js';
 import { useSession } from '../lib/session.js';
 import { ConfirmButton } from '../ui/dialog.js';
 import { Card } from '../ui/layout.js';
@@ -74,7 +75,7 @@ function limitsText({ limits = {} }: RoleView) {
 
 function Actions({ role, holders, refresh }: { role: RoleView; holders: readonly TokenView[]; refresh(): void }) {
   const { client, id } = useSession();
-  const names = holders.slice(0, MAX_NAMED_HOLDERS).map(({ name }) => name);
+  const names = holders.slice(0, MAX_NAMED_HOLDERS).map(({ name }) => nameText(name));
   const affected = holders.length > 0 && (
     <Notice tone="warning">
       This applies at once to {plural(holders.length, 'token')}: {names.join(', ')}

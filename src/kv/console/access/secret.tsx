@@ -1,6 +1,7 @@
 /** Shows the secret of a new token. It exists only in this component's props, and is gone when the page is left. */
 import { useEffect, useRef, useState } from 'preact/hooks';
 import type { NewTokenView } from '../../client/index.js';
+import { nameText } from '../lib/key-text.js';
 import { Button } from '../ui/controls.js';
 import { Card } from '../ui/layout.js';
 import { Notice } from '../ui/states.js';
@@ -24,7 +25,7 @@ export function Secret({ token, onDone }: { token: NewTokenView; onDone(): void 
     }
   }
   return (
-    <Card title={`New token ${token.name}`}>
+    <Card title={`New token ${nameText(token.name)}`}>
       <Notice tone="warning">Copy the secret now. It cannot be shown again.</Notice>
       <div class="row">
         <input ref={input} class="mono grow" aria-label="Secret" value={token.token} readOnly autocomplete="off" />

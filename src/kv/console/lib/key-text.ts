@@ -13,13 +13,21 @@ export function decodeUtf8(bytes: Uint8Array): string | null {
 
 const escaped = (bytes: Buffer): string => bytes.toString('hex').replace(/../g, '\\x$&');
 
-/** Writes backslashes, invalid UTF-8 and invisible characters, which could make keys look alike, as `\xNN`. */
+/** Characters that are drawn as nothing or as a blank, except the plain space. U+2800 is the empty Braille pattern. */
+const INVISIBLE = /(?! )[\p{Cc}\p{Cf}\p{Z}\p{Default_Ignorable_Code_Point}\u2800]|\\/gu;
+/** A browser collapses repeated spaces, and a space at either end cannot be seen. */
+const HIDDEN_SPACES = /^ +| {2,}| $/g;
+
+/** Writes backslashes, invalid UTF-8, invisible characters and hidden spaces as `\xNN`, so that keys do not look alike. */
 export function keyText(key: Buffer): string {
-  return (
-    decodeUtf8(key)?.replace(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}\\]/gu, (character) => escaped(Buffer.from(character))) ??
-    key.toString('latin1').replace(/[^ -~]|\\/g, (byte) => escaped(Buffer.from(byte, 'latin1')))
-  );
+  const text =
+    decodeUtf8(key)?.replace(INVISIBLE, (character) => escaped(Buffer.from(character))) ??
+    key.toString('latin1').replace(/[^ -~]|\\/g, (byte) => escaped(Buffer.from(byte, 'latin1')));
+  return text.replace(HIDDEN_SPACES, (spaces) => escaped(Buffer.from(spaces)));
 }
+
+/** Like `keyText`, for a name that a user has chosen freely, such as that of a token. */
+export const nameText = (name: string): string => keyText(Buffer.from(name));
 
 /** The inverse of `keyText`. */
 export const parseKey = (text: string): Buffer =>

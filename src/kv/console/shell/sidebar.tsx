@@ -1,5 +1,6 @@
 /** The navigation, the cluster's condition, the user and the theme switch. */
 import type { ClusterView } from '../../client/index.js';
+import { nameText } from '../lib/key-text.js';
 import type { Query } from '../lib/query.js';
 import { href } from '../lib/route.js';
 import { useSession } from '../lib/session.js';
@@ -38,7 +39,7 @@ export function Sidebar({ current, status, onLogout }: SidebarProps) {
       )}
       <div class="account">
         <p>
-          <b class="clipped">{session.auth_enabled ? session.name : 'Open cluster'}</b>
+          <b class="clipped">{session.auth_enabled ? nameText(session.name) : 'Open cluster'}</b>
           <small class="clipped">{session.auth_enabled ? session.roles.join(', ') : 'No login required'}</small>
         </p>
         <Button title={`Use the ${otherTheme} theme`} onClick={() => setTheme(otherTheme)}>
