@@ -54,6 +54,20 @@ describe.skipIf(!HAS_CHROMIUM)("the console's page of locks", () => {
     await tab.sees('This is an ordinary key');
   });
 
+  it('does not call a prefix of a held lock free', async () => {
+    tab.provoked = /404/;
+    await hold('nightly/report ', 'worker');
+    const inspected = tab.page.waitForResponse(/\/v1\/kv\/nightly(\?|$)/);
+    await visit('locks?prefix=nightly');
+    await inspected;
+    await expect.poll(async () => (await cells())[1], POLL).toBe('worker');
+    expect(await tab.page.getByText('Nobody holds').count()).toBe(0);
+    await search('nightly/report ');
+    await tab.sees('worker', 'nightly/report\\x20');
+    await search('nightly/other');
+    await tab.sees('Nobody holds a lock with this name');
+  });
+
   it('searches only the prefixes of a token, and continues a search that it has cut short', async () => {
     const names = ['a/1', 'b/hidden', ...Array.from({ length: 50 }, (_, i) => `c/${10 + i}`), 'd/1'];
     await Promise.all(names.map((name) => hold(name, 'worker')));

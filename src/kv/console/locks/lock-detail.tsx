@@ -1,8 +1,8 @@
 /** One lock: its holder, that holder's lease, and the number of its waiters. */
-import { useState } from 'preact/hooks';
+import { useEffect, useState } from 'preact/hooks';
 import { leaseTtlMs } from '../../api/data/leases.js';
 import { countText, durationText, UNKNOWN } from '../lib/format.js';
-import { keyText, parseKey } from '../lib/key-text.js';
+import { nameText, parseKey } from '../lib/key-text.js';
 import { useQuery } from '../lib/query.js';
 import { href } from '../lib/route.js';
 import { useSession } from '../lib/session.js';
@@ -10,9 +10,17 @@ import { Card, Facts } from '../ui/layout.js';
 import { Loaded, Notice } from '../ui/states.js';
 
 export const Holder = ({ text }: { text: string }) =>
-  text ? keyText(Buffer.from(text)) : <span class="muted">No description</span>;
+  text ? nameText(text) : <span class="muted">No description</span>;
 
-export function LockDetail({ name }: { name: string }) {
+interface LockDetailProps {
+  name: string;
+  /** Shows nothing unless the lock or a key with its name exists. */
+  onlyIfTaken: boolean;
+  /** Called when the lock turns out to be free. */
+  onFree(): void;
+}
+
+export function LockDetail({ name, onlyIfTaken, onFree }: LockDetailProps) {
   const { client, admin } = useSession();
   const query = useQuery(async (options) => {
     const key = parseKey(name);
@@ -21,6 +29,11 @@ export function LockDetail({ name }: { name: string }) {
     const lease = stored?.revision === lock?.token?.toString() ? stored?.lease : undefined;
     return lock && { ...lock, lease, seenAtMs: Date.now() };
   });
+  const free = query.data === null;
+  useEffect(() => {
+    if (free) onFree();
+  }, [free]);
+  if (onlyIfTaken && !query.data && !query.error) return null;
   return (
     <Card title={name} actions={query.data && <a href={href('keys', { key: name })}>Open its key</a>}>
       <Loaded query={query} what="the lock">
@@ -65,7 +78,7 @@ function Owner({ lease }: { lease: string }) {
       const owner = leases.find(({ id }) => id === lease)?.token;
       if (!owner) return UNKNOWN;
       const { tokens } = await client.admin.request('GET /v1/admin/tokens', {}, options);
-      return tokens.find(({ id }) => id === owner)?.name ?? owner;
+      return nameText(tokens.find(({ id }) => id === owner)?.name ?? owner);
     },
     { everyMs: null },
   );

@@ -12,21 +12,16 @@ import { type FoundLock, findLocks } from './find-locks.js';
 import { Holder, LockDetail } from './lock-detail.js';
 
 export function LocksPage({ params }: { params: Params }) {
-  const { grants } = useSession();
   const { prefix = '', from } = params;
-  // What the user has typed may be the whole name of a lock.
-  const mayBeName = !prefix.endsWith('/') && allows(grants, 'read', parseKey(prefix));
-  const name = params.key ?? (mayBeName ? prefix : '');
   return (
     <Page title="Locks" subtitle="Who holds each lock, and how many clients wait for it.">
       <PrefixSearch page="locks" label="Lock name or prefix" prefix={prefix} />
-      {name && <LockDetail key={name} name={name} />}
-      <LockList key={href('locks', { prefix, from })} params={params} />
+      <SearchResult key={href('locks', { prefix, from })} params={params} />
     </Page>
   );
 }
 
-function LockList({ params }: { params: Params }) {
+function SearchResult({ params }: { params: Params }) {
   const { client, grants } = useSession();
   const prefix = parseKey(params.prefix ?? '');
   const prefixes = allows(grants, 'read', prefix) ? [prefix] : grantedPrefixes(grants, prefix);
@@ -35,6 +30,16 @@ function LockList({ params }: { params: Params }) {
     everyMs: 5_000,
     input: JSON.stringify(grants),
   });
+  // What the user has typed may be the whole name of a lock. If locks are listed, it is rather their prefix, and a
+  // notice that nobody holds a lock with this name would seem to contradict the list.
+  const mayBeName = !params.prefix?.endsWith('/') && allows(grants, 'read', prefix);
+  const selected = params.key ?? (mayBeName ? params.prefix : undefined);
+  const listed = query.data?.locks;
+  const onlyIfTaken = params.key === undefined && listed?.length !== 0;
+  // The list is polled less often than the selected lock, and would go on showing it as held.
+  const dropFromList = () => {
+    if (listed?.some(({ name }) => keyText(name) === selected)) query.refresh();
+  };
   const columns: Column<FoundLock>[] = [
     {
       title: 'Lock',
@@ -49,26 +54,29 @@ function LockList({ params }: { params: Params }) {
   ];
   const empty = prefixes.length > 0 ? 'No held locks found' : 'Your token cannot read this prefix';
   return (
-    <Card title="Held locks">
-      <Loaded query={query} what="the locks">
-        {({ locks, last }) => (
-          <>
-            {locks.length > 0 ? (
-              <Table columns={columns} rows={locks} rowKey={({ name }) => keyText(name)} />
-            ) : (
-              <Empty icon="lock" title={empty} />
-            )}
-            {last && (
-              <Notice tone="info">
-                <p>
-                  Only the keys up to <code>{keyText(last)}</code> were searched. A longer prefix narrows the search.
-                </p>
-                <a href={href('locks', { ...params, from: keyText(last) })}>Search the next keys</a>
-              </Notice>
-            )}
-          </>
-        )}
-      </Loaded>
-    </Card>
+    <>
+      {selected && <LockDetail key={selected} name={selected} onlyIfTaken={onlyIfTaken} onFree={dropFromList} />}
+      <Card title="Held locks">
+        <Loaded query={query} what="the locks">
+          {({ locks, last }) => (
+            <>
+              {locks.length > 0 ? (
+                <Table columns={columns} rows={locks} rowKey={({ name }) => keyText(name)} />
+              ) : (
+                <Empty icon="lock" title={empty} />
+              )}
+              {last && (
+                <Notice tone="info">
+                  <p>
+                    Only the keys up to <code>{keyText(last)}</code> were searched. A longer prefix narrows the search.
+                  </p>
+                  <a href={href('locks', { ...params, from: keyText(last) })}>Search the next keys</a>
+                </Notice>
+              )}
+            </>
+          )}
+        </Loaded>
+      </Card>
+    </>
   );
 }
