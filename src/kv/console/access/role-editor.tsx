@@ -10,6 +10,8 @@ import { formOf, grantsOf, limitsOf, type RoleForm } from './role-form.js';
 const NEW_GRANT = { prefix: '', access: 'read' } as const;
 const NEW_ROLE = formOf({ name: '', grants: [NEW_GRANT] });
 
+const initialForm = (role: RoleView | undefined): RoleForm => (role ? formOf(role) : NEW_ROLE);
+
 interface RoleEditorProps {
   /** Absent for a new role. */
   role?: RoleView;
@@ -28,7 +30,7 @@ export function RoleEditor({ role, refresh, children }: RoleEditorProps) {
   });
   function open() {
     setBase(role);
-    setForm(role ? formOf(role) : NEW_ROLE);
+    setForm(initialForm(role));
   }
   async function save() {
     // The API replaces a role unconditionally, and the list on the page may be old.
@@ -47,6 +49,7 @@ export function RoleEditor({ role, refresh, children }: RoleEditorProps) {
       label={role ? 'Edit' : 'New role'}
       title={role ? `Edit the role ${role.name}` : 'New role'}
       action={role ? 'Save role' : 'Create role'}
+      changed={JSON.stringify(form) !== JSON.stringify(initialForm(base))}
       onOpen={open}
       onConfirm={save}
       // An earlier refresh could remove the role's row, and with it this dialog and its error.

@@ -1,6 +1,7 @@
 /** The table of tokens, and the dialogs that create and revoke one. */
 import { useState } from 'preact/hooks';
 import type { NewTokenView, TokenView } from '../../client/index.js';
+import { nameText } from '../lib/key-text.js';
 import { useSession } from '../lib/session.js';
 import { Field } from '../ui/controls.js';
 import { ConfirmButton } from '../ui/dialog.js';
@@ -31,7 +32,7 @@ export function Tokens(props: TokensProps) {
               title: 'Name',
               cell: ({ id, name }) => (
                 <>
-                  <b>{name}</b> {id === ownId && <Badge state="yours" />}
+                  <b>{nameText(name)}</b> {id === ownId && <Badge state="yours" />}
                 </>
               ),
             },
@@ -66,6 +67,7 @@ function NewToken({ roles, refresh, onCreated }: TokensProps) {
       label="New token"
       title="New token"
       action="Create token"
+      changed={JSON.stringify(form) !== JSON.stringify(NEW_TOKEN)}
       onOpen={() => setForm(NEW_TOKEN)}
       onConfirm={() => create().finally(refresh)}
     >
@@ -107,7 +109,7 @@ function Revoke({ token, tokens, refresh }: AccessProps & { token: TokenView }) 
     <ConfirmButton
       variant="danger"
       label="Revoke"
-      title={`Revoke the token ${token.name}?`}
+      title={`Revoke the token ${nameText(token.name)}?`}
       action={isOwn ? 'Revoke and log out' : 'Revoke token'}
       onOpen={refresh}
       onConfirm={() => client.admin.revokeToken(token.id).finally(refresh)}

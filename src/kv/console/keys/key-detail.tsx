@@ -5,9 +5,10 @@ import { byteText, countText } from '../lib/format.js';
 import { parseKey } from '../lib/key-text.js';
 import { useSession } from '../lib/session.js';
 import { ConfirmButton } from '../ui/dialog.js';
-import { ShardName, Time } from '../ui/indicators.js';
+import { ShardName } from '../ui/indicators.js';
 import { Card, Facts } from '../ui/layout.js';
 import { Empty, Loaded } from '../ui/states.js';
+import { Expiry } from './expiry.js';
 import { allows } from './grants.js';
 import { KeyEditor } from './key-editor.js';
 import { type StoredKey, useLiveKey } from './live-key.js';
@@ -15,10 +16,11 @@ import { ValueView } from './value-view.js';
 
 interface KeyDetailProps {
   name: string;
+  onSaved(): void;
   onDeleted(): void;
 }
 
-export function KeyDetail({ name, onDeleted }: KeyDetailProps) {
+export function KeyDetail({ name, onSaved, onDeleted }: KeyDetailProps) {
   const { grants } = useSession();
   const query = useLiveKey(name);
   const [editing, setEditing] = useState(false);
@@ -33,6 +35,10 @@ export function KeyDetail({ name, onDeleted }: KeyDetailProps) {
     setEditing(false);
     query.refresh();
   };
+  const saved = () => {
+    stopEditing();
+    onSaved();
+  };
   const actions = query.data && !editing && (
     <>
       <button type="button" ref={editButton} onClick={() => setEditing(true)}>
@@ -46,7 +52,7 @@ export function KeyDetail({ name, onDeleted }: KeyDetailProps) {
       <Loaded query={query} what="the key">
         {(stored) =>
           editing ? (
-            <KeyEditor name={name} current={stored} onSaved={stopEditing} onCancel={stopEditing} />
+            <KeyEditor name={name} current={stored} onSaved={saved} onCancel={stopEditing} />
           ) : (
             <Contents name={name} stored={stored} />
           )
@@ -67,9 +73,8 @@ function Contents({ name, stored }: { name: string; stored: StoredKey | null }) 
   const facts = {
     'Content type': stored.contentType,
     Size: byteText(stored.value.length),
-    ...(stored.lease === undefined
-      ? { Expires: stored.expiresAtMs === null ? 'never' : <Time at={stored.expiresAtMs} /> }
-      : { Expires: 'with its lease', Lease: <code>{stored.lease}</code> }),
+    Expires: <Expiry stored={stored} />,
+    Lease: stored.lease && <code>{stored.lease}</code>,
     Version: countText(stored.version),
     Revision: stored.revision,
     Shard: <ShardName id={stored.shard} />,
@@ -83,7 +88,7 @@ function Contents({ name, stored }: { name: string; stored: StoredKey | null }) 
   );
 }
 
-function DeleteKey({ name, revision, onDeleted }: KeyDetailProps & { revision: string }) {
+function DeleteKey({ name, revision, onDeleted }: Omit<KeyDetailProps, 'onSaved'> & { revision: string }) {
   const { client } = useSession();
   const [seen, setSeen] = useState(revision);
   return (

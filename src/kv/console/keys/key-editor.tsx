@@ -1,16 +1,17 @@
 /** Creates or edits a key. Every write is conditional, so it cannot overwrite a change that the user has not seen. */
-import { useState } from 'preact/hooks';
+import { useMemo, useState } from 'preact/hooks';
+import { leaseTtlMs } from '../../api/data/leases.js';
 import { collectionTypeOf } from '../../api/format/collection-codec.js';
 import { formatDuration, parseDuration } from '../../api/text/duration.js';
 import { hasCode } from '../../client/errors.js';
 import type { PutOptions } from '../../client/index.js';
-import { useAction } from '../lib/hooks.js';
 import { parseKey } from '../lib/key-text.js';
-import { useLeaveGuard } from '../lib/route.js';
 import { useSession } from '../lib/session.js';
-import { Button, Field, Form, focus } from '../ui/controls.js';
-import { ErrorNotice, Notice } from '../ui/states.js';
+import { Button, Field, focus } from '../ui/controls.js';
+import { Notice } from '../ui/states.js';
+import { useWrite, WriteForm } from '../ui/write-form.js';
 import { CollectionTable } from './collection-table.js';
+import { Expiry } from './expiry.js';
 import type { StoredKey } from './live-key.js';
 import { ValueField } from './value-field.js';
 import { collectionOf, fromDraft, jsonError, toDraft } from './value-formats.js';
@@ -43,7 +44,6 @@ const unchangedSince = (base: StoredKey | null): PutOptions =>
 
 export function KeyEditor({ current, onSaved, onCancel, ...initial }: KeyEditorProps) {
   const { client } = useSession();
-  const { run, pending, error } = useAction();
   const [isNew] = useState(current === null);
   const [base, setBase] = useState(current);
   const [name, setName] = useState(initial.name);
@@ -51,15 +51,23 @@ export function KeyEditor({ current, onSaved, onCancel, ...initial }: KeyEditorP
   // An edit of a collection's text would have to correct the lengths in it.
   const [collection] = useState(() => current && collectionOf(current.value, current.contentType));
   const [draft, setDraft] = useState(original);
-  const [contentType, setContentType] = useState(current?.contentType ?? 'text/plain; charset=utf-8');
+  const [originalType] = useState(current?.contentType ?? 'text/plain; charset=utf-8');
+  const [contentType, setContentType] = useState(originalType);
+  const baseTtl = useMemo(() => remainingTtl(base), [base]);
   // Until the user types a TTL, the key keeps its expiry.
   const [ttl, setTtl] = useState<string>();
-  const conflict = !pending && current?.revision !== base?.revision;
-  const allowLeaving = useLeaveGuard(draft.text !== original.text);
+  const keepsExpiry = ttl === undefined || (base?.lease !== undefined && ttl.trim() === '');
+  const ttlText = ttl ?? baseTtl;
+  const write = useWrite(
+    draft.text !== original.text || name !== initial.name || contentType !== originalType || ttlText !== baseTtl,
+  );
+  const conflict = !write.pending && current?.revision !== base?.revision;
+  // A key that is gone has no expiry to keep. Without a TTL of its own, it would return as a permanent key.
+  const formerTtl = base?.lease === undefined ? baseTtl : formatDuration(leaseTtlMs(base.lease));
 
-  function discard() {
-    allowLeaving();
-    onCancel();
+  function keepMine() {
+    if (current === null && keepsExpiry) setTtl(formerTtl);
+    setBase(current);
   }
 
   async function save() {
@@ -70,19 +78,25 @@ export function KeyEditor({ current, onSaved, onCancel, ...initial }: KeyEditorP
     if (type !== null && !collectionOf(value, contentType.trim())?.rows.length) {
       throw new Error(`The value is not a valid ${type}. Write it with a Redis client, or use another content type.`);
     }
-    const expiry = ttl === undefined || (base?.lease && ttl.trim() === '') ? 'keep' : parseTtl(ttl);
+    const expiry = keepsExpiry ? 'keep' : parseTtl(ttlText);
     try {
       await client.put(parseKey(name), value, { contentType, ttl: expiry, ...unchangedSince(base) });
     } catch (failure) {
       if (!hasCode(failure, 'precondition_failed')) throw failure;
       throw new Error(`Nothing was saved: the key ${base ? 'has changed' : 'already exists'}.`);
     }
-    allowLeaving();
-    onSaved(name);
   }
 
   return (
-    <Form onSubmit={() => run(save)}>
+    <WriteForm
+      write={write}
+      action="Save"
+      cancel="Discard"
+      blocked={conflict}
+      onSubmit={save}
+      onDone={() => onSaved(name)}
+      onCancel={onCancel}
+    >
       {isNew && (
         <Field label="Key" hint="Write any byte as \xNN." value={name} onChange={setName}>
           {(control) => <input {...control} ref={focus} class="mono" required />}
@@ -100,7 +114,7 @@ export function KeyEditor({ current, onSaved, onCancel, ...initial }: KeyEditorP
         <Field label="Content type" value={contentType} onChange={setContentType}>
           {(control) => <input {...control} required readOnly={collection !== null} />}
         </Field>
-        <Field label="TTL" hint="Such as 90s, 15m or 7d." value={ttl ?? remainingTtl(base)} onChange={setTtl}>
+        <Field label="TTL" hint="Such as 90s, 15m or 7d." value={ttlText} onChange={setTtl}>
           {(control) => (
             <input
               {...control}
@@ -110,28 +124,31 @@ export function KeyEditor({ current, onSaved, onCancel, ...initial }: KeyEditorP
           )}
         </Field>
       </div>
-      {conflict && <Conflict name={name} current={current} onAccept={() => setBase(current)} />}
-      <ErrorNotice error={error} />
-      <div class="row end">
-        <Button onClick={discard}>Discard</Button>
-        <Button type="submit" class="primary" disabled={conflict} aria-busy={pending}>
-          Save
-        </Button>
-      </div>
-    </Form>
+      {conflict && (
+        <>
+          <Notice tone="warning">
+            <div class="row spread">
+              <p class="grow">
+                {current
+                  ? 'This key changed while you were editing. Its new value is below.'
+                  : 'This key was deleted or expired while you were editing.'}
+                {!current &&
+                  keepsExpiry &&
+                  formerTtl &&
+                  ` Your version gets a TTL of ${formerTtl}, which you can change.`}
+                {current && keepsExpiry && (
+                  <>
+                    {' '}
+                    Your version takes over its expiry: <Expiry stored={current} />.
+                  </>
+                )}
+              </p>
+              <Button onClick={keepMine}>Keep my version</Button>
+            </div>
+          </Notice>
+          {current && <ValueView name={name} stored={current} />}
+        </>
+      )}
+    </WriteForm>
   );
 }
-
-const Conflict = ({ name, current, onAccept }: { name: string; current: StoredKey | null; onAccept(): void }) => (
-  <>
-    <Notice tone="warning">
-      <div class="row spread">
-        {current
-          ? 'This key changed while you were editing. Its new value is below.'
-          : 'This key was deleted or expired while you were editing.'}
-        <Button onClick={onAccept}>Keep my version</Button>
-      </div>
-    </Notice>
-    {current && <ValueView name={name} stored={current} />}
-  </>
-);

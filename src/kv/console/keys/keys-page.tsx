@@ -16,6 +16,7 @@ import { folderOf } from './listing.js';
 export function KeysPage({ params }: { params: Params }) {
   const { grants } = useSession();
   const { key, from, order, prefix = keyText(folderOf(parseKey(key ?? ''))) } = params;
+  const [writes, setWrites] = useState(0);
   const create = grants.some(({ access }) => access === 'readwrite') && (
     <Button class="primary" onClick={() => navigate('keys', { prefix, new: 'true' })}>
       <Icon name="plus" />
@@ -28,28 +29,33 @@ export function KeysPage({ params }: { params: Params }) {
         <section class="card" aria-label="Key list">
           <PrefixSearch page="keys" label="Prefix" prefix={prefix} />
           <Breadcrumbs prefix={prefix} />
-          <ListControls key={prefix} params={{ prefix, order, key }} />
+          <ListControls key={prefix} params={{ prefix, order, key }} writes={writes} />
           <KeyList key={href('keys', { prefix, from, order })} params={{ prefix, from, order, key }} />
         </section>
-        <Selection params={{ ...params, prefix }} />
+        <Selection params={{ ...params, prefix }} onWritten={() => setWrites((count) => count + 1)} />
       </div>
     </Page>
   );
 }
 
-function Selection({ params }: { params: Params }) {
+function Selection({ params, onWritten }: { params: Params; onWritten(): void }) {
   const { key, from, order, prefix = '' } = params;
   const deselect = () => navigate('keys', { prefix, from, order });
-  if (key) return <KeyDetail key={key} name={key} onDeleted={deselect} />;
+  const viewAtRender = location.hash;
+  const deleted = () => {
+    onWritten();
+    // The user may have moved on while the deletion was in flight.
+    if (location.hash === viewAtRender) deselect();
+  };
+  const created = (name: string) => {
+    onWritten();
+    navigate('keys', { key: name });
+  };
+  if (key) return <KeyDetail key={key} name={key} onSaved={onWritten} onDeleted={deleted} />;
   if (params.new) {
     return (
       <Card title="New key">
-        <KeyEditor
-          name={prefix}
-          current={null}
-          onSaved={(name) => navigate('keys', { key: name })}
-          onCancel={deselect}
-        />
+        <KeyEditor name={prefix} current={null} onSaved={created} onCancel={deselect} />
       </Card>
     );
   }
@@ -86,7 +92,7 @@ function Breadcrumbs({ prefix }: { prefix: string }) {
       {parts.map((part, i) => (
         <a key={i} href={href('keys', { prefix: parts.slice(0, i + 1).join('') })}>
           <Icon name="next" />
-          {part}
+          {keyText(parseKey(part))}
         </a>
       ))}
     </nav>

@@ -41,5 +41,5 @@ export function useAction() {
       setState({ pending: false, error: error as Error });
     }
   }
-  return { ...state, run };
+  return { ...state, run, clearError: () => setState(({ pending }) => ({ pending })) };
 }

@@ -1,7 +1,8 @@
 /** Loads data for a component and keeps it current. */
-import { useCallback, useEffect, useRef, useState } from 'preact/hooks';
+import { useCallback, useContext, useEffect, useRef, useState } from 'preact/hooks';
 import { useVisible } from './hooks.js';
 import { Poller } from './poller.js';
+import { LoginPromptContext } from './session.js';
 
 export interface Query<T> {
   /** The last result, which a failure does not discard. Undefined until there is one. */
@@ -25,8 +26,9 @@ export function useQuery<T>(
   const [result, setResult] = useState<Omit<Query<T>, 'refresh'>>({});
   const poller = useRef<Poller>(null);
   const visible = useVisible();
+  const loggedIn = useContext(LoginPromptContext) === null;
   useEffect(() => {
-    if (!visible) return;
+    if (!visible || !loggedIn) return;
     const started = new Poller(async (signal) => {
       try {
         const data = await load({ signal });
@@ -37,6 +39,6 @@ export function useQuery<T>(
     }, everyMs);
     poller.current = started;
     return () => started.stop();
-  }, [visible, everyMs, input]);
+  }, [visible, loggedIn, everyMs, input]);
   return { ...result, refresh: useCallback(() => poller.current?.refresh(), []) };
 }

@@ -1,6 +1,6 @@
 /** Keeps the current view in the URL fragment, so that every view has a link and a proxy needs no rewrite rules. */
-import { useLayoutEffect } from 'preact/hooks';
 import { useBrowserState } from './hooks.js';
+import { keyText, parseKey } from './key-text.js';
 
 export type PageName = 'overview' | 'nodes' | 'shards' | 'resharding' | 'load' | 'events' | 'keys' | 'locks' | 'access';
 export type Params = Readonly<
@@ -17,33 +17,14 @@ export const navigate = (page: PageName, params?: Params): void => location.assi
 
 const readFragment = () => location.hash;
 
+/** A typed name or a shared link may contain invisible characters, so these are normalized with `keyText`. */
+const KEY_PARAMS = ['prefix', 'key', 'from'];
+
 export function useRoute(): { readonly page: string; readonly params: Params } {
   const [, page = '', query] = /^#\/([^?]*)(.*)$/.exec(useBrowserState(window, 'hashchange', readFragment)) ?? [];
-  return { page, params: Object.fromEntries(new URLSearchParams(query)) };
+  const params = [...new URLSearchParams(query)].map(([name, value]) => [
+    name,
+    KEY_PARAMS.includes(name) ? keyText(parseKey(value)) : value,
+  ]);
+  return { page, params: Object.fromEntries(params) };
 }
-
-let unsaved = false;
-
-/**
- * While `changed` is true, asks for confirmation before the view changes or the tab closes. Returns a function that
- * allows leaving, for use after the changes are saved or discarded.
- */
-export function useLeaveGuard(changed: boolean): () => void {
-  useLayoutEffect(() => {
-    unsaved = changed;
-    return allowLeaving;
-  }, [changed]);
-  return allowLeaving;
-}
-
-function allowLeaving(): void {
-  unsaved = false;
-}
-
-addEventListener('beforeunload', (event) => {
-  if (unsaved) event.preventDefault();
-});
-// This event cannot be cancelled, so the URL is restored before the later listener of `useRoute` reads it.
-addEventListener('hashchange', ({ oldURL }) => {
-  if (unsaved && !confirm('Leave without saving your changes?')) history.pushState(null, '', oldURL);
-});

@@ -1,41 +1,56 @@
 /** Shows the login form or the console, and ends the session when its token is no longer accepted. */
 import { useEffect, useMemo, useState } from 'preact/hooks';
 import { hasCode } from '../../client/errors.js';
+import { confirmLeaving, useGuarded } from '../lib/leave-guard.js';
 import { useQuery } from '../lib/query.js';
-import { connect, SessionContext } from '../lib/session.js';
+import { connect, LoginPromptContext, SessionContext } from '../lib/session.js';
 import { Button } from '../ui/controls.js';
 import { Loaded } from '../ui/states.js';
 import { Frame } from './frame.js';
-import { Login, Splash } from './login.js';
+import { Login, LoginPrompt, Splash } from './login.js';
 
 /** In session storage, the token survives a reload but not the tab, and no request carries it implicitly. */
 const TOKEN_KEY = 'quorate.token';
 /** Set by the node. Probing for it would put a denial in the audit log on every visit. */
 const loginRequired = document.documentElement.hasAttribute('data-login');
 
+type Ending = 'logout' | 'rejected';
+
 export function App() {
   const [token, setToken] = useState(() => sessionStorage.getItem(TOKEN_KEY));
-  const [rejected, setRejected] = useState(false);
+  const [ended, setEnded] = useState<Ending | null>(null);
+  const guarded = useGuarded();
   const logIn = (accepted: string) => {
     sessionStorage.setItem(TOKEN_KEY, accepted);
     setToken(accepted);
+    setEnded(null);
   };
-  const logOut = (wasRejected: boolean) => {
+  const end = (reason: Ending) => {
     sessionStorage.removeItem(TOKEN_KEY);
     setToken(null);
-    setRejected(wasRejected);
+    setEnded(reason);
   };
-  if (token === null && (loginRequired || rejected)) return <Login rejected={rejected} onLogin={logIn} />;
-  return <Connected token={token} onEnd={logOut} />;
+  const keepsDraft = ended === 'rejected' && guarded;
+  if (token === null && (loginRequired || ended !== null) && !keepsDraft) {
+    return <Login rejected={ended === 'rejected'} onLogin={logIn} />;
+  }
+  return (
+    <LoginPromptContext value={keepsDraft ? <LoginPrompt onLogin={logIn} /> : null}>
+      <Connected token={token} onEnd={end} />
+    </LoginPromptContext>
+  );
 }
 
-function Connected({ token, onEnd }: { token: string | null; onEnd(rejected: boolean): void }) {
+function Connected({ token, onEnd }: { token: string | null; onEnd(reason: Ending): void }) {
   const client = useMemo(() => connect(token), [token]);
   const identity = useQuery((options) => client.admin.whoami(options));
-  const logOut = () => onEnd(false);
+  const logOut = () => {
+    if (confirmLeaving()) onEnd('logout');
+  };
+  // Only a new error counts. After a login above a draft, the old token's error stays until the next response.
   useEffect(() => {
-    if (hasCode(identity.error, 'unauthenticated')) onEnd(true);
-  }, [identity.error, onEnd]);
+    if (hasCode(identity.error, 'unauthenticated')) onEnd('rejected');
+  }, [identity.error]);
   if (identity.data === undefined) {
     return (
       <Splash>

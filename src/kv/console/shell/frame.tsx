@@ -1,6 +1,7 @@
 /** Lays out the sidebar and the current page, and keeps the cluster status current for both. */
 import { useEffect, useErrorBoundary, useRef } from 'preact/hooks';
 import type { ClusterView } from '../../client/index.js';
+import { useGuarded } from '../lib/leave-guard.js';
 import { type Query, useQuery } from '../lib/query.js';
 import { type Params, useRoute } from '../lib/route.js';
 import { ClusterContext, useSession } from '../lib/session.js';
@@ -50,10 +51,12 @@ const NEEDED = { cluster: 'the monitor role', keys: 'a role with a grant', 'role
 
 function Content({ name, params, status }: MainProps) {
   const permitted = permittedPages(useSession());
+  const guarded = useGuarded();
   const page = PAGES.find((candidate) => candidate.name === name);
   const { data: cluster, error, refresh } = status;
   if (page === undefined) return <DeadEnd title="Not found" detail="There is no such page" />;
-  if (!permitted.includes(page))
+  // A token can lose its rights while the user is editing, and the draft must survive that.
+  if (!permitted.includes(page) && !guarded)
     return (
       <DeadEnd title="No access" detail={`Your token may not read the ${page.reads}: it needs ${NEEDED[page.reads]}`} />
     );

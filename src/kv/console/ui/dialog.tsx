@@ -1,9 +1,9 @@
 /** Modal dialogs that confirm an action. The native element traps the focus, restores it and closes on Escape. */
 import { type ComponentChildren, createPortal } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
-import { useAction } from '../lib/hooks.js';
-import { Button, Form } from './controls.js';
-import { ErrorNotice } from './states.js';
+import { confirmLeaving } from '../lib/leave-guard.js';
+import { Button } from './controls.js';
+import { useWrite, WriteForm } from './write-form.js';
 
 interface ConfirmProps {
   /** The text of the button that opens the dialog. */
@@ -13,6 +13,8 @@ interface ConfirmProps {
   action: string;
   variant?: 'primary' | 'danger';
   disabled?: boolean;
+  /** True if the user has changed one of the dialog's fields. */
+  changed?: boolean;
   /** Resets the state of the dialog's fields. */
   onOpen?(): void;
   /** If it rejects, the dialog stays open and shows the error. */
@@ -43,24 +45,36 @@ export function ConfirmButton(props: ConfirmProps) {
   );
 }
 
-function Dialog({ title, action, variant, onConfirm, onClose, children }: ConfirmProps & { onClose(): void }) {
+function Dialog(props: ConfirmProps & { onClose(): void }) {
+  const { title, action, variant, changed = false, onConfirm, onClose, children } = props;
   const dialog = useRef<HTMLDialogElement>(null);
-  const { run, pending, error } = useAction();
-  const close = () => dialog.current?.close();
-  useLayoutEffect(() => dialog.current?.showModal(), []);
+  const write = useWrite(changed);
+  const closing = useRef(false);
+  const show = () => dialog.current?.showModal();
+  const close = () => {
+    closing.current = true;
+    dialog.current?.close();
+  };
+  const onEscape = (event: Event) => {
+    event.preventDefault();
+    if (!write.pending && confirmLeaving()) close();
+  };
+  useLayoutEffect(show, []);
   return (
-    <dialog ref={dialog} aria-label={title} onClose={onClose}>
-      <Form onSubmit={() => run(() => onConfirm().then(close))}>
+    // A browser closes the dialog on a repeated Escape, even if that was prevented. The dialog then opens again.
+    <dialog ref={dialog} aria-label={title} onCancel={onEscape} onClose={() => (closing.current ? onClose() : show())}>
+      <WriteForm
+        write={write}
+        action={action}
+        cancel="Back"
+        danger={variant === 'danger'}
+        onSubmit={onConfirm}
+        onDone={close}
+        onCancel={close}
+      >
         <h2>{title}</h2>
         {children}
-        <ErrorNotice error={error} />
-        <div class="row end">
-          <Button onClick={close}>Back</Button>
-          <Button type="submit" class={variant === 'danger' ? 'primary danger' : 'primary'} aria-busy={pending}>
-            {action}
-          </Button>
-        </div>
-      </Form>
+      </WriteForm>
     </dialog>
   );
 }

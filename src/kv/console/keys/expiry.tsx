@@ -1,0 +1,8 @@
+/** Shows when a key expires. */
+import { Time } from '../ui/indicators.js';
+import type { StoredKey } from './live-key.js';
+
+export function Expiry({ stored: { lease, expiresAtMs } }: { stored: StoredKey }) {
+  if (lease !== undefined) return 'with its lease';
+  return expiresAtMs === null ? 'never' : <Time at={expiresAtMs} />;
+}
