@@ -1,9 +1,9 @@
 /** On real nodes, automatic repair fills no disk, restores the spread over zones, and does not wait for a dead node. */
 import { randomBytes } from 'node:crypto';
-import { mkdirSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { afterEach, describe, expect, it, onTestFinished } from 'vitest';
 import type { ClusterView } from '../../src/kv/client/index.js';
-import { spaceOf, spareBytes } from '../../src/raft/index.js';
+import { diskSpace, spareBytes } from '../../src/raft/index.js';
 import { fillWithData, joinNode } from '../bench/support/new-member.js';
 import { type LocalCluster, until } from './support/local-cluster.js';
 import { MAY_MOUNT, PrivateMounts } from './support/mounts.js';
@@ -28,7 +28,7 @@ describe.skipIf(!MAY_MOUNT)('four nodes that each have room for a fifth more dat
   const disks = new PrivateMounts();
   afterEach(() => disks.close());
 
-  const spareOn = (dataDir: string): number => spareBytes(spaceOf(statfsSync(disks.pathOf(dataDir))));
+  const spareOn = (dataDir: string): number => spareBytes(diskSpace(disks.pathOf(dataDir)));
 
   async function start(shards: number): Promise<LocalCluster> {
     const cluster = await clusterForTest({

@@ -2,9 +2,11 @@
  * Keeps the free space of the data directory and its reserve up to date, and tests the disk while the log is idle. All
  * of it runs off the event loop, which must be able to report a file system that hangs.
  */
+
 import { constants, existsSync, statSync } from 'node:fs';
-import { open, statfs } from 'node:fs/promises';
+import { open } from 'node:fs/promises';
 import { join } from 'node:path';
+import { statVolume } from '../../file-system.js';
 import {
   type Clock,
   type DiskSpace,
@@ -71,7 +73,7 @@ export class DiskProbe {
     let last = { syncs: -1, atMs: 0 };
     const readSpace = async (): Promise<void> => {
       last = { syncs: log.stats().syncs, atMs: this.#clock.monotonicMs() };
-      const volumes = await disk.track('state', Promise.all(this.#volumes.map((directory) => statfs(directory))));
+      const volumes = await disk.track('state', Promise.all(this.#volumes.map(statVolume)));
       this.space = fullest(volumes.map(spaceOf));
     };
     this.#repeat(SPACE_INTERVAL_MS, fatal, () => {

@@ -10,14 +10,12 @@ import {
   openSync,
   readdirSync,
   readSync,
-  type StatsFs,
-  statfsSync,
   unlinkSync,
   writeSync,
   writevSync,
 } from 'node:fs';
 import { join } from 'node:path';
-import { syncDirectoryBlocking } from '../../file-system.js';
+import { statVolumeBlocking, syncDirectoryBlocking, type VolumeStats } from '../../file-system.js';
 import { DurationHistogram } from '../duration-histogram.js';
 import { freeBuffer } from './free-buffer.js';
 import { LogCorruptError } from './segments/log-error.js';
@@ -39,13 +37,13 @@ export interface DiskSpace {
   readonly freeBytes: number;
 }
 
-/** A file system without free inodes has no usable space. Those that do not limit inodes report a total of 0. */
-export function spaceOf({ bavail, blocks, bsize, files, ffree }: StatsFs): DiskSpace {
-  return { totalBytes: blocks * bsize, freeBytes: files > 0 && ffree < MIN_FREE_INODES ? 0 : bavail * bsize };
+/** A file system without free inodes has no usable space. */
+export function spaceOf({ totalBytes, freeBytes, freeInodes }: VolumeStats): DiskSpace {
+  return { totalBytes, freeBytes: freeInodes < MIN_FREE_INODES ? 0 : freeBytes };
 }
 
 /** Returns the size and the available space of the file system that holds `directory`. Blocks on the disk. */
-export const diskSpace = (directory: string): DiskSpace => spaceOf(statfsSync(directory));
+export const diskSpace = (directory: string): DiskSpace => spaceOf(statVolumeBlocking(directory));
 
 /** Free space as a multiple of the reserved space. Log writes block below 1. */
 const freeSpaceRatio = ({ totalBytes, freeBytes }: DiskSpace): number => freeBytes / reservedBytes(totalBytes);

@@ -2,9 +2,10 @@
  * Loads three nodes with more data than their memory setting. While clients run, it then splits the shards, rebuilds a
  * node, adds another, restarts all and verifies the data.
  */
-import { statfsSync } from 'node:fs';
+
 import { tmpdir } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { statVolumeBlocking } from '../../../src/file-system.js';
 import { addNodes, cleanUp, reshard, type Subject } from '../reshard/changes.js';
 import { assertRunning, diskBytes, fileBytes, waitFor, whenRecovered, wipe, withCluster } from '../support/cluster.js';
 import { runLoad } from '../support/http-load.js';
@@ -48,8 +49,7 @@ function fail(reason: string): void {
 }
 
 function freeDiskBytes(): number {
-  const { bavail, bsize } = statfsSync(tmpdir());
-  return bavail * bsize;
+  return statVolumeBlocking(tmpdir()).freeBytes;
 }
 
 /** Returns the requested number of keys, or as many as fit. A split can double the files until it is cleaned up. */

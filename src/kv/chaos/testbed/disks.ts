@@ -2,8 +2,10 @@
  * Gives each node a small file system of its own, which can be filled or lose its power. Needs the run's private mount
  * namespace.
  */
-import { closeSync, mkdirSync, openSync, rmSync, statfsSync, truncateSync, writeFileSync, writeSync } from 'node:fs';
+
+import { closeSync, mkdirSync, openSync, rmSync, truncateSync, writeFileSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
+import { statVolumeBlocking } from '../../../file-system.js';
 import { command, succeeds } from '../support/commands.js';
 
 /** `ext4` is an image on a loop device. A `tmpfs` has no device, so it cannot lose unsynced writes. */
@@ -87,9 +89,9 @@ export class Disks {
   /** Takes all free space. */
   fill(directory: string): void {
     const path = join(directory, BALLAST);
-    const { bavail, bsize } = statfsSync(directory);
+    const { freeBytes } = statVolumeBlocking(directory);
     // Allocating most of the space is much faster than writing it, and takes no space on the host's disk.
-    succeeds('fallocate', '-l', String(Math.max(1, bavail * bsize - MIB)), path);
+    succeeds('fallocate', '-l', String(Math.max(1, freeBytes - MIB)), path);
     const file = openSync(path, 'a');
     try {
       // Halve the block size until even small writes fail.

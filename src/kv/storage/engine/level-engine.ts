@@ -6,10 +6,10 @@
  * does after syncing the tables and the MANIFEST.
  */
 
-import { readdir, rm, stat, statfs, writeFile } from 'node:fs/promises';
+import { readdir, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { syncDirectory, syncFile } from '../../../file-system.js';
+import { statVolume, syncDirectory, syncFile } from '../../../file-system.js';
 import type {
   EngineOp,
   EngineRange,
@@ -294,8 +294,8 @@ export class LevelEngine implements Omit<StateEngine, 'sizeBytes'> {
    * would ever occur. Skipped when space is nearly exhausted, because LevelDB must be reopened after a failed flush.
    */
   async #releaseTablesAfterRead(): Promise<void> {
-    const { bavail, bsize } = await statfs(this.#directory);
-    if (bavail * bsize >= FLUSH_FREE_BYTES) await this.#flushMemtable([]);
+    const { freeBytes } = await statVolume(this.#directory);
+    if (freeBytes >= FLUSH_FREE_BYTES) await this.#flushMemtable([]);
   }
 
   close(): Promise<void> {

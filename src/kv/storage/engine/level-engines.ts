@@ -6,9 +6,9 @@
  * advance, because a full disk may have no block for another directory entry.
  */
 import { randomUUID } from 'node:crypto';
-import { mkdir, readdir, readFile, rm, statfs, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { basename, join, sep } from 'node:path';
-import { renamePath, syncDirectory, syncFile } from '../../../file-system.js';
+import { renamePath, statVolume, syncDirectory, syncFile } from '../../../file-system.js';
 import {
   type FileExport,
   type FileImport,
@@ -164,7 +164,7 @@ class LevelEngines implements StateEngines {
 
   /** Rejects unless the rest of this import and of all earlier ones fits, so that files never fill the disk. */
   async #checkSpaceFor(writer: ChunkWriter): Promise<void> {
-    let missingBytes = -spareBytes(spaceOf(await statfs(this.#options.directory)));
+    let missingBytes = -spareBytes(spaceOf(await statVolume(this.#options.directory)));
     for (const each of this.#imports) {
       missingBytes += each.remainingBytes;
       if (each === writer) break;
@@ -249,7 +249,7 @@ class LevelEngines implements StateEngines {
     const names = await listFiles(directory);
     const logs = names.filter((file) => logNumber(file) !== null);
     const neededBytes = bytes + (await bytesOfFiles(directory, logs)) + OPEN_EXTRA_BYTES;
-    const { freeBytes } = spaceOf(await statfs(this.#options.directory));
+    const { freeBytes } = spaceOf(await statVolume(this.#options.directory));
     if (freeBytes >= neededBytes) return true;
     const manifest = await readManifest(directory, names);
     return manifest !== null && freeBytes + (await bytesOfFiles(directory, deadTables(names, manifest))) >= neededBytes;

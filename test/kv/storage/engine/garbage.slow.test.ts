@@ -89,7 +89,8 @@ it('starts no compaction that could fill the disk', async () => {
   const stats = await statfs(directory);
   const mocked = vi.spyOn(fs, 'statfs');
   syncBuiltinESMExports();
-  const setFree = (bytes: number) => mocked.mockResolvedValue({ ...stats, bavail: bytes, bsize: 1 });
+  const setFree = (bytes: number) =>
+    mocked.mockResolvedValue(Object.assign(stats, { bavail: bytes, bsize: 1, frsize: 1 }));
   setFree(0);
   expect(await engine.canFlush()).toBe(false);
   expect(await engine.reclaim(SHARE)).toBe('disk_full');

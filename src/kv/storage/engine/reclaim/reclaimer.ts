@@ -3,9 +3,11 @@
  * garbage and compacts its ranges. A sampled row is garbage if a lookup of its key returns something else. That needs
  * no stored counters, and so works for every kind of row and after a restart.
  */
-import { readdir, statfs } from 'node:fs/promises';
+
+import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { statVolume } from '../../../../file-system.js';
 import type { EngineOp, ReclaimOutcome, StateEngine, ThrottledJob } from '../../../../raft/index.js';
 import { EngineCorruptError } from '../errors.js';
 import { type Db, type LiveTable, liveTables } from '../level-binding.js';
@@ -140,8 +142,7 @@ export class Reclaimer {
   }
 
   async #freeBytes(): Promise<number> {
-    const { bavail, bsize } = await statfs(this.#engine.directory);
-    return bavail * bsize;
+    return (await statVolume(this.#engine.directory)).freeBytes;
   }
 
   /**
