@@ -7,7 +7,8 @@ import { withoutTokens } from '../api/auth/token.js';
 export function writeSecretFile(file: string, content: string | Uint8Array, mode = 0o600): void {
   // Renaming would replace a device or a link, such as /dev/stdout, instead of writing to it.
   if (lstatSync(file, { throwIfNoEntry: false })?.isFile() === false) throw new Error(`${file} is not a regular file`);
-  const temporary = `${file}.tmp`;
+  // A plain `.tmp` could be a file of the user.
+  const temporary = `${file}.quorate-tmp`;
   rmSync(temporary, { force: true });
   writeFileSync(temporary, content, { mode, flag: 'wx', flush: true });
   renamePathBlocking(temporary, file);

@@ -15,6 +15,7 @@ const MIN_BYTES = 4 * MIB;
 const MAX_BYTES = 128 * MIB;
 const INODES = 24;
 const SPACE_FILE = 'space';
+const OWN_FILE = /^(space|inode-\d+)$/;
 /** A program that is still filling the disk would take the reserve too, so a low reading must last this long. */
 const LOW_FOR_MS = 1_500;
 const RETRY_MS = 1_000;
@@ -47,7 +48,8 @@ export class DiskReserve {
     if (this.#heldBytes === 0) return;
     this.#heldBytes = 0;
     try {
-      for (const name of readdirSync(this.#directory)) rmSync(join(this.#directory, name), { force: true });
+      for (const name of readdirSync(this.#directory))
+        if (OWN_FILE.test(name)) rmSync(join(this.#directory, name), { force: true });
     } catch {
       // There is no reserve yet, or the disk has failed, which its other users report.
     }

@@ -18,7 +18,8 @@ export class GroupEngines {
 
   /** Deletes the leftovers of interrupted snapshots, forks and removals. Call it before `newName`. */
   async recover(groups: ReadonlyMap<GroupId, RecoveredGroup>): Promise<void> {
-    const names = await this.#engines.list();
+    // The data directory may also hold directories of its user, which are listed like engines.
+    const names = (await this.#engines.list()).filter((name) => ENGINE_NAME.test(name));
     const referenced = new Set([...groups.values()].map(({ snapshot }) => snapshot.engine));
     // After a crash, the log can name an engine that was not created yet.
     this.#serial = Math.max(0, ...[...names, ...referenced].map(serialOf));

@@ -123,7 +123,7 @@ const key = join(home, 'certs', 'n1.key');
 await quorate(...certs);
 const reader = openSync(key, 'r');
 const renewed = quorate(...certs, '--renew');
-if (IS_WINDOWS) await until('the new file', () => existsSync(`${key}.tmp`)).then(() => sleep(200));
+if (IS_WINDOWS) await until('the new file', () => existsSync(`${key}.quorate-tmp`)).then(() => sleep(200));
 closeSync(reader);
 await renewed;
 
