@@ -1,6 +1,6 @@
 /** Starts, stops, kills and restarts `quorate dev`, and checks that it leaves no process behind. */
 import { execSync, spawnSync } from 'node:child_process';
-import { readFileSync } from 'node:fs';
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { rawRequest } from '../../src/kv/chaos/support/raw-http.js';
@@ -64,15 +64,28 @@ it('keeps its data, and leaves no process behind, when a node and then the super
   await expectCleanStop(second, 'SIGINT');
 });
 
-it('prints working commands with --secure, and stays secure without it', async ({ skip }) => {
+it('prints working commands with --secure, and stays secure until --fresh', async ({ skip }) => {
   const [data, port] = [join(temporaryDirectory(), "it's data"), await freePortWith(DEV_OFFSETS)];
   const shell = (script: string) => execSync(script, { encoding: 'utf8', stdio: 'pipe', env: nodeEnvironment() });
   const { dev: first } = await startDev(data, port, '--secure');
-  expect(first.out).not.toContain(readFileSync(join(data, 'root.token'), 'utf8').trim());
-  shell(/^curl .*/m.exec(first.out)![0]);
+  const token = readFileSync(join(data, 'root.token'), 'utf8').trim();
+  const [curl, redisCli] = [/^curl .*/m.exec(first.out)![0], /^.*redis-cli .*/m.exec(first.out)![0]];
+  expect(first.out).not.toContain(token);
+  // Every user of the machine can read the arguments of a process.
+  const printArguments = [curl, redisCli].map((line) => line.replace(/curl|redis-cli/, 'echo')).join(';');
+  expect(shell(printArguments)).not.toContain(token);
+  shell(curl);
   await expectCleanStop(first, 'SIGTERM');
-  expect((await startDev(data, port)).endpoints).toContain(`https://127.0.0.1:${port}`);
+  const { dev: second, endpoints } = await startDev(data, port);
+  expect(endpoints).toContain(`https://127.0.0.1:${port}`);
   expect(shell(`${/^export .*/m.exec(first.out)![0]}; '${PROGRAM}' get greeting`)).toBe('hello');
-  skip(spawnSync('redis-cli', ['--version']).status !== 0, 'the last line needs redis-cli');
-  expect(shell(`${/^redis-cli .*/m.exec(first.out)![0]} INCR visits`)).toBe('1\n');
+  const hasRedisCli = spawnSync('redis-cli', ['--version']).status === 0;
+  if (hasRedisCli) expect(shell(`${redisCli} INCR visits`)).toBe('1\n');
+  await expectCleanStop(second, 'SIGTERM');
+
+  writeFileSync(join(data, 'certs/mine.key'), 'x');
+  expect((await startDev(data, port, '--fresh')).endpoints).toContain(`http://127.0.0.1:${port}`);
+  expect(readdirSync(join(data, 'certs'))).toEqual(['mine.key']);
+  expect(readdirSync(data).filter((name) => name.startsWith('root'))).toEqual([]);
+  skip(!hasRedisCli, 'the line for Redis needs redis-cli');
 });

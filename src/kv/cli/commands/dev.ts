@@ -40,6 +40,8 @@ export const devCommand = (yargs: Argv<GlobalOptions>) =>
         program: [process.execPath, ...NODE_FLAGS, ...process.execArgv, process.argv[1] ?? ''],
       };
       const { runDev } = await import('../dev/run-dev.js');
-      await runDev(options);
+      // The nodes have the same files and environment, and so select the same build.
+      const { levelBuild } = await import('../../storage/engine/index.js');
+      await runDev({ ...options, unpatchedReason: levelBuild().reason });
     },
   );

@@ -16,3 +16,7 @@ export function exportLine(variables: Readonly<Record<string, string>>): string 
   const assignments = Object.entries(variables).map(([name, value]) => `${name}=${value}`);
   return IS_WINDOWS ? `$env:${assignments.join('; $env:')}` : `export ${assignments.join(' ')}`;
 }
+
+/** Returns the text that sets an environment variable for the command after it. The value must be quoted already. */
+export const variablePrefix = (name: string, value: string): string =>
+  IS_WINDOWS ? `$env:${name}=${value}; ` : `${name}=${value} `;

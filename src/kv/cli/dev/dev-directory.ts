@@ -1,18 +1,22 @@
 /**
  * Manages the data directory of a development cluster.
  *
- *     quorate-dev.json   initial topology; also marks the directory as safe to wipe
+ *     quorate-dev.json   initial topology; also marks the directory as that of a dev cluster
  *     dev.pid            lock file: PID and start time of the supervisor
  *     certs/, root.token only in a secure cluster
+ *     root.header        the token as an HTTP header, for curl
  *     n1/node.yaml       rewritten at every start
  *     n1/data/           node data
  *     n1/node.log        node output, rotated to node.log.1
+ *
+ * Any other file belongs to the user, and is never deleted or overwritten.
  */
 
 import { execFileSync } from 'node:child_process';
 import {
   closeSync,
   existsSync,
+  lstatSync,
   mkdirSync,
   openSync,
   readdirSync,
@@ -23,7 +27,7 @@ import {
   writeFileSync,
   writeSync,
 } from 'node:fs';
-import { join, resolve } from 'node:path';
+import { dirname, join, resolve } from 'node:path';
 import { stringify } from 'yaml';
 import * as z from 'zod';
 import { outdatedDirectoryMessage } from '../../config/outdated-directory.js';
@@ -33,6 +37,8 @@ import { makeDirectory } from '../common/make-directory.js';
 const FORMAT = 2;
 const MARKER = 'quorate-dev.json';
 const LOCK = 'dev.pid';
+export const TOKEN_HEADER_FILE = 'root.header';
+const CONFIG_HEADING = '# Written by quorate dev at every start.';
 /** libuv's flag for opening a file exclusively on Windows. Node.js has no name for it. */
 const UV_FS_O_EXLOCK = 0x1000_0000;
 export const PEER_PORT_OFFSET = 100;
@@ -64,15 +70,17 @@ export interface NodeFiles {
 
 const HOST = '127.0.0.1';
 
-/** Returns null for an empty or missing directory. Throws on unrelated files or an unsupported format. */
+/** Throws if the directory has files but no cluster. Call it before locking, which would replace a user's `dev.pid`. */
+export function refuseUnrelated(directory: string): void {
+  const names = existsSync(directory) ? readdirSync(directory) : [];
+  if (!names.includes(MARKER) && names.some((name) => name !== LOCK))
+    throw new CliError(`${directory} is not empty and is not a dev cluster; use a different --data`);
+}
+
+/** Returns null if the directory has no cluster yet. Throws on an unsupported format. */
 export function readTopology(directory: string): Topology | null {
   const file = join(directory, MARKER);
-  if (!existsSync(file)) {
-    if (existsSync(directory) && readdirSync(directory).some((name) => name !== LOCK)) {
-      throw new CliError(`${directory} is not empty and is not a dev cluster; use a different --data`);
-    }
-    return null;
-  }
+  if (!existsSync(file)) return null;
   let parsed: unknown;
   try {
     parsed = JSON.parse(readFileSync(file, 'utf8'));
@@ -104,22 +112,67 @@ export function writeTopology(directory: string, topology: Topology): void {
   writeFileSync(join(directory, MARKER), `${JSON.stringify({ format: FORMAT, ...topology }, null, 2)}\n`);
 }
 
-/** Deletes everything but the lock, which the caller must hold. Throws if the marker file is missing. */
-export function wipe(directory: string): void {
-  if (!existsSync(directory)) return;
-  const found = readdirSync(directory).filter((name) => name !== LOCK);
-  if (found.length === 0) return;
-  if (!found.includes(MARKER)) {
-    throw new CliError(`--fresh: ${directory} is not a dev cluster; nothing was deleted`);
+const nodeIds = (count: number): string[] => Array.from({ length: count }, (_, i) => `n${i + 1}`);
+
+/** Returns the text of a node's configuration if `dev` wrote it, and otherwise ''. */
+function writtenConfig(directory: string, id: string): string {
+  const file = join(directory, id, 'node.yaml');
+  const text = existsSync(file) ? readFileSync(file, 'utf8') : '';
+  return text.startsWith(CONFIG_HEADING) ? text : '';
+}
+
+/** A `certs/` alone proves nothing, because `quorate certs create` also writes one. */
+export const isSecured = (directory: string): boolean =>
+  /^tls:/m.test(writtenConfig(directory, 'n1')) ||
+  ['certs/ca.crt', 'root.token'].every((name) => existsSync(join(directory, name)));
+
+/**
+ * Lists what `dev` writes for a cluster, apart from the marker and the lock. The configurations come last, because
+ * they show what is left to delete after an interrupted wipe.
+ */
+function clusterPaths(directory: string, ids: readonly string[], secure: boolean): string[] {
+  const certificates = ['ca', ...ids].flatMap((name) => [`certs/${name}.crt`, `certs/${name}.key`]);
+  return [
+    ...(secure ? ['root.token', TOKEN_HEADER_FILE, ...certificates] : []),
+    ...ids.flatMap((id) => ['data', 'node.log', 'node.log.1', 'node.yaml'].map((name) => `${id}/${name}`)),
+  ].map((name) => join(directory, name));
+}
+
+/** The same for the cluster that is in the directory now. */
+function ownPaths(directory: string): string[] {
+  let ids: string[];
+  try {
+    ids = nodeIds(readTopology(directory)?.nodes ?? 0);
+  } catch {
+    // --fresh must also work with a corrupt or outdated marker.
+    ids = readdirSync(directory).filter((name) => /^n\d+$/.test(name) && writtenConfig(directory, name) !== '');
   }
-  // Delete the marker last, so that an interrupted wipe can be repeated.
-  for (const name of found) if (name !== MARKER) rmSync(join(directory, name), { recursive: true, force: true });
-  rmSync(join(directory, MARKER));
+  return clusterPaths(directory, ids, isSecured(directory));
+}
+
+/** Throws if a cluster of this kind would take over a file of the user, which a later --fresh would then delete. */
+export function refuseTakeover(directory: string, topology: Topology, secure: boolean): void {
+  const own = ownPaths(directory);
+  const needed = clusterPaths(directory, nodeIds(topology.nodes), secure);
+  const taken = needed.find((path) => !own.includes(path) && existsSync(path));
+  if (taken !== undefined)
+    throw new CliError(`${taken} was not created by quorate dev; move it away, or use a different --data`);
+}
+
+function removeIfEmpty(directory: string): void {
+  if (lstatSync(directory, { throwIfNoEntry: false })?.isDirectory() && readdirSync(directory).length === 0)
+    rmdirSync(directory);
+}
+
+/** Deletes the cluster's files. Keeps the marker, so that an interrupted wipe can be repeated. Needs the lock. */
+export function wipe(directory: string): void {
+  const paths = ownPaths(directory);
+  for (const path of paths) rmSync(path, { recursive: true, force: true });
+  for (const parent of new Set(paths.map(dirname))) if (parent !== directory) removeIfEmpty(parent);
 }
 
 export function filesOf(directory: string, topology: Topology, httpPort: number, secure: boolean): NodeFiles[] {
-  return Array.from({ length: topology.nodes }, (_, i) => {
-    const id = `n${i + 1}`;
+  return nodeIds(topology.nodes).map((id, i) => {
     const home = join(resolve(directory), id);
     const redisPort = httpPort + REDIS_PORT_OFFSET + i;
     return {
@@ -152,14 +205,9 @@ export function writeNodeConfigs(nodes: readonly NodeFiles[], topology: Topology
       bootstrap: { nodes: peers, shards: topology.shards, replicas: topology.replicas },
       ...shared,
     });
-    writeFileSync(
-      node.config,
-      `# Written by quorate dev at every start. To tune settings use QUORATE_* variables.\n${text}`,
-    );
+    writeFileSync(node.config, `${CONFIG_HEADING} To tune settings use QUORATE_* variables.\n${text}`);
   }
 }
-
-export const isSecured = (directory: string): boolean => existsSync(join(directory, 'certs'));
 
 export interface DirectoryLock {
   /** True if the previous holder died without unlocking. Its nodes may still be shutting down. */
@@ -209,23 +257,22 @@ function isOpenElsewhere(file: string): boolean {
   }
 }
 
-/** Also removes the directory if nothing was written to it. */
-function unlock(directory: string, file: string, fd: number): void {
-  rmSync(file, { force: true });
-  closeSync(fd);
-  if (readdirSync(directory).length === 0) rmdirSync(directory);
-}
-
 /** Takes the lock, replacing a stale one. Throws if another supervisor holds it. */
 export function lockDirectory(directory: string): DirectoryLock {
   const file = join(directory, LOCK);
+  const isNew = !existsSync(directory);
   makeDirectory(directory);
+  const unlock = (fd: number): void => {
+    rmSync(file, { force: true });
+    closeSync(fd);
+    if (isNew) removeIfEmpty(directory);
+  };
   let wasStale = false;
   for (let attempt = 0; attempt < 3; attempt++) {
     try {
       const fd = openSync(file, 'wx');
       writeSync(fd, `${process.pid} ${startTimeOf(process.pid)}\n`);
-      return { wasStale, release: () => unlock(directory, file, fd) };
+      return { wasStale, release: () => unlock(fd) };
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code !== 'EEXIST') throw error;
     }

@@ -1,11 +1,12 @@
 /** Implements `quorate dev`: prepares the directory, starts the cluster and runs until a signal arrives. */
 
-import { resolve } from 'node:path';
+import { join, resolve } from 'node:path';
 import { createAxiosSend } from '../../client/index.js';
+import { writeSecretFile } from '../../config/secret-file.js';
 import type { LocalSecurity } from '../../config/tls/cert-directory.js';
 import { UsageError } from '../common/errors.js';
 import { info, type OutputFormat, print, warn } from '../common/output.js';
-import { CURL, exportLine, shellWord } from '../common/shell.js';
+import { CURL, exportLine, shellWord, variablePrefix } from '../common/shell.js';
 import { waitForSignal } from '../common/stop-signals.js';
 import { twoReplicaWarning } from '../render/cluster.js';
 import {
@@ -17,6 +18,9 @@ import {
   PEER_PORT_OFFSET,
   readTopology,
   refuseOutdated,
+  refuseTakeover,
+  refuseUnrelated,
+  TOKEN_HEADER_FILE,
   type Topology,
   wipe,
   writeNodeConfigs,
@@ -38,6 +42,8 @@ export interface DevOptions {
   readonly output: OutputFormat;
   /** Command line that runs this CLI: the Node executable, its flags and the script. */
   readonly program: readonly string[];
+  /** Why the nodes run without the patched LevelDB, if they do. */
+  readonly unpatchedReason: string | undefined;
 }
 
 const DEFAULTS: Topology = { nodes: 3, shards: 2, replicas: 3, port: 7001 };
@@ -69,42 +75,47 @@ interface Prepared {
 
 async function prepare(options: DevOptions, directory: string, lock: DirectoryLock): Promise<Prepared> {
   const found = options.fresh ? null : readTopology(directory);
-  // Validate the flags before --fresh deletes anything.
   const topology = found ?? newTopology(options);
-  if (options.fresh) wipe(directory);
   if (found !== null) warnIgnored(options, topology, directory);
   const httpPort = options.port ?? topology.port;
   if (httpPort !== topology.port) {
     const first = topology.port + PEER_PORT_OFFSET;
     warn(`HTTP ports now start at ${httpPort}; peer ports cannot change and still start at ${first}`);
   }
-  const secure = options.secure || isSecured(directory);
+  const secure = options.secure || (!options.fresh && isSecured(directory));
+  refuseTakeover(directory, topology, secure);
   const nodes = filesOf(directory, topology, httpPort, secure);
   const ports = nodes.flatMap((node) => [node.httpPort, node.peerPort, node.redisPort]);
   const highest = Math.max(...ports);
   if (highest > 65_535) throw new UsageError(`--port: the cluster would need port ${highest}, above 65535`);
   if (new Set(ports).size < ports.length) throw new UsageError('--port: client ports and peer ports would overlap');
   await checkPorts(ports, lock.wasStale ? STALE_LOCK_WAIT_MS : 0);
+  // After all checks, so that a command that is rejected deletes nothing.
+  if (options.fresh) wipe(directory);
   if (found === null) writeTopology(directory, topology);
   const tls = secure ? await import('../../config/tls/cert-directory.js') : undefined;
   const security = await tls?.secureLocalCluster(
     directory,
     nodes.map(({ id }) => id),
   );
+  if (security) writeSecretFile(join(directory, TOKEN_HEADER_FILE), `Authorization: Bearer ${security.access.token}\n`);
   writeNodeConfigs(nodes, topology, security?.config);
   return { topology, nodes, security };
 }
 
-/** What a shell needs in order to use a secure cluster. Refers to the token's file, so that no log holds the token. */
-function accessHints({ config }: LocalSecurity, endpoints: readonly string[]) {
+/**
+ * What a shell needs in order to use a secure cluster. The token comes from files, so that it is neither in a log nor
+ * among the arguments of a process, which every user of the machine can read.
+ */
+function accessHints(directory: string, { config }: LocalSecurity, endpoints: readonly string[]) {
   const files = { ca: config.tls.ca_file, token_file: config.auth.root_token_file };
   const [ca, token] = [shellWord(files.ca), `$(cat ${shellWord(files.token_file)})`];
   // On Windows, curl otherwise rejects a CA that has no revocation list.
   const revocation = process.platform === 'win32' ? ' --ssl-no-revoke' : '';
   return {
     files,
-    curl: `${CURL}${revocation} --cacert ${ca} -H "Authorization: Bearer ${token}"`,
-    redisFlags: ` --tls --cacert ${ca} --no-auth-warning -a "${token}"`,
+    curl: `${CURL}${revocation} --cacert ${ca} -H ${shellWord(`@${join(directory, TOKEN_HEADER_FILE)}`)}`,
+    redisCli: `${variablePrefix('REDISCLI_AUTH', token)}redis-cli --tls --cacert ${ca}`,
     lines: [
       exportLine({ QUORATE_ENDPOINTS: shellWord(endpoints.join(',')), QUORATE_CA: ca, QUORATE_TOKEN: token }),
       '',
@@ -112,11 +123,11 @@ function accessHints({ config }: LocalSecurity, endpoints: readonly string[]) {
   };
 }
 
-const OPEN_ACCESS = { files: {}, curl: CURL, redisFlags: '', lines: [] };
+const OPEN_ACCESS = { files: {}, curl: CURL, redisCli: 'redis-cli', lines: [] };
 
 function announce(options: DevOptions, directory: string, { topology, nodes, security }: Prepared): Promise<void> {
   const endpoints = nodes.map(({ url }) => url);
-  const { files, curl, redisFlags, lines } = security ? accessHints(security, endpoints) : OPEN_ACCESS;
+  const { files, curl, redisCli, lines } = security ? accessHints(directory, security, endpoints) : OPEN_ACCESS;
   const at = (i: number): string => endpoints[i % endpoints.length] ?? '';
   const curls = [
     `${curl} -X PUT ${at(0)}/v1/kv/greeting -H ${shellWord('Content-Type: text/plain')} --data-binary hello`,
@@ -131,7 +142,7 @@ function announce(options: DevOptions, directory: string, { topology, nodes, sec
     ...topology,
     ...files,
     curl: curls,
-    redis_cli: `redis-cli -p ${nodes[0]!.redisPort}${redisFlags}`,
+    redis_cli: `${redisCli} -p ${nodes[0]!.redisPort}`,
   };
   return print(options.output, result, (colors) =>
     [
@@ -152,6 +163,7 @@ function announce(options: DevOptions, directory: string, { topology, nodes, sec
 /** Resolves after a signal has stopped all nodes. Throws if the cluster fails to start. */
 export async function runDev(options: DevOptions): Promise<void> {
   const directory = resolve(options.data);
+  refuseUnrelated(directory);
   if (!options.fresh) refuseOutdated(directory);
   const lock = lockDirectory(directory);
   try {
@@ -168,6 +180,7 @@ export async function runDev(options: DevOptions): Promise<void> {
         // Use the live view: membership may have changed since bootstrap.
         const warning = twoReplicaWarning(view.shards);
         if (warning !== null) warn(warning);
+        if (options.unpatchedReason) warn(`running without checksums on data files: ${options.unpatchedReason}`);
         await announce(options, directory, prepared);
       }
       await signalled;

@@ -1,10 +1,10 @@
 /** `quorate dev`: existing data, locking, port conflicts and crashes. */
 
 import { once } from 'node:events';
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
-import { join } from 'node:path';
-import { describe, expect, test } from 'vitest';
+import { dirname, join } from 'node:path';
+import { describe, expect, onTestFinished, test } from 'vitest';
 import { alive, Dev, data, freePorts, inNode, pidsOf, until, useDevDirectory } from './dev-fixture.js';
 
 useDevDirectory();
@@ -63,13 +63,53 @@ describe('dev', () => {
   test('rejects a directory with unrelated files, even with --fresh', async () => {
     const port = await freePorts(2);
     mkdirSync(data);
-    writeFileSync(join(data, 'thesis.txt'), 'x');
+    for (const name of ['thesis.txt', 'dev.pid']) writeFileSync(join(data, name), 'x');
     for (const fresh of [true, false]) {
       const dev = new Dev({ port, nodes: 2, fresh });
       expect(await dev.exited).toBe(1);
       expect(dev.err).toMatch(/^quorate: [^\n]+\n$/);
-      expect(existsSync(join(data, 'thesis.txt'))).toBe(true);
+      expect(readdirSync(data).sort()).toEqual(['dev.pid', 'thesis.txt']);
     }
+  });
+
+  test('deletes only its own files with --fresh', async () => {
+    const port = await freePorts(3);
+    await (await Dev.start({ port })).end();
+    const others = ['notes.txt', 'backup/a', 'n1/notes.txt', 'n4/node.yaml', 'n4/data/a', 'certs/ca.key', 'root.token'];
+    for (const path of [...others, 'n1/data/sentinel'].map((name) => join(data, name))) {
+      mkdirSync(dirname(path), { recursive: true });
+      writeFileSync(path, 'x');
+    }
+    await (await Dev.start({ port, nodes: 2, fresh: true })).end();
+    expect(others.filter((name) => !existsSync(join(data, name)))).toEqual([]);
+    expect([inNode('n1', 'sentinel'), join(data, 'n3')].filter(existsSync)).toEqual([]);
+
+    // The marker no longer tells how many nodes there were.
+    writeFileSync(join(data, 'quorate-dev.json'), '{');
+    writeFileSync(inNode('n2', 'sentinel'), 'x');
+    await (await Dev.start({ port, nodes: 2, fresh: true })).end();
+    expect(existsSync(inNode('n2', 'sentinel'))).toBe(false);
+
+    for (const [options, name] of [
+      [{ nodes: 4, fresh: true }, 'n4/data'],
+      [{ secure: true }, 'root.token'],
+    ] as const) {
+      const dev = new Dev({ port, ...options });
+      expect(await dev.exited).toBe(1);
+      expect(dev.err).toContain(`${join(data, name)} was not created by quorate dev`);
+    }
+    expect(others.filter((name) => readFileSync(join(data, name), 'utf8') !== 'x')).toEqual([]);
+  });
+
+  test('deletes nothing if it cannot start', async () => {
+    const port = await freePorts(2);
+    const holder = createServer().listen(port, '127.0.0.1');
+    await once(holder, 'listening');
+    onTestFinished(() => void holder.close());
+    mkdirSync(data);
+    expect([await new Dev({ port, nodes: 2 }).exited, existsSync(data)]).toEqual([1, true]);
+    await (await Dev.start({ port: await freePorts(2), nodes: 2 })).end();
+    expect([await new Dev({ port, nodes: 2, fresh: true }).exited, pidsOf('n1').length]).toEqual([1, 1]);
   });
 
   test('reports an HTTP, peer or Redis port in use', async () => {
