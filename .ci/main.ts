@@ -45,7 +45,7 @@ const ENV = {
   ...process.env,
   PATH: `${TOOLS}/bin:${process.env['PATH']}`,
   E2E_PYTHON: `${TOOLS}/python/bin/python`,
-  // A node then fails to start instead of falling back to the published build.
+  // Development and test clusters then fail to start instead of falling back to the published build.
   QUORATE_LEVELDB: 'patched',
   ...(flags.full && {
     QUORATE_E2E_ATTACKS: 'all',
@@ -128,6 +128,7 @@ function run({ name, command: [program, ...args], testFiles, env }: Step): Outco
 const parts: readonly Part[] = flags.parts ?? (flags.full ? ALL_PARTS : GATE_PARTS);
 const wine = parts.includes('slow') ? ['--wine'] : [];
 const INSTALL: Step = { name: 'tools', command: ['.ci/install-tools', TOOLS, ...wine] };
+/** `npm ci` has compiled it already, but ignores a failure. */
 const BUILD_LEVELDB: Step = { name: 'leveldb', command: ['npm', 'run', 'build:leveldb'] };
 
 /** Runs the steps and prints a summary. Continues after a failure, unless it is in the set-up. Returns the exit code. */

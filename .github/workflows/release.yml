@@ -42,7 +42,7 @@ jobs:
     container: almalinux:8
     timeout-minutes: 20
     steps:
-      - run: dnf install -y gcc-c++ git patch
+      - run: dnf install -y gcc-c++ git
       - uses: actions/checkout@v5
         with:
           persist-credentials: false

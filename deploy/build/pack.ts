@@ -4,7 +4,7 @@
  */
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, posix, resolve } from 'node:path';
 import root from '../../package.json' with { type: 'json' };
@@ -43,6 +43,8 @@ function stageServer(): string {
   const { scripts, devDependencies, overrides, allowScripts, ...published } = root;
   writeJson(join(directory, 'package.json'), {
     ...published,
+    // Compiles the patched LevelDB on a system for which the package has no binary.
+    scripts: { postinstall: scripts.postinstall },
     files: [...root.files, 'npm-shrinkwrap.json'],
     // npm ignores the shrinkwrap when it installs a package from a file. Exact versions give such an installation at
     // least the direct dependencies that were tested.
@@ -54,7 +56,7 @@ function stageServer(): string {
     peerDependenciesMeta: { 'quorate-client': { optional: true } },
   });
   // Removes the development tools from the lock file.
-  npm(directory, 'install', '--package-lock-only');
+  npm(directory, 'install', '--package-lock-only', '--ignore-scripts');
   cpSync(join(directory, 'package-lock.json'), join(directory, 'npm-shrinkwrap.json'));
   return directory;
 }
@@ -77,9 +79,7 @@ const sbomOf = (directory: string): Sbom =>
 
 /** Adds and marks the packages that are bundled into `dist/`. To npm, most of them are development tools. */
 function withBundled(sbom: Sbom): Sbom {
-  const bundled = ['dist/kv/lib', 'dist/kv/client', 'dist/console', 'dist/leveldb']
-    .filter((path) => existsSync(join(ROOT, path)))
-    .flatMap(bundledPackages);
+  const bundled = ['dist/kv/lib', 'dist/kv/client', 'dist/console', 'dist/leveldb'].flatMap(bundledPackages);
   const properties = [{ name: 'cdx:npm:package:bundled', value: 'true' }];
   const installedOnly = sbom.components.filter((component) => !bundled.includes(component['bom-ref']));
   const marked = sbomOf(ROOT)

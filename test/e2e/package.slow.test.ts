@@ -1,14 +1,18 @@
 /** Packs Quorate and uses it from a project that has only its runtime dependencies. */
 
-import { cpSync, existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { spawnSync } from 'node:child_process';
+import { cpSync, existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { parse } from 'yaml';
 import root from '../../package.json' with { type: 'json' };
 import { rawRequest } from '../../src/kv/chaos/support/raw-http.js';
 import { RespClient } from '../../src/kv/chaos/support/resp-client.js';
+import { cleanEnvironment } from '../kv/cli/run-cli.js';
+import { Child } from '../support/child.js';
 import { needsPatchedLevelDb } from '../support/table-damage.js';
 import { LocalCluster } from './support/local-cluster.js';
+import { DEV_OFFSETS, freePortWith } from './support/ports.js';
 import { Project, ROOT } from './support/project.js';
 
 const project = new Project();
@@ -26,7 +30,7 @@ beforeAll(async () => {
 });
 afterAll(() => project.remove());
 
-test('has checksums, one version, and nothing to build', async () => {
+test('has checksums, one version, and no script but the one for LevelDB', async () => {
   const { version } = root;
   expect(await project.run('sh', '-c', 'cd release && sha256sum -c SHA256SUMS')).toBe(
     `quorate-${version}.tgz: OK\nquorate-client-${version}.tgz: OK\nquorate-${version}.cdx.json: OK`,
@@ -34,7 +38,7 @@ test('has checksums, one version, and nothing to build', async () => {
   expect(await project.run(MAIN, '--version')).toBe(version);
   expect(parse(read('deploy/helm/Chart.yaml'))).toMatchObject({ version, appVersion: version });
   expect(read('CHANGELOG.md')).toContain(`\n## ${version} - `);
-  expect(JSON.parse(read('package.json'))).not.toHaveProperty('scripts');
+  expect(JSON.parse(read('package.json')).scripts).toEqual({ postinstall: root.scripts.postinstall });
   expect(readdirSync(join(DIST, '../deploy'))).toEqual(expect.arrayContaining(['quorate@.service', 'monitoring']));
 });
 
@@ -111,14 +115,77 @@ test.for(['before', 'after'])(
   },
 );
 
-test('falls back to the published LevelDB if the patched one does not load, and says so', async (context) => {
-  needsPatchedLevelDb(context);
-  const copy = project.path('unloadable');
+/** Returns a copy of the installed package whose LevelDB binary does not load, and the path of that binary. */
+function packageForAnotherSystem(name: string): { copy: string; binary: string } {
+  const copy = project.path(name);
   cpSync(join(DIST, '..'), copy, { recursive: true });
   const binaries = join(copy, `dist/leveldb/prebuilds/${process.platform}-${process.arch}`);
-  for (const name of readdirSync(binaries)) writeFileSync(join(binaries, name), 'for another system');
-  const environment = { QUORATE_DEV_CHILD: '0', QUORATE_LEVELDB: '' };
-  const launch = (id: string) => ({ main: id === 'n2' ? join(copy, 'dist/kv/cli/main.js') : MAIN, environment });
+  const binary = join(binaries, readdirSync(binaries).find((each) => each.endsWith('.node'))!);
+  writeFileSync(binary, 'for another system');
+  return { copy, binary };
+}
+
+test('compiles LevelDB at installation only if its binary does not load, and never fails for it', (context) => {
+  needsPatchedLevelDb(context);
+  const { copy, binary } = packageForAnotherSystem('compiled');
+  const install = (CXX: string) =>
+    spawnSync('npm', ['run', '--silent', 'postinstall'], { cwd: copy, env: { ...process.env, CXX }, encoding: 'utf8' });
+  const failed = (text: string) => ({ status: 0, stderr: expect.stringContaining(text) });
+  expect(install('missing-compiler')).toMatchObject(failed(`run: node "${copy}/dist/leveldb/compile.js"`));
+  // A real compilation takes a minute. This checks the sources of the binding, and links by copying the good binary.
+  const compiler = project.path('compiler');
+  const script = `case "$*" in
+    --version) ;;
+    *' binding.cc '*) exec c++ -fsyntax-only "$@" ;;
+    *' -c '*) ;;
+    *) for output; do :; done; cp "$1" "$output" ;;
+  esac`;
+  const linking = (file: string): string => {
+    writeFileSync(compiler, script.replace('$1', file));
+    return `sh ${compiler}`;
+  };
+  expect(install(linking(compiler))).toMatchObject(failed('cannot build the patched LevelDB'));
+  const good = binary.replace(copy, join(DIST, '..'));
+  expect(install(linking(good))).toMatchObject({ status: 0, stderr: expect.stringMatching(/^compiling.*\n$/) });
+  expect(readFileSync(binary).equals(readFileSync(good))).toBe(true);
+  expect(install('missing-compiler')).toMatchObject({ status: 0, stderr: '' });
+  const shipped = spawnSync(process.execPath, [join(DIST, 'leveldb/compile.js')], { env: {}, encoding: 'utf8' });
+  expect(shipped).toMatchObject({ status: 0, stderr: '' });
+});
+
+test.for(['does not load on', 'has not been built for'])(
+  'refuses to run a node if the patched LevelDB %s this system, but runs dev',
+  async (problem, context) => {
+    needsPatchedLevelDb(context);
+    const { copy, binary } = packageForAnotherSystem(problem);
+    if (problem.includes('built')) rmSync(binary);
+    const start = (...args: string[]): Child => {
+      const env = cleanEnvironment({ QUORATE_LEVELDB: '' });
+      const child = new Child(process.execPath, [join(copy, 'dist/kv/cli/main.js'), ...args], { cwd: copy, env });
+      onTestFinished(async () => void (await child.end()));
+      return child;
+    };
+    const advice = new RegExp(`${problem} this system.*C\\+\\+ compiler.*node "${copy}/dist/leveldb/compile.js"`);
+    const port = await freePortWith(DEV_OFFSETS);
+    const listen = [`--listen-http=127.0.0.1:${port}`, `--listen-peer=127.0.0.1:${port + 100}`];
+    const node = start('node', '--id=n1', '--data-dir=data', `--join=127.0.0.1:${port + 101}`, ...listen);
+    await node.prints('LevelDB');
+    expect(node.err).toMatch(advice);
+    expect([await node.exited, existsSync(join(copy, 'data'))]).toEqual([1, false]);
+    const dev = start('dev', '--nodes=2', `--port=${port}`);
+    await dev.prints('Ctrl-C');
+    expect([dev.out, dev.err]).toEqual([expect.stringContaining('Ctrl-C'), expect.stringMatching(advice)]);
+  },
+);
+
+test('runs a node on the published LevelDB if told to, and says so', async (context) => {
+  needsPatchedLevelDb(context);
+  const { copy } = packageForAnotherSystem('unloadable');
+  const environment = { QUORATE_DEV_CHILD: '0', QUORATE_LEVELDB: 'published' };
+  const launch = (id: string) =>
+    id === 'n2'
+      ? { main: join(copy, 'dist/kv/cli/main.js'), environment }
+      : { main: MAIN, environment: { QUORATE_DEV_CHILD: '0' } };
   const cluster = await LocalCluster.start({ nodes: 2, shards: 1, launch });
   onTestFinished(() => cluster.close());
   const [patched, published] = [cluster.node('n1'), cluster.node('n2')];
@@ -127,7 +194,7 @@ test('falls back to the published LevelDB if the patched one does not load, and 
   expect(`${(await rawRequest(patched.http, '/metrics')).body}`).toMatch(/^quorate_leveldb_patched\S* 1$/m);
   expect(`${(await rawRequest(published.http, '/metrics')).body}`).toMatch(/^quorate_leveldb_patched\S* 0$/m);
   await cluster.kill(published, 'SIGTERM');
-  expect(cluster.logOf(published)).toMatch(/does not load on this system.*using the published LevelDB/);
+  expect(cluster.logOf(published)).toMatch(/is set to published.*using the published LevelDB/);
   expect(cluster.logOf(patched)).not.toContain('published');
 
   environment.QUORATE_LEVELDB = 'patched';

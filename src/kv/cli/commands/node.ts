@@ -3,13 +3,23 @@ import type { Argv } from 'yargs';
 import type { ConfigValue } from '../../config/config.js';
 import { booleanOption, type GlobalOptions } from '../args/options.js';
 import { parseDuration } from '../args/values.js';
+import { CliError } from '../common/errors.js';
 import { type Colors, print } from '../common/output.js';
 import { loadConfig, withConfigFlags } from '../node/config-flags.js';
+import { DEV_CHILD_VARIABLE } from '../node/runtime-flags.js';
 import { renderTable } from '../render/table.js';
+
+/** The published LevelDB serves damaged data as if it were intact. That is acceptable only under `dev` and `chaos`. */
+async function refuseUnverifiedStorage(): Promise<void> {
+  const { isFallback, reason } = (await import('../../storage/engine/index.js')).levelBuild();
+  if (isFallback && process.env[DEV_CHILD_VARIABLE] !== '1')
+    throw new CliError(`refusing to start without checksums on data files: ${reason}`);
+}
 
 export const nodeCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command('node', 'Run a node in the foreground', withConfigFlags, async (args) => {
     const loaded = await loadConfig(args);
+    await refuseUnverifiedStorage();
     const { runNode } = await import('../node/run-node.js');
     await runNode(loaded.config);
   });

@@ -2,7 +2,6 @@
  * Selects the build of LevelDB. The patched build verifies every block that it reads. The build that is published on
  * npm does not, but needs no compiler. Each reads the other's files. See docs/design/storage.md.
  */
-import { existsSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { Level } from 'level';
@@ -10,13 +9,21 @@ import { Level } from 'level';
 export interface LevelBuild {
   readonly name: 'patched' | 'published';
   readonly Level: typeof Level;
-  /** Why the patched build is not in use. */
+  /** Why the patched build is not in use and, after a fallback, how to get it. */
   readonly reason?: string;
+  /** True if this is the published build although nobody asked for it. Only development clusters may run like that. */
+  readonly isFallback?: boolean;
 }
 
 const load = createRequire(import.meta.url);
-/** Written by `npm run build:leveldb`. */
-const PATCHED = join(load.resolve('quorate/package.json'), '../dist/leveldb/level.cjs');
+/** Written by deploy/build/leveldb.ts. */
+const PATCHED = join(load.resolve('quorate/package.json'), '../dist/leveldb');
+
+/** Names the script by its path, which works for every kind of installation and whether or not npm may run scripts. */
+const ADVICE =
+  process.platform === 'win32'
+    ? 'it exists only for Linux and macOS, so use WSL or the container image'
+    : `to build it, install a C++ compiler such as g++, and run: node "${join(PATCHED, 'compile.js')}"`;
 
 let selected: LevelBuild | undefined;
 
@@ -35,12 +42,15 @@ function select(wanted: string | undefined): LevelBuild {
     throw new Error(`QUORATE_LEVELDB: must be patched or published, not ${JSON.stringify(wanted)}`);
   }
   try {
-    return { name: 'patched', Level: (load(PATCHED) as { Level: typeof Level }).Level };
+    return { name: 'patched', Level: (load(join(PATCHED, 'level.cjs')) as { Level: typeof Level }).Level };
   } catch (error) {
-    const reason = existsSync(PATCHED)
-      ? `the patched LevelDB does not load on this system: ${(error as Error).message.split('\n')[0]}`
-      : "the patched LevelDB has not been built; run 'npm run build:leveldb'";
+    const { code, message } = error as NodeJS.ErrnoException;
+    const problem =
+      code === 'ERR_DLOPEN_FAILED'
+        ? `does not load on this system (${message.split('\n')[0]})`
+        : 'has not been built for this system';
+    const reason = `the patched LevelDB ${problem}; ${ADVICE}`;
     if (wanted === 'patched') throw new Error(`QUORATE_LEVELDB is set to patched, but ${reason}`);
-    return { name: 'published', Level, reason };
+    return { name: 'published', Level, reason, isFallback: true };
   }
 }
