@@ -45,10 +45,10 @@ function select(wanted: string | undefined): LevelBuild {
     return { name: 'patched', Level: (load(join(PATCHED, 'level.cjs')) as { Level: typeof Level }).Level };
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
-    const problem =
-      code === 'ERR_DLOPEN_FAILED'
-        ? `does not load on this system (${message.split('\n')[0]})`
-        : 'has not been built for this system';
+    const isMissing = code === 'MODULE_NOT_FOUND' || message.startsWith('No native build');
+    const problem = isMissing
+      ? 'has not been built for this system'
+      : `does not load on this system (${message.split('\n')[0]})`;
     const reason = `the patched LevelDB ${problem}; ${ADVICE}`;
     if (wanted === 'patched') throw new Error(`QUORATE_LEVELDB is set to patched, but ${reason}`);
     return { name: 'published', Level, reason, isFallback: true };
