@@ -380,6 +380,6 @@ function* maintenanceFindings(seen: Observation, { self, clock, clusterClock, li
   );
   if (ids.length > 0) {
     const text = `the published LevelDB binding on ${listed(ids)} does not verify block checksums`;
-    yield findingOf('leveldb_unpatched', `${text}; use the container image or run 'npm run build:leveldb'`);
+    yield findingOf('leveldb_unpatched', `${text}; unset QUORATE_LEVELDB, and build the patched LevelDB`);
   }
 }
