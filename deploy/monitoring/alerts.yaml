@@ -139,6 +139,13 @@ groups:
         annotations:
           summary: "A majority depends on one host or zone, although the nodes allow a better spread."
           runbook_url: docs/runbooks/alerts.md#quoratepoorspread
+      - alert: QuorateNodesDisagree
+        expr: max by (job, namespace, code) (quorate_finding{code=~"auth_missing|auth_incomplete|duplicate_node|settings_differ"}) == 1
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "The configurations of the nodes contradict each other ({{ $labels.code }})."
+          runbook_url: docs/runbooks/alerts.md#quoratenodesdisagree
       - alert: QuorateAutomationBlocked
         expr: max by (job, namespace) (quorate_finding{code="automation_blocked"}) == 1
         for: 15m

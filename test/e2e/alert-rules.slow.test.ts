@@ -70,6 +70,7 @@ const INPUTS: Record<string, Input[]> = {
   ],
   QuorateReplicaDiverged: [['quorate_raft_diverged', 0, 1]],
   QuoratePoorSpread: finding('poor_spread'),
+  QuorateNodesDisagree: finding('auth_incomplete'),
   QuorateAutomationBlocked: finding('automation_blocked'),
   QuoratePlanStalled: [
     ['quorate_plan_state{state="running"}', 1],
