@@ -19,7 +19,7 @@ async function register(name, address) {
 async function* discover(prefix) {
   const addresses = new Map();
   let loaded = false;
-  for await (const { type, key, value } of cluster.client.watch({ prefix, initial: true })) {
+  for await (const { type, key, value } of cluster.client.watch({ prefix, initial: true, progress: false })) {
     if (type === 'put') addresses.set(`${key}`, `${value}`);
     if (type === 'delete') addresses.delete(`${key}`);
     if (type === 'reset') addresses.clear();

@@ -70,7 +70,7 @@ async function loadWithWatchers(cluster: LocalCluster, prefix: string): Promise<
 /** Returns the p99 times from sending a PUT until its event and until its response, in milliseconds. */
 async function eventLatency(endpoints: readonly string[]): Promise<[number, number]> {
   const client = new QuorateClient({ endpoints });
-  const events = client.watch({ prefix: 'bench/' });
+  const events = client.watch({ prefix: 'bench/', progress: false });
   await events.next();
   const [event, response] = [build(), build()];
   for (let i = 0, endMs = performance.now() + durationMs; performance.now() < endMs; i++) {

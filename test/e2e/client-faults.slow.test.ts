@@ -66,7 +66,7 @@ it('gives a slow consumer its whole initial state, and then the changes', async 
   const client = connect();
   // More than the client and the sockets buffer, in few keys.
   for (let i = 0; i < 40; i++) await client.put(`large/${i}`, Buffer.alloc(800_000, 'v'));
-  const watch = client.watch({ prefix: 'large/', initial: true });
+  const watch = client.watch({ prefix: 'large/', initial: true, progress: false });
   const types = [(await watch.next()).value!.type];
   await client.delete('large/0');
   // The consumer is slower than the retention of changes.
@@ -82,7 +82,7 @@ it('follows its endpoints to a restored cluster, with its watches and elections'
   await outputOf(cluster, ['backup', 'create', backup]);
   const [holder, client] = [connect(), connect()];
   await holder.election('e').campaign('old');
-  const watch = client.watch({ key: 'restored', initial: true });
+  const watch = client.watch({ key: 'restored', initial: true, progress: false });
   await Promise.all([watch.next(), watch.next()]);
   holder.close();
 

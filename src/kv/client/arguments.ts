@@ -131,3 +131,9 @@ export function checkText(name: string, value: string | undefined, allowed: RegE
   if (value === undefined || allowed.test(value)) return;
   throw clientError('invalid_argument', `the ${name} must be ${rule}, not ${JSON.stringify(value)}`);
 }
+
+/** Returns the text without the white space around it. The error does not quote it, because it may be a secret. */
+export function checkedWord(name: string, text: string): string {
+  if (typeof text === 'string' && /^[!-~]+$/.test(text.trim())) return text.trim();
+  throw new RangeError(`${name}: must be one word of visible ASCII characters`);
+}

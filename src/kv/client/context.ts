@@ -1,9 +1,20 @@
 /** Checks the client's options and wires the parts that all its methods share. */
 
 import { abortable, onAbort } from './abort.js';
-import { BOOLEAN, BYTES, checkOptions, checkType, FUNCTION, NUMBER, type OptionTypes, STRING } from './arguments.js';
+import {
+  BOOLEAN,
+  BYTES,
+  checkedWord,
+  checkOptions,
+  checkType,
+  FUNCTION,
+  NUMBER,
+  type OptionTypes,
+  STRING,
+} from './arguments.js';
 import { ClusterIdentity } from './calls/cluster-identity.js';
 import { Coalescer } from './calls/coalescer.js';
+import { Credentials } from './calls/credentials.js';
 import { Dispatcher } from './calls/dispatcher.js';
 import { KeyTurns } from './calls/key-turns.js';
 import { LeaderDirectory } from './calls/leader-directory.js';
@@ -17,6 +28,7 @@ import type { QuorateClientOptions } from './types.js';
 
 export interface ClientContext {
   readonly caller: RetryingCaller;
+  readonly credentials: Credentials;
   readonly directory: LeaderDirectory;
   readonly identity: ClusterIdentity;
   readonly session: Session;
@@ -41,8 +53,8 @@ export interface ClientContext {
 const TIMEOUT_MS_DEFAULT = 10_000;
 const CLIENT_OPTIONS: OptionTypes<QuorateClientOptions> = {
   endpoints: ['Array'],
-  ca: BYTES,
-  token: STRING,
+  ca: [...BYTES, ...FUNCTION],
+  token: [...STRING, ...FUNCTION],
   clusterId: STRING,
   followRestore: BOOLEAN,
   timeoutMs: NUMBER,
@@ -73,11 +85,6 @@ function createTransport({ send, ca }: QuorateClientOptions, closed: AbortSignal
   };
 }
 
-function checkWord(name: string, text: string | undefined): string | undefined {
-  if (text === undefined || /^[!-~]+$/.test(text.trim())) return text?.trim();
-  throw new RangeError(`${name}: must be one word of visible ASCII characters`);
-}
-
 export function createContext(options: QuorateClientOptions): ClientContext {
   checkOptions(options, CLIENT_OPTIONS);
   checkType('endpoints', options.endpoints, CLIENT_OPTIONS.endpoints);
@@ -87,8 +94,8 @@ export function createContext(options: QuorateClientOptions): ClientContext {
   if (typeof direct === 'string' && !fallback) throw new TypeError("direct: expected a boolean or 'fallback'");
   const timeoutMs = checkTimeout(options.timeoutMs ?? TIMEOUT_MS_DEFAULT);
   const endpoints = [...new Set(options.endpoints.map(checkEndpoint))];
-  const token = checkWord('token', options.token);
-  const clusterId = checkWord('clusterId', options.clusterId);
+  const credentials = new Credentials(options.token, clock);
+  const clusterId = options.clusterId === undefined ? undefined : checkedWord('clusterId', options.clusterId);
   const { followRestore: follow = clusterId === undefined } = options;
   const directory = new LeaderDirectory({
     endpoints,
@@ -108,11 +115,12 @@ export function createContext(options: QuorateClientOptions): ClientContext {
   const identity = new ClusterIdentity({ send, clock, directory, endpoints, closed, clusterId, follow, onMove });
   const needsWitnesses = follow && direct !== true && endpoints.length === 1;
   const probes = new NodeProbes({ send, clock, directory, identity });
-  const ports = { send, clock, directory, identity, probes, session, closed };
-  const dispatcher = new Dispatcher({ ...ports, token, needsWitnesses, fallback });
+  const ports = { clock, credentials, directory, identity, probes, closed };
+  const dispatcher = new Dispatcher({ ...ports, send, session, needsWitnesses, fallback });
   const sender = coalesce ? new Coalescer(dispatcher, directory, clock) : dispatcher;
   return {
-    caller: new RetryingCaller({ sender, clock, random, directory, identity, probes, closed, failFast, timeoutMs }),
+    caller: new RetryingCaller({ ...ports, sender, random, failFast, timeoutMs }),
+    credentials,
     directory,
     identity,
     session,

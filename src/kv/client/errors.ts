@@ -93,6 +93,16 @@ export const isTransient = (error: unknown): boolean =>
   error instanceof QuorateError &&
   (error.retryable || ERRORS[error.code].retryable || ERRORS[error.code].status >= 500);
 
+/**
+ * Names the node that has reported a problem, if another node might respond differently. The text often says "this
+ * node", and the client also uses nodes that the application has never named.
+ */
+export function withOrigin(problem: Problem, base: string): Problem {
+  const { code, detail } = problem;
+  const dependsOnNode = ERRORS[code].retryable || ERRORS[code].status >= 500 || code === 'unauthenticated';
+  return dependsOnNode ? { ...problem, detail: `${detail} (reported by ${base})` } : problem;
+}
+
 /** A shard that regains its majority needs up to about this long to elect a leader. */
 const ELECTION_MS = 2_000;
 

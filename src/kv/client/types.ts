@@ -7,10 +7,17 @@ import type { HttpSend } from './transport/http-send.js';
 export interface QuorateClientOptions {
   /** Base URLs of one or more nodes, such as `http://127.0.0.1:7001`. Other nodes are discovered. */
   readonly endpoints: readonly string[];
-  /** PEM certificates of the CAs to trust for `https` endpoints, instead of the public ones. Not for browsers. */
-  readonly ca?: string | Uint8Array | undefined;
-  /** The bearer token to send with every request. Surrounding white space is ignored. */
-  readonly token?: string | undefined;
+  /**
+   * PEM certificates of the CAs to trust for `https` endpoints, instead of the public ones. Not for browsers. A function
+   * is called for each new connection, so that the CA can be replaced.
+   */
+  readonly ca?: string | Uint8Array | (() => string | Uint8Array) | undefined;
+  /**
+   * The bearer token to send with every request. Surrounding white space is ignored. A function is called at the start,
+   * and again when a node rejects the token, so that the token can be rotated. Leases and locks outlive a rotation.
+   * @example token: () => readFileSync('shop.token', 'utf8')
+   */
+  readonly token?: string | (() => string) | undefined;
   /** Use only the cluster with this id. Default: the one that most endpoints belong to. */
   readonly clusterId?: string | undefined;
   /** Move to another cluster that has replaced this one at the endpoints. Default: true, unless `clusterId` is set. */

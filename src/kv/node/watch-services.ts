@@ -64,6 +64,7 @@ export class WatchServices {
       client: this.history,
       nowMs,
       progressLagMs,
+      settings: watch,
       maxWatchers,
       maxStreams,
     });

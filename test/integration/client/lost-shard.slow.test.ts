@@ -123,7 +123,7 @@ describe.each(['kill', 'isolate'] as const)('after the fault "%s" on two members
     const prefix = tagOn(cluster, healthy);
     const [locked, free] = [`${prefix}locked`, `${prefix}free`];
     await cluster.put(outsider, locked, '0');
-    const [events, others] = [locked, free].map((key) => collect(client.watch({ key })));
+    const [events, others] = [locked, free].map((key) => collect(client.watch({ key, progress: false })));
     const states = collect(client.snapshots({ prefix }));
     await cluster.until(() => [events!, others!, states].every(({ length }) => length === 1), 'first items');
     afterFirst(cluster, 'txn_lock', lose);

@@ -124,9 +124,10 @@ describe('cursors', () => {
     const watch = await open('prefix=idle');
     const first = watch.cursor;
     await cluster.put('n1', 'a', '1');
-    const { id } = await watch.next('progress');
+    // With this retention, `progress` comes four times a second.
+    for (let i = 0; i < 20; i++) await watch.next('progress');
     expect(await rejection(cluster, 'n3', `prefix=idle&cursor=${first}`)).toMatchObject(EXPIRED);
-    expect((await open(`prefix=idle&cursor=${id}`)).changes).toEqual([]);
+    expect((await open(`prefix=idle&cursor=${watch.cursor}`)).changes).toEqual([]);
   });
 
   it('rejects invalid requests and names the field', async () => {

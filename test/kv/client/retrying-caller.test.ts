@@ -44,7 +44,10 @@ async function outcome(failure: string, run: (client: ReturnType<typeof fixture>
 
 test('reports the server error rather than a final timeout', async () => {
   const { client } = fixture((_request, index) => (index === 0 ? problem(503, 'no_leader') : { hang: true }));
-  await expect(client.get('k')).rejects.toMatchObject({ code: 'no_leader', detail: 'detail of no_leader' });
+  await expect(client.get('k')).rejects.toMatchObject({
+    code: 'no_leader',
+    detail: 'detail of no_leader (reported by http://a:1)',
+  });
 });
 
 describe('after one failed attempt', () => {

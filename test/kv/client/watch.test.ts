@@ -35,9 +35,24 @@ async function follow(replies: Reply[], options: WatchOptions = {}) {
 test.each(['end', 'fail', 'hang'] as const)('resumes after the last complete event: %s', async (then) => {
   const first = stream(frame('synced', '0') + put('1') + frame('progress', '2') + put('3').slice(0, -1), then);
   expect(await follow([first, stream(frame('synced', '2') + put('3'))])).toMatchObject({
-    events: ['synced', '1=é', '3=é'],
+    events: ['synced', '1=é', 'progress', '3=é'],
     cursors: [null, '2', '3'],
   });
+});
+
+test.each([
+  [undefined, ['synced', 'progress']],
+  [true, ['synced', 'progress', 'progress', 'progress']],
+  [false, ['synced']],
+])('yields progress by default only for a newer cursor: progress %s', async (progress, events) => {
+  const text = frame('synced', '0') + frame('progress', '0') + frame('progress', '1') + frame('progress', '1');
+  expect(await follow([stream(text)], { progress })).toMatchObject({ events });
+});
+
+test('names the node that has ended a stream', async () => {
+  const ending = 'event: error\ndata: {"status":401,"code":"unauthenticated","detail":"revoked"}\n\n';
+  const { client } = fixture(() => stream(ending), { endpoints: ['http://a:1'] });
+  await expect(client.watch({ key: 'k' }).next()).rejects.toThrow('revoked (reported by http://a:1)');
 });
 
 test('throws for an outage before the first connection, and yields one stale event for a later one', async () => {
@@ -99,7 +114,7 @@ test.each([
 });
 
 test('rejects an event that has no end', { tags: 'slow' }, () => {
-  const decode = createEventDecoder();
+  const decode = createEventDecoder('http://a:1');
   const chunk = Buffer.alloc(16 * 1024 * 1024, 'x');
   const feed = () => Array.from({ length: 10 }, () => [...decode(chunk)]);
   expect([...decode(Buffer.from('data: '))]).toEqual([]);

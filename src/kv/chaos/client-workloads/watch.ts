@@ -60,7 +60,7 @@ export function watch(env: Environment): ClientWorkload {
   let [watchers, count] = [0, 0];
 
   async function startWatcher(client: QuorateClient, origin: Origin): Promise<void> {
-    const stream = client.watch({ prefix: env.prefix });
+    const stream = client.watch({ prefix: env.prefix, progress: false });
     // The first event is `synced`.
     await stream.next();
     const watcher = ++watchers;

@@ -38,7 +38,8 @@ function namesOf(flag: string, text: string): string[] {
 function connectionOf(args: GlobalOptions): chaos.Connection {
   try {
     const { endpoints, ca, token } = connectionOptions(args, process.env);
-    return { endpoints: endpoints.map((each) => each.replace(/\/+$/, '')), ca: ca?.toString(), token: token?.trim() };
+    const access = { ca: ca?.(), token: typeof token === 'function' ? token() : token?.trim() };
+    return { endpoints: endpoints.map((each) => each.replace(/\/+$/, '')), ...access };
   } catch (error) {
     // Exit code 1 would report a violation.
     throw new UsageError((error as Error).message);

@@ -1,5 +1,5 @@
 /** Classifies the way in which an attempt has ended. docs/design/routing.md has the same table. */
-import { type Problem, readProblem } from '../errors.js';
+import { type Problem, readProblem, withOrigin } from '../errors.js';
 import { type HttpResponse, NotSent, TlsFailure } from '../transport/http-send.js';
 import type { Attempt } from './call.js';
 
@@ -48,13 +48,28 @@ const ended = (ending: keyof typeof ENDINGS, problem: Problem, retryAfterMs = 0)
 });
 
 /** For a successful response that cannot be decoded. */
-export const undecodable = (problem: Problem): FailedAttempt => ended('broken', problem);
+export const undecodable = (problem: Problem, base: string): FailedAttempt =>
+  ended('broken', withOrigin(problem, base));
+
+/**
+ * For a rejected token, if the client has another one or may get one soon. The code is that of an outage: if the call
+ * reaches its deadline meanwhile, a watch, a waiting lock or a backup must not take that for a revocation.
+ */
+export const awaitingToken = (problem: Problem): FailedAttempt =>
+  ended('declined', { ...problem, code: 'unavailable', retryable: true });
 
 /** False for a response that a proxy or an unrelated server has produced. */
 export function isFromNode({ headers }: HttpResponse): boolean {
   const isEventStream = headers['content-type']?.startsWith('text/event-stream') === true;
   return isEventStream || (headers['x-quorate-epoch'] ?? headers['x-quorate-shard']) !== undefined;
 }
+
+/**
+ * True if the node belongs to no cluster, and so can serve nothing. The shard map can list the address of such a node,
+ * for example after its disk was replaced.
+ */
+export const isOutsideCluster = ({ status, headers }: HttpResponse): boolean =>
+  status === 503 && headers['x-quorate-epoch'] === '0' && headers['x-quorate-cluster'] === undefined;
 
 function retryAfterMs(response: HttpResponse): number {
   const text = response.headers['retry-after'];
@@ -126,5 +141,5 @@ export function classifyAttempt(attempt: Attempt): FailedAttempt | null {
   if (!isFromNode(response)) return classifyForeign(base, response);
   if (response.status < 300) return null;
   const problem = readProblem(response);
-  return problem === null ? classifyForeign(base, response) : classifyProblem(problem, response);
+  return problem === null ? classifyForeign(base, response) : classifyProblem(withOrigin(problem, base), response);
 }

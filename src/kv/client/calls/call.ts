@@ -21,6 +21,8 @@ export interface Call extends Pick<HttpRequest, 'method' | 'body' | 'stream'> {
   /** Omitted for a request that any node can serve. */
   readonly slot?: number | undefined;
   readonly safety: RetrySafety;
+  /** The id of the lease that the call uses. See `Credentials`. */
+  readonly lease?: string | undefined;
   /** Errors that describe the present state, so that it no longer matters whether an earlier attempt was applied. */
   readonly conclusive?: readonly ErrorCode[];
   /** Called for each failed attempt that may have been applied, or may still be. */
@@ -51,6 +53,8 @@ export interface AttemptPlan extends Pick<HttpRequest, 'timeoutMs' | 'signal'> {
   readonly base?: string | undefined;
   /** The cluster that the attempt is meant for, or null if no node has responded yet. */
   readonly cluster: string | null;
+  /** The header `Authorization`. */
+  readonly authorization: string | undefined;
   readonly connectMs: number;
   /** Determines `?timeout=`, which must be identical for all attempts with one idempotency key. */
   readonly nominalMs: number;

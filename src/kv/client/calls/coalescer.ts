@@ -120,11 +120,11 @@ export class Coalescer {
   }
 
   #enqueue(waiting: Waiting, shard = 'unknown'): void {
-    const { cluster, nominalMs, trace } = waiting.plan;
-    // Calls share a queue only if they can share a request, which has one timeout, sampling decision and parent span.
+    const { cluster, authorization, nominalMs, trace } = waiting.plan;
+    // Calls share a queue only if they can share a request, which has one token, timeout, sampling decision and parent span.
     // Reads are kept apart from writes, so that they do not wait for a disk sync.
     const parent = trace?.isSampled ? trace.headers.traceparent : trace?.isSampled;
-    const name = `${cluster} ${shard} ${waiting.call.safety} ${nominalMs} ${parent}`;
+    const name = `${cluster} ${shard} ${waiting.call.safety} ${nominalMs} ${parent} ${authorization}`;
     const queue = this.#queues.get(name) ?? { name, waiting: [], inFlight: 0, roundTripMs: 0, timer: null };
     this.#queues.set(name, queue);
     const length = queue.waiting.push(waiting);
@@ -207,9 +207,10 @@ export class Coalescer {
     const all = operations.flat();
     if (all.length === 1) return this.#sendAlone(all[0]!);
     const timeoutMs = Math.min(...all.map((waiting) => this.#remainingMs(waiting)));
-    const { cluster, trace } = all[0]!.plan;
+    const { cluster, authorization, trace } = all[0]!.plan;
     const { signal, unsubscribe } = whenAllAborted(all);
-    const plan = { avoid: null, cluster, timeoutMs, nominalMs: timeoutMs, connectMs: timeoutMs, trace, signal };
+    const times = { timeoutMs, nominalMs: timeoutMs, connectMs: timeoutMs };
+    const plan = { avoid: null, cluster, authorization, ...times, trace, signal };
     const attempt = await this.#dispatcher.attempt(batchCall(operations.map(([first]) => first!.call)), plan);
     unsubscribe();
     if (classifyAttempt(attempt)?.retry === 'never') {

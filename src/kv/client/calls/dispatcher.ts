@@ -3,9 +3,10 @@ import type { RoutingView } from '../../api/index.js';
 import { childController, ignore, sleep } from '../abort.js';
 import type { ClientClock } from '../system-ports.js';
 import { type HttpSend, TlsFailure } from '../transport/http-send.js';
-import { classifyAttempt, isFromNode } from './attempt-outcome.js';
+import { classifyAttempt, isFromNode, isOutsideCluster } from './attempt-outcome.js';
 import type { Attempt, AttemptPlan, Call } from './call.js';
 import type { ClusterIdentity } from './cluster-identity.js';
+import type { Credentials } from './credentials.js';
 import { type LeaderDirectory, SILENCE_MS } from './leader-directory.js';
 import type { NodeProbes } from './node-probes.js';
 import type { Session } from './session.js';
@@ -34,7 +35,7 @@ interface DispatcherOptions {
   readonly identity: ClusterIdentity;
   readonly probes: NodeProbes;
   readonly session: Session;
-  readonly token: string | undefined;
+  readonly credentials: Credentials;
   /**
    * Fetch the node list even without direct routing. If another cluster takes over the only endpoint, probing the other
    * nodes shows whether the original cluster still exists.
@@ -47,7 +48,6 @@ interface DispatcherOptions {
 
 export class Dispatcher {
   readonly #options: DispatcherOptions;
-  readonly #credentials: Readonly<Record<string, string>>;
   readonly #createdMs: number;
   #refreshing: Promise<void> | null = null;
   #isTrackingNodes = false;
@@ -55,7 +55,6 @@ export class Dispatcher {
   constructor(options: DispatcherOptions) {
     this.#options = options;
     this.#createdMs = options.clock.monotonicMs();
-    this.#credentials = options.token === undefined ? {} : { Authorization: `Bearer ${options.token}` };
   }
 
   /** Sends one attempt of the call. Never rejects: a failure is part of the result. */
@@ -116,11 +115,12 @@ export class Dispatcher {
   }
 
   async #exchange(call: Call, target: string, plan: Omit<AttemptPlan, 'nominalMs'>): Promise<Attempt> {
-    const { send, clock, directory, identity, session } = this.#options;
-    const { avoid, cluster, connectMs, signal, trace } = plan;
+    const { send, clock, credentials, directory, identity, session } = this.#options;
+    const { avoid, cluster, authorization, connectMs, signal, trace } = plan;
     const { method, body, stream, slot = null, waitMs = 0 } = call;
     const [timeoutMs, longPoll] = [plan.timeoutMs + waitMs, waitMs > 0];
-    const headers: Record<string, string> = { ...this.#credentials, ...call.headers, ...trace?.headers };
+    const headers: Record<string, string> = { ...call.headers, ...trace?.headers };
+    if (authorization !== undefined) headers['Authorization'] = authorization;
     if (cluster !== null) headers['X-Quorate-Cluster'] = cluster;
     const base = plan.base ?? directory.pick(slot, avoid);
     const sentMs = clock.monotonicMs();
@@ -136,7 +136,9 @@ export class Dispatcher {
         identity.survey();
         return { kind: 'misdirected', base, status, cluster: responder };
       }
-      if (isFromNode(response)) {
+      if (isOutsideCluster(response)) directory.recordFailure(base, slot, 'suspect');
+      else if (isFromNode(response)) {
+        if (status < 500 && status !== 401) credentials.recordAcceptance();
         directory.recordResponse(base, /^\d{1,15}$/.test(epoch) ? Number(epoch) : null);
         if (shard !== undefined && slot !== null) directory.setOwner(slot, shard);
         if (status === 421 || status >= 503) directory.recordFailure(base, slot, 'declined');
@@ -164,13 +166,25 @@ export class Dispatcher {
 
   /** A failure only costs extra hops, so it is not reported. */
   async #fetchView(): Promise<void> {
-    const { directory, identity, token } = this.#options;
+    const { credentials, directory, identity } = this.#options;
+    const { token } = credentials;
     // Application tokens may not read the cluster status.
     const path = token === undefined ? '/v1/cluster' : '/v1/routing';
     const timeoutMs = REFRESH_TIMEOUT_MS;
-    const plan = { avoid: null, cluster: identity.id, timeoutMs, connectMs: timeoutMs, trace: undefined };
+    const authorization = credentials.authorization();
+    const plan = {
+      avoid: null,
+      cluster: identity.id,
+      authorization,
+      timeoutMs,
+      connectMs: timeoutMs,
+      trace: undefined,
+    };
     const attempt = await this.#exchange({ method: 'GET', path, safety: 'read' }, path, plan);
-    if (attempt.kind !== 'response' || classifyAttempt(attempt) !== null) return;
+    if (attempt.kind !== 'response') return;
+    // A client that makes no calls for hours must still keep its list of nodes current after a rotation.
+    if (attempt.response.status === 401) credentials.recover(token);
+    if (classifyAttempt(attempt) !== null) return;
     try {
       directory.update(JSON.parse(attempt.response.body.toString()) as RoutingView);
     } catch {

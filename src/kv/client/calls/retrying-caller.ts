@@ -10,10 +10,18 @@ import { clusterReplaced, OutcomeUnknown, outlastsTimeout, type Problem, Quorate
 import type { ClientClock, ClientRandom } from '../system-ports.js';
 import type { CallOptions } from '../types.js';
 import { activeTrace } from './active-trace.js';
-import { classifyAttempt, type FailedAttempt, isFromNode, undecodable } from './attempt-outcome.js';
+import {
+  awaitingToken,
+  classifyAttempt,
+  type FailedAttempt,
+  isFromNode,
+  isOutsideCluster,
+  undecodable,
+} from './attempt-outcome.js';
 import { backoffMs } from './backoff.js';
 import type { Attempt, Call, CallResponse } from './call.js';
 import type { ClusterIdentity } from './cluster-identity.js';
+import type { Credentials } from './credentials.js';
 import type { Dispatcher } from './dispatcher.js';
 import type { LeaderDirectory } from './leader-directory.js';
 import type { NodeProbes } from './node-probes.js';
@@ -22,6 +30,7 @@ export interface CallerPorts {
   readonly sender: Pick<Dispatcher, 'attempt'>;
   readonly clock: ClientClock;
   readonly random: ClientRandom;
+  readonly credentials: Credentials;
   readonly directory: LeaderDirectory;
   readonly identity: ClusterIdentity;
   readonly probes: NodeProbes;
@@ -50,7 +59,7 @@ const MAX_SUSPEND_MS = 60_000;
 /** How long after its start a call can be resumed: a record's ten minutes, less a suspend and a margin for clocks. */
 const MAX_RESUME_MS = 480_000;
 
-type Decoder<T> = (response: CallResponse, base: string) => T;
+type Decoder<T> = (response: CallResponse, base: string, owner: string | undefined) => T;
 
 /** Accumulated over all attempts of one call. */
 interface CallState {
@@ -64,6 +73,8 @@ interface CallState {
   /** Aborts when the client leaves the cluster that the attempts so far were meant for. */
   moved: AbortSignal;
   avoid: string | null;
+  /** The token that owns the call's lease or idempotency record. Undefined while any token may create the record. */
+  owner: string | undefined;
   /** The first failure after which the call may have been applied. */
   uncertain: Problem | null;
   /** Reported in preference to `lastError`, because a server error explains more than a timeout. */
@@ -115,7 +126,8 @@ export class RetryingCaller {
 
   /**
    * Resolves with the decoded 2xx response.
-   * @param decode gets the response and its node. If it throws `QuorateError`, the attempt counts as failed.
+   * @param decode gets the response, its node, and the token that owns what the call has created. If it throws
+   * `QuorateError`, the attempt counts as failed.
    * @param uncertain the failure after which an earlier call may have applied this request
    * @throws QuorateError if the call was not applied
    * @throws OutcomeUnknown if a write may have been applied
@@ -128,7 +140,7 @@ export class RetryingCaller {
     decode: Decoder<T>,
     uncertain: Problem | null = null,
   ): Promise<T> {
-    const { clock, directory, identity, sender, closed } = this.#ports;
+    const { clock, credentials, directory, identity, sender, closed } = this.#ports;
     let call = original;
     checkTimeout(timeoutMs);
     signal?.throwIfAborted();
@@ -144,6 +156,7 @@ export class RetryingCaller {
       attemptMs,
       moved: identity.moved,
       avoid: call.avoid ?? null,
+      owner: credentials.ownerOf(call),
       uncertain,
       lastServerError: null,
       lastError: null,
@@ -165,7 +178,10 @@ export class RetryingCaller {
       // An attempt may get all the remaining time, but connecting stays limited so that other nodes can be tried.
       const useAllTime =
         call.safety === 'once' || (call.longRunning === true && (state.timeouts > 0 || state.lastServerError !== null));
+      const { token } = credentials;
+      const owner = state.owner ?? token;
       const plan = {
+        authorization: credentials.authorization(owner),
         avoid: state.avoid,
         base,
         cluster: identity.id,
@@ -175,19 +191,31 @@ export class RetryingCaller {
         timeoutMs: useAllTime ? remainingMs : Math.min(remainingMs, attemptMs * scale),
         connectMs: Math.min(remainingMs, shareMs * scale),
       };
-      const attempt = await abortable(sender.attempt(call, plan), signal);
+      let attempt: Attempt;
+      try {
+        attempt = await abortable(sender.attempt(call, plan), signal);
+      } catch (reason) {
+        credentials.rememberWrite(call, owner);
+        throw reason;
+      }
       const tookMs = clock.monotonicMs() - (state.deadlineMs - remainingMs);
       if (attempt.kind !== 'failure') state.slowestMs = Math.max(state.slowestMs, tookMs);
       else if (tookMs >= TIMED_OUT_FRACTION * shareMs * scale) state.timeouts++;
       let failure = classifyAttempt(attempt);
       if (failure === null) {
         if (attempt.kind !== 'response') throw new Error('invariant: a successful attempt has a response');
+        if (call.lease !== undefined) credentials.rememberLease(call.lease, owner);
         try {
-          return decode(attempt.response, attempt.base);
+          return decode(attempt.response, attempt.base, owner);
         } catch (error) {
           if (!(error instanceof QuorateError)) throw error;
-          failure = undecodable(error.problem);
+          failure = undecodable(error.problem, attempt.base);
         }
+      }
+      if (failure.problem.code === 'unauthenticated') failure = this.#recoverToken(failure, token);
+      if (failure.maybeApplied && call.safety === 'keyed') {
+        state.owner = owner;
+        credentials.rememberWrite(call, owner);
       }
       const delayMs = this.#retryDelay(call, state, attempt, failure);
       if (outlastsTimeout(failure.problem, timeoutMs)) state.lost ??= { problem: failure.problem, tried: new Set() };
@@ -217,6 +245,14 @@ export class RetryingCaller {
     const options = { timeoutMs: Math.min(checkTimeout(timeoutMs), checkTimeLeft()), signal };
     // Check again afterwards: a request that was held up until the record expired conflicts with its own first attempt.
     return this.call(call, options, state.decode, state.uncertain).finally(checkTimeLeft);
+  }
+
+  /** Makes the rejection of `token` temporary, if the client has another token or may get one soon. */
+  #recoverToken(rejection: FailedAttempt, token: string | undefined): FailedAttempt {
+    const { kind, failure } = this.#ports.credentials.recover(token);
+    const detail = failure === undefined ? rejection.problem.detail : `${rejection.problem.detail}; ${failure}`;
+    const problem = { ...rejection.problem, detail };
+    return kind === 'final' ? { ...rejection, problem } : awaitingToken(problem);
   }
 
   /** Returns the next node to try for a lost shard. Throws the report of the loss if no node is left. */
@@ -302,14 +338,19 @@ export class RetryingCaller {
     }
     state.attempts++;
     state.avoid = attempt.base;
-    state.lastError = problem;
+    // A node outside the cluster could never have served the call, so any other failure explains more.
+    const isOutsider = attempt.kind === 'response' && isOutsideCluster(attempt.response);
+    const reported = isOutsider ? (state.lastError ?? problem) : problem;
+    state.lastError = reported;
     if (retry === 'never') {
       const replayed = call.safety === 'keyed' && REPLAYED_ERRORS.has(problem.code);
       throw replayed || call.conclusive?.includes(problem.code)
         ? new QuorateError(problem)
         : this.#finalError(call, state, problem);
     }
-    if (attempt.kind === 'response') state.lastServerError = problem;
+    // A token that is rejected during a rotation does not explain why later attempts fail.
+    const isRotating = problem.status === 401 && retry === 'deadline';
+    if (attempt.kind === 'response' && !isOutsider && !isRotating) state.lastServerError = problem;
     if (maybeApplied && call.safety !== 'read') state.uncertain ??= problem;
     if (maybeApplied) call.onUncertain?.();
     this.#checkOpen(call, state);
@@ -333,7 +374,7 @@ export class RetryingCaller {
     // Ignore a proxy's Retry-After while other addresses are untried, because its rate limit does not cover them.
     const hasAlternative =
       attempt.kind === 'response' && !isFromNode(attempt.response) && state.attempts < directory.size;
-    return this.#backoff(call, state, problem, hasAlternative ? 0 : failure.retryAfterMs);
+    return this.#backoff(call, state, reported, hasAlternative ? 0 : failure.retryAfterMs);
   }
 
   /** Exponential backoff with jitter, at least `retryAfterMs`. Throws if the deadline comes first. */

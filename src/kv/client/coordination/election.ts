@@ -49,7 +49,8 @@ export class Election {
   observe(options: StreamOptions = {}): AsyncGenerator<string | null, void, void> {
     checkOptions(options, STREAM_OPTIONS);
     const { timeoutMs, signal } = options;
-    const watch = new Watch(this.#context, this.#client, { timeoutMs, signal, key: this.#key, initial: true });
+    const watchOptions = { timeoutMs, signal, key: this.#key, initial: true, progress: false };
+    const watch = new Watch(this.#context, this.#client, watchOptions);
     return watch.endWith(this.#leaders(watch, options));
   }
 

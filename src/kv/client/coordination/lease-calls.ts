@@ -77,10 +77,12 @@ function lockTarget(name: Buffer, ...query: string[]): Pick<Call, 'path' | 'quer
 /** Sends lease and lock requests. Callers must have validated the arguments. */
 export class LeaseCalls {
   readonly #caller: ClientContext['caller'];
+  readonly #credentials: ClientContext['credentials'];
   readonly #newId: ClientContext['newId'];
 
-  constructor({ caller, newId }: ClientContext) {
+  constructor({ caller, credentials, newId }: ClientContext) {
     this.#caller = caller;
+    this.#credentials = credentials;
     this.#newId = newId;
   }
 
@@ -92,17 +94,22 @@ export class LeaseCalls {
     const place = near && { query: [`near=${encodeBytes(near)}`], slot: slotOfKey(near) };
     const body = jsonBody({ ttl: formatDuration(ttlMs) });
     const call: Call = { method: 'POST', path: '/v1/leases', ...place, ...body, safety: 'read' };
-    return this.#caller.call(call, options, (response) => grantOf(readView<LeaseJson>(response, 'id').id));
+    return this.#caller.call(call, options, (response, _, owner) => {
+      const { id } = readView<LeaseJson>(response, 'id');
+      this.#credentials.rememberLease(id, owner);
+      return grantOf(id);
+    });
   }
 
   /** Retried like a read, because a holder must treat a renewal with an unknown outcome as failed anyway. */
   renew(id: string, options: CallOptions): Promise<LeaseGrant> {
-    const call: Call = { method: 'POST', path: `/v1/leases/${id}/renew`, safety: 'read' };
+    const call: Call = { method: 'POST', path: `/v1/leases/${id}/renew`, lease: id, safety: 'read' };
     return this.#caller.call(call, options, () => grantOf(id));
   }
 
   inspect(id: string, options: CallOptions): Promise<LeaseInfo | null> {
-    const info = this.#caller.call({ method: 'GET', path: `/v1/leases/${id}`, safety: 'read' }, options, (response) => {
+    const call: Call = { method: 'GET', path: `/v1/leases/${id}`, lease: id, safety: 'read' };
+    const info = this.#caller.call(call, options, (response) => {
       const { expires_in: expiresInMs, keys, key_encoding: encoding } = readView<LeaseJson>(response, 'keys');
       return { ...grantOf(id), expiresInMs, keys: keys.map((key) => Buffer.from(key, encoding)) };
     });
@@ -114,11 +121,16 @@ export class LeaseCalls {
     const call: Call = {
       method: 'DELETE',
       path: `/v1/leases/${id}`,
+      lease: id,
       safety: 'repeatable',
       conclusive: ['lease_not_found'],
     };
-    const revoked = this.#caller.call(call, options, () => true);
-    return (await orNullOn('lease_not_found', revoked)) !== null;
+    const revoked = await orNullOn(
+      'lease_not_found',
+      this.#caller.call(call, options, () => true),
+    );
+    this.#credentials.forgetLease(id);
+    return revoked !== null;
   }
 
   /** Returns the fencing token, or null if another lease holds the lock. Throws `conflict` for the name of a record. */
@@ -129,6 +141,7 @@ export class LeaseCalls {
       method: 'POST',
       ...lockTarget(name, `lease=${lease}`, `keep_place=${keepPlace}`, ...wait),
       ...jsonBody({ holder, sequence }),
+      lease,
       safety: 'repeatable',
       conclusive: ['lock_held', 'lease_not_found'],
       waitMs,
@@ -148,7 +161,7 @@ export class LeaseCalls {
   async release({ name, lease, token, onUncertain }: Release, options: CallOptions): Promise<boolean> {
     const target = lockTarget(name, `lease=${lease}`, `token=${token}`);
     const headers = { 'Idempotency-Key': this.#newId() };
-    const call: Call = { method: 'DELETE', ...target, headers, safety: 'repeatable', onUncertain };
+    const call: Call = { method: 'DELETE', ...target, headers, lease, safety: 'repeatable', onUncertain };
     const released = this.#caller.call(call, options, (response) => readView<{ released: boolean }>(response).released);
     return (await orNullOn('lease_not_found', orNullOn('lock_not_found', released))) === true;
   }

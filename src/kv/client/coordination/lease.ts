@@ -5,7 +5,7 @@ import { type TtlOptions, ttlMsOf } from '../arguments.js';
 import { backoffMs } from '../calls/backoff.js';
 import { MAX_TIMEOUT_MS } from '../calls/retrying-caller.js';
 import type { ClientContext } from '../context.js';
-import { clientError, hasCode, LeaseLost } from '../errors.js';
+import { clientError, hasCode, LeaseLost, QuorateError } from '../errors.js';
 import type { ClientClock, ClientTimer } from '../system-ports.js';
 import type { CallOptions } from '../types.js';
 import { LeaseCalls, type LeaseGrant } from './lease-calls.js';
@@ -115,7 +115,10 @@ export class KeptLease implements Lease {
   }
 
   get held(): boolean {
-    if (!this.isCurrent) this.lose('it was not renewed in time');
+    if (!this.isCurrent) {
+      const cause = this.#renewalError instanceof QuorateError ? `: ${this.#renewalError.detail}` : '';
+      this.lose(`it was not renewed in time${cause}`);
+    }
     return !this.signal.aborted;
   }
 

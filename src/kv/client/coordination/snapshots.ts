@@ -59,7 +59,7 @@ export class Snapshots {
     this.#options = { timeoutMs, signal };
     this.#onStale = onStale;
     this.#prefix = keyBytes(prefix, 'prefix');
-    this.#watch = new Watch(context, client, { prefix, timeoutMs, signal }, true);
+    this.#watch = new Watch(context, client, { prefix, timeoutMs, signal, progress: false }, true);
   }
 
   /** Ends when the client is closed. Throws the signal's reason when it aborts. */

@@ -79,7 +79,8 @@ export async function sendTxn(
   if (idempotencyKey !== undefined) headers['Idempotency-Key'] = idempotencyKey;
   const safety = !writes ? 'read' : idempotencyKey === undefined ? 'once' : 'keyed';
   const bound = [txn.compare ?? []].flat().some((test) => 'revision' in Object(test));
-  const call: Call = { method: 'POST', path: '/v1/txn', headers, body, slot, safety, bound };
+  const lease = ops.map((operation) => (operation?.op === 'put' ? operation.lease : undefined)).find(Boolean);
+  const call: Call = { method: 'POST', path: '/v1/txn', headers, body, slot, lease, safety, bound };
   return context.caller.call(call, options, (response) => readView<TxnResultJson>(response, 'results'));
 }
 

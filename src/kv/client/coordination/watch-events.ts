@@ -1,6 +1,6 @@
 /** Decodes the server-sent events of a watch. */
 import { createParser, type EventSourceMessage } from 'eventsource-parser';
-import { QuorateError, readProblem } from '../errors.js';
+import { QuorateError, readProblem, withOrigin } from '../errors.js';
 import { malformed, parseFields, readItem, readRemoval } from '../responses.js';
 import { MAX_RESPONSE_BYTES } from '../transport/http-send.js';
 import type { ListedKey } from '../types.js';
@@ -17,11 +17,11 @@ export type WatchEvent<T = Buffer | null> = {
   | { readonly type: 'stale'; readonly error: QuorateError }
   /** Discard the state built from earlier events: the initial keys follow again. */
   | { readonly type: 'reset' }
-  /** Only the cursor has advanced. */
+  /** No watched key has changed, but there is a newer cursor to save. */
   | { readonly type: 'progress' }
 );
 
-function decode({ event: type, id: cursor = '', data }: EventSourceMessage): WatchEvent[] {
+function decode({ event: type, id: cursor = '', data }: EventSourceMessage, base: string): WatchEvent[] {
   switch (type) {
     case 'put':
       return [{ type, ...readItem(parseFields(data)), cursor }];
@@ -38,15 +38,15 @@ function decode({ event: type, id: cursor = '', data }: EventSourceMessage): Wat
         headers: {},
         body: Buffer.from(data),
       });
-      throw problem === null ? malformed(data) : new QuorateError(problem);
+      throw problem === null ? malformed(data) : new QuorateError(withOrigin(problem, base));
     }
     default:
       return [];
   }
 }
 
-/** Returns a function that takes the next chunk of one stream and returns the events that it completes. */
-export function createEventDecoder(): (chunk: Uint8Array) => Iterable<WatchEvent> {
+/** Returns a function that takes the next chunk of a stream from `base`, and returns the events that it completes. */
+export function createEventDecoder(base: string): (chunk: Uint8Array) => Iterable<WatchEvent> {
   const text = new TextDecoder();
   const messages: EventSourceMessage[] = [];
   const parser = createParser({
@@ -58,6 +58,6 @@ export function createEventDecoder(): (chunk: Uint8Array) => Iterable<WatchEvent
   });
   return function* (chunk) {
     parser.feed(text.decode(chunk, { stream: true }));
-    for (const message of messages.splice(0)) yield* decode(message);
+    for (const message of messages.splice(0)) yield* decode(message, base);
   };
 }

@@ -32,7 +32,10 @@ export interface WatchOptions extends CallOptions {
   readonly initial?: boolean | undefined;
   /** Resume after the event that had this cursor. */
   readonly cursor?: string | null | undefined;
-  /** Also yield `progress` events, which keep a saved cursor from expiring. */
+  /**
+   * By default, `progress` is yielded when other keys have changed, because the last cursor would otherwise expire. With
+   * true, it is yielded every few seconds in any case. With false, it is never yielded.
+   */
   readonly progress?: boolean | undefined;
 }
 
@@ -80,6 +83,8 @@ export class Watch {
   readonly #abandoned = new AbortController();
   /** Empty before the first event, and after the cursor has expired. */
   #cursor: string;
+  /** The cursor of the last event that the consumer has received. */
+  #yieldedCursor = '';
   /** Whether the watch starts over with the current keys. A change of cluster turns this on. */
   #sendsState: boolean;
   /** The node of the last connection. It may have ended the stream because it is cut off, so the next one avoids it. */
@@ -147,7 +152,9 @@ export class Watch {
         for await (const event of this.#connection(stop.signal, firstDeadlineMs)) {
           stop.signal.throwIfAborted();
           if (event.type !== 'synced' && event.type !== 'reset' && event.type !== 'stale') failures = 0;
-          if (this.#advance(event)) yield event;
+          if (!this.#advance(event)) continue;
+          this.#yieldedCursor = event.cursor;
+          yield event;
         }
         await sleep(clock, backoffMs(failures, random), stop.signal);
       }
@@ -163,7 +170,7 @@ export class Watch {
   #advance({ type, cursor }: WatchEvent): boolean {
     const phase = this.#phase;
     this.#cursor = cursor;
-    if (type === 'progress') return this.#options.progress === true;
+    if (type === 'progress') return this.#options.progress ?? (phase === 'synced' && cursor !== this.#yieldedCursor);
     if (type === 'stale') {
       const isNew = !this.#isStale;
       this.#isStale = true;
@@ -181,7 +188,7 @@ export class Watch {
 
   /** Yields the events of one connection. Returns if the watch should reconnect. */
   async *#connection(signal: AbortSignal, firstDeadlineMs: number): AsyncGenerator<WatchEvent> {
-    const { clock, directory, identity } = this.#context;
+    const { clock, credentials, directory, identity } = this.#context;
     const connection = childController(signal);
     let isOpen = false;
     let failure: QuorateError;
@@ -192,7 +199,7 @@ export class Watch {
       const unsubscribe = onAbort(moved, () => connection.abort());
       onAbort(connection.signal, unsubscribe);
       if (this.#cursor === '') yield { type: 'reset', cursor: '' };
-      const decode = createEventDecoder();
+      const decode = createEventDecoder(base);
       let hasEvents = false;
       for (let chunk = await chunks.next(); chunk; chunk = await chunks.next()) {
         this.#everConnected = true;
@@ -216,6 +223,8 @@ export class Watch {
         this.#sendsState = !this.#isTrigger;
         return;
       }
+      // A node ends the stream when its token is withdrawn. The next connection finds out whether there is a new one.
+      if (isOpen && credentials.isReplaceable && hasCode(error, 'unauthenticated')) return;
       // Errors before the first event are not retried, or a wrong endpoint would look like a watch without changes.
       if (!this.#everConnected || !isTransient(error)) throw error;
       failure = error as QuorateError;

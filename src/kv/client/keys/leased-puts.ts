@@ -126,7 +126,16 @@ export class LeasedPuts {
   #transact(group: readonly Put[], timeoutMs: number): Promise<PutResult[]> {
     const { headers, body } = jsonBody({ success: group.map(({ operation }) => operationJson(operation)) });
     headers['Idempotency-Key'] = this.#context.newId();
-    const call: Call = { method: 'POST', path: '/v1/txn', headers, body, slot: group[0]!.slot, safety: 'keyed' };
+    const { slot, operation } = group[0]!;
+    const call: Call = {
+      method: 'POST',
+      path: '/v1/txn',
+      headers,
+      body,
+      slot,
+      lease: operation.lease,
+      safety: 'keyed',
+    };
     return this.#context.caller.call(call, { timeoutMs }, (response) =>
       readResults(response, group.length).map((result) => readResult('put', result) as PutResult),
     );

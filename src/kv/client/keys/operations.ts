@@ -185,11 +185,11 @@ export function writeCall(context: ClientContext, operation: Operation, options:
   const bound = ifMatch !== undefined && ifMatch !== '*';
   if (idempotencyKey === undefined) {
     // Only a revision makes a retry safe: "exists" and "does not exist" can become true again.
-    return { method, path, query, headers, body: value, slot, bound, safety: bound ? 'guarded' : 'once' };
+    return { method, path, query, headers, body: value, slot, lease, bound, safety: bound ? 'guarded' : 'once' };
   }
   headers['Idempotency-Key'] = idempotencyKey;
   const guards = { if_match: ifMatch, if_none_match: ifNoneMatch, idempotency_key: idempotencyKey };
   // A put with a lease is a transaction that waits for others of that lease, and would hold up a whole batch.
   const toOp = lease === undefined ? () => Object.assign(operationJson(operation), guards) : undefined;
-  return { method, path, query, headers, body: value, slot, bound, safety: 'keyed', toOp };
+  return { method, path, query, headers, body: value, slot, lease, bound, safety: 'keyed', toOp };
 }

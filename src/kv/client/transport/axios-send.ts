@@ -3,6 +3,7 @@
 import axios, { type AxiosResponse } from 'axios';
 import { onAbort } from '../abort.js';
 import { toBuffer } from '../arguments.js';
+import type { QuorateClientOptions } from '../types.js';
 import { type HttpResponse, type HttpSend, MAX_RESPONSE_BYTES, NotSent, TlsFailure } from './http-send.js';
 import { createPlatform } from './node.js';
 
@@ -42,8 +43,8 @@ function toError(error: unknown, waitedMs: number, maybeSent: boolean): Error {
 }
 
 /** @param ca PEM certificates of the CAs to trust instead of the public ones */
-export function createAxiosSend(ca?: string | Uint8Array): AxiosSend {
-  const platform = createPlatform(ca && toBuffer(ca).toString());
+export function createAxiosSend(ca?: QuorateClientOptions['ca']): AxiosSend {
+  const platform = createPlatform(ca);
   const instance = axios.create({
     ...platform.defaults,
     // The retry loop interprets status codes.
@@ -57,6 +58,9 @@ export function createAxiosSend(ca?: string | Uint8Array): AxiosSend {
     const closed = closing.signal;
     const { method, url, body, timeoutMs, connectMs = timeoutMs, signal, stream = false } = request;
     let connected = false;
+    const onConnect = (): void => {
+      connected = true;
+    };
     let streaming = false;
     const abort = new AbortController();
     const unsubscribe = onAbort(signal, () => abort.abort());
@@ -76,9 +80,7 @@ export function createAxiosSend(ca?: string | Uint8Array): AxiosSend {
         // Counts decompressed bytes. A watch has no end, so its decoder limits each event instead.
         maxContentLength: stream ? -1 : MAX_RESPONSE_BYTES,
         signal: abort.signal,
-        ...platform.configure(request, () => {
-          connected = true;
-        }),
+        ...platform.configure(request, onConnect, abort.signal),
       });
       const { status, data } = response;
       const headers = headersOf(response);

@@ -1,5 +1,6 @@
 /** Configures axios for Node.js, with keep-alive connections. The browser build replaces this module. */
 import {
+  type AgentOptions,
   type ClientRequest,
   Agent as HttpAgent,
   type IncomingMessage,
@@ -8,8 +9,11 @@ import {
 } from 'node:http';
 import { Agent as HttpsAgent, request as requestHttps } from 'node:https';
 import type { Socket } from 'node:net';
-import { createSecureContext, TLSSocket } from 'node:tls';
+import { type SecureContext, TLSSocket } from 'node:tls';
+import type { QuorateClientOptions } from '../types.js';
+import { IdleConnections } from './idle-connections.js';
 import type { Platform } from './platform.js';
+import { followTrust } from './trust.js';
 
 /**
  * Reports when a request has a connection. An error code cannot tell whether it had one: Linux also reports
@@ -30,19 +34,34 @@ const explainTlsError: Platform['explainTlsError'] = ({ message, request }) => {
   return untrusted ? `the server's certificate is not trusted: ${message.split(';')[0]}` : null;
 };
 
-export function createPlatform(ca: string | undefined): Platform {
-  if (ca?.includes('CERTIFICATE-----') === false) {
-    throw new RangeError('ca: must be the contents of a PEM certificate file');
+/** Takes the CAs anew for each connection. Given `ca` itself, an agent would parse it each time, and hash it per request. */
+class TrustingAgent extends HttpsAgent {
+  readonly #trust: () => SecureContext | undefined;
+
+  constructor(options: AgentOptions, trust: () => SecureContext | undefined) {
+    super(options);
+    this.#trust = trust;
   }
-  // Given `ca` itself, an agent would parse it for every connection and hash it for every request.
-  const trust = ca === undefined ? {} : { secureContext: createSecureContext({ ca }) };
-  const pool = { keepAlive: true, maxSockets: 256 };
-  const pooled = { httpAgent: new HttpAgent(pool), httpsAgent: new HttpsAgent({ ...pool, ...trust }) };
+
+  override createConnection(...[options, callback]: Parameters<HttpsAgent['createConnection']>) {
+    const trusting = { ...options, secureContext: this.#trust() };
+    return super.createConnection(trusting, callback);
+  }
+}
+
+export function createPlatform(ca: QuorateClientOptions['ca']): Platform {
+  const trust = followTrust(ca);
+  const agentsWith = (options: AgentOptions) => ({
+    httpAgent: new HttpAgent(options),
+    httpsAgent: new TrustingAgent(options, trust),
+  });
+  const pooled = agentsWith({ keepAlive: true, maxSockets: 256 });
   // Streams stay open, so they would exhaust the pool.
-  const unpooled = { httpAgent: new HttpAgent(), httpsAgent: new HttpsAgent(trust) };
+  const unpooled = agentsWith({});
   // Long polls would exhaust the pool too. They get keep-alive agents, because a lock waiter repeats its poll.
-  const reuse = { keepAlive: true };
-  const polling = { httpAgent: new HttpAgent(reuse), httpsAgent: new HttpsAgent({ ...reuse, ...trust }) };
+  const polling = agentsWith({ keepAlive: true });
+  const agents: HttpAgent[] = [pooled, unpooled, polling].flatMap(Object.values);
+  const idle = new IdleConnections(agents);
   return {
     defaults: {
       adapter: 'http',
@@ -53,11 +72,13 @@ export function createPlatform(ca: string | undefined): Platform {
       // Ignore HTTP_PROXY.
       proxy: false,
     },
-    configure: ({ stream, longPoll }, onConnect) => ({
+    configure: ({ stream, longPoll }, onConnect, abandoned) => ({
       ...(stream ? unpooled : longPoll ? polling : pooled),
       transport: {
         request(options: RequestOptions, onResponse: (response: IncomingMessage) => void): ClientRequest {
+          idle.closeOld();
           const request = (options.protocol === 'https:' ? requestHttps : requestHttp)(options, onResponse);
+          idle.track(request, abandoned);
           return request.once('socket', (socket) => watchSocket(socket, onConnect));
         },
       },
@@ -66,7 +87,7 @@ export function createPlatform(ca: string | undefined): Platform {
     // A stream that is aborted before it is read must not raise an unhandled error.
     chunksOf: (body) => (body as IncomingMessage).on('error', () => {}),
     close() {
-      for (const agent of [pooled, unpooled, polling].flatMap(Object.values)) agent.destroy();
+      for (const agent of agents) agent.destroy();
     },
   };
 }

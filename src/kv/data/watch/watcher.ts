@@ -9,11 +9,14 @@ import { Deadline } from '../../cluster/rpc/deadline.js';
 import { ChangeMerger, type KeyEvent } from './change-merger.js';
 import { EventQueue } from './event-queue.js';
 import type { ShardSample } from './history-client.js';
+import type { RetentionSettings } from './retention.js';
 import type { ShardFeeds } from './shard-feed.js';
 import { StartLease } from './start-lease.js';
 import { type StartOptions, type StartPoint, startAtCursor, startNow } from './start-point.js';
 
-const PROGRESS_MS = 5_000;
+const PROGRESS_MS = { min: 250, max: 5_000 } as const;
+/** With a short retention, `progress` comes sooner. The last cursor would otherwise expire before the next one is sent. */
+const PROGRESS_PER_RETENTION = 4;
 const PROGRESS_RETRY_MS = 500;
 /** The memory for reading one shard. */
 const READER_BYTES = 1_024;
@@ -28,6 +31,7 @@ export interface WatcherOptions extends StartOptions {
   readonly turnBudget: TurnBudget;
   /** How far a replica may be behind for its pages to justify `progress`. */
   readonly progressLagMs: number;
+  readonly settings: Pick<RetentionSettings, 'retentionMs'>;
   /** The cluster's Unix time. */
   readonly nowMs: () => number;
   readonly onClose: (watcher: Watcher) => void;
@@ -204,7 +208,12 @@ export class Watcher implements WatchStream {
     return page.next && Buffer.from(page.next);
   }
 
-  #scheduleProgress(delayMs = PROGRESS_MS): void {
+  get #progressMs(): number {
+    const shareMs = this.#options.settings.retentionMs / PROGRESS_PER_RETENTION;
+    return Math.max(PROGRESS_MS.min, Math.min(PROGRESS_MS.max, shareMs));
+  }
+
+  #scheduleProgress(delayMs = this.#progressMs): void {
     const { clock, progressLagMs } = this.#options;
     this.#progressTimer = clock.after(delayMs, () => {
       // A client takes `progress` to mean that it has missed nothing, which only a current replica can confirm.

@@ -6,7 +6,11 @@
  */
 import { connect, isIP, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { connect as connectTls, createSecureContext, type SecureContext } from 'node:tls';
+import { connect as connectTls, type SecureContext } from 'node:tls';
+import { Credentials } from '../../client/calls/credentials.js';
+import type { QuorateClientOptions } from '../../client/index.js';
+import { systemClock } from '../../client/system-ports.js';
+import { followTrust } from '../../client/transport/trust.js';
 
 export interface BenchRequest {
   readonly method: 'GET' | 'PUT' | 'POST';
@@ -18,10 +22,7 @@ export interface BenchRequest {
   readonly body?: string;
 }
 
-export interface PoolOptions {
-  readonly endpoints: readonly string[];
-  readonly ca?: string | Uint8Array | undefined;
-  readonly token?: string | undefined;
+export interface PoolOptions extends Pick<QuorateClientOptions, 'endpoints' | 'ca' | 'token'> {
   readonly clusterId: string | null;
   readonly timeoutMs: number;
   /** The most requests that the caller has in flight. */
@@ -110,8 +111,9 @@ class Connection {
 export class HttpPool {
   readonly #options: PoolOptions;
   readonly #endpoints: readonly Endpoint[];
-  readonly #secureContext: SecureContext | undefined;
-  readonly #headers: string;
+  readonly #trust: () => SecureContext | undefined;
+  readonly #credentials: Credentials;
+  readonly #clusterHeader: string;
   #turn = 0;
 
   constructor(options: PoolOptions) {
@@ -124,15 +126,15 @@ export class HttpPool {
       avoidUntilMs: 0,
       wasUnreachable: false,
     }));
-    this.#secureContext = ca === undefined ? undefined : createSecureContext({ ca: Buffer.from(ca) });
-    this.#headers =
-      (token === undefined ? '' : `Authorization: Bearer ${token.trim()}\r\n`) +
-      (clusterId === null ? '' : `X-Quorate-Cluster: ${clusterId}\r\n`);
+    this.#trust = followTrust(ca);
+    this.#credentials = new Credentials(token, systemClock);
+    this.#clusterHeader = clusterId === null ? '' : `X-Quorate-Cluster: ${clusterId}\r\n`;
   }
 
   /**
    * Sends a request at most once, and resolves with the start of the response's body. If an endpoint accepts no
-   * connection, nothing has been sent, so the others are tried until the timeout.
+   * connection, nothing has been sent, so the others are tried until the timeout. A request is also sent again if its
+   * token was rejected and has been replaced.
    * @throws Error if the status is not 2xx, the connection breaks or the timeout passes
    */
   async send({ method, path, headers = '', body = '' }: BenchRequest): Promise<string> {
@@ -147,18 +149,22 @@ export class HttpPool {
       endpoint.inFlight++;
       try {
         if (connection === undefined) {
-          connection = new Connection(url, this.#secureContext);
+          connection = new Connection(url, this.#trust());
           await connection.exchange(null, Math.min(CONNECT_TIMEOUT_MS, deadlineMs - performance.now()));
         }
         isSent = true;
         const target = `${url.pathname.replace(/\/+$/, '')}${path}?timeout=${Math.min(timeoutMs, MAX_SERVER_TIMEOUT_MS)}ms`;
         const length = method === 'GET' ? '' : `Content-Length: ${body.length}\r\n`;
-        const request = `${method} ${target} HTTP/1.1\r\nHost: ${url.host}\r\n${this.#headers}${headers}${length}\r\n${body}`;
+        const { token } = this.#credentials;
+        const access =
+          token === undefined ? this.#clusterHeader : `Authorization: Bearer ${token}\r\n${this.#clusterHeader}`;
+        const request = `${method} ${target} HTTP/1.1\r\nHost: ${url.host}\r\n${access}${headers}${length}\r\n${body}`;
         const response = await connection.exchange(request, Math.max(1, deadlineMs - performance.now()));
         idle.push(connection);
         const status = response.slice('HTTP/1.1 '.length, 'HTTP/1.1 200'.length);
         const content = response.slice(response.indexOf('\r\n\r\n') + 4);
         if (status.startsWith('2')) return content;
+        if (status === '401' && this.#credentials.recover(token).kind === 'replaced') continue;
         throw new Error(
           `status ${status}: ${/"detail":"((?:[^"\\]|\\.)*)"/.exec(content)?.[1] ?? content.slice(0, 200)}`,
         );

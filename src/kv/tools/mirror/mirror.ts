@@ -9,7 +9,7 @@ import type { BackupCut } from '../../api/index.js';
 import { cursorPrefixOf } from '../../api/watch/cursor-cluster.js';
 import { sleep } from '../../client/abort.js';
 import { hasCode, isTransient } from '../../client/errors.js';
-import type { ClientClock, QuorateClient } from '../../client/index.js';
+import type { ClientClock, QuorateClient, QuorateError } from '../../client/index.js';
 import { PinnedCut } from '../backup/create-backup.js';
 import { positionsAfter, shardGoneBack } from '../backup/points/changes.js';
 import { readClockOffset } from '../cluster-time.js';
@@ -81,7 +81,7 @@ export class Mirror {
    */
   async run(signal: AbortSignal): Promise<void> {
     const { clock, warn } = this.#options;
-    let warned = { text: '', atMs: 0 };
+    let warned = { cause: '', atMs: 0 };
     for (;;) {
       try {
         await this.#resume(signal);
@@ -89,10 +89,13 @@ export class Mirror {
       } catch (error) {
         const mayPass = isTransient(error) || TEMPORARY_REJECTIONS.some((code) => hasCode(error, code));
         if (!this.#hasConnected || !mayPass) throw error;
-        const text = `${originOf(error as Error)}: ${(error as Error).message}; retrying`;
-        if (text !== warned.text || clock.monotonicMs() - warned.atMs >= REPEAT_WARNING_MS) {
-          warned = { text, atMs: clock.monotonicMs() };
-          warn(text);
+        const { code, message } = error as QuorateError;
+        const origin = originOf(error as Error);
+        // The message names a node, so it changes from one retry to the next.
+        const cause = `${origin} ${code}`;
+        if (cause !== warned.cause || clock.monotonicMs() - warned.atMs >= REPEAT_WARNING_MS) {
+          warned = { cause, atMs: clock.monotonicMs() };
+          warn(`${origin}: ${message}; retrying`);
         }
       }
       await sleep(clock, RETRY_MS, signal);

@@ -9,11 +9,15 @@ const root = temporaryDirectory(afterAll);
 
 const file = join(root, 'root.token');
 const HASH = `sha256:${'0'.repeat(64)}`;
-const tokenIn = (path: string) => connectionOptions({ endpoints: 'kv:1', ca: undefined, 'token-file': path }, {}).token;
+const tokenIn = (path: string) =>
+  connectionOptions({ endpoints: 'kv:1', ca: undefined, 'token-file': path }, {}).token as () => string;
 
-it('uses the first token', () => {
+it('uses the first token that the file has at the time', () => {
   writeFileSync(file, `# being rotated\r\n\r\n${HASH}\r\nold\r\nnew\r\n`);
-  expect(tokenIn(file)).toBe('old');
+  const token = tokenIn(file);
+  expect(token()).toBe('old');
+  writeFileSync(file, 'new');
+  expect(token()).toBe('new');
 });
 
 it.each(['', HASH])('names a file without a token: "%s"', (text) => {

@@ -165,7 +165,9 @@ describe('put', () => {
       '--timeout=1s',
     ]);
     expect(exit).toBe(1);
-    expect(err).toBe("quorate: shard s1 has no leader; nothing was changed; retry, or see 'quorate status'\n");
+    expect(err).toMatch(
+      /^quorate: shard s1 has no leader \(reported by http:[^)]+\); nothing was changed; retry, or see 'quorate status'\n$/,
+    );
   });
 });
 

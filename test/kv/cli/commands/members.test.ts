@@ -118,10 +118,10 @@ describe('nodes add', () => {
       () => problem(503, 'unavailable', 'no response from 127.0.0.1:7103'),
       [...args, '--timeout=1s'],
     );
-    expect([exit, out, err]).toEqual([
+    expect([exit, out, err.replace(/http:[^)]+/, 'URL')]).toEqual([
       1,
       '',
-      'quorate: no response from 127.0.0.1:7103; check that the node is running with join configured and ' +
+      'quorate: no response from 127.0.0.1:7103 (reported by URL); check that the node is running with join configured and ' +
         'that this is its peer address\n',
     ]);
   });

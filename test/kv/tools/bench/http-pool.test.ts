@@ -14,10 +14,11 @@ async function serve(listener: RequestListener): Promise<string> {
   return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
 
-function poolOf(endpoints: string[], timeoutMs = 60_000) {
+function poolOf(endpoints: string[], timeoutMs = 60_000, token?: () => string) {
   const unreachable: string[] = [];
   const pool = new HttpPool({
     endpoints,
+    token,
     clusterId: null,
     concurrency: 4,
     timeoutMs,
@@ -46,6 +47,19 @@ it.each<[string, RequestListener]>([
   const { pool } = poolOf([await serve((request, response) => ++requests && listener(request, response))]);
   await expect(pool.send(GET)).rejects.toThrow(message);
   expect(requests).toBe(1);
+});
+
+it('continues with a new token, and fails if there is none', async () => {
+  let [valid, token] = ['old', 'old'];
+  const url = await serve(({ headers }, response) => {
+    response.statusCode = headers.authorization === `Bearer ${valid}` ? 200 : 401;
+    response.end('ok');
+  });
+  const { pool } = poolOf([url], 60_000, () => token);
+  [valid, token] = ['new', 'new'];
+  expect(await pool.send(GET)).toBe('ok');
+  valid = 'another';
+  await expect(pool.send(GET)).rejects.toThrow('status 401');
 });
 
 it('fails at the timeout', async () => {

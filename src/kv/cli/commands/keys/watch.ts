@@ -46,7 +46,9 @@ export const watchCommand = (yargs: Argv<GlobalOptions>) =>
       await withClient(
         args,
         async (client) => {
-          for await (const event of client.watch({ ...filter, initial, cursor })) {
+          // A table shows no cursors, so it has no use for the events that only bring a newer one.
+          const progress = args.output === 'table' ? false : undefined;
+          for await (const event of client.watch({ ...filter, initial, cursor, progress })) {
             await printEvent(args.output, event);
             if ('key' in event && --remaining === 0) return;
           }

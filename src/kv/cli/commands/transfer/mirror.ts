@@ -2,6 +2,7 @@
 import type { Argv } from 'yargs';
 import { checkpointKey, isMirrorKey } from '../../../api/data/mirror-keys.js';
 import type { QuorateClient } from '../../../client/index.js';
+import { originOf } from '../../../tools/mirror/error-origin.js';
 import {
   booleanOption,
   ENC_OPTION,
@@ -185,7 +186,10 @@ export const mirrorCommand = (yargs: Argv<GlobalOptions>) =>
       await withDestination(args, (destination, prefix) =>
         withClient(args, async (source) => {
           await confirmChange(destination, args.yes, () => replacementText(source, destination, prefix));
-          await runMirror({ source, destination, prefix, maxPauseMs }, args);
+          await runMirror({ source, destination, prefix, maxPauseMs }, args).catch((error) => {
+            const isDestinations = error.code === 'unauthenticated' && originOf(error) === 'destination';
+            throw isDestinations ? reworded(error, aboutDestination) : error;
+          });
         }),
       );
     },
