@@ -14,6 +14,11 @@ const POLL_MS = 500;
 /** How long a request waits for the controller if its token is not in the cache, or the cache is too old. */
 const LOOKUP_TIMEOUT_MS = 2_000;
 const BEARER = /^Bearer +(\S+)$/i;
+/**
+ * A client whose token was replaced names its former token too, to keep using that token's leases and idempotency
+ * records. The former token only proves who created them. It gives no rights, so it need not be valid any more.
+ */
+const ROTATED = /^Rotated +(\S+) +(\S+)$/i;
 
 /** Tokens are random, so a slow or salted hash would add nothing. Lookups by hash reveal nothing through timing. */
 export const hashToken = (token: string): string => digest('sha256', token);
@@ -115,7 +120,7 @@ export class Authenticator implements AuthService {
 
   identify(authorization: string | undefined, origin: RequestOrigin): RequestCaller {
     const { settings } = this.#options;
-    const token = BEARER.exec(authorization ?? '')?.[1];
+    const [, token, former] = BEARER.exec(authorization ?? '') ?? ROTATED.exec(authorization ?? '') ?? [];
     // Idempotency keys are scoped by token even on a node without authentication: while authentication is enabled node
     // by node, a write and its retry may reach one node of each kind. Such a node ignores credentials that Quorate did
     // not generate, because those may be meant for a proxy and change between retries.
@@ -123,7 +128,7 @@ export class Authenticator implements AuthService {
       return new RequestCaller(this, origin, () => (settings === undefined ? ANONYMOUS : 'missing_token'), null, '');
     }
     const hash = hashToken(token);
-    const scope = idempotencyScope(tokenId(hash));
+    const scope = idempotencyScope(tokenId(former === undefined ? hash : hashToken(former)));
     const caller = (verify: Verifier, id: string | null = null) => new RequestCaller(this, origin, verify, id, scope);
     if (settings === undefined) return caller(() => ANONYMOUS);
     if (settings.findLocal(hash) !== undefined || !isGeneratedToken(token)) {

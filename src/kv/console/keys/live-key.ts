@@ -28,7 +28,7 @@ export function useLiveKey(name: string): Query<StoredKey | null> {
     if (!visible || !readable) return;
     const stop = new AbortController();
     const follow = async () => {
-      for await (const _ of client.watch({ key: parseKey(name), signal: stop.signal })) refresh();
+      for await (const _ of client.watch({ key: parseKey(name), progress: false, signal: stop.signal })) refresh();
     };
     // The periodic read reports what is wrong, and takes over from a failed watch.
     follow().catch(() => {});
