@@ -5,6 +5,7 @@
 import { readFileSync } from 'node:fs';
 import type { Clock, EventSink } from '../../raft/index.js';
 import { withoutTokens } from '../api/auth/token.js';
+import { decodeUtf8 } from '../api/text/utf8.js';
 import type { AuthConfig } from '../config/config.js';
 import { type AuthSettings, hashToken } from './authenticator.js';
 import { createPrincipal } from './principal.js';
@@ -30,7 +31,7 @@ const fingerprintOf = (hashes: ReadonlySet<string>): string => hashToken([...has
 function followFile(setting: string, path: string, clock: Clock, event: EventSink): () => ReadonlySet<string> {
   const load = (): string[] | Error => {
     try {
-      return parseHashes(readFileSync(path, 'utf8'));
+      return parseHashes(decodeUtf8(readFileSync(path), 'content'));
     } catch (error) {
       const { code, message } = error as NodeJS.ErrnoException;
       return new Error(

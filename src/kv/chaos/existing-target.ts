@@ -1,5 +1,7 @@
 /** A cluster that the operator runs, and that may hold other data. The run changes it only as it was told to. */
+
 import { join } from 'node:path';
+import { withoutLogin } from '../api/text/url.js';
 import { type ClusterView, type MapView, QuorateClient } from '../client/index.js';
 import { type DriverContext, newPrefix, type Target } from './chaos-run.js';
 import { FaultDriver } from './drivers/fault-driver.js';
@@ -70,7 +72,7 @@ export function describeChanges(
     members: '  It will transfer the leaders of all shards, and return them at the end.',
   };
   if (background.length === 0) return null;
-  const head = `The run will change the cluster ${id} at ${cluster.endpoints.join(', ')} (${nodes.length} nodes, ${shards.length} shards, ${keys} keys).`;
+  const head = `The run will change the cluster ${id} at ${cluster.endpoints.map(withoutLogin).join(', ')} (${nodes.length} nodes, ${shards.length} shards, ${keys} keys).`;
   return [head, ...background.map((name) => changes[name])].join('\n');
 }
 
@@ -96,7 +98,7 @@ export class ExistingTarget implements Target {
     this.#random = random;
     this.prefix = newPrefix(seed);
     this.endpoints = cluster.endpoints;
-    this.description = `the cluster ${view.cluster_id} at ${cluster.endpoints.join(', ')}`;
+    this.description = `the cluster ${view.cluster_id} at ${cluster.endpoints.map(withoutLogin).join(', ')}`;
     this.monitor = new ClusterMonitor(this.endpoints, journal);
     this.#client = connect(cluster, view.cluster_id);
     this.#plans = new Plans(this.#client, journal);

@@ -6,6 +6,7 @@ import { readVersion } from '../config/resources/version.js';
 import {
   beforeSeparator,
   checkBooleanFlags,
+  checkEncoding,
   checkRepeatedFlags,
   hasHiddenHelpFlag,
   isCompletion,
@@ -129,10 +130,8 @@ const programTree = (): Command => commandTree((bare) => withCommands(bare, {}))
 /** Prefers an unknown word to what yargs reports, which is often only its consequence, such as a missing argument. */
 function usageError(args: readonly string[], reported: string): UsageError {
   const program = programTree();
-  // A stray argument is quoted, and may be a URL with a password.
-  const redacted = withoutMarks(reported).replace(/:\/\/\S*@/g, '://…@');
   return new UsageError(
-    unknownCommand(program, args) ?? unknownFlag(program, args) ?? withTtlHint(program, args, redacted),
+    unknownCommand(program, args) ?? unknownFlag(program, args) ?? withTtlHint(program, args, withoutMarks(reported)),
   );
 }
 
@@ -160,6 +159,7 @@ function parser(args: readonly string[], env: NodeJS.ProcessEnv): Argv<GlobalOpt
       'duplicate-arguments-array': false,
     })
     .middleware(unmarkArguments)
+    .middleware((parsed) => checkEncoding(args, parsed, env))
     .middleware(expandPaths)
     .middleware((parsed) => checkBooleanFlags(args, parsed))
     .middleware((parsed) => checkRepeatedFlags(joined, parsed, OVERRIDABLE))

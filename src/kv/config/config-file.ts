@@ -1,6 +1,7 @@
 /** Reads a YAML configuration file. Errors are one line, with the file name and line number. */
 import { readFileSync } from 'node:fs';
 import { parseDocument } from 'yaml';
+import { decodeUtf8 } from '../api/text/utf8.js';
 
 export type ConfigFile =
   | { readonly ok: true; readonly data: Readonly<Record<string, unknown>> }
@@ -31,9 +32,10 @@ function parseConfigText(name: string, text: string): ConfigFile {
 export function readConfigFile(file: string): ConfigFile {
   let text: string;
   try {
-    text = readFileSync(file, 'utf8');
+    text = decodeUtf8(readFileSync(file), file);
   } catch (error) {
-    const code = (error as NodeJS.ErrnoException).code ?? String(error);
+    const { code, message } = error as NodeJS.ErrnoException;
+    if (code === undefined) return { ok: false, error: message };
     const why = code === 'ENOENT' ? 'no such file' : code === 'EISDIR' ? 'is a directory' : code;
     return { ok: false, error: `cannot read configuration file ${file}: ${why}` };
   }

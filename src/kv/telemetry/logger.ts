@@ -1,5 +1,6 @@
 /** The logger interface that a node writes to, and the default implementation. */
 import { type LoggerOptions, pino } from 'pino';
+import { escapeControls } from '../api/text/terminal.js';
 
 const MAX_BUFFERED_BYTES = 1024 * 1024;
 
@@ -46,6 +47,8 @@ export function createStdoutLogger(node: string, level: string): NodeLogger {
     retryEAGAIN: () => false,
   });
   destination.on('error', () => undefined);
+  // Lines quote what clients have sent, and JSON leaves some control characters unescaped.
+  const write = (line: string): void => void destination.write(escapeControls(line));
   // Given the destination itself, pino would fsync it after a fatal line, which never returns if the disk has stalled.
-  return pino({ level, base: { node }, ...ERROR_FIELDS }, { write: (line) => void destination.write(line) });
+  return pino({ level, base: { node }, ...ERROR_FIELDS }, { write });
 }

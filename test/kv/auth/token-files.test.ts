@@ -11,7 +11,7 @@ const [OLD, NEW] = ['old-secret-0123456789', 'new-secret-0123456789'];
 const dir = temporaryDirectory(afterAll);
 const file = join(dir, 'root.token');
 
-function load(content: string, rootTokenFile = file) {
+function load(content: string | Buffer, rootTokenFile = file) {
   writeFileSync(file, content);
   const scheduler = new SimScheduler();
   const levels: string[] = [];
@@ -32,6 +32,11 @@ it('rotates with an overlap, keeps its tokens if the file is broken, and revokes
   expect(await acceptedAfter('short')).toEqual([NEW]);
   expect(await acceptedAfter('')).toEqual([]);
   expect(levels).toEqual(['info', 'info', 'error', 'info']);
+});
+
+it('accepts a byte order mark, and names the encoding as the fault of a UTF-16 file', () => {
+  expect(load(`\ufeff${OLD}\r\n`).levels).toEqual([]);
+  expect(() => load(Buffer.from(`\ufeff${OLD}`, 'utf16le'))).toThrow(`${file}: content: is not valid UTF-8`);
 });
 
 it.each(['hunter2', `sha256:${'0'.repeat(63)}`])('refuses to start with the line %s, without quoting it', (line) => {

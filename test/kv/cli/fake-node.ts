@@ -6,10 +6,17 @@ import { vi } from 'vitest';
 import { run } from '../../../src/kv/cli/program.js';
 import { type CliResult, cleanEnvironment, type RunOptions } from './run-cli.js';
 
+interface InProcessOptions extends RunOptions {
+  /** Whether stdin is a terminal. */
+  readonly isTerminal?: boolean;
+  /** Whether stdout is a terminal. */
+  readonly toTerminal?: boolean;
+}
+
 /** Like `runCli`, but captures this process's standard streams. Not for commands that print help or exit. */
 export async function runInProcess(
   args: readonly string[],
-  { stdin = '', env, isTerminal = false }: RunOptions & { readonly isTerminal?: boolean } = {},
+  { stdin = '', env, isTerminal = false, toTerminal = false }: InProcessOptions = {},
 ): Promise<CliResult> {
   const out: Buffer[] = [];
   const err: Buffer[] = [];
@@ -20,6 +27,8 @@ export async function runInProcess(
     vi.spyOn(process.stderr, 'write').mockImplementation((data) => err.push(Buffer.from(data)) > 0),
     vi.spyOn(process, 'stdin', 'get').mockReturnValue(input as typeof process.stdin),
   ];
+  const { isTTY, columns } = process.stdout;
+  Object.assign(process.stdout, { isTTY: toTerminal, columns: 100 });
   process.env = cleanEnvironment(env);
   try {
     const exit = await run(args, process.env);
@@ -28,6 +37,7 @@ export async function runInProcess(
   } finally {
     for (const spy of spies) spy.mockRestore();
     Object.assign(process, original);
+    Object.assign(process.stdout, { isTTY, columns });
   }
 }
 

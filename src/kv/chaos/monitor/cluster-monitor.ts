@@ -1,6 +1,7 @@
 /** Polls all nodes for the shard map and leaders. Ignores older epochs and terms, which partitioned nodes report. */
 
 import { NO_SLOTS, parseSlots, type SlotRanges } from '../../../shardctrl/index.js';
+import { withoutLogin } from '../../api/text/url.js';
 import type { ClusterView } from '../../client/index.js';
 import { jsonOf, rawRequest } from '../support/raw-http.js';
 import { sleep } from '../support/sleep.js';
@@ -109,7 +110,7 @@ export class ClusterMonitor {
   async start(): Promise<void> {
     await this.refresh();
     this.#running = this.#loop();
-    if (this.#shards.length === 0) throw new Error(`no shard map from ${this.#endpoints.join(', ')}`);
+    if (this.#shards.length === 0) throw new Error(`no shard map from ${this.#endpoints.map(withoutLogin).join(', ')}`);
   }
 
   async stop(): Promise<void> {

@@ -7,6 +7,7 @@
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
+import { decodeUtf8 } from '../../api/text/utf8.js';
 import { parseLine, readHistory, writeHistory } from '../checker/history-file.js';
 import type { Call } from '../client-workloads/workload.js';
 import { lengthOf } from '../monitor/availability.js';
@@ -156,7 +157,7 @@ export function readReport(directory: string): SavedRun {
   const read = <T>(name: string, parse: (text: string) => T): T => {
     const path = join(directory, name);
     try {
-      return parse(readFileSync(path, 'utf8'));
+      return parse(decodeUtf8(readFileSync(path), 'content'));
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code === 'ENOENT')
         throw new InputError(`${path} does not exist; give the directory of a complete report`);

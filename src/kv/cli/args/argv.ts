@@ -20,6 +20,9 @@ const KEY_COMMANDS: ReadonlySet<string> = new Set([
   'lock',
 ]);
 
+/** Positionals and flags to which `--enc` applies, in the commands that have it. */
+const KEY_ARGUMENTS: ReadonlySet<string> = new Set(['key', 'prefix', 'start', 'end', 'name', 'read', 'readwrite']);
+
 export const beforeSeparator = (args: readonly string[]) =>
   args.includes('--') ? args.slice(0, args.indexOf('--')) : args;
 
@@ -109,6 +112,25 @@ export function checkBooleanFlags(args: readonly string[], parsed: Readonly<Reco
     if (value === undefined || value === 'true' || value === 'false' || typeof parsed[name] !== 'boolean') continue;
     throw new UsageError(`--${name}: must be true or false, not ${JSON.stringify(value)}`);
   }
+}
+
+/**
+ * Rejects U+FFFD in arguments and in Quorate's variables. Node substitutes it for invalid UTF-8, so `caf\xe8` and
+ * `caf\xe9` would become the same key, name or path.
+ */
+export function checkEncoding(
+  args: readonly string[],
+  parsed: Readonly<Record<string, unknown>>,
+  env: NodeJS.ProcessEnv,
+): void {
+  const variables = Object.entries(env).filter(([name]) => name.startsWith('QUORATE_'));
+  const [name] = [...variables, ...Object.entries(parsed)].find(([, value]) => String(value).includes('\ufffd')) ?? [];
+  if (name === undefined || name === '$0') return;
+  const isFlag = beforeSeparator(args).some((arg) => arg.split('=')[0] === `--${name}`);
+  const subject = name === '_' ? 'an argument' : `${isFlag ? '--' : ''}${name}`;
+  const keyHint = KEY_ARGUMENTS.has(name) && 'enc' in parsed ? '; pass it as base64url with --enc b64url' : '';
+  const hint = name === 'value' ? '; omit VALUE and pass it on stdin' : keyHint;
+  throw new UsageError(`${subject}: contains invalid UTF-8 or U+FFFD${hint}`);
 }
 
 /** Detects values such as `-hello`. yargs would find `-h` in them, print help and exit with 0 without writing. */

@@ -1,6 +1,7 @@
 /** Options shared by several commands. */
 
 import type { Argv, Options } from 'yargs';
+import { withoutLogin } from '../../api/text/url.js';
 import { UsageError } from '../common/errors.js';
 import type { OutputFormat } from '../common/output.js';
 import { parseByteSize, parseDuration } from './values.js';
@@ -27,13 +28,14 @@ function defaultFormat(env: NodeJS.ProcessEnv): OutputFormat {
 
 /** Adds the options that every command inherits. */
 export function withGlobalOptions(yargs: Argv, env: NodeJS.ProcessEnv): Argv<GlobalOptions> {
-  const endpoints = env['QUORATE_ENDPOINTS'];
+  const endpoints = env['QUORATE_ENDPOINTS'] || DEFAULT_ENDPOINTS;
   return yargs
     .option('endpoints', {
       type: 'string',
       requiresArg: true,
       describe: 'Comma-separated node URLs (env: QUORATE_ENDPOINTS)',
-      default: endpoints === undefined || endpoints === '' ? DEFAULT_ENDPOINTS : endpoints,
+      default: endpoints,
+      defaultDescription: JSON.stringify(withoutLogin(endpoints)),
     })
     .option('ca', valueOption('CA certificate file of a cluster with TLS (env: QUORATE_CA)'))
     .option('token-file', valueOption('File with an access token (env: QUORATE_TOKEN_FILE, or QUORATE_TOKEN)'))

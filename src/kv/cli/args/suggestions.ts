@@ -1,4 +1,5 @@
 /** Explains an unknown command or flag, and suggests the one that was probably meant. */
+import { withoutLogin } from '../../api/text/url.js';
 import type { WrongOperand } from '../common/errors.js';
 import { shellWord } from '../common/shell.js';
 import { shorten } from '../render/format.js';
@@ -73,7 +74,7 @@ export function unknownCommand(program: Command, args: readonly string[]): strin
   const lowerCase = words.map((word) => word.toLowerCase());
   const suggestions = commandsLike(program, command, lowerCase);
   // The word may be a URL with a password.
-  const shown = JSON.stringify(shorten(words[0].replace(/:\/\/.*@/s, '://…@'), WORD_WIDTH));
+  const shown = JSON.stringify(shorten(withoutLogin(words[0]), WORD_WIDTH));
   const problem = command === program ? `unknown command ${shown}` : `unknown subcommand ${shown} of ${command.path}`;
   if (suggestions.length > 0) return problem + didYouMean(suggestions.map(quoted));
   if (takesWords) return null;

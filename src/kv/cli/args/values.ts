@@ -2,6 +2,7 @@
 import { decodeBase64 } from '../../api/text/base64.js';
 import { bytesOfSize } from '../../api/text/byte-size.js';
 import { DURATION_PATTERN, UNIT_MS } from '../../api/text/duration.js';
+import { withoutLogin } from '../../api/text/url.js';
 import { UsageError } from '../common/errors.js';
 
 /** Parses `50ms`, `8s`, `5m`, `2h` or `30d` into milliseconds. */
@@ -59,7 +60,9 @@ export function parseEndpoints(text: string, scheme: 'http' | 'https'): string[]
   if (endpoints.length === 0) throw new UsageError('--endpoints: must not be empty');
   for (const endpoint of endpoints) {
     if (!/^https?:\/\/[^/]/.test(endpoint) || !URL.canParse(endpoint)) {
-      throw new UsageError(`--endpoints: invalid URL ${JSON.stringify(endpoint)} (example: http://127.0.0.1:7001)`);
+      // A comma in a password splits its URL, and the first part then has no `@` by which to recognize the password.
+      const shown = text.includes('@') ? withoutLogin(text) : endpoint;
+      throw new UsageError(`--endpoints: invalid URL ${JSON.stringify(shown)} (example: http://127.0.0.1:7001)`);
     }
   }
   return endpoints;
@@ -101,20 +104,9 @@ export function parseWeights(flag: string, text: string): Record<string, number>
   return numbers;
 }
 
-/**
- * Encodes an argument as UTF-8. Rejects U+FFFD: Node substitutes it for invalid bytes, so `caf\xe8` and `caf\xe9` would
- * become the same key. `alternative` tells the user how else to pass the bytes.
- */
-export function parseText(name: string, text: string, alternative: string): Uint8Array {
-  if (text.includes('\ufffd')) {
-    throw new UsageError(`${name}: contains invalid UTF-8 or U+FFFD; ${alternative}`);
-  }
-  return Buffer.from(text, 'utf8');
-}
-
 /** Decodes a key or prefix according to `--enc`. */
 export function parseKey(text: string, enc: string): Uint8Array {
-  if (enc === 'utf8') return parseText('key', text, 'pass it as base64url with --enc b64url');
+  if (enc === 'utf8') return Buffer.from(text);
   const bytes = decodeBase64(text);
   if (bytes === null) {
     throw new UsageError(`--enc b64url: ${JSON.stringify(text)} is not base64url`);

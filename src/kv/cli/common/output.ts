@@ -1,7 +1,9 @@
-/** Writes results to stdout and diagnostics to stderr. */
+/** Writes results to stdout and diagnostics to stderr. No text that passes through here can control a terminal. */
 
 import { once } from 'node:events';
 import pc from 'picocolors';
+import { escapeControls } from '../../api/text/terminal.js';
+import { withoutPasswords } from '../../api/text/url.js';
 import { type CliError, ExitCode } from './errors.js';
 
 export type OutputFormat = 'table' | 'json' | 'yaml';
@@ -13,17 +15,33 @@ export function colorsFor(stream: NodeJS.WriteStream): Colors {
   return pc.createColors(stream.isTTY === true && (NO_COLOR === undefined || NO_COLOR === '') && TERM !== 'dumb');
 }
 
-/** Writes to stdout, respecting backpressure. */
-export async function write(data: string | Uint8Array): Promise<void> {
-  if (!process.stdout.write(data)) await once(process.stdout, 'drain');
+/** The sequences for bold, dim and the colors from red to cyan, and those that end them. None of them can hide text. */
+// biome-ignore lint/suspicious/noControlCharactersInRegex: the sequences begin with ESC.
+const STYLE = /(\x1b\[(?:[12]|22|3[1-69])m)/;
+
+/** Escapes all control characters except those of the styles that `colorsFor` produces for the stream. */
+function displayable(text: string, stream: NodeJS.WriteStream): string {
+  if (!colorsFor(stream).isColorSupported) return escapeControls(text);
+  return text
+    .split(STYLE)
+    .map((part, index) => (index % 2 === 0 ? escapeControls(part) : part))
+    .join('');
 }
 
+/** Writes to stdout, respecting backpressure. A file or a pipe gets the exact bytes. */
+export async function write(data: string | Uint8Array): Promise<void> {
+  const { stdout } = process;
+  if (!stdout.write(stdout.isTTY ? displayable(Buffer.from(data).toString(), stdout) : data))
+    await once(stdout, 'drain');
+}
+
+/** Messages quote arguments, which may be URLs with passwords, and stderr often ends up in a log. */
 export function info(line: string): void {
-  process.stderr.write(`${line}\n`);
+  process.stderr.write(`${displayable(withoutPasswords(line), process.stderr)}\n`);
 }
 
 export function warn(line: string): void {
-  info(`${colorsFor(process.stderr).yellow('warning:')} ${line}`);
+  info(`${colorsFor(process.stderr).yellow('warning:')} ${escapeControls(line)}`);
 }
 
 /** Ends the process after a write to stdout has failed. */

@@ -4,7 +4,7 @@ import type { Argv } from 'yargs';
 import type { QuorateClient, UpgradeView } from '../../../client/index.js';
 import type { GlobalOptions } from '../../args/options.js';
 import { withHints } from '../../common/errors.js';
-import { type Colors, print } from '../../common/output.js';
+import { type Colors, info, print } from '../../common/output.js';
 import { poll } from '../../common/poll.js';
 import { countText } from '../../render/format.js';
 import { renderTable } from '../../render/table.js';
@@ -26,7 +26,7 @@ async function finalize(client: QuorateClient): Promise<UpgradeView> {
     initial: await client.admin.finalizeUpgrade(),
     fetch: () => client.admin.upgradeStatus(),
     isDone: ({ state }) => state !== 'finalizing',
-    onStall: ({ detail }) => void process.stderr.write(`${detail}; see 'quorate status' for shards without a leader\n`),
+    onStall: ({ detail }) => info(`${detail}; see 'quorate status' for shards without a leader`),
   });
 }
 

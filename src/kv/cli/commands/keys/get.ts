@@ -1,5 +1,7 @@
-/** `quorate get`: prints a value byte for byte, or with its metadata as JSON or YAML. */
+/** `quorate get`: prints a value, byte for byte unless to a terminal, or with its metadata as JSON or YAML. */
+import { isUtf8 } from 'node:buffer';
 import type { Argv } from 'yargs';
+import { escapeControls } from '../../../api/text/terminal.js';
 import { ENC_OPTION, type GlobalOptions, valueOption } from '../../args/options.js';
 import { parseDuration, parseKey } from '../../args/values.js';
 import { CliError } from '../../common/errors.js';
@@ -7,7 +9,11 @@ import { print, write } from '../../common/output.js';
 import { itemFields, printable } from '../../render/format.js';
 import { withClient } from '../with-client.js';
 
-const NEWLINE = 0x0a;
+/** Keeps the lines of a text, and ends with a newline so that the shell's prompt gets its own line. */
+function terminalText(value: Buffer): string {
+  const text = isUtf8(value) ? escapeControls(value.toString()) : printable(value);
+  return text.endsWith('\n') ? text : `${text}\n`;
+}
 
 export const getCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
@@ -34,10 +40,7 @@ export const getCommand = (yargs: Argv<GlobalOptions>) =>
       );
       if (found === null) throw new CliError(`key not found: ${printable(key)}`);
       if (args.output === 'table') {
-        await write(found.value);
-        // Keep the shell prompt on its own line, but never alter redirected output.
-        if (process.stdout.isTTY && found.value.at(-1) !== NEWLINE) await write('\n');
-        return;
+        return write(process.stdout.isTTY ? terminalText(found.value) : found.value);
       }
       const result = { ...itemFields({ key: Buffer.from(key), ...found }), shard: found.shard };
       await print(args.output, result, () => '');

@@ -3,7 +3,7 @@ import { buffer } from 'node:stream/consumers';
 import type { Argv } from 'yargs';
 import { EXPIRES_AT_OPTION, parseExpiry } from '../../args/expiry.js';
 import { ENC_OPTION, type GlobalOptions, IDEMPOTENCY_KEY_OPTION, valueOption } from '../../args/options.js';
-import { parseKey, parseRevision, parseText } from '../../args/values.js';
+import { parseKey, parseRevision } from '../../args/values.js';
 import { UsageError, WRITE_HINTS, withHints } from '../../common/errors.js';
 import { info, print } from '../../common/output.js';
 import { keyFields, printable } from '../../render/format.js';
@@ -42,10 +42,7 @@ export const putCommand = (yargs: Argv<GlobalOptions>) =>
       if (ifMatch !== undefined && ifNoneMatch !== undefined) {
         throw new UsageError('--if-match and --if-none-match are mutually exclusive');
       }
-      const value =
-        args.value === undefined
-          ? await valueFromStdin()
-          : parseText('value', args.value, 'omit VALUE and pass it on stdin');
+      const value = args.value === undefined ? await valueFromStdin() : Buffer.from(args.value);
       const stored = await withClient(args, (client) =>
         withHints(WRITE_HINTS, () =>
           client.put(key, value, {

@@ -1,7 +1,9 @@
 /** `quorate txn`: commits a transaction from a JSON file. */
 import { createReadStream } from 'node:fs';
-import { json } from 'node:stream/consumers';
+import { buffer } from 'node:stream/consumers';
 import type { Argv } from 'yargs';
+import { parseJsonText } from '../../../api/text/json.js';
+import { decodeUtf8 } from '../../../api/text/utf8.js';
 import type { TxnJson, TxnResultJson } from '../../../client/index.js';
 import { type GlobalOptions, IDEMPOTENCY_KEY_OPTION } from '../../args/options.js';
 import { CliError, UsageError, WRITE_HINTS, withHints } from '../../common/errors.js';
@@ -13,9 +15,15 @@ import { withClient } from '../with-client.js';
 const COLUMNS = ['OP', 'KEY', 'STATUS', 'REVISION', 'VALUE'];
 
 async function readTxn(file: string): Promise<TxnJson> {
-  const txn = await json(file === '-' ? process.stdin : createReadStream(file)).catch((error: Error) => {
+  const bytes = await buffer(file === '-' ? process.stdin : createReadStream(file)).catch((error: Error) => {
     throw new UsageError(`${file}: ${error.message}`);
   });
+  let txn: unknown;
+  try {
+    txn = parseJsonText(decodeUtf8(bytes, file), file);
+  } catch (error) {
+    throw new UsageError((error as Error).message);
+  }
   if (typeof txn === 'object' && txn !== null && !Array.isArray(txn)) return txn;
   throw new UsageError(`${file}: must be a JSON object with compare, success or failure`);
 }

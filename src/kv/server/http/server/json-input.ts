@@ -4,20 +4,20 @@ import type { ErrorCode } from '../../../api/errors.js';
 import { MAX_JSON_VALUES } from '../../../api/limits/cluster-limits.js';
 import { exceededJsonLimit } from '../../../api/limits/json-shape.js';
 import { fail, ok, type Result } from '../../../api/result.js';
+import { decodeUtf8 } from '../../../api/text/utf8.js';
 
 /** Error messages are truncated, because they quote input such as the names of unknown fields. */
 const MAX_DETAIL_CHARS = 1_000;
-/** Unlike `Buffer.toString`, this skips a byte order mark and does not silently replace invalid bytes. */
-const UTF8 = new TextDecoder('utf-8', { fatal: true });
 
 /** An empty body counts as `{}`, so that validation names the missing fields. */
 export function parseJson(body: Buffer, valuesMax = MAX_JSON_VALUES): Result<unknown> {
   const excess = exceededJsonLimit(body, valuesMax);
   if (excess !== null) return fail('invalid_body', `the body ${excess}`);
   try {
-    return ok(body.length === 0 ? {} : JSON.parse(UTF8.decode(body)));
-  } catch {
-    return fail('invalid_body', 'the body is not JSON');
+    return ok(body.length === 0 ? {} : JSON.parse(decodeUtf8(body, 'the body')));
+  } catch (error) {
+    // The parser's message would quote a part of the body, and with it perhaps a value.
+    return fail('invalid_body', error instanceof SyntaxError ? 'the body is not JSON' : (error as Error).message);
   }
 }
 
