@@ -173,7 +173,7 @@ test('reports what it skips, and does not load huge values', async () => {
   const { exit, out } = await importFrom(valkey.url, ['-o', 'json']);
   expect(Number(/total_net_output_bytes:(\d+)/.exec(String(await source.call('INFO')))![1])).toBeLessThan(200_000);
   const report = JSON.parse(out);
-  expect([exit, report]).toMatchObject([0, { keys: 1, dry_run: false, skipped: 21 }]);
+  expect([exit, report]).toMatchObject([1, { keys: 1, dry_run: false, skipped: 21 }]);
   expect(report.skipped_by_reason).toEqual(
     expect.arrayContaining(
       [
@@ -191,6 +191,24 @@ test('reports what it skips, and does not load huge values', async () => {
     /^skipped 12 keys: the type stream is not supported\n( {2}redis\/0\/stream:\d+\n){10} {2}and 2 more$/m,
   );
   expect(dryRun.out).not.toContain('database');
+  expect([dryRun.exit, dryRun.err]).toEqual([
+    1,
+    expect.stringMatching(/database 17 also has keys.*\n.*would leave out 14 keys/),
+  ]);
+});
+
+test('counts the keys of databases above 15 without INFO, and succeeds only with --skip-unsupported', async () => {
+  await run(source, 'ACL SETUSER plain on >pw ~* +@read +@transaction +select', 'SET a 0', 'SELECT 18', 'MSET b 1 c 1');
+  const out = 'imported 1 key\nskipped 2 keys: database 18 is above 15\n';
+  const err = 'quorate: the import left out 2 keys; to accept that, add --skip-unsupported\n';
+  expect(await importFrom(withLogin('plain:pw'))).toMatchObject({ exit: 1, out, err });
+  expect(await importFrom(withLogin('plain:pw'), ['--skip-unsupported'])).toMatchObject({ exit: 0, out, err: '' });
+});
+
+test('rejects a replica that has not received its data', async () => {
+  const replica = await startValkey(['--replicaof', '127.0.0.1', String((await freePorts(1))[0])]);
+  onTestFinished(() => replica.close());
+  expect(await importFrom(replica.url)).toMatchObject({ exit: 1, err: expect.stringContaining('not in sync') });
 });
 
 test('copies one database over TLS, as the user that the documentation describes', async () => {
@@ -223,7 +241,7 @@ test('copies from another Quorate cluster', async () => {
     'SADD s m',
     'SET k v EX 1000',
   );
-  const { exit, out } = await importFrom(other.redisUrls[1]!);
+  const { exit, out } = await importFrom(other.redisUrls[1]!, ['--skip-unsupported']);
   expect([exit, out]).toEqual([0, expect.stringMatching(/^imported 3 keys\nskipped 1 key: the value is too large/)]);
   const [, ...copied] = await run(destination, 'SELECT 9', 'HGETALL h', 'SMEMBERS s', 'PEXPIRETIME k');
   expect(copied).toEqual([
@@ -248,7 +266,7 @@ test('reads from a server without the optional commands', async () => {
     'EXPIRE h 1000',
     `SADD large ${numbered(1_000, (i) => `${i}`.padEnd(100, '.')).join(' ')}`,
   );
-  const { exit, out } = await importFrom(old.url, [], { QUORATE_FROM_PASSWORD: 'secret' });
+  const { exit, out } = await importFrom(old.url, ['--skip-unsupported'], { QUORATE_FROM_PASSWORD: 'secret' });
   expect([exit, out]).toEqual([0, expect.stringMatching(/^imported 1 key\nskipped 1 key: the value is too large/)]);
   expect(await run(destination, 'HGET h f', 'TTL h')).toEqual(['v', expect.closeTo(980, -2)]);
   expect(await importFrom(old.url)).toMatchObject({ exit: 1, err: expect.stringContaining('requires a password') });

@@ -24,7 +24,7 @@ const toStandby = { QUORATE_TO_CA: standby.environment['QUORATE_CA'], QUORATE_TO
 async function exported(cluster: LocalCluster): Promise<string> {
   const { exit, out, err } = await quorate(cluster, 'export');
   expect(exit, err).toBe(0);
-  return out.replaceAll(/("revision":"|"version":|"expires_in":)\d+/g, '$1');
+  return out.replaceAll(/("revision":"|"version":|"expires_at":)\d+/g, '$1');
 }
 
 test('imports an export into another cluster', async () => {
@@ -37,18 +37,27 @@ test('imports an export into another cluster', async () => {
   await destination.deletePrefix('copy/');
 });
 
-test('carries the time of expiry with --absolute-expiry', async () => {
+test('carries the time of expiry', async () => {
   const startMs = Date.now();
   const expiresAt = startMs + 3_600_000;
   // Converting between a time and a TTL is off by at most the duration of the requests, plus the error of cluster time.
   const expectNear = (actualMs: number, expectedMs: number) =>
     expect(Math.abs(actualMs - expectedMs)).toBeLessThan(Date.now() - startMs + 250);
   await source.put('dated', 'v', { expiresAt });
-  const line = JSON.parse((await quorate(primary, 'export dated --absolute-expiry')).out);
+  const line = JSON.parse((await quorate(primary, 'export dated')).out);
   expectNear(line.expires_at, expiresAt);
   await quorate(standby, 'import', JSON.stringify({ ...line, expires_at: expiresAt - 600_000 }));
   expectNear((await destination.get('dated'))!.expiresInMs! + Date.now(), expiresAt - 600_000);
   await Promise.all([source, destination].map((client) => client.delete('dated')));
+});
+
+test('a key that has expired since the export does not return', async () => {
+  await source.put('login', 'v', { ttl: '1h' });
+  const line = JSON.parse((await quorate(primary, 'export login')).out);
+  const late = JSON.stringify({ ...line, expires_at: line.expires_at - 3_660_000 });
+  expect((await quorate(standby, 'import', late)).exit).toBe(0);
+  expect(await destination.get('login')).toBeNull();
+  await source.delete('login');
 });
 
 test.each([

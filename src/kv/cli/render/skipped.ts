@@ -1,4 +1,4 @@
-/** Reports the keys that an import from Redis has left out. */
+/** Reports the keys that an import has left out. */
 import { MAX_KEY_BYTES } from '../../api/limits/cluster-limits.js';
 import { REDIS_DATABASES } from '../../api/redis/redis-keys.js';
 import type { SkippedGroup } from '../../tools/import/skipped-keys.js';
@@ -9,16 +9,26 @@ const EXAMPLE_WIDTH = 100;
 
 function detailOf({ reason, type, database }: SkippedGroup, valueBytes: number): string {
   return {
+    lease: 'without its lease, the key would never expire',
     unsupported_type: `the type ${type} is not supported`,
     value_too_large: `the value is too large: limits.value_bytes is ${valueBytes}`,
-    key_too_long: `the key is too long: the limit is ${MAX_KEY_BYTES} bytes with its prefix`,
+    key_too_long: `the key is too long: the limit is ${MAX_KEY_BYTES} bytes, including any prefix`,
     field_expiry: 'the hash has fields with their own expiry',
     kept_changing: 'the type changed during every attempt to read it',
     database_out_of_range: `database ${database} is above ${REDIS_DATABASES - 1}`,
   }[reason];
 }
 
-/** Returns the fields for JSON output, and the lines of text. */
+function linesOf(heading: string, { keys, examples }: SkippedGroup): string[] {
+  const shown = examples.slice(0, EXAMPLES_SHOWN);
+  return [
+    `skipped ${plural(keys, 'key')}${heading}`,
+    ...shown.map((key) => `  ${shorten(printable(key), EXAMPLE_WIDTH)}`),
+    ...(shown.length > 0 && keys > shown.length ? [`  and ${keys - shown.length} more`] : []),
+  ];
+}
+
+/** Returns the fields for JSON output, and the lines of text. Keys with a lease get a warning instead, as in `export`. */
 export function skippedReport(groups: readonly SkippedGroup[], valueBytes: number) {
   const fields = {
     skipped: groups.reduce((sum, { keys }) => sum + keys, 0),
@@ -28,13 +38,7 @@ export function skippedReport(groups: readonly SkippedGroup[], valueBytes: numbe
       examples: examples.map(keyFields),
     })),
   };
-  const lines = groups.flatMap((group) => {
-    const shown = group.examples.slice(0, EXAMPLES_SHOWN);
-    return [
-      `skipped ${plural(group.keys, 'key')}: ${detailOf(group, valueBytes)}`,
-      ...shown.map((key) => `  ${shorten(printable(key), EXAMPLE_WIDTH)}`),
-      ...(shown.length > 0 && group.keys > shown.length ? [`  and ${group.keys - shown.length} more`] : []),
-    ];
-  });
-  return { fields, lines };
+  const leased = groups.find(({ reason }) => reason === 'lease');
+  const lines = groups.flatMap((group) => (group === leased ? [] : linesOf(`: ${detailOf(group, valueBytes)}`, group)));
+  return { fields, lines, warning: leased === undefined ? null : linesOf(' with a lease', leased).join('\n') };
 }

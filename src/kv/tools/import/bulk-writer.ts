@@ -70,8 +70,34 @@ export class BulkWriter<T extends Item | Removal = Item> {
 
   /** Queues an item, and stores the queue if it is full. Await each call, and call `flush()` after the last. */
   async add(item: T): Promise<void> {
+    if (this.#queue(item)) await this.flush();
+  }
+
+  /**
+   * Stores all items, and reads the next window while the cluster stores the previous one. If `items` or `check` throws,
+   * exactly the items before that are stored.
+   */
+  async addAll(items: AsyncIterable<T>, check: (item: T) => void): Promise<void> {
+    let flushing = Promise.resolve();
+    try {
+      for await (const item of items) {
+        check(item);
+        if (!this.#queue(item)) continue;
+        await flushing;
+        flushing = this.flush();
+        // A failure is thrown at the next `await flushing`, and must not count as unhandled until then.
+        flushing.catch(() => {});
+      }
+    } finally {
+      await flushing;
+      await this.flush();
+    }
+  }
+
+  /** Returns true if the window is full. */
+  #queue(item: T): boolean {
     this.#windowBytes += item.key.length + (item.value?.length ?? 0);
-    if (this.#window.push(item) >= WINDOW_ITEMS || this.#windowBytes >= WINDOW_BYTES) await this.flush();
+    return this.#window.push(item) >= WINDOW_ITEMS || this.#windowBytes >= WINDOW_BYTES;
   }
 
   async flush(): Promise<void> {

@@ -1,12 +1,14 @@
 /** Parses the inputs of `quorate import` as streams. Every error names its position in the input. */
-import { isUtf8 } from 'node:buffer';
 import { JSONParser } from '@streamparser/json';
 import * as z from 'zod';
 import { expiryTimeFault } from '../../api/data/expiry-time.js';
 import { keyFields, valueFields } from '../../api/data/ops.js';
 import { CONTENT_TYPE, MAX_EXPIRES_AT_MS, MAX_KEY_BYTES } from '../../api/limits/cluster-limits.js';
 import { decodeText } from '../../api/text/base64.js';
+import { parseJsonText } from '../../api/text/json.js';
+import { decodeUtf8, decodeUtf8Stream } from '../../api/text/utf8.js';
 import type { Item } from './bulk-writer.js';
+import type { SkippedKeys } from './skipped-keys.js';
 
 export interface InputItem extends Item {
   /** Such as `line 7`. */
@@ -28,8 +30,8 @@ const lineSchema = z.strictObject({
   version: z.unknown().optional(),
 });
 
-/** etcd omits empty values. */
-const etcdSchema = z.object({ key: z.string(), value: z.string().default(''), lease: z.unknown().optional() });
+/** etcd omits empty values. Its JSON gateway writes numbers as strings. */
+const etcdSchema = z.object({ key: z.string(), value: z.string().optional(), lease: z.unknown().optional() });
 
 /** An expired lease has the TTL -1, and a lease without keys has null. */
 const etcdLeaseSchema = z.object({ ttl: z.int(), keys: z.array(z.string()).nullable() });
@@ -48,9 +50,7 @@ function itemOf(fields: z.output<typeof lineSchema>, position: string): InputIte
   const value = decodeText(fields.value, encoding);
   if (key === null) throw new Error(`${position}: key: is not valid ${keyEncoding}`);
   if (value === null) throw new Error(`${position}: value: is not valid ${encoding}`);
-  if (key.length === 0 || key.length > MAX_KEY_BYTES) {
-    throw new Error(`${position}: key: must be 1 to ${MAX_KEY_BYTES} bytes`);
-  }
+  if (key.length === 0) throw new Error(`${position}: key: must be 1 to ${MAX_KEY_BYTES} bytes`);
   const contentType = fields.content_type ?? null;
   const item = { key, value, contentType, expiresInMs: expiresInMs === 0 ? 1 : expiresInMs, position };
   const expiresAtMs = fields.expires_at ?? null;
@@ -61,7 +61,9 @@ function itemOf(fields: z.output<typeof lineSchema>, position: string): InputIte
 }
 
 /** `node:readline` would replace invalid UTF-8 silently, and has no limit on the length of a line. */
-async function* splitLines(input: AsyncIterable<Buffer>): AsyncGenerator<readonly [position: string, line: Buffer]> {
+async function* splitLines(
+  input: AsyncIterable<Buffer>,
+): AsyncGenerator<readonly [position: string, line: Buffer, isLast?: true]> {
   let number = 1;
   let parts: Buffer[] = [];
   let lineBytes = 0;
@@ -76,57 +78,58 @@ async function* splitLines(input: AsyncIterable<Buffer>): AsyncGenerator<readonl
     lineBytes += chunk.length;
     if (lineBytes > MAX_LINE_BYTES) throw new Error(`line ${number}: is longer than ${MAX_LINE_BYTES} bytes`);
   }
-  yield [`line ${number}`, Buffer.concat(parts)];
-}
-
-function parseJson(text: string, position: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    // The parser's message would quote the data.
-    throw new Error(`${position}: is not valid JSON`);
-  }
+  yield [`line ${number}`, Buffer.concat(parts), true];
 }
 
 /**
  * Reads one list item per line, as `quorate export` writes them. Skips blank lines, and items with a lease, which would
  * become permanent without it.
  */
-export async function* readJsonLines(
-  input: AsyncIterable<Buffer>,
-  warn: (text: string) => void,
-): AsyncGenerator<InputItem> {
-  let leased = 0;
-  for await (const [position, line] of splitLines(input)) {
-    if (!isUtf8(line)) throw new Error(`${position}: is not valid UTF-8`);
-    const text = line.toString().trim();
+export async function* readJsonLines(input: AsyncIterable<Buffer>, skipped: SkippedKeys): AsyncGenerator<InputItem> {
+  for await (const [position, line, isLast] of splitLines(input)) {
+    const text = decodeUtf8(line, position).trim();
     if (text.startsWith('{"header":')) throw new Error(`${position}: is the output of etcdctl; add --format etcd`);
     if (text === '') continue;
-    const fields = validate(lineSchema, parseJson(text, position), position);
-    if (fields.lease) leased++;
-    else yield itemOf(fields, position);
+    const fields = validate(
+      lineSchema,
+      isLast ? parseLastLine(text, position) : parseJsonText(text, position),
+      position,
+    );
+    const item = itemOf(fields, position);
+    if (fields.lease) skipped.add('lease', item.key);
+    else yield item;
   }
-  if (leased > 0) warn(`keys with a lease are not imported (${leased} found)`);
 }
 
-/** Yields the elements of `kvs` under their indexes, and the members `header` and `more` under their names. */
-async function* etcdMembers(input: AsyncIterable<Buffer>): AsyncGenerator<readonly [name: unknown, value: unknown]> {
-  const parser = new JSONParser({ paths: ['$.header', '$.kvs.*', '$.more'], keepStack: false });
+/** An export that has failed or was interrupted ends within a line. */
+function parseLastLine(text: string, position: string): unknown {
+  try {
+    return parseJsonText(text, position);
+  } catch (error) {
+    throw new Error(`${(error as Error).message}; the input ends within this line, so it may be incomplete`);
+  }
+}
+
+/** Yields, for each chunk, the elements of `kvs` under their indexes, and `header`, `more` and `count` under their names. */
+async function* etcdMembers(
+  input: AsyncIterable<Buffer>,
+): AsyncGenerator<(readonly [name: unknown, value: unknown])[]> {
+  const parser = new JSONParser({ paths: ['$.header', '$.kvs.*', '$.more', '$.count'], keepStack: false });
   const members: (readonly [unknown, unknown])[] = [];
   let isMalformed = false;
   let isFromEtcd = false;
   let entries = 0;
   parser.onValue = ({ key, value }) => {
     members.push([key, value]);
-    isFromEtcd = true;
+    isFromEtcd ||= key === 'header' || typeof key === 'number';
     if (typeof key === 'number') entries++;
   };
   parser.onError = () => {
     isMalformed = true;
   };
-  for await (const chunk of input) {
-    parser.write(chunk);
-    yield* members.splice(0);
+  for await (const text of decodeUtf8Stream(input, 'the input')) {
+    parser.write(text);
+    yield members.splice(0);
     if (isMalformed) break;
   }
   if (!isFromEtcd) throw new Error("the input is not the output of 'etcdctl get -w json'");
@@ -140,43 +143,71 @@ async function* etcdMembers(input: AsyncIterable<Buffer>): AsyncGenerator<readon
 export async function readEtcdTtls(input: AsyncIterable<Buffer>): Promise<Map<string, number>> {
   const ttls = new Map<string, number>();
   for await (const [lineNumber, line] of splitLines(input)) {
-    const text = line.toString().trim();
-    if (text === '') continue;
     const position = `--etcd-leases: ${lineNumber}`;
-    const { ttl, keys } = validate(etcdLeaseSchema, parseJson(text, position), position);
+    const text = decodeUtf8(line, position).trim();
+    if (text === '') continue;
+    const { ttl, keys } = validate(etcdLeaseSchema, parseJsonText(text, position), position);
     // etcd rounds down to seconds, and no key may expire early.
     if (ttl >= 0) for (const key of keys ?? []) ttls.set(key, (ttl + 1) * 1_000);
   }
   return ttls;
 }
 
+/** What a dump has turned out to hold, and what etcd has stated about it. */
+interface EtcdTotals {
+  entries: number;
+  values: number;
+  /** The number of keys in the requested range. */
+  count: number;
+  more: boolean;
+}
+
+function checkComplete({ entries, values, count, more }: EtcdTotals): void {
+  if (more || count > entries) {
+    const held = count > entries ? `${entries} of etcd's ${count} keys` : "only a part of etcd's keys";
+    throw new Error(`the dump is incomplete: it has ${held}; run etcdctl without --limit and --count-only`);
+  }
+  // A dump whose values are all empty looks the same, but guessing wrongly would erase the value of every key.
+  if (entries > 0 && values === 0) {
+    throw new Error(
+      'the dump has no values; run etcdctl without --keys-only or, if all values are really empty, add "value":"" to an entry',
+    );
+  }
+}
+
 /**
- * Reads the output of `etcdctl get --prefix -w json`, which is one JSON document of any size.
- * @param ttls the result of `readEtcdTtls`. Without it, keys with a lease do not expire.
+ * Reads the output of `etcdctl get --prefix -w json`, which is one JSON document of any size. Only its end shows whether
+ * it is complete, so store nothing until this has returned.
+ * @param ttls the result of `readEtcdTtls`. Keys with a lease are skipped unless they have a TTL there.
  */
 export async function* readEtcd(
   input: AsyncIterable<Buffer>,
-  warn: (text: string) => void,
+  skipped: SkippedKeys,
   ttls?: ReadonlyMap<string, number>,
 ): AsyncGenerator<InputItem> {
-  let withoutTtl = 0;
-  for await (const [name, json] of etcdMembers(input)) {
-    if (name === 'more' && json === true) warn('etcd had more keys than this input holds; run etcdctl without --limit');
-    if (typeof name !== 'number') continue;
-    const position = `entry ${name + 1}`;
-    const { key, value, lease } = validate(etcdSchema, json, position);
-    const ttlMs = lease ? ttls?.get(key) : null;
-    if (ttlMs === undefined) withoutTtl++;
-    if (ttlMs === undefined && ttls !== undefined) continue;
-    // The whole input is one line, in which nobody could find an entry by its number.
-    const shown = Buffer.from(key, 'base64').toString('utf8', 0, KEY_BYTES_SHOWN);
-    const fields = { key, key_encoding: 'base64', value, encoding: 'base64', expires_in: ttlMs } as const;
-    yield itemOf(fields, shown === '' ? position : `${position} (${JSON.stringify(shown)})`);
+  const totals: EtcdTotals = { entries: 0, values: 0, count: 0, more: false };
+  for await (const members of etcdMembers(input)) {
+    for (const [name, json] of members) {
+      if (name === 'more') totals.more = json === true;
+      if (name === 'count') totals.count = Number(json);
+      if (typeof name !== 'number') continue;
+      const entry = `entry ${++totals.entries}`;
+      const { key, value, lease = 0 } = validate(etcdSchema, json, entry);
+      if (value !== undefined) totals.values++;
+      const ttlMs = Number(lease) === 0 ? null : ttls?.get(key);
+      // The whole input is one line, in which nobody could find an entry by its number.
+      const shown = Buffer.from(key, 'base64').toString('utf8', 0, KEY_BYTES_SHOWN);
+      const fields = {
+        key,
+        key_encoding: 'base64',
+        value: value ?? '',
+        encoding: 'base64',
+        expires_in: ttlMs,
+      } as const;
+      const item = itemOf(fields, shown === '' ? entry : `${entry} (${JSON.stringify(shown)})`);
+      if (ttlMs === undefined) skipped.add('lease', item.key);
+      else yield item;
+    }
   }
-  if (withoutTtl === 0) return;
-  warn(
-    ttls === undefined
-      ? `keys with an etcd lease do not expire, because the input has no TTLs (${withoutTtl} found); add --etcd-leases`
-      : `keys whose lease has ended, or was listed without --keys, are not imported (${withoutTtl} found)`,
-  );
+  checkComplete(totals);
 }

@@ -106,13 +106,28 @@ export class RedisReader {
         yield* this.#readPage(keys);
       } while (cursor !== '0');
     }
-    if (only !== null) return;
-    for (const [, database, keys] of info?.matchAll(/^db(\d+):keys=(\d+)/gm) ?? []) {
-      if (Number(database) >= REDIS_DATABASES) this.#skipped.addDatabase(Number(database), Number(keys));
+    if (only !== null && info === null) return;
+    for (const [database, keys] of await this.#countKeys(info)) {
+      if (only === null && database >= REDIS_DATABASES) this.#skipped.addDatabase(database, keys);
+      // An application's URL often ends in /0, and its owner may not think of the other databases.
+      if (only !== null && database !== only)
+        warn(`database ${database} also has keys (${keys}), but the URL selects only database ${only}`);
     }
-    if (info === null && !((await this.#source.attempt(['SELECT', REDIS_DATABASES])) instanceof Error)) {
-      warn(`databases above ${REDIS_DATABASES - 1} are not imported, and their keys cannot be counted without INFO`);
+  }
+
+  /** Returns the number of keys of each database that has any. Without INFO, it counts only those that Quorate lacks. */
+  async #countKeys(info: string | null): Promise<[database: number, keys: number][]> {
+    if (info !== null)
+      return [...info.matchAll(/^db(\d+):keys=([1-9]\d*)/gm)].map(([, database, keys]) => [
+        Number(database),
+        Number(keys),
+      ]);
+    const counts: [number, number][] = [];
+    for (let database = REDIS_DATABASES; await this.#select(database, false); database++) {
+      const keys = await this.#source.call<number>(['DBSIZE']);
+      if (keys > 0) counts.push([database, keys]);
     }
+    return counts;
   }
 
   /** Returns the text of INFO, or null if that is not permitted. Throws if the server unexpectedly lacks some keys. */
@@ -127,6 +142,11 @@ export class RedisReader {
       throw new Error('the source runs in cluster mode; import from each primary in turn, with --from-cluster-node');
     if (mode === 'cluster' && /role[:,](slave|replica)\b/.test(description))
       throw new Error('the source is a replica in cluster mode; import from its primary');
+    // Such a replica serves whatever it has, which after a restart is nothing.
+    if (/^master_link_status:down/m.test(description))
+      throw new Error(
+        'the source is a replica that is not in sync with its primary, so it may lack keys; import from the primary, or promote the replica',
+      );
     return info instanceof Error ? null : description;
   }
 

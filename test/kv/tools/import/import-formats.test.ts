@@ -2,18 +2,21 @@
 import { Readable } from 'node:stream';
 import { describe, expect, it } from 'vitest';
 import { readEtcd, readEtcdTtls, readJsonLines } from '../../../../src/kv/tools/import/import-formats.js';
+import { SkippedKeys } from '../../../../src/kv/tools/import/skipped-keys.js';
 
 const bytesOf = (text: string | Buffer) => Readable.from([...Buffer.from(text)].map((byte) => Buffer.of(byte)));
 
+const leased = (key: string) => ({ reason: 'lease', keys: 1, examples: [Buffer.from(key)] });
+
 describe('JSON lines', () => {
-  const read = (text: string | Buffer, warnings: string[] = []) =>
-    Readable.from(readJsonLines(bytesOf(text), (warning) => warnings.push(warning))).toArray();
+  const read = (text: string | Buffer, skipped = new SkippedKeys()) =>
+    Readable.from(readJsonLines(bytesOf(text), skipped)).toArray();
 
   it('skips list items with a lease, which would become permanent', async () => {
-    const warnings: string[] = [];
-    const items = await read('{"key":"a","value":"","lease":"1f"}\n{"key":"b","value":""}', warnings);
+    const skipped = new SkippedKeys();
+    const items = await read('{"key":"a","value":"","lease":"1f"}\n{"key":"b","value":""}', skipped);
     expect(items).toMatchObject([{ position: 'line 2' }]);
-    expect(warnings).toEqual(['keys with a lease are not imported (1 found)']);
+    expect(skipped.groups).toEqual([leased('a')]);
   });
 
   it('accepts a byte order mark, CRLF, blank lines and a missing last newline', async () => {
@@ -44,28 +47,31 @@ describe('JSON lines', () => {
 
 describe('etcd output', () => {
   const HEADER = '"header":{"cluster_id":14841639068965178418,"revision":3}';
-  const read = (text: string, warnings: string[] = []) =>
-    Readable.from(readEtcd(bytesOf(text), (warning) => warnings.push(warning))).toArray();
+  const read = (text: string, skipped = new SkippedKeys()) => Readable.from(readEtcd(bytesOf(text), skipped)).toArray();
 
-  it('reads keys and empty values, and warns about leases and incomplete input', async () => {
-    const warnings: string[] = [];
-    const kvs = '[{"key":"YQ==","version":1,"value":"MQ=="},{"key":"Yg==","lease":7587869753155676932}]';
-    const items = await read(`{${HEADER},"kvs":${kvs},"more":true,"count":3}\n`, warnings);
+  it('reads keys and empty values after a byte order mark, and skips keys with a lease', async () => {
+    const skipped = new SkippedKeys();
+    const kvs = '[{"key":"YQ==","value":"MQ==","lease":"0"},{"key":"Yg=="},{"key":"Yw==","lease":7587869753155676932}]';
+    const items = await read(`\ufeff{${HEADER},"kvs":${kvs},"count":3}\r\n`, skipped);
     expect(items.map(({ key, value }) => `${key}=${value}`)).toEqual(['a=1', 'b=']);
-    expect(warnings).toEqual([expect.stringContaining('--limit'), expect.stringContaining('lease')]);
+    expect(skipped.groups).toEqual([leased('c')]);
+  });
+
+  it('accepts a dump of empty values if one of them is written out', async () => {
+    expect(await read(`{${HEADER},"kvs":[{"key":"YQ==","value":""},{"key":"Yg=="}]}`)).toHaveLength(2);
   });
 
   it('gives keys the remaining TTLs of their leases, and skips those whose lease has ended', async () => {
     const leases = '{"ttl":59,"keys":["YQ==","Yg=="]}\n{"ttl":9,"keys":null}\n{"ttl":-1,"keys":["Yw=="]}\n';
-    const kvs = '[{"key":"YQ==","lease":7},{"key":"Yg=="},{"key":"Yw==","lease":8}]';
-    const warnings: string[] = [];
+    const kvs = '[{"key":"YQ==","lease":7},{"key":"Yg==","value":"MQ=="},{"key":"Yw==","lease":8}]';
+    const skipped = new SkippedKeys();
     const ttls = await readEtcdTtls(bytesOf(leases));
-    const items = readEtcd(bytesOf(`{${HEADER},"kvs":${kvs}}`), (warning) => warnings.push(warning), ttls);
+    const items = readEtcd(bytesOf(`{${HEADER},"kvs":${kvs}}`), skipped, ttls);
     expect(await Readable.from(items).toArray()).toMatchObject([
       { position: 'entry 1 ("a")', expiresInMs: 60_000 },
       { position: 'entry 2 ("b")', expiresInMs: null },
     ]);
-    expect(warnings).toEqual([expect.stringContaining('not imported (1 found)')]);
+    expect(skipped.groups).toEqual([leased('c')]);
     await expect(readEtcdTtls(bytesOf('found 2 leases'))).rejects.toThrow('--etcd-leases: line 1: is not valid JSON');
   });
 

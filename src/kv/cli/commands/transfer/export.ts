@@ -14,14 +14,42 @@ import { withClient } from '../with-client.js';
 
 const PAGE_SIZE = 1_000;
 
-/** Returns a formatter of items that have just been read, which replaces their TTLs by times on the cluster's clock. */
-async function withExpiryTimes(client: QuorateClient): Promise<(item: ListedKey) => object> {
-  const { minMs: baseMs } = await readClockOffset(client, () => performance.now());
-  return (item) => {
-    if (item.expiresInMs === null) return itemFields(item);
-    const expiresAtMs = Math.min(Math.ceil(baseMs + performance.now() + item.expiresInMs), MAX_EXPIRES_AT_MS);
-    return { ...itemFields({ ...item, expiresInMs: null }), expires_at: expiresAtMs };
+const LINE_END = '}\n';
+
+/** Returns a formatter for pages that have just been read, which replaces their TTLs by times on the cluster's clock. */
+function withExpiryTimes(client: QuorateClient): (items: readonly ListedKey[]) => Promise<object[]> {
+  let offsetMs: number | undefined;
+  return async (items) => {
+    const readMs = performance.now();
+    if (items.some(({ expiresInMs }) => expiresInMs !== null))
+      offsetMs ??= (await readClockOffset(client, () => performance.now())).minMs;
+    return items.map((item) => {
+      if (item.expiresInMs === null) return itemFields(item);
+      const expiresAtMs = Math.min(Math.ceil(offsetMs! + readMs + item.expiresInMs), MAX_EXPIRES_AT_MS);
+      return { ...itemFields({ ...item, expiresInMs: null }), expires_at: expiresAtMs };
+    });
   };
+}
+
+/**
+ * Writes JSON lines, and holds back the end of the latest line until there is another or `produce` has succeeded. An
+ * export that fails or is killed thus ends in an invalid line, and no reader can take it for a complete one.
+ */
+async function writeLines(produce: (add: (objects: readonly object[]) => Promise<void>) => Promise<void>) {
+  let heldBack = '';
+  try {
+    await produce(async (objects) => {
+      if (objects.length === 0) return;
+      const text = heldBack + objects.map((object) => `${JSON.stringify(object)}\n`).join('');
+      heldBack = process.stdout.isTTY ? '' : LINE_END;
+      await write(text.slice(0, text.length - heldBack.length));
+    });
+  } catch (error) {
+    // An empty output would be a valid export without keys.
+    if (heldBack === '' && !process.stdout.isTTY) await write('{');
+    throw error;
+  }
+  await write(heldBack);
 }
 
 export const exportCommand = (yargs: Argv<GlobalOptions>) =>
@@ -32,23 +60,28 @@ export const exportCommand = (yargs: Argv<GlobalOptions>) =>
       command
         .positional('prefix', { type: 'string', describe: 'Export only keys with this prefix' })
         .option('enc', ENC_OPTION)
-        .option('absolute-expiry', booleanOption('Write the time of expiry instead of the remaining TTL')),
+        .option(
+          'absolute-expiry',
+          booleanOption('Write times of expiry (--no-absolute-expiry writes the remaining TTLs)', true),
+        ),
     async (args) => {
       const prefix = parseKey(args.prefix ?? '', args.enc);
       // A lease stays behind with its client, and an import would make its keys permanent.
       let leased = 0;
       let exported = 0;
       const writeAll = (report?: (keys: number) => void) =>
-        withClient(args, async (client) => {
-          const fieldsOf = args.absoluteExpiry ? await withExpiryTimes(client) : itemFields;
-          for await (const page of client.listPages({ prefix, pageSize: PAGE_SIZE, atomic: false })) {
-            const items = page.filter(({ key, lease }) => lease === undefined && !isMirrorKey(key));
-            leased += page.filter(({ lease }) => lease !== undefined).length;
-            await write(items.map((item) => `${JSON.stringify(fieldsOf(item))}\n`).join(''));
-            exported += items.length;
-            report?.(exported);
-          }
-        });
+        writeLines((add) =>
+          withClient(args, async (client) => {
+            const format = args.absoluteExpiry ? withExpiryTimes(client) : null;
+            for await (const page of client.listPages({ prefix, pageSize: PAGE_SIZE, atomic: false })) {
+              const items = page.filter(({ key, lease }) => lease === undefined && !isMirrorKey(key));
+              leased += page.filter(({ lease }) => lease !== undefined).length;
+              await add(format === null ? items.map(itemFields) : await format(items));
+              exported += items.length;
+              report?.(exported);
+            }
+          }),
+        );
       // Keys that appear on the terminal show the progress themselves, and a status line would garble them.
       await (process.stdout.isTTY ? writeAll() : withKeyProgress('exported', writeAll));
       if (leased > 0) warn(`skipped ${plural(leased, 'key')} with a lease`);

@@ -1,6 +1,5 @@
 /** `quorate import`: stores the keys of an export, of etcd or of a running Redis. */
 
-import { open, stat } from 'node:fs/promises';
 import type { Argv } from 'yargs';
 import { VALUE_BYTES_DEFAULT } from '../../../api/limits/cluster-limits.js';
 import type { QuorateClient } from '../../../client/index.js';
@@ -14,37 +13,21 @@ import { SkippedKeys } from '../../../tools/import/skipped-keys.js';
 import { booleanOption, type GlobalOptions, valueOption, YES_OPTION } from '../../args/options.js';
 import { REDIS_SOURCE_OPTIONS, redisSource } from '../../args/redis-source.js';
 import { confirmChange } from '../../common/confirm.js';
-import { reworded, UsageError } from '../../common/errors.js';
-import { print, warn } from '../../common/output.js';
+import { CliError, reworded, UsageError } from '../../common/errors.js';
+import { print, printAndFail, warn } from '../../common/output.js';
 import { plural } from '../../render/format.js';
 import { progressLine } from '../../render/progress-line.js';
 import { skippedReport } from '../../render/skipped.js';
 import { withClient } from '../with-client.js';
+import type { InputFlags } from './import-input.js';
 
-async function openInput(file = '-'): Promise<AsyncIterable<Buffer>> {
-  if (file === '-') return process.stdin;
-  const handle = await open(file).catch((error: Error) => {
-    throw new UsageError(error.message);
-  });
-  return handle.createReadStream();
+interface ImportFlags extends GlobalOptions {
+  readonly yes: boolean;
+  readonly dryRun: boolean;
+  readonly skipUnsupported: boolean;
 }
 
 const changeText = (keys: string): string => `It will store ${keys}, and overwrite those that exist.`;
-
-/** Checks a file against the limits before anything is stored. Resolves to the number of keys that will be stored. */
-async function precheck(items: AsyncIterable<InputItem>, limits: DestinationLimits): Promise<number> {
-  let keys = 0;
-  try {
-    for await (const item of items) {
-      keys++;
-      limits.observe(item, item.position);
-    }
-  } catch {
-    // The import reports a bad line itself, after it has stored the lines before it.
-  }
-  limits.throwIfExceeded();
-  return keys;
-}
 
 async function store(
   client: QuorateClient,
@@ -56,17 +39,12 @@ async function store(
   );
   const imported = () => `${plural(writer.written, 'key')} imported`;
   const progress = await progressLine(null);
-  const queueAll = async (): Promise<void> => {
-    for await (const item of items) {
+  try {
+    await writer.addAll(items, (item) => {
       const problem = limits.problemOf(item);
       if (problem !== null) throw new Error(`${item.position}: ${problem}`);
-      await writer.add(item);
       progress.show(imported());
-    }
-  };
-  try {
-    // Flushes after a bad line too, so that exactly the lines before it are stored.
-    await queueAll().finally(() => writer.flush());
+    });
     return writer.written;
   } catch (error) {
     throw reworded(error, (line) => `${line} (${imported()})`);
@@ -90,8 +68,21 @@ async function count(items: AsyncIterable<InputItem>): Promise<number> {
   return total;
 }
 
-const summaryOf = (keys: number, dryRun: boolean): string =>
-  `${dryRun ? 'would import' : 'imported'} ${plural(keys, 'key')}`;
+/** Prints the result. Fails if keys without a lease were left out, unless the user has allowed that. */
+function report(flags: ImportFlags, keys: number, { groups }: SkippedKeys, valueBytes: number): Promise<void> {
+  const { dryRun } = flags;
+  const { fields, lines, warning } = skippedReport(groups, valueBytes);
+  if (warning !== null) warn(warning);
+  // A dry run only assumes the limit of values, and the cluster's may be higher.
+  const lost = groups
+    .filter(({ reason }) => reason !== 'lease' && !(dryRun && reason === 'value_too_large'))
+    .reduce((sum, group) => sum + group.keys, 0);
+  const problem = `the import ${dryRun ? 'would leave' : 'left'} out ${plural(lost, 'key')}; to accept that, add --skip-unsupported`;
+  const summary = `${dryRun ? 'would import' : 'imported'} ${plural(keys, 'key')}`;
+  return printAndFail(lost === 0 || flags.skipUnsupported ? null : new CliError(problem), () =>
+    print(flags.output, { keys, dry_run: dryRun, ...fields }, () => [summary, ...lines].join('\n')),
+  );
+}
 
 /** A dry run needs no cluster. */
 const ASSUMED_DESTINATION: Destination = { valueBytes: VALUE_BYTES_DEFAULT, nowMs: async () => Date.now() };
@@ -106,11 +97,7 @@ async function redisKeysText(connection: RedisConnection, { host, port, database
   return `${counts.length === 0 ? 'the keys' : `up to ${plural(total, 'key')}`} from ${host}:${port}`;
 }
 
-async function importRedis(
-  globals: GlobalOptions & { readonly yes: boolean },
-  source: RedisSource,
-  dryRun: boolean,
-): Promise<void> {
+async function importRedis(flags: ImportFlags, source: RedisSource): Promise<void> {
   const { RedisConnection } = await import('../../../tools/import/redis-connection.js');
   const { RedisReader } = await import('../../../tools/import/redis-reader.js');
   const connection = await RedisConnection.open(source);
@@ -119,16 +106,13 @@ async function importRedis(
     const keys = await consume(
       new RedisReader(connection, destination, skipped).read(source.database, warn, source.isClusterNode),
     );
-    const { fields, lines } = skippedReport(skipped.groups, destination.valueBytes);
-    await print(globals.output, { keys, dry_run: dryRun, ...fields }, () =>
-      [summaryOf(keys, dryRun), ...lines].join('\n'),
-    );
+    await report(flags, keys, skipped, destination.valueBytes);
   };
   try {
-    if (dryRun) await copy(ASSUMED_DESTINATION, count);
+    if (flags.dryRun) await copy(ASSUMED_DESTINATION, count);
     else
-      await withClient(globals, async (client) => {
-        await confirmChange(client, globals.yes, async () => changeText(await redisKeysText(connection, source)));
+      await withClient(flags, async (client) => {
+        await confirmChange(client, flags.yes, async () => changeText(await redisKeysText(connection, source)));
         const limits = await DestinationLimits.read(client);
         const destination = { valueBytes: limits.valueBytes, nowMs: () => readClusterTime(client) };
         await copy(destination, (items) => store(client, limits, items));
@@ -136,6 +120,23 @@ async function importRedis(
   } finally {
     connection.close();
   }
+}
+
+async function importFile(flags: ImportFlags & InputFlags): Promise<void> {
+  const { ImportInput } = await import('./import-input.js');
+  const input = await ImportInput.open(flags);
+  if (flags.dryRun) {
+    const { items, skipped } = input.read(VALUE_BYTES_DEFAULT);
+    return report(flags, await count(items), skipped, VALUE_BYTES_DEFAULT);
+  }
+  await withClient(flags, async (client) => {
+    const limits = await DestinationLimits.read(client);
+    const { items, skipped, keys } = await input.check(limits);
+    const amount = keys === null ? 'the keys' : plural(keys, 'key');
+    // Keys that are typed on the terminal would be taken for the answer.
+    await confirmChange(client, flags.yes || input.file === '-', () => changeText(`${amount} from ${input.file}`));
+    await report(flags, await store(client, limits, items), skipped, limits.valueBytes);
+  });
 }
 
 export const importCommand = (yargs: Argv<GlobalOptions>) =>
@@ -151,40 +152,22 @@ export const importCommand = (yargs: Argv<GlobalOptions>) =>
           valueOption("File with the output of 'etcdctl lease timetolive --keys -w json', for TTLs"),
         )
         .options(REDIS_SOURCE_OPTIONS)
+        .option('skip-unsupported', booleanOption('Leave out keys that Quorate cannot store, and still exit with 0'))
         .option('dry-run', booleanOption('Only check the input'))
         .option('yes', YES_OPTION)
         .example(`etcdctl get --prefix '' -w json | $0 import --format etcd`, 'Copy all keys from etcd')
         .example('$0 import --from redis://127.0.0.1:6379', 'Copy strings and collections from Redis'),
     async (args) => {
-      const { dryRun, format, etcdLeases } = args;
+      const { format, etcdLeases } = args;
       if (etcdLeases !== undefined && format !== 'etcd') throw new UsageError('--etcd-leases: requires --format etcd');
-      // The error for a missing file would quote the password.
       if (/^rediss?:\/\//i.test(args.file ?? ''))
         throw new UsageError('to import from Redis, put --from before the URL');
       const source = redisSource(args, process.env);
       if (source !== null) {
         if (args.file !== undefined || format !== 'jsonl')
           throw new UsageError('--from: cannot be combined with a file or --format');
-        return importRedis(args, source, dryRun);
+        return importRedis(args, source);
       }
-      const { readEtcd, readEtcdTtls, readJsonLines } = await import('../../../tools/import/import-formats.js');
-      const ttls = etcdLeases === undefined ? undefined : await readEtcdTtls(await openInput(etcdLeases));
-      const { file = '-' } = args;
-      const read = async (onWarning: typeof warn) => {
-        const input = await openInput(file);
-        return format === 'etcd' ? readEtcd(input, onWarning, ttls) : readJsonLines(input, onWarning);
-      };
-      const items = await read(warn);
-      const checkAndStore = async (client: QuorateClient): Promise<number> => {
-        const limits = await DestinationLimits.read(client);
-        // A pipe can be read only once. `/dev/stdin` may share its position with the first reader.
-        const isFile = file !== '-' && !/^\/dev\/(stdin$|fd\/)/.test(file) && (await stat(file)).isFile();
-        const amount = isFile ? plural(await precheck(await read(() => {}), limits), 'key') : 'the keys';
-        // Keys that are typed on the terminal would be taken for the answer.
-        await confirmChange(client, args.yes || file === '-', () => changeText(`${amount} from ${file}`));
-        return store(client, limits, items);
-      };
-      const keys = await (dryRun ? count(items) : withClient(args, checkAndStore));
-      await print(args.output, { keys, dry_run: dryRun }, () => summaryOf(keys, dryRun));
+      return importFile(args);
     },
   );

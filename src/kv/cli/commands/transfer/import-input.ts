@@ -1,0 +1,119 @@
+/** Opens the file or pipe of an import, and checks it before anything is stored. */
+import { open, stat } from 'node:fs/promises';
+import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.js';
+import type { DestinationLimits } from '../../../tools/destination-limits.js';
+import { type InputItem, readEtcd, readEtcdTtls, readJsonLines } from '../../../tools/import/import-formats.js';
+import { SkippedKeys } from '../../../tools/import/skipped-keys.js';
+import { reworded, UsageError } from '../../common/errors.js';
+import { SpooledList } from '../../common/long-lists.js';
+
+export interface InputFlags {
+  readonly file: string | undefined;
+  readonly format: string;
+  readonly etcdLeases: string | undefined;
+  readonly skipUnsupported: boolean;
+}
+
+/** One pass over the input. `skipped` is complete once `items` has ended. */
+interface Reading {
+  readonly items: AsyncIterable<InputItem>;
+  readonly skipped: SkippedKeys;
+}
+
+async function openInput(file: string): Promise<AsyncIterable<Buffer>> {
+  if (file === '-') return process.stdin;
+  const handle = await open(file).catch((error: Error) => {
+    throw new UsageError(error.message);
+  });
+  return handle.createReadStream();
+}
+
+/** An item of an etcd dump, with its key and value in base64. */
+type SpooledItem = [key: string, value: string, expiresInMs: number | null, position: string];
+
+async function* unspooled(spool: SpooledList): AsyncGenerator<InputItem> {
+  for await (const json of spool) {
+    const [key, value, expiresInMs, position] = JSON.parse(json) as SpooledItem;
+    yield {
+      key: Buffer.from(key, 'base64'),
+      value: Buffer.from(value, 'base64'),
+      contentType: null,
+      expiresInMs,
+      position,
+    };
+  }
+}
+
+export class ImportInput {
+  /** `-` for stdin. */
+  readonly file: string;
+  readonly #flags: InputFlags;
+  readonly #ttls: ReadonlyMap<string, number> | undefined;
+  #unread: AsyncIterable<Buffer>;
+
+  private constructor(flags: InputFlags, bytes: AsyncIterable<Buffer>, ttls: ReadonlyMap<string, number> | undefined) {
+    this.file = flags.file ?? '-';
+    this.#flags = flags;
+    this.#unread = bytes;
+    this.#ttls = ttls;
+  }
+
+  /** @throws UsageError if a file cannot be opened */
+  static async open(flags: InputFlags): Promise<ImportInput> {
+    const ttls = flags.etcdLeases === undefined ? undefined : await readEtcdTtls(await openInput(flags.etcdLeases));
+    return new ImportInput(flags, await openInput(flags.file ?? '-'), ttls);
+  }
+
+  /** @param valueBytes with `--skip-unsupported`, larger values are skipped */
+  read(valueBytes: number): Reading {
+    const { format, skipUnsupported } = this.#flags;
+    const skipped = new SkippedKeys();
+    const all = format === 'etcd' ? readEtcd(this.#unread, skipped, this.#ttls) : readJsonLines(this.#unread, skipped);
+    async function* supported(): AsyncGenerator<InputItem> {
+      for await (const item of all) {
+        const isTooLong = item.key.length > MAX_KEY_BYTES;
+        if (isTooLong && !skipUnsupported)
+          throw new Error(`${item.position}: key: must be 1 to ${MAX_KEY_BYTES} bytes`);
+        if (isTooLong) skipped.add('key_too_long', item.key);
+        else if (skipUnsupported && item.value.length > valueBytes) skipped.add('value_too_large', item.key);
+        else yield item;
+      }
+    }
+    return { items: supported(), skipped };
+  }
+
+  /**
+   * Reads the input once without storing it, and returns a second pass. `keys` is null for JSON lines from a pipe, which
+   * are not read in advance.
+   * @throws if a key exceeds the limits, or if a dump of etcd is malformed or incomplete
+   */
+  async check(limits: DestinationLimits): Promise<Reading & { readonly keys: number | null }> {
+    const { file } = this;
+    const isDump = this.#flags.format === 'etcd';
+    // A pipe can be read only once. `/dev/stdin` may share its position with the first reader.
+    const isFile = file !== '-' && !/^\/dev\/(stdin$|fd\/)/.test(file) && (await stat(file)).isFile();
+    const first = this.read(limits.valueBytes);
+    if (!isFile && !isDump) return { ...first, keys: null };
+    const spool = isFile ? null : new SpooledList();
+    let keys = 0;
+    try {
+      for await (const item of first.items) {
+        keys++;
+        limits.observe(item, item.position);
+        spool?.add([
+          item.key.toString('base64'),
+          item.value.toString('base64'),
+          item.expiresInMs,
+          item.position,
+        ] satisfies SpooledItem);
+      }
+    } catch (error) {
+      // The second pass reports a bad line itself, after it has stored the lines before it.
+      if (isDump) throw reworded(error, (line) => `${line}; nothing was changed`);
+    }
+    limits.throwIfExceeded();
+    if (spool !== null) return { items: unspooled(spool), skipped: first.skipped, keys };
+    this.#unread = await openInput(file);
+    return { ...this.read(limits.valueBytes), keys };
+  }
+}

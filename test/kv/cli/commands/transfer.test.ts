@@ -1,0 +1,116 @@
+/** `quorate import` and `quorate export`: nothing is lost with the exit code 0. */
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, expect, test } from 'vitest';
+import { temporaryDirectory } from '../../../support/temporary-directory.js';
+import { type FakeReply, json, problem, type RecordedRequest, runAgainst, runInProcess } from '../fake-node.js';
+
+const VALUE_BYTES = 100;
+const WRITTEN = { revision: '1', version: 1, shard: 's1' };
+
+function destination({ target, body }: RecordedRequest): FakeReply {
+  if (target === '/v1/limits') return json(200, { value_bytes: VALUE_BYTES, level: 4 });
+  if (target !== '/v1/batch') return json(201, WRITTEN, { ETag: '"1"' });
+  return json(200, { results: JSON.parse(String(body)).ops.map(() => ({ status: 201, ...WRITTEN })) });
+}
+
+/** `stored` has the keys that were written. */
+async function importFrom(source: string, input: string | Buffer, flags: string[] = [], reply = destination) {
+  const file = join(temporaryDirectory(), 'input');
+  writeFileSync(file, input);
+  const result = await runAgainst(reply, ['import', source === 'file' ? file : '-', ...flags], (args) =>
+    runInProcess(args, { stdin: source === 'file' ? '' : input }),
+  );
+  const stored = result.requests.flatMap(({ method, target, body }): string[] => {
+    if (method === 'PUT') return [target.replace(/^\/v1\/kv\/|\?.*/g, '')];
+    if (target !== '/v1/batch') return [];
+    const { ops } = JSON.parse(String(body)) as { ops: { key: string; key_encoding?: BufferEncoding }[] };
+    return ops.map(({ key, key_encoding }) => String(Buffer.from(key, key_encoding)));
+  });
+  return { ...result, stored };
+}
+
+const ETCD = ['--format', 'etcd'];
+const entry = (key: string, value = '') => ({ key: btoa(key), ...(value !== '' && { value: btoa(value) }) });
+const dump = (kvs: object[], rest: object = {}) => JSON.stringify({ header: {}, kvs, count: kvs.length, ...rest });
+const lines = (...items: [key: string, value: string][]) =>
+  items.map(([key, value]) => `${JSON.stringify({ key, value })}\n`).join('');
+
+describe.each(['file', 'pipe'])('import from a %s', (source) => {
+  test.each([
+    ['only keys', dump([entry('a'), entry('b')]), 'has no values'],
+    ['only a count', '{"header":{},"count":"4"}', "has 0 of etcd's 4 keys"],
+    ['a limit', dump([entry('a', '1')], { more: true, count: 2 }), "has 1 of etcd's 2 keys"],
+    ['a missing end', dump([entry('a', '1'), entry('b', '2')]).slice(0, -1), 'is truncated'],
+    ['a bad entry', dump([entry('a', '1'), { key: '!' }]), 'entry 2: key: is not valid base64'],
+    ['a large value', dump([entry('a', '1'), entry('b', 'x'.repeat(101))]), 'limits.value_bytes is 100'],
+    ['UTF-16', Buffer.from(`\ufeff${dump([entry('a', '1')])}`, 'utf16le'), 'is not valid UTF-8'],
+  ])('rejects a dump of etcd with %s before any write', async (_, input, reason) => {
+    const { exit, err, stored } = await importFrom(source, input, ETCD);
+    expect([exit, stored, err]).toEqual([1, [], expect.stringContaining(reason)]);
+  });
+
+  test('stores empty values of etcd, and leaves out keys with a lease', async () => {
+    const input = dump([entry('empty'), { ...entry('lock', 'me'), lease: 7 }, entry('mode', 'on')]);
+    expect(await importFrom(source, input, ETCD)).toMatchObject({
+      exit: 0,
+      stored: ['empty', 'mode'],
+      out: 'imported 2 keys\n',
+      err: 'warning: skipped 1 key with a lease\n  lock\n',
+    });
+  });
+
+  const mixed: [string, string][] = [
+    ['k'.repeat(1_025), '1'],
+    ['large', 'x'.repeat(101)],
+    ['fits', '1'],
+  ];
+  test.each([
+    ['JSON lines', lines(...mixed), []],
+    ['a dump of etcd', dump(mixed.map(([key, value]) => entry(key, value))), ETCD],
+  ])('skips what does not fit in %s only with --skip-unsupported', async (_, input, flags) => {
+    expect(await importFrom(source, input, flags)).toMatchObject({ exit: 1, stored: [] });
+    const { exit, stored, out } = await importFrom(source, input, [...flags, '--skip-unsupported', '-o', 'json']);
+    const reasons = [{ reason: 'key_too_long' }, { reason: 'value_too_large', examples: [{ key: 'large' }] }];
+    expect([exit, stored, JSON.parse(out)]).toMatchObject([0, ['fits'], { skipped: 2, skipped_by_reason: reasons }]);
+  });
+});
+
+test('import keeps a large dump from a pipe in a temporary file', { tags: 'slow' }, async () => {
+  const keys = Array.from({ length: 3_500 }, (_, i) => `${i}`.padStart(900, 'k'));
+  const { exit, stored } = await importFrom('pipe', dump(keys.map((key) => entry(key, 'v'))), ETCD);
+  expect([exit, stored.toSorted()]).toEqual([0, keys.toSorted()]);
+});
+
+test('import sends no further window after one has failed', { tags: 'slow' }, async () => {
+  const input = lines(...Array.from({ length: 2_500 }, (_, i): [string, string] => [`${i}`, '']));
+  const { exit, stored } = await importFrom('pipe', input, [], (request) =>
+    request.method === 'GET' ? destination(request) : problem(403, 'permission_denied', 'no'),
+  );
+  expect([exit, Math.max(...stored.map(Number))]).toEqual([1, 999]);
+});
+
+describe('export', () => {
+  const NOW_MS = 1_900_000_000_000;
+  const item = { key: 'k', key_encoding: 'utf8', value: 'v', encoding: 'utf8', content_type: 'a/b', ...WRITTEN };
+  const withTtl = ({ target }: RecordedRequest) =>
+    json(200, target === '/v1/time' ? { time: new Date(NOW_MS) } : { items: [{ ...item, expires_in: 60_000 }] });
+
+  test("writes times of expiry on the cluster's clock", async () => {
+    const startMs = performance.now();
+    const line = JSON.parse((await runAgainst(withTtl, ['export'])).out);
+    expect(line).not.toHaveProperty('expires_in');
+    expect(Math.abs(line.expires_at - NOW_MS - 60_000)).toBeLessThan(performance.now() - startMs);
+    expect(JSON.parse((await runAgainst(withTtl, ['export', '--no-absolute-expiry'])).out).expires_in).toBe(60_000);
+  });
+
+  test.each([0, 2])('leaves an output that cannot be imported if it fails after %i pages', async (pages) => {
+    const { exit, out } = await runAgainst(
+      (_, index) =>
+        index < pages ? json(200, { items: [item], cursor: 'c', more: true }) : problem(403, 'permission_denied', 'no'),
+      ['export'],
+    );
+    expect(exit).toBe(1);
+    expect(await importFrom('file', out)).toMatchObject({ exit: 1, err: expect.stringContaining('may be incomplete') });
+  });
+});
