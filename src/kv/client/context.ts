@@ -1,5 +1,6 @@
 /** Checks the client's options and wires the parts that all its methods share. */
 
+import { withoutLogin } from '../api/text/url.js';
 import { abortable, onAbort } from './abort.js';
 import {
   BOOLEAN,
@@ -68,9 +69,10 @@ const CLIENT_OPTIONS: OptionTypes<QuorateClientOptions> = {
 
 function checkEndpoint(endpoint: string): string {
   if (!/^https?:\/\/[^/]/.test(endpoint) || !URL.canParse(endpoint)) {
-    throw new RangeError(`invalid endpoint ${JSON.stringify(endpoint)} (example: http://127.0.0.1:7001)`);
+    throw new RangeError(`invalid endpoint ${JSON.stringify(withoutLogin(endpoint))} (example: http://127.0.0.1:7001)`);
   }
-  return endpoint.replace(/\/+$/, '');
+  // `withoutPasswords` takes a space for the end of a URL.
+  return endpoint.trimEnd().replace(/\/+$/, '').replace(/\s/g, encodeURIComponent);
 }
 
 /** Returns a transport that sends nothing once `closed` has aborted, and then ends the requests in flight. */

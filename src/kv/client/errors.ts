@@ -1,5 +1,6 @@
 /** The client's error classes, and parsing of error responses. */
 import { ERRORS, type ErrorCode } from '../api/errors.js';
+import { withoutPasswords } from '../api/text/url.js';
 import type { HttpResponse } from './transport/http-send.js';
 
 export interface Problem {
@@ -35,12 +36,14 @@ export class QuorateError extends Error {
   readonly problem: Problem;
 
   constructor(problem: Problem) {
-    super(problem.detail);
+    // Many details name an endpoint, whose URL may have the password of a proxy.
+    const detail = withoutPasswords(problem.detail);
+    super(detail);
     this.code = problem.code;
     this.status = problem.status;
     this.retryable = problem.retryable ?? false;
-    this.detail = problem.detail;
-    this.problem = problem;
+    this.detail = detail;
+    this.problem = { ...problem, detail };
   }
 }
 

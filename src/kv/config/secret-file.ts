@@ -2,6 +2,7 @@
 import { lstatSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { renamePathBlocking } from '../../file-system.js';
 import { withoutTokens } from '../api/auth/token.js';
+import { decodeUtf8 } from '../api/text/utf8.js';
 
 /** Replaces a file atomically. It has `mode` from the start, whatever the mode of the file that it replaces. */
 export function writeSecretFile(file: string, content: string | Uint8Array, mode = 0o600): void {
@@ -16,11 +17,14 @@ export function writeSecretFile(file: string, content: string | Uint8Array, mode
 
 /** Reads a file that a client needs to connect. An error omits a token that was given in place of the path. */
 export function readCredentialFile(what: string, file: string): string {
+  const name = `the ${what} file ${withoutTokens(file)}`;
+  let bytes: Buffer;
   try {
-    return readFileSync(file, 'utf8');
+    bytes = readFileSync(file);
   } catch (error) {
-    throw new Error(`cannot read the ${what} file ${withoutTokens(file)}: ${(error as NodeJS.ErrnoException).code}`);
+    throw new Error(`cannot read ${name}: ${(error as NodeJS.ErrnoException).code}`);
   }
+  return decodeUtf8(bytes, name);
 }
 
 /** Returns the first token, skipping the comments and hashes that a node's token file may have. */

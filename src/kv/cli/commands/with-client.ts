@@ -1,5 +1,6 @@
 /** Provides a client for the duration of a command. Imports it lazily, to keep `--help` and usage errors fast. */
 import { readFileSync, writeFileSync } from 'node:fs';
+import { decodeUtf8 } from '../../api/text/utf8.js';
 import type { QuorateClient } from '../../client/index.js';
 import { connectionOptions } from '../args/connection.js';
 import { type GlobalOptions, timeoutMsOf } from '../args/options.js';
@@ -10,7 +11,7 @@ async function inSession<T>(
   file: string,
   use: (client: QuorateClient) => Promise<T>,
 ): Promise<T> {
-  const load = () => client.joinSession(readFileSync(file, { encoding: 'utf8', flag: 'a+' }).trim() || null);
+  const load = () => client.joinSession(decodeUtf8(readFileSync(file, { flag: 'a+' }), file).trim() || null);
   load();
   try {
     return await use(client);

@@ -20,8 +20,9 @@ export function decodeJson<T>(key: KeyInput, value: Buffer, parse: ParseOptions<
   let json: unknown;
   try {
     json = JSON.parse(value.toString());
-  } catch (cause) {
-    throw new SyntaxError(`the value of ${keyBytes(key)} is not JSON`, { cause });
+  } catch {
+    // The parser's error would quote a part of the value.
+    throw new SyntaxError(`the value of ${keyBytes(key)} is not JSON`);
   }
   return parse === undefined ? (json as T) : parse(json);
 }
