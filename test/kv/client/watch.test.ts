@@ -35,7 +35,7 @@ async function follow(replies: Reply[], options: WatchOptions = {}) {
 test.each(['end', 'fail', 'hang'] as const)('resumes after the last complete event: %s', async (then) => {
   const first = stream(frame('synced', '0') + put('1') + frame('progress', '2') + put('3').slice(0, -1), then);
   expect(await follow([first, stream(frame('synced', '2') + put('3'))])).toMatchObject({
-    events: ['synced', '1=é', 'progress', '3=é'],
+    events: ['synced', '1=é', '3=é'],
     cursors: [null, '2', '3'],
   });
 });

@@ -33,7 +33,7 @@ export interface WatchOptions extends CallOptions {
   /** Resume after the event that had this cursor. */
   readonly cursor?: string | null | undefined;
   /**
-   * By default, `progress` is yielded when other keys have changed, because the last cursor would otherwise expire. With
+   * By default, `progress` is yielded while only other keys change, because the last cursor would otherwise expire. With
    * true, it is yielded every few seconds in any case. With false, it is never yielded.
    */
   readonly progress?: boolean | undefined;
@@ -85,6 +85,8 @@ export class Watch {
   #cursor: string;
   /** The cursor of the last event that the consumer has received. */
   #yieldedCursor = '';
+  /** True if no other event has arrived since the node's last `progress`. */
+  #isQuiet = false;
   /** Whether the watch starts over with the current keys. A change of cluster turns this on. */
   #sendsState: boolean;
   /** The node of the last connection. It may have ended the stream because it is cut off, so the next one avoids it. */
@@ -170,7 +172,10 @@ export class Watch {
   #advance({ type, cursor }: WatchEvent): boolean {
     const phase = this.#phase;
     this.#cursor = cursor;
-    if (type === 'progress') return this.#options.progress ?? (phase === 'synced' && cursor !== this.#yieldedCursor);
+    // A consumer that has just received another event has a recent cursor already.
+    const needsCursor = this.#isQuiet && phase === 'synced' && cursor !== this.#yieldedCursor;
+    this.#isQuiet = type === 'progress';
+    if (type === 'progress') return this.#options.progress ?? needsCursor;
     if (type === 'stale') {
       const isNew = !this.#isStale;
       this.#isStale = true;
