@@ -1,17 +1,13 @@
 /** The retries and errors of the S3 target, against a scripted server. */
-import { once } from 'node:events';
-import { createServer, type ServerResponse } from 'node:http';
-import type { AddressInfo } from 'node:net';
-import { expect, it, onTestFinished } from 'vitest';
+import type { ServerResponse } from 'node:http';
+import { expect, it } from 'vitest';
 import { S3Target } from '../../../../src/kv/tools/backup/archive/s3-target.js';
 import { MAX_FILE_BYTES } from '../../../../src/kv/tools/backup/archive/target.js';
+import { awsStandIn, sendError } from './aws-stand-in.js';
 
 async function scriptedTarget(script: ((response: ServerResponse) => void)[]): Promise<S3Target> {
-  const server = createServer((_, response) => script.shift()!(response)).listen(0, '127.0.0.1');
-  onTestFinished(() => server.close().closeAllConnections());
-  await once(server, 'listening');
-  const AWS_ENDPOINT_URL = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
-  return new S3Target('s3://bucket/path', { AWS_ENDPOINT_URL, AWS_REGION: 'us-east-1' });
+  await awsStandIn((_, response) => script.shift()!(response));
+  return new S3Target('s3://bucket/path', process.env);
 }
 
 it('retries throttling and a broken download, but not a rejection', { tags: 'slow' }, async () => {
@@ -19,11 +15,11 @@ it('retries throttling and a broken download, but not a rejection', { tags: 'slo
     (response) => response.writeHead(503).end(),
     (response) => response.writeHead(200, { 'content-length': 4 }).write('da', () => response.destroy()),
     (response) => response.end('data'),
-    (response) => response.writeHead(403).end('<Error><Code>AccessDenied</Code><Message>Denied</Message></Error>'),
+    (response) => sendError(response, 400, 'InvalidRequest'),
   ]);
 
   expect(String(await target.get('file'))).toBe('data');
-  await expect(target.get('file')).rejects.toThrow('cannot read s3://bucket/path/file: Denied');
+  await expect(target.get('file')).rejects.toThrow('cannot read s3://bucket/path/file: InvalidRequest happened');
 });
 
 it('reports an endpoint that is not S3', async () => {
@@ -34,4 +30,26 @@ it('reports an endpoint that is not S3', async () => {
 it('stops reading an oversized object, and does not retry', { tags: 'slow' }, async () => {
   const target = await scriptedTarget([(response) => response.write(Buffer.alloc(MAX_FILE_BYTES + 1))]);
   await expect(target.get('file')).rejects.toThrow('larger than');
+});
+
+it.each([
+  [400, 'RequestTimeout'],
+  [400, 'IncompleteBody'],
+  [409, 'OperationAborted'],
+])('retries an upload after %i %s', async (status, code) => {
+  const script = [
+    (response: ServerResponse) => sendError(response, status, code),
+    (response: ServerResponse) => response.end(),
+  ];
+  await (await scriptedTarget(script)).put('file', Buffer.from('data'));
+  expect(script).toEqual([]);
+});
+
+it('accepts 404 for the deletion of a missing object, but not for a missing bucket', async () => {
+  const target = await scriptedTarget([
+    (response) => sendError(response, 404, 'NoSuchKey'),
+    (response) => sendError(response, 404, 'NoSuchBucket'),
+  ]);
+  await target.remove('file');
+  await expect(target.remove('file')).rejects.toThrow('NoSuchBucket');
 });

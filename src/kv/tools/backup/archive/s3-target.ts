@@ -2,17 +2,49 @@
 import http from 'node:http';
 import https from 'node:https';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { isDeepStrictEqual } from 'node:util';
 import { type BucketItem, Client, type ClientOptions, S3Error } from 'minio';
-import { BackupError, type Folder, MAX_FILE_BYTES, type Storage, StorageError } from './target.js';
+import { AwsCredentials, type Credentials } from './aws-credentials.js';
+import { BackupError, CredentialsError, type Folder, MAX_FILE_BYTES, type Storage, StorageError } from './target.js';
 
 const IDLE_TIMEOUT_MS = 30_000;
 const RETRY_DELAYS_MS = [100, 400, 1_600, 3_200];
+/** Errors that are worth a retry whatever their status is. S3 sends `RequestTimeout` with 400. */
+const TRANSIENT_CODES = [
+  'RequestTimeout',
+  'RequestTimeoutException',
+  'IncompleteBody',
+  'OperationAborted',
+  'ConditionalRequestConflict',
+  'PriorRequestNotComplete',
+  'SlowDown',
+  'Throttling',
+  'ThrottlingException',
+  'RequestThrottled',
+  'RequestLimitExceeded',
+  'InternalError',
+  'ServiceUnavailable',
+];
+/** Errors that other credentials may not get, from S3, Google Cloud Storage and MinIO. */
+const CREDENTIALS_CODES = [
+  'AccessDenied',
+  'AuthenticationRequired',
+  'ExpiredToken',
+  'InvalidAccessKeyId',
+  'InvalidSecurity',
+  'InvalidToken',
+  'InvalidTokenId',
+  'SignatureDoesNotMatch',
+  'TokenRefreshRequired',
+];
 
 export class S3Target implements Storage {
   readonly location: string;
-  readonly #client: Client;
+  readonly #endpoint: ClientOptions;
+  readonly #credentials: AwsCredentials;
   readonly #bucket: string;
   readonly #prefix: string;
+  #current: { readonly keys: Credentials['keys']; readonly client: Client } | null = null;
 
   constructor(url: string, env: NodeJS.ProcessEnv) {
     const [bucket = '', ...path] = url.slice('s3://'.length).split('/');
@@ -20,30 +52,25 @@ export class S3Target implements Storage {
     this.location = url;
     this.#bucket = bucket;
     this.#prefix = path.map((segment) => segment && `${segment}/`).join('');
-    // The library does not retry a broken connection or download, so `#request` does all the retrying.
-    this.#client = new Client({ ...endpointOf(env), ...credentialsOf(env), retryOptions: { disableRetry: true } });
+    this.#endpoint = endpointOf(env);
+    this.#credentials = new AwsCredentials(env);
   }
 
   async put(name: string, bytes: Buffer): Promise<void> {
-    await this.#request('write', name, (key) => this.#client.putObject(this.#bucket, key, bytes));
+    await this.#request('write', name, (client, key) => client.putObject(this.#bucket, key, bytes));
   }
 
   get(name: string): Promise<Buffer | null> {
-    return this.#request('read', name, async (key) => {
-      try {
-        return await download(await this.#client.getObject(this.#bucket, key));
-      } catch (error) {
-        if (error instanceof S3Error && error.code === 'NoSuchKey') return null;
-        throw error;
-      }
-    });
+    return this.#request('read', name, (client, key) =>
+      client.getObject(this.#bucket, key).then(download, nullIfMissing),
+    );
   }
 
   list(path: string): Promise<Folder> {
-    return this.#request('list', path, async (prefix) => {
+    return this.#request('list', path, async (client, prefix) => {
       const folders: string[] = [];
       const files: Folder['files'][number][] = [];
-      for await (const item of this.#client.listObjectsV2(this.#bucket, prefix) as AsyncIterable<BucketItem>) {
+      for await (const item of client.listObjectsV2(this.#bucket, prefix) as AsyncIterable<BucketItem>) {
         const name = (item.name ?? item.prefix).slice(prefix.length).replace(/\/$/, '');
         // Some tools store an empty object under the name of a folder.
         if (name === '') continue;
@@ -54,26 +81,53 @@ export class S3Target implements Storage {
     });
   }
 
-  remove(name: string): Promise<void> {
-    return this.#request('delete', name, (key) => this.#client.removeObject(this.#bucket, key));
+  /** S3 confirms the deletion of an object that does not exist, but Google Cloud Storage responds with 404. */
+  async remove(name: string): Promise<void> {
+    await this.#request('delete', name, (client, key) => client.removeObject(this.#bucket, key).catch(nullIfMissing));
   }
 
-  /** Retries network errors, throttling and 5xx responses. An `S3Error` is a definite rejection. */
-  async #request<T>(verb: string, name: string, send: (key: string) => Promise<T>): Promise<T> {
+  /** Retries network errors, throttling and timeouts. Rejected credentials are replaced, and then tried once more. */
+  async #request<T>(verb: string, name: string, send: (client: Client, key: string) => Promise<T>): Promise<T> {
     const key = this.#prefix + name;
+    let isRenewed = false;
     for (let attempt = 0; ; attempt++) {
+      const credentials = await this.#credentials.get();
       try {
-        return await send(key);
+        return await send(this.#clientFor(credentials), key);
       } catch (error) {
-        const { message, code } = error as NodeJS.ErrnoException;
-        if (error instanceof S3Error || error instanceof BackupError || attempt === RETRY_DELAYS_MS.length) {
-          const reason = message || code || 'the response is not from S3; check AWS_ENDPOINT_URL';
-          throw new StorageError(`cannot ${verb} s3://${this.#bucket}/${key}: ${reason}`);
+        const { message, code = '' } = error as NodeJS.ErrnoException;
+        const reason = message || code || 'the response is not from S3; check AWS_ENDPOINT_URL';
+        const failure = `cannot ${verb} s3://${this.#bucket}/${key}: ${reason}`;
+        if (error instanceof S3Error && CREDENTIALS_CODES.includes(code)) {
+          this.#credentials.forget();
+          if (isRenewed) throw new CredentialsError(`${failure} (${code}, with ${credentials.origin})`);
+          isRenewed = true;
+          continue;
         }
+        // The library throws a plain error for a response with the status 408, 429, 500, 502, 503 or 504.
+        const isFinal = error instanceof S3Error ? !TRANSIENT_CODES.includes(code) : error instanceof BackupError;
+        if (isFinal || attempt >= RETRY_DELAYS_MS.length) throw new StorageError(failure);
         await sleep(RETRY_DELAYS_MS[attempt]);
       }
     }
   }
+
+  /** A client caches the bucket's region, so it is kept for as long as the keys are the same. */
+  #clientFor({ keys }: Credentials): Client {
+    if (this.#current === null || !isDeepStrictEqual(this.#current.keys, keys)) {
+      const { accessKeyId: accessKey = '', secretAccessKey: secretKey = '', sessionToken = '' } = keys ?? {};
+      // The library does not retry a broken connection or download, so `#request` does all the retrying.
+      const options = { ...this.#endpoint, accessKey, secretKey, sessionToken, retryOptions: { disableRetry: true } };
+      this.#current = { keys, client: new Client(options) };
+    }
+    return this.#current.client;
+  }
+}
+
+/** Returns null for the error about an object that does not exist, and throws any other. */
+function nullIfMissing(error: unknown): null {
+  if (error instanceof S3Error && error.code === 'NoSuchKey') return null;
+  throw error;
 }
 
 async function download(body: AsyncIterable<Buffer>): Promise<Buffer> {
@@ -109,13 +163,4 @@ function withIdleTimeout(send: typeof http.request): typeof http.request {
     const request = send({ ...options, timeout: IDLE_TIMEOUT_MS }, onResponse);
     return request.on('timeout', () => request.destroy(new Error(`no response for ${IDLE_TIMEOUT_MS} ms`)));
   }) as typeof http.request;
-}
-
-/** Without credentials, requests are anonymous. */
-function credentialsOf(env: NodeJS.ProcessEnv): Partial<ClientOptions> {
-  const { AWS_ACCESS_KEY_ID: accessKey = '', AWS_SECRET_ACCESS_KEY: secretKey = '' } = env;
-  if ((accessKey === '') !== (secretKey === '')) {
-    throw new BackupError('set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY');
-  }
-  return { accessKey, secretKey, sessionToken: env['AWS_SESSION_TOKEN'] ?? '' };
 }

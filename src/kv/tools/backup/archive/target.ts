@@ -71,3 +71,6 @@ export class NoBackupError extends BackupError {}
 
 /** The storage has failed, which says nothing about the state of the backup. */
 export class StorageError extends BackupError {}
+
+/** The storage's credentials cannot be obtained, or were rejected although they had just been read again. */
+export class CredentialsError extends StorageError {}
