@@ -1,5 +1,5 @@
 import { setImmediate } from 'node:timers/promises';
-import { expect, it, vi } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { encodeRemoval } from '../../../../src/kv/api/format/page-codec.js';
 import { keyLog, prefixLog } from '../../../../src/kv/tools/backup/points/change-log.js';
 import { RestorePoints } from '../../../../src/kv/tools/backup/points/restore-points.js';
@@ -100,4 +100,46 @@ it.each<[string, (points: RestorePoints) => Promise<unknown>]>([
   expect(get.mock.calls.filter(([name]) => name.startsWith('points/'))).toHaveLength(201);
   // The points and then their data files, 16 at a time, and six reads for the base and its point.
   expect(roundTrips).toBeLessThanOrEqual(2 * Math.ceil(100 / 16) + 6);
+});
+
+describe('the points that the log marks as not restorable', () => {
+  /** Point `n` has the id `n`, and points 0 and 4 have bases. */
+  async function marked(path: RegExp, damage: 'missing' | 'corrupt', since = 0): Promise<number[]> {
+    const samples = Array.from({ length: 6 }, (_, n) => ({
+      changes: [put('k', n + 1)],
+      leases: [put('lease', n + 1)],
+      ...(n % 4 === 0 && { base: [put('k', n + 1)] }),
+    }));
+    const storage = new MemoryTarget();
+    await samplePoints(samples, storage);
+    const name = [...storage.files.keys()].find((each) => path.test(each))!;
+    if (damage === 'missing') storage.files.delete(name);
+    else storage.files.get(name)!.reverse();
+    const points = (await RestorePoints.find(storage, null))!;
+    const lost = new Set<number>();
+    for await (const entry of prefixLog(points, Buffer.from('k'), { sinceMs: 1_000 * since })) {
+      if (entry.obstacles.previous !== null) lost.add(Date.parse(entry.previous!) / 1_000);
+      if (entry.obstacles.point !== null) lost.add(Date.parse(entry.created) / 1_000);
+    }
+    return [...lost];
+  }
+
+  it.each<[string, RegExp, number[]]>([
+    ["a base's data", /^bases\/0-.*gz/, [0, 1, 2, 3]],
+    ["a base's manifest", /^bases\/0-.*json/, [0, 1, 2, 3]],
+    ['changes', /02-changes/, [2, 3]],
+    ['a point', /-2000-.*json/, [2, 3]],
+  ])('are those that need a missing or corrupt file: %s', async (_, path, lost) => {
+    expect(await marked(path, 'missing')).toEqual(lost);
+    expect(await marked(path, 'corrupt')).toEqual(lost);
+  });
+
+  it('include those whose corrupt file precedes the start of the log', async () => {
+    expect(await marked(/01-changes/, 'corrupt', 3)).toEqual([2, 3]);
+  });
+
+  it('exclude those that do not need the corrupt file', async () => {
+    expect(await marked(/02-leases/, 'corrupt')).toEqual([2]);
+    expect(await marked(/04-changes/, 'corrupt')).toEqual([]);
+  });
 });

@@ -3,7 +3,7 @@ import { decodeStoredItem, joinRecords, RecordTally } from '../../../../src/kv/a
 import type { PageRecord } from '../../../../src/kv/api/format/page-codec.js';
 import { BackupWriter } from '../../../../src/kv/tools/backup/archive/backup-writer.js';
 import type { Manifest } from '../../../../src/kv/tools/backup/archive/manifest.js';
-import { folderOf } from '../../../../src/kv/tools/backup/archive/target.js';
+import { folderOf, type Storage } from '../../../../src/kv/tools/backup/archive/target.js';
 import {
   baseFolder,
   encodePoint,
@@ -16,6 +16,7 @@ import { MemoryTarget } from './memory-target.js';
 
 export interface SamplePoint {
   readonly changes?: readonly PageRecord[];
+  readonly leases?: readonly PageRecord[];
   /** The records of the point's base, if it has one. */
   readonly base?: readonly PageRecord[];
   /** The number of the previous point, or null after a gap. Default: the point before. */
@@ -25,11 +26,16 @@ export interface SamplePoint {
   readonly damage?: 'corrupt' | 'missing';
 }
 
-export async function samplePoints(samples: readonly SamplePoint[]): Promise<RestorePoints> {
-  const storage = new MemoryTarget();
+export async function samplePoints(
+  samples: readonly SamplePoint[],
+  storage: Storage = new MemoryTarget(),
+): Promise<RestorePoints> {
   const points: StoredPoint[] = [];
   let lastAccess: Manifest['access'] = null;
-  for (const [i, { changes = [], base, after = i - 1, access, cluster = 'a', damage }] of samples.entries()) {
+  for (const [
+    i,
+    { changes = [], leases = [], base, after = i - 1, access, cluster = 'a', damage },
+  ] of samples.entries()) {
     const [id, order] = [String(i).padStart(16, '0'), 1_000 * i];
     const cut = {
       id,
@@ -60,7 +66,10 @@ export async function samplePoints(samples: readonly SamplePoint[]): Promise<Res
       ...{ ...cut, interval_ms: 1_000, had_base: true, is_late: false, positions: {}, keys: 0, bytes: 0, revision: 1 },
       ...(access !== undefined && { access }),
       previous: previous ? { name: previous.name, sha256: previous.sha256 } : null,
-      files: await (await write(pointFolder(order), 'changes', changes)).files(),
+      files: [
+        ...(await (await write(pointFolder(order), 'changes', changes)).files()),
+        ...(await (await write(pointFolder(order), 'leases', leases)).files()),
+      ],
     };
     const { stored, bytes } = encodePoint(point, null);
     points.push(stored);

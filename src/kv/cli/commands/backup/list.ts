@@ -4,7 +4,7 @@ import type { FoundBackup } from '../../../tools/backup/archive/list-backups.js'
 import { openTarget } from '../../../tools/backup/archive/open-target.js';
 import type { GlobalOptions } from '../../args/options.js';
 import { type Colors, info, print, warn } from '../../common/output.js';
-import { byteText, countText, printable } from '../../render/format.js';
+import { byteText, countText, plural, printable } from '../../render/format.js';
 import { numeric, renderTable } from '../../render/table.js';
 import { findPoints, secretOf, withTarget } from './options.js';
 import { summaryOf, timelineLines, timelineOf } from './summary.js';
@@ -49,6 +49,7 @@ export const backupListCommand = (yargs: Argv<GlobalOptions>) =>
       const found = await listBackups(storage, secret);
       const points = await findPoints(storage, secret);
       const timeline = points && timelineOf(points.spans);
+      const unrestorable = points?.catalog.entries.filter(({ span }) => span === null).length ?? 0;
       if (points?.catalog.entries.at(-1)?.chain.base === null)
         warn("the newest points await their full backup, or lack a file; see 'quorate backup verify'");
       for (const target of new Set(points ? [] : found.flatMap(({ location }) => targetOfBase(location) ?? [])))
@@ -58,16 +59,31 @@ export const backupListCommand = (yargs: Argv<GlobalOptions>) =>
       const { readOwnerFile } = await import('../../../tools/backup/points/ownership.js');
       const owner = points && ((await readOwnerFile(storage, warn))?.cluster_id ?? null);
       if (secret !== null) warnOfOtherKeys(found);
+      else if (points !== null && found.some(({ encrypted }) => encrypted))
+        warn('without --key-file, a full backup that lacks files goes unnoticed, and its points count as restorable');
       const backups = found.map(fieldsOf);
       const newest = backups.findLast(({ complete }) => complete)?.location ?? null;
-      await print(args.output, { backups, newest, ...(timeline && { owner, ...timeline }) }, async (colors) => {
-        if (backups.length === 0) return `no backups in ${args.target}`;
-        // A copy of a cluster may have inherited its scheduled backups, so the newest one may be the copy's.
-        const isMixed = clustersIn(found) > 1;
-        const rows = backups.map((backup) => [...row(colors, backup), ...(isMixed ? [backup.cluster_id ?? '-'] : [])]);
-        const table = await renderTable(colors, isMixed ? [...COLUMNS, 'CLUSTER'] : COLUMNS, rows);
-        const ownerLine = owner ? [`owner       cluster ${owner}`] : [];
-        return [table, ...(timeline ? ['', ...ownerLine, ...timelineLines(colors, timeline)] : [])].join('\n');
-      });
+      await print(
+        args.output,
+        { backups, newest, ...(timeline && { owner, ...timeline, unrestorable_points: unrestorable }) },
+        async (colors) => {
+          if (backups.length === 0) return `no backups in ${args.target}`;
+          // A copy of a cluster may have inherited its scheduled backups, so the newest one may be the copy's.
+          const isMixed = clustersIn(found) > 1;
+          const rows = backups.map((backup) => [
+            ...row(colors, backup),
+            ...(isMixed ? [backup.cluster_id ?? '-'] : []),
+          ]);
+          const table = await renderTable(colors, isMixed ? [...COLUMNS, 'CLUSTER'] : COLUMNS, rows);
+          const ownerLine = owner ? [`owner       cluster ${owner}`] : [];
+          const lostLine =
+            unrestorable > 0
+              ? [colors.yellow(`left out    ${plural(unrestorable, 'restore point')} that cannot be restored`)]
+              : [];
+          return [table, ...(timeline ? ['', ...ownerLine, ...timelineLines(colors, timeline), ...lostLine] : [])].join(
+            '\n',
+          );
+        },
+      );
     },
   );

@@ -2,12 +2,12 @@
 import type { Argv } from 'yargs';
 import type { KvRecord } from '../../../api/data/keys.js';
 import { MAX_EXPIRES_AT_MS } from '../../../api/limits/cluster-limits.js';
-import type { LogEntry } from '../../../tools/backup/points/change-log.js';
+import type { Finding, LogEntry } from '../../../tools/backup/points/change-log.js';
 import { type GlobalOptions, valueOption } from '../../args/options.js';
 import { parseTime } from '../../args/values.js';
 import { CliError, UsageError } from '../../common/errors.js';
 import { printWithLists } from '../../common/long-lists.js';
-import { info, write } from '../../common/output.js';
+import { info, warn, write } from '../../common/output.js';
 import { byteText, encodedBytes, keyFields, plural, printable, shorten } from '../../render/format.js';
 import { clearProgress, withProgress } from '../../render/progress-line.js';
 import { withTarget } from './options.js';
@@ -18,6 +18,7 @@ const TIME_WIDTH = 24;
 const COUNT_WIDTH = 7;
 const KEY_WIDTH = 60;
 const VALUE_WIDTH = 200;
+const OBSTACLES_SHOWN = 5;
 const TITLES = { prefix: 'WRITTEN  DELETED  KEYS', key: 'VALUE' };
 
 const rowText = (time: string, previous: string, rest: string): string =>
@@ -55,7 +56,21 @@ function textOf(entry: LogEntry): string {
   }
 }
 
-function fieldsOf(entry: LogEntry): object {
+function markOf({ obstacles: { point, previous } }: LogEntry): string {
+  if (point === null && previous === null) return '';
+  const names = [point !== null && 'POINT', previous !== null && 'PREVIOUS'].filter(Boolean);
+  return `  [${names.join(' and ')} not restorable]`;
+}
+
+function fieldsOf({ obstacles, ...entry }: LogEntry): object {
+  const state = {
+    restorable: obstacles.point === null,
+    previous_restorable: entry.previous === null ? null : obstacles.previous === null,
+  };
+  return { ...findingFields(entry), ...state };
+}
+
+function findingFields(entry: Finding): object {
   if (entry.event === 'changes') return { ...entry, sample: entry.sample.map(keyFields) };
   if (entry.event !== 'value') return entry;
   const { record, ...fields } = entry;
@@ -93,10 +108,13 @@ export const backupLogCommand = (yargs: Argv<GlobalOptions>) =>
       const searched = entries.filter(({ createdMs }) => createdMs >= sinceMs).length;
       const newest = new Date(entries.at(-1)!.createdMs).toISOString();
       let [rows, damaged] = [0, 0];
+      const obstacles = new Set<string>();
       await withProgress('reading restore points', async (onProgress) => {
         const lines = async function* (render: (entry: LogEntry) => string) {
           for await (const entry of read(points, selection.bytes, { sinceMs, onProgress })) {
             if (entry.event === 'corruption') damaged++;
+            for (const obstacle of Object.values(entry.obstacles))
+              if (obstacle !== null && obstacles.size < OBSTACLES_SHOWN) obstacles.add(obstacle);
             clearProgress();
             yield render(entry);
           }
@@ -109,9 +127,13 @@ export const backupLogCommand = (yargs: Argv<GlobalOptions>) =>
             { searched, newest },
             { points: lines((entry) => JSON.stringify(fieldsOf(entry))) },
           );
-        for await (const line of lines((entry) => rowText(entry.created, entry.previous ?? '-', textOf(entry))))
+        for await (const line of lines((entry) =>
+          rowText(entry.created, entry.previous ?? '-', textOf(entry) + markOf(entry)),
+        ))
           await write(rows++ === 0 ? rowText('POINT', 'PREVIOUS', TITLES[selection.kind]) + line : line);
       });
+      for (const obstacle of obstacles)
+        warn(`some of these points cannot be restored: ${printable(Buffer.from(obstacle))}`);
       if (damaged > 0)
         throw new CliError(`the log lacks ${plural(damaged, 'unreadable restore point')}; see 'quorate backup verify'`);
       if (output === 'table')

@@ -2,9 +2,9 @@
 import { ignore, sleep } from '../../../client/abort.js';
 import type { ClientClock } from '../../../client/system-ports.js';
 import { BackupReader, readStoredFile } from '../archive/backup-reader.js';
-import { KeyError, MANIFEST_FILE } from '../archive/manifest.js';
+import { type DataFile, KeyError, MANIFEST_FILE } from '../archive/manifest.js';
 import { BackupError, folderOf, readAhead, type Storage, StorageError, type Target } from '../archive/target.js';
-import { type Chain, type Entry, missingFile, readCatalog } from './catalog.js';
+import { type Base, type Chain, type Entry, missingFile, readCatalog } from './catalog.js';
 import { OWNER_FILE } from './ownership.js';
 import { corruptionMarker, HOUR_MS, pointFolder, readPoint, type StoredPoint } from './point-file.js';
 
@@ -66,6 +66,21 @@ export async function markCorruption(options: CheckOptions, { problem, marker }:
   if (marker !== undefined) await options.storage.put(marker, Buffer.from(`${problem}\n`)).catch(ignore);
 }
 
+/** Compares the files of a base with its manifest. Rejects with a `BackupError` that names the first bad file. */
+export async function checkBase(
+  storage: Target,
+  { path }: Base,
+  secret: Buffer | null,
+  onFile?: () => void,
+): Promise<void> {
+  const folder = folderOf(storage, path);
+  const { manifest } = await BackupReader.open(folder, secret).catch((error: unknown) => {
+    throw error instanceof KeyError ? new BackupError(`${path}${MANIFEST_FILE} belongs to another backup`) : error;
+  });
+  const read = (file: DataFile): Promise<void> => readStoredFile(folder, file).then(ignore);
+  for await (const _ of readAhead(manifest.files, read, ({ bytes }) => bytes)) onFile?.();
+}
+
 async function findCorruption(options: CheckOptions, last: Entry, pace: (bytes: number) => Promise<void>) {
   const { secret } = options;
   const storage = retryingReader(options, pace);
@@ -87,17 +102,7 @@ async function findCorruption(options: CheckOptions, last: Entry, pace: (bytes: 
   let losesLaterPoints = base !== null;
   try {
     if (base === null) throw new BackupError(await missingFile(options.storage, secret, last.chain));
-    const folder = folderOf(storage, base.path);
-    const { manifest } = await BackupReader.open(folder, secret).catch((error: unknown) => {
-      throw error instanceof KeyError
-        ? new BackupError(`${base.path}${MANIFEST_FILE} belongs to another backup`)
-        : error;
-    });
-    for await (const _ of readAhead(
-      manifest.files,
-      (file) => readStoredFile(folder, file).then(ignore),
-      ({ bytes }) => bytes,
-    ));
+    await checkBase(storage, base, secret);
     for await (const { point, leaseError } of readAhead(entries, readChanges)) {
       if (intact !== undefined && point.previous?.sha256 !== intact.sha256)
         throw new BackupError(`${intact.name} is not the file that ${point.name} follows`);

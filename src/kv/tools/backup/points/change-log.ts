@@ -9,8 +9,9 @@ import { type NameRange, namesOf } from '../archive/name-range.js';
 import { readAhead } from '../archive/target.js';
 import { type Entry, timeText } from './catalog.js';
 import { ChangeFiles, KEY_OVERHEAD_BYTES } from './change-files.js';
-import { parseName, readPoint, type StoredPoint } from './point-file.js';
+import { parseName, type StoredPoint } from './point-file.js';
 import { PointReader } from './point-reader.js';
+import { Restorability } from './restorability.js';
 import type { RestorePoints } from './restore-points.js';
 
 const SAMPLE_KEYS = 5;
@@ -18,7 +19,7 @@ const SAMPLE_KEYS = 5;
 const PREFETCH_BYTES = 1024 * 1024;
 const RECENT_BYTES = 16 * 1024 * 1024;
 
-type Finding =
+export type Finding =
   | { readonly event: 'changes'; readonly written: number; readonly deleted: number; readonly sample: Buffer[] }
   /** The record is null if the key did not exist. It expires at a Unix time. */
   | { readonly event: 'value'; readonly record: KvRecord | null }
@@ -27,7 +28,12 @@ type Finding =
   | { readonly event: 'corruption'; readonly problem: string };
 
 /** `created` is the time of a point, and `previous` that of the point before it, if the target has one. */
-export type LogEntry = Finding & { readonly created: string; readonly previous: string | null };
+export type LogEntry = Finding & {
+  readonly created: string;
+  readonly previous: string | null;
+  /** Why each of the two points cannot be restored, or null. */
+  readonly obstacles: { readonly point: string | null; readonly previous: string | null };
+};
 
 interface LogOptions {
   /** Leaves out the points before this Unix time. */
@@ -104,33 +110,42 @@ async function* walk(
   { sinceMs, onProgress }: LogOptions,
   visit: (step: Step) => Promise<Finding | null>,
 ): AsyncGenerator<LogEntry> {
-  const stored = new Set(catalog.entries.map(({ name }) => name));
+  const stored = new Map(catalog.entries.map((entry) => [entry.name, entry]));
   const positions = catalog.entries.flatMap(({ createdMs }, at) => (createdMs >= sinceMs ? at : []));
+  let [done, isContinuous] = [0, false];
+  // The number of points that are done does not change during a check, but the command must not seem to hang.
+  const restorability = new Restorability(storage, secret, () => onProgress?.((done - 1) / positions.length));
   const fetch = async (entry: Entry) => {
-    const point = await readPoint(storage, entry.name, secret);
+    const point = await restorability.read(entry);
     const files = new ChangeFiles(storage, secret, PREFETCH_BYTES);
     files.add(entry, point, 'changes');
     await files.prefetch();
     return { point, files };
   };
+  /** Each argument is a stored point, or the name of a missing one. */
+  const describe = async (point: Entry | string, previous: Entry | string | undefined) => {
+    const timeOf = (each: Entry | string) => timeText((typeof each === 'string' ? parseName(each)! : each).createdMs);
+    const obstacleOf = (each: Entry | string) =>
+      typeof each === 'string' ? `${each} is missing` : restorability.obstacleTo(each);
+    const obstacles = { previous: previous ? await obstacleOf(previous) : null, point: await obstacleOf(point) };
+    return { created: timeOf(point), previous: previous ? timeOf(previous) : null, obstacles };
+  };
   let recent = new RecentChanges();
-  let [done, isContinuous] = [0, false];
   for await (const fetched of readAhead(positions, (at) => fetch(catalog.entries[at]!).catch(asDamage))) {
     const at = positions[done++]!;
     const [entry, before] = [catalog.entries[at]!, catalog.entries[at - 1]];
-    const times = { created: timeText(entry.createdMs), previous: before ? timeText(before.createdMs) : null };
+    let previous: Entry | string | undefined = before;
     let finding: Finding | null;
     if ('point' in fetched) {
       const { point, files } = fetched;
       if (point.previous !== null && stored.has(point.previous.name)) {
-        times.previous = timeText(parseName(point.previous.name)!.createdMs);
+        previous = stored.get(point.previous.name);
       } else if (point.previous !== null && entry.chain.base === null) {
         // Expiry deletes whole chains, so only a point with a base can outlive its predecessor.
-        const { name, createdMs } = parseName(point.previous.name)!;
-        yield { event: 'corruption', problem: `${name} is missing`, ...times, created: timeText(createdMs) };
-        [times.previous, isContinuous] = [timeText(createdMs), false];
+        [previous, isContinuous] = [point.previous.name, false];
+        yield { event: 'corruption', problem: `${previous} is missing`, ...(await describe(previous, before)) };
       } else if (before !== undefined) {
-        yield { event: 'gap', ...times };
+        yield { event: 'gap', ...(await describe(entry, before)) };
         // The points after a gap may be those of another cluster, with lower revisions.
         [recent, isContinuous] = [new RecentChanges(), false];
       }
@@ -140,7 +155,8 @@ async function* walk(
       finding = fetched;
     }
     isContinuous = finding?.event !== 'corruption';
-    if (finding !== null) yield { ...finding, ...times };
+    if (isContinuous) restorability.confirmChanges(entry);
+    if (finding !== null) yield { ...finding, ...(await describe(entry, previous)) };
     onProgress?.(done / positions.length);
   }
 }
