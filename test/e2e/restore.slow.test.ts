@@ -27,6 +27,7 @@ beforeAll(async () => {
   await client.put(Buffer.of(0xff), Buffer.alloc(1024 * 1024, 0xfe), { contentType: 'image/x-test' });
   await client.admin.putRole('app', [{ prefix: 'users/', access: 'readwrite' }]);
   appToken = (await client.admin.createToken({ name: 'app', roles: ['app'] })).token;
+  await client.admin.changeSettings({ rebuildAfter: '10m' });
   backup = join(source.dir, 'backup');
   key = keyFlags('right');
   await outputOf(source, ['backup', 'create', backup, ...key]);
@@ -81,12 +82,15 @@ it('shows an abandoned restore in the status, and aborts it', async () => {
   expect(await outputOf(destination, ['restore', '--abort'])).toContain('the cluster is open');
 });
 
-it("restores keys, roles and tokens, and keeps the destination's id and admin token", async () => {
+it("restores keys, settings, roles and tokens, and keeps the destination's id and admin token", async () => {
   const { cluster_id: id } = await destination.map();
-  const listing = /restored 501 keys.*\napp +readwrite +users\/ +added\n.* app +app .* added\n/s;
+  expect(await outputOf(destination, ['restore', backup, ...key, '--dry-run'])).toContain('would restore 1 cluster');
+  const listing =
+    /restored 501 keys.*\n {2}rebuild_after from off to 10m\n.*\napp +readwrite +users\/ +added\n.* app +app .* added\n/s;
   expect(await outputOf(destination, ['restore', backup, ...key])).toMatch(listing);
   expect(await contentsOf(destination)).toBe(await contentsOf(source));
   expect((await destination.map()).cluster_id).toBe(id);
+  expect(await outputOf(destination, ['settings'])).toMatch(/rebuild-after +10m/);
   expect(await outputOf(destination, ['get', 'users/7'], { QUORATE_TOKEN: appToken })).toContain('user 7');
   expect(await outputOf(destination, ['verify', '--watch'])).toContain('clean');
 });
@@ -100,7 +104,7 @@ it("undoes a mistaken delete with the application's token", async () => {
   expect(await contentsOf(destination)).toBe(await contentsOf(source));
 });
 
-it('does not revive a revoked token, and adds no role with --no-access', async () => {
+it('does not revive a revoked token, and leaves out roles and settings on request', async () => {
   const { tokens } = JSON.parse(await outputOf(source, ['backup', 'verify', backup, ...key, '-o', 'json'])).access;
   const client = destination.connect();
   await client.admin.revokeToken(tokens[0].id);
@@ -109,7 +113,9 @@ it('does not revive a revoked token, and adds no role with --no-access', async (
     await Promise.all([client.deletePrefix('users/'), client.delete(Buffer.of(0xff))]);
     return JSON.parse(await outputOf(destination, ['restore', backup, ...key, ...flags, '-o', 'json']));
   }
-  expect(await restore('--no-access')).toMatchObject({ keys: 501, access: null });
+  await client.admin.changeSettings({ rebuildAfter: '1h' });
+  expect(await restore('--no-access', '--no-settings')).toMatchObject({ keys: 501, access: null, settings: null });
+  expect(await client.admin.settings()).toMatchObject({ rebuild_after: '1h' });
   expect(await client.admin.exportAccess()).toEqual({ roles: [], tokens: [] });
   expect((await restore()).access.tokens).toEqual([{ ...tokens[0], outcome: 'revoked' }]);
   expect(await runOn(destination, ['get', 'users/7'], { QUORATE_TOKEN: appToken })).toMatchObject(failure('revoked'));

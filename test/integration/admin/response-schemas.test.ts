@@ -49,6 +49,7 @@ it('returns responses that match the schemas, without undeclared fields', async 
   await call(admin.compaction, {});
   await call(admin.cancelCompaction, {});
   await call(admin.settings, {});
+  await call(admin.exportSettings, {});
   await call(admin.stats, { window_s: 10 });
   await call(admin.events, { limit: 10, level: 'info' });
   await call(admin.upgrade, {});

@@ -34,10 +34,11 @@ async function start(level = 2) {
   return { ...secure, createToken, rightsOf, finalize };
 }
 
-it('takes a backup, which is audited except for its pages and renewals', async () => {
+it('takes a backup, which is audited except for its settings, pages and renewals', async () => {
   const { cluster, call, createToken } = await start();
   const { token } = await createToken();
   await call(token, 'GET /v1/admin/access');
+  expect(await call(token, 'GET /v1/admin/backup-settings')).toMatchObject({ status: 200 });
   const { id, shards } = (await call(token, 'POST /v1/admin/backups', { body: {} })).json();
   await call(token, `GET /v1/admin/backups/${id}/pages?shard=${shards[0].shard}&node=${shards[0].node}`);
   for (const method of ['PUT', 'DELETE']) await call(token, `${method} /v1/admin/backups/${id}/lease`);

@@ -3,7 +3,7 @@ import * as z from 'zod';
 import { MAX_DURATION_MS, MIN_REBUILD_AFTER_MS, MIN_VERIFY_EVERY_MS } from '../limits/cluster-limits.js';
 import { DURATION_PATTERN, parseDuration } from '../text/duration.js';
 import type { Routes } from './route.js';
-import { component, type Infer } from './schemas.js';
+import { boundedArray, component, type Infer } from './schemas.js';
 
 const lastsAtLeast =
   (minMs: number) =>
@@ -34,6 +34,29 @@ const settings = component('Settings', {
     .describe('How often each shard is verified; null disables the schedule. Absent below feature level 2'),
 });
 
+/** Any JSON value. */
+export type SettingValue = string | number | boolean | object | null;
+
+/** A backup stores these names without interpreting them, and commands print them. */
+const settingName = z.string().regex(/^[a-z][a-z0-9_.]{0,63}$/);
+
+export const settingsSnapshot = component('SettingsSnapshot', {
+  values: z
+    .record(settingName, z.unknown() as z.ZodType<SettingValue>)
+    .describe('The fields of /v1/admin/settings, and the settings of /v1/admin/balance with the prefix `balance.`'),
+  unset: boundedArray(settingName).describe(
+    'The settings that have their built-in default and are not known to be chosen',
+  ),
+});
+
+export const BALANCE_PREFIX = 'balance.';
+
+/** Joins the two groups of settings under the names that they have in a snapshot. */
+export function settingValues<T = SettingValue>(general: object, balance: object): Record<string, T> {
+  const prefixed = Object.entries(balance).map(([name, value]) => [BALANCE_PREFIX + name, value]);
+  return Object.fromEntries([...Object.entries(general), ...prefixed]);
+}
+
 export const settingsRoutes = {
   settings: {
     method: 'GET',
@@ -41,6 +64,14 @@ export const settingsRoutes = {
     summary: 'Get the cluster settings',
     permission: 'monitor',
     response: settings,
+  },
+  exportSettings: {
+    method: 'GET',
+    path: '/v1/admin/backup-settings',
+    summary: 'Export all cluster settings for a backup',
+    permission: 'backup',
+    audit: 'none',
+    response: settingsSnapshot,
   },
   changeSettings: {
     method: 'PUT',
@@ -60,4 +91,5 @@ export const settingsRoutes = {
   },
 } as const satisfies Routes;
 
+export type SettingsSnapshot = Infer<typeof settingsSnapshot>;
 export type SettingsView = Infer<typeof settings>;

@@ -1,11 +1,14 @@
 /** Handles the routes for the cluster-wide settings, which the controller stores. */
+import { isDeepStrictEqual } from 'node:util';
 import {
   activeLevel,
   type ClusterSettings,
   LEVEL_2,
+  SETTINGS_DEFAULT,
   type ShardMap,
   verifyIntervalMs,
 } from '../../../shardctrl/index.js';
+import { type SettingsSnapshot, settingValues } from '../../api/admin/settings.js';
 import type { Handlers, SettingsView, settingsRoutes } from '../../api/index.js';
 import { ok } from '../../api/result.js';
 import { formatDuration, formatInterval, parseDuration } from '../../api/text/duration.js';
@@ -18,6 +21,12 @@ export function settingsHandlers(context: AdminContext): Handlers<typeof setting
       const response = await context.controller.members(timeoutMs);
       if (response === null) return controllerTimeout(context, 'unavailable');
       return ok(settingsView(response.settings, response.map));
+    },
+
+    async exportSettings(_, timeoutMs) {
+      const response = await context.controller.members(timeoutMs);
+      if (response === null) return controllerTimeout(context, 'unavailable');
+      return ok(snapshotOf(response.settings, response.map));
     },
 
     async changeSettings(
@@ -47,6 +56,17 @@ export function settingsHandlers(context: AdminContext): Handlers<typeof setting
       return applied.ok ? after : applied;
     },
   };
+}
+
+function snapshotOf(settings: ClusterSettings, map: ShardMap): SettingsSnapshot {
+  const valuesOf = (each: ClusterSettings) => settingValues(settingsView(each, map), each.balance);
+  const [values, defaults] = [valuesOf(settings), valuesOf(SETTINGS_DEFAULT)];
+  // The controller records this for no other setting.
+  const isChosen = (name: string): boolean => name === 'rebuild_after' && settings.rebuildAfterSource === 'operator';
+  const unset = Object.keys(values).filter(
+    (name) => isDeepStrictEqual(values[name], defaults[name]) && !isChosen(name),
+  );
+  return { values, unset };
 }
 
 function settingsView(settings: ClusterSettings, map: ShardMap): SettingsView {

@@ -25,6 +25,7 @@ export interface CreateOptions {
   readonly openWriter: () => Promise<Writer>;
   /** The roles and token hashes to store, or null. */
   readonly access: Manifest['access'];
+  readonly settings?: Manifest['settings'];
   readonly maxPauseMs?: number | undefined;
   readonly signal?: AbortSignal;
   readonly onProgress?: (copiedKeys: number, totalKeys: number) => void;
@@ -77,7 +78,8 @@ export class PinnedCut {
   }
 
   /** Writes a full backup. */
-  async copy(writer: Writer, { access, onProgress }: Pick<CreateOptions, 'access' | 'onProgress'>): Promise<Manifest> {
+  async copy(writer: Writer, options: Pick<CreateOptions, 'access' | 'settings' | 'onProgress'>): Promise<Manifest> {
+    const { access, settings, onProgress } = options;
     const { cluster_id, ancestors, level, created, cluster_time_ms, shards } = this.cut;
     const totalKeys = sumOf(shards, ({ keys }) => keys);
     let copiedKeys = 0;
@@ -90,7 +92,7 @@ export class PinnedCut {
       for (const part of remaining) await writer.part(part.shard, this.pages(part, undefined, onKeys));
     };
     await Promise.all(Array.from({ length: CONCURRENT_SHARDS }, worker));
-    const cluster = { cluster_id, ...(ancestors && { ancestors }) };
+    const cluster = { cluster_id, ...(ancestors && { ancestors }), ...(settings && { settings }) };
     return writer.finish({ ...cluster, level, created, cluster_time_ms, shards: shards.map(savedShard), access });
   }
 

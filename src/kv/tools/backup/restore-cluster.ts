@@ -13,6 +13,7 @@ import type { Restorable } from './archive/backup-reader.js';
 import { dependsOnLease } from './archive/leased-records.js';
 import { USERS_KEYS } from './archive/name-range.js';
 import { BackupError } from './archive/target.js';
+import { applySettings, type SettingChange } from './cluster-settings.js';
 
 const PAGE_BYTES = 512 * 1024;
 /** A node checks and applies a page without yielding, and that time depends on the number of records. */
@@ -34,6 +35,8 @@ export interface RestoreOptions {
   readonly pageBytes?: number;
   /** The roles and tokens to add, or null for none. Default: those of the backup. */
   readonly access?: Restorable['manifest']['access'];
+  /** The settings to apply, from `planSettings`. */
+  readonly settings?: readonly SettingChange[] | null;
 }
 
 interface Restored extends RestoreView {
@@ -78,7 +81,9 @@ export async function restoreCluster(backup: Restorable, options: RestoreOptions
     throw new BackupError("an older version began this restore, with leases; run 'quorate restore --abort' first");
   if (restore.phase === 'loading') await upload(backup, restore.id, options);
   const access = restore.phase === 'aborted' ? null : await importAccess(backup, options, false);
+  // Once the cluster is open, running the command again could no longer complete the settings.
   if (restore.phase === 'loading') {
+    await applySettings(options.client, options.settings ?? []);
     const committed = await options.client.admin.request('PUT /v1/admin/restore/{id}/commit', { id: restore.id });
     restore = await settle(committed, options);
   }

@@ -3,6 +3,7 @@
 import type { Argv } from 'yargs';
 import { MAX_POINT_INTERVAL_MS } from '../../../api/limits/cluster-limits.js';
 import { formatDuration } from '../../../api/text/duration.js';
+import { QuorateError } from '../../../client/errors.js';
 import { systemClock } from '../../../client/system-ports.js';
 import type { Manifest } from '../../../tools/backup/archive/manifest.js';
 import { openTarget } from '../../../tools/backup/archive/open-target.js';
@@ -37,6 +38,17 @@ function abortOnSignal(): AbortSignal {
     stop.abort(new CliError('interrupted; no backup was written')),
   );
   return stop.signal;
+}
+
+/** With `--no-access`, a backup must be possible while the controller has no majority. */
+async function settingsToSave(client: CreateOptions['client'], isOptional: boolean): Promise<Manifest['settings']> {
+  const { readSettings } = await import('../../../tools/backup/cluster-settings.js');
+  const { CONTROLLER_TIMEOUT_MS } = await import('../../../tools/backup/points/status-reporter.js');
+  return readSettings(client, isOptional ? { timeoutMs: CONTROLLER_TIMEOUT_MS } : {}).catch((error: unknown) => {
+    if (!(error instanceof QuorateError && (isOptional || error.code === 'permission_denied'))) throw error;
+    warn(`the backup will lack the cluster's settings: ${error.message}`);
+    return undefined;
+  });
 }
 
 async function createWithProgress(options: Omit<CreateOptions, 'clock'>): Promise<Manifest> {
@@ -163,7 +175,8 @@ export const backupCreateCommand = (yargs: Argv<GlobalOptions>) =>
         if (args.timestamped) await requireOwner(client, args.target);
         const openWriter = () => BackupWriter.open(target, secret);
         const access = args.access ? await withHints(ACCESS_HINTS, () => client.admin.exportAccess()) : null;
-        const manifest = await createWithProgress({ client, openWriter, maxPauseMs, access });
+        const settings = await withHints(ACCESS_HINTS, () => settingsToSave(client, !args.access));
+        const manifest = await createWithProgress({ client, openWriter, maxPauseMs, access, settings });
         const summary = { location: target.location, ...summaryOf(manifest, secret !== null) };
         const { created, keys, bytes } = summary;
         await client.admin

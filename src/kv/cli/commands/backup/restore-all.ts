@@ -1,9 +1,11 @@
 /** `quorate restore` without a selection: loads a backup into an empty cluster, and reports what it leaves out. */
 import { resolve } from 'node:path';
 import type { TokenView } from '../../../api/index.js';
+import type { QuorateClient } from '../../../client/index.js';
 import type { BackupReader, Restorable } from '../../../tools/backup/archive/backup-reader.js';
 import { targetOfBase } from '../../../tools/backup/archive/list-backups.js';
 import { openTarget } from '../../../tools/backup/archive/open-target.js';
+import { planSettings, type SettingChange } from '../../../tools/backup/cluster-settings.js';
 import type { PointReader } from '../../../tools/backup/points/point-reader.js';
 import type { RestorePoints } from '../../../tools/backup/points/restore-points.js';
 import { type RemainingAccess, remainingAccess } from '../../../tools/backup/restore-access.js';
@@ -23,8 +25,15 @@ import { keyFields, keyLines, plural, printable } from '../../render/format.js';
 import { withProgress } from '../../render/progress-line.js';
 import { withClient } from '../with-client.js';
 import { findPoints, secretOf } from './options.js';
+import { settingLines, settingsQuestion, settingWarnings } from './settings-text.js';
 
-type Arguments = GlobalOptions & { access: boolean; dryRun: boolean; yes: boolean; keyFile: string | undefined };
+type Arguments = GlobalOptions & {
+  access: boolean;
+  settings: boolean;
+  dryRun: boolean;
+  yes: boolean;
+  keyFile: string | undefined;
+};
 
 /** A verified backup, and the restore points from which it was chosen. */
 export type Chosen =
@@ -80,7 +89,20 @@ function leftOut({ leased: { records, leases, keys, sample } }: Restorable) {
   };
 }
 
-function changeText(backup: Restorable, access: Restorable['manifest']['access']): string {
+/** Resolves to null if the backup has no settings, or they are not wanted. */
+async function settingsOf(
+  args: Arguments,
+  client: QuorateClient,
+  { manifest }: Restorable,
+): Promise<SettingChange[] | null> {
+  return args.settings && manifest.settings ? planSettings(client, manifest.settings) : null;
+}
+
+function changeText(
+  backup: Restorable,
+  access: Restorable['manifest']['access'],
+  settings: readonly SettingChange[] | null,
+): string {
   const { cluster_id: origin, created } = backup.manifest;
   const keys = `${plural(restorableKeys(backup), 'key')} of cluster ${origin} as of ${created}`;
   const added =
@@ -88,6 +110,7 @@ function changeText(backup: Restorable, access: Restorable['manifest']['access']
   return [
     `If the cluster is empty, it will be closed to clients until it has loaded ${keys}.`,
     ...(added ? [added] : []),
+    ...settingsQuestion(settings),
   ].join(' ');
 }
 
@@ -97,26 +120,39 @@ export async function restoreAll(args: Arguments, chosen: Chosen): Promise<void>
   const remaining = await checkAccess(args, chosen);
   const withdrawn = remaining?.withdrawn ?? { roles: [], tokens: [] };
   const warnings = remaining === null ? [] : accessWarnings(remaining);
+  if (args.settings && backup.manifest.settings === undefined)
+    warnings.push("the backup has no cluster settings; set them again with 'quorate settings' and 'quorate balance'");
   const { fields, lines } = leftOut(backup);
   const common = { created, left_out: fields, warnings };
   if (args.dryRun) {
-    const { shards } = await withClient(args, async (client) => {
+    const { shards, settings } = await withClient(args, async (client) => {
       await checkLimits(backup, client);
-      return client.admin.request('GET /v1/cluster', {});
+      const { shards } = await client.admin.request('GET /v1/cluster', {});
+      return { shards, settings: await settingsOf(args, client, backup) };
     });
+    warnings.push(...settingWarnings(settings));
     if (shards.some((shard) => shard.keys))
       warnings.push('the cluster is not empty, so it accepts only a restore with --prefix or --key');
     const keys = restorableKeys(backup);
-    const text = [`would restore ${plural(keys, 'key')} as of ${created}`, ...lines].join('\n');
-    await print(args.output, { dry_run: true, keys, ...common, withdrawn }, (colors) =>
+    const text = [
+      `would restore ${plural(keys, 'key')} as of ${created}`,
+      ...lines,
+      ...settingLines(settings, true),
+    ].join('\n');
+    await print(args.output, { dry_run: true, keys, ...common, settings, withdrawn }, (colors) =>
       withAccess(colors, text, withdrawn),
     );
   } else {
     const options = { poll: pollRestore, access: args.access ? (remaining?.access ?? backup.manifest.access) : null };
     const view = await withClient(args, async (client) => {
-      await confirmChange(client, args.yes, () => changeText(backup, options.access));
-      return withProgress('restoring', (onProgress) => restoreCluster(backup, { ...options, client, onProgress }));
+      const settings = await settingsOf(args, client, backup);
+      await confirmChange(client, args.yes, () => changeText(backup, options.access, settings));
+      const restored = await withProgress('restoring', (onProgress) =>
+        restoreCluster(backup, { ...options, settings, client, onProgress }),
+      );
+      return { ...restored, settings };
     });
+    warnings.push(...settingWarnings(view.settings));
     const access = view.access && {
       roles: [...view.access.roles, ...withdrawn.roles],
       tokens: [...view.access.tokens, ...withdrawn.tokens],
@@ -129,7 +165,7 @@ export async function restoreAll(args: Arguments, chosen: Chosen): Promise<void>
       warnings.push('a single backup does not show which tokens were revoked after it, so review the tokens');
     const summary = `restored ${plural(view.keys, 'key')} as of ${created}, at revision ${view.revision}`;
     await print(args.output, { ...view, ...common, access }, (colors) =>
-      withAccess(colors, [colors.green(summary), ...lines].join('\n'), access),
+      withAccess(colors, [colors.green(summary), ...lines, ...settingLines(view.settings, false)].join('\n'), access),
     );
   }
   for (const warning of warnings) warn(warning);

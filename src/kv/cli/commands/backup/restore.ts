@@ -50,6 +50,7 @@ export const restoreCommand = (yargs: Argv<GlobalOptions>) =>
         .option('from-other-cluster', booleanOption('Allow --exact with a backup of an unrelated cluster'))
         .option('keep-existing', booleanOption('With --prefix or --key, write only missing keys'))
         .option('access', booleanOption("Add the backup's roles and tokens (--no-access leaves them out)", true))
+        .option('settings', booleanOption("Apply the backup's cluster settings (--no-settings leaves them out)", true))
         .option('abort', booleanOption('Discard an unfinished restore and reopen the empty cluster'))
         .option('yes', YES_OPTION)
         .example('$0 restore /backups/monday', 'Restore everything, or complete an interrupted restore')

@@ -14,6 +14,7 @@ import { withAccess } from '../../render/access.js';
 import { byteText, plural } from '../../render/format.js';
 import { withProgress } from '../../render/progress-line.js';
 import { findPoints, secretOf, withTarget } from './options.js';
+import { savedSettingsLine } from './settings-text.js';
 import { summaryOf, timelineLines, timelineOf } from './summary.js';
 
 /** If the target is a folder of backups, names the newest complete one. Choosing it is left to the user. */
@@ -117,13 +118,19 @@ export const backupVerifyCommand = (yargs: Argv<GlobalOptions>) =>
         roles: manifest.access.roles.map((role) => ({ ...role, built_in: false })),
         tokens: manifest.access.tokens.map(tokenView),
       };
-      await print(args.output, { ...summary, encrypted, ...('spans' in backup && timeline), access }, (colors) => {
-        const lines = [
-          colors.green(`backup ${id} is intact: ${plural(keys, 'key')}, ${byteText(storedBytes)} stored`),
-          `taken ${created} from cluster ${cluster_id}${encrypted ? ', encrypted' : ''}`,
-          ...timelineLines(colors, timeline),
-        ];
-        return withAccess(colors, lines.join('\n'), access);
-      });
+      const settings = manifest.settings?.values ?? null;
+      await print(
+        args.output,
+        { ...summary, encrypted, ...('spans' in backup && timeline), settings, access },
+        (colors) => {
+          const lines = [
+            colors.green(`backup ${id} is intact: ${plural(keys, 'key')}, ${byteText(storedBytes)} stored`),
+            `taken ${created} from cluster ${cluster_id}${encrypted ? ', encrypted' : ''}`,
+            savedSettingsLine(settings),
+            ...timelineLines(colors, timeline),
+          ];
+          return withAccess(colors, lines.join('\n'), access);
+        },
+      );
     },
   );

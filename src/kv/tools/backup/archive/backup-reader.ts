@@ -20,7 +20,7 @@ export type ProgressListener = (share: number) => void;
 
 /** A full backup or a restore point. */
 export interface Restorable {
-  readonly manifest: Pick<Manifest, 'id' | 'cluster_id' | 'ancestors' | 'created' | 'access'> & {
+  readonly manifest: Pick<Manifest, 'id' | 'cluster_id' | 'ancestors' | 'created' | 'access' | 'settings'> & {
     readonly shards: readonly { readonly keys: number; readonly revision: number }[];
   };
   /** Known once the backup has been verified. */

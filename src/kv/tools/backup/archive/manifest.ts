@@ -5,6 +5,7 @@ import { countSlots, isNormalized, normalizeSlots, SLOT_COUNT } from '../../../.
 import { ancestors, clusterId, MAX_REVISION } from '../../../api/admin/restore.js';
 import { accessSnapshot } from '../../../api/admin/roles-and-tokens.js';
 import { boundedArray, type Infer, shardId } from '../../../api/admin/schemas.js';
+import { settingsSnapshot } from '../../../api/admin/settings.js';
 import { exceededJsonLimit } from '../../../api/limits/json-shape.js';
 import { CIPHER, Cipher, sha256 } from './cipher.js';
 import { BackupError, MAX_FILE_BYTES, StorageError } from './target.js';
@@ -55,6 +56,8 @@ export const manifestSchema = z.object({
   /** The same instant in cluster time, in which the records expire. Version 0.2.0 did not write it. */
   cluster_time_ms: count.exactOptional(),
   access: accessSnapshot.nullable().default(null),
+  /** Absent if they could not be read. Releases up to 0.6.0 did not write them. */
+  settings: settingsSnapshot.exactOptional(),
   shards: boundedArray(shardSchema, SLOT_COUNT),
   files: boundedArray(fileSchema),
 });

@@ -12,7 +12,8 @@ import { QuorateError } from '../../../client/errors.js';
 import { BackupWriter, type WriterOptions } from '../archive/backup-writer.js';
 import { sha256 } from '../archive/cipher.js';
 import { KeyError, MANIFEST_FILE, type Manifest } from '../archive/manifest.js';
-import { BackupError, folderOf, type Storage, StorageError } from '../archive/target.js';
+import { BackupError, CredentialsError, folderOf, type Storage, StorageError } from '../archive/target.js';
+import { readSettings } from '../cluster-settings.js';
 import { type CreateOptions, PinnedCut, sumOf } from '../create-backup.js';
 import { type Catalog, type Chain, readCatalog } from './catalog.js';
 import { type Corruption, checkEndedChain, markCorruption } from './chain-check.js';
@@ -46,6 +47,8 @@ const MAX_RETRY_MS = 5_000;
 const MAX_BASE_RETRY_MS = 600_000;
 /** The first point of a run waits this long for the check of its chain. A longer check continues beside the points. */
 const START_CHECK_MS = 3_000;
+/** Allows for a rotation in which the old credentials of the storage end shortly before the new ones arrive. */
+const CREDENTIALS_GRACE_MS = 30_000;
 const FATAL_CODES = ['unauthenticated', 'permission_denied', 'wrong_cluster', 'upgrade_required', 'invalid_body'];
 
 export interface FollowOptions extends Pick<CreateOptions, 'client' | 'clock' | 'maxPauseMs' | 'signal'> {
@@ -84,6 +87,9 @@ export class ContinuousBackup {
   #chain: OpenChain | null = null;
   /** The roles and tokens of the head, if this process has written it. */
   #access: Manifest['access'] | undefined;
+  /** The last settings that this process has read. */
+  #settings: Manifest['settings'];
+  #areSettingsOutdated = false;
   /** Ends the wait for the next point. */
   #wake = new AbortController();
   #task: Promise<void> | null = null;
@@ -93,6 +99,8 @@ export class ContinuousBackup {
   #corruptChains = 0;
   /** True once the target has a point of this cluster. Even if it is full, it is then retried and pruned. */
   #ownsTarget = false;
+  /** The monotonic time since which every point has failed because of the storage's credentials. */
+  #rejectedSinceMs: number | null = null;
   /** Monotonic times. */
   readonly #dueMs = { base: 0, prune: 0 };
 
@@ -106,7 +114,7 @@ export class ContinuousBackup {
 
   /**
    * Resolves once the signal has aborted. Outlasts outages of the cluster and, once it has a point, of the storage.
-   * @throws QuorateError or BackupError if the token, the key or the target is wrong
+   * @throws QuorateError or BackupError if the token, the storage's credentials, the key or the target is wrong
    */
   async run(): Promise<void> {
     const { clock, intervalMs, signal } = this.#options;
@@ -115,7 +123,9 @@ export class ContinuousBackup {
       let delayMs = intervalMs;
       try {
         await this.#takePoint((await this.#isTargetUnchanged()) ? null : await this.#load());
+        this.#rejectedSinceMs = null;
       } catch (error) {
+        this.#stopIfStillRejected(error);
         this.#failed('no restore point was written', error);
         delayMs = Math.min(intervalMs, MAX_RETRY_MS);
       }
@@ -126,6 +136,15 @@ export class ContinuousBackup {
     }
     await this.#task;
     if (signal.reason instanceof Fatal) throw signal.reason.cause;
+  }
+
+  /** Only points count. Credentials that may not delete old files are no reason to stop backing up. */
+  #stopIfStillRejected(error: unknown): void {
+    const nowMs = this.#options.clock.monotonicMs();
+    this.#rejectedSinceMs = error instanceof CredentialsError ? (this.#rejectedSinceMs ?? nowMs) : null;
+    if (nowMs - (this.#rejectedSinceMs ?? nowMs) < CREDENTIALS_GRACE_MS) return;
+    const what = `giving up after ${CREDENTIALS_GRACE_MS / 1_000} s without valid credentials for the storage`;
+    this.#stop.abort(new Fatal(what, { cause: new CredentialsError(`${what}: ${(error as Error).message}`) }));
   }
 
   /** Logs an error that a later attempt may not have, and stops for any other. */
@@ -275,7 +294,7 @@ export class ContinuousBackup {
       this.#status.level = cut.level;
       if (loaded !== null) await this.#admit(loaded, pinned);
       this.#checkContinuity(cut);
-      const [access, receipt] = await Promise.all([this.#readAccess(), this.#storeReceipt(cut)]);
+      const [access, receipt] = await Promise.all([this.#readAccess(), this.#storeReceipt(cut), this.#readSettings()]);
       const head = await this.#write(pinned, access, receipt).catch((error: unknown) => {
         if (!(error instanceof QuorateError && error.code === 'cursor_expired')) throw error;
         this.#beginGap('the change history has expired, or was ended by a restore or a recovery');
@@ -292,6 +311,7 @@ export class ContinuousBackup {
   #checkContinuity(cut: BackupCut): void {
     if (cut.cluster_id !== this.#owner!.cluster_id) {
       this.#owner = null;
+      this.#settings = undefined;
       throw new BackupError(`the endpoints now lead to cluster ${cut.cluster_id}`);
     }
     const behind = this.#head && shardGoneBack(cut, this.#head.positions);
@@ -327,6 +347,22 @@ export class ContinuousBackup {
     });
   }
 
+  /** Points continue with the last known settings, because the keys matter more. */
+  async #readSettings(): Promise<void> {
+    const { client, access, signal, log } = this.#options;
+    // The first point of a chain waits for the controller anyway, for the roles and tokens.
+    const limit = access && this.#access === undefined ? {} : { timeoutMs: CONTROLLER_TIMEOUT_MS };
+    try {
+      this.#settings = await readSettings(client, { signal, ...limit });
+      this.#areSettingsOutdated = false;
+    } catch (error) {
+      if (!(error instanceof QuorateError)) throw error;
+      if (!this.#areSettingsOutdated)
+        log('warn', `the restore points lack the current settings until those can be read: ${error.message}`);
+      this.#areSettingsOutdated = true;
+    }
+  }
+
   /** Stores the point of a cut, and makes it the head. */
   async #write(pinned: PinnedCut, access: Manifest['access'], receipt: Owner['receipt']): Promise<StoredPoint> {
     const { storage, secret, intervalMs, keepMs } = this.#options;
@@ -354,6 +390,7 @@ export class ContinuousBackup {
         bytes: sumOf(shards, ({ bytes }) => bytes),
         revision: Math.max(...shards.map(({ revision }) => revision)),
         ...(JSON.stringify(access) !== JSON.stringify(this.#access) && { access }),
+        ...(this.#settings && { settings: this.#settings }),
         files: await writer.files(),
       };
       const { stored, bytes } = encodePoint(point, secret);
@@ -410,7 +447,7 @@ export class ContinuousBackup {
     const gaps = this.#gaps;
     log('info', 'starting a full backup');
     try {
-      const manifest = await pinned.copy(writer, { access }).finally(() => pinned.release());
+      const manifest = await pinned.copy(writer, { access, settings: point.settings }).finally(() => pinned.release());
       const baseBytes = sumOf(manifest.files, ({ bytes }) => bytes);
       if (gaps === this.#gaps)
         void this.#openChain({ baseOrder: point.order, baseBytes, points: 1, storedBytes: 0 }, true);

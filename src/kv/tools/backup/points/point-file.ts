@@ -50,6 +50,8 @@ export const pointSchema = manifestSchema.pick({ id: true, cluster_id: true, lev
   revision: count.max(MAX_REVISION),
   /** Absent if the roles and tokens are those of the previous point. */
   access: accessSnapshot.nullable().exactOptional(),
+  /** Absent if they could not be read. Those of the previous point then apply. */
+  settings: manifestSchema.shape.settings,
   files: boundedArray(fileSchema.extend({ shard: z.string().regex(/^(changes|leases)$/) })),
 });
 export type Point = Infer<typeof pointSchema>;

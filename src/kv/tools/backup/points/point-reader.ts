@@ -62,13 +62,21 @@ export class PointReader implements Restorable {
   }
 
   #append(entry: Entry, point: StoredPoint, isLast: boolean): void {
-    const { id, cluster_id, created, access = this.manifest.access } = point;
+    const { id, cluster_id, created, access = this.manifest.access, settings = this.manifest.settings } = point;
     if (point.previous?.sha256 !== this.point.sha256)
       throw inPoint(entry.previous!, new BackupError(`${this.point.name} is not the file that ${point.name} follows`));
     this.#changes.add(entry, point, 'changes');
     (isLast ? this.#changes : this.#oldLeases).add(entry, point, 'leases');
     this.point = point;
-    this.manifest = { ...this.#base.manifest, id, cluster_id, created, access, shards: [point] };
+    this.manifest = {
+      ...this.#base.manifest,
+      id,
+      cluster_id,
+      created,
+      access,
+      ...(settings && { settings }),
+      shards: [point],
+    };
   }
 
   /**
