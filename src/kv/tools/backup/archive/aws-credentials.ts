@@ -2,6 +2,7 @@
 import { fromHttp } from '@aws-sdk/credential-provider-http';
 import { fromIni } from '@aws-sdk/credential-provider-ini';
 import { fromTokenFile } from '@aws-sdk/credential-provider-web-identity';
+import { systemClock } from '../../../client/system-ports.js';
 import { BackupError, CredentialsError } from './target.js';
 
 /** Keys from a file have no expiry time. Reading them again moves the command to new keys before the old ones end. */
@@ -47,7 +48,7 @@ export class AwsCredentials {
       this.forget();
       throw new CredentialsError(`cannot get ${origin}: ${error.message}`);
     });
-    if (keys?.expiration === undefined && performance.now() - this.#chosenMs > REREAD_MS) this.#reread(source);
+    if (keys?.expiration === undefined && systemClock.monotonicMs() - this.#chosenMs > REREAD_MS) this.#reread(source);
     return { origin, keys };
   }
 
@@ -57,14 +58,14 @@ export class AwsCredentials {
   }
 
   #choose(): Promise<Source> {
-    this.#chosenMs = performance.now();
+    this.#chosenMs = systemClock.monotonicMs();
     this.#source = chooseSource(this.#env);
     return this.#source;
   }
 
   /** A file may be empty while it is being rewritten, so the working keys stay until others have been read. */
   #reread(current: Promise<Source>): void {
-    this.#chosenMs = performance.now();
+    this.#chosenMs = systemClock.monotonicMs();
     const next = chooseSource(this.#env);
     const adopt = async (): Promise<void> => {
       if ((await (await next).provider()) !== null && this.#source === current) this.#source = next;
