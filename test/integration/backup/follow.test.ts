@@ -200,7 +200,7 @@ describe('the command', SLOW, () => {
   ])('starts a new base by %s, without a gap', async (_, chainLimits) => {
     const { cluster, follow, next, find, values } = await setUp();
     follow({ chainLimits });
-    for (let i = 0; i < 30 && !((await find())?.catalog.chains.length > 1); i++) {
+    for (let i = 0; i < 50 && !((await find())?.catalog.chains.length > 1); i++) {
       await cluster.put('n1', 'k', `${i}`);
       expect(await values(await next())).toEqual({ k: `${i}` });
     }

@@ -88,6 +88,8 @@ it.each(['intact', 'corrupt'])(
   'writes points during a long check of a chain that is %s, but reports none',
   async (state) => {
     const { cluster, points, follow, values, pathOf, flip, onRead, status } = await withChain();
+    // The run that wrote the chain may have been killed with the report of its last point in flight.
+    await cluster.scheduler.runFor(500);
     const [gate, { length }, before] = [new Gate(), points, await status()];
     if (state === 'corrupt') flip(pathOf(CHANGES));
     onRead(async (name) => void (CHANGES.test(name) && (await gate.pass())));

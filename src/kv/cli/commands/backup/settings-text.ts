@@ -28,9 +28,8 @@ export function settingsQuestion(changes: Changes): string[] {
 }
 
 export function settingLines(changes: Changes, isDryRun: boolean): string[] {
-  if (changes === null) return [];
   const texts = changeTexts(changes);
-  if (texts.length === 0) return ['no cluster setting needs to change'];
+  if (texts.length === 0) return [];
   const title = `${isDryRun ? 'would restore' : 'restored'} ${plural(texts.length, 'cluster setting')}:`;
   return [title, ...texts.map((text) => `  ${text}`)];
 }
