@@ -39,7 +39,7 @@ const ADAPTERS = [
   /^src\/kv\/(storage\/engine|console|config\/tls|server\/(admission|http)|node\/embedded|chaos|cli)\//,
   /^src\/kv\/server\/redis\/(redis-api|scripts\/script-(thread|worker)|connections\/connection)\.ts$/,
   /^src\/kv\/client\/(transport\/.*|system-ports)\.ts$/,
-  /^src\/kv\/(auth\/token-files|config\/(config|secret)-file|config\/resources\/process-limits|telemetry\/telemetry)\.ts$/,
+  /^src\/kv\/(auth\/token-files|config\/((config|secret)-file|home-path|resources\/process-limits)|telemetry\/telemetry)\.ts$/,
   /^src\/kv\/node\/(address-file|data-dir|disk-probe|disk-reserve|marker-files|identity|listeners|quarantine|start-node|system-ports)\.ts$/,
 ];
 const IO_MODULE =

@@ -28,6 +28,7 @@ export class OpenAccess {
   #mode: AuthMode;
   /** True once this process has seen its cluster without authentication. It then serves during a rollout of `auth`. */
   #sawOpenCluster = false;
+  #hasHeardMember = false;
   /** How many members require tokens, and the monotonic time at which that number last changed. */
   #rollout = { secured: 0, changedMs: 0 };
 
@@ -38,6 +39,11 @@ export class OpenAccess {
 
   get mode(): AuthMode {
     return this.#mode;
+  }
+
+  /** True while this node serves although it has neither a shard map nor a heartbeat to judge by. */
+  get isUninformed(): boolean {
+    return this.#mode === 'open' && !this.#hasHeardMember && this.#options.maps.map === null;
   }
 
   /** Why this node rejects all requests, or null if it does not. */
@@ -56,6 +62,7 @@ export class OpenAccess {
     if (this.#mode === 'required' || this.#sawOpenCluster) return;
     // A node that only asks to join an existing cluster says nothing about that cluster.
     const isMember = heartbeat.clusterId !== null || this.#options.maps.map === null;
+    this.#hasHeardMember ||= isMember;
     if (this.#mode === 'open' && isMember && (modeOf(heartbeat) ?? 'open') !== 'open') this.#refuse();
     else this.review();
   }

@@ -39,7 +39,7 @@ export interface AdminContext extends NodeComponents {
   readonly valueBytes: number;
   readonly kv: Pick<KvService, 'list' | 'leases'>;
   readonly auth: Pick<Authenticator, 'tokensLeftMs' | 'rejectsStoredTokens'>;
-  readonly openAccess: Pick<OpenAccess, 'mode' | 'refusal'>;
+  readonly openAccess: Pick<OpenAccess, 'mode' | 'refusal' | 'isUninformed'>;
   readonly commonSettings: CommonSettings;
   readonly losses: LossReports;
   readonly diskSpace: DiskSpaceGuard;

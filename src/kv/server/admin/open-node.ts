@@ -1,21 +1,31 @@
 /**
  * Keeps a starting node without `auth` from running admin requests in a cluster that requires tokens. The node finds
- * that out before its first shard map, but a request that it accepted earlier would still be waiting for the controller.
+ * that out from its first heartbeat, but a request that it accepted earlier would still be waiting for the controller.
  */
 import { ADMIN_ROUTES } from '../../api/admin/routes.js';
 import { fail } from '../../api/result.js';
+import { Deadline } from '../../cluster/rpc/deadline.js';
 import { type AdminContext, noMap } from './admin-context.js';
 import type { AdminMiddleware } from './middleware.js';
 
+const POLL_MS = 20;
+
 export function guardOpenNode(context: AdminContext): AdminMiddleware {
-  const { maps, openAccess } = context;
+  const { clock, openAccess, readmission } = context;
+  const refused = () => (openAccess.refusal === null ? null : fail('unavailable', openAccess.refusal));
   return async (call, next) => {
-    // A recovery is for nodes that cannot get a map.
-    if (maps.map !== null || openAccess.mode === 'required' || call.name === 'recover') return next();
+    // A recovery is for nodes that may have no peer left.
+    if (!openAccess.isUninformed || call.name === 'recover') return next();
     const { permission } = ADMIN_ROUTES[call.name];
-    if (permission === 'admin' || permission === 'backup') return noMap(context);
-    // The other routes change nothing, and some help to find out why the node has no map.
-    const result = await next();
-    return openAccess.refusal === null ? result : fail('unavailable', openAccess.refusal);
+    if (permission !== 'admin' && permission !== 'backup') {
+      // These routes change nothing, and some help to find out why the node has no peers.
+      const result = await next();
+      return refused() ?? result;
+    }
+    const deadline = new Deadline(clock, call.timeoutMs, call.isCancelled);
+    while (openAccess.isUninformed) {
+      if (readmission.reason !== null || !(await deadline.wait(POLL_MS))) return noMap(context);
+    }
+    return refused() ?? next(deadline.limit(call.timeoutMs));
   };
 }
