@@ -1,14 +1,21 @@
 #!/usr/bin/env node
 /**
  * The `quorate` executable: tunes the runtime for `quorate node`, then loads the program. It is built as CommonJS,
- * because loading an ES module starts libuv's thread pool, whose size is fixed from then on.
+ * because loading an ES module starts libuv's thread pool, whose size is fixed from then on. As PID 1, it also does
+ * the work of an init process.
  */
+import { exitOnUnhandledSignals, runAsInit } from './node/pid-1.js';
 import { tuneRuntime } from './node/runtime-flags.js';
 
 /** Global options, each of which has a value, may precede the command. */
 const command = process.argv
   .slice(2)
   .find((arg, i, args) => !arg.startsWith('-') && !/^-[^=]+$/.test(args[i - 1] ?? ''));
-if (command === 'node') tuneRuntime();
 
-void import('./main.js');
+if (command === 'node' && process.pid === 1) {
+  runAsInit();
+} else {
+  if (command === 'node') tuneRuntime();
+  if (process.pid === 1) exitOnUnhandledSignals();
+  void import('./main.js');
+}

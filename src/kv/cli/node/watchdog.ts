@@ -1,6 +1,6 @@
 /**
  * Ends a node whose disk or event loop hangs. It uses SIGKILL, because `process.exit` waits for all threads, including
- * one that is stuck in a system call.
+ * one that is stuck in a system call. PID 1 cannot kill itself, so a node never runs as that process; see pid-1.ts.
  */
 import { Worker } from 'node:worker_threads';
 

@@ -84,7 +84,9 @@ async function runLocked(
     return await client.withLock(name, start, { ...options, signal: interrupted.signal });
   } finally {
     stopListening();
-    if (interrupted.signal.aborted) process.kill(process.pid, interrupted.signal.reason);
+    const { aborted, reason } = interrupted.signal;
+    // As PID 1, the process ends through a listener, which a real signal would reach too late; see node/pid-1.ts.
+    if (aborted && !process.emit(reason, reason)) process.kill(process.pid, reason);
   }
 }
 
