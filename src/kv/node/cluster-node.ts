@@ -192,8 +192,8 @@ export class ClusterNode {
   }
 
   /** Has the groups repaired whose majority depends on this node, for at most `limitMs`. A shutdown must follow. */
-  prepareStop(limitMs: number): Promise<void> {
-    return this.stopGuard.prepare(limitMs).catch(this.#context.failed);
+  prepareStop(limitMs: number, waitsForMembers = false): Promise<void> {
+    return this.stopGuard.prepare(limitMs, waitsForMembers).catch(this.#context.failed);
   }
 
   /** Returns the reason to reject an incoming connection from the node, or null. */

@@ -20,9 +20,9 @@ async function filled(options: Parameters<typeof SimCluster.healthy>[0]): Promis
 }
 
 /** Does what SIGTERM does. Resolves to the time that it took. */
-async function signal(cluster: SimCluster, id: string, limitMs = LIMIT_MS): Promise<number> {
+async function signal(cluster: SimCluster, id: string, limitMs = LIMIT_MS, waitsForMembers = false): Promise<number> {
   const [node, fromMs] = [cluster.node(id), cluster.scheduler.nowMs];
-  await node.prepareStop(limitMs);
+  await node.prepareStop(limitMs, waitsForMembers);
   await node.transferLeaderships();
   await node.close();
   cluster.kill(id);
@@ -218,6 +218,74 @@ describe('a node on which a majority depends', () => {
     await expectServes(cluster, async () => expect(await stop(cluster, 'n2')).toBeGreaterThan(6_000));
     expect([...dependentGroups, stopGuard.dependentGroups]).toEqual([0, 1, 0]);
     expect(membersOf(cluster, 1)).toEqual(['n1', 'n2', 'n3']);
+  });
+});
+
+describe('a node that waits for members', () => {
+  const HOUR_MS = 3_600_000;
+  /** A stop that first allows for an election. */
+  const UNSAFE_MS = 4_000 + QUICK_MS;
+  const request = (cluster: SimCluster, id: string, limitMs = HOUR_MS) => signal(cluster, id, limitMs, true);
+
+  it.each(['its data', 'an empty disk'])('serves until a member returns with %s', async (disk) => {
+    const cluster = await filled({ nodes: 3, shards: 2 });
+    unwrap(await cluster.settle(cluster.node('n1').admin.changeSettings({ auto_replace: true }, 8_000)));
+    await stop(cluster, 'n3');
+    await expectServes(cluster, async () => {
+      const stopping = request(cluster, 'n2');
+      await cluster.scheduler.runFor(20_000);
+      if (disk === 'an empty disk') cluster.wipe('n3', 'everything');
+      await cluster.start('n3');
+      expect(await cluster.settle(stopping)).toBeGreaterThan(20_000);
+      // The rejected handshakes of a new incarnation are logged as errors.
+      if (disk === 'an empty disk') cluster.errors.length = 0;
+    });
+  });
+
+  it.each([
+    ['n2', 'n3', 0],
+    ['n2', 'n3', 5],
+    ['n3', 'n2', 5],
+  ])('takes turns if %s and %s are signalled %i ms apart', async (first, second, gapMs) => {
+    const cluster = await filled({ nodes: 3, shards: 2 });
+    await expectServes(cluster, async () => {
+      const stopped: string[] = [];
+      for (const id of [first, second]) {
+        void request(cluster, id).then(() => stopped.push(id));
+        await cluster.scheduler.runFor(gapMs);
+      }
+      await cluster.scheduler.runFor(15_000);
+      expect(stopped).toHaveLength(1);
+      await cluster.start(stopped[0]!);
+      await cluster.until(() => stopped.length === 2, 'the second node to stop');
+    });
+  });
+
+  it('does not count on a stopping member that will not wait', async () => {
+    const cluster = await filled({ nodes: 3, shards: 2 });
+    await cluster.settle(cluster.node('n3').prepareStop(HOUR_MS, true));
+    expect(await cluster.settle(request(cluster, 'n2', 10_000))).toBeGreaterThan(8_000);
+    expect(unsafeStops(cluster)).toEqual([expect.stringContaining('did not return within shutdown.grace_ms')]);
+  });
+
+  it('stops once the rest of the cluster is stopped too', async () => {
+    const cluster = await filled({ nodes: 3, shards: 2 });
+    await stop(cluster, 'n3');
+    const stopping = request(cluster, 'n2');
+    await cluster.scheduler.runFor(5_000);
+    await cluster.settle(Promise.all([stopping, request(cluster, 'n1')]), UNSAFE_MS);
+  });
+
+  it('stops if the majority is already lost', async () => {
+    const cluster = await filled({ nodes: 5, shards: 1 });
+    for (const id of ['n1', 'n2', 'n4']) cluster.kill(id);
+    await cluster.scheduler.runFor(5_000);
+    expect(await cluster.settle(request(cluster, 'n3'))).toBeLessThan(UNSAFE_MS);
+  });
+
+  it('stops if no member is missing', async () => {
+    const cluster = await filled({ nodes: 2, shards: 1, replicas: 2 });
+    expect(await cluster.settle(request(cluster, 'n2'))).toBeLessThan(UNSAFE_MS);
   });
 });
 

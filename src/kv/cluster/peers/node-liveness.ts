@@ -95,6 +95,8 @@ const heartbeatSchema = z.object({
   settings: z.record(z.string(), z.string()).optional(),
   /** Present once the sender has been asked to stop. It may serve for a while longer. */
   stopping: z.literal(true).optional(),
+  /** Present while the sender delays its stop until other members return. */
+  waiting: z.literal(true).optional(),
 });
 /** Sent as both request and response. The property names are part of the peer protocol. */
 export type Heartbeat = MessageOf<typeof heartbeatSchema>;
@@ -160,6 +162,7 @@ export class NodeLiveness {
   #delegate!: HeartbeatDelegate;
   #timer: Timer | null = null;
   #isStopping = false;
+  #isWaiting = false;
   #closed = false;
 
   constructor(options: NodeLivenessOptions) {
@@ -224,6 +227,15 @@ export class NodeLiveness {
     return node === this.#options.rpc.self ? this.#isStopping : this.lastHeartbeat(node)?.stopping === true;
   }
 
+  /** Sets whether heartbeats announce that this node delays its stop until other members return. */
+  markWaiting(isWaiting: boolean): void {
+    this.#isWaiting = isWaiting;
+  }
+
+  isWaiting(peer: NodeId): boolean {
+    return this.lastHeartbeat(peer)?.waiting === true;
+  }
+
   #localHeartbeat(to: NodeId): Heartbeat {
     const { certificateExpiresMs, levelDb } = this;
     const [reach, record] = [this.#localReach(), this.#records.get(to)];
@@ -233,6 +245,7 @@ export class NodeLiveness {
       ...(certificateExpiresMs !== undefined && { certificateExpiresMs }),
       ...(levelDb && { levelDb }),
       ...(this.#isStopping && { stopping: true }),
+      ...(this.#isWaiting && { waiting: true }),
       clocks: this.#options.clusterClock.report(),
       throttle: this.#options.rateController?.report(),
       reaches: sameReaches ? NO_NODES : [...reach.nodes],

@@ -8,6 +8,7 @@ import {
   type DemandView,
   DRIVER_DEFAULTS,
   groupName,
+  groupOf,
   groupsOf,
   Headroom,
   hasMajority,
@@ -32,6 +33,8 @@ import { withTimeout } from '../rpc/waiting.js';
 import type { Components } from './components.js';
 
 const POLL_MS = 100;
+/** The wait for a missing member can last for hours, and each poll sends requests to all peers. */
+const WAITING_POLL_MS = 500;
 const CALL_TIMEOUT_MS = 1_000;
 /** No replica moves for this long, because the other nodes may be about to get their signals too. */
 const SETTLE_MS = 2_000;
@@ -150,15 +153,25 @@ export class StopGuard {
   /**
    * Announces that this node is stopping, and resolves when no majority depends on it. Logs a warning and resolves
    * anyway if the remaining groups cannot be repaired, or after `limitMs`.
+   * @param waitsForMembers if no repair is possible, wait until the missing members return
    */
-  async prepare(limitMs: number): Promise<void> {
+  async prepare(limitMs: number, waitsForMembers = false): Promise<void> {
+    const { clock, liveness } = this.#options;
+    liveness.markStopping();
+    try {
+      await this.#untilSafe(new Deadline(clock, limitMs, () => this.#closed), waitsForMembers);
+    } finally {
+      liveness.markWaiting(false);
+    }
+  }
+
+  async #untilSafe(deadline: Deadline, waitsForMembers: boolean): Promise<void> {
     const { self, clock, maps, liveness, event } = this.#options;
-    const deadline = new Deadline(clock, limitMs, () => this.#closed);
     const settling = new Deadline(clock, SETTLE_MS);
     let election = new Deadline(clock, LEADERLESS_MS);
-    liveness.markStopping();
     for (let round = 1; maps.map?.nodes.some(({ id }) => id === self); round++) {
-      const { view, risks } = await this.assess(self, maps.map, deadline);
+      const assessment = await this.assess(self, maps.map, deadline);
+      const { view, risks } = assessment;
       this.dependentGroups = risks.length;
       if (risks.length === 0 || view.map.nodes.every(({ id }) => liveness.isStopping(id) && view.isRunning(id))) return;
       const fields = { groups: risks.length, reasons: risks.slice(0, MAX_LOGGED_REASONS).map(({ reason }) => reason) };
@@ -169,16 +182,50 @@ export class StopGuard {
       const repairable = risks.flatMap(({ group, isLeaderless }) =>
         isLeaderless || stopRepair(measured, group, NO_LIMITS) === null ? [] : group,
       );
-      if (repairable.length > 0) election = new Deadline(clock, LEADERLESS_MS);
-      else if (election.isExpired() || !risks.some(({ isLeaderless }) => isLeaderless))
+      const isWaiting =
+        waitsForMembers && repairable.length === 0 && risks.some(({ group }) => this.#isWorthWaiting(view, group));
+      if (isWaiting && settling.isExpired() && this.#goesFirst(assessment)) return;
+      liveness.markWaiting(isWaiting);
+      if (repairable.length > 0 || isWaiting) election = new Deadline(clock, LEADERLESS_MS);
+      else if (election.isExpired() || !(waitsForMembers || risks.some(({ isLeaderless }) => isLeaderless)))
         return warn('a repair needs a spare node and a working majority');
       if (round === 1)
         event('info', `${self} will stop once no majority depends on it`, { event: 'stop_delayed', ...fields });
       if (settling.isExpired()) await this.#repairOne(measured, repairable, deadline);
       // An assessment with too little time would report healthy peers as unreachable.
-      if (!(await deadline.wait(POLL_MS, CALL_TIMEOUT_MS)))
-        return warn('the repair did not finish within shutdown.grace_ms');
+      if (!(await deadline.wait(isWaiting ? WAITING_POLL_MS : POLL_MS, CALL_TIMEOUT_MS)))
+        return warn(
+          `${isWaiting ? 'the other members did not return' : 'the repair did not finish'} within shutdown.grace_ms`,
+        );
     }
+  }
+
+  /**
+   * True if the group still works, and another node's return could free this node. False if all running nodes are
+   * stopping, because the whole cluster is then meant to stop.
+   */
+  #isWorthWaiting(view: StopView, group: GroupId): boolean {
+    const { self, liveness, health } = this.#options;
+    const others = view.map.nodes.map(({ id }) => id).filter((id) => id !== self);
+    const works = (id: NodeId): boolean => view.isRunning(id) && reportedFault(health, id, group) !== 'degraded';
+    return (
+      hasMajority(nodesOf(groupOf(view.map, group)!), works) &&
+      others.some((id) => view.faultOf(id, group) !== null) &&
+      others.some((id) => view.isRunning(id) && !liveness.isStopping(id))
+    );
+  }
+
+  /**
+   * Nodes that stop together would wait for each other forever. The node with the lowest id therefore counts the other
+   * waiting nodes as members that stay. They do stay until it is back, because they do not count it.
+   */
+  #goesFirst({ view, risks }: Assessment): boolean {
+    const { self, liveness, health } = this.#options;
+    const faultOf: StopView['faultOf'] = (id, group) => {
+      const fault = view.faultOf(id, group);
+      return fault === 'stopping' && id > self && liveness.isWaiting(id) ? reportedFault(health, id, group) : fault;
+    };
+    return risks.every(({ group, isLeaderless }) => !isLeaderless && stopRisk({ ...view, faultOf }, group) === null);
   }
 
   /** Proposes at most one step. The next assessment shows whether it took effect. */
