@@ -8,7 +8,11 @@ metadata:
 spec:
   {{- include "quorate.pod" . | nindent 2 }}
   restartPolicy: {{ empty $backup.schedule | ternary "Always" "Never" }}
+  # EKS adds a volume with the account's token and the AWS_* variables, even without automountServiceAccountToken. It
+  # adds no variables if the container already has one of them, so the chart must not set any.
   serviceAccountName: {{ $backup.serviceAccountName | quote }}
+  # Kubernetes would fill in this alias itself, and the pod would then keep an account that was removed from the values.
+  serviceAccount: {{ $backup.serviceAccountName | quote }}
   containers:
     - name: backup
       {{- include "quorate.container" . | nindent 6 }}

@@ -36,6 +36,18 @@ test.each([CONTINUOUS, SCHEDULED])('mounts only the CA certificate and the backu
   expect(JSON.stringify(workload)).not.toContain('root.token');
 });
 
+test.each([CONTINUOUS, SCHEDULED])('leaves the AWS credentials to a service account with %j', (backup) => {
+  const podOf = (serviceAccountName: string) => {
+    const workload = backupsOf(render({ backup: { ...backup, serviceAccountName } }))[0]!;
+    return (workload.spec.jobTemplate ?? workload).spec.template.spec;
+  };
+  // The kubelet makes a projected token readable for fsGroup.
+  const account = { serviceAccountName: 's3', serviceAccount: 's3', securityContext: { fsGroup: 1000 } };
+  expect(podOf('s3')).toMatchObject(account);
+  expect(JSON.stringify(podOf('s3'))).not.toMatch(/AWS_|envFrom/);
+  expect(podOf('')).toMatchObject({ serviceAccountName: '', serviceAccount: '' });
+});
+
 test('adds the backup token to a generated Secret once, and keeps the other tokens', async () => {
   const tokens = find(await renderUpgrade([OLD_TOKENS], {}), 'Secret', 'quorate-tokens');
   expect(tokens.data).toEqual({ ...OLD_TOKENS.data, 'backup.token': expect.stringMatching(/^.{60}$/) });
