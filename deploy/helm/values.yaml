@@ -28,8 +28,11 @@ bootstrap:
 # Rebuilds the replicas of a pod that has been down for this long on other pods. 0 turns that off.
 # `quorate settings rebuild-after=…` takes precedence.
 rebuildAfterSeconds: 300
-# A pod stops within seconds, unless a majority depends on it. It then uses this time to have that repaired.
-terminationGracePeriodSeconds: 300
+# A rollout deletes a pod even while another pod is down. If a majority depends on the deleted pod, and there is no
+# spare pod for a repair, it keeps serving until the other pod is back.
+waitForMembers: true
+# The time limit of that wait or repair. A pod on which no majority depends stops within seconds.
+terminationGracePeriodSeconds: 86400
 
 # Further node settings, such as `log: { level: debug }`. See docs/operators/configuration.md.
 config: {}
@@ -117,10 +120,11 @@ backup:
   # To restore, see docs/runbooks/lost-cluster-kubernetes.md.
   target: ""
   claimName: ""
-  # A Secret with AWS_* variables.
+  # A Secret with AWS_* variables. Optional if the service account provides the credentials.
   envSecret: ""
   # A Secret whose backup.key encrypts the backups.
   keySecret: ""
+  # An existing service account that is bound to an IAM role, through IRSA or EKS Pod Identity.
   serviceAccountName: ""
   # The time limit of a scheduled backup.
   timeoutSeconds: 21600

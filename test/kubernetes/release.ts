@@ -18,7 +18,9 @@ const POLL_MS = 2_000;
 interface Pod {
   metadata: { name: string; uid: string; labels: Record<string, string>; deletionTimestamp?: string };
   spec: { nodeName: string };
-  status: { containerStatuses?: { ready: boolean; restartCount: number }[] };
+  status: {
+    containerStatuses?: { ready: boolean; restartCount: number; lastState: { terminated?: { exitCode: number } } }[];
+  };
 }
 
 const isReady = ({ metadata, status }: Pod): boolean =>
@@ -113,6 +115,10 @@ export class Release {
 
   async restart(): Promise<void> {
     await this.kubectl('rollout', 'restart', 'statefulset/quorate');
+    await this.whenRolledOut();
+  }
+
+  async whenRolledOut(): Promise<void> {
     await this.kubectl('rollout', 'status', 'statefulset/quorate', TIMEOUT);
   }
 

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { loseAndRestore, takeScheduledBackup, whenBackedUp } from './backups.js';
 import { imageFlag, podNames, type Release } from './release.js';
+import { repairBrokenRollout, restartAllWithPodDown, restartWithPodDown } from './rollouts.js';
 
 export interface Step {
   /** Requests may fail in an unplanned step, but no acknowledged write may be lost. */
@@ -60,6 +61,10 @@ export const STEPS = {
       await release.whenHealthy(size);
     },
   },
+
+  'restart-with-pod-down': { run: restartWithPodDown },
+  'broken-rollout': { run: repairBrokenRollout },
+  'restart-all': { unplanned: true, run: restartAllWithPodDown },
 
   /** Before Kubernetes 1.35, the first upgrade leaves the pods without a zone. */
   zone: {

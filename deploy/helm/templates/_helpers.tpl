@@ -38,6 +38,15 @@ labels:
 {{ if (.Values.redis).enabled }}true{{ end }}
 {{- end }}
 
+{{/*
+`helm upgrade --reuse-values` also keeps the defaults of the previous chart. Charts without `waitForMembers` had a
+default of 300, after which a rollout would still stop a pod that a majority depends on.
+*/}}
+{{- define "quorate.graceSeconds" -}}
+{{- $seconds := int .Values.terminationGracePeriodSeconds -}}
+{{ and (eq $seconds 300) (not (hasKey .Values "waitForMembers")) | ternary 0 $seconds | default 86400 }}
+{{- end }}
+
 {{/* Empty unless the pods read their zone from the API server. From 1.35 on, Kubernetes copies it to a pod's labels. */}}
 {{- define "quorate.readsNode" -}}
 {{- $from := .Values.zoneFrom | default "auto" -}}

@@ -2,12 +2,14 @@
 {{- $podHost := print "$(QUORATE_ID)." (include "quorate.podDomain" .) }}
 {{- $scheme := include "quorate.scheme" . | upper }}
 {{- $issuesCertificate := not (or .Values.insecure .Values.tls.nodeSecret) }}
+{{- $graceSeconds := include "quorate.graceSeconds" . | int }}
 {{- /* `helm upgrade --reuse-values` from an older chart has neither value. */}}
-{{- $graceSeconds := .Values.terminationGracePeriodSeconds | default 300 }}
+{{- $waitsForMembers := hasKey .Values "waitForMembers" | ternary .Values.waitForMembers true }}
 {{- $rebuildSeconds := hasKey .Values "rebuildAfterSeconds" | ternary .Values.rebuildAfterSeconds 300 }}
 {{- /* YAML reads an unquoted `off` as false. */}}
 {{- $autoSplit := .Values.bootstrap.autoSplit | default "off" }}
 {{- $defaults := (.Values.config).defaults | default dict }}
+{{- $shutdown := (.Values.config).shutdown | default dict }}
 {{- $preStopSeconds := 5 }}
 {{- $readsNode := include "quorate.readsNode" . }}
 {{- $zoneFile := "/var/lib/quorate/kubernetes-zone" }}
@@ -25,7 +27,8 @@ spec:
   serviceName: {{ $name }}-pods
   replicas: {{ .Values.replicaCount }}
   ordinals: { start: {{ .Values.firstOrdinal }} }
-  # No pod becomes ready alone. Updates still restart one pod at a time.
+  # No pod becomes ready alone, and OrderedReady would not recreate a pod while an earlier one is down. A rollout still
+  # deletes one pod at a time, but ignores the pods that it has not reached; see waitForMembers in values.yaml.
   podManagementPolicy: Parallel
   # Time for a restarted pod to catch up before the next one stops.
   minReadySeconds: 15
@@ -123,8 +126,11 @@ spec:
             - { name: QUORATE_ADVERTISE_PEER, value: "{{ $podHost }}:7101" }
             - { name: QUORATE_LABELS, value: "host=$(HOST_NAME),zone=$(ZONE)" }
             # Not in the ConfigMap: during an upgrade, pods of the previous version read it and reject unknown settings.
-            {{- if not (.Values.config).shutdown }}
+            {{- if not (hasKey $shutdown "grace_ms") }}
             - { name: QUORATE_SHUTDOWN_GRACE_MS, value: "{{ sub $graceSeconds $preStopSeconds | mul 1000 }}" }
+            {{- end }}
+            {{- if and $waitsForMembers (not (hasKey $shutdown "wait_for_members")) }}
+            - { name: QUORATE_SHUTDOWN_WAIT_FOR_MEMBERS, value: "true" }
             {{- end }}
             {{- if not (hasKey $defaults "rebuild_after_ms") }}
             - { name: QUORATE_DEFAULTS_REBUILD_AFTER_MS, value: "{{ mul $rebuildSeconds 1000 }}" }
@@ -164,6 +170,8 @@ spec:
             httpGet: { path: /livez, port: api, scheme: {{ $scheme }} }
             timeoutSeconds: 10
             failureThreshold: 6
+            # A node that hangs does not react to SIGTERM, and would otherwise be left alone for the pod's grace period.
+            terminationGracePeriodSeconds: 30
           lifecycle:
             # Keeps serving until the Service has stopped sending new connections.
             preStop: { exec: { command: [sleep, "{{ $preStopSeconds }}"] } }

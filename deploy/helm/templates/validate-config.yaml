@@ -62,7 +62,7 @@ The node's rules for its settings that values.schema.json cannot express. Render
 {{- end }}
 
 {{- /* The kubelet kills a pod when its grace period ends, whatever the node has planned. */}}
-{{- $graceMs := .Values.terminationGracePeriodSeconds | default 300 | mul 1000 }}
+{{- $graceMs := include "quorate.graceSeconds" . | mul 1000 }}
 {{- if ge (dig "shutdown" "grace_ms" 0 $config | int64) $graceMs }}
   {{- fail "config.shutdown.grace_ms: must be less than terminationGracePeriodSeconds; raise that value instead" }}
 {{- end }}

@@ -58,8 +58,11 @@ test.each([
   [{ config: { listen: { http: '0.0.0.0:8080' } } }, 'config.listen.http: must end with :7001'],
   [{ config: { tls: { api_cert_file: 'api.crt' } } }, 'config.tls.api_key_file: must be set together'],
   [{ env: [{ name: 'QUORATE_LOG_LEVLE', value: 'debug' }] }, 'QUORATE_LOG_LEVLE is not a variable'],
-  [{ config: { shutdown: { grace_ms: 900_000 } } }, 'grace_ms: must be less than terminationGracePeriodSeconds'],
-  [{ config: { http: { unready_delay_ms: 300_000 } } }, 'delay_ms: must be less than terminationGracePeriodSeconds'],
+  [{ config: { shutdown: { grace_ms: 86_400_000 } } }, 'grace_ms: must be less than terminationGracePeriodSeconds'],
+  [
+    { terminationGracePeriodSeconds: 300, config: { http: { unready_delay_ms: 300_000 } } },
+    'delay_ms: must be less than terminationGracePeriodSeconds',
+  ],
 ])('rejects %j, which cannot work in a pod', (values, message) => {
   expect(() => render(values)).toThrow(message);
 });

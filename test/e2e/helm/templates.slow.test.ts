@@ -57,9 +57,18 @@ test('restarts pods for a changed setting, but not for scaling', () => {
 });
 
 test.each([
-  [{}, 300, '295000', '300000'],
-  [{ config: { defaults: { auto_split: '1GiB' } } }, 300, '295000', '300000'],
-  [{ terminationGracePeriodSeconds: null, rebuildAfterSeconds: null }, 300, '295000', '300000'],
+  [{}, 86_400, '86395000', '300000'],
+  [
+    { config: { defaults: { auto_split: '1GiB' }, shutdown: { wait_for_members: false } } },
+    86_400,
+    '86395000',
+    '300000',
+  ],
+  [{ terminationGracePeriodSeconds: null, rebuildAfterSeconds: null }, 86_400, '86395000', '300000'],
+  // The values that `helm upgrade --reuse-values` takes from the chart of 0.6.0.
+  [{ terminationGracePeriodSeconds: 300, waitForMembers: null }, 86_400, '86395000', '300000'],
+  [{ terminationGracePeriodSeconds: 600, waitForMembers: null }, 600, '595000', '300000'],
+  [{ terminationGracePeriodSeconds: 300 }, 300, '295000', '300000'],
   [{ terminationGracePeriodSeconds: 3600, rebuildAfterSeconds: 0 }, 3600, '3595000', '0'],
 ])('tells the node its grace period and when to rebuild with %j', (values, graceSeconds, graceMs, rebuildMs) => {
   const env = expect.arrayContaining([
@@ -67,6 +76,20 @@ test.each([
     { name: 'QUORATE_DEFAULTS_REBUILD_AFTER_MS', value: rebuildMs },
   ]);
   expect(podOf(values).spec).toMatchObject({ terminationGracePeriodSeconds: graceSeconds, containers: [{ env }] });
+});
+
+test.each([
+  [{}, true],
+  [{ waitForMembers: null }, true],
+  [{ config: { shutdown: { grace_ms: 60_000 } } }, true],
+  [{ waitForMembers: false }, false],
+  [{ config: { shutdown: { wait_for_members: false } } }, false],
+])('tells the node whether to wait for missing members with %j', (values, waits) => {
+  expect(JSON.stringify(podOf(values)).includes('"QUORATE_SHUTDOWN_WAIT_FOR_MEMBERS","value":"true"')).toBe(waits);
+});
+
+test('does not give a node that fails its liveness probe the long grace period', () => {
+  expect(podOf({}).spec.containers[0].livenessProbe).toMatchObject({ terminationGracePeriodSeconds: 30 });
 });
 
 const { autoSplit } = parse(
