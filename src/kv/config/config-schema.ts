@@ -121,7 +121,9 @@ export const configSchema = z.strictObject({
     })
     .prefault({}),
   disk: z.strictObject({ stall_timeout_ms: delayOrNever(86_400_000).default(20_000) }).prefault({}),
-  shutdown: z.strictObject({ grace_ms: integer(0, 86_400_000).default(60_000) }).prefault({}),
+  shutdown: z
+    .strictObject({ grace_ms: integer(0, 86_400_000).default(60_000), wait_for_members: z.boolean().default(false) })
+    .prefault({}),
   defaults: z
     .strictObject({
       rebuild_after_ms: delayOrNever(604_800_000).optional(),

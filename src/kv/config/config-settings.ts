@@ -57,6 +57,7 @@ export const SETTINGS: readonly Setting[] = [
     describe: 'Exit after the disk has stalled this long; 0 for never',
   },
   { path: 'shutdown.grace_ms', kind: 'integer', describe: 'Time from SIGTERM until the supervisor kills the node' },
+  { path: 'shutdown.wait_for_members', kind: 'boolean', describe: 'Delay a stop until missing members return' },
   { path: 'defaults.rebuild_after_ms', kind: 'integer', describe: 'Default of the rebuild-after setting; 0 for off' },
   { path: 'defaults.auto_split', kind: 'text', describe: 'The auto-split setting of a new cluster (default: off)' },
   { path: 'limits.value_bytes', kind: 'text', describe: 'Maximum value size' },

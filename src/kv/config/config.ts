@@ -67,8 +67,8 @@ export interface NodeConfig {
   };
   /** A timeout of 0 lets a node with a stalled disk run on. */
   readonly disk: { readonly stallTimeoutMs: number };
-  /** The time from SIGTERM until the node's supervisor kills it. */
-  readonly shutdown: { readonly graceMs: number };
+  /** `graceMs` is the time from SIGTERM until the node's supervisor kills it. */
+  readonly shutdown: { readonly graceMs: number; readonly waitForMembers: boolean };
   /** For cluster-wide settings that no operator has set. Null means off, and undefined leaves the setting as it is. */
   readonly defaults: { readonly rebuildAfterMs: number | null | undefined };
   /** `inflightBytes` is absent if it follows the memory. */
@@ -218,7 +218,7 @@ function toNodeConfig(checked: CheckedConfig): NodeConfig {
       snapshotLogBytes: raft.snapshot_log_bytes,
     },
     disk: { stallTimeoutMs: checked.disk.stall_timeout_ms },
-    shutdown: { graceMs: checked.shutdown.grace_ms },
+    shutdown: { graceMs: checked.shutdown.grace_ms, waitForMembers: checked.shutdown.wait_for_members },
     defaults: { rebuildAfterMs: defaults.rebuild_after_ms === 0 ? null : defaults.rebuild_after_ms },
     limits: {
       valueBytes: limits.value_bytes,

@@ -295,7 +295,8 @@ async function openNode(
   lifecycle.onStop((graceful) => (graceful ? node.transferLeaderships() : transport.close()));
   lifecycle.onStop((graceful) => graceful && clients?.leaveService());
   // A fatal error stops the node's clock, so the wait would never end.
-  const prepareStop = (limitMs: number) => Promise.race([node.prepareStop(limitMs), lifecycle.closed.catch(() => {})]);
+  const prepareStop = (limitMs: number) =>
+    Promise.race([node.prepareStop(limitMs, config.shutdown.waitForMembers), lifecycle.closed.catch(() => {})]);
   return { http: clients?.http ?? null, redis: clients?.redis ?? null, kv: node.kv, admin: node.admin, prepareStop };
 }
 
