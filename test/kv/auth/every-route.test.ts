@@ -115,7 +115,10 @@ it('declares no more than intended for callers without the admin role', () => {
   ]);
   expect(open('monitor').filter((path) => /roles|tokens|access|pages/.test(path))).toEqual([]);
   const others = endpoints.filter(({ path }) => !Object.values(backupRoutes).some((route) => route.path === path));
-  expect(others.filter(({ permission }) => permission === 'backup')).toMatchObject([{ path: '/v1/admin/access' }]);
+  expect(others.filter(({ permission }) => permission === 'backup')).toMatchObject([
+    { path: '/v1/admin/access' },
+    { method: 'GET', path: '/v1/admin/backup-settings' },
+  ]);
   expect(others.filter(({ method, permission }) => method !== 'GET' && permission !== 'admin')).toEqual([]);
   expect(Object.values(backupRoutes).filter(({ permission }) => permission !== 'backup')).toEqual([]);
 });

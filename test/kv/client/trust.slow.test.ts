@@ -6,7 +6,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { createAxiosSend } from '../../../src/kv/client/index.js';
 import { credentialsOf, newAuthority } from '../../support/certificates.js';
 
-test('follows a new CA, and keeps the previous one while its file is incomplete', { tags: 'slow' }, async () => {
+test('follows a new CA, and keeps the previous one while its file is incomplete', async () => {
   const [first, second] = [await newAuthority(), await newAuthority()];
   const server = createServer(await credentialsOf(first, 'n1'), (_, response) => {
     response.setHeader('Connection', 'close').end();

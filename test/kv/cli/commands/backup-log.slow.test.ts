@@ -8,7 +8,7 @@ import { keyRecord } from '../../tools/backup/sample-backup.js';
 import { samplePoints } from '../../tools/backup/sample-points.js';
 import { runInProcess } from '../fake-node.js';
 
-test('marks the points of a lost base in the table and in JSON', { tags: 'slow' }, async () => {
+test('marks the points of a lost base in the table and in JSON', async () => {
   const directory = temporaryDirectory();
   const at = (revision: number) => [keyRecord('k', 0, { revision })];
   const samples = [{ base: at(1) }, { changes: at(2) }, { changes: at(3), base: at(3) }, { changes: at(4) }];

@@ -4,7 +4,7 @@ import { simulate } from './tapped-client.js';
 
 const RETENTION_MS = 2_000;
 
-test('outlives the retention, but only while the watch runs', { tags: 'slow' }, () =>
+test('outlives the retention, but only while the watch runs', () =>
   simulate(async ({ cluster, client, other, sleep }) => {
     cluster.watch.retentionMs = RETENTION_MS;
     async function writeOtherKeys(): Promise<void> {
@@ -32,5 +32,4 @@ test('outlives the retention, but only while the watch runs', { tags: 'slow' }, 
 
     await writeOtherKeys();
     await expect(client.watch({ prefix: 'quiet/', cursor }).next()).rejects.toMatchObject({ code: 'cursor_expired' });
-  }),
-);
+  }));

@@ -33,7 +33,7 @@ function reject({ admin }: QuorateClient, codes: Record<string, QuorateError['co
   });
 }
 
-it('restores every setting as of the point, also if it changed after the base', { tags: 'slow' }, async () => {
+it('restores every setting as of the point, also if it changed after the base', async () => {
   const { cluster, client, follow, next, open } = await setUp();
   follow({ access: false });
   const before = await next();
@@ -49,7 +49,7 @@ it('restores every setting as of the point, also if it changed after the base', 
   expect(destination.cluster.controller().settings()).toEqual(CHOSEN);
 });
 
-it("does not turn the new cluster's repair off, unless an operator had turned it off", { tags: 'slow' }, async () => {
+it("does not turn the new cluster's repair off, unless an operator had turned it off", async () => {
   const [source, { cluster, client }] = [await Destination.start(), await Destination.start()];
   await cluster.settle(choose(client));
   const carry = async (): Promise<void> => {
@@ -63,7 +63,7 @@ it("does not turn the new cluster's repair off, unless an operator had turned it
   expect(cluster.controller().settings()).toEqual({ ...CHOSEN, rebuildAfterMs: null });
 });
 
-it('leaves out what the cluster would reject, and what it already has', { tags: 'slow' }, async () => {
+it('leaves out what the cluster would reject, and what it already has', async () => {
   const { cluster, client } = await Destination.start();
   const values = { later: ['a/'], 'balance.hold_s': 0, rebuild_after: null, auto_replace: true };
   const changes = await cluster.settle(planSettings(client, { values, unset: [] }));
@@ -72,9 +72,7 @@ it('leaves out what the cluster would reject, and what it already has', { tags: 
   expect(cluster.controller().settings()).not.toHaveProperty('rebuildAfterSource');
 });
 
-it('reads the settings from a node of release 0.6.0, or continues with the last known ones', {
-  tags: 'slow',
-}, async () => {
+it('reads the settings from a node of release 0.6.0, or continues with the last known ones', async () => {
   const { cluster, client, logs, follow, next } = await setUp();
   await cluster.settle(choose(client));
   const { values } = await cluster.settle(readSettings(client));

@@ -5,7 +5,7 @@ import { setUp } from './follow-helpers.js';
 
 const REJECTED = new CredentialsError('the token has expired');
 
-it('outlasts short rejections, and fails after a long one', { tags: 'slow' }, async () => {
+it('outlasts short rejections, and fails after a long one', async () => {
   const { cluster, storage, follow, next } = await setUp();
   const { done } = follow({ intervalMs: 5_000 });
   for (let i = 0; i < 2; i++) {
@@ -21,7 +21,7 @@ it('outlasts short rejections, and fails after a long one', { tags: 'slow' }, as
   );
 });
 
-it('keeps writing points if the credentials only may not delete', { tags: 'slow' }, async () => {
+it('keeps writing points if the credentials only may not delete', async () => {
   const { cluster, storage, logs, follow, next } = await setUp();
   vi.spyOn(storage, 'remove').mockRejectedValue(REJECTED);
   follow({ intervalMs: 2_000, keepMs: 4_000 });
