@@ -121,10 +121,12 @@ function writtenConfig(directory: string, id: string): string {
   return text.startsWith(CONFIG_HEADING) ? text : '';
 }
 
-/** A `certs/` alone proves nothing, because `quorate certs create` also writes one. */
-export const isSecured = (directory: string): boolean =>
-  /^tls:/m.test(writtenConfig(directory, 'n1')) ||
-  ['certs/ca.crt', 'root.token'].every((name) => existsSync(join(directory, name)));
+/** The credentials decide only if there is no configuration, because a user may keep files of the same names here. */
+export function isSecured(directory: string): boolean {
+  const config = writtenConfig(directory, 'n1');
+  if (config !== '') return /^tls:/m.test(config);
+  return ['certs/ca.crt', 'root.token'].every((name) => existsSync(join(directory, name)));
+}
 
 /**
  * Lists what `dev` writes for a cluster, apart from the marker and the lock. The configurations come last, because

@@ -75,7 +75,8 @@ describe('dev', () => {
   test('deletes only its own files with --fresh', async () => {
     const port = await freePorts(3);
     await (await Dev.start({ port })).end();
-    const others = ['notes.txt', 'backup/a', 'n1/notes.txt', 'n4/node.yaml', 'n4/data/a', 'certs/ca.key', 'root.token'];
+    const others = ['notes.txt', 'backup/a', 'n1/notes.txt', 'n4/node.yaml', 'n4/data/a', 'root.token'];
+    others.push('certs/ca.key', 'certs/ca.crt', 'root.header');
     for (const path of [...others, 'n1/data/sentinel'].map((name) => join(data, name))) {
       mkdirSync(dirname(path), { recursive: true });
       writeFileSync(path, 'x');
