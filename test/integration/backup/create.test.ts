@@ -283,7 +283,11 @@ describe('failures', () => {
     cluster.kill('n1');
     gate.open();
     expect(await values(backup)).toEqual(['0', '0']);
-    expect(restarts).toEqual(["n1, which holds the backup's view of s1, did not respond"]);
+    expect(restarts).toEqual([
+      expect.stringMatching(
+        /^n1, which holds the backup's view of s1, did not respond \(reported by http:\/\/n[23]:80\)$/,
+      ),
+    ]);
   });
 
   it('fails if the engine has lost a row', { tags: 'slow' }, async () => {

@@ -62,6 +62,18 @@ function fakeTime(): void {
   onTestFinished(() => void vi.useRealTimers());
 }
 
+it('does not turn anonymous when the file with its rejected keys has been emptied', async () => {
+  const { aws, writeProfile, open } = await start();
+  writeProfile('old');
+  const signer = open();
+  expect(await signer()).toBe('old');
+  aws.rejected.add('old');
+  writeProfile('other', 'unused');
+  await expect(signer()).rejects.toThrow(CredentialsError);
+  writeProfile('new');
+  expect(await signer()).toBe('new');
+});
+
 it('prefers keys in the environment, and names them when they are rejected', async () => {
   const { aws, writeProfile, open } = await start();
   writeProfile('file');

@@ -48,8 +48,10 @@ it.each([
 it('accepts 404 for the deletion of a missing object, but not for a missing bucket', async () => {
   const target = await scriptedTarget([
     (response) => sendError(response, 404, 'NoSuchKey'),
+    (response) => response.writeHead(404).end(),
     (response) => sendError(response, 404, 'NoSuchBucket'),
   ]);
+  await target.remove('file');
   await target.remove('file');
   await expect(target.remove('file')).rejects.toThrow('NoSuchBucket');
 });

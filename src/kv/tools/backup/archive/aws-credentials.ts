@@ -28,6 +28,7 @@ export class AwsCredentials {
   readonly #env: NodeJS.ProcessEnv;
   #source: Promise<Source> | null = null;
   #chosenMs = 0;
+  #hadKeys = false;
 
   /** Throws `BackupError` if the variables are incomplete. The SDK's providers read `process.env` themselves. */
   constructor(env: NodeJS.ProcessEnv) {
@@ -48,6 +49,12 @@ export class AwsCredentials {
       this.forget();
       throw new CredentialsError(`cannot get ${origin}: ${error.message}`);
     });
+    // Anonymous requests suit a command that has started without keys, but not one whose file is being replaced.
+    if (keys === null && this.#hadKeys) {
+      this.forget();
+      throw new CredentialsError(origin);
+    }
+    this.#hadKeys = keys !== null;
     if (keys?.expiration === undefined && systemClock.monotonicMs() - this.#chosenMs > REREAD_MS) this.#reread(source);
     return { origin, keys };
   }

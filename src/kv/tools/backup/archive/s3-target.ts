@@ -83,7 +83,10 @@ export class S3Target implements Storage {
 
   /** S3 confirms the deletion of an object that does not exist, but Google Cloud Storage responds with 404. */
   async remove(name: string): Promise<void> {
-    await this.#request('delete', name, (client, key) => client.removeObject(this.#bucket, key).catch(nullIfMissing));
+    await this.#request('delete', name, (client, key) =>
+      // The library gives the code `NotFound` to a 404 without a body.
+      client.removeObject(this.#bucket, key).catch((error) => error.code === 'NotFound' || nullIfMissing(error)),
+    );
   }
 
   /** Retries network errors, throttling and timeouts. Rejected credentials are replaced, and then tried once more. */
