@@ -19,7 +19,7 @@ import {
 import { type Command, commandTree, definitionOf, readCommandLine } from './args/command-tree.js';
 import { type GlobalOptions, withGlobalOptions } from './args/options.js';
 import { expandPaths } from './args/paths.js';
-import { correctedLine, unknownCommand, unknownFlag, withTtlHint } from './args/suggestions.js';
+import { correctedLine, unknownCommand, unknownFlag, withOperandHint } from './args/suggestions.js';
 import { rolesCommand } from './commands/access/roles.js';
 import { tokensCommand } from './commands/access/tokens.js';
 import { backupCommand } from './commands/backup/backup.js';
@@ -131,7 +131,9 @@ const programTree = (): Command => commandTree((bare) => withCommands(bare, {}))
 function usageError(args: readonly string[], reported: string): UsageError {
   const program = programTree();
   return new UsageError(
-    unknownCommand(program, args) ?? unknownFlag(program, args) ?? withTtlHint(program, args, withoutMarks(reported)),
+    unknownCommand(program, args) ??
+      unknownFlag(program, args) ??
+      withOperandHint(program, args, withoutMarks(reported)),
   );
 }
 

@@ -5,7 +5,7 @@ import type { RedisSource } from '../../tools/import/redis-connection.js';
 import { UsageError } from '../common/errors.js';
 import { booleanOption, timeoutMsOf, valueOption } from './options.js';
 
-const URL_FORM = 'redis[s]://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE]';
+const URL_FORM = 'redis[s]:// followed by [[USER]:PASSWORD@]HOST[:PORT][/DATABASE]';
 
 export const REDIS_SOURCE_OPTIONS = {
   from: valueOption(`Copy from a running Redis or Valkey: ${URL_FORM}`),

@@ -110,15 +110,23 @@ export function unknownFlag(program: Command, args: readonly string[]): string |
   const { command, flags, misplaced } = readCommandLine(program, args);
   const flag = flags.find((each) => definitionOf(command, each) === undefined);
   if (flag === undefined) return misplaced === null ? null : `put ${misplaced} after the command`;
+  // What looks like a flag may be a secret value, such as a PEM key.
+  if (command.path === 'put' && !/^(?:--[a-z][\w.-]*|-\w)$/i.test(flag))
+    return 'an argument is no flag of put; put keys and values that start with - after --';
   const owner = command === program || !flag.startsWith('--') ? '' : ` of ${command.path}`;
   return `unknown flag ${JSON.stringify(shorten(flag, WORD_WIDTH))}${owner}${flagHint(program, command, flag)}`;
 }
 
-/** Adds a hint to the error for a surplus operand that is probably a TTL, as in `lease grant 60` or `put k v EX 60`. */
-export function withTtlHint(program: Command, args: readonly string[], message: string): string {
+/**
+ * Rewords the error for a surplus operand that is probably a TTL, as in `lease grant 60` or `put k v EX 60`, or else a
+ * part of a value, which must not be quoted.
+ */
+export function withOperandHint(program: Command, args: readonly string[], message: string): string {
   const isTtl = /^Unknown arguments?: ([EP]X, )?\d+(ms|[smhd])?$/i.test(message);
-  const hasTtl = readCommandLine(program, args).command.flags.has('ttl');
-  return isTtl && hasTtl ? message + didYouMean(['--ttl DURATION']) : message;
+  const { flags, path } = readCommandLine(program, args).command;
+  if (isTtl && flags.has('ttl')) return message + didYouMean(['--ttl DURATION']);
+  const quotesValue = path === 'put' && message.startsWith('Unknown argument');
+  return quotesValue ? 'too many arguments; put a value with spaces in quotes' : message;
 }
 
 /** Returns the line to run instead. It keeps every flag: without `--prefix` or `--endpoints`, it could do harm. */

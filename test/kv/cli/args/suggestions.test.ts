@@ -68,7 +68,9 @@ test.each([
   ['lease grant 60', 'Unknown argument: 60; did you mean --ttl DURATION?'],
   ['touch k 60s', 'Unknown argument: 60s; did you mean --ttl DURATION?'],
   ['put k v EX 60', 'Unknown arguments: EX, 60; did you mean --ttl DURATION?'],
-  ['put k hello world', 'Unknown argument: world'],
+  ['put k hello world', 'too many arguments; put a value with spaces in quotes'],
+  ['put k -hunter2', 'an argument is no flag of put; put keys and values that start with - after --'],
+  ['put k -----BEGIN', 'an argument is no flag of put; put keys and values that start with - after --'],
   ['get k 60', 'Unknown argument: 60'],
   ['incr k -5 -- --x', 'Unknown argument: --x'],
 ])('explains %s', async (line, message) => {

@@ -212,14 +212,15 @@ describe('arguments that start with a dash', () => {
     const { exit, out, err, requests } = await runAgainst(stored, args);
     expect({ exit, out, requests }).toEqual({ exit: 2, out: '', requests: [] });
     const hint = "put keys and values that start with - after -- (see 'quorate --help')";
-    expect(err).toBe(`quorate: unknown flag ${JSON.stringify(args.at(-1))}; ${hint}\n`);
+    const problem = args[0] === 'put' ? 'an argument is no flag of put' : `unknown flag ${JSON.stringify(args.at(-1))}`;
+    expect(err).toBe(`quorate: ${problem}; ${hint}\n`);
   });
 
   test('rejects a surplus argument after --', async () => {
     const { exit, err, requests } = await runAgainst(stored, ['put', 'k', '--', 'a', '-b']);
     expect({ exit, err, requests }).toEqual({
       exit: 2,
-      err: "quorate: Unknown argument: -b (see 'quorate --help')\n",
+      err: "quorate: too many arguments; put a value with spaces in quotes (see 'quorate --help')\n",
       requests: [],
     });
   });

@@ -6,10 +6,12 @@ import { temporaryDirectory } from '../../../support/temporary-directory.js';
 import { type FakeReply, json, problem, type RecordedRequest, runAgainst, runInProcess } from '../fake-node.js';
 
 const VALUE_BYTES = 100;
+const CLUSTER_TIME_MS = Date.UTC(2040, 0);
 const WRITTEN = { revision: '1', version: 1, shard: 's1' };
 
 function destination({ target, body }: RecordedRequest): FakeReply {
   if (target === '/v1/limits') return json(200, { value_bytes: VALUE_BYTES, level: 4 });
+  if (target === '/v1/time') return json(200, { time: new Date(CLUSTER_TIME_MS) });
   if (target !== '/v1/batch') return json(201, WRITTEN, { ETag: '"1"' });
   return json(200, { results: JSON.parse(String(body)).ops.map(() => ({ status: 201, ...WRITTEN })) });
 }
@@ -37,6 +39,13 @@ const lines = (...items: [key: string, value: string][]) =>
   items.map(([key, value]) => `${JSON.stringify({ key, value })}\n`).join('');
 
 describe.each(['file', 'pipe'])('import from a %s', (source) => {
+  test("does not write a key that has expired on the cluster's clock, which would delete a newer one", async () => {
+    const line = (key: string, leftMs: number) =>
+      JSON.stringify({ key, value: '', expires_at: CLUSTER_TIME_MS + leftMs });
+    const { exit, out, stored } = await importFrom(source, `${line('a', -1)}\n${line('b', 600_000)}`, ['-o', 'json']);
+    expect([exit, stored, JSON.parse(out)]).toMatchObject([0, ['b'], { keys: 1, expired: 1 }]);
+  });
+
   test.each([
     ['only keys', dump([entry('a'), entry('b')]), 'has no values'],
     ['only a count', '{"header":{},"count":"4"}', "has 0 of etcd's 4 keys"],

@@ -33,7 +33,7 @@ function withExpiryTimes(client: QuorateClient): (items: readonly ListedKey[]) =
 
 /**
  * Writes JSON lines, and holds back the end of the latest line until there is another or `produce` has succeeded. An
- * export that fails or is killed thus ends in an invalid line, and no reader can take it for a complete one.
+ * export that fails thus ends in an invalid line, which no reader takes for a complete export.
  */
 async function writeLines(produce: (add: (objects: readonly object[]) => Promise<void>) => Promise<void>) {
   let heldBack = '';

@@ -6,6 +6,7 @@ import type { QuorateClient } from '../../../client/index.js';
 import { readClusterTime } from '../../../tools/cluster-time.js';
 import { DestinationLimits } from '../../../tools/destination-limits.js';
 import { BulkWriter } from '../../../tools/import/bulk-writer.js';
+import { ExpiredItems } from '../../../tools/import/expired-items.js';
 import type { InputItem } from '../../../tools/import/import-formats.js';
 import type { RedisConnection, RedisSource } from '../../../tools/import/redis-connection.js';
 import type { Destination } from '../../../tools/import/redis-reader.js';
@@ -69,7 +70,13 @@ async function count(items: AsyncIterable<InputItem>): Promise<number> {
 }
 
 /** Prints the result. Fails if keys without a lease were left out, unless the user has allowed that. */
-function report(flags: ImportFlags, keys: number, { groups }: SkippedKeys, valueBytes: number): Promise<void> {
+function report(
+  flags: ImportFlags,
+  keys: number,
+  { groups }: SkippedKeys,
+  valueBytes: number,
+  expired = 0,
+): Promise<void> {
   const { dryRun } = flags;
   const { fields, lines, warning } = skippedReport(groups, valueBytes);
   if (warning !== null) warn(warning);
@@ -79,8 +86,9 @@ function report(flags: ImportFlags, keys: number, { groups }: SkippedKeys, value
     .reduce((sum, group) => sum + group.keys, 0);
   const problem = `the import ${dryRun ? 'would leave' : 'left'} out ${plural(lost, 'key')}; to accept that, add --skip-unsupported`;
   const summary = `${dryRun ? 'would import' : 'imported'} ${plural(keys, 'key')}`;
+  if (expired > 0) lines.unshift(`left out ${plural(expired, 'expired key')}`);
   return printAndFail(lost === 0 || flags.skipUnsupported ? null : new CliError(problem), () =>
-    print(flags.output, { keys, dry_run: dryRun, ...fields }, () => [summary, ...lines].join('\n')),
+    print(flags.output, { keys, dry_run: dryRun, expired, ...fields }, () => [summary, ...lines].join('\n')),
   );
 }
 
@@ -127,7 +135,8 @@ async function importFile(flags: ImportFlags & InputFlags): Promise<void> {
   const input = await ImportInput.open(flags);
   if (flags.dryRun) {
     const { items, skipped } = input.read(VALUE_BYTES_DEFAULT);
-    return report(flags, await count(items), skipped, VALUE_BYTES_DEFAULT);
+    const expired = new ExpiredItems(ASSUMED_DESTINATION.nowMs);
+    return report(flags, await count(expired.omitFrom(items)), skipped, VALUE_BYTES_DEFAULT, expired.count);
   }
   await withClient(flags, async (client) => {
     const limits = await DestinationLimits.read(client);
@@ -135,7 +144,9 @@ async function importFile(flags: ImportFlags & InputFlags): Promise<void> {
     const amount = keys === null ? 'the keys' : plural(keys, 'key');
     // Keys that are typed on the terminal would be taken for the answer.
     await confirmChange(client, flags.yes || input.file === '-', () => changeText(`${amount} from ${input.file}`));
-    await report(flags, await store(client, limits, items), skipped, limits.valueBytes);
+    const expired = new ExpiredItems(() => readClusterTime(client));
+    const stored = await store(client, limits, expired.omitFrom(items));
+    await report(flags, stored, skipped, limits.valueBytes, expired.count);
   });
 }
 
