@@ -191,6 +191,13 @@ describe('a second process with the id of a running member', () => {
     expect(await duplicatesOf(cluster)).toEqual([]);
   });
 
+  it('is reported by the member itself, from which it never learns the cluster id', { tags: 'slow' }, async () => {
+    const cluster = await populatedCluster();
+    cluster.node('n3').admit({ node: 'n3', incarnation: 'twin', clusterId: null });
+    await cluster.scheduler.runFor(2_000);
+    expect(await duplicatesOf(cluster)).toHaveLength(1);
+  });
+
   it('does not take over while the member reboots', async () => {
     const cluster = await clusterWithDuplicate();
     cluster.kill('n3');

@@ -2,7 +2,7 @@
 import { writeFileSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, describe, expect, test } from 'vitest';
+import { afterAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import {
   MAX_CLUSTER_REPLICAS,
   MAX_CLUSTER_SHARDS,
@@ -62,6 +62,12 @@ describe('paths', () => {
         auth: { rootTokenFile: join(homedir(), 'root'), backupTokenFile: join(homedir(), 'b') },
       },
     });
+  });
+
+  test('rejects ~ without a home directory', () => {
+    onTestFinished(() => void vi.unstubAllEnvs());
+    vi.stubEnv('HOME', 'relative').stubEnv('USERPROFILE', 'relative');
+    expect(errorOf(`${NODE}data_dir: ~/x`)).toContain('HOME is not an absolute path');
   });
 
   test.each(['~ada/x', '$HOME/x', '$(HOME)/x', '%APPDATA%/x'])('rejects %s, which only a shell would expand', (path) =>

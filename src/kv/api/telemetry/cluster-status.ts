@@ -19,6 +19,8 @@ export const abridged = (findings: readonly Finding[]): Finding[] =>
     const alike = findings.filter(({ code }) => code === finding.code);
     const more = alike.length - MAX_FINDINGS_PER_CODE;
     if (alike.indexOf(finding) < MAX_FINDINGS_PER_CODE || more === 1) return finding;
+    // These grow with the number of settings, not of nodes, and each needs a correction of its own.
+    if (finding.code === 'settings_differ') return finding;
     return finding === alike.at(-1)
       ? { ...finding, message: `${more} more like this: see 'quorate status -o json'` }
       : [];

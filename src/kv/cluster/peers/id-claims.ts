@@ -53,11 +53,12 @@ export class IdClaims {
   }
 
   observeHandshake({ node, incarnation, clusterId }: Identity): void {
-    const { maps, clock, failed } = this.#options;
+    const { self, maps, clock, failed } = this.#options;
     if (!INCARNATION.test(incarnation) || !isIdTaken(maps.map, { id: node, incarnation })) return;
     this.#checkMember({ node, incarnation }).catch(failed);
     // A claimant may be admitted only once it has deleted its own controller replica. It saves the cluster id after that.
-    if (clusterId === null) return;
+    // The member's own report admits nobody, because it counts only while the member is healthy.
+    if (clusterId === null && node !== self) return;
     const others = this.#claims.filter((claim) => claim.incarnation !== incarnation);
     this.#claims = [...others, { node, incarnation, expiresMs: clock.monotonicMs() + CLAIM_TTL_MS }].slice(-MAX_CLAIMS);
   }

@@ -23,8 +23,8 @@ interface ReadmissionOptions {
 
 /** Holds for either value of the setting, which only the controller's members can read. */
 export const replaceHint = (node: NodeId): string =>
-  `if ${node} has lost its data, it is replaced automatically; with auto-replace off, run 'quorate nodes replace ${node}'; ` +
-  `if ${node} runs on another machine, give the new node another id`;
+  `if ${node} has lost its data, it is replaced automatically; with auto-replace off, or if ${node} was still running ` +
+  `when the new node started, run 'quorate nodes replace ${node}'; if the id is a mistake, give the new node another`;
 
 export class Readmission {
   readonly #options: ReadmissionOptions;
