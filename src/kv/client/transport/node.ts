@@ -34,7 +34,7 @@ const explainTlsError: Platform['explainTlsError'] = ({ message, request }) => {
   return untrusted ? `the server's certificate is not trusted: ${message.split(';')[0]}` : null;
 };
 
-/** Takes the CAs anew for each connection. Given `ca` itself, an agent would parse it each time, and hash it per request. */
+/** Gets the current CAs for each connection. Given `ca` itself, an agent would parse it each time, and hash it per request. */
 class TrustingAgent extends HttpsAgent {
   readonly #trust: () => SecureContext | undefined;
 
