@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest';
 import { MAX_BATCH_OPS } from '../../../src/kv/api/limits/cluster-limits.js';
 import { OK } from '../../../src/kv/chaos/support/resp-client.js';
-import { LEVEL_3, NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
+import { LEVEL_3, LEVEL_4 } from '../../../src/shardctrl/index.js';
 import { error, start as startRedis, times } from '../redis/helpers.js';
 import { ownerOf } from '../watch/test-watch.js';
 import { LeaseCluster } from './lease-cluster.js';
@@ -106,7 +106,7 @@ it('protects a lock that was taken before the upgrade, also after its slot has m
   const { expectHeld } = await hold(cluster);
   for (const id of ['n1', 'n2', 'n3']) {
     sim.kill(id);
-    sim.machine(id).supportedLevel = NEWEST_LEVEL;
+    sim.machine(id).supportedLevel = LEVEL_4;
     await sim.start(id);
     await sim.untilHealthy();
   }
@@ -114,7 +114,7 @@ it('protects a lock that was taken before the upgrade, also after its slot has m
   await hold(cluster, 'broken');
   expect(await cluster.status('DELETE /v1/kv/broken')).toBe(200);
   expect(await cluster.status('POST /v1/admin/upgrade/finalize', { body: {} })).toBe(200);
-  await sim.until(() => sim.nodes.every(({ maps }) => maps.level === NEWEST_LEVEL), 'the new level');
+  await sim.until(() => sim.nodes.every(({ maps }) => maps.level === LEVEL_4), 'the new level');
   expect(await cluster.call(`DELETE /v1/kv/${LOCK}`)).toMatchObject(HELD);
   await cluster.startMove(Buffer.from(LOCK), (ownerOf(sim, LOCK) % 3) + 1);
   await sim.untilPlanEnds();

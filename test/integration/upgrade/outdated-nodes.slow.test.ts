@@ -1,9 +1,10 @@
 /** Nodes that are two releases apart do not work together, and both sides say what to do. */
 import { expect, it } from 'vitest';
-import { LEVEL_2, LEVEL_3, NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
+import { NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
 import { SimCluster } from '../../support/sim-cluster.js';
 
-const ADVICE = 'first upgrade every node to 0.5.0';
+const [TOO_OLD, PREVIOUS] = [NEWEST_LEVEL - 2, NEWEST_LEVEL - 1];
+const ADVICE = 'first upgrade every node to 0.6.0';
 
 async function restart(cluster: SimCluster, ids: readonly string[], level: number): Promise<void> {
   for (const id of ids) cluster.kill(id);
@@ -14,20 +15,20 @@ async function restart(cluster: SimCluster, ids: readonly string[], level: numbe
 }
 
 it('never reports a node as ready that has skipped a release, and lets it go back', async () => {
-  const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, level: LEVEL_2 });
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, level: TOO_OLD });
   await restart(cluster, ['n3'], NEWEST_LEVEL);
   const { admin } = cluster.node('n3');
   await cluster.scheduler.runWhile(() => !admin.readiness().ready, cluster.scheduler.nowMs + 20_000);
   expect(admin.readiness()).toMatchObject({ ready: false, checks: [{ detail: expect.stringContaining(ADVICE) }] });
   expect(cluster.errors.join()).toMatch(new RegExp(`peer n3 refused: unknown_version: n1 .*${ADVICE}`));
   await cluster.put('n1', 'k', 'v');
-  await restart(cluster, ['n3'], LEVEL_3);
+  await restart(cluster, ['n3'], PREVIOUS);
   await cluster.untilHealthy();
   expect(await cluster.value('n3', 'k')).toBe('v');
 });
 
 it('serves without a forgotten node, and takes it back once it is upgraded', async () => {
-  const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, level: LEVEL_2 });
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, level: TOO_OLD });
   await restart(cluster, ['n1', 'n2'], NEWEST_LEVEL);
   await cluster.scheduler.runFor(20_000);
   expect(['n1', 'n2', 'n3'].map((id) => cluster.node(id).admin.readiness().ready)).toEqual([true, true, false]);
@@ -39,7 +40,7 @@ it('serves without a forgotten node, and takes it back once it is upgraded', asy
 
 it('tells a joining node to upgrade', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
-  cluster.add('n4', [...cluster.bootstrap.nodes.values()], LEVEL_2);
+  cluster.add('n4', [...cluster.bootstrap.nodes.values()], TOO_OLD);
   await cluster.start('n4');
   await cluster.until(() => /refused: unknown_version: n4 .* upgrade it/.test(cluster.errors.join()), 'the advice');
   await restart(cluster, ['n4'], NEWEST_LEVEL);

@@ -1,6 +1,6 @@
 /** Watches across slot moves, retired shards, snapshots, lagging replicas and outages. */
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import { LEVEL_3, NEWEST_LEVEL } from '../../../src/shardctrl/index.js';
+import { LEVEL_3, LEVEL_4 } from '../../../src/shardctrl/index.js';
 import { SimCluster, unwrap } from '../../support/sim-cluster.js';
 import { reshard } from '../scenarios/helpers.js';
 import { moveKey, ownerOf, rejection, TestWatch } from './test-watch.js';
@@ -93,7 +93,7 @@ it('keeps the kind of a cursor for a hash tag across an upgrade, so that nodes o
   cluster = await SimCluster.healthy({ nodes: 3, shards: 2, level: LEVEL_3 });
   const restart = async (id: string) => {
     cluster.kill(id);
-    cluster.machine(id).supportedLevel = NEWEST_LEVEL;
+    cluster.machine(id).supportedLevel = LEVEL_4;
     await cluster.start(id);
     await cluster.untilHealthy();
   };
@@ -102,7 +102,7 @@ it('keeps the kind of a cursor for a hash tag across an upgrade, so that nodes o
   const shardsIn = (bookmark: string): number => bookmark.split('.').length - 2;
   const before = await TestWatch.bookmark(cluster, query);
   unwrap(await cluster.settle(cluster.node('n1').admin.finalizeUpgrade({}, 8_000)));
-  await cluster.until(() => cluster.nodes.every(({ maps }) => maps.level === NEWEST_LEVEL), 'the upgrade');
+  await cluster.until(() => cluster.nodes.every(({ maps }) => maps.level === LEVEL_4), 'the upgrade');
   const after = await TestWatch.bookmark(cluster, query);
   expect([before, after].map(shardsIn)).toEqual([2, 1]);
   await cluster.put('n1', '{a}1', '0');

@@ -9,6 +9,7 @@ const COMMANDS_BY_LEVEL = {
     release_key trim restore_close restore_open restore_cancel fence_moves reassign batch`,
   2: '',
   3: 'txn_lock txn_commit',
+  4: '',
 };
 
 it.each(Object.entries(COMMANDS_BY_LEVEL))('adds no command to the released feature level %s', (released, kinds) => {
