@@ -24,7 +24,13 @@ export interface UndoSpec {
   readonly figures?: SlotStatsSnapshot | null;
 }
 
-export const undoCause = (plan: PlanId): string => `undoes plan ${plan}`;
+const CAUSE_PREFIX = 'undoes plan ';
+
+export const undoCause = (plan: PlanId): string => CAUSE_PREFIX + plan;
+
+/** The plan that `plan` undoes, or null if it is no undo. */
+export const undoneBy = ({ kind, cause }: PlanState): PlanId | null =>
+  kind === 'undo' ? cause!.slice(CAUSE_PREFIX.length) : null;
 
 /** Returns why the plan cannot be undone, or null. `later` are the plans that were started after it. */
 export function undoObstacle(plan: PlanState, later: readonly LaterPlan[]): string | null {

@@ -195,6 +195,7 @@ export const plan = component('Plan', {
   state: z.enum(['planned', 'running', 'paused', 'done', 'failed', 'cancelled']),
   reason: z.string().optional(),
   cause: z.string().optional().describe('Why a rebalancing plan, an automatic split or an undo was started'),
+  undoes: z.string().optional().describe('The plan that this one undoes. Undo it again to finish an undo that stopped'),
   created: timestamp,
   ended: timestamp.optional(),
   max_pause_ms: z.int().optional(),

@@ -56,7 +56,7 @@ export function planHandlers(context: AdminContext): Handlers<typeof planRoutes>
       const plan = request.dry_run
         ? await prepared.value.dryRun(limits)
         : await proposePlanCommand(context, command, Math.max(1, deadline.remainingMs));
-      return withWarnings(plan.ok ? ok({ ...plan.value, cause: undoCause(id) }) : plan, prepared.value);
+      return withWarnings(plan.ok ? ok({ ...plan.value, cause: undoCause(id), undoes: id }) : plan, prepared.value);
     },
 
     async move(request, timeoutMs) {

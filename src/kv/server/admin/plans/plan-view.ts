@@ -15,6 +15,7 @@ import {
   type SlotSizes,
   type StoredReceipt,
   shardName,
+  undoneBy,
 } from '../../../../shardctrl/index.js';
 import type { PlanMoveView, PlanView, ReceiptsView } from '../../../api/index.js';
 import type { ClusterClock } from '../../../cluster/map/cluster-clock.js';
@@ -30,11 +31,13 @@ export function planView(
   // A plan that is still stopping has its reason in `ending`.
   const reason = plan.reason ?? plan.ending?.reason ?? null;
   const pausesMs = plan.moves.flatMap(({ pauseMs }) => pauseMs ?? []);
+  const undoes = undoneBy(plan);
   return {
     id: plan.id,
     state: plan.status,
     ...(reason === null ? {} : { reason }),
     ...(plan.cause === undefined ? {} : { cause: plan.cause }),
+    ...(undoes === null ? {} : { undoes }),
     created: clock.dateOf(plan.createdMs),
     ...(plan.endedMs === null ? {} : { ended: clock.dateOf(plan.endedMs) }),
     max_pause_ms: plan.maxPauseMs,
