@@ -92,6 +92,8 @@ export interface PlanLimits {
   readonly maxRate: number | null;
   /** Lifts the throttle's latency target for the plan's work, including its cleanup. */
   readonly fast?: boolean | undefined;
+  /** The clients' p99 that the plan's work may cause, including its cleanup, in place of the nodes' setting. Never with `fast`. */
+  readonly maxLatencyMs?: number | undefined;
 }
 
 export interface PlanState {
@@ -111,8 +113,12 @@ export interface PlanState {
   readonly adaptivePause?: true;
   /** Copy rate limit in bytes per second; absent if unlimited. */
   readonly maxRate?: number;
+  /** Set once the copy rate limit has been lifted. The plan's receipts then understate how fast the cluster copies. */
+  readonly hadMaxRate?: true;
   /** See `PlanLimits`. */
   readonly fast?: boolean;
+  /** See `PlanLimits`. */
+  readonly maxLatencyMs?: number;
   readonly moves: readonly PlanMove[];
   readonly newShards: readonly PlacedShard[];
   readonly retiring: readonly GroupId[];

@@ -161,7 +161,8 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
   #copyThroughput(): PlanThroughput | null {
     for (const { id } of this.history()) {
       const plan = this.plan(id);
-      const representative = plan !== null && plan.maxRate === undefined && copiedKeys(plan) >= MIN_THROUGHPUT_KEYS;
+      const wasUnlimited = plan !== null && plan.maxRate === undefined && !plan.hadMaxRate;
+      const representative = wasUnlimited && copiedKeys(plan) >= MIN_THROUGHPUT_KEYS;
       const throughput = representative ? this.#throughputOf(plan) : null;
       if (throughput !== null) return throughput;
     }

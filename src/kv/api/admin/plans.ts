@@ -4,6 +4,7 @@ import { SLOT_COUNT } from '../../../shardctrl/model/slot-ranges.js';
 import {
   LATENCY_BEFORE_PLAN_S,
   MAX_CLUSTER_SHARDS,
+  MAX_PLAN_LATENCY_MS,
   MAX_WEIGHT,
   MIN_WEIGHT,
   RESHARD_METHODS,
@@ -26,7 +27,25 @@ const shareBy = z.enum(SHARE_BY).describe('The quantity to distribute evenly');
 
 const fast = z.boolean().describe("Work at full speed, whatever it does to the clients' latency; includes the cleanup");
 
-export const planRequest = z.strictObject({
+const maxLatencyMs = z
+  .int()
+  .min(1)
+  .max(MAX_PLAN_LATENCY_MS)
+  .describe("The clients' p99 that the plan and its cleanup may cause, in place of the nodes' throttle.latency_ms");
+
+const maxRateBytes = z.int().min(1_024);
+
+interface LatencyChoice {
+  readonly fast?: boolean | undefined;
+  readonly max_latency_ms?: number | undefined;
+}
+
+const oneLatencyChoice = z.refine<LatencyChoice>(({ fast, max_latency_ms }) => !fast || max_latency_ms === undefined, {
+  path: ['max_latency_ms'],
+  error: 'cannot be combined with fast, which means no latency limit',
+});
+
+const planFields = {
   dry_run: z.boolean().default(false).describe('Return the plan without starting it'),
   max_pause_ms: z
     .int()
@@ -34,9 +53,24 @@ export const planRequest = z.strictObject({
     .max(3_600_000)
     .optional()
     .describe('The longest time a slot may be frozen. Default: follows the commit latency, and is at least 50'),
-  max_rate_bytes: z.int().min(1_024).optional().describe('Copy rate limit, in bytes per second; splits copy nothing'),
+  max_rate_bytes: maxRateBytes.optional().describe('Copy rate limit, in bytes per second; splits copy nothing'),
+  max_latency_ms: maxLatencyMs.optional(),
   fast: fast.optional(),
-});
+};
+
+export const planRequest = z.strictObject(planFields).check(oneLatencyChoice);
+
+const speedRequest = z
+  .strictObject({
+    fast: fast.optional().describe("true: no latency limit; false: that of the nodes. Replaces the plan's own limit"),
+    max_latency_ms: maxLatencyMs.optional(),
+    max_rate_bytes: maxRateBytes.nullable().optional().describe('Copy rate limit, in bytes per second; null lifts it'),
+  })
+  .check(oneLatencyChoice)
+  .refine((body) => Object.values(body).some((value) => value !== undefined), {
+    path: ['fast'],
+    error: 'is required unless max_latency_ms or max_rate_bytes is given',
+  });
 
 const planMethod = z
   .enum(RESHARD_METHODS)
@@ -52,7 +86,7 @@ const reshardRequest = z
       .optional()
       .describe('Default: as many as now. Without this field, `by` and `weights`, no slot moves'),
     replicas: z.int().min(1).max(99).optional().describe('Replicas of every shard that is not excluded'),
-    ...planRequest.shape,
+    ...planFields,
     method: planMethod,
     by: shareBy
       .optional()
@@ -64,6 +98,7 @@ const reshardRequest = z
     exclude_shards: boundedArray(shardId, MAX_CLUSTER_SHARDS).optional().describe('Shards whose slots do not change'),
     exclude_nodes: nodeIds.optional().describe('Nodes that receive no new replica'),
   })
+  .check(oneLatencyChoice)
   .refine(
     ({ shards, replicas, by, weights = {} }) => (shards ?? replicas ?? by ?? Object.keys(weights)[0]) !== undefined,
     {
@@ -72,13 +107,15 @@ const reshardRequest = z
     },
   );
 
-const undoRequest = z.strictObject({ ...planRequest.shape, method: planMethod });
+const undoRequest = z.strictObject({ ...planFields, method: planMethod }).check(oneLatencyChoice);
 
-const moveRequest = z.strictObject({
-  slots: z.string().regex(/^\d{1,5}(-\d{1,5})?(,\d{1,5}(-\d{1,5})?)*$/, 'must be slot ranges such as "0-99,200"'),
-  to: shardId,
-  ...planRequest.shape,
-});
+const moveRequest = z
+  .strictObject({
+    slots: z.string().regex(/^\d{1,5}(-\d{1,5})?(,\d{1,5}(-\d{1,5})?)*$/, 'must be slot ranges such as "0-99,200"'),
+    to: shardId,
+    ...planFields,
+  })
+  .check(oneLatencyChoice);
 
 const slotSet = component('SomeSlots', { slots: slotRanges, slot_count: z.int() });
 
@@ -201,6 +238,7 @@ export const plan = component('Plan', {
   max_pause_ms: z.int().optional(),
   adaptive_pause: z.boolean().optional().describe('The pause target rises above max_pause_ms if commits are slow'),
   max_rate_bytes: z.int().optional(),
+  max_latency_ms: z.int().optional().describe("Present while the plan has its own limit on the clients' p99"),
   fast: z.boolean().optional().describe('Present while the latency target is lifted for this plan'),
   eta_ms: z.int().optional().describe('The time until all slots have moved, at the measured rate; only while copying'),
   eta_ms_min: z.int().optional(),
@@ -332,11 +370,11 @@ export const planRoutes = {
   setPlanSpeed: {
     method: 'PUT',
     path: '/v1/admin/reshard/{id}/speed',
-    summary: 'Lift or restore the latency target for the latest plan and its cleanup',
+    summary: 'Change the latency limit or the copy rate limit of the latest plan and its cleanup',
     permission: 'admin',
     audit: 'body',
     params,
-    body: z.strictObject({ fast }),
+    body: speedRequest,
     response: plan,
   },
   cancelPlan: {

@@ -1,6 +1,7 @@
 /** Options shared by several commands. */
 
 import type { Argv, Options } from 'yargs';
+import { MAX_PLAN_LATENCY_MS } from '../../api/limits/cluster-limits.js';
 import { withoutLogin } from '../../api/text/url.js';
 import { UsageError } from '../common/errors.js';
 import type { OutputFormat } from '../common/output.js';
@@ -92,12 +93,14 @@ export const ENC_OPTION = {
 export const PLAN_LIMIT_OPTIONS = {
   'max-pause': valueOption('Target pause per cutover, e.g. 50ms (best effort)'),
   'max-rate': valueOption('Maximum copy rate per second, e.g. 10MiB'),
+  'max-latency': valueOption("The clients' p99 that the plan may cause, e.g. 20ms (default: throttle.latency_ms)"),
   fast: booleanOption("Work at full speed, whatever it does to the clients' latency"),
 } as const;
 
 export interface PlanLimits {
   readonly maxPauseMs?: number;
   readonly maxRateBytes?: number;
+  readonly maxLatencyMs?: number;
   readonly fast?: boolean;
 }
 
@@ -105,11 +108,19 @@ const MIN_RATE_BYTES = 1024;
 
 /** Parses `PLAN_LIMIT_OPTIONS`. The result contains only the limits that were given. */
 export function parsePlanLimits(args: {
-  readonly maxPause: string | undefined;
+  readonly maxPause?: string | undefined;
   readonly maxRate: string | undefined;
-  readonly fast: boolean;
+  readonly maxLatency: string | undefined;
+  readonly fast: boolean | undefined;
 }): PlanLimits {
-  const { maxPause, maxRate, fast } = args;
+  const { maxPause, maxRate, maxLatency, fast } = args;
+  if (fast && maxLatency !== undefined) {
+    throw new UsageError('--max-latency: cannot be combined with --fast, which means no latency limit');
+  }
+  const maxLatencyMs = maxLatency === undefined ? undefined : parseDuration('--max-latency', maxLatency);
+  if (maxLatencyMs !== undefined && maxLatencyMs > MAX_PLAN_LATENCY_MS) {
+    throw new UsageError(`--max-latency: must be at most ${MAX_PLAN_LATENCY_MS / 1_000}s; for no limit, use --fast`);
+  }
   const rateBytes = maxRate === undefined ? undefined : parseByteSize('--max-rate', maxRate);
   if (rateBytes !== undefined && rateBytes < MIN_RATE_BYTES) {
     throw new UsageError(`--max-rate: must be at least 1KiB, not ${JSON.stringify(maxRate)}`);
@@ -117,6 +128,7 @@ export function parsePlanLimits(args: {
   return {
     ...(maxPause === undefined ? {} : { maxPauseMs: parseDuration('--max-pause', maxPause) }),
     ...(rateBytes === undefined ? {} : { maxRateBytes: rateBytes }),
+    ...(maxLatencyMs === undefined ? {} : { maxLatencyMs }),
     ...(fast && { fast }),
   };
 }

@@ -83,6 +83,17 @@ function predictedText({ predicted }: PlanView): string {
   return `estimate: ${time} in ${plural(batches, 'batch', 'batches')}; ${pauses}\nassumptions: ${from}`;
 }
 
+/** False if only the nodes' settings limit the plan. */
+export const hasOwnSpeed = ({ fast, max_latency_ms, max_rate_bytes }: PlanView): boolean =>
+  fast === true || (max_latency_ms ?? max_rate_bytes) !== undefined;
+
+/** Example: `speed: as fast as a p99 of 20 ms for the clients allows; copying is limited to 1.0 MiB/s`. */
+export function speedText({ fast, max_latency_ms: latencyMs, max_rate_bytes: rateBytes }: PlanView): string {
+  const limit = latencyMs === undefined ? "the clients' latency" : `a p99 of ${latencyMs} ms for the clients`;
+  const latency = fast ? "fast, regardless of the clients' latency" : `as fast as ${limit} allows`;
+  return `speed: ${latency}${rateBytes === undefined ? '' : `; copying is limited to ${byteText(rateBytes)}/s`}`;
+}
+
 const SLOTS_WIDTH = 48;
 
 export const PLAN_COLUMNS = ['MOVE', 'FROM', 'TO', 'METHOD', numeric('COUNT')];
@@ -153,6 +164,7 @@ export async function renderPlan(colors: Colors, plan: PlanView): Promise<string
   const shares = Object.entries(plan.shares ?? {});
   if (shares.length > 0) lines.push(`resulting slots: ${sharesText(shares)}`);
   lines.push(...(await abridged(plan.balance ?? [], 'shards', (shards) => renderBalance(colors, plan, shards))));
+  if (hasOwnSpeed(plan)) lines.push(speedText(plan));
   const predicted = predictedText(plan);
   if (predicted !== '') lines.push(predicted);
   return lines.join('\n');

@@ -7,12 +7,14 @@ import { impactLines } from './plan-impact.js';
 import {
   abridged,
   estimateText,
+  hasOwnSpeed,
   MAX_ROWS,
   PLAN_COLUMNS,
   planCells,
   planSummary,
   replicaChangeList,
   SIZE_COLUMNS,
+  speedText,
 } from './plan-preview.js';
 import { numeric, renderTable } from './table.js';
 
@@ -133,15 +135,12 @@ export function planStateText(plan: PlanView, paint = (state: string) => state):
 export const planHeadline = (colors: Colors, plan: PlanView): string =>
   planStateText(plan, colors[STATE_COLOR[plan.state]]);
 
-export const speedText = ({ fast }: PlanView): string =>
-  fast ? "speed: fast, regardless of the clients' latency" : "speed: as fast as the clients' latency allows";
-
 export async function renderStatus(colors: Colors, plan: PlanView): Promise<string> {
   const took =
     plan.ended === undefined ? '' : `, took ${durationText(Date.parse(plan.ended) - Date.parse(plan.created))}`;
   const lines = [`${planHeadline(colors, plan)}  (${planSummary(plan)}, created ${plan.created}${took})`];
   if (plan.cause !== undefined) lines.push(plan.cause);
-  if (plan.fast) lines.push(speedText(plan));
+  if (hasOwnSpeed(plan)) lines.push(speedText(plan));
   lines.push(...(await moveLines(colors, plan)));
   if (plan.eta_ms !== undefined)
     lines.push(`time left: ${estimateText(plan.eta_ms, plan.eta_ms_min, plan.eta_ms_max)}`);

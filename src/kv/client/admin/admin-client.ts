@@ -46,6 +46,8 @@ import type {
   EventsOptions,
   MoveOptions,
   PlanAction,
+  PlanOptions,
+  PlanSpeedOptions,
   RecoverOptions,
   ReshardOptions,
   SettingsOptions,
@@ -55,6 +57,13 @@ import type {
 } from './types.js';
 
 export type PlanHistory = NonNullable<PlanView['history']>;
+
+/** Separates the request fields that all plans have from the other options. */
+function planFields<Options extends PlanOptions>(options: Options) {
+  const { dryRun, maxPauseMs, maxRateBytes, maxLatencyMs, fast, ...rest } = options;
+  const limits = { max_pause_ms: maxPauseMs, max_rate_bytes: maxRateBytes, max_latency_ms: maxLatencyMs, fast };
+  return [{ dry_run: dryRun, ...limits }, rest] as const;
+}
 
 /** Marks a POST as safe to retry. */
 const IDEMPOTENT = { safety: 'repeatable' } as const;
@@ -140,11 +149,10 @@ export class AdminClient extends AccessClient {
    * @example const plan = await client.admin.reshard({ shards: 4 });
    */
   async reshard(spec: ReshardOptions): Promise<PlanView> {
-    const { shards, replicas, dryRun, maxPauseMs, maxRateBytes, fast, ...rest } = spec;
-    const { method, by, weights, excludeShards, excludeNodes, ...options } = rest;
-    const limits = { max_pause_ms: maxPauseMs, max_rate_bytes: maxRateBytes, fast };
+    const [fields, rest] = planFields(spec);
+    const { shards, replicas, method, by, weights, excludeShards, excludeNodes, ...options } = rest;
     const parts = { method, by, weights, exclude_shards: excludeShards, exclude_nodes: excludeNodes };
-    const body = { shards, replicas, dry_run: dryRun ?? false, ...limits, ...parts };
+    const body = { shards, replicas, ...fields, dry_run: fields.dry_run ?? false, ...parts };
     return this.#admin('POST /v1/admin/reshard', body, options, 'moves');
   }
 
@@ -155,9 +163,9 @@ export class AdminClient extends AccessClient {
    * @throws OutcomeUnknown if the plan may have started; check `planStatus()` before retrying
    * @example await client.admin.move({ slots: '0-99', to: 's2' });
    */
-  async move({ slots, to, dryRun, maxPauseMs, maxRateBytes, fast, ...options }: MoveOptions): Promise<PlanView> {
-    const limits = { max_pause_ms: maxPauseMs, max_rate_bytes: maxRateBytes, fast };
-    return this.#admin('POST /v1/admin/move', { slots, to, dry_run: dryRun, ...limits }, options, 'moves');
+  async move(spec: MoveOptions): Promise<PlanView> {
+    const [fields, { slots, to, ...options }] = planFields(spec);
+    return this.#admin('POST /v1/admin/move', { slots, to, ...fields }, options, 'moves');
   }
 
   /**
@@ -178,19 +186,20 @@ export class AdminClient extends AccessClient {
    * @example await client.admin.undoPlan('p1');
    */
   async undoPlan(id: string, spec: UndoOptions = {}): Promise<PlanView> {
-    const { dryRun, maxPauseMs, maxRateBytes, fast, method, ...options } = spec;
-    const body = { dry_run: dryRun, max_pause_ms: maxPauseMs, max_rate_bytes: maxRateBytes, fast, method };
-    return this.#admin('POST /v1/admin/reshard/{id}/undo', { id, ...body }, options, 'moves');
+    const [fields, { method, ...options }] = planFields(spec);
+    return this.#admin('POST /v1/admin/reshard/{id}/undo', { id, ...fields, method }, options, 'moves');
   }
 
   /**
-   * Lifts or restores the latency target for a plan. After the plan has ended, this still applies to its cleanup.
+   * Changes a plan's latency limit or copy rate limit. After the plan has ended, the former still applies to its cleanup.
    * @param id plan ID
    * @throws QuorateError `not_found` for an unknown plan, `conflict` if a later plan has started
-   * @example await client.admin.setPlanSpeed('p1', { fast: true });
+   * @example await client.admin.setPlanSpeed('p1', { fast: true, maxRateBytes: null });
    */
-  async setPlanSpeed(id: string, { fast, ...options }: CallOptions & { readonly fast: boolean }): Promise<PlanView> {
-    return this.#admin('PUT /v1/admin/reshard/{id}/speed', { id, fast }, options, 'moves', IDEMPOTENT);
+  async setPlanSpeed(id: string, speed: PlanSpeedOptions): Promise<PlanView> {
+    const { fast, maxLatencyMs, maxRateBytes, ...options } = speed;
+    const input = { id, fast, max_latency_ms: maxLatencyMs, max_rate_bytes: maxRateBytes };
+    return this.#admin('PUT /v1/admin/reshard/{id}/speed', input, options, 'moves', IDEMPOTENT);
   }
 
   /**
@@ -262,9 +271,9 @@ export class AdminClient extends AccessClient {
    * @throws OutcomeUnknown if the plan may have started; check `planStatus()` before retrying
    * @example await client.admin.balance({ maxPauseMs: 100 });
    */
-  async balance({ dryRun, maxPauseMs, maxRateBytes, fast, ...options }: BalanceOptions = {}): Promise<PlanView> {
-    const limits = { max_pause_ms: maxPauseMs, max_rate_bytes: maxRateBytes, fast };
-    return this.#admin('POST /v1/admin/balance', { dry_run: dryRun ?? false, ...limits }, options, 'moves');
+  async balance(spec: BalanceOptions = {}): Promise<PlanView> {
+    const [fields, options] = planFields(spec);
+    return this.#admin('POST /v1/admin/balance', { ...fields, dry_run: fields.dry_run ?? false }, options, 'moves');
   }
 
   /**

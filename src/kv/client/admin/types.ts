@@ -20,8 +20,20 @@ export interface PlanOptions extends CallOptions {
   readonly maxPauseMs?: number | undefined;
   /** Copy rate limit in bytes per second, at least 1,024. */
   readonly maxRateBytes?: number | undefined;
-  /** Work at full speed, whatever it does to the clients' latency. */
+  /** The clients' p99 that the plan and its cleanup may cause. Default: the nodes' `throttle.latency_ms`. */
+  readonly maxLatencyMs?: number | undefined;
+  /** Work at full speed, whatever it does to the clients' latency. Cannot be combined with `maxLatencyMs`. */
   readonly fast?: boolean | undefined;
+}
+
+/** Needs at least one field. `fast` and `maxLatencyMs` replace each other, and leave the copy rate limit as it is. */
+export interface PlanSpeedOptions extends CallOptions {
+  /** True removes the latency limit. False returns to the nodes' `throttle.latency_ms`. */
+  readonly fast?: boolean | undefined;
+  /** The clients' p99 that the plan and its cleanup may cause. */
+  readonly maxLatencyMs?: number | undefined;
+  /** Copy rate limit in bytes per second, at least 1,024. Null lifts it. */
+  readonly maxRateBytes?: number | null | undefined;
 }
 
 export interface UndoOptions extends PlanOptions {

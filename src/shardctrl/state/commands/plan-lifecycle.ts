@@ -2,7 +2,7 @@
 
 import * as z from 'zod';
 import type { GroupId } from '../../../raft/index.js';
-import { LEVEL_4 } from '../../model/feature-level.js';
+import { FIRST_LEVEL, LEVEL_4, LEVEL_5 } from '../../model/feature-level.js';
 import { isMoved, MAX_WARNINGS, type PlanId, type PlanMove, type PlanState, pendingResizes } from '../../model/plan.js';
 import { isFormed, shardName } from '../../model/shard-map.js';
 import type { ControllerState } from '../controller-state.js';
@@ -44,15 +44,41 @@ export const planControl = defineCommand(
   },
 );
 
-/** Also accepted once the latest plan has ended, because its cleanup may take far longer than the plan. */
-export const planSpeed = defineCommand('plan_speed', { plan: field.name, fast: z.boolean() }, (state, command) => {
-  const plan = state.plan(command.plan);
-  if (plan === null) return { kind: 'unknown_plan', plan: command.plan };
-  if (plan.id !== state.latestPlan()?.id)
-    return { kind: 'conflict', plan: plan.id, detail: `plan ${plan.id} has ended and is no longer the latest` };
-  state.putPlan({ ...plan, fast: command.fast });
-  return { kind: 'ok' };
-});
+/**
+ * Changes a plan's latency target, its copy rate limit, or both. Also accepted once the latest plan has ended, because
+ * its cleanup may take far longer than the plan.
+ */
+export const planSpeed = defineCommand(
+  'plan_speed',
+  {
+    plan: field.name,
+    /** Without `maxLatencyMs`, either value removes the plan's own latency limit. */
+    fast: z.boolean().optional(),
+    maxLatencyMs: z.number().min(1).optional(),
+    /** Bytes per second; null lifts the limit. */
+    maxRate: z.number().min(1).nullable().optional(),
+  },
+  (state, { plan: id, fast, maxLatencyMs, maxRate }) => {
+    let plan = state.plan(id);
+    if (plan === null) return { kind: 'unknown_plan', plan: id };
+    if (id !== state.latestPlan()?.id)
+      return { kind: 'conflict', plan: id, detail: `plan ${id} has ended and is no longer the latest` };
+    if (maxLatencyMs !== undefined) plan = { ...plan, fast: false, maxLatencyMs };
+    else if (fast !== undefined) plan = withoutLatencyLimit({ ...plan, fast });
+    if (maxRate !== undefined) plan = maxRate === null ? withoutRateLimit(plan) : { ...plan, maxRate };
+    state.putPlan(plan);
+    return { kind: 'ok' };
+  },
+  {
+    level: ({ fast, maxLatencyMs, maxRate }) =>
+      fast !== undefined && maxLatencyMs === undefined && maxRate === undefined ? FIRST_LEVEL : LEVEL_5,
+  },
+);
+
+const withoutLatencyLimit = ({ maxLatencyMs: _, ...plan }: PlanState): PlanState => plan;
+
+const withoutRateLimit = ({ maxRate, ...plan }: PlanState): PlanState =>
+  maxRate === undefined ? plan : { ...plan, hadMaxRate: true };
 
 /** Shifts the move's timestamps past the pause, so that it does not distort the estimate of remaining time. */
 function excludePause(state: ControllerState, plan: PlanId, move: PlanMove, timestampMs: number): void {

@@ -1,7 +1,7 @@
 /** Commands that start a plan. Only one plan runs at a time. */
 
 import * as z from 'zod';
-import { FIRST_LEVEL, LEVEL_4, targetLevel } from '../../model/feature-level.js';
+import { FIRST_LEVEL, LEVEL_4, LEVEL_5, targetLevel } from '../../model/feature-level.js';
 import { MAX_WEIGHT, MIN_WEIGHT } from '../../model/limits.js';
 import { isNoop, MAX_PAUSE_DEFAULT_MS, type PlanLimits, type PlanState, ZERO_DIGEST } from '../../model/plan.js';
 import { isRestoring } from '../../model/restore.js';
@@ -27,9 +27,13 @@ const planFields = {
   /** Bytes per second; null means unlimited. */
   maxRate: z.number().min(1).nullable().default(null),
   fast: z.boolean().optional(),
+  maxLatencyMs: z.number().min(1).optional(),
   /** The proposer's view of liveness, which is not otherwise in the log. */
   downNodes: nodeIds,
 };
+
+/** The feature level that the values of `planFields` need. */
+const planLevel = ({ maxLatencyMs }: PlanLimits): number => (maxLatencyMs === undefined ? FIRST_LEVEL : LEVEL_5);
 
 const perSlot = z.array(field.count).max(SLOT_COUNT).readonly();
 const statsSchema = z
@@ -69,7 +73,7 @@ export const reshard = defineCommand(
     const draft = (map: ShardMap): DraftResult => draftReshard(map, state.nextShard, command);
     return startPlan(state, 'reshard', draft, { ...command, cause: autoSplit?.cause }, timestampMs, command.figures);
   },
-  { level: ({ keepSlots }) => (keepSlots === undefined ? FIRST_LEVEL : LEVEL_4) },
+  { level: (command) => Math.max(planLevel(command), command.keepSlots === undefined ? FIRST_LEVEL : LEVEL_4) },
 );
 
 /** Restores the layout from before a plan that has ended. */
@@ -84,7 +88,7 @@ export const undoPlan = defineCommand(
     const draft = (map: ShardMap): DraftResult => draftUndo(map, state.nextShard, { ...command, plan });
     return startPlan(state, 'undo', draft, { ...command, cause: undoCause(plan.id) }, timestampMs);
   },
-  { level: LEVEL_4 },
+  { level: (command) => Math.max(planLevel(command), LEVEL_4) },
 );
 
 /** If ownership changed after the statistics were collected, slots may have been counted twice or missed. */
@@ -108,6 +112,7 @@ export const moveSlots = defineCommand(
     const draft = (map: ShardMap): DraftResult => draftMove(map, command.slots, command.to, command.downNodes);
     return startPlan(state, 'move', draft, command, timestampMs);
   },
+  { level: planLevel },
 );
 
 /** Moves slots off overloaded shards. `auto` marks a proposal from the balance driver rather than an operator. */
@@ -129,6 +134,7 @@ export const balance = defineCommand(
     if (blocked !== null) return { kind: 'nothing', detail: blocked };
     return startPlan(state, 'balance', (map) => draftBalance(map, moves, downNodes), command, timestampMs);
   },
+  { level: planLevel },
 );
 
 function checkAutoBalance(state: ControllerState, timestampMs: number): string | null {
@@ -201,7 +207,7 @@ function newPlan(
   kind: PlanState['kind'],
   draft: PlanDraft,
   noop: boolean,
-  { maxPauseMs, adaptivePause, maxRate, fast }: PlanLimits,
+  { maxPauseMs, adaptivePause, maxRate, fast, maxLatencyMs }: PlanLimits,
   timestampMs: number,
 ): Omit<PlanState, 'id'> {
   return {
@@ -215,6 +221,7 @@ function newPlan(
     ...(adaptivePause && { adaptivePause }),
     ...(maxRate === null ? {} : { maxRate }),
     ...(fast && { fast }),
+    ...(maxLatencyMs !== undefined && { maxLatencyMs }),
     moves: draft.moves.map(({ from, to, slots, split }, i) => ({
       id: `m${i + 1}`,
       from,

@@ -5,10 +5,11 @@ import { type GlobalOptions, localOptions, WATCH_OPTION } from '../../args/optio
 import { CliError } from '../../common/errors.js';
 import { colorsFor, print, printAndFail, write } from '../../common/output.js';
 import { impactLines } from '../../render/plan-impact.js';
-import { planHeadline, renderCancellation, renderReceipts, renderStatus, speedText } from '../../render/plan-status.js';
+import { planHeadline, renderCancellation, renderReceipts, renderStatus } from '../../render/plan-status.js';
 import { withClient } from '../with-client.js';
 import { cleanup } from './cleanup.js';
 import { latestPlan, NO_PLAN, PLAN_ID, planFailure, watchPlan } from './run-plan.js';
+import { speed } from './speed.js';
 import { undo } from './undo.js';
 
 const status = (yargs: Argv<GlobalOptions>) =>
@@ -56,24 +57,6 @@ const control = (action: Exclude<PlanAction, 'cancel'>, describe: string) => (ya
         return client.admin.planAction(id, action);
       });
       await print(args.output, plan, (colors) => planHeadline(colors, plan));
-    },
-  );
-
-const speed = (yargs: Argv<GlobalOptions>) =>
-  yargs.command(
-    'speed [id]',
-    'Lift or restore the latency target for a plan and its cleanup',
-    (command) =>
-      command.positional('id', PLAN_ID).option('fast', {
-        type: 'boolean',
-        demandOption: '(pass --fast or --no-fast)',
-        describe: "Work at full speed; --no-fast protects the clients' latency again",
-      }),
-    async (args) => {
-      const plan = await withClient(args, async (client) =>
-        client.admin.setPlanSpeed(args.id ?? (await latestPlan(client)).id, { fast: args.fast }),
-      );
-      await print(args.output, plan, (colors) => `${planHeadline(colors, plan)}\n${speedText(plan)}`);
     },
   );
 

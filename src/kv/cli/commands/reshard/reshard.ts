@@ -67,6 +67,10 @@ export const reshardCommand = (yargs: Argv<GlobalOptions>) =>
           throw new UsageError(
             "--shards or --replicas is required; to speed up a plan that has started, run 'quorate reshard speed --fast'",
           );
+        if (args.maxLatency !== undefined || args.maxRate !== undefined)
+          throw new UsageError(
+            "--shards or --replicas is required; to change the limits of a plan that has started, run 'quorate reshard speed'",
+          );
         throw new UsageError(
           '--shards, --replicas or a subcommand is required: status, receipts, cleanup, pause, resume, speed, cancel or undo',
         );

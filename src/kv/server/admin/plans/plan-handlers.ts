@@ -4,6 +4,7 @@ import {
   type ControllerCommand,
   isFinished,
   LEVEL_4,
+  LEVEL_5,
   MAX_PAUSE_DEFAULT_MS,
   type PlanLimits,
   type PlanState,
@@ -100,8 +101,18 @@ export function planHandlers(context: AdminContext): Handlers<typeof planRoutes>
 
     pausePlan: ({ id }, timeoutMs) => control(id, 'pause', timeoutMs),
     resumePlan: ({ id }, timeoutMs) => control(id, 'resume', timeoutMs),
-    setPlanSpeed: ({ id, fast }, timeoutMs) =>
-      proposePlanCommand(context, { kind: 'plan_speed', plan: id, fast }, timeoutMs),
+    setPlanSpeed: async ({ id, fast, max_latency_ms: maxLatencyMs, max_rate_bytes: maxRate }, timeoutMs) => {
+      const error =
+        latencyLimitError(context, maxLatencyMs) ??
+        (maxRate === undefined ? null : maps.requireLevel(LEVEL_5, 'a new copy limit for a plan that has started'));
+      if (error !== null) return { ok: false, error };
+      const speed = {
+        ...(fast !== undefined && { fast }),
+        ...(maxLatencyMs !== undefined && { maxLatencyMs }),
+        ...(maxRate !== undefined && { maxRate }),
+      };
+      return proposePlanCommand(context, { kind: 'plan_speed', plan: id, ...speed }, timeoutMs);
+    },
     cancelPlan: ({ id }, timeoutMs) => control(id, 'cancel', timeoutMs),
   };
 }
@@ -138,7 +149,11 @@ export const planLimits = (request: Omit<PlanRequest, 'dry_run'>): PlanLimits =>
   ...(request.max_pause_ms === undefined && { adaptivePause: true }),
   maxRate: request.max_rate_bytes ?? null,
   ...(request.fast && { fast: true }),
+  ...(request.max_latency_ms !== undefined && { maxLatencyMs: request.max_latency_ms }),
 });
+
+const latencyLimitError = ({ maps }: AdminContext, maxLatencyMs: number | undefined) =>
+  maxLatencyMs === undefined ? null : maps.requireLevel(LEVEL_5, "a plan's latency limit");
 
 /** Completes a request so that what it does not name stays as it is. */
 async function reshardSpec(

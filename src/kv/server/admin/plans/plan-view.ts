@@ -43,6 +43,7 @@ export function planView(
     max_pause_ms: plan.maxPauseMs,
     ...(plan.adaptivePause && { adaptive_pause: true }),
     ...(plan.maxRate === undefined ? {} : { max_rate_bytes: plan.maxRate }),
+    ...(plan.maxLatencyMs !== undefined && { max_latency_ms: plan.maxLatencyMs }),
     ...(plan.fast && { fast: true }),
     ...planEta(plan, batches, clock.nowMs()),
     moves: plan.moves.map((move) => moveView(plan, move, batches, clock.nowMs())),
@@ -77,6 +78,8 @@ export function draftView(
     id: 'dry-run',
     state: 'planned',
     created: new Date(nowMs).toISOString(),
+    ...(limits.maxRate !== null && { max_rate_bytes: limits.maxRate }),
+    ...(limits.maxLatencyMs !== undefined && { max_latency_ms: limits.maxLatencyMs }),
     ...(limits.fast && { fast: true }),
     moves: draft.moves.map(({ from, to, slots, split }, i) => ({
       id: `m${i + 1}`,
