@@ -70,10 +70,16 @@ export class AdminServices {
     this.service = createAdminService(this.#adminContext);
   }
 
-  #createMonitor(context: NodeContext, ports: NodePorts, hooks: NodeHooks, { keys, readiness }: Dependencies): Monitor {
+  #createMonitor(
+    context: NodeContext,
+    ports: NodePorts,
+    hooks: NodeHooks,
+    { keys, peers, readiness }: Dependencies,
+  ): Monitor {
     const { meter, router } = keys;
     return new Monitor({
       ...context,
+      losses: peers.losses,
       log: ports.log,
       diskSpace: ports.diskSpace,
       resourceUse: ports.resourceUse,

@@ -226,9 +226,8 @@ export class MemberDriver {
     const unconfirmed = leftovers.some(({ silent }) => silent.length > 0);
     if (leftovers.some(({ hosting }) => hosting.length > 0) || (unconfirmed && this.#options.healthy(node))) return;
     const result = await this.#scope.propose({ kind: 'remove_node', node });
-    if (result.kind !== 'ok') return;
-    const detail = unconfirmed ? 'it is unreachable and may still hold data' : 'it hosts no replicas';
-    this.#scope.event('info', `${node} has left the cluster; ${detail}`, { peer: node });
+    if (result.kind === 'ok' && unconfirmed)
+      this.#scope.event('info', `${node} was unreachable at its removal, and may still hold data`, { peer: node });
   }
 
   #view(): RebuildView {

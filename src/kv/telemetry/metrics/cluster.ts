@@ -16,7 +16,7 @@ import { controllerMachineOf } from '../../cluster/map/controller-service.js';
 import { RESOURCES } from '../../cluster/peers/delay-meter.js';
 import { backupCorruptionOf, lastBackupOf, lastPointOf } from '../../maintenance/backup/last-backup.js';
 import { verificationStatusOf } from '../../maintenance/verify/schedule.js';
-import { progressOf } from '../monitor/plan-observer.js';
+import { progressOf } from '../monitor/controller-observer.js';
 import { gauge, histogram, type Metric, type Reading, type Series } from './metric.js';
 import type { MetricSources } from './sources.js';
 

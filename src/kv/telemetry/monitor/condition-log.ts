@@ -33,6 +33,16 @@ export class ConditionLog<Subject> {
     this.#event(ok ? 'info' : 'warn', message, fields);
   }
 
+  /**
+   * Like `observe`, but starts silently at the first good condition. A problem that this process has not seen begin was
+   * logged by others, or is part of starting up.
+   */
+  observeChange(subject: Subject, condition: Condition): void {
+    const { ok, message } = condition;
+    if (this.#seen.has(subject)) this.observe(subject, condition);
+    else if (ok) this.#seen.set(subject, { message, sinceMs: this.#clock.monotonicMs(), logged: message });
+  }
+
   /** Forgets all other subjects. */
   retain(subjects: readonly Subject[]): void {
     const kept = new Set(subjects);

@@ -5,7 +5,19 @@ import type { EventView } from '../../api/index.js';
 import { EVENTS_KEPT } from '../../api/limits/cluster-limits.js';
 
 /** Other fields go to the log only: they may hold keys or stack traces, which the `monitor` role must not see. */
-const PUBLIC_FIELDS = ['event', 'peer', 'group', 'shard', 'leader', 'term', 'plan', 'reason', 'cause', 'result'];
+const PUBLIC_FIELDS = [
+  'event',
+  'peer',
+  'group',
+  'shard',
+  'leader',
+  'term',
+  'epoch',
+  'plan',
+  'reason',
+  'cause',
+  'result',
+];
 const MAX_TEXT_CHARS = 500;
 /** Allows for the intervals at which nodes check their state, and for clock skew. */
 const MERGE_WINDOW_MS = 5_000;
@@ -43,7 +55,10 @@ function publicFields(fields: Readonly<Record<string, unknown>>): EventView['fie
   return Object.fromEntries(names.map((name) => [name, truncate(String(fields[name]))]));
 }
 
-/** Merges equal events that different nodes logged at about the same time. Returns the newest first. */
+/**
+ * Merges equal events that different nodes logged at about the same time. Events that name an epoch are merged at any
+ * distance, because a node that was cut off applies the epoch later. Returns the newest first.
+ */
 export function mergeEvents(events: readonly EventView[]): EventView[] {
   const merged: EventView[] = [];
   const latest = new Map<string, { readonly timeMs: number; readonly nodes: NodeId[] }>();
@@ -51,7 +66,8 @@ export function mergeEvents(events: readonly EventView[]): EventView[] {
   for (const { event, timeMs } of timed.sort((a, b) => a.timeMs - b.timeMs)) {
     const content = JSON.stringify([event.level, event.message, event.fields]);
     let same = latest.get(content);
-    if (!same || timeMs - same.timeMs > MERGE_WINDOW_MS || same.nodes.some((node) => event.nodes.includes(node))) {
+    const windowMs = 'epoch' in event.fields ? Number.POSITIVE_INFINITY : MERGE_WINDOW_MS;
+    if (!same || timeMs - same.timeMs > windowMs || same.nodes.some((node) => event.nodes.includes(node))) {
       same = { timeMs, nodes: [] };
       latest.set(content, same);
       merged.push({ ...event, nodes: same.nodes });

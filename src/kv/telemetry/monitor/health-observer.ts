@@ -1,7 +1,8 @@
-/** Logs changes of this node's readiness, of its peers' reachability and of the leaders of its replicas. */
+/** Logs changes of this node's readiness, its peers' reachability, the leaders of its replicas and the groups' majorities. */
 import { every, type GroupId, type NodeId, type Replica, type Timer } from '../../../raft/index.js';
-import { groupName } from '../../../shardctrl/index.js';
+import { groupName, groupsOf, hasMajority, isFormed, nodesOf } from '../../../shardctrl/index.js';
 import type { ReadinessView } from '../../api/index.js';
+import type { LossReports } from '../../cluster/peers/loss-reports.js';
 import type { Components } from '../../cluster/replica/components.js';
 import { type Condition, ConditionLog } from './condition-log.js';
 
@@ -9,17 +10,20 @@ const POLL_MS = 1_000;
 
 export interface HealthObserverOptions extends Components<'self' | 'clock' | 'host' | 'maps' | 'liveness' | 'event'> {
   readonly readiness: () => ReadinessView;
+  readonly losses: Pick<LossReports, 'corruptReplicas'>;
 }
 
 export class HealthObserver {
   readonly #options: HealthObserverOptions;
   readonly #conditions: ConditionLog<NodeId | GroupId>;
+  readonly #majorities: ConditionLog<GroupId>;
   readonly #leaders = new WeakMap<Replica, { readonly node: NodeId; readonly changes: number }>();
   #timer: Timer | null = null;
 
   constructor(options: HealthObserverOptions) {
     this.#options = options;
     this.#conditions = new ConditionLog(options.clock, options.event);
+    this.#majorities = new ConditionLog(options.clock, options.event);
   }
 
   start(): void {
@@ -64,6 +68,23 @@ export class HealthObserver {
     for (const group of groups) this.observeLeader(group);
     this.#conditions.observe(self, readinessCondition(self, readiness()));
     this.#conditions.retain([self, ...peers.map(({ peer }) => peer), ...groups]);
+    this.#observeMajorities();
+  }
+
+  /** Covers all groups, also those without a local replica, because a group may have no member left to report it. */
+  #observeMajorities(): void {
+    const { self, maps, liveness, losses } = this.#options;
+    const nodes = maps.map?.nodes.map(({ id }) => id) ?? [];
+    // A removed node is disconnected on purpose.
+    if (maps.map === null || !nodes.includes(self)) return;
+    const reachable = new Set(nodes.filter((node) => node === self || liveness.isReachable(node)));
+    const groups = groupsOf(maps.map).filter(([, members]) => isFormed(members));
+    for (const [group, members] of groups) {
+      const canVote = (node: NodeId): boolean =>
+        reachable.has(node) && !losses.corruptReplicas(node).some((corrupt) => corrupt.group === group);
+      this.#majorities.observeChange(group, majorityCondition(group, hasMajority(nodesOf(members), canVote)));
+    }
+    this.#majorities.retain(groups.map(([group]) => group));
   }
 }
 
@@ -77,6 +98,13 @@ function leaderCondition({ group, leaderNode: leader, term }: Replica): Conditio
   return leader === null
     ? { ok: false, message: `${name} has no reachable leader`, fields: { event: 'leader_lost', group } }
     : { ok: true, message: `${name} is led by ${leader}`, fields: { event: 'leader_changed', group, leader, term } };
+}
+
+function majorityCondition(group: GroupId, ok: boolean): Condition {
+  const name = groupName(group);
+  return ok
+    ? { ok, message: `${name} has a majority again`, fields: { event: 'majority_regained', group } }
+    : { ok, message: `${name} has no reachable majority`, fields: { event: 'majority_lost', group } };
 }
 
 function readinessCondition(self: NodeId, { checks }: ReadinessView): Condition {

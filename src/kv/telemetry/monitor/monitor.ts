@@ -13,10 +13,10 @@ import { gather } from '../../cluster/rpc/gather.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
 import { defineMethod, Method, type RpcMethod } from '../../cluster/rpc/typed-rpc.js';
 import { stateBytesOf } from '../../maintenance/compaction/compactor.js';
+import { ControllerObserver, type ControllerObserverOptions } from './controller-observer.js';
 import { mergeEvents } from './event-log.js';
 import { HealthObserver, type HealthObserverOptions } from './health-observer.js';
 import { nodeLatencySchema, PlanLatency, type PlanPeriod, planPeriodSchema, sumLatencies } from './plan-latency.js';
-import { PlanObserver, type PlanObserverOptions } from './plan-observer.js';
 import { RequestCounters } from './request-counters.js';
 import type { ResourceUse } from './resource-meter.js';
 import { isKeyRequest, type OperationCounts, totalTraffic, trafficSchema } from './traffic.js';
@@ -43,7 +43,7 @@ const latencyMethod = defineMethod(
   nodeLatencySchema.extend({ node: z.string() }),
 );
 
-interface MonitorOptions extends HealthObserverOptions, PlanObserverOptions {
+interface MonitorOptions extends HealthObserverOptions, ControllerObserverOptions {
   readonly rpc: Rpc;
   readonly log: LogStorage;
   readonly diskGuard: DiskSpaceGuard;
@@ -61,7 +61,7 @@ export class Monitor {
   readonly migrationPauses = new DurationHistogram();
   readonly health: HealthObserver;
   readonly #options: MonitorOptions;
-  readonly #plans: PlanObserver;
+  readonly #controller: ControllerObserver;
   readonly #latency: PlanLatency;
   readonly #history: TrafficHistory;
 
@@ -71,7 +71,7 @@ export class Monitor {
     this.health = new HealthObserver(options);
     this.#latency = new PlanLatency(clusterClock);
     // The request tells every node when the plan started or ended, even if nobody asks for the plan's status.
-    this.#plans = new PlanObserver(options, (plan) => void this.clientLatency(plan));
+    this.#controller = new ControllerObserver(options, (plan) => void this.clientLatency(plan));
     const total = () => totalTraffic(this.requests, operations());
     this.#history = new TrafficHistory({ self, clock, nowMs: () => clusterClock.unixMs(), total });
     rpc.serve(statsMethod, async ({ first }) => ({
@@ -89,7 +89,7 @@ export class Monitor {
   start(): void {
     warnOnTwoReplicas(this.#options.self, this.#options.maps, this.#options.event);
     this.health.start();
-    this.#plans.controllerChanged();
+    this.#controller.controllerChanged();
     this.#history.start();
   }
 
@@ -100,7 +100,7 @@ export class Monitor {
 
   onReplicaChange(group: GroupId): void {
     this.health.observeLeader(group);
-    if (group === CONTROLLER_GROUP) this.#plans.controllerChanged();
+    if (group === CONTROLLER_GROUP) this.#controller.controllerChanged();
   }
 
   /** Returns the state of this node's file system. */

@@ -1,30 +1,35 @@
 /**
- * Logs the state changes of plans. It runs on every member of the controller, so that no change goes unlogged when the
- * leader fails.
+ * Logs the state changes of plans and drains. It runs on every member of the controller, so that no change goes unlogged
+ * when the leader fails.
  */
 import {
   CONTROLLER_GROUP,
   type ControllerStateMachine,
   countSlots,
+  EPOCHS_KEPT,
+  hasReplicaOn,
   isFinished,
   type PlanMove,
   type PlanState,
+  type ShardMap,
   shardName,
 } from '../../../shardctrl/index.js';
 import { controllerMachineOf } from '../../cluster/map/controller-service.js';
 import type { Components } from '../../cluster/replica/components.js';
+import { drainEvents } from './drain-events.js';
 
-export type PlanObserverOptions = Components<'clock' | 'clusterClock' | 'host' | 'event'>;
+export type ControllerObserverOptions = Components<'self' | 'clock' | 'clusterClock' | 'host' | 'event'>;
 
-export class PlanObserver {
-  readonly #options: PlanObserverOptions;
+export class ControllerObserver {
+  readonly #options: ControllerObserverOptions;
   readonly #onChange: (plan: PlanState) => void;
   readonly #startedMs: number;
   #machine: ControllerStateMachine | null = null;
   #latest: PlanState | null = null;
+  #map: ShardMap | null = null;
 
-  /** @param onChange called with every change that is logged */
-  constructor(options: PlanObserverOptions, onChange: (plan: PlanState) => void) {
+  /** @param onChange called with every change of a plan that is logged */
+  constructor(options: ControllerObserverOptions, onChange: (plan: PlanState) => void) {
     this.#options = options;
     this.#onChange = onChange;
     this.#startedMs = options.clock.monotonicMs();
@@ -37,10 +42,31 @@ export class PlanObserver {
     if (machine === this.#machine) return;
     this.#machine = machine;
     this.#latest = machine?.latestPlan() ?? null;
-    machine?.onChange(() => this.#compare(machine));
+    this.#map = machine?.map() ?? null;
+    machine?.onChange(() => {
+      this.#compareMaps(machine);
+      this.#comparePlans(machine);
+    });
   }
 
-  #compare(machine: ControllerStateMachine): void {
+  /** Visits every epoch, because one apply round can both start a drain and end it. */
+  #compareMaps(machine: ControllerStateMachine): void {
+    const { self, event } = this.#options;
+    let before = this.#map;
+    const latest = machine.map();
+    this.#map = latest;
+    if (before === null || latest === null || this.#isReplayed(machine.clockMs)) return;
+    for (let epoch = Math.max(before.epoch, latest.epoch - EPOCHS_KEPT) + 1; epoch <= latest.epoch; epoch++) {
+      const after = epoch === latest.epoch ? latest : machine.mapAt(epoch);
+      if (after === null) continue;
+      // A new member also applies the changes from before it joined, which are not news.
+      if (hasReplicaOn(before.controller, self))
+        for (const { message, fields } of drainEvents(before, after)) event('info', message, fields);
+      before = after;
+    }
+  }
+
+  #comparePlans(machine: ControllerStateMachine): void {
     const before = this.#latest;
     const plan = machine.latestPlan();
     this.#latest = plan;
