@@ -1,10 +1,8 @@
 /** Renders the request rates of shards and of the hottest slots and keys. */
 import type { HotView } from '../../client/index.js';
 import type { Colors } from '../common/output.js';
-import { percentText, printable, shorten } from './format.js';
+import { percentText, printable } from './format.js';
 import { numeric, renderTable } from './table.js';
-
-const KEY_WIDTH = 48;
 
 const SHARDS = ['SHARD', numeric('READS/S'), numeric('WRITES/S'), numeric('SHARE')];
 const SLOTS = [numeric('SLOT'), ...SHARDS];
@@ -21,7 +19,7 @@ const loadCells = (load: HotView['shards' | 'slots'][number]): string[] => [
 ];
 
 function keyCells(key: Omit<HotView['keys'][number], 'requests_per_s'>, rate: number): string[] {
-  const name = shorten(printable(Buffer.from(key.key, key.key_encoding)), KEY_WIDTH);
+  const name = printable(Buffer.from(key.key, key.key_encoding));
   return [name, String(key.slot), key.shard, rateText(rate), rateText(key.error_per_s)];
 }
 

@@ -2,10 +2,9 @@
 import { MAX_KEY_BYTES } from '../../api/limits/cluster-limits.js';
 import { REDIS_DATABASES } from '../../api/redis/redis-keys.js';
 import type { SkippedGroup } from '../../tools/import/skipped-keys.js';
-import { keyFields, plural, printable, shorten } from './format.js';
+import { keyFields, plural, printable } from './format.js';
 
 const EXAMPLES_SHOWN = 10;
-const EXAMPLE_WIDTH = 100;
 
 function detailOf({ reason, type, database }: SkippedGroup, valueBytes: number): string {
   return {
@@ -23,7 +22,7 @@ function linesOf(heading: string, { keys, examples }: SkippedGroup): string[] {
   const shown = examples.slice(0, EXAMPLES_SHOWN);
   return [
     `skipped ${plural(keys, 'key')}${heading}`,
-    ...shown.map((key) => `  ${shorten(printable(key), EXAMPLE_WIDTH)}`),
+    ...shown.map((key) => `  ${printable(key)}`),
     ...(shown.length > 0 && keys > shown.length ? [`  and ${keys - shown.length} more`] : []),
   ];
 }

@@ -66,6 +66,12 @@ stock            12  s2          41  0.0
 `);
   });
 
+  test('shows long keys whole', async () => {
+    const keys = ['a', 'b'].map((end) => ({ ...HOT.keys[0], key: `${'tenant/'.repeat(20)}${end}` }));
+    const { out } = await runAgainst(() => json(200, { ...HOT, keys }), ['status', '--hot']);
+    for (const { key } of keys) expect(out).toContain(key);
+  });
+
   test('names unresponsive nodes and omits empty tables', async () => {
     const quiet = { ...HOT, slots: [], keys: [], silent_nodes: ['n3'], silent_shards: ['s2'] };
     const { out } = await runAgainst(() => json(200, quiet), ['status', '--hot']);
