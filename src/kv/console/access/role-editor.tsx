@@ -52,7 +52,6 @@ export function RoleEditor({ role, refresh, children }: RoleEditorProps) {
       changed={JSON.stringify(form) !== JSON.stringify(initialForm(base))}
       onOpen={open}
       onConfirm={save}
-      // An earlier refresh could remove the role's row, and with it this dialog and its error.
       onClose={refresh}
     >
       {!role && (

@@ -93,6 +93,7 @@ function Actions({ role, holders, refresh }: { role: RoleView; holders: readonly
         label="Delete"
         title={`Delete the role ${role.name}?`}
         action="Delete role"
+        whenObsolete="The role has been deleted meanwhile."
         onOpen={refresh}
         onConfirm={() => client.admin.deleteRole(role.name).finally(refresh)}
       >

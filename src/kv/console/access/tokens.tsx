@@ -111,6 +111,7 @@ function Revoke({ token, tokens, refresh }: AccessProps & { token: TokenView }) 
       label="Revoke"
       title={`Revoke the token ${nameText(token.name)}?`}
       action={isOwn ? 'Revoke and log out' : 'Revoke token'}
+      whenObsolete="The token is no longer listed, or you have logged in with another."
       onOpen={refresh}
       onConfirm={() => client.admin.revokeToken(token.id).finally(refresh)}
     >

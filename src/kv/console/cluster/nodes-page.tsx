@@ -92,9 +92,11 @@ function Drain({ node: { id, state, draining } }: { node: NodeView }) {
   if (draining) {
     return (
       <ConfirmButton
+        key="cancel"
         label="Cancel drain"
         title={`Stop draining ${id}?`}
         action="Stop draining"
+        whenObsolete={`${id} is no longer being drained: the drain was cancelled or has finished.`}
         onConfirm={() => client.admin.cancelDrain(id).then(refresh)}
       >
         <p>{id} stays in the cluster and takes replicas again.</p>
@@ -103,10 +105,12 @@ function Drain({ node: { id, state, draining } }: { node: NodeView }) {
   }
   return (
     <ConfirmButton
+      key="drain"
       variant="danger"
       label="Drain"
       title={`Drain and remove ${id}?`}
       action="Drain node"
+      whenObsolete={`${id} is already being drained, or has left the cluster.`}
       disabled={state === 'draining'}
       onConfirm={() => client.admin.removeNode(id).then(refresh)}
     >

@@ -56,6 +56,8 @@ function TransferLeader({ shard }: { shard: Shard }) {
       label="Transfer"
       title={`Transfer the leadership of ${shard.id}?`}
       action="Transfer leadership"
+      isObsolete={shard.leader === choice.value || !shard.members.some(({ node }) => node === choice.value)}
+      whenObsolete={`${choice.value} is no longer a follower of ${shard.id}.`}
       disabled={shard.leader === null || followers.length === 0}
       onOpen={() => setChoice({ options: followers, value: followers[0]! })}
       onConfirm={() => client.admin.transferLeader(shard.id, choice.value).then(refresh)}

@@ -97,6 +97,8 @@ function DeleteKey({ name, revision, onDeleted }: Omit<KeyDetailProps, 'onSaved'
       label="Delete"
       title="Delete this key?"
       action="Delete key"
+      isObsolete={revision !== seen}
+      whenObsolete="The key has changed or is gone. Go back to see its current state."
       onOpen={() => setSeen(revision)}
       onConfirm={() => client.delete(parseKey(name), { ifMatch: seen }).then(onDeleted)}
     >

@@ -66,7 +66,7 @@ function Row({ entry: { path, item }, folder, params }: { entry: Entry; folder: 
     <li>
       <a href={href('keys', target)} title={name} aria-current={item !== null && name === params.key}>
         <Icon name={item ? 'file' : 'folder'} />
-        <span class="mono">{keyText(Buffer.from(path.subarray(folder.length))) || name}</span>
+        <span class="mono wrapped">{keyText(Buffer.from(path.subarray(folder.length))) || name}</span>
         {type !== null && <small>{COLLECTION_TEXTS[type].name}</small>}
         {item === null ? (
           <Icon name="next" />

@@ -44,12 +44,19 @@ function SearchResult({ params }: { params: Params }) {
     {
       title: 'Lock',
       cell: ({ name }) => (
-        <a class="mono" href={href('locks', { ...params, key: keyText(name) })}>
+        <a class="mono wrapped" href={href('locks', { ...params, key: keyText(name) })}>
           {keyText(name)}
         </a>
       ),
     },
-    { title: 'Holder', cell: ({ holder }) => <Holder text={holder!.replace(/^(.{40}).+/su, '$1…')} /> },
+    {
+      title: 'Holder',
+      cell: ({ holder }) => (
+        <span class="wrapped">
+          <Holder text={holder!} />
+        </span>
+      ),
+    },
     numeric('Waiters', ({ waiters }) => waiters),
   ];
   const empty = prefixes.length > 0 ? 'No held locks found' : 'Your token cannot read this prefix';

@@ -19,7 +19,7 @@ export function EventsPage() {
   return (
     <Page
       title="Events"
-      subtitle="Changes of nodes, leaders and plans, newest first."
+      subtitle="Changes of nodes, leaders, majorities, drains and plans, newest first."
       actions={<Segments label="Level" options={['All', 'Warnings', 'Errors']} value={filter} onChange={setFilter} />}
     >
       <div class="card">

@@ -34,7 +34,7 @@ const LOCATED_KEY: Column<HotKey | ContendedKey>[] = [
   {
     title: 'Key',
     cell: (key) => (
-      <a class="mono clipped" title={nameOf(key)} href={href('keys', { key: nameOf(key) })}>
+      <a class="mono wrapped" href={href('keys', { key: nameOf(key) })}>
         {nameOf(key)}
       </a>
     ),

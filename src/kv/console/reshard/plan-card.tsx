@@ -31,6 +31,7 @@ export function PlanCard({ plan, onChanged }: { plan: PlanView; onChanged(): voi
         label="Cancel"
         title={`Cancel plan ${plan.id}?`}
         action="Cancel plan"
+        whenObsolete={`Plan ${plan.id} has ended.`}
         onConfirm={() => act('cancel')}
       >
         <p>Slots that have moved stay with their new owner, and the others are rolled back. No data is lost.</p>
@@ -69,7 +70,14 @@ export function PlanCard({ plan, onChanged }: { plan: PlanView; onChanged(): voi
           <ReplicaChanges plan={plan} />
         </>
       )}
-      {tab === 'Target' && <Outcome plan={plan} />}
+      {tab === 'Target' && (
+        <>
+          {(plan.state === 'cancelled' || plan.state === 'failed') && (
+            <p class="muted">The plan did not reach its target. This is where it left the slots.</p>
+          )}
+          <Outcome plan={plan} />
+        </>
+      )}
       {tab === 'Receipts' && <Receipts plan={plan.id} />}
     </Card>
   );

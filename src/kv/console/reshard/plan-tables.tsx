@@ -62,7 +62,8 @@ export function Outcome({ plan }: { plan: PlanView }) {
     const members = plan.new_shards?.find(({ id }) => id === shard)?.members;
     const source = plan.moves.find(({ to, method }) => to === shard && method === 'split')?.from;
     if (members) return `${source ? `Split off ${source}` : 'New'}, on ${members.join(', ')}`;
-    return plan.retired_shards?.includes(shard) ? 'Retired' : 'Kept';
+    if (!plan.retired_shards?.includes(shard)) return 'Kept';
+    return plan.ended === undefined ? 'To be retired' : 'Retired';
   };
   return (
     <Table

@@ -5,6 +5,7 @@ import { useGuarded } from '../lib/leave-guard.js';
 import { type Query, useQuery } from '../lib/query.js';
 import { type Params, useRoute } from '../lib/route.js';
 import { ClusterContext, useSession } from '../lib/session.js';
+import { DialogHost } from '../ui/dialog.js';
 import { Page } from '../ui/layout.js';
 import { Empty, Loaded, Notice } from '../ui/states.js';
 import { PAGES, permittedPages } from './pages.js';
@@ -42,7 +43,13 @@ function Main(props: MainProps) {
   }, []);
   return (
     <main ref={main} tabIndex={-1}>
-      {crash ? <DeadEnd title="This page failed" detail={String(crash)} /> : <Content {...props} />}
+      {crash ? (
+        <DeadEnd title="This page failed" detail={String(crash)} />
+      ) : (
+        <DialogHost view={JSON.stringify(props.params)}>
+          <Content {...props} />
+        </DialogHost>
+      )}
     </main>
   );
 }

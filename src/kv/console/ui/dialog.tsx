@@ -1,8 +1,14 @@
-/** Modal dialogs that confirm an action. The native element traps the focus, restores it and closes on Escape. */
-import { type ComponentChildren, createPortal } from 'preact';
-import { useLayoutEffect, useRef, useState } from 'preact/hooks';
+/**
+ * Modal dialogs that confirm an action. The native element traps the focus, restores it and closes on Escape.
+ *
+ * The pages follow the cluster, so the button that opened a dialog can disappear or get another meaning. The dialog is
+ * therefore rendered outside the page. It then keeps what it showed, says that it is obsolete, and cannot be confirmed.
+ */
+import { type ComponentChildren, createContext } from 'preact';
+import { useContext, useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { confirmLeaving } from '../lib/leave-guard.js';
 import { Button } from './controls.js';
+import { Notice } from './states.js';
 import { useWrite, WriteForm } from './write-form.js';
 
 interface ConfirmProps {
@@ -13,6 +19,10 @@ interface ConfirmProps {
   action: string;
   variant?: 'primary' | 'danger';
   disabled?: boolean;
+  /** Makes an open dialog obsolete. So does the removal of the button, or a change of `title` or `action`. */
+  isObsolete?: boolean;
+  /** What an obsolete dialog says. */
+  whenObsolete?: string;
   /** True if the user has changed one of the dialog's fields. */
   changed?: boolean;
   /** Resets the state of the dialog's fields. */
@@ -21,32 +31,63 @@ interface ConfirmProps {
   onConfirm(): Promise<unknown>;
   /** Called whether or not the action was confirmed. */
   onClose?(): void;
+  /** They can use the session, but not the cluster status. */
   children: ComponentChildren;
 }
 
-export function ConfirmButton(props: ConfirmProps) {
-  const [open, setOpen] = useState(false);
-  const show = () => {
-    props.onOpen?.();
-    setOpen(true);
-  };
-  const hide = () => {
-    setOpen(false);
-    props.onClose?.();
+interface OpenDialog {
+  /** Identifies the `ConfirmButton` that opened it. */
+  readonly owner: object;
+  readonly props: ConfirmProps;
+  readonly isObsolete: boolean;
+}
+
+const DialogContext = createContext<(update: (open: OpenDialog | null) => OpenDialog | null) => void>(() => {});
+
+/** Shows the dialog of any `ConfirmButton` among its children. A change of `view` closes the dialog. */
+export function DialogHost({ view, children }: { view: string; children: ComponentChildren }) {
+  const [open, setOpen] = useState<OpenDialog | null>(null);
+  useLayoutEffect(() => setOpen(null), [view]);
+  const onClose = () => {
+    setOpen(null);
+    open?.props.onClose?.();
   };
   return (
-    <>
-      <Button class={props.variant} disabled={props.disabled} onClick={show}>
-        {props.label}
-      </Button>
-      {/* Inside a table row, the dialog would stop being modal when live data reorders the rows. */}
-      {open && createPortal(<Dialog {...props} onClose={hide} />, document.body)}
-    </>
+    <DialogContext value={setOpen}>
+      {children}
+      {open && <Dialog {...open.props} isObsolete={open.isObsolete} onClose={onClose} />}
+    </DialogContext>
+  );
+}
+
+const stillApplies = (shown: ConfirmProps, current: ConfirmProps): boolean =>
+  !current.isObsolete && current.title === shown.title && current.action === shown.action;
+
+export function ConfirmButton(props: ConfirmProps) {
+  const setOpen = useContext(DialogContext);
+  const owner = useRef(null);
+  /** Passes on the current props, or null if the button is gone. An obsolete dialog stays so, whatever follows. */
+  const update = (current: ConfirmProps | null) =>
+    setOpen((open) => {
+      if (open?.owner !== owner || open.isObsolete) return open;
+      return current && stillApplies(open.props, current) ? { ...open, props: current } : { ...open, isObsolete: true };
+    });
+  useLayoutEffect(() => update(props));
+  useLayoutEffect(() => () => update(null), []);
+  const show = () => {
+    props.onOpen?.();
+    setOpen(() => ({ owner, props, isObsolete: false }));
+  };
+  return (
+    <Button class={props.variant} disabled={props.disabled} onClick={show}>
+      {props.label}
+    </Button>
   );
 }
 
 function Dialog(props: ConfirmProps & { onClose(): void }) {
   const { title, action, variant, changed = false, onConfirm, onClose, children } = props;
+  const { isObsolete = false, whenObsolete = 'This action is no longer available.' } = props;
   const dialog = useRef<HTMLDialogElement>(null);
   const write = useWrite(changed);
   const closing = useRef(false);
@@ -68,12 +109,17 @@ function Dialog(props: ConfirmProps & { onClose(): void }) {
         action={action}
         cancel="Back"
         danger={variant === 'danger'}
+        blocked={isObsolete}
         onSubmit={onConfirm}
         onDone={close}
         onCancel={close}
       >
         <h2>{title}</h2>
-        {children}
+        <fieldset class="stack" disabled={isObsolete}>
+          {children}
+        </fieldset>
+        {/* The user's own write can make the action obsolete before its response arrives. */}
+        {isObsolete && !write.pending && <Notice tone="warning">{whenObsolete}</Notice>}
       </WriteForm>
     </dialog>
   );
