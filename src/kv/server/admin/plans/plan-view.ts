@@ -22,6 +22,7 @@ import type { ClusterClock } from '../../../cluster/map/cluster-clock.js';
 import { endingOf } from './plan-ending.js';
 import { planEta, progressOf } from './plan-eta.js';
 import { balanceView, newShardView, placedShardView, predictedView } from './plan-preview.js';
+import { withActualResult } from './plan-result.js';
 
 export function planView(
   plan: PlanState,
@@ -32,6 +33,7 @@ export function planView(
   const reason = plan.reason ?? plan.ending?.reason ?? null;
   const pausesMs = plan.moves.flatMap(({ pauseMs }) => pauseMs ?? []);
   const undoes = undoneBy(plan);
+  const result = withActualResult(plan);
   return {
     id: plan.id,
     state: plan.status,
@@ -50,11 +52,11 @@ export function planView(
     batches_in_flight: batches.filter((batch) => batch.plan === plan.id).length,
     serving: plan.pruned ? plan.status === 'done' : plan.moves.every(isMoved),
     longest_pause_ms: pausesMs.length === 0 ? null : Math.round(pausesMs.reduce((a, b) => Math.max(a, b))),
-    shares: sharesOf(plan.shares),
-    new_shards: plan.newShards.map(newShardView),
-    retired_shards: plan.retiring.map(shardName),
+    shares: sharesOf(result.shares),
+    new_shards: result.newShards.map(newShardView),
+    retired_shards: result.retiring.map(shardName),
     warnings: plan.pruned ? ['the moves and receipts of this old plan are no longer kept'] : plan.warnings,
-    ...commonFields(plan),
+    ...commonFields(result),
     ...replicaChanges(plan, plan.status),
   };
 }
