@@ -10,8 +10,8 @@ export interface ApiError {
   readonly epoch?: number;
   readonly leader?: string;
   readonly phase?: string;
-  /** With `unavailable`, `no_leader`, `lock_held` or `not_found`: a cause that a prompt retry does not cure. */
-  readonly reason?: 'disk_full' | 'shard_lost' | 'key_locked' | 'not_a_lock' | 'node_left';
+  /** With `unavailable`, `no_leader`, `lock_held`, `not_found` or `conflict`: a cause that a prompt retry does not cure. */
+  readonly reason?: 'disk_full' | 'shard_lost' | 'key_locked' | 'not_a_lock' | 'node_left' | 'layout_changed';
   /** With the reasons `shard_lost` and `key_locked`: how long `shard` has been without a leader. */
   readonly outageMs?: number;
 }
@@ -30,6 +30,12 @@ export const fail = (code: ErrorCode, detail: string): Failure => ({ ok: false, 
 /** The error for a feature that is above the cluster's feature level. */
 export const upgradeRequired = (feature: string): Failure =>
   fail('upgrade_required', `to use ${feature}, upgrade every node and run 'quorate upgrade finalize'`);
+
+/** The response to a request for a plan whose `if_layout` is outdated. */
+export const layoutChanged = (detail: string): Failure => ({
+  ok: false,
+  error: { code: 'conflict', detail, reason: 'layout_changed' },
+});
 
 /** The response to the removal of a node that is already gone, as opposed to one that never was a member. */
 export const nodeLeft = (node: string): Failure => ({

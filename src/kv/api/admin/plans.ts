@@ -47,6 +47,12 @@ const oneLatencyChoice = z.refine<LatencyChoice>(({ fast, max_latency_ms }) => !
 
 const planFields = {
   dry_run: z.boolean().default(false).describe('Return the plan without starting it'),
+  if_layout: z
+    .string()
+    .min(1)
+    .max(255)
+    .optional()
+    .describe('The `layout` of a dry run. If the cluster has changed since, nothing starts and the response is 409'),
   max_pause_ms: z
     .int()
     .min(1)
@@ -259,6 +265,7 @@ export const plan = component('Plan', {
   excluded_shards: strings.optional(),
   excluded_nodes: strings.optional(),
   balance: z.array(shardBalance).optional(),
+  layout: z.string().optional().describe('Dry runs only. Opaque; send it as `if_layout` to start this plan'),
   predicted: predicted.optional().describe('Dry runs only'),
 });
 

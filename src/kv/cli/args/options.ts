@@ -97,7 +97,7 @@ export const PLAN_LIMIT_OPTIONS = {
   fast: booleanOption("Work at full speed, whatever it does to the clients' latency"),
 } as const;
 
-export interface PlanLimits {
+interface PlanLimits {
   readonly maxPauseMs?: number;
   readonly maxRateBytes?: number;
   readonly maxLatencyMs?: number;

@@ -16,6 +16,8 @@ export interface EventsOptions extends CallOptions {
 export interface PlanOptions extends CallOptions {
   /** Return the plan without starting it. */
   readonly dryRun?: boolean | undefined;
+  /** The `layout` of a dry run. If the cluster has changed since, the call throws `conflict` and starts nothing. */
+  readonly ifLayout?: string | undefined;
   /** Target pause per batch of slots; best effort. Default 50. */
   readonly maxPauseMs?: number | undefined;
   /** Copy rate limit in bytes per second, at least 1,024. */

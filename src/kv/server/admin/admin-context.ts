@@ -11,7 +11,7 @@ import {
   shardName,
 } from '../../../shardctrl/index.js';
 import type { AdminService, KvService } from '../../api/index.js';
-import { type Failure, fail, ok, type Result, upgradeRequired } from '../../api/result.js';
+import { type Failure, fail, layoutChanged, ok, type Result, upgradeRequired } from '../../api/result.js';
 import type { Authenticator } from '../../auth/authenticator.js';
 import type { OpenAccess } from '../../auth/open-access.js';
 import type { ControllerOutcome } from '../../cluster/map/controller-client.js';
@@ -116,6 +116,8 @@ export function rejectedCommand(context: AdminContext, result: ControllerResult)
     case 'upgrade_blocked':
     case 'nothing':
       return fail('conflict', result.detail);
+    case 'layout_changed':
+      return layoutChanged(result.detail);
     case 'plan_impossible':
       return fail('plan_impossible', result.missing);
     case 'unknown_plan':

@@ -16,6 +16,8 @@ export type ControllerResult =
   | { readonly kind: 'plan_started'; readonly plan: PlanId; readonly done: boolean }
   /** The request conflicts with the state of `plan`, usually because that plan is still running. */
   | { readonly kind: 'conflict'; readonly plan: PlanId; readonly detail: string }
+  /** The layout is no longer the one that the operator has previewed. */
+  | { readonly kind: 'layout_changed'; readonly detail: string }
   | { readonly kind: 'plan_impossible'; readonly missing: string }
   | { readonly kind: 'unknown_plan'; readonly plan: PlanId }
   | { readonly kind: 'balance_settings'; readonly settings: BalanceSettings }

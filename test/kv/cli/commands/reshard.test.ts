@@ -72,15 +72,49 @@ describe('reshard', () => {
     expect(err.includes('The plan copies 8192 slots')).toBe(flags.length === 0);
   });
 
-  test('does not start another plan than the one that was confirmed', async () => {
-    const drafts = [DRAFT, { ...DRAFT, retired_shards: ['s2'] }];
-    const { exit, err, requests } = await runAgainst(
-      ({ method }) => json(200, method === 'GET' ? CLUSTER : drafts.shift()),
+  test.each([['reshard --shards 3'], ['reshard --shards 3 --yes'], ['reshard undo 5'], ['move --slots 1 --to s2']])(
+    '%s starts only the plan that it has previewed',
+    async (command) => {
+      const changed = problem(409, 'conflict', 'the cluster has changed since the preview');
+      const { exit, err, requests } = await runAgainst(
+        (request) =>
+          request.method === 'GET'
+            ? json(200, CLUSTER)
+            : isDryRun(request)
+              ? json(200, { ...DRAFT, layout: 'seen' })
+              : changed,
+        command.split(' '),
+        (args) => runInProcess(args, { stdin: 'y\n', isTerminal: true }),
+      );
+      expect([exit, err]).toEqual([1, expect.stringContaining('has changed since the preview')]);
+      const posts = requests.filter(({ method }) => method === 'POST');
+      expect(posts.map(({ body }) => JSON.parse(String(body)).if_layout)).toEqual([undefined, 'seen']);
+    },
+  );
+
+  test.each([
+    [1, 'seen'],
+    [Number.POSITIVE_INFINITY, undefined],
+  ])('starts the plan if %d nodes of 0.6.0 reject if_layout', async (oldNodes, finalLayout) => {
+    let rejections = 0;
+    const { exit, requests } = await runAgainst(
+      (request) => {
+        if (isDryRun(request)) return json(200, { ...DRAFT, layout: 'seen' });
+        const isRejected = String(request.body).includes('if_layout') && rejections++ < oldNodes;
+        return isRejected ? problem(400, 'invalid_body', 'Unrecognized key: "if_layout"') : json(202, DONE);
+      },
       ['reshard', '--shards', '3'],
-      (args) => runInProcess(args, { stdin: 'y\n', isTerminal: true }),
     );
-    expect([exit, err]).toEqual([1, expect.stringContaining('has changed since the preview')]);
-    expect(requests.filter(({ method }) => method === 'POST').every(isDryRun)).toBe(true);
+    expect([exit, JSON.parse(String(requests.at(-1)!.body)).if_layout]).toEqual([0, finalLayout]);
+  });
+
+  test('sends --max-latency, and shows it in the preview and the status', async () => {
+    const shown = 'speed: as fast as a p99 of 20 ms for the clients allows\n';
+    const node = (request: RecordedRequest) => json(200, { ...(isDryRun(request) ? DRAFT : DONE), max_latency_ms: 20 });
+    const { out, requests } = await runAgainst(node, ['reshard', '--shards', '3', '--max-latency', '20ms']);
+    expect(requests.map(({ body }) => JSON.parse(String(body)).max_latency_ms)).toEqual([20, 20]);
+    expect(out).toContain(shown);
+    expect((await runAgainst(node, ['reshard', 'status'])).out).toContain(shown);
   });
 
   test('summarizes a plan with hundreds of moves', async () => {
@@ -340,10 +374,28 @@ describe('reshard', () => {
   });
 
   test.each([
+    ['--max-latency 1s', { max_latency_ms: 1_000 }, false],
+    ['--max-rate 2KiB', { max_rate_bytes: 2_048 }, false],
+    ['--fast --max-rate off', { fast: true, max_rate_bytes: null }, false],
+    ['--fast', { fast: true }, true],
+  ])('speed %s sends %j to a plan with a copy limit', async (flags, sent, warns) => {
+    const limited = json(200, { ...DONE, state: 'running', max_rate_bytes: 2_048 });
+    const { exit, out, err, requests } = await runAgainst(() => limited, ['reshard', 'speed', ...flags.split(' ')]);
+    expect([exit, JSON.parse(String(requests[1]!.body))]).toEqual([0, sent]);
+    expect(out).toContain('copying is limited to 2.0 KiB/s');
+    expect(err.includes("the plan's copy limit still applies")).toBe(warns);
+  });
+
+  test.each([
+    ['speed --fast --max-latency 20ms', 'cannot be combined with --fast'],
+    ['--shards 2 --fast --max-latency 20ms', 'cannot be combined with --fast'],
+    ['speed --max-latency 20', 'add a unit'],
+    ['speed --max-latency 2m', 'must be at most 60s'],
+    ['--max-latency 20ms', "run 'quorate reshard speed'"],
     ['speed', 'pass --fast or --no-fast'],
     ['--fast', "run 'quorate reshard speed --fast'"],
-  ])('rejects %s on its own', async (argument, advice) => {
-    const { err, requests } = await runAgainst(() => json(200, DONE), ['reshard', argument]);
+  ])('rejects reshard %s', async (argument, advice) => {
+    const { err, requests } = await runAgainst(() => json(200, DONE), ['reshard', ...argument.split(' ')]);
     expect([err, requests]).toEqual([expect.stringContaining(advice), []]);
   });
 

@@ -2,12 +2,17 @@
 
 import type { Argv } from 'yargs';
 import { MAX_HOLD_S } from '../../../api/limits/cluster-limits.js';
-import type { BalanceSettingsView, BalanceView, PlanView, QuorateClient } from '../../../client/index.js';
+import type {
+  BalanceOptions,
+  BalanceSettingsView,
+  BalanceView,
+  PlanView,
+  QuorateClient,
+} from '../../../client/index.js';
 import {
   booleanOption,
   type GlobalOptions,
   PLAN_LIMIT_OPTIONS,
-  type PlanLimits,
   parsePlanLimits,
   valueOption,
   WATCH_OPTION,
@@ -19,7 +24,7 @@ import { type Colors, print } from '../../common/output.js';
 import { byteText, durationText, percentText } from '../../render/format.js';
 import { numeric, renderTable } from '../../render/table.js';
 import { withClient } from '../with-client.js';
-import { runPlan } from './run-plan.js';
+import { type PlanStep, runPlan } from './run-plan.js';
 
 const COLUMNS = ['SHARD', numeric('REQ/S'), numeric('LOAD'), numeric('BYTES'), numeric('STORED'), numeric('FAIR')];
 
@@ -58,8 +63,8 @@ function parseHoldSeconds(text: string): number {
 }
 
 /** The server plans again at this point and may find nothing left to move. */
-async function startRebalance(client: QuorateClient, limits: PlanLimits): Promise<PlanView> {
-  const plan = await client.admin.balance(limits);
+async function startRebalance(client: QuorateClient, options: BalanceOptions): Promise<PlanView> {
+  const plan = await client.admin.balance(options);
   if (plan.state === 'planned') throw new CliError('load changed since the preview; nothing to move');
   return plan;
 }
@@ -106,8 +111,8 @@ export const balanceCommand = (yargs: Argv<GlobalOptions>) =>
         if (dryRun && output !== 'table') return print(output, view, () => '');
         if (output === 'table') await print(output, view, (colors) => render(colors, view));
         if (view.plan.moves.length === 0) return output === 'table' ? undefined : print(output, view.plan, () => '');
-        const submit = (dry: boolean): Promise<PlanView> =>
-          dry ? Promise.resolve(view.plan) : startRebalance(client, limits);
+        const submit = (step: PlanStep): Promise<PlanView> =>
+          step.dryRun ? Promise.resolve(view.plan) : startRebalance(client, { ...limits, ...step });
         return runPlan(client, { output, dryRun, watch, yes, submit });
       });
     },

@@ -33,7 +33,7 @@ export const moveCommand = (yargs: Argv<GlobalOptions>) =>
           dryRun,
           watch,
           yes,
-          submit: (dry) => client.admin.move({ slots, to, dryRun: dry, ...limits }),
+          submit: (step) => client.admin.move({ slots, to, ...step, ...limits }),
         }),
       );
     },

@@ -87,10 +87,11 @@ export const reshardCommand = (yargs: Argv<GlobalOptions>) =>
         const shards = needsCount ? (await client.admin.map()).shards.length : requested;
         await runPlan(client, {
           ...args,
-          async submit(dryRun) {
+          async submit({ dryRun, ifLayout }) {
             const plan = await client.admin.reshard({
               shards,
               dryRun,
+              ifLayout,
               replicas,
               method: args.method,
               ...limits,

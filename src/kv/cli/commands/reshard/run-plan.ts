@@ -27,29 +27,32 @@ export const RUN_OPTIONS = {
   yes: YES_OPTION,
 } as const;
 
+/** The options that distinguish a plan's preview from its start. */
+export interface PlanStep {
+  readonly dryRun: boolean;
+  readonly ifLayout?: string | undefined;
+}
+
 export interface PlanRun {
   readonly output: OutputFormat;
   readonly dryRun: boolean;
   readonly watch: boolean;
   readonly yes: boolean;
-  readonly submit: (dryRun: boolean) => Promise<PlanView>;
+  readonly submit: (step: PlanStep) => Promise<PlanView>;
 }
 
 /** JSON and YAML output is a single document, so it contains only the last state of the plan. */
 export async function runPlan(client: QuorateClient, { output, dryRun, watch, yes, submit }: PlanRun): Promise<void> {
   const colors = colorsFor(process.stdout);
-  const preview = await submit(true);
+  const preview = await submit({ dryRun: true });
   for (const warning of preview.warnings ?? []) warn(warning);
   if (dryRun) return print(output, preview, () => renderPlan(colors, preview));
   // If stdout closes during the preview, the process exits before starting the plan and must not report success.
   process.exitCode = ExitCode.Failed;
   if (output === 'table') await write(`${await renderPlan(colors, preview)}\n`);
   const amounts = amountsText(preview);
-  const hasAsked = await confirmChange(client, yes, () => (amounts === '' ? null : `The plan ${amounts}.`));
-  if (hasAsked && outlineOf(await submit(true)) !== outlineOf(preview))
-    throw new CliError('the cluster has changed since the preview, so the plan was not started; run the command again');
-
-  const started = await submit(false);
+  await confirmChange(client, yes, () => (amounts === '' ? null : `The plan ${amounts}.`));
+  const started = await submit({ dryRun: false, ifLayout: preview.layout });
   process.exitCode = ExitCode.Ok;
   if (output === 'table' && !sameMoves(preview, started)) {
     warn('the cluster changed since the preview; started the following plan instead');
@@ -68,15 +71,7 @@ export async function runPlan(client: QuorateClient, { output, dryRun, watch, ye
   return printAndFail(planFailure(ended), () => print(output, ended, () => renderStatus(colors, ended)));
 }
 
-/** The shards that a plan affects. Its exact slots may vary with the data. */
-const outlineOf = ({ moves, retired_shards: retired, replica_changes: changes }: PlanView): string =>
-  JSON.stringify([
-    moves.map(({ from, to, method }) => [from, to, method]),
-    retired,
-    changes?.map(({ shard }) => shard),
-  ]);
-
-/** A plan by bytes or keys can change between the preview and the start. */
+/** Even on the same layout, the moves can depend on the size of the data, the load and the free disk space. */
 const sameMoves = (a: PlanView, b: PlanView): boolean => {
   const text = ({ moves }: PlanView): string =>
     moves.map(({ from, to, method, slots }) => `${from} ${to} ${method} ${slots}`).join('\n');

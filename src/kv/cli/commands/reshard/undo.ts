@@ -4,7 +4,7 @@ import { type GlobalOptions, parsePlanLimits } from '../../args/options.js';
 import { warn } from '../../common/output.js';
 import { amountsText } from '../../render/plan-preview.js';
 import { withClient } from '../with-client.js';
-import { latestPlan, PLAN_ID, RUN_OPTIONS, runPlan } from './run-plan.js';
+import { latestPlan, PLAN_ID, type PlanStep, RUN_OPTIONS, runPlan } from './run-plan.js';
 
 export const undo = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
@@ -19,8 +19,8 @@ export const undo = (yargs: Argv<GlobalOptions>) =>
       const limits = parsePlanLimits(args);
       await withClient(args, async (client) => {
         const id = args.id ?? (await latestPlan(client)).id;
-        async function submit(dryRun: boolean) {
-          const plan = await client.admin.undoPlan(id, { dryRun, method: args.method, ...limits });
+        async function submit({ dryRun, ifLayout }: PlanStep) {
+          const plan = await client.admin.undoPlan(id, { dryRun, ifLayout, method: args.method, ...limits });
           if (dryRun && args.id === undefined && amountsText(plan) === '')
             warn(
               `the latest plan, ${id}, has left nothing to undo; for an earlier plan, run 'quorate reshard undo ID'`,

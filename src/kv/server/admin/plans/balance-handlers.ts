@@ -1,6 +1,6 @@
 /** Handles the routes that report load and rebalance overloaded shards. */
 
-import { type BalanceStatus, type PlanLimits, shardName } from '../../../../shardctrl/index.js';
+import { type BalanceStatus, shardName } from '../../../../shardctrl/index.js';
 import type { balanceRoutes, Handlers, PlanView } from '../../../api/index.js';
 import { RATE_WINDOW_S } from '../../../api/limits/cluster-limits.js';
 import { fail, ok, type Result } from '../../../api/result.js';
@@ -8,7 +8,7 @@ import { balanceView, describeBalance } from '../../../reshard/load/balance-view
 import { hotReport } from '../../../reshard/load/hot-view.js';
 import { type AdminContext, controllerTimeout, downNodes, noMap, propose } from '../admin-context.js';
 import { dryRunBalance } from './dry-run.js';
-import { planLimits, proposePlanCommand } from './plan-handlers.js';
+import { handlePlanRequest, type PlanCall } from './plan-request.js';
 
 /** Nodes that take longer to report their load are left out. */
 const GATHER_MS = 1_000;
@@ -18,9 +18,9 @@ const RESPONSE_MARGIN_MS = 100;
 export function balanceHandlers(context: AdminContext): Handlers<typeof balanceRoutes> {
   const { maps, loads, balance } = context;
 
-  async function preview(status: BalanceStatus, limits: PlanLimits, timeoutMs: number): Promise<Result<PlanView>> {
+  async function preview(status: BalanceStatus, { limits, deadline }: PlanCall): Promise<Result<PlanView>> {
     const moves = status.assessment?.moves ?? [];
-    const plan = await dryRunBalance(context, moves, limits, timeoutMs);
+    const plan = await dryRunBalance(context, moves, limits, Math.max(1, deadline.remainingMs));
     if (!plan.ok || moves.length > 0) return plan;
     const warnings = [`nothing to move: ${describeBalance(status)}`, ...(plan.value.warnings ?? [])];
     return ok({ ...plan.value, warnings });
@@ -38,24 +38,20 @@ export function balanceHandlers(context: AdminContext): Handlers<typeof balanceR
     async balance(_, timeoutMs) {
       const status = await balance.fetchStatus(timeoutMs);
       if (status === null) return controllerTimeout(context, 'unavailable');
-      const plan = await preview(status, planLimits({}), timeoutMs);
+      const plan = await handlePlanRequest(context, { dry_run: true }, timeoutMs, (call) => preview(status, call));
       return plan.ok ? ok(balanceView(status, plan.value)) : plan;
     },
 
-    async startBalance(request, timeoutMs) {
-      const status = await balance.fetchStatus(timeoutMs);
-      if (status === null) return controllerTimeout(context, 'unavailable');
-      if (status.assessment === null) return fail('unavailable', `${describeBalance(status)}: try again`);
-      const { moves, worst } = status.assessment;
-      const limits = planLimits(request);
-      if (request.dry_run || moves.length === 0) return preview(status, limits, timeoutMs);
-      const cause = worst === null ? '' : `requested by an operator: ${shardName(worst.shard)} was overloaded`;
-      return proposePlanCommand(
-        context,
-        { kind: 'balance', moves: [...moves], auto: false, cause, downNodes: downNodes(context), ...limits },
-        timeoutMs,
-      );
-    },
+    startBalance: (request, timeoutMs) =>
+      handlePlanRequest(context, request, timeoutMs, async (call) => {
+        const status = await balance.fetchStatus(Math.max(1, call.deadline.remainingMs));
+        if (status === null) return controllerTimeout(context, 'unavailable');
+        if (status.assessment === null) return fail('unavailable', `${describeBalance(status)}: try again`);
+        const { moves, worst } = status.assessment;
+        if (request.dry_run || moves.length === 0) return preview(status, call);
+        const cause = worst === null ? '' : `requested by an operator: ${shardName(worst.shard)} was overloaded`;
+        return call.start({ kind: 'balance', moves: [...moves], auto: false, cause, downNodes: downNodes(context) });
+      }),
 
     async setBalance(settings, timeoutMs) {
       const applied = await propose(

@@ -1,12 +1,9 @@
 /** Handles the routes that start, inspect and control plans. The controller's leader executes the plans. */
 import {
   activeNodes,
-  type ControllerCommand,
   isFinished,
   LEVEL_4,
   LEVEL_5,
-  MAX_PAUSE_DEFAULT_MS,
-  type PlanLimits,
   type PlanState,
   parseShardName,
   parseSlots,
@@ -15,49 +12,47 @@ import {
   shardName,
   undoCause,
 } from '../../../../shardctrl/index.js';
-import type { Handlers, PlanAction, PlanRequest, PlanView, planRoutes, ReshardRequest } from '../../../api/index.js';
+import type { Handlers, PlanAction, PlanView, planRoutes, ReshardRequest } from '../../../api/index.js';
 import { fail, ok, type Result } from '../../../api/result.js';
 import type { PlanReport } from '../../../cluster/map/controller-methods.js';
 import { noShard } from '../../../cluster/map/no-shard.js';
-import { Deadline } from '../../../cluster/rpc/deadline.js';
+import type { Deadline } from '../../../cluster/rpc/deadline.js';
 import { cleanupStatus } from '../../../reshard/cleanup/cleanup-methods.js';
-import { type AdminContext, controllerTimeout, downNodes, noPlan, propose } from '../admin-context.js';
+import { type AdminContext, controllerTimeout, downNodes, noPlan } from '../admin-context.js';
 import { dryRunMove, dryRunReshard, prepareReshard, prepareUndo, type RequestedReshard } from './dry-run.js';
+import { handlePlanRequest, latencyLimitError, proposePlanCommand } from './plan-request.js';
 import { planView, receiptsView } from './plan-view.js';
 import type { SplitSources } from './split-space.js';
 
 export function planHandlers(context: AdminContext): Handlers<typeof planRoutes> {
-  const { clock, controller, maps } = context;
+  const { controller, maps } = context;
   const control = (plan: string, action: PlanAction, timeoutMs: number) =>
     proposePlanCommand(context, { kind: 'plan_control', plan, action }, timeoutMs);
   return {
-    async reshard(request, timeoutMs) {
-      const deadline = new Deadline(clock, timeoutMs);
-      const spec = await reshardSpec(context, request, deadline);
-      if (!spec.ok) return spec;
-      const limits = planLimits(request);
-      const prepared = await prepareReshard(context, spec.value, request, deadline);
-      if (!prepared.ok) return prepared;
-      const command = { kind: 'reshard', ...prepared.value.spec, ...limits } as const;
-      const plan = request.dry_run
-        ? await dryRunReshard(context, prepared.value, limits, deadline)
-        : await proposePlanCommand(context, command, Math.max(1, deadline.remainingMs));
-      return withWarnings(plan, prepared.value, crowdingWarnings(prepared.value.map, prepared.value.spec));
-    },
+    reshard: (request, timeoutMs) =>
+      handlePlanRequest(context, request, timeoutMs, async ({ limits, deadline, start }) => {
+        const spec = await reshardSpec(context, request, deadline);
+        if (!spec.ok) return spec;
+        const prepared = await prepareReshard(context, spec.value, request, deadline);
+        if (!prepared.ok) return prepared;
+        const plan = request.dry_run
+          ? await dryRunReshard(context, prepared.value, limits, deadline)
+          : await start({ kind: 'reshard', ...prepared.value.spec });
+        return withWarnings(plan, prepared.value, crowdingWarnings(prepared.value.map, prepared.value.spec));
+      }),
 
     async undoPlan({ id, ...request }, timeoutMs) {
       const error = maps.requireLevel(LEVEL_4, 'an undo');
       if (error !== null) return { ok: false, error };
-      const deadline = new Deadline(clock, timeoutMs);
-      const prepared = await prepareUndo(context, id, request, deadline);
-      if (!prepared.ok) return prepared;
-      const { splitSources, downNodes } = prepared.value;
-      const limits = planLimits(request);
-      const command = { kind: 'undo_plan', plan: id, splitSources, downNodes, ...limits } as const;
-      const plan = request.dry_run
-        ? await prepared.value.dryRun(limits)
-        : await proposePlanCommand(context, command, Math.max(1, deadline.remainingMs));
-      return withWarnings(plan.ok ? ok({ ...plan.value, cause: undoCause(id), undoes: id }) : plan, prepared.value);
+      return handlePlanRequest(context, request, timeoutMs, async ({ limits, deadline, start }) => {
+        const prepared = await prepareUndo(context, id, request, deadline);
+        if (!prepared.ok) return prepared;
+        const { splitSources, downNodes } = prepared.value;
+        const plan = request.dry_run
+          ? await prepared.value.dryRun(limits)
+          : await start({ kind: 'undo_plan', plan: id, splitSources, downNodes });
+        return withWarnings(plan.ok ? ok({ ...plan.value, cause: undoCause(id), undoes: id }) : plan, prepared.value);
+      });
     },
 
     async move(request, timeoutMs) {
@@ -65,12 +60,12 @@ export function planHandlers(context: AdminContext): Handlers<typeof planRoutes>
       if (!parsed.ok) return fail('invalid_argument', `slots: ${parsed.detail}`);
       const to = parseShardName(request.to);
       if (to === null) return fail('invalid_argument', `to: "${request.to}" is not a shard id such as s1`);
-      const limits = planLimits(request);
-      if (request.dry_run) return dryRunMove(context, parsed.slots, to, limits, timeoutMs);
-      const command = { kind: 'move', slots: parsed.slots, to, downNodes: downNodes(context), ...limits } as const;
-      const started = await proposePlanCommand(context, command, timeoutMs);
-      if (started.ok || started.error.code !== 'plan_impossible' || maps.map === null) return started;
-      return maps.map.shards.some(({ id }) => id === to) ? started : noShard(request.to, maps.map);
+      return handlePlanRequest(context, request, timeoutMs, async ({ limits, deadline, start }) => {
+        if (request.dry_run) return dryRunMove(context, parsed.slots, to, limits, Math.max(1, deadline.remainingMs));
+        const started = await start({ kind: 'move', slots: parsed.slots, to, downNodes: downNodes(context) });
+        if (started.ok || started.error.code !== 'plan_impossible' || maps.map === null) return started;
+        return maps.map.shards.some(({ id }) => id === to) ? started : noShard(request.to, maps.map);
+      });
     },
 
     async plans(_, timeoutMs) {
@@ -130,30 +125,6 @@ async function statusOf(context: AdminContext, plan: PlanState, { batches, lates
 
 const historyOf = ({ clusterClock }: AdminContext, { history }: PlanReport) =>
   history.map(({ id, state, createdMs }) => ({ id, state, created: clusterClock.dateOf(createdMs) }));
-
-/** Proposes a command that starts or controls a plan, and returns the plan. */
-export async function proposePlanCommand(
-  context: AdminContext,
-  command: ControllerCommand,
-  timeoutMs: number,
-): Promise<Result<PlanView>> {
-  const applied = await propose(context, command, timeoutMs, '/v1/admin/reshard', 'plan_started', 'ok');
-  if (!applied.ok) return applied;
-  const { report } = applied.value;
-  if (report === null || report.plan === null) throw new Error('invariant: a plan command must return its plan');
-  return ok(planView(report.plan, report.batches, context.clusterClock));
-}
-
-export const planLimits = (request: Omit<PlanRequest, 'dry_run'>): PlanLimits => ({
-  maxPauseMs: request.max_pause_ms ?? MAX_PAUSE_DEFAULT_MS,
-  ...(request.max_pause_ms === undefined && { adaptivePause: true }),
-  maxRate: request.max_rate_bytes ?? null,
-  ...(request.fast && { fast: true }),
-  ...(request.max_latency_ms !== undefined && { maxLatencyMs: request.max_latency_ms }),
-});
-
-const latencyLimitError = ({ maps }: AdminContext, maxLatencyMs: number | undefined) =>
-  maxLatencyMs === undefined ? null : maps.requireLevel(LEVEL_5, "a plan's latency limit");
 
 /** Completes a request so that what it does not name stays as it is. */
 async function reshardSpec(
