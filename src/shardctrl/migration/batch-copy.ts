@@ -71,11 +71,9 @@ export class BatchCopy {
   }
 
   async #copyRecords(): Promise<CopyOutcome> {
-    const { scope, batch, untilPlanEnds } = this.#context;
-    const maxRate = scope.runningPlan(batch.plan)?.maxRate ?? null;
     for (let last: Copied | null = null; ; ) {
-      const { cursor, bytes: bytesBefore } = this.#progress;
-      const copied = await this.#copy({ since: null, cursor, throttled: true, maxRate }, untilPlanEnds);
+      const { bytes: bytesBefore } = this.#progress;
+      const copied = await this.#copyNextRecords();
       if (copied?.kind !== 'copied') return copied;
       const { scan } = copied;
       if (scan === undefined) throw new Error('invariant: a bulk copy did not report its progress');
@@ -93,6 +91,21 @@ export class BatchCopy {
         this.#pressure = Math.max(0, this.#pressure - 1);
         if (this.#pressure === 0) this.#minRowsPerS = 0;
       }
+    }
+  }
+
+  /**
+   * Under a low rate limit, a call can wait for minutes before it sends one large value. So if the plan's limit changes,
+   * the call is abandoned and repeated with the new limit. Pages that it still sends are harmless duplicates.
+   */
+  async #copyNextRecords(): Promise<CopyOutcome> {
+    const { scope, batch, untilPlanEnds } = this.#context;
+    const currentRate = (): number | null => scope.runningPlan(batch.plan)?.maxRate ?? null;
+    for (;;) {
+      const maxRate = currentRate();
+      const limit = { deadlineMs: null, cancelled: () => untilPlanEnds.cancelled() || currentRate() !== maxRate };
+      const copied = await this.#copy({ since: null, cursor: this.#progress.cursor, throttled: true, maxRate }, limit);
+      if (copied !== null || untilPlanEnds.cancelled()) return copied;
     }
   }
 
