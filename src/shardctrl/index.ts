@@ -19,6 +19,7 @@ export { PlanDriver } from './migration/plan-driver.js';
 export * from './model/access.js';
 export * from './model/driver-settings.js';
 export * from './model/feature-level.js';
+export * from './model/layout-tag.js';
 export * from './model/limits.js';
 export { declareLost, isDeclaredLost, withReusedId } from './model/map-delta.js';
 export * from './model/map-schema.js';

@@ -52,5 +52,3 @@ export interface DriverTracer {
   /** Starts a trace. Returns undefined if it is not sampled. */
   start(name: string, attributes: Readonly<Record<string, string | number>>): DriverSpan | undefined;
 }
-
-export * from '../model/layout-tag.js';

@@ -203,6 +203,15 @@ resulting slots: s1 8188, s2 8196
     ]);
   });
 
+  test('ties the start to the layout of the preview', async () => {
+    const view = { ...VIEW, plan: { ...VIEW.plan, layout: 'seen' } };
+    const { requests } = await runAgainst(
+      ({ method }) => (method === 'GET' ? json(200, view) : json(202, plan('running', [move('waiting')]))),
+      ['balance'],
+    );
+    expect(summarize(requests)[1]).toEqual(['POST', '/v1/admin/balance', { dry_run: false, if_layout: 'seen' }]);
+  });
+
   test('starts nothing when balanced', async () => {
     const { exit, out, requests } = await runAgainst(() => json(200, BALANCED), ['balance']);
     expect([exit, requests.length]).toEqual([0, 1]);
