@@ -21,7 +21,7 @@ import { drainViewOf, eligibleNodes, replicaCounts } from '../planner/placement.
 import { type DraftResult, draftBalance, draftMove, draftReshard, type PlanDraft } from '../planner/plan-draft.js';
 import type { ReshardSpec } from '../planner/reshard-spec.js';
 import { initialShard } from '../planner/split-planner.js';
-import { draftUndo } from '../planner/undo-planner.js';
+import { draftUndo, undoObstacle } from '../planner/undo-planner.js';
 import { type ControllerCommand, controllerCommandSchema } from '../state/commands/registry.js';
 import type { ControllerStateMachine } from '../state/controller-state-machine.js';
 import { type Capacity, Headroom } from './headroom.js';
@@ -142,8 +142,9 @@ export function commandCheck(
     case 'balance':
       return planCheck((map) => draftBalance(map, command.moves, command.downNodes));
     case 'undo_plan': {
-      const plan = state.plan(command.plan);
-      return plan && planCheck((map) => draftUndo(map, nextShardId(map, state.retired()), { ...command, plan }));
+      const basis = state.undoBasis(command.plan);
+      if (basis === null || undoObstacle(basis) !== null) return null;
+      return planCheck((map) => draftUndo(map, nextShardId(map, state.retired()), { ...command, ...basis }));
     }
     case 'drain_node':
       return (view) => drainObstacle(state, view, command.node);

@@ -137,7 +137,7 @@ export interface PlanState {
   readonly excludedShards: readonly GroupId[];
   readonly excludedNodes: readonly NodeId[];
   readonly balance: readonly ShardBalance[];
-  /** What an undo restores, besides slots and replicas. `weights` lists only those that changed. Absent below level 4. */
+  /** The quantity and the weights that the plan has replaced. `weights` lists only those that changed. Absent below level 4. */
   readonly before?: { readonly by: ShareBy; readonly weights: readonly ShardWeight[] };
 }
 
@@ -257,6 +257,10 @@ export const isFinished = ({ status }: Pick<PlanState, 'status'>): boolean =>
 export const isNoop = (
   plan: { readonly [K in 'moves' | 'newShards' | 'retiring']: readonly unknown[] } & Pick<PlanState, 'resizes'>,
 ): boolean => plan.moves.length + plan.newShards.length + plan.retiring.length + (plan.resizes?.length ?? 0) === 0;
+
+/** The quantity that the last reshard of an operator distributed evenly, unless an undo has restored an earlier one. */
+export const shareByAfter = (plans: readonly PlanState[]): ShareBy =>
+  plans.findLast(({ kind, cause }) => kind === 'undo' || (kind === 'reshard' && cause === undefined))?.by ?? 'slots';
 
 export const pendingResizes = (plan: PlanState | null): ShardResize[] =>
   plan?.resizes?.filter(({ phase }) => phase !== 'done') ?? [];

@@ -2,7 +2,7 @@
 
 /** Older plans are reduced to a summary. */
 export const PLANS_KEPT = 100;
-/** Older summaries are deleted. */
+/** Older summaries and their saved layouts are deleted, except for the plan that was last undone. */
 export const PLAN_SUMMARIES_KEPT = 1_000;
 /** Older epochs are deleted. Epoch 1 stays, because it assigns the initial slots. */
 export const EPOCHS_KEPT = 1_024;

@@ -1,21 +1,31 @@
 /** Drafts the plan that restores the layout from before an earlier plan. See "Undo" in docs/design/controller.md. */
 
 import type { GroupId, NodeId } from '../../raft/index.js';
-import { MAX_SHARDS, WEIGHT_DEFAULT } from '../model/limits.js';
-import { isFinished, type PlanId, type PlanState, type ShardResize, type SlotMove } from '../model/plan.js';
-import { type ShardEntry, type ShardMap, type ShardWeight, shardName } from '../model/shard-map.js';
-import { countSlots, includesSlots, NO_SLOTS } from '../model/slot-ranges.js';
+import { isFinished, isNoop, type PlanId, type PlanState, type SlotMove } from '../model/plan.js';
+import { newShardEntry, type PlacedShard, type ShardMap } from '../model/shard-map.js';
+import { countSlots, NO_SLOTS } from '../model/slot-ranges.js';
 import { SlotSizes, type SlotStatsSnapshot } from '../model/slot-stats.js';
+import type { Placement } from './placement.js';
 import { balanceOf } from './plan-balance.js';
 import { type DraftResult, placeNew, sharesAfter, unavailableNodes } from './plan-draft.js';
 import type { LaterPlan } from './receipt-audit.js';
-import { withSpecDefaults } from './reshard-spec.js';
+import { type ReshardSpec, withSpecDefaults } from './reshard-spec.js';
 import { quorumWarnings } from './reshard-warnings.js';
-import { planResizes } from './resize-planner.js';
 import { markSplits, relocationsOf, splitSourcesOf } from './split-planner.js';
+import { reversalObstacle, reverseMoves } from './undo/level-4-undo.js';
+import { restoreLayout, type UndoTarget } from './undo/restore-layout.js';
+import type { UndoSteps } from './undo/undo-steps.js';
 
-export interface UndoSpec {
+/** The controller state from which an undo is planned, besides the map. */
+export interface UndoBasis {
   readonly plan: PlanState;
+  readonly running: PlanId | null;
+  readonly later: readonly LaterPlan[];
+  /** Null if the layout from before the plan is not kept. Absent below feature level 5. */
+  readonly target?: (UndoTarget & { readonly alsoUndone: readonly PlanId[] }) | null | undefined;
+}
+
+export interface UndoSpec extends Pick<UndoBasis, 'plan' | 'target'> {
   /** Nodes that the proposer sees as down. */
   readonly downNodes: readonly NodeId[];
   /** Shards from which a returning shard may be split. The slots of all others are copied. */
@@ -32,101 +42,83 @@ export const undoCause = (plan: PlanId): string => CAUSE_PREFIX + plan;
 export const undoneBy = ({ kind, cause }: PlanState): PlanId | null =>
   kind === 'undo' ? cause!.slice(CAUSE_PREFIX.length) : null;
 
-/** Returns why the plan cannot be undone, or null. `later` are the plans that were started after it. */
-export function undoObstacle(plan: PlanState, later: readonly LaterPlan[]): string | null {
+/** Returns why the plan cannot be undone, or null. */
+export function undoObstacle({ plan, running, later, target }: UndoBasis): string | null {
   if (plan.ending !== null) return `plan ${plan.id} is still stopping: wait for it to end`;
-  if (!isFinished(plan)) return `plan ${plan.id} is not finished: cancel it first, or wait for it to end`;
-  if (plan.pruned) return `the moves of plan ${plan.id} are no longer kept`;
-  const last = later.findLast(({ moves }) => moves.some(({ moved }) => moved.length > 0));
-  return last === undefined ? null : `plan ${plan.id} cannot be undone, because plan ${last.id} has moved slots since`;
+  const unfinished = isFinished(plan) ? running : plan.id;
+  if (unfinished !== null) return `plan ${unfinished} is not finished: cancel it first, or wait for it to end`;
+  if (target === undefined) return reversalObstacle(plan, later);
+  return target === null ? `the layout from before plan ${plan.id} is no longer kept` : null;
 }
 
 /**
- * Returns every slot that the plan has moved, retires the shards that it has created, and restores the weights and the
- * numbers of replicas that it has changed. A shard that has retired since returns under a new id.
+ * Drafts an undo for which `undoObstacle` has found no obstacle. A shard that has retired returns under another id.
  * @param nextShard the lowest shard id never used
  */
 export function draftUndo(map: ShardMap, nextShard: GroupId, undo: UndoSpec): DraftResult {
-  const { plan, figures = null } = undo;
-  const made = plan.moves.filter(({ moved }) => moved.length > 0);
-  // Only a recovery from a lost majority changes owners without a plan.
-  const lost = made.find(({ to, moved }) => !includesSlots(shardOf(map, to)?.slots ?? NO_SLOTS, moved));
-  if (lost !== undefined)
-    return { ok: false, missing: `${shardName(lost.to)} no longer owns the slots that plan ${plan.id} gave it` };
-
-  const retired = [...new Set(made.map(({ from }) => from))].filter((id) => shardOf(map, id) === undefined);
-  const returning = new Map(retired.sort((a, b) => a - b).map((id, i) => [id, nextShard + i]));
-  const created = [...returning.values()];
-  if (map.shards.length + created.length > MAX_SHARDS)
-    return { ok: false, missing: `a cluster can have at most ${MAX_SHARDS} shards` };
-  const retiring = plan.newShards.map(({ id }) => id).filter((id) => shardOf(map, id) !== undefined);
-
-  const resized = restoreReplicas(map, undo, retiring);
-  const replicas = created.length === 0 ? null : resized.replicas;
-  const { downNodes, splitSources } = undo;
-  const spec = withSpecDefaults({ shards: map.shards.length, replicas, downNodes, splitSources });
-  const copies = made.map(
-    ({ from, to, moved }): SlotMove => ({ from: to, to: returning.get(from) ?? from, slots: moved }),
-  );
-  const moves = markSplits(copies, { sources: splitSourcesOf(map, spec), created }, countSlots);
-  const placed = placeNew(map, created, moves, spec);
-  if (!placed.ok && created.length > 0) return placed;
-  const newShards = placed.ok ? placed.shards : [];
-
-  const weights = restoreWeights(map, plan, returning);
-  const sizes = figures && new SlotSizes(figures);
-  const changing = [...retiring, ...resized.resizes.map(({ shard }) => shard)];
+  const { plan, target, downNodes, splitSources, figures = null } = undo;
+  const steps = target
+    ? restoreLayout(map, nextShard, target, downNodes)
+    : reverseMoves(map, nextShard, plan, downNodes);
+  if (typeof steps === 'string') return { ok: false, missing: steps };
+  const { retiring, weights } = steps;
+  const created = [...steps.created.values()].flat();
+  const spec = withSpecDefaults({ shards: map.shards.length, replicas: null, downNodes, splitSources });
+  const moves = markSplits(steps.moves, { sources: splitSourcesOf(map, spec), created }, countSlots);
+  const placed = placeBySize(map, steps.created, moves, spec);
+  if (!placed.ok) return placed;
+  const newShards = placed.shards;
+  const resizes = [...steps.resizes, ...relocationsOf(map, newShards, unavailableNodes(map, spec))];
+  const changesShards = !isNoop({ moves, newShards, retiring, resizes }) || weights.length > 0;
   return {
     ok: true,
     draft: {
       newShards,
       retiring,
-      resizes: [...resized.resizes, ...relocationsOf(map, newShards, unavailableNodes(map, spec))],
+      resizes,
       moves,
       shares: sharesAfter(map, created, retiring, moves),
       warnings: [
-        ...(placed.ok ? placed.warnings : []),
-        ...resized.warnings,
-        ...quorumWarnings(map, moves, changing, downNodes),
+        ...(target ? scopeWarnings(plan.id, target.alsoUndone, changesShards || steps.warnings.length > 0) : []),
+        ...placed.warnings,
+        ...steps.warnings,
+        ...quorumWarnings(map, moves, [...retiring, ...steps.resizes.map(({ shard }) => shard)], downNodes),
       ],
-      by: plan.before?.by ?? 'slots',
+      by: steps.by,
       weights,
       excludedShards: [],
       excludedNodes: [],
-      balance: balanceOf(map, created, moves, sizes, new Map(weights)),
+      balance: balanceOf(map, created, moves, figures && new SlotSizes(figures), new Map(weights)),
     },
   };
 }
 
-const shardOf = (map: ShardMap, id: GroupId): ShardEntry | undefined => map.shards.find((shard) => shard.id === id);
-
-/**
- * Plans the former number of replicas for each shard that still has the number that the plan gave it. Too few nodes for
- * that only cause a warning, so that the slots can still return. `replicas` is the largest former number, if any.
- */
-function restoreReplicas(map: ShardMap, { plan, downNodes }: UndoSpec, retiring: readonly GroupId[]) {
-  const shardsBySize = new Map<number, ShardEntry[]>();
-  for (const { shard: id, before, after } of plan.resizes ?? []) {
-    const shard = shardOf(map, id);
-    if (shard?.replicas !== after.length || before.length === after.length || retiring.includes(id)) continue;
-    shardsBySize.set(before.length, [...(shardsBySize.get(before.length) ?? []), shard]);
+/** Places the new shards of each size with the load that the earlier ones leave. */
+function placeBySize(
+  map: ShardMap,
+  created: UndoSteps['created'],
+  moves: readonly SlotMove[],
+  spec: Required<ReshardSpec>,
+): Placement {
+  const [shards, warnings]: [PlacedShard[], string[]] = [[], []];
+  for (const [replicas, ids] of created) {
+    const loaded = { ...map, shards: [...map.shards, ...shards.map((shard) => newShardEntry(shard, NO_SLOTS))] };
+    const placed = placeNew(loaded, ids, moves, { ...spec, replicas });
+    if (!placed.ok && ids.length > 0) return placed;
+    if (!placed.ok) continue;
+    shards.push(...placed.shards);
+    warnings.push(...placed.warnings);
   }
-  const [resizes, warnings, sizes]: [ShardResize[], string[], number[]] = [[], [], []];
-  for (const [replicas, shards] of shardsBySize) {
-    const planned = planResizes(map, shards, { replicas, isUp: (node) => !downNodes.includes(node), excluded: [] });
-    if (planned.ok) {
-      resizes.push(...planned.resizes);
-      sizes.push(replicas);
-    } else warnings.push(`the number of replicas is not restored: ${planned.missing}`);
-  }
-  return { resizes, warnings, replicas: sizes.length === 0 ? null : Math.max(...sizes) };
+  return { ok: true, shards: shards.sort((a, b) => a.id - b.id), warnings };
 }
 
-/** Returns the weights that must change. `returning` maps the id of each retired shard to its new id. */
-function restoreWeights(map: ShardMap, plan: PlanState, returning: ReadonlyMap<GroupId, GroupId>): ShardWeight[] {
-  const remaining = (plan.before?.weights ?? []).filter(([id]) => shardOf(map, id) !== undefined);
-  const returned = plan.balance.flatMap(({ shard, weight }): ShardWeight[] =>
-    returning.has(shard) && weight !== WEIGHT_DEFAULT ? [[returning.get(shard)!, weight]] : [],
-  );
-  return [...remaining, ...returned];
+const MAX_PLANS_NAMED = 8;
+
+/** Says so if the undo reverts more than the plan that it names, or nothing. The texts are stored in the plan. */
+function scopeWarnings(plan: PlanId, later: readonly PlanId[], differs: boolean): string[] {
+  if (!differs) return [`the shards already have the layout from before plan ${plan}`];
+  if (later.length === 0) return [];
+  if (later.length === 1) return [`this also undoes the later plan ${later[0]}`];
+  const names = later.length > MAX_PLANS_NAMED ? `${later[0]} to ${later.at(-1)}` : later.join(', ');
+  return [`this also undoes ${later.length} later plans: ${names}`];
 }

@@ -7,6 +7,7 @@
  *          | 'V' plan:u48 move:u48        a move
  *          | 'R' plan:u48 number:u48      a receipt
  *          | 'F' plan:u48                 the slot statistics a plan was based on, if any
+ *          | 'L' plan:u48                 the layout from before a plan (feature level 5)
  *          | 'B' move:u48                 a batch in flight
  *          | 'T' shard:u48                a tombstone
  *          | 'C' group:u48                a membership change in flight
@@ -46,6 +47,7 @@ export const RowKind = {
   Verification: 0x59,
   Settings: 0x53,
   SlotStats: 0x46,
+  Layout: 0x4c,
 } as const;
 export type RowKind = (typeof RowKind)[keyof typeof RowKind];
 

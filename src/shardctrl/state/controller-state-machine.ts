@@ -23,6 +23,7 @@ import type { ShareBy, SlotStatsSnapshot } from '../model/slot-stats.js';
 import type { VerificationRecord } from '../model/verification.js';
 import { type PlanThroughput, splitCostOf, THROUGHPUT_DEFAULT, throughputOf } from '../planner/plan-forecast.js';
 import type { AuditedReceipt, LaterPlan } from '../planner/receipt-audit.js';
+import type { UndoBasis } from '../planner/undo-planner.js';
 import { decodeControllerCommand } from './command-codec.js';
 import { applyCommand, requiredLevel } from './commands/registry.js';
 import type { ControllerResult } from './commands/result.js';
@@ -190,6 +191,11 @@ export class ControllerStateMachine implements StateMachine, ControllerView {
   /** The moves of all plans after `id`, oldest first. */
   laterPlans(id: PlanId): LaterPlan[] {
     return this.#opened.laterPlans(id);
+  }
+
+  /** The state from which an undo of the plan is drafted, or null if there is no such plan. */
+  undoBasis(id: PlanId): UndoBasis | null {
+    return this.#opened.undoBasis(id);
   }
 
   /** The quantity that a reshard distributes evenly unless it names one. */

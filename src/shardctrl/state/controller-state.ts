@@ -8,7 +8,7 @@ import {
   UnsupportedFormatError,
 } from '../../raft/index.js';
 import type { StoredRole, StoredToken } from '../model/access.js';
-import { activeLevel, targetLevel } from '../model/feature-level.js';
+import { activeLevel, LEVEL_5, targetLevel } from '../model/feature-level.js';
 import type { LastBackup } from '../model/last-backup.js';
 import {
   type EpochRow,
@@ -21,21 +21,25 @@ import {
 import type { MemberChange } from '../model/member-change.js';
 import {
   isFinished,
+  isNoop,
   type PlanId,
   type PlanMove,
   type PlanState,
   type PlanSummary,
   type SlotBatch,
   type StoredReceipt,
+  shareByAfter,
   type Tombstone,
 } from '../model/plan.js';
 import { EPOCHS_KEPT, PLAN_EPOCHS_KEPT_MS, PLAN_SUMMARIES_KEPT, PLANS_KEPT } from '../model/retention.js';
+import { layoutToSave, type SavedLayout } from '../model/saved-layout.js';
 import { type ClusterSettings, SETTINGS_DEFAULT } from '../model/settings.js';
 import type { ShardEntry, ShardMap } from '../model/shard-map.js';
 import type { MoveId } from '../model/shard-port.js';
 import type { ShareBy, SlotStatsSnapshot } from '../model/slot-stats.js';
 import type { VerificationRecord } from '../model/verification.js';
 import type { LaterPlan } from '../planner/receipt-audit.js';
+import { type UndoBasis, undoneBy } from '../planner/undo-planner.js';
 import { AccessState } from './access-state.js';
 import { DigestedRows, decodeRow, RowKind, rowKey } from './controller-rows.js';
 import type { RevocationRow } from './revocations.js';
@@ -60,6 +64,8 @@ interface Meta {
   readonly level: number;
   /** The epochs between 1 and this one, which has a full map, were pruned. */
   readonly prunedBelow?: number;
+  /** The number of the plan that was last undone. It is not deleted, so that the undo can be repeated. */
+  readonly undonePlan?: number;
 }
 
 const planNumber = (plan: PlanId): number => Number(plan.slice(1));
@@ -160,6 +166,7 @@ export class ControllerState {
       case RowKind.Epoch:
       case RowKind.Receipt:
       case RowKind.SlotStats:
+      case RowKind.Layout:
         break;
       default:
         throw new ReplicaCorruptError(`controller state has a row of unknown kind ${key[0]}`);
@@ -376,10 +383,46 @@ export class ControllerState {
     return last;
   }
 
-  /** The quantity that the latest reshard of an operator distributed evenly, unless an undo has restored an earlier one. */
+  /** The retained plans, oldest first. */
+  plans(): PlanState[] {
+    return [...this.#plans.values()];
+  }
+
   shareBy(): ShareBy {
-    const isChosen = ({ kind, cause }: PlanState) => kind === 'undo' || (kind === 'reshard' && cause === undefined);
-    return [...this.#plans.values()].findLast(isChosen)?.by ?? 'slots';
+    return shareByAfter(this.plans());
+  }
+
+  currentLayout(): SavedLayout {
+    return layoutToSave(this.requireMap(), this.#changes, this.shareBy());
+  }
+
+  /** Null if the plan has no saved layout. */
+  layoutBefore(plan: PlanId): SavedLayout | null {
+    return (this.#rows.get(rowKey(RowKind.Layout, planNumber(plan))) as SavedLayout | undefined) ?? null;
+  }
+
+  putLayoutBefore(plan: PlanId, layout: SavedLayout): void {
+    this.#rows.put(rowKey(RowKind.Layout, planNumber(plan)), layout);
+  }
+
+  /** Keeps the plan and its saved layout until another plan is undone. */
+  keepUndone(plan: PlanId): void {
+    this.#putMeta({ undonePlan: planNumber(plan) });
+  }
+
+  /** Null if there is no such plan. */
+  undoBasis(id: PlanId): UndoBasis | null {
+    const plan = this.plan(id);
+    if (plan === null) return null;
+    const basis = { plan, running: this.runningPlan()?.id ?? null, later: this.laterPlans(id) };
+    if (this.level < LEVEL_5) return basis;
+    const layout = this.layoutBefore(id);
+    const resizing = [...this.#changes.values()].map(({ group, replicas }) => [group, replicas] as const);
+    // An earlier attempt at this undo is not reverted, and neither is a plan that changed nothing.
+    const isReverted = (later: PlanState): boolean =>
+      undoneBy(later) !== id && (later.pruned || !isNoop(later) || Boolean(later.before?.weights.length));
+    const alsoUndone = basis.later.flatMap((later) => (isReverted(this.plan(later.id)!) ? later.id : []));
+    return { ...basis, target: layout && { layout, resizing, alsoUndone } };
   }
 
   /** The moves of all plans after `id`, oldest first. */
@@ -437,11 +480,15 @@ export class ControllerState {
   }
 
   #sweepSummaries(): void {
-    const [oldest = 1] = this.#plans.keys();
-    const last = Math.min(this.#lastPlan() - PLAN_SUMMARIES_KEPT, oldest + SWEEP_BATCH - 1);
-    for (let number = oldest; number <= last && !this.#plansBeingPruned.has(number); number++) {
+    const last = this.#lastPlan() - PLAN_SUMMARIES_KEPT;
+    let deleted = 0;
+    for (const [number, { id }] of this.#plans) {
+      if (number > last || deleted === SWEEP_BATCH || this.#plansBeingPruned.has(number)) return;
+      if (number === this.#requireMeta().undonePlan) continue;
+      if (this.layoutBefore(id) !== null) this.#rows.delete(rowKey(RowKind.Layout, number));
       this.#plans.delete(number);
       this.#rows.delete(rowKey(RowKind.Plan, number));
+      deleted++;
     }
   }
 

@@ -89,17 +89,60 @@ describe('an undo', () => {
     await expectAll(cluster, 'n2');
   });
 
-  it('is refused once a later plan has moved slots, but not after one that has moved none', async () => {
-    const { reshard, tryUndo } = await start();
-    const { id } = await reshard({ shards: 6 });
-    await reshard({ replicas: 2 });
-    expect((await tryUndo(id, true)).ok).toBe(true);
-    await reshard({ shards: 5 });
-    for (const dryRun of [true, false])
-      expect(errorOf(await tryUndo(id, dryRun)).detail).toBe(
-        'plan p1 cannot be undone, because plan p3 has moved slots since',
-      );
-    expect(errorOf(await tryUndo('p9')).code).toBe('not_found');
+  it.each([4, 1])(
+    'finishes when it is repeated after it was cancelled on the way back from %i shards',
+    async (shards) => {
+      const { cluster, admin, reshard, cancelAfter, undo, layout } = await start({ nodes: 5 });
+      const before = layout();
+      await reshard({ shards });
+      const { id } = unwrap(await cluster.settle(admin.undoPlan({ id: 'p1', dry_run: false, ...SLOW }, TIMEOUT_MS)));
+      await cancelAfter(id, () => cluster.controller().plan(id)!.receipts > 0);
+      expect(cluster.controller().plan(id)!.status).toBe('cancelled');
+      cluster.kill('n5');
+      await cluster.until(() => admin.assessment()!.health.includes('n5 is down'), 'n5 to be down');
+      expect((await undo('p1')).undoes).toBe('p1');
+      expect(layout()).toEqual(before);
+      expect(await undo('p1')).toMatchObject({
+        state: 'done',
+        moves: [],
+        warnings: [expect.stringContaining('already')],
+      });
+      await expectAll(cluster, 'n2');
+    },
+  );
+
+  it('undoes the later plans too, as its dry run says', async () => {
+    const { cluster, reshard, tryUndo, undo, layout } = await start();
+    const before = layout();
+    for (const request of [{ shards: 6 }, { replicas: 2 }, { shards: 2 }]) await reshard(request);
+    const warning = 'this also undoes 2 later plans: p2, p3';
+    expect(unwrap(await tryUndo('p1', true)).warnings).toContain(warning);
+    expect((await undo('p1')).warnings).toContain(warning);
+    expect(layout()).toEqual(before);
+    expect(errorOf(await tryUndo('p9'))).toMatchObject({ code: 'not_found', detail: 'there is no plan p9' });
+    await expectAll(cluster, 'n2');
+  });
+
+  it('splits all slots off a shard while it moves others back to that shard', async () => {
+    const { cluster, admin, reshard, undo, layout } = await start();
+    const before = layout();
+    const [first, second, third] = mapOf(cluster).shards.map(({ slots }) => formatSlots(slots));
+    for (const [slots, to] of [
+      [third, 's1'],
+      [first, 's2'],
+      [second, 's2'],
+    ] as const) {
+      unwrap(await cluster.settle(admin.move({ slots: slots!, to, dry_run: false }, TIMEOUT_MS)));
+      await cluster.untilPlanEnds();
+    }
+    await reshard({ shards: 2, exclude_shards: ['s1'] });
+    expect((await undo('p1')).moves).toMatchObject([
+      { from: 's1', to: 's4', method: 'split', slots: third },
+      { from: 's2', to: 's1', method: 'copy', slots: first },
+    ]);
+    expect(layout()).toEqual(before);
+    await expectAll(cluster, 'n2');
+    expect(cluster.errors).toEqual([]);
   });
 
   it('needs a finalized upgrade', async () => {

@@ -22,6 +22,7 @@ import {
   type StoredReceipt,
   shardMapSchema,
   type Tombstone,
+  type UndoBasis,
 } from '../../../shardctrl/index.js';
 import { Method } from '../rpc/typed-rpc.js';
 import { defineLeaderMethod } from './leader-call.js';
@@ -70,8 +71,8 @@ export interface ReceiptsResponse {
   readonly receipts: readonly StoredReceipt[];
 }
 
-/** The controller state needed to verify a plan. */
-export interface PlanAudit {
+/** The controller state needed to verify or undo a plan. */
+export interface PlanAudit extends Pick<UndoBasis, 'target'> {
   readonly plan: PlanState | null;
   readonly running: PlanId | null;
   readonly latest: PlanId | null;

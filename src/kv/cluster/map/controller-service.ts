@@ -163,11 +163,13 @@ function planShardsOf(machine: ControllerStateMachine): PlanShards | null {
 }
 
 function auditOf(machine: ControllerStateMachine, id: string): PlanAudit {
+  const target = machine.undoBasis(id)?.target;
   return {
     plan: machine.plan(id),
     running: machine.runningPlan()?.id ?? null,
     latest: machine.latestPlan()?.id ?? null,
     later: machine.laterPlans(id),
+    ...(target !== undefined && { target }),
     map: machine.map(),
     retired: [...machine.tombstones().values()]
       .filter(({ historyEnd }) => historyEnd === undefined)

@@ -81,12 +81,14 @@ export const undoPlan = defineCommand(
   'undo_plan',
   { plan: field.name, splitSources: shardIds, ...planFields },
   (state, command, { timestampMs }) => {
-    const plan = state.plan(command.plan);
-    if (plan === null) return { kind: 'unknown_plan', plan: command.plan };
-    const obstacle = undoObstacle(plan, state.laterPlans(plan.id));
-    if (obstacle !== null) return { kind: 'conflict', plan: plan.id, detail: obstacle };
-    const draft = (map: ShardMap): DraftResult => draftUndo(map, state.nextShard, { ...command, plan });
-    return startPlan(state, 'undo', draft, { ...command, cause: undoCause(plan.id) }, timestampMs);
+    const basis = state.undoBasis(command.plan);
+    if (basis === null) return { kind: 'unknown_plan', plan: command.plan };
+    const obstacle = undoObstacle(basis);
+    if (obstacle !== null) return { kind: 'conflict', plan: command.plan, detail: obstacle };
+    const draft = (map: ShardMap): DraftResult => draftUndo(map, state.nextShard, { ...command, ...basis });
+    const result = startPlan(state, 'undo', draft, { ...command, cause: undoCause(command.plan) }, timestampMs);
+    if (result.kind === 'plan_started' && state.level >= LEVEL_5) state.keepUndone(command.plan);
+    return result;
   },
   { level: (command) => Math.max(planLevel(command), LEVEL_4) },
 );
@@ -192,13 +194,18 @@ function startPlan(
       draft.weights.some(([shard]) => shard === id) ? [[id, weight]] : [],
     );
   const before = state.level >= LEVEL_4 && { before: { by: state.shareBy(), weights } };
+  const layout = state.level >= LEVEL_5 ? state.currentLayout() : null;
   const shards = draft.newShards.map((shard) => initialShard(state.requireMap(), shard));
   if (shards.length > 0) state.changeMap({ kind: 'shards', shards });
   if (draft.weights.length > 0) state.changeMap({ kind: 'weights', weights: draft.weights });
-  // A script that repeats a no-op request must not push real plans out of the history.
+  // A script that repeats a no-op request must not push real plans out of the history. A plan without moves may
+  // still have changed weights or the quantity, and must then stay so that it can be undone.
   const last = state.latestPlan();
-  const replaceLast = noop && last !== null && last.kind === kind && isNoop(last);
+  const changedNothing = ({ id }: PlanState): boolean =>
+    layout === null || JSON.stringify(state.layoutBefore(id)) === JSON.stringify(layout);
+  const replaceLast = noop && last !== null && last.kind === kind && isNoop(last) && changedNothing(last);
   const plan = state.addPlan({ ...newPlan(kind, draft, noop, limits, timestampMs), ...before }, stats, replaceLast);
+  if (layout !== null) state.putLayoutBefore(plan.id, layout);
   if (cause !== undefined) state.putPlan({ ...plan, cause });
   return { kind: 'plan_started', plan: plan.id, done: noop };
 }

@@ -1,7 +1,8 @@
 /** Commands that finalize an upgrade. See docs/design/upgrades.md. */
 
 import * as z from 'zod';
-import { targetLevel } from '../../model/feature-level.js';
+import { LEVEL_5, targetLevel } from '../../model/feature-level.js';
+import { earlierLayouts } from '../../planner/undo/earlier-layouts.js';
 import { defineCommand, field } from './define.js';
 
 /** Instructs the shards to log a level. `incarnations` are the nodes that have made it their minimum level. */
@@ -24,6 +25,11 @@ export const raiseLevel = defineCommand(
 export const activateLevel = defineCommand('activate_level', { level: field.level }, (state, { level }) => {
   const target = targetLevel(state.map);
   if (level <= state.level || level > target) return { kind: 'nothing', detail: `level ${level} is not pending` };
+  // From level 5 on, an undo restores a saved layout, which the earlier plans lack. No plan runs during finalization.
+  if (state.level < LEVEL_5 && level >= LEVEL_5) {
+    for (const [plan, layout] of earlierLayouts(state.currentLayout(), state.plans()))
+      state.putLayoutBefore(plan, layout);
+  }
   state.changeMap({ kind: 'level', level, targetLevel: target });
   return { kind: 'ok' };
 });

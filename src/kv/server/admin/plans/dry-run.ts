@@ -24,7 +24,7 @@ import {
   undoObstacle,
 } from '../../../../shardctrl/index.js';
 import type { PlanView, UndoRequest } from '../../../api/index.js';
-import { fail, ok, type Result } from '../../../api/result.js';
+import { type Failure, fail, ok, type Result } from '../../../api/result.js';
 import { noShard } from '../../../cluster/map/no-shard.js';
 import { Deadline } from '../../../cluster/rpc/deadline.js';
 import { type AdminContext, controllerTimeout, downNodes, latestMap, noPlan } from '../admin-context.js';
@@ -93,11 +93,12 @@ export async function prepareUndo(
   ]);
   if (!latest.ok) return latest;
   if (audit === null) return controllerTimeout(context, 'unavailable');
-  if (audit.plan === null) return noPlan(id);
-  const obstacle = undoObstacle(audit.plan, audit.later);
+  const { plan, target } = audit;
+  if (plan === null) return isPastHistory(id, audit.latest) ? tooOld(id) : noPlan(id);
+  const obstacle = undoObstacle({ ...audit, plan });
   if (obstacle !== null) return fail('conflict', obstacle);
   const { map, retired } = latest.value;
-  const spec = { plan: audit.plan, downNodes: downNodes(context) };
+  const spec = { plan, target, downNodes: downNodes(context) };
   const draftWith = (splitSources: readonly number[], figures: SlotStatsSnapshot | null = null) =>
     draftUndo(map, nextShardId(map, retired), { ...spec, splitSources, figures });
   const view = await context.diskUse.measure(map, halfOf(deadline));
@@ -112,6 +113,13 @@ export async function prepareUndo(
     },
   });
 }
+
+/** True if a plan that the controller does not have once existed. Plans are numbered without gaps. */
+const isPastHistory = (id: string, latest: string | null): boolean =>
+  latest !== null && /^p[1-9]\d*$/.test(id) && Number(id.slice(1)) < Number(latest.slice(1));
+
+const tooOld = (id: string): Failure =>
+  fail('not_found', `plan ${id} is too old to be undone: it is no longer in the history of plans`);
 
 /** Rejects a draft for which the nodes lack the resources. */
 function withinCapacity(view: DemandView, result: DraftResult, spec?: ReshardSpec): DraftResult {
