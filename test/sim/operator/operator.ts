@@ -5,7 +5,15 @@
 import type { ClusterView, PlanView, Result } from '../../../src/kv/api/index.js';
 import { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import type { ClusterNode } from '../../../src/kv/node/index.js';
-import { hasMajority, isFormed, nodesOf, type ShardMap, SLOT_COUNT, shardName } from '../../../src/shardctrl/index.js';
+import {
+  hasMajority,
+  isFormed,
+  nodesOf,
+  type ShardMap,
+  SLOT_COUNT,
+  shardName,
+  undoneBy,
+} from '../../../src/shardctrl/index.js';
 import { put, SimCluster, unwrap } from '../../support/sim-cluster.js';
 import { check } from '../disaster/ledger.js';
 import { checkNoEmptyShard, checkSameLayout } from '../invariants/controller/plan-outcome.js';
@@ -190,9 +198,14 @@ class Operator {
 
   async #undo(): Promise<void> {
     const plans = (await this.#latestPlan())?.history ?? [];
-    const id = (this.#random.chance(0.8) ? plans[0] : plans[1])?.id ?? 'p1';
+    const id = (this.#random.chance(0.5) || plans.length === 0 ? plans[0] : this.#random.pick(plans))?.id ?? 'p1';
     const request = { id, method: this.#random.pick(['auto', 'copy'] as const), ...this.#limits() };
-    await this.#startPlan('undo', request, (admin) => admin.undoPlan(request, TIMEOUT_MS));
+    const undo = await this.#startPlan('undo', request, (admin) => admin.undoPlan(request, TIMEOUT_MS));
+    if (undo?.state !== 'running' || this.#random.chance(0.5)) return;
+    await this.#wait(this.#random.pick([50, 500, 3_000]));
+    await this.#cancel();
+    if (!(await this.#awaitWork())) return;
+    await this.#startPlan('undo again', request, (admin) => admin.undoPlan(request, TIMEOUT_MS));
   }
 
   async #control(action: 'pause' | 'resume' | 'cancel'): Promise<void> {
@@ -336,9 +349,10 @@ class Operator {
     const leftover = plan.status === 'done' ? null : checkNoEmptyShard(map, plan);
     check(leftover === null, `after ${plan.id}, ${leftover}`);
     if (plan.kind !== 'undo' || plan.status !== 'done') return;
-    const undone = controller.plan(plan.cause!.split(' ').at(-1)!)!;
-    // No plan in between has moved slots, so without a receipt the layout must be as it was when the undo began.
-    const [first] = [...controller.receipts(undone.id, 0, 1), ...controller.receipts(plan.id, 0, 1)];
+    const ids = controller.history().map(({ id }) => id);
+    const since = ids.slice(0, ids.indexOf(undoneBy(plan)!) + 1).reverse();
+    // The slots stayed as they were before the undone plan until that plan or a later one published a batch.
+    const [first] = since.flatMap((id) => controller.receipts(id, 0, 1));
     if (first === undefined) return;
     this.#count('undo checked');
     const difference = checkSameLayout(controller.mapAt(first.epoch - 1)!, map);

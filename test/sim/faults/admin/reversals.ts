@@ -1,4 +1,4 @@
-/** The `reversal` fault: undoes the latest plan, and cancels drains and membership changes, at random moments. */
+/** The `reversal` fault: undoes plans, and cancels drains and membership changes, at random moments. */
 import type { AdminService, Result } from '../../../../src/kv/api/index.js';
 import type { SimRandom } from '../../../../src/kv/chaos/support/random.js';
 import { shardName } from '../../../../src/shardctrl/index.js';
@@ -32,10 +32,12 @@ export function reverseSomething(options: ReversalsOptions): void {
     request(options, `cancel the change of ${id}`, (admin) => admin.cancelMemberChange({ id }, TIMEOUT_MS));
   } else {
     const method = random.pick(['auto', 'copy'] as const);
-    request(options, 'undo the latest plan', async (admin) => {
+    const plansBack = random.pick([0, 0, 1, 2, 5]);
+    request(options, `undo the last ${plansBack + 1} plans`, async (admin) => {
       const latest = await admin.latestPlan({}, TIMEOUT_MS);
       if (!latest.ok) return latest;
-      return admin.undoPlan({ id: latest.value.id, method, max_pause_ms: TIMEOUT_MS, dry_run: false }, TIMEOUT_MS);
+      const { id } = latest.value.history!.slice(0, plansBack + 1).at(-1)!;
+      return admin.undoPlan({ id, method, max_pause_ms: TIMEOUT_MS, dry_run: false }, TIMEOUT_MS);
     });
   }
 }

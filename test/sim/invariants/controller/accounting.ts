@@ -47,8 +47,8 @@ import {
   checkOwners,
   checkReshardOutcome,
   checkReshardStart,
-  checkSameLayout,
   checkSources,
+  checkUndone,
 } from './plan-outcome.js';
 
 export interface ControllerAccountingOptions {
@@ -403,7 +403,7 @@ export class ControllerAccounting {
           null,
         );
       case 'undo_plan':
-        return checkSameLayout(this.#mapsBefore.get(request.plan)!, after);
+        return checkUndone(this.#mapsBefore.get(request.plan)!, after, plan);
     }
   }
 }

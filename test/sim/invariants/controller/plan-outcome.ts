@@ -22,6 +22,7 @@ import {
   equalSlots,
   formatSlots,
   LEVEL_4,
+  LEVEL_5,
   NO_SLOTS,
   type PlanMove,
   type PlanState,
@@ -125,6 +126,19 @@ export function checkSameLayout(expected: ShardMap, found: ShardMap): string | n
       .join(' | '),
   );
   return wanted === actual ? null : `the shards have the slots ${actual} instead of ${wanted}`;
+}
+
+/** Checks that a finished undo has restored the slots and, from level 5 on, the weights and the shards without slots. */
+export function checkUndone(expected: ShardMap, found: ShardMap, plan: PlanState): string | null {
+  // A plan that is cancelled at the last moment counts as done, but removes a new shard that has no slots.
+  if (found.level < LEVEL_5 || plan.reason !== null) return checkSameLayout(expected, found);
+  const [wanted, actual] = [expected, found].map(({ shards }) =>
+    shards
+      .map(({ slots, weight }) => `[${formatSlots(slots)}] of weight ${weight}`)
+      .sort()
+      .join(', '),
+  );
+  return wanted === actual ? null : `the shards are ${actual} instead of ${wanted}`;
 }
 
 /** Checks that a plan that has stopped early leaves none of its new or retiring shards without slots. */
