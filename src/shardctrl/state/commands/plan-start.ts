@@ -2,6 +2,7 @@
 
 import * as z from 'zod';
 import { FIRST_LEVEL, LEVEL_4, LEVEL_5, targetLevel } from '../../model/feature-level.js';
+import { layoutChange } from '../../model/layout-tag.js';
 import { MAX_WEIGHT, MIN_WEIGHT } from '../../model/limits.js';
 import { isNoop, MAX_PAUSE_DEFAULT_MS, type PlanLimits, type PlanState, ZERO_DIGEST } from '../../model/plan.js';
 import { isRestoring } from '../../model/restore.js';
@@ -28,12 +29,25 @@ const planFields = {
   maxRate: z.number().min(1).nullable().default(null),
   fast: z.boolean().optional(),
   maxLatencyMs: z.number().min(1).optional(),
+  /** The `layoutTag` of a preview. No plan starts if the layout has changed since. */
+  ifLayout: field.name.optional(),
   /** The proposer's view of liveness, which is not otherwise in the log. */
   downNodes: nodeIds,
 };
 
+type PlanFields = z.output<z.ZodObject<typeof planFields>>;
+
 /** The feature level that the values of `planFields` need. */
-const planLevel = ({ maxLatencyMs }: PlanLimits): number => (maxLatencyMs === undefined ? FIRST_LEVEL : LEVEL_5);
+const planLevel = ({ maxLatencyMs, ifLayout }: PlanFields): number =>
+  (maxLatencyMs ?? ifLayout) === undefined ? FIRST_LEVEL : LEVEL_5;
+
+/** Comes before all other checks of a command, because an outdated preview explains their failures too. */
+function checkLayout(state: ControllerState, { ifLayout }: PlanFields): ControllerResult | null {
+  if (ifLayout === undefined) return null;
+  const layout = { map: state.requireMap(), shareBy: state.shareBy(), latestPlan: state.latestPlan() };
+  const detail = layoutChange(layout, ifLayout);
+  return detail === null ? null : { kind: 'layout_changed', detail };
+}
 
 const perSlot = z.array(field.count).max(SLOT_COUNT).readonly();
 const statsSchema = z
@@ -64,7 +78,8 @@ export const reshard = defineCommand(
     autoSplit: z.object({ shard: field.shard, cause: field.text }).optional(),
   },
   (state, command, { timestampMs }) => {
-    const outdated = state.runningPlan() === null ? checkStatsCurrent(state, command.figures) : null;
+    const outdated =
+      checkLayout(state, command) ?? (state.runningPlan() === null ? checkStatsCurrent(state, command.figures) : null);
     if (outdated !== null) return outdated;
     const { autoSplit } = command;
     const blocked =
@@ -81,6 +96,8 @@ export const undoPlan = defineCommand(
   'undo_plan',
   { plan: field.name, splitSources: shardIds, ...planFields },
   (state, command, { timestampMs }) => {
+    const outdated = checkLayout(state, command);
+    if (outdated !== null) return outdated;
     const basis = state.undoBasis(command.plan);
     if (basis === null) return { kind: 'unknown_plan', plan: command.plan };
     const obstacle = undoObstacle(basis);
@@ -112,7 +129,7 @@ export const moveSlots = defineCommand(
   { slots: field.slots, to: field.shard, ...planFields },
   (state, command, { timestampMs }) => {
     const draft = (map: ShardMap): DraftResult => draftMove(map, command.slots, command.to, command.downNodes);
-    return startPlan(state, 'move', draft, command, timestampMs);
+    return checkLayout(state, command) ?? startPlan(state, 'move', draft, command, timestampMs);
   },
   { level: planLevel },
 );
@@ -134,7 +151,10 @@ export const balance = defineCommand(
     const { moves, auto, downNodes } = command;
     const blocked = auto ? checkAutoBalance(state, timestampMs) : null;
     if (blocked !== null) return { kind: 'nothing', detail: blocked };
-    return startPlan(state, 'balance', (map) => draftBalance(map, moves, downNodes), command, timestampMs);
+    return (
+      checkLayout(state, command) ??
+      startPlan(state, 'balance', (map) => draftBalance(map, moves, downNodes), command, timestampMs)
+    );
   },
   { level: planLevel },
 );
