@@ -1,7 +1,7 @@
 /** What the console draws and counts while a move is half done. */
 import { expect, it } from 'vitest';
-import type { PlanMoveView } from '../../../src/kv/client/index.js';
-import { clip, movedSlots, segmentsOf } from '../../../src/kv/console/reshard/slot-layout.js';
+import type { PlanMoveView, PlanView } from '../../../src/kv/client/index.js';
+import { clip, movedSlots, segmentsOf, startsFrom } from '../../../src/kv/console/reshard/slot-layout.js';
 
 const owners = [
   { id: 's1', slots: '0-49,60-99' },
@@ -20,4 +20,18 @@ it('marks only the slots that are still to move', () => {
 it('takes progress from the map only until the move ends, since later plans change the map', () => {
   expect(movedSlots(move, owners)).toBe(10);
   expect(movedSlots({ ...move, phase: 'done' }, owners)).toBe(50);
+});
+
+it('recognizes a preview of other shards or slots', () => {
+  const balance = Object.entries({ s1: 90, s2: 10, s3: 0 }).map(([shard, slots_before]) => ({ shard, slots_before }));
+  const plan = { balance, new_shards: [{ id: 's3' }], moves: [{ from: 's1', slots: '60-99' }] } as unknown as PlanView;
+  const fits = (...slots: string[]) =>
+    startsFrom(
+      plan,
+      slots.map((text, i) => ({ id: `s${i + 1}`, slots: text })),
+    );
+  expect(fits('0-49,60-99', '50-59')).toBe(true);
+  expect(fits('0-49,60-99', '50-59', '')).toBe(false);
+  expect(fits('0-48,60-99', '49-59')).toBe(false);
+  expect(fits('0-89', '90-99')).toBe(false);
 });

@@ -1,6 +1,6 @@
 /** How far a plan has come, and what clients have noticed of it. */
 import type { LatencyView, PlanView } from '../../client/index.js';
-import { countText, durationText, plural, sum } from '../lib/format.js';
+import { byteText, countText, durationText, plural, sum } from '../lib/format.js';
 import { useCluster } from '../lib/session.js';
 import { Bar, Time } from '../ui/indicators.js';
 import { Facts } from '../ui/layout.js';
@@ -31,6 +31,9 @@ const timeLeftText = ({ eta_ms_min: minMs, eta_ms_max: maxMs }: PlanView): strin
 const p99Text = ({ requests, p99_ms: p99Ms }: LatencyView): string =>
   requests === 0 ? 'No requests' : `${durationText(p99Ms)} (${plural(requests, 'request')})`;
 
+const latencyLimitText = ({ fast, max_latency_ms: limitMs }: PlanView): string =>
+  fast ? 'None' : limitMs === undefined ? 'As set on the nodes' : `p99 of ${durationText(limitMs)}`;
+
 export function PlanProgress({ plan }: { plan: PlanView }) {
   const { done, total, noun, verb, label } = progressOf(plan, useCluster().cluster.shards);
   if (total === 0) return null;
@@ -47,6 +50,8 @@ export function PlanProgress({ plan }: { plan: PlanView }) {
       <Facts
         facts={{
           'Time left': plan.state === 'running' && !plan.serving && timeLeftText(plan),
+          'Copy limit': plan.max_rate_bytes !== undefined && `${byteText(plan.max_rate_bytes)}/s`,
+          'Latency limit': latencyLimitText(plan),
           'Longest pause': durationText(plan.longest_pause_ms),
           'Client p99 before': latency && p99Text(latency.before),
           'Client p99 during': latency && p99Text(latency.during),

@@ -1,5 +1,5 @@
 /** The resharding page: the slot map, a form for a new plan, and the current and earlier plans. */
-import { useEffect, useState } from 'preact/hooks';
+import { useState } from 'preact/hooks';
 import type { PlanHistory } from '../../client/index.js';
 import { useQuery } from '../lib/query.js';
 import { href, navigate, type Params } from '../lib/route.js';
@@ -10,8 +10,11 @@ import { Empty, Loaded, Notice } from '../ui/states.js';
 import { Table } from '../ui/table.js';
 import { MapHistory } from './map-history.js';
 import { PlanCard } from './plan-card.js';
-import { Planner, type Preview } from './planner.js';
-import { isActive } from './slot-layout.js';
+import type { PlanControlProps } from './plan-controls.js';
+import { Planner } from './planner.js';
+import { type Preview, previewOf } from './preview.js';
+import { isActive, startsFrom } from './slot-layout.js';
+import { UndoPreview, undoRequest } from './undo.js';
 
 export function ReshardPage({ params }: { params: Params }) {
   const { client, admin } = useSession();
@@ -24,10 +27,6 @@ export function ReshardPage({ params }: { params: Params }) {
     { everyMs: 1_000 },
   );
   const active = isActive(latest.data);
-  // A plan that someone else starts makes the preview obsolete.
-  useEffect(() => {
-    if (active) setPreview(null);
-  }, [active]);
   const leaderless = cluster.controller.leader === null;
   const onChanged = () => {
     refresh();
@@ -38,6 +37,10 @@ export function ReshardPage({ params }: { params: Params }) {
     navigate('resharding');
     onChanged();
   };
+  const canStart = !active && !leaderless;
+  const onUndo = canStart ? (id: string) => previewOf(undoRequest(client, id)).then(setPreview) : null;
+  const previewProps = { isBusy: active, onPreview: setPreview, onStarted };
+  const previewed = preview && startsFrom(preview.plan, cluster.shards) ? preview.plan : null;
   return (
     <Page title="Resharding" subtitle="Every key hashes to one of 16,384 slots. A plan moves slots between shards.">
       {leaderless && (
@@ -45,8 +48,13 @@ export function ReshardPage({ params }: { params: Params }) {
           The controller has no leader, so plans cannot start or continue. This is the last known map.
         </Notice>
       )}
-      <MapHistory params={params} moves={(active ? latest.data : preview?.plan)?.moves ?? []} />
-      {admin && !active && !leaderless && <Planner preview={preview} onPreview={setPreview} onStarted={onStarted} />}
+      <MapHistory params={params} moves={(active ? latest.data : previewed)?.moves ?? []} />
+      {admin &&
+        (preview?.plan.undoes ? (
+          <UndoPreview {...previewProps} preview={preview} onDiscard={() => setPreview(null)} />
+        ) : (
+          (canStart || preview) && <Planner {...previewProps} preview={preview} />
+        ))}
       <Loaded query={latest} what="the plans">
         {(plan) =>
           plan === null ? (
@@ -54,9 +62,9 @@ export function ReshardPage({ params }: { params: Params }) {
           ) : (
             <>
               {params.plan && params.plan !== plan.id ? (
-                <EarlierPlan key={params.plan} id={params.plan} />
+                <EarlierPlan key={params.plan} id={params.plan} onUndo={onUndo} />
               ) : (
-                <PlanCard key={plan.id} plan={plan} onChanged={onChanged} />
+                <PlanCard key={plan.id} plan={plan} onChanged={onChanged} onUndo={onUndo} />
               )}
               <History plans={plan.history ?? []} />
             </>
@@ -75,14 +83,14 @@ const NoPlans = () => (
   </div>
 );
 
-function EarlierPlan({ id }: { id: string }) {
+function EarlierPlan({ id, onUndo }: { id: string } & Pick<PlanControlProps, 'onUndo'>) {
   const { client } = useSession();
   const query = useQuery((options) => client.admin.request('GET /v1/admin/reshard/{id}', { id }, options), {
     everyMs: null,
   });
   return (
     <Loaded query={query} what="the plan">
-      {(plan) => <PlanCard plan={plan} onChanged={query.refresh} />}
+      {(plan) => <PlanCard plan={plan} onChanged={query.refresh} onUndo={onUndo} />}
     </Loaded>
   );
 }

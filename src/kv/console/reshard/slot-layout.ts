@@ -1,12 +1,13 @@
 /** Computes what the slot map draws, and how far a plan has come. */
 import {
   countSlots,
+  includesSlots,
   intersectSlots,
   parseSlots,
   type SlotRanges,
   subtractSlots,
 } from '../../../shardctrl/model/slot-ranges.js';
-import type { PlanMoveView } from '../../client/index.js';
+import type { PlanMoveView, PlanView } from '../../client/index.js';
 
 export type Owners = readonly { readonly id: string; readonly slots: string }[];
 
@@ -52,4 +53,16 @@ export function movedSlots(move: PlanMoveView, owners: Owners): number {
   if (move.ending !== undefined) return move.ending.forward.slot_count;
   if (move.phase === 'done') return move.slot_count;
   return countSlots(intersectSlots(rangesOf(move.slots), rangesOf(owners.find(({ id }) => id === move.to)?.slots)));
+}
+
+/** True if the shards and their slots are those that a dry run has assumed. */
+export function startsFrom(plan: Pick<PlanView, 'balance' | 'new_shards' | 'moves'>, owners: Owners): boolean {
+  const slots = new Map(owners.map((owner) => [owner.id, rangesOf(owner.slots)]));
+  const created = new Set(plan.new_shards?.map(({ id }) => id));
+  const assumed = (plan.balance ?? []).filter(({ shard }) => !created.has(shard));
+  return (
+    assumed.length === owners.length &&
+    assumed.every(({ shard, slots_before }) => slots.has(shard) && countSlots(slots.get(shard)!) === slots_before) &&
+    plan.moves.every((move) => includesSlots(slots.get(move.from) ?? [], rangesOf(move.slots)))
+  );
 }

@@ -1,0 +1,111 @@
+/** The result of a dry run, and the button that starts exactly that plan. */
+import { useEffect, useState } from 'preact/hooks';
+import { hasCode } from '../../client/errors.js';
+import type { PlanOptions, PlanView } from '../../client/index.js';
+import { byteText, countText, durationText, sum } from '../lib/format.js';
+import { useAction } from '../lib/hooks.js';
+import { useCluster } from '../lib/session.js';
+import { Button } from '../ui/controls.js';
+import { ConfirmButton } from '../ui/dialog.js';
+import { Facts } from '../ui/layout.js';
+import { ErrorNotice, Notice } from '../ui/states.js';
+import { Outcome, PlanWarnings, ReplicaChanges } from './plan-tables.js';
+import { startsFrom } from './slot-layout.js';
+
+export interface PlanRequest {
+  /** The title of the confirmation, and the text of its button. */
+  readonly question: string;
+  readonly action: string;
+  /** Sends the same request for the dry run and for the start. */
+  send(options: Pick<PlanOptions, 'dryRun' | 'ifLayout'>): Promise<PlanView>;
+}
+
+export interface Preview {
+  readonly request: PlanRequest;
+  readonly plan: PlanView;
+}
+
+export const previewOf = async (request: PlanRequest): Promise<Preview> => ({
+  request,
+  plan: await request.send({ dryRun: true }),
+});
+
+export interface PreviewProps {
+  preview: Preview;
+  /** True while another plan is active. */
+  isBusy: boolean;
+  onPreview(preview: Preview): void;
+  onStarted(): void;
+}
+
+export function PreviewSummary({ preview: { request, plan }, isBusy, onPreview, onStarted }: PreviewProps) {
+  const { shards } = useCluster().cluster;
+  const { run, pending, error } = useAction();
+  // The server rejects the start after any other plan, and after changes that `startsFrom` does not compare.
+  const [outdated, setOutdated] = useState<PlanView>();
+  useEffect(() => void (isBusy && setOutdated(plan)), [isBusy]);
+  if (isBusy || outdated === plan || !startsFrom(plan, shards)) {
+    return (
+      <>
+        <Notice tone="warning">
+          <div class="row spread">
+            <p class="grow">
+              <b>This preview is outdated.</b> {isBusy ? 'Another plan has started.' : 'The cluster has changed.'}
+            </p>
+            <Button disabled={isBusy} aria-busy={pending} onClick={() => run(() => previewOf(request).then(onPreview))}>
+              Preview again
+            </Button>
+          </div>
+        </Notice>
+        <ErrorNotice error={error} />
+      </>
+    );
+  }
+  const { moves, predicted, replica_changes, retired_shards } = plan;
+  if (moves.length === 0 && !replica_changes && !retired_shards?.length) {
+    return <Notice tone="good">The cluster already has this layout.</Notice>;
+  }
+  async function start() {
+    try {
+      await request.send({ ifLayout: plan.layout });
+    } catch (failure) {
+      if (hasCode(failure, 'conflict')) setOutdated(plan);
+      throw failure;
+    }
+    onStarted();
+  }
+  const total = (field: 'slot_count' | 'keys' | 'bytes') => sum(moves.map((move) => move[field]));
+  const facts = {
+    'Slots to move': countText(total('slot_count')),
+    Keys: countText(total('keys')),
+    Data: byteText(total('bytes')),
+    'Data to copy': byteText(sum(moves.map(({ method, bytes }) => (method === 'split' ? 0 : bytes)))),
+    'Estimated time': <span title={predicted?.from}>{durationText(predicted?.time_ms)}</span>,
+    'Possible range': `${durationText(predicted?.time_ms_min)} to ${durationText(predicted?.time_ms_max)}`,
+    'Typical pause': durationText(predicted?.pause_ms),
+  };
+  return (
+    <>
+      <div class="row spread">
+        <Facts facts={facts} />
+        <ConfirmButton
+          key={plan.created}
+          variant="primary"
+          label="Start"
+          title={request.question}
+          action={request.action}
+          whenObsolete="The preview is outdated, so this plan can no longer be started."
+          onConfirm={start}
+        >
+          <p>
+            {facts['Slots to move']} slots will change owner while clients keep reading and writing. You can pause or
+            cancel the plan at any time.
+          </p>
+        </ConfirmButton>
+      </div>
+      <PlanWarnings plan={plan} />
+      <Outcome plan={plan} />
+      <ReplicaChanges plan={plan} />
+    </>
+  );
+}
