@@ -43,6 +43,7 @@ export class ChangeRun implements StallListener {
   readonly #transfers = new Map<NodeId, number>();
   /** Set while a learner does not work, or the target members have no majority. That aborts the change if it lasts. */
   #failing: { readonly sinceMs: number; readonly reason: string } | null = null;
+  #hasFailedLearner = false;
   /** Set while the group's leader does not respond. */
   #stall: string | null = null;
   #pollMs = FIRST_POLL_MS;
@@ -104,7 +105,11 @@ export class ChangeRun implements StallListener {
     // A joint configuration cannot be aborted.
     if (step.kind === 'wait') return true;
     const failure = await this.#findFailure(change, membership);
-    await (failure === null ? this.#takeStep(change, membership, step) : this.#abort(change, failure));
+    // A learner that has caught up and then failed still looks up to date to the leader of an idle group. As a voter, it
+    // would raise the majority, or replace a working member.
+    const promotes = step.kind === 'change' && step.change.steps.some(({ op }) => op === 'add_voter');
+    if (failure !== null) await this.#abort(change, failure);
+    else if (!promotes || !this.#hasFailedLearner) await this.#takeStep(change, membership, step);
     return true;
   }
 
@@ -167,6 +172,7 @@ export class ChangeRun implements StallListener {
     );
     this.#scope.throwIfEnded();
     const failed = learners.filter((_, i) => !working[i]);
+    this.#hasFailedLearner = failed.length > 0;
     // A node with a corrupt replica still sends heartbeats, so only the group's leader notices.
     const unreachable = change.target.filter(({ node, replica }) => !healthy(node) || silent.includes(replica));
     if (failed.length === 0 && 2 * unreachable.length < change.target.length) {
@@ -204,6 +210,7 @@ export class ChangeRun implements StallListener {
     this.#onAbort(failure);
     await this.#scope.propose({ kind: 'give_up_members', change: id, reason });
     this.#failing = null;
+    this.#hasFailedLearner = false;
     this.#monitors.clear();
   }
 }

@@ -17,6 +17,7 @@ import {
 } from '../model/shard-map.js';
 import { countSlots, NO_SLOTS } from '../model/slot-ranges.js';
 import { SlotSizes } from '../model/slot-stats.js';
+import { leastCrowded } from '../planner/failure-domains.js';
 import { drainViewOf, eligibleNodes, replicaCounts } from '../planner/placement.js';
 import { type DraftResult, draftBalance, draftMove, draftReshard, type PlanDraft } from '../planner/plan-draft.js';
 import type { ReshardSpec } from '../planner/reshard-spec.js';
@@ -24,9 +25,8 @@ import { initialShard } from '../planner/split-planner.js';
 import { draftUndo, undoObstacle } from '../planner/undo-planner.js';
 import { type ControllerCommand, controllerCommandSchema } from '../state/commands/registry.js';
 import type { ControllerStateMachine } from '../state/controller-state-machine.js';
+import { desiredSize } from './growth.js';
 import { type Capacity, Headroom } from './headroom.js';
-import { desiredSize } from './member-repair.js';
-import { leastCrowded } from './spreading.js';
 
 export interface DemandView {
   readonly map: ShardMap;

@@ -19,8 +19,9 @@ import {
   rebuildsOf,
   type ShardMap,
 } from '../model/shard-map.js';
+import { desiredSize } from './growth.js';
 import type { CorruptReplica, MemberDriverOptions } from './member-context.js';
-import { desiredSize, placeReplica, type RepairView } from './member-repair.js';
+import { placeReplica, type RepairView } from './member-repair.js';
 import type { SpaceBackoff } from './space-backoff.js';
 import { checkSurvivors } from './surviving-majority.js';
 

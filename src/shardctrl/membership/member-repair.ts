@@ -9,7 +9,6 @@ import { drainCause, type MemberProposal } from '../model/member-change.js';
 import {
   activeNodes,
   CONTROLLER_GROUP,
-  controllerSize,
   type GroupMembers,
   groupsOf,
   hasAnyReplica,
@@ -20,9 +19,11 @@ import {
   nodesOf,
   type ShardMap,
 } from '../model/shard-map.js';
+import { crowding, entriesOf, leastCrowded, toleranceOn, tolerates } from '../planner/failure-domains.js';
 import { eligibleNodes, replicaCounts } from '../planner/placement.js';
+import { desiredSize, nextGrowth } from './growth.js';
 import { type MoveLimits, NO_LIMITS } from './move-limits.js';
-import { canTake, crowding, DOMAIN_LABELS, leastCrowded, nextSpreadMove, type PlacementView } from './spreading.js';
+import { canTake, nextSpreadMove, type PlacementView } from './spreading.js';
 
 /** A node that has been down for this long is not just restarting. */
 const LOST_AFTER_MS = 60_000;
@@ -112,18 +113,13 @@ export function memoizeByNode<T>(lookup: (node: NodeId) => T): (node: NodeId) =>
 export const drainedNodes = (map: ShardMap): readonly NodeId[] =>
   map.draining.filter((node) => !hasAnyReplica(map, node));
 
-/** The number of members that a group should have if `nodes` can host it. */
-export function desiredSize(map: ShardMap, group: GroupId, { replicas }: GroupMembers, nodes: readonly NodeEntry[]) {
-  if (group !== CONTROLLER_GROUP) return Math.min(replicas, nodes.length);
-  // In three zones of which two have a single node, five members would have their majority in the third. Three members
-  // survive the loss of any zone, and as many failed nodes as shards of three replicas do.
-  const prefersThree = DOMAIN_LABELS.some((label) => {
-    const domains = nodes.map(({ labels }) => labels[label]);
-    const singles = domains.filter((domain) => domains.indexOf(domain) === domains.lastIndexOf(domain));
-    return !domains.includes(undefined) && new Set(domains).size === 3 && singles.length >= 2;
-  });
-  const hasLargeShards = map.shards.some((shard) => shard.replicas > REPLICAS_DEFAULT);
-  return prefersThree && !hasLargeShards ? REPLICAS_DEFAULT : controllerSize(nodes.length);
+/** The nodes that can take a replica of the group, and their load. Among equally good nodes, one that can start now wins. */
+function destinations(view: PlacementView & Pick<RepairView, 'limits'>, group: GroupId, members: GroupMembers) {
+  const { map, limits = NO_LIMITS } = view;
+  const candidates = eligibleNodes(map, members).filter(({ id }) => canTake(view, id, group));
+  const load = new Map(replicaCounts(map));
+  for (const { id } of candidates) if (!limits.mayReceive(id)) load.set(id, load.get(id)! + 0.5);
+  return { candidates, load };
 }
 
 /** The best node for a new replica that replaces the one on `without`, if given. Null if no node is available. */
@@ -133,13 +129,15 @@ export function placeReplica(
   members: GroupMembers,
   without: NodeId | null,
 ): NodeId | null {
-  const { map, limits = NO_LIMITS } = view;
-  const stay = map.nodes.filter((node) => node.id !== without && hasReplicaOn(members, node.id));
-  const candidates = eligibleNodes(map, members).filter(({ id }) => canTake(view, id, group));
-  const load = new Map(replicaCounts(map));
-  // Among equally good nodes, prefer one that can start now.
-  for (const { id } of candidates) if (!limits.mayReceive(id)) load.set(id, load.get(id)! + 0.5);
+  const stay = view.map.nodes.filter((node) => node.id !== without && hasReplicaOn(members, node.id));
+  const { candidates, load } = destinations(view, group, members);
   return leastCrowded(candidates, stay, load)?.id ?? null;
+}
+
+/** The nodes that the group can add now on its way to `size` members. Null if no node can take a replica at all. */
+export function growthOf(view: RepairView, group: GroupId, members: GroupMembers, size: number): NodeId[] | null {
+  const { candidates, load } = destinations(view, group, members);
+  return candidates.length === 0 ? null : nextGrowth(view.map, group, members, size, candidates, load);
 }
 
 function* drainSteps(view: RepairView): Generator<MemberProposal> {
@@ -151,7 +149,7 @@ function* drainSteps(view: RepairView): Generator<MemberProposal> {
       const cause = drainCause(node);
       const rest = nodesOf(members).filter((other) => other !== node);
       if (rest.length >= desiredSize(map, group, members, activeNodes(map))) {
-        if (hasMajority(rest, healthy)) yield { group, add: [], remove: [node], cause };
+        if (hasMajority(rest, healthy)) yield { group, add: [], remove: removals(view, group, members, node), cause };
         continue;
       }
       // Use an excluded node rather than block the drain forever.
@@ -160,7 +158,7 @@ function* drainSteps(view: RepairView): Generator<MemberProposal> {
       if (to !== null) yield { group, add: [to], remove: [node], cause };
       // The controller can regain its fifth member later: four tolerate as many failures as three.
       else if (group === CONTROLLER_GROUP && rest.length >= REPLICAS_DEFAULT && hasMajority(rest, healthy))
-        yield { group, add: [], remove: [node], cause };
+        yield { group, add: [], remove: removals(view, group, members, node), cause };
     }
   }
 }
@@ -180,27 +178,36 @@ function* resizes(view: RepairView): Generator<MemberProposal> {
     const sizeOn = (nodes: readonly NodeEntry[]): number => desiredSize(map, group, members, nodes);
     const size = Math.max(Math.min(REPLICAS_DEFAULT, sizeOn(hosts)), sizeOn(expected));
     if (members.members.length < Math.min(size, sizeOn(available))) {
-      const to = placeReplica(view, group, members, null);
-      if (to !== null)
-        yield {
-          group,
-          add: [to],
-          remove: [],
-          cause: `adding replica ${members.members.length + 1} of ${size} on ${to}`,
-        };
+      const add = growthOf(view, group, members, size) ?? [];
+      const numbers = add.map((_, i) => members.members.length + i + 1).join(' and ');
+      const cause = `adding ${add.length === 1 ? 'replica' : 'replicas'} ${numbers} of ${size} on ${add.join(' and ')}`;
+      if (add.length > 0) yield { group, add, remove: [], cause };
     }
     if (group === CONTROLLER_GROUP && members.members.length > size) {
       const down = nodesOf(members).filter((node) => !healthy(node));
-      const leaves = down.find(isGone) ?? down[0] ?? mostCrowded(map, members);
+      const leaves = down.find(isGone) ?? down[0] ?? mostCrowded(map, nodesOf(members));
       const rest = nodesOf(members).filter((node) => node !== leaves);
-      if (hasMajority(rest, healthy)) yield { group, add: [], remove: [leaves], cause: `shrinking to ${size} members` };
+      const cause = `shrinking to ${size} members`;
+      if (hasMajority(rest, healthy)) yield { group, add: [], remove: removals(view, group, members, leaves), cause };
     }
   }
 }
 
+/**
+ * The members that leave together with `node`. Four members on three hosts would not survive the host that has two, so the
+ * controller then goes from five to three in one change.
+ */
+function removals({ map, healthy }: RepairView, group: GroupId, members: GroupMembers, node: NodeId): NodeId[] {
+  const rest = nodesOf(members).filter((other) => other !== node);
+  if (group !== CONTROLLER_GROUP || rest.length !== 4 || !rest.every(healthy)) return [node];
+  const second = rest.find((other) => map.draining.includes(other)) ?? mostCrowded(map, rest);
+  const three = entriesOf(map, rest).filter(({ id }) => id !== second);
+  return tolerates(entriesOf(map, rest), toleranceOn(three)) ? [node] : [node, second];
+}
+
 /** The member whose removal leaves the best spread. Ties go to the last one, so the preferred leader stays. */
-function mostCrowded(map: ShardMap, members: GroupMembers): NodeId {
-  const nodes = nodesOf(members).map((node) => map.nodes.find(({ id }) => id === node)!);
+function mostCrowded(map: ShardMap, members: readonly NodeId[]): NodeId {
+  const nodes = entriesOf(map, members);
   const ratings = nodes.map((node, i) => crowding(node, nodes.toSpliced(i, 1)));
   return nodes[ratings.lastIndexOf(Math.max(...ratings))]!.id;
 }

@@ -3,11 +3,22 @@
 import type { EventSink, GroupId, NodeId } from '../../raft/index.js';
 import type { Obstacle } from '../leader-scope.js';
 import { isMoved, type PlanState, pendingResizes, shardsAwaitingSplit } from '../model/plan.js';
-import { groupName, groupOf, groupsOf, hasMajority, hasReplicaOn, isMember, nodesOf } from '../model/shard-map.js';
+import {
+  CONTROLLER_GROUP,
+  groupName,
+  groupOf,
+  groupsOf,
+  hasMajority,
+  hasReplicaOn,
+  isMember,
+  nodesOf,
+} from '../model/shard-map.js';
 import { addMissingReplicas, shortageWithout } from './demand.js';
 import { type Capacity, Headroom } from './headroom.js';
+import { growthOf } from './member-repair.js';
 import { NO_LIMITS } from './move-limits.js';
 import { lostReplicas, type RebuildView } from './rebuild.js';
+import { resizeTarget } from './resizing.js';
 import { colocationMoves, nextSpreadMove } from './spreading.js';
 
 /** Each check of a node's loss places all of its replicas, so the nodes of a large cluster take turns. */
@@ -49,6 +60,17 @@ function whyUnchangeable(view: RebuildView, groups: readonly GroupId[]): string 
   );
 }
 
+/** Says so if one of the shards lacks replicas only because those on the available nodes would make it less safe. */
+function whyUnsafe(view: RebuildView, shards: readonly GroupId[], plan: PlanState | null): string | null {
+  const isUnsafe = (shard: GroupId): boolean => {
+    const resize = pendingResizes(plan).find((each) => each.shard === shard);
+    if (resize !== undefined) return resizeTarget(view, plan!, resize) === 'unsafe';
+    const entry = groupOf(view.map, shard)!;
+    return shard !== CONTROLLER_GROUP && growthOf(view, shard, entry, entry.replicas)?.length === 0;
+  };
+  return shards.some(isUnsafe) ? 'replicas on the available nodes would lower the fault tolerance' : null;
+}
+
 /** Assumes that the member driver has started every change that it can. */
 function* findObstacles(view: RebuildView, capacity: Capacity, plan: PlanState | null) {
   const { map, busy, healthy } = view;
@@ -81,7 +103,12 @@ function* findObstacles(view: RebuildView, capacity: Capacity, plan: PlanState |
   const isPlanned = plan?.status === 'running' && short.some(([group]) => planned.has(group));
   const tooFew = isPlanned && map.nodes.some(({ id }) => !healthy(id)) ? 'too few nodes are healthy' : null;
   const adding = `adding replicas to ${names(short)}${isPlanned ? ` for plan ${plan.id}` : ''}`;
-  yield { task: adding, reason: shortageOf(short) ?? tooFew };
+  const unsafe = whyUnsafe(
+    view,
+    short.map(([group]) => group),
+    plan,
+  );
+  yield { task: adding, reason: shortageOf(short) ?? unsafe ?? tooFew };
   if (plan?.status === 'running' && plan.ending === null) {
     const awaitingSplit = shardsAwaitingSplit(plan);
     const due = [...planned.keys()].filter((shard) => !awaitingSplit.has(shard));

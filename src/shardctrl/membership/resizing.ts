@@ -2,31 +2,51 @@
 
 import type { NodeId } from '../../raft/index.js';
 import type { MemberProposal } from '../model/member-change.js';
-import { type PlanState, pendingResizes, shardsAwaitingSplit } from '../model/plan.js';
+import { type PlanState, pendingResizes, type ShardResize, shardsAwaitingSplit } from '../model/plan.js';
 import { groupOf, hasMajority, isMember, nodesOf } from '../model/shard-map.js';
+import { entriesOf, lowestOf, toleranceOn, tolerates } from '../planner/failure-domains.js';
 import { eligibleNodes } from '../planner/placement.js';
 import { resizedMembers } from '../planner/resize-planner.js';
+import { toleranceToKeep } from './growth.js';
 import { firstAllowed, type NextChange, type RepairView } from './member-repair.js';
 import { canTake } from './spreading.js';
 
 export const nextPlannedResize = (view: RepairView, plan: PlanState | null): NextChange =>
   plan?.status === 'running' && plan.ending === null ? firstAllowed(view, plannedResizes(view, plan)) : null;
 
-/** Uses the planned members while all of them are available. Skips shards that cannot change at the moment. */
+/**
+ * The planned members while all of them are available, and otherwise the best substitutes. Returns 'unsafe' if those would
+ * tolerate fewer failures than both the present members and the planned ones, and null if there are too few nodes.
+ */
+export function resizeTarget(
+  view: RepairView,
+  plan: PlanState,
+  { shard, after }: ShardResize,
+): readonly NodeId[] | 'unsafe' | null {
+  const { map, healthy } = view;
+  const group = groupOf(map, shard)!;
+  const excluded = [...plan.excludedNodes, ...map.nodes.flatMap(({ id }) => (canTake(view, id, shard) ? [] : id))];
+  const mayJoin = (node: NodeId) => !excluded.includes(node) && eligibleNodes(map, group).some(({ id }) => id === node);
+  if (after.every((node) => healthy(node) && (isMember(group, node) || mayJoin(node)))) return after;
+  const replicas = after.length;
+  const target = resizedMembers(map, group, { replicas, isUp: healthy, excluded });
+  if (target === null || replicas <= group.members.length) return target;
+  const planned = toleranceOn(entriesOf(map, after), replicas);
+  const keep = lowestOf([planned, toleranceToKeep(map, group, replicas, plan.excludedNodes)]);
+  return tolerates(entriesOf(map, target), keep) ? target : 'unsafe';
+}
+
+/** Skips shards that cannot change at the moment. */
 function* plannedResizes(view: RepairView, plan: PlanState): Generator<MemberProposal> {
   const { map, busy, healthy } = view;
   const waiting = shardsAwaitingSplit(plan);
-  for (const { shard, after } of pendingResizes(plan)) {
+  for (const resize of pendingResizes(plan)) {
+    const { shard } = resize;
     const group = groupOf(map, shard)!;
     if (busy.has(shard) || waiting.has(shard) || !hasMajority(nodesOf(group), healthy)) continue;
-    const excluded = [...plan.excludedNodes, ...map.nodes.flatMap(({ id }) => (canTake(view, id, shard) ? [] : id))];
-    const mayJoin = (node: NodeId) =>
-      !excluded.includes(node) && eligibleNodes(map, group).some(({ id }) => id === node);
-    const replicas = after.length;
-    const target = after.every((node) => healthy(node) && (isMember(group, node) || mayJoin(node)))
-      ? after
-      : resizedMembers(map, group, { replicas, isUp: healthy, excluded });
-    if (target === null) continue;
+    const target = resizeTarget(view, plan, resize);
+    if (target === null || target === 'unsafe') continue;
+    const replicas = target.length;
     const isNew = plan.newShards.some(({ id }) => id === shard);
     yield {
       group: shard,

@@ -15,12 +15,19 @@ import {
   type ShardEntry,
   type ShardMap,
 } from '../model/shard-map.js';
-import { colocation, eligibleNodes, replicaCounts } from '../planner/placement.js';
+import {
+  crowding,
+  DOMAIN_LABELS,
+  type GroupTolerance,
+  highestOf,
+  leastCrowded,
+  lowestOf,
+  toleranceOn,
+  tolerates,
+} from '../planner/failure-domains.js';
+import { eligibleNodes, replicaCounts, toleranceOfGroup } from '../planner/placement.js';
 import type { Headroom } from './headroom.js';
 import type { MoveLimits } from './move-limits.js';
-
-/** The labels that name failure domains. */
-export const DOMAIN_LABELS = ['host', 'zone'] as const;
 
 /** The inputs for choosing the node of a replica. */
 export interface PlacementView {
@@ -46,27 +53,14 @@ const isMovable = ({ healthy, stuck }: PlacementView, group: GroupId, { members 
   !stuck?.has(group) && members.every(({ node }) => healthy(node));
 
 /**
- * Rates a node for a group whose other members are on `others`. Lower is better. Worst is a node whose host, or else
- * whose zone, the majority would depend on. After that, the members that share its host count, then those in its zone.
+ * The tolerance that spreading must keep for a group on `members`. The controller may give up a tolerance that no shard
+ * has, for example a second failed host in return for a first failed zone.
  */
-export function crowding(node: NodeEntry, others: readonly NodeEntry[]): number {
-  const [host, zone] = colocation(node, others);
-  const minority = Math.max(1, Math.floor(others.length / 2));
-  const digits = [Number(host >= minority), Number(zone >= minority), host, zone];
-  return digits.reduce((rating, digit) => rating * (MAX_REPLICAS + 1) + digit);
-}
-
-/** The candidate with the least `crowding`, and then the fewest replicas. Null if all are among `others`. */
-export function leastCrowded(
-  candidates: readonly NodeEntry[],
-  others: readonly NodeEntry[],
-  load: ReadonlyMap<NodeId, number>,
-): NodeEntry | null {
-  const rated = candidates.flatMap((node) =>
-    others.includes(node) ? [] : { node, rating: crowding(node, others), load: load.get(node.id)! },
-  );
-  rated.sort((a, b) => a.rating - b.rating || a.load - b.load || compareNodeIds(a.node.id, b.node.id));
-  return rated[0]?.node ?? null;
+export function toleranceToSpreadWith(map: ShardMap, group: GroupId, members: readonly NodeEntry[]): GroupTolerance {
+  const present = toleranceOn(members);
+  if (group !== CONTROLLER_GROUP || present.host < 2) return present;
+  const ofShards = map.shards.map((shard) => toleranceOfGroup(map, shard));
+  return lowestOf([present, highestOf([{ node: 1, host: 1, zone: 1 }, ...ofShards])]);
 }
 
 /** A change of preferred leader that evens out leadership among the healthy nodes, or null. */
@@ -114,7 +108,7 @@ export function nextSpreadMove(view: PlacementView, limits: MoveLimits): MemberP
 /**
  * Moves the replicas that share a host or zone with another although a better node exists, for example after nodes
  * joined. This outranks even counts, so the only node of a zone may get a replica of every shard. Each such move reduces
- * crowding and count balancing never increases it, so spreading terminates.
+ * crowding and count balancing never increases it, so spreading terminates. No move lowers the fault tolerance.
  */
 export function* colocationMoves(view: PlacementView): Generator<MemberProposal> {
   const { map } = view;
@@ -132,7 +126,7 @@ export function* colocationMoves(view: PlacementView): Generator<MemberProposal>
     let hosts = members.members.flatMap(({ node }) => byId.get(node) ?? []);
     for (let isFirst = true; ; isFirst = false) {
       hosts.sort((a, b) => rank(b) - rank(a));
-      const move = isolatingMove(hosts, candidates, load, group === CONTROLLER_GROUP);
+      const move = isolatingMove(map, group, hosts, candidates, load);
       if (move === null) break;
       const { from, to } = move;
       const cause = `${to.id} gives better host and zone isolation than ${from.id}`;
@@ -146,10 +140,11 @@ export function* colocationMoves(view: PlacementView): Generator<MemberProposal>
 
 /** Moves the first of `hosts` for which a candidate gives better isolation. Null if there is none. */
 function isolatingMove(
+  map: ShardMap,
+  group: GroupId,
   hosts: readonly NodeEntry[],
   candidates: () => readonly NodeEntry[],
   load: ReadonlyMap<NodeId, number>,
-  ignoresLoad: boolean,
 ): { readonly from: NodeEntry; readonly to: NodeEntry } | null {
   for (const from of hosts) {
     const others = hosts.filter((node) => node !== from);
@@ -159,9 +154,13 @@ function isolatingMove(
     // their labels one by one. That is no reason to give it more than its share.
     const isLabelled = ({ labels }: NodeEntry): boolean =>
       DOMAIN_LABELS.every((label) => label in labels || !(label in from.labels));
-    const mayGrow = (to: NodeEntry): boolean => ignoresLoad || isLabelled(to) || load.get(to.id)! <= load.get(from.id)!;
-    const to = leastCrowded(candidates().filter(mayGrow), others, load);
-    if (to !== null && crowding(to, others) < before) return { from, to };
+    const mayGrow = (to: NodeEntry): boolean =>
+      group === CONTROLLER_GROUP || isLabelled(to) || load.get(to.id)! <= load.get(from.id)!;
+    const better = candidates().filter((to) => mayGrow(to) && crowding(to, others) < before);
+    if (better.length === 0) continue;
+    const keep = toleranceToSpreadWith(map, group, hosts);
+    const to = leastCrowded(better, others, load, { size: hosts.length, keep })!;
+    if (tolerates([...others, to], keep)) return { from, to };
   }
   return null;
 }
@@ -190,6 +189,7 @@ function* balancingMoves(view: PlacementView, limits: MoveLimits): Generator<Mem
         if (hasReplicaOn(shard, to.id) || shard.avoids.includes(to.id) || !isMovable(view, shard.id, shard)) continue;
         const others = shard.members.flatMap(({ node }) => (node !== from.id && byId.get(node)) || []);
         if (crowding(to, others) > crowding(from, others)) continue;
+        if (!tolerates([...others, to], toleranceOn([...others, from]))) continue;
         if (!canTake(view, to.id, shard.id) || headroom?.lacks(to.id, shard.id, margin)) continue;
         [toMax, fromMin] = [load.get(to.id)!, load.get(from.id)!];
         yield {

@@ -1,8 +1,19 @@
 /** Computes how many nodes, hosts and zones can fail before some group loses its majority. */
 
 import type { GroupId, NodeId } from '../../raft/index.js';
-import { activeNodes, groupsOf, hasMajority, isFormed, nodesOf, type ShardMap } from '../model/shard-map.js';
-import { domainOf } from '../planner/placement.js';
+import { activeNodes, groupName, groupsOf, hasMajority, isFormed, nodesOf, type ShardMap } from '../model/shard-map.js';
+import {
+  chooseMembers,
+  DOMAINS,
+  domainOf,
+  entriesOf,
+  type GroupTolerance,
+  toleranceOn,
+  tolerates,
+} from '../planner/failure-domains.js';
+import { toleranceBeforePlan, toleranceOfGroup } from '../planner/placement.js';
+import type { PlanDraft } from '../planner/plan-draft.js';
+import { toleranceToSpreadWith } from './spreading.js';
 
 /** True if two different nodes have a direct link that works in both directions. */
 export type Linked = (a: NodeId, b: NodeId) => boolean;
@@ -58,7 +69,10 @@ export function toleranceOf(map: ShardMap, { counts, linked }: Connectivity): To
   return { nodes: tolerated((node) => node), hosts: ofLabel('host'), zones: ofLabel('zone') };
 }
 
-/** The groups whose majority depends on one host or zone, although the usable nodes allow a placement where it does not. */
+/**
+ * The groups whose majority depends on one host or zone, although the usable nodes allow a placement where it does not,
+ * and which costs no other tolerance.
+ */
 export function poorlySpread(map: ShardMap, label: 'host' | 'zone', isUsable: (node: NodeId) => boolean) {
   const domains = new Map(map.nodes.map((node) => [node.id, domainOf(node, label)]));
   const countByDomain = (nodes: readonly NodeId[]): [domain: string, count: number][] => {
@@ -70,8 +84,47 @@ export function poorlySpread(map: ShardMap, label: 'host' | 'zone', isUsable: (n
     const minority = Math.floor((entry.members.length - 1) / 2);
     const [domain] = countByDomain(nodesOf(entry)).find(([, count]) => count > minority) ?? [];
     if (domain === undefined || !isFormed(entry)) return [];
-    const usable = activeNodes(map).flatMap(({ id }) => (isUsable(id) && !entry.avoids.includes(id) ? id : []));
-    const placeable = countByDomain(usable).reduce((sum, [, count]) => sum + Math.min(count, minority), 0);
-    return placeable >= entry.members.length ? { group, domain } : [];
+    const usable = activeNodes(map).filter(({ id }) => isUsable(id) && !entry.avoids.includes(id));
+    const placeable = countByDomain(usable.map(({ id }) => id)).reduce(
+      (sum, [, count]) => sum + Math.min(count, minority),
+      0,
+    );
+    if (placeable < entry.members.length) return [];
+    const keep = { ...toleranceToSpreadWith(map, group, entriesOf(map, nodesOf(entry))), [label]: 1 };
+    const best = chooseMembers([usable], new Map(), { size: entry.members.length, keep })!;
+    return tolerates(best, keep) ? { group, domain } : [];
+  });
+}
+
+const MAX_NAMED_SHARDS = 5;
+
+/** Says which shards will tolerate fewer failures after the plan than their keys do now. */
+export function toleranceWarnings(map: ShardMap, draft: Pick<PlanDraft, 'newShards' | 'resizes'>): string[] {
+  const existing = new Map(map.shards.map((shard) => [shard.id, shard]));
+  const beforePlan = toleranceBeforePlan(map);
+  const changes: (readonly [shard: GroupId, before: GroupTolerance, after: readonly NodeId[]])[] = [
+    ...draft.resizes.flatMap(({ shard, after }) => {
+      const entry = existing.get(shard);
+      return entry === undefined ? [] : [[shard, toleranceOfGroup(map, entry), after] as const];
+    }),
+    ...draft.newShards.map(
+      (shard) => [shard.id, beforePlan(existing.get(shard.splitFrom ?? -1)), nodesOf(shard)] as const,
+    ),
+  ];
+  const inUse = DOMAINS.filter((domain) => domain === 'node' || map.nodes.some(({ labels }) => domain in labels));
+  const shardsByLoss = new Map<string, GroupId[]>();
+  for (const [shard, before, nodes] of changes) {
+    const after = toleranceOn(entriesOf(map, nodes));
+    const losses = inUse
+      .filter((domain) => after[domain] < before[domain])
+      .map((domain) => `${after[domain]} ${domain}${after[domain] === 1 ? '' : 's'} instead of ${before[domain]}`);
+    if (losses.length === 0) continue;
+    const loss = `${losses.join(', and of ')}, with ${nodes.length} replicas`;
+    shardsByLoss.set(loss, [...(shardsByLoss.get(loss) ?? []), shard]);
+  }
+  return [...shardsByLoss].map(([loss, shards]) => {
+    const more = shards.length > MAX_NAMED_SHARDS ? ` and ${shards.length - MAX_NAMED_SHARDS} more` : '';
+    const names = shards.slice(0, MAX_NAMED_SHARDS).map(groupName).join(', ') + more;
+    return `this plan lowers the fault tolerance: ${names} will tolerate the failure of ${loss}`;
   });
 }

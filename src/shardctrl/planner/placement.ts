@@ -1,11 +1,12 @@
 /**
- * Chooses the nodes that host replicas. In order of priority, it prefers nodes that are up, that share no
- * `labels.host` and no `labels.zone` with the shard's other replicas, and that have few replicas. Preferred leaders are
- * spread evenly too.
+ * Chooses the nodes that host replicas. In order of priority, it prefers nodes that are up, that keep the shard's fault
+ * tolerance, that share no `labels.host` and no `labels.zone` with its other replicas, and that have few replicas.
+ * Preferred leaders are spread evenly too.
  */
 
 import type { GroupId, NodeId } from '../../raft/index.js';
 import type { DrainView } from '../model/drain-check.js';
+import { LEVEL_5 } from '../model/feature-level.js';
 import { MAX_REPLICAS, MIN_REPLICAS, REPLICAS_DEFAULT } from '../model/limits.js';
 import type { MemberChange } from '../model/member-change.js';
 import {
@@ -23,12 +24,26 @@ import {
   type ShardMember,
   shardName,
 } from '../model/shard-map.js';
+import {
+  chooseMembers,
+  colocation,
+  domainOf,
+  entriesOf,
+  type GroupTolerance,
+  leastCrowded,
+  lowestOf,
+  NO_TOLERANCE,
+  toleranceOn,
+  tolerates,
+} from './failure-domains.js';
 
 export type Placement =
   | { readonly ok: true; readonly shards: readonly PlacedShard[]; readonly warnings: readonly string[] }
   | { readonly ok: false; readonly missing: string };
 
 interface PlacementRequest {
+  /** The cluster's feature level. */
+  readonly level: number;
   readonly nodes: readonly NodeEntry[];
   /** Existing shards, whose replicas count as node load. */
   readonly existing: readonly Pick<ShardEntry, 'members'>[];
@@ -41,6 +56,8 @@ interface PlacementRequest {
   readonly down?: readonly NodeId[];
   /** The source of each new shard that is split off. Its nodes win ties, since they already have the data. */
   readonly sources?: ReadonlyMap<GroupId, ShardEntry>;
+  /** The tolerance that a new shard should not fall below, given its source if it is split off. */
+  readonly toleranceFor?: (source: ShardEntry | undefined) => GroupTolerance;
 }
 
 export function placeShards(request: PlacementRequest): Placement {
@@ -59,7 +76,7 @@ export function placeShards(request: PlacementRequest): Placement {
     const source = request.sources?.get(id);
     const biased = new Map(load);
     for (const { node } of source?.members ?? []) add(biased, node, -0.5);
-    const hosts = chooseNodes(nodes, replicas, biased, down);
+    const hosts = chooseNodes(request, source, replicas, biased);
     for (const node of hosts) add(load, node.id, 1);
     return { id, hosts, source };
   });
@@ -106,35 +123,29 @@ function checkQuorum({ nodes, newShards }: PlacementRequest, replicas: number, d
   );
 }
 
-/** An unlabelled node is its own host and zone. */
-export const domainOf = ({ id, labels }: NodeEntry, label: 'host' | 'zone'): string => labels[label] ?? `node ${id}`;
 const hostOf = (node: NodeEntry): string => domainOf(node, 'host');
-const zoneOf = (node: NodeEntry): string => domainOf(node, 'zone');
 
 function chooseNodes(
-  nodes: readonly NodeEntry[],
-  count: number,
+  { level, nodes, down = [], toleranceFor }: PlacementRequest,
+  source: ShardEntry | undefined,
+  size: number,
   load: ReadonlyMap<NodeId, number>,
-  down: readonly NodeId[],
 ): NodeEntry[] {
   const up = nodes.filter((node) => !down.includes(node.id));
-  const chosen: NodeEntry[] = [];
-  while (chosen.length < count) {
-    const next = bestNode(up, chosen, load) ?? bestNode(nodes, chosen, load);
-    if (next === null) throw new Error(`invariant: cannot choose ${count} of ${nodes.length} nodes`);
-    chosen.push(next);
-  }
-  return chosen;
+  const keep = toleranceFor?.(source) ?? NO_TOLERANCE;
+  const chosen = chooseMembers([up, nodes], load, { size, keep }, nodeChoiceAt(level));
+  if (chosen === null) throw new Error(`invariant: cannot choose ${size} of ${nodes.length} nodes`);
+  if (level < LEVEL_5 || source === undefined || tolerates(chosen, keep)) return chosen;
+  // If one host label occurs in several zones, the choice can be worse than the nodes where the shard starts.
+  const initial = entriesOf({ nodes: up }, nodesOf(source));
+  return initial.length === size && tolerates(initial, keep) ? initial : chosen;
 }
 
-/** Counts the `others` that share the node's host, and those that share its zone. */
-export const colocation = (node: NodeEntry, others: readonly NodeEntry[]): readonly [host: number, zone: number] => [
-  others.filter((other) => hostOf(other) === hostOf(node)).length,
-  others.filter((other) => zoneOf(other) === zoneOf(node)).length,
-];
+/** How a plan chooses the next member of a shard. The state machine runs this, so it depends on the feature level. */
+export const nodeChoiceAt = (level: number): typeof leastCrowded => (level >= LEVEL_5 ? leastCrowded : leastColocated);
 
-/** The best node for a replica in addition to those on `chosen`, or null if none is left. */
-export function bestNode(
+/** Prefers a host of its own even if that puts the majority into one zone. Null if no node is left. */
+function leastColocated(
   nodes: readonly NodeEntry[],
   chosen: readonly NodeEntry[],
   load: ReadonlyMap<NodeId, number>,
@@ -232,6 +243,20 @@ export function replicaCounts(map: ShardMap): ReadonlyMap<NodeId, number> {
   }
   replicaCountCache.set(map, load);
   return load;
+}
+
+/** The tolerance of a group while all of its members work. */
+export const toleranceOfGroup = (map: ShardMap, group: Pick<GroupMembers, 'members'>): GroupTolerance =>
+  toleranceOn(entriesOf(map, nodesOf(group)));
+
+/** Returns what the keys of a new shard tolerate before the plan: as much as its source, or else as the weakest shard. */
+export function toleranceBeforePlan(map: ShardMap): (source: ShardEntry | undefined) => GroupTolerance {
+  let weakest: GroupTolerance | undefined;
+  return (source) => {
+    if (source !== undefined) return toleranceOfGroup(map, source);
+    weakest ??= lowestOf(map.shards.map((shard) => toleranceOfGroup(map, shard)));
+    return weakest;
+  };
 }
 
 /** Nodes that may receive a replica of the group, regardless of their health. */

@@ -17,7 +17,7 @@ import {
 } from '../model/slot-ranges.js';
 import { type ShareBy, SlotSizes, type SlotStatsSnapshot } from '../model/slot-stats.js';
 import { planByCount } from './count-planner.js';
-import { type Placement, placeShards } from './placement.js';
+import { type Placement, placeShards, toleranceBeforePlan } from './placement.js';
 import { balanceOf } from './plan-balance.js';
 import { findParticipants, type Participants, type ReshardSpec, withSpecDefaults } from './reshard-spec.js';
 import { quorumWarnings, sizeWarnings, specWarnings } from './reshard-warnings.js';
@@ -122,6 +122,7 @@ export function placeNew(
   );
   const replicas = spec.replicas ?? Math.max(...sizes);
   const placed = placeShards({
+    level: map.level,
     nodes,
     existing: map.shards,
     newShards: created,
@@ -129,6 +130,7 @@ export function placeNew(
     desiredReplicas,
     down,
     sources,
+    toleranceFor: toleranceBeforePlan(map),
   });
   if (excludeNodes.length === 0) return placed;
   return placed.ok

@@ -2,16 +2,9 @@
 
 import type { NodeId } from '../../raft/index.js';
 import type { ShardResize } from '../model/plan.js';
-import {
-  type GroupMembers,
-  isMember,
-  type NodeEntry,
-  nodesOf,
-  type ShardEntry,
-  type ShardMap,
-  shardName,
-} from '../model/shard-map.js';
-import { bestNode, eligibleNodes, replicaCounts } from './placement.js';
+import { type GroupMembers, isMember, nodesOf, type ShardEntry, type ShardMap, shardName } from '../model/shard-map.js';
+import { chooseMembers, toleranceOn } from './failure-domains.js';
+import { eligibleNodes, nodeChoiceAt, replicaCounts } from './placement.js';
 
 interface ResizeRequest {
   readonly replicas: number;
@@ -37,15 +30,9 @@ export function resizedMembers(
   const healthy = members.filter(({ id }) => isUp(id) && !map.draining.includes(id));
   const leader = healthy.filter(({ id }) => id === group.members[0]?.node);
   const others = eligibleNodes(map, group).filter(({ id }) => isUp(id) && !excluded.includes(id));
-  const chosen: NodeEntry[] = [];
-  for (const candidates of [leader, healthy, members.filter(({ id }) => isUp(id)), members, others]) {
-    while (chosen.length < replicas) {
-      const next = bestNode(candidates, chosen, load);
-      if (next === null) break;
-      chosen.push(next);
-    }
-  }
-  return chosen.length < replicas ? null : chosen.map(({ id }) => id);
+  const candidates = [leader, healthy, members.filter(({ id }) => isUp(id)), members, others];
+  const goal = { size: replicas, keep: toleranceOn(members) };
+  return chooseMembers(candidates, load, goal, nodeChoiceAt(map.level))?.map(({ id }) => id) ?? null;
 }
 
 /** Plans each shard with the load that the earlier ones leave. `missing` says why it is impossible. */

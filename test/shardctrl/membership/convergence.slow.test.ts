@@ -113,11 +113,11 @@ class RandomRun {
     for (const shard of shards) this.#checkShard(shard);
     // Five members survive the loss of a host or zone only if none has more than two of them.
     const onlyThreeSurvive = ['host', 'zone'].some((label) => {
-      const domains = nodes.map(({ labels }) => labels[label]);
+      const domains = nodes.map(({ id, labels }) => labels[label] ?? id);
       const usable = domains.filter((domain, i) => domains.slice(0, i).filter((other) => other === domain).length < 2);
-      return !domains.includes(undefined) && new Set(domains).size >= 3 && usable.length < 5;
+      return new Set(domains).size >= 3 && usable.length < 5;
     });
-    const keepsThree = onlyThreeSurvive && shards.every(({ replicas }) => replicas <= 3);
+    const keepsThree = onlyThreeSurvive && shards.every(({ replicas }) => replicas < 5);
     const due = nodes.length >= 5 && !keepsThree ? 5 : Math.min(3, nodes.length);
     if (controller.members.length !== due) this.#fail(`the controller has ${controller.members.length} members`);
   }

@@ -111,7 +111,7 @@ describe('nextRepair', () => {
 
   it('gives the controller five members only with five nodes', () => {
     const five = [...FOUR, 'n5'];
-    expect(repair(mapOf(five, [], { controller: THREE }))).toMatchObject({ group: 0, add: ['n4'], remove: [] });
+    expect(repair(mapOf(five, [], { controller: THREE }))).toMatchObject({ group: 0, add: ['n4', 'n5'], remove: [] });
     expect(repair(mapOf(FOUR, [], { controller: FOUR }))).toMatchObject({ group: 0, add: [], remove: ['n4'] });
   });
 

@@ -2,7 +2,7 @@
 
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { compareNodeIds, type NodeEntry, type PlacedShard } from '../../../src/shardctrl/index.js';
+import { compareNodeIds, NEWEST_LEVEL, type NodeEntry, type PlacedShard } from '../../../src/shardctrl/index.js';
 import { placeShards } from '../../../src/shardctrl/planner/placement.js';
 import { nodeOf, nodesOf } from '../support/memory-controller.js';
 
@@ -13,7 +13,7 @@ function place(
   existing: readonly PlacedShard[] = [],
 ) {
   const newShards = Array.from({ length: shards }, (_, i) => existing.length + i + 1);
-  return placeShards({ nodes, existing, newShards, replicas });
+  return placeShards({ level: NEWEST_LEVEL, nodes, existing, newShards, replicas });
 }
 
 function placed(
@@ -131,7 +131,7 @@ describe('placeShards', () => {
     const nodes = ['x', 'x', 'x', 'y', 'z'].map((zone, i) => nodeOf(`n${i + 1}`, { zone }));
     const existing = placed(nodes.slice(0, 3), 2, 3).shards;
     const make = (down: string[], replicas: number) => {
-      const result = placeShards({ nodes, existing, newShards: [3, 4], replicas, down });
+      const result = placeShards({ level: NEWEST_LEVEL, nodes, existing, newShards: [3, 4], replicas, down });
       if (!result.ok) throw new Error(result.missing);
       return result;
     };
@@ -148,7 +148,7 @@ describe('placeShards', () => {
 
   it('rejects a shard that would start without a quorum', () => {
     const missing = (replicas: number, down: string[], newShards = [1]) => {
-      const result = placeShards({ nodes: nodesOf(5), existing: [], newShards, replicas, down });
+      const result = placeShards({ level: NEWEST_LEVEL, nodes: nodesOf(5), existing: [], newShards, replicas, down });
       return result.ok ? 'nothing' : result.missing;
     };
     expect(missing(3, ['n1', 'n2', 'n5'])).toBe('nothing');

@@ -104,6 +104,8 @@ export class MemberWorld {
   readonly limits = new Map<NodeId, { readonly bytes: number; readonly replicas: number }>();
   /** Called when a node has created a replica, which takes its full size at once. */
   onReplica: (node: NodeId, group: GroupId) => void = () => {};
+  /** Called with every new configuration of a group, including joint ones. */
+  onConf: (group: GroupId, conf: ConfState) => void = () => {};
   readonly #settings: Partial<DriverSettings>;
   readonly #downSinceMs = new Map<NodeId, number>();
   readonly #replicas = new Map<NodeId, Map<GroupId, FakeReplica>>();
@@ -346,6 +348,7 @@ export class MemberWorld {
     this.#record(`group ${group.id} is [${text(voters)}] [${text(outgoing)}] [${text(learners)}]`);
     for (const id of after) if (group.left.has(id)) this.#fail(`replica ${id} of group ${group.id} was re-added`);
     if (!this.#hasQuorum(group)) this.#fail(`group ${group.id} has lost its majority`);
+    this.onConf(group.id, group.conf);
   }
 
   // Drivers

@@ -39,6 +39,7 @@ import { RejectionIsFinal } from '../invariants/idempotency/rejection-is-final.j
 import { ConfChangeProgress } from '../invariants/membership/conf-change-progress.js';
 import { DowntimeBound } from '../invariants/membership/downtime-bound.js';
 import { FreshReplicaIds } from '../invariants/membership/fresh-replica-ids.js';
+import { GrowthKeepsTolerance } from '../invariants/membership/growth-keeps-tolerance.js';
 import { MoveLimits } from '../invariants/membership/move-limits.js';
 import { NoReplicaResurrection } from '../invariants/membership/no-replica-resurrection.js';
 import { OneChangeAtATime } from '../invariants/membership/one-change-at-a-time.js';
@@ -243,6 +244,7 @@ export class Invariants {
       new ForwardedOutcome(failed),
       new ReplyRoute(failed),
       new MoveLimits(failed),
+      new GrowthKeepsTolerance(failed),
       new NoReplicaResurrection(() => newestMap(this.#options.nodes), failed),
       new DowntimeBound(() => this.#options.scheduler.nowMs, failed),
       this.#ttls,

@@ -58,7 +58,7 @@ export const init = defineCommand(
       return { kind: 'plan_impossible', missing: `a cluster has 1 to ${MAX_SHARDS} shards, requested ${shards}` };
     }
     const ids = Array.from({ length: shards }, (_, i) => i + 1);
-    const placed = placeShards({ nodes, existing: [], newShards: ids, replicas });
+    const placed = placeShards({ level, nodes, existing: [], newShards: ids, replicas });
     if (!placed.ok) return { kind: 'plan_impossible', missing: placed.missing };
     const slots = evenSlots(ids);
     const map: ShardMap = {

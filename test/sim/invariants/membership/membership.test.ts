@@ -7,6 +7,7 @@ import type { ReplicaView } from '../invariant.js';
 import { check, view } from '../stubs.js';
 import { ConfChangeProgress } from './conf-change-progress.js';
 import { DowntimeBound } from './downtime-bound.js';
+import { checkGrowth } from './growth-keeps-tolerance.js';
 import { checkMoveLimits } from './move-limits.js';
 import { OutdatedReplicas } from './outdated-replicas.js';
 import { checkPeerIncarnation } from './peer-incarnation.js';
@@ -229,4 +230,12 @@ describe('checkPeerIncarnation', () => {
     expect(checkPeerIncarnation(known, 'n3', { kind: 'up', incarnation: 'second' })).toBeNull();
     expect(checkPeerIncarnation(known, 'n2', { kind: 'up', incarnation: 'second' })).toContain('expected first');
   });
+});
+
+it('reports a fourth member on one of three hosts', () => {
+  const labels = { n1: { host: 'a' }, n2: { host: 'b' }, n3: { host: 'c' }, n4: { host: 'a' }, n5: { host: 'b' } };
+  const map = mapOf(Object.keys(labels), [], { labels, controller: ['n1', 'n2', 'n3'] });
+  const adding = (...add: string[]) => checkGrowth(map, { group: 0, add, remove: [], cause: 'growing' });
+  expect(adding('n4')).toBe('controller goes from the hosts a,b,c to a,b,c,a: growing');
+  expect(adding('n4', 'n5')).toBeNull();
 });

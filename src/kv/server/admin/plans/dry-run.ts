@@ -21,6 +21,7 @@ import {
   shardName,
   shortageOfPlan,
   THROUGHPUT_DEFAULT,
+  toleranceWarnings,
   undoObstacle,
 } from '../../../../shardctrl/index.js';
 import type { PlanView, UndoRequest } from '../../../api/index.js';
@@ -220,5 +221,6 @@ async function withForecast(
   const timeoutMs = Math.min(OPTIONAL_DATA_MS, Math.max(1, deadline.remainingMs));
   const throughput = (await controller.pace(timeoutMs)) ?? THROUGHPUT_DEFAULT;
   const forecast = forecastDraft(result.draft, { map, sizes, throughput, limits, throttle });
-  return ok(draftView(result.draft, { map, sizes, throughput, limits, forecast, nowMs: clusterClock.unixMs() }));
+  const draft = { ...result.draft, warnings: [...result.draft.warnings, ...toleranceWarnings(map, result.draft)] };
+  return ok(draftView(draft, { map, sizes, throughput, limits, forecast, nowMs: clusterClock.unixMs() }));
 }
