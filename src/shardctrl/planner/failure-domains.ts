@@ -43,7 +43,7 @@ export function toleranceOn(members: readonly NodeEntry[], size = members.length
 }
 
 /** The kinds of domain of which `tolerance` has fewer than `required`. */
-export const shortfalls = (tolerance: GroupTolerance, required: GroupTolerance): Domain[] =>
+const shortfalls = (tolerance: GroupTolerance, required: GroupTolerance): Domain[] =>
   DOMAINS.filter((domain) => tolerance[domain] < required[domain]);
 
 /** True if a group on `members` has at least the required tolerance of every kind. */

@@ -1,31 +1,21 @@
-/** The features of level 4, which must stay off beside nodes of release 0.5.0, and work after finalizing. */
+/** The features of level 4, which must work while nodes of the previous release run beside this build's. */
 import { expect } from 'vitest';
 import { codeOf, rawRequest } from '../../../src/kv/chaos/support/raw-http.js';
 import type { QuorateClient } from '../../../src/kv/client/index.js';
-import { type LocalCluster, type LocalNode, until } from '../support/local-cluster.js';
+import type { LocalCluster } from '../support/local-cluster.js';
+import { outputOf } from '../support/test-cluster.js';
+import { connectTo, type Mixed, moveSlots, slotsOfShards, whenDone } from './plans.js';
 import { http, WAIT_MS } from './traffic.js';
 
 const LOCK = 'held-across-upgrade';
 const TAG = '{tag}/';
 
 /** What the previous release has created for the features of level 4 to act on. */
-export interface Prepared {
-  /** A finished plan, which has left the shards uneven. */
-  readonly plan: string;
-  readonly slotsBeforePlan: readonly string[];
-  readonly lease: string;
+interface Prepared {
   readonly lockToken: bigint;
   /** A cursor of a watch of `TAG`, from before the first write. */
   readonly cursor: string;
 }
-
-const connectTo = (cluster: LocalCluster, { http }: LocalNode): QuorateClient =>
-  cluster.connect({ endpoints: [http], direct: false, timeoutMs: WAIT_MS });
-
-const slotsOfShards = async ({ admin }: QuorateClient) => (await admin.map()).shards.map(({ slots }) => slots);
-
-const whenDone = ({ admin }: QuorateClient, plan: string) =>
-  until(`plan ${plan}`, WAIT_MS, async () => (await admin.planStatus(plan))?.state === 'done');
 
 async function startWatch(client: QuorateClient): Promise<string> {
   const watch = client.watch({ prefix: TAG });
@@ -46,52 +36,43 @@ async function expectResumed(client: QuorateClient, cursor: string): Promise<voi
 export async function prepareLevel4(cluster: LocalCluster): Promise<Prepared> {
   const node = cluster.nodes[0]!;
   const client = connectTo(cluster, node);
-  const slotsBeforePlan = await slotsOfShards(client);
-  const plan = (await client.admin.move({ slots: '0-99', to: 's2' })).id!;
-  await whenDone(client, plan);
   const lease = (await client.grantLease({ ttl: '1h' })).id;
   const { token } = await http(node.http, `POST /v1/locks/${LOCK}?lease=${lease}`);
-  return { plan, slotsBeforePlan, lease, lockToken: BigInt(String(token)), cursor: await startWatch(client) };
+  return { lockToken: BigInt(String(token)), cursor: await startWatch(client) };
 }
 
-/** `upgraded` runs this build, and `old` the previous release, whose replicas would stop at a log entry of level 4. */
-export async function expectLevel4Off(
+/** Each version acts on a plan and a cursor that the other one has made. */
+export async function useLevel4Features(
   cluster: LocalCluster,
-  { plan, lease }: Prepared,
-  { upgraded, old }: Record<'upgraded' | 'old', LocalNode>,
+  prepared: Prepared,
+  { upgraded, old }: Mixed,
 ): Promise<void> {
-  const client = connectTo(cluster, upgraded);
-  const refusal = { status: 409, code: 'upgrade_required' };
-  await expect(client.admin.undoPlan(plan)).rejects.toMatchObject(refusal);
-  await expect(client.admin.cancelDrain(old.id)).rejects.toMatchObject(refusal);
-  await expect(client.admin.reshard({ replicas: 3 })).rejects.toMatchObject(refusal);
-  await expectResumed(connectTo(cluster, old), await startWatch(client));
+  for (const [node, other] of [
+    [upgraded, old],
+    [old, upgraded],
+  ] as const) {
+    const [client, otherClient] = [connectTo(cluster, node), connectTo(cluster, other)];
+    const write = await rawRequest(node.http, `/v1/kv/${LOCK}`, { method: 'PUT', body: 'overwritten' });
+    expect([write.status, codeOf(write)]).toEqual([409, 'lock_held']);
+    expect(await client.inspectLock(LOCK)).toMatchObject({ token: prepared.lockToken });
 
-  // The replicas of both versions must apply this write. The procedure's verification compares them.
-  const broken = `broken-through-${upgraded.id}`;
-  await http(upgraded.http, `POST /v1/locks/${broken}?lease=${lease}`);
-  await client.put(broken, 'overwritten');
-}
-
-/** Call this after finalizing. */
-export async function useLevel4Features(cluster: LocalCluster, prepared: Prepared): Promise<void> {
-  const node = cluster.nodes[0]!;
-  const client = connectTo(cluster, node);
-  const write = await rawRequest(node.http, `/v1/kv/${LOCK}`, { method: 'PUT', body: 'overwritten' });
-  expect([write.status, codeOf(write)]).toEqual([409, 'lock_held']);
-  expect(await client.inspectLock(LOCK)).toMatchObject({ token: prepared.lockToken });
-
-  const cursors = [prepared.cursor, await startWatch(client)];
-  expect(await client.admin.reshard({ replicas: 3 })).toMatchObject({ state: 'done', moves: [] });
-  await whenDone(client, (await client.admin.undoPlan(prepared.plan)).id!);
-  await expect.poll(() => slotsOfShards(client), { timeout: WAIT_MS }).toEqual(prepared.slotsBeforePlan);
-  for (const cursor of cursors) await expectResumed(client, cursor);
+    const cursors = [prepared.cursor, await startWatch(otherClient)];
+    const { plan, slotsBefore } = await moveSlots(otherClient, '100-119');
+    expect(await client.admin.reshard({ replicas: 3 })).toMatchObject({ state: 'done', moves: [] });
+    await whenDone(client, (await client.admin.undoPlan(plan)).id!);
+    await expect.poll(() => slotsOfShards(client), { timeout: WAIT_MS }).toEqual(slotsBefore);
+    for (const cursor of cursors) await expectResumed(client, cursor);
+  }
 }
 
 /** Adds a node, because none of three can be drained. Its `http.unready_delay_ms` keeps the drain from finishing at once. */
 export async function cancelDrainOfNewNode(cluster: LocalCluster, id: string): Promise<void> {
   const { admin } = cluster.connect({ timeoutMs: WAIT_MS });
-  await cluster.whenReady(await cluster.join(id));
+  const node = await cluster.join(id);
+  await cluster.whenReady(node);
   expect(await admin.removeNode(id)).toHaveProperty('draining', true);
   expect(await admin.cancelDrain(id)).not.toHaveProperty('draining');
+  await outputOf(cluster, ['nodes', 'drain', id, '--permanent']);
+  await cluster.kill(node, 'SIGTERM');
+  cluster.forget(node);
 }

@@ -11,8 +11,8 @@ export interface Release {
 }
 
 export const RELEASES = {
-  '0.4.0': { commit: 'cb7d215862df3ee9fdf85ec3f0ff3bf522ce2829', level: 2 },
   '0.5.0': { commit: 'c2f5254e9ccc02b8061fec52ecc3ce366f1bede1', level: 3 },
+  '0.6.0': { commit: '32463c99c28c1c08cec73bef591392e77df80c53', level: 4 },
 } satisfies Record<string, Release>;
 
 const ROOT = join(import.meta.dirname, '../../..');

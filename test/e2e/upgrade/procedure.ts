@@ -15,7 +15,8 @@ import {
   useSetsAndLocks,
   useSettings,
 } from './level-2-features.js';
-import { cancelDrainOfNewNode, expectLevel4Off, prepareLevel4, useLevel4Features } from './level-4-features.js';
+import { cancelDrainOfNewNode, prepareLevel4, useLevel4Features } from './level-4-features.js';
+import { expectLevel5Off, prepareLevel5, useLevel5Features } from './level-5-features.js';
 import { buildRelease, hasHistory, NEEDS_HISTORY, type Release } from './previous-release.js';
 import { http, Traffic, WAIT_MS } from './traffic.js';
 
@@ -97,21 +98,25 @@ export async function upgradeFrom(release: Release, { skip }: Pick<TestContext, 
   const { cluster, client, traffic, whenHealthy, start, restart, observeMixed } = await startRelease(release);
   const [n1, n2, n3] = cluster.nodes as [LocalNode, LocalNode, LocalNode];
   const prepared = await prepareLevel4(cluster);
+  const firstPlan = await prepareLevel5(cluster);
 
   // n2 does not lead the controller after a restart, so the version of the other two nodes does.
   await restart(n2, 'new');
   expect(await observeMixed()).toBe('old');
-  await expectLevel4Off(cluster, prepared, { upgraded: n2, old: n1 });
+  await useLevel4Features(cluster, prepared, { upgraded: n2, old: n1 });
+  await expectLevel5Off(cluster, { upgraded: n2, old: n1 }, '120-139');
   await restart(n1, 'new');
   await restart(n3, 'new');
 
   // The rollback opens a data directory that this build has written to, as a leader and as a follower.
   await restart(n2, 'old');
   expect(await observeMixed()).toBe('new');
-  await expectLevel4Off(cluster, prepared, { upgraded: n1, old: n2 });
+  await useLevel4Features(cluster, prepared, { upgraded: n1, old: n2 });
+  const latestPlan = await expectLevel5Off(cluster, { upgraded: n1, old: n2 }, '140-159');
   expect(await runOn(cluster, ['upgrade', 'finalize'])).toMatchObject(failure('n2'));
   await outputOf(cluster, ['verify', '--watch']);
   await useLevel2Features(cluster);
+  await cancelDrainOfNewNode(cluster, 'n5');
   await restart(n2, 'new');
 
   await whenHealthy();
@@ -120,7 +125,7 @@ export async function upgradeFrom(release: Release, { skip }: Pick<TestContext, 
   await traffic.progress();
   expect(await countShared(cluster, 'commits')).toBeGreaterThan(0);
   await useSetsAndLocks(cluster, n1);
-  await useLevel4Features(cluster, prepared);
+  await useLevel5Features(cluster, firstPlan, latestPlan);
   // The backup continues its target.
   await useRestorePoints(cluster, 'stored/98');
   await traffic.progress();
@@ -133,7 +138,6 @@ export async function upgradeFrom(release: Release, { skip }: Pick<TestContext, 
   expect((await http(n1.http, 'GET /v1/kv?count_only=true'))['count']).toBeGreaterThan(STORED.size);
   await outputOf(cluster, ['verify', '--watch']);
   await whenHealthy();
-  await cancelDrainOfNewNode(cluster, 'n5');
   // A replica that cannot read the other version's files is rebuilt, which would hide the failure.
   for (const node of cluster.nodes) expect(cluster.logOf(node).match(/.*"level":[56]0,.*/g)).toBeNull();
 

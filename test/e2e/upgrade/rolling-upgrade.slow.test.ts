@@ -3,6 +3,6 @@ import { it } from 'vitest';
 import { RELEASES } from './previous-release.js';
 import { TIMEOUT_MS, upgradeFrom } from './procedure.js';
 
-it('upgrades from 0.5.0 without a failed request or a lost write', { timeout: TIMEOUT_MS }, ({ skip }) =>
-  upgradeFrom(RELEASES['0.5.0'], { skip }),
+it('upgrades from 0.6.0 without a failed request or a lost write', { timeout: TIMEOUT_MS }, ({ skip }) =>
+  upgradeFrom(RELEASES['0.6.0'], { skip }),
 );

@@ -8,13 +8,13 @@ import { buildRelease, hasHistory, NEEDS_HISTORY, RELEASES } from './previous-re
 import { TIMEOUT_MS } from './procedure.js';
 import { WAIT_MS } from './traffic.js';
 
-const ADVICE = 'first upgrade every node to 0.5.0, or stop all nodes';
+const ADVICE = 'first upgrade every node to 0.6.0, or stop all nodes';
 
-it('tells the nodes of 0.4.0 what to do, and upgrades once all have stopped', { timeout: TIMEOUT_MS }, async ({
+it('tells the nodes of 0.5.0 what to do, and upgrades once all have stopped', { timeout: TIMEOUT_MS }, async ({
   skip,
 }) => {
-  skip(!hasHistory(RELEASES['0.4.0']), NEEDS_HISTORY);
-  const old = await buildRelease(RELEASES['0.4.0']);
+  skip(!hasHistory(RELEASES['0.5.0']), NEEDS_HISTORY);
+  const old = await buildRelease(RELEASES['0.5.0']);
   let build = old;
   const cluster = await clusterForTest({ launch: () => build });
   const client = cluster.connect({ timeoutMs: WAIT_MS });
