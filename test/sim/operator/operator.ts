@@ -82,7 +82,7 @@ class Operator {
   /** Any command can come at any time, but those that concern the work in flight are more likely. */
   #steps(): (() => Promise<unknown>)[] {
     const controller = this.#cluster.leaderOf(0) === null ? null : this.#cluster.controller();
-    const forPlan = [this.#pause, this.#resume, this.#cancel];
+    const forPlan = [this.#pause, this.#resume, this.#cancel, this.#speed];
     const newPlans = [this.#reshard, this.#move, this.#changeReplicas, this.#undo];
     const forNodes = [this.#add, this.#drain, this.#cancelDrain, this.#changeMembers, this.#cancelMemberChange];
     const interruptions = [this.#kill, this.#kill, this.#awaitWork, this.#awaitWork, this.#awaitWork];
@@ -211,6 +211,21 @@ class Operator {
   async #control(action: 'pause' | 'resume' | 'cancel'): Promise<void> {
     const id = (await this.#latestPlan())?.id ?? 'p1';
     await this.#command(action, id, (admin) => admin[`${action}Plan`]({ id }, TIMEOUT_MS));
+  }
+
+  async #speed(): Promise<void> {
+    const id = (await this.#latestPlan())?.id ?? 'p1';
+    const request = {
+      id,
+      max_latency_ms: this.#random.pick([5, 500]),
+      max_rate_bytes: this.#random.pick([2_048, null]),
+    };
+    const plan = await this.#command('speed', JSON.stringify(request), (admin) =>
+      admin.setPlanSpeed(request, TIMEOUT_MS),
+    );
+    if (plan === null) return;
+    check(plan.max_latency_ms === request.max_latency_ms, 'a plan ignores its new latency limit');
+    check((plan.max_rate_bytes ?? null) === request.max_rate_bytes, 'a plan ignores its new copy limit');
   }
 
   #pause = () => this.#control('pause');

@@ -1,7 +1,7 @@
 /**
  * The `plan_options` fault: reshards with random options (by bytes or keys, weights, exclusions, rate limits, pause
  * budgets), and dry runs of the same. Dry runs use a distinctive pause budget, so the accounting invariant notices if
- * one is executed.
+ * one is executed. Some previews are started later with `if_layout`, twice, as by a client that has lost a response.
  */
 
 import type { PlanView, ReshardRequest } from '../../../../src/kv/api/index.js';
@@ -43,6 +43,8 @@ const RATES = [20_000, 100_000] as const;
 export class RandomReshards {
   readonly #options: RandomReshardsOptions;
   readonly #random: SimRandom;
+  /** For each previewed layout, the plan that moved slots from it. */
+  readonly #startedFrom = new Map<string, string>();
   #active = true;
 
   constructor(options: RandomReshardsOptions) {
@@ -102,6 +104,26 @@ export class RandomReshards {
     this.#request(request, (view) => {
       const violation = checkDryRun(request, view);
       if (violation !== null) this.#options.failed(`a dry run of ${JSON.stringify(request)}: ${violation}`);
+      if (!this.#random.chance(0.5)) return;
+      for (const maxDelayMs of [500, 4_000])
+        this.#options.scheduler.after(this.#random.between(0, maxDelayMs), () => this.#startPreviewed(spec, view));
+    });
+  }
+
+  #startPreviewed(spec: ReshardRequest, preview: PlanView): void {
+    if (!this.#active) return;
+    const layout = preview.layout!;
+    const { trace, failed } = this.#options;
+    const slotsBefore = ({ balance = [] }: PlanView): string =>
+      balance.map(({ shard, slots_before }) => `${shard}=${slots_before}`).join();
+    this.#request({ ...spec, if_layout: layout }, (plan) => {
+      trace.add('nemesis', `plan ${plan.id} starts as previewed`);
+      if (slotsBefore(plan) !== slotsBefore(preview))
+        failed(`plan ${plan.id} started from ${slotsBefore(plan)}, but its preview from ${slotsBefore(preview)}`);
+      if (plan.moves.length === 0) return;
+      if (this.#startedFrom.has(layout))
+        failed(`plans ${this.#startedFrom.get(layout)} and ${plan.id} both started from the layout ${layout}`);
+      this.#startedFrom.set(layout, plan.id);
     });
   }
 
