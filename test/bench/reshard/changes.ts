@@ -26,14 +26,19 @@ export async function reshard(
   options: { readonly fast?: boolean } = {},
 ): Promise<{ id: string; tookMs: number }> {
   const { client } = subject;
-  const predictedMs = (await client.admin.reshard({ shards, ...options, dryRun: true })).predicted?.time_ms;
+  const { predicted } = await client.admin.reshard({ shards, ...options, dryRun: true });
   const elapsedMs = stopwatch();
   const { id } = await client.admin.reshard({ shards, ...options });
   await whenPlan(subject, id, ({ state }) => state === 'done');
   const tookMs = elapsedMs();
-  const forecast = predictedMs ? [`predicted ${seconds(predictedMs)} (${times(predictedMs / tookMs)})`] : [];
+  const range = `${seconds(predicted?.time_ms_min ?? 0)} to ${seconds(predicted?.time_ms_max ?? 0)}`;
+  const forecast = predicted?.time_ms ? [`predicted ${seconds(predicted.time_ms)} (${range})`] : [];
   print(`plan for ${shards} ${shards === 1 ? 'shard' : 'shards'} done`, seconds(tookMs), ...forecast);
   return { id, tookMs };
+}
+
+export async function movedKeys({ client }: Subject, id: string): Promise<number> {
+  return (await client.admin.planReceipts(id)).reduce((sum, { keys }) => sum + keys, 0);
 }
 
 /** Does not wait for retired shards, whose files are deleted whole once their watch history has expired. */

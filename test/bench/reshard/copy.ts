@@ -1,20 +1,15 @@
-/** Measures how fast rows move: a merge and a cleanup beside clients, and a merge and a restore without them. */
+/** Measures how fast rows move: a fast merge and a restore, without clients. */
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { LocalCluster } from '../../e2e/support/local-cluster.js';
 import { measureCli } from '../../e2e/support/measured-cli.js';
 import { buildIn, withCluster } from '../support/cluster.js';
-import { type Load, withLoad } from '../support/http-load.js';
-import { figure, print, printLoad, seconds, stopwatch, times } from '../support/output.js';
-import { counting, cpuTimeMs, eventLoopMs, pidOf, whenIdle } from '../support/process-usage.js';
-import { fill, scheduled, uniformLoad } from '../support/workload.js';
-import { cleanUp, reshard, type Subject } from './changes.js';
+import { figure, print, seconds, times } from '../support/output.js';
+import { counting, cpuTimeMs, pidOf, whenIdle } from '../support/process-usage.js';
+import { fill } from '../support/workload.js';
+import { movedKeys, reshard, type Subject } from './changes.js';
 
 export interface CopySetup {
   readonly keys: number;
-  /** Requests per second. */
-  readonly rate: number;
-  readonly restMs: number;
   /** A built checkout. Default: this one. */
   readonly checkout?: string | undefined;
 }
@@ -22,41 +17,6 @@ export interface CopySetup {
 type Figures = Record<string, number>;
 
 const pidsOf = ({ nodes }: LocalCluster): number[] => nodes.map(pidOf);
-
-async function movedKeys({ client }: Subject, id: string): Promise<number> {
-  return (await client.admin.planReceipts(id)).reduce((sum, { keys }) => sum + keys, 0);
-}
-
-/** Merges two shards and splits the result again. The event loops' CPU time at rest is not counted. */
-async function besideClients(subject: Subject, load: Load, restMs: number): Promise<Figures> {
-  const pids = pidsOf(subject.cluster);
-  // The throttle learns the latency at rest meanwhile.
-  await sleep(restMs / 2);
-  const restCpuMs = counting(pids, eventLoopMs);
-  printLoad('clients at rest', await load.measure(sleep(restMs)));
-  const restShare = restCpuMs() / restMs;
-
-  const cpuMs = counting(pids, eventLoopMs);
-  const merging = reshard(subject, 1);
-  const duringMerge = await load.measure(merging);
-  const { id, tookMs } = await merging;
-  const extraCpuMs = cpuMs() - restShare * tookMs;
-  const keys = await movedKeys(subject, id);
-  printLoad('clients during the merge', duringMerge);
-
-  await sleep(restMs / 2);
-  const split = await reshard(subject, 2);
-  const cleanupMs = stopwatch();
-  const duringCleanup = await load.measure(cleanUp(subject, split.id));
-  printLoad('clients during the cleanup', duringCleanup);
-  return {
-    'merge, keys/s': (1_000 * keys) / tookMs,
-    'merge, p99 in ms': duringMerge.p99Ms,
-    'merge, event loop µs per key': (1_000 * extraCpuMs) / keys,
-    'cleanup, seconds': cleanupMs() / 1_000,
-    'cleanup, p99 in ms': duringCleanup.p99Ms,
-  };
-}
 
 async function fastMerge(subject: Subject): Promise<Figures> {
   const pids = pidsOf(subject.cluster);
@@ -80,15 +40,12 @@ async function restore({ cluster }: Subject, { keys, checkout }: CopySetup): Pro
 }
 
 function measureBuild(setup: CopySetup): Promise<Figures> {
-  const { keys, rate, restMs, checkout } = setup;
-  console.log(`\nCopy: ${checkout ?? 'this build'}, ${figure(keys)} keys, ${rate} requests/s`);
+  const { keys, checkout } = setup;
+  console.log(`\nCopy: ${checkout ?? 'this build'}, ${figure(keys)} keys`);
   return withCluster({ shards: 2, ...(checkout && buildIn(checkout)) }, async (cluster, client) => {
     const subject = { cluster, client };
     await fill(cluster, keys);
-    await whenIdle(pidsOf(cluster), 60_000);
-    const requests = scheduled(uniformLoad(cluster, keys), rate);
-    const figures = await withLoad(requests, (load) => besideClients(subject, load, restMs));
-    Object.assign(figures, await fastMerge(subject), await restore(subject, setup));
+    const figures = { ...(await fastMerge(subject)), ...(await restore(subject, setup)) };
     for (const [name, value] of Object.entries(figures)) print(name, figure(value));
     return figures;
   });

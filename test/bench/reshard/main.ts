@@ -17,13 +17,13 @@ import { addNodes, reshard, type Subject } from './changes.js';
 import { chart } from './chart.js';
 import { measureCopy } from './copy.js';
 import { comparePauses } from './pauses.js';
+import { measureSpeed, SPEED_CASES } from './speed.js';
 import { recordTimeline } from './timeline.js';
 
 /** The file names of the charts, by the part that draws each. */
 const CHARTS = { timeline: 'resharding', saturated: 'resharding-saturated' } as const;
 const SATURATED_SHARE = 1 / 3;
 const PAUSES_SHARE = 0.1;
-const COPY_RATE = 200;
 
 const flags = readFlags(
   {
@@ -34,18 +34,20 @@ const flags = readFlags(
       '--parts saturated': 'the same at a third of the peak load; updates the second chart',
       '--parts tenth': '2 → 4 shards with all keys against a tenth of them',
       '--parts nodes --baseline DIR': '3 → 6 nodes without clients, against another build',
-      '--parts copy --keys 1000000 --seconds 30': 'keys per second of a merge, a cleanup and a restore',
+      '--parts speed --keys 500000 --seconds 15': 'keys per second of plans and a cleanup beside clients',
+      '--parts copy --keys 1000000': 'keys per second of a fast merge and a restore without clients',
       '--parts pauses': 'five splits against five copies, with a tenth of the keys and a tenth of the peak load',
     },
   },
   {
-    parts: someOf('what to measure', ['timeline', 'saturated', 'tenth', 'nodes', 'copy', 'pauses']),
+    parts: someOf('what to measure', ['timeline', 'saturated', 'tenth', 'nodes', 'speed', 'copy', 'pauses']),
+    cases: someOf('the cases of the speed part', Object.keys(SPEED_CASES) as (keyof typeof SPEED_CASES)[]),
     keys: { ...whole('number of keys with 100-byte values', 10), default: '300000' },
     share: { ...share('client load in the timeline and tenth parts, as a fraction of the peak'), default: '0.06' },
     rate: whole('client load in requests per second, instead of a fraction of the peak'),
     seconds: { ...whole('duration of each measurement at rest'), default: '120' },
     shards: { ...whole('number of shards in the nodes part'), default: '8' },
-    baseline: { type: 'string', describe: 'a built checkout on which to repeat the nodes and copy parts' },
+    baseline: { type: 'string', describe: 'a built checkout on which to repeat the nodes, speed and copy parts' },
     build: { type: 'string', describe: 'a built checkout to measure instead of this one; leaves the chart alone' },
     redraw: { type: 'boolean', describe: 'only draw the charts again, from the samples of their last runs' },
   },
@@ -143,8 +145,12 @@ const PARTS = {
     if (baseline) print('duration against the baseline', times(tookMs / (await grow(baseline)).tookMs));
   },
 
-  copy: () =>
-    measureCopy({ keys: flags.keys, rate: flags.rate ?? COPY_RATE, restMs, checkout: flags.build }, flags.baseline),
+  async speed() {
+    const { keys, build, baseline } = flags;
+    for (const name of flags.cases) await measureSpeed(name, { keys, restMs, checkout: build }, baseline);
+  },
+
+  copy: () => measureCopy({ keys: flags.keys, checkout: flags.build }, flags.baseline),
 
   pauses: () => withClients({ title: 'Pauses', shards: 1, keys: tenthOfKeys }, PAUSES_SHARE, comparePauses),
 };
