@@ -38,6 +38,11 @@ export interface ThrottledJob {
   readonly step: Work;
   /** Charges the work, and resolves when the job may continue. That can take seconds. Calls may overlap. */
   pace(work: Work): Promise<void>;
+  /**
+   * A step normally ends with the next call of `pace`. A job that goes on before its work has been confirmed calls this
+   * after `pace` has resolved, and calls the returned function on the confirmation.
+   */
+  hold(): () => void;
   /** Makes pending and future calls of `pace` resolve at once. */
   cancel(): void;
 }

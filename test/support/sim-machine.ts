@@ -110,7 +110,7 @@ export class SimMachine {
         slowMarginMs: this.slowMarginMs,
         maxOperations: 10_000,
         maxWatchers: 1_000,
-        throttle: { minRateBytes: 2 ** 20, latencyPercent: 200 },
+        throttle: { minRateBytes: 2 ** 20, latencyMs: 50, latencyPercent: 200 },
         inflightBytes: 2 ** 26,
         valueBytes: 2 ** 20,
         readBytes: 2 ** 24,

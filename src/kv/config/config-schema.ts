@@ -12,6 +12,7 @@ import {
   MAX_CLUSTER_REPLICAS,
   MAX_CLUSTER_SHARDS,
   MAX_CLUSTER_TEXT_LENGTH,
+  MAX_PLAN_LATENCY_MS,
   NODE_ID,
   READ_BYTES_DEFAULT,
   VALUE_BYTES_DEFAULT,
@@ -162,7 +163,8 @@ export const configSchema = z.strictObject({
   throttle: z
     .strictObject({
       min_rate_bytes: size('64KiB', '1TiB').default(524_288),
-      latency_percent: integer(110, 10_000).default(200),
+      latency_ms: integer(1, MAX_PLAN_LATENCY_MS).optional(),
+      latency_percent: integer(110, 10_000).optional(),
     })
     .prefault({}),
   cors: z.strictObject({ origins: z.array(origin).prefault([]) }).prefault({}),

@@ -2,6 +2,7 @@
  * Loads node configuration. Precedence per setting: flag, environment, file, default. Records the source of each value
  * for `quorate config print`. See docs/operators/configuration.md.
  */
+import { DEFAULT_LATENCY_MS } from '../api/limits/cluster-limits.js';
 import { readConfigFile } from './config-file.js';
 import {
   bootstrapOf,
@@ -82,7 +83,7 @@ export interface NodeConfig {
   /** Null if requests need no token. */
   readonly auth: AuthConfig | null;
   readonly watch: { readonly retentionMs: number; readonly historyBytes: number };
-  readonly throttle: { readonly minRateBytes: number; readonly latencyPercent: number };
+  readonly throttle: { readonly minRateBytes: number; readonly latencyMs: number; readonly latencyPercent: number };
   readonly cors: { readonly origins: readonly string[] };
   readonly log: { readonly level: LogLevel };
 }
@@ -229,7 +230,12 @@ function toNodeConfig(checked: CheckedConfig): NodeConfig {
     http: { allowedHosts: checked.http.allowed_hosts, unreadyDelayMs: checked.http.unready_delay_ms },
     auth: authOf(checked),
     watch: { retentionMs: checked.watch.retention_ms, historyBytes: checked.watch.history_bytes },
-    throttle: { minRateBytes: checked.throttle.min_rate_bytes, latencyPercent: checked.throttle.latency_percent },
+    throttle: {
+      minRateBytes: checked.throttle.min_rate_bytes,
+      // A percentage that is set alone is the whole goal.
+      latencyMs: checked.throttle.latency_ms ?? (checked.throttle.latency_percent ? 0 : DEFAULT_LATENCY_MS),
+      latencyPercent: checked.throttle.latency_percent ?? 200,
+    },
     cors: checked.cors,
     log: checked.log,
   };

@@ -36,7 +36,7 @@ import { ClusterCapacity } from '../config/resources/cluster-capacity.js';
 import { decodeCommand, IdempotencyChecks, KvStateMachine } from '../storage/store/index.js';
 import type { NodeHooks, NodePorts, NodeSetup } from './node-options.js';
 
-const FAST_WORK_TIMEOUT_MS = 2_000;
+const PLAN_WORK_TIMEOUT_MS = 2_000;
 
 /** For the wiring in this folder only. The options type of each service names the members that it needs. */
 export interface NodeContext extends NodeComponents {
@@ -81,10 +81,17 @@ export async function openNodeContext(
   });
   const clusterMs = () => clusterClock.medianMs();
   const isCuttingOver = () => hasFrozenSlots(host);
-  const rateController = new RateController({ clock, settings: setup.throttle, clusterMs, busyMs, isCuttingOver });
+  const rateController = new RateController({
+    clock,
+    settings: setup.throttle,
+    clusterMs,
+    busyMs,
+    isCuttingOver,
+    planLatencyMs: () => priorities.planLatencyMs,
+  });
   const priorities: WorkPriorities = new WorkPriorities({
     clock,
-    fetchFastWork: () => controller.fastWork(FAST_WORK_TIMEOUT_MS),
+    fetchPlanWork: () => controller.planWork(PLAN_WORK_TIMEOUT_MS),
     shortOfSpace,
     lacksMembers: (group) => lacksMembers(maps, group),
     compactingShards: () => compactingShards(host),

@@ -265,19 +265,26 @@ export const shareByAfter = (plans: readonly PlanState[]): ShareBy =>
 export const pendingResizes = (plan: PlanState | null): ShardResize[] =>
   plan?.resizes?.filter(({ phase }) => phase !== 'done') ?? [];
 
-/** The shards on which a fast plan causes each kind of background work. */
-export interface FastWork {
+/** The shards on which a plan that overrides the nodes' latency target causes each kind of background work. */
+export interface PlanWork {
   readonly copying: readonly GroupId[];
   readonly resizing: readonly GroupId[];
   /** Cleanup outlasts the plan. */
   readonly cleaning: readonly GroupId[];
+  /** Absent if the plan is fast. */
+  readonly maxLatencyMs?: number;
 }
 
-export function fastWorkOf(plan: PlanState | null): FastWork | null {
-  if (!plan?.fast) return null;
+export function planWorkOf(plan: PlanState | null): PlanWork | null {
+  if (plan === null || (!plan.fast && plan.maxLatencyMs === undefined)) return null;
+  const limit = plan.maxLatencyMs === undefined ? {} : { maxLatencyMs: plan.maxLatencyMs };
   const cleaning = [...new Set(plan.moves.flatMap(({ from, to }) => [from, to]))];
   const resizing = pendingResizes(plan).map(({ shard }) => shard);
-  return isFinished(plan) ? { copying: [], resizing: [], cleaning } : { copying: cleaning, resizing, cleaning };
+  return {
+    ...(isFinished(plan) ? { copying: [], resizing: [] } : { copying: cleaning, resizing }),
+    cleaning,
+    ...limit,
+  };
 }
 
 /** The slots of a move that are neither moved nor in a batch. */

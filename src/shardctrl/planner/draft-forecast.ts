@@ -24,8 +24,8 @@ const SNAPSHOT_ROWS_PER_KEY = 1 / 3;
 const MEMBER_CHANGE_MS = 300;
 
 /** Keys that change are copied again. At worst that doubles the work, since the driver then speeds the copy up. */
-const CATCH_UP_FACTOR = { expectedMs: 1.25, longestMs: 2 };
-/** Hardware and data make a plan faster or slower by about this factor, apart from the throttle. */
+const CATCH_UP_FACTOR = { expected: 1.25, worst: 2 };
+/** Hardware, data and clients make a plan faster or slower by about this factor. */
 const UNCERTAINTY = 2.5;
 const { batchMs, keysPerSecond, bytesPerSecond } = THROUGHPUT_DEFAULT;
 const DEFAULT_RATES = { batchMs, keysPerSecond, bytesPerSecond };
@@ -44,7 +44,7 @@ interface ForecastInputs {
   /** The local node's throttle, which stands in for those of the others. */
   readonly throttle: {
     readonly isLimiting: boolean;
-    forecast(kind: ThrottledKind, work: Work): { readonly expectedMs: number; readonly longestMs: number };
+    forecastMs(kind: ThrottledKind, work: Work, planLatencyMs: number | undefined): number;
   };
 }
 
@@ -58,30 +58,28 @@ export interface DraftForecast extends PlanForecast {
 export function forecastDraft(draft: PlanDraft, inputs: ForecastInputs): DraftForecast | null {
   const { sizes, throughput, limits, throttle } = inputs;
   // The low rate of a throttled plan says nothing about how fast the nodes can copy.
-  const wasThrottled = !throughput.isFast && throughput.keysPerSecond < THROUGHPUT_DEFAULT.keysPerSecond;
+  const wasThrottled = throughput.plan !== null && !throughput.isFast && throughput.keysPerSecond < keysPerSecond;
   const unthrottled = { ...inputs, throughput: wasThrottled ? { ...throughput, ...DEFAULT_RATES } : throughput };
   const best = forecastWith(draft, unthrottled, () => 0);
   if (best === null) return null;
-  const throttled = (estimate: 'expectedMs' | 'longestMs'): PlanForecast =>
-    limits.fast
-      ? best
-      : forecastWith(
-          draft,
-          inputs,
-          (kind, work) =>
-            throttle.forecast(kind, work)[estimate] * (kind === 'snapshot' ? 1 : CATCH_UP_FACTOR[estimate]),
-        )!;
-  const expected = throttled('expectedMs');
+  const throttledMs =
+    (catchUpFactor: number): ThrottledMs =>
+    (kind, work) =>
+      limits.fast
+        ? 0
+        : throttle.forecastMs(kind, work, limits.maxLatencyMs) * (kind === 'snapshot' ? 1 : catchUpFactor);
+  const expected = limits.fast ? best : forecastWith(draft, inputs, throttledMs(CATCH_UP_FACTOR.expected))!;
   const copiedBytes = draft.moves.reduce((sum, { split, slots }) => sum + (split ? 0 : sizes.sum(slots)!.bytes), 0);
   const limitedMs = limits.maxRate === null ? 0 : (1_000 * copiedBytes) / limits.maxRate;
-  const slowest = throughput.plan === null ? { ...throughput, keysPerSecond: BUSY_KEYS_PER_S } : throughput;
-  const slow = forecastWith(draft, { ...inputs, throughput: slowest }, () => 0)!;
-  const waitingMs = throttled('longestMs').durationMs;
+  const slowest =
+    throughput.plan === null
+      ? { ...throughput, keysPerSecond: Math.min(throughput.keysPerSecond, BUSY_KEYS_PER_S) }
+      : throughput;
+  const slow = forecastWith(draft, { ...inputs, throughput: slowest }, throttledMs(CATCH_UP_FACTOR.worst))!;
   return {
     ...expected,
     shortestMs: Math.floor(Math.max(limitedMs, best.durationMs / UNCERTAINTY)),
-    // A batch waits for the throttle, and then for its cutover.
-    longestMs: Math.round(UNCERTAINTY * slow.durationMs + (throttle.isLimiting && !limits.fast ? waitingMs : 0)),
+    longestMs: Math.round(UNCERTAINTY * slow.durationMs),
   };
 }
 

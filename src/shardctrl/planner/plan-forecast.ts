@@ -57,6 +57,25 @@ export const THROUGHPUT_DEFAULT: PlanThroughput = {
   longestPauseMs: 150,
 };
 
+/** The round trips that a batch, a split or the setup of a plan needs, mostly for commits in three groups. */
+const ROUND_TRIPS_PER_STEP = 15;
+/** A copy has 1,024 keys in flight, for a round trip to the destination's leader and one to its followers. */
+const KEYS_PER_ROUND_TRIP = 512;
+
+/** Adds the delays of distant nodes to those costs that have not been measured. */
+export function atDistance(throughput: PlanThroughput, roundTripMs: number): PlanThroughput {
+  const stepMs = ROUND_TRIPS_PER_STEP * roundTripMs;
+  const split = throughput.split ?? { ...SPLIT_COST_DEFAULT, durationMs: SPLIT_COST_DEFAULT.durationMs + stepMs };
+  if (throughput.plan !== null) return { ...throughput, split };
+  return {
+    ...throughput,
+    overheadMs: throughput.overheadMs + stepMs,
+    batchMs: throughput.batchMs + stepMs,
+    keysPerSecond: 1 / (1 / throughput.keysPerSecond + roundTripMs / 1_000 / KEYS_PER_ROUND_TRIP),
+    split,
+  };
+}
+
 /** How many times as long as the defaults a slow or busy machine takes without any throttle. */
 const SLOW_MACHINE = 2.5;
 

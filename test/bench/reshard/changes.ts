@@ -2,7 +2,7 @@
 import type { PlanView, QuorateClient } from '../../../src/kv/client/index.js';
 import type { LocalCluster } from '../../e2e/support/local-cluster.js';
 import { assertRunning, isFullyReplicated, waitFor } from '../support/cluster.js';
-import { print, seconds, stopwatch, times } from '../support/output.js';
+import { print, seconds, stopwatch } from '../support/output.js';
 
 export interface Subject {
   readonly cluster: LocalCluster;

@@ -1,5 +1,9 @@
 /** Measures how fast the throttle lets a plan or its cleanup go beside clients, and what the clients notice. */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { ProxyLinks } from '../../../src/kv/chaos/network/proxy-links.js';
+import { SimRandom } from '../../../src/kv/chaos/support/random.js';
+import type { LocalClusterOptions } from '../../e2e/support/local-cluster.js';
+import { freePorts } from '../../e2e/support/ports.js';
 import { buildIn, withCluster } from '../support/cluster.js';
 import { type Load, withLoad } from '../support/http-load.js';
 import { figure, print, printLoad, stopwatch, times } from '../support/output.js';
@@ -11,6 +15,8 @@ interface SpeedCase {
   readonly shards: readonly [before: number, after: number];
   /** Requests per second. Null for as many as the cluster serves. */
   readonly rate: number | null;
+  /** Between the nodes, once the keys have been written. */
+  readonly roundTripMs?: number;
   /** Measures the cleanup instead of the plan. */
   readonly isCleanup?: true;
 }
@@ -21,6 +27,7 @@ export const SPEED_CASES = {
   cleanup: { shards: [1, 2], rate: 200, isCleanup: true },
   busy: { shards: [2, 1], rate: 1_000 },
   saturated: { shards: [2, 1], rate: null },
+  distant: { shards: [2, 1], rate: 200, roundTripMs: 80 },
 } as const satisfies Record<string, SpeedCase>;
 
 export interface SpeedSetup {
@@ -29,6 +36,9 @@ export interface SpeedSetup {
   /** A built checkout. Default: this one. */
   readonly checkout?: string | undefined;
 }
+
+const NODES = ['n1', 'n2', 'n3'];
+const DIRECTIONS = NODES.flatMap((from) => NODES.filter((to) => to !== from).map((to) => ({ from, to })));
 
 type Figures = Record<string, number>;
 
@@ -50,20 +60,43 @@ async function measureChange(subject: Subject, load: Load, speedCase: SpeedCase,
   };
 }
 
-function measureBuild(name: keyof typeof SPEED_CASES, { keys, restMs, checkout }: SpeedSetup): Promise<Figures> {
-  const { shards, rate } = SPEED_CASES[name];
+/** Starts a proxy in front of each of three nodes. `options` make a cluster use them. */
+async function openProxies(): Promise<{ links: ProxyLinks; options: LocalClusterOptions }> {
+  const ports = await freePorts(3 * NODES.length);
+  const hosts = NODES.map((_, i) => ({
+    httpPort: ports[3 * i]!,
+    peerPort: ports[3 * i + 1]!,
+    proxyPort: ports[3 * i + 2]!,
+  }));
+  const links = await ProxyLinks.open(hosts, new SimRandom(1));
+  for (const [i, id] of NODES.entries()) links.attach(id, i);
+  const at = (port: number): string => `127.0.0.1:${port}`;
+  const addresses = hosts.map((host) => ({
+    http: at(host.httpPort),
+    peer: at(host.peerPort),
+    advertisedPeer: at(host.proxyPort),
+  }));
+  return { links, options: { addresses: async () => addresses } };
+}
+
+async function measureBuild(name: keyof typeof SPEED_CASES, { keys, restMs, checkout }: SpeedSetup): Promise<Figures> {
+  const speedCase: SpeedCase = SPEED_CASES[name];
+  const { shards, rate, roundTripMs = 0 } = speedCase;
   const clients = rate === null ? 'saturating clients' : `${figure(rate)} requests/s`;
   console.log(`\nSpeed, ${name}: ${checkout ?? 'this build'}, ${figure(keys)} keys, ${clients}`);
-  return withCluster({ shards: shards[0], ...(checkout && buildIn(checkout)) }, async (cluster, client) => {
+  const proxies = roundTripMs > 0 ? await openProxies() : null;
+  const options = { shards: shards[0], ...proxies?.options, ...(checkout && buildIn(checkout)) };
+  return withCluster(options, async (cluster, client) => {
     await fill(cluster, keys);
     await whenIdle(cluster.nodes.map(pidOf), 60_000);
+    await proxies?.links.set(DIRECTIONS, { delayMs: roundTripMs / 2 });
     const requests = uniformLoad(cluster, keys);
     const figures = await withLoad(rate === null ? requests : scheduled(requests, rate), (load) =>
-      measureChange({ cluster, client }, load, SPEED_CASES[name], restMs),
+      measureChange({ cluster, client }, load, speedCase, restMs),
     );
     for (const [label, value] of Object.entries(figures)) print(label, figure(value));
     return figures;
-  });
+  }).finally(() => proxies?.links.close());
 }
 
 /** @param baseline a built checkout to compare with */

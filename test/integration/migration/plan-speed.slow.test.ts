@@ -1,5 +1,6 @@
 /** Plans on a cluster whose clients leave nothing to spare, so that every throttle is at its minimum. */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { FairShare } from '../../../src/kv/cluster/throttle/fair-share.js';
 import { RateController } from '../../../src/kv/cluster/throttle/rate-controller.js';
 import type { WorkKind } from '../../../src/kv/cluster/throttle/work.js';
 import { put, SimCluster, unwrap } from '../../support/sim-cluster.js';
@@ -13,6 +14,8 @@ beforeEach(() => {
   vi.spyOn(RateController.prototype, 'rate', 'get').mockImplementation(function (this: RateController) {
     return this.minRate;
   });
+  // A simulated step takes almost no time, so the fair share would allow almost any rate.
+  vi.spyOn(FairShare.prototype, 'turnMs').mockReturnValue(Number.POSITIVE_INFINITY);
 });
 afterEach(() => vi.restoreAllMocks());
 
@@ -77,6 +80,23 @@ it("lifts the target on every node for the plan's cleanup, and for no other work
   });
 });
 
+it("makes a plan's latency limit the target of every node, for as long as its work runs", async () => {
+  const { cluster, admin, call } = await clusterWith(30, { nodes: 4 });
+  const whenTargetsAre = (targetMs: number) =>
+    cluster.until(
+      () => cluster.nodes.every(({ rateController }) => rateController.targetMs === targetMs),
+      `a target of ${targetMs} ms`,
+      10_000,
+    );
+  const { id } = await call(admin.move({ ...MOVE, max_latency_ms: 400 }, 5_000));
+  await whenTargetsAre(400);
+  await call(admin.setPlanSpeed({ id, max_latency_ms: 300 }, 5_000));
+  await whenTargetsAre(300);
+  expect(await isPaced(cluster, 'cleanup', 1)).toEqual(Array(4).fill(true));
+  await cluster.untilPlanEnds();
+  await whenTargetsAre(50);
+});
+
 it('lifts the target for the snapshots of a plan that adds replicas', async () => {
   const { cluster, admin, call } = await clusterWith(1, { nodes: 4, shards: 1 });
   const { id } = await call(admin.reshard({ shards: 1, replicas: 4, dry_run: false, fast: true }, 5_000));
@@ -93,7 +113,8 @@ it('forecasts a large slot with four writers within its range, and corrects the 
       await new Promise<void>((resolve) => cluster.scheduler.after(1_500, resolve));
     }
   });
-  const { predicted } = await call(admin.move({ ...MOVE, dry_run: true }, 5_000));
+  // The forecast takes a low limit to mean the minimum rate.
+  const { predicted } = await call(admin.move({ ...MOVE, dry_run: true, max_latency_ms: 1 }, 5_000));
   const { id } = await call(admin.move(MOVE, 5_000));
   await cluster.scheduler.runFor(15_000);
   const early = await call(admin.plan({ id }, 5_000));

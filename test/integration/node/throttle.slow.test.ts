@@ -12,7 +12,7 @@ it('limits background work on every node while one node has clients, and only th
     await cluster.scheduler.runFor(100);
   }
   expect(limited()).toBe(4);
-  expect(controllers.map(({ targetMs }) => targetMs !== null)).toEqual([false, false, false, true]);
+  expect(controllers.map(({ targetMs }) => targetMs)).toEqual([50, 50, 50, 50]);
   await cluster.until(() => limited() === 0, 'full speed', 3_000);
 });
 

@@ -433,3 +433,14 @@ describe('security', () => {
     expect(errorOf(EXAMPLE + TLS, { QUORATE_TLS_API_CERT_FILE: 'a' })).toMatch(/^tls.api_key_file: must be set/);
   });
 });
+
+test.each([
+  ['{}', 50, 200],
+  ['{ latency_ms: 20 }', 20, 200],
+  ['{ latency_percent: 200 }', 0, 200],
+  ['{ latency_ms: 20, latency_percent: 150 }', 20, 150],
+])('takes the throttle %s for a goal of %i ms, or else of %i percent', (throttle, latencyMs, latencyPercent) => {
+  expect(load(`${EXAMPLE}throttle: ${throttle}`)).toMatchObject({
+    config: { throttle: { latencyMs, latencyPercent } },
+  });
+});

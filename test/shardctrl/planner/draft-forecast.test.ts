@@ -2,6 +2,7 @@
 
 import { expect, it } from 'vitest';
 import {
+  atDistance,
   draftReshard,
   forecastDraft,
   SLOT_COUNT,
@@ -30,7 +31,7 @@ async function forecast(
     limits: { maxPauseMs: 5_000, maxRate: null, fast },
     throttle: {
       isLimiting: rowMs > 0,
-      forecast: (_, { bytes }) => ({ expectedMs: bytes * rowMs, longestMs: 4 * bytes * rowMs }),
+      forecastMs: (_, { bytes }) => bytes * rowMs,
     },
   })!;
 }
@@ -54,12 +55,19 @@ it('copies no faster than the throttle allows', async () => {
   expect(await durationMs(2, 1, { rowMs: 1 })).toBe(1.25 * 81_920);
 });
 
-it("gives a range from below the idle duration to that at the throttle's minimum", async () => {
+it('gives a range from below the idle duration to that of a slow throttle and busy writers', async () => {
   const { shortestMs, durationMs: expectedMs, longestMs } = await forecast(2, 1, { rowMs: 1 });
   expect(shortestMs).toBeLessThan(await durationMs(2, 1));
   expect(expectedMs).toBe(1.25 * 81_920);
-  // The batches are smaller than without clients, which adds a few cutovers.
-  expect(longestMs / (2 * 4 * 81_920 + (await forecast(2, 1)).longestMs)).toBeCloseTo(1, 3);
+  expect(longestMs).toBe(4 * expectedMs);
+});
+
+it('is within a factor of two of a measured merge of 96,000 keys at round trips of 80 ms, which took 30 s', async () => {
+  const throughput = atDistance(THROUGHPUT_DEFAULT, 80);
+  for (const fast of [false, true]) {
+    const predictedMs = await durationMs(2, 1, { keysPerSlot: 12, throughput, fast });
+    expect(Math.abs(Math.log2(predictedMs / 30_000))).toBeLessThan(1);
+  }
 });
 
 it('is within a factor of two of a measured merge without clients, which copied 500,000 keys in 16 s', async () => {

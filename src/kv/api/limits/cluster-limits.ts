@@ -91,5 +91,7 @@ export const RATE_WINDOW_S = 10;
 /** The longest time between the restore points of a continuous backup. */
 export const MAX_POINT_INTERVAL_MS = 86_400_000;
 
-/** The highest latency limit that a plan can have. */
+/** The clients' p99 that background work may cause, unless a node or a plan sets another. */
+export const DEFAULT_LATENCY_MS = 50;
+/** The highest latency limit that a node or a plan can have. */
 export const MAX_PLAN_LATENCY_MS = 60_000;

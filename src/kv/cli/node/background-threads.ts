@@ -1,6 +1,6 @@
 /**
  * Finds V8's workers and LevelDB's compaction thread, which no throttle reaches, and lowers their priority. They belong
- * to the whole process, so a cluster that an application embeds leaves them alone. See docs/design/throttle.md.
+ * to the whole process, so a cluster that an application embeds leaves them alone. See docs/design/storage.md.
  */
 import { lstatSync, mkdtempSync, opendirSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -5,8 +5,8 @@ import {
   type AuditedReceipt,
   CONTROLLER_GROUP,
   type ControllerCommand,
-  type FastWork,
   type PlanThroughput,
+  type PlanWork,
 } from '../../../shardctrl/index.js';
 import { Deadline } from '../rpc/deadline.js';
 import type { RetryPolicy } from '../rpc/retry.js';
@@ -90,9 +90,9 @@ export class ControllerClient {
     return response?.plan ?? null;
   }
 
-  /** Returns the background work of the latest plan, or null unless it is fast. Cheap enough to poll. */
-  fastWork(timeoutMs: number): Promise<FastWork | null> {
-    return this.#query(controllerMethods.fastWork, { op: 'fast_work' }, timeoutMs);
+  /** Returns the background work of the latest plan, or null unless it is fast or has its own latency limit. Cheap enough to poll. */
+  planWork(timeoutMs: number): Promise<PlanWork | null> {
+    return this.#query(controllerMethods.planWork, { op: 'fast_work' }, timeoutMs);
   }
 
   /** Returns up to `limit` of a plan's receipts, skipping the first `after`. */

@@ -10,7 +10,7 @@ import {
   type ControllerResult,
   type ControllerStateMachine,
   encodeControllerCommand,
-  fastWorkOf,
+  planWorkOf,
   type ShardMap,
 } from '../../../shardctrl/index.js';
 import type { Rpc } from '../rpc/rpc.js';
@@ -67,7 +67,7 @@ export function serveController(options: ControllerServiceOptions): void {
 
   serveQuery(controllerMethods.map, (machine, { epoch }) => mapOf(machine, epoch), encodeMapResponse);
   serveQuery(controllerMethods.planShards, (machine) => ({ plan: planShardsOf(machine) }));
-  serveQuery(controllerMethods.fastWork, (machine) => fastWorkOf(machine.latestPlan()));
+  serveQuery(controllerMethods.planWork, (machine) => planWorkOf(machine.latestPlan()));
   serveQuery(controllerMethods.plan, (machine, { id }) => reportOf(machine, id));
   serveQuery(controllerMethods.members, (machine) => {
     const map = machine.map();

@@ -2,7 +2,7 @@
 import type { Priority, WorkKind } from './work.js';
 
 /** Larger work is paid for in several turns, so that it does not hold up the rest. */
-const MAX_TURN_COST = 256 * 1024;
+export const MAX_TURN_COST = 256 * 1024;
 
 export interface Waiter {
   readonly kind: WorkKind;
@@ -12,7 +12,8 @@ export interface Waiter {
   /** The monotonic time at which the job's own minimum rate ends the wait. Infinite if it has none. */
   readonly latestMs: number;
   readonly priority: () => Priority;
-  readonly resume: () => void;
+  /** `endStep` is given for a turn on the fair share. */
+  readonly resume: (endStep?: () => void) => void;
   unpaidCost: number;
 }
 
@@ -27,9 +28,9 @@ export class FairQueue {
     this.#waiters.add(waiter);
   }
 
-  release(waiter: Waiter): void {
+  release(waiter: Waiter, endStep?: () => void): void {
     this.#waiters.delete(waiter);
-    waiter.resume();
+    waiter.resume(endStep);
   }
 
   get waiters(): Waiter[] {

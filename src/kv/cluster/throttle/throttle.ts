@@ -1,6 +1,7 @@
 /** Paces all background work of a node at the rate that `RateController` sets. See docs/design/throttle.md. */
 import type { Clock, GroupId, SnapshotThrottle, ThrottledJob, Timer, Work } from '../../../raft/index.js';
-import { FairQueue, type Waiter } from './fair-queue.js';
+import { FairQueue, MAX_TURN_COST, type Waiter } from './fair-queue.js';
+import { FairShare, targetFactor } from './fair-share.js';
 import type { RateController } from './rate-controller.js';
 import { costOf, type Priority, stepOf, WORK_KINDS, type WorkKind } from './work.js';
 
@@ -18,6 +19,10 @@ const IDLE_MS = 1_000;
 const MIN_STEPS_PER_S = 4;
 /** The cost per second that the urgent work of a node gets under any load. */
 const URGENT_RATE = 4 * 1024 * 1024;
+/** For forecasts: the cost per second that work typically reaches if the clients leave the event loop idle. */
+const TYPICAL_RATE = 24 * 1024 * 1024;
+/** For forecasts: how much of that rate the fair share gives on a saturated event loop. */
+const MIN_IDLE_SHARE = 1 / 4;
 
 export interface JobOptions {
   /** The shard on which the job works, if a plan may have caused it. */
@@ -34,7 +39,7 @@ interface ThrottleOptions {
   readonly clock: Clock;
   readonly controller: Pick<
     RateController,
-    'rate' | 'expectedRate' | 'guaranteedRate' | 'minRate' | 'isProbing' | 'recordWork'
+    'rate' | 'minRate' | 'isProbing' | 'utilization' | 'targetMs' | 'targetFor' | 'recordWork'
   >;
   /** True while a local replica has frozen slots, for which clients may be waiting. */
   readonly isCuttingOver: () => boolean;
@@ -49,6 +54,7 @@ export class Throttle implements SnapshotThrottle {
   ) as Record<WorkKind, { rows: number; bytes: number; waitedMs: number }>;
   readonly #options: ThrottleOptions;
   readonly #queue = new FairQueue();
+  readonly #fairShare: FairShare;
   /** The monotonic time at which all work is paid for at the current rate. */
   #paidMs = Number.NEGATIVE_INFINITY;
   /** Like `#paidMs`, for paced work alone at the minimum rate, so that work received from peers cannot starve it. */
@@ -62,6 +68,7 @@ export class Throttle implements SnapshotThrottle {
 
   constructor(options: ThrottleOptions) {
     this.#options = options;
+    this.#fairShare = new FairShare(options.clock);
   }
 
   /** False while the cluster has no clients. */
@@ -80,20 +87,30 @@ export class Throttle implements SnapshotThrottle {
     let dueMs = clock.monotonicMs();
     let latestMs = minRowsPerS > 0 ? dueMs : Number.POSITIVE_INFINITY;
     let isCancelled = false;
+    /** Ends the step that the job is taking on its fair share, if any. */
+    let endStep: (() => void) | undefined;
+    const hold = (): (() => void) => {
+      const end = endStep;
+      endStep = undefined;
+      return () => {
+        end?.();
+        if (end !== undefined) this.#dispatchSoon();
+      };
+    };
     return {
       get step() {
-        const neededRate = costOf(kind, { rows: minRowsPerS, bytes: 0 });
-        const minRate = { normal: neededRate, urgent: URGENT_RATE, fast: Number.POSITIVE_INFINITY }[priority()];
-        const { rows, bytes } = stepOf(kind, Math.max(controller.rate, minRate));
+        const { rows, bytes } = stepOf(kind, Number.isFinite(controller.rate) && priority() !== 'fast');
         return { rows, bytes: Math.min(bytes, Math.ceil(limit / MIN_STEPS_PER_S)) };
       },
       pace: (work) =>
         new Promise((resolve) => {
           if (isCancelled) return resolve();
+          hold()();
           const startedMs = clock.monotonicMs();
           dueMs = Math.max(startedMs, dueMs + (1_000 * work.bytes) / limit);
           if (minRowsPerS > 0) latestMs += (1_000 * work.rows) / minRowsPerS;
-          const resume = (): void => {
+          const resume = (end?: () => void): void => {
+            endStep = end ?? endStep;
             waiters.delete(waiter);
             this.#count(kind, work, clock.monotonicMs() - startedMs);
             resolve();
@@ -103,8 +120,10 @@ export class Throttle implements SnapshotThrottle {
           this.#queue.add(waiter);
           this.#dispatchSoon();
         }),
+      hold,
       cancel: () => {
         isCancelled = true;
+        hold()();
         for (const waiter of waiters) this.#queue.release(waiter);
       },
     };
@@ -116,11 +135,16 @@ export class Throttle implements SnapshotThrottle {
     this.#pay(costOf(kind, work), this.#options.clock.monotonicMs());
   }
 
-  /** How long the work is expected to take under the current load, and how long at most. 0 without clients. */
-  forecast(kind: WorkKind, work: Work): { expectedMs: number; longestMs: number } {
-    const { expectedRate, guaranteedRate } = this.#options.controller;
-    const cost = this.isLimiting ? costOf(kind, work) : 0;
-    return { expectedMs: (1_000 * cost) / expectedRate, longestMs: (1_000 * cost) / guaranteedRate };
+  /**
+   * How long the work is expected to take under the current load. 0 without clients.
+   * @param planLatencyMs the latency limit of the plan that would do it
+   */
+  forecastMs(kind: WorkKind, work: Work, planLatencyMs: number | undefined): number {
+    if (!this.isLimiting) return 0;
+    const { controller } = this.#options;
+    const idleShare = Math.max(MIN_IDLE_SHARE, 1 - controller.utilization);
+    const rate = TYPICAL_RATE * idleShare * targetFactor(controller.targetFor(planLatencyMs));
+    return (1_000 * costOf(kind, work)) / Math.max(controller.minRate, rate);
   }
 
   #count(kind: WorkKind, { rows, bytes }: Work, waitedMs: number): void {
@@ -171,6 +195,13 @@ export class Throttle implements SnapshotThrottle {
   #serve(candidates: readonly Waiter[], nowMs: number): void {
     const { minRate } = this.#options.controller;
     const isSharedTurn = this.#sharedTurnMs <= nowMs;
+    const entitled = candidates.find(({ kind }) => this.#fairTurnMs(kind) <= nowMs);
+    if (entitled !== undefined && this.isLimiting) {
+      // The rest after the step is its price. The full cost of a large compaction would hold up all other work as well.
+      this.#pay(Math.min(entitled.unpaidCost, 2 * MAX_TURN_COST), nowMs);
+      this.#queue.release(entitled, this.#fairShare.beginStep(entitled.kind, entitled.share));
+      return;
+    }
     const { waiter, cost } = this.#queue.serve(candidates);
     const priority = waiter.priority();
     const after = (clockMs: number, rate: number): number =>
@@ -181,15 +212,20 @@ export class Throttle implements SnapshotThrottle {
     if (priority === 'urgent') this.#urgentMs = after(this.#urgentMs, URGENT_RATE);
   }
 
+  #fairTurnMs(kind: WorkKind): number {
+    return this.#fairShare.turnMs(kind, this.#options.controller.targetMs);
+  }
+
   get #sharedTurnMs(): number {
     return Math.min(this.#paidMs, this.#guaranteedMs);
   }
 
   /** The earliest time at which the waiter may have a turn. */
-  #turnMs({ dueMs, latestMs, priority }: Waiter, nowMs: number): number {
+  #turnMs({ kind, dueMs, latestMs, priority }: Waiter, nowMs: number): number {
     const current = priority();
     if (current === 'fast') return dueMs;
-    const pacedMs = Math.min(this.#sharedTurnMs, current === 'urgent' ? this.#urgentMs : Number.POSITIVE_INFINITY);
+    const urgentMs = current === 'urgent' ? this.#urgentMs : Number.POSITIVE_INFINITY;
+    const pacedMs = Math.min(this.#sharedTurnMs, this.#fairTurnMs(kind), urgentMs);
     const probedMs = this.#options.controller.isProbing ? nowMs + POLL_MS : Number.NEGATIVE_INFINITY;
     return Math.max(dueMs, Math.min(latestMs, Math.max(pacedMs, probedMs)));
   }

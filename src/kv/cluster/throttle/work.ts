@@ -42,14 +42,8 @@ export type Priority = 'normal' | 'urgent' | 'fast';
 export const costOf = (kind: WorkKind, { rows, bytes }: Work): number =>
   WORK_KINDS[kind].weight * (rows * ROW_COST + bytes);
 
-/** At a low rate, steps shrink down to a quarter, so that the work is spread over this many per second. */
-const STEPS_PER_S = 16;
-
-/** With clients, a step occupies the event loop for a millisecond or two. `rate` is infinite without them. */
-export function stepOf(kind: WorkKind, rate: number): Work {
-  const rows = WORK_KINDS[kind].weight >= 1 / 8 ? 128 : 512;
-  const bytes = 128 * 1024;
-  if (!Number.isFinite(rate)) return { rows: 8 * rows, bytes: 8 * bytes };
-  const affordable = Math.floor(rate / STEPS_PER_S / costOf(kind, { rows: 1, bytes: 0 }));
-  return { rows: Math.min(rows, Math.max(rows / 4, affordable)), bytes };
+/** A request can wait for a whole step, so with clients a step occupies the event loop for only a few milliseconds. */
+export function stepOf(kind: WorkKind, hasClients: boolean): Work {
+  const scale = hasClients ? 1 : 8;
+  return { rows: scale * (WORK_KINDS[kind].weight >= 1 / 8 ? 256 : 512), bytes: scale * 128 * 1024 };
 }

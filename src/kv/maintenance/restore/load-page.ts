@@ -36,7 +36,7 @@ export async function loadPage(
     if (!diskSpace.acceptsWrites(id)) return fail('unavailable', `${shardName(id)} is short of disk space`);
     const command = encodeCommand({ kind: 'page', move: restore.id, slots, records }, 0);
     await job.pace({ rows: records.length, bytes: command.length });
-    const { kind } = await shardClient.page(id, [command], timeoutMs);
+    const { kind } = await shardClient.page(id, [command], timeoutMs).finally(job.hold());
     return kind === 'ok' ? null : fail('conflict', `${shardName(id)} is no longer closed for this restore`);
   });
   return (await Promise.all(outcomes)).find((failure) => failure !== null) ?? null;

@@ -120,7 +120,7 @@ export class MigrationSource {
           clock,
           move,
           slots,
-          send: (commands) => sender.send(commands),
+          send: (commands) => sender.send(commands).finally(throttledJob.hold()),
         });
         const result = await work({ slots, machine, stream, ...pacing }, isOwnCursor ? since.sequence : 0);
         if ('kind' in result) return { kind: 'install_sent', response: result };

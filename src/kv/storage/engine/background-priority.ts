@@ -1,4 +1,4 @@
-/** Lets threads that work in the background yield to those that serve requests. See docs/design/throttle.md. */
+/** Lets threads that work in the background yield to those that serve requests. See docs/design/storage.md. */
 import { getPriority, setPriority } from 'node:os';
 
 /**

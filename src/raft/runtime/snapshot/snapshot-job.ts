@@ -32,6 +32,7 @@ export function startSnapshotJob(
       // A leader that has not committed yet may need this follower to serve at all.
       return isBehind || !core.hasCommittedInTerm() ? throttle.charge(kind, work) : jobs[kind].pace(work);
     },
+    hold: () => jobs[kindOf()].hold(),
     cancel() {
       for (const job of Object.values(jobs)) job.cancel();
     },

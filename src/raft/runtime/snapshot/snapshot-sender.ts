@@ -62,9 +62,17 @@ interface SnapshotSenderOptions {
 
 type Body<F = SnapshotFrame> = F extends unknown ? Omit<F, keyof FrameHeader> : never;
 
+interface UnackedFrame {
+  readonly seq: number;
+  readonly frame: Buffer;
+  readonly dataBytes: number;
+  /** See `ThrottledJob.hold`. */
+  readonly endStep: (() => void) | undefined;
+}
+
 export class SnapshotSender {
   readonly #options: SnapshotSenderOptions;
-  readonly #unacked: { readonly seq: number; readonly frame: Buffer; readonly dataBytes: number }[] = [];
+  readonly #unacked: UnackedFrame[] = [];
   #nextSeq = 0;
   #ackedBytes = 0;
   /** `#ackedBytes` at the recent ticks, oldest first. */
@@ -104,12 +112,12 @@ export class SnapshotSender {
     return { frames: this.#nextSeq - this.#unacked.length, bytes, totalBytes, etaMs };
   }
 
-  #push(body: Body): void {
+  #push(body: Body, endStep?: () => void): void {
     const { group, from, to, stream } = this.#options;
     const seq = this.#nextSeq++;
     const frame = encodeSnapshotFrame({ group, from, to: to.replica, stream, seq, ...body } as SnapshotFrame);
     if (this.#unacked.length === 0) this.#progressAtMs = this.#options.clock.monotonicMs();
-    this.#unacked.push({ seq, frame, dataBytes: body.kind === 'rows' ? body.rows.length : 0 });
+    this.#unacked.push({ seq, frame, dataBytes: body.kind === 'rows' ? body.rows.length : 0, endStep });
     this.#send(frame);
   }
 
@@ -150,7 +158,7 @@ export class SnapshotSender {
     }
     if (data.length > 0) this.#crc = crc32c(data, this.#crc);
     this.#rowCount += rowCount;
-    this.#push({ kind: 'rows', rows: data });
+    this.#push({ kind: 'rows', rows: data }, this.#options.job?.hold());
     this.#fill();
   }
 
@@ -167,6 +175,7 @@ export class SnapshotSender {
     while (this.#unacked.length > 0 && this.#unacked[0]!.seq <= frame.seq) {
       const acked = this.#unacked.shift()!;
       this.#ackedBytes += acked.dataBytes;
+      acked.endStep?.();
       this.#options.advanced(acked.frame.length);
       moved = true;
     }

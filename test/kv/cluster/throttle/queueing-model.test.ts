@@ -1,37 +1,40 @@
 /** Runs the throttles of two nodes against one FIFO server, which Poisson requests share with background pages. */
 import { expect, it } from 'vitest';
 import { SimRandom } from '../../../../src/kv/chaos/support/random.js';
-import { RateController } from '../../../../src/kv/cluster/throttle/rate-controller.js';
+import { RateController, type ThrottleSettings } from '../../../../src/kv/cluster/throttle/rate-controller.js';
 import { Throttle } from '../../../../src/kv/cluster/throttle/throttle.js';
 import { SimClock, SimScheduler } from '../../../support/clock.js';
 
 const MIN_ROWS_PER_S = 256;
 const ROW_MS = 0.04;
+/** After the server has handled a page, until it is confirmed. */
+const COMMIT_MS = 5;
+
+const NODES = ['gateway', 'worker'] as const;
+type Node = (typeof NODES)[number];
 
 class Model {
   readonly #scheduler = new SimScheduler();
   readonly #clock = new SimClock(this.#scheduler);
   readonly #random = new SimRandom(1);
-  #busyMs = 0;
-  utilization = 0;
+  #servedMs = 0;
+  /** The node whose event loop is the server. Null if the server is a disk or a link. */
+  eventLoopOf: Node | null = 'gateway';
   isCuttingOver = false;
   /** Only this node has clients. */
-  readonly gateway = this.#controller();
-  readonly worker = this.#controller();
+  readonly gateway: RateController;
+  readonly worker: RateController;
+  /** The limit of the plan that the worker runs. */
+  planLatencyMs: number | undefined;
   requestsPerS = 300;
   networkMs = 1;
-  rowMs = ROW_MS;
   #freeAtMs = 0;
   #latencies: number[] = [];
   #rows = 0;
 
-  constructor() {
-    this.#repeat(
-      () => 50,
-      () => {
-        this.#busyMs += 50 * this.utilization;
-      },
-    );
+  constructor(goal = { latencyMs: 50, latencyPercent: 200 }) {
+    this.gateway = this.#controller('gateway', goal);
+    this.worker = this.#controller('worker', goal);
     const requestGapMs = () => (this.requestsPerS === 0 ? 100 : this.#exponential(1_000 / this.requestsPerS));
     this.#repeat(requestGapMs, () => this.#request());
     this.#repeat(
@@ -56,7 +59,8 @@ class Model {
       const { rows } = job.step;
       await job.pace({ rows, bytes: 0 });
       this.#rows += rows;
-      const tookMs = this.#serve(rows * this.rowMs);
+      const tookMs = this.#serve(rows * ROW_MS) + COMMIT_MS;
+      this.#clock.after(tookMs, job.hold());
       if (!isStopped) this.#clock.after(tookMs, send);
     };
     for (let i = 0; i < 4; i++) void send();
@@ -65,10 +69,11 @@ class Model {
     };
   }
 
-  addStalls(everyMs: number, durationMs: number): void {
+  /** Stalls that the baseline does not learn of. */
+  stallsOutsideProbes(everyMs: number, durationMs: number): void {
     this.#repeat(
       () => this.#exponential(everyMs),
-      () => this.#serve(durationMs),
+      () => this.gateway.isProbing || this.#serve(durationMs),
     );
   }
 
@@ -79,14 +84,16 @@ class Model {
     return { p99Ms: sorted[Math.floor(0.99 * sorted.length)]!, rowsPerS: this.#rows / seconds };
   }
 
-  #controller(): RateController {
+  #controller(node: Node, goal: Omit<ThrottleSettings, 'minRateBytes'>): RateController {
     const clock = this.#clock;
     const controller = new RateController({
       clock,
-      settings: { minRateBytes: MIN_ROWS_PER_S * 1_024, latencyPercent: 200 },
+      settings: { minRateBytes: MIN_ROWS_PER_S * 1_024, ...goal },
+      planLatencyMs: () => (node === 'worker' ? this.planLatencyMs : undefined),
       isCuttingOver: () => this.isCuttingOver,
       clusterMs: () => clock.wallMs(),
-      busyMs: () => this.#busyMs,
+      busyMs: () =>
+        node === this.eventLoopOf ? this.#servedMs - Math.max(0, this.#freeAtMs - this.#scheduler.nowMs) : 0,
     });
     controller.start();
     return controller;
@@ -101,6 +108,7 @@ class Model {
 
   /** Returns the time until the server has done the work. */
   #serve(serviceMs: number): number {
+    this.#servedMs += serviceMs;
     this.#freeAtMs = Math.max(this.#freeAtMs, this.#scheduler.nowMs) + serviceMs;
     return this.#freeAtMs - this.#scheduler.nowMs;
   }
@@ -117,7 +125,7 @@ class Model {
   }
 }
 
-async function working(model = new Model(), node: 'gateway' | 'worker' = 'worker') {
+async function working(model = new Model(), node: Node = 'worker') {
   const rest = await model.run(30);
   model.startWork(model[node]);
   return { model, rest };
@@ -126,114 +134,103 @@ async function working(model = new Model(), node: 'gateway' | 'worker' = 'worker
 /** The rows per second that would use all of the time that clients leave. */
 const spareRowsPerS = ({ requestsPerS }: Model): number => (1_000 - requestsPerS) / ROW_MS;
 
-it.each(['gateway', 'worker'] as const)(
-  'uses the latency allowance without exceeding it: work on the %s',
+it.each(NODES)('uses most of the spare time within 50 ms: work on the %s', { tags: 'slow' }, async (node) => {
+  const { model } = await working(new Model(), node);
+  // The second interval would reveal a baseline that drifts.
+  for (const seconds of [60, 120]) {
+    const { p99Ms, rowsPerS } = await model.run(seconds);
+    expect(p99Ms).toBeLessThan(50);
+    expect(rowsPerS).toBeGreaterThan(spareRowsPerS(model) / 2);
+  }
+});
+
+it.each(NODES)(
+  'rarely overloads a disk, whose saturation it cannot see: work on the %s',
   { tags: 'slow' },
   async (node) => {
-    const { model, rest } = await working(new Model(), node);
-    // The second interval would reveal a baseline that drifts.
-    for (const seconds of [60, 120]) {
-      const { p99Ms, rowsPerS } = await model.run(seconds);
-      expect(p99Ms).toBeLessThan(2 * rest.p99Ms);
-      expect(rowsPerS).toBeGreaterThan(spareRowsPerS(model) / 3);
-    }
+    const { model } = await working(Object.assign(new Model(), { eventLoopOf: null }), node);
+    const { p99Ms, rowsPerS } = await model.run(180);
+    expect(p99Ms).toBeLessThan(50);
+    expect(rowsPerS).toBeGreaterThan(spareRowsPerS(model) / 2);
   },
 );
 
-it.each([1_000, 10_000])(
-  'keeps working on a machine that stalls about every %i ms',
-  { tags: 'slow' },
-  async (everyMs) => {
-    const model = new Model();
-    model.addStalls(everyMs, 40);
-    const { rest } = await working(model);
-    const { p99Ms, rowsPerS } = await model.run(120);
-    expect(p99Ms).toBeLessThan(2 * rest.p99Ms);
-    expect(rowsPerS).toBeGreaterThan(spareRowsPerS(model) / 5);
-  },
-);
+it.each(NODES)('keeps to a percentage that is set alone: work on the %s', { tags: 'slow' }, async (node) => {
+  const { model, rest } = await working(new Model({ latencyMs: 0, latencyPercent: 300 }), node);
+  for (const seconds of [60, 120]) {
+    const { p99Ms, rowsPerS } = await model.run(seconds);
+    expect(p99Ms).toBeLessThan(3 * rest.p99Ms);
+    expect(rowsPerS).toBeGreaterThan(2 * MIN_ROWS_PER_S);
+  }
+});
 
-it('does not fall to the minimum because of long stalls that its baseline has missed', async () => {
+it("applies a plan's limit to the clients of a node that does none of its work, and only meanwhile", async () => {
+  const model = Object.assign(new Model(), { planLatencyMs: 25 as number | undefined });
+  await working(model);
+  expect((await model.run(30)).p99Ms).toBeLessThan(25);
+  expect(model.gateway.targetMs).toBe(25);
+  model.planLatencyMs = undefined;
+  await model.run(2);
+  expect(model.gateway.targetMs).toBe(50);
+});
+
+it('starts at a useful rate', async () => {
   const { model } = await working();
-  model.addStalls(4_000, 80);
-  await model.run(30);
-  expect((await model.run(90)).rowsPerS).toBeGreaterThan(4 * MIN_ROWS_PER_S);
+  expect((await model.run(1)).rowsPerS).toBeGreaterThan(4_000);
 });
 
-it('does not raise its target for a heavier load that has ended', async () => {
-  const model = new Model();
-  await Object.assign(model, { requestsPerS: 950 }).run(20);
-  const rest = await Object.assign(model, { requestsPerS: 300 })
-    .run(2)
-    .then(() => model.run(15));
-  expect(model.gateway.targetMs).toBeLessThan(2.2 * rest.p99Ms);
+it('keeps its fair share while stalls with another cause miss the target', async () => {
+  const { model } = await working();
+  model.stallsOutsideProbes(500, 80);
+  await model.run(15);
+  expect((await model.run(20)).rowsPerS).toBeGreaterThan(spareRowsPerS(model) / 4);
 });
 
-it('follows a workload that becomes slower, and then faster, during the work', { tags: 'slow' }, async () => {
-  const { model, rest } = await working();
-  await model.run(20);
-  model.networkMs = 30;
-  await model.run(60);
-  expect((await model.run(20)).rowsPerS).toBeGreaterThan(spareRowsPerS(model) / 2);
+it('allows distant nodes twice their latency at rest, and follows it during the work', { tags: 'slow' }, async () => {
+  const { model, rest } = await working(Object.assign(new Model(), { networkMs: 80 }));
+  const { p99Ms, rowsPerS } = await model.run(30);
+  expect(p99Ms).toBeLessThan(2 * rest.p99Ms);
+  expect(rowsPerS).toBeGreaterThan(spareRowsPerS(model) / 2);
+  model.networkMs = 300;
+  await model.run(25);
+  expect(model.gateway.targetMs).toBeGreaterThan(600);
   model.networkMs = 1;
-  await model.run(45);
-  expect((await model.run(60)).p99Ms).toBeLessThan(2 * rest.p99Ms);
+  await model.run(15);
+  expect((await model.run(60)).p99Ms).toBeLessThan(50);
 });
 
 it('runs at full speed without clients, and slows down for clients that it has never seen at rest', async () => {
-  const rest = await new Model().run(30);
   const { model } = await working(Object.assign(new Model(), { requestsPerS: 0 }));
   expect((await model.run(30)).rowsPerS).toBeGreaterThan(0.99 * spareRowsPerS(model));
   model.requestsPerS = 300;
   await model.run(2);
-  expect((await model.run(60)).p99Ms).toBeLessThan(2 * rest.p99Ms);
+  expect((await model.run(30)).p99Ms).toBeLessThan(50);
 });
 
-it('does the minimum on a node that the work saturates, despite the probes', async () => {
-  const model = new Model();
-  await model.run(30);
-  // Only during the probes is the event loop idle.
-  Object.defineProperty(model, 'utilization', { get: () => (model.worker.isProbing ? 0 : 1) });
-  model.startWork();
+it('takes only its fair share while another node is saturated, although no request is slow', async () => {
+  const { model } = await working(
+    Object.assign(new Model({ latencyMs: 5_000, latencyPercent: 200 }), { requestsPerS: 700 }),
+  );
   await model.run(10);
-  expect((await model.run(60)).rowsPerS / MIN_ROWS_PER_S).toBeCloseTo(1, 1);
+  const { p99Ms, rowsPerS } = await model.run(20);
+  expect(p99Ms).toBeLessThan(100);
+  expect(rowsPerS).toBeGreaterThan(spareRowsPerS(model) / 2);
 });
 
 it('does not take the latency during a cutover for the latency at rest', async () => {
   const model = new Model();
   await model.run(30);
   await Object.assign(model, { isCuttingOver: true, networkMs: 100 }).run(8);
-  expect(model.gateway.targetMs).toBeLessThan(20);
+  expect(model.gateway.targetMs).toBe(50);
 });
 
-it('leaves the minimum quickly once latency is far below the target', async () => {
-  const { model } = await working(Object.assign(new Model(), { networkMs: 30 }));
-  await Object.assign(model, { networkMs: 100 }).run(6);
-  await Object.assign(model, { networkMs: 10 }).run(15);
-  expect((await model.run(3)).rowsPerS).toBeGreaterThan(4 * MIN_ROWS_PER_S);
-});
-
-it('steers by latency on a node that its clients saturate even at rest', async () => {
-  const { model, rest } = await working(Object.assign(new Model(), { utilization: 1 }));
-  const { p99Ms, rowsPerS } = await model.run(60);
-  expect(p99Ms).toBeLessThan(2 * rest.p99Ms);
-  expect(rowsPerS).toBeGreaterThan(spareRowsPerS(model) / 4);
-});
-
-it.each([
-  ['as the first job', false],
-  ['after a job that could go much faster', true],
-])('starts within the target on a host where a row costs six times as much, %s', async (_, hadJob) => {
+it('forgets the rate of an earlier job', async () => {
   const model = new Model();
-  const rest = await model.run(30);
-  if (hadJob) {
-    const stop = model.startWork();
-    await model.run(30);
-    stop();
-    await model.run(15);
-  }
-  Object.assign(model, { rowMs: 0.25 }).startWork();
-  const { p99Ms, rowsPerS } = await model.run(30);
-  expect(p99Ms).toBeLessThan(2 * rest.p99Ms);
-  expect(rowsPerS).toBeGreaterThan(0.95 * MIN_ROWS_PER_S);
+  const { rate } = await model.run(5).then(() => model.worker);
+  const stop = model.startWork();
+  await model.run(8);
+  expect(model.worker.rate).toBeGreaterThan(2 * rate);
+  stop();
+  await model.run(15);
+  expect(model.worker.rate).toBe(rate);
 });

@@ -3,6 +3,7 @@ import { expect, it } from 'vitest';
 import { type JobOptions, Throttle } from '../../../../src/kv/cluster/throttle/throttle.js';
 import { costOf, type Priority, type WorkKind } from '../../../../src/kv/cluster/throttle/work.js';
 import { SimClock, SimScheduler } from '../../../support/clock.js';
+import { fixedController } from '../../../support/throttle.js';
 
 const MIB = 2 ** 20;
 const PAGE = { rows: 32, bytes: 32 * 1024 };
@@ -10,14 +11,7 @@ const PAGE = { rows: 32, bytes: 32 * 1024 };
 function setUp(rate = 4 * MIB) {
   const scheduler = new SimScheduler();
   const node = { isCuttingOver: false };
-  const controller = {
-    rate,
-    expectedRate: rate,
-    guaranteedRate: MIB,
-    minRate: MIB,
-    isProbing: false,
-    recordWork: () => undefined,
-  };
+  const controller = fixedController(rate, MIB);
   const priorities: Partial<Record<WorkKind, Priority>> = {};
   const throttle = new Throttle({
     clock: new SimClock(scheduler),
@@ -134,4 +128,61 @@ it('releases a waiting job that becomes fast, but keeps to its own limit and pac
   expect(doneMib('reclaim')).toBe(250);
   expect(throttle.stats.copy.bytes / MIB).toBeCloseTo(41, -1);
   expect(doneMib('backup')).toBeLessThan(5.5);
+});
+
+/** Repeats a step of 1 MiB that takes `stepMs`, at a rate that would allow one in 1,000 s. Returns the steps in 10 s. */
+async function fairSteps(kind: WorkKind, stepMs: number, { targetMs = 50, jobs = 1, isPipelined = false } = {}) {
+  const { scheduler, controller, throttle } = setUp();
+  Object.assign(controller, { rate: 64, minRate: 64, targetMs });
+  let steps = 0;
+  const run = async (): Promise<void> => {
+    const job = throttle.start(kind);
+    for (;;) {
+      await job.pace({ rows: 0, bytes: 16 * MIB });
+      steps++;
+      if (isPipelined) scheduler.after(stepMs, job.hold());
+      else await new Promise<void>((resolve) => scheduler.after(stepMs, resolve));
+    }
+  };
+  for (let i = 0; i < jobs; i++) void run();
+  await scheduler.runFor(9_999);
+  return steps;
+}
+
+it.each([
+  ['copy', 10, 500],
+  ['copy', 100, 50],
+  ['restore', 10, 500],
+  ['snapshot', 10, 500],
+  ['backup', 10, 334],
+  ['cleanup', 10, 200],
+  ['reclaim', 2_000, 1],
+] as const)('guarantees %s its share of the time: steps of %i ms run %i times in 10 s', async (kind, stepMs, steps) => {
+  expect(await fairSteps(kind, stepMs)).toBe(steps);
+});
+
+it('counts a step until it is confirmed, and gives several jobs of a kind one share', async () => {
+  expect(await fairSteps('copy', 10, { isPipelined: true })).toBe(500);
+  expect(await fairSteps('copy', 10, { jobs: 4 })).toBe(500);
+});
+
+it('shrinks the share with a target below the default, and does not raise it with one above', async () => {
+  expect(await fairSteps('copy', 10, { targetMs: 25 })).toBe(200);
+  expect(await fairSteps('copy', 10, { targetMs: 500 })).toBe(500);
+});
+
+it('keeps the guarantee after a job has ended without notice', async () => {
+  const { scheduler, controller, throttle } = setUp();
+  Object.assign(controller, { rate: 64, minRate: 64, targetMs: 50 });
+  for (let i = 0; i < 2; i++) void throttle.start('backup').pace({ rows: 1, bytes: 100 * MIB });
+  await scheduler.runFor(1_100);
+  expect(throttle.stats.backup.rows).toBe(2);
+});
+
+it('forecasts more time for a busier event loop and for a lower limit, down to the minimum rate', () => {
+  const { controller, throttle } = setUp();
+  const seconds = (limitMs?: number) => throttle.forecastMs('copy', { rows: 0, bytes: 240 * MIB }, limitMs) / 1_000;
+  expect([seconds(), seconds(200), seconds(25), seconds(1)]).toEqual([10, 10, 40, 240]);
+  controller.utilization = 1;
+  expect(seconds()).toBe(40);
 });

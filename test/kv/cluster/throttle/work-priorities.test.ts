@@ -2,11 +2,11 @@
 import { expect, it } from 'vitest';
 import { WorkPriorities } from '../../../../src/kv/cluster/throttle/work-priorities.js';
 
-function setUp() {
+function setUp(limit = {}) {
   const node = { nowMs: 0, shortOfSpace: false, compacting: [] as number[], fetches: 0 };
   const priorities = new WorkPriorities({
     clock: { monotonicMs: () => node.nowMs },
-    fetchFastWork: async () => (++node.fetches === 1 ? { copying: [1], resizing: [], cleaning: [1] } : null),
+    fetchPlanWork: async () => (++node.fetches === 1 ? { copying: [1], resizing: [], cleaning: [1], ...limit } : null),
     shortOfSpace: () => node.shortOfSpace,
     lacksMembers: (group) => group === 5,
     compactingShards: () => node.compacting,
@@ -33,4 +33,14 @@ it("speeds up compaction only while a fast plan's cleanup waits for it, and forg
   expect([priorities.priorityOf('reclaim', undefined), node.fetches]).toEqual(['fast', 1]);
   node.nowMs = 60_000;
   expect(priorities.priorityOf('copy', 1)).toBe('normal');
+});
+
+it("paces a plan that has a latency limit, and reports the limit only while it does the plan's work", async () => {
+  const { node, priorities } = setUp({ maxLatencyMs: 20 });
+  priorities.priorityOf('copy', 2);
+  await Promise.resolve();
+  expect([priorities.priorityOf('copy', 2), priorities.planLatencyMs]).toEqual(['normal', undefined]);
+  expect([priorities.priorityOf('copy', 1), priorities.planLatencyMs]).toEqual(['normal', 20]);
+  node.nowMs = 3_000;
+  expect(priorities.planLatencyMs).toBeUndefined();
 });

@@ -27,7 +27,7 @@ it.each([1, 2, 3, 4])('sends the rows in and around a constant range, in pages o
       ...{ group: 1, from: 1, to: { node: 'n2', replica: 2 }, stream: 1, leaderTerm: term(1) },
       meta: { index: index(1), term: term(1), conf },
       source: rowSource({ range, close: async () => {} }, { constantRows, checkRow: () => null }),
-      job: { step: { rows: pageRows, bytes: 1_024 }, pace: async () => {}, cancel: () => {} },
+      job: { step: { rows: pageRows, bytes: 1_024 }, pace: async () => {}, hold: () => () => {}, cancel: () => {} },
       clock: new SimClock(new SimScheduler()),
       send: (_, bytes) => {
         const frame = decodeSnapshotFrame(bytes)!;

@@ -1,6 +1,7 @@
 /** Computes a plan without starting it, using the controller's planner on the latest map and slot statistics. */
 
 import {
+  atDistance,
   type DemandView,
   type DraftResult,
   draftBalance,
@@ -211,7 +212,7 @@ async function requiredStats(
 }
 
 async function withForecast(
-  { controller, clusterClock, throttle }: AdminContext,
+  { controller, clusterClock, liveness, throttle }: AdminContext,
   result: DraftResult,
   { map, stats, limits }: { map: ShardMap; stats: SlotStatsSnapshot; limits: PlanLimits },
   deadline: Deadline,
@@ -219,7 +220,13 @@ async function withForecast(
   if (!result.ok) return fail('plan_impossible', result.missing);
   const sizes = new SlotSizes(stats);
   const timeoutMs = Math.min(OPTIONAL_DATA_MS, Math.max(1, deadline.remainingMs));
-  const throughput = (await controller.pace(timeoutMs)) ?? THROUGHPUT_DEFAULT;
+  const roundTripsMs = liveness
+    .roundTripsMs()
+    .map(([, tookMs]) => tookMs)
+    .sort((a, b) => a - b);
+  // The lower median, because a commit does not wait for the slowest nodes.
+  const roundTripMs = roundTripsMs[(roundTripsMs.length - 1) >> 1] ?? 0;
+  const throughput = atDistance((await controller.pace(timeoutMs)) ?? THROUGHPUT_DEFAULT, roundTripMs);
   const forecast = forecastDraft(result.draft, { map, sizes, throughput, limits, throttle });
   const draft = { ...result.draft, warnings: [...result.draft.warnings, ...toleranceWarnings(map, result.draft)] };
   return ok(draftView(draft, { map, sizes, throughput, limits, forecast, nowMs: clusterClock.unixMs() }));

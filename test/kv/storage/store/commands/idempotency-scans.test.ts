@@ -13,7 +13,12 @@ import { moveSlots } from '../support/moves.js';
 let shard: Machine;
 
 const keyed = (key: string, id = 't') => put(key, 'v', { idempotency: idempotencyOf(id, 1) });
-const job = (pace = async () => {}): ThrottledJob => ({ step: { rows: 3, bytes: 10_000 }, pace, cancel() {} });
+const job = (pace = async () => {}): ThrottledJob => ({
+  step: { rows: 3, bytes: 10_000 },
+  pace,
+  hold: () => () => {},
+  cancel() {},
+});
 const records = (): number => shard.machine.slotTotals(EVERYTHING).idempotencyRecords;
 
 /** Returns how many idempotency rows the first attempt of a write reads from the engine. */
