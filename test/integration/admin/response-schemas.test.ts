@@ -93,6 +93,7 @@ it('returns responses that match the schemas, without undeclared fields', async 
     await call(control, { id: cancelled.id });
   await cluster.untilPlanEnds();
   await call(admin.undoPlan, { id: cancelled.id, dry_run: true });
+  await call(admin.undoLatestPlan, { dry_run: true });
   await call(admin.reshard, { shards: 3, by: 'bytes', dry_run: true });
   const { id } = await call(admin.reshard, { shards: 3, by: 'keys', exclude_nodes: ['n4'], dry_run: false });
   while ((await call(admin.plan, { id })).state === 'running') await cluster.scheduler.runFor(20);

@@ -111,6 +111,25 @@ describe('an undo', () => {
     },
   );
 
+  it('finishes a cancelled undo if it names no plan, and reverses a finished undo', async () => {
+    const { cluster, admin, reshard, cancelAfter, layout } = await start();
+    const undoLatest = (limits = {}) => cluster.settle(admin.undoLatestPlan({ dry_run: false, ...limits }, TIMEOUT_MS));
+    expect(errorOf(await undoLatest()).code).toBe('not_found');
+    const before = layout();
+    await reshard({ shards: 4 });
+    const after = layout();
+    const { id } = unwrap(await undoLatest(SLOW));
+    await cancelAfter(id, () => cluster.controller().plan(id)!.receipts > 0);
+    for (const [undoes, expected] of [
+      ['p1', before],
+      ['p2', after],
+    ]) {
+      expect(unwrap(await undoLatest()).undoes).toBe(undoes);
+      await cluster.untilPlanEnds();
+      expect(layout()).toEqual(expected);
+    }
+  });
+
   it('undoes the later plans too, as its dry run says', async () => {
     const { cluster, reshard, tryUndo, undo, layout } = await start();
     const before = layout();

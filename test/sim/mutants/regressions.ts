@@ -316,12 +316,12 @@ export const REGRESSIONS: readonly TestedMutant[] = [
     test: ['test/integration/admin/undo.slow.test.ts', 'removes a new shard that has received no slots'],
   },
   {
-    name: 'undo-takes-planned-slots',
-    property: 'an undo returns only the slots that have moved',
-    file: 'src/shardctrl/planner/undo-planner.ts',
-    find: 'plan.moves.filter(({ moved }) => moved.length > 0)',
-    replace: 'plan.moves.map((move) => ({ ...move, moved: move.slots }))',
-    test: ['test/integration/admin/undo.slow.test.ts', 'takes back the part of a cancelled plan'],
+    name: 'undo-replaces-its-own-shards',
+    property: 'a repeated undo fills the shards that its earlier attempt created',
+    file: 'src/shardctrl/planner/undo/restore-layout.ts',
+    find: 'b.count - a.count)) match(to, from);',
+    replace: 'b.count - a.count)) void [to, from];',
+    test: ['test/shardctrl/state/commands/undo.test.ts', 'fills the shards that an earlier attempt has created'],
   },
   {
     name: 'ready-without-tokens',

@@ -305,6 +305,8 @@ export const startsPlan = {
 
 const params = z.object({ id: z.string() });
 
+const UNDO_CONFLICT = 'A plan has not ended, the layout is no longer kept, or the upgrade is not finalized';
+
 export const planRoutes = {
   reshard: {
     method: 'POST',
@@ -401,7 +403,17 @@ export const planRoutes = {
     params,
     body: undoRequest,
     ...startsPlan,
-    errors: { 409: 'The plan has not ended, a later plan has moved slots, or the upgrade is not finalized' },
+    errors: { 409: UNDO_CONFLICT },
+  },
+  undoLatestPlan: {
+    method: 'POST',
+    path: '/v1/admin/reshard/undo',
+    summary: 'Undo the latest plan, or finish it if it is an undo that was cancelled or has failed',
+    permission: 'admin',
+    audit: 'body',
+    body: undoRequest,
+    ...startsPlan,
+    errors: { 404: 'There has been no plan', 409: UNDO_CONFLICT },
   },
 } as const satisfies Routes;
 

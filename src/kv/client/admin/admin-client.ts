@@ -65,7 +65,7 @@ function planFields<Options extends PlanOptions>(options: Options) {
   return [{ dry_run: dryRun, if_layout: ifLayout, ...limits }, rest] as const;
 }
 
-type PlanOperation = `POST /v1/admin/${'reshard' | 'move' | 'balance' | 'reshard/{id}/undo'}`;
+type PlanOperation = `POST /v1/admin/${'reshard' | 'move' | 'balance' | 'reshard/{id}/undo' | 'reshard/undo'}`;
 
 /** How often a plan is requested with `if_layout` before it is requested without. Calls go to the nodes in turn. */
 const MAX_LAYOUT_ATTEMPTS = 10;
@@ -187,15 +187,27 @@ export class AdminClient extends AccessClient {
   }
 
   /**
-   * Starts a plan that restores the layout from before a plan that has ended. A retired shard returns under a new ID.
+   * Starts a plan that restores the layout from before a plan that has ended, and so undoes all later plans too.
+   * A retired shard returns under a new ID. To finish an undo that was cancelled or has failed, repeat the call.
    * @param id ID of the plan to undo, which may be done, failed or cancelled
-   * @throws QuorateError `conflict` if a plan is active or a later plan has moved slots, `not_found` for an unknown plan
+   * @throws QuorateError `conflict` if a plan is active, `not_found` for a plan that is unknown or too old
    * @throws OutcomeUnknown if the plan may have started; check `planStatus()` before retrying
    * @example await client.admin.undoPlan('p1');
    */
   async undoPlan(id: string, spec: UndoOptions = {}): Promise<PlanView> {
     const [fields, { method, ...options }] = planFields(spec);
     return this.#startPlan('POST /v1/admin/reshard/{id}/undo', { id, ...fields, method }, options);
+  }
+
+  /**
+   * Undoes the latest plan. If that is an undo that was cancelled or has failed, finishes it instead.
+   * @throws QuorateError `conflict` if a plan is active, `not_found` if there has been no plan
+   * @throws OutcomeUnknown if the plan may have started; check `planStatus()`, because a retry could undo the undo
+   * @example await client.admin.undoLatestPlan({ dryRun: true });
+   */
+  async undoLatestPlan(spec: UndoOptions = {}): Promise<PlanView> {
+    const [fields, { method, ...options }] = planFields(spec);
+    return this.#startPlan('POST /v1/admin/reshard/undo', { ...fields, method }, options);
   }
 
   /**

@@ -58,6 +58,24 @@ describe('reshard', () => {
   });
 
   test.each([
+    ['done', undefined, 'p2'],
+    ['cancelled', 'cancelled by request', 'p1'],
+    ['failed', 'm1 failed', 'p1'],
+    ['done', 'cancelled by request, when all of it had been installed', 'p1'],
+  ])('after an undo that is %s (%s), undo names the plan %s', async (state, reason, id) => {
+    const plans: Record<string, object> = {
+      p1: { ...DONE, id: 'p1' },
+      p2: { ...DONE, id: 'p2', state: 'cancelled', reason: 'cancelled by request', undoes: 'p1' },
+      reshard: { ...DONE, id: 'p3', state, reason, undoes: 'p1' },
+    };
+    const { requests } = await runAgainst(
+      (request) => json(200, request.method === 'GET' ? plans[request.target.split('/').at(-1)!] : DRAFT),
+      ['reshard', 'undo', '--dry-run'],
+    );
+    expect(summarize(requests).at(-1)).toBe(`POST /v1/admin/reshard/${id}/undo {"dry_run":true}`);
+  });
+
+  test.each([
     ['n', [], 1],
     ['y', [], 0],
     ['n', ['--yes'], 0],

@@ -224,6 +224,16 @@ describe('an undo of a plan from before level 5', () => {
     expect(world.layout()).toEqual(before);
   });
 
+  it('stores the same state at level 4 as release 0.6.0 does', async () => {
+    const world = await World.create(3, LEVEL_4);
+    world.run({ kind: 'reshard', shards: 3, replicas: 4, weights: [[3, 0.5]] });
+    world.run({ kind: 'reshard', shards: 2, replicas: 2, weights: [[1, 2]] });
+    world.run(world.undo('p2', ['n5']));
+    world.run(world.undo('p3'), 0.5);
+    for (const plan of ['p3', 'p4']) world.controller.apply(world.undo(plan));
+    expect(world.controller.machine.stateHash()).toBe('6001e780a49800dab53363de7a72ca0c');
+  });
+
   it('is refused if its moves had been pruned by then', async () => {
     const world = await World.create(2, LEVEL_4);
     world.runSmallPlans(PLANS_KEPT + 1);

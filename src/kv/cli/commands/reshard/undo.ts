@@ -1,5 +1,6 @@
 /** `quorate reshard undo`: starts a plan that restores the layout from before an earlier plan. */
 import type { Argv } from 'yargs';
+import { defaultUndo } from '../../../api/admin/default-undo.js';
 import { type GlobalOptions, parsePlanLimits } from '../../args/options.js';
 import { warn } from '../../common/output.js';
 import { amountsText } from '../../render/plan-preview.js';
@@ -12,16 +13,21 @@ export const undo = (yargs: Argv<GlobalOptions>) =>
     'Restore the layout from before a plan that has ended',
     (command) =>
       command
-        .positional('id', PLAN_ID)
+        .positional('id', {
+          ...PLAN_ID,
+          describe: 'Plan ID (default: the latest plan; a cancelled or failed undo is finished)',
+        })
         .options(RUN_OPTIONS)
-        .example('$0 reshard undo --dry-run', 'Preview the way back from the latest plan'),
+        .example('$0 reshard undo --dry-run', 'Preview the way back from the latest plan')
+        .example('$0 reshard undo p3', 'Undo p3 and all later plans'),
     async (args) => {
       const limits = parsePlanLimits(args);
       await withClient(args, async (client) => {
-        const id = args.id ?? (await latestPlan(client)).id;
+        const latest = args.id === undefined ? await latestPlan(client) : null;
+        const id = args.id ?? (await defaultUndo(latest!, (plan) => client.admin.planStatus(plan)));
         async function submit({ dryRun, ifLayout }: PlanStep) {
           const plan = await client.admin.undoPlan(id, { dryRun, ifLayout, method: args.method, ...limits });
-          if (dryRun && args.id === undefined && amountsText(plan) === '')
+          if (dryRun && id === latest?.id && amountsText(plan) === '')
             warn(
               `the latest plan, ${id}, has left nothing to undo; for an earlier plan, run 'quorate reshard undo ID'`,
             );

@@ -12,11 +12,12 @@ import {
   shardName,
   undoCause,
 } from '../../../../shardctrl/index.js';
-import type { Handlers, PlanAction, PlanView, planRoutes, ReshardRequest } from '../../../api/index.js';
+import { defaultUndo } from '../../../api/admin/default-undo.js';
+import type { Handlers, PlanAction, PlanView, planRoutes, ReshardRequest, UndoRequest } from '../../../api/index.js';
 import { fail, ok, type Result } from '../../../api/result.js';
 import type { PlanReport } from '../../../cluster/map/controller-methods.js';
 import { noShard } from '../../../cluster/map/no-shard.js';
-import type { Deadline } from '../../../cluster/rpc/deadline.js';
+import { Deadline } from '../../../cluster/rpc/deadline.js';
 import { cleanupStatus } from '../../../reshard/cleanup/cleanup-methods.js';
 import { type AdminContext, controllerTimeout, downNodes, noPlan } from '../admin-context.js';
 import { dryRunMove, dryRunReshard, prepareReshard, prepareUndo, type RequestedReshard } from './dry-run.js';
@@ -28,6 +29,24 @@ export function planHandlers(context: AdminContext): Handlers<typeof planRoutes>
   const { controller, maps } = context;
   const control = (plan: string, action: PlanAction, timeoutMs: number) =>
     proposePlanCommand(context, { kind: 'plan_control', plan, action }, timeoutMs);
+
+  async function undoPlan(
+    { id, ...request }: UndoRequest & { id: string },
+    timeoutMs: number,
+  ): Promise<Result<PlanView>> {
+    const error = maps.requireLevel(LEVEL_4, 'an undo');
+    if (error !== null) return { ok: false, error };
+    return handlePlanRequest(context, request, timeoutMs, async ({ limits, deadline, start }) => {
+      const prepared = await prepareUndo(context, id, request, deadline);
+      if (!prepared.ok) return prepared;
+      const { splitSources, downNodes } = prepared.value;
+      const plan = request.dry_run
+        ? await prepared.value.dryRun(limits)
+        : await start({ kind: 'undo_plan', plan: id, splitSources, downNodes });
+      return withWarnings(plan.ok ? ok({ ...plan.value, cause: undoCause(id), undoes: id }) : plan, prepared.value);
+    });
+  }
+
   return {
     reshard: (request, timeoutMs) =>
       handlePlanRequest(context, request, timeoutMs, async ({ limits, deadline, start }) => {
@@ -41,18 +60,21 @@ export function planHandlers(context: AdminContext): Handlers<typeof planRoutes>
         return withWarnings(plan, prepared.value, crowdingWarnings(prepared.value.map, prepared.value.spec));
       }),
 
-    async undoPlan({ id, ...request }, timeoutMs) {
-      const error = maps.requireLevel(LEVEL_4, 'an undo');
-      if (error !== null) return { ok: false, error };
-      return handlePlanRequest(context, request, timeoutMs, async ({ limits, deadline, start }) => {
-        const prepared = await prepareUndo(context, id, request, deadline);
-        if (!prepared.ok) return prepared;
-        const { splitSources, downNodes } = prepared.value;
-        const plan = request.dry_run
-          ? await prepared.value.dryRun(limits)
-          : await start({ kind: 'undo_plan', plan: id, splitSources, downNodes });
-        return withWarnings(plan.ok ? ok({ ...plan.value, cause: undoCause(id), undoes: id }) : plan, prepared.value);
-      });
+    undoPlan,
+
+    async undoLatestPlan(request, timeoutMs) {
+      const deadline = new Deadline(context.clock, timeoutMs);
+      let hasTimedOut = false;
+      async function planOf(id: string | null): Promise<PlanView | null> {
+        const report = await controller.plan(id, Math.max(1, deadline.remainingMs));
+        hasTimedOut ||= report === null;
+        return report?.plan ? planView(report.plan, report.batches, context.clusterClock) : null;
+      }
+      const latest = await planOf(null);
+      const id = latest && (await defaultUndo(latest, planOf));
+      if (hasTimedOut) return controllerTimeout(context, request.dry_run ? 'unavailable' : 'no_leader');
+      if (id === null) return fail('not_found', 'there has been no plan yet');
+      return undoPlan({ id, ...request }, Math.max(1, deadline.remainingMs));
     },
 
     async move(request, timeoutMs) {
