@@ -340,6 +340,17 @@ export const planRoutes = {
     permission: 'monitor',
     response: plan,
   },
+  // Paths are matched in this order, so `{id}` would take `undo` for the ID of a plan.
+  undoLatestPlan: {
+    method: 'POST',
+    path: '/v1/admin/reshard/undo',
+    summary: 'Undo the latest plan, or finish it if it is an undo that was cancelled or has failed',
+    permission: 'admin',
+    audit: 'body',
+    body: undoRequest,
+    ...startsPlan,
+    errors: { 404: 'There has been no plan', 409: UNDO_CONFLICT },
+  },
   plan: {
     method: 'GET',
     path: '/v1/admin/reshard/{id}',
@@ -404,16 +415,6 @@ export const planRoutes = {
     body: undoRequest,
     ...startsPlan,
     errors: { 409: UNDO_CONFLICT },
-  },
-  undoLatestPlan: {
-    method: 'POST',
-    path: '/v1/admin/reshard/undo',
-    summary: 'Undo the latest plan, or finish it if it is an undo that was cancelled or has failed',
-    permission: 'admin',
-    audit: 'body',
-    body: undoRequest,
-    ...startsPlan,
-    errors: { 404: 'There has been no plan', 409: UNDO_CONFLICT },
   },
 } as const satisfies Routes;
 

@@ -119,6 +119,7 @@ describe('routing', () => {
     ['DELETE', '/v1/admin/balance', 'GET, HEAD, POST, PUT'],
     ['DELETE', '/v1/admin/verify', 'POST, GET, HEAD'],
     ['GET', '/v1/admin/reshard/p1/cancel', 'POST'],
+    ['PUT', '/v1/admin/reshard/undo', 'POST'],
     ['GET', '/v1/admin/nodes/n1', 'DELETE'],
     ['DELETE', '/v1/admin/shards/s1/members', 'GET, HEAD, POST'],
     ['GET', '/v1/batch', 'POST'],
