@@ -125,14 +125,14 @@ describe('if_layout', () => {
   });
 });
 
-it('checks the layout before an upgrade is finalized, and refuses the new limits', async () => {
+it('starts plans before an upgrade is finalized, but refuses the new fields', async () => {
   const { cluster, send } = await clusterWith({ level: LEVEL_4 });
   const start = { ...MOVE, if_layout: (await send('POST move', { ...MOVE, dry_run: true })).layout };
   expect(await send('POST move', start)).toMatchObject({ status: 202 });
   await cluster.untilPlanEnds();
-  expect(await send('POST move', start)).toMatchObject(CHANGED);
   expect(await send('PUT reshard/p1/speed', { fast: true })).toMatchObject({ status: 200, fast: true });
   for (const [route, body, feature] of [
+    ['POST move', { ...MOVE, if_layout: 'p1-0' }, 'if_layout'],
     ['POST move', { ...MOVE, max_latency_ms: 20, dry_run: true }, 'latency limit'],
     ['POST reshard', { shards: 3, max_latency_ms: 20 }, 'latency limit'],
     ['PUT reshard/p1/speed', { max_latency_ms: 20 }, 'latency limit'],

@@ -48,16 +48,18 @@ export async function describeCluster({ admin }: QuorateClient): Promise<string>
  * Shows the cluster and a change that is about to be made to it, and asks whether to continue. Does nothing with
  * `--yes` or without a terminal.
  * @param describe returns what will change, with amounts. If it returns null, there is nothing to ask about.
+ * @returns true if it has asked, which may have taken any time
  * @throws CliError if the answer is not yes
  */
 export async function confirmChange(
   client: QuorateClient,
   yes: boolean,
   describe: () => string | null | Promise<string | null>,
-): Promise<void> {
-  if (yes || !process.stdin.isTTY) return;
+): Promise<boolean> {
+  if (yes || !process.stdin.isTTY) return false;
   const change = await describe();
-  if (change === null) return;
+  if (change === null) return false;
   info(`This changes ${await describeCluster(client)}.\n${change}`);
   await confirm(ExitCode.Failed);
+  return true;
 }

@@ -65,14 +65,6 @@ function planFields<Options extends PlanOptions>(options: Options) {
   return [{ dry_run: dryRun, if_layout: ifLayout, ...limits }, rest] as const;
 }
 
-type PlanOperation = `POST /v1/admin/${'reshard' | 'move' | 'balance' | 'reshard/{id}/undo' | 'reshard/undo'}`;
-
-/** How often a plan is requested with `if_layout` before it is requested without. Calls go to the nodes in turn. */
-const MAX_LAYOUT_ATTEMPTS = 10;
-
-const isLayoutUnsupported = (error: unknown): boolean =>
-  hasCode(error, 'invalid_body') && (error as Error).message === 'Unrecognized key: "if_layout"';
-
 /** Marks a POST as safe to retry. */
 const IDEMPOTENT = { safety: 'repeatable' } as const;
 
@@ -161,7 +153,7 @@ export class AdminClient extends AccessClient {
     const { shards, replicas, method, by, weights, excludeShards, excludeNodes, ...options } = rest;
     const parts = { method, by, weights, exclude_shards: excludeShards, exclude_nodes: excludeNodes };
     const body = { shards, replicas, ...fields, dry_run: fields.dry_run ?? false, ...parts };
-    return this.#startPlan('POST /v1/admin/reshard', body, options);
+    return this.#admin('POST /v1/admin/reshard', body, options, 'moves');
   }
 
   /**
@@ -173,7 +165,7 @@ export class AdminClient extends AccessClient {
    */
   async move(spec: MoveOptions): Promise<PlanView> {
     const [fields, { slots, to, ...options }] = planFields(spec);
-    return this.#startPlan('POST /v1/admin/move', { slots, to, ...fields }, options);
+    return this.#admin('POST /v1/admin/move', { slots, to, ...fields }, options, 'moves');
   }
 
   /**
@@ -196,7 +188,7 @@ export class AdminClient extends AccessClient {
    */
   async undoPlan(id: string, spec: UndoOptions = {}): Promise<PlanView> {
     const [fields, { method, ...options }] = planFields(spec);
-    return this.#startPlan('POST /v1/admin/reshard/{id}/undo', { id, ...fields, method }, options);
+    return this.#admin('POST /v1/admin/reshard/{id}/undo', { id, ...fields, method }, options, 'moves');
   }
 
   /**
@@ -207,7 +199,7 @@ export class AdminClient extends AccessClient {
    */
   async undoLatestPlan(spec: UndoOptions = {}): Promise<PlanView> {
     const [fields, { method, ...options }] = planFields(spec);
-    return this.#startPlan('POST /v1/admin/reshard/undo', { ...fields, method }, options);
+    return this.#admin('POST /v1/admin/reshard/undo', { ...fields, method }, options, 'moves');
   }
 
   /**
@@ -293,7 +285,7 @@ export class AdminClient extends AccessClient {
    */
   async balance(spec: BalanceOptions = {}): Promise<PlanView> {
     const [fields, options] = planFields(spec);
-    return this.#startPlan('POST /v1/admin/balance', { ...fields, dry_run: fields.dry_run ?? false }, options);
+    return this.#admin('POST /v1/admin/balance', { ...fields, dry_run: fields.dry_run ?? false }, options, 'moves');
   }
 
   /**
@@ -593,25 +585,5 @@ export class AdminClient extends AccessClient {
         ? (response.body as unknown as AdminResponse<Op>)
         : readView<AdminResponse<Op>>(response, requiredField);
     });
-  }
-
-  /**
-   * During an upgrade from 0.6.0, a new node may preview a plan and an old one get its start, and reject `if_layout`.
-   * Another node is then tried. If only old nodes respond, the plan starts without the check, as it would on 0.6.0.
-   */
-  async #startPlan<Op extends PlanOperation>(
-    operation: Op,
-    input: AdminRequest<Op>,
-    options: CallOptions,
-  ): Promise<PlanView> {
-    const send = (body: AdminRequest<Op>) => this.#admin<PlanOperation>(operation, body, options, 'moves');
-    for (let attempt = 0; attempt < MAX_LAYOUT_ATTEMPTS; attempt++) {
-      try {
-        return await send(input);
-      } catch (error) {
-        if (!isLayoutUnsupported(error)) throw error;
-      }
-    }
-    return send({ ...input, if_layout: undefined });
   }
 }

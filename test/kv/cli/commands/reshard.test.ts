@@ -105,25 +105,20 @@ describe('reshard', () => {
         (args) => runInProcess(args, { stdin: 'y\n', isTerminal: true }),
       );
       expect([exit, err]).toEqual([1, expect.stringContaining('has changed since the preview')]);
-      const posts = requests.filter(({ method }) => method === 'POST');
-      expect(posts.map(({ body }) => JSON.parse(String(body)).if_layout)).toEqual([undefined, 'seen']);
+      const starts = requests.filter((request) => request.method === 'POST' && !isDryRun(request));
+      expect(starts.map(({ body }) => JSON.parse(String(body)).if_layout)).toEqual(['seen']);
     },
   );
 
-  test.each([
-    [1, 'seen'],
-    [Number.POSITIVE_INFINITY, undefined],
-  ])('starts the plan if %d nodes of 0.6.0 reject if_layout', async (oldNodes, finalLayout) => {
-    let rejections = 0;
-    const { exit, requests } = await runAgainst(
-      (request) => {
-        if (isDryRun(request)) return json(200, { ...DRAFT, layout: 'seen' });
-        const isRejected = String(request.body).includes('if_layout') && rejections++ < oldNodes;
-        return isRejected ? problem(400, 'invalid_body', 'Unrecognized key: "if_layout"') : json(202, DONE);
-      },
+  test('does not start another plan than the one that was confirmed', async () => {
+    const drafts = [DRAFT, { ...DRAFT, retired_shards: ['s2'] }];
+    const { exit, err, requests } = await runAgainst(
+      ({ method }) => json(200, method === 'GET' ? CLUSTER : drafts.shift()),
       ['reshard', '--shards', '3'],
+      (args) => runInProcess(args, { stdin: 'y\n', isTerminal: true }),
     );
-    expect([exit, JSON.parse(String(requests.at(-1)!.body)).if_layout]).toEqual([0, finalLayout]);
+    expect([exit, err]).toEqual([1, expect.stringContaining('has changed since the preview')]);
+    expect(requests.filter(({ method }) => method === 'POST').every(isDryRun)).toBe(true);
   });
 
   test('sends --max-latency, and shows it in the preview and the status', async () => {

@@ -111,8 +111,8 @@ export class RandomReshards {
   }
 
   #startPreviewed(spec: ReshardRequest, preview: PlanView): void {
-    if (!this.#active) return;
-    const layout = preview.layout!;
+    const { layout } = preview;
+    if (!this.#active || layout === undefined) return;
     const { trace, failed } = this.#options;
     const slotsBefore = ({ balance = [] }: PlanView): string =>
       balance.map(({ shard, slots_before }) => `${shard}=${slots_before}`).join();

@@ -51,7 +51,11 @@ export async function runPlan(client: QuorateClient, { output, dryRun, watch, ye
   process.exitCode = ExitCode.Failed;
   if (output === 'table') await write(`${await renderPlan(colors, preview)}\n`);
   const amounts = amountsText(preview);
-  await confirmChange(client, yes, () => (amounts === '' ? null : `The plan ${amounts}.`));
+  const hasAsked = await confirmChange(client, yes, () => (amounts === '' ? null : `The plan ${amounts}.`));
+  // The server checks the layout. On the same layout, a confirmed split can still turn into a long copy if a disk fills up.
+  if (hasAsked && outlineOf(await submit({ dryRun: true, ifLayout: preview.layout })) !== outlineOf(preview))
+    throw new CliError('the cluster has changed since the preview, so the plan was not started; run the command again');
+
   const started = await submit({ dryRun: false, ifLayout: preview.layout });
   process.exitCode = ExitCode.Ok;
   if (output === 'table' && !sameMoves(preview, started)) {
@@ -70,6 +74,14 @@ export async function runPlan(client: QuorateClient, { output, dryRun, watch, ye
   const ended = await watchPlan(client, started);
   return printAndFail(planFailure(ended), () => print(output, ended, () => renderStatus(colors, ended)));
 }
+
+/** The shards that a plan affects. Its exact slots may vary with the data. */
+const outlineOf = ({ moves, retired_shards: retired, replica_changes: changes }: PlanView): string =>
+  JSON.stringify([
+    moves.map(({ from, to, method }) => [from, to, method]),
+    retired,
+    changes?.map(({ shard }) => shard),
+  ]);
 
 /** Even on the same layout, the moves can depend on the size of the data, the load and the free disk space. */
 const sameMoves = (a: PlanView, b: PlanView): boolean => {

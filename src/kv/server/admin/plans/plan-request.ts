@@ -30,26 +30,24 @@ export async function handlePlanRequest(
   timeoutMs: number,
   handle: (call: PlanCall) => Promise<Result<PlanView>>,
 ): Promise<Result<PlanView>> {
-  const error = latencyLimitError(context, request.max_latency_ms);
+  const { dry_run: dryRun, if_layout: ifLayout } = request;
+  const layoutError = context.maps.requireLevel(LEVEL_5, 'if_layout');
+  const error = latencyLimitError(context, request.max_latency_ms) ?? (ifLayout === undefined ? null : layoutError);
   if (error !== null) return { ok: false, error };
   const deadline = new Deadline(context.clock, timeoutMs);
   const limits = planLimits(request);
-  const { dry_run: dryRun, if_layout: ifLayout } = request;
-
-  async function start(command: StartCommand): Promise<Result<PlanView>> {
-    const isAtomic = ifLayout !== undefined && context.maps.level >= LEVEL_5;
-    if (ifLayout !== undefined && !isAtomic) {
-      // Until the upgrade is finalized the controller cannot check the layout, so check it as late as possible here.
-      const layout = await checkedLayout(context, request, deadline);
-      if (!layout.ok) return layout;
-    }
-    const complete = { ...command, ...limits, ...(isAtomic && { ifLayout }) };
-    return proposePlanCommand(context, complete, Math.max(1, deadline.remainingMs));
-  }
+  const start = (command: StartCommand): Promise<Result<PlanView>> =>
+    proposePlanCommand(
+      context,
+      { ...command, ...limits, ...(ifLayout !== undefined && { ifLayout }) },
+      Math.max(1, deadline.remainingMs),
+    );
 
   // The layout is read before the plan is drafted. If it changes in between, the preview gets the older tag and its
   // start is refused. In the other order, an outdated preview could get a valid tag.
-  const layout = dryRun || ifLayout !== undefined ? await checkedLayout(context, request, deadline) : null;
+  // Until the upgrade is finalized, a preview gets no tag, because its start could reach a node that rejects it.
+  const usesLayout = layoutError === null && (dryRun || ifLayout !== undefined);
+  const layout = usesLayout ? await checkedLayout(context, request, deadline) : null;
   if (layout?.ok === false) return layout;
   const plan = await handle({ limits, deadline, start });
   return plan.ok && dryRun && layout !== null ? ok({ ...plan.value, layout: layoutTag(layout.value) }) : plan;
