@@ -193,10 +193,7 @@ const shardBalance = component('Balance', {
 const predicted = component('Predicted', {
   time_ms: z.int().nullable().describe('The expected duration, without the cleanup'),
   time_ms_min: z.int().nullable().describe('The duration if the clients leave enough capacity'),
-  time_ms_max: z
-    .int()
-    .nullable()
-    .describe("The duration if they leave none, and the plan runs at the throttle's minimum"),
+  time_ms_max: z.int().nullable().describe('The duration on a slow or busy cluster'),
   pause_ms: z.int().nullable().describe('The typical freeze of a slot'),
   pause_ms_max: z.int().nullable(),
   batches: z.int().nullable(),
