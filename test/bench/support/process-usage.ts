@@ -24,13 +24,8 @@ export function pidOf(node: LocalNode): number {
 }
 
 /** Returns user and system CPU time of all threads since the process started. */
-export const cpuTimeMs = (pid: number): number => cpuTimeIn(`/proc/${pid}/stat`);
-
-/** Like `cpuTimeMs`, for the main thread alone. */
-export const eventLoopMs = (pid: number): number => cpuTimeIn(`/proc/${pid}/task/${pid}/stat`);
-
-function cpuTimeIn(statFile: string): number {
-  const stat = readFileSync(statFile, 'utf8');
+export function cpuTimeMs(pid: number): number {
+  const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
   // The command name is in parentheses and may contain any character.
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
   return ((Number(fields[11]) + Number(fields[12])) * 1000) / TICKS_PER_S;

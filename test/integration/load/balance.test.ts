@@ -156,7 +156,8 @@ it('omits slots from a balance preview that a running plan has already moved', a
     controller: { pace: async () => null, map: async () => ({ map: moved, retired: [], histories: [] }) },
     maps: { map: null },
     diskUse: { measure: async () => ({ map: moved, healthy: () => true, capacity }) },
-    throttle: { isLimiting: false, forecast: () => ({ expectedMs: 0, longestMs: 0 }) },
+    liveness: { roundTripsMs: () => [] },
+    throttle: { isLimiting: false, forecastMs: () => 0 },
   } as unknown as AdminContext;
   const limits = { maxPauseMs: 5_000, maxRate: null };
   const shown = async (slots: readonly [number, number]) =>
