@@ -38,3 +38,34 @@ it('tolerates one host throughout, also if the second new node fails before it i
   expect(await preview(4)).toEqual([expect.stringContaining('will tolerate the failure of 0 hosts instead of 1')]);
   expect(await preview(5)).toEqual([]);
 });
+
+it('reports no outage while leaders and replicas move to new nodes', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 6 });
+  const { maps } = cluster.node('n3');
+  for (const id of ['n4', 'n5', 'n6']) cluster.add(id, [...cluster.bootstrap.nodes.values()]);
+  for (const id of ['n4', 'n5', 'n6']) await cluster.start(id);
+  const moved = () => maps.map!.shards.flatMap(({ members }) => members).filter(({ node }) => node > 'n3').length;
+  const untilMs = cluster.scheduler.nowMs + 15_000;
+  while (cluster.scheduler.nowMs < untilMs) {
+    // Short timeouts make each call a poll of its own.
+    const polls = ['n1', 'n2', 'n3'].map((id) => cluster.node(id).admin.cluster({}, 1_000));
+    for (const view of await cluster.settle(Promise.all(polls))) expect(unwrap(view).tolerates.nodes).toBe(1);
+    await cluster.scheduler.runFor(10);
+  }
+  expect(moved()).toBe(9);
+});
+
+it('reports no outage during a transfer of leadership', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
+  const status = async () => unwrap(await cluster.settle(cluster.node('n3').admin.cluster({}, 5_000)));
+  // The shard can serve before every pair of nodes has exchanged heartbeats.
+  while ((await status()).findings.length > 0) await cluster.scheduler.runFor(100);
+  for (let round = 0; round < 20; round++) {
+    const leader = cluster.leaderOf(1)!;
+    expect(cluster.replica(leader, 1).transferLeader(leader === 'n1' ? 'n2' : 'n1').ok).toBe(true);
+    await cluster.scheduler.runFor(round / 2);
+    const { tolerates, findings } = await status();
+    expect([tolerates.nodes, findings]).toEqual([1, []]);
+    await cluster.scheduler.runFor(500);
+  }
+});

@@ -10,6 +10,7 @@ import {
   countSlots,
   formatSlots,
   groupLabel,
+  groupsOf,
   hasMajority,
   isFormed,
   isRestoring,
@@ -34,6 +35,7 @@ import { RATE_WINDOW_S } from '../../../api/limits/cluster-limits.js';
 import type { PlanShards } from '../../../cluster/map/controller-methods.js';
 import { controllerMachineOf } from '../../../cluster/map/controller-service.js';
 import { kvMachineOf } from '../../../cluster/replica/state-access.js';
+import { Deadline } from '../../../cluster/rpc/deadline.js';
 import { gather } from '../../../cluster/rpc/gather.js';
 import { defineMethod, Method } from '../../../cluster/rpc/typed-rpc.js';
 import { delay } from '../../../cluster/rpc/waiting.js';
@@ -89,6 +91,10 @@ const REPORT_TIMEOUT_MS = 1_000;
 const RESPONSE_MARGIN_MS = 100;
 /** Minimum interval between polls, per node in the cluster. Limits each node to about 100 reports per second. */
 const POLL_INTERVAL_MS = 10;
+
+/** A transfer of leadership, or the map's update after a membership change, normally takes less than this. */
+const TRANSITION_MS = 100;
+const MAX_GATHERS = 4;
 
 const nodeReportMethod = defineMethod(Method.NodeReport, z.object({}), reportSchema);
 
@@ -174,17 +180,30 @@ export class ClusterReporter {
     return this.#poll(maps.map ?? map, REPORT_TIMEOUT_MS + RESPONSE_MARGIN_MS);
   }
 
-  async #poll(map: ShardMap, timeoutMs: number): Promise<ClusterView> {
-    const { self, rpc, liveness, controller, clock, diskSpace } = this.#context;
+  /** Collects the nodes' reports, again if they caught a routine change halfway. Returns them with their map. */
+  async #gatherReports(firstMap: ShardMap, timeoutMs: number) {
+    const { rpc, liveness, clock, maps } = this.#context;
+    const deadline = new Deadline(clock, timeoutMs);
+    const ids = firstMap.nodes.map(({ id }) => id);
+    const isDown = (peer: NodeId): boolean => liveness.isDown(peer);
+    for (let map = firstMap, attempt = 1; ; attempt++) {
+      const { replies } = await gather(rpc, ids, nodeReportMethod, {}, Math.max(1, deadline.remainingMs), isDown);
+      const mayRepeat = attempt < MAX_GATHERS && deadline.remainingMs > REPORT_TIMEOUT_MS / 2;
+      if (!mayRepeat || !isInTransition(map, replies)) return { map, reports: replies };
+      await delay(clock, TRANSITION_MS);
+      if (maps.map?.nodes.map(({ id }) => id).join() === ids.join()) map = maps.map;
+    }
+  }
+
+  async #poll(firstMap: ShardMap, timeoutMs: number): Promise<ClusterView> {
+    const { self, liveness, controller, clock, diskSpace } = this.#context;
     this.#lastPollMs = clock.monotonicMs();
     const reportTimeoutMs = Math.max(1, Math.min(REPORT_TIMEOUT_MS, timeoutMs - RESPONSE_MARGIN_MS));
     const pendingPlan = controller.planShards(reportTimeoutMs);
-    const missing = anyDown(map, liveness, self);
+    const missing = anyDown(firstMap, liveness, self);
     const pendingMembers = missing ? controller.members(reportTimeoutMs) : null;
-    const pendingDisks = missing ? this.#context.diskUse.measure(map, reportTimeoutMs) : null;
-    const ids = map.nodes.map(({ id }) => id);
-    const isDown = (peer: NodeId): boolean => liveness.isDown(peer);
-    const { replies: reports } = await gather(rpc, ids, nodeReportMethod, {}, reportTimeoutMs, isDown);
+    const pendingDisks = missing ? this.#context.diskUse.measure(firstMap, reportTimeoutMs) : null;
+    const { map, reports } = await this.#gatherReports(firstMap, reportTimeoutMs);
     const plan = await pendingPlan;
     const shards = map.shards.map((shard) => this.#shard(shard, reports, plan));
     const nodes = map.nodes.map((node): NodeView => {
@@ -320,6 +339,18 @@ export class ClusterReporter {
       writes_per_s: leading === undefined ? null : sumOf(replicas, 'writes_per_s'),
     };
   }
+}
+
+/**
+ * True if all members of some group have responded, but none leads it or one has no replica. That is how a transfer of
+ * leadership looks, and a replica's move that the map does not show yet. Neither should be reported as an outage.
+ */
+function isInTransition(map: ShardMap, reports: ReadonlyMap<NodeId, NodeReport>): boolean {
+  return groupsOf(map).some(([group, entry]) => {
+    if (!isFormed(entry) || !entry.members.every(({ node }) => reports.has(node))) return false;
+    const replicas = entry.members.map(({ node }) => reports.get(node)!.find((report) => report.group === group));
+    return replicas.includes(undefined) || !replicas.some((report) => report?.role === 'leader');
+  });
 }
 
 type DivergedReplicas = NonNullable<ClusterView['diverged_replicas']>;
