@@ -245,7 +245,9 @@ function toNodeConfig(checked: CheckedConfig): NodeConfig {
 function effectiveValues(checked: CheckedConfig, config: NodeConfig): Fields {
   const { listen, advertise, tls } = config;
   const bootstrap = { ...bootstrapOf(checked), ...(config.bootstrap && { replicas: replicasOf(config.bootstrap) }) };
-  return { ...checked, listen, advertise, bootstrap, tls };
+  const { latencyMs, latencyPercent } = config.throttle;
+  const throttle = { ...checked.throttle, latency_ms: latencyMs || undefined, latency_percent: latencyPercent };
+  return { ...checked, listen, advertise, bootstrap, tls, throttle };
 }
 
 /** Returns the validated configuration, or a one-line error that names the field. Never throws. */

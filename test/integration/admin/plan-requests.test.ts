@@ -143,3 +143,19 @@ it('starts plans before an upgrade is finalized, but refuses the new fields', as
       detail: expect.stringContaining(feature),
     });
 });
+
+it('previews a change of weight, and warns of a latency limit that the cluster misses at rest', {
+  tags: 'slow',
+}, async () => {
+  const { cluster, send } = await clusterWith();
+  const { balance } = await send('POST reshard', { weights: { s1: 5 }, dry_run: true });
+  expect(balance[0]).toMatchObject({ weight_before: 1, weight: 5 });
+  for (let i = 0; i < 80; i++) {
+    cluster.node('n1').rateController.recordRequest(32);
+    await cluster.scheduler.runFor(50);
+  }
+  const warningsAt = async (limitMs: number) =>
+    (await send('POST move', { ...MOVE, max_latency_ms: limitMs, dry_run: true })).warnings;
+  expect(await warningsAt(10)).toEqual([expect.stringContaining('would aim at about 64 ms')]);
+  expect(await warningsAt(100)).toEqual([]);
+});

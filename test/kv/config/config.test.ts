@@ -434,6 +434,12 @@ describe('security', () => {
   });
 });
 
+test('lists the defaults of the throttle among the effective values', () => {
+  expect(load(EXAMPLE)).toMatchObject({
+    provenance: expect.arrayContaining([{ path: 'throttle.latency_ms', value: 50, source: 'default', origin: '' }]),
+  });
+});
+
 test.each([
   ['{}', 50, 200],
   ['{ latency_ms: 20 }', 20, 200],

@@ -180,6 +180,7 @@ const replicaChange = component('ReplicaChange', {
 const shardBalance = component('Balance', {
   shard: z.string(),
   weight: z.number(),
+  weight_before: z.number().optional().describe('Dry runs only'),
   excluded: z.boolean(),
   slots_before: z.int(),
   slots_after: z.int(),

@@ -11,8 +11,9 @@ const COLUMNS = ['SHARD', 'NODE', 'PHASE', numeric('BYTES')];
 /** Example: `reclaiming space on 6 replicas; n3 did not respond`. */
 export function cleanupSummary({ state, replicas, unreachable }: Cleanup): string {
   const retained = replicas.filter(({ phase }) => phase === 'retained');
+  const running = replicas.length - retained.length;
   return [
-    ...(state === 'running' ? [`reclaiming space on ${plural(replicas.length - retained.length, 'replica')}`] : []),
+    ...(running > 0 ? [`reclaiming space on ${plural(running, 'replica')}`] : []),
     ...(state === 'done' ? ['space reclaimed'] : []),
     ...(retained.length === 0 ? [] : [retainedText(retained)]),
     ...(unreachable.length === 0 ? [] : [`${unreachable.join(', ')} did not respond`]),

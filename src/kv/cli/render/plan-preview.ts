@@ -35,7 +35,7 @@ function renderBalance(colors: Colors, plan: PlanView, shards: readonly Balance[
     excluded ? 'excluded' : created.has(shard) ? 'new' : retired.has(shard) ? 'retired' : '';
   const rows = shards.map((share) => [
     share.shard,
-    String(share.weight),
+    change(String(share.weight_before ?? share.weight), String(share.weight)),
     change(String(share.slots_before), String(share.slots_after)),
     change(countText(share.keys_before), countText(share.keys_after)),
     change(byteText(share.bytes_before), byteText(share.bytes_after)),

@@ -135,6 +135,11 @@ export class Throttle implements SnapshotThrottle {
     this.#pay(costOf(kind, work), this.#options.clock.monotonicMs());
   }
 
+  /** See `RateController`. */
+  targetFor(planLatencyMs: number): number | null {
+    return this.#options.controller.targetFor(planLatencyMs);
+  }
+
   /**
    * How long the work is expected to take under the current load. 0 without clients.
    * @param planLatencyMs the latency limit of the plan that would do it

@@ -126,5 +126,6 @@ function scopeOf(plan: PlanState): string {
   const changes = Object.entries(shardsByVerb)
     .filter(([, shards]) => shards.length > 0)
     .map(([verb, shards]) => `${verb} ${shards.map(shardName).join(', ')}`);
-  return [`moves ${progressOf(plan).slots} slots`, ...changes].join('; ');
+  const { slots } = progressOf(plan);
+  return [`moves ${slots} ${slots === 1 ? 'slot' : 'slots'}`, ...changes].join('; ');
 }

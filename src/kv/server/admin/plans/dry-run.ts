@@ -228,6 +228,19 @@ async function withForecast(
   const roundTripMs = roundTripsMs[(roundTripsMs.length - 1) >> 1] ?? 0;
   const throughput = atDistance((await controller.pace(timeoutMs)) ?? THROUGHPUT_DEFAULT, roundTripMs);
   const forecast = forecastDraft(result.draft, { map, sizes, throughput, limits, throttle });
-  const draft = { ...result.draft, warnings: [...result.draft.warnings, ...toleranceWarnings(map, result.draft)] };
+  const warnings = [
+    ...result.draft.warnings,
+    ...toleranceWarnings(map, result.draft),
+    ...latencyWarnings(throttle, limits.maxLatencyMs),
+  ];
+  const draft = { ...result.draft, warnings };
   return ok(draftView(draft, { map, sizes, throughput, limits, forecast, nowMs: clusterClock.unixMs() }));
+}
+
+function latencyWarnings(throttle: AdminContext['throttle'], limitMs: number | undefined): string[] {
+  const targetMs = limitMs !== undefined && throttle.isLimiting ? Math.round(throttle.targetFor(limitMs)!) : 0;
+  if (targetMs <= (limitMs ?? 0)) return [];
+  return [
+    `the clients' p99 is near or above ${limitMs} ms even at rest, so the plan would aim at about ${targetMs} ms`,
+  ];
 }

@@ -103,6 +103,10 @@ export function draftView(
     retired_shards: draft.retiring.map(shardName),
     warnings: draft.warnings,
     ...commonFields(draft),
+    balance: balanceView(draft.balance, draft.excludedShards).map((share) => ({
+      ...share,
+      weight_before: map.shards.find(({ id }) => shardName(id) === share.shard)?.weight ?? share.weight,
+    })),
     ...replicaChanges(draft, 'planned'),
     predicted: predictedView(draft.moves, forecast, throughput, limits),
   };
