@@ -100,6 +100,7 @@ export async function openNodeContext(
   const priorityOf = priorities.priorityOf.bind(priorities);
   const throttle = new Throttle({ clock, controller: rateController, isCuttingOver, priorityOf });
   const idempotencyChecks = new IdempotencyChecks();
+  const lockQueues = new LockQueues(clock);
   let openHost: ReplicaHost | undefined;
   const freeFilterBytes = (): number =>
     (setup.filterBytes ?? Number.POSITIVE_INFINITY) - (openHost === undefined ? 0 : filterBytesOf(openHost));
@@ -117,7 +118,10 @@ export async function openNodeContext(
         ? new ControllerStateMachine(levels.supported)
         : new KvStateMachine({ journal: setup.journal, freeFilterBytes, idempotencyChecks }, levels.supported),
     beforeResume,
-    changed: onReplicaChange,
+    changed(group) {
+      lockQueues.onReplicaChange(openHost?.get(group));
+      onReplicaChange(group);
+    },
     fatal,
     event,
   });
@@ -228,7 +232,7 @@ export async function openNodeContext(
     controller,
     shardClient,
     outages: new ShardOutages({ clock, transport, rpc, host, maps, liveness, health, shardClient, electionTimeoutMs }),
-    lockQueues: new LockQueues(clock),
+    lockQueues,
     writeBarriers: new WriteBarriers(clock),
     throttle,
     rateController,

@@ -3,8 +3,9 @@
  * change. No request may wait for it meanwhile.
  */
 import assert from 'node:assert/strict';
-import { expect, it } from 'vitest';
-import { LOCK_WAIT_MS } from '../../../src/kv/cluster/replica/lock-queue.js';
+import { expect, it, vi } from 'vitest';
+import { LOCK_WAIT_MS, LockQueue } from '../../../src/kv/cluster/replica/lock-queue.js';
+import { lockKey } from '../../../src/kv/storage/store/index.js';
 import { replicaCounts } from '../../../src/shardctrl/planner/placement.js';
 import { mapOf } from '../../support/membership.js';
 import { serveRequest } from '../../support/sim-api.js';
@@ -73,4 +74,23 @@ it.each(Object.entries(CHANGES))('delays no request while replicas are removed: 
   // The shortest timeout that a request could run into is that of a wait for a lock.
   expect(Object.entries(longestMs).filter(([, ms]) => ms >= LOCK_WAIT_MS)).toEqual([]);
   expect(cluster.errors).toEqual([]);
+});
+
+it('ends a wait for a lock as soon as another node leads', async () => {
+  const cluster = await SimCluster.healthy({ nodes: 3, shards: 1 });
+  const leader = cluster.leaderOf(1)!;
+  const replica = cluster.replica(leader, 1);
+  const enter = vi.spyOn(LockQueue.prototype, 'enter');
+  const txn = JSON.stringify({ success: [{ op: 'put', key: 'a', value: 'v' }] });
+  await cluster.settle(
+    serveRequest(cluster.node(leader), { method: 'POST', url: '/v1/txn', headers: {}, body: Buffer.from(txn) }),
+  );
+  const queue = enter.mock.contexts[0] as LockQueue;
+  enter.mockRestore();
+  const [proceed, giveUp] = [vi.fn(), vi.fn()];
+  const request = { keys: [lockKey(Buffer.from('a'))], takesLocks: true, proceed, giveUp };
+  for (const startedMs of [1, 2]) queue.enter({ ...request, startedMs }, true);
+  expect(replica.transferLeader(leader === 'n1' ? 'n2' : 'n1').ok).toBe(true);
+  expect(await cluster.until(() => giveUp.mock.calls.length === 1, 'the wait to end')).toBeLessThan(LOCK_WAIT_MS / 2);
+  expect(proceed).toHaveBeenCalledOnce();
 });

@@ -194,6 +194,14 @@ export class LockQueue {
     entry.timer = this.#clock.after(extraMs, () => this.#evict(entry));
   }
 
+  /** Makes every waiting request give up. */
+  clear(): void {
+    for (const { timer, request } of this.#waiting.splice(0)) {
+      timer?.cancel();
+      request.giveUp();
+    }
+  }
+
   #evict(entry: Waiting): void {
     entry.timer?.cancel();
     this.#waiting = this.#waiting.filter((other) => other !== entry);
@@ -270,6 +278,7 @@ export class LockQueues {
   onWait: (key: LockKey) => void = () => {};
   readonly #clock: Clock;
   readonly #queues = new WeakMap<TxnView, LockQueue>();
+  readonly #latest = new WeakMap<Replica, LockQueue>();
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -281,7 +290,16 @@ export class LockQueues {
     if (queue === undefined) {
       queue = new LockQueue(this.#clock, txns, (key) => this.onWait(key));
       this.#queues.set(txns, queue);
+      this.#latest.set(replica, queue);
     }
     return queue;
+  }
+
+  /**
+   * The queue advances only on the leader's own proposals. Once another node leads, a waiting request would sit out its
+   * whole timeout, so it is sent back to its router at once.
+   */
+  onReplicaChange(replica: Replica | undefined): void {
+    if (replica !== undefined && !replica.isLeader) this.#latest.get(replica)?.clear();
   }
 }
