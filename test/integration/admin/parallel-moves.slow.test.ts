@@ -1,8 +1,9 @@
 /** Tests growing a simulated cluster from three to six nodes while clients use every node. */
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
 import { replicaCounts } from '../../../src/shardctrl/planner/placement.js';
+import { SimEngines } from '../../support/engine/sim-engine.js';
 import { expectAll, expectSettled, fill, mapOf } from '../../support/membership.js';
-import { get, put, SimCluster, slowDown } from '../../support/sim-cluster.js';
+import { get, put, SimCluster } from '../../support/sim-cluster.js';
 import { TestWatch } from '../watch/test-watch.js';
 
 const SNAPSHOT_MS = 1_500;
@@ -24,16 +25,22 @@ async function longestRequestMs(cluster: SimCluster, client: number, isDone: () 
   return longestMs;
 }
 
+/** Delays only the receiver, so that the total does not depend on whether a new node happens to send a snapshot too. */
+function slowDownSnapshots({ scheduler }: SimCluster): void {
+  const { importFiles } = SimEngines.prototype;
+  const spy = vi.spyOn(SimEngines.prototype, 'importFiles').mockImplementation(async function (this: SimEngines, name) {
+    const files = await importFiles.call(this, name);
+    const delay = () => new Promise<void>((resolve) => scheduler.after(SNAPSHOT_MS, resolve));
+    return { ...files, finish: (...args) => delay().then(() => files.finish(...args)) };
+  });
+  onTestFinished(() => spy.mockRestore());
+}
+
 it('moves replicas to three new nodes at once, with one snapshot each and without stalling clients', async () => {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 8 });
   await fill(cluster, 'n1');
-  for (const id of NEW_NODES) {
-    await cluster.join(id, ['n1']);
-    cluster.kill(id);
-    // A snapshot ends with a flush.
-    slowDown(cluster.machine(id), (operation) => (operation === 'flush' ? SNAPSHOT_MS : 0.2));
-    await cluster.start(id);
-  }
+  slowDownSnapshots(cluster);
+  for (const id of NEW_NODES) await cluster.join(id, ['n1']);
   let isDone = false;
   const clients = Promise.all([1, 2, 3, 4].map((client) => longestRequestMs(cluster, client, () => isDone)));
   const learners = () => mapOf(cluster).shards.flatMap(({ joining }) => joining.map(({ node }) => node));
