@@ -42,16 +42,24 @@ const DIRECTIONS = NODES.flatMap((from) => NODES.filter((to) => to !== from).map
 
 type Figures = Record<string, number>;
 
+/** The Raft terms of the controller and of s1, which every case keeps. */
+async function termsOf({ client }: Subject): Promise<string> {
+  const { controller, shards } = await client.admin.cluster();
+  return `${controller.term} and ${shards.find(({ id }) => id === 's1')?.term}`;
+}
+
 async function measureChange(subject: Subject, load: Load, speedCase: SpeedCase, restMs: number): Promise<Figures> {
   await sleep(restMs / 2);
   const rest = await load.measure(sleep(restMs));
   printLoad('clients at rest', rest);
+  const terms = await termsOf(subject);
   const plan = reshard(subject, speedCase.shards[1]);
   if (speedCase.isCleanup) await plan;
   const elapsedMs = stopwatch();
   const ended = plan.then(({ id }) => speedCase.isCleanup && cleanUp(subject, id)).then(elapsedMs);
   const during = await load.measure(ended);
   printLoad('clients meanwhile', during);
+  print('terms of the controller and s1', `${terms} before`, `${await termsOf(subject)} after`);
   if (load.errors > 0) throw new Error(`${load.errors} requests failed`);
   return {
     'keys/s': (1_000 * (await movedKeys(subject, (await plan).id))) / (await ended),
