@@ -122,6 +122,7 @@ describe('on a terminal', () => {
   it('del --prefix asks, unless it has --yes or nothing to delete', async () => {
     await Promise.all([fill(a, 'd/', 3), fill(a, 'e/', 2)]);
     await expectQuestion(first, ['del', '--prefix', 'd/'], 'delete 3 keys with the prefix "d/"');
+    await expectQuestion(first, ['del', '--start', 'd/1', '--end', 'e/1'], 'delete 3 keys from "d/1" up to "e/1"');
     expect(await onTerminal(first, ['del', '--prefix', 'd/'], 'y')).toMatchObject({ out: 'deleted 3 keys\n' });
     expect(await onTerminal(first, ['del', '--prefix', 'd/'], 'n')).toMatchObject({ exit: 0, err: '' });
     expect(await onTerminal(first, ['del', '--prefix', ''], 'y')).toMatchObject({ exit: 2 });

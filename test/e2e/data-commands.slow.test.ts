@@ -29,10 +29,21 @@ test('incr, touch and del --prefix', async () => {
   expect(await quorate('touch n/a --ttl 1h')).toMatchObject({ exit: 1, err: 'quorate: key not found: n/a\n' });
 });
 
+test('del --start --end', async () => {
+  await Promise.all(['r/1', 'r/2', 'r/3', 'r/4'].map((key) => client.put(key, '')));
+  expect((await quorate('del --start r/2 --end r/4')).out).toBe('deleted 2 keys\n');
+  expect((await quorate('del --prefix r/ --end r/4')).out).toBe('deleted 1 key\n');
+  expect((await quorate('list r/')).out).toBe('r/4\n');
+});
+
 test.each([
   'del',
   'del k --prefix p',
   'del --prefix=',
+  'del --start a',
+  'del --end b',
+  'del --prefix a --end=',
+  'del k --start a --end b',
   'incr k 1.5',
   'touch k',
   'txn -',

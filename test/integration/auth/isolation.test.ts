@@ -104,6 +104,10 @@ it('denies a range that reaches beyond one grant', async () => {
     await expectDenied(`GET /v1/kv?${query}`);
   }
   await expectDenied('GET /v1/watch');
+  for (const query of ['start=app&end=app0', 'start=app/&end=app0%00', 'start=shared/a&end=shared/b']) {
+    await expectDenied(`DELETE /v1/kv?${query}`);
+  }
+  expect((await call('DELETE /v1/kv?start=app/x&end=app0')).json()).toEqual({ deleted: 0, more: false });
 });
 
 it('names no outside key in a list cursor, and follows no forged one', async () => {

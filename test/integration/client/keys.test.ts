@@ -26,6 +26,20 @@ test('lists in reverse and counts', () =>
     expect([await client.count(), await client.count({ start: 'k/2', end: 'z', atomic: false })]).toEqual([5, 2]);
   }));
 
+test('deletes from the start of a range up to its end, within its prefix', () =>
+  simulate(async ({ client }) => {
+    const binary = Buffer.of(0xff, 0x2b);
+    for (const key of ['a', ...keysNamed('k/', 8), 'z', binary]) await client.put(key, 'v');
+    expect(await client.deleteRange({ start: 'k/2', end: 'k/4' })).toBe(2);
+    expect(await client.deleteRange({ start: 'k/5', end: 'k/5' })).toBe(0);
+    expect(await client.deleteRange({ start: 'z', end: 'a' })).toBe(0);
+    expect(await client.deleteRange({ prefix: 'k/', start: 'z' })).toBe(0);
+    expect(await client.deleteRange({ prefix: 'k/', end: 'k/1' })).toBe(1);
+    expect(await client.deleteRange({ prefix: 'k/', start: 'k/6' })).toBe(2);
+    expect(await client.deleteRange({ start: binary, end: Buffer.of(0xff, 0xff) })).toBe(1);
+    expect((await client.listPage()).items.map(({ key }) => `${key}`)).toEqual(['a', 'k/1', 'k/4', 'k/5', 'z']);
+  }));
+
 test('applies each of many concurrent updates once, although responses are lost', { tags: 'slow' }, () =>
   simulate(async ({ client, tap }) => {
     tap.intercept = (request, forward) => (tap.sent.length % 7 === 0 ? loseResponse(request, forward) : forward());

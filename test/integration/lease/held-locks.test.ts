@@ -78,7 +78,7 @@ it('deletes all other keys of a prefix, and then reports the lock', async () => 
   const { lease, expectHeld } = await hold(cluster);
   await cluster.attach(lease, ['m/a', 'm/z']);
   expect(await cluster.call('DELETE /v1/kv?prefix=m/')).toMatchObject({ deleted: 2, more: true });
-  const detail = expect.stringMatching(/^only held locks remain under the prefix: .*"m\/lock".*lease revoke/);
+  const detail = expect.stringMatching(/^only held locks remain in the range: .*"m\/lock".*lease revoke/);
   expect(await cluster.call('DELETE /v1/kv?prefix=m/')).toMatchObject({ ...HELD, detail });
   await expectHeld();
 });

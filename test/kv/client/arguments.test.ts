@@ -51,6 +51,11 @@ test.each<[keyof QuorateClient | keyof QuorateClient['admin'], unknown[], string
   ['list', ['items/'], 'TypeError: options: expected { prefix,'],
   ['listPage', [Buffer.from('items/')], 'got Uint8Array'],
   ['deletePrefix', [''], 'the prefix must be 1 to'],
+  ['deleteRange', ['a/'], 'write { prefix } or { start, end }'],
+  ['deleteRange', [{}], 'needs a prefix, or both start and end'],
+  ['deleteRange', [{ start: 'a' }], 'needs a prefix, or both start and end'],
+  ['deleteRange', [{ prefix: 'a', end: '' }], 'end must not be empty'],
+  ['deleteRange', [{ prefix: 'a', limit: 1 }], 'unknown option limit'],
   [
     'batch',
     [

@@ -29,7 +29,16 @@ import { type BatchOperation, type BatchResults, runBatch } from './batch.js';
 import { asJson, decodeItem, decodeJson, decodePages, encodeJson } from './json.js';
 import { KeyCalls, PUT_OPTIONS, READ_OPTIONS } from './key-calls.js';
 import { checkJsonRead } from './lock-keys.js';
-import { checkListOptions, count, deletePrefix, fetchPage, fetchPages, flatten, LIST_JSON_OPTIONS } from './ranges.js';
+import {
+  checkListOptions,
+  count,
+  deleteRange,
+  fetchPage,
+  fetchPages,
+  flatten,
+  type KeyBounds,
+  LIST_JSON_OPTIONS,
+} from './ranges.js';
 
 /** The basic data methods of `QuorateClient`, on which updates, watches and locks are built. */
 export class KeyClient implements Record<OpName, unknown> {
@@ -142,8 +151,17 @@ export class KeyClient implements Record<OpName, unknown> {
    * @throws QuorateError `lock_held` if the prefix covers held locks, after all other keys have been deleted
    * @example await client.deletePrefix('cache/');
    */
-  deletePrefix(prefix: KeyInput, options: CallOptions & ProgressOptions = {}): Promise<number> {
-    return deletePrefix(this.#context, prefix, options);
+  async deletePrefix(prefix: KeyInput, options: CallOptions & ProgressOptions = {}): Promise<number> {
+    return this.deleteRange({ prefix: checkedKey(prefix, 'prefix') }, options);
+  }
+
+  /**
+   * Like `deletePrefix()`, for the keys from `start` up to, but not including, `end`.
+   * @param range needs a prefix or both bounds, and none may be empty. With a prefix, the bounds narrow it.
+   * @example await client.deleteRange({ prefix: 'samples/', end: 'samples/2030-01' });
+   */
+  deleteRange(range: KeyBounds, options: CallOptions & ProgressOptions = {}): Promise<number> {
+    return deleteRange(this.#context, range, options);
   }
 
   /**

@@ -5,8 +5,8 @@ import {
   CALL_OPTIONS,
   checkedKey,
   checkOptions,
+  checkType,
   FUNCTION,
-  type KeyInput,
   keyBytes,
   NUMBER,
   type OptionTypes,
@@ -19,13 +19,11 @@ import type { CallOptions, CountOptions, ListedKey, ListedPage, ListOptions, Pro
 import { READ_OPTIONS } from './key-calls.js';
 import { readMode } from './operations.js';
 
-const COUNT_OPTIONS: OptionTypes<CountOptions> = {
-  prefix: BYTES,
-  start: BYTES,
-  end: BYTES,
-  atomic: BOOLEAN,
-  ...READ_OPTIONS,
-};
+/** The keys that have the prefix and lie between the bounds. */
+export type KeyBounds = Pick<CountOptions, 'prefix' | 'start' | 'end'>;
+
+const BOUNDS: OptionTypes<KeyBounds> = { prefix: BYTES, start: BYTES, end: BYTES };
+const COUNT_OPTIONS: OptionTypes<CountOptions> = { ...BOUNDS, atomic: BOOLEAN, ...READ_OPTIONS };
 
 const PAGE_OPTIONS: OptionTypes<Omit<ListOptions, 'keysOnly'>> = {
   ...COUNT_OPTIONS,
@@ -109,13 +107,31 @@ export async function* flatten<T>(pages: AsyncIterable<readonly T[]>): AsyncGene
   for await (const items of pages) yield* items;
 }
 
-export async function deletePrefix(
+/** Returns the query of a deletion. An empty or missing bound is an error, because it would widen the range. */
+function deletionQuery(range: KeyBounds): string[] {
+  checkType('range', range, ['Object'], '; write { prefix } or { start, end }');
+  checkOptions(range, BOUNDS);
+  const { prefix, start, end } = range;
+  if (prefix === undefined && (start === undefined || end === undefined)) {
+    throw clientError('invalid_argument', 'a deletion needs a prefix, or both start and end');
+  }
+  const query = prefix === undefined ? [] : [`prefix=${encodeBytes(checkedKey(prefix, 'prefix'))}`];
+  for (const [name, bound] of Object.entries({ start, end })) {
+    if (bound === undefined) continue;
+    const bytes = keyBytes(bound, name);
+    if (bytes.length === 0) throw clientError('invalid_key', `${name} must not be empty`);
+    query.push(`${name}=${encodeBytes(bytes)}`);
+  }
+  return query;
+}
+
+export async function deleteRange(
   context: ClientContext,
-  prefix: KeyInput,
+  range: KeyBounds,
   options: CallOptions & ProgressOptions,
 ): Promise<number> {
   checkOptions(options, { ...CALL_OPTIONS, onProgress: FUNCTION });
-  const query = [`prefix=${encodeBytes(checkedKey(prefix, 'prefix'))}`];
+  const query = deletionQuery(range);
   const call = { method: 'DELETE', path: '/v1/kv', query, safety: 'repeatable' } as const;
   for (let total = 0; ; ) {
     const { deleted, more } = await context.caller.call(call, options, (response) =>

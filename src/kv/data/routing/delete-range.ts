@@ -34,6 +34,7 @@ export async function deleteRange(
   { start, end }: KeyRange,
   context: RequestContext,
 ): Promise<DeleteRangeOutcome> {
+  if (end !== null && start.compare(end) >= 0) return { kind: 'deleted', count: 0, more: false };
   const deadlineMs = clock.monotonicMs() + context.timeoutMs;
   const remaining = () => ({ ...context, noForward: false, timeoutMs: Math.ceil(deadlineMs - clock.monotonicMs()) });
   let count = 0;
@@ -56,5 +57,5 @@ export async function deleteRange(
     heldLock ??= errors[0];
   }
   if (heldLock === undefined) return { kind: 'deleted', count, more: next !== null };
-  return stoppedBy({ ...heldLock, detail: `only held locks remain under the prefix: ${heldLock.detail}` }, count);
+  return stoppedBy({ ...heldLock, detail: `only held locks remain in the range: ${heldLock.detail}` }, count);
 }

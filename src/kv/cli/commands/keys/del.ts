@@ -1,4 +1,4 @@
-/** `quorate del`: deletes a key, or all keys with a prefix. */
+/** `quorate del`: deletes a key, or all keys of a range. */
 import type { Argv } from 'yargs';
 import { ENC_OPTION, type GlobalOptions, IDEMPOTENCY_KEY_OPTION, valueOption, YES_OPTION } from '../../args/options.js';
 import { parseKey, parseRevision } from '../../args/values.js';
@@ -10,19 +10,32 @@ import { withKeyProgress } from '../../render/progress-line.js';
 import { withClient } from '../with-client.js';
 
 const PARTIAL = 'some keys may be gone; run the command again';
-const PREFIX_HINTS = { no_leader: PARTIAL, slot_moving: PARTIAL, overloaded: PARTIAL, outcome_unknown: PARTIAL };
+const RANGE_HINTS = { no_leader: PARTIAL, slot_moving: PARTIAL, overloaded: PARTIAL, outcome_unknown: PARTIAL };
 
-async function deletePrefix(args: GlobalOptions & { readonly yes: boolean }, prefix: Uint8Array): Promise<void> {
+const BOUNDS = ['prefix', 'start', 'end'] as const;
+const SINGLE_KEY_ARGUMENTS = ['key', 'if-match', 'idempotency-key'];
+
+type Range = Partial<Record<(typeof BOUNDS)[number], Uint8Array>>;
+
+const rangeText = ({ prefix, start, end }: Range): string =>
+  [prefix && scopeText(prefix), start && `from "${printable(start)}"`, end && `up to "${printable(end)}" (exclusive)`]
+    .filter(Boolean)
+    .join(' ');
+
+async function deleteRange(args: GlobalOptions & { readonly yes: boolean }, range: Range): Promise<void> {
+  const empty = BOUNDS.find((name) => range[name]?.length === 0);
+  if (empty !== undefined) throw new UsageError(`--${empty}: must not be empty`);
+  if (!(range.prefix || (range.start && range.end)))
+    throw new UsageError('a range needs --prefix, or both --start and --end');
   const deleted = await withClient(args, async (client) => {
-    // An empty prefix is rejected below, so there is no point in asking about it.
-    await confirmChange(client, args.yes || prefix.length === 0, async () => {
+    await confirmChange(client, args.yes, async () => {
       const keys = await withKeyProgress('counted', (onProgress) =>
-        client.count({ prefix, atomic: false, onProgress }),
+        client.count({ ...range, atomic: false, onProgress }),
       );
-      return keys === 0 ? null : `It will delete ${plural(keys, 'key')} ${scopeText(prefix)}.`;
+      return keys === 0 ? null : `It will delete ${plural(keys, 'key')} ${rangeText(range)}.`;
     });
-    return withHints(PREFIX_HINTS, () =>
-      withKeyProgress('deleted', (onProgress) => client.deletePrefix(prefix, { onProgress })),
+    return withHints(RANGE_HINTS, () =>
+      withKeyProgress('deleted', (onProgress) => client.deleteRange(range, { onProgress })),
     );
   });
   await print(args.output, { deleted }, (colors) => `${colors.green('deleted')} ${plural(deleted, 'key')}`);
@@ -31,19 +44,23 @@ async function deletePrefix(args: GlobalOptions & { readonly yes: boolean }, pre
 export const delCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'del [key]',
-    'Delete a key, or all keys with a prefix',
+    'Delete a key, or all keys with a prefix or in a range',
     (command) =>
       command
         .positional('key', { type: 'string', describe: 'Key to delete' })
         .option('prefix', valueOption('Delete all keys with this prefix (not atomic)'))
-        .conflicts('prefix', ['key', 'if-match', 'idempotency-key'])
+        .option('start', valueOption('Delete the keys from this one on (inclusive); needs --end or --prefix'))
+        .option('end', valueOption('Delete the keys before this one (exclusive); needs --start or --prefix'))
+        .conflicts(Object.fromEntries(BOUNDS.map((name) => [name, SINGLE_KEY_ARGUMENTS])))
         .option('enc', ENC_OPTION)
         .option('if-match', valueOption('Delete only if the key has this revision'))
         .option('idempotency-key', IDEMPOTENCY_KEY_OPTION)
         .option('yes', YES_OPTION),
     async (args) => {
-      if (args.prefix !== undefined) return deletePrefix(args, parseKey(args.prefix, args.enc));
-      if (args.key === undefined) throw new UsageError('missing key or --prefix');
+      const range: Range = {};
+      for (const name of BOUNDS) if (args[name] !== undefined) range[name] = parseKey(args[name], args.enc);
+      if (Object.keys(range).length > 0) return deleteRange(args, range);
+      if (args.key === undefined) throw new UsageError('missing key, --prefix, or --start and --end');
       const key = parseKey(args.key, args.enc);
       const { ifMatch, idempotencyKey } = args;
       const deleted = await withClient(args, (client) =>

@@ -59,22 +59,31 @@ const list = defineRoute({
 
 const headList: DataRoute = { ...list, name: 'headList', method: 'HEAD', summary: 'Read the headers of a list' };
 
-const deletePrefix = defineRoute({
+const bound = (description: string) => z.string().min(1).optional().describe(description);
+
+const deleteRange = defineRoute({
+  // Metrics and generated clients use this name.
   name: 'deletePrefix',
   method: 'DELETE',
   path: '/v1/kv',
-  summary: 'Delete up to 1,000 keys with a prefix, except held locks; not atomic',
-  query: { prefix: z.string().min(1), enc },
+  summary: 'Delete up to 1,000 keys of a range, except held locks; not atomic',
+  query: {
+    prefix: bound('Only keys with this prefix. Required unless both start and end are given'),
+    start: bound('Inclusive lower bound'),
+    end: bound('Exclusive upper bound'),
+    enc,
+  },
   responses: () => ({ 200: json('The number of keys deleted', deletedKeys) }),
   errors: ['invalid_key', 'key_too_large', 'lock_held', 'outcome_unknown'],
   parse({ query, headers }) {
     if (conditionHeader(headers) !== undefined) {
       return fail('invalid_argument', 'If-Match and If-None-Match apply only to single keys');
     }
-    const bounds = parseBounds(query);
-    return bounds.ok && bounds.value.start.length === 0
-      ? fail('invalid_argument', 'prefix is missing or empty')
-      : bounds;
+    // A list ignores an empty parameter. Here, an unset variable in a script would then widen the deletion.
+    const empty = ['prefix', 'start', 'end'].find((name) => query.has(name) && !query.get(name));
+    if (empty !== undefined) return fail('invalid_argument', `${empty} is empty`);
+    if (query.has('prefix') || (query.has('start') && query.has('end'))) return parseBounds(query);
+    return fail('invalid_argument', 'a deletion needs prefix, or both start and end');
   },
   permission: (range) => [toWrite(range)],
   operations: () => MAX_BATCH_OPS,
@@ -85,4 +94,4 @@ const deletePrefix = defineRoute({
   },
 });
 
-export const rangeRoutes = [list, headList, deletePrefix];
+export const rangeRoutes = [list, headList, deleteRange];

@@ -107,7 +107,11 @@ it.each([
   ['POST', '/v1/kv/k?op=touch&ttl=1s&by=1', 'by'],
   ['DELETE', '/v1/kv', 'prefix'],
   ['DELETE', '/v1/kv?prefix=&enc=b64url', 'prefix'],
-  ['DELETE', '/v1/kv?prefix=a&end=b', 'end'],
+  ['DELETE', '/v1/kv?start=a', 'both start and end'],
+  ['DELETE', '/v1/kv?end=b', 'both start and end'],
+  ['DELETE', '/v1/kv?start=&end=b', 'start is empty'],
+  ['DELETE', '/v1/kv?prefix=a&end=', 'end is empty'],
+  ['DELETE', '/v1/kv?prefix=a&end', 'end'],
 ])('rejects %s %s', async (method, target, field) => {
   expect((await api.call(method, target)).json()).toMatchObject({
     status: 400,
