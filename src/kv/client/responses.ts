@@ -67,6 +67,7 @@ const DECODERS: { [Op in OpName]: (fields: Fields, status: unknown) => Operation
   delete: (fields) => ({ revision: text(fields, 'revision') }),
   incr: (fields) => ({ value: BigInt(text(fields, 'value')), ...written(fields), ...expiry(fields) }),
   touch: written,
+  append: (fields) => ({ position: text(fields, 'position'), ...readRemoval(fields) }),
 };
 
 export function readOperation<Op extends keyof OperationResults>(op: Op, response: CallResponse): OperationResults[Op] {

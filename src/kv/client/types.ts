@@ -91,6 +91,12 @@ export interface ValueOptions extends ExpiryOptions {
 
 export interface PutOptions extends ValueOptions, WriteOptions {}
 
+/** The expiry and the content type of a log's entry. */
+export interface EntryOptions extends Omit<ValueOptions, 'lease'> {}
+
+/** `ifMatch` and `ifNoneMatch` apply to the log's counter. */
+export interface AppendOptions extends EntryOptions, WriteOptions {}
+
 /** By default, an update keeps the key's expiry and its content type. */
 export interface UpdateOptions extends ValueOptions, CallOptions {}
 
@@ -132,6 +138,15 @@ export interface OperationResults {
   readonly delete: DeleteResult | null;
   readonly incr: IncrResult;
   readonly touch: WriteResult | null;
+  readonly append: AppendResult;
+}
+
+export interface AppendResult {
+  /** A decimal string, from 1. */
+  readonly position: string;
+  /** The key and the revision of the entry. */
+  readonly key: Buffer;
+  readonly revision: string;
 }
 
 export interface GetResult<T = Buffer> {

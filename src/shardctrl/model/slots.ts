@@ -31,13 +31,16 @@ export function crc16(bytes: Uint8Array, start = 0, end = bytes.length): number 
 /** Keys that are longer than this are the store's own. They have the slot of what follows these bytes. */
 const RESERVED_PREFIX_BYTES = 1_026;
 
+/** Returns the index of the `}` that ends the key's hash tag, or -1 if the key has no tag. */
+export function hashTagEnd(key: Uint8Array): number {
+  const open = key.indexOf(OPEN_BRACE);
+  const close = open === -1 ? -1 : key.indexOf(CLOSE_BRACE, open + 1);
+  return close > open + 1 ? close : -1;
+}
+
 /** Returns the key's slot, 0 to 16,383. If the key's first `{…}` is not empty, only its content is hashed. */
 export function slotOfKey(key: Uint8Array): number {
   if (key.length > RESERVED_PREFIX_BYTES) return slotOfKey(key.subarray(RESERVED_PREFIX_BYTES));
-  const open = key.indexOf(OPEN_BRACE);
-  if (open !== -1) {
-    const close = key.indexOf(CLOSE_BRACE, open + 1);
-    if (close > open + 1) return crc16(key, open + 1, close) & 0x3fff;
-  }
-  return crc16(key) & 0x3fff;
+  const close = hashTagEnd(key);
+  return (close === -1 ? crc16(key) : crc16(key, key.indexOf(OPEN_BRACE) + 1, close)) & 0x3fff;
 }

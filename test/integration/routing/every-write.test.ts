@@ -17,7 +17,8 @@ import { TappedClient } from '../client/tapped-client.js';
 import { expectNoLeftovers, keyOn, useSoloCommits } from '../txn/helpers.js';
 import { TestWatch } from '../watch/test-watch.js';
 
-type Kind = ClientWrite['kind'];
+/** An append writes two keys, and has the same checks in test/integration/txn/logs.test.ts. */
+type Kind = Exclude<ClientWrite['kind'], 'append'>;
 type Arguments<K extends Kind> = Omit<Extract<Op, { op: K }>, 'op' | 'key'>;
 /** A key's value and its remaining hours, or null if it does not exist. */
 type State = { readonly value: string; readonly hours: number | null } | null;

@@ -56,8 +56,8 @@ function needsOf(method: string, path: string): keyof typeof ALLOWED {
 
 const endpoints = createEndpoints(api.admin.service, () => 0);
 const cases: { line: string; needs: keyof typeof ALLOWED; body?: object | undefined }[] = [
-  ...DATA_ROUTES.map(({ name, method, path, query }) => ({
-    line: `${method} ${path.replace(/\{(key|name)\}/, 'app/k').replace('{id}', LEASE)}?${queryOf(query)}`,
+  ...DATA_ROUTES.map(({ name, method, path, query, op }) => ({
+    line: `${method} ${path.replace(/\{(key|name)\}/, op ? 'app/%7Bk%7D' : 'app/k').replace('{id}', LEASE)}?${op ? `op=${op}` : queryOf(query)}`,
     needs: needsOf(method, path),
     body: BODIES[name],
   })),

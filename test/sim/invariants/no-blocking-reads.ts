@@ -4,6 +4,9 @@ import { KvStateMachine } from '../../../src/kv/storage/store/index.js';
 import { SimEngine } from '../../support/engine/sim-engine-handle.js';
 import { beforeCall, type Spy, spyOn, withSpies } from '../common/spy.js';
 
+/** An append looks up its entry, whose key is not known before. See src/kv/storage/store/commands/append.ts. */
+const isLogEntry = (row: Uint8Array): boolean => /\}.*\/\d{20}$/s.test(Buffer.from(row).toString('latin1'));
+
 export class NoBlockingReads {
   readonly #failed: (what: string) => void;
   #running: string | null = null;
@@ -19,7 +22,8 @@ export class NoBlockingReads {
       this.#watch(KvStateMachine.prototype, 'apply'),
       this.#watch(LocalExecutor.prototype, 'lookup'),
       beforeCall(SimEngine.prototype, 'get', (key) => {
-        if (this.#running !== null) this.#failed(`blocking read: ${this.#running} read a row of table ${key[0]}`);
+        if (this.#running !== null && !isLogEntry(key))
+          this.#failed(`blocking read: ${this.#running} read a row of table ${key[0]}`);
       }),
     ]);
   }

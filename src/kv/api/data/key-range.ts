@@ -1,6 +1,6 @@
 /** Converts keys and prefixes to ranges, and describes the cheapest way to list one. */
 
-import { slotOfKey } from '../../../shardctrl/model/slots.js';
+import { hashTagEnd, slotOfKey } from '../../../shardctrl/model/slots.js';
 import type { WatchFilter } from '../watch/watch.js';
 import type { KeyRange } from './keys.js';
 
@@ -23,9 +23,8 @@ export const rangeOf = ({ kind, bytes }: WatchFilter): KeyRange => ({
 export function slotOfRange({ start, end }: KeyRange): number | null {
   if (end === null) return null;
   if (end.length === start.length + 1 && end.at(-1) === 0 && hasPrefix(end, start)) return slotOfKey(start);
-  const open = start.indexOf('{');
-  const close = open < 0 ? -1 : start.indexOf('}', open);
-  if (close <= open + 1) return null;
+  const close = hashTagEnd(start);
+  if (close === -1) return null;
   const tagged = start.subarray(0, close + 1);
   return end.compare(prefixSuccessor(tagged)!) <= 0 ? slotOfKey(tagged) : null;
 }

@@ -57,6 +57,16 @@ export interface TouchCommand extends KeyWrite, Expiry {
   readonly kind: 'touch';
 }
 
+/** `key` is the log's counter, to which the condition applies. The expiry is that of the entry. See log-keys.ts. */
+export interface AppendCommand extends KeyWrite, Expiry {
+  readonly kind: 'append';
+  readonly value: Uint8Array;
+  readonly contentType: string;
+  /** In a transaction, how many appends to the same log come before and after this one in its branch. */
+  readonly earlier?: number;
+  readonly later?: number;
+}
+
 /** A key that may name a lease, or a lock that the lease may hold or wait for. */
 export interface LeaseMember {
   readonly key: Buffer;
@@ -96,7 +106,7 @@ export interface ReleaseKeyCommand extends KeyWrite {
 }
 
 /** The writes that requests name. */
-export type ClientWrite = PutCommand | DeleteCommand | IncrCommand | TouchCommand;
+export type ClientWrite = PutCommand | DeleteCommand | IncrCommand | TouchCommand | AppendCommand;
 
 /** The operations of the HTTP API and the client. */
 export type OpName = 'get' | ClientWrite['kind'];
@@ -127,6 +137,8 @@ export type WriteResult =
       readonly expiresInMs?: number;
     }
   | { readonly kind: 'touched'; readonly revision: number; readonly version: number }
+  /** `revision` is that of the entry. */
+  | { readonly kind: 'appended'; readonly position: string; readonly revision: number }
   /** The command was rejected, which fails the whole transaction that contains it. */
   | { readonly kind: 'refused'; readonly error: Pick<ApiError, 'code' | 'detail'> }
   /** The value or the sum is not a 64-bit integer. */

@@ -13,9 +13,10 @@ export const OP_METHODS = {
   delete: 'DELETE',
   incr: 'POST',
   touch: 'POST',
+  append: 'POST',
 } as const satisfies Record<OpName, string>;
 
-/** For error messages: "get, put, … or touch". */
+/** For error messages: "get, put, … or append". */
 export const OP_NAMES = Object.keys(OP_METHODS)
   .join(', ')
   .replace(/, (\w+)$/, ' or $1');
@@ -37,6 +38,7 @@ export const OP_TRAITS: Record<TxnOp['kind'], OpTraits> = {
   delete: { access: 'readwrite', readsValue: false, joinsLease: false, isLock: false },
   incr: { access: 'readwrite', readsValue: true, joinsLease: false, isLock: false },
   touch: { access: 'readwrite', readsValue: false, joinsLease: false, isLock: false },
+  append: { access: 'readwrite', readsValue: true, joinsLease: false, isLock: false },
   attach: { access: 'readwrite', readsValue: true, joinsLease: false, isLock: false },
   acquire: { access: 'readwrite', readsValue: true, joinsLease: true, isLock: true },
   withdraw: { access: 'readwrite', readsValue: true, joinsLease: false, isLock: true },
@@ -47,6 +49,7 @@ export const OP_TRAITS: Record<TxnOp['kind'], OpTraits> = {
 export function valueBytesOf(op: TxnOp): number {
   switch (op.kind) {
     case 'put':
+    case 'append':
       return op.value.length;
     case 'get':
     case 'delete':

@@ -40,6 +40,7 @@ export const expiryFields = {
   },
   incr: { ttl: ttlOr('Time to live if the key is created; at most 36500d'), expires_at: expiresAt },
   touch: { ttl: ttlOr('Time to live, at most 36500d. `none` removes the expiry', 'none'), expires_at: expiresAt },
+  append: { ttl: ttlOr('Time to live of the entry, at most 36500d', 'none'), expires_at: expiresAt },
 };
 
 export const keyFields = {
@@ -52,6 +53,8 @@ export const revision = z
   .string()
   .regex(/^[0-9]+$/)
   .describe('A string, because it may exceed 2^53');
+
+export const position = revision.describe('Of an appended entry, from 1. A string, because it may exceed 2^53');
 
 /** @param idPrefix precedes the names in the OpenAPI document, such as `PutOp` */
 function operations<Read extends z.ZodRawShape, Write extends z.ZodRawShape>(
@@ -69,6 +72,7 @@ function operations<Read extends z.ZodRawShape, Write extends z.ZodRawShape>(
     delete: op('delete', 'DeleteOp', write),
     incr: op('incr', 'IncrOp', { by, ...expiryFields.incr, ...write }),
     touch: op('touch', 'TouchOp', { ...expiryFields.touch, ...write }),
+    append: op('append', 'AppendOp', { ...valueFields, content_type: contentType, ...expiryFields.append, ...write }),
   } satisfies Record<OpName, unknown>;
   return [get, ...Object.values(writes)] as const;
 }
@@ -124,6 +128,7 @@ export const opResultSchema = component('Result', {
   status: z.int().describe('The HTTP status that a single request would have'),
   ...itemSchema.partial({ revision: true, version: true, content_type: true }).shape,
   deleted: z.literal(true).optional(),
+  position: position.optional(),
   shard: z.string().optional(),
   error: problemSchema.optional(),
 });

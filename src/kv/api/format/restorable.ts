@@ -33,6 +33,7 @@ const WRITE_RESULTS: Record<Exclude<WriteResult, Refusal>['kind'], z.ZodRawShape
   deleted: { revision: count },
   incremented: { value: z.string().regex(INT64_PATTERN), ...written, expiresInMs: count.optional() },
   touched: written,
+  appended: { position: z.string().regex(INT64_PATTERN), revision: count },
   missing: {},
   granted: { revision: count },
   held: { token: count },

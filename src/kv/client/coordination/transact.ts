@@ -69,6 +69,7 @@ function overwrites({ op, ttl }: Operation): boolean {
     case 'get':
     case 'incr':
     case 'touch':
+    case 'append':
       return false;
   }
 }
@@ -93,6 +94,7 @@ function applied(state: Operation | null, write: Operation): Operation | null {
     case 'delete':
       return null;
     case 'get':
+    case 'append':
       return state;
   }
 }
@@ -106,7 +108,7 @@ class Attempt {
   readonly #readErrors = new Set<unknown>();
   #hasEnded = false;
 
-  readonly #scope: Pick<TransactScope, OpName | keyof TransactScope> = {
+  readonly #scope: Pick<TransactScope, Exclude<OpName, 'append'> | keyof TransactScope> = {
     get: async (key, ...none) => {
       checkNoOptions('tx.get', none);
       const use = this.#use(checkedKey(key));

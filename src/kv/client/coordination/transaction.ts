@@ -14,7 +14,7 @@ import {
 import { type Call, jsonBody } from '../calls/call.js';
 import type { ClientContext } from '../context.js';
 import { asJson, encodeJson } from '../keys/json.js';
-import { IDEMPOTENT_OPTIONS, VALUE_OPTIONS } from '../keys/key-calls.js';
+import { ENTRY_OPTIONS, IDEMPOTENT_OPTIONS, VALUE_OPTIONS } from '../keys/key-calls.js';
 import { checkNotLock } from '../keys/lock-keys.js';
 import {
   EXPIRY_OPTIONS,
@@ -25,7 +25,14 @@ import {
   operations,
 } from '../keys/operations.js';
 import { readResult, readView } from '../responses.js';
-import type { ExpiryOptions, IdempotentOptions, NewExpiry, OperationResults, ValueOptions } from '../types.js';
+import type {
+  EntryOptions,
+  ExpiryOptions,
+  IdempotentOptions,
+  NewExpiry,
+  OperationResults,
+  ValueOptions,
+} from '../types.js';
 
 type Test = { revision: string } | { exists: boolean } | { value: string; encoding?: Op['key_encoding'] };
 
@@ -166,6 +173,12 @@ export class Transaction<Then extends Results = [], Else extends Results = []> i
   touch(key: KeyInput, expiry: NewExpiry, ...none: []): With<Then, Else, 'touch'> {
     checkNoOptions('touch', none, CONDITION_HINT);
     return this.#add(operations.touch(key, expiry));
+  }
+
+  /** Adds an entry to a log. Several appends get consecutive positions. The logs of a branch must share a hash tag. */
+  append(log: KeyInput, value: ValueInput, options: EntryOptions = {}): With<Then, Else, 'append'> {
+    checkOptions(options, ENTRY_OPTIONS);
+    return this.#add(operations.append(log, value, options));
   }
 
   /**

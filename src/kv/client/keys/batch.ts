@@ -12,6 +12,7 @@ import {
   type ValueInput,
 } from '../arguments.js';
 import type {
+  AppendOptions,
   CallOptions,
   ExpiryOptions,
   IncrOptions,
@@ -29,6 +30,7 @@ interface BatchArguments {
   delete: WriteOptions;
   incr: { readonly by?: number | bigint } & IncrOptions;
   touch: { readonly ttl?: Duration | Date | undefined } & Omit<ExpiryOptions, 'ttl'> & TouchOptions;
+  append: { readonly value: ValueInput } & AppendOptions;
 }
 
 /** The name of a client method, with its arguments and options. */
@@ -50,7 +52,8 @@ function prepare(calls: KeyCalls, operation: BatchOperation): () => Promise<unkn
       const { op, key, ...options } = operation;
       return calls[op](key, options);
     }
-    case 'put': {
+    case 'put':
+    case 'append': {
       const { op, key, value, ...options } = operation;
       return calls[op](key, value, options);
     }

@@ -16,7 +16,9 @@ import type { ClientContext } from '../context.js';
 import { hasCode } from '../errors.js';
 import { readOperation } from '../responses.js';
 import type {
+  AppendOptions,
   CallOptions,
+  EntryOptions,
   IdempotentOptions,
   IncrOptions,
   NewExpiry,
@@ -40,9 +42,18 @@ const INCR_OPTIONS: OptionTypes<IncrOptions> = { ...EXPIRY_OPTIONS, ...IDEMPOTEN
 const TOUCH_OPTIONS: OptionTypes<TouchOptions> = { ifMatch: STRING, ...IDEMPOTENT_OPTIONS };
 const WRITE_OPTIONS: OptionTypes<WriteOptions> = { ifNoneMatch: STRING, ...TOUCH_OPTIONS };
 export const PUT_OPTIONS: OptionTypes<PutOptions> = { ...VALUE_OPTIONS, ...WRITE_OPTIONS };
+export const ENTRY_OPTIONS: OptionTypes<EntryOptions> = { ...EXPIRY_OPTIONS, contentType: STRING };
+const APPEND_OPTIONS: OptionTypes<AppendOptions> = { ...ENTRY_OPTIONS, ...WRITE_OPTIONS };
 
 /** The operations that return null for a missing key. The others create it. */
-const NULL_IF_MISSING: Record<OpName, boolean> = { get: true, put: false, delete: true, incr: false, touch: true };
+const NULL_IF_MISSING: Record<OpName, boolean> = {
+  get: true,
+  put: false,
+  delete: true,
+  incr: false,
+  touch: true,
+  append: false,
+};
 
 /** Each method checks its arguments and returns a function that makes the call. */
 export class KeyCalls implements Record<OpName, unknown> {
@@ -82,6 +93,11 @@ export class KeyCalls implements Record<OpName, unknown> {
   touch(key: KeyInput, expiry: NewExpiry, options: TouchOptions) {
     checkOptions(options, TOUCH_OPTIONS);
     return this.#sender('touch', writeCall(this.#context, operations.touch(key, expiry), options), options);
+  }
+
+  append(log: KeyInput, value: ValueInput, options: AppendOptions) {
+    checkOptions(options, APPEND_OPTIONS);
+    return this.#sender('append', writeCall(this.#context, operations.append(log, value, options), options), options);
   }
 
   #sender<Op extends keyof OperationResults>(op: Op, call: Call, options: CallOptions) {

@@ -14,7 +14,14 @@ interface Stored {
 }
 
 /** A delete is left to the server: it breaks the lock below feature level 4, and is rejected from then on. */
-const ALLOWED_ON_LOCK: Record<OpName, boolean> = { get: true, put: false, delete: true, incr: false, touch: false };
+const ALLOWED_ON_LOCK: Record<OpName, boolean> = {
+  get: true,
+  put: false,
+  delete: true,
+  incr: false,
+  touch: false,
+  append: false,
+};
 
 const nameClash = (key: Buffer, problem: string) =>
   clientError('conflict', `${problem}; a lock needs a key of its own, such as locks/${key}`);

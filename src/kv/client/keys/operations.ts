@@ -1,6 +1,7 @@
 /** Validates operations on one key, and encodes them as single requests or as JSON for batches and transactions. */
 import { slotOfKey } from '../../../shardctrl/model/slots.js';
 import { expiryTimeFault } from '../../api/data/expiry-time.js';
+import { logNameFault } from '../../api/data/log-keys.js';
 import { OP_METHODS } from '../../api/data/op-traits.js';
 import type { Op, OpName } from '../../api/index.js';
 import { IDEMPOTENCY_KEY } from '../../api/limits/cluster-limits.js';
@@ -23,7 +24,15 @@ import type { Call } from '../calls/call.js';
 import type { ClientContext } from '../context.js';
 import { clientError } from '../errors.js';
 import { encodeKeyPath } from '../key-path.js';
-import type { ExpiryOptions, IdempotentOptions, NewExpiry, ReadOptions, ValueOptions, WriteOptions } from '../types.js';
+import type {
+  EntryOptions,
+  ExpiryOptions,
+  IdempotentOptions,
+  NewExpiry,
+  ReadOptions,
+  ValueOptions,
+  WriteOptions,
+} from '../types.js';
 import { checkNotLock } from './lock-keys.js';
 
 export interface Operation {
@@ -106,6 +115,12 @@ export const operations = {
       throw clientError('invalid_argument', `by must be a safe integer or a 64-bit bigint, not ${by}`);
     }
     return { op: 'incr', key: checkedKey(key), by: String(by), ...expiryOf(options) };
+  },
+  append(log: KeyInput, value: ValueInput, options: EntryOptions): Operation {
+    const { key, ...entry } = { ...operations.put(log, value, options), ...expiryOf(options, 'none') };
+    const fault = logNameFault(key);
+    if (fault !== null) throw clientError(fault.code, fault.detail);
+    return { ...entry, op: 'append', key };
   },
 } satisfies Record<OpName, unknown>;
 

@@ -58,6 +58,7 @@ export function isLeasedPut(request: KvRequest): request is LeasedPut {
     case 'delete':
     case 'incr':
     case 'touch':
+    case 'append':
     case 'attach':
     case 'acquire':
     case 'withdraw':

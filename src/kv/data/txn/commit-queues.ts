@@ -7,9 +7,10 @@
  * shares the queue's next commit with the other transactions that have arrived meanwhile.
  */
 import type { Clock } from '../../../raft/index.js';
+import { slotOfKey } from '../../../shardctrl/index.js';
 import { valueBytesOf } from '../../api/data/op-traits.js';
 import { withTimeout } from '../../cluster/rpc/waiting.js';
-import type { TxnPart } from '../../storage/store/index.js';
+import { appendsOf, type TxnPart } from '../../storage/store/index.js';
 import type { CommitPlan } from './commit-plan.js';
 import type { Member } from './shared-commit.js';
 
@@ -39,9 +40,13 @@ function weightOf({ compare, success, failure }: TxnPart): number {
 
 /**
  * False for a transaction that must commit alone because it would delay the other members: it is heavy, or its sender
- * has set `limitsStoredBytes`, which marks a transaction with many keys.
+ * has set `limitsStoredBytes`, which marks a transaction with many keys. A shared commit can also append only on its
+ * home, so both branches must use the logs of one slot.
  */
-export const mayShare = (txn: TxnPart): boolean => !txn.limitsStoredBytes && weightOf(txn) <= MAX_MEMBER_WEIGHT;
+export const mayShare = (txn: TxnPart): boolean =>
+  !txn.limitsStoredBytes &&
+  weightOf(txn) <= MAX_MEMBER_WEIGHT &&
+  new Set(appendsOf(txn).map(({ key }) => slotOfKey(key))).size <= 1;
 
 /** Runs one shared commit. It must give every member a result, and never reject. */
 type Run = (plan: CommitPlan, members: readonly Member[]) => Promise<void>;

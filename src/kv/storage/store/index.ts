@@ -27,6 +27,7 @@ export { COMMAND_HEAD_BYTES, TIMESTAMP_AT } from './format/command-fields.js';
 export { decodeChanges, decodeCommits, decodeEvents, type HistoryEvent } from './format/event-codec.js';
 export { txnName } from './format/txn-codec.js';
 export {
+  appendsOf,
   distinctKeys,
   keysOf,
   keysOfMembers,

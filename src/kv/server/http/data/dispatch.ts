@@ -35,14 +35,22 @@ import {
 import { DATA_ROUTES } from './routes.js';
 import { waitForRoom } from './wait-for-room.js';
 
+interface Match {
+  readonly route: DataRoute;
+  readonly parameters: ReadonlySet<string>;
+  /** See `DataRoute.op`. */
+  variant?: Match;
+}
+
 /** The routes of one path, by method. */
-export type Resource = Map<string, { readonly route: DataRoute; readonly parameters: ReadonlySet<string> }>;
+export type Resource = Map<string, Match>;
 
 const RESOURCES = new Map<string, Resource>();
 for (const route of DATA_ROUTES) {
   const parameters = new Set([...Object.keys(route.query), 'timeout']);
   const resource: Resource = RESOURCES.get(route.path) ?? new Map();
-  RESOURCES.set(route.path, resource.set(route.method, { route, parameters }));
+  if (route.op === undefined) RESOURCES.set(route.path, resource.set(route.method, { route, parameters }));
+  else resource.get(route.method)!.variant = { route, parameters: parameters.add('op') };
 }
 
 /** Returns undefined if no data route has the target's path. */
@@ -76,7 +84,9 @@ export function accept(
   if (denial !== null) return denial;
   const match = resource.get(method);
   if (match === undefined) return methodNotAllowed(method, [...resource.keys()].join(', '));
-  const { route, parameters } = match;
+  const { variant } = match;
+  const isVariant = variant && new URLSearchParams(target.slice(pathEnd(target))).get('op') === variant.route.op;
+  const { route, parameters } = isVariant ? variant : match;
   const query = parseQuery(target, pathEnd(target), parameters);
   if (!query.ok) return query;
   const timeout = timeoutParameter(query.value);

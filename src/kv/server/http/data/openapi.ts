@@ -28,18 +28,22 @@ function errorResponses({ body, errors }: DataRoute): object {
   };
 }
 
-export const dataOperations = (): Operation[] =>
-  DATA_ROUTES.map((route) => ({
+function operationOf(route: DataRoute): Operation {
+  const variant = DATA_ROUTES.find(({ op, method, path }) => op && method === route.method && path === route.path);
+  return {
     method: route.method,
     path: route.path,
     operationId: route.name,
-    summary: route.summary,
+    summary: variant ? `${route.summary}. ${variant.summary}` : route.summary,
     tags: ['data'],
     parameters: [
       ...parameters('path', pathParameters(route)),
-      ...parameters('query', { ...route.query, timeout }),
+      ...parameters('query', { ...variant?.query, ...route.query, timeout }),
       ...parameters('header', { ...route.headers, 'X-Quorate-Session': session }),
     ],
-    requestBody: requestBody(route),
+    requestBody: variant ? { ...requestBody(variant), required: false } : requestBody(route),
     responses: { ...route.responses(), ...errorResponses(route) },
-  }));
+  };
+}
+
+export const dataOperations = (): Operation[] => DATA_ROUTES.filter(({ op }) => op === undefined).map(operationOf);

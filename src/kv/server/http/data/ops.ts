@@ -1,6 +1,7 @@
 /** Converts the operations of a batch or transaction to requests, and renders their outcomes as JSON results. */
 
 import { parseInt64 } from '../../../api/data/counter.js';
+import { logNameFault } from '../../../api/data/log-keys.js';
 import { ERRORS } from '../../../api/errors.js';
 import type { BatchOp, ClientWrite, Condition, KvOutcome, KvRequest, KvWrite, ReadMode } from '../../../api/index.js';
 import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.js';
@@ -9,7 +10,7 @@ import { decodeText } from '../../../api/text/base64.js';
 import { parseExpiry } from '../keys/expiry.js';
 import { withIdempotency } from '../keys/fingerprint.js';
 import { errorOf } from '../keys/key-response.js';
-import { expiryMember, keyMembers, recordMembers, revisionMembers } from '../keys/key-text.js';
+import { entryMembers, expiryMember, keyMembers, recordMembers, revisionMembers } from '../keys/key-text.js';
 import { LINEARIZABLE } from '../keys/request.js';
 import { CONTENT_TYPE_DEFAULT, revisionCondition } from '../server/request-headers.js';
 import { problemJson } from '../server/response.js';
@@ -86,12 +87,15 @@ function parseWrite(
       if (by === null) return fail('invalid_body', `${at}.by: must be a 64-bit integer`);
       return ok({ kind: 'incr', key, by, condition, idempotency: null, ...expiry.value });
     }
-    case 'put': {
+    case 'put':
+    case 'append': {
+      const fault = op.op === 'append' ? logNameFault(key) : null;
+      if (fault !== null) return fail(fault.code, `${at}.key: ${fault.detail}`);
       const value = parseValue(op, at, valueBytes);
       if (!value.ok) return value;
       // HTTP strips the spaces around a header value.
       const contentType = op.content_type?.trim() || CONTENT_TYPE_DEFAULT;
-      return ok({ kind: 'put', key, value: value.value, contentType, condition, idempotency: null, ...expiry.value });
+      return ok({ kind: op.op, key, value: value.value, contentType, condition, idempotency: null, ...expiry.value });
     }
   }
 }
@@ -122,6 +126,8 @@ export function renderResult(key: Buffer, outcome: KvOutcome, ifNoneMatch?: stri
         200,
         `"value":"${outcome.value}","encoding":"utf8",${revisionMembers(outcome)}${expiryMember(outcome)}`,
       );
+    case 'appended':
+      return `{"status":200,${entryMembers(key, outcome)}${shard}}`;
     case 'deleted':
       return result(200, `"revision":"${outcome.revision}","deleted":true`);
     default: {

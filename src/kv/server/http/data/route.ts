@@ -42,6 +42,11 @@ export interface DataRoute<Input = unknown, Body = unknown> {
   /** The OpenAPI operation id, and the `operation` label of request metrics. */
   readonly name: string;
   readonly method: 'GET' | 'HEAD' | 'PUT' | 'POST' | 'DELETE';
+  /**
+   * Makes this a *variant*, which takes the requests with this `op` parameter from the route of the same method and path.
+   * OpenAPI has one operation for both, so that route declares the headers, responses and errors of the variant too.
+   */
+  readonly op?: string;
   readonly path: string;
   readonly summary: string;
   /** The accepted parameters besides `timeout`. The schemas serve only OpenAPI: for speed, `parse` works by hand. */

@@ -17,6 +17,7 @@ const RULES: Record<ExpiringWrite, Record<'isRequired' | 'takesKeep' | 'takesNon
   // An increment never changes the expiry of an existing key, so it could not do what `none` asks for.
   incr: { isRequired: false, takesKeep: false, takesNone: false },
   touch: { isRequired: true, takesKeep: false, takesNone: true },
+  append: { isRequired: false, takesKeep: false, takesNone: true },
 };
 
 const NO_EXPIRY: Result<Expiry> = ok({ ttlMs: 0 });
@@ -42,7 +43,7 @@ export function parseExpiry(
   if (ttl === 'keep') {
     return takesKeep ? ok({ ttlMs: 0, keepsExpiry: true }) : invalid(at, 'ttl', 'can be keep only in a put');
   }
-  if (ttl === 'none') return takesNone ? NO_EXPIRY : invalid(at, 'ttl', 'can be none only in a put or touch');
+  if (ttl === 'none') return takesNone ? NO_EXPIRY : invalid(at, 'ttl', 'can be none only in a put, touch or append');
   const ttlMs = parseDuration(ttl);
   if (ttlMs === null) return invalid(at, 'ttl', DURATION_RULE);
   if (ttlMs > MAX_DURATION_MS) return invalid(at, 'ttl', `must be at most ${formatDuration(MAX_DURATION_MS)}`);

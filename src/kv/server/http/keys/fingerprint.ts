@@ -34,6 +34,7 @@ export function withIdempotency(
 function withArguments(fields: string, write: ClientWrite): string | Buffer {
   switch (write.kind) {
     case 'put':
+    case 'append':
       return joined(fields, write.value);
     case 'incr':
       return fields + write.by;

@@ -5,7 +5,7 @@ import { type Refusal, refusalError } from '../../../api/data/op-traits.js';
 import type { ApiError, KvOutcome, LeaseResult } from '../../../api/index.js';
 import { matchesRevision } from '../server/request-headers.js';
 import { EMPTY_BODY, epochText, type HttpResponse, jsonResponse, problemResponse } from '../server/response.js';
-import { expiryMember, keyMembers, revisionMembers } from './key-text.js';
+import { entryMembers, expiryMember, keyMembers, revisionMembers } from './key-text.js';
 
 type Outcome<Kind> = Extract<KvOutcome, { kind: Kind }>;
 
@@ -28,6 +28,8 @@ export function renderKvOutcome(key: Buffer, outcome: KvOutcome, epoch: number, 
     }
     case 'touched':
       return withEtag(jsonResponse(200, `{${revisionMembers(outcome)}}`, epoch), outcome);
+    case 'appended':
+      return jsonResponse(200, `{${entryMembers(key, outcome)}}`, epoch);
     case 'deleted':
       return jsonResponse(200, `{${keyMembers(key)},"revision":"${outcome.revision}","deleted":true}`, epoch);
     case 'precondition_failed':

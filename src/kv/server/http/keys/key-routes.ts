@@ -3,7 +3,7 @@ import * as z from 'zod';
 import { component, integerIn } from '../../../api/admin/schemas.js';
 import { toRead, toWrite } from '../../../api/auth/access.js';
 import { INT64_PATTERN } from '../../../api/data/counter.js';
-import { expiryFields, itemSchema, revision } from '../../../api/data/ops.js';
+import { expiryFields, itemSchema, position, revision } from '../../../api/data/ops.js';
 import type { KvOutcome, KvRequest, KvService, KvWrite } from '../../../api/index.js';
 import { UNCOUNTED_BYTES, UNLIMITED } from '../../../api/limits/allowance.js';
 import { CONTENT_TYPE, MAX_EXPIRES_AT_MS } from '../../../api/limits/cluster-limits.js';
@@ -11,7 +11,7 @@ import { type DataRoute, defineRoute, KEY_PATH, type RouteCall } from '../data/r
 import { bytes, enc, IDEMPOTENCY_HEADER, json, READ_QUERY, responseHeaders } from '../server/openapi-parts.js';
 import { withIdempotency } from './fingerprint.js';
 import { renderKvOutcome } from './key-response.js';
-import { parseRead, parseUpdate, parseWrite, UPDATE_OPS } from './request.js';
+import { parseAppend, parseRead, parseUpdate, parseWrite, UPDATE_OPS, type WriteHead } from './request.js';
 
 const written = itemSchema.pick({ key: true, key_encoding: true, revision: true }).shape;
 const stored = component('Stored', { ...written, version: z.int(), shard: z.string() });
@@ -19,12 +19,17 @@ const deleted = component('Deleted', { ...written, deleted: z.literal(true) });
 const updated = component('Updated', {
   value: z.string().regex(INT64_PATTERN).optional().describe('The sum, for op=incr'),
   revision,
-  version: z.int(),
+  version: z.int().optional().describe('Except for op=append'),
+  position: position.optional(),
+  key: written.key.optional().describe('The key of the entry, for op=append'),
+  key_encoding: written.key_encoding.optional(),
   expires_in: z.int().optional().describe('For op=incr on a key that expires: the remaining milliseconds'),
 });
 
 /** A JSON body takes a number or a string. The query declares only the number, which suits client generators. */
 const expiresAt = integerIn(1, MAX_EXPIRES_AT_MS).optional().describe(expiryFields.put.expires_at.description!);
+
+const contentType = z.string().regex(CONTENT_TYPE).optional().describe('Stored with the value instead of Content-Type');
 
 const ETAG = { ETag: z.string().describe('The revision, in quotes') };
 const RECORD_HEADERS = {
@@ -59,6 +64,13 @@ const tagged = (response: object): object => ({ ...response, headers: responseHe
 function execute(kv: KvService, request: KvRequest, call: RouteCall): void {
   kv.execute(request, call.context, (outcome) => call.respond(renderKvOutcome(request.key, outcome, kv.epoch())));
 }
+
+const storeValue =
+  (kind: 'put' | 'append') =>
+  (kv: KvService, { key, contentType, expiry, condition, idempotencyKey }: WriteHead, call: RouteCall): void => {
+    const write = { kind, key, value: call.value, contentType, condition, idempotency: null, ...expiry };
+    execute(kv, withIdempotency(write, idempotencyKey), call);
+  };
 
 /**
  * The size of a value is unknown until it has been read, and reserving the maximum would leave room for few reads. A
@@ -107,12 +119,7 @@ const put = defineRoute({
   method: 'PUT',
   path: KEY_PATH,
   summary: 'Store a value',
-  query: {
-    enc,
-    ...expiryFields.put,
-    expires_at: expiresAt,
-    content_type: z.string().regex(CONTENT_TYPE).optional().describe('Stored with the value instead of Content-Type'),
-  },
+  query: { enc, ...expiryFields.put, expires_at: expiresAt, content_type: contentType },
   headers: WRITE_HEADERS,
   body: 'value',
   responses: () => ({ 200: tagged(json('Replaced', stored)), 201: tagged(json('Created', stored)) }),
@@ -121,18 +128,25 @@ const put = defineRoute({
   permission: ({ key }) => [toWrite(key)],
   keyOf: ({ key }) => key,
   operations: () => 1,
-  run(kv, { key, contentType, expiry, condition, idempotencyKey }, call) {
-    const write: KvWrite = {
-      kind: 'put',
-      key,
-      value: call.value,
-      contentType,
-      condition,
-      idempotency: null,
-      ...expiry,
-    };
-    execute(kv, withIdempotency(write, idempotencyKey), call);
-  },
+  run: storeValue('put'),
+});
+
+const append = defineRoute({
+  name: 'append',
+  method: 'POST',
+  op: 'append',
+  path: KEY_PATH,
+  summary: 'With op=append, add the body to the log of this name',
+  query: { enc, ...expiryFields.append, expires_at: expiresAt, content_type: contentType },
+  body: 'value',
+  responses: () => ({}),
+  errors: [],
+  parse: parseAppend,
+  // A grant is a prefix, so one that covers the counter covers the entries too.
+  permission: ({ key }) => [toWrite(key)],
+  keyOf: ({ key }) => key,
+  operations: () => 1,
+  run: storeValue('append'),
 });
 
 const update = defineRoute({
@@ -151,7 +165,7 @@ const update = defineRoute({
   body: z.strictObject({}, 'the body must be empty; op, by and ttl are query parameters'),
   // `curl -d` sends a POST unless it is told otherwise.
   bodyAdvice: 'to store a value, use PUT instead of POST',
-  responses: () => ({ 200: tagged(json('Updated', updated)) }),
+  responses: () => ({ 200: { ...json('Updated', updated), headers: responseHeaders({ ETag: ETAG.ETag.optional() }) } }),
   errors: [...WRITE_ERRORS, 'key_not_found', 'not_a_number', 'upgrade_required'],
   parse: parseUpdate,
   permission: ({ key }) => [toWrite(key)],
@@ -175,4 +189,4 @@ const deleteKey = defineRoute({
   },
 });
 
-export const keyRoutes = [get, head, put, update, deleteKey];
+export const keyRoutes = [get, head, put, update, append, deleteKey];

@@ -1,6 +1,7 @@
 /** Decodes keys from URLs (percent-encoded or base64url) and renders keys and values as JSON. */
 import { isUtf8 } from 'node:buffer';
 import { leaseIdOf } from '../../../api/data/leases.js';
+import { entryKey } from '../../../api/data/log-keys.js';
 import type { ListedItem } from '../../../api/index.js';
 import { MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.js';
 import { fail } from '../../../api/result.js';
@@ -93,3 +94,7 @@ export function keyParameter(query: Query, name: string, base64url: boolean, byt
   if (raw === '') return null;
   return decodeKey(raw, 0, raw.length, { plusIsSpace: !base64url, base64url, what: name, bytesMax });
 }
+
+/** Describes the entry that was appended to `log`. */
+export const entryMembers = (log: Buffer, { position, revision }: { position: string; revision: number }): string =>
+  `"position":"${position}",${keyMembers(entryKey(log, position))},"revision":"${revision}"`;

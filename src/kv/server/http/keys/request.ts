@@ -1,6 +1,7 @@
 /** Parses the URL and headers of requests to `/v1/kv/{key}`. */
 
 import { parseInt64 } from '../../../api/data/counter.js';
+import { logNameFault } from '../../../api/data/log-keys.js';
 import { OP_METHODS } from '../../../api/data/op-traits.js';
 import type { Condition, GetRequest, KvWrite, OpName, ReadMode } from '../../../api/index.js';
 import { MAX_DURATION_MS, MAX_KEY_BYTES } from '../../../api/limits/cluster-limits.js';
@@ -63,7 +64,7 @@ export function parseRead(head: RequestHead): Parsed<{ request: GetRequest; ifNo
   return ok({ request, ifNoneMatch: headerText(head.headers, 'if-none-match') });
 }
 
-interface WriteHead {
+export interface WriteHead {
   readonly key: Buffer;
   readonly condition: Condition;
   readonly idempotencyKey: string | null;
@@ -104,11 +105,17 @@ type UpdateOp = { [Op in OpName]: (typeof OP_METHODS)[Op] extends 'POST' ? Op : 
 
 export const UPDATE_OPS = Object.keys(OP_METHODS).filter((op): op is UpdateOp => OP_METHODS[op as OpName] === 'POST');
 
-/** Parses a POST, whose `op` parameter selects the kind of write. */
+export function parseAppend(head: RequestHead): Parsed<WriteHead> {
+  const parsed = parseWrite(head, 'append');
+  const fault = parsed.ok ? logNameFault(parsed.value.key) : null;
+  return fault === null ? parsed : fail(fault.code, fault.detail);
+}
+
+/** Parses a POST without a value, whose `op` parameter selects the kind of write. */
 export function parseUpdate(head: RequestHead): Parsed<KvWrite> {
   const kind = UPDATE_OPS.find((op) => op === head.query.get('op'));
-  if (kind === undefined) {
-    return fail('invalid_argument', `op must be ${UPDATE_OPS.join(' or ')}; use PUT to store a value`);
+  if (kind === undefined || kind === 'append') {
+    return fail('invalid_argument', `op must be one of ${UPDATE_OPS.join(', ')}; use PUT to store a value`);
   }
   const parsed = parseWrite(head, kind);
   if (!parsed.ok) return parsed;

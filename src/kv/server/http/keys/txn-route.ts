@@ -1,5 +1,6 @@
 /** The route `/v1/txn`: comparisons and two branches of operations, applied atomically across shards. */
 import * as z from 'zod';
+import { hashTagEnd } from '../../../../shardctrl/model/slots.js';
 import { boundedArray, component, named } from '../../../api/admin/schemas.js';
 import { type Requirement, toRead, toRun } from '../../../api/auth/access.js';
 import { isReadOnly } from '../../../api/data/keys.js';
@@ -90,7 +91,8 @@ export const txnRoute = defineRoute({
     if (!success.ok) return success;
     const failure = parseBranch(body.failure ?? [], 'failure', valueBytes, idempotencyScope);
     if (!failure.ok) return failure;
-    const { size } = new Set([...compare.value, ...success.value, ...failure.value].map(nameOf));
+    const entries = Math.max(...[success, failure].map((ops) => ops.value.filter(isAppend).length));
+    const size = new Set([...compare.value, ...success.value, ...failure.value].map(nameOf)).size + entries;
     if (size > MAX_TXN_KEYS) {
       return fail('invalid_body', `compare, success and failure: have ${size} keys; the limit is ${MAX_TXN_KEYS}`);
     }
@@ -187,11 +189,26 @@ function parseCompares(inputs: readonly z.output<typeof compareSchema>[], valueB
 function parseBranch(inputs: readonly Op[], field: string, valueBytes: number, scope: string): Result<KvRequest[]> {
   const ops = parseOps(inputs, field, valueBytes, undefined, scope);
   if (!ops.ok) return ops;
-  const written = new Set<string>();
+  const writes = new Map<string, KvRequest[]>();
+  const firstLog = ops.value.find(isAppend)?.key;
   for (const [i, op] of ops.value.entries()) {
     if (op.kind === 'get') continue;
-    if (written.has(nameOf(op))) return fail('invalid_body', `${field}[${i}].key: is written twice in this branch`);
-    written.add(nameOf(op));
+    const earlier = writes.get(nameOf(op)) ?? [];
+    if (earlier.length > 0 && !(isAppend(op) && isAppend(earlier[0]!)))
+      return fail('invalid_body', `${field}[${i}].key: is written twice in this branch`);
+    if (isAppend(op) && !hashTagOf(op.key).equals(hashTagOf(firstLog!)))
+      return fail('invalid_body', `${field}[${i}].key: the logs of a branch must share one hash tag`);
+    if (earlier.push(op) === 1) writes.set(nameOf(op), earlier);
   }
-  return ops;
+  const numbered = (op: KvRequest): KvRequest => {
+    if (!isAppend(op)) return op;
+    const all = writes.get(nameOf(op))!;
+    const earlier = all.indexOf(op);
+    return { ...op, earlier, later: all.length - 1 - earlier };
+  };
+  return ok(ops.value.map(numbered));
 }
+
+const isAppend = (op: KvRequest): op is KvRequest & { readonly kind: 'append' } => op.kind === 'append';
+
+const hashTagOf = (log: Buffer): Buffer => log.subarray(log.indexOf('{'), hashTagEnd(log));

@@ -2,6 +2,7 @@
 
 import { asBuffer } from '../../../../raft/byte-reader.js';
 import { slotOfKey } from '../../../../shardctrl/index.js';
+import { hasPrefix } from '../../../api/data/key-range.js';
 import type { WriteCommand } from '../../../api/data/keys.js';
 import { decodeCheckedRecord, encodeRecord } from '../../../api/format/record-codec.js';
 import { applyWrite } from '../commands/apply-write.js';
@@ -33,7 +34,9 @@ export function unfinishedWrites(
       for (const op of ops) {
         if (op.kind === 'get') continue;
         // An operation on a lock has two keys, and what it writes to either depends on the earlier writes to both.
-        const keys = keysOfOp(op);
+        // An append has the entries that were locked with its counter.
+        const keys =
+          op.kind === 'append' ? part.keys.map(({ key }) => key).filter((key) => hasPrefix(key, op.key)) : keysOfOp(op);
         const earlier = new Set(keys.flatMap((key) => byName.get(lockName(key))?.steps ?? []));
         const steps = [...earlier, { op, revision }].sort((a, b) => a.revision - b.revision);
         for (const key of keys) byName.set(lockName(key), { key: asBuffer(key), steps, clockMs: part.clockMs });

@@ -1,5 +1,6 @@
 /** Evaluates any kind of write against a key, so that transactions run the same code as single writes. */
 import type { WriteCommand, WriteResult } from '../../../api/data/keys.js';
+import { append } from './append.js';
 import { attach } from './attach.js';
 import { deleteKey } from './delete.js';
 import { incr } from './incr.js';
@@ -13,6 +14,7 @@ export const WRITES: Record<WriteCommand['kind'], WriteDefinition<WriteCommand>>
   delete: deleteKey,
   incr,
   touch,
+  append,
   attach,
   acquire,
   withdraw,

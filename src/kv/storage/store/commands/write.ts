@@ -20,7 +20,7 @@ import { KeyHandle } from './key-handle.js';
 /** What a write may do to its key. */
 export interface KeyAccess
   extends Pick<KeyHandle, 'revision' | 'version' | 'lease' | 'clockMs' | 'read' | 'put' | 'delete'> {
-  /** Opens another of the keys that `keysOfOp` returns. */
+  /** Opens another of the keys that `keysOfOp` or `derivedKeys` returns. */
   open(key: Uint8Array): KeyAccess;
 }
 
@@ -29,6 +29,8 @@ interface WriteSpec<Command extends Tagged>
     Required<Pick<CommandDefinition<Command, WriteResult>, 'kind' | 'tag' | 'results' | 'level' | 'addsData'>> {
   /** The write belongs to the protocol of locks. All others are refused while their key stores a held lock. */
   readonly mayChangeLock?: true;
+  /** Returns the keys that the write creates besides its own, if their names depend on that key's value. */
+  derivedKeys?(key: KeyAccess, command: Command): Buffer[];
   /**
    * Performs the write. Called only if the slot is served, the request is not a replay and its condition holds.
    * `key.put` does not check `limits.value_bytes`, which can differ between replicas. A write that can enlarge the
@@ -74,8 +76,10 @@ export function defineWrite<Command extends WriteCommand>(spec: WriteSpec<Comman
     return spec.apply(key, command);
   }
 
-  function execute(state: StoreState, slot: number, command: Command, rowKey: Buffer): WriteResult {
+  function execute(state: StoreState, slot: number, command: Command, rowKey: Buffer): WriteResult | Blocked {
     const key = new KeyHandle(state, slot, command.key, state.clockMs, undefined, rowKey);
+    if (state.txns.bytes > 0 && spec.derivedKeys?.(key, command).some((each) => state.txns.blocksWrite(each)))
+      return LOCKED;
     const result = applyTo(key, command, protectsLocks(state));
     key.removeIfExpired();
     return result;
@@ -85,13 +89,13 @@ export function defineWrite<Command extends WriteCommand>(spec: WriteSpec<Comman
     const { key, idempotency } = command;
     const slot = slotOfKey(key);
     if (!state.slots.control.serves(slot)) return state.notServing(slot);
-    if (state.txns.isLocked(key)) return LOCKED;
+    if (state.txns.blocksWrite(key)) return LOCKED;
     if (idempotency === null) return execute(state, slot, command, rowKey);
     const record = new IdempotencyHandle(state, slot, key, idempotency.key);
     const replayed = record.replay(idempotency.fingerprint, 'write');
     if (replayed !== null) return replayed;
     const result = execute(state, slot, command, rowKey);
-    if (!isRefusal(result)) record.save(idempotency.fingerprint, result);
+    if (result.kind !== 'blocked' && !isRefusal(result)) record.save(idempotency.fingerprint, result);
     return result;
   };
 

@@ -2,7 +2,7 @@
 
 import { asBuffer } from '../../../../raft/byte-reader.js';
 import { slotOfKey } from '../../../../shardctrl/index.js';
-import type { Compare, TxnOp, TxnRequest } from '../../../api/data/keys.js';
+import type { AppendCommand, Compare, TxnOp, TxnRequest } from '../../../api/data/keys.js';
 import { OP_TRAITS } from '../../../api/data/op-traits.js';
 import { queueKey } from '../../../api/format/lease-codec.js';
 import { memoize } from '../../../api/memoize.js';
@@ -28,10 +28,16 @@ export function keysOfOp(op: TxnOp | Compare): Uint8Array[] {
   return isLock ? [op.key, queueKey(op.key)] : [op.key];
 }
 
+export const appendsOf = ({ success, failure }: TxnRequest): AppendCommand[] =>
+  success.concat(failure).filter((op) => op.kind === 'append');
+
 /** The keys of wide transactions, which several steps need and which take long to sort. */
 const sortedKeys = new WeakMap<TxnRequest, readonly LockKey[]>();
 
-/** Returns the distinct keys of the comparisons and both branches in byte order. The first is the anchor. */
+/**
+ * Returns the distinct keys of the comparisons and both branches. The first is the anchor: the smallest counter of a log
+ * that the transaction appends to, or else the smallest key. The others are in byte order.
+ */
 export function keysOf(txn: TxnRequest): readonly LockKey[] {
   const known = txn.limitsStoredBytes ? sortedKeys.get(txn) : undefined;
   if (known !== undefined) return known;
@@ -39,6 +45,9 @@ export function keysOf(txn: TxnRequest): readonly LockKey[] {
   for (const list of [txn.compare, txn.success, txn.failure])
     for (const op of list) for (const key of keysOfOp(op)) named.push(lockKey(key));
   const keys = distinctKeys(named);
+  const logs = appendsOf(txn).map(({ key }) => lockName(key));
+  const anchorAt = logs.length === 0 ? 0 : keys.findIndex(({ name }) => logs.includes(name));
+  if (anchorAt > 0) keys.unshift(...keys.splice(anchorAt, 1));
   if (txn.limitsStoredBytes) sortedKeys.set(txn, keys);
   return keys;
 }
@@ -57,7 +66,7 @@ export const keysOfMembers = memoize((parts: readonly (TxnRequest | null)[]): re
 export const isEmpty = ({ compare, success, failure }: TxnRequest): boolean =>
   compare.length + success.length + failure.length === 0;
 
-/** Returns the names of the keys that the operations may write. */
+/** Returns the names of the keys that the operations may write, except the entries of logs. */
 export function writtenNames(ops: readonly TxnOp[]): string[] {
   const names: string[] = [];
   for (const op of ops) if (op.kind !== 'get') for (const key of keysOfOp(op)) names.push(lockName(key));

@@ -105,6 +105,10 @@ export class TxnTable {
     return this.holderOf(key) !== undefined;
   }
 
+  blocksWrite(key: Uint8Array): boolean {
+    return this.isLocked(key);
+  }
+
   /** Locks do not migrate, so these slots must not be frozen while this is true. */
   hasLocksIn(slots: SlotRanges): boolean {
     return this.allPrepared().some(({ keys }) => keys.some(({ slot }) => containsSlot(slots, slot)));

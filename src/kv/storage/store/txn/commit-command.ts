@@ -32,7 +32,7 @@ import type {
 import type { StoreState } from '../state/store-state.js';
 import { conclude, positionsOf, resultBytes } from './conclude.js';
 import { DetachedKey, type DetachedRecords } from './detached-keys.js';
-import { evaluate, type NotAdmitted, obstacle, remember, replay, write } from './execute.js';
+import { evaluate, type NotAdmitted, newEntriesOf, obstacle, remember, replay, write } from './execute.js';
 import { readResult } from './home-commands.js';
 import { DEFERRED, memberLoading, storedBytesCheck } from './member-loading.js';
 import { shiftPart } from './members.js';
@@ -155,7 +155,7 @@ class Execution {
     const keys = keysOfMembers(this.#command.parts)[member]!;
     // The anchor must be served in any case, because the idempotency record and the decision are stored with it.
     const local = keys.filter(({ name }, i) => i === 0 || !this.#owners.has(name));
-    const blocked = obstacle(state, local);
+    const blocked = obstacle(state, local) ?? obstacle(state, newEntriesOf(state, txn));
     if (blocked !== null) return blocked;
     const parts = split(txn, id.home, (key) => this.#owners.get(lockName(key)) ?? id.home).map(({ shard, part }) => {
       const remote = this.#votes.get(shard);

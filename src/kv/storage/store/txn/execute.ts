@@ -5,13 +5,16 @@
 import type { RowPins } from '../../../../raft/index.js';
 import { slotOfKey } from '../../../../shardctrl/index.js';
 import type { Compare, KvRecord, TxnOp } from '../../../api/data/keys.js';
+import { entryKey } from '../../../api/data/log-keys.js';
+import { isRefusal } from '../../../api/data/op-traits.js';
 import { MAX_NARROW_TXN_KEYS, MAX_TXN_RESULT_BYTES, MAX_TXN_STORED_BYTES } from '../../../api/limits/cluster-limits.js';
+import { entryKeysOf, entryTaken } from '../commands/append.js';
 import { applyWrite } from '../commands/apply-write.js';
 import { type Conflict, IdempotencyHandle, idempotencyRows } from '../commands/idempotency.js';
 import { KeyHandle } from '../commands/key-handle.js';
 import { type KeyAccess, protectsLocks } from '../commands/write.js';
 import { recordKey } from '../format/key-layout.js';
-import { keysOf, keysOfOp, type LockKey, lockName } from '../format/txn-keys.js';
+import { keysOf, keysOfOp, type LockKey, lockKey, lockName, writtenNames } from '../format/txn-keys.js';
 import type { Committed, Evaluation, Invalid, StepResult, TxnPart } from '../format/txn-types.js';
 import { type Blocked, LOCKED } from '../format/types.js';
 import { loadInSteps, ROWS_PER_LOAD } from '../state/row-queries.js';
@@ -67,7 +70,22 @@ export function admit(state: StoreState, part: TxnPart, keys: readonly LockKey[]
     if (limitsStoredBytes && storedBytes > MAX_TXN_STORED_BYTES) return TOO_MUCH_STORED;
     handle.removeIfExpired();
   }
-  return null;
+  return obstacle(state, newEntriesOf(state, part));
+}
+
+/** Returns the keys of the entries that the part would append now. The counters of its logs must be served. */
+export function newEntriesOf(state: StoreState, { success, failure }: TxnPart): LockKey[] {
+  const entries: LockKey[] = [];
+  for (const ops of [success, failure]) {
+    for (const op of ops) {
+      if (op.kind !== 'append') continue;
+      const [entry] = entryKeysOf(new KeyHandle(state, slotOfKey(op.key), op.key), op);
+      // The branch cannot be applied, because the counter is not a number.
+      if (entry === undefined) break;
+      entries.push(lockKey(entry));
+    }
+  }
+  return entries;
 }
 
 /** Returns null if all keys are served and unlocked. */
@@ -111,11 +129,19 @@ export function evaluate(state: StoreState, part: TxnPart, clockMs: number, copi
   const run = (ops: readonly TxnOp[]): StepResult[] | null => {
     const results: StepResult[] = [];
     let bytes = 0;
+    let written: Set<string> | undefined;
     for (const op of ops) {
-      const result =
+      let result =
         op.kind === 'get'
           ? getResult(open(op.key).read(), clockMs)
           : applyWrite(dryRun(open(op.key)), op, protectsLocks(state));
+      if (result.kind === 'appended') {
+        written ??= new Set(writtenNames(ops));
+        if (written.has(lockName(entryKey(op.key, result.position))))
+          result = entryTaken(result.position, 'is written by another operation of this branch');
+      }
+      // A refusal fails the branch, and each further append might read a large record.
+      if (op.kind === 'append' && isRefusal(result)) return ops.map((_, i) => results[i] ?? result);
       bytes += resultBytes(result);
       if (bytes > MAX_TXN_RESULT_BYTES) return null;
       results.push(result);

@@ -14,7 +14,7 @@ import type { GroupId } from '../../../../raft/index.js';
 import { defineCommand } from '../commands/definition.js';
 import { readList, writeList } from '../format/command-fields.js';
 import { readDecision, readHome, readId, writeDecision, writeId } from '../format/txn-codec.js';
-import { isEmpty } from '../format/txn-keys.js';
+import { isEmpty, keysOf } from '../format/txn-keys.js';
 import type { Committed, Decision, TxnId, TxnPart, Vote } from '../format/txn-types.js';
 import type { StoreState } from '../state/store-state.js';
 import { type NotAdmitted, partLoading, remember, rowsOfPart } from './execute.js';
@@ -95,7 +95,7 @@ export const txnDecide = defineCommand<DecideCommand, Resolved>({
     // the home's part, it cannot be written. Either way a commit would be partial, so report or cause an abort instead.
     if (txns.record(id)?.decision !== null || prepared === undefined) return resolve(state, id);
     const part = decodePart(prepared.part);
-    const anchor = prepared.keys[0]!;
+    const anchor = keysOf(part)[0]!;
     commitPart(state, prepared, { parts: [part], shift: NO_SHIFT }, decision);
     if (result !== null) remember(state, part, anchor, result);
     txns.unlock(rows, prepared);

@@ -7,11 +7,11 @@
 import { defineCommand } from '../commands/definition.js';
 import { recordKey } from '../format/key-layout.js';
 import { readCommit, readId, writeCommit, writeId } from '../format/txn-codec.js';
-import { keysOf } from '../format/txn-keys.js';
+import { distinctKeys, keysOf } from '../format/txn-keys.js';
 import type { Decision, TxnId, TxnPart, Vote } from '../format/txn-types.js';
 import type { StoreState } from '../state/store-state.js';
 import type { Prepared } from '../state/txn-table.js';
-import { admit, evaluate, type NotAdmitted, partLoading, write } from './execute.js';
+import { admit, evaluate, type NotAdmitted, newEntriesOf, partLoading, write } from './execute.js';
 import { branchesOf, membersOf } from './members.js';
 import { encodePart, type Members, readNonEmptyPart, writePart } from './part-codec.js';
 
@@ -35,10 +35,11 @@ interface FinishCommand {
 
 /** Locks the part's keys and votes. While they stay locked, a repeat votes with the same index and results. */
 export function prepare(state: StoreState, id: TxnId, part: TxnPart, entryIndex: number): Vote | NotAdmitted {
-  const keys = keysOf(part);
   if (state.txns.prepared(id) === undefined) {
-    const notAdmitted = admit(state, part, keys);
+    const named = keysOf(part);
+    const notAdmitted = admit(state, part, named);
     if (notAdmitted !== null) return notAdmitted;
+    const keys = distinctKeys([...named, ...newEntriesOf(state, part)]);
     state.txns.lock(state.rows, { id, index: entryIndex, clockMs: state.clockMs, keys, part: encodePart(part) });
     for (const { key } of keys) state.recent.addKey('locked', key);
   }

@@ -1,0 +1,22 @@
+/**
+ * The keys of a log. The key with the log's name is a counter that holds the last position. Each entry is stored under
+ * that name, a slash and its position in 20 digits, so that entries sort by position.
+ */
+import { hashTagEnd } from '../../../shardctrl/model/slots.js';
+import { MAX_KEY_BYTES } from '../limits/cluster-limits.js';
+import type { ApiError } from '../result.js';
+
+const POSITION_DIGITS = 20;
+const MAX_LOG_BYTES = MAX_KEY_BYTES - 1 - POSITION_DIGITS;
+
+export const entryKey = (log: Uint8Array, position: bigint | string): Buffer =>
+  Buffer.concat([log, Buffer.from(`/${String(position).padStart(POSITION_DIGITS, '0')}`)]);
+
+/** Returns why a key cannot be the name of a log, or null. */
+export function logNameFault(log: Uint8Array): Pick<ApiError, 'code' | 'detail'> | null {
+  if (log.length > MAX_LOG_BYTES)
+    return { code: 'key_too_large', detail: `the name of a log must be at most ${MAX_LOG_BYTES} bytes` };
+  if (hashTagEnd(log) > 0) return null;
+  const detail = 'the name of a log must contain a hash tag, such as {orders}, which keeps its entries on one shard';
+  return { code: 'invalid_key', detail };
+}
