@@ -41,7 +41,7 @@ import {
 } from './ranges.js';
 
 /** The basic data methods of `QuorateClient`, on which updates, watches and locks are built. */
-export class KeyClient implements Record<OpName, unknown> {
+export class KeyClient implements Record<Exclude<OpName, 'append'>, unknown> {
   /** Inspects and manages the cluster: shards, nodes, settings, roles and tokens. */
   readonly admin: AdminClient;
   readonly #context: ClientContext;

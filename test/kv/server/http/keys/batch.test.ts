@@ -70,7 +70,7 @@ it.each([
 
 it.each([
   ['ops[1]:', 400, null],
-  ['ops[1].op:', 400, { op: 'append' }],
+  ['ops[1].op:', 400, { op: 'swap' }],
   ['ops[1]: Unrecognized key: "tll"', 400, { ...PUT, tll: '1s' }],
   ['ops[1].key:', 400, { ...PUT, key: '' }],
   ['ops[1].key:', 400, { ...PUT, key: '\ud800' }],
