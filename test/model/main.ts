@@ -1,5 +1,6 @@
 /** `npm run model`: verifies the Promela models, and checks that removing any guard yields a counterexample. */
 import { readFlags, whole } from '../command-line.js';
+import { RANGE_LOCK_VARIANTS } from './range-lock-variants.js';
 import { SHARED_COMMIT_VARIANTS } from './shared-commit-variants.js';
 import { check, type Limits, missingTools } from './spin.js';
 import { TXN_VARIANTS } from './txn-variants.js';
@@ -24,7 +25,7 @@ const WIDTHS = [44, 13, 13, 12] as const;
 const row = (cells: readonly string[]): string => cells.map((cell, i) => cell.padEnd(WIDTHS[i] ?? 0)).join(' ');
 
 function wanted(): readonly Variant[] {
-  const among = [...VARIANTS, ...TXN_VARIANTS, ...SHARED_COMMIT_VARIANTS].filter(
+  const among = [...VARIANTS, ...TXN_VARIANTS, ...SHARED_COMMIT_VARIANTS, ...RANGE_LOCK_VARIANTS].filter(
     (variant) => variant.quick || !flags.quick,
   );
   if (flags.names.length === 0) return among;

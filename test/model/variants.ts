@@ -8,7 +8,7 @@ export type Finding = string;
 
 export interface Variant {
   readonly name: string;
-  readonly model: 'move.pml' | 'txn.pml' | 'shared-commit.pml';
+  readonly model: 'move.pml' | 'txn.pml' | 'shared-commit.pml' | 'range-locks.pml';
   /** `bfs` finds a shortest counterexample; `cycles` looks for livelocks. */
   readonly search: 'dfs' | 'bfs' | 'cycles';
   readonly defines: Readonly<Record<string, number>>;
