@@ -30,6 +30,7 @@ export const ERRORS = {
   conflict: { status: 409, title: 'Conflict', retryable: false },
   upgrade_required: { status: 409, title: 'Upgrade required', retryable: false },
   not_a_number: { status: 409, title: 'Not a number', retryable: false },
+  out_of_range: { status: 409, title: 'Out of range', retryable: false },
   lease_full: { status: 409, title: 'Lease full', retryable: false },
   lock_held: { status: 409, title: 'Lock held', retryable: false },
   unauthenticated: { status: 401, title: 'Unauthenticated', retryable: false },

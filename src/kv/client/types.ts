@@ -80,7 +80,14 @@ export interface ExpiryOptions extends TtlOptions {
 export type NewExpiry = Duration | Date | ExpiryOptions;
 
 /** The expiry applies only if the increment creates the key. */
-export interface IncrOptions extends ExpiryOptions, IdempotentOptions {}
+export interface CounterOptions extends ExpiryOptions {
+  /** Fail with `out_of_range`, and change nothing, if the result would be lower. */
+  readonly min?: number | bigint | undefined;
+  /** Fail with `out_of_range`, and change nothing, if the result would be higher. */
+  readonly max?: number | bigint | undefined;
+}
+
+export interface IncrOptions extends CounterOptions, IdempotentOptions {}
 
 export interface ValueOptions extends ExpiryOptions {
   /** Deletes the key when this lease ends. Cannot be combined with another expiry. */

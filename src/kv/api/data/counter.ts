@@ -1,4 +1,4 @@
-/** The format of counters: signed 64-bit integers in decimal, as for Redis's INCRBY. */
+/** The format of counters, signed 64-bit integers in decimal as for Redis's INCRBY, and their bounds. */
 export const INT64_PATTERN = /^(0|-?[1-9][0-9]{0,18})$/;
 
 export const isInt64 = (value: bigint): boolean => BigInt.asIntN(64, value) === value;
@@ -8,4 +8,25 @@ export function parseInt64(text: string): bigint | null {
   if (!INT64_PATTERN.test(text)) return null;
   const value = BigInt(text);
   return isInt64(value) ? value : null;
+}
+
+/** The values that an increment may result in. Both are inclusive 64-bit integers. */
+export interface CounterBounds {
+  readonly min?: bigint | undefined;
+  readonly max?: bigint | undefined;
+}
+
+export const isBounded = ({ min, max }: CounterBounds): boolean => (min ?? max) !== undefined;
+
+/** Returns why no value can satisfy the bounds, or null. */
+export const boundsFault = ({ min, max }: CounterBounds): string | null =>
+  min !== undefined && max !== undefined && min > max ? `must not be greater than max, but ${min} > ${max}` : null;
+
+/** Returns the detail of `out_of_range`, or null if the sum is within the bounds. */
+export function outOfRange(key: Uint8Array, sum: bigint, { min, max }: CounterBounds): string | null {
+  const bound =
+    min !== undefined && sum < min ? `below min ${min}` : max !== undefined && sum > max ? `above max ${max}` : null;
+  if (bound === null) return null;
+  const name = JSON.stringify(Buffer.from(key).toString('utf8', 0, 100));
+  return `the counter ${name} would become ${sum}, which is ${bound}`;
 }

@@ -7,7 +7,7 @@
  * does not matter: the function saw only that it is missing, which is true again.
  */
 import { slotOfKey } from '../../../shardctrl/model/slots.js';
-import { isInt64, parseInt64 } from '../../api/data/counter.js';
+import { isBounded, isInt64, outOfRange, parseInt64 } from '../../api/data/counter.js';
 import type { OpName } from '../../api/index.js';
 import { MAX_TXN_KEYS } from '../../api/limits/cluster-limits.js';
 import { abortable } from '../abort.js';
@@ -20,8 +20,8 @@ import { asJson, decodeJson, encodeJson } from '../keys/json.js';
 import { VALUE_OPTIONS } from '../keys/key-calls.js';
 import type { KeyClient } from '../keys/key-client.js';
 import { checkJsonRead, checkNotLock } from '../keys/lock-keys.js';
-import { EXPIRY_OPTIONS, keyJson, type Operation, operationJson, operations, setsExpiry } from '../keys/operations.js';
-import type { CallOptions, ExpiryOptions, GetResult, NewExpiry, ParseOptions, ValueOptions } from '../types.js';
+import { COUNTER_OPTIONS, keyJson, type Operation, operationJson, operations, setsExpiry } from '../keys/operations.js';
+import type { CallOptions, CounterOptions, GetResult, NewExpiry, ParseOptions, ValueOptions } from '../types.js';
 import { sendTxn, type TxnResultJson } from './transaction.js';
 
 /** A key as the function sees it, including its own writes. */
@@ -42,8 +42,11 @@ export interface TransactScope {
   put(key: KeyInput, value: ValueInput, options?: ValueOptions): void;
   putJson<T>(key: KeyInput, value: T, options?: ValueOptions): void;
   delete(key: KeyInput): void;
-  /** Adds to a counter. As the only use of its key, it reads nothing and so causes no conflict. */
-  incr(key: KeyInput, by?: number | bigint, options?: ExpiryOptions): void;
+  /**
+   * Adds to a counter. As the only use of its key, it reads nothing and so causes no conflict, even with bounds. If the
+   * result is outside `min` and `max`, `transact()` throws `out_of_range` and applies nothing.
+   */
+  incr(key: KeyInput, by?: number | bigint, options?: CounterOptions): void;
   /** Sets or removes the expiry if the key exists. */
   touch(key: KeyInput, expiry: NewExpiry): void;
 }
@@ -83,12 +86,15 @@ function applied(state: Operation | null, write: Operation): Operation | null {
     case 'touch':
       return state && { ...write, op: 'put', value: state.value!, contentType: state.contentType! };
     case 'incr': {
-      const { by, ...created } = write;
+      const { by, min, max, ...created } = write;
       const count = state === null ? 0n : parseInt64(state.value!.toString('latin1'));
-      if (count === null || !isInt64(count + BigInt(by!))) {
+      const sum = count === null ? null : count + BigInt(by!);
+      const excess = sum === null ? null : outOfRange(write.key, sum, { min, max });
+      if (excess !== null) throw clientError('out_of_range', excess);
+      if (sum === null || !isInt64(sum)) {
         throw clientError('not_a_number', `the value of ${write.key} or the sum is not a decimal int64`);
       }
-      const value = Buffer.from(String(count + BigInt(by!)));
+      const value = Buffer.from(String(sum));
       return { ...(state ?? { ...created, op: 'put', contentType: 'text/plain' }), value };
     }
     case 'delete':
@@ -137,7 +143,7 @@ class Attempt {
       this.#write(operations.delete(key));
     },
     incr: (key, by = 1, options = {}) => {
-      checkOptions(options, EXPIRY_OPTIONS);
+      checkOptions(options, COUNTER_OPTIONS);
       this.#write(operations.incr(key, by, options));
     },
     touch: (key, expiry, ...none) => {
@@ -203,7 +209,8 @@ class Attempt {
     const use = this.#use(operation.key);
     const { value } = operation;
     const write = { ...operation, key: use.key, ...(value && { value: Buffer.from(value) }) };
-    use.writes = overwrites(write) ? [write] : [...use.writes, write];
+    // An earlier bounded increment is kept, because it must still fail the transaction if it leaves its bounds.
+    use.writes = overwrites(write) && !use.writes.some(isBounded) ? [write] : [...use.writes, write];
   }
 
   /** Returns the key's state after the writes made before this call. Reads the key if it depends on that. */

@@ -17,7 +17,7 @@ import { asJson, encodeJson } from '../keys/json.js';
 import { ENTRY_OPTIONS, IDEMPOTENT_OPTIONS, VALUE_OPTIONS } from '../keys/key-calls.js';
 import { checkNotLock } from '../keys/lock-keys.js';
 import {
-  EXPIRY_OPTIONS,
+  COUNTER_OPTIONS,
   idempotencyKeyOf,
   keyJson,
   type Operation,
@@ -26,8 +26,8 @@ import {
 } from '../keys/operations.js';
 import { readResult, readView } from '../responses.js';
 import type {
+  CounterOptions,
   EntryOptions,
-  ExpiryOptions,
   IdempotentOptions,
   NewExpiry,
   OperationResults,
@@ -163,9 +163,9 @@ export class Transaction<Then extends Results = [], Else extends Results = []> i
     return this.#add(operations.delete(key));
   }
 
-  /** Adds to a counter. If the value is not a number, the commit throws and applies nothing. */
-  incr(key: KeyInput, by: number | bigint = 1, options: ExpiryOptions = {}): With<Then, Else, 'incr'> {
-    checkOptions(options, EXPIRY_OPTIONS);
+  /** Adds to a counter. If it is not a number or would leave its bounds, the commit throws and applies nothing. */
+  incr(key: KeyInput, by: number | bigint = 1, options: CounterOptions = {}): With<Then, Else, 'incr'> {
+    checkOptions(options, COUNTER_OPTIONS);
     return this.#add(operations.incr(key, by, options));
   }
 

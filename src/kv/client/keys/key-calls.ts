@@ -30,7 +30,7 @@ import type {
   WriteOptions,
 } from '../types.js';
 import { LeasedPuts } from './leased-puts.js';
-import { EXPIRY_OPTIONS, operations, readCall, writeCall } from './operations.js';
+import { COUNTER_OPTIONS, EXPIRY_OPTIONS, operations, readCall, writeCall } from './operations.js';
 
 export const READ_OPTIONS: OptionTypes<ReadOptions> = { consistency: STRING, maxStalenessMs: NUMBER, ...CALL_OPTIONS };
 export const VALUE_OPTIONS: OptionTypes<ValueOptions> = { ...EXPIRY_OPTIONS, lease: LEASE, contentType: STRING };
@@ -38,7 +38,7 @@ export const IDEMPOTENT_OPTIONS: OptionTypes<IdempotentOptions> = {
   idempotencyKey: ['string', 'boolean'],
   ...CALL_OPTIONS,
 };
-const INCR_OPTIONS: OptionTypes<IncrOptions> = { ...EXPIRY_OPTIONS, ...IDEMPOTENT_OPTIONS };
+const INCR_OPTIONS: OptionTypes<IncrOptions> = { ...COUNTER_OPTIONS, ...IDEMPOTENT_OPTIONS };
 const TOUCH_OPTIONS: OptionTypes<TouchOptions> = { ifMatch: STRING, ...IDEMPOTENT_OPTIONS };
 const WRITE_OPTIONS: OptionTypes<WriteOptions> = { ifNoneMatch: STRING, ...TOUCH_OPTIONS };
 export const PUT_OPTIONS: OptionTypes<PutOptions> = { ...VALUE_OPTIONS, ...WRITE_OPTIONS };

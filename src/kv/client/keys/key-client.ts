@@ -117,6 +117,7 @@ export class KeyClient implements Record<Exclude<OpName, 'append'>, unknown> {
    * Atomically adds to a counter, which is stored as a decimal 64-bit integer. A missing key counts as 0.
    * @param by may be negative
    * @throws QuorateError `not_a_number` if the value is not such an integer, or would overflow
+   * @throws QuorateError `out_of_range` if the result would be below `options.min` or above `options.max`
    * @example const { value, expiresInMs } = await client.incr(`requests/${address}`, 1, { ttl: '1m' });
    */
   async incr(key: KeyInput, by: number | bigint = 1, options: IncrOptions = {}): Promise<IncrResult> {

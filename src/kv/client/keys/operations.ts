@@ -1,5 +1,6 @@
 /** Validates operations on one key, and encodes them as single requests or as JSON for batches and transactions. */
 import { slotOfKey } from '../../../shardctrl/model/slots.js';
+import { boundsFault, type CounterBounds, isInt64 } from '../../api/data/counter.js';
 import { expiryTimeFault } from '../../api/data/expiry-time.js';
 import { logNameFault } from '../../api/data/log-keys.js';
 import { OP_METHODS } from '../../api/data/op-traits.js';
@@ -25,6 +26,7 @@ import type { ClientContext } from '../context.js';
 import { clientError } from '../errors.js';
 import { encodeKeyPath } from '../key-path.js';
 import type {
+  CounterOptions,
   EntryOptions,
   ExpiryOptions,
   IdempotentOptions,
@@ -35,7 +37,7 @@ import type {
 } from '../types.js';
 import { checkNotLock } from './lock-keys.js';
 
-export interface Operation {
+export interface Operation extends CounterBounds {
   readonly op: OpName;
   readonly key: Buffer;
   readonly value?: Buffer;
@@ -50,6 +52,8 @@ export interface Operation {
 const VISIBLE_AND_SPACE = /^(?:[\x21-\x7e](?:[\x20-\x7e]*[\x21-\x7e])?)?$/;
 
 export const EXPIRY_OPTIONS: OptionTypes<ExpiryOptions> = { ...TTL_OPTIONS, expiresAt: ['Date', 'number'] };
+const INTEGER = ['number', 'bigint'];
+export const COUNTER_OPTIONS: OptionTypes<CounterOptions> = { ...EXPIRY_OPTIONS, min: INTEGER, max: INTEGER };
 /** A smaller `expiresAt` lies in January 1970. It was meant as a duration, and the write would delete the key. */
 const MIN_UNIX_MS = 1e9;
 
@@ -90,6 +94,22 @@ function expiryOptionsOf(expiry: NewExpiry): ExpiryOptions {
   throw new TypeError('touch: expected ttl, ttlMs or expiresAt');
 }
 
+function checkedInt64(name: string, value: number | bigint): bigint {
+  checkType(name, value, INTEGER);
+  if (typeof value === 'number' ? Number.isSafeInteger(value) : isInt64(value)) return BigInt(value);
+  throw clientError('invalid_argument', `${name} must be a safe integer or a 64-bit bigint, not ${value}`);
+}
+
+function boundsOf({ min, max }: CounterOptions): CounterBounds {
+  const bounds = {
+    min: min === undefined ? undefined : checkedInt64('min', min),
+    max: max === undefined ? undefined : checkedInt64('max', max),
+  };
+  const fault = boundsFault(bounds);
+  if (fault !== null) throw clientError('invalid_argument', `min ${fault}`);
+  return bounds;
+}
+
 /** Builders of operations, which validate their arguments. */
 export const operations = {
   get: (key: KeyInput): Operation => ({ op: 'get', key: checkedKey(key) }),
@@ -109,12 +129,9 @@ export const operations = {
       ...expiryOf(options, 'keep', 'none'),
     };
   },
-  incr(key: KeyInput, by: number | bigint, options: ExpiryOptions): Operation {
-    checkType('by', by, ['number', 'bigint']);
-    if (!(typeof by === 'number' ? Number.isSafeInteger(by) : BigInt.asIntN(64, by) === by)) {
-      throw clientError('invalid_argument', `by must be a safe integer or a 64-bit bigint, not ${by}`);
-    }
-    return { op: 'incr', key: checkedKey(key), by: String(by), ...expiryOf(options) };
+  incr(key: KeyInput, by: number | bigint, options: CounterOptions): Operation {
+    const amount = String(checkedInt64('by', by));
+    return { op: 'incr', key: checkedKey(key), by: amount, ...boundsOf(options), ...expiryOf(options) };
   },
   append(log: KeyInput, value: ValueInput, options: EntryOptions): Operation {
     const { key, ...entry } = { ...operations.put(log, value, options), ...expiryOf(options, 'none') };
@@ -126,7 +143,8 @@ export const operations = {
 
 export const keyJson = (key: Buffer) => ({ key: key.toString('base64'), key_encoding: 'base64' }) as const;
 
-export function operationJson({ op, key, value, contentType, ttl, expiresAtMs, lease, by }: Operation): Op {
+export function operationJson(operation: Operation): Op {
+  const { op, key, value, contentType, ttl, expiresAtMs, lease, by, min, max } = operation;
   const encoding = value && 'base64';
   return {
     op,
@@ -138,6 +156,8 @@ export function operationJson({ op, key, value, contentType, ttl, expiresAtMs, l
     expires_at: expiresAtMs,
     lease,
     by,
+    min: min?.toString(),
+    max: max?.toString(),
   } as Op;
 }
 
@@ -183,12 +203,14 @@ function conditionHeaders({ ifMatch, ifNoneMatch }: WriteOptions): Record<string
 }
 
 export function writeCall(context: ClientContext, operation: Operation, options: WriteOptions): Call {
-  const { op, key, value, contentType, ttl, expiresAtMs, lease, by } = operation;
+  const { op, key, value, contentType, ttl, expiresAtMs, lease, by, min, max } = operation;
   const { ifMatch, ifNoneMatch } = options;
   checkNotLock(context, op, key);
   const method = OP_METHODS[op];
   const query = method === 'POST' ? [`op=${op}`] : [];
   if (by !== undefined) query.push(`by=${by}`);
+  if (min !== undefined) query.push(`min=${min}`);
+  if (max !== undefined) query.push(`max=${max}`);
   if (ttl !== undefined) query.push(`ttl=${ttl}`);
   if (expiresAtMs !== undefined) query.push(`expires_at=${expiresAtMs}`);
   if (lease !== undefined) query.push(`lease=${lease}`);

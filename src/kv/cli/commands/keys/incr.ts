@@ -8,6 +8,11 @@ import { print } from '../../common/output.js';
 import { keyFields } from '../../render/format.js';
 import { withClient } from '../with-client.js';
 
+function parseAmount(name: string, text: string): bigint {
+  if (!/^-?[0-9]+$/.test(text)) throw new UsageError(`${name}: must be an integer, not ${JSON.stringify(text)}`);
+  return BigInt(text);
+}
+
 export const incrCommand = (yargs: Argv<GlobalOptions>) =>
   yargs.command(
     'incr <key> [by]',
@@ -17,16 +22,20 @@ export const incrCommand = (yargs: Argv<GlobalOptions>) =>
         .positional('key', { type: 'string', demandOption: true, describe: 'Key of the counter' })
         .positional('by', { type: 'string', default: '1', describe: 'Amount to add; may be negative' })
         .option('enc', ENC_OPTION)
+        .option('min', valueOption('Fail and change nothing if the result would be lower'))
+        .option('max', valueOption('Fail and change nothing if the result would be higher'))
         .option('ttl', valueOption('Time to live if this creates the key, e.g. 90s'))
         .option('expires-at', EXPIRES_AT_OPTION)
         .option('idempotency-key', IDEMPOTENCY_KEY_OPTION),
     async (args) => {
-      const { by, idempotencyKey } = args;
+      const { idempotencyKey } = args;
       const key = parseKey(args.key, args.enc);
-      if (!/^-?[0-9]+$/.test(by)) throw new UsageError(`by: must be an integer, not ${JSON.stringify(by)}`);
+      const by = parseAmount('by', args.by);
+      const min = args.min === undefined ? undefined : parseAmount('--min', args.min);
+      const max = args.max === undefined ? undefined : parseAmount('--max', args.max);
       const expiry = parseExpiry(args);
       const { expiresInMs, ...counter } = await withClient(args, (client) =>
-        withHints(WRITE_HINTS, () => client.incr(key, BigInt(by), { ...expiry, idempotencyKey })),
+        withHints(WRITE_HINTS, () => client.incr(key, by, { min, max, ...expiry, idempotencyKey })),
       );
       const value = String(counter.value);
       await print(

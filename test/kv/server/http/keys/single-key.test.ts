@@ -357,6 +357,7 @@ describe('service errors', () => {
       wrong_shard: 421,
       wrong_cluster: 421,
       not_a_number: 409,
+      out_of_range: 409,
       plan_impossible: 422,
       upgrade_required: 409,
       epoch_pruned: 410,
