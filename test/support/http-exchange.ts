@@ -19,6 +19,8 @@ export const TRUSTED_CALLER: Caller = {
   keepChecking: () => () => {},
   audit() {},
   auditRejection() {},
+  address: undefined,
+  auditWrite() {},
 };
 
 export interface Exchange {

@@ -16,6 +16,7 @@ export type * from './admin/routes.js';
 export type * from './admin/settings.js';
 export type * from './admin/upgrade.js';
 export type * from './admin/verification.js';
+export type * from './auth/audited-write.js';
 export type * from './data/keys.js';
 export type * from './data/leases.js';
 export type * from './data/ops.js';

@@ -1,4 +1,4 @@
-/** Reads roles and tokens from the controller, and tells nodes when they have changed. */
+/** Reads roles and tokens from the controller, and tells nodes when they or the audited prefixes have changed. */
 import * as z from 'zod';
 import type { AccessTable } from '../../shardctrl/index.js';
 import type { Components } from '../cluster/replica/components.js';
@@ -7,8 +7,12 @@ import { defineMethod, Method } from '../cluster/rpc/typed-rpc.js';
 
 const ANNOUNCE_TIMEOUT_MS = 500;
 
-/** Responds once the node has tried to refresh its cache. */
-export const accessChangedMethod = defineMethod(Method.AccessChanged, z.object({}), z.boolean());
+/** Responds once the node has tried to refresh its tokens, or else the cache that is named (from feature level 5 on). */
+export const accessChangedMethod = defineMethod(
+  Method.AccessChanged,
+  z.object({ cache: z.literal('map').optional() }),
+  z.boolean(),
+);
 
 type Cluster = Components<'maps' | 'controller' | 'liveness' | 'rpc'>;
 
@@ -23,8 +27,19 @@ export async function readAccess(
 }
 
 /** Makes healthy nodes refresh their caches, before a change is acknowledged. Other nodes find it by polling. */
-export async function announceChange({ maps, liveness, rpc }: Cluster, timeoutMs: number): Promise<void> {
+export async function announceChange(
+  { maps, liveness, rpc }: Cluster,
+  timeoutMs: number,
+  cache?: 'map',
+): Promise<void> {
   const nodes = maps.map?.nodes.map(({ id }) => id) ?? [];
   const waitMs = Math.min(timeoutMs, ANNOUNCE_TIMEOUT_MS);
-  await gather(rpc, nodes, accessChangedMethod, {}, waitMs, (peer) => !liveness.isHealthy(peer));
+  await gather(
+    rpc,
+    nodes,
+    accessChangedMethod,
+    { ...(cache && { cache }) },
+    waitMs,
+    (peer) => !liveness.isHealthy(peer),
+  );
 }

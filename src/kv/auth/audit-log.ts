@@ -1,4 +1,4 @@
-/** Records admin requests and denials: who, what, from where and the result. Never records a token or a value. */
+/** Records admin requests, denials and writes: who, what, from where and the result. Never a token or a value. */
 import type { Clock } from '../../raft/index.js';
 import {
   ANONYMOUS,
@@ -7,9 +7,11 @@ import {
   type Principal,
   type RequestOrigin,
 } from '../api/auth/access.js';
+import type { AuditedWrite } from '../api/auth/audited-write.js';
 import { withoutTokens } from '../api/auth/token.js';
 import { ERRORS } from '../api/errors.js';
 import type { ApiError } from '../api/result.js';
+import { encodedKey } from '../api/text/key-json.js';
 
 /**
  * Limits on the denials and rejections logged per window. A source is a valid token, or else an address, together with a
@@ -26,7 +28,9 @@ const MAX_RECORDS_PER_PATH = 10;
 const MAX_RECORDS_WITHOUT_TOKEN = { repeated: 1_000, first: 2_000 };
 const MAX_PATH_CHARS = 256;
 
-export type AuditSink = (level: 'info' | 'warn', text: string, fields: object) => void;
+/** `always` is `info`, but is written whatever the node's log level is. */
+type AuditLevel = 'info' | 'warn' | 'always';
+export type AuditSink = (level: AuditLevel, text: string, fields: object) => void;
 export type DenialReason = keyof AuditLog['denials'];
 
 /** The sender of a request. If its token is invalid, at most the token's id is known. */
@@ -35,6 +39,8 @@ type Subject = Principal | { readonly id: string | null; readonly name: null };
 export class AuditLog {
   /** Counts denials by reason, including those that the limits kept out of the log. */
   readonly denials = { missing_token: 0, invalid_token: 0, expired_token: 0, permission: 0, unverifiable: 0 };
+  /** Counts the records of writes by outcome. */
+  readonly writes = { applied: 0, unknown: 0 };
   readonly #clock: Clock;
   readonly #sink: AuditSink;
   /** The number of records logged in this window, for each source and for each pair of source and path. */
@@ -49,6 +55,14 @@ export class AuditLog {
 
   request(subject: Subject, origin: RequestOrigin, result: AuditedResult): void {
     this.#write('info', 'admin request', { ...describe(subject, origin), ...result });
+  }
+
+  /** Records a change of a key. No limit applies, because a client could otherwise hide one write behind many. */
+  change(subject: Subject, origin: RequestOrigin, { operation, key, revision }: AuditedWrite): void {
+    const outcome = revision === null ? 'unknown' : 'applied';
+    this.writes[outcome]++;
+    const fields = { operation, ...encodedKey(key), outcome, revision: revision === null ? null : String(revision) };
+    this.#write('always', 'key written', { ...describe(subject, origin), ...fields });
   }
 
   denial(subject: Subject, origin: RequestOrigin, reason: DenialReason, { code, detail }: ApiError): void {
@@ -92,7 +106,7 @@ export class AuditLog {
     this.#suppressed = 0;
   }
 
-  #write(level: 'info' | 'warn', text: string, fields: object): void {
+  #write(level: AuditLevel, text: string, fields: object): void {
     this.#sink(level, text, { audit: true, ...JSON.parse(withoutTokens(JSON.stringify(fields))) });
   }
 }

@@ -1,5 +1,6 @@
 /** The sender of one request. Each check verifies the token again, because an upload or a watch can outlast it. */
 import type { AuditedResult, Caller, Principal, RequestOrigin, Requirement } from '../api/auth/access.js';
+import type { AuditedWrite } from '../api/auth/audited-write.js';
 import { type ApiError, type Failure, fail } from '../api/result.js';
 import type { AuditLog, DenialReason } from './audit-log.js';
 import { describeUnmet } from './principal.js';
@@ -85,6 +86,18 @@ export class RequestCaller implements Caller {
 
   auditRejection(status: number, code: ApiError['code']): void {
     if (!this.#isAudited) this.#shared.audit.rejection(this.#subject, this.#origin, status, code);
+  }
+
+  get address(): string | undefined {
+    return this.#origin.address;
+  }
+
+  auditWrite(write: AuditedWrite, hasAddress = true): void {
+    this.#shared.audit.change(
+      this.#subject,
+      hasAddress ? this.#origin : { ...this.#origin, address: undefined },
+      write,
+    );
   }
 
   get #subject() {

@@ -36,6 +36,12 @@ export function createAuthServices(
     }),
     audit: new AuditLog(clock, hooks.audit),
   });
-  rpc.serve(accessChangedMethod, () => auth.refresh());
+  async function refreshMap(): Promise<boolean> {
+    const response = await context.controller.map(null, READ_TIMEOUT_MS);
+    if (response === null || response === 'missing') return false;
+    maps.offer(response.map, response.retired, response.histories);
+    return true;
+  }
+  rpc.serve(accessChangedMethod, ({ cache }) => (cache === 'map' ? refreshMap() : auth.refresh()));
   return { auth, openAccess };
 }

@@ -8,6 +8,7 @@ import { CONTROLLER_GROUP } from '../../shardctrl/index.js';
 import type { AdminService, KvService } from '../api/index.js';
 import type { Authenticator } from '../auth/authenticator.js';
 import type { OpenAccess } from '../auth/open-access.js';
+import { WriteAudit } from '../auth/write-audit.js';
 import type { ClusterClock } from '../cluster/map/cluster-clock.js';
 import { serveController } from '../cluster/map/controller-service.js';
 import type { ShardMapCache } from '../cluster/map/shard-map-cache.js';
@@ -96,7 +97,12 @@ export class ClusterNode {
     serveRecovery({ ...context, self: setup.self, clusterId: setup.clusterId });
 
     this.#watches = new WatchServices(context, setup);
-    this.#keys = new KeyServices(context, setup, this.#watches.service, ports.secretBytes);
+    const audit = new WriteAudit({
+      maps: context.maps,
+      observedEpoch: () => this.#peers.mapWatcher.observedEpoch,
+      randomBytes: ports.secretBytes,
+    });
+    this.#keys = new KeyServices(context, setup, this.#watches.service, audit, ports.secretBytes);
     this.#shards = new ShardServices(context, this.#watches, this.#keys, blocksWork);
     const { service } = this;
     const lower = {

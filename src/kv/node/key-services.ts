@@ -3,6 +3,7 @@
 import { slotOfKey } from '../../shardctrl/index.js';
 import { isReadOnly } from '../api/data/keys.js';
 import type { KvService } from '../api/index.js';
+import type { WriteAudit } from '../auth/write-audit.js';
 import { LocalExecutor } from '../cluster/replica/local-executor.js';
 import { Proposer } from '../cluster/replica/proposer.js';
 import { Broadcaster } from '../data/broadcast/broadcaster.js';
@@ -14,6 +15,7 @@ import { runBatch } from '../data/routing/batch.js';
 import { deleteRange } from '../data/routing/delete-range.js';
 import { serveForwarded } from '../data/routing/forward-service.js';
 import { ListService } from '../data/routing/list-service.js';
+import type { SharedBatch } from '../data/routing/operation.js';
 import { Router } from '../data/routing/router.js';
 import { openSession } from '../data/routing/session.js';
 import { transact } from '../data/routing/transact.js';
@@ -43,7 +45,13 @@ export class KeyServices {
   readonly kv: KvService;
   readonly hasForwardedWrites: () => boolean;
 
-  constructor(context: NodeContext, setup: NodeSetup, watches: WatchService, randomBytes: (length: number) => Buffer) {
+  constructor(
+    context: NodeContext,
+    setup: NodeSetup,
+    watches: WatchService,
+    audit: WriteAudit,
+    randomBytes: (length: number) => Buffer,
+  ) {
     const { raft, maxOperations, inflightBytes } = setup;
     const { self, clock, random, host, rpc, maps, leaders, liveness, clusterClock, diskGuard, proposalClockOf } =
       context;
@@ -97,6 +105,7 @@ export class KeyServices {
       (maps.map?.shards.length ?? 0) > 1 ? maps.ownerOf(slotOfKey(key)) : null;
     this.coordination = new Coordination({
       ...context,
+      audit,
       kv: {
         execute: (request, context, done) => this.router.execute(request, context, done),
         transact: (request, context) => transact(this.router, request, context, clusterClock.nowMs()),
@@ -108,10 +117,13 @@ export class KeyServices {
       nowMs: () => clusterClock.nowMs(),
     });
     const { writes, service } = this.coordination;
-    const execute: Router['execute'] = (request, context, done, batch) =>
+    // Apart from the services of leases and locks, every write of a client passes through one of these two functions.
+    const execute = audit.wrapExecute<SharedBatch>((request, context, done, batch) =>
       isLeasedPut(request)
         ? writes.execute(request, context, done)
-        : this.router.execute(request, context, done, batch);
+        : this.router.execute(request, context, done, batch),
+    );
+    const commit = audit.wrapTransact((request, context) => writes.transact(request, context));
     const peers = () => (maps.map?.nodes ?? []).map(({ id }) => id).filter((id) => id !== self);
     const responding = () => peers().filter((id) => liveness.responds(id));
     this.broadcaster = new Broadcaster({ clock, random, rpc, peers });
@@ -132,7 +144,7 @@ export class KeyServices {
       execute,
       batch: (requests, context) => runBatch({ clock, rpc, executor, router: { execute }, shardOf }, requests, context),
       transact: (request, context) =>
-        isReadOnly(request) ? timed(readOnly.run(request, context), hasResult) : writes.transact(request, context),
+        isReadOnly(request) ? timed(readOnly.run(request, context), hasResult) : commit(request, context),
       readKeys: (request, context) => timed(readOnly.readKeys(request, context), (error) => error === null),
       estimateKeys: serveEstimates(context),
       reserve: (request, context) => reserve(this.snapshots.options, request, context),

@@ -149,6 +149,7 @@ async function openNode(
   lifecycle.onStop(() => tracing?.close());
   const auth = config.auth === null ? undefined : loadAuthSettings(config.auth, clock, event);
   const auditLog = auth === undefined ? log : withInfoLevel(log);
+  const writeLog = withInfoLevel(log, { evenIfSilent: true });
   const opened = await openDataDir(config, event);
   const { wal } = opened;
   let { identity } = opened;
@@ -214,7 +215,8 @@ async function openNode(
     },
     {
       event,
-      audit: (level, text, fields) => auditLog[level](fields, text),
+      audit: (level, text, fields) =>
+        level === 'always' ? writeLog.info(fields, text) : auditLog[level](fields, text),
       recentEvents: events.recent,
       fatal,
       beforeResume: (replicas) => checkReplicasCanOpen(config.id, replicas, budget),

@@ -2,7 +2,9 @@
 import { type LoggerOptions, pino } from 'pino';
 import { escapeControls } from '../api/text/terminal.js';
 
-const MAX_BUFFERED_BYTES = 1024 * 1024;
+/** One request can cause 10,000 audit records at once, which is faster than the reader of a pipe takes them. */
+const MAX_BUFFERED_BYTES = 16 * 1024 * 1024;
+const RETRY_MS = 100;
 
 /** A subset of pino's `Logger`. */
 export interface NodeLogger {
@@ -15,9 +17,9 @@ export interface NodeLogger {
   child?(fields: object, options: { level: string }): NodeLogger;
 }
 
-/** For records that must be written at every level except `silent`. */
-export const withInfoLevel = (log: NodeLogger): NodeLogger =>
-  log.isLevelEnabled('fatal') ? (log.child?.({}, { level: 'info' }) ?? log) : log;
+/** For records that must be written at every level, by default except `silent`. */
+export const withInfoLevel = (log: NodeLogger, { evenIfSilent = false } = {}): NodeLogger =>
+  evenIfSilent || log.isLevelEnabled('fatal') ? (log.child?.({}, { level: 'info' }) ?? log) : log;
 
 /** An `Error` has no enumerable properties, and by default pino serializes one only in the field `err`. */
 export const ERROR_FIELDS: LoggerOptions = {
@@ -33,8 +35,8 @@ export const ERROR_FIELDS: LoggerOptions = {
 };
 
 /**
- * Writes JSON lines to stdout. If the disk is full or the reader stalls, it buffers up to 1 MiB, retries every second
- * and drops the rest. With pino's defaults, the process would block or exit instead.
+ * Writes JSON lines to stdout. If the disk is full or the reader stalls, it buffers up to 16 MiB and drops the rest,
+ * which it reports once the output works again. With pino's defaults, the process would block or exit instead.
  */
 export function createStdoutLogger(node: string, level: string): NodeLogger {
   const destination = pino.destination({
@@ -42,13 +44,21 @@ export function createStdoutLogger(node: string, level: string): NodeLogger {
     // `periodicFlush` has no effect without a minimum length.
     minLength: 1,
     maxLength: MAX_BUFFERED_BYTES,
-    periodicFlush: 1_000,
+    periodicFlush: RETRY_MS,
     // Retrying would block the event loop.
     retryEAGAIN: () => false,
   });
   destination.on('error', () => undefined);
+  let dropped = 0;
+  destination.on('drop', () => dropped++);
+  destination.on('drain', () => {
+    const count = dropped;
+    dropped = 0;
+    if (count > 0) withInfoLevel(log, { evenIfSilent: true }).error({ audit: true, count }, 'log lines dropped');
+  });
   // Lines quote what clients have sent, and JSON leaves some control characters unescaped.
   const write = (line: string): void => void destination.write(escapeControls(line));
   // Given the destination itself, pino would fsync it after a fatal line, which never returns if the disk has stalled.
-  return pino({ level, base: { node }, ...ERROR_FIELDS }, { write });
+  const log: NodeLogger = pino({ level, base: { node }, ...ERROR_FIELDS }, { write });
+  return log;
 }

@@ -44,6 +44,7 @@ export type MapDelta =
   /** Unlisted shards keep their weight. */
   | { readonly kind: 'weights'; readonly weights: readonly ShardWeight[] }
   | { readonly kind: 'restore'; readonly restore: Restore }
+  | { readonly kind: 'audit'; readonly prefixes: readonly string[] }
   | { readonly kind: 'level'; readonly level: number; readonly targetLevel: number }
   /** Replaces the group's list of in-place rebuilds. */
   | { readonly kind: 'rebuilds'; readonly group: GroupId; readonly rebuilds: readonly InPlaceRebuild[] }
@@ -130,6 +131,8 @@ function changedFields(map: ShardMap, delta: MapDelta): Partial<ShardMap> {
     }
     case 'restore':
       return { restore: delta.restore };
+    case 'audit':
+      return { auditedPrefixes: delta.prefixes };
     case 'level':
       return { level: delta.level, targetLevel: delta.targetLevel };
     case 'rebuilds':

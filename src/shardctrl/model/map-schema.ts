@@ -47,6 +47,7 @@ export const shardMapSchema: z.ZodType<ShardMap> = z.object({
   replaced: z.array(z.string()).optional(),
   recovery: z.object({ generation: count, fence: count.nullable() }).optional(),
   restore: restoreSchema.optional(),
+  auditedPrefixes: z.array(z.string()).optional(),
   level: count,
   targetLevel: count,
   nodes: z.array(nodeEntrySchema),

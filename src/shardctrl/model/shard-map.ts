@@ -102,6 +102,8 @@ export interface ShardMap {
   readonly restore?: Restore | undefined;
   /** The latest recovery from a lost majority. Until it ends, `fence` is a move id above all earlier ones. */
   readonly recovery?: { readonly generation: number; readonly fence: number | null } | undefined;
+  /** The setting `audit_writes`. It is part of the map because every node needs it for every write. Absent until set. */
+  readonly auditedPrefixes?: readonly string[] | undefined;
   /** See `activeLevel` and `targetLevel`. */
   readonly level: number;
   readonly targetLevel: number;

@@ -228,6 +228,7 @@ describe('cluster settings', () => {
       auto_replace: false,
       auto_split_bytes: null,
       verify_every: '24h',
+      audit_writes: [],
     });
     const set = await cluster.settle(cluster.node('n4').admin.changeSettings({ rebuild_after: '90s' }, 8_000));
     expect(unwrap(set)).toEqual({
@@ -235,6 +236,7 @@ describe('cluster settings', () => {
       auto_replace: false,
       auto_split_bytes: null,
       verify_every: '24h',
+      audit_writes: [],
     });
     const leader = cluster.leaderOf(0)!;
     cluster.kill(leader);
@@ -246,6 +248,7 @@ describe('cluster settings', () => {
           auto_replace: false,
           auto_split_bytes: null,
           verify_every: '24h',
+          audit_writes: [],
         });
     for (const id of ['n1', 'n2', 'n3', 'n4']) if (id !== leader) cluster.kill(id, 'power-cut');
     for (const id of ['n1', 'n2', 'n3', 'n4']) await cluster.start(id);
@@ -255,6 +258,7 @@ describe('cluster settings', () => {
       auto_replace: false,
       auto_split_bytes: null,
       verify_every: '24h',
+      audit_writes: [],
     });
     unwrap(await cluster.settle(cluster.node('n1').admin.changeSettings({ rebuild_after: '3600s' }, 8_000)));
     expect(await shown('n3')).toEqual({
@@ -262,6 +266,7 @@ describe('cluster settings', () => {
       auto_replace: false,
       auto_split_bytes: null,
       verify_every: '24h',
+      audit_writes: [],
     });
   });
 

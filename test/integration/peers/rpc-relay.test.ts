@@ -43,6 +43,7 @@ describe.each(links)('a node whose link to a leader is broken %s', (direction, b
       auto_replace: false,
       auto_split_bytes: null,
       verify_every: '24h',
+      audit_writes: [],
     });
   });
 

@@ -48,7 +48,7 @@ const scriptsOn = (cluster: SimCluster): ScriptRunner => ({
   },
 });
 
-export async function start(options: { nodes?: number; shards?: number; level?: number } = {}) {
+export async function start(options: Partial<Parameters<typeof SimCluster.healthy>[0]> = {}) {
   const cluster = await SimCluster.healthy({ nodes: 3, shards: 2, ...options });
   const redis = new SimRedis(cluster, scriptsOn(cluster));
   const clients = [...cluster.machines.keys()].map((id) => redis.connect(id));

@@ -20,6 +20,7 @@ const CHOSEN: Required<ClusterSettings> = {
 
 async function choose({ admin }: QuorateClient): Promise<void> {
   await admin.changeSettings({ rebuildAfter: '10m', autoReplace: true, autoSplitBytes: 2 ** 33, verifyEvery: null });
+  await admin.changeSettings({ auditWrites: ['billing/'] });
   await admin.request('PUT /v1/admin/balance', CHOSEN.balance);
 }
 
@@ -47,6 +48,7 @@ it('restores every setting as of the point, also if it changed after the base', 
   const settings = await destination.cluster.settle(planSettings(destination.client, backup.manifest.settings!));
   await destination.cluster.settle(restoreCluster(backup, { ...destination.options(), settings }));
   expect(destination.cluster.controller().settings()).toEqual(CHOSEN);
+  expect(destination.cluster.controller().map()!.auditedPrefixes).toEqual(['billing/']);
 });
 
 it("does not turn the new cluster's repair off, unless an operator had turned it off", async () => {

@@ -68,13 +68,13 @@ describe('usage errors exit with 2 and one line', () => {
     ],
     [
       ['settings', 'rebuild-after'],
-      'quorate: settings: must be rebuild-after=DURATION|off, verify-every=DURATION|off, auto-split=SIZE|off ' +
-        `or auto-replace=on|off, not "rebuild-after"${HELP}`,
+      'quorate: settings: must be rebuild-after=DURATION|off, verify-every=DURATION|off, audit-writes=PREFIX,...|off, ' +
+        `auto-split=SIZE|off or auto-replace=on|off, not "rebuild-after"${HELP}`,
     ],
     [
       ['settings', 'colour=red'],
-      'quorate: settings: must be rebuild-after=DURATION|off, verify-every=DURATION|off, auto-split=SIZE|off ' +
-        `or auto-replace=on|off, not "colour=red"${HELP}`,
+      'quorate: settings: must be rebuild-after=DURATION|off, verify-every=DURATION|off, audit-writes=PREFIX,...|off, ' +
+        `auto-split=SIZE|off or auto-replace=on|off, not "colour=red"${HELP}`,
     ],
     [
       ['settings', 'rebuild-after=soon'],

@@ -1,6 +1,7 @@
 /** Defines what an admin route declares, and derives its input, response and handler types from the declaration. */
 import type * as z from 'zod';
 import type { Permission, Principal } from '../auth/access.js';
+import type { Writer } from '../auth/audited-write.js';
 import type { Result } from '../result.js';
 import type { binary, Infer } from './schemas.js';
 
@@ -63,7 +64,8 @@ export type ResponseOf<R> = Part<R, 'response'>;
 /**
  * One handler per route. A handler must not modify a response after returning it: its JSON is cached. `principal` has
  * already been authorized, and is absent in calls from within the process. A handler that waits or retries should stop
- * once `isCancelled` returns true, unless that would leave a change half done.
+ * once `isCancelled` returns true, unless that would leave a change half done. A handler that changes keys passes
+ * `caller` on in their `RequestContext`.
  */
 export type Handlers<T extends Routes> = {
   readonly [Name in keyof T]: (
@@ -71,5 +73,6 @@ export type Handlers<T extends Routes> = {
     timeoutMs: number,
     principal?: Principal,
     isCancelled?: () => boolean,
+    caller?: Writer,
   ) => Promise<Result<ResponseOf<T[Name]>>>;
 };

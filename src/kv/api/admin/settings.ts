@@ -1,6 +1,7 @@
 /** Routes that read and change the cluster-wide settings. */
 import * as z from 'zod';
-import { MAX_DURATION_MS, MIN_REBUILD_AFTER_MS, MIN_VERIFY_EVERY_MS } from '../limits/cluster-limits.js';
+import { MAX_DURATION_MS, MAX_KEY_BYTES, MIN_REBUILD_AFTER_MS, MIN_VERIFY_EVERY_MS } from '../limits/cluster-limits.js';
+import { decodeText } from '../text/base64.js';
 import { DURATION_PATTERN, parseDuration } from '../text/duration.js';
 import type { Routes } from './route.js';
 import { boundedArray, component, type Infer } from './schemas.js';
@@ -11,6 +12,17 @@ const lastsAtLeast =
     const durationMs = parseDuration(text);
     return durationMs !== null && durationMs >= minMs && durationMs <= MAX_DURATION_MS;
   };
+
+/** Every node compares each write with all of them, and the shard map carries them. */
+const MAX_AUDITED_PREFIXES = 64;
+
+const auditedPrefix = z
+  .string()
+  .refine(
+    (prefix) => (decodeText(prefix, 'utf8')?.length ?? Number.POSITIVE_INFINITY) <= MAX_KEY_BYTES,
+    `must be valid UTF-8 of at most ${MAX_KEY_BYTES} bytes`,
+  );
+const auditedPrefixes = boundedArray(auditedPrefix, MAX_AUDITED_PREFIXES);
 
 const settings = component('Settings', {
   rebuild_after: z
@@ -32,6 +44,9 @@ const settings = component('Settings', {
     .nullable()
     .optional()
     .describe('How often each shard is verified; null disables the schedule. Absent below feature level 2'),
+  audit_writes: auditedPrefixes
+    .optional()
+    .describe('Prefixes whose writes get an audit record; "" is all keys. Absent below feature level 5'),
 });
 
 /** Any JSON value. */
@@ -80,11 +95,14 @@ export const settingsRoutes = {
     permission: 'admin',
     audit: 'body',
     body: z
-      .strictObject(settings.shape)
+      .strictObject({
+        ...settings.shape,
+        audit_writes: auditedPrefixes.nullable().describe('Replaces the list; null empties it'),
+      })
       .partial()
       .refine(
         (body) => Object.keys(body).length > 0,
-        'rebuild_after, auto_replace, auto_split_bytes, verify_every: set at least one',
+        'rebuild_after, auto_replace, auto_split_bytes, verify_every, audit_writes: set at least one',
       )
       .meta({ minProperties: 1 }),
     response: settings,

@@ -2,6 +2,7 @@
 import type { KeyRange, KvRequest } from '../data/keys.js';
 import { OP_TRAITS } from '../data/op-traits.js';
 import type { ApiError, Failure } from '../result.js';
+import type { Writer } from './audited-write.js';
 
 /**
  * `authenticated` is any valid token, `keys` one with at least one grant, and `writes` one that may write some key.
@@ -76,7 +77,7 @@ export interface AuditedResult {
 }
 
 /** The sender of one request. */
-export interface Caller {
+export interface Caller extends Writer {
   /** The token's holder and rights when the request arrived. Null without a valid token. */
   readonly principal: Principal | null;
   /** Precedes the caller's idempotency keys, to keep them apart from those of other tokens. Empty without a token. */

@@ -1,4 +1,5 @@
 /** Requests that read, write and list keys, and their outcomes. */
+import type { Writer } from '../auth/audited-write.js';
 import type { Allowance } from '../limits/allowance.js';
 import type { ApiError } from '../result.js';
 import type { Span } from '../telemetry/tracing.js';
@@ -225,6 +226,8 @@ export interface RequestContext {
   readonly requestId: string;
   /** What the client has seen so far. If absent, session reads are served as linearizable reads. */
   readonly session?: Session;
+  /** The sender to whom audit records attribute the request's writes. Absent for background work. */
+  readonly caller?: Writer | undefined;
   /** Set if the request is traced. */
   span?: Span | undefined;
   /** Absent for calls from within the process, which are not limited. */

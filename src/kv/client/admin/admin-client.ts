@@ -463,7 +463,8 @@ export class AdminClient extends AccessClient {
    * @param options.rebuildAfter a duration of at least `1s`, or null to disable rebuilding
    * @param options.autoReplace whether to replace nodes that restart with an empty data directory
    * @param options.verifyEvery a duration of at least `10s`, or null to disable scheduled verification
-   * @throws QuorateError `invalid_body` for an invalid duration
+   * @param options.auditWrites the prefixes whose writes get an audit record. Replaces the whole list.
+   * @throws QuorateError `invalid_body` for an invalid duration or prefix
    * @example await client.admin.changeSettings({ rebuildAfter: '10m' });
    */
   async changeSettings({
@@ -471,6 +472,7 @@ export class AdminClient extends AccessClient {
     autoReplace,
     autoSplitBytes,
     verifyEvery,
+    auditWrites,
     ...options
   }: SettingsOptions): Promise<SettingsView> {
     checkType('rebuildAfter', rebuildAfter ?? null, ['string', 'null'], "; write a duration such as '10m'");
@@ -480,6 +482,7 @@ export class AdminClient extends AccessClient {
       auto_replace: autoReplace,
       auto_split_bytes: autoSplitBytes,
       verify_every: verifyEvery,
+      audit_writes: auditWrites as string[] | null | undefined,
     };
     return this.#admin('PUT /v1/admin/settings', body, options, 'rebuild_after');
   }

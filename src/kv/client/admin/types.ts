@@ -98,6 +98,8 @@ export interface SettingsOptions extends CallOptions {
   readonly autoSplitBytes?: number | null | undefined;
   /** How often each shard is verified, such as `24h`, at least `10s`. Null disables scheduled verification. */
   readonly verifyEvery?: string | null | undefined;
+  /** Up to 64 prefixes whose writes get an audit record. `['']` is all keys, and `[]` or null none. */
+  readonly auditWrites?: readonly string[] | null | undefined;
 }
 
 export interface VerifyOptions extends CallOptions {

@@ -69,6 +69,11 @@ export class MapWatcher {
       this.#options.maps.offer(map, machine.retired(), machine.retiredHistories());
   }
 
+  /** The highest epoch that a peer has reported, or 0. */
+  get observedEpoch(): number {
+    return this.#observedEpoch;
+  }
+
   observeEpoch(epoch: number): void {
     this.#observedEpoch = Math.max(this.#observedEpoch, epoch);
     if (this.#machine === null && this.#observedEpoch > this.#options.maps.epoch) void this.#fetch();

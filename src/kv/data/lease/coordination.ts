@@ -1,6 +1,7 @@
 /** Assembles a node's roles for leases and locks. */
 import type { Clock, ReplicaHost } from '../../../raft/index.js';
 import type { LeaseService, RequestContext, Result } from '../../api/index.js';
+import type { WriteAudit } from '../../auth/write-audit.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { withTimeout } from '../../cluster/rpc/waiting.js';
@@ -15,6 +16,7 @@ import { Locks } from './locks.js';
 const MAX_CLEANUP_WAIT_MS = 3_000;
 
 interface CoordinationOptions extends LockWaitsOptions, EndedLeasesOptions {
+  readonly audit: WriteAudit;
   readonly host: ReplicaHost;
   readonly maps: ShardMapCache;
   readonly heartbeatMs: number;

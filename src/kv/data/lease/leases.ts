@@ -2,11 +2,12 @@
 
 import { type GrantRequest, leaseIdOf, leaseNotFound, leaseTtlMs, newLeaseId } from '../../api/data/leases.js';
 import { decodeMembers, leaseKey, membersKey } from '../../api/format/lease-codec.js';
-import type { Compare, LeaseState, RequestContext, TxnOp } from '../../api/index.js';
+import type { Compare, LeaseMember, LeaseState, RequestContext, TxnOp } from '../../api/index.js';
 import { type Failure, fail, ok, type Result } from '../../api/result.js';
+import { mayHaveApplied, type WriteAudit } from '../../auth/write-audit.js';
 import type { Components } from '../../cluster/replica/components.js';
 import { withTimeout } from '../../cluster/rpc/waiting.js';
-import type { EndedLeases } from './ended-leases.js';
+import type { EndedLeases, Releases } from './ended-leases.js';
 import { filterMembers, namesLease } from './members.js';
 import { EMPTY_PUT, StoreCalls, type StoreOptions, UNCONDITIONAL } from './store-calls.js';
 
@@ -20,6 +21,7 @@ export const notFound = (lease: string): Failure => ({ ok: false, error: leaseNo
 
 interface LeasesOptions extends StoreOptions, Components<'maps' | 'outages'> {
   readonly endedLeases: EndedLeases;
+  readonly audit: WriteAudit;
 }
 
 export class Leases {
@@ -100,6 +102,26 @@ export class Leases {
 
   async revoke(lease: string, context: RequestContext): Promise<Result<null>> {
     const calls = new StoreCalls(this.#options, context);
+    const releases: Releases = new Map();
+    if (!this.#options.audit.isOn) return this.#revoke(lease, calls, releases);
+    // Once the lease has ended, another node may delete its keys and the list of them, or the request may time out
+    // first. So read the list beforehand, and record the keys whose fate this node does not learn as unknown.
+    const list = await calls.get(membersKey(lease));
+    if (!list.ok) return list;
+    const result = await this.#revoke(lease, calls, releases);
+    if (result.ok || mayHaveApplied(result.error))
+      this.#audit(context, list.value === null ? [] : decodeMembers(list.value.value), releases);
+    return result;
+  }
+
+  #audit(context: RequestContext, members: readonly LeaseMember[], releases: Releases): void {
+    const record = ({ key, isLock }: LeaseMember, revision: number | null): void =>
+      this.#options.audit.record(context, isLock ? 'unlock' : 'delete', key, revision);
+    for (const { member, revision } of releases.values()) if (revision !== null) record(member, revision);
+    for (const member of members) if (!releases.has(member.key.toString('latin1'))) record(member, null);
+  }
+
+  async #revoke(lease: string, calls: StoreCalls, releases: Releases): Promise<Result<null>> {
     // With the idempotency key, a retry learns that the lease existed even if its keys have been deleted since.
     const outcome = await calls.transact({
       compare: [{ key: leaseKey(lease), exists: true }],
@@ -112,8 +134,8 @@ export class Leases {
     if (outcome.succeeded) this.ended.revoked++;
     const { clock, endedLeases } = this.#options;
     do {
-      if (await withTimeout(clock, endedLeases.cleanUp(lease, context), calls.deadline.remainingMs, false))
-        return ok(null);
+      const cleanup = endedLeases.cleanUp(lease, calls.context, releases);
+      if (await withTimeout(clock, cleanup, calls.deadline.remainingMs, false)) return ok(null);
     } while (await calls.deadline.wait(RETRY_MS));
     // Every other error promises that the request had no effect.
     return fail(

@@ -5,6 +5,7 @@ import { leaseIdOf, lockHolderOf, quotedLockName, type ReleaseRequest } from '..
 import { decodeQueue, FOREVER_MS, leaseKey, queueKey } from '../../api/format/lease-codec.js';
 import type { AcquireRequest, KvOutcome, LockState, RequestContext } from '../../api/index.js';
 import { type Failure, fail, ok, type Result } from '../../api/result.js';
+import { mayHaveApplied, type WriteAudit } from '../../auth/write-audit.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { delay } from '../../cluster/rpc/waiting.js';
@@ -24,6 +25,7 @@ const ABOUT_TO_EXPIRE_MS = 1_000;
 interface LocksOptions extends LockWaitsOptions {
   readonly maps: Pick<ShardMapCache, 'level'>;
   readonly writes: LeasedWrites;
+  readonly audit: WriteAudit;
   /** The cluster time. */
   readonly nowMs: () => number;
 }
@@ -121,6 +123,8 @@ export class Locks {
 
   async acquire(request: AcquireRequest, context: RequestContext): Promise<Result<number>> {
     const result = await this.#acquire(request, context);
+    if (result.ok || mayHaveApplied(result.error))
+      this.#options.audit.record(context, 'lock', request.name, result.ok ? result.value : null);
     if (result.ok || result.error.code !== 'lock_held') return result;
     const calls = new StoreCalls(this.#options, { ...context, timeoutMs: Math.min(context.timeoutMs, MAX_EXPLAIN_MS) });
     if (!(await isRecord(calls, request.name))) return result;
@@ -203,6 +207,7 @@ export class Locks {
     if (token === null && mayBeLate(context)) return MAYBE_LATE;
     const calls = new StoreCalls(this.#options, context);
     const outcome = await (token === null ? releaseAny(calls, request) : releaseOnly(calls, request, token));
+    this.#options.audit.recordOutcome(context, 'unlock', name, outcome);
     if (outcome.kind === 'failed') return { ok: false, error: outcome.error };
     if (outcome.kind === 'deleted' || outcome.kind === 'dequeued') return ok(outcome.kind === 'deleted');
     const state =

@@ -34,7 +34,7 @@ export function leaseHandlers({ kv, clock, outages }: AdminContext): Handlers<ty
       return ok({ leases, ...(page.next !== null && { next: nameOf(page.next).slice(0, LEASE_ID_DIGITS) }) });
     },
 
-    async endLease({ id }, timeoutMs) {
+    async endLease({ id }, timeoutMs, _principal, _isCancelled, caller) {
       const deadline = new Deadline(clock, timeoutMs);
       // A lease's shard depends on its token, which the id does not reveal, so every shard must be searched. This is how
       // an operator breaks a lock, which must work while an unrelated shard is lost. So search the other shards first.
@@ -45,7 +45,7 @@ export function leaseHandlers({ kv, clock, outages }: AdminContext): Handlers<ty
       if (page.kind === 'failed') return { ok: false, error: page.error };
       const [found] = page.items;
       if (found === undefined) return fail('not_found', `there is no lease ${id}`);
-      const context = { ...background(deadline.limit(timeoutMs)), mayApplyLate: false };
+      const context = { ...background(deadline.limit(timeoutMs)), mayApplyLate: false, caller };
       const ended = await kv.leases.revoke(nameOf(found.key), context);
       return ended.ok ? ok({ id, deleted: true }) : ended;
     },

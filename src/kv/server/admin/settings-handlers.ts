@@ -4,6 +4,7 @@ import {
   activeLevel,
   type ClusterSettings,
   LEVEL_2,
+  LEVEL_5,
   SETTINGS_DEFAULT,
   type ShardMap,
   verifyIntervalMs,
@@ -12,6 +13,7 @@ import { type SettingsSnapshot, settingValues } from '../../api/admin/settings.j
 import type { Handlers, SettingsView, settingsRoutes } from '../../api/index.js';
 import { ok } from '../../api/result.js';
 import { formatDuration, formatInterval, parseDuration } from '../../api/text/duration.js';
+import { announceChange } from '../../auth/access-sync.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { type AdminContext, controllerTimeout, propose } from './admin-context.js';
 
@@ -35,9 +37,12 @@ export function settingsHandlers(context: AdminContext): Handlers<typeof setting
         auto_replace: autoReplace,
         auto_split_bytes: autoSplitBytes,
         verify_every: verifyEvery,
+        audit_writes: auditWrites,
       },
       timeoutMs,
     ) {
+      const error = auditWrites === undefined ? null : context.maps.requireLevel(LEVEL_5, 'audit_writes');
+      if (error !== null) return { ok: false, error };
       const deadline = new Deadline(context.clock, timeoutMs);
       const before = await context.controller.members(timeoutMs);
       if (before === null) return controllerTimeout(context, 'no_leader');
@@ -49,18 +54,22 @@ export function settingsHandlers(context: AdminContext): Handlers<typeof setting
         ...(autoSplitBytes !== undefined && { autoSplitBytes }),
         ...(verifyEvery !== undefined && { verifyEveryMs: verifyEvery === null ? null : parseDuration(verifyEvery) }),
       };
-      const after = ok(settingsView({ ...before.settings, ...change }, before.map));
-      if (Object.keys(change).length === 0) return after;
-      const command = { kind: 'change_settings', ...change } as const;
+      const audit = auditWrites === undefined ? null : { auditedPrefixes: [...new Set(auditWrites)] };
+      const after = ok(settingsView({ ...before.settings, ...change }, { ...before.map, ...audit }));
+      if (Object.keys(change).length === 0 && audit === null) return after;
+      const command = { kind: 'change_settings', ...change, ...audit } as const;
       const applied = await propose(context, command, deadline.remainingMs, '/v1/admin/settings', 'ok');
-      return applied.ok ? after : applied;
+      if (!applied.ok) return applied;
+      if (audit !== null) await announceChange(context, deadline.remainingMs, 'map');
+      return after;
     },
   };
 }
 
 function snapshotOf(settings: ClusterSettings, map: ShardMap): SettingsSnapshot {
-  const valuesOf = (each: ClusterSettings) => settingValues(settingsView(each, map), each.balance);
-  const [values, defaults] = [valuesOf(settings), valuesOf(SETTINGS_DEFAULT)];
+  const values = settingValues(settingsView(settings, map), settings.balance);
+  const defaultView = settingsView(SETTINGS_DEFAULT, { ...map, auditedPrefixes: [] });
+  const defaults = settingValues(defaultView, SETTINGS_DEFAULT.balance);
   // The controller records this for no other setting.
   const isChosen = (name: string): boolean => name === 'rebuild_after' && settings.rebuildAfterSource === 'operator';
   const unset = Object.keys(values).filter(
@@ -77,5 +86,6 @@ function settingsView(settings: ClusterSettings, map: ShardMap): SettingsView {
     auto_replace: autoReplace,
     auto_split_bytes: autoSplitBytes,
     ...(activeLevel(map) >= LEVEL_2 && { verify_every: everyMs === null ? null : formatInterval(everyMs) }),
+    ...(activeLevel(map) >= LEVEL_5 && { audit_writes: [...(map.auditedPrefixes ?? [])] }),
   };
 }

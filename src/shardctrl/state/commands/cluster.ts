@@ -1,7 +1,7 @@
 /** Commands that create the cluster, register nodes and change cluster-wide settings. */
 
 import * as z from 'zod';
-import { FIRST_LEVEL, LEVEL_2, targetLevel } from '../../model/feature-level.js';
+import { FIRST_LEVEL, LEVEL_2, LEVEL_5, targetLevel } from '../../model/feature-level.js';
 import { MAX_SHARDS } from '../../model/limits.js';
 import {
   followsDefaultRebuild,
@@ -148,8 +148,9 @@ export const changeSettings = defineCommand(
     autoReplace: z.boolean().optional(),
     autoSplitBytes: z.int().min(1).nullable().optional(),
     verifyEveryMs: z.int().min(MIN_VERIFY_EVERY_MS).nullable().optional(),
+    auditedPrefixes: z.array(z.string()).readonly().optional(),
   },
-  (state, { rebuildAfterMs, autoReplace, autoSplitBytes, verifyEveryMs }) => {
+  (state, { rebuildAfterMs, autoReplace, autoSplitBytes, verifyEveryMs, auditedPrefixes }) => {
     if (rebuildAfterMs !== undefined && state.settings.rebuildAfterMs !== rebuildAfterMs)
       state.putSettings({ ...state.settings, rebuildAfterMs });
     if (rebuildAfterMs !== undefined && state.level >= LEVEL_2)
@@ -157,9 +158,15 @@ export const changeSettings = defineCommand(
     if (autoReplace !== undefined) state.putSettings({ ...state.settings, autoReplace });
     if (autoSplitBytes !== undefined) state.putSettings({ ...state.settings, autoSplitBytes });
     if (verifyEveryMs !== undefined) state.putSettings({ ...state.settings, verifyEveryMs });
+    if (auditedPrefixes !== undefined) state.changeMap({ kind: 'audit', prefixes: auditedPrefixes });
     return { kind: 'ok' };
   },
-  { level: ({ verifyEveryMs }) => (verifyEveryMs === undefined ? FIRST_LEVEL : LEVEL_2) },
+  {
+    level({ verifyEveryMs, auditedPrefixes }) {
+      if (auditedPrefixes !== undefined) return LEVEL_5;
+      return verifyEveryMs === undefined ? FIRST_LEVEL : LEVEL_2;
+    },
+  },
 );
 
 /** Applies the `defaults` of the controller leader's configuration, except where an operator has set a value. */

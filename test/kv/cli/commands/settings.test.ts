@@ -27,6 +27,23 @@ describe('settings', () => {
     expect(summarize(off.requests)).toEqual(['PUT /v1/admin/settings {"rebuild_after":null}']);
   });
 
+  test.each([
+    ['a/,b=c', ['a/', 'b=c']],
+    ['off', []],
+    ['["","a,b","off"]', ['', 'a,b', 'off']],
+  ])('sets audit-writes=%s, and prints it in the same form', async (text, prefixes) => {
+    const body = { audit_writes: prefixes };
+    const view = { rebuild_after: null, ...body };
+    const { requests, rows } = await runAgainst(() => json(200, view), ['settings', `audit-writes=${text}`]);
+    expect(summarize(requests)).toEqual([`PUT /v1/admin/settings ${JSON.stringify(body)}`]);
+    expect(rows.find(([name]) => name === 'audit-writes')![1]).toBe(text);
+  });
+
+  test.each(['', 'a,', '[1]', '[a'])('rejects audit-writes=%s', async (text) => {
+    const { exit, requests } = await runAgainst(() => null, ['settings', `audit-writes=${text}`]);
+    expect([exit, requests]).toEqual([2, []]);
+  });
+
   test('retries after a lost response', async () => {
     const { exit, requests } = await runAgainst(
       (_, index) => (index === 0 ? null : json(200, { rebuild_after: '10m' })),

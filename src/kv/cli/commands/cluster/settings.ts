@@ -1,5 +1,6 @@
 /** `quorate settings`: shows or changes cluster-wide settings. */
 import type { Argv } from 'yargs';
+import { escapeControls } from '../../../api/text/terminal.js';
 import type { SettingsOptions, SettingsView } from '../../../client/index.js';
 import type { GlobalOptions } from '../../args/options.js';
 import { parseByteSize, parseDuration } from '../../args/values.js';
@@ -13,14 +14,47 @@ const REBUILD_AFTER = 'rebuild-after';
 const AUTO_REPLACE = 'auto-replace';
 const AUTO_SPLIT = 'auto-split';
 const VERIFY_EVERY = 'verify-every';
+const AUDIT_WRITES = 'audit-writes';
 const OFF = 'off';
 const USAGE =
   `${REBUILD_AFTER}=DURATION|${OFF}, ${VERIFY_EVERY}=DURATION|${OFF}, ` +
-  `${AUTO_SPLIT}=SIZE|${OFF} or ${AUTO_REPLACE}=on|${OFF}`;
+  `${AUDIT_WRITES}=PREFIX,...|${OFF}, ${AUTO_SPLIT}=SIZE|${OFF} or ${AUTO_REPLACE}=on|${OFF}`;
+
+/** Accepts a list with commas, or a JSON array for the prefixes that such a list cannot express. */
+function parsePrefixes(text: string): string[] {
+  if (text === OFF) return [];
+  if (text.startsWith('[')) {
+    try {
+      const prefixes: unknown[] = JSON.parse(text);
+      if (prefixes.every((prefix) => typeof prefix === 'string')) return prefixes;
+    } catch {
+      // Reported below, like an array of other values.
+    }
+    throw new UsageError(`${AUDIT_WRITES}: a value that starts with [ must be a JSON array of strings`);
+  }
+  const prefixes = text.split(',');
+  // An unset shell variable must not select all keys.
+  if (prefixes.includes(''))
+    throw new UsageError(`${AUDIT_WRITES}: a prefix is empty; use '[""]' for all keys, or ${OFF} for none`);
+  return prefixes;
+}
+
+/** The inverse of `parsePrefixes`. */
+function prefixesText(prefixes: readonly string[]): string {
+  const isPlain = prefixes.every((prefix) => prefix !== OFF && /^[^\p{C}\s,[]+$/u.test(prefix));
+  return isPlain ? prefixes.join(',') || OFF : escapeControls(JSON.stringify(prefixes));
+}
+
+function auditRow(prefixes: readonly string[] | undefined): string[] {
+  if (prefixes === undefined) return [AUDIT_WRITES, '-', 'writes can be audited once the upgrade is finalized'];
+  const meaning = prefixes.length > 0 ? 'writes under these prefixes get an audit record' : 'writes are not audited';
+  return [AUDIT_WRITES, prefixesText(prefixes), meaning];
+}
 
 function parseChange(text: string): SettingsOptions {
   const [, name, value] = /^([^=]*)=(.*)$/s.exec(text) ?? [];
   if (name === AUTO_REPLACE && (value === 'on' || value === OFF)) return { autoReplace: value === 'on' };
+  if (name === AUDIT_WRITES) return { auditWrites: parsePrefixes(value!) };
   if (name === AUTO_SPLIT) return { autoSplitBytes: value === OFF ? null : parseByteSize(AUTO_SPLIT, value!) };
   if ((name !== REBUILD_AFTER && name !== VERIFY_EVERY) || value === undefined) {
     throw new UsageError(`settings: must be ${USAGE}, not ${JSON.stringify(text)}`);
@@ -32,7 +66,13 @@ function parseChange(text: string): SettingsOptions {
 
 function render(
   colors: Colors,
-  { rebuild_after, auto_replace, auto_split_bytes: splitBytes, verify_every: every }: SettingsView,
+  {
+    rebuild_after,
+    auto_replace,
+    auto_split_bytes: splitBytes,
+    verify_every: every,
+    audit_writes: audited,
+  }: SettingsView,
 ): Promise<string> {
   const columns = ['SETTING', 'VALUE', 'DESCRIPTION'];
   const meaning =
@@ -53,6 +93,7 @@ function render(
           every ?? OFF,
           every ? `each shard is verified every ${every}` : 'shards are verified only on request',
         ],
+    auditRow(audited),
   ]);
 }
 
@@ -65,6 +106,7 @@ export const settingsCommand = (yargs: Argv<GlobalOptions>) =>
         .positional('change', { type: 'string', describe: USAGE })
         .example('$0 settings rebuild-after=10m', 'Rebuild replicas after 10 minutes of downtime')
         .example('$0 settings verify-every=7d', 'Verify each shard once a week')
+        .example('$0 settings audit-writes=billing/,users/', 'Record who changes the keys under two prefixes')
         .example('$0 settings auto-split=8GiB', 'Split shards that grow beyond 8 GiB'),
     async (args) => {
       const change = args.change === undefined ? null : parseChange(args.change);

@@ -27,6 +27,7 @@ type Handler = (
   timeoutMs: number,
   principal: Principal,
   isCancelled: () => boolean,
+  caller: Caller,
 ) => Promise<Result<object>>;
 
 export function createEndpoints(admin: AdminService, epoch: () => number): Endpoint[] {
@@ -58,12 +59,13 @@ function routeEndpoint(route: Route, handler: Handler, epoch: () => number): End
   async function run(
     query: Query,
     input: Result<object>,
-    principal: Principal,
+    caller: Caller,
     isCancelled: () => boolean,
   ): Promise<HttpResponse> {
+    const principal = caller.principal!;
     const timeout = timeoutParameter(query);
     if (!timeout.ok) return problemResponse(timeout.error, epoch());
-    const result = input.ok ? await handler(input.value, timeout.value, principal, isCancelled) : input;
+    const result = input.ok ? await handler(input.value, timeout.value, principal, isCancelled, caller) : input;
     if (!result.ok) return problemResponse(result.error, epoch());
     const redacted = principal.allows('admin') ? undefined : route.redact?.(result.value, principal);
     return successResponse(route, redacted ?? result.value, epoch());
@@ -86,7 +88,7 @@ function routeEndpoint(route: Route, handler: Handler, epoch: () => number): End
       const cancellation = new Cancellation(caller, [route.permission], isClientGone);
       let response: HttpResponse | undefined;
       try {
-        response = await run(request.query, input, caller.principal!, cancellation.isCancelled);
+        response = await run(request.query, input, caller, cancellation.isCancelled);
         const lateDenial = cancellation.denialFor(response.status);
         if (lateDenial !== null) response = problemResponse(lateDenial, epoch());
         return response;

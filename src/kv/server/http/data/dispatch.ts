@@ -102,6 +102,7 @@ export function accept(
     noForward: noForward.value,
     requestId: requestIdOf(headers),
     session: session.value,
+    caller,
     span: undefined,
     allowance: undefined,
     isCancelled: undefined,

@@ -4,6 +4,7 @@
  */
 
 import type { Caller } from '../../../api/auth/access.js';
+import type { Writer } from '../../../api/auth/audited-write.js';
 import type { Allowance } from '../../../api/limits/allowance.js';
 import { MAX_TXN_KEYS } from '../../../api/limits/cluster-limits.js';
 import type { Span } from '../../../api/telemetry/tracing.js';
@@ -70,6 +71,13 @@ export class JobQueue {
 
   /** True if no connection waits for the result of an active job any more. */
   readonly isCancelled = (): boolean => this.active.every(({ requester }) => requester.isCancelled());
+
+  /** The sender of the commit's writes. The active jobs have one token, but may come from several addresses. */
+  get writer(): Writer {
+    const { caller } = this.active[0]!.requester;
+    if (this.active.every(({ requester }) => requester.caller.address === caller.address)) return caller;
+    return { address: undefined, auditWrite: (write) => caller.auditWrite(write, false) };
+  }
 
   /** The earliest deadline of the active jobs. */
   get deadlineMs(): number {

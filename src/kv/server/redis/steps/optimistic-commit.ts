@@ -330,7 +330,7 @@ export class OptimisticCommit {
     const { store, commits } = this.#services;
     // A commit that times out has an unknown outcome. If the shards have just responded to a read, they will probably
     // respond again, so the commit gets enough time even if that exceeds the deadline.
-    const context = this.#context(run.reads.length > 0 ? MIN_ATTEMPT_MS : 1);
+    const context = { ...this.#context(run.reads.length > 0 ? MIN_ATTEMPT_MS : 1), caller: this.#jobs.writer };
     const result = await store.commit(snapshot, run, this.#contention.idempotency(), context);
     this.#contention.release();
     this.#nowMs = null;

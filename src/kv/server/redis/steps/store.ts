@@ -66,9 +66,9 @@ export interface KeysRead {
 }
 
 export const contextOf = (
-  { allowance, span, isCancelled }: Pick<RequestContext, 'allowance' | 'span' | 'isCancelled'>,
+  { allowance, span, isCancelled, caller }: Pick<RequestContext, 'allowance' | 'span' | 'isCancelled' | 'caller'>,
   timeoutMs = REQUEST_TIMEOUT_MS,
-): RequestContext => ({ timeoutMs, noForward: false, requestId: '', allowance, span, isCancelled });
+): RequestContext => ({ timeoutMs, noForward: false, requestId: '', allowance, span, isCancelled, caller });
 
 /** True if one of the names belongs to the shard. */
 export const isOnShard = (kv: KvService, names: readonly Bytes[], shard: number): boolean =>

@@ -184,7 +184,14 @@ it.each<[request: string, valid: object, invalid: Record<string, unknown[]>]>([
 
 it.each<[string, RegExp]>([
   ['POST /v1/admin/nodes', /^peer: is missing$/],
-  ['PUT /v1/admin/settings {}', /rebuild_after, auto_replace, auto_split_bytes, verify_every: set at least one$/],
+  [
+    'PUT /v1/admin/settings {}',
+    /rebuild_after, auto_replace, auto_split_bytes, verify_every, audit_writes: set at least one$/,
+  ],
+  ['PUT /v1/admin/settings {"audit_writes":"app/"}', /audit_writes/],
+  ['PUT /v1/admin/settings {"audit_writes":["\\ud800"]}', /audit_writes.* valid UTF-8/],
+  [`PUT /v1/admin/settings {"audit_writes":["${'é'.repeat(513)}"]}`, /audit_writes.* at most 1024 bytes/],
+  [`PUT /v1/admin/settings {"audit_writes":[${Array(65).fill('"a"')}]}`, /audit_writes.* at most 64 elements/],
   ['PUT /v1/admin/settings {"verify_every":"9s"}', /verify_every.* from 10s/],
   ['PUT /v1/admin/settings {"auto_split_bytes":10}', /auto_split_bytes/],
   ['PUT /v1/admin/balance', /name at least one$/],
