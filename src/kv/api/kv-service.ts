@@ -46,8 +46,11 @@ export interface KvService {
   openSession(sessionToken: string | undefined): Result<Session>;
   /** Calls `done` exactly once, possibly synchronously. A callback avoids a promise on the hot path. */
   execute(request: KvRequest, context: RequestContext, done: (outcome: KvOutcome) => void): void;
-  /** Resolves to one outcome per request. Requests are independent, except that those on one key run in order. */
-  batch(requests: readonly KvRequest[], context: RequestContext): Promise<KvOutcome[]>;
+  /** Resolves to one outcome per request. Requests are independent, but those on one key run in order unless `isUnordered`. */
+  batch(
+    requests: readonly KvRequest[],
+    context: RequestContext & { readonly isUnordered?: boolean },
+  ): Promise<KvOutcome[]>;
   /** Runs a transaction atomically. Its gets see the state before its writes. */
   transact(request: TxnRequest, context: RequestContext): Promise<TxnOutcome>;
   /** Like a transaction of gets, but reads in slices, so that any number of keys delays no other request. */

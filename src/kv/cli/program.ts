@@ -45,6 +45,7 @@ import { leaseCommand } from './commands/keys/lease.js';
 import { listCommand } from './commands/keys/list.js';
 import { locateCommand } from './commands/keys/locate.js';
 import { lockCommand, lockStatusCommand } from './commands/keys/lock.js';
+import { logCommand } from './commands/keys/log.js';
 import { putCommand } from './commands/keys/put.js';
 import { touchCommand } from './commands/keys/touch.js';
 import { txnCommand } from './commands/keys/txn.js';
@@ -73,6 +74,7 @@ const COMMANDS: readonly ((yargs: Argv<GlobalOptions>) => Argv<GlobalOptions>)[]
   listCommand,
   watchCommand,
   txnCommand,
+  logCommand,
   leaseCommand,
   lockCommand,
   lockStatusCommand,

@@ -48,6 +48,24 @@ export function abortable<T>(work: Promise<T>, signal: AbortSignal | undefined):
   });
 }
 
+/**
+ * Makes `return()` and `throw()` of a generator abort `abandoned` at once. They would otherwise queue behind a pending
+ * `next()`, and keep a connection open until the next value.
+ */
+export function endingWith<T>(
+  generator: AsyncGenerator<T, void, void>,
+  abandoned: AbortController,
+): AsyncGenerator<T, void, void> {
+  for (const method of ['return', 'throw'] as const) {
+    const end = generator[method].bind(generator);
+    generator[method] = (value: undefined) => {
+      abandoned.abort();
+      return end(value);
+    };
+  }
+  return generator;
+}
+
 /** Resolves after the delay, or rejects with the signal's reason. */
 export function sleep(clock: ClientClock, delayMs: number, signal?: AbortSignal): Promise<void> {
   return new Promise((resolve, reject) => {

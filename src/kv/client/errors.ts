@@ -69,6 +69,18 @@ export class OutcomeUnknown extends QuorateError {
   }
 }
 
+/** A log no longer has an entry that its reader should yield next. The code is `log_truncated`. */
+export class LogTruncated extends QuorateError {
+  override readonly name = 'LogTruncated';
+  /** Pass this as `after` to skip the missing entries and continue. */
+  readonly resumeAfter: string;
+
+  constructor(detail: string, resumeAfter: string) {
+    super({ code: 'log_truncated', status: ERRORS.log_truncated.status, detail });
+    this.resumeAfter = resumeAfter;
+  }
+}
+
 /** The lease has ended or could not be renewed, so its keys may be gone. */
 export class LeaseLost extends Error {
   override readonly name = 'LeaseLost';

@@ -64,17 +64,27 @@ export type { Lock } from './coordination/lock.js';
 export type { LockOptions } from './coordination/lock-request.js';
 export type { Snapshot, SnapshotsOptions } from './coordination/snapshots.js';
 export type { StreamOptions } from './coordination/staleness.js';
-export type { TransactScope, TransactValue } from './coordination/transact.js';
 export type { Transaction, TxnJson, TxnResult, TxnResultJson } from './coordination/transaction.js';
 export type { WatchOptions } from './coordination/watch.js';
 export type { WatchEvent } from './coordination/watch-events.js';
-export { LeaseLost, LockLost, LockTimeout, OutcomeUnknown, type Problem, QuorateError } from './errors.js';
+export {
+  LeaseLost,
+  LockLost,
+  LockTimeout,
+  LogTruncated,
+  OutcomeUnknown,
+  type Problem,
+  QuorateError,
+} from './errors.js';
 export { encodeBytes, encodeKeyPath } from './key-path.js';
 export type { BatchOperation, BatchResults } from './keys/batch.js';
 export type { Updater } from './keys/update.js';
 export { KeyvQuorate } from './keyv.js';
+export type { Log } from './logs/log.js';
+export type { LogEntry, LogReadOptions, PositionInput } from './logs/log-reader.js';
 export { QuorateClient } from './quorate-client.js';
 export type { ClientClock, ClientRandom, ClientTimer } from './system-ports.js';
+export type * from './transact/scope.js';
 export { type AxiosSend, createAxiosSend } from './transport/axios-send.js';
 export { type HttpRequest, type HttpResponse, type HttpSend, NotSent } from './transport/http-send.js';
 export type * from './types.js';

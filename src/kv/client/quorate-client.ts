@@ -1,4 +1,4 @@
-/** The public client. Adds updates, transactions, watches, leases and locks to the methods for keys and administration. */
+/** The public client. Adds updates, transactions, logs, watches, leases and locks to the methods for keys and administration. */
 import {
   CALL_OPTIONS,
   checkedKey,
@@ -20,13 +20,15 @@ import type { Lock } from './coordination/lock.js';
 import { LockLeases } from './coordination/lock-leases.js';
 import { type LockOptions, LockRequest, TRY_LOCK_OPTIONS } from './coordination/lock-request.js';
 import { SNAPSHOTS_OPTIONS, type Snapshot, Snapshots, type SnapshotsOptions } from './coordination/snapshots.js';
-import { type TransactScope, transact } from './coordination/transact.js';
 import { sendTxn, Transaction, type TxnJson, type TxnResultJson } from './coordination/transaction.js';
 import { WATCH_OPTIONS, Watch, type WatchOptions } from './coordination/watch.js';
 import type { WatchEvent } from './coordination/watch-events.js';
 import { asJson, decodeItem, decodeJson, encodeJson } from './keys/json.js';
 import { KeyClient } from './keys/key-client.js';
 import { UPDATE_OPTIONS, type Updater, update } from './keys/update.js';
+import { Log } from './logs/log.js';
+import type { TransactScope } from './transact/scope.js';
+import { transact } from './transact/transact.js';
 import type {
   CallOptions,
   GetResult,
@@ -99,8 +101,9 @@ export class QuorateClient extends KeyClient {
   }
 
   /**
-   * Runs `work` as a strictly serializable transaction over up to 1,000 keys, and returns its result. If a key that it
-   * read has changed by the commit, nothing is written and `work` runs again, so it should have no other effects.
+   * Runs `work` as a strictly serializable transaction over up to 1,000 keys, and returns its result. If a key or range
+   * that it read through `tx` has changed by the commit, nothing is written and `work` runs again, so it should have no
+   * other effects. Reads through the client, such as `client.count()`, are not checked: use `tx.count()`.
    * Conflicting calls of this client take turns. The wait counts towards the timeout only if you have set `timeoutMs`.
    * @param work may see keys as of different times, but its result or error counts only if they were consistent
    * @throws QuorateError `precondition_failed` if conflicts continue until the timeout
@@ -142,6 +145,16 @@ export class QuorateClient extends KeyClient {
     const txn = this.txn();
     for (const key of keys) txn.get(key);
     return (await txn.commit(options)).results as never;
+  }
+
+  /**
+   * Returns the log with this name. Its first append creates it.
+   * @param name the key of the log's counter, with a hash tag and at most 1,003 bytes
+   * @example const { position } = await client.log('{orders}').appendJson({ type: 'paid', order: 17 });
+   */
+  log(name: KeyInput, ...none: []): Log {
+    checkNoOptions('log', none, '; pass them to append() or read()');
+    return new Log(this.#context, this, name);
   }
 
   /**

@@ -126,10 +126,14 @@ export function readItem(item: unknown): ListedKey {
 
 export function readPage(response: HttpResponse): ListedPage {
   const body = readJson(response);
-  const { items, cursor } = body;
+  const { items, cursor, fingerprint } = body;
   if (!Array.isArray(items)) throw malformed('missing items');
   if (cursor !== undefined && cursor !== null && typeof cursor !== 'string') throw malformed('cursor is not a string');
-  return { items: items.map(readItem), cursor: cursor ?? null };
+  return {
+    items: items.map(readItem),
+    cursor: cursor ?? null,
+    ...(typeof fingerprint === 'string' && { fingerprint }),
+  };
 }
 
 /** Decodes a JSON response, checking only that `field` is present. */

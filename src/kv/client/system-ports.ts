@@ -7,7 +7,7 @@ export interface ClientTimer {
 export interface ClientClock {
   /** Used for deadlines. */
   monotonicMs(): number;
-  /** Used only to detect that the host was suspended. */
+  /** Used to detect that the host was suspended, and to convert `expiresAt` within a transaction. */
   wallMs(): number;
   after(delayMs: number, run: () => void): ClientTimer;
 }

@@ -195,6 +195,11 @@ export interface ListOptions extends CountOptions {
   readonly cursor?: string | null | undefined;
 }
 
+export interface PageOptions {
+  /** Also return the page's fingerprint, for `txn().ifFingerprint()`. */
+  readonly fingerprint?: boolean | undefined;
+}
+
 export interface ListJsonOptions<T> extends Omit<ListOptions, 'keysOnly'>, ParseOptions<T> {}
 
 export interface ListedKey<T = Buffer | null> {
@@ -213,4 +218,6 @@ export interface ListedPage<T = Buffer | null> {
   readonly items: readonly ListedKey<T>[];
   /** Cursor of the next page, or null on the last page. */
   readonly cursor: string | null;
+  /** If requested: stands for the keys and revisions from the page's start to its cursor, or to the end of the range. */
+  readonly fingerprint?: string;
 }

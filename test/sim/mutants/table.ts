@@ -1103,9 +1103,9 @@ export const MUTANTS: readonly SimulatedMutant[] = [
   {
     name: 'transact-trusts-errors',
     property: 'transact() retries an error that follows inconsistent reads',
-    file: 'src/kv/client/coordination/transact.ts',
-    find: 'if (await this.#commit([])) throw error;',
-    replace: 'throw error;',
+    file: 'src/kv/client/transact/transact.ts',
+    find: 'if (this.#keys.isReadError(error) ||',
+    replace: 'if (true ||',
     faults: ['slow_network'],
     seconds: 30,
     seed: 10,

@@ -5,12 +5,23 @@
 import { hashTagEnd } from '../../../shardctrl/model/slots.js';
 import { MAX_KEY_BYTES } from '../limits/cluster-limits.js';
 import type { ApiError } from '../result.js';
+import type { KeyRange } from './keys.js';
 
 const POSITION_DIGITS = 20;
 const MAX_LOG_BYTES = MAX_KEY_BYTES - 1 - POSITION_DIGITS;
 
 export const entryKey = (log: Uint8Array, position: bigint | string): Buffer =>
   Buffer.concat([log, Buffer.from(`/${String(position).padStart(POSITION_DIGITS, '0')}`)]);
+
+/** Returns the position of the entry of `log` that has this key, or null if it is any other key. */
+export function positionOf(log: Buffer, key: Buffer): bigint | null {
+  if (key.length !== log.length + 1 + POSITION_DIGITS || log.compare(key, 0, log.length) !== 0) return null;
+  const suffix = key.toString('latin1', log.length);
+  return /^\/\d+$/.test(suffix) ? BigInt(suffix.slice(1)) : null;
+}
+
+/** Returns the range of all possible entries of a log. Other keys can sort between them. */
+export const entryRange = (log: Uint8Array): KeyRange => ({ start: entryKey(log, 1n), end: entryKey(log, 2n ** 63n) });
 
 /** Returns why a key cannot be the name of a log, or null. */
 export function logNameFault(log: Uint8Array): Pick<ApiError, 'code' | 'detail'> | null {

@@ -9,7 +9,9 @@ const NO_BODY = Buffer.alloc(0);
 /** All calls must have `toOp`, and the same shard and retry safety. */
 export function batchCall(calls: readonly Call[]): Call {
   const { slot, safety } = calls[0]!;
-  return { method: 'POST', path: '/v1/batch', ...jsonBody({ ops: calls.map((call) => call.toOp!()) }), slot, safety };
+  const query = calls.some((call) => call.isUnordered) ? ['ordered=false'] : [];
+  const ops = calls.map((call) => call.toOp!());
+  return { method: 'POST', path: '/v1/batch', query, ...jsonBody({ ops }), slot, safety };
 }
 
 function responseOf(result: OpResult, { headers }: CallResponse): CallResponse {

@@ -39,6 +39,8 @@ export interface Call extends Pick<HttpRequest, 'method' | 'body' | 'stream'> {
   readonly avoid?: string | null;
   /** Returns the call as an operation of a batch, if it may be coalesced. Requires `slot`. */
   readonly toOp?: (() => BatchOp) | undefined;
+  /** The call may share a batch with other writes of its key, and such a batch runs them all at once. */
+  readonly isUnordered?: boolean;
 }
 
 export interface CallResponse extends HttpResponse {

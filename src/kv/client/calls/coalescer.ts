@@ -53,15 +53,15 @@ interface Queue {
 type Request = Map<string, Waiting[]>;
 
 /**
- * A batch runs the operations on one key one after another, so writes of the same key go in separate requests. Reads
- * share one operation, which is linearizable because they all began before it is sent.
+ * A batch runs the operations on one key one after another, so writes of the same key go in separate requests, unless
+ * they are unordered. Reads share one operation, which is linearizable because they all began before it is sent.
  */
 function requestsFor(batch: readonly Waiting[]): Request[] {
   const requests: Request[] = [];
   for (const waiting of batch) {
-    const { path, query, safety } = waiting.call;
+    const { path, query, safety, isUnordered, headers } = waiting.call;
     // The query of a read holds the encoding of its key.
-    const key = safety === 'read' ? `${path}?${query}` : path;
+    const key = safety === 'read' ? `${path}?${query}` : isUnordered ? `${path} ${headers?.['Idempotency-Key']}` : path;
     let request = requests.find((each) => safety === 'read' || !each.has(key));
     if (request === undefined) {
       request = new Map();

@@ -6,7 +6,10 @@
  * The queues hold nothing but the keys of pending calls.
  */
 
-/** How a call uses each key, by the key's bytes as Latin-1. `update` is a read and a write. */
+/**
+ * How a call uses each key, by the key's bytes as Latin-1. A range counts as a key with a name of its own.
+ * `update` is a read and a write.
+ */
 export type KeyModes = ReadonlyMap<string, 'read' | 'write' | 'update'>;
 
 /** The state of a queue, which each turn hands to the next. Times are monotonic. */

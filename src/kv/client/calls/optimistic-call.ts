@@ -25,8 +25,11 @@ const SLOW_TIMEOUT = { commits: 300, maxMs: 60_000 } as const;
 /** A run of the function that has yet to be committed. */
 export interface Run<T> {
   readonly keys: KeyModes;
-  /** After a conflict, `conflict` is the error to throw at the deadline, or null for a general one. */
-  commit(): Promise<{ readonly result: T } | { readonly conflict: unknown }>;
+  /**
+   * After a conflict, `conflict` is the error to throw at the deadline, or null for a general one. `keys` then replaces
+   * the run's own in the queues.
+   */
+  commit(): Promise<{ readonly result: T } | { readonly conflict: unknown; readonly keys?: KeyModes }>;
 }
 
 export class OptimisticCall {
@@ -168,7 +171,7 @@ export class OptimisticCall {
       pace.commitMs = this.#nowMs() - sentMs;
       pace.slowestCommitMs = Math.max(pace.slowestCommitMs, pace.commitMs);
       isConflict = !('result' in outcome);
-      return { ...outcome, keys };
+      return { keys, ...outcome };
     } finally {
       pace.doublings = Math.min(
         BACKOFF.maxDoublings,

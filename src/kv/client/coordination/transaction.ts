@@ -8,6 +8,7 @@ import {
   checkText,
   checkType,
   type KeyInput,
+  keyBytes,
   type ValueInput,
   valueBytes,
 } from '../arguments.js';
@@ -24,6 +25,7 @@ import {
   operationJson,
   operations,
 } from '../keys/operations.js';
+import { BOUNDS, type KeyBounds } from '../keys/ranges.js';
 import { readResult, readView } from '../responses.js';
 import type {
   CounterOptions,
@@ -36,9 +38,13 @@ import type {
 
 type Test = { revision: string } | { exists: boolean } | { value: string; encoding?: Op['key_encoding'] };
 
+type RangeTest =
+  | { readonly fingerprint: string }
+  | ({ readonly [Bound in keyof KeyBounds]?: string } & Pick<Op, 'key_encoding'> & { readonly exists: boolean });
+
 /** The request body of `POST /v1/txn`. */
 export interface TxnJson {
-  readonly compare?: readonly (Pick<Op, 'key' | 'key_encoding'> & Test)[];
+  readonly compare?: readonly ((Pick<Op, 'key' | 'key_encoding'> & Test) | RangeTest)[];
   readonly success?: readonly Op[];
   readonly failure?: readonly Op[];
 }
@@ -64,6 +70,13 @@ export type TxnResult<Then extends Results = [], Else extends Results = []> =
   | { readonly succeeded: true; readonly results: AndMore<Then> }
   | { readonly succeeded: false; readonly results: AndMore<Else> };
 
+/** Returns the slot whose shard coordinates a transaction: that of its smallest log, or else of its smallest key. */
+export function anchorSlot(uses: readonly { readonly key: Buffer; readonly op?: OpName }[]): number | undefined {
+  const appends = uses.filter(({ op }) => op === 'append');
+  const [anchor] = (appends.length > 0 ? appends : uses).map(({ key }) => key).sort(Buffer.compare);
+  return anchor && slotOfKey(anchor);
+}
+
 /** Sends a transaction, to the leader of `slot` if one is given. The server validates the document. */
 export async function sendTxn(
   context: ClientContext,
@@ -85,7 +98,7 @@ export async function sendTxn(
   const { headers, body } = jsonBody(txn);
   if (idempotencyKey !== undefined) headers['Idempotency-Key'] = idempotencyKey;
   const safety = !writes ? 'read' : idempotencyKey === undefined ? 'once' : 'keyed';
-  const bound = [txn.compare ?? []].flat().some((test) => 'revision' in Object(test));
+  const bound = [txn.compare ?? []].flat().some((test) => 'revision' in Object(test) || 'fingerprint' in Object(test));
   const lease = ops.map((operation) => (operation?.op === 'put' ? operation.lease : undefined)).find(Boolean);
   const call: Call = { method: 'POST', path: '/v1/txn', headers, body, slot, lease, safety, bound };
   return context.caller.call(call, options, (response) => readView<TxnResultJson>(response, 'results'));
@@ -98,6 +111,7 @@ export async function sendTxn(
 export class Transaction<Then extends Results = [], Else extends Results = []> implements Record<OpName, unknown> {
   readonly #context: ClientContext;
   readonly #conditions: { readonly key: Buffer; readonly test: Test }[] = [];
+  readonly #ranges: RangeTest[] = [];
   readonly #success: Operation[] = [];
   readonly #failure: Operation[] = [];
 
@@ -129,6 +143,29 @@ export class Transaction<Then extends Results = [], Else extends Results = []> i
   /** Requires that the key does not exist. */
   ifAbsent(key: KeyInput): this {
     return this.#require(key, { exists: false });
+  }
+
+  /**
+   * Requires that the range has no key.
+   * @example txn.ifEmpty({ prefix: 'files/{docs}/' }).delete('folders/{docs}')
+   */
+  ifEmpty(range: KeyBounds): this {
+    return this.#requireRange(range, false);
+  }
+
+  /** Requires that the range has at least one key. */
+  ifNotEmpty(range: KeyBounds): this {
+    return this.#requireRange(range, true);
+  }
+
+  /**
+   * Requires that the range that a page covers still has the same keys, at the same revisions.
+   * @example txn.ifFingerprint((await client.listPage({ prefix: 'seats/', fingerprint: true })).fingerprint)
+   */
+  ifFingerprint(fingerprint: string | undefined): this {
+    checkType('fingerprint', fingerprint, ['string'], '; pass { fingerprint: true } to listPage()');
+    this.#ranges.push({ fingerprint: fingerprint! });
+    return this;
   }
 
   /** Requires that the lock is still held at commit. This is safe even if the holder was paused. */
@@ -181,6 +218,12 @@ export class Transaction<Then extends Results = [], Else extends Results = []> i
     return this.#add(operations.append(log, value, options));
   }
 
+  /** Like `append()`, but stores the value as JSON. */
+  appendJson<T>(log: KeyInput, value: T, options: EntryOptions = {}): With<Then, Else, 'append'> {
+    checkOptions(options, ENTRY_OPTIONS);
+    return this.append(log, encodeJson(value), asJson(options));
+  }
+
   /**
    * Adds operations that run instead if a condition does not hold.
    * @example client.txn().ifAbsent('owner').put('owner', 'ada').else((txn) => txn.get('owner'))
@@ -188,7 +231,8 @@ export class Transaction<Then extends Results = [], Else extends Results = []> i
   else<More extends Results>(build: (txn: Transaction) => Transaction<More>): Transaction<Then, [...Else, ...More]> {
     const branch = new Transaction(this.#context);
     if (build(branch) instanceof Promise) throw new TypeError('else: expected a synchronous function');
-    if (branch.#conditions.length + branch.#failure.length > 0) throw new TypeError('else: expected only operations');
+    if (branch.#conditions.length + branch.#ranges.length + branch.#failure.length > 0)
+      throw new TypeError('else: expected only operations');
     this.#failure.push(...branch.#success);
     return this as never;
   }
@@ -200,15 +244,12 @@ export class Transaction<Then extends Results = [], Else extends Results = []> i
    */
   async commit(options: IdempotentOptions = {}): Promise<TxnResult<Then, Else>> {
     const txn = {
-      compare: this.#conditions.map(({ key, test }) => ({ ...keyJson(key), ...test })),
+      compare: [...this.#conditions.map(({ key, test }) => ({ ...keyJson(key), ...test })), ...this.#ranges],
       success: this.#success.map(operationJson),
       failure: this.#failure.map(operationJson),
     };
-    // The shard of the smallest key coordinates the transaction.
-    const [anchor] = [...this.#conditions, ...this.#success, ...this.#failure]
-      .map(({ key }) => key)
-      .sort(Buffer.compare);
-    const { succeeded, results } = await sendTxn(this.#context, txn, options, anchor && slotOfKey(anchor));
+    const slot = anchorSlot([...this.#conditions, ...this.#success, ...this.#failure]);
+    const { succeeded, results } = await sendTxn(this.#context, txn, options, slot);
     const branch = succeeded ? txn.success : txn.failure;
     return { succeeded, results: branch.map(({ op }, index) => readResult(op, results[index])) } as TxnResult<
       Then,
@@ -218,6 +259,17 @@ export class Transaction<Then extends Results = [], Else extends Results = []> i
 
   #require(key: KeyInput, test: Test): this {
     this.#conditions.push({ key: checkedKey(key), test });
+    return this;
+  }
+
+  #requireRange(range: KeyBounds, exists: boolean): this {
+    checkType('range', range, ['Object'], '; write { prefix } or { start, end }');
+    checkOptions(range, BOUNDS);
+    const bounds = Object.entries(range).flatMap(([name, bound]) =>
+      bound === undefined ? [] : [[name, keyBytes(bound, name).toString('base64')]],
+    );
+    if (bounds.length === 0) throw new TypeError("range: expected prefix, start or end; use prefix: '' for all keys");
+    this.#ranges.push({ ...Object.fromEntries(bounds), key_encoding: 'base64', exists });
     return this;
   }
 

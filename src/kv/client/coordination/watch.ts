@@ -1,6 +1,6 @@
 /** Follows a watch across connections, resuming each time after the last event that the consumer received. */
 import { isFromOtherCluster } from '../../api/watch/cursor-cluster.js';
-import { childController, onAbort, sleep } from '../abort.js';
+import { childController, endingWith, onAbort, sleep } from '../abort.js';
 import {
   BOOLEAN,
   BYTES,
@@ -129,19 +129,9 @@ export class Watch {
     }
   }
 
-  /**
-   * Makes `return()` and `throw()` of a generator that reads this watch end it at once. They would otherwise queue
-   * behind a pending `next()`, and keep the connection open until the next change.
-   */
+  /** Makes `return()` and `throw()` of a generator that reads this watch end it at once. */
   endWith<T>(reader: AsyncGenerator<T, void, void>): AsyncGenerator<T, void, void> {
-    for (const method of ['return', 'throw'] as const) {
-      const end = reader[method].bind(reader);
-      reader[method] = (value: undefined) => {
-        this.#abandoned.abort();
-        return end(value);
-      };
-    }
-    return reader;
+    return endingWith(reader, this.#abandoned);
   }
 
   async *#follow(): AsyncGenerator<WatchEvent, void, void> {

@@ -43,7 +43,7 @@ const TOUCH_OPTIONS: OptionTypes<TouchOptions> = { ifMatch: STRING, ...IDEMPOTEN
 const WRITE_OPTIONS: OptionTypes<WriteOptions> = { ifNoneMatch: STRING, ...TOUCH_OPTIONS };
 export const PUT_OPTIONS: OptionTypes<PutOptions> = { ...VALUE_OPTIONS, ...WRITE_OPTIONS };
 export const ENTRY_OPTIONS: OptionTypes<EntryOptions> = { ...EXPIRY_OPTIONS, contentType: STRING };
-const APPEND_OPTIONS: OptionTypes<AppendOptions> = { ...ENTRY_OPTIONS, ...WRITE_OPTIONS };
+export const APPEND_OPTIONS: OptionTypes<AppendOptions> = { ...ENTRY_OPTIONS, ...WRITE_OPTIONS };
 
 /** The operations that return null for a missing key. The others create it. */
 const NULL_IF_MISSING: Record<OpName, boolean> = {

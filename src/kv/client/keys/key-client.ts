@@ -2,7 +2,7 @@
 
 import type { OpName } from '../../api/index.js';
 import { AdminClient } from '../admin/admin-client.js';
-import { checkedKey, checkOptions, FUNCTION, type KeyInput, type ValueInput } from '../arguments.js';
+import { BOOLEAN, checkedKey, checkOptions, FUNCTION, type KeyInput, type ValueInput } from '../arguments.js';
 import type { ClientContext } from '../context.js';
 import type {
   CallOptions,
@@ -16,6 +16,7 @@ import type {
   ListJsonOptions,
   ListOptions,
   NewExpiry,
+  PageOptions,
   ParseOptions,
   ProgressOptions,
   PutOptions,
@@ -38,6 +39,7 @@ import {
   flatten,
   type KeyBounds,
   LIST_JSON_OPTIONS,
+  LIST_OPTIONS,
 } from './ranges.js';
 
 /** The basic data methods of `QuorateClient`, on which updates, watches and locks are built. */
@@ -172,8 +174,8 @@ export class KeyClient implements Record<Exclude<OpName, 'append'>, unknown> {
    * @throws QuorateError if the cluster is unavailable until the deadline
    * @example const { items, cursor } = await client.listPage({ prefix: 'users/', pageSize: 50 });
    */
-  async listPage(options: ListOptions = {}): Promise<ListedPage> {
-    checkListOptions(options);
+  async listPage(options: ListOptions & PageOptions = {}): Promise<ListedPage> {
+    checkListOptions(options, { ...LIST_OPTIONS, fingerprint: BOOLEAN });
     return fetchPage(this.#context, options);
   }
 
@@ -190,6 +192,7 @@ export class KeyClient implements Record<Exclude<OpName, 'append'>, unknown> {
 
   /**
    * Iterates over keys in byte order. Each page is a snapshot, and a key that exists throughout appears exactly once.
+   * Within `transact()`, use `tx.list()`: the commit does not check this call.
    * @param options key range, total limit, page size and consistency; the timeout applies per page
    * @throws QuorateError if a page cannot be fetched
    * @example for await (const { key } of client.list({ prefix: 'users/', limit: 20 })) console.log(key.toString());
@@ -214,14 +217,15 @@ export class KeyClient implements Record<Exclude<OpName, 'append'>, unknown> {
   }
 
   /** Like `listPage()`, but parses the values as `listJson()` does. */
-  async listPageJson<T = unknown>(options: ListJsonOptions<T> = {}): Promise<ListedPage<T>> {
-    checkListOptions(options, LIST_JSON_OPTIONS);
-    const { items, cursor } = await fetchPage(this.#context, options);
-    return { items: items.map((item) => decodeItem(item, options)), cursor };
+  async listPageJson<T = unknown>(options: ListJsonOptions<T> & PageOptions = {}): Promise<ListedPage<T>> {
+    checkListOptions(options, { ...LIST_JSON_OPTIONS, fingerprint: BOOLEAN });
+    const page = await fetchPage(this.#context, options);
+    return { ...page, items: page.items.map((item) => decodeItem(item, options)) };
   }
 
   /**
    * Counts the keys of a range, with one request per 60,000 keys or so. Each request is a snapshot of its part.
+   * Within `transact()`, use `tx.count()`: the commit does not check this call.
    * @param options key range and consistency; the timeout applies per request
    * @throws QuorateError if a part cannot be counted
    * @example const users = await client.count({ prefix: 'users/' });

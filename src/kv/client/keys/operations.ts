@@ -228,5 +228,17 @@ export function writeCall(context: ClientContext, operation: Operation, options:
   const guards = { if_match: ifMatch, if_none_match: ifNoneMatch, idempotency_key: idempotencyKey };
   // A put with a lease is a transaction that waits for others of that lease, and would hold up a whole batch.
   const toOp = lease === undefined ? () => Object.assign(operationJson(operation), guards) : undefined;
-  return { method, path, query, headers, body: value, slot, lease, bound, safety: 'keyed', toOp };
+  return {
+    method,
+    path,
+    query,
+    headers,
+    body: value,
+    slot,
+    lease,
+    bound,
+    safety: 'keyed',
+    toOp,
+    isUnordered: op === 'append',
+  };
 }

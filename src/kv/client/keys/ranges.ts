@@ -15,14 +15,22 @@ import type { ClientContext } from '../context.js';
 import { clientError, clusterReplaced } from '../errors.js';
 import { encodeBytes } from '../key-path.js';
 import { readPage, readView } from '../responses.js';
-import type { CallOptions, CountOptions, ListedKey, ListedPage, ListOptions, ProgressOptions } from '../types.js';
+import type {
+  CallOptions,
+  CountOptions,
+  ListedKey,
+  ListedPage,
+  ListOptions,
+  PageOptions,
+  ProgressOptions,
+} from '../types.js';
 import { READ_OPTIONS } from './key-calls.js';
 import { readMode } from './operations.js';
 
 /** The keys that have the prefix and lie between the bounds. */
 export type KeyBounds = Pick<CountOptions, 'prefix' | 'start' | 'end'>;
 
-const BOUNDS: OptionTypes<KeyBounds> = { prefix: BYTES, start: BYTES, end: BYTES };
+export const BOUNDS: OptionTypes<KeyBounds> = { prefix: BYTES, start: BYTES, end: BYTES };
 const COUNT_OPTIONS: OptionTypes<CountOptions> = { ...BOUNDS, atomic: BOOLEAN, ...READ_OPTIONS };
 
 const PAGE_OPTIONS: OptionTypes<Omit<ListOptions, 'keysOnly'>> = {
@@ -32,12 +40,15 @@ const PAGE_OPTIONS: OptionTypes<Omit<ListOptions, 'keysOnly'>> = {
   pageSize: NUMBER,
   cursor: ['string', 'null'],
 };
-const LIST_OPTIONS: OptionTypes<ListOptions> = { ...PAGE_OPTIONS, keysOnly: BOOLEAN };
+export const LIST_OPTIONS: OptionTypes<ListOptions> = { ...PAGE_OPTIONS, keysOnly: BOOLEAN };
 export const LIST_JSON_OPTIONS = { ...PAGE_OPTIONS, parse: FUNCTION };
 
 export const MAX_PAGE_SIZE = 1_000;
 
-export function checkListOptions(options: ListOptions, types: typeof PAGE_OPTIONS = LIST_OPTIONS): void {
+export function checkListOptions(
+  options: ListOptions,
+  types: Readonly<Record<string, readonly string[]>> = LIST_OPTIONS,
+): void {
   checkOptions(options, types);
   const { limit = 1, pageSize = 1 } = options;
   if (!(Number.isSafeInteger(limit) && limit >= 1)) {
@@ -48,7 +59,7 @@ export function checkListOptions(options: ListOptions, types: typeof PAGE_OPTION
   }
 }
 
-function listCall(context: ClientContext, options: ListOptions, ...more: string[]) {
+function listCall(context: ClientContext, options: ListOptions & PageOptions, ...more: string[]) {
   const { prefix, start, end, limit, pageSize, keysOnly, reverse, atomic, cursor } = options;
   const { query, headers } = readMode(context, options);
   for (const [name, bound] of Object.entries({ prefix, start, end })) {
@@ -60,24 +71,32 @@ function listCall(context: ClientContext, options: ListOptions, ...more: string[
   if (keysOnly === true) query.push('keys_only=true');
   if (reverse === true) query.push('reverse=true');
   if (atomic === false) query.push('atomic=false');
+  if (options.fingerprint === true) query.push('fingerprint=true');
   const bound = typeof cursor === 'string';
   if (bound) query.push(`cursor=${encodeURIComponent(cursor)}`);
   return { method: 'GET', path: '/v1/kv', query: [...query, ...more], headers, safety: 'read', bound } as const;
 }
 
-export const fetchPage = async (context: ClientContext, options: ListOptions): Promise<ListedPage> =>
+export const fetchPage = async (context: ClientContext, options: ListOptions & PageOptions): Promise<ListedPage> =>
   context.caller.call(listCall(context, options), options, readPage);
+
+interface CountedPage {
+  readonly count: number;
+  readonly cursor?: string;
+  readonly fingerprint?: string;
+}
+
+export const fetchCount = async (context: ClientContext, options: ListOptions & PageOptions): Promise<CountedPage> =>
+  context.caller.call(listCall(context, options, 'count_only=true'), options, (response) =>
+    readView<CountedPage>(response, 'count'),
+  );
 
 export async function count(context: ClientContext, options: CountOptions & ProgressOptions): Promise<number> {
   checkOptions(options, { ...COUNT_OPTIONS, onProgress: FUNCTION });
   let total = 0;
   let cursor: string | undefined;
   do {
-    const part = await context.caller.call(
-      listCall(context, { ...options, cursor }, 'count_only=true'),
-      options,
-      (response) => readView<{ count: number; cursor?: string }>(response, 'count'),
-    );
+    const part = await fetchCount(context, { ...options, cursor });
     total += part.count;
     options.onProgress?.(total);
     cursor = part.cursor;

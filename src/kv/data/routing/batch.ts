@@ -1,10 +1,10 @@
 /**
  * Runs a batch as independent router operations, so that each is retried under the same rules as a single request.
- * Operations on one key run one after another; all others start together and share messages and log entries.
+ * By default, operations on one key run one after another. All others start together and share messages and log entries.
  */
 import type { Clock } from '../../../raft/index.js';
 import { ERRORS } from '../../api/errors.js';
-import type { KvOutcome, KvRequest, KvService, RequestContext } from '../../api/index.js';
+import type { KvOutcome, KvRequest, KvService } from '../../api/index.js';
 import { UNCOUNTED_BYTES, UNLIMITED } from '../../api/limits/allowance.js';
 import type { LocalExecutor } from '../../cluster/replica/local-executor.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
@@ -57,7 +57,7 @@ function positionsByKey(requests: readonly KvRequest[]): number[][] {
 export async function runBatch(
   { clock, router, rpc, executor, shardOf }: BatchOptions,
   requests: readonly KvRequest[],
-  context: RequestContext,
+  context: Parameters<KvService['batch']>[1],
 ): Promise<KvOutcome[]> {
   const deadlineMs = clock.monotonicMs() + context.timeoutMs;
   const outcomes = requests.map(() => BLOCKED);
@@ -108,7 +108,7 @@ export async function runBatch(
     router.execute(successor, { ...context, timeoutMs }, finish, batch);
   }
 
-  const chains = positionsByKey(requests);
+  const chains = context.isUnordered ? requests.map((_, position) => [position]) : positionsByKey(requests);
   await new Promise<void>((resolve) => {
     let running = chains.length;
     const done = (): void => void (--running === 0 && resolve());

@@ -9,7 +9,9 @@ import { info, print } from '../../common/output.js';
 import { keyFields, printable } from '../../render/format.js';
 import { withClient } from '../with-client.js';
 
-async function valueFromStdin(): Promise<Buffer> {
+/** Returns the argument, or reads stdin if there is none. */
+export async function readValue(argument: string | undefined): Promise<Buffer> {
+  if (argument !== undefined) return Buffer.from(argument);
   if (process.stdin.isTTY) info('reading the value from stdin; press Ctrl-D to finish');
   return buffer(process.stdin);
 }
@@ -42,7 +44,7 @@ export const putCommand = (yargs: Argv<GlobalOptions>) =>
       if (ifMatch !== undefined && ifNoneMatch !== undefined) {
         throw new UsageError('--if-match and --if-none-match are mutually exclusive');
       }
-      const value = args.value === undefined ? await valueFromStdin() : Buffer.from(args.value);
+      const value = await readValue(args.value);
       const stored = await withClient(args, (client) =>
         withHints(WRITE_HINTS, () =>
           client.put(key, value, {

@@ -29,8 +29,9 @@ async function readTxn(file: string): Promise<TxnJson> {
 }
 
 async function render(colors: Colors, txn: TxnJson, { succeeded, results }: TxnResultJson): Promise<string> {
-  const rows = ((succeeded ? txn.success : txn.failure) ?? []).map(({ op, key, key_encoding }, index) => {
-    const { status, revision = '-', value = '', encoding } = results[index]!;
+  const rows = ((succeeded ? txn.success : txn.failure) ?? []).map(({ op }, index) => {
+    // The key of an append's result is that of the new entry.
+    const { key, key_encoding, status, revision = '-', value = '', encoding } = results[index]!;
     return [
       op,
       printable(Buffer.from(key, key_encoding)),

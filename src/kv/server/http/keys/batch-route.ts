@@ -9,6 +9,7 @@ import { fail, ok } from '../../../api/result.js';
 import { parseOps, renderResult } from '../data/ops.js';
 import { defineRoute } from '../data/route.js';
 import { json, READ_QUERY } from '../server/openapi-parts.js';
+import { flagParameter } from '../server/query.js';
 import { jsonResponse } from '../server/response.js';
 import { parseReadMode } from './request.js';
 
@@ -23,7 +24,10 @@ export const batchRoute = defineRoute({
   method: 'POST',
   path: '/v1/batch',
   summary: 'Run independent operations; those on one key run in order',
-  query: READ_QUERY,
+  query: {
+    ...READ_QUERY,
+    ordered: z.boolean().default(true).describe('With false, operations on one key run at once, in any order'),
+  },
   body: batch,
   responses: () => ({ 200: json('One result per operation, in order', batchResults) }),
   errors: ['invalid_key', 'key_too_large'],
@@ -35,18 +39,21 @@ export const batchRoute = defineRoute({
     }
     const mode = parseReadMode(query);
     if (!mode.ok) return mode;
+    const ordered = flagParameter(query, 'ordered', true);
+    if (!ordered.ok) return ordered;
     const requests = parseOps(ops, 'ops', valueBytes, mode.value, idempotencyScope);
-    return requests.ok ? ok({ requests: requests.value, tags: ops.map((op) => op.if_none_match) }) : requests;
+    if (!requests.ok) return requests;
+    return ok({ requests: requests.value, tags: ops.map((op) => op.if_none_match), isOrdered: ordered.value });
   },
   // Operations are independent, so `run` checks each one and a denial becomes its result.
   permission: () => ['keys'],
   keyOf: ({ requests }) => requests[0]?.key,
   operations: ({ requests }) => requests.length,
-  async run(kv, { requests, tags }, { caller, context, respond }) {
+  async run(kv, { requests, tags, isOrdered }, { caller, context, respond }) {
     context.allowance?.countOperations(Math.max(0, requests.length - 1));
     const denials = requests.map((request) => caller.check([toRun(request)]));
     const allowed = requests.filter((_, i) => denials[i] === null);
-    const executed = await kv.batch(allowed, context);
+    const executed = await kv.batch(allowed, isOrdered ? context : { ...context, isUnordered: true });
     let next = 0;
     const outcomes = denials.map(
       (denial): KvOutcome => (denial ? { kind: 'failed', error: denial.error } : executed[next++]!),
