@@ -1,14 +1,15 @@
 /** Runs the examples of docs/applications/modelling.md, and checks the results and costs in their comments. */
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
+import type { QuorateClient } from '../../../src/kv/client/index.js';
 import { onApply } from '../txn/helpers.js';
-import { simulate } from './tapped-client.js';
+import { simulate, TappedClient } from './tapped-client.js';
 
 const read = (page: string): string => readFileSync(new URL(`../../../docs/${page}.md`, import.meta.url), 'utf8');
 const GUIDE = read('applications/modelling');
 const CODE = GUIDE.match(/(?<=^```js\n).*?(?=^```)/gms)!.join('\n');
 /** The log entries that a call waits for. Those that finish a transaction follow its response. */
-const AWAITED = /^(put|incr|delete|txn|txn_(lock|commit|begin|prepare|decide))$/;
+const AWAITED = /^(put|incr|delete|append|txn|txn_(lock|commit|begin|prepare|decide))$/;
 const plural = (count: number, noun: string): string => `${count} ${noun}${count === 1 ? '' : 's'}`;
 
 const run = (code: string) =>
@@ -36,7 +37,104 @@ const run = (code: string) =>
 
 test('has the results and costs that it states', () => run(CODE));
 
-test('lets eight logins through without the guard key', () =>
+test('lets eight logins through with client.count', () =>
   run(
-    `${CODE.replaceAll(/^.*(login-guards|logIn\().*/gm, '')}\nawait successes(times(8, () => logIn('bob'))); // => 8`,
+    CODE.replace('tx.count({ prefix: `logins', 'client.count({ prefix: `logins').replace(
+      "'bob'))); // => 3",
+      "'bob'))); // => 8",
+    ),
   ));
+
+type Path = string[];
+interface Recipes {
+  store(user: string, name: string, text: string | null): Promise<boolean>;
+  logIn(user: string): Promise<boolean>;
+  makeFolder(path: Path): Promise<void>;
+  makeFile(path: Path, text: string): Promise<void>;
+  remove(path: Path): Promise<void>;
+  move(from: Path, to: Path): Promise<void>;
+  record(account: string, version: number, events: object[]): Promise<boolean>;
+  load(account: string): Promise<{ version: number; balance: number }>;
+  consume(options?: object): Promise<void>;
+  addSample(sensor: string, time: Date, value: number): Promise<unknown>;
+  samples(sensor: string, from: Date, to: Date): Promise<number[]>;
+  dropBefore(sensor: string, time: Date): Promise<number>;
+  valuesOf<T>(range: object): Promise<T[]>;
+}
+
+const NAMES =
+  'store, logIn, makeFolder, makeFile, remove, move, record, load, consume, addSample, samples, dropBefore, valuesOf';
+/** The guide's functions, without its example calls. */
+const recipesFor = (client: QuorateClient): Recipes =>
+  new Function('client', `${CODE.replaceAll(/^(await|const \{ cursor).*/gm, '')}; return { ${NAMES} };`)(client);
+
+/** Runs `play` with the recipes of four clients, which share no queue. */
+const race = (play: (apps: Recipes[], client: QuorateClient) => Promise<void>) =>
+  simulate(
+    ({ cluster, client }) =>
+      play(
+        upTo(4).map(() => recipesFor(new TappedClient(cluster).client)),
+        client,
+      ),
+    { shards: 3 },
+  );
+const upTo = (length: number): number[] => Array.from({ length }, (_, index) => index);
+const applied = async (calls: Promise<unknown>[]): Promise<number> =>
+  (await Promise.allSettled(calls)).filter((call) => call.status === 'fulfilled' && call.value !== false).length;
+
+test('admits exactly as much as a quota allows', () =>
+  race(async (apps) => {
+    expect(await applied(apps.flatMap((app, i) => upTo(16).map((j) => app.store('ada', `${i}/${j}`, '1234567'))))).toBe(
+      14,
+    );
+    expect(await apps[0]!.valuesOf({ prefix: 'usage/' })).toEqual([98]);
+    expect(await applied(apps.flatMap((app) => upTo(4).map(() => app.logIn('ada'))))).toBe(3);
+  }));
+
+test('orphans no file and creates no cycle in a tree', () =>
+  race(async (apps, client) => {
+    const [a, b] = apps as [Recipes, Recipes];
+    for (const round of upTo(20)) {
+      const [folder, left, right] = [[`f${round}`], [`l${round}`], [`r${round}`]];
+      await Promise.all([folder, left, right].map(a.makeFolder));
+      expect(await applied([a.remove(folder), b.makeFile([...folder, 'file'], '')])).toBe(1);
+      expect(await applied([a.move(left, [...right, 'in']), b.move(right, [...left, 'in'])])).toBe(1);
+    }
+    const reachable = async (id: string): Promise<number> => {
+      const nodes = await a.valuesOf<{ id?: string }>({ prefix: `tree/{drive}/${id}/` });
+      const below = await Promise.all(nodes.map((node) => (node.id === undefined ? 0 : reachable(node.id))));
+      return below.reduce((sum, count) => sum + count, nodes.length);
+    };
+    expect(await reachable('root')).toBe(await client.count({ prefix: 'tree/' }));
+  }));
+
+test('records each version once, and consumes each event once although consumers overlap and restart', () =>
+  race(async (apps) => {
+    const deposit = async (app: Recipes, account: string): Promise<void> => {
+      while (!(await app.record(account, (await app.load(account)).version, [{ amount: 1 }, { amount: 2 }])));
+    };
+    const write = async (app: Recipes): Promise<void> => {
+      for (const round of upTo(6)) {
+        const crash = new AbortController();
+        const consuming = app.consume({ follow: true, signal: crash.signal }).catch((reason: unknown) => reason);
+        await deposit(app, round % 2 === 0 ? 'ada' : 'bob');
+        crash.abort('crash');
+        expect(await consuming).toBe('crash');
+      }
+    };
+    await Promise.all(apps.map(write));
+    await Promise.all(apps.map((app) => app.consume()));
+    expect(await apps[0]!.load('ada')).toEqual({ version: 24, balance: 36 });
+    expect(await apps[0]!.valuesOf({ prefix: 'totals/' })).toEqual([36, 36]);
+  }));
+
+test('drops only the old samples of one sensor while others arrive', () =>
+  race(async (apps) => {
+    const [a, b] = apps as [Recipes, Recipes];
+    const add = (sensor: string, from: number) =>
+      upTo(20).map((i) => a.addSample(sensor, new Date(from + i), from + i));
+    await Promise.all([...add('roof', 0), ...add('roof2', 0)]);
+    await Promise.all([b.dropBefore('roof', new Date(15)), ...add('roof', 20)]);
+    expect(await a.samples('roof', new Date(0), new Date(99))).toEqual(upTo(40).slice(15));
+    expect(await a.samples('roof2', new Date(0), new Date(99))).toEqual(upTo(20));
+  }));
