@@ -446,6 +446,16 @@ export interface ViewableRows extends StateRows {
   snapshotRange(range: EngineRange, fillsCache: boolean): EngineSnapshot;
   /** Reads the current rows from memory. Returns null unless all of them are cached. They must not be modified. */
   cachedRange?(range: EngineRange): EngineRow[] | null;
+  /** Starts reading a short range that a later entry will need. Best effort. Call it between entries. */
+  preloadRange?(range: EngineRange): PreloadedRange | null;
+}
+
+export interface PreloadedRange {
+  /** The current rows. Null until they are loaded, and once the range has been written or released. */
+  readonly rows: readonly EngineRow[] | null;
+  /** Null unless `rows` is still to come. Never rejects. */
+  readonly loading: Promise<void> | null;
+  release(): void;
 }
 
 /** A new group whose first state is derived from a checkpoint of another group's engine. */

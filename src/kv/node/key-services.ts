@@ -68,7 +68,7 @@ export class KeyServices {
       load: this.meter,
       clock,
       lockQueues: context.lockQueues,
-      writeBarriers: context.writeBarriers,
+      heldWrites: context.heldWrites,
       proposer,
       coordinator: this.transactions.coordinator,
     });

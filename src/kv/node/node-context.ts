@@ -23,11 +23,11 @@ import { Markers } from '../cluster/peers/markers.js';
 import { NodeHealth } from '../cluster/peers/node-health.js';
 import { NodeLiveness } from '../cluster/peers/node-liveness.js';
 import type { NodeComponents } from '../cluster/replica/components.js';
+import { HeldWrites } from '../cluster/replica/held-writes.js';
 import { LockQueues } from '../cluster/replica/lock-queue.js';
 import { ShardClient } from '../cluster/replica/shard-client.js';
 import { ShardOutages } from '../cluster/replica/shard-outages.js';
 import { filterBytesOf, kvMachineOf, shardReplicas } from '../cluster/replica/state-access.js';
-import { WriteBarriers } from '../cluster/replica/write-barriers.js';
 import { Rpc } from '../cluster/rpc/rpc.js';
 import { RateController } from '../cluster/throttle/rate-controller.js';
 import { Throttle } from '../cluster/throttle/throttle.js';
@@ -233,7 +233,7 @@ export async function openNodeContext(
     shardClient,
     outages: new ShardOutages({ clock, transport, rpc, host, maps, liveness, health, shardClient, electionTimeoutMs }),
     lockQueues,
-    writeBarriers: new WriteBarriers(clock),
+    heldWrites: new HeldWrites(clock),
     throttle,
     rateController,
     busyMs,

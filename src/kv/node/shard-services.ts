@@ -66,7 +66,7 @@ export class ShardServices {
     rpc.serve(shardMethods.slotCommand, ({ shard, command }) => shards.slotCommand(shard, command));
     rpc.serve(shardMethods.copy, (request) => source.copy(request));
     rpc.serve(shardMethods.cutOver, (request) =>
-      context.writeBarriers.beforeCutover().then(() => source.cutOver(request)),
+      context.heldWrites.beforeCutover().then(() => source.cutOver(request)),
     );
     rpc.serve(shardMethods.page, pageImporter({ ...context, shards, onSlotsChanged }));
     serveShardQueries(rpc, shards);

@@ -1,6 +1,6 @@
 /** Copies that take many calls, or that compete with fast writers, all with default settings. */
 import { describe, expect, it, vi } from 'vitest';
-import { WriteBrake } from '../../../src/kv/cluster/replica/write-brake.js';
+import { HeldWrites } from '../../../src/kv/cluster/replica/held-writes.js';
 import { CONTROLLER_GROUP, slotOfKey } from '../../../src/shardctrl/index.js';
 import { put, SimCluster, unwrap } from '../../support/sim-cluster.js';
 
@@ -94,7 +94,13 @@ describe('writers of 32 KiB values with a round trip of 20 ms', () => {
 
   it('are slowed if they outrun the copy', async () => {
     const request = { ...MOVE, max_pause_ms: 80 };
-    const held = vi.spyOn(WriteBrake.prototype, 'delay');
+    const { pass } = HeldWrites.prototype;
+    const held = vi.fn();
+    vi.spyOn(HeldWrites.prototype, 'pass').mockImplementation(function (this: HeldWrites, write, resume) {
+      const resumed = vi.fn(resume);
+      pass.call(this, write, resumed);
+      if (resumed.mock.calls.length === 0) held();
+    });
     const cluster = await underWriters(keysWith('{b}', 60), 40, ({ nodes }) => nodes[0]!.admin.move(request, 5_000));
     expect(held).toHaveBeenCalled();
     expect((await statusOf(cluster)).moves[0]!.pause_ms).toBeLessThan(160);

@@ -130,7 +130,7 @@ it('lets writes continue when a reader that delays them stalls', async () => {
   );
   let hasStalled = false;
   beforeConfirm(async () => {
-    if (hasStalled || cluster.nodes.every(({ snapshots }) => snapshots.options.writeBarriers.isIdle)) return;
+    if (hasStalled || cluster.nodes.every(({ snapshots }) => snapshots.options.heldWrites.isIdle)) return;
     hasStalled = true;
     await sleep(cluster, 3_000);
   }, 100);

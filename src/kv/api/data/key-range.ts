@@ -14,6 +14,23 @@ export function prefixSuccessor(prefix: Buffer): Buffer | null {
   return end;
 }
 
+/** Returns the keys that have the prefix and lie within the bounds. */
+export function boundedRange({
+  prefix,
+  start,
+  end,
+}: { readonly [Bound in 'prefix' | 'start' | 'end']?: Buffer | undefined }): KeyRange {
+  const starts = [prefix ?? Buffer.alloc(0), ...(start ? [start] : [])];
+  const ends = [prefix && prefixSuccessor(prefix), end].flatMap((bound) => bound ?? []);
+  return { start: starts.sort(Buffer.compare).at(-1)!, end: ends.sort(Buffer.compare)[0] ?? null };
+}
+
+/** Returns the part of a list's range that a page covers if it ends at `next`. */
+export const rangeUpTo = (
+  { start, end, reverse }: KeyRange & { readonly reverse?: boolean | undefined },
+  next: Buffer | null,
+): KeyRange => (reverse ? { start: next ?? start, end } : { start, end: next ?? end });
+
 export const rangeOf = ({ kind, bytes }: WatchFilter): KeyRange => ({
   start: bytes,
   end: kind === 'key' ? Buffer.concat([bytes, Buffer.of(0)]) : prefixSuccessor(bytes),

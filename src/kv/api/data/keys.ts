@@ -305,12 +305,23 @@ export type Compare = { readonly key: Buffer } & (
   | { readonly value: Buffer }
 );
 
+/** The number of some keys, and the sum of the hashes of each key and its revision in 32 hexadecimal digits. */
+export interface Tally {
+  readonly count: number;
+  readonly sum: string;
+}
+
+/** A condition of a transaction on a range: whether it has any key, or that it has exactly the keys of a tally. */
+export type RangeCompare = KeyRange & ({ readonly exists: boolean } | Tally);
+
 /** The idempotency key of a write is ignored. A condition that fails skips only its own write. */
 export type TxnOp = WriteCommand | { readonly kind: 'get'; readonly key: Uint8Array };
 
 /** Runs `success` if all comparisons hold and `failure` otherwise. A branch writes each key at most once. */
 export interface TxnRequest {
   readonly compare: readonly Compare[];
+  /** Further comparisons. Absent instead of empty. */
+  readonly ranges?: readonly RangeCompare[];
   readonly success: readonly TxnOp[];
   readonly failure: readonly TxnOp[];
   readonly idempotency: Idempotency | null;

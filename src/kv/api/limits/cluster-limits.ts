@@ -42,6 +42,9 @@ export const MAX_STEP_KEYS = { write: 10_000, read: 100_000 } as const;
 export const MAX_NARROW_TXN_KEYS = 100;
 /** Total size of the records that a wide transaction names on one shard. Every replica must load them. */
 export const MAX_TXN_STORED_BYTES = 100 * 1_048_576;
+/** Comparisons of ranges in a transaction, and the keys that their fingerprints cover together. */
+export const MAX_TXN_RANGES = 128;
+export const MAX_TXN_RANGE_KEYS = 100_000;
 /** Comparisons, or operations in one branch. Allows a get and a write of every key. */
 export const MAX_TXN_LIST_LENGTH = 2 * MAX_TXN_KEYS;
 /** `MAX_JSON_VALUES` for a transaction. The largest has 38,000. */

@@ -93,9 +93,10 @@ export class ShardMapCache {
     return this.#owner[slot]!;
   }
 
-  /** Returns the shards that own any of these slots by a hint. */
-  hintedOwners(slots: SlotRanges): ReadonlySet<GroupId> {
-    return new Set(Array.from(eachSlot(intersectSlots(this.#hinted, slots)), (slot) => this.#owner[slot]!));
+  /** Returns the shards that own any of the slots, by the map or by a hint. */
+  ownersOf(wanted: SlotRanges): ShardEntry[] {
+    const hinted = new Set(Array.from(eachSlot(intersectSlots(this.#hinted, wanted)), (slot) => this.#owner[slot]!));
+    return this.map?.shards.filter(({ id, slots }) => hinted.has(id) || intersectSlots(slots, wanted).length > 0) ?? [];
   }
 
   /** Routes the slots to `shard`. `epoch` is from before the cutover; the hint is ignored if the map is newer. */

@@ -13,10 +13,10 @@ import type { NodeHealth } from '../peers/node-health.js';
 import type { NodeLiveness } from '../peers/node-liveness.js';
 import type { Rpc } from '../rpc/rpc.js';
 import type { Throttle } from '../throttle/throttle.js';
+import type { HeldWrites } from './held-writes.js';
 import type { LockQueues } from './lock-queue.js';
 import type { ShardClient } from './shard-client.js';
 import type { ShardOutages } from './shard-outages.js';
-import type { WriteBarriers } from './write-barriers.js';
 
 export interface NodeComponents {
   readonly self: NodeId;
@@ -38,7 +38,7 @@ export interface NodeComponents {
   readonly shardClient: ShardClient;
   readonly outages: ShardOutages;
   readonly lockQueues: LockQueues;
-  readonly writeBarriers: WriteBarriers;
+  readonly heldWrites: HeldWrites;
   readonly throttle: Throttle;
   readonly isDown: (node: NodeId) => boolean;
   readonly controllerNodes: () => readonly NodeId[];

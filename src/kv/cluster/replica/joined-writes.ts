@@ -7,7 +7,7 @@
 import type { Clock, ProposalRejection, ProposalWaiter, Replica } from '../../../raft/index.js';
 import { MAX_BATCH_OPS } from '../../api/limits/cluster-limits.js';
 import { joinWrites, type KvResult, MAX_BATCH_STORED_BYTES } from '../../storage/store/index.js';
-import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
+import { trackAge } from '../rpc/deadline.js';
 
 export type WriteRejection = ProposalRejection | 'clock_unsynced' | 'late';
 
@@ -42,7 +42,7 @@ function countFitting(writes: readonly AdmittedWrite[], maxCount: number): numbe
 
 /** Proposes the writes in order, in one entry if they fit. Completes each write's waiter exactly once. */
 export function proposeJoined(proposer: StepProposer, replica: Replica, admitted: readonly AdmittedWrite[]): void {
-  const sinceWallMs = proposer.clock.wallMs();
+  const isFresh = trackAge(proposer.clock);
 
   function step(writes: readonly AdmittedWrite[], maxCount: number): void {
     const count = countFitting(writes, maxCount);
@@ -70,9 +70,8 @@ export function proposeJoined(proposer: StepProposer, replica: Replica, admitted
   }
 
   function proceed(rest: readonly AdmittedWrite[], maxCount: number): void {
-    const isFresh = proposer.clock.wallMs() - sinceWallMs <= MAX_REQUEST_AGE_MS;
     const writes = rest.filter(({ command, deadlineMs, waiter }) => {
-      const rejection = isFresh ? proposer.recheck(replica, command, deadlineMs) : 'not_leader';
+      const rejection = isFresh() ? proposer.recheck(replica, command, deadlineMs) : 'not_leader';
       if (rejection !== null) waiter.rejected(rejection);
       return rejection === null;
     });

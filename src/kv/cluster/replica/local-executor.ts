@@ -5,18 +5,24 @@
  */
 
 import type { ReadWaiter, Replica } from '../../../raft/index.js';
+import type { WriteCommand } from '../../api/index.js';
 import {
+  awaitedKeysOf,
   decodeCommand,
+  decodeKeyWrite,
   isTxn,
+  isWrite,
   type KvResult,
   LOCKED,
+  type LockKey,
   type LookupResult,
   lockKey,
+  logTailsOf,
   type TxnPart,
-  writeTarget,
 } from '../../storage/store/index.js';
 import type { DiskSpaceGuard } from '../map/disk-space-guard.js';
 import type { Components } from './components.js';
+import type { HeldWrite } from './held-writes.js';
 import { waitBudgetMs } from './lock-queue.js';
 import { awaitUnlock } from './locked-reads.js';
 import type { KeyWriteWaiter, Proposer, Rejection } from './proposer.js';
@@ -34,11 +40,11 @@ export interface KeyReadWaiter extends ReadWaiter {
 
 /** Implemented by `Coordinator` in src/kv/data/txn, which this layer may not import. */
 export interface TxnCoordinator {
-  /** Runs a transaction, and completes the waiter exactly once. `home` must be a ready leader that serves its first key. */
+  /** Runs a transaction, and completes the waiter exactly once. `home` must be a ready leader that serves its anchor. */
   execute(home: Replica, txn: TxnPart, waiter: KeyWriteWaiter): void;
 }
 
-export interface LocalExecutorOptions extends Components<'clock' | 'lockQueues' | 'writeBarriers'> {
+export interface LocalExecutorOptions extends Components<'clock' | 'lockQueues' | 'heldWrites'> {
   readonly diskGuard: Pick<DiskSpaceGuard, 'mayDelete'>;
   readonly load: RequestCounter;
   readonly proposer: Proposer;
@@ -67,6 +73,24 @@ function afterResult(waiter: KeyWriteWaiter, action: () => void): KeyWriteWaiter
   };
 }
 
+const keysOfWrite = (write: WriteCommand): LockKey[] => [lockKey(write.key), ...logTailsOf([write])];
+
+/** Returns null if the command cannot be decoded, which the replica then reports. */
+function heldWriteOf({ group: shard }: Replica, bytes: Buffer): HeldWrite | null {
+  const decoded = decodeCommand(bytes);
+  if (!('command' in decoded)) return null;
+  const { command } = decoded;
+  if (isWrite(command))
+    return { kind: 'write', shard, keys: keysOfWrite(command), idempotencyKey: command.idempotency?.key };
+  if (command.kind !== 'txn') return null;
+  return {
+    kind: 'transaction',
+    shard,
+    keys: awaitedKeysOf(command.part),
+    idempotencyKey: command.part.idempotency?.key,
+  };
+}
+
 export class LocalExecutor {
   /** Counts key reads by whether they were served from memory. */
   readonly cacheReads = { hit: 0, miss: 0 };
@@ -84,10 +108,12 @@ export class LocalExecutor {
    * @param buffer whether `command` may be modified and kept in the log ('owned') or must be copied first ('shared')
    */
   write(replica: Replica, slot: number, command: Buffer, buffer: 'owned' | 'shared', waiter: KeyWriteWaiter): void {
-    const { writeBarriers } = this.#options;
-    if (writeBarriers.isIdle || !replica.isLeader) return this.#write(replica, slot, command, buffer, waiter);
-    writeBarriers.pass(command, (isFresh, release) => {
-      const target = release === null ? waiter : afterResult(waiter, release);
+    const { heldWrites } = this.#options;
+    const held = heldWrites.isIdle || !replica.isLeader ? null : heldWriteOf(replica, command);
+    if (held === null) return this.#write(replica, slot, command, buffer, waiter);
+    const release = (): void => heldWrites.release(held.idempotencyKey!);
+    const target = heldWrites.isReserved(held) ? afterResult(waiter, release) : waiter;
+    heldWrites.pass(held, (isFresh) => {
       if (isFresh && !replica.stopped) this.#write(replica, slot, command, buffer, target);
       else target.rejected('not_leader');
     });
@@ -103,23 +129,15 @@ export class LocalExecutor {
     if (!this.#options.diskGuard.mayDelete()) return waiter.rejected('disk_full');
     if (isTxn(command)) return this.#transact(replica, command, waiter);
     const queue = this.#options.lockQueues.of(replica);
-    const delayMs = queue.brake.delayOf(slot);
-    if (delayMs > 0) {
-      return queue.brake.delay(delayMs, (isFresh) =>
-        isFresh && !replica.stopped
-          ? this.#write(replica, slot, command, buffer, waiter)
-          : waiter.rejected('not_leader'),
-      );
-    }
-    const target = queue.isIdle || !replica.isReadyLeader ? null : writeTarget(command);
-    const key = target === null ? null : lockKey(target.key);
-    if (key === null || !queue.isLocked(key.name))
+    const write = queue.isIdle || !replica.isReadyLeader ? null : decodeKeyWrite(command);
+    const keys = write && keysOfWrite(write);
+    if (!keys?.some(({ name }) => queue.isLocked(name)))
       return this.#proposer.propose(replica, command, buffer, waiter, slot);
     // A single write takes no lock and so delays nobody. It goes ahead of all transactions.
     const proceed = (): void => this.#proposer.propose(replica, command, buffer, waiter);
     const giveUp = (): void => waiter.applied(LOCKED);
     const maxWaitMs = waitBudgetMs(this.#options.clock, waiter.deadlineMs);
-    queue.enter({ keys: [key], startedMs: 0, takesLocks: false, maxWaitMs, proceed, giveUp }, true);
+    queue.enter({ keys, startedMs: 0, takesLocks: false, maxWaitMs, proceed, giveUp }, true);
   }
 
   #transact(replica: Replica, bytes: Buffer, waiter: KeyWriteWaiter): void {
@@ -142,8 +160,8 @@ export class LocalExecutor {
   recordWrite(slot: number, command: Buffer, result: KvResult): void {
     const { load } = this.#options;
     if (result.kind === 'not_serving' || result.kind === 'blocked' || isTxn(command) || !load.countWrite(slot)) return;
-    const target = writeTarget(command);
-    if (target !== null) load.sampleKey(target.key);
+    const write = decodeKeyWrite(command);
+    if (write !== null) load.sampleKey(write.key);
   }
 
   /**

@@ -1,6 +1,6 @@
 /**
- * Holds back a leader's proposals until the keys they need are unlocked, oldest request first. It only provides
- * fairness and saves log entries: the state machine checks locks again when it applies an entry.
+ * Holds back a leader's proposals until the keys and ranges they need are unlocked, oldest request first. It only
+ * provides fairness and saves log entries: the state machine checks locks again when it applies an entry.
  *
  * The queue looks ahead to the end of the log. A key counts as locked once a prepare is proposed and as free once its
  * release is proposed, so a release and the next request share an append.
@@ -8,11 +8,18 @@
 import type { Clock, Replica, Timer } from '../../../raft/index.js';
 import { containsSlot, type SlotRanges } from '../../../shardctrl/index.js';
 import { MAX_NARROW_TXN_KEYS } from '../../api/limits/cluster-limits.js';
-import type { LockKey, Prepared, TxnView } from '../../storage/store/index.js';
-import { MAX_REQUEST_AGE_MS } from '../rpc/deadline.js';
+import {
+  hasNameIn,
+  isInRanges,
+  type LockKey,
+  type LockRange,
+  type Prepared,
+  reachSlots,
+  type TxnView,
+} from '../../storage/store/index.js';
+import { trackAge } from '../rpc/deadline.js';
 import { withTimeout } from '../rpc/waiting.js';
 import { kvMachineOf } from './state-access.js';
-import { WriteBrake } from './write-brake.js';
 
 /** How long one attempt of a request waits for locks. Its router then retries. */
 export const LOCK_WAIT_MS = 500;
@@ -41,16 +48,18 @@ export function waitBudgetMs(clock: Clock, deadlineMs = Number.POSITIVE_INFINITY
 
 export interface LockRequest {
   readonly keys: readonly LockKey[];
+  /** Ranges conflict with the keys in them, but not with each other. */
+  readonly ranges?: readonly LockRange[] | undefined;
   /** Orders the queue, lowest first; 0 for a single write. Retries keep it, so a transaction cannot starve. */
   readonly startedMs: number;
-  /** The proposal locks its keys. */
+  /** The proposal locks its keys and ranges. */
   readonly takesLocks: boolean;
   /** Nobody else may lock the keys until the request is settled. Writes that take no lock still pass. */
   readonly pinsKeys?: boolean;
   readonly readsValues?: boolean;
   /** Shortens the wait. */
   readonly maxWaitMs?: number;
-  /** Whether to stay after `LOCK_WAIT_MS` if the request is first in line. By default, if it has several keys. */
+  /** Whether to stay after `LOCK_WAIT_MS` if the request is first in line. By default, if it has several keys or a range. */
   mayWaitLonger?(): boolean;
   /** Must propose synchronously, unless it pins keys. With any of the three flags, call `LockQueue.settled` later. */
   proceed(): void;
@@ -59,7 +68,7 @@ export interface LockRequest {
 
 interface Waiting {
   readonly request: LockRequest;
-  readonly sinceWallMs: number;
+  readonly isFresh: () => boolean;
   timer: Timer | null;
 }
 
@@ -68,17 +77,32 @@ interface Drain {
   readonly drained: () => void;
 }
 
+/** What the waiting requests keep from younger ones. */
+class Reserved {
+  readonly names = new Set<string>();
+  readonly ranges: LockRange[] = [];
+
+  add({ keys, ranges }: LockRequest): void {
+    for (const { name } of keys) this.names.add(name);
+    if (ranges !== undefined) this.ranges.push(...ranges);
+  }
+
+  has(name: string): boolean {
+    return this.names.has(name) || isInRanges(this.ranges, name);
+  }
+}
+
 const isWide = ({ keys }: LockRequest): boolean => keys.length > MAX_NARROW_TXN_KEYS;
 
 export class LockQueue {
-  /** Delays writes to migrating slots. Requests wait there before they enter this queue. */
-  readonly brake: WriteBrake;
   readonly #clock: Clock;
   readonly #txns: TxnView;
   readonly #onWait: (key: LockKey) => void;
   #waiting: Waiting[] = [];
   /** The slot of each key whose prepare is proposed but not applied. */
   readonly #claimed = new Map<string, number>();
+  /** The ranges of each such prepare. */
+  readonly #claimedRanges = new Set<readonly LockRange[]>();
   /** The number of requests that have pinned each key. */
   readonly #pinned = new Map<string, number>();
   readonly #releasing = new Set<Prepared>();
@@ -89,22 +113,30 @@ export class LockQueue {
     this.#clock = clock;
     this.#txns = txns;
     this.#onWait = onWait;
-    this.brake = new WriteBrake(clock);
   }
 
-  /** True if no key is locked or about to be. */
+  /** True if nothing is locked or about to be. */
   get isIdle(): boolean {
-    return this.#claimed.size + this.#txns.locks.size === 0;
+    return this.#claimed.size + this.#claimedRanges.size + this.#txns.locks.size + this.#txns.rangeLocks.size === 0;
   }
 
+  /** True if the key or a range around it is locked. */
   isLocked(name: string): boolean {
+    if (this.#isKeyLocked(name)) return true;
+    for (const ranges of this.#claimedRanges) if (isInRanges(ranges, name)) return true;
+    for (const [holder, ranges] of this.#txns.rangeLocks)
+      if (!this.#releasing.has(holder) && isInRanges(ranges, name)) return true;
+    return false;
+  }
+
+  #isKeyLocked(name: string): boolean {
     const holder = this.#txns.locks.get(name);
     return this.#claimed.has(name) || (holder !== undefined && !this.#releasing.has(holder));
   }
 
   /** Calls either `proceed` or `giveUp` once, possibly synchronously. */
   enter(request: LockRequest, mayWait: boolean): void {
-    const entry: Waiting = { request, sinceWallMs: this.#clock.wallMs(), timer: null };
+    const entry: Waiting = { request, isFresh: trackAge(this.#clock), timer: null };
     const after = this.#waiting.findLastIndex((other) => other.request.startedMs <= request.startedMs);
     this.#waiting.splice(after + 1, 0, entry);
     this.#advance();
@@ -121,13 +153,14 @@ export class LockQueue {
   /** If the waiters of the same class as `like` (wide or narrow) exceed the key limit, returns their youngest. */
   #excess(like: LockRequest): Waiting | undefined {
     const alike = this.#waiting.filter(({ request }) => isWide(request) === isWide(like));
-    const keys = alike.reduce((sum, { request }) => sum + request.keys.length, 0);
+    const keys = alike.reduce((sum, { request }) => sum + request.keys.length + (request.ranges?.length ?? 0), 0);
     // The oldest keeps its place even if it exceeds the limit alone.
     return keys > MAX_WAITING_KEYS && alike.length > 1 ? alike.at(-1) : undefined;
   }
 
   /** Reports that the request's proposal was applied or has failed. */
-  settled({ keys, takesLocks, pinsKeys, readsValues }: LockRequest): void {
+  settled({ keys, ranges, takesLocks, pinsKeys, readsValues }: LockRequest): void {
+    if (ranges !== undefined) this.#claimedRanges.delete(ranges);
     if (pinsKeys) this.#pin(keys, -1);
     if (readsValues) this.#reading--;
     if (this.#reading < 0 || (takesLocks && !keys.every(({ name }) => this.#claimed.delete(name)))) {
@@ -176,7 +209,11 @@ export class LockQueue {
   }
 
   #hasLocksIn(slots: SlotRanges): boolean {
-    return this.#txns.hasLocksIn(slots) || [...this.#claimed.values()].some((slot) => containsSlot(slots, slot));
+    return (
+      this.#txns.hasLocksIn(slots) ||
+      [...this.#claimed.values()].some((slot) => containsSlot(slots, slot)) ||
+      reachSlots([...this.#claimedRanges].flat(), slots)
+    );
   }
 
   /**
@@ -184,12 +221,18 @@ export class LockQueue {
    * to younger ones, and under contention its retry would start over and might never get them all.
    */
   #timeOut(entry: Waiting): void {
-    const names = new Set(entry.request.keys.map(({ name }) => name));
+    const own = new Reserved();
+    own.add(entry.request);
     const first = this.#waiting.find(
-      ({ request }) => request.startedMs > 0 && request.keys.some(({ name }) => names.has(name)),
+      (other) =>
+        other === entry || (other.request.startedMs > 0 && other.request.keys.some(({ name }) => own.has(name))),
     );
     const extraMs = Math.min(LONG_WAIT_MS, entry.request.maxWaitMs ?? LONG_WAIT_MS) - LOCK_WAIT_MS;
-    if (!(entry.request.mayWaitLonger?.() ?? names.size > 1) || first !== entry || extraMs <= 0)
+    if (
+      !(entry.request.mayWaitLonger?.() ?? (own.names.size > 1 || own.ranges.length > 0)) ||
+      first !== entry ||
+      extraMs <= 0
+    )
       return this.#evict(entry);
     entry.timer = this.#clock.after(extraMs, () => this.#evict(entry));
   }
@@ -211,11 +254,9 @@ export class LockQueue {
 
   #advance(): void {
     for (const { slots, drained } of this.#drains) if (!this.#hasLocksIn(slots)) drained();
-    for (const { request, timer, sinceWallMs } of this.#takeRunnable()) {
+    for (const { request, timer, isFresh } of this.#takeRunnable()) {
       timer?.cancel();
-      // Timers stop during a host suspend, so a request can outlive its timeout by any time. Its client may have
-      // retried elsewhere and the idempotency record may have expired, so proposing it now could apply it twice.
-      if (this.#clock.wallMs() - sinceWallMs <= MAX_REQUEST_AGE_MS) {
+      if (isFresh()) {
         request.proceed();
       } else {
         request.giveUp();
@@ -230,28 +271,39 @@ export class LockQueue {
    */
   #takeRunnable(): Waiting[] {
     const runnable: Waiting[] = [];
-    const reserved = new Set<string>();
+    const reserved = new Reserved();
     for (const entry of this.#waiting.splice(0)) {
-      const { keys, takesLocks, pinsKeys, readsValues } = entry.request;
+      const { keys, ranges, takesLocks, pinsKeys, readsValues } = entry.request;
       if (this.#mustWait(entry.request, reserved)) {
-        for (const { name } of keys) reserved.add(name);
+        reserved.add(entry.request);
         this.#waiting.push(entry);
         continue;
       }
       if (readsValues) this.#reading++;
       if (pinsKeys) this.#pin(keys, 1);
       if (takesLocks) for (const { name, slot } of keys) this.#claimed.set(name, slot);
+      if (takesLocks && ranges !== undefined) this.#claimedRanges.add(ranges);
       runnable.push(entry);
     }
     return runnable;
   }
 
-  #mustWait({ keys, takesLocks, readsValues }: LockRequest, reserved: ReadonlySet<string>): boolean {
+  #mustWait({ keys, ranges, takesLocks, readsValues }: LockRequest, reserved: Reserved): boolean {
     if (readsValues && this.#reading >= MAX_READING) return true;
+    if (ranges !== undefined && this.#areBlocked(ranges, takesLocks, reserved)) return true;
     return keys.some((key) => this.#isBlocked(key, takesLocks, reserved));
   }
 
-  #isBlocked({ name, slot }: LockKey, takesLocks: boolean, reserved: ReadonlySet<string>): boolean {
+  #areBlocked(ranges: readonly LockRange[], takesLocks: boolean, reserved: Reserved): boolean {
+    if (hasNameIn(ranges, reserved.names) || hasNameIn(ranges, this.#claimed.keys())) return true;
+    for (const name of this.#txns.locks.keys()) if (isInRanges(ranges, name) && this.#isKeyLocked(name)) return true;
+    return (
+      takesLocks &&
+      (hasNameIn(ranges, this.#pinned.keys()) || [...this.#drains].some(({ slots }) => reachSlots(ranges, slots)))
+    );
+  }
+
+  #isBlocked({ name, slot }: LockKey, takesLocks: boolean, reserved: Reserved): boolean {
     return (
       reserved.has(name) || this.isLocked(name) || (takesLocks && (this.#pinned.has(name) || this.isDraining(slot)))
     );
@@ -259,9 +311,8 @@ export class LockQueue {
 
   /** Returns a test for the keys that such a request would have to wait for. It is valid until the queue changes. */
   blocks({ startedMs, takesLocks }: Pick<LockRequest, 'startedMs' | 'takesLocks'>): (key: LockKey) => boolean {
-    const reserved = new Set<string>();
-    for (const { request } of this.#waiting)
-      if (request.startedMs <= startedMs) for (const { name } of request.keys) reserved.add(name);
+    const reserved = new Reserved();
+    for (const { request } of this.#waiting) if (request.startedMs <= startedMs) reserved.add(request);
     return (key) => this.#isBlocked(key, takesLocks, reserved);
   }
 

@@ -1,5 +1,5 @@
 /**
- * Finds the keys that are locked on healthy shards by transactions of a *lost* shard, one that has long had no leader.
+ * Finds what is locked on healthy shards by transactions of a *lost* shard, one that has long had no leader.
  * Only a transaction's *home* shard can commit or abort it, so if the home is lost, the locks stay until it has a
  * majority again. While a shard is lost, each node asks all reachable nodes for those keys, so that requests for the
  * keys can fail at once instead of waiting for their timeout.
@@ -8,7 +8,15 @@ import * as z from 'zod';
 import type { Clock, GroupId, NodeId, ReplicaHost } from '../../../raft/index.js';
 import { slotOfRange } from '../../api/data/key-range.js';
 import type { KeyRange } from '../../api/index.js';
-import { type LockKey, lockKey } from '../../storage/store/index.js';
+import {
+  isInRanges,
+  type LockKey,
+  lockKey,
+  type NameRange,
+  nameRange,
+  type Prepared,
+} from '../../storage/store/index.js';
+import type { ShardMapCache } from '../map/shard-map-cache.js';
 import { gather } from '../rpc/gather.js';
 import type { Rpc } from '../rpc/rpc.js';
 import { defineMethod, Method } from '../rpc/typed-rpc.js';
@@ -20,12 +28,12 @@ const MAX_LOCKED_KEYS = 4_096;
 
 /**
  * Returns the keys that transactions of the `homes` have locked on the shards that the receiver leads, each with its
- * transaction's home.
+ * transaction's home. A range, which needs feature level 5, is given by its start, and also has its end and its shard.
  */
 const lockedKeysMethod = defineMethod(
   Method.LockedKeys,
   z.object({ homes: z.array(z.int()) }),
-  z.array(z.tuple([z.string(), z.int()])),
+  z.array(z.union([z.tuple([z.string(), z.int()]), z.tuple([z.string(), z.int(), z.string(), z.int()])])),
 );
 
 export interface StuckLock extends LockKey {
@@ -33,7 +41,21 @@ export interface StuckLock extends LockKey {
   readonly home: GroupId;
 }
 
+interface StuckRange extends NameRange {
+  readonly home: GroupId;
+  /** The lock affects only the keys of this shard. */
+  readonly shard: GroupId;
+}
+
+type Reported = [name: string, home: GroupId] | [start: string, home: GroupId, end: string, shard: GroupId];
+
+const locksOf = (shard: GroupId, { id, keys, ranges = [] }: Prepared): Reported[] => [
+  ...ranges.map(nameRange).map(({ start, end }): Reported => [start, id.home, end, shard]),
+  ...keys.map(({ name }): Reported => [name, id.home]),
+];
+
 export interface StuckLocksOptions {
+  readonly maps: Pick<ShardMapCache, 'ownerOf'>;
   readonly clock: Clock;
   readonly rpc: Rpc;
   readonly host: ReplicaHost;
@@ -43,25 +65,47 @@ export class StuckLocks {
   readonly #options: StuckLocksOptions;
   #byName = new Map<string, StuckLock>();
   #bySlot = new Map<number, StuckLock[]>();
+  #ranges: StuckRange[] = [];
   #polledMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: StuckLocksOptions) {
     this.#options = options;
     options.rpc.serve(lockedKeysMethod, ({ homes }) =>
       shardReplicas(options.host)
-        .flatMap((replica) => (replica.isLeader ? kvMachineOf(replica).txns.allPrepared() : []))
-        .filter(({ id }) => homes.includes(id.home))
-        .flatMap(({ id, keys }) => keys.map(({ name }): [string, GroupId] => [name, id.home]))
+        .filter(({ isLeader }) => isLeader)
+        .flatMap((replica) =>
+          kvMachineOf(replica)
+            .txns.allPrepared()
+            .flatMap((part) => (homes.includes(part.id.home) ? locksOf(replica.group, part) : [])),
+        )
         .slice(0, MAX_LOCKED_KEYS),
     );
   }
 
   get isEmpty(): boolean {
-    return this.#byName.size === 0;
+    return this.#byName.size + this.#ranges.length === 0;
   }
 
   get all(): StuckLock[] {
     return [...this.#byName.values()];
+  }
+
+  get ranges(): readonly StuckRange[] {
+    return this.#ranges;
+  }
+
+  /** Returns the locks that keep these keys from being written: their own, and those of the ranges around them. */
+  onWrites(keys: readonly LockKey[]): StuckLock[] {
+    const { maps } = this.#options;
+    return keys.flatMap((key) => {
+      const range = this.#ranges.find((each) => isInRanges([each], key.name) && maps.ownerOf(key.slot) === each.shard);
+      return this.#byName.get(key.name) ?? (range === undefined ? [] : { ...key, home: range.home });
+    });
+  }
+
+  /** Returns the locks on the keys in these ranges. */
+  inRanges(ranges: readonly NameRange[]): StuckLock[] {
+    return ranges.length === 0 ? [] : this.all.filter(({ name }) => isInRanges(ranges, name));
   }
 
   /** Returns the locks on these keys, which are given by `lockName`. */
@@ -86,13 +130,17 @@ export class StuckLocks {
     if (clock.monotonicMs() - this.#polledMs < POLL_MS) return;
     this.#polledMs = clock.monotonicMs();
     const { replies } = await gather(rpc, nodes(), lockedKeysMethod, { homes }, POLL_MS);
-    const found = [...replies.values()].flat();
-    this.#replace(found.map(([name, home]) => ({ ...lockKey(Buffer.from(name, 'latin1')), home })));
+    this.#replace([...replies.values()].flat());
   }
 
-  #replace(locks: readonly StuckLock[]): void {
-    if (locks.length === 0 && this.isEmpty) return;
-    this.#byName = new Map(locks.map((lock) => [lock.name, lock]));
+  #replace(reported: readonly Reported[]): void {
+    if (reported.length === 0 && this.isEmpty) return;
+    this.#byName = new Map();
+    this.#ranges = [];
+    for (const [name, home, end, shard] of reported) {
+      if (end === undefined) this.#byName.set(name, { ...lockKey(Buffer.from(name, 'latin1')), home });
+      else this.#ranges.push({ start: name, end, home, shard: shard! });
+    }
     this.#bySlot = new Map();
     for (const lock of this.#byName.values()) {
       if (!this.#bySlot.has(lock.slot)) this.#bySlot.set(lock.slot, []);

@@ -8,6 +8,15 @@ import { delay } from './waiting.js';
  */
 export const MAX_REQUEST_AGE_MS = 60_000;
 
+/**
+ * Call when a write begins to wait. Returns a test of whether it may still be proposed. Timers and the monotonic clock
+ * stop during a host suspend, so a wait can outlast its timeout by any time, and only the wall clock shows that.
+ */
+export function trackAge(clock: Pick<Clock, 'wallMs'>): () => boolean {
+  const sinceMs = clock.wallMs();
+  return () => clock.wallMs() - sinceMs <= MAX_REQUEST_AGE_MS;
+}
+
 const CANCELLATION_POLL_MS = 250;
 
 export class Deadline {

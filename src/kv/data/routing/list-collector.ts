@@ -1,20 +1,13 @@
 /** Collects the shard pages of one list: decides which shards to read and how much of each, and keeps the responses. */
 import type { GroupId, NodeId } from '../../../raft/index.js';
-import {
-  ALL_SLOTS,
-  countSlots,
-  intersectSlots,
-  SLOT_COUNT,
-  type SlotRanges,
-  subtractSlots,
-} from '../../../shardctrl/index.js';
-import { slotOfRange } from '../../api/data/key-range.js';
+import { countSlots, intersectSlots, SLOT_COUNT, type SlotRanges, subtractSlots } from '../../../shardctrl/index.js';
+import { rangeUpTo } from '../../api/data/key-range.js';
 import type { ListRangeRequest, RequestContext } from '../../api/index.js';
 import { UNLIMITED } from '../../api/limits/allowance.js';
 import { hasReached } from '../../cluster/replica/session-position.js';
 import type { Deadline } from '../../cluster/rpc/deadline.js';
 import type { Retry } from '../../cluster/rpc/retry.js';
-import type { ListItem } from '../../storage/store/index.js';
+import { type ListItem, slotsOfRange } from '../../storage/store/index.js';
 import { readShard } from '../snapshot/replica-reads.js';
 import type { Sample } from '../snapshot/snapshot-read.js';
 import type { SnapshotOptions } from '../snapshot/snapshot-service.js';
@@ -22,7 +15,7 @@ import { bytesOf, ListCoverage, type MergedPage } from './list-coverage.js';
 import { type ListMemory, PAGE_BYTES, READ_BYTES } from './list-memory.js';
 import type { ListObstacles } from './list-obstacles.js';
 import { sessionIndexOf, stalenessBound } from './operation.js';
-import { listMethod, type PageRequest, type PageResponse, rangeUpTo } from './page-reader.js';
+import { listMethod, type PageRequest, type PageResponse } from './page-reader.js';
 
 /** The lower bound on a shard's share of a page. It saves further rounds when a hash tag puts all keys in one shard. */
 const MIN_SHARE = { items: 16, bytes: 64 * 1024 } as const;
@@ -79,8 +72,7 @@ export class ListCollector {
     this.#call = call;
     this.#memory = memory;
     this.#obstacles = obstacles;
-    const slot = slotOfRange(call.request);
-    this.#slots = slot === null ? ALL_SLOTS : [[slot, slot]];
+    this.#slots = slotsOfRange(call.request);
     for (const shard of call.request.skippedShards ?? [])
       this.#slots = subtractSlots(this.#slots, call.options.maps.shard(shard)?.slots ?? []);
   }
@@ -96,12 +88,7 @@ export class ListCollector {
 
   /** The shards that own missing slots. */
   get missingShards() {
-    const { maps } = this.#call.options;
-    const missing = this.missingSlots;
-    const hinted = maps.hintedOwners(missing);
-    return (
-      maps.map?.shards.filter(({ id, slots }) => hinted.has(id) || intersectSlots(slots, missing).length > 0) ?? []
-    );
+    return this.#call.options.maps.ownersOf(this.missingSlots);
   }
 
   /** The size of what the shards have read for this list but not returned. */

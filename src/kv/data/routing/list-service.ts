@@ -4,11 +4,12 @@
  * the merged range has not changed, and those that do not are read again. See docs/design/snapshot-reads.md.
  */
 
+import { rangeUpTo } from '../../api/data/key-range.js';
 import type { ListOutcome, ListRangeRequest, RequestContext } from '../../api/index.js';
 import { UNLIMITED } from '../../api/limits/allowance.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { Retry, type RetryPolicy } from '../../cluster/rpc/retry.js';
-import type { ListItem } from '../../storage/store/index.js';
+import { type ListItem, nameRange } from '../../storage/store/index.js';
 import type { Conflict } from '../snapshot/snapshot-methods.js';
 import { SnapshotRead } from '../snapshot/snapshot-read.js';
 import type { SnapshotService } from '../snapshot/snapshot-service.js';
@@ -17,7 +18,7 @@ import type { MergedPage } from './list-coverage.js';
 import { ListMemory, PAGE_BYTES } from './list-memory.js';
 import { ListObstacles } from './list-obstacles.js';
 import { leaderlessBound } from './operation.js';
-import { listMethod, PageReader, rangeUpTo, selectionOf } from './page-reader.js';
+import { listMethod, PageReader } from './page-reader.js';
 
 /** The timeout doubles after every second timeout, by which time more than one replica has been tried. */
 const RETRY: RetryPolicy = {
@@ -131,7 +132,7 @@ class Listing {
     this.#collector.stopAtFirstLock(coverage);
     const parts = [...coverage.parts];
     if (parts.length === 1 && parts[0]!.source.isSettled) return [];
-    const selection = selectionOf(rangeUpTo(this.#call.request, page.next));
+    const selection = nameRange(rangeUpTo(this.#call.request, page.next));
     const verdicts = await this.#snapshot.confirm(
       parts.map(({ source: { shard, node, index }, slots }) => ({ shard, node, index, slots, selection })),
     );
@@ -163,7 +164,7 @@ class Listing {
     let upTo = this.#barrierEnd;
     if (upTo === undefined || (upTo !== null && coverage.isBefore(upTo, next))) upTo = next;
     if (this.#snapshot.willSetBarrier) this.#barrierEnd = upTo;
-    return selectionOf(rangeUpTo(this.#call.request, upTo));
+    return nameRange(rangeUpTo(this.#call.request, upTo));
   }
 
   /** Backs off after a round that left slots missing. Resolves to false if there is no time left. */

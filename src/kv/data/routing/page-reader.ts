@@ -3,7 +3,7 @@
 import * as z from 'zod';
 import { readBarrier } from '../../../raft/index.js';
 import { NO_SLOTS } from '../../../shardctrl/index.js';
-import { RESERVED_START } from '../../api/data/reserved-keys.js';
+import { rangeUpTo } from '../../api/data/key-range.js';
 import type { KeyRange } from '../../api/index.js';
 import { TurnBudget } from '../../api/turn-budget.js';
 import { awaitRangeUnlock } from '../../cluster/replica/locked-reads.js';
@@ -12,7 +12,7 @@ import { readState } from '../../cluster/replica/state-access.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { Semaphore } from '../../cluster/rpc/semaphore.js';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
-import { type KvStateMachine, type ListPage, type ListRequest, lockName } from '../../storage/store/index.js';
+import { type KvStateMachine, type ListPage, type ListRequest, nameRange } from '../../storage/store/index.js';
 import { matcherOf } from '../snapshot/snapshot-methods.js';
 import { isFresh, type SnapshotService } from '../snapshot/snapshot-service.js';
 import { goneKeys } from './gone-keys.js';
@@ -125,17 +125,6 @@ const pageSchema: z.ZodType<PageResponse | null> = z
 
 export const listMethod = defineMethod(Method.List, requestSchema, pageSchema);
 
-type Directed = KeyRange & Pick<ListRequest, 'reverse'>;
-
-/** Returns the part of a list's range that a page covers if it ends at `next`. */
-export const rangeUpTo = ({ start, end, reverse }: Directed, next: Buffer | null): KeyRange =>
-  reverse ? { start: next ?? start, end } : { start, end: next ?? end };
-
-export const selectionOf = ({ start, end }: KeyRange) => ({
-  start: lockName(start),
-  end: lockName(end ?? RESERVED_START),
-});
-
 const estimatedMs = ({ items, skippedBytes = 0 }: ListPage): number =>
   items.reduce((sum, { value }) => sum + ITEM_BYTES + value.length, PAGE_BYTES + skippedBytes) / BYTES_PER_MS;
 
@@ -202,7 +191,7 @@ export class PageReader {
       const next = read.next ?? locked;
       // A transaction that had a lock when the page was read may have committed before a write that the page shows.
       const wasUnlocked = (): boolean => {
-        const matches = matcherOf(selectionOf(rangeUpTo(request, next)));
+        const matches = matcherOf(nameRange(rangeUpTo(request, next)));
         return !lockedAtMark.some(matches) && machine.recent.find('locked', index, matches, NO_SLOTS) === null;
       };
       const isSettled = atomic === 'current' && wasUnlocked();

@@ -11,7 +11,17 @@ import type { StuckLock } from '../../cluster/replica/stuck-locks.js';
 import { MAX_REQUEST_AGE_MS } from '../../cluster/rpc/deadline.js';
 import type { CallResult, Rpc } from '../../cluster/rpc/rpc.js';
 import { Method } from '../../cluster/rpc/typed-rpc.js';
-import { encodeCommand, keysOf, levelOf, lockKey } from '../../storage/store/index.js';
+import {
+  appendsOf,
+  encodeCommand,
+  keysOf,
+  type LockRange,
+  levelOf,
+  lockKey,
+  lockName,
+  lockRange,
+  logTailsOf,
+} from '../../storage/store/index.js';
 import { AdaptiveTimeout } from './adaptive-timeout.js';
 import { Attempt } from './attempt.js';
 import { AttemptHandler, type AttemptHandlerOptions } from './attempt-handler.js';
@@ -41,6 +51,9 @@ interface RouterOptions extends PendingOperationsOptions, AttemptHandlerOptions 
 
 const keysOfRequest = (request: RoutedRequest) =>
   request.kind === 'txn' ? keysOf(request.part) : [lockKey(request.key)];
+
+const rangesOf = (request: RoutedRequest): LockRange[] =>
+  (request.kind === 'txn' && request.part.ranges?.map(lockRange)) || [];
 
 export class Router {
   readonly #options: RouterOptions;
@@ -120,7 +133,10 @@ export class Router {
     if (operation.maybeApplied > 0 || (operation.addsData && isFull(shard))) return false;
     if (context.noForward && leaders.localReplica(shard) === undefined) return false;
     const check = outages.check(
-      keysOfRequest(request).map((key) => maps.ownerOf(key.slot)),
+      [
+        ...keysOfRequest(request).map((key) => maps.ownerOf(key.slot)),
+        ...rangesOf(request).flatMap(({ slots }) => maps.ownersOf(slots).map(({ id }) => id)),
+      ],
       this.#stuckLocksOf(operation),
       Math.max(context.timeoutMs, request.kind === 'get' ? leaderlessBound(request) : 0),
     );
@@ -134,8 +150,10 @@ export class Router {
   }
 
   #stuckLocksOf({ request }: Operation): StuckLock[] {
-    const ignoresLocks = request.kind === 'get' && request.consistency === 'stale';
-    return ignoresLocks ? [] : this.#options.outages.locks.on(keysOfRequest(request).map(({ name }) => name));
+    const { locks } = this.#options.outages;
+    if (request.kind === 'get') return request.consistency === 'stale' ? [] : locks.on([lockName(request.key)]);
+    const tails = logTailsOf(request.kind === 'txn' ? appendsOf(request.part) : [request]);
+    return [...locks.onWrites([...keysOfRequest(request), ...tails]), ...locks.inRanges(rangesOf(request))];
   }
 
   /** True if a host suspend or process pause may have delayed the request by more than `MAX_REQUEST_AGE_MS`. */

@@ -1,7 +1,7 @@
 /** Reserves keys on their leaders for a writer that keeps losing to others. See docs/design/redis.md. */
 import { slotOfKey } from '../../../shardctrl/index.js';
 import type { KeyReservation, RequestContext, ReserveRequest } from '../../api/index.js';
-import { MAX_RESERVATION_MS } from '../../cluster/replica/write-barriers.js';
+import { MAX_RESERVATION_MS } from '../../cluster/replica/held-writes.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { lockName } from '../../storage/store/index.js';
 import { snapshotMethods } from './snapshot-methods.js';

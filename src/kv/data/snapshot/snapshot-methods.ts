@@ -1,17 +1,19 @@
 /** The RPC methods that confirm snapshot reads and set write barriers. Property names are part of the peer protocol. */
 import * as z from 'zod';
+import { BARRIER_SCOPES, type KeyMatcher } from '../../cluster/replica/held-writes.js';
 import { slots } from '../../cluster/replica/shard-methods.js';
-import { BARRIER_SCOPES, type KeyMatcher } from '../../cluster/replica/write-barriers.js';
 import { defineMethod, Method } from '../../cluster/rpc/typed-rpc.js';
+import { isInRanges } from '../../storage/store/index.js';
 
-/** A range or a set of keys, in the form of `LockKey.name`. Such strings sort like the keys. */
-const selection = z.union([z.object({ start: z.string(), end: z.string() }), z.object({ names: z.array(z.string()) })]);
+const range = z.object({ start: z.string(), end: z.string() });
+/** A range or a set of keys, in the form of `LockKey.name`. A set can have further ranges from feature level 5 on. */
+const selection = z.union([range, z.object({ names: z.array(z.string()), ranges: z.array(range).optional() })]);
 export type Selection = z.infer<typeof selection>;
 
 export function matcherOf(keys: Selection): KeyMatcher {
   if (!('names' in keys)) return (name) => name >= keys.start && name < keys.end;
-  const names = new Set(keys.names);
-  return (name) => names.has(name);
+  const [names, ranges = []] = [new Set(keys.names), keys.ranges];
+  return (name) => names.has(name) || isInRanges(ranges, name);
 }
 
 /** Why a read must be repeated. `forgotten`: the replica no longer has the changes since the read. */

@@ -5,7 +5,7 @@
  */
 import type { GroupId, NodeId } from '../../../raft/index.js';
 import type { SlotRanges } from '../../../shardctrl/index.js';
-import type { BarrierScope } from '../../cluster/replica/write-barriers.js';
+import type { BarrierScope } from '../../cluster/replica/held-writes.js';
 import type { Deadline } from '../../cluster/rpc/deadline.js';
 import type { Retry } from '../../cluster/rpc/retry.js';
 import { type Conflict, type Selection, snapshotMethods, type Verdict } from './snapshot-methods.js';

@@ -10,14 +10,14 @@ import {
 import type { ClusterClock } from '../../cluster/map/cluster-clock.js';
 import type { LeaderCache } from '../../cluster/map/leader-cache.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import type { HeldWrites, KeyMatcher } from '../../cluster/replica/held-writes.js';
 import type { ShardOutages } from '../../cluster/replica/shard-outages.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';
-import type { KeyMatcher, WriteBarriers } from '../../cluster/replica/write-barriers.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import type { Rpc } from '../../cluster/rpc/rpc.js';
 import type { RequestOf } from '../../cluster/rpc/typed-rpc.js';
 import { delay, withTimeout } from '../../cluster/rpc/waiting.js';
-import type { KvStateMachine, Prepared } from '../../storage/store/index.js';
+import { type KvStateMachine, lockKey, type Prepared } from '../../storage/store/index.js';
 import { type Conflict, matcherOf, snapshotMethods, type Verdict } from './snapshot-methods.js';
 
 /** A replica stops recording its changes when its last read has ended at least this long ago. */
@@ -37,7 +37,7 @@ export interface SnapshotOptions {
   readonly maps: ShardMapCache;
   readonly leaders: LeaderCache;
   readonly outages: ShardOutages;
-  readonly writeBarriers: WriteBarriers;
+  readonly heldWrites: HeldWrites;
 }
 
 type Request<Name extends keyof typeof snapshotMethods> = RequestOf<(typeof snapshotMethods)[Name]>;
@@ -66,14 +66,14 @@ export class SnapshotService {
 
   /** @param transactionsEnded waits for the transactions on matching keys that this node is coordinating now */
   constructor(options: SnapshotOptions, transactionsEnded: (matches: KeyMatcher) => Promise<unknown>) {
-    const { rpc, writeBarriers } = options;
+    const { rpc, heldWrites } = options;
     this.options = options;
     this.#transactionsEnded = transactionsEnded;
     rpc.serve(snapshotMethods.confirm, (request) => this.#confirm(request));
     rpc.serve(snapshotMethods.setBarrier, (request) => this.#setBarrier(request));
     rpc.serve(snapshotMethods.reserve, (request) => this.#reserve(request));
     rpc.serve(snapshotMethods.release, ({ reader }) => {
-      writeBarriers.release(reader);
+      heldWrites.release(reader);
       return null;
     });
   }
@@ -101,7 +101,7 @@ export class SnapshotService {
 
   close(): void {
     this.#sweeper?.cancel();
-    this.options.writeBarriers.close();
+    this.options.heldWrites.close();
   }
 
   #sweep(): void {
@@ -127,18 +127,22 @@ export class SnapshotService {
 
   async #setBarrier(request: Request<'setBarrier'>): Promise<null> {
     const { reader, scope, selection, shards, drainMs, durationMs, roundMs } = request;
-    const { clock, writeBarriers } = this.options;
+    const { clock, heldWrites } = this.options;
     const matches = matcherOf(selection);
-    writeBarriers.set(reader, scope, matches, durationMs, roundMs);
+    heldWrites.setBarrier(reader, scope, matches, durationMs, roundMs);
     if (scope === 'transactions') await withTimeout(clock, this.#transactionsEnded(matches), drainMs, null);
     else await this.#drainLogs(shards, drainMs);
     return null;
   }
 
   async #reserve({ reader, names, shards, durationMs }: Request<'reserve'>): Promise<boolean> {
-    const { clock, writeBarriers } = this.options;
+    const { clock, heldWrites } = this.options;
     const matches = matcherOf({ names });
-    const hasWaited = await writeBarriers.reserve(reader, names, matches, durationMs);
+    const hasWaited = await heldWrites.reserve(
+      reader,
+      names.map((name) => lockKey(Buffer.from(name, 'latin1'))),
+      durationMs,
+    );
     const drained = Promise.all([this.#transactionsEnded(matches), this.#drainLogs(shards, durationMs / 2)]);
     await withTimeout(clock, drained, durationMs / 2, null);
     return hasWaited;

@@ -40,11 +40,12 @@ function weightOf({ compare, success, failure }: TxnPart): number {
 
 /**
  * False for a transaction that must commit alone because it would delay the other members: it is heavy, or its sender
- * has set `limitsStoredBytes`, which marks a transaction with many keys. A shared commit can also append only on its
- * home, so both branches must use the logs of one slot.
+ * has set `limitsStoredBytes`, which marks a transaction with many keys. A shared commit also locks no ranges, and
+ * appends only on its home, so both branches must use the logs of one slot.
  */
 export const mayShare = (txn: TxnPart): boolean =>
   !txn.limitsStoredBytes &&
+  txn.ranges === undefined &&
   weightOf(txn) <= MAX_MEMBER_WEIGHT &&
   new Set(appendsOf(txn).map(({ key }) => slotOfKey(key))).size <= 1;
 

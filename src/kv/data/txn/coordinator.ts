@@ -1,10 +1,10 @@
 /**
- * Runs a transaction on the leader of its *home*, the shard that serves its smallest key (the *anchor*). There are
+ * Runs a transaction on the leader of its *home*, the shard that serves its *anchor* (see `keysOf`). There are
  * three ways to commit:
  *
- * - If the home serves all keys, the transaction is one log entry.
+ * - If the home serves all keys and ranges, and the ranges are short, the transaction is one log entry.
  * - Otherwise it normally joins other transactions in a two-phase commit (`SharedCommit`).
- * - A transaction that is too large for that gets a two-phase commit of its own (`SoloCommit`).
+ * - A transaction that is too large for that, or has ranges, gets a two-phase commit of its own (`SoloCommit`).
  *
  * A result of `blocked` means that nothing was applied. The router that sent the transaction then retries it until the
  * request's deadline. See docs/design/transactions.md.
@@ -12,11 +12,19 @@
 import type { GroupId, Replica, ReplicaHost } from '../../../raft/index.js';
 import { LEVEL_3 } from '../../../shardctrl/index.js';
 import { inSpan, type Span } from '../../api/telemetry/tracing.js';
+import type { KeyMatcher } from '../../cluster/replica/held-writes.js';
 import type { TxnCoordinator } from '../../cluster/replica/local-executor.js';
 import type { KeyWriteWaiter } from '../../cluster/replica/proposer.js';
 import { kvMachineOf, readState } from '../../cluster/replica/state-access.js';
-import type { KeyMatcher } from '../../cluster/replica/write-barriers.js';
-import { isRefutable, LOCKED, type ShardPart, type TxnId, type TxnPart, txnName } from '../../storage/store/index.js';
+import {
+  hasSmallRanges,
+  isRefutable,
+  LOCKED,
+  type ShardPart,
+  type TxnId,
+  type TxnPart,
+  txnName,
+} from '../../storage/store/index.js';
 import { type CommitPlan, planCommit } from './commit-plan.js';
 import { CommitQueues, mayShare } from './commit-queues.js';
 import { BusyKeys, SlowShards } from './obstacles.js';
@@ -136,8 +144,8 @@ export class Coordinator implements TxnCoordinator {
   /** Chooses between one log entry on the home and a two-phase commit. */
   async #run(transaction: Transaction): Promise<Proposed> {
     const { maps, participant } = this.#options;
-    const { home, txn, keys } = transaction;
-    const isLocal = keys.every(({ slot }) => transaction.ownerOf(slot, maps) === home.group);
+    const { home, txn } = transaction;
+    const isLocal = transaction.isLocal(maps) && hasSmallRanges(txn);
     const runAtHome = async (isRefuted: boolean): Promise<Proposed> => {
       const result = await participant.acquire(
         home,
@@ -154,8 +162,8 @@ export class Coordinator implements TxnCoordinator {
     // after all, the result is `blocked`, and the transaction takes the usual path.
     const mayWait = !isLocal || kvMachineOf(home).txns.locks.size > 0;
     let result = mayWait && maps.level >= LEVEL_3 && seemsRefuted(home, txn) ? await runAtHome(true) : LOCKED;
-    if (result.kind !== 'blocked') return result;
-    result = await (isLocal ? runAtHome(false) : this.#runAcrossShards(transaction));
+    if (result.kind === 'blocked') result = await (isLocal ? runAtHome(false) : this.#runAcrossShards(transaction));
+    if (result.kind === 'too_large') result = await this.#runAcrossShards(transaction);
     // `slot` is set if a shard did not serve that slot. The map cache may have named the shard because of a *hint*, an
     // early report that the slot has migrated. Drop the hint, or the retry would go to the same shard again.
     if (result.kind === 'blocked' && result.slot !== undefined) maps.dropHint(result.slot, result.shard ?? home.group);

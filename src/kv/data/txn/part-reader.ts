@@ -10,18 +10,24 @@ import { awaitUnlock } from '../../cluster/replica/locked-reads.js';
 import { countReads, type RequestCounter } from '../../cluster/replica/request-counter.js';
 import { positionOf } from '../../cluster/replica/session-position.js';
 import { readState } from '../../cluster/replica/state-access.js';
+import { Deadline } from '../../cluster/rpc/deadline.js';
+import { Semaphore } from '../../cluster/rpc/semaphore.js';
 import { defineMethod, Method, type RequestOf } from '../../cluster/rpc/typed-rpc.js';
 import {
   decodePart,
+  isInRanges,
   type KvStateMachine,
   keysOf,
   type LockKey,
   lockKey,
+  nameRange,
+  type Prepared,
   type ReadPart,
   type TxnPart,
 } from '../../storage/store/index.js';
 import { bytes } from '../routing/page-reader.js';
 import { isFresh, type SnapshotService } from '../snapshot/snapshot-service.js';
+import { MAX_RANGE_READS } from './participant.js';
 
 const responseSchema = z.discriminatedUnion('kind', [
   z.object({
@@ -73,23 +79,35 @@ interface PartReaderOptions {
   readonly load: RequestCounter;
 }
 
+/** Runs the read of a part with ranges once it has its turn. Resolves to null if that takes too long. */
+type InTurn = (read: (deadline: Deadline) => Promise<PartResponse | null>) => Promise<PartResponse | null>;
+
 export function servePartReads(options: PartReaderOptions): void {
-  options.snapshots.options.rpc.serve(readPartMethod, (request) => readLocalPart(options, request));
+  const { rpc, clock } = options.snapshots.options;
+  const rangeReads = new Semaphore(MAX_RANGE_READS);
+  rpc.serve(readPartMethod, (request) => {
+    const part = decodePart(request.part);
+    const deadline = new Deadline(clock, request.timeoutMs);
+    return readLocalPart(options, part, request, (read) => rangeReads.run('', deadline, () => read(deadline)));
+  });
 }
 
 /** Waits until the replica is current, the keys are unlocked and their records are in memory, and then reads them. */
-async function readLocalPart(options: PartReaderOptions, request: PartRequest): Promise<PartResponse | null> {
+async function readLocalPart(
+  options: PartReaderOptions,
+  part: TxnPart,
+  request: PartRequest,
+  inTurn: InTurn,
+): Promise<PartResponse | null> {
   const { snapshots } = options;
   const { clock, host, leaders } = snapshots.options;
   const replica = leaders.localReplica(request.shard);
   if (replica === undefined) return null;
   if (!(request.mayLag && isFresh(replica)) && !(await readBarrier(replica, clock, request.timeoutMs))) return null;
-  const part = decodePart(request.part);
   const keys = request.knownRevisions ? part.success.map(({ key }) => lockKey(key)) : keysOf(part);
   return readState(host, replica, async (machine) => {
-    const { txns } = machine;
     // The holder of a lock may have committed already, so the stored value of a locked key may be outdated.
-    const holders = new Set(keys.flatMap(({ name }) => txns.locks.get(name) ?? []));
+    const holders = holdersOf(machine, part, keys);
     if (holders.size > 0) {
       const unlocked = await Promise.all([...holders].map((holder) => awaitUnlock(clock, replica, holder)));
       if (replica.halted) return null;
@@ -97,8 +115,30 @@ async function readLocalPart(options: PartReaderOptions, request: PartRequest): 
       if (remaining.length > 0)
         return { kind: remaining.some((holder) => snapshots.isStuck(holder)) ? 'stuck' : 'locked' };
     }
-    return machine.withRecords(part, () => evaluate(options, replica, machine, part, keys, request));
+    const readKeys = () => evaluate(options, replica, machine, part, keys, request);
+    const { ranges } = part;
+    if (ranges === undefined) return machine.withRecords(part, readKeys);
+    return inTurn((deadline) =>
+      machine.withRecords(part, async () => {
+        const read = readKeys();
+        if (read?.kind !== 'read') return read;
+        // Nothing has been awaited, so the ranges are read from the same state as the keys.
+        const vote = await machine.readRanges(ranges, () => !deadline.isExpired());
+        if (vote === null || !('tallies' in vote)) return vote && { kind: 'too_large', detail: vote.detail };
+        const expiresMs = Math.min(read.expiresMs || vote.expiresMs, vote.expiresMs || read.expiresMs);
+        return { ...read, vote: { ...read.vote, ranges: vote }, expiresMs };
+      }),
+    );
   });
+}
+
+/** Returns the transactions that have locked a key of the part, or a key in its ranges. */
+function holdersOf({ txns }: KvStateMachine, { ranges }: TxnPart, keys: readonly LockKey[]): Set<Prepared> {
+  const holders = new Set(keys.flatMap(({ name }) => txns.locks.get(name) ?? []));
+  if (ranges === undefined) return holders;
+  const names = ranges.map(nameRange);
+  for (const [name, holder] of txns.locks) if (isInRanges(names, name)) holders.add(holder);
+  return holders;
 }
 
 /** Reads all keys from one state. The replica may have changed during the waits, so it is checked again. */
@@ -108,7 +148,7 @@ function evaluate(
   machine: KvStateMachine,
   part: TxnPart,
   keys: readonly LockKey[],
-  { isAlone, knownRevisions }: PartRequest,
+  { isAlone, knownRevisions, timeoutMs }: PartRequest,
 ): PartResponse | null {
   if (replica.stopped || replica.failure !== null || replica.machine !== machine) return null;
   const slot = keys.find((key) => !machine.serves(key.slot))?.slot;
@@ -117,10 +157,10 @@ function evaluate(
   // A key may have been locked since the read barrier. A read of a single key can ignore that lock: like a GET, the
   // read is ordered before the lock's transaction. With several keys that is unsafe, because another key may already
   // show a write that followed that transaction.
-  const isGet = isAlone && keys.length === 1;
-  if (!isGet && keys.some(({ name }) => machine.txns.locks.has(name))) return { kind: 'locked' };
+  const isGet = isAlone && keys.length === 1 && part.ranges === undefined;
+  if (!isGet && holdersOf(machine, part, keys).size > 0) return { kind: 'locked' };
   countReads(load, keys);
-  const index = isAlone ? 0 : snapshots.mark(replica, 0);
+  const index = isAlone ? 0 : snapshots.mark(replica, part.ranges ? timeoutMs : 0);
   const position = positionOf(replica, snapshots.options.maps);
   const read = machine.readPart(part, keys, knownRevisions);
   return read.kind === 'read' ? { ...read, index, position } : { kind: 'too_large', detail: read.detail };

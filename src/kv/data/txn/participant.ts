@@ -7,12 +7,16 @@
  * for each of the commit's transactions, its *members*. A member is identified by its position in that list, and its
  * part is null if the member has nothing to do on the shard. The *home* is the shard whose log decides the commit.
  */
-import type { Clock, Replica } from '../../../raft/index.js';
-import { type LockQueue, type LockQueues, type LockRequest, waitBudgetMs } from '../../cluster/replica/lock-queue.js';
+import type { Clock, Replica, ReplicaHost } from '../../../raft/index.js';
+import type { HeldWrites } from '../../cluster/replica/held-writes.js';
+import { LOCK_WAIT_MS, type LockQueues, type LockRequest, waitBudgetMs } from '../../cluster/replica/lock-queue.js';
 import type { KeyWriteWaiter, Proposer, Rejection } from '../../cluster/replica/proposer.js';
 import { countWrites, type RequestCounter } from '../../cluster/replica/request-counter.js';
-import { kvMachineOf, readStateSync } from '../../cluster/replica/state-access.js';
+import { kvMachineOf, readState, readStateSync } from '../../cluster/replica/state-access.js';
+import { Deadline } from '../../cluster/rpc/deadline.js';
+import { Semaphore } from '../../cluster/rpc/semaphore.js';
 import {
+  awaitedKeysOf,
   type Blocked,
   DEFERRED,
   distinctKeys,
@@ -23,10 +27,13 @@ import {
   keysOfMembers,
   LOCKED,
   type LockKey,
+  lockRange,
   type MemberParts,
   NO_SHIFT,
+  type TxnId,
   type TxnPart,
   traitsOf,
+  type Vote,
 } from '../../storage/store/index.js';
 
 /** Every replica holds its shard's unfinished transactions in memory. Above this size, the shard takes no new locks. */
@@ -37,6 +44,8 @@ export const MAX_UNFINISHED_BYTES = 32 * 1024 * 1024;
  * failure or has very many keys, so the key is unlikely to be free soon.
  */
 const STUCK_LOCK_MS = 1_000;
+/** Limit on the parts whose ranges this node reads at once. Each read holds a snapshot and up to a megabyte of rows. */
+export const MAX_RANGE_READS = 8;
 /** The rejections that another attempt at the same shard would only repeat. */
 const LASTING_REJECTIONS = ['overloaded', 'disk_full', 'clock_unsynced'] as const;
 
@@ -64,6 +73,8 @@ type Obstacles = readonly (Blocked | null)[];
 
 interface ParticipantOptions {
   readonly clock: Clock;
+  readonly host: ReplicaHost;
+  readonly heldWrites: HeldWrites;
   readonly proposer: Proposer;
   readonly load: RequestCounter;
   readonly queues: LockQueues;
@@ -106,17 +117,6 @@ export function seemsRefuted(replica: Replica, part: TxnPart): boolean {
   return isRefuted;
 }
 
-/**
- * Writes to a migrating slot are delayed while its copy cannot keep up with them. Calls `enter` after that delay, or at
- * once if no key is affected. `isFresh` is false if the request must be dropped, because a host suspend made it too
- * old.
- */
-function afterMigrationDelay({ brake }: LockQueue, keys: readonly LockKey[], enter: (isFresh: boolean) => void): void {
-  const delayMs = Math.max(0, ...keys.map(({ slot }) => brake.delayOf(slot)));
-  if (delayMs === 0) enter(true);
-  else brake.delay(delayMs, enter);
-}
-
 export class Participant {
   readonly #options: ParticipantOptions;
   /**
@@ -125,6 +125,7 @@ export class Participant {
    * empty command with a member's traits can stand for that member, which saves encoding it.
    */
   readonly #emptyCommands: Buffer[] = [];
+  readonly #rangeReads = new Semaphore(MAX_RANGE_READS);
 
   constructor(options: ParticipantOptions) {
     this.#options = options;
@@ -162,7 +163,8 @@ export class Participant {
     return new Promise((resolve) => {
       const { startedMs, success, failure } = command.part;
       const request: LockRequest = {
-        keys: isRefuted ? [] : keys,
+        keys: isRefuted ? [] : awaitedKeysOf(command.part, keys),
+        ranges: isRefuted ? undefined : command.part.ranges?.map(lockRange),
         maxWaitMs: waitBudgetMs(this.#options.clock, origin.deadlineMs),
         startedMs,
         takesLocks,
@@ -170,10 +172,37 @@ export class Participant {
         proceed: () => resolve(propose(request)),
         giveUp: () => resolve(LOCKED),
       };
-      afterMigrationDelay(queue, request.keys, (isFresh) =>
+      this.#options.heldWrites.pass({ kind: 'part', shard: replica.group, keys: request.keys }, (isFresh) =>
         isFresh ? queue.enter(request, mayWait) : request.giveUp(),
       );
     });
+  }
+
+  /** Prepares a part of a solo commit, and returns its whole vote. */
+  async prepare(
+    replica: Replica,
+    command: Command<'txn_prepare'>,
+    mayWait: boolean,
+    origin: Origin,
+  ): Promise<Proposed> {
+    const result = await this.acquire(replica, command, mayWait, origin);
+    return result.kind === 'voted' ? this.tallyRanges(replica, command.id, command.part, result) : result;
+  }
+
+  /**
+   * Adds the tallies of the part's ranges to its vote. They are read here and not while the entry is applied, so that a
+   * long range delays only the writes into it. Returns `LOCKED` if the range locks have been released meanwhile.
+   */
+  async tallyRanges(replica: Replica, id: TxnId, { ranges }: TxnPart, vote: Vote): Promise<Proposed> {
+    if (ranges === undefined) return vote;
+    const { clock, host } = this.#options;
+    const read = await this.#rangeReads.run('', new Deadline(clock, LOCK_WAIT_MS), () =>
+      readState(host, replica, async (machine) => {
+        const isHeld = (): boolean => !replica.halted && machine.txns.prepared(id)?.index === vote.index;
+        return isHeld() ? machine.readRanges(ranges, isHeld) : null;
+      }),
+    );
+    return read === null ? LOCKED : 'tallies' in read ? { ...vote, ranges: read } : read;
   }
 
   /**
@@ -238,16 +267,16 @@ export class Participant {
     mayWait: boolean,
     proceed: (obstacles: Obstacles, settle: () => void) => void,
   ): void {
-    const { load, queues, nowMs } = this.#options;
+    const { load, queues, heldWrites, nowMs } = this.#options;
     const queue = queues.of(replica);
-    const { locks } = kvMachineOf(replica).txns;
+    const { txns } = kvMachineOf(replica);
     const present = parts.filter((part) => part !== null);
     const startedMs = Math.min(...present.map((part) => part.startedMs));
-    const keys = keysOfMembers(parts);
+    const keys = keysOfMembers(parts).map((own, i) => (parts[i] ? awaitedKeysOf(parts[i], own) : own));
     const takesLocks = purpose === 'lock';
     // A draining slot is about to migrate, and grants no locks until then.
     const isStuck = ({ name, slot }: LockKey): boolean =>
-      queue.isDraining(slot) || (locks.has(name) && nowMs() - locks.get(name)!.clockMs > STUCK_LOCK_MS);
+      queue.isDraining(slot) || nowMs() - (txns.blockerOf(name)?.clockMs ?? Number.POSITIVE_INFINITY) > STUCK_LOCK_MS;
     const findObstacles = (): Obstacles => {
       const blocks = queue.blocks({ startedMs, takesLocks });
       return keys.map((own) => {
@@ -274,7 +303,7 @@ export class Participant {
         mayWaitLonger: () =>
           keys.every((own) => own.length === 0 || own.some(queue.blocks({ startedMs: -1, takesLocks }))),
         proceed: () => {
-          for (const [i, own] of keys.entries()) if (obstacles[i] === null) countWrites(load, own);
+          for (const [i, own] of keysOfMembers(parts).entries()) if (obstacles[i] === null) countWrites(load, own);
           proceed(obstacles, () => queue.settled(request));
         },
         // After a wait, enter once more without the blocked members and without waiting.
@@ -282,7 +311,7 @@ export class Participant {
       };
       queue.enter(request, waits);
     };
-    afterMigrationDelay(queue, keys.flat(), (isFresh) => {
+    heldWrites.pass({ kind: 'part', shard: replica.group, keys: keys.flat() }, (isFresh) => {
       if (!isFresh) return declineAll();
       const obstacles = findObstacles();
       if (!mayWait) return enter(obstacles, false);

@@ -10,16 +10,37 @@
  */
 
 import type { GroupId } from '../../../raft/index.js';
-import { shardName, slotOfKey, slotsOf } from '../../../shardctrl/index.js';
-import type { ApiError, KvOutcome, ReadKeysRequest, RequestContext, TxnOutcome, TxnRequest } from '../../api/index.js';
+import {
+  ALL_SLOTS,
+  NO_SLOTS,
+  type SlotRanges,
+  shardName,
+  slotOfKey,
+  slotsOf,
+  unionSlots,
+} from '../../../shardctrl/index.js';
+import { slotOfRange } from '../../api/data/key-range.js';
+import type {
+  ApiError,
+  KeyRange,
+  KvOutcome,
+  ReadKeysRequest,
+  RequestContext,
+  TxnOutcome,
+  TxnRequest,
+} from '../../api/index.js';
 import { MAX_NARROW_TXN_KEYS, MAX_TXN_KEYS, MAX_TXN_RESULT_BYTES } from '../../api/limits/cluster-limits.js';
 import { Deadline } from '../../cluster/rpc/deadline.js';
 import { Retry, type RetryPolicy } from '../../cluster/rpc/retry.js';
 import {
+  allHold,
   conclude,
   encodePart,
   keysOf,
   lockKey,
+  miscountedSlot,
+  type NameRange,
+  nameRange,
   type ReadPart,
   type ShardPart,
   type StepResult,
@@ -28,7 +49,7 @@ import {
 } from '../../storage/store/index.js';
 import { lockedError, overdueError } from '../routing/operation.js';
 import { conflictError, readShard, unavailableError } from '../snapshot/replica-reads.js';
-import type { Conflict } from '../snapshot/snapshot-methods.js';
+import type { Conflict, Selection } from '../snapshot/snapshot-methods.js';
 import { SnapshotRead } from '../snapshot/snapshot-read.js';
 import type { SnapshotService } from '../snapshot/snapshot-service.js';
 import { type PartRequest, type PartResponse, readPartMethod } from './part-reader.js';
@@ -56,6 +77,7 @@ interface Slice {
   /** The keys as Latin-1 strings. */
   readonly names: string[];
   readonly slots: readonly number[];
+  readonly ranges?: NameRange[] | undefined;
   encode(): Pick<PartRequest, 'part' | 'knownRevisions'>;
   /**
    * Stores the slice's results, replacing those of an earlier round, and returns undefined. If the values are too
@@ -67,11 +89,13 @@ interface Slice {
 /** By the name of each shard: the transaction's comparisons and gets on that shard, with their latest results. */
 type Parts = Map<string, ShardPart & ReadPart>;
 
-/** True if the comparisons hold on all shards. */
-const allHold = (parts: Parts): boolean => [...parts.values()].every(({ vote }) => vote.holds);
-
 /** Where and when a slice was read, which its confirmation needs. The values have gone to `Slice.accept`. */
-type Read = Omit<Extract<PartResponse, { kind: 'read' }>, 'vote'> & { readonly slice: Slice; readonly node: string };
+type Read = Omit<Extract<PartResponse, { kind: 'read' }>, 'vote'> & {
+  readonly slice: Slice;
+  readonly node: string;
+  /** The slots whose keys in the slice's ranges were read. */
+  readonly tallied: SlotRanges;
+};
 type SliceResponse = Read | Exclude<PartResponse, { kind: 'read' }> | null;
 
 /** Why a round has no result. */
@@ -91,6 +115,8 @@ interface Setback {
 interface Reading {
   /** Divides the keys by their current shards. */
   readonly plan: () => Slice[];
+  /** See `miscountedSlot`. Call it once all slices have been read. */
+  readonly miscounted: () => number | null;
   slices: Slice[];
   /**
    * The slices that have been read and are not known to have changed. A round only confirms these, and reads the
@@ -110,7 +136,20 @@ interface Reading {
   unchanged: readonly Read[] | null;
 }
 
+function selectionOf(slices: readonly Slice[]): Selection {
+  const names = slices.flatMap((slice) => slice.names);
+  const ranges = slices.flatMap((slice) => slice.ranges ?? []);
+  return ranges.length === 0 ? { names } : { names, ranges };
+}
+
 const expiresBy = ({ expiresMs }: Read, timeMs: number): boolean => expiresMs !== 0 && expiresMs <= timeMs;
+
+const movingError = (shard: GroupId, slot: number, timeoutMs: number): ApiError => ({
+  code: 'slot_moving',
+  detail: `slot ${slot} was still migrating after ${timeoutMs} ms`,
+  shard: shardName(shard),
+  slot,
+});
 
 export class ReadOnlyTransactions {
   readonly #snapshots: SnapshotService;
@@ -130,11 +169,12 @@ export class ReadOnlyTransactions {
     const deadline = new Deadline(this.#snapshots.options.clock, context.timeoutMs, context.isCancelled);
     const txn = { ...request, idempotency: null, startedMs: 0 };
     const parts: Parts = new Map();
-    const error = await this.#read(context, () => this.#planParts(txn, parts), deadline);
+    const miscounted = () => miscountedSlot(txn, [...parts.values()]);
+    const error = await this.#read(context, () => this.#planParts(txn, parts), deadline, miscounted);
     if (error !== null) return { kind: 'failed', error };
     const result = conclude(txn, [...parts.values()], []);
     // Without writes, the only possible failure is that the values exceed `MAX_TXN_RESULT_BYTES`.
-    if (result.kind !== 'committed') return this.#runLarge(txn, allHold(parts), context, deadline);
+    if (result.kind !== 'committed') return this.#runLarge(txn, allHold(txn, [...parts.values()]), context, deadline);
     const results = result.results.map((step) => this.#outcomeOf(step, step.shard, parts.get(step.shard)!.clockMs));
     return { kind: 'transacted', succeeded: result.succeeded, results };
   }
@@ -167,9 +207,10 @@ export class ReadOnlyTransactions {
     };
     const parts: Parts = new Map();
     const plan = () => [...this.#planParts({ ...txn, success: [], failure: [] }, parts), ...this.#planKeys(keys)];
-    const error = (await txn.beforeLargeRead?.()) ?? (await this.#read(context, plan, deadline));
+    const miscounted = () => miscountedSlot(txn, [...parts.values()]);
+    const error = (await txn.beforeLargeRead?.()) ?? (await this.#read(context, plan, deadline, miscounted));
     if (error !== null) return { kind: 'failed', error };
-    if (allHold(parts) === succeeded)
+    if (allHold(txn, [...parts.values()]) === succeeded)
       return { kind: 'transacted', succeeded, results: names.map((name) => outcomes.get(name)!) };
     if (deadline.isExpired()) return { kind: 'failed', error: conflictError(context.timeoutMs) };
     return this.#runLarge(txn, !succeeded, context, deadline);
@@ -184,12 +225,18 @@ export class ReadOnlyTransactions {
   /** Returns one slice for each shard of the transaction. The slices store their results in `parts`. */
   #planParts(txn: TxnPart, parts: Parts): Slice[] {
     parts.clear();
-    return split(txn, 0, (key) => this.#snapshots.options.maps.ownerOf(slotOfKey(key))).map(({ shard, part }) => {
+    const { maps } = this.#snapshots.options;
+    const ownersOf = (range: KeyRange): GroupId[] => {
+      const slot = slotOfRange(range);
+      return slot === null ? maps.ownersOf(ALL_SLOTS).map(({ id }) => id) : [maps.ownerOf(slot)];
+    };
+    return split(txn, 0, (key) => maps.ownerOf(slotOfKey(key)), ownersOf).map(({ shard, part }) => {
       const keys = keysOf(part);
       return {
         shard,
         names: keys.map(({ name }) => name),
         slots: keys.map(({ slot }) => slot),
+        ranges: part.ranges?.map(nameRange),
         encode: () => ({ part: encodePart(part) }),
         accept: (read) => void parts.set(shardName(shard), { ...read, shard, part }),
       };
@@ -259,14 +306,19 @@ export class ReadOnlyTransactions {
    * Runs rounds until the results that the slices have accepted were true at one instant, and then resolves to null.
    * Resolves to an error if that is impossible, or if the time is up.
    */
-  async #read(context: RequestContext, plan: Reading['plan'], deadline: Deadline): Promise<ApiError | null> {
+  async #read(
+    context: RequestContext,
+    plan: Reading['plan'],
+    deadline: Deadline,
+    miscounted: Reading['miscounted'] = () => null,
+  ): Promise<ApiError | null> {
     const { options } = this.#snapshots;
     const { clusterClock, maps } = options;
     const retry = new Retry(options, deadline, RETRY, context.span);
     const snapshot = new SnapshotRead(this.#snapshots, deadline, retry);
     const expiredByMs = clusterClock.isSynced ? clusterClock.nowMs() : 0;
     const progress = { slices: [], kept: new Map(), unchanged: null };
-    const reading: Reading = { plan, context, deadline, retry, snapshot, expiredByMs, ...progress };
+    const reading: Reading = { plan, miscounted, context, deadline, retry, snapshot, expiredByMs, ...progress };
     let error: ApiError | undefined;
     try {
       for (let hasTime = true; hasTime; ) {
@@ -281,10 +333,9 @@ export class ReadOnlyTransactions {
         // If the deadline has cut this round short, its shards only seem unavailable. Report the earlier round's error
         // then.
         if (error === undefined || !deadline.isExpired()) error = result.error;
-        const names = reading.slices.flatMap((slice) => slice.names);
         hasTime = await (result.retry === undefined
           ? snapshot.awaitShards()
-          : snapshot.prepareRetry(result.retry.conflicts, { names }, result.retry.shards));
+          : snapshot.prepareRetry(result.retry.conflicts, selectionOf(reading.slices), result.retry.shards));
       }
     } finally {
       snapshot.release();
@@ -300,7 +351,10 @@ export class ReadOnlyTransactions {
     if (kept.size === 0) reading.slices = reading.plan();
     if (!options.outages.isEmpty) {
       const owners = reading.slices.map(({ shard }) => shard);
-      const locks = reading.slices.flatMap(({ names }) => options.outages.locks.on(names));
+      const locks = reading.slices.flatMap(({ names, ranges = [] }) => [
+        ...options.outages.locks.on(names),
+        ...options.outages.locks.inRanges(ranges),
+      ]);
       const error = await options.outages.check(owners, locks, context.timeoutMs);
       if (error !== null) return { error, isFinal: true };
     }
@@ -311,7 +365,8 @@ export class ReadOnlyTransactions {
     // The older a read is, the less likely it is to be confirmed. So the next round reads everything again, unless that
     // would take long because some shard has several slices.
     if (reading.slices.length === shards.length) kept.clear();
-    const hasMoved = ({ shard, slots }: Slice): boolean => slots.some((slot) => options.maps.ownerOf(slot) !== shard);
+    const hasMoved = ({ shard, slots, ranges }: Slice): boolean =>
+      ranges !== undefined || slots.some((slot) => options.maps.ownerOf(slot) !== shard);
     // If slots have moved, the next round must divide the keys again, which it does when no read is kept. The former
     // owner normally responds with `not_serving`, but a shard that a reshard has removed does not respond at all.
     if (responses.includes(null) && reading.slices.some(hasMoved)) kept.clear();
@@ -324,6 +379,13 @@ export class ReadOnlyTransactions {
     const locked = shards.find((_, i) => responses[i]?.kind === 'locked');
     if (locked !== undefined)
       return { error: lockedError(locked, context.timeoutMs), retry: { conflicts: ['locked'], shards } };
+    const slot = reading.miscounted();
+    if (slot !== null) {
+      const owner = options.maps.ownerOf(slot);
+      options.maps.dropHint(slot, owner);
+      kept.clear();
+      return { error: movingError(owner, slot, context.timeoutMs) };
+    }
     // A key had expired when the request arrived, but its shard has not deleted it yet. Read the slice again until the
     // key is gone. Reporting it as missing now could contradict a later read through a node with a slower clock.
     const overdue = reads.filter((read) => expiresBy(read, reading.expiredByMs));
@@ -339,8 +401,14 @@ export class ReadOnlyTransactions {
     const { unchanged } = reading;
     reading.unchanged = null;
     const verdicts = await snapshot.confirm(
-      (unchanged ?? reads).map(({ slice: { shard, names, slots }, node, index }) => {
-        return { shard, node, index, selection: { names }, slots: slotsOf(slots) };
+      (unchanged ?? reads).map(({ slice, node, index, tallied }) => {
+        return {
+          shard: slice.shard,
+          node,
+          index,
+          selection: selectionOf([slice]),
+          slots: unionSlots(slotsOf(slice.slots), tallied),
+        };
       }),
     );
     const silent = new Set<GroupId>();
@@ -381,8 +449,8 @@ export class ReadOnlyTransactions {
         await new Promise<void>((next) => options.clock.soon(next));
         return deadline.isExpired() ? null : this.#readSlices(reading, shard);
       }
-      const { vote: _, ...read } = response;
-      kept.set(slice, { ...read, slice });
+      const { vote, ...read } = response;
+      kept.set(slice, { ...read, slice, tallied: vote.ranges?.slots ?? NO_SLOTS });
     }
     return kept.get(own.at(-1)!)!;
   }
@@ -392,10 +460,7 @@ export class ReadOnlyTransactions {
     for (const [i, response] of responses.entries()) {
       if (response?.kind === 'too_large') return { code: 'value_too_large', detail: response.detail };
       if (response?.kind === 'stuck') return lockedError(shards[i]!, timeoutMs);
-      if (response?.kind !== 'not_serving') continue;
-      const { slot } = response;
-      const detail = `slot ${slot} was still migrating after ${timeoutMs} ms`;
-      return { code: 'slot_moving', detail, shard: shardName(shards[i]!), slot };
+      if (response?.kind === 'not_serving') return movingError(shards[i]!, response.slot, timeoutMs);
     }
     const silent = shards.filter((_, i) => responses[i] === null);
     return unavailableError(this.#snapshots.options, silent, timeoutMs);

@@ -16,7 +16,6 @@ import { type Clock, type GroupId, type Replica, readBarrier } from '../../../ra
 import { shardName } from '../../../shardctrl/index.js';
 import type { TxnOp } from '../../api/data/keys.js';
 import type { Span } from '../../api/telemetry/tracing.js';
-import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import { withTimeout } from '../../cluster/rpc/waiting.js';
 import {
   type Committed,
@@ -61,7 +60,6 @@ export interface Member {
 
 export interface SharedCommitServices extends CommitServices {
   readonly clock: Clock;
-  readonly maps: ShardMapCache;
   readonly busyKeys: BusyKeys;
   readonly slowShards: SlowShards;
 }

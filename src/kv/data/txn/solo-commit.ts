@@ -1,10 +1,10 @@
 /**
  * One attempt to commit a single transaction across shards. It serves the transactions that are too large for a
- * `SharedCommit`, and all transactions below feature level 3. Each shard evaluates its own *part* of the transaction,
+ * `SharedCommit` or have ranges, and all below feature level 3. Each shard evaluates its own *part* of the transaction,
  * so stored values need not pass through the log of the *home*, the shard that this node leads and whose log decides.
  *
  * 1. The home applies `txn_begin`, which stores a *pending record* of the attempt and prepares the home's part.
- * 2. Each other shard applies `txn_prepare`. It locks its keys, and responds with the results of its part, its *vote*.
+ * 2. Each other shard applies `txn_prepare`. It locks its keys and ranges, and responds with its results, its *vote*.
  * 3. The home applies `txn_decide`, which commits if the record is still pending. Deleting the record aborts the
  * attempt.
  * 4. `Finisher` sends the decision to the other shards, which write and unlock. The client does not wait for this.
@@ -16,11 +16,13 @@
 import type { GroupId } from '../../../raft/index.js';
 import { type LogPosition, shardName } from '../../../shardctrl/index.js';
 import { inSpan, type Span } from '../../api/telemetry/tracing.js';
+import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import {
   type Blocked,
   commitRevision,
   conclude,
   emptyPart,
+  miscountedSlot,
   positionsOf,
   type ShardPart,
   type TxnId,
@@ -40,6 +42,7 @@ import type { RemoteShards } from './txn-rpc.js';
 export type Locking = 'parallel' | 'ordered';
 
 export interface CommitServices {
+  readonly maps: ShardMapCache;
   readonly participant: Participant;
   readonly remote: RemoteShards;
   readonly finisher: Finisher;
@@ -63,7 +66,7 @@ export class SoloCommit {
   readonly #isOrdered: boolean;
   readonly #votes = new Map<GroupId, Vote>();
   /** The shards other than the home that may hold locks of this attempt. */
-  readonly #locked: GroupId[] = [];
+  readonly #locked = new Set<GroupId>();
 
   constructor(services: CommitServices, transaction: Transaction, parts: readonly ShardPart[], locking: Locking) {
     this.#services = services;
@@ -91,7 +94,7 @@ export class SoloCommit {
 
   /** Collects the remaining votes, and then commits or aborts. */
   async complete(id: TxnId): Promise<Proposed> {
-    const failure = await this.#prepareAll(id);
+    const failure = (await this.#prepareAll(id)) ?? (await this.#completeTallies(id));
     if (failure === null && this.#transaction.mayDecide()) return this.#decide(id);
     await this.#abort(id);
     return failure ?? LEADERSHIP_LOST;
@@ -110,6 +113,38 @@ export class SoloCommit {
     return null;
   }
 
+  /** Returns null once the tallies of all ranges are those of an instant at which all locks were held. */
+  async #completeTallies(id: TxnId): Promise<Proposed | null> {
+    const { home, txn } = this.#transaction;
+    if (txn.ranges === undefined) return null;
+    const own = this.#voted().find(({ shard }) => shard === home.group)!;
+    if (own.vote.ranges === undefined) {
+      const result = await this.#services.participant.tallyRanges(home, id, own.part, own.vote);
+      if (result.kind !== 'voted') return result;
+      this.#votes.set(home.group, result);
+    }
+    // Two things can change a range under its lock, between an early vote and the last one. A counted key can expire,
+    // and a client can see that and then write a key that is not locked yet. A slot can arrive from a shard that is not
+    // locked yet. Both are settled by asking again, now that nothing else can change.
+    const voted = this.#voted();
+    const hasMoved = miscountedSlot(txn, voted) !== null;
+    const outdated = voted.filter(
+      ({ vote: { ranges } }) => ranges && (hasMoved || (ranges.expiresMs > 0 && voted.length > 1)),
+    );
+    const results = await Promise.all(outdated.map((part) => this.#prepare(id, part)));
+    const failure = results.find(({ kind }) => kind !== 'voted');
+    if (failure !== undefined) return failure;
+    const slot = miscountedSlot(txn, this.#voted());
+    return slot === null
+      ? null
+      : { kind: 'blocked', cause: 'slot_moving', slot, shard: this.#services.maps.ownerOf(slot) };
+  }
+
+  #voted(): (ShardPart & { readonly vote: Vote })[] {
+    if (this.#votes.size !== this.#parts.length) throw new Error('invariant: a transaction lacks a vote');
+    return this.#parts.map((part) => ({ ...part, vote: this.#votes.get(part.shard)! }));
+  }
+
   async #prepare(id: TxnId, { shard, part }: ShardPart): Promise<Proposed> {
     const { participant, remote } = this.#services;
     const { home } = this.#transaction;
@@ -117,11 +152,13 @@ export class SoloCommit {
     const isHome = shard === home.group;
     const mayWait = this.#isOrdered;
     const result = await this.#phase('prepare', shard, (span) =>
-      isHome ? participant.acquire(home, command, mayWait, { span }) : remote.send(shard, command, mayWait, span),
+      isHome ? participant.prepare(home, command, mayWait, { span }) : remote.send(shard, command, mayWait, span),
     );
     if (result.kind === 'voted') this.#votes.set(shard, result);
     // A prepare that got no response may have been applied, so that shard may hold locks and must be sent an abort too.
-    if (!isHome && (result.kind === 'voted' || isBlocked(result, 'unreachable'))) this.#locked.push(shard);
+    // So must a shard that has failed to read the ranges that it had locked.
+    if (!isHome && (result.kind === 'voted' || isBlocked(result, 'unreachable') || part.ranges))
+      this.#locked.add(shard);
     return result.kind === 'blocked' ? { ...result, shard } : beforeDecision(result);
   }
 
@@ -129,9 +166,7 @@ export class SoloCommit {
   async #decide(id: TxnId): Promise<Proposed> {
     const { participant, finisher } = this.#services;
     const { home, txn, deadlineMs } = this.#transaction;
-    const parts = this.#parts;
-    if (this.#votes.size !== parts.length) throw new Error('invariant: a transaction is decided without all votes');
-    const voted = parts.map((part) => ({ ...part, vote: this.#votes.get(part.shard)! }));
+    const voted = this.#voted();
     const others = voted.filter(({ shard }) => shard !== home.group);
     const participants = others.map(({ shard, vote }): LogPosition => [shard, vote.index]);
     const result = conclude(txn, voted, positionsOf(others.map(({ shard, vote }) => ({ shard, ...vote }))));

@@ -3,12 +3,14 @@
  * attempts to commit, and ensures that no attempt commits after the transaction was reported as not applied.
  */
 import type { Clock, GroupId, Replica, Timer } from '../../../raft/index.js';
-import { slotOfKey } from '../../../shardctrl/index.js';
+import { ALL_SLOTS, slotOfKey } from '../../../shardctrl/index.js';
+import { slotOfRange } from '../../api/data/key-range.js';
+import type { KeyRange } from '../../api/index.js';
 import type { Span } from '../../api/telemetry/tracing.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import { waitBudgetMs } from '../../cluster/replica/lock-queue.js';
 import { kvMachineOf } from '../../cluster/replica/state-access.js';
-import { MAX_REQUEST_AGE_MS } from '../../cluster/rpc/deadline.js';
+import { MAX_REQUEST_AGE_MS, trackAge } from '../../cluster/rpc/deadline.js';
 import {
   type Blocked,
   keysOf,
@@ -24,7 +26,7 @@ export class Transaction {
   readonly home: Replica;
   /** The comparisons and operations on all shards. */
   readonly txn: TxnPart;
-  /** The distinct keys, in byte order. The first key is the *anchor*. */
+  /** The distinct keys. The first key is the *anchor*. */
   readonly keys: readonly LockKey[];
   readonly span: Span | undefined;
   /** The request's deadline, in monotonic time. From then on, the home proposes neither a begin nor a decision. */
@@ -33,8 +35,7 @@ export class Transaction {
   obstacle: Blocked = LOCKED;
   readonly #clock: Clock;
   readonly #onGiveUp: (obstacle: Blocked) => void;
-  /** For the limit on a request's age. It is wall time, because the monotonic clock stops during a host suspend. */
-  readonly #arrivedWallMs: number;
+  readonly #isFresh: () => boolean;
   /** Monotonic time. It is earlier than the deadline, so that the response still reaches the router in time. */
   readonly #giveUpAtMs: number;
   #timer: Timer | null = null;
@@ -53,7 +54,7 @@ export class Transaction {
     this.deadlineMs = deadlineMs;
     this.#clock = clock;
     this.#onGiveUp = onGiveUp;
-    this.#arrivedWallMs = clock.wallMs();
+    this.#isFresh = trackAge(clock);
     this.#giveUpAtMs = clock.monotonicMs() + Math.min(MAX_REQUEST_AGE_MS, waitBudgetMs(clock, deadlineMs));
   }
 
@@ -80,9 +81,31 @@ export class Transaction {
     return maps.ownerOf(slot) || home.group;
   }
 
+  /** Returns the shards to which an attempt sends a range. The votes show whether they serve all of its slots. */
+  ownersOf(range: KeyRange, maps: ShardMapCache): Set<GroupId> {
+    const slot = slotOfRange(range);
+    if (slot !== null) return new Set([this.ownerOf(slot, maps)]);
+    return new Set([this.home.group, ...maps.ownersOf(ALL_SLOTS).map(({ id }) => id)]);
+  }
+
+  /** True if the home seems to serve all keys and ranges. */
+  isLocal(maps: ShardMapCache): boolean {
+    const { home, keys, txn } = this;
+    const isHome = (shard: GroupId): boolean => shard === home.group;
+    return (
+      keys.every(({ slot }) => isHome(this.ownerOf(slot, maps))) &&
+      (txn.ranges?.every((range) => [...this.ownersOf(range, maps)].every(isHome)) ?? true)
+    );
+  }
+
   /** Divides the transaction into one part for each shard that now owns some keys, in ascending order of shard. */
   split(maps: ShardMapCache): ShardPart[] {
-    return split(this.txn, this.home.group, (key) => this.ownerOf(slotOfKey(key), maps));
+    return split(
+      this.txn,
+      this.home.group,
+      (key) => this.ownerOf(slotOfKey(key), maps),
+      (range) => this.ownersOf(range, maps),
+    );
   }
 
   /**
@@ -104,12 +127,9 @@ export class Transaction {
   /**
    * Returns true if a commit may still be proposed. Call it right before the proposal: it stops the timer, because the
    * transaction must not be reported as not applied once it may commit.
-   *
-   * After a host suspend, a request can be so old that the client's retry has committed elsewhere, and the idempotency
-   * record of that retry has expired. Committing such a request would apply it twice.
    */
   mayDecide(): boolean {
     this.stopWaiting();
-    return !this.#hasGivenUp && this.#clock.wallMs() - this.#arrivedWallMs <= MAX_REQUEST_AGE_MS;
+    return !this.#hasGivenUp && this.#isFresh();
   }
 }

@@ -1,8 +1,8 @@
 /**
  * Assembles a node's roles in transactions that write. docs/design/transactions.md describes the protocol.
  *
- * A transaction names all of its keys in advance. The smallest key is its *anchor*, the shard that serves the anchor is
- * its *home*, and any other shard with one of its keys is a *participant*. The comparisons and operations on the keys
+ * A transaction names all of its keys and ranges in advance. Its *anchor* is its smallest key, or the counter of a log
+ * that it appends to. The shard that serves the anchor is its *home*, and any other shard with one of its keys is a *participant*. The comparisons and operations on the keys
  * of one shard are that shard's *part*. The home's leader coordinates the commit. Calls go in one direction:
  *
  *     LocalExecutor ──► Coordinator ──┬──► Participant ──► Proposer                        on the home
@@ -14,6 +14,7 @@
 import type { Clock, ReplicaHost } from '../../../raft/index.js';
 import type { ClusterClock } from '../../cluster/map/cluster-clock.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
+import type { HeldWrites } from '../../cluster/replica/held-writes.js';
 import type { LockQueues } from '../../cluster/replica/lock-queue.js';
 import type { Proposer } from '../../cluster/replica/proposer.js';
 import type { RequestCounter } from '../../cluster/replica/request-counter.js';
@@ -36,6 +37,7 @@ interface TransactionsOptions {
   readonly shardClient: ShardClient;
   readonly outages: ShardOutages;
   readonly lockQueues: LockQueues;
+  readonly heldWrites: HeldWrites;
   readonly failed: (error: unknown) => void;
 }
 
@@ -44,13 +46,34 @@ export class Transactions {
   readonly recovery: RecoveryTask;
 
   constructor(
-    { clock, busyMs, clusterClock, host, rpc, maps, shardClient, outages, lockQueues, failed }: TransactionsOptions,
+    {
+      clock,
+      busyMs,
+      clusterClock,
+      host,
+      rpc,
+      maps,
+      shardClient,
+      outages,
+      lockQueues,
+      heldWrites,
+      failed,
+    }: TransactionsOptions,
     proposer: Proposer,
     load: RequestCounter,
     beforePart: BeforePart,
   ) {
     const nowMs = (): number => clusterClock.nowMs();
-    const participant = new Participant({ clock, proposer, load, queues: lockQueues, beforePart, nowMs });
+    const participant = new Participant({
+      clock,
+      host,
+      proposer,
+      load,
+      queues: lockQueues,
+      heldWrites,
+      beforePart,
+      nowMs,
+    });
     const remote = new RemoteShards(shardClient, outages);
     const finisher = new Finisher({ remote, maps, failed });
     const services = { clock, busyMs, host, maps, participant, remote, finisher, nowMs, failed };

@@ -5,6 +5,7 @@
 import * as z from 'zod';
 import type { GroupId, Replica, ReplicaHost } from '../../../raft/index.js';
 import { CONTROLLER_GROUP, ShardUnavailable } from '../../../shardctrl/index.js';
+import { keysInRanges } from '../../api/data/range-tally.js';
 import type { Span } from '../../api/telemetry/tracing.js';
 import { defineLeaderMethod } from '../../cluster/map/leader-call.js';
 import type { ShardClient } from '../../cluster/replica/shard-client.js';
@@ -28,9 +29,10 @@ import { type Command, lastingRejection, type Participant, type Proposed } from 
  * transaction holds its locks on other shards during the call.
  */
 const CALL_MS = 2_000;
-/** Extends the timeout for large commands, assuming at least 1 MB/s and 2,000 operations per second. */
+/** Extends the timeout for large commands, assuming at least 1 MB, 2,000 operations or 25,000 keys per second. */
 const BYTES_PER_MS = 1_000;
 const OPERATIONS_PER_MS = 2;
+const RANGE_KEYS_PER_MS = 25;
 const UNREACHABLE: Blocked = { kind: 'blocked', cause: 'unreachable' };
 
 const bytes: z.ZodType<Uint8Array> = z.instanceof(Uint8Array);
@@ -62,7 +64,10 @@ export class RemoteShards {
   ): Promise<KvResult> {
     const request = { shard, command: encodeCommand(command, 0), wait };
     const operations = 'part' in command && command.part.limitsStoredBytes ? command.part.success.length : 0;
-    const timeoutMs = CALL_MS + Math.floor(request.command.length / BYTES_PER_MS + operations / OPERATIONS_PER_MS);
+    const rangeKeys = 'part' in command ? keysInRanges(command.part.ranges) : 0;
+    const workMs =
+      request.command.length / BYTES_PER_MS + operations / OPERATIONS_PER_MS + rangeKeys / RANGE_KEYS_PER_MS;
+    const timeoutMs = CALL_MS + Math.floor(workMs);
     const reply = await this.#track(
       shard,
       this.#client.call(shard, txnMethod, request, timeoutMs, timeoutMs, { span }),
@@ -134,7 +139,7 @@ async function execute(
     case 'txn_lock':
       return participant.lock(replica, command, wait, { span });
     case 'txn_prepare':
-      return participant.acquire(replica, command, wait, { span });
+      return participant.prepare(replica, command, wait, { span });
     case 'txn_finish':
       return participant.release(replica, command, { span });
     case 'txn_resolve':

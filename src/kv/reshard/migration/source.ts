@@ -34,7 +34,7 @@ const SLICE_MS = 1_000;
 const MAX_PAGE: Work = { rows: 256, bytes: 128 * 1024 };
 
 interface MigrationSourceOptions
-  extends Components<'self' | 'clock' | 'host' | 'shardClient' | 'throttle' | 'lockQueues'> {
+  extends Components<'self' | 'clock' | 'host' | 'shardClient' | 'throttle' | 'lockQueues' | 'heldWrites'> {
   readonly maps: Pick<ShardMapCache, 'epoch'>;
   readonly shards: LocalShards;
   readonly hints: Pick<OwnershipHints, 'broadcast'>;
@@ -76,8 +76,7 @@ export class MigrationSource {
   }
 
   #delayWrites({ from, move, slots }: CopyRequest | CutoverRequest, delayMs: number): void {
-    const source = this.#options.shards.leader(from);
-    if (source !== null) this.#options.lockQueues.of(source).brake.set(move, slots, delayMs);
+    this.#options.heldWrites.setBrake(move, from, slots, delayMs);
   }
 
   /** Runs `work`, which reads no further page after `sliceMs`. */

@@ -1,8 +1,8 @@
 /** Encodes, decodes and inspects log commands through their definitions in the registry. */
 
 import { asBuffer, DecodeError, wholeNumber } from '../../../raft/byte-reader.js';
-import { FIRST_LEVEL } from '../../../shardctrl/index.js';
-import type { Idempotency } from '../../api/data/keys.js';
+import { FIRST_LEVEL, LEVEL_5 } from '../../../shardctrl/index.js';
+import type { WriteCommand } from '../../api/data/keys.js';
 import { WRITES } from './commands/apply-write.js';
 import {
   COMMAND_HEAD_BYTES,
@@ -67,6 +67,7 @@ const traitsOf = (command: Uint8Array): AnyDefinition | undefined => definitionO
 export function levelOfCommand(command: KvCommand): number {
   let level = definitionOf(command).level ?? FIRST_LEVEL;
   if (!('part' in command || 'parts' in command)) return level;
+  if ('part' in command && command.part.ranges !== undefined) level = LEVEL_5;
   for (const part of 'part' in command ? [command.part] : command.parts)
     for (const branch of part === null ? [] : [part.success, part.failure])
       for (const op of branch) if (op.kind !== 'get') level = Math.max(level, levelOfCommand(op));
@@ -124,11 +125,8 @@ export function toClusterTime(data: Buffer, unixOffsetMs: number, ttlMarginMs: n
 export const hasIdempotencyKey = (command: Buffer): boolean =>
   (isKeyWrite(command) && writeHasIdempotencyKey(command)) || hasTrait(command, Trait.HasIdempotencyKey);
 
-/** Returns the key and idempotency key of an encoded write, or null for any other bytes. */
-export function writeTarget(
-  data: Uint8Array,
-): { readonly key: Buffer; readonly idempotency: Idempotency | null } | null {
+/** Decodes a client's write to one key. Returns null for any other bytes. */
+export function decodeKeyWrite(data: Uint8Array): WriteCommand | null {
   const decoded = decodeCommand(data);
-  if (!('command' in decoded) || !isWrite(decoded.command)) return null;
-  return { key: asBuffer(decoded.command.key), idempotency: decoded.command.idempotency };
+  return 'command' in decoded && isWrite(decoded.command) ? decoded.command : null;
 }

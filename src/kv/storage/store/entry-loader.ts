@@ -1,9 +1,18 @@
 /** Gets log entries ready to apply: decodes each command once, and loads the rows that it reads. */
 
 import { asBuffer, DecodeError } from '../../../raft/byte-reader.js';
-import { type Entry, type RowPins, UnsupportedFormatError } from '../../../raft/index.js';
+import {
+  type EngineRange,
+  type EngineRow,
+  type Entry,
+  type PreloadedRange,
+  type RowPins,
+  UnsupportedFormatError,
+  type ViewableRows,
+} from '../../../raft/index.js';
 import { decodeHeader } from './command-codec.js';
 import { countWrites } from './commands/batch.js';
+import { type RangeReads, readNow } from './commands/list.js';
 import { malformed } from './format/command-fields.js';
 import type { Malformed } from './format/types.js';
 import type { RowSweeper } from './migration/row-sweeper.js';
@@ -22,10 +31,13 @@ interface Decoded {
   readonly data: Uint8Array;
   readonly definition: AnyDefinition;
   readonly command: KvCommand;
+  /** For each of the command's `readsRanges`, once it has been prefetched. */
+  preloads?: (PreloadedRange | null)[];
 }
 
 export class EntryLoader {
   readonly #state: StoreState;
+  readonly #rows: ViewableRows;
   readonly #sweeper: RowSweeper;
   readonly #supportedLevel: number;
   /** The rows that the next entry reads. */
@@ -38,7 +50,8 @@ export class EntryLoader {
   /** The number of writes in the batches of `#decoded`. */
   #decodedWrites = 0;
 
-  constructor(state: StoreState, sweeper: RowSweeper, supportedLevel: number) {
+  constructor(state: StoreState, rows: ViewableRows, sweeper: RowSweeper, supportedLevel: number) {
+    this.#rows = rows;
     this.#supportedLevel = supportedLevel;
     this.#sweeper = sweeper;
     this.#pins = state.rows.loader?.newPins();
@@ -58,7 +71,12 @@ export class EntryLoader {
     // Skipping the prefetch costs a batch little, because all its rows are loaded together before it is applied.
     if (this.#decodedWrites >= MAX_PREFETCHED_WRITES && countWrites(asBuffer(entry.data)) > 1) return;
     const decoded = this.#decode(entry);
-    if ('command' in decoded) for (const key of this.#rowsOf(decoded)) this.#state.rows.loader?.prefetch(key);
+    if (!('command' in decoded)) return;
+    const rows = this.#rows;
+    for (const key of this.#rowsOf(decoded)) rows.loader?.prefetch(key);
+    const preload = (range: EngineRange) => (rows.cachedRange?.(range) ? null : (rows.preloadRange?.(range) ?? null));
+    if (decoded.definition.readsRanges)
+      decoded.preloads ??= decoded.definition.readsRanges(decoded.command).map(preload);
   }
 
   /** Clears the slots that the entry claims, then pins its rows. Throws `UnsupportedFormatError`. */
@@ -70,6 +88,8 @@ export class EntryLoader {
       const sweep = this.#sweeper.stepIfMarked(definition.claims(state, command));
       if (sweep !== null) return sweep;
     }
+    const loading = definition.readsRanges && this.#loadRanges(definition.readsRanges(command), decoded);
+    if (loading) return loading;
     if (this.#pins === undefined) return null;
     if (definition.load !== undefined) return definition.load(state, command, this.#pins);
     const keys = this.#rowsOf(decoded);
@@ -78,8 +98,21 @@ export class EntryLoader {
     return this.#pins.add(keys);
   }
 
+  /** Fills `loadedRanges`. No entry is applied between the calls, so the rows that it already has remain current. */
+  #loadRanges(ranges: readonly EngineRange[], { preloads }: Decoded): Promise<void> | null {
+    const loaded = this.#state.loadedRanges;
+    while (loaded.length < ranges.length) {
+      const [range, preload] = [ranges[loaded.length]!, preloads?.[loaded.length]];
+      const rows = preload?.rows ?? this.#rows.cachedRange?.(range);
+      if (!rows) return preload?.loading ?? readNow(this.#rows, readOnce(range)).then((read) => void loaded.push(read));
+      loaded.push(rows);
+    }
+    return null;
+  }
+
   /** Call once the entry is applied, or has failed. */
   release(): void {
+    if (this.#state.loadedRanges.length > 0) this.#state.loadedRanges = [];
     this.#state.rows.loader?.unpin();
     this.#pins?.release();
   }
@@ -92,7 +125,9 @@ export class EntryLoader {
   }
 
   #remember(index: number, decoded: Decoded | undefined): void {
-    this.#decodedWrites += batchedWrites(decoded) - batchedWrites(this.#decoded[index % MAX_DECODED_COMMANDS]);
+    const replaced = this.#decoded[index % MAX_DECODED_COMMANDS];
+    if (replaced?.preloads) for (const preload of replaced.preloads) preload?.release();
+    this.#decodedWrites += batchedWrites(decoded) - batchedWrites(replaced);
     this.#decoded[index % MAX_DECODED_COMMANDS] = decoded;
   }
 
@@ -116,6 +151,10 @@ export class EntryLoader {
     if ('command' in decoded) this.#remember(index, decoded);
     return decoded;
   }
+}
+
+function* readOnce(range: EngineRange): RangeReads<readonly EngineRow[]> {
+  return yield range;
 }
 
 const batchedWrites = (decoded: Decoded | undefined): number =>

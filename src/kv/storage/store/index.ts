@@ -8,6 +8,7 @@ export type { BackupPage, BackupView } from './backup/backup-view.js';
 export {
   addsData,
   decodeCommand,
+  decodeKeyWrite,
   encodeCommand,
   hasExpiryTime,
   hasIdempotencyKey,
@@ -17,7 +18,6 @@ export {
   levelOf,
   setTimestamp,
   toClusterTime,
-  writeTarget,
 } from './command-codec.js';
 export { joinWrites, MAX_BATCH_STORED_BYTES } from './commands/batch.js';
 export type { DueRecord, ExpireCommand } from './commands/expire.js';
@@ -25,15 +25,27 @@ export { IDEMPOTENCY_TTL_MS, MAX_TIMESTAMP_LAG_MS, RETRY_PERIOD_MS } from './com
 export type { PinnedRecords } from './commands/list.js';
 export { COMMAND_HEAD_BYTES, TIMESTAMP_AT } from './format/command-fields.js';
 export { decodeChanges, decodeCommits, decodeEvents, type HistoryEvent } from './format/event-codec.js';
+export {
+  hasNameIn,
+  isInRanges,
+  type LockRange,
+  lockRange,
+  type NameRange,
+  nameRange,
+  reachSlots,
+  slotsOfRange,
+} from './format/lock-ranges.js';
 export { txnName } from './format/txn-codec.js';
 export {
   appendsOf,
+  awaitedKeysOf,
   distinctKeys,
   keysOf,
   keysOfMembers,
   type LockKey,
   lockKey,
   lockName,
+  logTailsOf,
   readNames,
   writtenNames,
 } from './format/txn-keys.js';
@@ -63,11 +75,12 @@ export { IdempotencyChecks } from './state/store-state.js';
 export type { JournalSize } from './state/totals-table.js';
 export type { Prepared, TxnView } from './state/txn-table.js';
 export type { ShardVote } from './txn/commit-command.js';
-export { commitRevision, conclude, positionsOf } from './txn/conclude.js';
+export { allHold, commitRevision, conclude, miscountedSlot, positionsOf } from './txn/conclude.js';
 export { DEFERRED } from './txn/member-loading.js';
 export { membersOf, NO_SHIFT } from './txn/members.js';
 export { decodePart, encodePart, traitsOf, traitsOfAll } from './txn/part-codec.js';
 export type { Commit } from './txn/participant-commands.js';
+export { hasSmallRanges } from './txn/range-votes.js';
 export type { ReadPart } from './txn/read-part.js';
 export { isRefutable } from './txn/refute.js';
 export { emptyPart, type ShardPart, split } from './txn/split.js';

@@ -24,7 +24,7 @@ import {
   type SlotTotals,
   slotOfKey,
 } from '../../../shardctrl/index.js';
-import type { KeyEstimate } from '../../api/data/keys.js';
+import type { KeyEstimate, RangeCompare } from '../../api/data/keys.js';
 import { isReserved, type Reserved } from '../../api/data/reserved-keys.js';
 import { BackupView } from './backup/backup-view.js';
 import { isKeyWrite, levelOfCommand, timestampOf } from './command-codec.js';
@@ -46,7 +46,7 @@ import { EntryLoader } from './entry-loader.js';
 import { TAG_AT } from './format/command-fields.js';
 import { recordKey } from './format/key-layout.js';
 import type { LockKey } from './format/txn-keys.js';
-import type { Invalid, TxnPart } from './format/txn-types.js';
+import type { Invalid, RangeVote, TxnPart } from './format/txn-types.js';
 import type { CountRequest, ListPage, ListRequest, LookupResult, Malformed } from './format/types.js';
 import { ChangeExport } from './migration/change-export.js';
 import { type ForgetCommand, hasTrackedChanges, nextForgetCommand } from './migration/forget-command.js';
@@ -69,6 +69,7 @@ import { txnCommit } from './txn/commit-command.js';
 import { txnBegin, txnDecide, txnForget } from './txn/home-commands.js';
 import { txnLock } from './txn/lock-command.js';
 import { txnFinish, txnPrepare } from './txn/participant-commands.js';
+import { readRangeVote } from './txn/range-votes.js';
 import { type ReadPart, readKeys, readPart, recordedResult, withRecords } from './txn/read-part.js';
 import { seemsRefuted } from './txn/refute.js';
 import { txn } from './txn/txn-command.js';
@@ -112,7 +113,7 @@ export class KvStateMachine implements StateMachine {
     this.#state = await StoreState.open(engine, rows, this.#options);
     this.#rows = rows;
     this.#sweeper = new RowSweeper(this.#state, rows);
-    this.#entries = new EntryLoader(this.#state, this.#sweeper, this.#supportedLevel);
+    this.#entries = new EntryLoader(this.#state, rows, this.#sweeper, this.#supportedLevel);
     this.#state.onMark = (checkpointId, index) => this.#takeCheckpoint(rows, checkpointId, index);
   }
 
@@ -251,13 +252,18 @@ export class KvStateMachine implements StateMachine {
   }
 
   /** Runs `query` once the records of the part are in memory. */
-  withRecords<T>(part: TxnPart, query: () => T): Promise<T> {
+  withRecords<T>(part: TxnPart, query: () => T | Promise<T>): Promise<T> {
     return withRecords(this.#opened, part, query);
   }
 
   /** Call from `withRecords`. Throws `CorruptStateError`. */
   readPart(part: TxnPart, keys: readonly LockKey[], knownRevisions?: readonly number[]): ReadPart | Invalid {
     return knownRevisions ? readKeys(this.#opened, keys, knownRevisions) : readPart(this.#opened, part, keys);
+  }
+
+  /** See `readRangeVote` in txn/range-votes.ts. */
+  readRanges(ranges: readonly RangeCompare[], isWanted: () => boolean): Promise<RangeVote | Invalid | null> {
+    return readRangeVote(this.#opened, this.#rows, this.#servedNow(), ranges, isWanted);
   }
 
   /** See `seemsRefuted` in txn/refute.ts. Throws `CorruptStateError`. */

@@ -55,6 +55,11 @@ export function transactionMetrics(node: MetricSources): Metric[] {
       perShard(node, ({ txns }) => txns.locks.size),
     ),
     gauge(
+      'quorate_txn_range_locks',
+      'Transactions that have locked ranges',
+      perShard(node, ({ txns }) => txns.rangeLocks.size),
+    ),
+    gauge(
       'quorate_txn_records',
       'Transactions that are pending or await confirmation by a participant',
       perShard(node, ({ txns }) => txns.allRecords().length),
@@ -74,7 +79,7 @@ export const snapshotReadMetrics = ({ snapshots }: MetricSources): Metric[] => [
   counter(
     'quorate_snapshot_read_delayed_writes_total',
     'Writes that waited on this node for such a read',
-    () => snapshots.options.writeBarriers.delayed,
+    () => snapshots.options.heldWrites.delayed,
   ),
 ];
 

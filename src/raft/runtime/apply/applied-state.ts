@@ -8,10 +8,19 @@
  */
 import { crc32c } from '../../../crc.js';
 import type { ConfState, Index, Term } from '../../core/index.js';
-import type { EngineOp, EngineRange, EngineRow, EngineSnapshot, StateEngine, ViewableRows } from '../../ports.js';
+import type {
+  EngineOp,
+  EngineRange,
+  EngineRow,
+  EngineSnapshot,
+  PreloadedRange,
+  StateEngine,
+  ViewableRows,
+} from '../../ports.js';
 import { nameOf, snapshotWith } from '../../sorted-rows.js';
 import { asError, ReplicaCorruptError } from '../context/corruption.js';
 import { RangeCache } from './range-cache.js';
+import { RangePreloads } from './range-preloads.js';
 import type { RowCache } from './row-cache.js';
 import { RowReader } from './row-reader.js';
 import type { TermHistory } from './term-history.js';
@@ -95,6 +104,7 @@ export class AppliedState implements ViewableRows {
   readonly engine: StateEngine;
   readonly loader: RowReader;
   readonly #ranges: RangeCache;
+  readonly #preloads = new RangePreloads();
   #open = newBatch();
   /** Unwritten batches that end with a view request, oldest first. Usually empty. */
   readonly #sealed: EngineBatch[] = [];
@@ -184,6 +194,7 @@ export class AppliedState implements ViewableRows {
     const name = nameOf(key);
     this.loader.written(key, name, value);
     this.#ranges.written(key, name, value);
+    this.#preloads.written(name);
     const open = this.#open;
     const op = open.byName.get(name);
     if (op !== undefined) {
@@ -199,6 +210,10 @@ export class AppliedState implements ViewableRows {
 
   cachedRange(range: EngineRange): EngineRow[] | null {
     return this.#ranges.read(range);
+  }
+
+  preloadRange(range: EngineRange): PreloadedRange | null {
+    return this.#closed ? null : this.#preloads.start(range, () => this.snapshotRange(range, false));
   }
 
   snapshotRange(range: EngineRange, fillsCache: boolean): EngineSnapshot {

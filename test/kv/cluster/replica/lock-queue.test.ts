@@ -1,6 +1,6 @@
 import { beforeEach, expect, it } from 'vitest';
 import { LOCK_WAIT_MS, LockQueue } from '../../../../src/kv/cluster/replica/lock-queue.js';
-import { lockKey } from '../../../../src/kv/storage/store/index.js';
+import { lockKey, lockRange } from '../../../../src/kv/storage/store/index.js';
 import { TxnTable } from '../../../../src/kv/storage/store/state/txn-table.js';
 import { ALL_SLOTS } from '../../../../src/shardctrl/index.js';
 import { SimClock, SimScheduler } from '../../../support/clock.js';
@@ -49,6 +49,41 @@ it('drains the locks of slots, and lets writes without locks pass', async () => 
   const drained = queue.withoutLocks(ALL_SLOTS, async () => events.push(0));
   enter(2, 'b');
   enter(3, 'c', { takesLocks: false });
+  end();
+  await drained;
+  expect(events).toEqual([1, 3, 0, 2]);
+});
+
+const ranges = (start: string, end: string) => ({
+  ranges: [lockRange({ start: Buffer.from(start), end: Buffer.from(end) })],
+});
+
+it('lets ranges overlap each other, but no key', () => {
+  const ends = [enter(1, '', ranges('a', 'c')), enter(2, '', ranges('b', 'd'))];
+  enter(3, 'b');
+  enter(4, 'd');
+  expect(events).toEqual([1, 2, 4]);
+  for (const end of ends) end();
+  enter(5, '', ranges('d', 'e'));
+  expect(events).toEqual([1, 2, 4, 3]);
+});
+
+it('keeps a waiting range from younger keys, and a waiting key from younger ranges', () => {
+  const end = enter(1, 'a');
+  const endRange = enter(2, '', ranges('a', 'c'));
+  enter(3, 'b');
+  enter(4, '', ranges('b', 'd'));
+  end();
+  expect(events).toEqual([1, 2]);
+  endRange();
+  expect(events).toEqual([1, 2, 3]);
+});
+
+it('drains range locks before a cutover, and grants none during it', async () => {
+  const end = enter(1, '', ranges('a', 'c'));
+  const drained = queue.withoutLocks([[7, 7]], async () => events.push(0));
+  enter(2, '', ranges('x', 'y'));
+  enter(3, '', ranges('{a}1', '{a}2'));
   end();
   await drained;
   expect(events).toEqual([1, 3, 0, 2]);

@@ -2,10 +2,10 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { ProposalClock } from '../../../../src/kv/cluster/map/proposal-clock.js';
 import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.js';
+import { HeldWrites } from '../../../../src/kv/cluster/replica/held-writes.js';
 import { LocalExecutor } from '../../../../src/kv/cluster/replica/local-executor.js';
 import { LockQueues } from '../../../../src/kv/cluster/replica/lock-queue.js';
 import { Proposer } from '../../../../src/kv/cluster/replica/proposer.js';
-import { WriteBarriers } from '../../../../src/kv/cluster/replica/write-barriers.js';
 import type { Handler, Rpc } from '../../../../src/kv/cluster/rpc/rpc.js';
 import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
 import {
@@ -121,7 +121,7 @@ function setup(replica: Record<string, unknown> = {}, synced = true) {
     executor: new LocalExecutor({
       clock,
       lockQueues: new LockQueues(clock),
-      writeBarriers: new WriteBarriers(clock),
+      heldWrites: new HeldWrites(clock),
       coordinator: { execute: (_home, _txn, waiter) => waiter.unknown() },
       proposer: new Proposer({
         clock,

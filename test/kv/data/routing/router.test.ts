@@ -5,11 +5,11 @@ import type { KvOutcome, KvRequest, RequestContext } from '../../../../src/kv/ap
 import { LeaderCache } from '../../../../src/kv/cluster/map/leader-cache.js';
 import { ProposalClock } from '../../../../src/kv/cluster/map/proposal-clock.js';
 import { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.js';
+import { HeldWrites } from '../../../../src/kv/cluster/replica/held-writes.js';
 import { LocalExecutor } from '../../../../src/kv/cluster/replica/local-executor.js';
 import { LockQueues } from '../../../../src/kv/cluster/replica/lock-queue.js';
 import { Proposer, type Rejection } from '../../../../src/kv/cluster/replica/proposer.js';
 import type { ShardOutages } from '../../../../src/kv/cluster/replica/shard-outages.js';
-import { WriteBarriers } from '../../../../src/kv/cluster/replica/write-barriers.js';
 import type { CallResult, Rpc } from '../../../../src/kv/cluster/rpc/rpc.js';
 import { Method } from '../../../../src/kv/cluster/rpc/typed-rpc.js';
 import { encodeRejection, encodeResultReply, UNKNOWN_REPLY } from '../../../../src/kv/data/routing/forward-codec.js';
@@ -154,7 +154,7 @@ class Fixture {
       executor: new LocalExecutor({
         clock: this.clock,
         lockQueues: new LockQueues(this.clock),
-        writeBarriers: new WriteBarriers(this.clock),
+        heldWrites: new HeldWrites(this.clock),
         coordinator: { execute: (_home, _txn, waiter) => waiter.unknown() },
         load: this.load,
         proposer: new Proposer({

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import type { LeaderCache } from '../../../../src/kv/cluster/map/leader-cache.js';
 import type { ShardMapCache } from '../../../../src/kv/cluster/map/shard-map-cache.js';
+import { HeldWrites } from '../../../../src/kv/cluster/replica/held-writes.js';
 import { LockQueues } from '../../../../src/kv/cluster/replica/lock-queue.js';
 import { ShardClient } from '../../../../src/kv/cluster/replica/shard-client.js';
 import type { CallResult } from '../../../../src/kv/cluster/rpc/rpc.js';
@@ -36,6 +37,7 @@ function createSource(clock: SimClock, replica: object, shardClient: ShardClient
     hints,
     orphans,
     lockQueues: new LockQueues(clock),
+    heldWrites: new HeldWrites(clock),
   });
 }
 

@@ -169,7 +169,11 @@ function* leaderFindings(seen: Observation, context: AdminContext) {
   const locks = stuckLocks(seen, context);
   if (locks.length === 0) return;
   // The keys are not named, because a token may read the status without being allowed to read them.
-  const keys = `${locks.length === 1 ? '1 key' : `${locks.length} keys`} on ${listed(locks.map(({ shard }) => shard))}`;
+  const counts = ['key', 'range'].flatMap((kind) => {
+    const { length } = locks.filter((lock) => lock.kind === kind);
+    return length === 0 ? [] : `${length} ${kind}${length === 1 ? '' : 's'}`;
+  });
+  const keys = `${counts.join(' and ')} on ${listed(locks.map(({ shard }) => shard))}`;
   const homes = listed(locks.map(({ home }) => home));
   const cause = `locked by transactions that only ${homes} can decide`;
   const remedy = `the locks are released when that shard has a majority again: ${LOST_SHARD_REMEDY}`;
@@ -178,7 +182,10 @@ function* leaderFindings(seen: Observation, context: AdminContext) {
 
 /** The locks that lost shards hold on the keys of shards that have a leader. */
 function stuckLocks({ hasLeader }: Observation, { outages, maps }: AdminContext) {
-  const locks = outages.locks.all.map(({ slot, home }) => ({ shard: maps.ownerOf(slot), home }));
+  const locks = [
+    ...outages.locks.all.map(({ slot, home }) => ({ kind: 'key', shard: maps.ownerOf(slot), home })),
+    ...outages.locks.ranges.map(({ shard, home }) => ({ kind: 'range', shard, home })),
+  ];
   return locks.filter(({ shard, home }) => hasLeader(shard) && !hasLeader(home)).sort((a, b) => a.shard - b.shard);
 }
 

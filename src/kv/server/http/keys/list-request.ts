@@ -1,6 +1,6 @@
 /** Parses list requests (`GET /v1/kv`). The listed range is the intersection of `prefix`, `start` and `end`. */
 
-import { prefixSuccessor } from '../../../api/data/key-range.js';
+import { boundedRange } from '../../../api/data/key-range.js';
 import type { KeyRange, ListRangeRequest } from '../../../api/index.js';
 import { fail } from '../../../api/result.js';
 import type { RequestHead } from '../data/route.js';
@@ -32,12 +32,13 @@ const MAY_BE_EMPTY: ReadonlySet<string> = new Set([
   'reverse',
   'count_only',
   'atomic',
+  'fingerprint',
 ]);
-const NOTHING = Buffer.alloc(0);
 
 export interface ListHead {
   readonly bounds: KeyRange;
   readonly countOnly: boolean;
+  readonly hasFingerprint: boolean;
   /** Null if the range is empty. */
   readonly request: ListRangeRequest | null;
 }
@@ -60,6 +61,8 @@ export function parseList(head: RequestHead): Parsed<ListHead> {
   if (!atomic.ok) return atomic;
   if (atomic.value && query.has('atomic') && mode.value.consistency !== 'linearizable')
     return fail('invalid_argument', 'atomic=true requires consistency=linearizable');
+  const fingerprint = flagParameter(query, 'fingerprint');
+  if (!fingerprint.ok) return fingerprint;
   const rest = parseRest(query, bounds.value, reverse.value);
   if (!rest.ok) return rest;
   const { start, end } = rest.value;
@@ -70,13 +73,15 @@ export function parseList(head: RequestHead): Parsed<ListHead> {
     end,
     limit: limit.value ?? (countOnly.value ? MAX_COUNT_ITEMS : LIMIT_DEFAULT),
     keysOnly: keysOnly.value || countOnly.value,
-    ...(countOnly.value && limit.value === null && { isCount: true }),
+    // A fingerprint needs the revision of every key.
+    ...(countOnly.value && limit.value === null && !fingerprint.value && { isCount: true }),
     reverse: reverse.value,
     atomic: atomic.value,
     consistency: mode.value.consistency,
     maxStalenessMs: mode.value.maxStalenessMs,
   };
-  return { ok: true, value: { bounds: bounds.value, countOnly: countOnly.value, request: empty ? null : request } };
+  const flags = { countOnly: countOnly.value, hasFingerprint: fingerprint.value };
+  return { ok: true, value: { bounds: bounds.value, ...flags, request: empty ? null : request } };
 }
 
 /** Returns the part of the bounds that the cursor leaves to be listed. */
@@ -98,20 +103,5 @@ export function parseBounds(query: Query): Parsed<KeyRange> {
   if (start?.ok === false) return start;
   const end = keyParameter(query, 'end', base64url.value, MAX_BOUND_BYTES);
   if (end?.ok === false) return end;
-  const prefixEnd = prefix === null ? null : prefixSuccessor(prefix.key);
-  return {
-    ok: true,
-    value: {
-      start: larger(prefix?.key ?? NOTHING, start?.key ?? NOTHING),
-      end: end === null || prefixEnd === null ? (end?.key ?? prefixEnd) : smaller(end.key, prefixEnd),
-    },
-  };
-}
-
-function larger(a: Buffer, b: Buffer): Buffer {
-  return a.compare(b) >= 0 ? a : b;
-}
-
-function smaller(a: Buffer, b: Buffer): Buffer {
-  return a.compare(b) <= 0 ? a : b;
+  return { ok: true, value: boundedRange({ prefix: prefix?.key, start: start?.key, end: end?.key }) };
 }

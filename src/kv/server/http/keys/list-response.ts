@@ -1,12 +1,13 @@
 /** Renders a list page as JSON. A page ends early at 4 MiB, so only a missing `cursor` marks the end of the list. */
 
-import { boundBefore } from '../../../api/data/key-range.js';
+import { boundBefore, rangeUpTo } from '../../../api/data/key-range.js';
 import { ByteWriter } from '../../../api/format/byte-writer.js';
 import type { ListedItem, ListOutcome } from '../../../api/index.js';
 import { type HttpResponse, jsonResponse, problemResponse } from '../server/response.js';
 import { expiryMember, keyMembers, recordMembers } from './key-text.js';
 import { encodeCursor } from './list-cursor.js';
 import type { ListHead } from './list-request.js';
+import { encodeFingerprint } from './range-fingerprint.js';
 
 const MAX_PAGE_BYTES = 4 * 1_048_576;
 /** The usual size of an item, apart from its key and value. */
@@ -22,29 +23,42 @@ const AFTER_VALUE = Buffer.from('","encoding":"utf8","');
 export function renderListOutcome(head: ListHead, outcome: ListOutcome, epoch: number): HttpResponse {
   if (outcome.kind === 'failed') return problemResponse(outcome.error, epoch);
   const { keysOnly = false, reverse = false } = head.request ?? {};
-  const cursorAt = (next: Buffer | null): string =>
-    next === null ? '' : `,"cursor":"${encodeCursor(head.bounds, next, reverse)}"`;
-  if (head.countOnly)
-    return jsonResponse(
-      200,
-      `{"count":${outcome.items.length + (outcome.counted ?? 0)}${cursorAt(outcome.next)}}`,
-      epoch,
-    );
   let next = outcome.next;
+  if (head.countOnly) {
+    const count = outcome.items.length + (outcome.counted ?? 0);
+    return jsonResponse(200, `{"count":${count}${endMembers(head, outcome.items, next)}}`, epoch);
+  }
+  let count = 0;
   let bytes = 0;
   const expectedBytes = outcome.items.reduce((sum, { key, value }) => sum + ITEM_BYTES + key.length + value.length, 0);
   const out = new ByteWriter(ITEM_BYTES + Math.min(expectedBytes, MAX_PAGE_BYTES)).latin1('{"items":[');
   for (const item of outcome.items) {
     bytes += item.key.length + (keysOnly ? 0 : item.value.length);
     // Always include the first item, so that paging makes progress.
-    if (bytes > MAX_PAGE_BYTES && item !== outcome.items[0]) {
+    if (bytes > MAX_PAGE_BYTES && count > 0) {
       next = boundBefore(item.key, reverse);
       break;
     }
-    if (item !== outcome.items[0]) out.latin1(',');
+    if (count++ > 0) out.latin1(',');
     writeItem(out, item, !keysOnly);
   }
-  return jsonResponse(200, out.latin1(`]${cursorAt(next)}}`).done(), epoch);
+  return jsonResponse(200, out.latin1(`]${endMembers(head, outcome.items.slice(0, count), next)}}`).done(), epoch);
+}
+
+/** Returns the cursor and the fingerprint of a page with these items, each if it has one. */
+function endMembers(
+  { bounds, request, hasFingerprint }: ListHead,
+  items: readonly ListedItem[],
+  end: Buffer | null,
+): string {
+  const reverse = request?.reverse ?? false;
+  // A full page ends right after its last key. Otherwise a key that it would not have listed could falsify its fingerprint.
+  const isCut = hasFingerprint && end !== null && items.length === request?.limit;
+  const next = isCut ? boundBefore(items.at(-1)!.key, !reverse) : end;
+  const cursor = next === null ? '' : `,"cursor":"${encodeCursor(bounds, next, reverse)}"`;
+  if (!hasFingerprint) return cursor;
+  const covered = request === null ? { start: bounds.start, end: bounds.start } : rangeUpTo(request, next);
+  return `${cursor},"fingerprint":"${encodeFingerprint(covered, items)}"`;
 }
 
 /** True for short ASCII text that needs no escaping in JSON. */

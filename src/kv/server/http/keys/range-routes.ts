@@ -1,5 +1,6 @@
 /** The routes of `/v1/kv`, which list and delete ranges of keys. */
 import * as z from 'zod';
+import { LEVEL_5 } from '../../../../shardctrl/index.js';
 import { component, integerIn, named } from '../../../api/admin/schemas.js';
 import { toRead, toWrite } from '../../../api/auth/access.js';
 import { itemSchema } from '../../../api/data/ops.js';
@@ -15,8 +16,13 @@ import { renderListOutcome } from './list-response.js';
 
 const text = (description: string) => z.string().optional().describe(description);
 
-const page = component('Page', { items: z.array(itemSchema), cursor: text('Absent on the last page') });
-const count = component('Count', { count: z.int(), cursor: text('Present if more keys remain to be counted') });
+const fingerprint = text('If requested. A transaction can compare it');
+const page = component('Page', { items: z.array(itemSchema), cursor: text('Absent on the last page'), fingerprint });
+const count = component('Count', {
+  count: z.int(),
+  cursor: text('Present if more keys remain to be counted'),
+  fingerprint,
+});
 const pageOrCount = named('PageOrCount', z.union([page, count]));
 const deletedKeys = component('DeletedKeys', { deleted: z.int(), more: z.boolean().describe('Repeat the request') });
 
@@ -43,15 +49,21 @@ const list = defineRoute({
       .boolean()
       .default(true)
       .describe('The page is the state at one instant. False for session and stale lists'),
+    fingerprint: z
+      .boolean()
+      .optional()
+      .describe('Add a fingerprint of the keys and revisions in the range that the page covers'),
     enc,
     ...READ_QUERY,
   },
   responses: () => ({ 200: json('A page of keys, or their number with count_only', pageOrCount) }),
-  errors: ['invalid_key', 'key_too_large'],
+  errors: ['invalid_key', 'key_too_large', 'upgrade_required'],
   parse: parseList,
   // Anyone can forge a cursor, but `parseList` accepts only one within the bounds.
   permission: ({ bounds }) => [toRead(bounds)],
   async run(kv, input, { context, respond }) {
+    const error = input.hasFingerprint ? kv.requireLevel(LEVEL_5, 'a fingerprint') : null;
+    if (error !== null) return respond(problemResponse(error, kv.epoch()));
     const outcome = input.request === null ? EMPTY_PAGE : await kv.list(input.request, context);
     respond(renderListOutcome(input, outcome, kv.epoch()));
   },

@@ -1,11 +1,13 @@
 /** The route `/v1/txn`: comparisons and two branches of operations, applied atomically across shards. */
 import * as z from 'zod';
+import { LEVEL_5 } from '../../../../shardctrl/index.js';
 import { hashTagEnd } from '../../../../shardctrl/model/slots.js';
 import { boundedArray, component, named } from '../../../api/admin/schemas.js';
 import { type Requirement, toRead, toRun } from '../../../api/auth/access.js';
 import { isReadOnly } from '../../../api/data/keys.js';
-import { keyFields, opResultSchema, opSchema, revisionInput, valueFields } from '../../../api/data/ops.js';
-import type { Compare, KvOutcome, KvRequest, Op, TxnOutcome, TxnRequest } from '../../../api/index.js';
+import { opResultSchema, opSchema } from '../../../api/data/ops.js';
+import { keysInRanges } from '../../../api/data/range-tally.js';
+import type { KvOutcome, KvRequest, Op, TxnOutcome, TxnRequest } from '../../../api/index.js';
 import { READ_COPIES, UNLIMITED } from '../../../api/limits/allowance.js';
 import {
   MAX_NARROW_TXN_KEYS,
@@ -16,33 +18,20 @@ import {
   txnRecordedBytesMax,
 } from '../../../api/limits/cluster-limits.js';
 import { fail, ok, type Result } from '../../../api/result.js';
-import { parseKey, parseOps, parseValue, renderResult } from '../data/ops.js';
+import { parseOps, renderResult } from '../data/ops.js';
 import { defineRoute } from '../data/route.js';
 import { waitForRoom } from '../data/wait-for-room.js';
 import { IDEMPOTENCY_HEADER, json } from '../server/openapi-parts.js';
 import { conditionHeader, parseIdempotencyKey } from '../server/request-headers.js';
 import { jsonResponse, problemResponse } from '../server/response.js';
 import { txnFingerprint } from './fingerprint.js';
+import { MAX_LIMIT } from './list-request.js';
+import { compareSchema, parseCompares } from './txn-compare.js';
 
 /** See `reservationFor`. */
 const FEW_KEYS = 8;
 const BYTES_PER_KEY = 128 * 1024;
 const RECENT_FACTOR = 32;
-
-const compareSchema = named(
-  'Compare',
-  z.union(
-    [
-      named(
-        'CompareRevision',
-        z.strictObject({ ...keyFields, revision: revisionInput.describe('A missing key has revision 0') }),
-      ),
-      named('CompareExists', z.strictObject({ ...keyFields, exists: z.boolean() })),
-      named('CompareValue', z.strictObject({ ...keyFields, ...valueFields })),
-    ],
-    'must have a key and exactly one of revision, exists and value',
-  ),
-);
 
 const branchSchema = boundedArray(opSchema, MAX_TXN_LIST_LENGTH).optional();
 const txnSchema = named(
@@ -55,7 +44,7 @@ const txnSchema = named(
 );
 const txnResults = component('TxnResults', { succeeded: z.boolean(), results: z.array(opResultSchema) });
 
-type ParsedTxn = Pick<TxnRequest, 'compare' | 'idempotency' | 'limitsStoredBytes'> &
+type ParsedTxn = Pick<TxnRequest, 'compare' | 'ranges' | 'idempotency' | 'limitsStoredBytes'> &
   Record<'success' | 'failure', readonly KvRequest[]>;
 
 export const txnRoute = defineRoute({
@@ -85,30 +74,44 @@ export const txnRoute = defineRoute({
     if (header !== undefined) return fail('invalid_argument', `a transaction takes no ${header} header; use compare`);
     const idempotencyKey = parseIdempotencyKey(headers, idempotencyScope);
     if (!idempotencyKey.ok) return idempotencyKey;
-    const compare = parseCompares(body.compare ?? [], valueBytes);
-    if (!compare.ok) return compare;
+    const compares = parseCompares(body.compare ?? [], valueBytes);
+    if (!compares.ok) return compares;
+    const { compare, ranges } = compares.value;
     const success = parseBranch(body.success ?? [], 'success', valueBytes, idempotencyScope);
     if (!success.ok) return success;
     const failure = parseBranch(body.failure ?? [], 'failure', valueBytes, idempotencyScope);
     if (!failure.ok) return failure;
     const entries = Math.max(...[success, failure].map((ops) => ops.value.filter(isAppend).length));
-    const size = new Set([...compare.value, ...success.value, ...failure.value].map(nameOf)).size + entries;
+    const size = new Set([...compare, ...success.value, ...failure.value].map(nameOf)).size + entries;
     if (size > MAX_TXN_KEYS) {
       return fail('invalid_body', `compare, success and failure: have ${size} keys; the limit is ${MAX_TXN_KEYS}`);
     }
     const idempotency =
       idempotencyKey.value === null ? null : { key: idempotencyKey.value, fingerprint: txnFingerprint(body) };
-    const txn = { compare: compare.value, success: success.value, failure: failure.value, idempotency };
+    const txn = {
+      compare,
+      success: success.value,
+      failure: failure.value,
+      idempotency,
+      ...(ranges.length > 0 && { ranges }),
+    };
     return ok(size > MAX_NARROW_TXN_KEYS ? { ...txn, limitsStoredBytes: true } : txn);
   },
   // A retry that gets a recorded response needs no other check: its fingerprint proves that it names the same keys.
   permission: requirementsOf,
   keyOf: firstKeyOf,
-  operations: ({ compare, success, failure }) => compare.length + Math.max(success.length, failure.length),
+  operations: ({ compare, ranges = [], success, failure }) =>
+    compare.length + ranges.length + Math.max(success.length, failure.length),
   async run(kv, txn, call) {
     const { context, valueBytes, respond } = call;
     // A transaction of many keys counts as several requests, or it would be a way around a role's rate limit.
     if (txn.limitsStoredBytes) context.allowance?.countOperations(Math.floor(longestList(txn) / MAX_NARROW_TXN_KEYS));
+    if (txn.ranges !== undefined) {
+      const error = kv.requireLevel(LEVEL_5, 'a comparison of a range');
+      if (error !== null) return respond(problemResponse(error, kv.epoch()));
+      // Each range costs about as much as the pages that would list it.
+      context.allowance?.countOperations(txn.ranges.length - 1 + Math.floor(keysInRanges(txn.ranges) / MAX_LIMIT));
+    }
     const key = firstKeyOf(txn);
     const reservation = (context.allowance ?? UNLIMITED).reservation(`txn results ${key && kv.shardOf(key)}`);
     const beforeLargeRead = () => waitForRoom(reservation, READ_COPIES * kv.maxReadBytes, call, requirementsOf(txn));
@@ -157,8 +160,8 @@ function firstKeyOf({ compare, success, failure }: ParsedTxn): Buffer | undefine
   return (compare[0] ?? success[0] ?? failure[0])?.key;
 }
 
-function requirementsOf({ compare, success, failure }: ParsedTxn): Requirement[] {
-  return [...compare.map(({ key }) => toRead(key)), ...[...success, ...failure].map(toRun)];
+function requirementsOf({ compare, ranges = [], success, failure }: ParsedTxn): Requirement[] {
+  return [...compare.map(({ key }) => toRead(key)), ...ranges.map(toRead), ...[...success, ...failure].map(toRun)];
 }
 
 function bytesRead(outcome: TxnOutcome): number {
@@ -167,24 +170,6 @@ function bytesRead(outcome: TxnOutcome): number {
 }
 
 const nameOf = ({ key }: { readonly key: Buffer }): string => key.toString('latin1');
-
-function parseCompares(inputs: readonly z.output<typeof compareSchema>[], valueBytes: number): Result<Compare[]> {
-  const compares: Compare[] = [];
-  for (const [i, input] of inputs.entries()) {
-    const key = parseKey(input, `compare[${i}]`);
-    if (!key.ok) return key;
-    if ('exists' in input) {
-      compares.push({ key: key.value, exists: input.exists });
-    } else if ('revision' in input) {
-      compares.push({ key: key.value, revision: Math.min(Number(input.revision), Number.MAX_SAFE_INTEGER) });
-    } else {
-      const value = parseValue(input, `compare[${i}]`, valueBytes);
-      if (!value.ok) return value;
-      compares.push({ key: key.value, value: value.value });
-    }
-  }
-  return ok(compares);
-}
 
 function parseBranch(inputs: readonly Op[], field: string, valueBytes: number, scope: string): Result<KvRequest[]> {
   const ops = parseOps(inputs, field, valueBytes, undefined, scope);

@@ -20,7 +20,7 @@ import {
 import { lockName } from '../format/txn-keys.js';
 import type { CountRequest, ListPage } from '../format/types.js';
 import type { StoreState } from '../state/store-state.js';
-import { collect, NO_VALUE, readFrom, type ServedSlots } from './list.js';
+import { collect, NO_VALUE, readFrom, type ServedSlots, viewOf } from './list.js';
 
 const KEY_READ = { limit: 4_000, maxBytes: 1024 * 1024, value: NO_VALUE } as const;
 /** Keeps the last reads of a page from shrinking to single rows among the rows of unserved slots. */
@@ -32,13 +32,14 @@ const BLANK_RECORD = { value: NO_VALUE, contentType: '', revision: 0, version: 0
 
 /** Only `key` and `expiresMs` of the page's items are meaningful. Rejects with `CorruptStateError`. */
 export async function countPage(
-  { clockMs, txns, slots, unowned }: StoreState,
+  state: StoreState,
   rows: ViewableRows,
   served: ServedSlots,
   request: CountRequest,
 ): Promise<ListPage> {
   const { start, end, limit, maxBytes } = request;
-  const view = { served, clockMs, locked: new Set(txns.locks.keys()) };
+  const { clockMs, slots, unowned } = state;
+  const view = viewOf(state, served);
   const servedKeys = slots.rangeTotals(served.ranges).keys;
   // Hashing each key is needed only during a migration and until its rows are deleted.
   const servesAll = unowned.marked.isEmpty && servedKeys === slots.rangeTotals(ALL_SLOTS).keys;

@@ -1,7 +1,7 @@
 /** The interface that every log command implements. Definitions are listed in ../registry.ts. */
 
 import { ByteReader } from '../../../../raft/byte-reader.js';
-import type { RowPins } from '../../../../raft/index.js';
+import type { EngineRange, RowPins } from '../../../../raft/index.js';
 import type { SlotRanges } from '../../../../shardctrl/index.js';
 import { ByteWriter } from '../../../api/format/byte-writer.js';
 import { COMMAND_HEAD_BYTES } from '../format/command-fields.js';
@@ -42,6 +42,8 @@ export interface CommandDefinition<Command extends Tagged, Result extends Tagged
   reads?(state: StoreState, command: Command): readonly Buffer[];
   /** Loads rows that depend on the exact state into `pins`. Called right before `apply`, until it returns null. */
   load?(state: StoreState, command: Command, pins: RowPins): Promise<void> | null;
+  /** Lists the short ranges of rows that `apply` reads from `StoreState.loadedRanges`. */
+  readsRanges?(command: Command): readonly EngineRange[];
   /** Applies the command of the entry at `index` and `term`. Must be deterministic, and may throw only `CorruptStateError`. */
   apply(state: StoreState, command: Command, index: number, term: number): Result;
 }

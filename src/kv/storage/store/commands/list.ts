@@ -51,7 +51,7 @@ export function servedSlotsOf(ranges: SlotRanges): ServedSlots {
   return { ranges, has };
 }
 
-interface View {
+export interface View {
   readonly served: ServedSlots;
   readonly clockMs: number;
   /** The names of the locked keys, which do not expire. */
@@ -60,18 +60,31 @@ interface View {
 
 const NO_LOCKS: View['locked'] = new Set();
 
+export const viewOf = ({ clockMs, txns }: StoreState, served: ServedSlots): View => ({
+  served,
+  clockMs,
+  locked: txns.locks.size === 0 ? NO_LOCKS : new Set(txns.locks.keys()),
+});
+
 /**
  * Reads a page of the state as it is now. It ends early, with `next` set, after `maxBytes` of keys and values or too
  * much skipped data. Rejects with `CorruptStateError`.
  */
-export async function listPage(
-  { clockMs, txns }: StoreState,
+export const listPage = (
+  state: StoreState,
   rows: ViewableRows,
   served: ServedSlots,
   request: ListRequest,
-): Promise<ListPage> {
-  const locked = txns.locks.size === 0 ? NO_LOCKS : new Set(txns.locks.keys());
-  const reads = collect({ served, clockMs, locked }, request);
+): Promise<ListPage> => readNow(rows, collect(viewOf(state, served), request));
+
+/** Yields the ranges to read, and receives their rows. */
+export type RangeReads<T> = Generator<EngineRange, T, readonly EngineRow[]>;
+
+/**
+ * Runs reads on the rows as they are now.
+ * @param within contains all reads. By default, each must lie within the one before it.
+ */
+export async function readNow<T>(rows: ViewableRows, reads: RangeReads<T>, within?: EngineRange): Promise<T> {
   let step = reads.next();
   for (let count = 0; !step.done && count < MAX_CACHED_ROWS; ) {
     const cached = rows.cachedRange?.(step.value) ?? null;
@@ -81,7 +94,7 @@ export async function listPage(
   }
   if (step.done) return step.value;
   // Nothing has been awaited, so the snapshot is of the same instant as the cached rows.
-  const snapshot = rows.snapshotRange(step.value, true);
+  const snapshot = rows.snapshotRange(within ?? step.value, true);
   try {
     return await readFrom(snapshot, reads, step);
   } finally {
@@ -89,11 +102,8 @@ export async function listPage(
   }
 }
 
-/** Yields the ranges to read, and receives their rows. */
-type PageReads = Generator<EngineRange, ListPage, readonly EngineRow[]>;
-
-/** Runs the reads of a page on a snapshot. */
-export async function readFrom(snapshot: EngineSnapshot, reads: PageReads, first = reads.next()): Promise<ListPage> {
+/** Runs reads on a snapshot. */
+export async function readFrom<T>(snapshot: EngineSnapshot, reads: RangeReads<T>, first = reads.next()): Promise<T> {
   let step = first;
   while (!step.done) step = reads.next(await snapshot.range(step.value));
   return step.value;
@@ -138,7 +148,7 @@ async function readServed(snapshot: EngineSnapshot): Promise<ServedSlots> {
 }
 
 /** Collects the visible keys of a page from the rows that its caller reads. */
-export function* collect(view: View, request: ListRequest): PageReads {
+export function* collect(view: View, request: ListRequest): RangeReads<ListPage> {
   const items: ListItem[] = [];
   const { reverse = false } = request;
   let gte = recordKey(request.start);
@@ -179,7 +189,7 @@ export function* collect(view: View, request: ListRequest): PageReads {
   return pageUpTo(null);
 }
 
-function isVisible({ served, clockMs, locked }: View, key: Buffer, row: Buffer): boolean {
+export function isVisible({ served, clockMs, locked }: View, key: Buffer, row: Buffer): boolean {
   const fault = headFault(key, row);
   if (fault !== null) throw new CorruptStateError(fault);
   return served.has[slotOf(row)] === 1 && (!isDue(clockMs, row) || locked.has(lockName(key)));

@@ -31,6 +31,7 @@ export const Trait = {
   HasExpiryTime: 8,
   LimitsStoredBytes: 16,
   HasWholeFailure: 32,
+  HasRanges: 64,
 } as const;
 
 /** Converts a `DecodeError` to a command result. Rethrows any other error. */

@@ -3,9 +3,12 @@
 import { asBuffer } from '../../../../raft/byte-reader.js';
 import { slotOfKey } from '../../../../shardctrl/index.js';
 import type { AppendCommand, Compare, TxnOp, TxnRequest } from '../../../api/data/keys.js';
+import { entryKey } from '../../../api/data/log-keys.js';
 import { OP_TRAITS } from '../../../api/data/op-traits.js';
 import { queueKey } from '../../../api/format/lease-codec.js';
 import { memoize } from '../../../api/memoize.js';
+
+const LAST_POSITION = '9'.repeat(20);
 
 export interface LockKey {
   readonly key: Buffer;
@@ -30,6 +33,19 @@ export function keysOfOp(op: TxnOp | Compare): Uint8Array[] {
 
 export const appendsOf = ({ success, failure }: TxnRequest): AppendCommand[] =>
   success.concat(failure).filter((op) => op.kind === 'append');
+
+/**
+ * Returns a key after all entries of each log that the operations append to. The key of an entry is known only when its
+ * append is applied, so this key stands for it while the append waits on the leader.
+ */
+export const logTailsOf = (ops: readonly TxnOp[]): LockKey[] =>
+  ops.flatMap(({ kind, key }) => (kind === 'append' ? lockKey(entryKey(key, LAST_POSITION)) : []));
+
+/** Returns the keys for which the part waits on the leader: its own and the tails of its logs. */
+export function awaitedKeysOf(part: TxnRequest, keys = keysOf(part)): readonly LockKey[] {
+  const tails = logTailsOf(appendsOf(part));
+  return tails.length === 0 ? keys : distinctKeys([...keys, ...tails]);
+}
 
 /** The keys of wide transactions, which several steps need and which take long to sort. */
 const sortedKeys = new WeakMap<TxnRequest, readonly LockKey[]>();
@@ -63,8 +79,8 @@ export const keysOfMembers = memoize((parts: readonly (TxnRequest | null)[]): re
   parts.map((part) => (part === null ? [] : keysOf(part))),
 );
 
-export const isEmpty = ({ compare, success, failure }: TxnRequest): boolean =>
-  compare.length + success.length + failure.length === 0;
+export const isEmpty = ({ compare, ranges, success, failure }: TxnRequest): boolean =>
+  compare.length + success.length + failure.length === 0 && ranges === undefined;
 
 /** Returns the names of the keys that the operations may write, except the entries of logs. */
 export function writtenNames(ops: readonly TxnOp[]): string[] {

@@ -1,8 +1,8 @@
 /** Types shared by the transaction commands. Results travel as JSON, so their property names are part of the format. */
 
 import type { GroupId } from '../../../../raft/index.js';
-import type { LogPosition } from '../../../../shardctrl/index.js';
-import type { KvRecord, TxnRequest, WriteResult } from '../../../api/data/keys.js';
+import type { LogPosition, SlotRanges } from '../../../../shardctrl/index.js';
+import type { KvRecord, Tally, TxnRequest, WriteResult } from '../../../api/data/keys.js';
 import type { ErrorCode } from '../../../api/errors.js';
 import type { Blocked } from './types.js';
 
@@ -77,10 +77,22 @@ interface Read extends Omit<KvRecord, 'value' | 'expiresMs'> {
 
 export type StepResult = WriteResult | Read;
 
+/** What one shard has found in the ranges of its part. */
+export interface RangeVote {
+  /** For each range. A tally stops at the number of keys that decides its comparison. */
+  readonly tallies: readonly Tally[];
+  /** The tallies cover the keys of these slots. */
+  readonly slots: SlotRanges;
+  /** When the first of the counted keys will expire, or 0 if none will. */
+  readonly expiresMs: number;
+}
+
 /** What a part would return in each branch. A branch is null if its results are too large or it cannot be taken. */
 export interface Evaluation {
-  /** All of the part's comparisons hold. */
+  /** All of the part's comparisons of keys hold. */
   readonly holds: boolean;
+  /** Present if the part has ranges, unless the shard has refuted it. */
+  readonly ranges?: RangeVote;
   readonly success: readonly StepResult[] | null;
   readonly failure: readonly StepResult[] | null;
   /** The shard's revision counter. */

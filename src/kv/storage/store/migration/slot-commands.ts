@@ -275,7 +275,8 @@ export const init = defineCommand<{ readonly kind: 'init'; readonly slots: SlotR
  * would be lost with the release, so the source stops instead and keeps its copy.
  */
 function assertUnchangedSinceFreeze(state: StoreState, move: MoveId, slots: SlotRanges): void {
-  if (state.txns.hasLocksIn(slots)) throw new Error(`invariant: a frozen slot of move ${move} is locked`);
+  // A range may have been locked since, but its vote does not cover the frozen slots.
+  if (state.txns.hasKeyLocksIn(slots)) throw new Error(`invariant: a frozen slot of move ${move} is locked`);
   if (state.receipts.get(move)?.totals.digest !== state.slots.rangeTotals(slots).digest)
     throw new Error(`invariant: the slots of move ${move} have changed since their freeze`);
 }

@@ -7,7 +7,13 @@
 
 import { crc32cOf } from '../../../../crc.js';
 import { asBuffer } from '../../../../raft/byte-reader.js';
-import { type Fork, type StateEngine, type StateRows, UnsupportedFormatError } from '../../../../raft/index.js';
+import {
+  type EngineRow,
+  type Fork,
+  type StateEngine,
+  type StateRows,
+  UnsupportedFormatError,
+} from '../../../../raft/index.js';
 import { FIRST_LEVEL, SlotState, slotOfKey } from '../../../../shardctrl/index.js';
 import { Reserved } from '../../../api/data/reserved-keys.js';
 import { CorruptStateError } from '../../../api/format/corrupt-state-error.js';
@@ -80,6 +86,8 @@ export class StoreState {
    * how much it grows during that command.
    */
   bytesRead = 0;
+  /** While an entry is applied, the rows of each of its `readsRanges` as they were before it. */
+  loadedRanges: (readonly EngineRow[])[] = [];
   /** Set by an entry that starts a split, until the runtime takes it. */
   fork: Fork | null = null;
   onMark: ((checkpointId: string, index: number) => void) | undefined;

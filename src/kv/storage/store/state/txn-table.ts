@@ -1,14 +1,17 @@
 /**
- * The state of unfinished transactions: the parts prepared on this shard, whose keys are locked, and the records of the
- * transactions whose home it is. Neither migrates. See txn-codec.ts for the fields.
+ * The state of unfinished transactions: the parts prepared on this shard, whose keys and ranges are locked, and the
+ * records of the transactions whose home it is. Neither migrates. See txn-codec.ts for the fields.
  *
- *   prepared := id index:f64 clock_ms:f64 list(key) length:u32 part
+ *   prepared := id index:f64 clock_ms:f64 list(key) length:u32 part [list(range)]
  *   record   := id [anchor_slot:u16 decision]
  */
 import type { StateRows } from '../../../../raft/index.js';
 import { containsSlot, type SlotRanges } from '../../../../shardctrl/index.js';
+import type { KeyRange } from '../../../api/data/keys.js';
+import { readRange, writeRange } from '../../../api/format/range-codec.js';
 import { readKey, readList, writeList } from '../format/command-fields.js';
 import { Table, txnKey } from '../format/key-layout.js';
+import { hasNameIn, isInRanges, type LockRange, lockRange, type NameRange, reachSlots } from '../format/lock-ranges.js';
 import { readDecision, readId, writeDecision, writeId } from '../format/txn-codec.js';
 import { type LockKey, lockKey, lockName } from '../format/txn-keys.js';
 import type { Decision, TxnId } from '../format/txn-types.js';
@@ -22,6 +25,8 @@ export interface Prepared {
   readonly clockMs: number;
   /** In byte order. */
   readonly keys: readonly LockKey[];
+  /** No key in these can be written or locked, but other parts can lock the same ranges. */
+  readonly ranges?: readonly KeyRange[];
   /** The encoded part or, for a shared commit, the encoded members. See `membersOf`. */
   readonly part: Buffer;
 }
@@ -35,10 +40,11 @@ export const PREPARED_ROW: RowFormat<Prepared, TxnId> = {
   table: Table.TxnPrepared,
   keyOf: (id) => txnKey(Table.TxnPrepared, id),
   name: 'a prepared transaction',
-  write(writer, { id, index, clockMs, keys, part }) {
+  write(writer, { id, index, clockMs, keys, ranges = [], part }) {
     writeId(writer, id).f64(index).f64(clockMs);
     writeList(writer, keys, ({ key }) => writer.bytes16(key));
     writer.bytes32(part);
+    if (ranges.length > 0) writeList(writer, ranges, (range) => writeRange(writer, range));
   },
   read: (reader) => ({
     id: readId(reader),
@@ -46,6 +52,7 @@ export const PREPARED_ROW: RowFormat<Prepared, TxnId> = {
     clockMs: reader.count('clock'),
     keys: readList(reader, () => lockKey(readKey(reader))),
     part: reader.bytes32('part'),
+    ...(reader.remaining > 0 && { ranges: readList(reader, () => readRange(reader)) }),
   }),
 };
 
@@ -71,6 +78,7 @@ export class TxnTable {
   readonly #prepared: MemoryTable<Prepared, TxnId>;
   readonly #records: MemoryTable<TxnRecord, TxnId>;
   readonly #holders = new Map<string, Prepared>();
+  readonly #rangeLocks = new Map<Prepared, readonly LockRange[]>();
   /** The reads that wait on this replica. Not part of the replicated state. */
   readonly #unlockListeners = new WeakMap<Prepared, Set<() => void>>();
 
@@ -105,13 +113,32 @@ export class TxnTable {
     return this.holderOf(key) !== undefined;
   }
 
+  /** The locked ranges of each holder that has any. */
+  get rangeLocks(): ReadonlyMap<Prepared, readonly LockRange[]> {
+    return this.#rangeLocks;
+  }
+
+  /** Returns a part that has locked the key or a range around it. */
+  blockerOf(name: string): Prepared | undefined {
+    for (const [holder, ranges] of this.#rangeLocks) if (isInRanges(ranges, name)) return holder;
+    return this.#holders.get(name);
+  }
+
   blocksWrite(key: Uint8Array): boolean {
-    return this.isLocked(key);
+    return this.#holders.size + this.#rangeLocks.size > 0 && this.blockerOf(lockName(key)) !== undefined;
+  }
+
+  hasLockedKeysIn(ranges: readonly NameRange[]): boolean {
+    return hasNameIn(ranges, this.#holders.keys());
+  }
+
+  hasKeyLocksIn(slots: SlotRanges): boolean {
+    return this.allPrepared().some(({ keys }) => keys.some(({ slot }) => containsSlot(slots, slot)));
   }
 
   /** Locks do not migrate, so these slots must not be frozen while this is true. */
   hasLocksIn(slots: SlotRanges): boolean {
-    return this.allPrepared().some(({ keys }) => keys.some(({ slot }) => containsSlot(slots, slot)));
+    return this.hasKeyLocksIn(slots) || [...this.#rangeLocks.values()].some((ranges) => reachSlots(ranges, slots));
   }
 
   prepared(id: TxnId): Prepared | undefined {
@@ -123,12 +150,14 @@ export class TxnTable {
   }
 
   lock(rows: StateRows, prepared: Prepared): void {
-    if (prepared.keys.some(({ name }) => this.#holders.has(name))) throw new Error('invariant: a key is locked twice');
+    if (prepared.keys.some(({ name }) => this.blockerOf(name) !== undefined))
+      throw new Error('invariant: a key is locked twice');
     this.#index(this.#prepared.put(rows, prepared.id, prepared));
   }
 
   #index(prepared: Prepared): void {
     for (const { name } of prepared.keys) this.#holders.set(name, prepared);
+    if (prepared.ranges !== undefined) this.#rangeLocks.set(prepared, prepared.ranges.map(lockRange));
   }
 
   /** `prepared` must be the table's own object, by which locks and listeners identify their holder. */
@@ -136,6 +165,7 @@ export class TxnTable {
     if (this.prepared(prepared.id) !== prepared) throw new Error('invariant: the part to unlock is not prepared');
     this.#prepared.delete(rows, prepared.id);
     for (const { name } of prepared.keys) this.#holders.delete(name);
+    this.#rangeLocks.delete(prepared);
     for (const listener of this.#unlockListeners.get(prepared) ?? []) listener();
   }
 

@@ -1,9 +1,11 @@
 /** Combines the evaluations of a transaction's parts into its result. */
 import type { GroupId } from '../../../../raft/index.js';
-import { type LogPosition, shardName } from '../../../../shardctrl/index.js';
-import type { TxnOp, TxnRequest } from '../../../api/data/keys.js';
+import { intersectSlots, type LogPosition, shardName, subtractSlots } from '../../../../shardctrl/index.js';
+import type { RangeCompare, TxnOp, TxnRequest } from '../../../api/data/keys.js';
 import { isRefusal } from '../../../api/data/op-traits.js';
+import { rangeHolds } from '../../../api/data/range-tally.js';
 import { MAX_TXN_RESULT_BYTES, txnRecordedBytesMax } from '../../../api/limits/cluster-limits.js';
+import { slotsOfRange } from '../format/lock-ranges.js';
 import type { Committed, Evaluation, Invalid, StepResult, Vote } from '../format/txn-types.js';
 
 /** A part with its evaluation. Results are matched by identity, so it must hold the transaction's own operations. */
@@ -24,6 +26,41 @@ export const resultBytes = (result: StepResult): number =>
 export const commitRevision = (parts: readonly EvaluatedPart[]): number =>
   Math.max(...parts.map(({ vote }) => vote.revision)) + 1;
 
+/** Returns the votes of the shards that have tallied the range, each with its tally. */
+const votesOn = (range: RangeCompare, parts: readonly EvaluatedPart[]) =>
+  parts.flatMap(({ part, vote }) => {
+    const at = part.ranges?.indexOf(range) ?? -1;
+    return at < 0 ? [] : { slots: vote.ranges!.slots, tally: vote.ranges!.tallies[at]! };
+  });
+
+/**
+ * Returns a slot of a range that the votes do not cover exactly once, or null. Such a slot has moved while the shards
+ * were read, and the sum of the tallies may lack its keys or have them twice.
+ */
+export function miscountedSlot({ ranges = [] }: TxnRequest, parts: readonly EvaluatedPart[]): number | null {
+  for (const range of ranges) {
+    const wanted = slotsOfRange(range);
+    let missing = wanted;
+    for (const { slots } of votesOn(range, parts)) {
+      const [twice] = subtractSlots(intersectSlots(slots, wanted), missing);
+      if (twice !== undefined) return twice[0];
+      missing = subtractSlots(missing, slots);
+    }
+    if (missing.length > 0) return missing[0]![0];
+  }
+  return null;
+}
+
+/** True if all comparisons hold. The caller must have checked `miscountedSlot`. */
+export const allHold = ({ ranges = [] }: TxnRequest, parts: readonly EvaluatedPart[]): boolean =>
+  parts.every(({ vote }) => vote.holds) &&
+  ranges.every((range) =>
+    rangeHolds(
+      range,
+      votesOn(range, parts).map(({ tally }) => tally),
+    ),
+  );
+
 /** Chooses the branch and puts its results in request order. Returns `Invalid` if the branch must not be applied. */
 export function conclude(
   txn: TxnRequest,
@@ -31,7 +68,7 @@ export function conclude(
   positions: readonly LogPosition[],
   revision = commitRevision(parts),
 ): Committed | Invalid {
-  const succeeded = parts.every(({ vote }) => vote.holds);
+  const succeeded = allHold(txn, parts);
   const branch = succeeded ? 'success' : 'failure';
   const gets = txn[branch].filter(({ kind }) => kind === 'get').length;
   const maxBytes = txn.idempotency === null ? MAX_TXN_RESULT_BYTES : txnRecordedBytesMax(gets);

@@ -14,6 +14,7 @@ import { type Conflict, IdempotencyHandle, idempotencyRows } from '../commands/i
 import { KeyHandle } from '../commands/key-handle.js';
 import { type KeyAccess, protectsLocks } from '../commands/write.js';
 import { recordKey } from '../format/key-layout.js';
+import { nameRange } from '../format/lock-ranges.js';
 import { keysOf, keysOfOp, type LockKey, lockKey, lockName, writtenNames } from '../format/txn-keys.js';
 import type { Committed, Evaluation, Invalid, StepResult, TxnPart } from '../format/txn-types.js';
 import { type Blocked, LOCKED } from '../format/types.js';
@@ -63,6 +64,8 @@ export function admit(state: StoreState, part: TxnPart, keys: readonly LockKey[]
   // that the retry of a committed transaction gets its result even if other keys are now locked or have moved.
   const notAdmitted = replay(state, part, keys[0]!) ?? obstacle(state, keys);
   if (notAdmitted !== null) return notAdmitted;
+  // The holder of a key may have committed on its home already, and have yet to write into the range.
+  if (part.ranges !== undefined && state.txns.hasLockedKeysIn(part.ranges.map(nameRange))) return LOCKED;
   let storedBytes = 0;
   for (const { slot, key } of keys) {
     const handle = new KeyHandle(state, slot, key);
@@ -88,11 +91,11 @@ export function newEntriesOf(state: StoreState, { success, failure }: TxnPart): 
   return entries;
 }
 
-/** Returns null if all keys are served and unlocked. */
+/** Returns null if all keys are served, and neither they nor a range around them are locked. */
 export function obstacle({ slots, txns }: StoreState, keys: readonly LockKey[]): Blocked | null {
   const unserved = keys.find(({ slot }) => !slots.control.serves(slot));
   if (unserved !== undefined) return { kind: 'blocked', cause: 'slot_moving', slot: unserved.slot };
-  return keys.some(({ name }) => txns.locks.has(name)) ? LOCKED : null;
+  return keys.some(({ name }) => txns.blockerOf(name) !== undefined) ? LOCKED : null;
 }
 
 /**

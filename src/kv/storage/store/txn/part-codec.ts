@@ -2,7 +2,8 @@
  * Encodes a transaction, or one shard's part of it. See command-fields.ts for the notation. Readers throw
  * `DecodeError`.
  *
- *   part    := traits:u8 started_ms:f64 [idempotency_key fingerprint:16] list(compare) list(op) list(op)
+ *   part    := traits:u8 started_ms:f64 [idempotency_key fingerprint:16] list(compare) list(op) list(op) [list(range)]
+ *   range   := a comparison as in range-codec.ts. It needs feature level 5.
  *   compare := key (0 exists:u8 | 1 revision:f64 | 2 length:u32 value)
  *   op      := 0 key | tag:u8 length:u32 command    -- a get, or a write encoded as on its own, with a zeroed header
  *   members := shift list(0 | 1 part)
@@ -13,6 +14,7 @@ import { ByteReader, DecodeError } from '../../../../raft/byte-reader.js';
 import type { Compare, TxnOp } from '../../../api/data/keys.js';
 import { ByteWriter } from '../../../api/format/byte-writer.js';
 import { FINGERPRINT_BYTES } from '../../../api/format/idempotency-codec.js';
+import { readRangeCompare, writeRangeCompare } from '../../../api/format/range-codec.js';
 import { WRITES, WRITES_BY_TAG } from '../commands/apply-write.js';
 import {
   COMMAND_HEAD_BYTES,
@@ -33,11 +35,14 @@ export const encodePart = (part: TxnPart): Buffer => writePart(new ByteWriter(),
 export const decodePart = (bytes: Buffer): TxnPart => readPart(new ByteReader(bytes));
 
 export function writePart(writer: ByteWriter, part: TxnPart): ByteWriter {
-  const { idempotency } = part;
-  writer.u8(traitsOf(part) | (part.hasWholeFailure ? Trait.HasWholeFailure : 0)).f64(part.startedMs);
+  const { idempotency, ranges, hasWholeFailure } = part;
+  writer
+    .u8(traitsOf(part) | (hasWholeFailure ? Trait.HasWholeFailure : 0) | (ranges ? Trait.HasRanges : 0))
+    .f64(part.startedMs);
   if (idempotency !== null) writeIdempotencyKey(writer, idempotency.key).raw(idempotency.fingerprint);
   writeList(writer, part.compare, (compare) => writeCompare(writer, compare));
   for (const branch of [part.success, part.failure]) writeList(writer, branch, (op) => writeOp(writer, op));
+  if (ranges !== undefined) writeList(writer, ranges, (range) => writeRangeCompare(writer, range));
   return writer;
 }
 
@@ -52,6 +57,7 @@ export function readPart(reader: ByteReader): TxnPart {
     compare: readList(reader, () => readCompare(reader)),
     success: readList(reader, () => readOp(reader)),
     failure: readList(reader, () => readOp(reader)),
+    ...((traits & Trait.HasRanges) !== 0 && { ranges: readList(reader, () => readRangeCompare(reader)) }),
     ...((traits & Trait.LimitsStoredBytes) !== 0 && { limitsStoredBytes: true }),
     ...((traits & Trait.HasWholeFailure) !== 0 && { hasWholeFailure: true }),
   };

@@ -33,14 +33,25 @@ interface FinishCommand {
   readonly commit: Commit | null;
 }
 
-/** Locks the part's keys and votes. While they stay locked, a repeat votes with the same index and results. */
+/**
+ * Locks the part's keys and ranges, and votes. While they stay locked, a repeat votes with the same index and results.
+ * The leader adds the tallies of the ranges to the vote afterwards.
+ */
 export function prepare(state: StoreState, id: TxnId, part: TxnPart, entryIndex: number): Vote | NotAdmitted {
   if (state.txns.prepared(id) === undefined) {
     const named = keysOf(part);
     const notAdmitted = admit(state, part, named);
     if (notAdmitted !== null) return notAdmitted;
     const keys = distinctKeys([...named, ...newEntriesOf(state, part)]);
-    state.txns.lock(state.rows, { id, index: entryIndex, clockMs: state.clockMs, keys, part: encodePart(part) });
+    const { ranges = [] } = part;
+    state.txns.lock(state.rows, {
+      id,
+      index: entryIndex,
+      clockMs: state.clockMs,
+      keys,
+      ranges,
+      part: encodePart(part),
+    });
     for (const { key } of keys) state.recent.addKey('locked', key);
   }
   const { index, clockMs } = state.txns.prepared(id)!;

@@ -20,7 +20,7 @@ export interface ReadPart {
 }
 
 /** Returns the result of `query`, which runs once the records of a part that only reads are in memory. */
-export async function withRecords<T>(state: StoreState, part: TxnPart, query: () => T): Promise<T> {
+export async function withRecords<T>(state: StoreState, part: TxnPart, query: () => T | Promise<T>): Promise<T> {
   const { loader } = state.rows;
   const named = [...part.compare, ...part.success, ...part.failure];
   if (loader === undefined || named.every(({ key }) => loader.isCached(recordKey(key)))) return query();
@@ -40,7 +40,7 @@ export async function withRecords<T>(state: StoreState, part: TxnPart, query: ()
 /** `keys` are those of the part. They must be served, and unlocked unless there is only one. */
 export function readPart(state: StoreState, part: TxnPart, keys: readonly LockKey[]): ReadPart | Invalid {
   // A locked key does not expire.
-  const { clockMs } = state.txns.locks.get(keys[0]!.name) ?? state;
+  const { clockMs } = (keys[0] && state.txns.locks.get(keys[0].name)) ?? state;
   let storedBytes = 0;
   let expiresMs = 0;
   for (const { key } of keys) {

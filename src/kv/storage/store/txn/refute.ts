@@ -56,5 +56,6 @@ export function seemsRefuted(state: StoreState, part: TxnPart): boolean {
  */
 export function recordingObstacle(state: StoreState, { idempotency }: TxnPart, anchor: LockKey): Blocked | null {
   const blocked = idempotency === null ? null : obstacle(state, [anchor]);
-  return blocked === LOCKED && state.txns.locks.get(anchor.name)!.id.serial !== undefined ? null : blocked;
+  const holder = state.txns.locks.get(anchor.name);
+  return blocked === LOCKED && (holder === undefined || holder.id.serial !== undefined) ? null : blocked;
 }

@@ -1,17 +1,23 @@
 /**
  * The `txn` command: runs a transaction whose keys are all on this shard. Routers send every transaction in this form,
- * and the leader replaces it with two-phase commit if it spans shards, unless this shard alone can refute it.
+ * and the leader replaces it with two-phase commit if it spans shards, unless this shard alone can refute it. The
+ * result `too_large` asks for a solo commit, because the entry could not read enough of a range.
  *
  *   body := part shard:u32
  */
 import type { GroupId } from '../../../../raft/index.js';
-import { LEVEL_3 } from '../../../../shardctrl/index.js';
+import { eachSlot, LEVEL_3 } from '../../../../shardctrl/index.js';
 import { defineCommand } from '../commands/definition.js';
+import { slotsOfRange } from '../format/lock-ranges.js';
 import { keysOf } from '../format/txn-keys.js';
-import type { TxnPart } from '../format/txn-types.js';
+import type { Declined, TxnPart } from '../format/txn-types.js';
+import type { Blocked } from '../format/types.js';
+import type { StoreState } from '../state/store-state.js';
 import { commitRevision, conclude } from './conclude.js';
 import { admit, evaluate, type NotAdmitted, partLoading, remember, write } from './execute.js';
+import { TOO_LARGE } from './member-loading.js';
 import { readNonEmptyPart, writePart } from './part-codec.js';
+import { loadedRangeVote, rangesToLoad } from './range-votes.js';
 import { recordingObstacle, refute } from './refute.js';
 
 interface TxnCommand {
@@ -21,22 +27,29 @@ interface TxnCommand {
   readonly shard: GroupId;
 }
 
-export const txn = defineCommand<TxnCommand, NotAdmitted>({
+export const txn = defineCommand<TxnCommand, NotAdmitted | Declined>({
   kind: 'txn',
   tag: 25,
-  results: ['committed', 'txn_invalid', 'blocked', 'conflict'],
+  results: ['committed', 'txn_invalid', 'blocked', 'conflict', 'too_large'],
   hasTraits: true,
   write: (writer, { part, shard }) => writePart(writer, part).u32(shard),
   read: (reader) => ({ part: readNonEmptyPart(reader), shard: reader.u32('shard') }),
   ...partLoading,
+  readsRanges: ({ part }) => rangesToLoad(part),
   apply(state, { part, shard }) {
     const keys = keysOf(part);
-    const notAdmitted = admit(state, part, keys);
+    const notAdmitted = admit(state, part, keys) ?? unservedRange(state, part);
     const mayRefute =
       notAdmitted?.kind === 'blocked' && state.level >= LEVEL_3 && recordingObstacle(state, part, keys[0]!) === null;
     const refuted = mayRefute ? refute(state, part) : null;
     if (notAdmitted !== null && refuted === null) return notAdmitted;
-    const parts = [{ shard, part, vote: refuted ?? evaluate(state, part, state.clockMs) }];
+    let vote = refuted ?? evaluate(state, part, state.clockMs);
+    if (vote.holds && part.ranges !== undefined) {
+      const ranges = loadedRangeVote(state, part);
+      if (ranges === null) return TOO_LARGE;
+      vote = { ...vote, ranges };
+    }
+    const parts = [{ shard, part, vote }];
     const result = conclude(part, parts, []);
     if (result.kind !== 'committed') return result;
     write(
@@ -48,3 +61,10 @@ export const txn = defineCommand<TxnCommand, NotAdmitted>({
     return result;
   },
 });
+
+function unservedRange({ slots }: StoreState, { ranges = [] }: TxnPart): Blocked | null {
+  for (const range of ranges)
+    for (const slot of eachSlot(slotsOfRange(range)))
+      if (!slots.control.serves(slot)) return { kind: 'blocked', cause: 'slot_moving', slot };
+  return null;
+}

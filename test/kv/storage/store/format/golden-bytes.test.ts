@@ -12,7 +12,7 @@ import {
   PageKind,
 } from '../../../../../src/kv/api/format/page-codec.js';
 import { encodeRecord } from '../../../../../src/kv/api/format/record-codec.js';
-import { hasTtl, writeTarget } from '../../../../../src/kv/storage/store/command-codec.js';
+import { decodeKeyWrite, hasTtl } from '../../../../../src/kv/storage/store/command-codec.js';
 import {
   decodeCommand,
   decodeLookup,
@@ -253,10 +253,10 @@ describe('command encoding', () => {
 
   it('exposes the key and TTL flag of a write', () => {
     const idempotent = encodeCommand(put('k', 'v', { idempotency: idempotencyOf('t', 7) }), 1);
-    expect(writeTarget(idempotent)).toEqual({ key: Buffer.from('k'), idempotency: idempotencyOf('t', 7) });
-    expect(writeTarget(encodeCommand(del('k'), 1))).toEqual({ key: Buffer.from('k'), idempotency: null });
-    expect(writeTarget(encodeCommand({ kind: 'init', slots: SLOTS }, 1))).toBeNull();
-    expect(writeTarget(idempotent.subarray(0, 31))).toBeNull();
+    expect(decodeKeyWrite(idempotent)).toMatchObject({ key: Buffer.from('k'), idempotency: idempotencyOf('t', 7) });
+    expect(decodeKeyWrite(encodeCommand(del('k'), 1))).toMatchObject({ key: Buffer.from('k'), idempotency: null });
+    expect(decodeKeyWrite(encodeCommand({ kind: 'init', slots: SLOTS }, 1))).toBeNull();
+    expect(decodeKeyWrite(idempotent.subarray(0, 31))).toBeNull();
     const times = [put('k', 'v', { ttlMs: 1 }), put('k', 'v'), del('k')].map((write) => encodeCommand(write, 1));
     expect(times.map(hasTtl)).toEqual([true, false, false]);
     expect(hasTtl(times[0]!.subarray(0, 29))).toBe(false);
