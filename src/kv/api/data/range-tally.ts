@@ -5,6 +5,9 @@
 import { addHash, digestText, hashPair } from '../format/digest.js';
 import type { RangeCompare, Tally } from './keys.js';
 
+/** The feature level that comparisons of ranges need. */
+export const RANGE_LEVEL = 5;
+
 /** Fingerprints are in clients' hands and in logs, so the hash must not change. */
 const SEED = 0x51c7a3d9;
 const revisionBytes = Buffer.alloc(8);

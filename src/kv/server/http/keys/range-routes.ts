@@ -1,9 +1,9 @@
 /** The routes of `/v1/kv`, which list and delete ranges of keys. */
 import * as z from 'zod';
-import { LEVEL_5 } from '../../../../shardctrl/index.js';
 import { component, integerIn, named } from '../../../api/admin/schemas.js';
 import { toRead, toWrite } from '../../../api/auth/access.js';
 import { itemSchema } from '../../../api/data/ops.js';
+import { RANGE_LEVEL } from '../../../api/data/range-tally.js';
 import type { ListOutcome } from '../../../api/index.js';
 import { MAX_BATCH_OPS } from '../../../api/limits/cluster-limits.js';
 import { fail } from '../../../api/result.js';
@@ -62,7 +62,7 @@ const list = defineRoute({
   // Anyone can forge a cursor, but `parseList` accepts only one within the bounds.
   permission: ({ bounds }) => [toRead(bounds)],
   async run(kv, input, { context, respond }) {
-    const error = input.hasFingerprint ? kv.requireLevel(LEVEL_5, 'a fingerprint') : null;
+    const error = input.hasFingerprint ? kv.requireLevel(RANGE_LEVEL, 'a fingerprint') : null;
     if (error !== null) return respond(problemResponse(error, kv.epoch()));
     const outcome = input.request === null ? EMPTY_PAGE : await kv.list(input.request, context);
     respond(renderListOutcome(input, outcome, kv.epoch()));

@@ -1,12 +1,11 @@
 /** The route `/v1/txn`: comparisons and two branches of operations, applied atomically across shards. */
 import * as z from 'zod';
-import { LEVEL_5 } from '../../../../shardctrl/index.js';
 import { hashTagEnd } from '../../../../shardctrl/model/slots.js';
 import { boundedArray, component, named } from '../../../api/admin/schemas.js';
 import { type Requirement, toRead, toRun } from '../../../api/auth/access.js';
 import { isReadOnly } from '../../../api/data/keys.js';
 import { opResultSchema, opSchema } from '../../../api/data/ops.js';
-import { keysInRanges } from '../../../api/data/range-tally.js';
+import { keysInRanges, RANGE_LEVEL } from '../../../api/data/range-tally.js';
 import type { KvOutcome, KvRequest, Op, TxnOutcome, TxnRequest } from '../../../api/index.js';
 import { READ_COPIES, UNLIMITED } from '../../../api/limits/allowance.js';
 import {
@@ -107,7 +106,7 @@ export const txnRoute = defineRoute({
     // A transaction of many keys counts as several requests, or it would be a way around a role's rate limit.
     if (txn.limitsStoredBytes) context.allowance?.countOperations(Math.floor(longestList(txn) / MAX_NARROW_TXN_KEYS));
     if (txn.ranges !== undefined) {
-      const error = kv.requireLevel(LEVEL_5, 'a comparison of a range');
+      const error = kv.requireLevel(RANGE_LEVEL, 'a comparison of a range');
       if (error !== null) return respond(problemResponse(error, kv.epoch()));
       // Each range costs about as much as the pages that would list it.
       context.allowance?.countOperations(txn.ranges.length - 1 + Math.floor(keysInRanges(txn.ranges) / MAX_LIMIT));
