@@ -20,8 +20,10 @@ async function* discover(prefix) {
   const addresses = new Map();
   let loaded = false;
   for await (const { type, key, value } of cluster.client.watch({ prefix, initial: true, progress: false })) {
+    // A value is null if it was large and has changed again. The event for that change follows.
+    if (type === 'put' && value === null) continue;
     if (type === 'put') addresses.set(`${key}`, `${value}`);
-    if (type === 'delete') addresses.delete(`${key}`);
+    if (type === 'delete' || type === 'expire') addresses.delete(`${key}`);
     if (type === 'reset') addresses.clear();
     if (type === 'reset' || type === 'synced') loaded = type === 'synced';
     if (loaded) yield [...addresses.values()].sort();

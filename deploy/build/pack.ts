@@ -15,7 +15,7 @@ const OUT = resolve(process.argv[2] ?? 'release');
 const STAGING = mkdtempSync(join(tmpdir(), 'quorate-pack-'));
 
 /** The README and what it links to. The project has no web site, so a reader of the package has no other copy. */
-const DOCUMENTS = ['README.md', 'CHANGELOG.md', 'CONTRIBUTING.md', 'SECURITY.md', 'LICENSE', 'docs'];
+const DOCUMENTS = ['README.md', 'CHANGELOG.md', 'CONTRIBUTING.md', 'SECURITY.md', 'LICENSE', 'docs', 'examples'];
 
 /** The fields of a CycloneDX document that are used here. A `bom-ref` is `name@version`. */
 interface Sbom {
@@ -69,7 +69,7 @@ function stageClient(): string {
     (_, text, link) => `${text} (\`${posix.join('docs/applications', link)}\`)`,
   );
   const note =
-    "Paths on this page are in Quorate's repository. The server's package, `quorate`, also contains `docs/`.";
+    "Paths on this page are in Quorate's repository. The server's package, `quorate`, also contains `docs/` and `examples/`.";
   writeFileSync(join(directory, 'README.md'), `${page.trimEnd()}\n\n${note}\n`);
   return directory;
 }

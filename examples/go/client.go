@@ -61,9 +61,20 @@ type Request struct {
 	Wait time.Duration
 }
 
-// Do sends a request, and repeats it on the next node after a transient failure. A write is applied at most once.
-// If it still fails after retryFor, the last error is returned, and a write may or may not have been applied.
+type Response struct {
+	Header http.Header
+	Body   []byte
+}
+
+// Do is like Fetch, but returns only the body.
 func (c *Client) Do(ctx context.Context, r Request) ([]byte, error) {
+	response, err := c.Fetch(ctx, r)
+	return response.Body, err
+}
+
+// Fetch sends a request, and repeats it on the next node after a transient failure. A write is applied at most once.
+// If it still fails after retryFor, the last error is returned, and a write may or may not have been applied.
+func (c *Client) Fetch(ctx context.Context, r Request) (Response, error) {
 	header := http.Header{}
 	// Every attempt has the same key. A batch takes one in each operation instead.
 	if r.Method != "GET" && r.Path != "/v1/batch" {
@@ -74,12 +85,12 @@ func (c *Client) Do(ctx context.Context, r Request) ([]byte, error) {
 	deadline := time.Now().Add(retryFor)
 	for {
 		node := c.current.Load()
-		body, err := c.attempt(ctx, node, r)
+		response, err := c.attempt(ctx, node, r)
 		if err == nil || !isTransient(err) || time.Now().After(deadline) {
-			return body, err
+			return response, err
 		}
 		if err := c.failOver(ctx, node, err); err != nil {
-			return nil, err
+			return Response{}, err
 		}
 	}
 }
@@ -96,19 +107,20 @@ func (c *Client) JSON(ctx context.Context, r Request, in, out any) (err error) {
 	return json.Unmarshal(body, out)
 }
 
-func (c *Client) attempt(ctx context.Context, node int32, r Request) ([]byte, error) {
+func (c *Client) attempt(ctx context.Context, node int32, r Request) (Response, error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second+r.Wait)
 	defer cancel()
-	body, err := c.open(ctx, node, r)
+	response, err := c.open(ctx, node, r)
 	if err != nil {
-		return nil, err
+		return Response{}, err
 	}
-	defer body.Close()
-	return io.ReadAll(body)
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	return Response{response.Header, body}, err
 }
 
-// open sends a request to one node, and returns the body of a successful response.
-func (c *Client) open(ctx context.Context, node int32, r Request) (io.ReadCloser, error) {
+// open sends a request to one node, and returns a successful response, whose body the caller must close.
+func (c *Client) open(ctx context.Context, node int32, r Request) (*http.Response, error) {
 	// The node gives up before this client does, so that it can say why.
 	query := url.Values{"timeout": {"2s"}}
 	maps.Copy(query, r.Query)
@@ -126,7 +138,7 @@ func (c *Client) open(ctx context.Context, node int32, r Request) (io.ReadCloser
 		return nil, err
 	}
 	if response.StatusCode < 400 {
-		return response.Body, nil
+		return response, nil
 	}
 	defer response.Body.Close()
 	seconds, _ := strconv.Atoi(response.Header.Get("Retry-After"))

@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"context"
+	"encoding/base64"
 	"encoding/json"
 	"net/url"
 	"strings"
@@ -14,12 +15,16 @@ const silenceLimit = 15 * time.Second
 
 type Event struct {
 	// Type is put, delete, expire, synced, progress or reset. After reset, discard all keys.
-	Type  string `json:"-"`
-	Key   string `json:"key"`
-	Value string `json:"value"`
-	// Encoding is utf8, or base64 for a binary value.
-	Encoding string `json:"encoding"`
-	// ValueOmitted is set for a changed value above 4 KiB. Read it with GET.
+	Type string
+	// Key and Value hold the stored bytes, which need not be UTF-8.
+	Key, Value string
+}
+
+// eventData is the JSON of an event.
+type eventData struct {
+	Key, Value, Encoding, Revision string
+	KeyEncoding                    string `json:"key_encoding"`
+	// ValueOmitted is set for a changed value above 4 KiB.
 	ValueOmitted bool `json:"value_omitted"`
 }
 
@@ -49,14 +54,14 @@ func (c *Client) stream(ctx context.Context, node int32, prefix string, cursor *
 
 	// `initial` is ignored with a cursor.
 	query := url.Values{"prefix": {prefix}, "initial": {"true"}, "cursor": {*cursor}}
-	body, err := c.open(ctx, node, Request{Method: "GET", Path: "/v1/watch", Query: query})
+	response, err := c.open(ctx, node, Request{Method: "GET", Path: "/v1/watch", Query: query})
 	if err != nil {
 		return err
 	}
-	defer body.Close()
+	defer response.Body.Close()
 
 	// Not a bufio.Scanner, whose lines are limited to 64 KiB.
-	reader := bufio.NewReader(body)
+	reader := bufio.NewReader(response.Body)
 	fields := map[string]string{}
 	for {
 		silence.Reset(silenceLimit)
@@ -69,7 +74,7 @@ func (c *Client) stream(ctx context.Context, node int32, prefix string, cursor *
 			fields[name] = value
 			continue
 		}
-		switch event := (Event{Type: fields["event"]}); event.Type {
+		switch fields["event"] {
 		case "": // A comment.
 		case "error":
 			problem := &Problem{}
@@ -78,12 +83,48 @@ func (c *Client) stream(ctx context.Context, node int32, prefix string, cursor *
 			}
 			return problem
 		default:
-			if err := json.Unmarshal([]byte(fields["data"]), &event); err != nil {
+			event, err := c.decodeEvent(ctx, fields["event"], fields["data"])
+			if err != nil {
 				return err
 			}
-			handle(event)
+			if event != nil {
+				handle(*event)
+			}
 			*cursor = fields["id"]
 		}
 		clear(fields)
 	}
+}
+
+// decodeEvent returns nil if the event's value was omitted and has changed again. A later event then follows.
+func (c *Client) decodeEvent(ctx context.Context, kind, text string) (*Event, error) {
+	var data eventData
+	if err := json.Unmarshal([]byte(text), &data); err != nil {
+		return nil, err
+	}
+	key, err := decode(data.Key, data.KeyEncoding)
+	if err != nil {
+		return nil, err
+	}
+	if !data.ValueOmitted {
+		value, err := decode(data.Value, data.Encoding)
+		return &Event{kind, string(key), string(value)}, err
+	}
+	path := "/v1/kv/" + base64.RawURLEncoding.EncodeToString(key)
+	response, err := c.Fetch(ctx, Request{Method: "GET", Path: path, Query: url.Values{"enc": {"b64url"}}})
+	if hasCode(err, "key_not_found") {
+		return nil, nil
+	}
+	// A proxy that compresses the response puts W/ before the tag.
+	if err != nil || strings.TrimPrefix(response.Header.Get("ETag"), "W/") != `"`+data.Revision+`"` {
+		return nil, err
+	}
+	return &Event{kind, string(key), string(response.Body)}, nil
+}
+
+func decode(text, encoding string) ([]byte, error) {
+	if encoding == "base64" {
+		return base64.StdEncoding.DecodeString(text)
+	}
+	return []byte(text), nil
 }

@@ -20,20 +20,23 @@ def say(line):
     print(f"{line}\n", end="", flush=True)
 
 
+def text(data):
+    return data.decode(errors="backslashreplace")
+
+
 def follow():
     copy = {}
     for event, data in client.watch(PREFIX):
         if event == "put":
-            # A binary value has `encoding: base64`, and a changed one above 4 KiB must be read with GET.
-            copy[data["key"].removeprefix(PREFIX)] = data.get("value")
+            copy[data["key"].removeprefix(PREFIX.encode())] = data["value"]
         elif event in ("delete", "expire"):
-            copy.pop(data["key"].removeprefix(PREFIX), None)
+            copy.pop(data["key"].removeprefix(PREFIX.encode()), None)
         elif event == "reset":
             copy.clear()
         else:
             continue
-        say("watch: " + " ".join(f"{key}={value}" for key, value in sorted(copy.items())))
-        if copy.get("count") == str(STEPS) and "name" in copy:
+        say("watch: " + " ".join(f"{text(key)}={text(value)}" for key, value in sorted(copy.items())))
+        if copy.get(b"count") == str(STEPS).encode() and b"name" in copy:
             return
 
 

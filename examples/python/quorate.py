@@ -74,7 +74,10 @@ class Client:
         time.sleep(delay + random.uniform(0.05, 0.25))
 
     def watch(self, prefix):
-        """Yields (event, data) for the keys with a prefix, and then for each change. After "reset", discard all keys."""
+        """Yields (event, data) for the keys with a prefix, and then for each change. After "reset", discard all keys.
+
+        `data["key"]`, and `data["value"]` of a put, are bytes.
+        """
         cursor = None
         while True:
             node = self.current
@@ -87,7 +90,8 @@ class Client:
                         data = json.loads(event["data"])
                         if event["event"] == "error":
                             raise QuorateError(data)
-                        yield event["event"], data
+                        if self._decode(data):
+                            yield event["event"], data
                         cursor = event["id"]
                 raise requests.ConnectionError("the watch ended")
             except (QuorateError, requests.RequestException) as error:
@@ -98,6 +102,25 @@ class Client:
                     self._fail_over(node, error)
                 else:
                     raise
+
+    def _decode(self, data):
+        """Converts an event's key and value to bytes. Returns False if an omitted value is gone: a later event follows."""
+        if "key" in data:
+            data["key"] = decode(data["key"], data.pop("key_encoding", None))
+        if "value" in data:
+            data["value"] = decode(data["value"], data.pop("encoding", None))
+        if not data.pop("value_omitted", False):
+            return True
+        try:
+            path = "/v1/kv/" + base64.urlsafe_b64encode(data["key"]).decode()
+            response = self.request("GET", path, params={"enc": "b64url"})
+        except QuorateError as error:
+            if error.code == "key_not_found":
+                return False
+            raise
+        data["value"] = response.content
+        # A proxy that compresses the response puts W/ before the tag.
+        return response.headers["ETag"].removeprefix("W/") == f'"{data["revision"]}"'
 
     @contextmanager
     def lock(self, name):
@@ -132,6 +155,10 @@ class Client:
                     return
 
 
+def decode(text, encoding):
+    return base64.b64decode(text) if encoding == "base64" else text.encode()
+
+
 def is_transient(error):
     return not isinstance(error, QuorateError) or error.transient
 
@@ -147,8 +174,9 @@ def events_of(response):
     """Parses server-sent events. An event that was cut off is dropped."""
     event = {}
     # With the default chunks of 512 bytes, a value of 1 MiB takes about a second to read.
-    for line in response.iter_lines(chunk_size=65536, decode_unicode=True):
-        name, _, value = line.partition(": ")
+    # Lines are split before they are decoded. Otherwise, a character such as U+2028 in a value would end its line.
+    for line in response.iter_lines(chunk_size=65536):
+        name, _, value = line.decode(errors="replace").partition(": ")
         if name:
             event[name] = value
         elif not line and event:

@@ -2,7 +2,7 @@
 
 import { spawnSync } from 'node:child_process';
 import { cpSync, existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { join, posix } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { parse } from 'yaml';
 import root from '../../package.json' with { type: 'json' };
@@ -42,10 +42,21 @@ test('has checksums, one version, and no script but the one for LevelDB', async 
   expect(readdirSync(join(DIST, '../deploy'))).toEqual(expect.arrayContaining(['quorate@.service', 'monitoring']));
 });
 
-test('contains every page and picture that its README links to', () => {
-  const links = read('README.md').match(/(?<=\]\()[\w./-]+/g)!;
-  expect(links).toContain('docs/images/how-it-works.svg');
-  expect(links.filter((link) => !existsSync(join(DIST, '..', link)))).toEqual([]);
+/** Returns the paths of a package's files, from its root. */
+const filesOf = async (name: string): Promise<string[]> =>
+  (await project.run('tar', '-tzf', project.tarball(name))).split('\n').map((path) => path.replace('package/', ''));
+
+test.each(['quorate', 'quorate-client'])('has every file that a document in %s links to', async (name) => {
+  const files = await filesOf(name);
+  const targets: string[] = [];
+  for (const page of files.filter((file) => file.endsWith('.md'))) {
+    const text = await project.run('tar', '-xzOf', project.tarball(name), `package/${page}`);
+    for (const link of text.match(/(?<=\]\(|^\[.+\]: |(?:src|href)=")[\w./@-]+(?=[#)"]|$)/gm) ?? [])
+      targets.push(posix.join(posix.dirname(page), link).replace(/\/$/, ''));
+  }
+  if (name === 'quorate')
+    expect(targets).toEqual(expect.arrayContaining(['docs/images/how-it-works.svg', 'examples/go']));
+  expect(targets.filter((path) => !files.some((file) => `${file}/`.startsWith(`${path}/`)))).toEqual([]);
 });
 
 test("has no link in the client's README to a file that its package lacks", async () => {
@@ -89,6 +100,11 @@ test.each(['quorate', 'quorate-client'])('runs a secure embedded cluster with th
   expect(await project.run(process.execPath, 'app.mjs')).toBe('true v');
   const flags = '--noEmit --strict --module node16 --target es2022 app.mts';
   expect(await project.run(join(ROOT, 'node_modules/.bin/tsc'), ...flags.split(' '))).toBe('');
+});
+
+test('runs an example from the package, beside the installed client', async () => {
+  const output = await project.run(process.execPath, join(DIST, '../examples/service-discovery.js'));
+  expect(output).toContain('instances: none');
 });
 
 test.for(['before', 'after'])(

@@ -49,6 +49,76 @@ for name in sys.argv[2:]:
   expect(stdout.trimEnd().split('\n')).toEqual(names.map((name) => `${name} True`));
 });
 
+/** Prints "synced", and then each put under the prefix in its second argument, in hexadecimal, until the key "end". */
+const WATCHERS = {
+  python: `
+import sys, quorate
+for event, data in quorate.Client([sys.argv[1]]).watch(sys.argv[2]):
+    if event == "synced":
+        print(event, flush=True)
+        input()
+    if event == "put":
+        print(data["key"].hex(), data["value"].hex())
+        if data["key"].endswith(b"end"):
+            break`,
+  go: `package main
+import ("context"; "fmt"; "net/http"; "os"; "strings")
+func main() {
+  client := &Client{Endpoints: os.Args[1:2], HTTP: http.DefaultClient}
+  panic(client.Watch(context.Background(), os.Args[2], func(event Event) {
+    if event.Type == "synced" { fmt.Println(event.Type); fmt.Scanln() }
+    if event.Type == "put" { fmt.Printf("%x %x\\n", event.Key, event.Value) }
+    if strings.HasSuffix(event.Key, "end") { os.Exit(0) }
+  }))
+}`,
+};
+
+async function expectWatchToDecode(command: string, args: string[], prefix: string, signal: AbortSignal) {
+  const client = cluster.connect();
+  const expected: string[] = [];
+  async function put(name: Buffer | string, value: Buffer | string, isExpected = true): Promise<void> {
+    const key = Buffer.concat([Buffer.from(prefix), Buffer.from(name)]);
+    await client.put(key, value);
+    if (isExpected) expected.push(`${key.toString('hex')} ${Buffer.from(value).toString('hex')}`);
+  }
+  await put(Buffer.of(0xfe), Buffer.of(0xff, 0));
+  expected.push('synced');
+  const options = { cwd: join(EXAMPLES, 'python'), env: ENVIRONMENT, signal };
+  const running = run(command, [...args, cluster.endpoints[0]!, prefix], options);
+  let output = '';
+  running.child.stdout!.on('data', (text) => (output += text));
+  await Promise.race([running, until('the watch to start', 30_000, async () => output.includes('synced'))]);
+  await put('separators', 'a\u2028b\u0085c');
+  await put('empty', '');
+  await put(Buffer.of(0xff, 0x2f, 0x2e), Buffer.alloc(5_000, 0xff));
+  await put('replaced', 'x'.repeat(5_000), false);
+  await put('replaced', 'y'.repeat(5_000));
+  await put('deleted', 'x'.repeat(5_000), false);
+  await client.delete(`${prefix}deleted`);
+  await put('end', 'Zoë');
+  // The watcher has waited for this line, so that the large values have changed before it can fetch them.
+  running.child.stdin!.end('\n');
+  expect((await running).stdout.trimEnd().split('\n')).toEqual(expected);
+}
+
+it('decodes keys and values, and fetches omitted ones, in the watch of the Python example', async (test) => {
+  test.skip(lacks('requests'), NEEDS_PYTHON);
+  await expectWatchToDecode(PYTHON, ['-c', WATCHERS.python], '{python}/', test.signal);
+});
+
+it('does the same in the watch of the Go example', { timeout: 300_000 }, async ({ skip, signal }) => {
+  skip(spawnSync('go', ['version']).status !== 0, 'needs Go');
+  const cwd = join(cluster.dir, 'watcher');
+  cpSync(join(EXAMPLES, 'go'), cwd, { recursive: true });
+  writeFileSync(join(cwd, 'main.go'), WATCHERS.go);
+  await run('go', ['build', '-buildvcs=false', '-o', 'watcher'], {
+    cwd,
+    env: { ...process.env, CGO_ENABLED: '0' },
+    signal,
+  });
+  await expectWatchToDecode(join(cwd, 'watcher'), [], '{go}/', signal);
+});
+
 /** Runs an example behind a `FaultyProxy`, and kills the node that serves its watch while it counts. */
 async function expectExampleToSurvive(command: string, args: string[], signal: AbortSignal): Promise<void> {
   for (const node of cluster.nodes) await cluster.whenReady(node);
