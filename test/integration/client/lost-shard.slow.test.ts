@@ -159,6 +159,32 @@ describe.each(['kill', 'isolate'] as const)('after the fault "%s" on two members
     await cluster.until(() => events!.length > 2, 'the watch to resume');
     expect((await status()).health).not.toContain('locked');
   });
+
+  it('fails the writes into a range that the shard keeps locked at once, and serves the reads', async () => {
+    const { cluster, healthy, survivor, outsider, lost, lose, pass, restore, promptly } = await start(fault);
+    const { client } = new TappedClient(cluster, { endpoints: [`http://${outsider}`], direct: false });
+    const log = tagOn(cluster, healthy);
+    const prefix = `${log}/`;
+    afterFirst(cluster, 'txn_prepare', lose);
+    const txn = { compare: [{ prefix, exists: false }], success: [{ op: 'delete', key: lost }] };
+    await cluster.settle(send(cluster, txn, { node: survivor }));
+    await pass(10_000);
+    for (const run of [() => client.put(`${prefix}a`, '1'), () => client.log(log).append('1')]) {
+      const [tookMs, error] = await timed(cluster, run());
+      expect(error, `${run}`).toMatchObject(KEY_LOCKED);
+      expect(tookMs, `${run}`).toBeLessThan(2_500);
+    }
+    const empty = client.txn().ifEmpty({ prefix }).put(`${log}other`, '1');
+    expect(await promptly(() => cluster.settle(empty.commit()))).toMatchObject({ succeeded: true });
+    expect(await promptly(() => cluster.settle(client.count({ prefix })))).toBe(0);
+    const [, everywhere] = await timed(cluster, client.txn().ifEmpty({ prefix: 'all/' }).put(log, '1').commit());
+    expect(everywhere).toMatchObject(SHARD_LOST);
+    const { health } = unwrap(await cluster.settle(cluster.node(outsider).admin.cluster({}, 8_000)));
+    expect(health).toMatch(/1 range on s\d is locked by transactions that only s1 can decide/);
+    await restore();
+    await pass(10_000);
+    await cluster.settle(client.put(`${prefix}a`, '1'));
+  });
 });
 
 it('reaches a shard that works beyond a partition, although the nodes on this side report it as lost', async () => {

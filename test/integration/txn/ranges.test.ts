@@ -238,6 +238,21 @@ describe('a range lock', () => {
     expect(reply).toMatchObject({ status: 200, succeeded: false });
   });
 
+  it('does not add up votes from before and after several keys have expired', async () => {
+    const [a, b] = [keyOn(cluster, 2, prefix), keyOn(cluster, 3, prefix)];
+    await run(cluster, { success: [putOp(a, { ttl: '600ms' })] });
+    const { fingerprint } = await page();
+    // This key outlives the other, so the range never has only the first key again.
+    await run(cluster, { success: [putOp(b, { ttl: '700ms' })] });
+    let calls = 0;
+    interceptCalls(
+      (when, shard, { kind }) =>
+        when === 'before' && shard === 3 && kind === 'txn_prepare' && ++calls === 2 && sleep(cluster, 900),
+    );
+    const reply = await run(cluster, { compare: [{ fingerprint }], success: [putOp(keyOn(cluster, 1, 'a'))] });
+    expect([calls, reply.status, reply.succeeded]).toEqual([2, 200, false]);
+  });
+
   it('keeps its slots from moving', async () => {
     const key = keyOn(cluster, 2, prefix);
     const slot = slotOfKey(Buffer.from(key));
@@ -248,10 +263,7 @@ describe('a range lock', () => {
     });
     const { reply } = await lockRange();
     await startMove(cluster, key, 3);
-    await cluster.until(
-      () => cluster.nodes.every(({ maps }) => maps.ownerOf(slot) === 3),
-      'the move',
-    );
+    await cluster.until(() => cluster.nodes.every(({ maps }) => maps.ownerOf(slot) === 3), 'the move');
     expect([frozenUnderLock[0], (await cluster.settle(reply)).succeeded]).toEqual([false, true]);
   });
 

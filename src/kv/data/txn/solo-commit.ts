@@ -18,6 +18,7 @@ import { type LogPosition, shardName } from '../../../shardctrl/index.js';
 import { inSpan, type Span } from '../../api/telemetry/tracing.js';
 import type { ShardMapCache } from '../../cluster/map/shard-map-cache.js';
 import {
+  allHold,
   type Blocked,
   commitRevision,
   conclude,
@@ -123,21 +124,30 @@ export class SoloCommit {
       if (result.kind !== 'voted') return result;
       this.#votes.set(home.group, result);
     }
-    // Two things can change a range under its lock, between an early vote and the last one. A counted key can expire,
-    // and a client can see that and then write a key that is not locked yet. A slot can arrive from a shard that is not
-    // locked yet. Both are settled by asking again, now that nothing else can change.
-    const voted = this.#voted();
-    const hasMoved = miscountedSlot(txn, voted) !== null;
-    const outdated = voted.filter(
-      ({ vote: { ranges } }) => ranges && (hasMoved || (ranges.expiresMs > 0 && voted.length > 1)),
-    );
+    return this.#confirmTallies(id);
+  }
+
+  /**
+   * Two things can change a range under its lock, between an early vote and the last one. A slot can arrive from a shard
+   * that is not locked yet. A counted key can expire, and a client can see that and then write a key that is not locked
+   * yet. So the shards concerned are asked again, now that all locks are held.
+   */
+  async #confirmTallies(id: TxnId): Promise<Proposed | null> {
+    const { txn } = this.#transaction;
+    const before = this.#voted();
+    const hasMoved = miscountedSlot(txn, before) !== null;
+    const outdated = before.filter(({ vote: { ranges } }) => ranges && (hasMoved || ranges.expiresMs > 0));
+    if (!hasMoved && (outdated.length === 0 || before.length === 1)) return null;
     const results = await Promise.all(outdated.map((part) => this.#prepare(id, part)));
     const failure = results.find(({ kind }) => kind !== 'voted');
     if (failure !== undefined) return failure;
-    const slot = miscountedSlot(txn, this.#voted());
-    return slot === null
-      ? null
-      : { kind: 'blocked', cause: 'slot_moving', slot, shard: this.#services.maps.ownerOf(slot) };
+    const after = this.#voted();
+    const slot = miscountedSlot(txn, after);
+    if (slot !== null) return { kind: 'blocked', cause: 'slot_moving', slot, shard: this.#services.maps.ownerOf(slot) };
+    // The new votes are from different instants too, so they can add up to a state that never existed. But keys can only
+    // vanish now. Comparisons that hold in two rounds therefore held in between, and one that is false was so at some time.
+    const isSettled = !allHold(txn, after) || (!hasMoved && allHold(txn, before));
+    return isSettled ? null : this.#confirmTallies(id);
   }
 
   #voted(): (ShardPart & { readonly vote: Vote })[] {
