@@ -29,6 +29,12 @@ test('incr, touch and del --prefix', async () => {
   expect(await quorate('touch n/a --ttl 1h')).toMatchObject({ exit: 1, err: 'quorate: key not found: n/a\n' });
 });
 
+test('incr --min --max', async () => {
+  expect((await quorate('incr bounded -2 --min -2 --max 0')).out).toBe('-2\n');
+  const err = expect.stringContaining('would become -3, which is below min -2');
+  expect(await quorate('incr bounded -1 --min -2')).toMatchObject({ exit: 1, out: '', err });
+});
+
 test('del --start --end', async () => {
   await Promise.all(['r/1', 'r/2', 'r/3', 'r/4'].map((key) => client.put(key, '')));
   expect((await quorate('del --start r/2 --end r/4')).out).toBe('deleted 2 keys\n');
@@ -45,6 +51,8 @@ test.each([
   'del --prefix a --end=',
   'del k --start a --end b',
   'incr k 1.5',
+  'incr k --max x',
+  'incr k --min 1 --max 0',
   'touch k',
   'txn -',
   'txn /no/such/file',

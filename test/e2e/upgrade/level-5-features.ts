@@ -5,6 +5,7 @@ import { connectTo, type Mixed, type Moved, moveSlots, slotsOfShards, whenDone }
 import { WAIT_MS } from './traffic.js';
 
 const LIMITS = { maxLatencyMs: 80, maxRateBytes: 64 * 1024 * 1024 };
+const QUOTA = 'level-5/quota';
 
 /** Call this while all nodes run the previous release. */
 export const prepareLevel5 = (cluster: LocalCluster): Promise<Moved> =>
@@ -13,7 +14,8 @@ export const prepareLevel5 = (cluster: LocalCluster): Promise<Moved> =>
 /** The replicas of `old` would stop at a log entry of level 5. Returns the latest plan, which `old` has started. */
 export async function expectLevel5Off(cluster: LocalCluster, { upgraded, old }: Mixed, slots: string): Promise<string> {
   const { plan } = await moveSlots(connectTo(cluster, old), slots);
-  const { admin } = connectTo(cluster, upgraded);
+  const client = connectTo(cluster, upgraded);
+  const { admin } = client;
   const { maxLatencyMs, maxRateBytes } = LIMITS;
   for (const request of [
     () => admin.reshard({ shards: 4, maxLatencyMs }),
@@ -21,12 +23,15 @@ export async function expectLevel5Off(cluster: LocalCluster, { upgraded, old }: 
     () => admin.undoPlan(plan, { maxLatencyMs }),
     () => admin.setPlanSpeed(plan, { maxLatencyMs }),
     () => admin.setPlanSpeed(plan, { maxRateBytes }),
+    () => client.incr(QUOTA, 1, { max: 1 }),
+    () => client.txn().incr(QUOTA, 1, { max: 1 }).put(`${QUOTA}/user`, '').commit(),
   ])
     await expect(request()).rejects.toMatchObject({ status: 409, code: 'upgrade_required' });
   await expect(connectTo(cluster, old).admin.move({ slots, to: 's1', maxLatencyMs })).rejects.toMatchObject({
     status: 400,
     message: expect.stringContaining('max_latency_ms'),
   });
+  await expect(connectTo(cluster, old).incr(QUOTA, 1, { max: 1 })).rejects.toMatchObject({ status: 400 });
   expect(await admin.planStatus()).toMatchObject({ id: plan });
   return plan;
 }
@@ -34,6 +39,9 @@ export async function expectLevel5Off(cluster: LocalCluster, { upgraded, old }: 
 /** Call this after finalizing. */
 export async function useLevel5Features(cluster: LocalCluster, first: Moved, latestPlan: string): Promise<void> {
   const client = connectTo(cluster, cluster.nodes[0]!);
+  expect(await client.incr(QUOTA, 1, { max: 1 })).toMatchObject({ value: 1n });
+  await expect(client.incr(QUOTA, 1, { max: 1 })).rejects.toMatchObject({ status: 409, code: 'out_of_range' });
+  await client.delete(QUOTA);
   const { maxLatencyMs } = LIMITS;
   expect(await client.admin.setPlanSpeed(latestPlan, { maxLatencyMs })).toMatchObject({ max_latency_ms: maxLatencyMs });
   const { layout } = await client.admin.undoPlan(first.plan, { dryRun: true });

@@ -63,9 +63,9 @@ const WRITES: { [K in Kind]: Row<K> } = {
     statusAtLimit: 200,
   },
   incr: {
-    args: { by: 2, ttl: '2h' },
-    otherArgs: { by: 3, ttl: '3h' },
-    inScope: (tx, key) => tx.incr(key, 2, { ttl: '2h' }),
+    args: { by: 2, max: 7, ttl: '2h' },
+    otherArgs: { by: 1, min: 0, max: 8, ttl: '3h' },
+    inScope: (tx, key) => tx.incr(key, 2, { max: 7, ttl: '2h' }),
     onExisting: { result: { status: 200, value: '7', version: 2 }, state: { value: '7', hours: 1 } },
     onMissing: { result: { status: 200, value: '2', version: 1 }, state: { value: '2', hours: 2 } },
     statusAtLimit: 409,

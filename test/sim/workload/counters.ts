@@ -3,7 +3,8 @@
  * It checks that increments apply at most once and in order, that a touch sets the expiry and keeps the value, and that
  * no session read is older than an earlier response. It never retries, so that it sees every outcome.
  *
- * Now and then it takes another counter through every way to set, keep and remove an expiry.
+ * Now and then it takes another counter through every way to set, keep and remove an expiry, or lets several
+ * bounded increments compete for a quota.
  */
 import type { BatchOp, Op, OpResult } from '../../../src/kv/api/index.js';
 import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
@@ -11,6 +12,7 @@ import type { HttpResponse } from '../../../src/kv/client/index.js';
 import type { SimScheduler } from '../../support/clock.js';
 import type { SimHttp } from '../../support/sim-http.js';
 import { CounterLedger } from '../invariants/idempotency/counter-ledger.js';
+import { checkQuota, type QuotaCall } from '../invariants/idempotency/quota-ledger.js';
 
 interface CountersOptions {
   readonly scheduler: SimScheduler;
@@ -57,6 +59,7 @@ export class Counters {
       await this.#batch(this.#counters.map(({ key }) => ({ op: 'get', key })));
       await (random.chance(0.1) ? this.#list() : this.#get(random.pick(this.#counters)));
       if (random.chance(0.15)) await this.#checkExpiry();
+      if (random.chance(0.3)) await this.#checkQuota();
       this.open = 0;
       await new Promise<void>((resolve) => scheduler.after(random.between(0, 1_500), resolve));
     }
@@ -123,6 +126,50 @@ export class Counters {
     if (first > FAR.maxMs || kept > first || kept < FAR.minMs || removed !== undefined) {
       failed(`counters: ${key} has the TTLs ${JSON.stringify(remaining)} after expires_at, ttl=keep and ttl=none`);
     }
+  }
+
+  /** Uses a new counter each time, which goes up to its `max` or down to its `min`. */
+  async #checkQuota(): Promise<void> {
+    const { random, failed } = this.#options;
+    const key = `quota/${this.#created++}`;
+    const amounts = Array.from({ length: random.int(2, 5) }, (_, i) => 4 ** i);
+    const sign = random.pick([1, -1]);
+    // The limit is the sum of some amounts, or one less, so that calls often reach it exactly or miss it by one.
+    const some = amounts.reduce((sum, amount) => sum + random.pick([0, amount]), 0);
+    const limit = Math.max(0, some - random.int(0, 1));
+    const bound = sign > 0 ? { max: limit } : { min: -limit };
+    // A receipt sorts before or after the counter, so that either key can be the transaction's anchor.
+    const receipts = amounts.map((amount) => random.pick([null, `order/${key}/${amount}`, `${key}/${amount}`]));
+    const outcomes = await Promise.all(
+      amounts.map((amount, i) => this.#takeQuota({ op: 'incr', key, by: sign * amount, ...bound }, receipts[i]!)),
+    );
+    const success = [key, ...receipts].flatMap((each) => (each === null ? [] : { op: 'get', key: each }));
+    const response = await this.#send('/v1/txn?timeout=1500ms', JSON.stringify({ success }));
+    if (response?.status !== 200) return;
+    const { results } = JSON.parse(String(response.body)) as { results: OpResult[] };
+    const calls = amounts.map((amount, i): QuotaCall => {
+      const receipt = results.find((result) => result.key === receipts[i]);
+      return { amount, outcome: outcomes[i]!, hasReceipt: receipt && receipt.status === 200 };
+    });
+    const violation = checkQuota(limit, sign * Number(results[0]!.value ?? 0), calls);
+    if (violation !== null) failed(`counters: ${key}: ${violation}`);
+  }
+
+  /** Sends the increment in a batch, or in a transaction that also puts `receipt`. */
+  async #takeQuota(incr: Op, receipt: string | null): Promise<QuotaCall['outcome']> {
+    const [path, body] =
+      receipt === null
+        ? ['batch', { ops: [incr] }]
+        : ['txn', { success: [incr, { op: 'put', key: receipt, value: '' }] }];
+    const response = await this.#send(`/v1/${path}?timeout=1500ms`, JSON.stringify(body));
+    if (response === null) return 'unknown';
+    const json = JSON.parse(String(response.body));
+    const error: OpResult['error'] = response.status === 200 ? json.results[0].error : json;
+    if (error === undefined) return 'applied';
+    if (error.code === 'out_of_range') return 'refused';
+    if (error.status === 504) return 'unknown';
+    if (!error.retryable) this.#options.failed(`counters: ${incr.key}: ${error.detail}`);
+    return 'rejected';
   }
 
   async #get(counter: Counter): Promise<void> {

@@ -3,6 +3,7 @@ import type { Writer } from '../auth/audited-write.js';
 import type { Allowance } from '../limits/allowance.js';
 import type { ApiError } from '../result.js';
 import type { Span } from '../telemetry/tracing.js';
+import type { CounterBounds } from './counter.js';
 
 /** The precondition of a write, from `If-Match` or `If-None-Match` (RFC 9110 section 13). */
 export type Condition =
@@ -48,7 +49,7 @@ export interface DeleteCommand extends KeyWrite {
 }
 
 /** The expiry applies only if the key is created. */
-export interface IncrCommand extends KeyWrite, Expiry {
+export interface IncrCommand extends KeyWrite, Expiry, CounterBounds {
   readonly kind: 'incr';
   /** A signed 64-bit integer. */
   readonly by: bigint;

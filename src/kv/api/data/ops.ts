@@ -63,14 +63,19 @@ function operations<Read extends z.ZodRawShape, Write extends z.ZodRawShape>(
   write: Write,
 ) {
   const contentType = z.string().regex(CONTENT_TYPE, 'must be at most 256 visible ASCII characters').optional();
-  const by = numeric(INT64_PATTERN, z.int(), 'must be a 64-bit integer').optional().describe('Default: 1');
+  const int64 = numeric(INT64_PATTERN, z.int(), 'must be a 64-bit integer').optional();
+  const amounts = {
+    by: int64.describe('Default: 1'),
+    min: int64.describe('A lower result fails with out_of_range'),
+    max: int64.describe('A higher result fails with out_of_range'),
+  };
   const op = <Name extends string, Shape extends z.ZodRawShape>(name: Name, id: string, shape: Shape) =>
     named(idPrefix + id, z.strictObject({ op: z.literal(name), ...keyFields, ...shape }));
   const { get, ...writes } = {
     get: op('get', 'GetOp', read),
     put: op('put', 'PutOp', { ...valueFields, content_type: contentType, ...expiryFields.put, ...write }),
     delete: op('delete', 'DeleteOp', write),
-    incr: op('incr', 'IncrOp', { by, ...expiryFields.incr, ...write }),
+    incr: op('incr', 'IncrOp', { ...amounts, ...expiryFields.incr, ...write }),
     touch: op('touch', 'TouchOp', { ...expiryFields.touch, ...write }),
     append: op('append', 'AppendOp', { ...valueFields, content_type: contentType, ...expiryFields.append, ...write }),
   } satisfies Record<OpName, unknown>;

@@ -55,6 +55,10 @@ const keysOfRequest = (request: RoutedRequest) =>
 const rangesOf = (request: RoutedRequest): LockRange[] =>
   (request.kind === 'txn' && request.part.ranges?.map(lockRange)) || [];
 
+/** Names what may need a higher feature level, for the error. An increment without bounds needs none. */
+const featureOf = ({ kind }: RoutedRequest): string =>
+  kind === 'txn' ? 'an operation of this request' : kind === 'incr' ? 'incr with min or max' : kind;
+
 export class Router {
   readonly #options: RouterOptions;
   readonly #pending: PendingOperations;
@@ -164,8 +168,7 @@ export class Router {
   #attemptWrite(operation: Operation): void {
     const { self, maps, leaders, clusterClock, executor } = this.#options;
     const { shard } = operation;
-    const feature = operation.request.kind === 'txn' ? 'an operation of this request' : operation.request.kind;
-    const error = maps.requireLevel(levelOf(operation.command!, maps.level), feature);
+    const error = maps.requireLevel(levelOf(operation.command!, maps.level), featureOf(operation.request));
     if (error !== null) return this.#pending.finish(operation, { kind: 'failed', error });
     const replica = leaders.localReplica(shard);
     if (leaders.leaderOf(shard) === self && replica?.isLeader === true) {

@@ -4,6 +4,7 @@ import { asBuffer, DecodeError, wholeNumber } from '../../../raft/byte-reader.js
 import { FIRST_LEVEL, LEVEL_5 } from '../../../shardctrl/index.js';
 import type { WriteCommand } from '../../api/data/keys.js';
 import { WRITES } from './commands/apply-write.js';
+import { requiredLevel } from './commands/definition.js';
 import {
   COMMAND_HEAD_BYTES,
   COMMAND_VERSION,
@@ -65,7 +66,7 @@ const traitsOf = (command: Uint8Array): AnyDefinition | undefined => definitionO
 
 /** The feature level that a command needs. A transaction needs that of every write in both of its branches. */
 export function levelOfCommand(command: KvCommand): number {
-  let level = definitionOf(command).level ?? FIRST_LEVEL;
+  let level = requiredLevel(definitionOf(command), command);
   if (!('part' in command || 'parts' in command)) return level;
   if ('part' in command && command.part.ranges !== undefined) level = LEVEL_5;
   for (const part of 'part' in command ? [command.part] : command.parts)
@@ -74,11 +75,16 @@ export function levelOfCommand(command: KvCommand): number {
   return level;
 }
 
+const hasInactiveExtension = (definition: AnyDefinition | undefined, activeLevel: number): boolean =>
+  (definition?.extension?.level ?? FIRST_LEVEL) > activeLevel;
+
 /** Returns the feature level that an encoded command needs, or `activeLevel` if that is enough. */
 export function levelOf(command: Uint8Array, activeLevel: number = FIRST_LEVEL): number {
   const definition = traitsOf(command);
-  // Decoding a transaction is costly, and only needed while an upgrade that adds a write has not been finalized.
-  const needsDecoding = definition?.hasTraits && Object.values(WRITES).some(({ level }) => level! > activeLevel);
+  // Decoding is costly, and only needed while an upgrade that adds or extends a write has not been finalized.
+  const needsDecoding = definition?.hasTraits
+    ? Object.values(WRITES).some((write) => write.level! > activeLevel || hasInactiveExtension(write, activeLevel))
+    : hasInactiveExtension(definition, activeLevel);
   const decoded = needsDecoding ? decodeCommand(command) : null;
   const level = decoded !== null && 'command' in decoded ? levelOfCommand(decoded.command) : definition?.level;
   return Math.max(activeLevel, level ?? FIRST_LEVEL);

@@ -1,6 +1,5 @@
 /** Converts the operations of a batch or transaction to requests, and renders their outcomes as JSON results. */
 
-import { parseInt64 } from '../../../api/data/counter.js';
 import { logNameFault } from '../../../api/data/log-keys.js';
 import { ERRORS } from '../../../api/errors.js';
 import type { BatchOp, ClientWrite, Condition, KvOutcome, KvRequest, KvWrite, ReadMode } from '../../../api/index.js';
@@ -9,6 +8,7 @@ import { fail, ok, type Result } from '../../../api/result.js';
 import { decodeText } from '../../../api/text/base64.js';
 import { parseExpiry } from '../keys/expiry.js';
 import { withIdempotency } from '../keys/fingerprint.js';
+import { parseIncrement } from '../keys/increment.js';
 import { errorOf } from '../keys/key-response.js';
 import { entryMembers, expiryMember, keyMembers, recordMembers, revisionMembers } from '../keys/key-text.js';
 import { LINEARIZABLE } from '../keys/request.js';
@@ -83,9 +83,9 @@ function parseWrite(
     case 'touch':
       return ok({ kind: 'touch', key, condition, idempotency: null, ...expiry.value });
     case 'incr': {
-      const by = parseInt64(String(op.by ?? 1));
-      if (by === null) return fail('invalid_body', `${at}.by: must be a 64-bit integer`);
-      return ok({ kind: 'incr', key, by, condition, idempotency: null, ...expiry.value });
+      const increment = parseIncrement(op, at);
+      if (!increment.ok) return increment;
+      return ok({ kind: 'incr', key, condition, idempotency: null, ...increment.value, ...expiry.value });
     }
     case 'put':
     case 'append': {

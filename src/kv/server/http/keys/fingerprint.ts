@@ -3,6 +3,7 @@
  * fingerprint is the same whether the write arrives alone or in a batch. It is stored, so its input must not change.
  */
 import { hash } from 'node:crypto';
+import { isBounded } from '../../../api/data/counter.js';
 import { FINGERPRINT_BYTES } from '../../../api/format/idempotency-codec.js';
 import type { ClientWrite, KvWrite } from '../../../api/index.js';
 import { CONTENT_TYPE_DEFAULT } from '../server/request-headers.js';
@@ -37,7 +38,7 @@ function withArguments(fields: string, write: ClientWrite): string | Buffer {
     case 'append':
       return joined(fields, write.value);
     case 'incr':
-      return fields + write.by;
+      return fields + (isBounded(write) ? [write.by, write.min, write.max].join() : write.by);
     case 'delete':
     case 'touch':
       return fields;

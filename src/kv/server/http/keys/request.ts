@@ -1,6 +1,5 @@
 /** Parses the URL and headers of requests to `/v1/kv/{key}`. */
 
-import { parseInt64 } from '../../../api/data/counter.js';
 import { logNameFault } from '../../../api/data/log-keys.js';
 import { OP_METHODS } from '../../../api/data/op-traits.js';
 import type { Condition, GetRequest, KvWrite, OpName, ReadMode } from '../../../api/index.js';
@@ -19,6 +18,7 @@ import {
 import { headerText, parseCondition, parseContentType, parseIdempotencyKey } from '../server/request-headers.js';
 import { type ExpiringWrite, type Lifetime, parseExpiry } from './expiry.js';
 import { withIdempotency } from './fingerprint.js';
+import { INCREMENT_FIELDS, type IncrementInput, parseIncrement } from './increment.js';
 import { decodeKey, type KeyDecoding } from './key-text.js';
 
 const KEY_LITERAL = { plusIsSpace: false, base64url: false, what: 'the key', bytesMax: MAX_KEY_BYTES };
@@ -119,17 +119,22 @@ export function parseUpdate(head: RequestHead): Parsed<KvWrite> {
   }
   const parsed = parseWrite(head, kind);
   if (!parsed.ok) return parsed;
-  const byText = textParameter(head.query, 'by');
-  if (!byText.ok) return byText;
+  const input: IncrementInput = {};
+  for (const name of INCREMENT_FIELDS) {
+    const text = textParameter(head.query, name);
+    if (!text.ok) return text;
+    if (kind !== 'incr' && text.value !== null) return fail('invalid_argument', `${name} requires op=incr`);
+    input[name] = text.value ?? undefined;
+  }
   const { key, expiry, condition, idempotencyKey } = parsed.value;
-  if (kind !== 'incr' && byText.value !== null) return fail('invalid_argument', 'by requires op=incr');
   switch (kind) {
     case 'touch':
       return ok(withIdempotency({ kind, key, condition, idempotency: null, ...expiry }, idempotencyKey));
     case 'incr': {
-      const by = parseInt64(byText.value ?? '1');
-      if (by === null) return fail('invalid_argument', 'by must be a 64-bit integer');
-      return ok(withIdempotency({ kind, key, by, condition, idempotency: null, ...expiry }, idempotencyKey));
+      const increment = parseIncrement(input, null);
+      if (!increment.ok) return increment;
+      const write = { kind, key, condition, idempotency: null, ...increment.value, ...expiry };
+      return ok(withIdempotency(write, idempotencyKey));
     }
   }
 }

@@ -61,6 +61,7 @@ export const txnRoute = defineRoute({
     'key_too_large',
     'conflict',
     'not_a_number',
+    'out_of_range',
     'lease_not_found',
     'lease_full',
     'lock_held',

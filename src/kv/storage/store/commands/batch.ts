@@ -13,7 +13,7 @@ import { recordKey } from '../format/key-layout.js';
 import { loadInSteps } from '../state/row-queries.js';
 import type { StoreState } from '../state/store-state.js';
 import { WRITES, WRITES_BY_TAG } from './apply-write.js';
-import type { CommandDefinition } from './definition.js';
+import { type CommandDefinition, requiredLevel } from './definition.js';
 import { rowsOfWrite, type WriteDefinition } from './write.js';
 
 const TAG = 52;
@@ -96,7 +96,7 @@ export const batch: CommandDefinition<BatchCommand, Batched> = {
     const keys = recordKeysOf(command);
     for (const write of command.writes) {
       const definition = WRITES[write.kind];
-      if (state.bytesRead > endBytes || definition.level! > state.level) break;
+      if (state.bytesRead > endBytes || requiredLevel(definition, write) > state.level) break;
       results.push(definition.applyAt(state, write, keys[results.length]!));
     }
     return { kind: 'batched', results };

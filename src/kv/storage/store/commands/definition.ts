@@ -2,7 +2,7 @@
 
 import { ByteReader } from '../../../../raft/byte-reader.js';
 import type { EngineRange, RowPins } from '../../../../raft/index.js';
-import type { SlotRanges } from '../../../../shardctrl/index.js';
+import { FIRST_LEVEL, type SlotRanges } from '../../../../shardctrl/index.js';
 import { ByteWriter } from '../../../api/format/byte-writer.js';
 import { COMMAND_HEAD_BYTES } from '../format/command-fields.js';
 import type { StoreState } from '../state/store-state.js';
@@ -19,6 +19,8 @@ export interface CommandDefinition<Command extends Tagged, Result extends Tagged
   readonly results: readonly Result['kind'][];
   /** The feature level that introduced the command. It has no effect on a shard below that level. Default: 1. */
   readonly level?: number;
+  /** Optional fields that a later feature level has added. A command that uses them needs that level. */
+  readonly extension?: { readonly level: number; isUsedBy(command: Command): boolean } | undefined;
   /** The command can grow the shard, so the leader rejects it while disk space is low. */
   readonly addsData?: boolean;
   /** The command's timestamp does not advance the replicated clock. */
@@ -47,6 +49,12 @@ export interface CommandDefinition<Command extends Tagged, Result extends Tagged
   /** Applies the command of the entry at `index` and `term`. Must be deterministic, and may throw only `CorruptStateError`. */
   apply(state: StoreState, command: Command, index: number, term: number): Result;
 }
+
+/** Returns the feature level that a command needs, apart from any commands nested in it. */
+export const requiredLevel = <Command extends Tagged>(
+  { level = FIRST_LEVEL, extension }: CommandDefinition<Command, Tagged>,
+  command: Command,
+): number => (extension?.isUsedBy(command) ? Math.max(level, extension.level) : level);
 
 export interface BodyCodec<Command> {
   write(writer: ByteWriter, command: Command): void;

@@ -26,6 +26,7 @@ export interface KeyAccess
 
 interface WriteSpec<Command extends Tagged>
   extends WriteCodec<Command>,
+    Pick<CommandDefinition<Command, WriteResult>, 'extension'>,
     Required<Pick<CommandDefinition<Command, WriteResult>, 'kind' | 'tag' | 'results' | 'level' | 'addsData'>> {
   /** The write belongs to the protocol of locks. All others are refused while their key stores a held lock. */
   readonly mayChangeLock?: true;
@@ -104,6 +105,7 @@ export function defineWrite<Command extends WriteCommand>(spec: WriteSpec<Comman
     tag: spec.tag,
     results: [...spec.results, 'precondition_failed', 'refused', 'conflict', 'not_serving', 'blocked'],
     level: spec.level,
+    extension: spec.extension,
     isWrite: true,
     addsData: spec.addsData,
     takesTtl: spec.takesTtl ?? false,

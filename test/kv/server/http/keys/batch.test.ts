@@ -50,6 +50,7 @@ it.each([
   ['DELETE', '', { 'If-Match': '*' }, { op: 'delete', if_match: '*' }],
   ['POST', '?op=incr', { 'If-None-Match': '*' }, { op: 'incr', by: 1, if_none_match: '*' }],
   ['POST', '?op=incr&by=-7&ttl=1s', { 'Content-Type': 'a/b' }, { op: 'incr', by: '-7', ttl: '1s' }],
+  ['POST', '?op=incr&min=-1&max=0', {}, { op: 'incr', min: -1, max: '0' }],
   ['POST', '?op=touch&ttl=1s', {}, { op: 'touch', ttl: '1s' }],
 ])('builds the same request and fingerprint as %s %s', async (method, query, headers, op) => {
   const body = method === 'PUT' ? 'v' : '';
@@ -62,6 +63,7 @@ it.each([
   [PUT, '["PUT",0,"none","","application/octet-stream"]v'],
   [{ op: 'delete', key: 'k', if_match: 4 }, '["DELETE",0,"revision",4,"application/octet-stream"]'],
   [{ op: 'incr', key: 'k', ttl: '1s' }, '["INCR",1000,"none","","application/octet-stream"]1'],
+  [{ op: 'incr', key: 'k', max: 5 }, '["INCR",0,"none","","application/octet-stream"]1,,5'],
 ])('keeps the stored fingerprint of %j', async (op, input) => {
   await batch([{ ...op, idempotency_key: 'i' }]);
   const fingerprint = new Uint8Array(createHash('sha256').update(input).digest().subarray(0, 16));
@@ -84,6 +86,8 @@ it.each([
   ['ops[1].ttl: is missing', 400, { op: 'touch', key: 'k' }],
   ['ops[1].by:', 400, { op: 'incr', key: 'k', by: 2 ** 53 }],
   ['ops[1].by:', 400, { op: 'incr', key: 'k', by: '9223372036854775808' }],
+  ['ops[1].max:', 400, { op: 'incr', key: 'k', max: '9223372036854775808' }],
+  ['ops[1].min: must not be greater than max', 400, { op: 'incr', key: 'k', min: 1, max: 0 }],
   ['ops[1].if_match:', 400, { ...PUT, if_match: '*', if_none_match: '*' }],
   ['ops[1].idempotency_key:', 400, { ...PUT, idempotency_key: 'a b' }],
 ])('runs nothing and reports %s with %i', async (detail, status, op) => {
@@ -103,6 +107,9 @@ it('limits the operations and the body, and rejects headers that belong to an op
 it.each([
   ['POST', '/v1/kv/k', 'op'],
   ['POST', '/v1/kv/k?op=incr&by=1.5', 'by'],
+  ['POST', '/v1/kv/k?op=incr&max=', 'max'],
+  ['POST', '/v1/kv/k?op=incr&min=1&max=0', 'min must not be greater than max'],
+  ['POST', '/v1/kv/k?op=touch&ttl=1s&max=1', 'max requires op=incr'],
   ['POST', '/v1/kv/k?op=touch', 'ttl'],
   ['POST', '/v1/kv/k?op=touch&ttl=1s&by=1', 'by'],
   ['DELETE', '/v1/kv', 'prefix'],

@@ -1,6 +1,7 @@
 /** The `incr` and `touch` commands. */
 import { beforeEach, expect, it } from 'vitest';
-import { decodeCommand, encodeCommand } from '../../../../../src/kv/storage/store/index.js';
+import { decodeCommand, encodeCommand, levelOf } from '../../../../../src/kv/storage/store/index.js';
+import { LEVEL_4, LEVEL_5 } from '../../../../../src/shardctrl/index.js';
 import { del, EVERYTHING, idempotencyOf, put } from '../support/commands.js';
 import { Machine } from '../support/machine.js';
 
@@ -49,6 +50,34 @@ it('does not record a failed increment under its idempotency key', () => {
   expect(shard.apply(keyed)).toMatchObject({ kind: 'incremented', value: '2' });
 });
 
+it.each([
+  [null, 1n, { max: 1n }, '1'],
+  [null, 2n, { max: 1n }, 'out_of_range'],
+  [null, 1n, { min: 2n }, 'out_of_range'],
+  ['1', -1n, { min: 0n }, '0'],
+  ['0', -1n, { min: 0n }, 'out_of_range'],
+  ['0', 1n, { max: 0n }, 'out_of_range'],
+  ['9', -1n, { min: 0n, max: 5n }, 'out_of_range'],
+  ['9', -1n, { min: 0n }, '8'],
+  [`${MAX}`, 1n, { max: MAX }, 'out_of_range'],
+  [`${MAX}`, 1n, { min: 0n }, 'not_a_number'],
+  ['x', 1n, { max: 0n }, 'not_a_number'],
+])('adds to %s the amount %s within %o: %s', (stored, by, bounds, expected) => {
+  shard.apply({ kind: 'set_level', level: LEVEL_5 });
+  if (stored !== null) shard.apply(put('k', stored));
+  const before = lookup();
+  const result = shard.apply({ ...incr(by), ...bounds });
+  if (result.kind === 'incremented') return expect(result.value).toBe(expected);
+  expect([result.kind === 'refused' ? result.error.code : result.kind, lookup()]).toEqual([expected, before]);
+});
+
+it('needs level 5 only with bounds, also in a batch', () => {
+  const bounded = { ...incr(1n), min: 0n };
+  expect([incr(1n), bounded].map((command) => levelOf(encodeCommand(command, 0), LEVEL_4))).toEqual([LEVEL_4, LEVEL_5]);
+  expect(shard.apply(bounded)).toMatchObject({ kind: 'malformed' });
+  expect(shard.apply({ kind: 'batch', writes: [incr(1n), bounded] })).toMatchObject({ results: [{ value: '1' }] });
+});
+
 it('keeps value and type on touch, and does not revive an expired key', () => {
   shard.apply(put('k', '1', { contentType: 'a/b', ttlMs: 10 }));
   shard.apply(incr(1n));
@@ -61,6 +90,10 @@ it('keeps value and type on touch, and does not revive an expired key', () => {
 
 it.each([
   ['0114 0000000000001440 0000 0100 0000000000000040 0000000000000000 6b feffffffffffffff', incr(-2n, 2)],
+  [
+    '0114 0000000000001440 0000 0100 0000000000000000 0000000000000000 6b 0100000000000000 03 ffffffffffffffff 0200000000000000',
+    { ...incr(1n), min: -1n, max: 2n },
+  ],
   ['0115 0000000000001440 0000 0100 0000000000000040 0000000000000000 6b', touch(2)],
 ])('pins the encoding %s', (hex, command) => {
   const bytes = Buffer.from(hex.replaceAll(' ', ''), 'hex');
