@@ -230,6 +230,35 @@ describe('the cluster is replaced', () => {
       })(),
   );
 
+  it.each([true, false])('does not compare an old fingerprint, already moved: %s', { tags: 'slow' }, (hasMoved) =>
+    play(async () => {
+      const client = await connected();
+      let runs = 0;
+      await client.transact(async (tx) => {
+        // The range is empty in both clusters, so the comparison would hold.
+        await tx.count({ prefix: 'r/' });
+        if (runs++ === 0) {
+          replace();
+          await (hasMoved ? client : connect()).put('k', 'b');
+        }
+        tx.put('r/1', '');
+      });
+      expect(runs).toBe(2);
+    })(),
+  );
+
+  it('ends the follower of a log, whose positions may be reused', { tags: 'slow' }, () =>
+    play(async () => {
+      const log = (await connected()).log('{l}');
+      await log.append('a');
+      const entries = log.read({ follow: true });
+      await entries.next();
+      replace();
+      for (const value of ['b1', 'b2']) await connect().log('{l}').append(value);
+      await expect(entries.next()).rejects.toMatchObject({ code: 'wrong_cluster' });
+    })(),
+  );
+
   it.each([true, false])('resets a watch and a saved cursor, initial: %s', { tags: 'slow' }, (initial) =>
     play(async () => {
       const watch = (await connected()).watch({ prefix: '', initial });

@@ -152,6 +152,26 @@ test('follows through an outage that outlasts its timeout', { tags: 'slow' }, ()
   }),
 );
 
+test('follows through reshards and the crash of every leader', { tags: 'slow' }, () =>
+  simulate(async ({ client, other, cluster, sleep }) => {
+    const reading = positions(client.log(LOG), { follow: true }, 400);
+    const write = async (): Promise<void> => {
+      for (const round of upTo(40)) await fill(other.log(LOG), 10).then(() => sleep(round % 2 === 0 ? 600 : 0));
+    };
+    const writing = write();
+    for (const [index, id] of ['n1', 'n2', 'n3'].entries()) {
+      await other.admin.reshard({ shards: [4, 1, 3][index]! });
+      await sleep(500);
+      cluster.kill(id);
+      await sleep(2_500);
+      await cluster.boot(id);
+      while ((await other.admin.planStatus()).state !== 'done') await sleep(200);
+    }
+    await writing;
+    expect(await reading).toEqual(upTo(400));
+  }),
+);
+
 test('appends in a transaction in order, without conflicts, and sees its own entries', () =>
   simulate(async ({ client, other }) => {
     await client.log(LOG).append('first');

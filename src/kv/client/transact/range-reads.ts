@@ -2,11 +2,12 @@
  * The ranges that one run of a `transact` function has read. Each page comes with a fingerprint, which the commit
  * compares. The function's own writes are merged into the stored keys.
  */
-import { prefixSuccessor } from '../../api/data/key-range.js';
+import { boundedRange } from '../../api/data/key-range.js';
 import { entryRange, positionOf } from '../../api/data/log-keys.js';
 import type { KeyRange } from '../../api/index.js';
+import { MAX_TXN_RANGE_KEYS, MAX_TXN_RANGES } from '../../api/limits/cluster-limits.js';
 import { parseDuration } from '../../api/text/duration.js';
-import { keyBytes } from '../arguments.js';
+import { type KeyInput, keyBytes } from '../arguments.js';
 import type { KeyModes } from '../calls/key-turns.js';
 import type { ClientContext } from '../context.js';
 import { clientError } from '../errors.js';
@@ -25,8 +26,6 @@ interface RangeUse {
   readonly wideQueue: string;
 }
 
-const MAX_TXN_RANGES = 128;
-const MAX_TXN_RANGE_KEYS = 100_000;
 const NOTHING = Buffer.alloc(0);
 /** Keeps the names of ranges apart from those of keys, which are Latin-1. */
 const SEPARATOR = '\u0100';
@@ -39,12 +38,9 @@ const writesInto = (range: KeyRange, { op, key }: Operation): boolean =>
 
 /** Returns the intersection of the prefix and the bounds. As in a list, an empty bound counts as absent. */
 function rangeOf({ prefix = NOTHING, start = NOTHING, end = NOTHING }: TransactListOptions): KeyRange {
-  const [first, last] = [keyBytes(prefix, 'prefix'), keyBytes(end, 'end')];
-  const prefixEnd = prefixSuccessor(first);
-  return {
-    start: Buffer.from([first, keyBytes(start, 'start')].sort(Buffer.compare)[1]!),
-    end: last.length > 0 && isBelow(last, prefixEnd) ? Buffer.from(last) : prefixEnd,
-  };
+  const bytes = (bound: KeyInput, name: string): Buffer => Buffer.from(keyBytes(bound, name));
+  const last = end.length === 0 ? undefined : bytes(end, 'end');
+  return boundedRange({ prefix: bytes(prefix, 'prefix'), start: bytes(start, 'start'), end: last });
 }
 
 /** Returns the part of a range from its beginning, in the order of the list, up to and including `key`. */
