@@ -20,6 +20,12 @@ export function positionOf(log: Buffer, key: Buffer): bigint | null {
   return /^\/\d+$/.test(suffix) ? BigInt(suffix.slice(1)) : null;
 }
 
+/** Returns the name of the log of which the key would be an entry, or null. */
+export function logOf(key: Buffer): Buffer | null {
+  const log = key.subarray(0, Math.max(0, key.length - 1 - POSITION_DIGITS));
+  return positionOf(log, key) !== null && logNameFault(log) === null ? log : null;
+}
+
 /** Returns the range of all possible entries of a log. Other keys can sort between them. */
 export const entryRange = (log: Uint8Array): KeyRange => ({ start: entryKey(log, 1n), end: entryKey(log, 2n ** 63n) });
 

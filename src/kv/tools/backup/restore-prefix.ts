@@ -14,6 +14,7 @@ import type { ListedPage, QuorateClient } from '../../client/index.js';
 import { readClockOffset } from '../cluster-time.js';
 import { DestinationLimits } from '../destination-limits.js';
 import { BulkWriter, type Item, type Removal } from '../import/bulk-writer.js';
+import { rewindingWrites } from '../log-counters.js';
 import type { Restorable } from './archive/backup-reader.js';
 import { namesOf, type Selection } from './archive/name-range.js';
 
@@ -29,7 +30,7 @@ export type Difference = 'missing' | 'changed' | 'added';
 
 /**
  * - `conflict`: the key has changed since it was compared.
- * - `kept`: it differs, but `keepExisting` is set.
+ * - `kept`: it differs, but `keepExisting` is set, or it is the counter of a log whose later entries stay.
  * - `leased`: it has a lease in the backup or in the cluster.
  * - `expired`: its value in the backup has expired.
  */
@@ -186,11 +187,18 @@ class PrefixRestore {
       return;
     }
     this.#report(live ? 'changed' : 'missing', key);
-    if (live && this.#options.keepExisting) return this.#report('kept', key);
+    if (live && (this.#options.keepExisting || (await this.#rewindsLog(key, value)))) return this.#report('kept', key);
     if (this.#options.dryRun) this.#limits.observe({ key, value, contentType });
     // Without the copies, each queued write would keep its whole file in memory.
     const copies = { key: Buffer.from(key), value: Buffer.from(value) };
     await this.#write({ ...copies, contentType, expiresInMs: null, expiresAtMs, ifRevision: live?.revision ?? null });
+  }
+
+  async #rewindsLog(key: Buffer, value: Buffer): Promise<boolean> {
+    const { client, exact, selection } = this.#options;
+    // A prefix that selects a counter selects its entries too, so an exact restore deletes the later ones.
+    if (exact && selection.kind === 'prefix') return false;
+    return (await rewindingWrites(client, [{ key, value }])).size > 0;
   }
 
   /** The live keys that remain are not in the backup. */

@@ -42,6 +42,8 @@ function operationOf(item: Item | Removal): BatchOperation {
 
 /** Writes of one key keep their order. After a failure, later items of the same window may have been stored. */
 export class BulkWriter<T extends Item | Removal = Item> {
+  /** If set, it gets each window before it is stored, and returns the items to leave out. */
+  omit: ((items: readonly T[]) => Promise<ReadonlySet<T>>) | undefined;
   readonly #client: QuorateClient;
   readonly #errorOf: (error: Error, item: T) => Error;
   readonly #onResult: ((item: T, isApplied: boolean) => void) | undefined;
@@ -101,9 +103,13 @@ export class BulkWriter<T extends Item | Removal = Item> {
   }
 
   async flush(): Promise<void> {
-    const items = this.#window;
+    let items = this.#window;
     this.#window = [];
     this.#windowBytes = 0;
+    if (this.omit !== undefined) {
+      const omitted = await this.omit(items);
+      items = items.filter((item) => !omitted.has(item));
+    }
     const results = await this.#client.batch(items.map(operationOf));
     this.#written += results.filter(({ status }) => status === 'fulfilled').length;
     for (const [index, result] of results.entries()) {

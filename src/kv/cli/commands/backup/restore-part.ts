@@ -47,7 +47,8 @@ function findingLines(args: Arguments, counts: PrefixCounts, samples: Map<Findin
   const when = dryRun ? '' : ' before this restore';
   const titles: [Finding, string][] = [
     ['missing', `missing${when}`],
-    keepExisting ? ['kept', 'changed, but kept because of --keep-existing'] : ['changed', `changed${when}`],
+    ...(keepExisting ? [] : [['changed', `changed${when}`] as [Finding, string]]),
+    ['kept', `changed, but kept because of ${keepExisting ? '--keep-existing' : 'later entries of its log'}`],
     ['added', exact ? `added${when || ' since'}` : 'added since, and kept without --exact'],
     ['expired', "skipped because the backup's value has expired"],
     ['leased', 'skipped because of a lease, then or now'],

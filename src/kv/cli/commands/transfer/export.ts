@@ -5,6 +5,7 @@ import { isMirrorKey } from '../../../api/data/mirror-keys.js';
 import { MAX_EXPIRES_AT_MS } from '../../../api/limits/cluster-limits.js';
 import type { ListedKey, QuorateClient } from '../../../client/index.js';
 import { readClockOffset } from '../../../tools/cluster-time.js';
+import { LateEntries } from '../../../tools/log-counters.js';
 import { booleanOption, ENC_OPTION, type GlobalOptions } from '../../args/options.js';
 import { parseKey } from '../../args/values.js';
 import { warn, write } from '../../common/output.js';
@@ -73,8 +74,11 @@ export const exportCommand = (yargs: Argv<GlobalOptions>) =>
         writeLines((add) =>
           withClient(args, async (client) => {
             const format = args.absoluteExpiry ? withExpiryTimes(client) : null;
+            const late = new LateEntries(client, Buffer.from(prefix));
             for await (const page of client.listPages({ prefix, pageSize: PAGE_SIZE, atomic: false })) {
-              const items = page.filter(({ key, lease }) => lease === undefined && !isMirrorKey(key));
+              const items = (await late.omitFrom(page)).filter(
+                ({ key, lease }) => lease === undefined && !isMirrorKey(key),
+              );
               leased += page.filter(({ lease }) => lease !== undefined).length;
               await add(format === null ? items.map(itemFields) : await format(items));
               exported += items.length;

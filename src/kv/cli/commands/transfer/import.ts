@@ -11,6 +11,7 @@ import type { InputItem } from '../../../tools/import/import-formats.js';
 import type { RedisConnection, RedisSource } from '../../../tools/import/redis-connection.js';
 import type { Destination } from '../../../tools/import/redis-reader.js';
 import { SkippedKeys } from '../../../tools/import/skipped-keys.js';
+import { rewindingWrites } from '../../../tools/log-counters.js';
 import { booleanOption, type GlobalOptions, valueOption, YES_OPTION } from '../../args/options.js';
 import { REDIS_SOURCE_OPTIONS, redisSource } from '../../args/redis-source.js';
 import { confirmChange } from '../../common/confirm.js';
@@ -38,6 +39,12 @@ async function store(
   const writer = new BulkWriter<InputItem>(client, (error, item) =>
     reworded(error, (line) => `${item.position}: ${line}`),
   );
+  let longerLogs = 0;
+  writer.omit = async (window) => {
+    const counters = await rewindingWrites(client, window);
+    longerLogs += counters.size;
+    return counters;
+  };
   const imported = () => `${plural(writer.written, 'key')} imported`;
   const progress = await progressLine(null);
   try {
@@ -51,6 +58,7 @@ async function store(
     throw reworded(error, (line) => `${line} (${imported()})`);
   } finally {
     progress.end();
+    if (longerLogs > 0) warn(`kept the counter of ${plural(longerLogs, 'log')} with later entries in the cluster`);
   }
 }
 
