@@ -88,12 +88,9 @@ async function eventLatency(endpoints: readonly string[]): Promise<[number, numb
 /** Returns the CPU time per PUT of a checkout's built client with 256 concurrent calls, in microseconds. */
 async function clientCpu(checkout: string, endpoints: readonly string[]): Promise<number> {
   let next = 0;
-  const { cpuUs, errors } = await runClientLoad(
-    endpoints,
-    (client) => client.put(keyOf(next++), VALUE),
-    durationMs,
+  const { cpuUs, errors } = await runClientLoad(endpoints, (client) => client.put(keyOf(next++), VALUE), durationMs, {
     checkout,
-  );
+  });
   if (errors > 0) throw new Error(`${errors} calls failed`);
   return cpuUs;
 }

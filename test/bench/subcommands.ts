@@ -18,6 +18,7 @@ export const SUBCOMMANDS: Readonly<Record<string, Subcommand>> = {
     tiny: '--nodes 3,4 --quota 0.4 --seconds 1 --rounds 1 --warmup 1',
   },
   features: { module: 'features', about: 'batches, transactions, watches and the client', tiny: '--seconds 1' },
+  rules: { module: 'rules', about: 'logs, quotas and comparisons of ranges', tiny: '--seconds 1 --rounds 1' },
   reads: { module: 'snapshot-reads', about: 'atomic list pages and read-only transactions', tiny: '--seconds 1' },
   redis: { module: 'redis', about: 'large collections and scripts', tiny: '--seconds 1 --rounds 1' },
   overhead: { module: 'overhead', about: 'TLS and tokens, or another build', tiny: '--seconds 1' },

@@ -26,7 +26,10 @@ export interface Job {
     | `txn-${string}`
     | 'transfer'
     | 'lock'
-    | 'watch';
+    | 'watch'
+    | 'feed'
+    | 'quota'
+    | 'quota-put';
   readonly durationMs: number;
   /** Load before the measurement. Default: `WARMUP_MS`. */
   readonly warmupMs?: number;

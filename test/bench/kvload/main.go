@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"slices"
 	"strings"
 	"time"
 )
@@ -25,7 +26,7 @@ type store interface {
 var (
 	system    = flag.String("system", "quorate", "quorate, etcd or redis")
 	endpoints = flag.String("endpoints", "http://127.0.0.1:7001", "comma-separated URLs")
-	name      = flag.String("workload", "put", "fill, put, get, batch, keyed-batch, rate-limit, txn-two, txn-ten, txn-shared, transfer, lock, watch, or ycsb- and a, b, c, e or f")
+	name      = flag.String("workload", "put", "fill, put, get, batch, keyed-batch, rate-limit, txn-two, txn-ten, txn-shared, transfer, lock, watch, feed, quota, quota-put, or ycsb- and a, b, c, e or f")
 	keys      = flag.Int("keys", 10_000, "number of keys; write them first with the fill workload")
 	clients   = flag.Int("clients", 64, "concurrent clients, each bound to one endpoint")
 	shared    = flag.Bool("shared", false, "share one etcd client that balances over all endpoints instead")
@@ -60,6 +61,9 @@ func run() error {
 			log.Print("after the run: ", err)
 			measured.Errors++
 		}
+	}
+	if work.lags != nil {
+		measured.LagP99Ms = quantileMs(slices.Sorted(slices.Values(work.lags())), 0.99)
 	}
 	return json.NewEncoder(os.Stdout).Encode(measured)
 }

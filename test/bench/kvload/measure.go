@@ -19,6 +19,8 @@ type result struct {
 	P99Ms     float64 `json:"p99Ms"`
 	MaxMs     float64 `json:"maxMs"`
 	Errors    int64   `json:"errors"`
+	// Only for a workload with a reader.
+	LagP99Ms float64 `json:"lagP99Ms,omitempty"`
 }
 
 // measure runs concurrent clients. With a rate, operations are due at fixed times and their latency counts from then,

@@ -55,6 +55,8 @@ type scenario struct {
 	operate func(client int) error
 	// finish, if set, checks the result and cleans up.
 	finish func() error
+	// lags, if set, returns how long each write took to reach a reader.
+	lags func() []time.Duration
 }
 
 type setup func(stores []txnStore, keys int) (scenario, error)
@@ -66,6 +68,9 @@ var scenarios = map[string]setup{
 	"transfer":   transfers,
 	"lock":       lockHandover,
 	"watch":      watchFanOut,
+	"feed":       feed,
+	"quota":      quota(false),
+	"quota-put":  quota(true),
 }
 
 // distinctKeys picks count random keys, or all keys if there are fewer.

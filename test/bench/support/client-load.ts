@@ -1,4 +1,4 @@
-/** Load from concurrent single calls on one built `QuorateClient` with default options. */
+/** Load from concurrent single calls on the built `QuorateClient` with default options. */
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import type { QuorateClient } from '../../../src/kv/client/index.js';
@@ -7,18 +7,18 @@ import { Latencies, type LoadResult, WARMUP_MS } from './http-load.js';
 export const CALLERS = 256;
 export const CHECKOUT = resolve(import.meta.dirname, '../../..');
 
-/** Also returns this process's CPU time per call. */
+/** The callers are spread over `clients` instances. Also returns this process's CPU time per call. */
 export async function runClientLoad(
   endpoints: readonly string[],
   call: (client: QuorateClient) => Promise<unknown>,
   durationMs: number,
-  checkout = CHECKOUT,
+  { checkout = CHECKOUT, callers = CALLERS, clients = 1 } = {},
 ): Promise<LoadResult & { readonly cpuUs: number }> {
   const built = await import(pathToFileURL(resolve(checkout, 'dist/kv/client/index.js')).href);
-  const client: QuorateClient = new built.QuorateClient({ endpoints });
+  const instances = Array.from({ length: clients }, (): QuorateClient => new built.QuorateClient({ endpoints }));
   const [latencies, before, fromMs] = [new Latencies(), process.cpuUsage(), performance.now() + WARMUP_MS];
   let [calls, errors] = [0, 0];
-  const caller = async (): Promise<void> => {
+  const caller = async (client: QuorateClient): Promise<void> => {
     for (let sentMs = performance.now(); sentMs < fromMs + durationMs; sentMs = performance.now(), calls++) {
       try {
         if ((await call(client)) === null) throw new Error('key not found');
@@ -28,8 +28,8 @@ export async function runClientLoad(
       }
     }
   };
-  await Promise.all(Array.from({ length: CALLERS }, caller));
+  await Promise.all(Array.from({ length: callers }, (_, i) => caller(instances[i % clients]!)));
   const { user, system } = process.cpuUsage(before);
-  client.close();
+  for (const client of instances) client.close();
   return { ...latencies.summary(durationMs, errors), cpuUs: (user + system) / calls };
 }
