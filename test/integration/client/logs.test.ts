@@ -165,7 +165,7 @@ test('follows through reshards and the crash of every leader', { tags: 'slow' },
       cluster.kill(id);
       await sleep(2_500);
       await cluster.boot(id);
-      while ((await other.admin.planStatus()).state !== 'done') await sleep(200);
+      while ((await other.admin.planStatus())?.state !== 'done') await sleep(200);
     }
     await writing;
     expect(await reading).toEqual(upTo(400));

@@ -148,13 +148,18 @@ test.each([
 );
 
 test('names the limit that its ranges exceed, and rejects options that it would not check', () =>
-  simulate(async ({ client }) => {
+  simulate(async ({ client, tap }) => {
     const countMany = (ranges: number) =>
       client.transact((tx) =>
         Promise.all(upTo(ranges + 9).map((index) => tx.count({ prefix: `{r}/${index % ranges}` }))),
       );
     await countMany(128);
     await expect(countMany(129)).rejects.toThrow('at most 128 pages');
+    tap.interceptOnce(async (_, forward) => ({
+      ...(await forward()),
+      body: Buffer.from('{"count":100001,"fingerprint":""}'),
+    }));
+    await expect(countMany(1)).rejects.toThrow('at most 100000 keys');
     const list = (options: object) => client.transact((tx) => tx.list(options));
     await expect(list({ consistency: 'stale' })).rejects.toThrow('unknown option');
     await expect(list({ limit: 0 })).rejects.toThrow('positive integer');
