@@ -222,6 +222,17 @@ describe.skipIf(!HAS_CHROMIUM)('actions in the web console', () => {
     expect((await client.admin.cluster()).shards.map(({ slot_count }) => slot_count)).toEqual([8_192, 8_192]);
   });
 
+  it('undoes a plan that has changed only weights', async () => {
+    const weights = Object.fromEntries((await client.admin.cluster()).shards.map(({ id }) => [id, 2]));
+    const { id, moves } = await ended(await client.admin.reshard({ weights }));
+    expect(moves).toEqual([]);
+    await visit('resharding');
+    await tab.sees(`quorate reshard undo ${id}`);
+    await tab.press('Undo', 'Start', 'Undo plan');
+    await dialog().waitFor({ state: 'detached' });
+    expect(await ended()).toMatchObject({ state: 'done', undoes: id });
+  });
+
   it('offers a monitor token no undo', async () => {
     await visit('resharding', (await client.admin.createToken({ name: 'monitor', roles: ['monitor'] })).token);
     await tab.button('Target').waitFor();

@@ -2,7 +2,7 @@
 import type { PlanView } from './plans.js';
 
 /** A plan has a `reason` once it is cancelled or fails, even if it completes while it is stopping. */
-const wasStopped = ({ reason }: PlanView): boolean => reason !== undefined;
+export const wasStopped = ({ reason }: PlanView): boolean => reason !== undefined;
 
 /**
  * Returns the latest plan, unless that is an undo. An undo that was stopped is finished, not reversed. An undo that

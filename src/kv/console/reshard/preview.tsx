@@ -62,7 +62,8 @@ export function PreviewSummary({ preview: { request, plan }, isBusy, onPreview, 
     );
   }
   const { moves, predicted, replica_changes, retired_shards } = plan;
-  if (moves.length === 0 && !replica_changes && !retired_shards?.length) {
+  const changesWeights = plan.balance?.some(({ weight, weight_before = weight }) => weight !== weight_before);
+  if (moves.length === 0 && !replica_changes && !retired_shards?.length && !changesWeights) {
     return <Notice tone="good">The cluster already has this layout.</Notice>;
   }
   async function start() {

@@ -1,5 +1,6 @@
 /** Previews the undo of a plan that has ended. */
 import { useLayoutEffect, useRef } from 'preact/hooks';
+import { wasStopped } from '../../api/admin/default-undo.js';
 import type { PlanView, QuorateClient } from '../../client/index.js';
 import { Button } from '../ui/controls.js';
 import { Card } from '../ui/layout.js';
@@ -12,8 +13,7 @@ export const undoRequest = (client: QuorateClient, id: string): PlanRequest => (
 });
 
 /** If the plan is an undo that stopped early, returns the plan that must be undone again to finish it. */
-export const unfinishedUndo = ({ state, undoes }: PlanView): string | undefined =>
-  state === 'cancelled' || state === 'failed' ? undoes : undefined;
+export const unfinishedUndo = (plan: PlanView): string | undefined => (wasStopped(plan) ? plan.undoes : undefined);
 
 export function UndoCommand({ plan }: { plan: PlanView }) {
   const original = unfinishedUndo(plan);
