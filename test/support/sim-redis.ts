@@ -59,8 +59,8 @@ export class SimRedis {
     return services;
   }
 
-  connect(id: string): SimConnection {
-    return new SimConnection(this.#cluster, this.listener(id), ++this.#connections);
+  connect(id: string, address?: string): SimConnection {
+    return new SimConnection(this.#cluster, this.listener(id), ++this.#connections, address);
   }
 }
 
@@ -73,12 +73,12 @@ export class SimConnection {
   readonly #session: ClientSession;
   readonly #replies: Resp[] = [];
 
-  constructor(cluster: SimCluster, services: SessionServices, id: number) {
+  constructor(cluster: SimCluster, services: SessionServices, id: number, address?: string) {
     this.#cluster = cluster;
     const decode = (reply: Reply): Resp => parseReply(encodeReply(reply, this.#session.protocol))![0];
     this.#session = new ClientSession(services, {
       id,
-      address: undefined,
+      address,
       onCaller() {},
       onAuthenticated() {},
       admit() {},

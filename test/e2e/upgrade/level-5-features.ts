@@ -1,11 +1,31 @@
 /** The features of level 5, which must be rejected beside nodes of the previous release, and work after finalizing. */
 import { expect } from 'vitest';
+import { rawRequest } from '../../../src/kv/chaos/support/raw-http.js';
+import type { QuorateClient } from '../../../src/kv/client/index.js';
 import type { LocalCluster } from '../support/local-cluster.js';
 import { connectTo, type Mixed, type Moved, moveSlots, slotsOfShards, whenDone } from './plans.js';
 import { WAIT_MS } from './traffic.js';
 
 const LIMITS = { maxLatencyMs: 80, maxRateBytes: 64 * 1024 * 1024 };
 const QUOTA = 'level-5/quota';
+
+const LOG = 'level-5/{log}';
+
+/** In this order, each succeeds once the upgrade is finalized. */
+const requestsOf = (client: QuorateClient): (() => Promise<unknown>)[] => [
+  () => client.log(LOG).append('alone'),
+  () => client.txn().append(LOG, 'in a transaction').put('level-5/other', 'v').commit(),
+  () =>
+    client
+      .batch([{ op: 'append', key: LOG, value: 'in a batch' }])
+      .then(([result]) => (result.status === 'rejected' ? Promise.reject(result.reason) : result)),
+  () => client.txn().ifEmpty({ prefix: 'level-5/empty/' }).put('level-5/other', 'v').commit(),
+  () => client.txn().ifEmpty({ prefix: 'level-5/{tag}/' }).get('level-5/other').commit(),
+  () => client.transact(async (tx) => tx.put('level-5/count', String(await tx.count({ prefix: `${LOG}/` })))),
+  () => client.admin.changeSettings({ auditWrites: ['level-5/'] }),
+];
+
+const listWithFingerprint = ({ http }: Mixed['old']) => rawRequest(http, '/v1/kv?prefix=level-5/&fingerprint=true');
 
 /** Call this while all nodes run the previous release. */
 export const prepareLevel5 = (cluster: LocalCluster): Promise<Moved> =>
@@ -32,6 +52,13 @@ export async function expectLevel5Off(cluster: LocalCluster, { upgraded, old }: 
     message: expect.stringContaining('max_latency_ms'),
   });
   await expect(connectTo(cluster, old).incr(QUOTA, 1, { max: 1 })).rejects.toMatchObject({ status: 400 });
+  for (const request of requestsOf(connectTo(cluster, upgraded)))
+    await expect(request()).rejects.toMatchObject({ status: 409, code: 'upgrade_required' });
+  for (const request of requestsOf(connectTo(cluster, old)))
+    await expect(request()).rejects.toMatchObject({ status: 400 });
+  expect((await listWithFingerprint(upgraded)).status).toBe(409);
+  expect((await listWithFingerprint(old)).status).toBe(400);
+  expect(await connectTo(cluster, old).count({ prefix: 'level-5/' })).toBe(0);
   expect(await admin.planStatus()).toMatchObject({ id: plan });
   return plan;
 }
@@ -42,6 +69,13 @@ export async function useLevel5Features(cluster: LocalCluster, first: Moved, lat
   expect(await client.incr(QUOTA, 1, { max: 1 })).toMatchObject({ value: 1n });
   await expect(client.incr(QUOTA, 1, { max: 1 })).rejects.toMatchObject({ status: 409, code: 'out_of_range' });
   await client.delete(QUOTA);
+  for (const request of requestsOf(client)) await request();
+  expect(String((await client.get('level-5/count'))?.value)).toBe('3');
+  for (const node of cluster.nodes) {
+    expect(JSON.parse(String((await listWithFingerprint(node)).body))).toHaveProperty('fingerprint');
+    await connectTo(cluster, node).put(`level-5/${node.id}`, 'v');
+    await expect.poll(() => cluster.logOf(node)).toContain(`"operation":"put","key":"level-5/${node.id}"`);
+  }
   const { maxLatencyMs } = LIMITS;
   expect(await client.admin.setPlanSpeed(latestPlan, { maxLatencyMs })).toMatchObject({ max_latency_ms: maxLatencyMs });
   const { layout } = await client.admin.undoPlan(first.plan, { dryRun: true });

@@ -1,6 +1,7 @@
 /** The setting `audit_writes`: which writes get an audit record, and what it contains. */
 import { expect, it } from 'vitest';
 import { slotOfKey } from '../../../src/shardctrl/index.js';
+import { serveRequest } from '../../support/sim-api.js';
 import { authSettings, ROOT_TOKEN } from '../../support/sim-auth.js';
 import type { SimCluster } from '../../support/sim-cluster.js';
 import { start as startRedis } from '../redis/helpers.js';
@@ -11,6 +12,7 @@ const SETTINGS = 'PUT /v1/admin/settings';
 
 interface WriteRecord {
   readonly msg: string;
+  readonly address?: string;
   readonly operation: string;
   readonly key: string;
   readonly outcome: string;
@@ -138,6 +140,17 @@ it('records a write and both branches of a transaction whose responses are lost'
   expect(written()).toEqual(['delete app/a{t}2?', 'incr app/a{t}1?', 'put app/a{t}?']);
 });
 
+it('records a write whose client has disconnected', async () => {
+  const { cluster, send, written } = await start();
+  const { leader, entry } = nodesFor(cluster, 'app/a');
+  await send('PUT /v1/kv/app/a', 'old', entry);
+  written();
+  cluster.network.partition(leader, entry, true);
+  const request = { method: 'PUT', url: '/v1/kv/app/a', headers: {}, body: Buffer.from('v'), isClientGone: () => true };
+  await cluster.settle(serveRequest(cluster.node(entry), request), 1_000);
+  expect([written(), await cluster.value(leader, 'app/a')]).toEqual([['put app/a?'], 'v']);
+});
+
 it('records the keys of a revoked lease that are deleted only after the response', async () => {
   const { cluster, send, written } = await start(['app/a'], 6);
   const [near, far] = [1, 2].map((shard) =>
@@ -202,6 +215,18 @@ it('records the writes of Redis commands, blocks and scripts', async () => {
   expect(await written('multi', 'rpush a4 v', 'set b v', 'del a', 'exec')).toEqual(['delete a', 'put a4']);
   expect(await written(['eval', 'sadd a5 v', 0])).toEqual(['put a5']);
   expect(await written('flushdb')).toEqual(['delete a1', 'delete a3', 'delete a4', 'delete a5']);
+});
+
+it('names no address for a write that Redis commands from several addresses share', async () => {
+  const { cluster, redis } = await startWithRedis();
+  const clients = ['first', 'second', 'third'].map((address) => redis.connect('n1', address));
+  for (const client of clients) await client.call(['auth', ROOT_TOKEN]);
+  await cluster.settle(Promise.all(clients.map((client, i) => client.send(`sadd a ${i}`))));
+  const addresses = take(cluster).map(({ address }) => address);
+  expect(addresses.at(-1)).toBeUndefined();
+  expect(addresses).not.toEqual([]);
+  await clients[1]!.call('sadd a alone');
+  expect(take(cluster)).toMatchObject([{ address: 'second' }]);
 });
 
 it('records the deletion of FLUSHDB whose first response is lost', async () => {
