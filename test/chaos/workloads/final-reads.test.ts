@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { WORKLOADS } from '../../../src/kv/chaos/workloads/registry.js';
 
-it.each(['txn', 'busy-key', 'watch', 'redis'])('the check of %s needs the final reads', (name) => {
+it.each(['txn', 'busy-key', 'logs', 'watch', 'redis'])('the check of %s needs the final reads', (name) => {
   expect(WORKLOADS.find((workload) => workload.name === name)?.needsFinish).toBe(true);
 });

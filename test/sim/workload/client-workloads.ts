@@ -1,10 +1,12 @@
-/** Runs the transaction, lock and lease workloads from `src/kv/chaos/client-workloads` on simulated time. */
+/** Runs the transaction, range, log, lock and lease workloads from `src/kv/chaos/client-workloads` on simulated time. */
 
 import { bank, bankChecker } from '../../../src/kv/chaos/client-workloads/bank.js';
 import { busyKey, busyKeyChecker } from '../../../src/kv/chaos/client-workloads/busy-key/workload.js';
 import { leases, leasesChecker } from '../../../src/kv/chaos/client-workloads/leases.js';
 import { locks, locksChecker } from '../../../src/kv/chaos/client-workloads/locks.js';
+import { logs, logsChecker } from '../../../src/kv/chaos/client-workloads/logs/workload.js';
 import { multiKey, multiKeyChecker } from '../../../src/kv/chaos/client-workloads/multi-key.js';
+import { phantoms, phantomsChecker } from '../../../src/kv/chaos/client-workloads/phantoms/workload.js';
 import {
   type CheckEnvironment,
   type Checker,
@@ -18,7 +20,9 @@ import type { QuorateClient } from '../../../src/kv/client/index.js';
 import { type SlotRanges, slotOfKey } from '../../../src/shardctrl/index.js';
 import { keysIn } from '../../kv/storage/store/support/moves.js';
 import type { SimScheduler } from '../../support/clock.js';
+import type { SimHttp } from '../../support/sim-http.js';
 import type { Trace } from '../common/trace.js';
+import { plainLists } from './plain-lists.js';
 
 type Definition = readonly [(env: Environment) => ClientWorkload, (env: CheckEnvironment) => Checker];
 
@@ -29,17 +33,18 @@ const WORKLOADS = {
   leases: [leases, leasesChecker],
 } as const;
 /** Workloads whose steps make many requests have fewer than three clients. */
-const CLIENTS: Readonly<Record<string, number>> = { locks: 2, leases: 1, 'busy-key': 2 };
+const CLIENTS: Readonly<Record<string, number>> = { locks: 2, leases: 1, 'busy-key': 2, phantoms: 1, logs: 1 };
 const PERIODS_MS = [1_000, 3_000, 5_000];
-/** A step on the busy key is a burst of about ten requests. */
-const BUSY_PERIODS_MS = [10_000, 15_000, 20_000];
+/** A step of these workloads is a burst of about ten requests or more. */
+const BURSTY = ['busy-key', 'phantoms', 'logs'];
+const BURSTY_PERIODS_MS = [10_000, 15_000, 20_000];
 /** Enough consecutive steps to last from the start of a small move until its cutover. */
 const BURST_STEPS = 6;
-/** One in this many bursts also has a busy key in the moving slots. */
-const BUSY_BURST_EVERY = 3;
 
 interface Options {
   readonly scheduler: SimScheduler;
+  readonly http: SimHttp;
+  readonly servingEndpoints: () => readonly string[];
   readonly random: SimRandom;
   readonly trace: Trace;
   readonly earlyMs: () => number;
@@ -50,9 +55,10 @@ export class ClientWorkloads {
   readonly #options: Options;
   readonly #workloads: (readonly [string, ClientWorkload, Checker])[] = [];
   readonly #bursts: Promise<void>[] = [];
+  readonly #phantoms: ClientWorkload;
   #lastMs = 0;
 
-  /** @param movingKey a key whose slot the nemesis often moves. The busy key gets the same slot. */
+  /** @param movingKey a key whose slot the nemesis often moves. The busy key, two logs and many ranges get the same slot. */
   constructor(options: Options, movingKey: string) {
     this.#options = options;
     // Varies the slots, and with them the shards, from seed to seed.
@@ -60,6 +66,15 @@ export class ClientWorkloads {
     for (const [name, definition] of Object.entries(WORKLOADS)) this.#add(name, `${name}${salt}/`, definition);
     const slot = slotOfKey(Buffer.from(movingKey));
     this.#addBusyKey('busy-key', [[slot, slot]]);
+    this.#addLogs('logs', [[slot, slot]]);
+    const list = plainLists(options.http, options.servingEndpoints);
+    const create = (env: Environment) => phantoms(env, list, `{${keysIn([[slot, slot]], 1)[0]}}`);
+    this.#phantoms = this.#add('phantoms', `phantoms${salt}/`, [create, phantomsChecker]).workload;
+  }
+
+  #addLogs(name: string, slots: SlotRanges): ClientWorkload {
+    const prefix = keysIn(slots, 1, `${name}/`)[0]!;
+    return this.#add(name, prefix, [(env) => logs(env, `{${prefix}}`), logsChecker]).workload;
   }
 
   #addBusyKey(name: string, slots: SlotRanges): ClientWorkload {
@@ -90,15 +105,17 @@ export class ClientWorkloads {
     const loops = this.#workloads.flatMap(([name, workload]) => {
       const periodMs = this.#options.random
         .fork(`${name} period`)
-        .pick(name === 'busy-key' ? BUSY_PERIODS_MS : PERIODS_MS);
+        .pick(BURSTY.includes(name) ? BURSTY_PERIODS_MS : PERIODS_MS);
       return Array.from({ length: CLIENTS[name] ?? 3 }, async (_, i) => {
-        const client = createClient(`${name}-${i}`);
+        let client = createClient(`${name}-${i}`);
         const random = this.#options.random.fork(`${name} steps ${i}`);
-        for (;;) {
+        for (let step = 1; ; step++) {
           // Clients start together, so that few operations cause many conflicts.
           await this.#sleep(periodMs - (this.#options.scheduler.nowMs % periodMs) + random.between(0, 10));
           if (!running()) return;
           await workload.step(client, random);
+          // These have a single loop, whose client may be tied to a node that is lost.
+          if (name === 'phantoms' || name === 'logs') client = createClient(`${name}-${i}-${step}`);
         }
       });
     });
@@ -122,21 +139,30 @@ export class ClientWorkloads {
     // Unlike a random step, this is certain to lock a key in the slots.
     const locking = client.txn().delete(`${env.prefix}unused`);
     for (const key of keysOf(env, 6)) locking.get(key);
-    const busy =
-      number % BUSY_BURST_EVERY === 1 &&
-      this.#addBusyKey(`moving-busy-key-${number}`, slots).step(client, random.fork('busy key'));
+    const extra = this.#extraStep(number, slots, client, random);
     await call(env, 'lock all keys', () => locking.commit());
     for (let step = 0; step < BURST_STEPS && running(); step++) await workload.step(client, random);
-    await busy;
+    await extra;
+  }
+
+  /** The costlier workloads take turns to join a burst. Most ranges of the phantom workload include all slots. */
+  async #extraStep(number: number, slots: SlotRanges, client: QuorateClient, random: SimRandom): Promise<void> {
+    if (number % 3 === 1)
+      await this.#addBusyKey(`moving-busy-key-${number}`, slots).step(client, random.fork('busy key'));
+    if (number % 6 === 2) await this.#phantoms.step(client, random.fork('phantoms'));
+    if (number % 6 === 3) await this.#addLogs(`moving-logs-${number}`, slots).step(client, random.fork('logs'));
   }
 
   async finish(client: QuorateClient): Promise<void> {
     // A write in flight is not in the history yet, although the final read may see it.
     await Promise.all(this.#bursts);
-    for (const [, workload, checker] of this.#workloads) {
-      await workload.finish(client);
-      checker.finish();
-    }
+    // Side by side, because a node that responds to nothing can delay each request by seconds.
+    await Promise.all(
+      this.#workloads.map(async ([, workload, checker]) => {
+        await workload.finish(client);
+        checker.finish();
+      }),
+    );
   }
 
   /** Strictly increasing. A call made at the instant of a response would otherwise count as concurrent with it. */

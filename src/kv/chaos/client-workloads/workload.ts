@@ -8,6 +8,9 @@ import type { SimRandom } from '../support/random.js';
 /** Errors that faults explain. They guarantee that the request had no effect. */
 export const REJECTIONS: ReadonlySet<string> = new Set(['no_leader', 'slot_moving', 'unavailable', 'overloaded']);
 
+/** Rejects a request that needs a higher feature level than the cluster has, as during a rolling upgrade. */
+export const UPGRADE_REQUIRED = 'upgrade_required';
+
 /** On a recovered cluster, a short lease that nobody renews must have ended after this long. */
 export const ENDED_WITHIN_MS = 30_000;
 

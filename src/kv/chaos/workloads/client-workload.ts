@@ -1,12 +1,12 @@
 /** Runs a workload from `src/kv/chaos/client-workloads` against real nodes. */
-import type { ClientWorkload, Environment } from '../client-workloads/workload.js';
+import type { ClientWorkload } from '../client-workloads/workload.js';
 import { Clients } from './clients.js';
-import type { Workload } from './workload.js';
+import type { Workload, WorkloadContext } from './workload.js';
 
 const CLIENTS = 3;
 
 export const startWith =
-  (create: (env: Environment) => ClientWorkload): Workload['start'] =>
+  (create: (context: WorkloadContext) => ClientWorkload): Workload['start'] =>
   (context) => {
     const clients = new Clients(CLIENTS, context);
     const workload = create(context);

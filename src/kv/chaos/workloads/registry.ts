@@ -1,8 +1,10 @@
 /** Registry of workloads. */
+import { LEVEL_5 } from '../../../shardctrl/index.js';
 import { bank, bankChecker } from '../client-workloads/bank.js';
 import { busyKey, busyKeyChecker } from '../client-workloads/busy-key/workload.js';
 import { leases, leasesChecker } from '../client-workloads/leases.js';
 import { locks, locksChecker } from '../client-workloads/locks.js';
+import { logs, logsChecker } from '../client-workloads/logs/workload.js';
 import { multiKey, multiKeyChecker } from '../client-workloads/multi-key.js';
 import { watch, watchChecker } from '../client-workloads/watch.js';
 import { APPEND } from './append.js';
@@ -11,6 +13,7 @@ import { COUNTER } from './counter.js';
 import { DATASET } from './dataset.js';
 import { LIST } from './list.js';
 import { MUTEX } from './mutex.js';
+import { PHANTOMS } from './phantoms.js';
 import { PLAIN } from './plain.js';
 import { REDIS } from './redis.js';
 import { REGISTER } from './register.js';
@@ -45,6 +48,17 @@ export const WORKLOADS: readonly Workload[] = [
     isUnmeasured: true,
     start: startWith(busyKey),
     checker: busyKeyChecker,
+  },
+  PHANTOMS,
+  {
+    name: 'logs',
+    description:
+      'appends to logs, of which many abort; positions follow the order of commits, with no gap or duplicate',
+    level: LEVEL_5,
+    needsFinish: true,
+    isUnmeasured: true,
+    start: startWith((context) => logs(context, context.movingTag)),
+    checker: logsChecker,
   },
   {
     name: 'watch',

@@ -11,6 +11,13 @@ const decision = { succeeded: true, revision: 1, participants: [[2, 5]] } as con
 const ok = { kind: 'ok' } as const;
 const begin: Step = [{ kind: 'txn_begin', home: 1, part: part([put('a', '')]) }, { kind: 'begun', id, vote }, 1];
 const prepare = (txn = id): Step => [{ kind: 'txn_prepare', id: txn, part: part([put('b', '')]) }, vote, 2];
+const ranges = [{ start: Buffer.from('b'), end: Buffer.from('c'), exists: false }];
+const lockRange = (txn = { home: 3, index: 1 }): Step => [
+  { kind: 'txn_prepare', id: txn, part: { ...part([]), ranges } },
+  vote,
+  2,
+];
+const write = (key: string, group: number): Step => [put(key, ''), { kind: 'missing' }, group];
 const decide: Step = [
   { kind: 'txn_decide', id, decision, result: null },
   { kind: 'resolved', decision, wasPending: true },
@@ -36,10 +43,18 @@ it('accepts a commit with repeated messages', () => {
   );
 });
 
+it('accepts a shared range lock, and writes beyond its range or its shard', () => {
+  expect(violations([lockRange(), lockRange(id), write('c', 2), write('b1', 1), freeze('busy')])).toEqual([]);
+});
+
 it.each<[string, Step[]]>([
   ['with locks is frozen', [prepare(), freeze('frozen')]],
   ['without locks is busy', [freeze('busy')]],
-  ['written while', [[put('a', ''), { kind: 'missing' }, 1]]],
+  ['written while', [write('a', 1)]],
+  ['held a range around it', [lockRange(), write('b1', 2)]],
+  ['held a range around it', [lockRange(), prepare()]],
+  ['held a key in it', [prepare(), lockRange()]],
+  ['with locks is frozen', [lockRange(), freeze('frozen')]],
   ['locked while', [prepare(), prepare({ home: 3, index: 1 })]],
   ['without its locks', [decide]],
   ['not pending', [prepare(), abort, decide]],

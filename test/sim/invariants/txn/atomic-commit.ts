@@ -1,7 +1,11 @@
 /**
- * Follows two-phase commit through the logs of all shards. Checks that locks exclude other writes and a freeze, that
- * all of them are held at the decision, and that every participant applies that decision before it is forgotten.
+ * Follows two-phase commit through the logs of all shards. Checks that the locks of keys and ranges exclude other
+ * writes and a freeze, that all of them are held at the decision, and that every participant applies that decision
+ * before it is forgotten.
  */
+import { slotOfRange } from '../../../../src/kv/api/data/key-range.js';
+import type { KeyRange } from '../../../../src/kv/api/data/keys.js';
+import { entryKey } from '../../../../src/kv/api/data/log-keys.js';
 import {
   type Decision,
   isWrite,
@@ -19,12 +23,23 @@ interface PreparedPart {
   readonly group: number;
   readonly index: number;
   readonly keys: readonly Buffer[];
+  readonly ranges: readonly KeyRange[];
   /** Set once a decision has counted this prepare. */
   decision?: Decision;
 }
 
 const keysOf = ({ compare, success, failure }: TxnPart): Buffer[] =>
   [...compare, ...success, ...failure].map(({ key }) => Buffer.from(key));
+
+const hasKeyIn = (ranges: readonly KeyRange[], keys: readonly Uint8Array[]): boolean =>
+  ranges.some(({ start, end }) =>
+    keys.some((key) => start.compare(key) <= 0 && (end === null || end.compare(key) > 0)),
+  );
+
+function mayHaveKeysIn(slots: SlotRanges, range: KeyRange): boolean {
+  const slot = slotOfRange(range);
+  return slot === null || containsSlot(slots, slot);
+}
 
 export class AtomicCommit implements CommandInvariant {
   #parts: PreparedPart[] = [];
@@ -37,8 +52,16 @@ export class AtomicCommit implements CommandInvariant {
   }
 
   #check(command: KvCommand, result: KvResult, group: number): string | null {
-    if (isWrite(command)) return isWriteResult(result) ? this.#conflict([command.key], 'written') : null;
+    if (isWrite(command)) {
+      if (!isWriteResult(result)) return null;
+      // With an idempotency key, the entry may have been appended before its range was locked.
+      const isNewEntry = result.kind === 'appended' && command.idempotency === null;
+      const keys = isNewEntry ? [command.key, entryKey(command.key, result.position)] : [command.key];
+      return this.#conflict(keys, 'written') ?? this.#rangeConflict(group, keys, [], 'written');
+    }
     switch (command.kind) {
+      case 'txn':
+        return result.kind === 'committed' && result.succeeded ? this.#singleEntry(command.part, group) : null;
       case 'freeze':
         return this.#freeze(command.slots, result, group);
       case 'txn_begin':
@@ -56,7 +79,7 @@ export class AtomicCommit implements CommandInvariant {
         return admitted.length === 0 ? null : this.#lock(txnName(command.id), group, result.vote!.index, admitted);
       }
       case 'txn_commit':
-        return result.kind === 'decided' ? this.#commit(command, result) : null;
+        return result.kind === 'decided' ? this.#commit(command, result, group) : null;
       case 'txn_decide':
         if (result.kind === 'resolved' && result.decision)
           return this.#decide(txnName(command.id), group, result.decision);
@@ -83,9 +106,33 @@ export class AtomicCommit implements CommandInvariant {
     return holder === undefined ? null : `a key was ${action} while ${holder.txn} held it`;
   }
 
+  /** A range is locked on each shard separately, so its lock applies only to the keys of that shard. */
+  #rangeConflict(
+    group: number,
+    keys: readonly Uint8Array[],
+    ranges: readonly KeyRange[],
+    action: string,
+  ): string | null {
+    for (const part of this.#parts) {
+      if (part.group !== group) continue;
+      if (hasKeyIn(part.ranges, keys)) return `a key was ${action} while ${part.txn} held a range around it`;
+      if (hasKeyIn(ranges, part.keys)) return `a range was ${action} while ${part.txn} held a key in it`;
+    }
+    return null;
+  }
+
+  #singleEntry(part: TxnPart, group: number): string | null {
+    // The result of a retry was computed earlier.
+    if (part.idempotency !== null) return null;
+    return this.#conflict(keysOf(part), 'used') ?? this.#rangeConflict(group, keysOf(part), part.ranges ?? [], 'used');
+  }
+
   #freeze(slots: SlotRanges, { kind }: KvResult, group: number): string | null {
     const isLocked = this.#parts.some(
-      (part) => part.group === group && part.keys.some((key) => containsSlot(slots, slotOfKey(key))),
+      ({ group: holder, keys, ranges }) =>
+        holder === group &&
+        (keys.some((key) => containsSlot(slots, slotOfKey(key))) ||
+          ranges.some((range) => mayHaveKeysIn(slots, range))),
     );
     return kind === (isLocked ? 'frozen' : 'busy')
       ? `a freeze ${isLocked ? 'with' : 'without'} locks is ${kind}`
@@ -95,8 +142,9 @@ export class AtomicCommit implements CommandInvariant {
   #lock(txn: string, group: number, index: number, parts: readonly TxnPart[]): string | null {
     if (this.#find(txn, group)?.index === index) return null;
     const keys = parts.flatMap(keysOf);
-    const violation = this.#conflict(keys, 'locked');
-    this.#parts.push({ txn, group, index, keys });
+    const ranges = parts.flatMap((part) => part.ranges ?? []);
+    const violation = this.#conflict(keys, 'locked') ?? this.#rangeConflict(group, keys, ranges, 'locked');
+    this.#parts.push({ txn, group, index, keys, ranges });
     return violation;
   }
 
@@ -114,6 +162,7 @@ export class AtomicCommit implements CommandInvariant {
   #commit(
     { id, votes, parts }: Extract<KvCommand, { kind: 'txn_commit' }>,
     { results, decision }: Extract<KvResult, { kind: 'decided' }>,
+    home: number,
   ): string | null {
     if (!results.some(({ kind }) => kind === 'committed')) return null;
     const txn = txnName(id);
@@ -123,11 +172,10 @@ export class AtomicCommit implements CommandInvariant {
       if (decision?.participants.some(([group]) => group === shard)) part.decision = decision;
     }
     const branches = [decision?.succeeded ?? []].flat();
-    return this.#conflict(
-      branches.flatMap((branch, i) => (branch === null ? [] : keysOf(parts[i]!))),
-      'used',
-      txn,
-    );
+    const keys = branches.flatMap((branch, i) => (branch === null ? [] : keysOf(parts[i]!)));
+    const locked = this.#parts.flatMap((part) => (part.txn === txn ? part.keys : []));
+    const homeKeys = keys.filter((key) => !locked.some((other) => other.equals(key)));
+    return this.#conflict(keys, 'used', txn) ?? this.#rangeConflict(home, homeKeys, [], 'used');
   }
 
   #finish(txn: string, group: number, commit: Extract<KvCommand, { kind: 'txn_finish' }>['commit']): string | null {

@@ -1,0 +1,29 @@
+import { expect, it } from 'vitest';
+import type { Operation, Result } from '../../../src/kv/chaos/client-workloads/phantoms/history.js';
+import { phantoms, phantomsChecker } from '../../../src/kv/chaos/client-workloads/phantoms/workload.js';
+import type { Call } from '../../../src/kv/chaos/client-workloads/workload.js';
+import { plainLists } from '../../sim/workload/plain-lists.js';
+import { runContinuously } from '../continuously.js';
+
+it.each([1, 2, 3])('admits no phantom through a split, a power cut and a merge, seed %i', async (seed) => {
+  const calls = await runContinuously({
+    seed,
+    name: 'phantoms',
+    prefix: `phantoms${seed}/`,
+    create(env, { http, machines }) {
+      const endpoints = [...machines.keys()].map((id) => `http://${id}:80`);
+      return phantoms(
+        env,
+        plainLists(http, () => endpoints),
+        `{tag${seed}}`,
+      );
+    },
+    createChecker: phantomsChecker,
+  });
+  const outcomes = (calls as Call<Result, Operation>[]).flatMap(({ input, result }) =>
+    (input!.tests ?? []).map((test) => `${'exists' in test ? 'exists' : 'fingerprint'} ${result?.succeeded}`),
+  );
+  expect(outcomes).toEqual(
+    expect.arrayContaining(['exists true', 'exists false', 'fingerprint true', 'fingerprint false']),
+  );
+});
