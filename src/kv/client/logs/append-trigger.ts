@@ -11,7 +11,7 @@ import type { KeyClient } from '../keys/key-client.js';
 import type { CallOptions } from '../types.js';
 
 /** Rounds begin at least this far apart, so that the entries of a busy log share pages. */
-const ROUND_MS = 10;
+const ROUND_MS = { quiet: 10, busy: 30 } as const;
 /** The watch is closed when one round has had this many events. That also applies while a slow consumer holds it up. */
 const BUSY_EVENTS = 16;
 /** The watch is opened when the log has not grown for this long. */
@@ -62,7 +62,7 @@ export class AppendTrigger {
       if (!this.#isWatching) void this.#watch();
       if (this.#events === 0) await abortable(this.#changed.wait(), signal);
     }
-    const delayMs = this.#roundMs + ROUND_MS - clock.monotonicMs();
+    const delayMs = this.#roundMs + ROUND_MS[this.#isBusy ? 'busy' : 'quiet'] - clock.monotonicMs();
     if (delayMs > 0) await sleep(clock, delayMs, signal);
   }
 

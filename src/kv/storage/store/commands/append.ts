@@ -6,7 +6,7 @@
 import { DecodeError } from '../../../../raft/byte-reader.js';
 import { LEVEL_5 } from '../../../../shardctrl/index.js';
 import { isInt64 } from '../../../api/data/counter.js';
-import type { AppendCommand, WriteResult } from '../../../api/data/keys.js';
+import type { AppendCommand, KvRecord, WriteResult } from '../../../api/data/keys.js';
 import { entryKey, logNameFault } from '../../../api/data/log-keys.js';
 import { countOf, storeCount } from './incr.js';
 import { defineWrite, expiryTime, type KeyAccess } from './write.js';
@@ -14,15 +14,15 @@ import { defineWrite, expiryTime, type KeyAccess } from './write.js';
 const VALUE_AT = 4;
 
 /** Returns the position that the command would get, or null if the key does not hold a usable counter. */
-function positionOf(log: KeyAccess, { earlier = 0 }: AppendCommand): bigint | null {
-  const count = countOf(log.read());
+function positionAfter(counter: KvRecord | null, { earlier = 0 }: AppendCommand): bigint | null {
+  const count = countOf(counter);
   const position = count === null || count < 0n ? null : count + BigInt(earlier + 1);
   return position !== null && isInt64(position) ? position : null;
 }
 
 /** Returns the key of the entry that the command would create. */
 export function entryKeysOf(log: KeyAccess, command: AppendCommand): Buffer[] {
-  const position = positionOf(log, command);
+  const position = positionAfter(log.read(), command);
   return position === null ? [] : [entryKey(command.key, position)];
 }
 
@@ -52,7 +52,8 @@ export const append = defineWrite<AppendCommand>({
   },
   derivedKeys: entryKeysOf,
   apply(log, command) {
-    const position = positionOf(log, command);
+    const counter = log.read();
+    const position = positionAfter(counter, command);
     if (position === null) return { kind: 'not_a_number' };
     // This row was not announced in `reads`, so the lookup may block. It is nearly always missing, which a table's Bloom
     // filter answers from memory. Loading it first would make every append wait for another thread.
@@ -60,7 +61,7 @@ export const append = defineWrite<AppendCommand>({
     if (entry.revision !== null) return entryTaken(position, 'already exists');
     const revision = entry.put(command.value, command.contentType, expiryTime(command, log.clockMs));
     // A transaction's writes share a revision, and a key must not change twice at one revision.
-    if (!command.later) storeCount(log, log.read(), position, 0);
+    if (!command.later) storeCount(log, counter, position, 0);
     return { kind: 'appended', position: String(position), revision };
   },
 });
