@@ -151,8 +151,9 @@ export interface OperationResults {
 export interface AppendResult {
   /** A decimal string, from 1. */
   readonly position: string;
-  /** The key and the revision of the entry. */
+  /** The key of the entry. */
   readonly key: Buffer;
+  /** The revision of the entry and of the counter, so the `ifMatch` of the next append can name it. */
   readonly revision: string;
 }
 

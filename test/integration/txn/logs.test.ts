@@ -77,7 +77,7 @@ describe.each([
     expect(await stored()).toEqual({ [log]: '2', [entry(1)]: 'a', [entry(2)]: 'b' });
     const { items } = await request('GET', `/v1/kv?prefix=${encodeURIComponent(log)}`);
     expect(items.map((item: object) => 'expires_in' in item)).toEqual([false, true, false]);
-    expect(items[1].revision).toBe(first.revision);
+    expect([items[1].revision, items[0].revision]).toEqual([first.revision, items[2].revision]);
   });
 
   it('returns the same position to a retry on any node', async () => {

@@ -58,6 +58,7 @@ test.each<[keyof QuorateClient | keyof QuorateClient['admin'], unknown[], string
   ['deleteRange', [{}], 'needs a prefix, or both start and end'],
   ['deleteRange', [{ start: 'a' }], 'needs a prefix, or both start and end'],
   ['deleteRange', [{ prefix: 'a', end: '' }], 'end must not be empty'],
+  ['deleteRange', [{ prefix: 'a', end: undefined }], 'end: must not be undefined'],
   ['deleteRange', [{ prefix: 'a', limit: 1 }], 'unknown option limit'],
   [
     'batch',

@@ -139,7 +139,7 @@ export type WriteResult =
       readonly expiresInMs?: number;
     }
   | { readonly kind: 'touched'; readonly revision: number; readonly version: number }
-  /** `revision` is that of the entry. */
+  /** `revision` is that of the entry and of the counter. */
   | { readonly kind: 'appended'; readonly position: string; readonly revision: number }
   /** The command was rejected, which fails the whole transaction that contains it. */
   | { readonly kind: 'refused'; readonly error: Pick<ApiError, 'code' | 'detail'> }

@@ -134,6 +134,9 @@ function deletionQuery(range: KeyBounds): string[] {
   if (prefix === undefined && (start === undefined || end === undefined)) {
     throw clientError('invalid_argument', 'a deletion needs a prefix, or both start and end');
   }
+  // Elsewhere an undefined option counts as absent. Here, an unset variable would then widen the deletion.
+  const unset = Object.entries(range).find(([, bound]) => bound === undefined)?.[0];
+  if (unset !== undefined) throw new TypeError(`${unset}: must not be undefined in a deletion; omit it instead`);
   const query = prefix === undefined ? [] : [`prefix=${encodeBytes(checkedKey(prefix, 'prefix'))}`];
   for (const [name, bound] of Object.entries({ start, end })) {
     if (bound === undefined) continue;

@@ -39,7 +39,7 @@ describe('settings', () => {
     expect(rows.find(([name]) => name === 'audit-writes')![1]).toBe(text);
   });
 
-  test.each(['', 'a,', '[1]', '[a'])('rejects audit-writes=%s', async (text) => {
+  test.each(['', 'a,', 'a, b', '[1]', '[a'])('rejects audit-writes=%s', async (text) => {
     const { exit, requests } = await runAgainst(() => null, ['settings', `audit-writes=${text}`]);
     expect([exit, requests]).toEqual([2, []]);
   });

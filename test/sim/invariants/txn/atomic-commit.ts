@@ -44,6 +44,7 @@ function mayHaveKeysIn(slots: SlotRanges, range: KeyRange): boolean {
 export class AtomicCommit implements CommandInvariant {
   #parts: PreparedPart[] = [];
   /** Transactions that have begun, and that no shard has committed or aborted. */
+  readonly #frozen = new Set<string>();
   readonly #pending = new Set<string>();
 
   applied(command: KvCommand, result: KvResult, group: number): string | null {
@@ -63,7 +64,7 @@ export class AtomicCommit implements CommandInvariant {
       case 'txn':
         return result.kind === 'committed' && result.succeeded ? this.#singleEntry(command.part, group) : null;
       case 'freeze':
-        return this.#freeze(command.slots, result, group);
+        return this.#freeze(command, result, group);
       case 'txn_begin':
         if (result.kind !== 'begun') return null;
         this.#pending.add(txnName(result.id));
@@ -127,7 +128,15 @@ export class AtomicCommit implements CommandInvariant {
     return this.#conflict(keysOf(part), 'used') ?? this.#rangeConflict(group, keysOf(part), part.ranges ?? [], 'used');
   }
 
-  #freeze(slots: SlotRanges, { kind }: KvResult, group: number): string | null {
+  #freeze(
+    { move, round, slots }: Extract<KvCommand, { kind: 'freeze' }>,
+    { kind }: KvResult,
+    group: number,
+  ): string | null {
+    // A repeat only returns the first receipt. A range may have been locked since, without a vote on the frozen slots.
+    const name = `${group} ${move} ${round} ${slots}`;
+    if (kind === 'frozen' && this.#frozen.has(name)) return null;
+    if (kind === 'frozen') this.#frozen.add(name);
     const isLocked = this.#parts.some(
       ({ group: holder, keys, ranges }) =>
         holder === group &&

@@ -36,6 +36,9 @@ function parsePrefixes(text: string): string[] {
   // An unset shell variable must not select all keys.
   if (prefixes.includes(''))
     throw new UsageError(`${AUDIT_WRITES}: a prefix is empty; use '[""]' for all keys, or ${OFF} for none`);
+  // In `a/, b/`, the second prefix would silently match nothing.
+  if (prefixes.some((prefix) => prefix !== prefix.trim()))
+    throw new UsageError(`${AUDIT_WRITES}: a prefix begins or ends with a space; remove it, or use a JSON array`);
   return prefixes;
 }
 

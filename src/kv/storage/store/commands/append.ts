@@ -60,6 +60,8 @@ export const append = defineWrite<AppendCommand>({
     const entry = log.open(entryKey(command.key, position));
     if (entry.revision !== null) return entryTaken(position, 'already exists');
     const revision = entry.put(command.value, command.contentType, expiryTime(command, log.clockMs));
+    // The result's revision can then be the condition of the next append.
+    log.shareRevision?.(revision);
     // A transaction's writes share a revision, and a key must not change twice at one revision.
     if (!command.later) storeCount(log, counter, position, 0);
     return { kind: 'appended', position: String(position), revision };

@@ -17,7 +17,7 @@ export class KeyHandle {
   readonly #slot: number;
   readonly #key: Uint8Array;
   readonly #rowKey: Buffer;
-  readonly #fixedRevision: number | undefined;
+  #fixedRevision: number | undefined;
   /** The stored row, which may have expired. */
   #stored: Buffer | undefined;
   /** The stored row unless it has expired. */
@@ -51,6 +51,11 @@ export class KeyHandle {
   /** Opens another key of the same slot, as of the same time. */
   open(key: Uint8Array): KeyHandle {
     return new KeyHandle(this.#state, this.#slot, key, this.clockMs, this.#fixedRevision);
+  }
+
+  /** Gives the key's next write the revision of another write of the same command. */
+  shareRevision(revision: number): void {
+    this.#fixedRevision = revision;
   }
 
   get lease(): string | undefined {

@@ -22,6 +22,8 @@ export interface KeyAccess
   extends Pick<KeyHandle, 'revision' | 'version' | 'lease' | 'clockMs' | 'read' | 'put' | 'delete'> {
   /** Opens another of the keys that `keysOfOp` or `derivedKeys` returns. */
   open(key: Uint8Array): KeyAccess;
+  /** Absent in a transaction, where all writes share a revision anyway. */
+  shareRevision?(revision: number): void;
 }
 
 interface WriteSpec<Command extends Tagged>
