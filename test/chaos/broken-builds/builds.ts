@@ -143,4 +143,29 @@ export const BROKEN_BUILDS: readonly BrokenBuild[] = [
     ],
     nemeses: 'kill:one',
   },
+  {
+    name: 'range-lock-admits-insert',
+    description: 'A single write can create a key in a range that a transaction has locked.',
+    // Narrower than the mutant of this name: transactions, overwrites and deletions still respect the lock.
+    edits: [
+      {
+        file: 'src/kv/cluster/replica/local-executor.ts',
+        find: 'if (!keys?.some(',
+        replace: "if ((write?.kind === 'put' && !replica.machine.txns.isLocked(write.key)) || !keys?.some(",
+      },
+      {
+        file: 'src/kv/storage/store/commands/write.ts',
+        find: 'if (state.txns.blocksWrite(key)) return LOCKED;',
+        replace: `const isInsert = new KeyHandle(state, slot, key, state.clockMs, undefined, rowKey).revision === null;
+        if (isInsert ? state.txns.isLocked(key) : state.txns.blocksWrite(key)) return LOCKED;`,
+      },
+    ],
+    nemeses: 'none',
+  },
+  {
+    name: 'aborted-append-uses-position',
+    description: 'An append uses up a position although the comparison of its transaction is false.',
+    edits: ['aborted-append-uses-position'],
+    nemeses: 'none',
+  },
 ];

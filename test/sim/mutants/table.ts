@@ -1130,6 +1130,72 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     seed: 1,
   },
 
+  // Ranges and logs
+  {
+    name: 'range-lock-admits-insert',
+    property: 'a range lock blocks the writes in its range',
+    file: 'src/kv/storage/store/format/lock-ranges.ts',
+    find: 'name >= start && name < end',
+    replace: 'false',
+    caughtBy: 'was written while',
+    faults: ['txn_messages'],
+    seconds: 30,
+    seed: 1,
+  },
+  {
+    name: 'range-lock-over-key-lock',
+    property: 'a range is not locked while a key in it is',
+    file: 'src/kv/storage/store/format/lock-ranges.ts',
+    find: 'if (isInRanges(ranges, name)) return true;',
+    replace: ';',
+    caughtBy: 'held a key in it',
+    faults: ['txn_messages'],
+    seconds: 30,
+    seed: 1,
+  },
+  {
+    name: 'freeze-under-range-lock',
+    property: 'a slot is not frozen while a range that can have its keys is locked',
+    file: 'src/kv/storage/store/state/txn-table.ts',
+    find: 'reachSlots(ranges, slots)',
+    replace: 'false',
+    caughtBy: 'with locks is frozen',
+    faults: ['slot_moves', 'migration_traffic', 'txn_messages'],
+    seed: 1,
+  },
+  {
+    name: 'fingerprint-ignores-revision',
+    property: 'a fingerprint is false once a key in its range has been overwritten',
+    file: 'src/kv/api/data/range-tally.ts',
+    find: 'revisionBytes.writeDoubleLE(revision);',
+    replace: '',
+    caughtBy: 'no serial order',
+    faults: [],
+    seed: 3,
+  },
+  {
+    name: 'range-coverage-unchecked',
+    property: 'the votes on a range cover each of its slots',
+    file: 'src/kv/storage/store/txn/conclude.ts',
+    find: 'if (missing.length > 0) return missing[0]![0];',
+    replace: '',
+    faults: ['slot_moves', 'migration_traffic'],
+    seed: 1,
+  },
+  {
+    name: 'aborted-append-uses-position',
+    property: 'an append whose comparison is false leaves no gap in its log',
+    file: 'src/kv/storage/store/txn/execute.ts',
+    find: 'const holds = part.compare.every(matches);',
+    replace: `const holds = part.compare.every(matches);
+      const aborted = holds || copies ? undefined : part.success.find(({ kind }) => kind === 'append');
+      if (aborted) applyWrite(open(aborted.key), { ...aborted, kind: 'incr', by: 1n });`,
+    caughtBy: 'logs: ',
+    faults: [],
+    seconds: 30,
+    seed: 2,
+  },
+
   // Snapshot reads
   {
     name: 'list-not-confirmed',
