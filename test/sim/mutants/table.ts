@@ -1140,7 +1140,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'was written while',
     faults: ['txn_messages'],
     seconds: 30,
-    seed: 1,
+    seed: 4,
   },
   {
     name: 'range-lock-over-key-lock',
@@ -1149,8 +1149,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     find: 'if (isInRanges(ranges, name)) return true;',
     replace: ';',
     caughtBy: 'held a key in it',
-    faults: ['txn_messages'],
-    seconds: 30,
+    faults: [],
     seed: 1,
   },
   {

@@ -36,6 +36,8 @@ const NAMES = [...TAGGED, ...SPREAD, ...OUTSIDE];
 
 /** Short enough to end within a round. */
 const TTLS = ['5ms', '20ms', '80ms'];
+/** Enough transactions that some still wait for the marker when an insert and the use of the marker have ended. */
+const QUEUED = 4;
 const TRANSACT_TIMEOUT_MS = 3_000;
 
 const describeWrites = (writes: readonly Write[]): string =>
@@ -69,7 +71,7 @@ export class Round {
     this.#prefix = `${env.prefix}${number}/`;
     this.#tag = tag;
     this.#range = this.#drawRange();
-    this.#marker = random.pick(['x', 'y', 'y']);
+    this.#marker = random.pick(['x', 'y', 'y', 'y']);
     this.#hasTtls = random.chance(0.2);
   }
 
@@ -229,16 +231,34 @@ export class Round {
   }
 
   /**
-   * Changes the range without comparing it, and then uses the marker. If the change gets past a range lock, the lock's
-   * holder has missed the change, but may still come after the use of the marker, which no order explains.
+   * Inserts a key while transactions that found the range empty are queued for the marker, and then uses the marker. If
+   * the insert gets past their range locks, they miss it but come after the use of the marker, which no order explains.
    */
+  async insertUnderLocks(anyClient: () => QuorateClient): Promise<boolean> {
+    const isEmpty = this.#random.chance(0.5) ? this.#exists(this.#range, false) : await this.#fingerprint(this.#range);
+    if (isEmpty === null) return false;
+    const mark: Write[] = [{ key: this.#marker, action: 'put' }];
+    const queued = Array.from({ length: QUEUED }, () =>
+      this.#commit(anyClient(), [isEmpty], [this.#marker], mark, mark),
+    );
+    await Promise.race(queued);
+    const [client, key] = [anyClient(), this.#random.pick(this.#range.keys)];
+    const hasWritten = (await this.#write(client, [{ key, action: 'put' }])) && (await this.#useMarker(client));
+    return (await Promise.all(queued)).every(Boolean) && hasWritten;
+  }
+
+  /** Changes the range without comparing it, and then uses the marker. */
   async change(client: QuorateClient): Promise<boolean> {
     const random = this.#random;
     const first = this.#drawWrite();
     const writes = [first, ...(random.chance(0.4) ? [this.#drawWrite()].filter(({ key }) => key !== first.key) : [])];
     if (!(await (random.chance(0.7) ? this.#write(client, writes) : this.#commit(client, [], [], writes))))
       return false;
-    if (random.chance(0.5)) return this.#write(client, [{ key: this.#marker, action: 'put' }]);
+    return this.#useMarker(client);
+  }
+
+  #useMarker(client: QuorateClient): Promise<boolean> {
+    if (this.#random.chance(0.5)) return this.#write(client, [{ key: this.#marker, action: 'put' }]);
     return this.#record(`get ${this.#marker}`, {}, async () => {
       const found = await client.get(this.#keyOf(this.#marker));
       return { values: { [this.#marker]: found?.value.toString() ?? null } };

@@ -47,12 +47,13 @@ export function phantoms(env: Environment, list: ListRequest, movingTag: string)
 
   /** An actor stops at its first failure, which bounds the duration of a round and its number of unknown outcomes. */
   async function race(round: Round, client: QuorateClient, random: SimRandom): Promise<boolean> {
+    const anyClient = (): QuorateClient => random.pick([client, ...clients]);
+    if (random.chance(0.3)) return round.insertUnderLocks(anyClient);
     const startMs = env.now();
     if (!(await round.probe(client))) return false;
     // The probe shows how long a commit takes at present. Changes are spread over the time that the transactions need.
     const commitMs = Math.min(env.now() - startMs, PAUSE_MS);
     if (!(await round.fill(client))) return false;
-    const anyClient = (): QuorateClient => random.pick([client, ...clients]);
     const comparisons = Array.from({ length: random.int(2, 4) }, () => round.compare(anyClient()));
     const changes = Array.from({ length: random.int(1, 2) }, async () => {
       await env.sleep(random.between(0, 2 * commitMs));
