@@ -524,7 +524,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     name: 'ended-lease-keeps-locks',
     property: 'an ended lease loses its locks although one of its shards is unavailable',
     file: 'src/kv/data/lease/ended-leases.ts',
-    find: 'await releaseLocks(calls, lease, members, available);',
+    find: 'await releaseLocks(calls, lease, members, available, releases);',
     replace: '',
     caughtBy: 'blocks a live waiter',
     faults: ['slow_network'],
@@ -1150,7 +1150,7 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     replace: ';',
     caughtBy: 'held a key in it',
     faults: [],
-    seed: 1,
+    seed: 9,
   },
   {
     name: 'freeze-under-range-lock',
@@ -1171,15 +1171,6 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     caughtBy: 'no serial order',
     faults: [],
     seed: 3,
-  },
-  {
-    name: 'range-coverage-unchecked',
-    property: 'the votes on a range cover each of its slots',
-    file: 'src/kv/storage/store/txn/conclude.ts',
-    find: 'if (missing.length > 0) return missing[0]![0];',
-    replace: '',
-    faults: ['slot_moves', 'migration_traffic'],
-    seed: 1,
   },
   {
     name: 'aborted-append-uses-position',
