@@ -331,6 +331,22 @@ export const MUTANTS: readonly SimulatedMutant[] = [
     seed: 1,
   },
   {
+    name: 'counter-bound-ignored',
+    property: 'a bounded counter stays within its bounds',
+    file: 'src/kv/storage/store/commands/incr.ts',
+    find: 'detail !== null',
+    replace: 'false',
+    seed: 1,
+  },
+  {
+    name: 'refused-branch-applied',
+    property: 'a transaction whose increment is out of range changes nothing',
+    file: 'src/kv/storage/store/txn/conclude.ts',
+    find: 'if (refusal !== null) return refusal;',
+    replace: "if (refusal !== null && refusal.code !== 'out_of_range') return refusal;",
+    seed: 1,
+  },
+  {
     name: 'session-index-ignored',
     property: 'a session read is never older than its token',
     file: 'src/kv/cluster/replica/session-position.ts',

@@ -14,7 +14,7 @@ function fileWith(content: string | Buffer): string {
 }
 
 describe('input', () => {
-  const committed = () => json(200, { succeeded: true, results: [{ status: 201, revision: '1' }] });
+  const committed = () => json(200, { succeeded: true, results: [{ status: 201, key: 'café', revision: '1' }] });
   const TXN = '{"success":\r\n[{"op":"put","key":"café","value":"v"}]}\r\n';
 
   test.each([

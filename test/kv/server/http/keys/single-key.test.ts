@@ -361,6 +361,7 @@ describe('service errors', () => {
       plan_impossible: 422,
       upgrade_required: 409,
       epoch_pruned: 410,
+      log_truncated: 410,
       cursor_expired: 410,
       conflict: 409,
       unauthenticated: 401,
@@ -399,6 +400,7 @@ describe('request context', () => {
       isCancelled: expect.any(Function),
       allowance: expect.objectContaining({ client: 'address 127.0.0.1' }),
       requestId: 'abc-1',
+      caller: expect.objectContaining({ principal: expect.objectContaining({ name: 'anonymous' }) }),
       session: expect.any(Object),
     });
     expect(reply.headers['x-request-id']).toBe('abc-1');
