@@ -15,7 +15,7 @@
  */
 
 #define PHANTOM     101 /* a transaction commits although a write has changed the range that it read */
-#define NO_INSTANT  102 /* the votes add up to a state that the range never had while it was locked */
+#define NO_INSTANT  102 /* the votes give a result that the comparison never had while the range was locked */
 #define TWO_WINNERS 103 /* both rivals found the range empty */
 #define DEADLOCK    104 /* the rivals wait for each other */
 #define NO_WINNER   105 /* neither rival found the range empty */
@@ -40,6 +40,7 @@ byte owner = 1;        /* the shard that serves key 1, or FROZEN */
 /* By transaction. */
 mtype record[2];
 bool readsRange[2], writes[2], holdsKey[2];
+bool differs[2];       /* a second vote was not the same as the first */
 byte key[2], keyShard[2];
 byte asked[2], prepared[2], holdsRange[2], voted[2], mustConfirm[2];  /* sets of shards */
 byte covered[2], seen[2];                                             /* sets of keys */
@@ -102,10 +103,11 @@ inline change(k) {
 #else
 #define mayRelease(s) (record[t] != pending)
 #endif
+/* The comparison must hold in two rounds of votes. One that is false in the second round needs no other. */
 #ifdef NO_SAME_VOTE
-#define agrees(s) true
+#define isSettled true
 #else
-#define agrees(s) (((stored ^ seen[t]) & servedBy(s)) == 0)
+#define isSettled (!differs[t] || seen[t] != initial)
 #endif
 #ifdef NO_COVERAGE
 #define isCovered true
@@ -135,6 +137,7 @@ inline vote(s) {
 
 inline voteAgain(s) {
   mustConfirm[t] = mustConfirm[t] & ~maskOf(s);
+  differs[t] = differs[t] || ((stored ^ seen[t]) & servedBy(s)) != 0;
   seen[t] = (seen[t] & ~servedBy(s)) | (stored & servedBy(s));
   printf("txn: shard %d votes again for %d\n", s, t)
 }
@@ -150,13 +153,14 @@ inline finish(s) {
 
 /* The votes are not needed afterwards. Clearing them keeps the number of states small. */
 inline conclude(outcome) {
-  record[t] = outcome; voted[t] = 0; mustConfirm[t] = 0; covered[t] = 0; seen[t] = 0; instants[t] = 0
+  record[t] = outcome; voted[t] = 0; mustConfirm[t] = 0; covered[t] = 0; seen[t] = 0; instants[t] = 0;
+  differs[t] = false
 }
 
 #define stepsOn(s) \
   :: d_step { mayPrepare(s) -> prepare(s) } \
   :: d_step { record[t] == pending && readsRange[t] && !has(voted[t], s) && mayRead(s) -> vote(s) } \
-  :: d_step { hasAllVotes && has(mustConfirm[t], s) && mayRead(s) && agrees(s) -> voteAgain(s) } \
+  :: d_step { hasAllVotes && has(mustConfirm[t], s) && mayRead(s) -> voteAgain(s) } \
   :: d_step { (mayRelease(s) && has(holdsRange[t], s)) || \
        (record[t] != pending && holdsKey[t] && keyShard[t] == s) -> finish(s) }
 
@@ -187,7 +191,7 @@ end:
 #ifdef NO_WHOLE_PART
   :: d_step { record[t] == pending && has(prepared[t], keyShard[t]) && mayLockKey(keyShard[t]) -> holdsKey[t] = true }
 #endif
-  :: d_step { record[t] == pending && hasAllVotes && mustConfirm[t] == 0 && (!readsRange[t] || isCovered) ->
+  :: d_step { record[t] == pending && hasAllVotes && mustConfirm[t] == 0 && isSettled && (!readsRange[t] || isCovered) ->
        printf("txn: decide %d\n", t);
        writes[t] = holdsKey[t] && (!readsRange[t] || seen[t] == initial);
 #ifdef RIVALS
@@ -195,7 +199,7 @@ end:
 #else
        /* A key that has expired since the vote is no phantom: the transaction takes effect before that expiry. */
        check(!readsRange[t] || ((seen[t] ^ current) & ~(seen[t] & expired)) == 0, PHANTOM);
-       check(!readsRange[t] || has(instants[t], seen[t]), NO_INSTANT);
+       check(!readsRange[t] || (instants[t] & (seen[t] == initial -> maskOf(initial) : ~maskOf(initial))) != 0, NO_INSTANT);
 #endif
        conclude(committed);
        if :: writes[t] -> change(key[t]) :: else fi }
@@ -247,9 +251,14 @@ init {
 #ifndef RIVALS
     select(initial : 0 .. 3);
 #endif
-    stored = initial; current = initial;
+    stored = initial;
+#if defined(EXPIRY) && !defined(WRITES)
+    /* The range may have changed since it was listed. */
+    select(stored : 0 .. 3);
+#endif
+    current = stored;
 #ifdef EXPIRY
-    expiring = initial;
+    expiring = stored;
 #endif
     run Transaction(0); run Transaction(1); run Environment()
   }

@@ -228,12 +228,8 @@ export class LockQueue {
         other === entry || (other.request.startedMs > 0 && other.request.keys.some(({ name }) => own.has(name))),
     );
     const extraMs = Math.min(LONG_WAIT_MS, entry.request.maxWaitMs ?? LONG_WAIT_MS) - LOCK_WAIT_MS;
-    if (
-      !(entry.request.mayWaitLonger?.() ?? (own.names.size > 1 || own.ranges.length > 0)) ||
-      first !== entry ||
-      extraMs <= 0
-    )
-      return this.#evict(entry);
+    const mayWaitLonger = entry.request.mayWaitLonger?.() ?? (own.names.size > 1 || own.ranges.length > 0);
+    if (!mayWaitLonger || first !== entry || extraMs <= 0) return this.#evict(entry);
     entry.timer = this.#clock.after(extraMs, () => this.#evict(entry));
   }
 

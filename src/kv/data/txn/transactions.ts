@@ -2,8 +2,9 @@
  * Assembles a node's roles in transactions that write. docs/design/transactions.md describes the protocol.
  *
  * A transaction names all of its keys and ranges in advance. Its *anchor* is its smallest key, or the counter of a log
- * that it appends to. The shard that serves the anchor is its *home*, and any other shard with one of its keys is a *participant*. The comparisons and operations on the keys
- * of one shard are that shard's *part*. The home's leader coordinates the commit. Calls go in one direction:
+ * that it appends to. The shard that serves the anchor is its *home*, and any other shard with one of its keys
+ * is a *participant*. The comparisons and operations on the keys of one shard are that shard's *part*. The home's
+ * leader coordinates the commit. Calls go in one direction:
  *
  *     LocalExecutor ──► Coordinator ──┬──► Participant ──► Proposer                        on the home
  *                                     └──► RemoteShards ──► Participant ──► Proposer       on another shard's leader
@@ -45,35 +46,11 @@ export class Transactions {
   readonly coordinator: Coordinator;
   readonly recovery: RecoveryTask;
 
-  constructor(
-    {
-      clock,
-      busyMs,
-      clusterClock,
-      host,
-      rpc,
-      maps,
-      shardClient,
-      outages,
-      lockQueues,
-      heldWrites,
-      failed,
-    }: TransactionsOptions,
-    proposer: Proposer,
-    load: RequestCounter,
-    beforePart: BeforePart,
-  ) {
+  constructor(options: TransactionsOptions, proposer: Proposer, load: RequestCounter, beforePart: BeforePart) {
+    const { clock, busyMs, clusterClock, host, rpc, maps, shardClient, outages, heldWrites, failed } = options;
     const nowMs = (): number => clusterClock.nowMs();
-    const participant = new Participant({
-      clock,
-      host,
-      proposer,
-      load,
-      queues: lockQueues,
-      heldWrites,
-      beforePart,
-      nowMs,
-    });
+    const queues = options.lockQueues;
+    const participant = new Participant({ clock, host, proposer, load, queues, heldWrites, beforePart, nowMs });
     const remote = new RemoteShards(shardClient, outages);
     const finisher = new Finisher({ remote, maps, failed });
     const services = { clock, busyMs, host, maps, participant, remote, finisher, nowMs, failed };
