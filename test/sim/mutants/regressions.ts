@@ -5,6 +5,16 @@ import { SHARED_COMMIT_MUTANTS } from './shared-commits.js';
 export const REGRESSIONS: readonly TestedMutant[] = [
   ...SHARED_COMMIT_MUTANTS,
 
+  // Ranges in transactions
+  {
+    name: 'range-coverage-unchecked',
+    property: 'the votes on a range cover each of its slots',
+    file: 'src/kv/storage/store/txn/conclude.ts',
+    find: 'if (missing.length > 0) return missing[0]![0];',
+    replace: '',
+    test: ['test/integration/txn/ranges.test.ts', 'finds a key that moves from a shard that is not yet locked'],
+  },
+
   // Snapshots as files
   {
     name: 'checkpoint-kept',
