@@ -72,11 +72,14 @@ export class EntryLoader {
     if (this.#decodedWrites >= MAX_PREFETCHED_WRITES && countWrites(asBuffer(entry.data)) > 1) return;
     const decoded = this.#decode(entry);
     if (!('command' in decoded)) return;
+    for (const key of this.#rowsOf(decoded)) this.#rows.loader?.prefetch(key);
+    const ranges = decoded.definition.readsRanges?.(decoded.command);
+    if (ranges !== undefined) decoded.preloads ??= this.#preload(ranges);
+  }
+
+  #preload(ranges: readonly EngineRange[]): (PreloadedRange | null)[] {
     const rows = this.#rows;
-    for (const key of this.#rowsOf(decoded)) rows.loader?.prefetch(key);
-    const preload = (range: EngineRange) => (rows.cachedRange?.(range) ? null : (rows.preloadRange?.(range) ?? null));
-    if (decoded.definition.readsRanges)
-      decoded.preloads ??= decoded.definition.readsRanges(decoded.command).map(preload);
+    return ranges.map((range) => (rows.cachedRange?.(range) ? null : (rows.preloadRange?.(range) ?? null)));
   }
 
   /** Clears the slots that the entry claims, then pins its rows. Throws `UnsupportedFormatError`. */
@@ -88,7 +91,8 @@ export class EntryLoader {
       const sweep = this.#sweeper.stepIfMarked(definition.claims(state, command));
       if (sweep !== null) return sweep;
     }
-    const loading = definition.readsRanges && this.#loadRanges(definition.readsRanges(command), decoded);
+    const ranges = definition.readsRanges?.(command);
+    const loading = ranges && this.#loadRanges(ranges, decoded);
     if (loading) return loading;
     if (this.#pins === undefined) return null;
     if (definition.load !== undefined) return definition.load(state, command, this.#pins);

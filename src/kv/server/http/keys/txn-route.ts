@@ -81,7 +81,7 @@ export const txnRoute = defineRoute({
     if (!success.ok) return success;
     const failure = parseBranch(body.failure ?? [], 'failure', valueBytes, idempotencyScope);
     if (!failure.ok) return failure;
-    const entries = Math.max(...[success, failure].map((ops) => ops.value.filter(isAppend).length));
+    const entries = Math.max(success.value.filter(isAppend).length, failure.value.filter(isAppend).length);
     const size = new Set([...compare, ...success.value, ...failure.value].map(nameOf)).size + entries;
     if (size > MAX_TXN_KEYS) {
       return fail('invalid_body', `compare, success and failure: have ${size} keys; the limit is ${MAX_TXN_KEYS}`);
@@ -174,24 +174,34 @@ const nameOf = ({ key }: { readonly key: Buffer }): string => key.toString('lati
 function parseBranch(inputs: readonly Op[], field: string, valueBytes: number, scope: string): Result<KvRequest[]> {
   const ops = parseOps(inputs, field, valueBytes, undefined, scope);
   if (!ops.ok) return ops;
-  const writes = new Map<string, KvRequest[]>();
-  const firstLog = ops.value.find(isAppend)?.key;
+  const written = new Map<string, KvRequest>();
   for (const [i, op] of ops.value.entries()) {
     if (op.kind === 'get') continue;
-    const earlier = writes.get(nameOf(op)) ?? [];
-    if (earlier.length > 0 && !(isAppend(op) && isAppend(earlier[0]!)))
+    const name = nameOf(op);
+    const earlier = written.get(name);
+    if (earlier !== undefined && !(isAppend(op) && isAppend(earlier)))
       return fail('invalid_body', `${field}[${i}].key: is written twice in this branch`);
-    if (isAppend(op) && !hashTagOf(op.key).equals(hashTagOf(firstLog!)))
-      return fail('invalid_body', `${field}[${i}].key: the logs of a branch must share one hash tag`);
-    if (earlier.push(op) === 1) writes.set(nameOf(op), earlier);
+    written.set(name, op);
   }
-  const numbered = (op: KvRequest): KvRequest => {
+  return ops.value.some(isAppend) ? rankAppends(ops.value, field) : ops;
+}
+
+/** Tells each append how many others of its log come before and after it. */
+function rankAppends(ops: readonly KvRequest[], field: string): Result<KvRequest[]> {
+  const appends = ops.filter(isAppend);
+  const tag = hashTagOf(appends[0]!.key);
+  const stray = appends.find(({ key }) => !hashTagOf(key).equals(tag));
+  if (stray !== undefined)
+    return fail('invalid_body', `${field}[${ops.indexOf(stray)}].key: the logs of a branch must share one hash tag`);
+  const byLog = new Map<string, KvRequest[]>(appends.map((op) => [nameOf(op), []]));
+  for (const op of appends) byLog.get(nameOf(op))!.push(op);
+  const ranked = (op: KvRequest): KvRequest => {
     if (!isAppend(op)) return op;
-    const all = writes.get(nameOf(op))!;
+    const all = byLog.get(nameOf(op))!;
     const earlier = all.indexOf(op);
     return { ...op, earlier, later: all.length - 1 - earlier };
   };
-  return ok(ops.value.map(numbered));
+  return ok(ops.map(ranked));
 }
 
 const isAppend = (op: KvRequest): op is KvRequest & { readonly kind: 'append' } => op.kind === 'append';

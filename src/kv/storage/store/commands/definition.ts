@@ -45,7 +45,7 @@ export interface CommandDefinition<Command extends Tagged, Result extends Tagged
   /** Loads rows that depend on the exact state into `pins`. Called right before `apply`, until it returns null. */
   load?(state: StoreState, command: Command, pins: RowPins): Promise<void> | null;
   /** Lists the short ranges of rows that `apply` reads from `StoreState.loadedRanges`. */
-  readsRanges?(command: Command): readonly EngineRange[];
+  readsRanges?(command: Command): readonly EngineRange[] | undefined;
   /** Applies the command of the entry at `index` and `term`. Must be deterministic, and may throw only `CorruptStateError`. */
   apply(state: StoreState, command: Command, index: number, term: number): Result;
 }

@@ -31,8 +31,12 @@ export function keysOfOp(op: TxnOp | Compare): Uint8Array[] {
   return isLock ? [op.key, queueKey(op.key)] : [op.key];
 }
 
-export const appendsOf = ({ success, failure }: TxnRequest): AppendCommand[] =>
-  success.concat(failure).filter((op) => op.kind === 'append');
+const isAppend = (op: TxnOp): op is AppendCommand => op.kind === 'append';
+const NO_APPENDS: readonly AppendCommand[] = [];
+
+/** Every transaction passes here several times on each replica, so one without appends allocates nothing. */
+export const appendsOf = ({ success, failure }: TxnRequest): readonly AppendCommand[] =>
+  success.some(isAppend) || failure.some(isAppend) ? success.concat(failure).filter(isAppend) : NO_APPENDS;
 
 /**
  * Returns a key after all entries of each log that the operations append to. The key of an entry is known only when its
@@ -43,8 +47,8 @@ export const logTailsOf = (ops: readonly TxnOp[]): LockKey[] =>
 
 /** Returns the keys for which the part waits on the leader: its own and the tails of its logs. */
 export function awaitedKeysOf(part: TxnRequest, keys = keysOf(part)): readonly LockKey[] {
-  const tails = logTailsOf(appendsOf(part));
-  return tails.length === 0 ? keys : distinctKeys([...keys, ...tails]);
+  const appends = appendsOf(part);
+  return appends.length === 0 ? keys : distinctKeys([...keys, ...logTailsOf(appends)]);
 }
 
 /** The keys of wide transactions, which several steps need and which take long to sort. */
@@ -61,11 +65,16 @@ export function keysOf(txn: TxnRequest): readonly LockKey[] {
   for (const list of [txn.compare, txn.success, txn.failure])
     for (const op of list) for (const key of keysOfOp(op)) named.push(lockKey(key));
   const keys = distinctKeys(named);
-  const logs = appendsOf(txn).map(({ key }) => lockName(key));
-  const anchorAt = logs.length === 0 ? 0 : keys.findIndex(({ name }) => logs.includes(name));
-  if (anchorAt > 0) keys.unshift(...keys.splice(anchorAt, 1));
+  const appends = appendsOf(txn);
+  if (appends.length > 0) moveLogToFront(keys, appends);
   if (txn.limitsStoredBytes) sortedKeys.set(txn, keys);
   return keys;
+}
+
+function moveLogToFront(keys: LockKey[], appends: readonly AppendCommand[]): void {
+  const logs = new Set(appends.map(({ key }) => lockName(key)));
+  const first = keys.findIndex(({ name }) => logs.has(name));
+  keys.unshift(...keys.splice(first, 1));
 }
 
 /** Sorts `keys` in byte order, and returns them without duplicates. */

@@ -15,7 +15,7 @@ import { KeyHandle } from '../commands/key-handle.js';
 import { type KeyAccess, protectsLocks } from '../commands/write.js';
 import { recordKey } from '../format/key-layout.js';
 import { nameRange } from '../format/lock-ranges.js';
-import { keysOf, keysOfOp, type LockKey, lockKey, lockName, writtenNames } from '../format/txn-keys.js';
+import { appendsOf, keysOf, keysOfOp, type LockKey, lockKey, lockName, writtenNames } from '../format/txn-keys.js';
 import type { Committed, Evaluation, Invalid, StepResult, TxnPart } from '../format/txn-types.js';
 import { type Blocked, LOCKED } from '../format/types.js';
 import { loadInSteps, ROWS_PER_LOAD } from '../state/row-queries.js';
@@ -73,7 +73,7 @@ export function admit(state: StoreState, part: TxnPart, keys: readonly LockKey[]
     if (limitsStoredBytes && storedBytes > MAX_TXN_STORED_BYTES) return TOO_MUCH_STORED;
     handle.removeIfExpired();
   }
-  return obstacle(state, newEntriesOf(state, part));
+  return appendsOf(part).length === 0 ? null : obstacle(state, newEntriesOf(state, part));
 }
 
 /** Returns the keys of the entries that the part would append now. The counters of its logs must be served. */
@@ -132,24 +132,19 @@ export function evaluate(state: StoreState, part: TxnPart, clockMs: number, copi
   const run = (ops: readonly TxnOp[]): StepResult[] | null => {
     const results: StepResult[] = [];
     let bytes = 0;
-    let written: Set<string> | undefined;
     for (const op of ops) {
-      let result =
+      const result =
         op.kind === 'get'
           ? getResult(open(op.key).read(), clockMs)
           : applyWrite(dryRun(open(op.key)), op, protectsLocks(state));
-      if (result.kind === 'appended') {
-        written ??= new Set(writtenNames(ops));
-        if (written.has(lockName(entryKey(op.key, result.position))))
-          result = entryTaken(result.position, 'is written by another operation of this branch');
-      }
       // A refusal fails the branch, and each further append might read a large record.
-      if (op.kind === 'append' && isRefusal(result)) return ops.map((_, i) => results[i] ?? result);
+      if (op.kind === 'append' && isRefusal(result))
+        return results.concat(Array(ops.length - results.length).fill(result));
       bytes += resultBytes(result);
       if (bytes > MAX_TXN_RESULT_BYTES) return null;
       results.push(result);
     }
-    return results;
+    return appendsOf(part).length === 0 ? results : refuseOverwritten(ops, results);
   };
   // A large value is read from the engine each time, and 2,000 comparisons may all name the same one.
   const revisions = new Map<string, number | null>();
@@ -165,6 +160,16 @@ export function evaluate(state: StoreState, part: TxnPart, clockMs: number, copi
   };
   const holds = part.compare.every(matches);
   return { holds, success: holds ? run(part.success) : null, failure: run(part.failure), revision: state.revision };
+}
+
+/** Refuses the appends whose entries another operation of the branch writes too. */
+function refuseOverwritten(ops: readonly TxnOp[], results: readonly StepResult[]): StepResult[] {
+  const written = new Set(writtenNames(ops));
+  return results.map((result, i) =>
+    result.kind === 'appended' && written.has(lockName(entryKey(ops[i]!.key, result.position)))
+      ? entryTaken(result.position, 'is written by another operation of this branch')
+      : result,
+  );
 }
 
 /** Applies the writes of the chosen branch. */

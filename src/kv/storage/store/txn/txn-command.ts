@@ -7,6 +7,7 @@
  */
 import type { GroupId } from '../../../../raft/index.js';
 import { eachSlot, LEVEL_3 } from '../../../../shardctrl/index.js';
+import type { KeyRange } from '../../../api/data/keys.js';
 import { defineCommand } from '../commands/definition.js';
 import { slotsOfRange } from '../format/lock-ranges.js';
 import { keysOf } from '../format/txn-keys.js';
@@ -35,10 +36,10 @@ export const txn = defineCommand<TxnCommand, NotAdmitted | Declined>({
   write: (writer, { part, shard }) => writePart(writer, part).u32(shard),
   read: (reader) => ({ part: readNonEmptyPart(reader), shard: reader.u32('shard') }),
   ...partLoading,
-  readsRanges: ({ part }) => rangesToLoad(part),
+  readsRanges: ({ part }) => part.ranges && rangesToLoad(part),
   apply(state, { part, shard }) {
     const keys = keysOf(part);
-    const notAdmitted = admit(state, part, keys) ?? unservedRange(state, part);
+    const notAdmitted = admit(state, part, keys) ?? (part.ranges ? unservedRange(state, part.ranges) : null);
     const mayRefute =
       notAdmitted?.kind === 'blocked' && state.level >= LEVEL_3 && recordingObstacle(state, part, keys[0]!) === null;
     const refuted = mayRefute ? refute(state, part) : null;
@@ -62,7 +63,7 @@ export const txn = defineCommand<TxnCommand, NotAdmitted | Declined>({
   },
 });
 
-function unservedRange({ slots }: StoreState, { ranges = [] }: TxnPart): Blocked | null {
+function unservedRange({ slots }: StoreState, ranges: readonly KeyRange[]): Blocked | null {
   for (const range of ranges)
     for (const slot of eachSlot(slotsOfRange(range)))
       if (!slots.control.serves(slot)) return { kind: 'blocked', cause: 'slot_moving', slot };
