@@ -98,6 +98,17 @@ test('does not merge writes of one key, or reads of keys with the same path', { 
   }),
 );
 
+test('sends the bounded increments of one counter in one request, and applies each once', () =>
+  simulate(async ({ client, tap }) => {
+    await client.put('quota', '0');
+    pathsOf(tap);
+    tap.interceptOnce(loseResponse);
+    const outcomes = await Promise.allSettled(Array.from({ length: 20 }, () => client.incr('quota', 1, { max: 15 })));
+    expect(outcomes.filter(({ status }) => status === 'fulfilled')).toHaveLength(15);
+    expect(`${tap.sent[0].body}`.match(/"incr"/g)).toHaveLength(20);
+    expect(`${(await client.get('quota'))?.value}`).toBe('15');
+  }));
+
 test.each([problem(501, 'not_implemented'), problem(409, 'upgrade_required')])(
   'sends single requests for a while after $status',
   { tags: 'slow' },

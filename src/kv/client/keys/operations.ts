@@ -1,6 +1,6 @@
 /** Validates operations on one key, and encodes them as single requests or as JSON for batches and transactions. */
 import { slotOfKey } from '../../../shardctrl/model/slots.js';
-import { boundsFault, type CounterBounds, isInt64 } from '../../api/data/counter.js';
+import { boundsFault, type CounterBounds, isBounded, isInt64 } from '../../api/data/counter.js';
 import { expiryTimeFault } from '../../api/data/expiry-time.js';
 import { logNameFault } from '../../api/data/log-keys.js';
 import { OP_METHODS } from '../../api/data/op-traits.js';
@@ -239,6 +239,6 @@ export function writeCall(context: ClientContext, operation: Operation, options:
     bound,
     safety: 'keyed',
     toOp,
-    isUnordered: op === 'append',
+    isUnordered: op === 'append' || isBounded(operation),
   };
 }
