@@ -96,10 +96,10 @@ export class ChangeRun implements StallListener {
     this.#trackLearners(change, membership);
     const step = nextMemberStep(change, membership, this.#unfitLeaders(change));
     if (step.kind === 'done' || step.kind === 'taken') {
-      const taken = step.kind === 'taken';
+      // An abort may reach the log before this proposal. The controller must then still learn that the group has changed.
+      const taken = step.kind === 'taken' || change.givenUp === null;
       await scope.propose({ kind: 'members_changed', change: change.id, taken });
-      const outcome = change.givenUp === null || taken ? 'completed' : 'rolled back';
-      scope.event('info', `membership change ${outcome}`, { group, cause: change.cause });
+      scope.event('info', `membership change ${taken ? 'completed' : 'rolled back'}`, { group, cause: change.cause });
       return false;
     }
     // A joint configuration cannot be aborted.

@@ -334,6 +334,26 @@ describe('MemberDriver', () => {
     expect(world.nodesOf(1)).toEqual(['n1', 'n2', 'n4']);
     world.expectConsistent();
   });
+
+  it('records a completed change although an abort overtakes the report', async () => {
+    const world = await MemberWorld.make(3, 1, 1, SETTINGS);
+    world.elect();
+    world.apply(replace(1, 'n3', 'n4'));
+    const [change] = world.controller.machine.changes();
+    world.fault = (call): Fault => {
+      if (call.what === 'propose members_changed')
+        world.apply({ kind: 'give_up_members', change: change!.id, reason: 'cancelled' });
+      return {};
+    };
+    await world.until(
+      () => !world.controller.machine.changes().some(({ id }) => id === change!.id),
+      'the change does not end',
+    );
+    expect(world.nodesOf(1)).toEqual(['n1', 'n2', 'n4']);
+    world.fault = () => ({});
+    await untilSettled(world);
+    world.expectConsistent();
+  });
 });
 
 describe('random faults', () => {

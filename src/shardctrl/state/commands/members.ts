@@ -152,7 +152,7 @@ export const preferLeader = defineCommand(
   },
 );
 
-/** Records that the group has reached the change's target. `taken` means it applied an aborted change anyway. */
+/** Ends a change. `taken` means that the group has reached the original target, which stands even after an abort. */
 export const membersChanged = defineCommand(
   'members_changed',
   { change: field.count, taken: z.boolean().default(false) },
