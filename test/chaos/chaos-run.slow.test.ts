@@ -32,7 +32,7 @@ afterAll(() => {
   server.close();
 });
 
-/** Its clients make one call, with the given outcome. */
+/** Each step is one call, with the given outcome. Of so many clients, some take a step within the run's one second. */
 const workload = (
   name: string,
   run: Partial<WorkloadRun> = {},
@@ -41,8 +41,9 @@ const workload = (
 ): Workload => ({
   name,
   description: name,
+  clients: 20,
   start: ({ log, now, sleep }) => ({
-    run: () => sleep(1).then(() => log({ name: 'put', callMs: now(), returnMs: now(), outcome })),
+    step: () => sleep(1).then(() => log({ name: 'put', callMs: now(), returnMs: now(), outcome })),
     finish: async () => undefined,
     ...run,
   }),
@@ -66,7 +67,7 @@ const resultsOf = ({ safety_checks }: Events) => safety_checks.map(({ result }) 
 describe('a failing workload', () => {
   it.each([
     ['prepare', 'notes', EXIT.inconclusive],
-    ['run', 'crashes', EXIT.crash],
+    ['step', 'crashes', EXIT.crash],
   ] as const)('leaves no keys in an existing cluster when %s throws', async (when, section, exitCode) => {
     removed.clear();
     const events = await runWith([workload('broken', { [when]: broken })]);
@@ -79,7 +80,7 @@ describe('a failing workload', () => {
     const check = (): never => {
       throw new Error('checker bug');
     };
-    const events = await runWith([workload('broken', { run: broken }, { check }), workload('working', {}, LOST_KEY)]);
+    const events = await runWith([workload('broken', { step: broken }, { check }), workload('working', {}, LOST_KEY)]);
     expect(events.violations).toMatchObject([{ workload: 'working', message: 'a key is lost' }]);
     expect(resultsOf(events)).toEqual(['not_run', 'failed']);
     expect(events.crashes.map(({ text }) => text)).toEqual([
@@ -102,7 +103,7 @@ it('reports which safety checks ran when the final steps fail', async () => {
 
 it('reports a cluster that does not recover as that, although a client still waits for it', async () => {
   isDown = true;
-  const events = await runWith([workload('waiting', { run: () => new Promise(() => undefined) })], 1_000).finally(
+  const events = await runWith([workload('waiting', { step: () => new Promise(() => undefined) })], 1_000).finally(
     () => {
       isDown = false;
     },

@@ -1,11 +1,11 @@
 /** Shows each checker a valid history, and then calls that contradict it. Evidence is given by position in the history. */
 import { describe, expect, it } from 'vitest';
-import { bankChecker } from '../../src/kv/chaos/client-workloads/bank.js';
-import { busyKeyChecker } from '../../src/kv/chaos/client-workloads/busy-key/workload.js';
-import { leasesChecker } from '../../src/kv/chaos/client-workloads/leases.js';
-import { locksChecker } from '../../src/kv/chaos/client-workloads/locks.js';
-import { multiKeyChecker } from '../../src/kv/chaos/client-workloads/multi-key.js';
-import type { Call } from '../../src/kv/chaos/client-workloads/workload.js';
+import { bankChecker } from '../../src/kv/chaos/workloads/bank.js';
+import { busyKeyChecker } from '../../src/kv/chaos/workloads/busy-key/workload.js';
+import type { Call } from '../../src/kv/chaos/workloads/calls.js';
+import { leasesChecker } from '../../src/kv/chaos/workloads/leases/checker.js';
+import { locksChecker } from '../../src/kv/chaos/workloads/locks.js';
+import { multiKeyChecker } from '../../src/kv/chaos/workloads/multi-key.js';
 import { replay } from './replay.js';
 
 type Calls = readonly Partial<Call>[];

@@ -1,12 +1,7 @@
-/** Runs a client workload without pauses on a simulated cluster, which yields many more races than a simulator seed does. */
+/** Runs a workload without pauses on a simulated cluster, which yields many more races than a simulator seed does. */
 import { expect, onTestFinished, vi } from 'vitest';
-import type {
-  Call,
-  CheckEnvironment,
-  Checker,
-  ClientWorkload,
-  Environment,
-} from '../../src/kv/chaos/client-workloads/workload.js';
+import type { Call, CheckEnvironment, Checker, Environment } from '../../src/kv/chaos/workloads/calls.js';
+import type { WorkloadRun } from '../../src/kv/chaos/workloads/workload.js';
 import { TAG_AT } from '../../src/kv/storage/store/format/command-fields.js';
 import { txnFinish } from '../../src/kv/storage/store/txn/participant-commands.js';
 import { Replica } from '../../src/raft/runtime/replica.js';
@@ -18,7 +13,7 @@ interface Run {
   /** Labels the workload's random stream. */
   readonly name: string;
   readonly prefix: string;
-  create(env: Environment, cluster: SimCluster): ClientWorkload;
+  create(env: Environment, cluster: SimCluster): WorkloadRun;
   createChecker(env: CheckEnvironment): Checker;
 }
 

@@ -1,6 +1,6 @@
 /** Shows that the comparison of events with writes detects each kind of difference. */
 import { describe, expect, it } from 'vitest';
-import { watchChecker } from '../../src/kv/chaos/client-workloads/watch.js';
+import { watchChecker } from '../../src/kv/chaos/workloads/watch.js';
 import { replay } from './replay.js';
 
 function change(name: string, value: string | null, revision: string, version: number) {

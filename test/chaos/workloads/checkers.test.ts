@@ -1,6 +1,6 @@
 /** Shows that the checkers of the harness's own workloads accept valid histories and can fail. */
 import { describe, expect, it } from 'vitest';
-import type { Call } from '../../../src/kv/chaos/client-workloads/workload.js';
+import type { Call } from '../../../src/kv/chaos/workloads/calls.js';
 import { checkWorkload } from '../../../src/kv/chaos/workloads/check.js';
 import { DATASET } from '../../../src/kv/chaos/workloads/dataset.js';
 import { MUTEX } from '../../../src/kv/chaos/workloads/mutex.js';

@@ -1,9 +1,9 @@
 /** Serves the Redis protocol on simulated nodes. Everything behind the socket is production code. */
 import { EventEmitter } from 'node:events';
 import type { Socket } from 'node:net';
-import type { RedisLink } from '../../../src/kv/chaos/client-workloads/redis/client.js';
 import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
 import { RespClient } from '../../../src/kv/chaos/support/resp-client.js';
+import type { RedisLink } from '../../../src/kv/chaos/workloads/redis/client.js';
 import type { ClusterNode } from '../../../src/kv/node/index.js';
 import { ClientGate } from '../../../src/kv/server/admission/client-gate.js';
 import { Connection, type ConnectionServices } from '../../../src/kv/server/redis/connections/connection.js';

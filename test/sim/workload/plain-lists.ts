@@ -1,5 +1,5 @@
 /** Sends the list requests of the phantom workload over simulated HTTP, without the client. */
-import type { ListRequest } from '../../../src/kv/chaos/client-workloads/phantoms/round.js';
+import type { ListRequest } from '../../../src/kv/chaos/workloads/phantoms/round.js';
 import { OutcomeUnknown, QuorateError } from '../../../src/kv/client/index.js';
 import type { SimHttp } from '../../support/sim-http.js';
 

@@ -1,9 +1,9 @@
-/** Runs the Redis workload from `src/kv/chaos/client-workloads` on simulated nodes. */
+/** Runs the Redis workload from `src/kv/chaos/workloads` on simulated nodes. */
 
-import { redisChecker } from '../../../src/kv/chaos/client-workloads/redis/checker.js';
-import { RedisWorkload } from '../../../src/kv/chaos/client-workloads/redis/workload.js';
-import type { Checker } from '../../../src/kv/chaos/client-workloads/workload.js';
 import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
+import type { Checker } from '../../../src/kv/chaos/workloads/calls.js';
+import { redisChecker } from '../../../src/kv/chaos/workloads/redis/checker.js';
+import { RedisWorkload } from '../../../src/kv/chaos/workloads/redis/workload.js';
 import type { SimScheduler } from '../../support/clock.js';
 import type { ClusterView } from '../cluster/cluster-view.js';
 import { RedisListeners } from '../cluster/redis-listeners.js';

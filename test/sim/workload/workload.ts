@@ -4,15 +4,15 @@
  */
 
 import type { Answer, Condition, HistoryRecorder, Invocation } from '../../../src/kv/chaos/checker/history.js';
-import { REJECTIONS } from '../../../src/kv/chaos/client-workloads/workload.js';
 import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
+import { REJECTIONS } from '../../../src/kv/chaos/workloads/calls.js';
 import { OutcomeUnknown, type QuorateClient, QuorateError } from '../../../src/kv/client/index.js';
 import { containsSlot, type SlotRanges, slotOfKey } from '../../../src/shardctrl/index.js';
 import type { SimScheduler } from '../../support/clock.js';
 import type { SimHttp } from '../../support/sim-http.js';
 import type { Trace } from '../common/trace.js';
 import { AcknowledgedRevisions } from './acknowledged-revisions.js';
-import { ClientWorkloads } from './client-workloads.js';
+import { ChaosWorkloads } from './chaos-workloads.js';
 import { Counters } from './counters.js';
 import type { RedisClients } from './redis-clients.js';
 
@@ -111,7 +111,7 @@ export class Workload {
   readonly #targetedClients: readonly QuorateClient[];
   readonly #restrictedClients = new Map<string, QuorateClient>();
   #targetedOperations = 0;
-  #clientWorkloads: ClientWorkloads | null = null;
+  #chaosWorkloads: ChaosWorkloads | null = null;
   #running = true;
   readonly #counters: Counters;
   #open = 0;
@@ -175,7 +175,7 @@ export class Workload {
     );
     watch('expiry', this.#expire());
     watch('chaser', this.#raceReads());
-    watch('transactions and locks', this.#runClientWorkloads());
+    watch('transactions and locks', this.#runChaosWorkloads());
     if (this.#bursts) watch('bursts', this.#burst());
   }
 
@@ -189,9 +189,9 @@ export class Workload {
     clients.run(() => this.#running).then(onChecked, (error: Error) => this.#options.failed(`redis: ${error.stack}`));
   }
 
-  async #runClientWorkloads(): Promise<void> {
-    const workloads = new ClientWorkloads(this.#options, this.contended[0]!);
-    this.#clientWorkloads = workloads;
+  async #runChaosWorkloads(): Promise<void> {
+    const workloads = new ChaosWorkloads(this.#options, this.contended[0]!);
+    this.#chaosWorkloads = workloads;
     this.#open++;
     await workloads.run(
       (name) => this.#client(name),
@@ -379,7 +379,7 @@ export class Workload {
 
   async #targetedTransfers(slots: SlotRanges): Promise<void> {
     this.#open++;
-    await this.#clientWorkloads?.burst(
+    await this.#chaosWorkloads?.burst(
       slots,
       (name) => this.#client(name),
       () => this.#running,

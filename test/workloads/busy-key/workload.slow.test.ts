@@ -1,5 +1,5 @@
 import { it } from 'vitest';
-import { busyKey, busyKeyChecker } from '../../../src/kv/chaos/client-workloads/busy-key/workload.js';
+import { busyKey, busyKeyChecker } from '../../../src/kv/chaos/workloads/busy-key/workload.js';
 import { runContinuously } from '../continuously.js';
 
 it.each([1, 2, 3])('keeps a busy key exact through a split, a power cut and a merge, seed %i', async (seed) => {

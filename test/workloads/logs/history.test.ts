@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import type { FinalState, Request } from '../../../src/kv/chaos/client-workloads/logs/history.js';
-import { logsChecker } from '../../../src/kv/chaos/client-workloads/logs/workload.js';
-import type { Call } from '../../../src/kv/chaos/client-workloads/workload.js';
+import type { Call } from '../../../src/kv/chaos/workloads/calls.js';
+import type { FinalState, Request } from '../../../src/kv/chaos/workloads/logs/history.js';
+import { logsChecker } from '../../../src/kv/chaos/workloads/logs/workload.js';
 import { replay } from '../replay.js';
 
 const TWICE = { success: ['a', 'a'] };

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { logs, logsChecker } from '../../../src/kv/chaos/client-workloads/logs/workload.js';
+import { logs, logsChecker } from '../../../src/kv/chaos/workloads/logs/workload.js';
 import { runContinuously } from '../continuously.js';
 
 it.each([1, 2, 3])('keeps logs without a gap through a split, a power cut and a merge, seed %i', async (seed) => {

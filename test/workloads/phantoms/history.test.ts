@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import type { Operation, Result, Test, Write } from '../../../src/kv/chaos/client-workloads/phantoms/history.js';
-import { phantomsChecker } from '../../../src/kv/chaos/client-workloads/phantoms/workload.js';
-import type { Call } from '../../../src/kv/chaos/client-workloads/workload.js';
+import type { Call } from '../../../src/kv/chaos/workloads/calls.js';
+import type { Operation, Result, Test, Write } from '../../../src/kv/chaos/workloads/phantoms/history.js';
+import { phantomsChecker } from '../../../src/kv/chaos/workloads/phantoms/workload.js';
 import { replay } from '../replay.js';
 
 const RANGE = ['a', 'b'];

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
-import type { Operation, Result } from '../../../src/kv/chaos/client-workloads/phantoms/history.js';
-import { phantoms, phantomsChecker } from '../../../src/kv/chaos/client-workloads/phantoms/workload.js';
-import type { Call } from '../../../src/kv/chaos/client-workloads/workload.js';
+import type { Call } from '../../../src/kv/chaos/workloads/calls.js';
+import type { Operation, Result } from '../../../src/kv/chaos/workloads/phantoms/history.js';
+import { phantoms, phantomsChecker } from '../../../src/kv/chaos/workloads/phantoms/workload.js';
 import { plainLists } from '../../sim/workload/plain-lists.js';
 import { runContinuously } from '../continuously.js';
 

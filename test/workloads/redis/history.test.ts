@@ -1,10 +1,10 @@
 /** Shows each check of the Redis history a violation. */
 import { expect, it } from 'vitest';
-import { ListShortener, UNEXPECTED } from '../../../src/kv/chaos/client-workloads/redis/calls.js';
-import { redisChecker } from '../../../src/kv/chaos/client-workloads/redis/checker.js';
-import { type Command, ELEMENT_BYTES } from '../../../src/kv/chaos/client-workloads/redis/pipelines.js';
-import type { Call } from '../../../src/kv/chaos/client-workloads/workload.js';
 import type { Resp } from '../../../src/kv/chaos/support/resp-client.js';
+import type { Call } from '../../../src/kv/chaos/workloads/calls.js';
+import { ListShortener, UNEXPECTED } from '../../../src/kv/chaos/workloads/redis/calls.js';
+import { redisChecker } from '../../../src/kv/chaos/workloads/redis/checker.js';
+import { type Command, ELEMENT_BYTES } from '../../../src/kv/chaos/workloads/redis/pipelines.js';
 import { replay } from '../replay.js';
 
 const widen = (letters: string): string => letters.replace(/./g, (letter) => letter.padStart(ELEMENT_BYTES, '.'));

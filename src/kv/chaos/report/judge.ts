@@ -1,6 +1,6 @@
 /** Checks the histories of a run, and decides for each whether enough has happened for a pass to mean something. */
 import { describeOutcome, describeRequest, type Operation } from '../checker/history.js';
-import type { Call } from '../client-workloads/workload.js';
+import type { Call } from '../workloads/calls.js';
 import { checkWorkload } from '../workloads/check.js';
 import type { Anomaly } from '../workloads/workload.js';
 import type { WorkloadHistory } from '../workloads/workload-set.js';

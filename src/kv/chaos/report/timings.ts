@@ -1,6 +1,6 @@
 /** Reduces the two kinds of history entries to their times and outcomes, and computes latencies from those. */
 import type { Operation } from '../checker/history.js';
-import type { Call } from '../client-workloads/workload.js';
+import type { Call } from '../workloads/calls.js';
 import type { History } from '../workloads/workload.js';
 
 export interface Timing {

@@ -5,41 +5,36 @@
 import { appendModel, parseList } from '../checker/append-model.js';
 import type { SimRandom } from '../support/random.js';
 import { singleKeyAnomalies } from './check.js';
-import { Clients } from './clients.js';
 import type { Attempt } from './recorder.js';
-import type { RecordingClient } from './recording-client.js';
-import type { Workload, WorkloadContext, WorkloadRun } from './workload.js';
+import { RecordingClient } from './recording-client.js';
+import type { NamedClient, Workload, WorkloadContext, WorkloadRun } from './workload.js';
 
 const LISTS = 4;
-const CLIENTS = 3;
 /** Switch to a new key at this length to keep values small. */
 const MAX_ELEMENTS = 150;
 const MAX_ROUNDS = 8;
 
-class AppendRun implements WorkloadRun {
-  readonly #clients: Clients;
-  readonly #prefix: string;
+class AppendRun implements WorkloadRun<NamedClient> {
+  readonly #context: WorkloadContext;
   readonly #usedKeys = new Set<string>();
   readonly #generation: number[] = new Array(LISTS).fill(0);
   #sequence = 0;
 
   constructor(context: WorkloadContext) {
-    this.#clients = new Clients(CLIENTS, context);
-    this.#prefix = context.prefix;
+    this.#context = context;
   }
 
-  run(): Promise<void> {
-    return this.#clients.loop(async (client, random) => {
-      const list = random.int(0, LISTS - 1);
-      const key = this.#keyOf(list);
-      this.#usedKeys.add(key);
-      if (random.chance(0.3)) await client.get(key);
-      else await this.#append(client, list, key, random);
-    });
+  async step(named: NamedClient, random: SimRandom): Promise<void> {
+    const client = new RecordingClient(named, this.#context);
+    const list = random.int(0, LISTS - 1);
+    const key = this.#keyOf(list);
+    this.#usedKeys.add(key);
+    if (random.chance(0.3)) await client.get(key);
+    else await this.#append(client, list, key, random);
   }
 
   #keyOf(list: number): string {
-    return `${this.#prefix}${list}/${this.#generation[list]}`;
+    return `${this.#context.prefix}${list}/${this.#generation[list]}`;
   }
 
   async #append(client: RecordingClient, list: number, key: string, random: SimRandom): Promise<void> {
@@ -80,12 +75,8 @@ class AppendRun implements WorkloadRun {
     return { kind: 'answer', answer: { kind: 'stored', value } };
   }
 
-  finish(): Promise<void> {
-    return this.#clients.readAll([...this.#usedKeys]);
-  }
-
-  close(): void {
-    this.#clients.close();
+  finish(client: NamedClient): Promise<void> {
+    return new RecordingClient(client, this.#context).readAll([...this.#usedKeys]);
   }
 }
 

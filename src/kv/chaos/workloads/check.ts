@@ -5,7 +5,7 @@ import { checkLinearizable } from '../checker/linearizability.js';
 import type { Model } from '../checker/model.js';
 import { registerModel } from '../checker/register-model.js';
 import { checkRevisions } from '../checker/revision-oracle.js';
-import { type Checker, checkErrorCode, MAX_EVIDENCE_CALLS } from '../client-workloads/workload.js';
+import { type Checker, checkErrorCode, MAX_EVIDENCE_CALLS } from './calls.js';
 import type { Anomaly, History, HistorySettings, Workload } from './workload.js';
 
 /** How early a lease may end. The nodes agree on the time to about 200 ms, and notice a clock fault after a moment. */

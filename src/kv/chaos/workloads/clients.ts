@@ -1,71 +1,46 @@
-/** The clients of one workload. */
-import type { QuorateClient } from '../../client/index.js';
+/** Creates the clients with which the harness runs a workload. */
+import { type HttpRequest, type HttpResponse, QuorateClient } from '../../client/index.js';
 import type { SimRandom } from '../support/random.js';
-import { sleep } from '../support/sleep.js';
-import { RecordingClient } from './recording-client.js';
-import type { WorkloadContext } from './workload.js';
+import { accessOf } from '../support/raw-http.js';
+import { traceRequest } from '../support/tracing.js';
+import type { NamedClient, WorkloadContext } from './workload.js';
 
-const FINAL_ATTEMPTS = 3;
+const TIMEOUT_MS = 10_000;
+/** Shorter, since a pinned client cannot fail over. */
+const PINNED_TIMEOUT_MS = 3_000;
+/** The chance that a chunk of a watch is lost together with its connection. That happens every few seconds. */
+const STREAM_BREAK_PROBABILITY = 0.03;
 
-/** Runs `step` for every client until the workload is stopped. Each client has its own random stream. */
-export async function loopClients(
-  { signal, random, pace }: Pick<WorkloadContext, 'signal' | 'random' | 'pace'>,
-  names: readonly string[],
-  step: (name: string, random: SimRandom) => Promise<void>,
-): Promise<void> {
-  await Promise.all(
-    names.map(async (name) => {
-      const own = random.fork(name);
-      // Think time comes first, so that the clients do not all connect at once.
-      do {
-        await sleep(pace.thinkMs(own), signal);
-        await step(name, own);
-      } while (!signal.aborted);
-    }),
-  );
+async function* breaking(stream: AsyncIterable<Uint8Array>, random: SimRandom): AsyncIterable<Uint8Array> {
+  for await (const chunk of stream) {
+    if (random.chance(STREAM_BREAK_PROBABILITY)) throw new Error('the harness broke the connection');
+    yield chunk;
+  }
 }
 
-export class Clients {
-  readonly #context: WorkloadContext;
-  readonly #clients: RecordingClient[];
+/**
+ * Every second client is pinned: it uses only one node, even if that is partitioned, which exposes stale responses from
+ * deposed leaders. The first client is not, because it makes the final reads.
+ */
+export const isPinned = (index: number): boolean => index % 2 === 1;
 
-  constructor(count: number, context: WorkloadContext) {
-    this.#context = context;
-    // Pin every second client to one node. The first stays unpinned because it does the final reads.
-    this.#clients = Array.from(
-      { length: count },
-      (_, i) =>
-        new RecordingClient(`${context.name}${i + 1}`, context, { isPinned: i % 2 === 1, breaksStreams: i === 0 }),
-    );
-  }
-
-  get first(): RecordingClient {
-    return this.#clients[0]!;
-  }
-
-  /** The clients that can fail over to another node. */
-  get unpinned(): QuorateClient[] {
-    return this.#clients.filter((_, i) => i % 2 === 0).map(({ plain }) => plain);
-  }
-
-  /** Runs `step` on every client until the workload is stopped. */
-  loop(step: (client: RecordingClient, random: SimRandom) => Promise<void>): Promise<void> {
-    const names = this.#clients.map(({ name }) => name);
-    return loopClients(this.#context, names, (name, random) => step(this.#clients[names.indexOf(name)]!, random));
-  }
-
-  /** Records a final read of each key. Throws if one keeps failing. */
-  async readAll(keys: readonly string[]): Promise<void> {
-    for (const key of keys) {
-      for (let attempt = 1; ; attempt++) {
-        const read = await this.first.get(key);
-        if (read.kind === 'answer') break;
-        if (attempt === FINAL_ATTEMPTS) throw new Error(`final read of ${key} failed: ${read.reason}`);
-      }
-    }
-  }
-
-  close(): void {
-    for (const client of this.#clients) client.close();
-  }
+export function createClient(context: WorkloadContext, index: number): NamedClient {
+  const name = `${context.name}${index + 1}`;
+  const random = context.random.fork(`${name} connections`);
+  const endpoints = random.shuffle(context.endpoints);
+  const { token } = accessOf(endpoints[0]!);
+  const send = async (request: HttpRequest): Promise<HttpResponse> => {
+    const chosen = request.url.slice(0, request.url.indexOf('/v1/'));
+    // A pinned client would do nothing while its host is vacant, so it uses the oldest node meanwhile.
+    const current = context.currentEndpoints();
+    const endpoint = isPinned(index) && !current.includes(chosen) ? current[0]! : chosen;
+    const url = endpoint + request.url.slice(chosen.length);
+    const response = await traceRequest(name, context.nodeAt(endpoint), () => context.send({ ...request, url }));
+    // The first client loses the connection of each watch now and then, so that the watch has to resume even without a fault.
+    return index === 0 && response.stream ? { ...response, stream: breaking(response.stream, random) } : response;
+  };
+  const options = isPinned(index)
+    ? { endpoints: endpoints.slice(0, 1), direct: false, timeoutMs: PINNED_TIMEOUT_MS }
+    : { endpoints, timeoutMs: TIMEOUT_MS };
+  return Object.assign(new QuorateClient({ send, token, ...options }), { name, index });
 }

@@ -7,34 +7,29 @@ import { checkCounter, checkRepeat, type RepeatedWrite } from '../checker/counte
 import type { SimRandom } from '../support/random.js';
 import { sleep } from '../support/sleep.js';
 import { singleKeyAnomalies } from './check.js';
-import { Clients } from './clients.js';
 import type { Attempt } from './recorder.js';
-import type { RecordingClient, WriteOptions } from './recording-client.js';
-import type { Anomaly, History, Workload, WorkloadContext, WorkloadRun } from './workload.js';
+import { RecordingClient, type WriteOptions } from './recording-client.js';
+import type { Anomaly, History, NamedClient, Workload, WorkloadContext, WorkloadRun } from './workload.js';
 
 const COUNTERS = 3;
-const CLIENTS = 3;
 /** Keeps resends within the ten-minute lifetime of idempotency records. */
 const MAX_RESENDS = 30;
 
-class CounterRun implements WorkloadRun {
-  readonly #clients: Clients;
+class CounterRun implements WorkloadRun<NamedClient> {
   readonly #context: WorkloadContext;
   readonly #keys: readonly string[];
   #sequence = 0;
 
   constructor(context: WorkloadContext) {
     this.#context = context;
-    this.#clients = new Clients(CLIENTS, context);
     this.#keys = Array.from({ length: COUNTERS }, (_, i) => `${context.prefix}${i === 0 ? context.movingTag : i}`);
   }
 
-  run(): Promise<void> {
-    return this.#clients.loop(async (client, random) => {
-      const key = random.pick(this.#keys);
-      if (random.chance(0.25)) await client.get(key);
-      else await client.recorded({ kind: 'add', key, value: '1' }, () => this.#add(client, key, random));
-    });
+  async step(named: NamedClient, random: SimRandom): Promise<void> {
+    const client = new RecordingClient(named, this.#context);
+    const key = random.pick(this.#keys);
+    if (random.chance(0.25)) await client.get(key);
+    else await client.recorded({ kind: 'add', key, value: '1' }, () => this.#add(client, key, random));
   }
 
   async #add(client: RecordingClient, key: string, random: SimRandom): Promise<Attempt> {
@@ -83,12 +78,8 @@ class CounterRun implements WorkloadRun {
     log({ name, client: client.name, callMs, returnMs: now(), outcome: 'committed', result: second.answer, input });
   }
 
-  finish(): Promise<void> {
-    return this.#clients.readAll(this.#keys);
-  }
-
-  close(): void {
-    this.#clients.close();
+  finish(client: NamedClient): Promise<void> {
+    return new RecordingClient(client, this.#context).readAll(this.#keys);
   }
 }
 

@@ -2,15 +2,9 @@
  * Loads keys into all slots, so that moves and snapshots have data to carry. During the run it overwrites, deletes and
  * reads some of them. At the end, every key must have its last value and its expiry, and no deleted key may be back.
  */
-import {
-  type Call,
-  type CheckEnvironment,
-  type Checker,
-  call,
-  checkErrorCode,
-  required,
-} from '../client-workloads/workload.js';
-import { Clients } from './clients.js';
+
+import type { QuorateClient } from '../../client/index.js';
+import { type Call, type CheckEnvironment, type Checker, call, checkErrorCode, required } from './calls.js';
 import type { Workload, WorkloadContext, WorkloadRun } from './workload.js';
 
 const INITIAL = 'initial '.repeat(12);
@@ -45,9 +39,8 @@ function start(context: WorkloadContext): WorkloadRun {
   const { prefix, keys, movingTag } = context;
   const movingKeys = Math.min(MAX_MOVING_KEYS, Math.floor(keys / 2));
   const keyOf = (index: number): string => `${prefix}${index}${index < movingKeys ? movingTag : ''}`;
-  // The requests for a key never overlap, so each must see the previous ones.
-  const clients = new Clients(1, context);
-  const client = clients.first.plain;
+  /** The workload's only client, which the aimed faults use too. Set by `prepare`. */
+  let client: QuorateClient;
   const changed: number[] = [];
   let [sequence, movingTurn] = [0, 0];
 
@@ -101,18 +94,18 @@ function start(context: WorkloadContext): WorkloadRun {
 
   return {
     aimed: { changeMovingKey },
-    prepare: async () => required(await call(context, `load ${keys} keys`, load, { kind: 'load' })),
-    run: () =>
-      clients.loop(async (_, random) => {
-        // Half of the requests return to a key that has changed, where a lost write shows.
-        const index =
-          changed.length > 0 && random.chance(0.5) ? random.pick(changed) : random.int(movingKeys, keys - 1);
-        if (random.chance(0.4)) return void (await read(index));
-        changed.push(index);
-        await change(index, random.chance(0.4));
-      }),
+    async prepare(clients) {
+      client = clients[0]!;
+      required(await call(context, `load ${keys} keys`, load, { kind: 'load' }));
+    },
+    async step(_, random) {
+      // Half of the requests return to a key that has changed, where a lost write shows.
+      const index = changed.length > 0 && random.chance(0.5) ? random.pick(changed) : random.int(movingKeys, keys - 1);
+      if (random.chance(0.4)) return void (await read(index));
+      changed.push(index);
+      await change(index, random.chance(0.4));
+    },
     finish: async () => void required(await call(context, 'list all keys', scan, { kind: 'scan' })),
-    close: () => clients.close(),
   };
 }
 
@@ -157,6 +150,8 @@ function checker(env: CheckEnvironment): Checker {
 export const DATASET: Workload = {
   name: 'dataset',
   description: 'keys in all slots; none may be lost, lose its TTL, or return after its deletion',
+  // The requests for a key never overlap, so each must see the previous ones.
+  clients: 1,
   start,
   checker,
 };

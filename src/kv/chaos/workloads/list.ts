@@ -2,17 +2,15 @@
 
 import { checkScan, type Scan } from '../checker/list-oracle.js';
 import { checkScanFreshness } from '../checker/scan-freshness-oracle.js';
-import { type Call, call } from '../client-workloads/workload.js';
 import type { SimRandom } from '../support/random.js';
+import { type Call, call } from './calls.js';
 import { registerAnomalies } from './check.js';
-import { Clients } from './clients.js';
-import type { RecordingClient } from './recording-client.js';
-import type { Anomaly, History, Workload, WorkloadContext, WorkloadRun } from './workload.js';
+import { RecordingClient } from './recording-client.js';
+import type { Anomaly, History, NamedClient, Workload, WorkloadContext, WorkloadRun } from './workload.js';
 
 const FIXED = 80;
 /** Transient keys per fixed key. Few, so that each changes often. */
 const TRANSIENT_KEYS = 3;
-const CLIENTS = 3;
 
 const FIXED_VALUE = 'fixed';
 
@@ -24,28 +22,25 @@ interface Input {
 const fixedKeysOf = (prefix: string): string[] =>
   Array.from({ length: FIXED }, (_, i) => `${prefix}${String(i).padStart(3, '0')}`);
 
-class ListRun implements WorkloadRun {
-  readonly #clients: Clients;
+class ListRun implements WorkloadRun<NamedClient> {
   readonly #context: WorkloadContext;
   readonly #fixed: readonly string[];
   #sequence = 0;
 
   constructor(context: WorkloadContext) {
     this.#context = context;
-    this.#clients = new Clients(CLIENTS, context);
     this.#fixed = fixedKeysOf(context.prefix);
   }
 
-  async prepare(): Promise<void> {
-    const stored = await Promise.all(this.#fixed.map((key) => this.#clients.first.put(key, FIXED_VALUE)));
+  async prepare(clients: readonly NamedClient[]): Promise<void> {
+    const client = new RecordingClient(clients[0]!, this.#context);
+    const stored = await Promise.all(this.#fixed.map((key) => client.put(key, FIXED_VALUE)));
     for (const each of stored) if (each.kind !== 'answer') throw new Error(`a key cannot be written: ${each.reason}`);
   }
 
-  run(): Promise<void> {
-    return this.#clients.loop(async (client, random) => {
-      if (random.chance(0.3)) await this.#scan(client, random);
-      else await this.#mutate(client, random);
-    });
+  async step(client: NamedClient, random: SimRandom): Promise<void> {
+    if (random.chance(0.3)) await this.#scan(client, random);
+    else await this.#mutate(new RecordingClient(client, this.#context), random);
   }
 
   /** Writes or deletes a transient key. */
@@ -55,7 +50,7 @@ class ListRun implements WorkloadRun {
     else await client.delete(key);
   }
 
-  #scan(client: RecordingClient, random: SimRandom): Promise<Call> {
+  #scan(client: NamedClient, random: SimRandom): Promise<Call> {
     const { prefix } = this.#context;
     const pageSize = random.int(15, 90);
     // One string takes a tenth of the memory of the objects, which matters in a long run.
@@ -63,7 +58,7 @@ class ListRun implements WorkloadRun {
     const scan = async (): Promise<string> => {
       const items: [string, string][] = [];
       try {
-        for await (const { key, value } of client.plain.list({ prefix, pageSize }))
+        for await (const { key, value } of client.list({ prefix, pageSize }))
           items.push([String(key).replace(prefix, '/'), String(value)]);
         return `${items.length} keys`;
       } finally {
@@ -73,13 +68,9 @@ class ListRun implements WorkloadRun {
     return call(this.#context, `list ${prefix} in pages of ${pageSize}`, scan, input);
   }
 
-  async finish(): Promise<void> {
-    const { error } = await this.#scan(this.#clients.first, this.#context.random.fork('last'));
+  async finish(client: NamedClient): Promise<void> {
+    const { error } = await this.#scan(client, this.#context.random.fork('last'));
     if (error !== undefined) throw new Error(`the final scan failed: ${error}`);
-  }
-
-  close(): void {
-    this.#clients.close();
   }
 }
 

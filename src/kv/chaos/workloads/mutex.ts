@@ -2,20 +2,13 @@
  * Keeps a few locks held, with waiters in their queues, at every moment of the run. The leases outlast any fault, so a
  * lock must stay with its holder through each failover and move until the holder releases it.
  */
-import {
-  type Call,
-  type CheckEnvironment,
-  type Checker,
-  call,
-  checkErrorCode,
-  logEvent,
-} from '../client-workloads/workload.js';
+
 import type { SimRandom } from '../support/random.js';
 import { codeOf, jsonOf } from '../support/raw-http.js';
 import { sleep } from '../support/sleep.js';
-import { loopClients } from './clients.js';
+import { type Call, type CheckEnvironment, type Checker, call, checkErrorCode, logEvent } from './calls.js';
 import { BACKOFF_MS, type PlainRequest, pathOf, sendPlain } from './plain-http.js';
-import type { Workload, WorkloadContext, WorkloadRun } from './workload.js';
+import type { NamedClient, Workload, WorkloadContext, WorkloadRun } from './workload.js';
 
 const LOCKS = 4;
 const CONTENDERS = 3;
@@ -115,7 +108,7 @@ class Contender {
   }
 }
 
-function start(context: WorkloadContext): WorkloadRun {
+function start(context: WorkloadContext): WorkloadRun<NamedClient> {
   const { prefix, movingTag } = context;
   const contenders = new Map(
     Array.from({ length: LOCKS * CONTENDERS }, (_, i) => {
@@ -129,7 +122,7 @@ function start(context: WorkloadContext): WorkloadRun {
   };
   const revokeAll = async (): Promise<void> => void (await Promise.all([...contenders.values()].map(revoke)));
   return {
-    run: () => loopClients(context, [...contenders.keys()], (name) => contenders.get(name)!.step()),
+    step: ({ name }) => contenders.get(name)!.step(),
     finish: revokeAll,
     cleanUp: revokeAll,
   };
@@ -165,6 +158,7 @@ export const MUTEX: Workload = {
   name: 'mutex',
   description: 'locks with long leases and waiters; each must stay with its holder through failovers and moves',
   isUnmeasured: true,
+  clients: LOCKS * CONTENDERS,
   start,
   checker,
 };

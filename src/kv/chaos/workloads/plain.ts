@@ -7,14 +7,12 @@ import type { SimRandom } from '../support/random.js';
 import { jsonOf } from '../support/raw-http.js';
 import { sleep } from '../support/sleep.js';
 import { registerAnomalies } from './check.js';
-import { loopClients } from './clients.js';
 import { AIMED, BACKOFF_MS, type PlainRequest, pathOf, sendPlain } from './plain-http.js';
 import { Recorder } from './recorder.js';
-import type { Workload, WorkloadContext, WorkloadRun } from './workload.js';
+import type { NamedClient, Workload, WorkloadContext, WorkloadRun } from './workload.js';
 
 /** Enough for every shard of a local cluster to have some. */
 const KEYS = 48;
-const CLIENTS = ['plain1', 'plain2'];
 
 interface Item {
   readonly status?: number;
@@ -51,7 +49,7 @@ const READS: readonly ((send: Send, key: string) => Promise<Answer>)[] = [
   },
 ];
 
-function start(context: WorkloadContext): WorkloadRun {
+function start(context: WorkloadContext): WorkloadRun<NamedClient> {
   const { prefix, movingTag, currentEndpoints, signal } = context;
   // No key is a prefix of another, so a list can select one.
   const keys = Array.from({ length: KEYS }, (_, i) => `${prefix}${i === 0 ? movingTag : String(i).padStart(2, '0')}`);
@@ -83,7 +81,7 @@ function start(context: WorkloadContext): WorkloadRun {
     return kind === 'answer';
   }
 
-  async function step(client: string, random: SimRandom): Promise<void> {
+  async function step({ name: client }: NamedClient, random: SimRandom): Promise<void> {
     const key = random.chance(0.3) ? keys[0]! : random.pick(keys);
     const shard = await write(client, random.pick(currentEndpoints()), key);
     const isRead = await read(client, random.pick(currentEndpoints()), key, random.pick(READS));
@@ -91,10 +89,10 @@ function start(context: WorkloadContext): WorkloadRun {
   }
 
   return {
-    run: () => loopClients(context, CLIENTS, step),
-    async finish() {
+    step,
+    async finish({ name }) {
       for (const key of keys) {
-        const reads = await Promise.all(currentEndpoints().map((endpoint) => read(CLIENTS[0]!, endpoint, key)));
+        const reads = await Promise.all(currentEndpoints().map((endpoint) => read(name, endpoint, key)));
         if (!reads.includes(true)) throw new Error(`the final read of ${key} failed`);
       }
     },
@@ -109,6 +107,7 @@ function start(context: WorkloadContext): WorkloadRun {
 export const PLAIN: Workload = {
   name: 'plain',
   description: 'single HTTP requests without retries; no GET, list or transaction may read a stale value',
+  clients: 2,
   start,
   check: registerAnomalies,
 };

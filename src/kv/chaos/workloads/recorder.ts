@@ -1,8 +1,8 @@
 /** Records a client's operations on single keys, with their outcomes, in its workload's history. */
 import { OutcomeUnknown, QuorateError } from '../../client/index.js';
 import type { Answer, Invocation } from '../checker/history.js';
-import { type Origin, REJECTIONS } from '../client-workloads/workload.js';
 import { trace } from '../support/tracing.js';
+import { type Origin, REJECTIONS } from './calls.js';
 import type { WorkloadContext } from './workload.js';
 
 export type Attempt =

@@ -2,31 +2,26 @@
 
 import type { SimRandom } from '../support/random.js';
 import { registerAnomalies } from './check.js';
-import { Clients } from './clients.js';
-import type { RecordingClient, WriteOptions } from './recording-client.js';
-import type { Workload, WorkloadContext, WorkloadRun } from './workload.js';
+import { RecordingClient, type WriteOptions } from './recording-client.js';
+import type { NamedClient, Workload, WorkloadContext, WorkloadRun } from './workload.js';
 
 const KEYS = 12;
-const CLIENTS = 4;
 
-class RegisterRun implements WorkloadRun {
-  readonly #clients: Clients;
+class RegisterRun implements WorkloadRun<NamedClient> {
+  readonly #context: WorkloadContext;
   readonly #keys: readonly string[];
   /** Last revision seen, by client and key. */
   readonly #seen = new Map<string, string>();
   #sequence = 0;
 
   constructor(context: WorkloadContext) {
-    this.#clients = new Clients(CLIENTS, context);
+    this.#context = context;
     // A hash tag puts three of the keys in one slot.
     this.#keys = Array.from({ length: KEYS }, (_, i) => `${context.prefix}${i < 3 ? context.movingTag : ''}${i}`);
   }
 
-  run(): Promise<void> {
-    return this.#clients.loop((client, random) => this.#step(client, random));
-  }
-
-  async #step(client: RecordingClient, random: SimRandom): Promise<void> {
+  async step(named: NamedClient, random: SimRandom): Promise<void> {
+    const client = new RecordingClient(named, this.#context);
     const key = random.pick(this.#keys);
     const place = `${client.name} ${key}`;
     const seen = this.#seen.get(place);
@@ -48,18 +43,15 @@ class RegisterRun implements WorkloadRun {
     if (typeof revision === 'number') this.#seen.set(place, String(revision));
   }
 
-  finish(): Promise<void> {
-    return this.#clients.readAll(this.#keys);
-  }
-
-  close(): void {
-    this.#clients.close();
+  finish(client: NamedClient): Promise<void> {
+    return new RecordingClient(client, this.#context).readAll(this.#keys);
   }
 }
 
 export const REGISTER: Workload = {
   name: 'register',
   description: 'PUT, GET and DELETE with If-Match and If-None-Match; every key linearizable, revisions only grow',
+  clients: 4,
   start: (context) => new RegisterRun(context),
   check: registerAnomalies,
 };

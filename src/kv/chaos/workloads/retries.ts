@@ -4,20 +4,12 @@
  * happened in between, so this finds a commit that a crash has left half done, and a lost idempotency record.
  */
 import { isDeepStrictEqual } from 'node:util';
-import {
-  type Call,
-  type CheckEnvironment,
-  type Checker,
-  call,
-  checkErrorCode,
-  evidenceOf,
-} from '../client-workloads/workload.js';
 import type { SimRandom } from '../support/random.js';
 import { jsonOf } from '../support/raw-http.js';
 import { sleep } from '../support/sleep.js';
-import { loopClients } from './clients.js';
+import { type Call, type CheckEnvironment, type Checker, call, checkErrorCode, evidenceOf } from './calls.js';
 import { AIMED, BACKOFF_MS, pathOf, sendPlain } from './plain-http.js';
-import type { Workload, WorkloadContext, WorkloadRun } from './workload.js';
+import type { NamedClient, Workload, WorkloadContext, WorkloadRun } from './workload.js';
 
 const SENDER = 'sender';
 const REPEATER = 'repeater';
@@ -49,7 +41,7 @@ interface Result extends NonNullable<State> {
 
 const stateOf = ({ status, value, revision }: Result): State => (status === 404 ? null : { value, revision });
 
-class RetriesRun implements WorkloadRun {
+class RetriesRun implements WorkloadRun<NamedClient> {
   readonly #context: WorkloadContext;
   readonly #random: SimRandom;
   #waiting: Request[] = [];
@@ -66,18 +58,16 @@ class RetriesRun implements WorkloadRun {
     this.#random = context.random.fork('requests');
   }
 
-  run(): Promise<void> {
+  /** The first client sends new requests, and the second repeats them. */
+  async step({ index }: NamedClient, random: SimRandom): Promise<void> {
     const { currentEndpoints, now, signal } = this.#context;
-    const random = this.#random;
-    return loopClients(this.#context, [SENDER, REPEATER], async (client) => {
-      const keys = random.pick([1, TRANSACTION_KEYS]);
-      const hasSucceeded =
-        client === REPEATER
-          ? await this.#revisitDue(now())
-          : this.#waiting.length < MAX_WAITING &&
-            (await this.#submit(client, random.pick(currentEndpoints()), keys, random.pick(DELAYS_MS)));
-      if (!hasSucceeded) await sleep(BACKOFF_MS, signal);
-    });
+    const keys = random.pick([1, TRANSACTION_KEYS]);
+    const hasSucceeded =
+      index === 0
+        ? this.#waiting.length < MAX_WAITING &&
+          (await this.#submit(SENDER, random.pick(currentEndpoints()), keys, random.pick(DELAYS_MS)))
+        : await this.#revisitDue(now());
+    if (!hasSucceeded) await sleep(BACKOFF_MS, signal);
   }
 
   async #submit(
@@ -182,6 +172,7 @@ function checker(env: CheckEnvironment): Checker {
 export const RETRIES: Workload = {
   name: 'retries',
   description: 'increments across shards, repeated up to a minute later; each applies once, to all its keys or none',
+  clients: 2,
   start: (context) => new RetriesRun(context),
   checker,
 };

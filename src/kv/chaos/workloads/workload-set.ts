@@ -2,24 +2,28 @@
 import { setMaxListeners } from 'node:events';
 import { type AxiosSend, createAxiosSend } from '../../client/index.js';
 import { HistoryRecorder } from '../checker/history.js';
-import { busyKeyOf } from '../client-workloads/busy-key/workload.js';
-import type { Call } from '../client-workloads/workload.js';
 import type { Journal } from '../monitor/journal.js';
+import type { SimRandom } from '../support/random.js';
 import { accessOf } from '../support/raw-http.js';
 import { sleep } from '../support/sleep.js';
 import { trace } from '../support/tracing.js';
+import { busyKeyOf } from './busy-key/workload.js';
+import type { Call } from './calls.js';
 import { checkerOf, EARLY_MS, revisionAnomalies } from './check.js';
+import { createClient, isPinned } from './clients.js';
 import { Pace } from './pace.js';
 import type {
   AimedRequests,
   Anomaly,
   History,
   HistorySettings,
+  NamedClient,
   Workload,
   WorkloadContext,
   WorkloadRun,
 } from './workload.js';
 
+const DEFAULT_CLIENTS = 3;
 /** Requests time out after 10 s, so a workload that takes this long to stop is hung. */
 const STOP_LIMIT_MS = 60_000;
 /** For the final reads, apart from those of the data set. */
@@ -48,7 +52,9 @@ export interface WorkloadHistory {
 
 interface Member extends HistorySettings {
   readonly workload: Workload;
-  readonly run: WorkloadRun;
+  readonly run: WorkloadRun<NamedClient>;
+  readonly clients: readonly NamedClient[];
+  readonly random: SimRandom;
   readonly history: HistoryRecorder;
   readonly calls: Call[];
   state: 'new' | 'prepared' | 'finished';
@@ -86,7 +92,6 @@ export class WorkloadSet {
     const common = {
       ...shared,
       movingTag,
-      pace: this.pace,
       send: this.#transport.send,
       signal: this.#stop.signal,
       now: () => journal.now(),
@@ -103,8 +108,10 @@ export class WorkloadSet {
         calls.push(call);
         checker.observe(call);
       };
-      const run = workload.start({ ...common, ...settings, name, history, log, random: shared.random.fork(name) });
-      return { ...settings, workload, run, history, calls, state: 'new' };
+      const random = shared.random.fork(name);
+      const context: WorkloadContext = { ...common, ...settings, name, history, log, random };
+      const clients = Array.from({ length: workload.clients ?? DEFAULT_CLIENTS }, (_, i) => createClient(context, i));
+      return { ...settings, workload, run: workload.start(context), clients, random, history, calls, state: 'new' };
     });
   }
 
@@ -131,7 +138,8 @@ export class WorkloadSet {
     for (const member of this.#members) {
       if (ended.aborted) break;
       try {
-        await withTimeout(FINISH_LIMIT_MS + this.#keys, member.run.prepare?.() ?? Promise.resolve());
+        const unpinned = member.clients.filter(({ index }) => !isPinned(index));
+        await withTimeout(FINISH_LIMIT_MS + this.#keys, member.run.prepare?.(unpinned) ?? Promise.resolve());
         member.state = 'prepared';
       } catch (error) {
         this.#journal.note(`${member.workload.name} does not run: ${(error as Error).message}`);
@@ -145,7 +153,23 @@ export class WorkloadSet {
     const failed = (error: Error): void => {
       if (!this.#isClosed) this.#journal.crash(`a client failed: ${error.stack}`);
     };
-    this.#running = this.#members.filter(({ state }) => state === 'prepared').map(({ run }) => run.run().catch(failed));
+    this.#running = this.#members
+      .filter(({ state }) => state === 'prepared')
+      .map((member) => this.#run(member).catch(failed));
+  }
+
+  /** Lets each client take steps until the workloads are stopped. */
+  async #run({ run, clients, random }: Member): Promise<void> {
+    const { signal } = this.#stop;
+    const loop = async (client: NamedClient): Promise<void> => {
+      const own = random.fork(client.name);
+      // Think time comes first, so that the clients do not all connect at once.
+      do {
+        await sleep(this.pace.thinkMs(own), signal);
+        await run.step(client, own);
+      } while (!signal.aborted);
+    };
+    await Promise.all(clients.map(loop));
   }
 
   /** Looks for a revision out of order in the latest operations, which is how a stale read or a lost write shows. */
@@ -167,7 +191,7 @@ export class WorkloadSet {
   async finish(): Promise<void> {
     const finish = async (member: Member): Promise<void> => {
       try {
-        await withTimeout(FINISH_LIMIT_MS + this.#keys, member.run.finish());
+        await withTimeout(FINISH_LIMIT_MS + this.#keys, member.run.finish(member.clients[0]!));
         member.state = 'finished';
       } catch (error) {
         this.#journal.stall(`${member.workload.name}: ${(error as Error).message}`);
@@ -179,7 +203,7 @@ export class WorkloadSet {
   /** Revokes leases, which deleting the keys would leave behind. One that remains expires within minutes. */
   async cleanUp(): Promise<void> {
     const failed = (error: Error): void => this.#journal.note(`a lease was not revoked: ${error.message}`);
-    await Promise.all(this.#members.map(({ run }) => run.cleanUp?.().catch(failed)));
+    await Promise.all(this.#members.map(({ run, clients }) => run.cleanUp?.(clients[0]!).catch(failed)));
   }
 
   /** Returns a copy, because closing the clients makes their watches and requests fail. */
@@ -198,7 +222,10 @@ export class WorkloadSet {
 
   close(): void {
     this.#isClosed = true;
-    for (const member of this.#members) member.run.close?.();
+    for (const { run, clients } of this.#members) {
+      run.close?.();
+      for (const client of clients) client.close();
+    }
     this.#transport.close();
   }
 }

@@ -1,14 +1,16 @@
 /**
  * A workload runs clients and records what they observe. Its checks see only that history, so `quorate chaos check` can
  * repeat them on a saved one.
+ *
+ * The simulator can run a workload too, if that needs only an `Environment` and a `QuorateClient`.
  */
-import type { HttpSend } from '../../client/index.js';
+import type { HttpSend, QuorateClient } from '../../client/index.js';
 import type { HistoryRecorder, Operation } from '../checker/history.js';
-import type { Call, CheckEnvironment, Checker, Environment } from '../client-workloads/workload.js';
 import type { SimRandom } from '../support/random.js';
 import type { Testbed } from '../testbed/testbed.js';
-import type { Pace } from './pace.js';
+import type { Call, CheckEnvironment, Checker, Environment } from './calls.js';
 
+/** What the harness provides to a workload. */
 export interface WorkloadContext extends Environment {
   readonly name: string;
   /** Includes the hosts on which a node may start later. */
@@ -24,7 +26,6 @@ export interface WorkloadContext extends Environment {
   /** The value of `--keys`. */
   readonly keys: number;
   readonly random: SimRandom;
-  readonly pace: Pace;
   /** The transport of all clients. They share connections, because a TLS handshake costs more than many requests. */
   readonly send: HttpSend;
   /** Records operations on single keys. All other calls go to `log`. */
@@ -49,15 +50,27 @@ export interface AimedRequests {
   recordMovingRequest(): Promise<unknown>;
 }
 
-export interface WorkloadRun {
-  /** Writes initial data before faults begin. */
-  prepare?(): Promise<void>;
-  /** Resolves after the signal aborts and the last operation ends. */
-  run(): Promise<void>;
+/** A client of the harness. */
+export interface NamedClient extends QuorateClient {
+  /** Identifies the client in the history. */
+  readonly name: string;
+  /** The client's position among those of its workload, from 0. */
+  readonly index: number;
+}
+
+/** A workload that has been started. The harness or the simulator creates its clients, and decides when each takes a step. */
+export interface WorkloadRun<Client extends QuorateClient = QuorateClient> {
+  /**
+   * Runs before the faults begin.
+   * @param clients those that can fail over to another node; at least one
+   */
+  prepare?(clients: readonly Client[]): Promise<void>;
+  /** Performs one operation. Several clients call it concurrently, each with its own random stream. */
+  step(client: Client, random: SimRandom): Promise<void>;
   /** Performs the final reads after recovery. Throws if the cluster does not serve them. */
-  finish(): Promise<void>;
-  /** Removes what deleting the workload's keys would leave behind. */
-  cleanUp?(): Promise<void>;
+  finish(client: Client): Promise<void>;
+  /** Removes what deleting the workload's keys would leave behind, such as leases. */
+  cleanUp?(client: Client): Promise<void>;
   close?(): void;
   readonly aimed?: Partial<AimedRequests>;
 }
@@ -96,7 +109,9 @@ export interface Workload {
   readonly needsFinish?: boolean;
   /** True if its operations wait or fail on purpose, or take several requests. Latencies and error counts omit them. */
   readonly isUnmeasured?: boolean;
-  start(context: WorkloadContext): WorkloadRun;
+  /** How many clients the harness runs. The default is 3. */
+  readonly clients?: number;
+  start(context: WorkloadContext): WorkloadRun<NamedClient>;
   /** Checks the calls one by one. By default, only their error codes are checked. */
   checker?(env: CheckEnvironment & HistorySettings): Checker;
   /** Checks the operations on single keys. A workload has this if it records any. */

@@ -1,21 +1,22 @@
-/** Runs the transaction, range, log, lock and lease workloads from `src/kv/chaos/client-workloads` on simulated time. */
+/** Runs the transaction, range, log, lock and lease workloads from `src/kv/chaos/workloads` on simulated time. */
 
-import { bank, bankChecker } from '../../../src/kv/chaos/client-workloads/bank.js';
-import { busyKey, busyKeyChecker } from '../../../src/kv/chaos/client-workloads/busy-key/workload.js';
-import { leases, leasesChecker } from '../../../src/kv/chaos/client-workloads/leases.js';
-import { locks, locksChecker } from '../../../src/kv/chaos/client-workloads/locks.js';
-import { logs, logsChecker } from '../../../src/kv/chaos/client-workloads/logs/workload.js';
-import { multiKey, multiKeyChecker } from '../../../src/kv/chaos/client-workloads/multi-key.js';
-import { phantoms, phantomsChecker } from '../../../src/kv/chaos/client-workloads/phantoms/workload.js';
+import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
+import { bank, bankChecker } from '../../../src/kv/chaos/workloads/bank.js';
+import { busyKey, busyKeyChecker } from '../../../src/kv/chaos/workloads/busy-key/workload.js';
 import {
   type CheckEnvironment,
   type Checker,
-  type ClientWorkload,
   call,
   type Environment,
   keysOf,
-} from '../../../src/kv/chaos/client-workloads/workload.js';
-import type { SimRandom } from '../../../src/kv/chaos/support/random.js';
+} from '../../../src/kv/chaos/workloads/calls.js';
+import { leasesChecker } from '../../../src/kv/chaos/workloads/leases/checker.js';
+import { leases } from '../../../src/kv/chaos/workloads/leases/workload.js';
+import { locks, locksChecker } from '../../../src/kv/chaos/workloads/locks.js';
+import { logs, logsChecker } from '../../../src/kv/chaos/workloads/logs/workload.js';
+import { multiKey, multiKeyChecker } from '../../../src/kv/chaos/workloads/multi-key.js';
+import { phantoms, phantomsChecker } from '../../../src/kv/chaos/workloads/phantoms/workload.js';
+import type { WorkloadRun } from '../../../src/kv/chaos/workloads/workload.js';
 import type { QuorateClient } from '../../../src/kv/client/index.js';
 import { type SlotRanges, slotOfKey } from '../../../src/shardctrl/index.js';
 import { keysIn } from '../../kv/storage/store/support/moves.js';
@@ -24,7 +25,7 @@ import type { SimHttp } from '../../support/sim-http.js';
 import type { Trace } from '../common/trace.js';
 import { plainLists } from './plain-lists.js';
 
-type Definition = readonly [(env: Environment) => ClientWorkload, (env: CheckEnvironment) => Checker];
+type Definition = readonly [(env: Environment) => WorkloadRun, (env: CheckEnvironment) => Checker];
 
 const WORKLOADS = {
   bank: [bank, bankChecker],
@@ -51,11 +52,11 @@ interface Options {
   readonly failed: (what: string) => void;
 }
 
-export class ClientWorkloads {
+export class ChaosWorkloads {
   readonly #options: Options;
-  readonly #workloads: (readonly [string, ClientWorkload, Checker])[] = [];
+  readonly #workloads: (readonly [string, WorkloadRun, Checker])[] = [];
   readonly #bursts: Promise<void>[] = [];
-  readonly #phantoms: ClientWorkload;
+  readonly #phantoms: WorkloadRun;
   #lastMs = 0;
 
   /** @param movingKey a key whose slot the nemesis often moves. The busy key, two logs and many ranges get the same slot. */
@@ -72,12 +73,12 @@ export class ClientWorkloads {
     this.#phantoms = this.#add('phantoms', `phantoms${salt}/`, [create, phantomsChecker]).workload;
   }
 
-  #addLogs(name: string, slots: SlotRanges): ClientWorkload {
+  #addLogs(name: string, slots: SlotRanges): WorkloadRun {
     const prefix = keysIn(slots, 1, `${name}/`)[0]!;
     return this.#add(name, prefix, [(env) => logs(env, `{${prefix}}`), logsChecker]).workload;
   }
 
-  #addBusyKey(name: string, slots: SlotRanges): ClientWorkload {
+  #addBusyKey(name: string, slots: SlotRanges): WorkloadRun {
     return this.#add(name, keysIn(slots, 1, `${name}/`)[0]!, [busyKey, busyKeyChecker]).workload;
   }
 
@@ -129,7 +130,7 @@ export class ClientWorkloads {
     return burst;
   }
 
-  async #burst(number: number, ...[slots, createClient, running]: Parameters<ClientWorkloads['burst']>): Promise<void> {
+  async #burst(number: number, ...[slots, createClient, running]: Parameters<ChaosWorkloads['burst']>): Promise<void> {
     const kind = number % 2 === 0 ? 'multi-key' : 'bank';
     const name = `moving-${kind}-${number}`;
     // The prefix is also the hash tag of two keys.

@@ -9,7 +9,6 @@ import {
   type Call,
   type CheckEnvironment,
   type Checker,
-  type ClientWorkload,
   call,
   checkErrorCode,
   ENDED_WITHIN_MS,
@@ -18,7 +17,8 @@ import {
   logEvent,
   type Origin,
   traced,
-} from './workload.js';
+} from './calls.js';
+import type { Workload, WorkloadRun } from './workload.js';
 
 const TTL_MS = 2_000;
 /** Each grant is compared with this many earlier ones. */
@@ -66,7 +66,7 @@ interface StrayWrite extends Holder {
 
 const holderOf = ({ key, token }: Lock): Holder => ({ key: `${key}`, token: `${token}` });
 
-export function locks(env: Environment): ClientWorkload {
+export function locks(env: Environment): WorkloadRun {
   const names = ['a', 'b'].map((name) => env.prefix + name);
   const grantsByName = new Map(names.map((name) => [name, [] as Grant[]]));
   const clients = new Set<QuorateClient>();
@@ -286,3 +286,12 @@ export function locksChecker(env: CheckEnvironment): Checker {
     finish() {},
   };
 }
+
+export const LOCKS: Workload = {
+  name: 'locks',
+  description:
+    'contended locks that expire, are revoked or get stray writes; granted in order of arrival, with rising tokens',
+  isUnmeasured: true,
+  start: locks,
+  checker: locksChecker,
+};

@@ -1,5 +1,5 @@
 /** Checks the kind and time of each reply of the Redis workload, that resending is safe, and the history of the data. */
-import type { Call, CheckEnvironment, Checker } from '../workload.js';
+import type { Call, CheckEnvironment, Checker } from '../calls.js';
 import { CLOSED, type Resend, type StepCall, type StepInput, UNEXPECTED } from './calls.js';
 import { RedisHistory } from './history.js';
 import { isWrite, Pipelines } from './pipelines.js';

@@ -1,6 +1,6 @@
 /** The calls that the Redis workload logs. */
 import type { Resp } from '../../support/resp-client.js';
-import type { Call } from '../workload.js';
+import type { Call } from '../calls.js';
 import { type Command, ELEMENT_BYTES, SHARED_DATABASES, type Step } from './pipelines.js';
 
 /** The `error` of a step whose connection closed before its last reply. */

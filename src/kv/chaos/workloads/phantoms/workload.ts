@@ -1,17 +1,20 @@
 /** Rounds of concurrent transactions that compare a range, while other requests insert and delete keys in it. */
+import { LEVEL_5 } from '../../../../shardctrl/index.js';
 import type { QuorateClient } from '../../../client/index.js';
 import { SimRandom } from '../../support/random.js';
+import { jsonOf } from '../../support/raw-http.js';
 import {
   type Call,
   type CheckEnvironment,
   type Checker,
-  type ClientWorkload,
   checkErrorCode,
   type Environment,
   evidenceOf,
   logEvent,
   UPGRADE_REQUIRED,
-} from '../workload.js';
+} from '../calls.js';
+import { sendPlain } from '../plain-http.js';
+import type { Workload, WorkloadContext, WorkloadRun } from '../workload.js';
 import { checkRound, type Operation, type Result } from './history.js';
 import { type ListRequest, Round } from './round.js';
 
@@ -25,7 +28,7 @@ const PAUSE_MS = 300;
 const FINAL_ATTEMPTS = 5;
 
 /** @param movingTag a hash tag, with its braces, whose slot is often moved */
-export function phantoms(env: Environment, list: ListRequest, movingTag: string): ClientWorkload {
+export function phantoms(env: Environment, list: ListRequest, movingTag: string): WorkloadRun {
   const clients = new Set<QuorateClient>();
   let rounds = 0;
   let lastFailure: Call | undefined;
@@ -99,3 +102,20 @@ export function phantomsChecker(env: CheckEnvironment): Checker {
     finish() {},
   };
 }
+
+const listsOf =
+  (context: WorkloadContext): ListRequest =>
+  async (query, random) => {
+    const endpoint = random.pick(context.currentEndpoints());
+    return jsonOf(await sendPlain(context, context.name, endpoint, { method: 'GET', path: '/v1/kv', query }));
+  };
+
+export const PHANTOMS: Workload = {
+  name: 'phantoms',
+  description:
+    'transactions that compare ranges, during inserts and deletes; the history must be strictly serializable',
+  level: LEVEL_5,
+  isUnmeasured: true,
+  start: (context) => phantoms(context, listsOf(context), context.movingTag),
+  checker: phantomsChecker,
+};

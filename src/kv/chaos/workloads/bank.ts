@@ -6,14 +6,14 @@ import {
   type Call,
   type CheckEnvironment,
   type Checker,
-  type ClientWorkload,
   call,
   checkErrorCode,
   type Environment,
   keysOf,
   required,
   retryOptions,
-} from './workload.js';
+} from './calls.js';
+import type { Workload, WorkloadRun } from './workload.js';
 
 const AUDITS = 3;
 
@@ -28,7 +28,7 @@ type TransferResult = boolean | { readonly inconsistent: string };
 const balanceOf = (account: Pick<GetResult | ListedKey, 'value'> | null | undefined): number =>
   Number(account?.value?.toString() ?? 0);
 
-export function bank(env: Environment): ClientWorkload {
+export function bank(env: Environment): WorkloadRun {
   const accounts = keysOf(env, 6);
 
   function audit(client: QuorateClient) {
@@ -114,3 +114,10 @@ export const bankChecker = (env: CheckEnvironment): Checker => ({
   },
   finish() {},
 });
+
+export const BANK: Workload = {
+  name: 'bank',
+  description: 'transfers across shards; the total must stay constant',
+  start: bank,
+  checker: bankChecker,
+};

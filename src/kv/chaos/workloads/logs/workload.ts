@@ -1,16 +1,10 @@
 /** Bursts of appends to a few logs, alone and in transactions of which many abort, with a reader that resumes and trims. */
+import { LEVEL_5 } from '../../../../shardctrl/index.js';
 import { entryKey } from '../../../api/data/log-keys.js';
 import type { QuorateClient } from '../../../client/index.js';
 import type { SimRandom } from '../../support/random.js';
-import {
-  type Call,
-  type CheckEnvironment,
-  type Checker,
-  type ClientWorkload,
-  call,
-  type Environment,
-  required,
-} from '../workload.js';
+import { type Call, type CheckEnvironment, type Checker, call, type Environment, required } from '../calls.js';
+import type { Workload, WorkloadRun } from '../workload.js';
 import {
   type Appended,
   type Branch,
@@ -43,7 +37,7 @@ const SHORT_TIMEOUTS_MS = [10, 40, 150, 600];
 const PAUSE_MS = 300;
 
 /** @param movingTag a hash tag, with its braces, whose slot is often moved */
-export function logs(env: Environment, movingTag: string): ClientWorkload {
+export function logs(env: Environment, movingTag: string): WorkloadRun {
   const { prefix } = env;
   const keyOf = (log: string): string => `${prefix}log-${log}${log === 'c' ? `{${prefix}c}` : movingTag}`;
   const receipts = `${prefix}receipts/`;
@@ -271,3 +265,13 @@ export function logs(env: Environment, movingTag: string): ClientWorkload {
 }
 
 export const logsChecker = (env: CheckEnvironment): Checker => new LogsChecker(env);
+
+export const LOG_APPENDS: Workload = {
+  name: 'logs',
+  description: 'appends to logs, of which many abort; positions follow the order of commits, with no gap or duplicate',
+  level: LEVEL_5,
+  needsFinish: true,
+  isUnmeasured: true,
+  start: (context) => logs(context, context.movingTag),
+  checker: logsChecker,
+};

@@ -1,7 +1,7 @@
 /** A client of the Redis workload. It sends pipelines as go-redis does, and logs each step. */
 import type { SimRandom } from '../../support/random.js';
 import { encodeCommand, type Resp, type RespClient } from '../../support/resp-client.js';
-import { type Environment, logEvent } from '../workload.js';
+import { type Environment, logEvent } from '../calls.js';
 import { CLOSED, type ListShortener, type Resend, type StepCall, UNEXPECTED, WATCH_CONFLICT } from './calls.js';
 import { databaseAfter, describeStep, isWrite, requestsOf, type Step, select, single } from './pipelines.js';
 

@@ -1,8 +1,5 @@
-/**
- * Workloads that use only the client, so that both the simulator and the chaos harness can run them. A workload only logs
- * calls. Its checker sees nothing but those calls, so it can also check a saved history.
- */
-import { OutcomeUnknown, type QuorateClient, QuorateError } from '../../client/index.js';
+/** The calls that a workload logs, and what its checker needs to judge them. */
+import { OutcomeUnknown, QuorateError } from '../../client/index.js';
 import type { SimRandom } from '../support/random.js';
 
 /** Errors that faults explain. They guarantee that the request had no effect. */
@@ -38,6 +35,7 @@ export interface Call<Result = unknown, Input = unknown> extends Readonly<Origin
   readonly input?: Input;
 }
 
+/** What both the harness and the simulator provide to a workload. */
 export interface Environment {
   readonly prefix: string;
   now(): number;
@@ -61,17 +59,6 @@ export interface Checker {
   observe(call: Call): void;
   /** Runs the checks that need the whole history. Call it once, and only if the workload's `finish` has succeeded. */
   finish(): void;
-}
-
-export interface ClientWorkload {
-  /** Runs before the faults begin. */
-  prepare?(clients: readonly QuorateClient[]): Promise<void>;
-  /** Performs one operation. Several clients call it concurrently. */
-  step(client: QuorateClient, random: SimRandom): Promise<void>;
-  /** Logs the final state of a recovered cluster. Throws if it is unavailable. */
-  finish(client: QuorateClient): Promise<void>;
-  /** Revokes the leases that would outlast the run. */
-  cleanUp?(client: QuorateClient): Promise<void>;
 }
 
 export const traced = <T>(env: Environment, origin: Origin, run: () => Promise<T>): Promise<T> =>

@@ -6,7 +6,6 @@ import {
   type Call,
   type CheckEnvironment,
   type Checker,
-  type ClientWorkload,
   call,
   checkErrorCode,
   type Environment,
@@ -14,7 +13,8 @@ import {
   keysOf,
   required,
   retryOptions,
-} from './workload.js';
+} from './calls.js';
+import type { Workload, WorkloadRun } from './workload.js';
 
 interface Input {
   /** Each key of `separate reads` counts as an operation of its own. The other kinds are atomic. */
@@ -36,7 +36,7 @@ interface Result extends Pick<Transaction, 'reads' | 'writes'> {
   readonly listed?: readonly string[];
 }
 
-export function multiKey(env: Environment): ClientWorkload {
+export function multiKey(env: Environment): WorkloadRun {
   const keys = keysOf(env, 6);
   /** The value last read from each key, so that conditions sometimes hold. */
   const lastRead = new Map<string, string | null>();
@@ -212,3 +212,11 @@ export function multiKeyChecker(env: CheckEnvironment): Checker {
     finish: checkHistory,
   };
 }
+
+export const TXN: Workload = {
+  name: 'txn',
+  description: 'multi-key transactions; the history must be strictly serializable',
+  needsFinish: true,
+  start: multiKey,
+  checker: multiKeyChecker,
+};

@@ -5,7 +5,6 @@ import {
   type Call,
   type CheckEnvironment,
   type Checker,
-  type ClientWorkload,
   call,
   checkErrorCode,
   type Environment,
@@ -16,7 +15,8 @@ import {
   required,
   retryOptions,
   traced,
-} from './workload.js';
+} from './calls.js';
+import type { Workload, WorkloadRun } from './workload.js';
 
 const LAST_VALUE = 'last';
 const CATCH_UP_MS = 30_000;
@@ -51,7 +51,7 @@ type Revisions = (string | null)[];
 const describe = ({ key, value, revision }: Omit<Change, 'version'>): string =>
   `${key} = ${value} at revision ${revision}`;
 
-export function watch(env: Environment): ClientWorkload {
+export function watch(env: Environment): WorkloadRun {
   const keys = keysOf(env, 12);
   /** For each running watcher, how many events of the final write it has received. */
   const finalEvents = new Map<number, number>();
@@ -241,3 +241,11 @@ export function watchChecker(env: CheckEnvironment): Checker {
     },
   };
 }
+
+export const WATCH: Workload = {
+  name: 'watch',
+  description: 'watched writes; the events must equal the committed writes, also after a watch resumes',
+  needsFinish: true,
+  start: watch,
+  checker: watchChecker,
+};

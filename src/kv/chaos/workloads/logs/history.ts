@@ -12,7 +12,7 @@ import {
   checkErrorCode,
   evidenceOf,
   UPGRADE_REQUIRED,
-} from '../workload.js';
+} from '../calls.js';
 
 export type Branch = 'success' | 'failure';
 

@@ -1,11 +1,10 @@
 /** Follows leases from their grant to their end, with requests that race with that end. */
-import { hasCode } from '../../client/errors.js';
-import type { LeaseGrant, QuorateClient } from '../../client/index.js';
-import type { SimRandom } from '../support/random.js';
-import { type Input, missingFrom, type Page, type Request } from './leases-checker.js';
-import { type ClientWorkload, call, ENDED_WITHIN_MS, type Environment, required } from './workload.js';
-
-export { leasesChecker } from './leases-checker.js';
+import { hasCode } from '../../../client/errors.js';
+import type { LeaseGrant, QuorateClient } from '../../../client/index.js';
+import type { SimRandom } from '../../support/random.js';
+import { call, ENDED_WITHIN_MS, type Environment, required } from '../calls.js';
+import type { Workload, WorkloadRun } from '../workload.js';
+import { type Input, leasesChecker, missingFrom, type Page, type Request } from './checker.js';
 
 const KEYS = 5;
 /** Outlasts a step. */
@@ -132,7 +131,7 @@ class TrackedLease {
   }
 }
 
-export function leases(env: Environment): ClientWorkload {
+export function leases(env: Environment): WorkloadRun {
   /** The leases that must have ended in the final check. */
   const shortLeases = new Set<string>();
   const longLeases: LeaseGrant[] = [];
@@ -230,3 +229,10 @@ export function leases(env: Environment): ClientWorkload {
     },
   };
 }
+
+export const LEASES: Workload = {
+  name: 'leases',
+  description: 'leases that expire or are revoked; their keys must vanish together and not early',
+  start: leases,
+  checker: leasesChecker,
+};

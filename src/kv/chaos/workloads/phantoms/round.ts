@@ -1,7 +1,7 @@
 /** The requests of the phantom workload. Each round has eight keys of its own, and one range that most requests are about. */
 import type { QuorateClient } from '../../../client/index.js';
 import type { SimRandom } from '../../support/random.js';
-import { call, type Environment, retryOptions } from '../workload.js';
+import { call, type Environment, retryOptions } from '../calls.js';
 import type { Keys, Operation, Result, Test, Write } from './history.js';
 
 type Document = Parameters<QuorateClient['rawTxn']>[0];

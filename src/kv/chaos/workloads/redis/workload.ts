@@ -1,9 +1,13 @@
 /** Pipelines with MULTI, WATCH, SELECT and FLUSHDB over the Redis protocol. See docs/design/simulator.md for the checks. */
 import type { SimRandom } from '../../support/random.js';
+import { RespClient } from '../../support/resp-client.js';
+import type { Workload } from '../workload.js';
 import { ListShortener, type StepCall } from './calls.js';
+import { redisChecker } from './checker.js';
 import { type Connect, RedisClient, type RedisEnvironment } from './client.js';
 import { command, isWrite, Pipelines, SHARED_DATABASES, type Step, single } from './pipelines.js';
 
+const CLIENTS = 4;
 const DATABASES = 16;
 /** A final pipeline may meet a node that is lost, or a leadership transfer. */
 const MAX_FINAL_ATTEMPTS = 10;
@@ -97,3 +101,34 @@ export class RedisWorkload {
     for (const client of this.#clients.values()) client.close();
   }
 }
+
+export const REDIS: Workload = {
+  name: 'redis',
+  description: 'Redis pipelines with MULTI, WATCH, SELECT and FLUSHDB; applied in order, once and in time',
+  // It flushes databases, which may hold other data on an existing cluster.
+  needsTestbed: true,
+  needsFinish: true,
+  // It pauses between the packets of a pipeline.
+  isUnmeasured: true,
+  clients: CLIENTS,
+  start(context) {
+    const { testbed, random } = context;
+    if (testbed === null) throw new Error('invariant: the Redis workload has a testbed');
+    const workload = new RedisWorkload(context);
+    const connect: Connect = () => {
+      const id = random.pick(testbed.ids);
+      return RespClient.connect(testbed.cluster.node(id).redis!).then(
+        (resp) => ({ node: id, resp, resumedMs: () => testbed.resumedMs.get(id) ?? 0 }),
+        () => null,
+      );
+    };
+    const steps = Array.from({ length: CLIENTS }, (_, i) => workload.addClient(random.fork(i), connect));
+    return {
+      step: ({ index }) => steps[index]!(),
+      finish: () => workload.finish(random, connect),
+      close: () => workload.close(),
+    };
+  },
+  // On a saturated machine, a command can wait for seconds before its timeout begins.
+  checker: (env) => redisChecker({ ...env, lateMs: env.limitMs }),
+};

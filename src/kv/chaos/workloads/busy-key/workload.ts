@@ -5,13 +5,13 @@ import {
   type Call,
   type CheckEnvironment,
   type Checker,
-  type ClientWorkload,
   call,
   checkErrorCode,
   type Environment,
   evidenceOf,
   required,
-} from '../workload.js';
+} from '../calls.js';
+import type { Workload, WorkloadRun } from '../workload.js';
 import {
   type Branch,
   type Comparison,
@@ -47,7 +47,7 @@ export const busyKeyOf = (prefix: string): string => `${prefix}counter{${prefix}
 const stateOf = (found: GetResult | IncrResult | ListedKey | null | undefined): State =>
   found ? { value: Number(String(found.value)), revision: Number(found.revision) } : MISSING;
 
-export function busyKey(env: Environment): ClientWorkload {
+export function busyKey(env: Environment): WorkloadRun {
   const counter = busyKeyOf(env.prefix);
   const text = `${env.prefix}text`;
   const clients = new Set<QuorateClient>();
@@ -192,3 +192,12 @@ export function busyKeyChecker(env: CheckEnvironment): Checker {
     },
   };
 }
+
+export const BUSY_KEY: Workload = {
+  name: 'busy-key',
+  description: 'bursts of transactions on one counter; each applies once, in one order',
+  needsFinish: true,
+  isUnmeasured: true,
+  start: busyKey,
+  checker: busyKeyChecker,
+};

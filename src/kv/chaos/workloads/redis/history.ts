@@ -3,7 +3,7 @@ import { type Answer, HistoryRecorder, type Invocation } from '../../checker/his
 import { checkLinearizable } from '../../checker/linearizability.js';
 import { registerModel } from '../../checker/register-model.js';
 import { type Access, checkSerializable, type Transaction } from '../../checker/serializability.js';
-import { type Call, type CheckEnvironment, evidenceOf } from '../workload.js';
+import { type Call, type CheckEnvironment, evidenceOf } from '../calls.js';
 import { isShared, type ListTail, nameOf, type Reply, restoreList, type StepCall } from './calls.js';
 import { type Command, ELEMENT_BYTES } from './pipelines.js';
 
