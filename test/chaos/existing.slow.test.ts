@@ -74,7 +74,7 @@ it("changes nothing by default, and runs the operator's commands", async () => {
 it('returns every slot and leader, also after a SIGKILL in the middle of a split', async () => {
   const [cluster, out] = [await clusterWithData(), temporaryDirectory()];
   const before = await stateOf(cluster);
-  const args = [...argsOf(cluster, out), '--time=5m', '--nemesis=reshard,members', '--workload=plain,bank,mutex'];
+  const args = [...argsOf(cluster, out), '--time=5m', '--nemesis=reshard,members', '--workload=plain,bank,locks'];
   const stopped = startChaos(args);
   await stopped.prints('reshard:copy: move slots');
   expect(stopped.err).toMatch(/will change the cluster .*3 shards, \d+ keys/);

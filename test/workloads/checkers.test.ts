@@ -4,7 +4,7 @@ import { bankChecker } from '../../src/kv/chaos/workloads/bank.js';
 import { busyKeyChecker } from '../../src/kv/chaos/workloads/busy-key/workload.js';
 import type { Call } from '../../src/kv/chaos/workloads/calls.js';
 import { leasesChecker } from '../../src/kv/chaos/workloads/leases/checker.js';
-import { locksChecker } from '../../src/kv/chaos/workloads/locks.js';
+import { locksChecker } from '../../src/kv/chaos/workloads/locks/checker.js';
 import { multiKeyChecker } from '../../src/kv/chaos/workloads/multi-key.js';
 import { replay } from './replay.js';
 

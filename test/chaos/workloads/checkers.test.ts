@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import type { Call } from '../../../src/kv/chaos/workloads/calls.js';
 import { checkWorkload } from '../../../src/kv/chaos/workloads/check.js';
 import { DATASET } from '../../../src/kv/chaos/workloads/dataset.js';
-import { MUTEX } from '../../../src/kv/chaos/workloads/mutex.js';
+import { LOCKS } from '../../../src/kv/chaos/workloads/locks/workload.js';
 import { RETRIES } from '../../../src/kv/chaos/workloads/retries.js';
 import type { Workload } from '../../../src/kv/chaos/workloads/workload.js';
 
@@ -36,7 +36,7 @@ describe('retries', () => {
   ])('judges history %#', (calls, violation) => expect(firstViolation(RETRIES, calls)).toBe(violation));
 });
 
-describe('mutex', () => {
+describe('long turns of locks', () => {
   const on = (client: string, kind: string, result?: string | null) => ({ client, input: { kind, lock: 'l' }, result });
   const held = on('a', 'acquire', '5');
 
@@ -49,7 +49,7 @@ describe('mutex', () => {
       [{ ...on('a', 'acquire'), outcome: 'rejected', code: 'lease_not_found', error: 'gone' }],
       '0 failed with lease_not_found: gone [0]',
     ],
-  ] as const)('judges history %#', (calls, violation) => expect(firstViolation(MUTEX, calls)).toBe(violation));
+  ] as const)('judges history %#', (calls, violation) => expect(firstViolation(LOCKS, calls)).toBe(violation));
 });
 
 describe('dataset', () => {

@@ -12,7 +12,8 @@ import {
 } from '../../../src/kv/chaos/workloads/calls.js';
 import { leasesChecker } from '../../../src/kv/chaos/workloads/leases/checker.js';
 import { leases } from '../../../src/kv/chaos/workloads/leases/workload.js';
-import { locks, locksChecker } from '../../../src/kv/chaos/workloads/locks.js';
+import { locksChecker } from '../../../src/kv/chaos/workloads/locks/checker.js';
+import { shortTurns } from '../../../src/kv/chaos/workloads/locks/short-turns.js';
 import { logs, logsChecker } from '../../../src/kv/chaos/workloads/logs/workload.js';
 import { multiKey, multiKeyChecker } from '../../../src/kv/chaos/workloads/multi-key.js';
 import { phantoms, phantomsChecker } from '../../../src/kv/chaos/workloads/phantoms/workload.js';
@@ -30,7 +31,7 @@ type Definition = readonly [(env: Environment) => WorkloadRun, (env: CheckEnviro
 const WORKLOADS = {
   bank: [bank, bankChecker],
   'multi-key': [multiKey, multiKeyChecker],
-  locks: [locks, locksChecker],
+  locks: [shortTurns, locksChecker],
   leases: [leases, leasesChecker],
 } as const;
 /** Workloads whose steps make many requests have fewer than three clients. */

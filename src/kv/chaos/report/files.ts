@@ -12,7 +12,7 @@ import { parseLine, readHistory, writeHistory } from '../checker/history-file.js
 import { lengthOf } from '../monitor/availability.js';
 import { InputError } from '../support/input-error.js';
 import type { Call } from '../workloads/calls.js';
-import { WORKLOADS } from '../workloads/registry.js';
+import { SAVED_WORKLOADS as WORKLOADS } from '../workloads/registry.js';
 import type { Workload } from '../workloads/workload.js';
 import type { WorkloadHistory } from '../workloads/workload-set.js';
 import { EVENTS_FILE } from './directory.js';

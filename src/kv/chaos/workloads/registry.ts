@@ -7,10 +7,9 @@ import { COUNTER } from './counter.js';
 import { DATASET } from './dataset.js';
 import { LEASES } from './leases/workload.js';
 import { LIST } from './list.js';
-import { LOCKS } from './locks.js';
+import { LOCKS } from './locks/workload.js';
 import { LOG_APPENDS } from './logs/workload.js';
 import { TXN } from './multi-key.js';
-import { MUTEX } from './mutex.js';
 import { PHANTOMS } from './phantoms/workload.js';
 import { PLAIN } from './plain.js';
 import { REDIS } from './redis/workload.js';
@@ -34,7 +33,9 @@ export const WORKLOADS: readonly Workload[] = [
   LOG_APPENDS,
   WATCH,
   LOCKS,
-  MUTEX,
   LEASES,
   REDIS,
 ];
+
+/** The workloads that a saved report may have. Version 0.6.0 recorded the long turns of `locks` as `mutex`. */
+export const SAVED_WORKLOADS: readonly Workload[] = [...WORKLOADS, { ...LOCKS, name: 'mutex' }];

@@ -1,31 +1,28 @@
 /**
  * Keeps a few locks held, with waiters in their queues, at every moment of the run. The leases outlast any fault, so a
  * lock must stay with its holder through each failover and move until the holder releases it.
+ *
+ * The requests are plain HTTP. The client would replace a lost lease silently, and would leave a lock to its long lease
+ * after a failed release.
  */
 
-import type { SimRandom } from '../support/random.js';
-import { codeOf, jsonOf } from '../support/raw-http.js';
-import { sleep } from '../support/sleep.js';
-import { type Call, type CheckEnvironment, type Checker, call, checkErrorCode, logEvent } from './calls.js';
-import { BACKOFF_MS, type PlainRequest, pathOf, sendPlain } from './plain-http.js';
-import type { NamedClient, Workload, WorkloadContext, WorkloadRun } from './workload.js';
+import type { SimRandom } from '../../support/random.js';
+import { codeOf, jsonOf } from '../../support/raw-http.js';
+import { sleep } from '../../support/sleep.js';
+import { call, logEvent } from '../calls.js';
+import { BACKOFF_MS, type PlainRequest, pathOf, sendPlain } from '../plain-http.js';
+import type { NamedClient, WorkloadContext, WorkloadRun } from '../workload.js';
+import type { LongTurn } from './checker.js';
 
 const LOCKS = 4;
-const CONTENDERS = 3;
+/** Three for each lock. */
+export const CONTENDERS = 3 * LOCKS;
 const LEASE_TTL = '10m';
 /** A contender replaces its lease at this age, long before it could expire. */
 const MAX_LEASE_AGE_MS = 120_000;
-/** Short turns put handovers next to faults. Long ones last through a failover, and take most of the time. */
+/** Brief holds put handovers next to faults. The others last through a failover, and take most of the time. */
 const HOLDS_MS = [20, 50, 100, 200, 1_000, 4_000];
 const MAX_FINAL_ATTEMPTS = 20;
-
-/**
- * - `acquire` returns the fencing token, or null if another lease holds the lock.
- * - `confirm` is the same request from the holder.
- * - `event` marks the end of a turn, before the release is sent.
- */
-type Input = { readonly kind: 'acquire' | 'confirm' | 'event' | 'other'; readonly lock: string };
-type LockCall = Call<string | null, Input>;
 
 class Contender {
   readonly #name: string;
@@ -44,7 +41,7 @@ class Contender {
   }
 
   /** Resolves to a field of the response, to null after an expected error, or to undefined if the request fails. */
-  async #send(name: string, kind: Input['kind'], field: string, request: PlainRequest) {
+  async #send(name: string, kind: LongTurn['kind'], field: string, request: PlainRequest) {
     const context = this.#context;
     const run = async (): Promise<string | null> => {
       const response = await sendPlain(context, this.#name, this.#random.pick(context.currentEndpoints()), request);
@@ -108,57 +105,20 @@ class Contender {
   }
 }
 
-function start(context: WorkloadContext): WorkloadRun<NamedClient> {
+/** Each of `CONTENDERS` consecutive clients contends for one lock. */
+export function longTurns(context: WorkloadContext): WorkloadRun<NamedClient> {
   const { prefix, movingTag } = context;
-  const contenders = new Map(
-    Array.from({ length: LOCKS * CONTENDERS }, (_, i) => {
-      const [name, lock] = [`mutex${i + 1}`, Math.floor(i / CONTENDERS)];
-      return [name, new Contender(name, `${prefix}${lock}${lock === 0 ? movingTag : ''}`, context)] as const;
-    }),
-  );
+  const contenders = new Map<string, Contender>();
+  function step({ name, index }: NamedClient): Promise<void> {
+    const lock = index % LOCKS;
+    if (!contenders.has(name))
+      contenders.set(name, new Contender(name, `${prefix}long/${lock}${lock === 0 ? movingTag : ''}`, context));
+    return contenders.get(name)!.step();
+  }
   const revoke = async (contender: Contender): Promise<void> => {
     for (let attempt = 1; !(await contender.revoke()); attempt++)
       if (attempt === MAX_FINAL_ATTEMPTS) throw new Error('a lease could not be revoked');
   };
   const revokeAll = async (): Promise<void> => void (await Promise.all([...contenders.values()].map(revoke)));
-  return {
-    step: ({ name }) => contenders.get(name)!.step(),
-    finish: revokeAll,
-    cleanUp: revokeAll,
-  };
+  return { step, finish: revokeAll, cleanUp: revokeAll };
 }
-
-/** Calls are logged when they return, so a holder is known from its acquisition until the event that ends its turn. */
-function checker(env: CheckEnvironment): Checker {
-  const holders = new Map<string, LockCall>();
-  const latest = new Map<string, LockCall>();
-  return {
-    observe(logged) {
-      checkErrorCode(env, logged);
-      const current = logged as LockCall;
-      const { kind, lock } = current.input!;
-      const [holder, previous, token] = [holders.get(lock), latest.get(lock), current.result];
-      const isHolder = holder !== undefined && holder.client === current.client;
-      if (kind === 'event' && isHolder) holders.delete(lock);
-      if (kind === 'confirm' && isHolder && token !== undefined && token !== holder.result)
-        env.fail(`${current.client} lost the lock ${lock} without releasing it`, [holder, current]);
-      if (kind !== 'acquire' || typeof token !== 'string') return;
-      if (holder !== undefined)
-        env.fail(`the lock ${lock} was granted to ${current.client} while ${holder.client} held it`, [holder, current]);
-      else if (previous !== undefined && BigInt(token) <= BigInt(previous.result!))
-        env.fail(`the fencing token of ${lock} went from ${previous.result} to ${token}`, [previous, current]);
-      holders.set(lock, current);
-      latest.set(lock, current);
-    },
-    finish: () => undefined,
-  };
-}
-
-export const MUTEX: Workload = {
-  name: 'mutex',
-  description: 'locks with long leases and waiters; each must stay with its holder through failovers and moves',
-  isUnmeasured: true,
-  clients: LOCKS * CONTENDERS,
-  start,
-  checker,
-};

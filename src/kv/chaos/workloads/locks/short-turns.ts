@@ -1,28 +1,19 @@
-/**
- * Contends for locks. Checks that they have one holder at a time, are granted in order of arrival, and have fencing
- * tokens that only rise, both in real time and at a guarded key, and that no write to a lock's key breaks it.
- */
-import { LEVEL_4 } from '../../../shardctrl/index.js';
-import { type Lock, LockTimeout, type QuorateClient } from '../../client/index.js';
-import type { SimRandom } from '../support/random.js';
+/** Contends for locks through the client, with short leases that expire or are revoked, and writes the locks' keys. */
+import { LEVEL_4 } from '../../../../shardctrl/index.js';
+import { type Lock, LockTimeout, type QuorateClient } from '../../../client/index.js';
+import type { SimRandom } from '../../support/random.js';
+import { call, ENDED_WITHIN_MS, type Environment, logEvent, type Origin, traced } from '../calls.js';
+import type { WorkloadRun } from '../workload.js';
 import {
-  type Call,
-  type CheckEnvironment,
-  type Checker,
-  call,
-  checkErrorCode,
-  ENDED_WITHIN_MS,
-  type Environment,
-  evidenceOf,
-  logEvent,
-  type Origin,
-  traced,
-} from './calls.js';
-import type { Workload, WorkloadRun } from './workload.js';
+  GRANTS_KEPT,
+  type Granted,
+  type GuardedWrite,
+  type Holder,
+  type Inspection,
+  type StrayWrite,
+} from './checker.js';
 
 const TTL_MS = 2_000;
-/** Each grant is compared with this many earlier ones. */
-const GRANTS_KEPT = 32;
 
 interface Grant {
   readonly lock: Lock;
@@ -31,42 +22,9 @@ interface Grant {
   isGivenUp: boolean;
 }
 
-/** Identifies a grant in the history. */
-interface Holder {
-  readonly key: string;
-  readonly token: string;
-}
-
-interface Granted extends Holder {
-  readonly kind: 'event';
-  /** The request was sent after this. */
-  readonly calledMs: number;
-  /** The lease had its place in the queue, or the lock, before this. */
-  readonly queuedMs: number;
-}
-
-/** The result is the token that the write has replaced, or null if the lock was not held. */
-interface GuardedWrite extends Holder {
-  readonly kind: 'guarded write';
-}
-
-/** Follows a sign that the holder has lost its lock. The result is true if its lease is still live. */
-interface Inspection extends Holder {
-  readonly kind: 'inspection';
-  /** The token of a second holder. Without one, the sign was a rejected guarded write. */
-  readonly next: string | undefined;
-}
-
-/** A write to the lock's own key. The result is true if it was applied. */
-interface StrayWrite extends Holder {
-  readonly kind: 'stray write';
-  /** The cluster had a feature level that protects held locks. */
-  readonly isProtected: boolean;
-}
-
 const holderOf = ({ key, token }: Lock): Holder => ({ key: `${key}`, token: `${token}` });
 
-export function locks(env: Environment): WorkloadRun {
+export function shortTurns(env: Environment): WorkloadRun {
   const names = ['a', 'b'].map((name) => env.prefix + name);
   const grantsByName = new Map(names.map((name) => [name, [] as Grant[]]));
   const clients = new Set<QuorateClient>();
@@ -209,89 +167,3 @@ export function locks(env: Environment): WorkloadRun {
     },
   };
 }
-
-interface LoggedGrant extends Granted {
-  readonly call: Call;
-  /** The grant with the highest token among the earlier ones of its lock. */
-  readonly highestBefore: LoggedGrant | undefined;
-}
-
-const isBelow = (a: Holder, b: Holder): boolean => BigInt(a.token) < BigInt(b.token);
-
-/** Returns the grant with the highest token, up to and including `grant`. */
-const highestUntil = (grant: LoggedGrant | undefined): LoggedGrant | undefined =>
-  grant?.highestBefore && isBelow(grant, grant.highestBefore) ? grant.highestBefore : grant;
-
-export function locksChecker(env: CheckEnvironment): Checker {
-  const grantsByKey = new Map<string, LoggedGrant[]>();
-  /** By lock and token. */
-  const writes = new Map<string, Call>();
-  const writeOf = (key: string, token: string) => writes.get(`${key} ${token}`);
-  const grantOf = (key: string, token?: string) => grantsByKey.get(key)?.findLast((each) => each.token === token)?.call;
-
-  function compare(first: LoggedGrant, second: LoggedGrant): void {
-    const [{ key, token }, next] = [first, second.token];
-    const fail = (violation: string) => env.fail(violation, [first.call, second.call]);
-    if (token === next) fail(`the fencing token of ${key} was ${token} twice`);
-    if (second.queuedMs < first.calledMs)
-      fail(`${key} was granted out of order: token ${token} was requested after token ${next} had its place`);
-  }
-
-  function observeGrant(call: Call, granted: Granted): void {
-    const { key, token, calledMs } = granted;
-    const grants = grantsByKey.get(key) ?? [];
-    grantsByKey.set(key, grants);
-    const grant = { ...granted, call, highestBefore: highestUntil(grants.at(-1)) };
-    const earlier = highestUntil(grants.findLast((other) => other.call.returnMs < calledMs));
-    if (BigInt(token) <= BigInt(earlier?.token ?? 0))
-      env.fail(
-        `the fencing token of ${key} went from ${earlier?.token ?? 0} to ${token}`,
-        evidenceOf([earlier?.call, call]),
-      );
-    for (const other of grants.slice(-GRANTS_KEPT)) {
-      if (isBelow(other, grant)) compare(other, grant);
-      else compare(grant, other);
-    }
-    grants.push(grant);
-  }
-
-  function observeWrite(call: Call, { key, token }: GuardedWrite): void {
-    const replaced = call.result;
-    if (typeof replaced === 'string' && BigInt(token) <= BigInt(replaced)) {
-      const evidence = evidenceOf([grantOf(key, token), grantOf(key, replaced), writeOf(key, replaced), call]);
-      env.fail(`${key}/resource was written with fencing token ${token} after ${replaced}`, evidence);
-    }
-    writes.set(`${key} ${token}`, call);
-  }
-
-  function reportLiveLease(call: Call, { key, token, next }: Inspection): void {
-    const sign = next === undefined ? 'a guarded write was rejected' : `a second holder got token ${next}`;
-    const evidence = [grantOf(key, token), next === undefined ? writeOf(key, token) : grantOf(key, next), call];
-    env.fail(`${sign} while token ${token} held ${key} with a live lease`, evidenceOf(evidence));
-  }
-
-  return {
-    observe(call: Call<unknown, Granted | GuardedWrite | Inspection | StrayWrite>) {
-      const { input, result } = call;
-      checkErrorCode(env, call, input?.kind === 'stray write' ? ['lock_held', 'precondition_failed'] : []);
-      if (input?.kind === 'stray write' && input.isProtected && result)
-        env.fail(
-          `a write to the key of ${input.key} broke the lock with token ${input.token}`,
-          evidenceOf([grantOf(input.key, input.token), call]),
-        );
-      if (input?.kind === 'event') observeGrant(call, input);
-      if (input?.kind === 'guarded write') observeWrite(call, input);
-      if (input?.kind === 'inspection' && result) reportLiveLease(call, input);
-    },
-    finish() {},
-  };
-}
-
-export const LOCKS: Workload = {
-  name: 'locks',
-  description:
-    'contended locks that expire, are revoked or get stray writes; granted in order of arrival, with rising tokens',
-  isUnmeasured: true,
-  start: locks,
-  checker: locksChecker,
-};
