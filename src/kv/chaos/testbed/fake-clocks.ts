@@ -2,7 +2,7 @@
  * Shifts wall clocks by preloading libfaketime, which reads each node's offset from a file. As with an NTP step, the
  * monotonic clock is unaffected.
  */
-import { existsSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { NodeLaunch } from './process-cluster.js';
 
@@ -32,8 +32,14 @@ export class FakeClocks {
     this.#directory = directory;
   }
 
+  /**
+   * Replaces the node's offset file in one step. The node reads that file whenever it reads the clock, and libfaketime
+   * 0.9.11 and later end the process if the file is empty.
+   */
   set(id: string, offsetSeconds: number): void {
-    writeFileSync(this.#fileOf(id), `${offsetSeconds < 0 ? '' : '+'}${offsetSeconds}\n`);
+    const file = this.#fileOf(id);
+    writeFileSync(`${file}.new`, `${offsetSeconds < 0 ? '' : '+'}${offsetSeconds}\n`);
+    renameSync(`${file}.new`, file);
   }
 
   launch(id: string): NodeLaunch {
