@@ -356,7 +356,11 @@ class LevelEngines implements StateEngines {
     const directory = this.#path(name);
     const names = await listFiles(directory);
     const manifest = await readManifest(directory, names);
-    if (manifest === null) return null;
+    if (manifest === null) {
+      // An interrupted creation can leave CURRENT, and LevelDB creates a database only where that file is missing.
+      if (names.includes('CURRENT')) await rm(join(directory, 'CURRENT'));
+      return null;
+    }
     if (checks !== 'nothing') {
       const isSuspect = names.includes(SUSPECT);
       await checkTables(directory, manifest, { sizeOnly: checks === 'sizes' && !isSuspect });

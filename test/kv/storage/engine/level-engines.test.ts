@@ -245,6 +245,31 @@ describe('LevelDB engines', () => {
       expect(await sandbox.batchesAfterCrash(new Map())).toBe(0);
     });
 
+    describe('after a power cut during creation', () => {
+      // LevelDB makes CURRENT name its first MANIFEST without syncing that file.
+      const interrupted = (manifest: Buffer): Image =>
+        new Map([
+          ['CURRENT', Buffer.from('MANIFEST-000001\n')],
+          ['MANIFEST-000001', manifest],
+          ['MANIFEST-000002', Buffer.alloc(0)],
+          ['000003.log', Buffer.alloc(0)],
+        ]);
+
+      it.each([0, 41])('creates the database again if its first MANIFEST has %i zero bytes', async (length) => {
+        writeImage(sandbox.directory, interrupted(Buffer.alloc(length)));
+        const engine = await sandbox.open();
+        await writeBatches(engine, 1, 3);
+        const image = readImage(sandbox.directory);
+        await engine.close();
+        expect(await sandbox.batchesAfterCrash(image)).toBe(3);
+      });
+
+      it('rejects a lost first MANIFEST beside tables', async () => {
+        const image = new Map([...(await flushedImage()), ...interrupted(Buffer.alloc(0))]);
+        await expectCorrupt(image, /MANIFEST-000001: its first edits are missing/);
+      });
+    });
+
     it('succeeds after a corrupt engine is removed', async () => {
       await expectCorrupt(withoutFile(await flushedImage(), 'CURRENT'), /CURRENT/);
       const engines = await openLevelEngines({ directory: sandbox.root });

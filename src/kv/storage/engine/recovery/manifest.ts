@@ -26,6 +26,11 @@ import { LevelFileError } from '../errors.js';
 import { BLOCK_BYTES, blockStart, hasRecordAfter, RecordWalker } from './record-format.js';
 
 export const COMPARATOR = 'leveldb.BytewiseComparator';
+/**
+ * LevelDB creates a database with this MANIFEST, and replaces it before the first open returns. It does not sync the
+ * file, so after a power failure during that open, CURRENT can name a MANIFEST whose content is lost.
+ */
+const FIRST_MANIFEST = 'MANIFEST-000001';
 /** An edit names only a few tables, so a longer invalid tail is not a torn write. */
 const MAX_TORN_BYTES = 64 * 1024;
 /** The file is read in chunks because it may not fit in memory. */
@@ -161,7 +166,8 @@ async function parseManifest(name: string, file: FileHandle, earlier: LevelManif
 }
 
 /**
- * Returns null if there is no database yet. Rejects with `LevelFileError` if files are missing or corrupt.
+ * Returns null if there is no database yet, or its creation was interrupted. Rejects with `LevelFileError` if files are
+ * missing or corrupt.
  * @param earlier a result from while the database has stayed open. Only the edits after it are read.
  */
 export async function readManifest(
@@ -169,9 +175,9 @@ export async function readManifest(
   names: readonly string[],
   earlier: LevelManifest | null = null,
 ): Promise<LevelManifest | null> {
+  const rows = names.find((name) => /\.(ldb|sst)$/.test(name));
   if (!names.includes('CURRENT')) {
     // Before LevelDB writes its first row it makes CURRENT durable.
-    const rows = names.find((name) => /\.(ldb|sst)$/.test(name));
     if (rows !== undefined) throw new LevelFileError('CURRENT', `file is missing from a database that has ${rows}`);
     return null;
   }
@@ -179,6 +185,7 @@ export async function readManifest(
   const name = /^(MANIFEST-\d+)\n$/.exec(current)?.[1];
   if (name === undefined) throw new LevelFileError('CURRENT', 'does not name a MANIFEST');
   if (!names.includes(name)) throw new LevelFileError('CURRENT', `it names ${name}, which is missing`);
+  if (name === FIRST_MANIFEST && rows === undefined) return null;
   const file = await open(join(directory, name));
   try {
     return await parseManifest(name, file, earlier?.file === name ? earlier : null);
