@@ -5,6 +5,8 @@ import { accessOf } from '../support/raw-http.js';
 import { traceRequest } from '../support/tracing.js';
 import type { NamedClient, WorkloadContext } from './workload.js';
 
+/** Where the endpoint ends in the URL of a request or a probe. */
+const API_PATH = /\/(v1\/|livez|readyz)/;
 const TIMEOUT_MS = 10_000;
 /** Shorter, since a pinned client cannot fail over. */
 const PINNED_TIMEOUT_MS = 3_000;
@@ -30,7 +32,7 @@ export function createClient(context: WorkloadContext, index: number): NamedClie
   const endpoints = random.shuffle(context.endpoints);
   const { token } = accessOf(endpoints[0]!);
   const send = async (request: HttpRequest): Promise<HttpResponse> => {
-    const chosen = request.url.slice(0, request.url.indexOf('/v1/'));
+    const chosen = request.url.slice(0, request.url.search(API_PATH));
     // A pinned client would do nothing while its host is vacant, so it uses the oldest node meanwhile.
     const current = context.currentEndpoints();
     const endpoint = isPinned(index) && !current.includes(chosen) ? current[0]! : chosen;
