@@ -51,7 +51,7 @@ type Revisions = (string | null)[];
 const describe = ({ key, value, revision }: Omit<Change, 'version'>): string =>
   `${key} = ${value} at revision ${revision}`;
 
-export function watch(env: Environment): WorkloadRun {
+function watch(env: Environment): WorkloadRun {
   const keys = keysOf(env, 12);
   /** For each running watcher, how many events of the final write it has received. */
   const finalEvents = new Map<number, number>();
