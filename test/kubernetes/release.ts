@@ -197,7 +197,10 @@ export class Release {
         { name: 'QUORATE_CA', value: '/test/ca.crt' },
         { name: 'QUORATE_TOKEN_FILE', value: '/test/root.token' },
       ],
-      volumeMounts: [{ name: 'test', mountPath: '/test' }],
+      volumeMounts: [
+        { name: 'test', mountPath: '/test' },
+        { name: 'work', mountPath: '/work' },
+      ],
     };
     await this.#run('kubectl', ['create', '--filename=-'], {
       apiVersion: 'v1',
@@ -207,7 +210,10 @@ export class Release {
         terminationGracePeriodSeconds: 0,
         securityContext: spec.securityContext,
         containers: [container],
-        volumes: [{ name: 'test', projected: { sources } }],
+        volumes: [
+          { name: 'test', projected: { sources } },
+          { name: 'work', emptyDir: {} },
+        ],
       },
     });
     await this.kubectl('wait', '--for=condition=Ready', 'pod/writer', TIMEOUT);

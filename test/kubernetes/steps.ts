@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { loseAndRestore, takeScheduledBackup, whenBackedUp } from './backups.js';
+import { runChaosExample } from './chaos.js';
 import { imageFlag, podNames, type Release } from './release.js';
 import { repairBrokenRollout, restartAllWithPodDown, restartWithPodDown } from './rollouts.js';
 
@@ -89,6 +90,8 @@ export const STEPS = {
       await release.whenHealthy(size);
     },
   },
+
+  chaos: { unplanned: true, run: runChaosExample },
 
   'scale-to-5': scaleTo(5),
   'scale-to-3': scaleTo(3),
