@@ -105,7 +105,7 @@ test('sends the bounded increments of one counter in one request, and applies ea
     tap.interceptOnce(loseResponse);
     const outcomes = await Promise.allSettled(Array.from({ length: 20 }, () => client.incr('quota', 1, { max: 15 })));
     expect(outcomes.filter(({ status }) => status === 'fulfilled')).toHaveLength(15);
-    expect(`${tap.sent[0].body}`.match(/"incr"/g)).toHaveLength(20);
+    expect(`${tap.sent[0]!.body}`.match(/"incr"/g)).toHaveLength(20);
     expect(`${(await client.get('quota'))?.value}`).toBe('15');
   }));
 
