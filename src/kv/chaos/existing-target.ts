@@ -96,7 +96,6 @@ export class ExistingTarget implements Target {
   readonly #plans: Plans;
   readonly #log: UndoLog;
   readonly #unsupported: readonly Workload[];
-  readonly #violations: string[] = [];
 
   constructor(options: Options, { view, map, unsupported }: InitialState, journal: Journal, random: SimRandom) {
     const { cluster, background, seed, out } = options;
@@ -155,7 +154,7 @@ export class ExistingTarget implements Target {
     const onActive = (node: string | null): void =>
       log.update({ fault: node === null ? null : { node, heal: commands!.heal } });
     const nemeses = commands ? [operatorCommand(commands, join(out, 'commands.log'), onActive)] : [];
-    const reportViolation = (message: string): void => void this.#violations.push(message);
+    const reportViolation = (message: string): void => journal.violation('members', message);
     return [
       new FaultDriver({
         nemeses,
@@ -185,7 +184,7 @@ export class ExistingTarget implements Target {
   async check(): Promise<Judgement> {
     if (!this.#options.background.includes('members')) return { checks: [], findings: [] };
     const reason = this.#journal.hasFinished('members:leader') ? null : 'no leader transfer was attempted';
-    return clusterJudgement('members', this.#violations, reason);
+    return clusterJudgement('members', this.#journal.violationsOf('members'), reason);
   }
 
   async cleanUp(): Promise<void> {

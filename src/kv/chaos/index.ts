@@ -31,6 +31,11 @@ const MIB = 1024 * 1024;
 const BASE_DISK_BYTES = { ext4: 512 * MIB, tmpfs: 256 * MIB };
 /** Leaves room for a key's log entry, its history, and its copies during a move and a snapshot. */
 const DISK_BYTES_PER_KEY = 4_096;
+/**
+ * With the default of 64 MiB, no log would be compacted in a run of a few minutes, and a replica that was down would
+ * never need a snapshot. The limit grows with the keys, so that loading them is not spent on compactions.
+ */
+const SNAPSHOT_LOG_BYTES = { min: 128 * 1024, perKey: 25 } as const;
 
 const TRUNCATED = { result: 'inconclusive', reason: 'entries are missing from its history' } as const;
 
@@ -81,6 +86,7 @@ async function runLocal(options: ChaosOptions & { cluster: LocalCluster }, ports
     const testbed = await Testbed.open({
       ...{ ...cluster, ...plan, scratch, journal, random },
       program: ports.program,
+      snapshotLogBytes: Math.max(SNAPSHOT_LOG_BYTES.min, keys * SNAPSHOT_LOG_BYTES.perKey),
       spareHosts: background.includes('members') ? 1 : 0,
       disks: plan.disks && { kind: plan.disks, sizeBytes: BASE_DISK_BYTES[plan.disks] + keys * DISK_BYTES_PER_KEY },
     });

@@ -6,6 +6,7 @@ import { MEMBERSHIP_KINDS, MembershipDriver } from './drivers/membership-driver.
 import { RESHARD_KINDS, ReshardDriver } from './drivers/reshard-driver.js';
 import { ClusterMonitor } from './monitor/cluster-monitor.js';
 import type { Journal } from './monitor/journal.js';
+import { LogCheck } from './monitor/log-check.js';
 import { Plans } from './monitor/plans.js';
 import type { FaultContext } from './nemeses/nemesis.js';
 import type { ChaosOptions, LocalCluster } from './options.js';
@@ -36,8 +37,8 @@ export class LocalTarget implements Target {
   readonly #random: SimRandom;
   readonly #client: QuorateClient;
   readonly #plans: Plans;
+  readonly #logCheck: LogCheck;
   readonly #changeKinds: readonly string[];
-  readonly #membershipViolations: string[] = [];
   #faults: FaultDriver<FaultContext> | undefined;
   #members: MembershipDriver | undefined;
 
@@ -59,6 +60,7 @@ export class LocalTarget implements Target {
     this.monitor = new ClusterMonitor(this.endpoints, journal);
     this.#client = new QuorateClient({ endpoints: this.endpoints, timeoutMs: ADMIN_TIMEOUT_MS });
     this.#plans = new Plans(this.#client, journal);
+    this.#logCheck = new LogCheck(testbed, journal);
     this.#changeKinds = background.flatMap<string>((name) => (name === 'reshard' ? RESHARD_KINDS : MEMBERSHIP_KINDS));
     this.planned = [...plan.nemeses.map(({ name }) => name), ...this.#changeKinds];
     this.skipped = plan.skipped;
@@ -79,7 +81,7 @@ export class LocalTarget implements Target {
       movingKey: workloads.movingKey,
     });
     const reshard = background.includes('reshard') ? new ReshardDriver(contextOf('reshard')) : undefined;
-    const reportViolation = (message: string): void => void this.#membershipViolations.push(message);
+    const reportViolation = (message: string): void => this.#journal.violation('members', message);
     const members = background.includes('members')
       ? new MembershipDriver({ ...contextOf('members'), replicas: cluster.replicas, reportViolation })
       : undefined;
@@ -92,7 +94,8 @@ export class LocalTarget implements Target {
       background: { ...(reshard && { reshard }), ...(members && { members }) },
       runExclusive: (work) => testbed.runExclusive(work),
     });
-    return [this.#faults, reshard, members].flatMap((driver) => driver?.run() ?? []);
+    const watching = this.#logCheck.run(signal);
+    return [watching, ...[this.#faults, reshard, members].flatMap((driver) => driver?.run() ?? [])];
   }
 
   isComplete(): boolean {
@@ -110,9 +113,13 @@ export class LocalTarget implements Target {
     if (this.#members !== undefined) {
       const reason =
         skipped ?? ((await this.#members.check(END_LIMIT_MS)) ? null : 'not every node reported its groups');
-      judgements.push(clusterJudgement('members', this.#membershipViolations, reason));
+      judgements.push(clusterJudgement('members', this.#journal.violationsOf('members'), reason));
     }
     judgements.push(skipped === null ? await this.#compareReplicas() : clusterJudgement('replicas', [], skipped));
+    this.testbed.logs.poll();
+    const hasStalled = this.#journal.hasFinished('disk-stall');
+    for (const name of hasStalled ? ['raft', 'syncs'] : ['raft'])
+      judgements.push(clusterJudgement(name, this.#journal.violationsOf(name), null));
     this.#client.close();
     return {
       checks: judgements.flatMap(({ checks }) => checks),

@@ -19,16 +19,16 @@ export interface RunPlan {
 export interface Machine {
   readonly isolation: Isolation | null;
   readonly hasNetem: boolean;
-  /** Why a power cut does not work although the run may mount file systems, or null. */
-  readonly powerCutProblem: string | null;
+  /** Why a disk cannot stall or lose its power although the run may mount file systems, or null. */
+  readonly ext4Problem: string | null;
   readonly faketime: string | null;
 }
 
-/** @param scratch a directory for a trial of a power cut */
+/** @param scratch a directory for a trial of a disk */
 export const detectMachine = (isolation: Isolation | null, scratch: string): Machine => ({
   isolation,
   hasNetem: isolation === 'network' && hasNetem(),
-  powerCutProblem: isolation === null ? null : Disks.tryPowerCut(scratch),
+  ext4Problem: isolation === null ? null : Disks.tryExt4(scratch),
   faketime: findFaketime(),
 });
 
@@ -45,7 +45,7 @@ export function planRun(
   { nemeses, background, workloads }: ChaosOptions,
   machine: Machine,
 ): RunPlan {
-  const { isolation, hasNetem, powerCutProblem, faketime } = machine;
+  const { isolation, hasNetem, ext4Problem, faketime } = machine;
   if (network === 'namespaces' && isolation !== 'network')
     throw new InputError('--network namespaces: needs Linux, root, and the programs unshare and ip');
   // Namespaces drop real packets. The aimed faults need proxies, which delay one direction of one link.
@@ -55,7 +55,7 @@ export function planRun(
   const lacking: Readonly<Record<Capability, string | null>> = {
     'small disks':
       isolation === null ? 'needs root on Linux, and the right to mount a file system for each node' : null,
-    'power cuts': powerCutProblem && `needs a loop device, mkfs.ext4, and xfs_io or perl (${powerCutProblem})`,
+    'ext4 disks': ext4Problem && `needs loop devices, mkfs.ext4, fsfreeze, and xfs_io or perl (${ext4Problem})`,
     'fake clocks':
       faketime === null ? 'needs libfaketime; install it, or give its path in QUORATE_CHAOS_FAKETIME' : null,
     'shaped links': chosen === 'proxy' || hasNetem ? null : 'needs netem, which this kernel lacks, or --network proxy',
@@ -74,7 +74,7 @@ export function planRun(
   return {
     nemeses: possible,
     network: chosen,
-    disks: needs(possible, 'power cuts') ? 'ext4' : needs(possible, 'small disks') ? 'tmpfs' : null,
+    disks: needs(possible, 'ext4 disks') ? 'ext4' : needs(possible, 'small disks') ? 'tmpfs' : null,
     faketime: needs(possible, 'fake clocks') ? faketime : null,
     skipped,
   };

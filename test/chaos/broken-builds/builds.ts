@@ -6,7 +6,7 @@ export type Edit = Pick<Mutant, 'file' | 'find' | 'replace'>;
 export interface BrokenBuild {
   readonly name: string;
   readonly description: string;
-  /** Applied in order. A string is the name of a mutant in `test/sim/mutants/table.ts`. */
+  /** Applied in order. A string is the name of a mutant in `test/sim/mutants`. */
   readonly edits: readonly (Edit | string)[];
   /** The nemeses that expose the bug, in the syntax of the harness's command line. */
   readonly nemeses: string;
@@ -27,6 +27,18 @@ export const BROKEN_BUILDS: readonly BrokenBuild[] = [
     edits: [{ file: 'src/raft/log/node-log-files.ts', find: 'fdatasyncSync(this.#fd);', replace: '' }],
     nemeses: 'power-cut:all',
     mayNotRecover: true,
+  },
+  {
+    name: 'early-acknowledgement',
+    description: 'A replica acknowledges an append before its sync has finished.',
+    edits: [
+      {
+        file: 'src/raft/runtime/log-writer.ts',
+        find: 'this.#switching === null ? durable : durable.then(() => this.#switching);',
+        replace: 'this.#switching ?? Promise.resolve();',
+      },
+    ],
+    nemeses: 'disk-stall',
   },
   {
     name: 'idempotency-left-behind',
@@ -92,6 +104,12 @@ export const BROKEN_BUILDS: readonly BrokenBuild[] = [
       },
     ],
     nemeses: 'coordinator',
+  },
+  {
+    name: 'abort-when-unknown',
+    description: 'A coordinator aborts the participants although its decision may have been committed.',
+    edits: ['unknown-shared-commit-aborts'],
+    nemeses: 'corrupt:running',
   },
   {
     name: 'late-watch-resume',

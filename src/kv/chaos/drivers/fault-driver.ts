@@ -107,7 +107,12 @@ export class FaultDriver<Context extends ClusterContext> {
       return false;
     }
     const span = journal.begin(nemesis.name, fault.what, 'faults', fault.beganMs ?? injectedMs);
+    const heldMs = journal.now();
     await sleep(fault.holdMs ?? random.between(HOLD_MS.min, HOLD_MS.max), signal);
+    if (fault.isTolerated && !(await probe.whenServed(heldMs, limitMs, signal)) && !signal.aborted) {
+      journal.stall(`during ${nemesis.name}, which leaves a majority, ${probe.describeOutage(heldMs, limitMs)}`);
+      journal.endEarly('the cluster does not survive the loss of one node, so the run ends now');
+    }
     await runExclusive(() => fault.heal());
     span.healedMs = journal.now();
     if (!(await probe.whenServed(span.healedMs, limitMs))) {

@@ -51,6 +51,8 @@ export class Journal {
   readonly crashes: Note[] = [];
   /** Liveness failures. */
   readonly stalls: Note[] = [];
+  /** What the run has seen for itself to break a guarantee, apart from the histories. */
+  readonly violations: { readonly check: string; readonly message: string }[] = [];
   readonly #now: () => number;
   readonly #print: (line: string) => void;
   readonly #ended = new AbortController();
@@ -116,6 +118,16 @@ export class Journal {
     this.crashes.push({ atMs: this.#now(), text });
     this.progress(`CRASH: ${text}`);
     this.#ended.abort();
+  }
+
+  violation(check: string, message: string): void {
+    this.violations.push({ check, message });
+    this.endEarly(`VIOLATION in ${check}, so the run ends now: ${message}`);
+  }
+
+  /** Returns the messages of the violations that a check has found. */
+  violationsOf(check: string): string[] {
+    return this.violations.flatMap((each) => (each.check === check ? each.message : []));
   }
 
   stall(text: string): void {

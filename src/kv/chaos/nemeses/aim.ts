@@ -1,15 +1,19 @@
 /** Steps that the aimed faults share. Like an operator, they find their targets through the admin API. */
 import { containsSlot, slotOfKey } from '../../../shardctrl/index.js';
-import type { OkToStopView } from '../../client/index.js';
+import type { MembersView, OkToStopView } from '../../client/index.js';
 import { type MonitoredShard, slotsOfShard } from '../monitor/cluster-monitor.js';
 import { bothWays } from '../network/links.js';
 import { callAdmin } from '../support/admin-call.js';
 import { sleep } from '../support/sleep.js';
+import { probe } from '../testbed/process-cluster.js';
 import type { ClusterContext, FaultContext } from './nemesis.js';
 
 /** Enough for an election, or a small move over slow links. */
 const WRITE_LIMIT_MS = 20_000;
 const RETRY_MS = 20;
+/** How long to wait for a node that the previous fault has killed. */
+const READY_LIMIT_MS = 15_000;
+const READY_POLL_MS = 250;
 
 export const slotOf = (key: string): number => slotOfKey(Buffer.from(key));
 
@@ -24,6 +28,13 @@ export async function canStop({ endpoints }: ClusterContext, node: string): Prom
     });
     if (outcome.kind === 'ok') return outcome.value.ok;
   }
+  return false;
+}
+
+/** Waits until the cluster can do without the node. Returns false if that takes too long. */
+export async function whenCanStop(context: ClusterContext, node: string): Promise<boolean> {
+  for (const signal = within(context, READY_LIMIT_MS); !signal.aborted; await sleep(READY_POLL_MS, signal))
+    if (await canStop(context, node)) return true;
   return false;
 }
 
@@ -85,3 +96,32 @@ export async function routeOf({ monitor, plans, random, signal }: FaultContext, 
   if (plans.isRunning || source === undefined || others.length === 0) return null;
   return { source, destination: random.pick(others) };
 }
+
+/** Returns the voters of a shard, or null while they change. */
+export async function votersOf(context: FaultContext, shard: string): Promise<readonly string[] | null> {
+  const { testbed, random } = context;
+  const call = { method: 'GET', path: `/v1/admin/shards/${shard}/members` } as const;
+  const outcome = await callAdmin<MembersView>(testbed.endpointOf(random.pick(testbed.ids)), call);
+  return outcome.kind === 'ok' && outcome.value.waits_for === null ? outcome.value.members : null;
+}
+
+/**
+ * Returns a value from a node's metrics, or null. Unlike the cluster's status, this needs no response from other nodes.
+ * @param label selects a series, such as `group="s1"`
+ */
+export async function metricOf(
+  { testbed }: FaultContext,
+  node: string,
+  name: string,
+  label = '',
+): Promise<number | null> {
+  const response = await probe(testbed.cluster.node(node), '/metrics').catch(() => null);
+  const line = String(response?.body)
+    .split('\n')
+    .find((each) => each.split(/[{ ]/)[0] === name && each.includes(label));
+  return line === undefined ? null : Number(line.split(' ').at(-1));
+}
+
+/** Returns a signal that aborts after the time, or when the run ends. */
+export const within = ({ signal }: ClusterContext, limitMs: number): AbortSignal =>
+  AbortSignal.any([signal, AbortSignal.timeout(limitMs)]);

@@ -1,53 +1,111 @@
 /**
- * Kills a node while it coordinates commits across shards. The shards must then finish each commit among themselves,
- * either on all of them or on none.
+ * Hits a node while it coordinates commits across shards. Each commit must then be finished either on all of its shards
+ * or on none. A coordinator that is killed leaves that to the shards. One that survives must also handle a decision of
+ * which it cannot know whether it has been committed.
  */
-import { bothWays } from '../network/links.js';
+import { bothWays, type Direction } from '../network/links.js';
 import { sleep } from '../support/sleep.js';
-import { kill } from './kill.js';
-import { drawVictims, type Nemesis } from './nemesis.js';
+import { moveLeader, owns, whenCanStop } from './aim.js';
+import type { Fault, FaultContext, Nemesis } from './nemesis.js';
+import { crash } from './power-cut.js';
 
-const CLIENTS = 12;
+const CLIENTS = 16;
 /** On slow links, the coordinator's last messages are still on their way when it dies, and are lost with it. */
 const LINK_DELAY_MS = 40;
 const RAMP_UP_MS = { min: 100, max: 400 } as const;
 const ACKNOWLEDGEMENT_LIMIT_MS = 3_000;
 const HOLD_MS = 1_500;
 
-const nemesis = (variant: string, moment: string, isAtAcknowledgement: boolean): Nemesis => ({
+export interface Coordinator {
+  readonly node: string;
+  /** The home of the aimed commits: the shard whose log decides them. */
+  readonly home: string;
+}
+
+/**
+ * Returns the leader of the aimed commits' home, after taking its other leaderships away, so that the other participants
+ * stay up. Returns null if the cluster cannot do without the node.
+ */
+export async function findCoordinator(context: FaultContext): Promise<Coordinator | null> {
+  const { monitor, movingKey } = context;
+  await monitor.refresh();
+  const home = monitor.shards.find((shard) => owns(shard, movingKey))?.id;
+  const node = home && monitor.leaderOf(home);
+  if (!node || monitor.shards.length < 2 || !(await whenCanStop(context, node))) return null;
+  for (const { id } of monitor.shards) if (id !== home) await moveLeader(context, id, [node]);
+  return monitor.leaderOf(home) === node ? { node, home } : null;
+}
+
+/**
+ * Keeps many commits in flight on slow links, and calls `strike` as one is acknowledged. Returns null without an
+ * acknowledgement, since the node is then not coordinating anything.
+ */
+export async function duringCommits(
+  { testbed, random, requests }: FaultContext,
+  node: string,
+  strike: () => Promise<Fault>,
+): Promise<Fault | null> {
+  const links = testbed.links.shapes ? bothWays([node], testbed.ids) : [];
+  await testbed.links.set(links, { delayMs: LINK_DELAY_MS });
+  let isRunning = true;
+  let onAcknowledged = (): void => undefined;
+  const clients = Array.from({ length: CLIENTS }, async () => {
+    // The clients start at different times, so that their commits are in different steps.
+    while (await sleep(random.between(0, 2 * LINK_DELAY_MS)).then(() => isRunning))
+      if (await requests.commit(testbed.endpointOf(node))) onAcknowledged();
+  });
+  await sleep(random.between(RAMP_UP_MS.min, RAMP_UP_MS.max));
+  const acknowledged = new Promise<boolean>((resolve) => {
+    onAcknowledged = () => resolve(true);
+  });
+  const fault = (await Promise.race([acknowledged, sleep(ACKNOWLEDGEMENT_LIMIT_MS)])) ? await strike() : null;
+  isRunning = false;
+  await testbed.links.set(links, { delayMs: 0 });
+  return fault && { ...fault, settle: async () => void (await Promise.all(clients)) };
+}
+
+const cut = async ({ testbed }: FaultContext, links: readonly Direction[], what: string): Promise<Fault> => {
+  await testbed.links.set(links, { cut: true });
+  return { what, heal: () => testbed.links.heal() };
+};
+
+const nemesis = (
+  variant: string,
+  description: string,
+  strike: (context: FaultContext, node: string) => Promise<Fault>,
+): Nemesis => ({
   name: `coordinator:${variant}`,
-  description: `kill the coordinator of commits across shards ${moment}`,
+  description,
   needs: [],
   isAimed: true,
   workload: 'retries',
+  excludes: 'members',
   async inject(context) {
-    const { testbed, monitor, journal, random, requests } = context;
-    if (monitor.shards.length < 2) return null;
-    const victim = drawVictims(context, testbed.ids)[0]!;
-    if (testbed.links.shapes) await testbed.links.set(bothWays([victim], testbed.ids), { delayMs: LINK_DELAY_MS });
-    let isAlive = true;
-    let onAcknowledged = (): void => undefined;
-    const clients = Array.from({ length: CLIENTS }, async () => {
-      // The clients start at different times, so that their commits are in different steps.
-      while (await sleep(random.between(0, 2 * LINK_DELAY_MS)).then(() => isAlive))
-        if (await requests.commit(testbed.endpointOf(victim))) onAcknowledged();
+    const { journal, random } = context;
+    const coordinator = await findCoordinator(context);
+    if (coordinator === null) return null;
+    return duringCommits(context, coordinator.node, async () => {
+      if (variant !== 'decided') await sleep(random.between(0, 8 * LINK_DELAY_MS));
+      const beganMs = journal.now();
+      const fault = await strike(context, coordinator.node);
+      const what = `${fault.what}, the coordinator of commits on ${coordinator.home}`;
+      return { ...fault, what, beganMs, holdMs: HOLD_MS, isTolerated: true };
     });
-    await sleep(random.between(RAMP_UP_MS.min, RAMP_UP_MS.max));
-    const acknowledged = new Promise<boolean>((resolve) => {
-      onAcknowledged = () => resolve(true);
-    });
-    // Without an acknowledgement, the node is not coordinating anything.
-    const isAimed = await Promise.race([acknowledged, sleep(ACKNOWLEDGEMENT_LIMIT_MS)]);
-    if (isAimed && !isAtAcknowledgement) await sleep(random.between(0, 8 * LINK_DELAY_MS));
-    isAlive = false;
-    const beganMs = journal.now();
-    const fault = isAimed ? await kill(testbed, [victim]) : null;
-    await Promise.all([testbed.links.heal(), ...clients]);
-    return fault && { ...fault, what: `${fault.what}, the coordinator, ${moment}`, beganMs, holdMs: HOLD_MS };
   },
 });
 
+const crashOne = (context: FaultContext, node: string): Promise<Fault> => crash(context, [node]);
+
 export const COORDINATORS: readonly Nemesis[] = [
-  nemesis('preparing', 'while several commits are in flight', false),
-  nemesis('decided', 'after it has acknowledged a commit, and before the other shards apply it', true),
+  nemesis('preparing', 'crash the coordinator of commits across shards while several are in flight', crashOne),
+  nemesis('decided', 'the same after it has acknowledged a commit, and before the other shards apply it', crashOne),
+  nemesis('unanswered', 'the coordinator reaches the others, but gets no reply until it is deposed', (context, to) => {
+    const inbound = context.testbed.ids.filter((id) => id !== to).map((from) => ({ from, to }));
+    return cut(context, inbound, `no replies to ${to}`);
+  }),
+  nemesis(
+    'isolated',
+    'the coordinator is cut off, so that the next leader replaces its last entries',
+    (context, node) => cut(context, bothWays([node], context.testbed.ids), `no links to ${node}`),
+  ),
 ];

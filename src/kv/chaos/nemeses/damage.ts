@@ -1,6 +1,6 @@
 /**
- * Corrupts or deletes the files of a stopped node, starts it again, and repairs it as an operator would. The cluster
- * rebuilds a corrupt replica by itself, but a node that has lost its log must be replaced.
+ * Corrupts or deletes the files of a node, and repairs it as an operator would. The cluster rebuilds a corrupt replica by
+ * itself, but a node that has lost its log must be replaced.
  */
 import {
   closeSync,
@@ -14,22 +14,26 @@ import {
   writeSync,
 } from 'node:fs';
 import { join, relative } from 'node:path';
-import type { ClusterView } from '../../client/index.js';
+import type { ClusterView, CompactionView } from '../../client/index.js';
 import { callAdmin } from '../support/admin-call.js';
 import type { SimRandom } from '../support/random.js';
 import { sleep } from '../support/sleep.js';
 import { probe } from '../testbed/process-cluster.js';
-import { canStop } from './aim.js';
+import { metricOf, whenCanStop, within } from './aim.js';
+import { duringCommits, findCoordinator } from './coordinator.js';
 import type { FaultContext, Nemesis } from './nemesis.js';
 
 const FLIPS = 16;
+/** A block of a table has 4 KiB before its compression. */
+const BYTES_PER_LIVE_FLIP = 1_024;
 const POLL_MS = 500;
+const COMPACTION_LIMIT_MS = 10_000;
+/** The clients read a damaged block within this time, unless all that they read is cached. */
+const NOTICE_LIMIT_MS = 4_000;
 /** A corrupt node that is not back after this long is taken to have lost its log as a whole. */
 const REPLACE_AFTER_MS = 15_000;
 /** A node that exits this often is started on an empty directory instead. */
 const MAX_STARTS = 3;
-/** How long to wait for the node that the previous fault has killed. */
-const READY_LIMIT_MS = 15_000;
 const REPAIR_LIMIT_MS = 120_000;
 
 function filesBelow(directory: string): string[] {
@@ -42,12 +46,12 @@ function filesBelow(directory: string): string[] {
 }
 
 /** Flips bytes in the first three quarters only: corruption at the end of a log looks like a torn write. */
-function flipBytes(file: string, random: SimRandom): number {
+function flipBytes(file: string, random: SimRandom, flips = FLIPS): number {
   const handle = openSync(file, 'r+');
   try {
     const size = Math.floor(fstatSync(handle).size * 0.75);
     const byte = Buffer.alloc(1);
-    const places = new Set(Array.from({ length: Math.min(FLIPS, size) }, () => random.int(0, size - 1)));
+    const places = new Set(Array.from({ length: Math.min(flips, size) }, () => random.int(0, size - 1)));
     for (const at of places) {
       readSync(handle, byte, 0, 1, at);
       byte[0] = byte[0]! ^ 0xff;
@@ -85,7 +89,11 @@ async function repair(context: FaultContext, victim: string, replaceAfterMs: num
       testbed.start(victim);
     }
     const other = testbed.endpointOf(random.pick(testbed.ids.filter((id) => id !== victim)));
-    if (await isRepaired(context, victim, other)) return void testbed.damaged.delete(victim);
+    if (await isRepaired(context, victim, other)) {
+      // What the node has logged about its damage must be read while the node still counts as damaged.
+      testbed.logs.poll();
+      return void testbed.damaged.delete(victim);
+    }
     // An interrupted run does not wait. The other replicas have all the data.
     if (journal.ended.aborted) return;
     if (isReplaced || journal.now() < beganMs + replaceAfterMs) continue;
@@ -116,8 +124,7 @@ const nemesis = (
     if (hosts.length === 0 || testbed.damaged.size > 0) return null;
     const victim = random.pick(hosts);
     // Destroying the data of a majority would lose writes through no fault of the cluster.
-    for (const endMs = journal.now() + READY_LIMIT_MS; !(await canStop(context, victim)); await sleep(POLL_MS))
-      if (journal.now() > endMs || context.signal.aborted) return null;
+    if (!(await whenCanStop(context, victim))) return null;
     const beganMs = journal.now();
     testbed.damaged.add(victim);
     await testbed.kill(victim);
@@ -144,7 +151,60 @@ const wipe = (variant: string, part: string, what: string): Nemesis =>
     return `${what} deleted`;
   });
 
+/** Moves a replica's rows into new tables, of which no block is cached yet. Returns false if that has failed. */
+async function compact(context: FaultContext, node: string, shard: string): Promise<boolean> {
+  const [endpoint, path] = [context.testbed.endpointOf(node), '/v1/admin/compact'];
+  let outcome = await callAdmin<CompactionView>(endpoint, { method: 'POST', path, body: { node, shard } });
+  for (const signal = within(context, COMPACTION_LIMIT_MS); outcome.kind === 'ok' && !signal.aborted; ) {
+    if (!outcome.value.nodes.some(({ running }) => running)) return true;
+    await sleep(POLL_MS / 10);
+    outcome = await callAdmin<CompactionView>(endpoint, { method: 'GET', path });
+  }
+  return false;
+}
+
+/**
+ * The victim leads the damaged shard, and coordinates commits across shards. When it reads a damaged block, that replica
+ * alone stops, so the node lives on with decisions whose outcome it cannot know. After a cut link, it would learn them.
+ */
+const RUNNING: Nemesis = {
+  name: 'corrupt:running',
+  description: 'flip bytes in the tables of a running leader, while it coordinates commits across shards',
+  needs: [],
+  isAimed: true,
+  workload: 'retries',
+  excludes: 'members',
+  async inject(context) {
+    const { testbed, journal, random } = context;
+    const coordinator = await findCoordinator(context);
+    if (coordinator === null || testbed.damaged.size > 0) return null;
+    const { node, home } = coordinator;
+    // The published build of LevelDB verifies no checksums, and the guarantee does not apply to it.
+    if ((await metricOf(context, node, 'quorate_leveldb_patched')) !== 1 || !(await compact(context, node, home)))
+      return null;
+    return duringCommits(context, node, async () => {
+      const [state, beganMs] = [join(testbed.dataDir(node), 'state'), journal.now()];
+      const isOfHome = (path: string): boolean => relative(state, path).startsWith(`g${home.slice(1)}-`);
+      testbed.damaged.add(node);
+      const stopped = testbed.logs.next(
+        (line) => line.node === node && line.msg.includes('has stopped'),
+        within(context, NOTICE_LIMIT_MS),
+      );
+      // While the node is paused, it cannot delete a table.
+      testbed.pause(node);
+      const tables = filesBelow(state).filter((path) => isOfHome(path) && path.endsWith('.ldb'));
+      for (const path of tables) flipBytes(path, random, Math.ceil(statSync(path).size / BYTES_PER_LIVE_FLIP));
+      testbed.resume(node);
+      // A node checks all its tables when it starts.
+      if ((await stopped) === null) await testbed.kill(node);
+      const what = `${node}: bytes flipped in the tables of ${home}, which it leads`;
+      return { what, beganMs, holdMs: 0, heal: () => repair(context, node, REPLACE_AFTER_MS) };
+    });
+  },
+};
+
 export const DAMAGES: readonly Nemesis[] = [
+  RUNNING,
   corruption('log', /\.wal$/, 'flip bytes in the write-ahead log of a stopped node'),
   corruption('state', /\.ldb$|MANIFEST|\.log$/, 'flip bytes in a LevelDB file of a stopped node'),
   wipe('all', '', 'data directory'),

@@ -1,5 +1,5 @@
 /**
- * Starts a move, waits until it is in a given phase, and then kills or freezes the leader of its source, of its
+ * Starts a move, waits until it is in a given phase, and then crashes or freezes the leader of its source, of its
  * destination or of the controller. A cutover takes some tens of milliseconds, so a random fault hardly ever meets one.
  */
 import { formatSlots, intersectSlots } from '../../../shardctrl/index.js';
@@ -10,8 +10,8 @@ import { callAdmin } from '../support/admin-call.js';
 import { codeOf, keyPath, rawRequest } from '../support/raw-http.js';
 import { sleep } from '../support/sleep.js';
 import { freeze, moveLeader, routeOf, slotOf } from './aim.js';
-import { kill } from './kill.js';
 import type { Fault, FaultContext, Nemesis } from './nemesis.js';
+import { crash } from './power-cut.js';
 
 const ROLES = {
   source: "the source's leader",
@@ -64,7 +64,7 @@ async function waitForPhase(context: FaultContext, leaders: Record<Role, string>
 /** A frozen leader comes back and continues where it was, which a restarted one does not. */
 async function strike(context: FaultContext, victim: string): Promise<Fault> {
   const { testbed, random } = context;
-  if (random.chance(0.5)) return kill(testbed, [victim]);
+  if (random.chance(0.5)) return crash(context, [victim]);
   await freeze(context, victim);
   return { what: `SIGSTOP ${victim}`, heal: async () => testbed.resume(victim) };
 }
@@ -84,8 +84,15 @@ function startWriters({ requests }: FaultContext): () => Promise<unknown> {
   };
 }
 
-async function inject(context: FaultContext, role: Role, phase: Phase, key: string): Promise<Fault | null> {
-  const { testbed, monitor, journal, random, plans, signal } = context;
+/** Crashes a second node while the first fault's election is due, or while the new leader takes up the move. */
+async function strikeAgain(context: FaultContext, first: Fault, others: readonly string[]): Promise<Fault> {
+  await sleep(context.random.between(HOLD_MS.min, HOLD_MS.max));
+  const second = await crash(context, [context.random.pick(others)]);
+  return { what: `${second.what} after ${first.what}`, heal: () => first.heal().then(second.heal) };
+}
+
+async function inject(context: FaultContext, role: Role, phase: Phase, isTwice = false): Promise<Fault | null> {
+  const { testbed, monitor, journal, random, plans, signal, movingKey: key } = context;
   const route = await routeOf(context, key);
   if (route === null) return null;
   const [from, to] = [route.source.id, route.destination.id];
@@ -109,13 +116,15 @@ async function inject(context: FaultContext, role: Role, phase: Phase, key: stri
   // A phase has several steps, each of which takes a round trip.
   if (phase !== 'release') await sleep(random.between(0, 4 * LINK_DELAY_MS));
   const beganMs = journal.now();
-  const fault = await strike(context, leaders[role]);
+  const first = await strike(context, leaders[role]);
+  const others = Object.values(leaders).filter((id) => id !== leaders[role]);
+  const fault = isTwice && others.length > 0 ? await strikeAgain(context, first, others) : first;
   const written = stopWriters();
   await testbed.links.set(bothWays(testbed.ids, testbed.ids), { delayMs: 0 });
   return {
     what: `${fault.what}, ${ROLES[role]}, ${PHASES[phase]}`,
     beganMs,
-    holdMs: random.between(HOLD_MS.min, HOLD_MS.max),
+    holdMs: isTwice ? 0 : random.between(HOLD_MS.min, HOLD_MS.max),
     heal: () => fault.heal().then(() => testbed.links.heal()),
     settle: () => written.then(() => plans.whenEnded(signal)),
   };
@@ -125,10 +134,18 @@ export const MOVES: readonly Nemesis[] = (Object.keys(PHASES) as Phase[]).flatMa
   (Object.keys(ROLES) as Role[]).map(
     (role): Nemesis => ({
       name: `move:${phase}-${role}`,
-      description: `kill or pause ${ROLES[role]} ${PHASES[phase]}`,
+      description: `crash or pause ${ROLES[role]} ${PHASES[phase]}`,
       needs: [],
       excludes: 'reshard',
-      inject: (context) => inject(context, role, phase, context.movingKey),
+      inject: (context) => inject(context, role, phase),
     }),
   ),
 );
+
+export const CUTOVER_OVERLAP: Nemesis = {
+  name: 'overlap:cutover',
+  description: 'hit a leader during the cutover of a move, and crash another one while the move recovers',
+  needs: [],
+  excludes: 'reshard',
+  inject: (context) => inject(context, context.random.pick(Object.keys(ROLES) as Role[]), 'cutover', true),
+};

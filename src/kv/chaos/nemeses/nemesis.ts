@@ -7,7 +7,7 @@ import type { Testbed } from '../testbed/testbed.js';
 import type { AimedRequests } from '../workloads/workload.js';
 
 /** Something that not every machine or network mode can do. */
-export type Capability = 'small disks' | 'power cuts' | 'fake clocks' | 'shaped links';
+export type Capability = 'small disks' | 'ext4 disks' | 'fake clocks' | 'shaped links';
 
 /** The changes that run in the background, alongside the faults. */
 export type Background = 'reshard' | 'members';
@@ -37,6 +37,8 @@ export interface Fault {
   readonly beganMs?: number;
   /** How long the fault lasts after `inject` has returned. By default, a few seconds. */
   readonly holdMs?: number;
+  /** True if every group keeps a majority. The fault then lasts until every shard has served in spite of it. */
+  readonly isTolerated?: boolean;
   /** Undoes the fault where possible, without waiting for recovery. */
   heal(): Promise<void>;
   /** Runs after the recovery. Resolves when the fault's own requests and plans have ended. */

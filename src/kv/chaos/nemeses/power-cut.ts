@@ -1,26 +1,35 @@
 /** Cuts the power of one node or of all: their file systems lose whatever was not synced. */
-import { drawVictims, type Nemesis, names } from './nemesis.js';
+import type { Testbed } from '../testbed/testbed.js';
+import { whenCanStop } from './aim.js';
+import { kill } from './kill.js';
+import { drawVictims, type Fault, type FaultContext, type Nemesis, names } from './nemesis.js';
+
+/** Stops the nodes before it returns its promise. */
+async function cutPower(testbed: Testbed, victims: readonly string[]): Promise<Fault> {
+  const disks = testbed.disks!;
+  // A running node would see the errors of its file system and react, which it cannot do in a real power cut.
+  for (const id of victims) testbed.pause(id);
+  for (const id of victims) disks.cutPower(testbed.dataDir(id));
+  const { heal } = await kill(testbed, victims);
+  for (const id of victims) disks.restorePower(testbed.dataDir(id));
+  return { what: `power cut of ${names(victims)}`, heal };
+}
+
+/** Cuts the power of the nodes if their disks allow it, and otherwise kills them. A power cut shows all that a kill does. */
+export const crash = ({ testbed }: Pick<FaultContext, 'testbed'>, victims: readonly string[]): Promise<Fault> =>
+  testbed.disks?.kind === 'ext4' ? cutPower(testbed, victims) : kill(testbed, victims);
 
 const nemesis = (variant: string, description: string, count: (nodes: number) => number): Nemesis => ({
   name: `power-cut:${variant}`,
   description,
-  needs: ['small disks', 'power cuts'],
+  needs: ['small disks', 'ext4 disks'],
   isAimed: true,
+  excludes: 'members',
   async inject(context) {
-    const { testbed } = context;
-    const disks = testbed.disks!;
+    const { testbed, journal } = context;
     const victims = drawVictims(context, testbed.ids).slice(0, count(testbed.ids.length)).sort();
-    // A running node would see the errors of its file system and react, which it cannot do in a real power cut.
-    for (const id of victims) testbed.pause(id);
-    for (const id of victims) disks.cutPower(testbed.dataDir(id));
-    await Promise.all(victims.map((id) => testbed.kill(id)));
-    for (const id of victims) disks.restorePower(testbed.dataDir(id));
-    return {
-      what: `power cut of ${names(victims)}`,
-      heal: async () => {
-        for (const id of victims) testbed.start(id);
-      },
-    };
+    const isTolerated = victims.length === 1 && (await whenCanStop(context, victims[0]!));
+    return { beganMs: journal.now(), isTolerated, ...(await cutPower(testbed, victims)) };
   },
 });
 

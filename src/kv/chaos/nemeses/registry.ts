@@ -6,10 +6,12 @@ import { DAMAGES } from './damage.js';
 import { DEGRADED_LINKS } from './degraded-links.js';
 import { DEPOSED_LEADER } from './deposed-leader.js';
 import { DISK_FULL } from './disk-full.js';
+import { DISK_STALLS } from './disk-stall.js';
 import { FORMER_OWNERS } from './former-owner.js';
 import { KILLS } from './kill.js';
-import { MOVES } from './move.js';
+import { CUTOVER_OVERLAP, MOVES } from './move.js';
 import type { Background, Nemesis } from './nemesis.js';
+import { OVERLAPS } from './overlap.js';
 import { PARTITIONS } from './partition.js';
 import { POWER_CUTS } from './power-cut.js';
 import { STOPS } from './stop.js';
@@ -20,6 +22,7 @@ export const NEMESES: readonly Nemesis[] = [
   ...PARTITIONS,
   ...DEGRADED_LINKS,
   DISK_FULL,
+  ...DISK_STALLS,
   ...DAMAGES,
   CLOCK,
   ...POWER_CUTS,
@@ -27,6 +30,8 @@ export const NEMESES: readonly Nemesis[] = [
   ...FORMER_OWNERS,
   ...COORDINATORS,
   ...MOVES,
+  ...OVERLAPS,
+  CUTOVER_OVERLAP,
 ];
 
 /** `--nemesis` also selects these. See `reshard-driver.ts` and `membership-driver.ts`. */

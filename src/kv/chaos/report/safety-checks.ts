@@ -7,7 +7,7 @@
 export const CHECK_RESULTS = ['failed', 'passed', 'inconclusive', 'incomplete', 'not_run'] as const;
 
 export interface SafetyCheck {
-  /** A workload, `members` or `replicas`. */
+  /** A workload, or a check that needs the cluster, such as `replicas`. */
   readonly name: string;
   readonly result: (typeof CHECK_RESULTS)[number];
   /** Why the check has neither passed nor failed. Otherwise empty. */

@@ -1,6 +1,10 @@
 /**
- * Gives each node a small file system of its own, which can be filled or lose its power. Needs the run's private mount
- * namespace.
+ * Gives each node a small file system of its own, which can be filled, stall or lose its power. Needs the run's private
+ * mount namespace.
+ *
+ * An ext4 disk has two layers: the node's file system is an image in a second file system, the *device*. Freezing the
+ * device blocks the node's syncs, while its writes still reach the page cache, as on a real disk that has stalled.
+ * Freezing the node's own file system would block the writes too, and so hide a sync that nobody waits for.
  */
 
 import { closeSync, mkdirSync, openSync, rmSync, truncateSync, writeFileSync, writeSync } from 'node:fs';
@@ -18,24 +22,36 @@ const BLOCK = Buffer.alloc(MIB);
 const PERL_SHUTDOWN =
   'open(my $dir, "<", $ARGV[0]) or die $!; my $flags = pack("L", 2); ioctl($dir, 0x8004587D, $flags) or die $!';
 
-const imageOf = (directory: string): string => `${directory}.img`;
+const deviceOf = (directory: string): string => `${directory}.device`;
+const imageOf = (directory: string): string => join(deviceOf(directory), 'image');
+const deviceImageOf = (directory: string): string => `${directory}.img`;
+
+function formatImage(path: string, sizeBytes: number, ...options: readonly string[]): void {
+  writeFileSync(path, '');
+  truncateSync(path, sizeBytes);
+  // Without blocks reserved for root, so that a node sees the same free space as any other user.
+  command('mkfs.ext4', '-q', '-F', '-m', '0', '-b', '4096', ...options, path);
+}
 
 export class Disks {
-  readonly #kind: DiskKind;
+  readonly kind: DiskKind;
   readonly #sizeBytes: number;
   readonly #mounted = new Set<string>();
+  readonly #stalled = new Set<string>();
 
   constructor(kind: DiskKind, sizeBytes: number) {
-    this.#kind = kind;
+    this.kind = kind;
     this.#sizeBytes = sizeBytes;
   }
 
-  /** Tries a power cut on a small disk in `parent`. Returns why that has failed, or null if it works. */
-  static tryPowerCut(parent: string): string | null {
+  /** Tries a stall and a power cut on a small disk in `parent`. Returns why that has failed, or null if it works. */
+  static tryExt4(parent: string): string | null {
     const [disks, directory] = [new Disks('ext4', 16 * MIB), join(parent, 'probe')];
     try {
       mkdirSync(directory);
       disks.create(directory);
+      disks.stall(directory);
+      disks.resume(directory);
       disks.cutPower(directory);
       return null;
     } catch (error) {
@@ -48,26 +64,40 @@ export class Disks {
 
   /** Mounts an empty file system on the directory. */
   create(directory: string): void {
-    if (this.#kind === 'tmpfs') return this.#mount(directory);
-    writeFileSync(imageOf(directory), '');
-    truncateSync(imageOf(directory), this.#sizeBytes);
-    // Without blocks reserved for root, so that a node sees the same free space as any other user.
-    command('mkfs.ext4', '-q', '-F', '-m', '0', '-b', '4096', imageOf(directory));
+    if (this.kind === 'tmpfs') return this.#mount(directory);
+    // The device never loses its power, so it needs no journal, and need not pass syncs on to the host's disk.
+    formatImage(deviceImageOf(directory), 2 * this.#sizeBytes, '-O', '^has_journal');
+    mkdirSync(deviceOf(directory));
+    command('mount', '-o', 'loop,noinit_itable,nobarrier', deviceImageOf(directory), deviceOf(directory));
+    this.#mounted.add(deviceOf(directory));
+    formatImage(imageOf(directory), this.#sizeBytes);
     this.#mount(directory);
     rmSync(join(directory, 'lost+found'), { recursive: true });
   }
 
   #mount(directory: string): void {
     // The image is sparse, and `noinit_itable` keeps the kernel from filling in its inode tables.
-    if (this.#kind === 'ext4') command('mount', '-o', 'loop,noinit_itable', imageOf(directory), directory);
+    if (this.kind === 'ext4') command('mount', '-o', 'loop,noinit_itable', imageOf(directory), directory);
     else command('mount', '-t', 'tmpfs', '-o', `size=${this.#sizeBytes},mode=0700`, 'quorate-chaos', directory);
     this.#mounted.add(directory);
   }
 
   /** Unmounts the directory, if it is mounted, and deletes its image. */
   remove(directory: string): void {
-    if (this.#mounted.delete(directory)) command('umount', '-l', directory);
-    rmSync(imageOf(directory), { force: true });
+    this.resume(directory);
+    for (const each of [directory, deviceOf(directory)]) if (this.#mounted.delete(each)) command('umount', '-l', each);
+    for (const each of [deviceOf(directory), deviceImageOf(directory)]) rmSync(each, { recursive: true, force: true });
+  }
+
+  /** Blocks every sync until `resume`. A process that waits in one cannot be killed. */
+  stall(directory: string): void {
+    command('fsfreeze', '--freeze', deviceOf(directory));
+    this.#stalled.add(directory);
+  }
+
+  /** Does nothing if the disk is not stalled. */
+  resume(directory: string): void {
+    if (this.#stalled.delete(directory)) command('fsfreeze', '--unfreeze', deviceOf(directory));
   }
 
   /**

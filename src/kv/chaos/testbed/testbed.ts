@@ -9,6 +9,7 @@ import type { SimRandom } from '../support/random.js';
 import { type DiskKind, Disks } from './disks.js';
 import { FakeClocks } from './fake-clocks.js';
 import { HostPool } from './host-pool.js';
+import { NodeLogs } from './node-logs.js';
 import {
   type ExitStatus,
   type LocalNode,
@@ -32,6 +33,8 @@ export interface TestbedOptions {
   readonly disks: { readonly kind: DiskKind; readonly sizeBytes: number } | null;
   /** Path of libfaketime, or null for real clocks. */
   readonly faketime: string | null;
+  /** The nodes' `raft.snapshot_log_bytes`. */
+  readonly snapshotLogBytes: number;
   readonly journal: Journal;
   readonly random: SimRandom;
 }
@@ -46,6 +49,8 @@ export class Testbed {
   readonly resumedMs = new Map<string, number>();
   /** Nodes whose files a fault has destroyed, and that are not repaired yet. They may exit without failing the run. */
   readonly damaged = new Set<string>();
+  readonly snapshotLogBytes: number;
+  readonly logs = new NodeLogs(() => this.cluster.nodes);
   readonly #options: TestbedOptions;
   readonly #mutex = new Mutex();
   /** Nodes killed by the harness. */
@@ -62,6 +67,7 @@ export class Testbed {
     const { nodes, disks, faketime, scratch } = options;
     this.#options = options;
     this.#lastNodeNumber = nodes;
+    this.snapshotLogBytes = options.snapshotLogBytes;
     this.disks = disks === null ? null : new Disks(disks.kind, disks.sizeBytes);
     this.clocks = faketime === null ? null : new FakeClocks(faketime, scratch.path);
   }
@@ -84,7 +90,7 @@ export class Testbed {
       ...{ program, nodes, shards, replicas },
       parent: scratch.path,
       // Network namespaces have addresses beyond loopback.
-      config: { insecure: true },
+      config: { insecure: true, raft: { snapshot_log_bytes: this.snapshotLogBytes } },
       addresses: (ids) => this.#place(ids),
       prepare: ({ dataDir }) => this.disks?.create(dataDir),
       release: ({ dataDir }) => this.disks?.remove(dataDir),
@@ -245,6 +251,7 @@ export class Testbed {
   /** Removes all processes, mounts and files. */
   async close(): Promise<void> {
     this.#isClosing = true;
+    for (const { dataDir } of this.#cluster?.nodes ?? []) this.disks?.resume(dataDir);
     await this.#cluster?.close();
     await this.#links?.close();
   }

@@ -48,7 +48,7 @@ class RetriesRun implements WorkloadRun<NamedClient> {
   #count = 0;
 
   readonly aimed = {
-    commit: (endpoint: string) => this.#submit(AIMED, endpoint, TRANSACTION_KEYS, DELAYS_MS[0]!),
+    commit: (endpoint: string) => this.#submit(AIMED, endpoint, TRANSACTION_KEYS, DELAYS_MS[0]!, true),
     recordMovingRequest: () =>
       this.#submit(AIMED, this.#random.pick(this.#context.currentEndpoints()), 1, DELAYS_MS[1]!, true),
   };

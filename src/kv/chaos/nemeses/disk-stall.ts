@@ -1,0 +1,61 @@
+/**
+ * Stalls the disks of a majority of a shard's replicas, and writes to the shard. No write that begins during the stall
+ * may be acknowledged before its end. A power cut hardly ever shows an acknowledgement that precedes its sync, because
+ * the sync follows within a millisecond.
+ */
+import { sleep } from '../support/sleep.js';
+import { owns, votersOf } from './aim.js';
+import { type Nemesis, names } from './nemesis.js';
+
+const KEYS = 4;
+/** A wrong acknowledgement comes within milliseconds. */
+const HOLD_MS = 1_200;
+const WRITE_INTERVAL_MS = 100;
+
+const nemesis = (variant: string, description: string, includesLeader: boolean): Nemesis => ({
+  name: `disk-stall:${variant}`,
+  description,
+  needs: ['small disks', 'ext4 disks'],
+  isAimed: true,
+  workload: 'plain',
+  // The stalled replicas must remain a majority.
+  excludes: 'members',
+  async inject(context) {
+    const { testbed, monitor, journal, random, requests } = context;
+    await monitor.refresh();
+    const shard = random.pick(monitor.shards);
+    const [leader, voters] = [monitor.leaderOf(shard.id), await votersOf(context, shard.id)];
+    const keys = requests.keys.filter((key) => owns(shard, key)).slice(0, KEYS);
+    if (leader === null || voters === null || !voters.includes(leader) || keys.length === 0) return null;
+    const followers = random.shuffle(voters.filter((id) => id !== leader));
+    // The others fall one short of a majority, so that a single acknowledgement that comes too early commits a write.
+    const victims = (includesLeader ? [leader, ...followers] : followers).slice(0, Math.ceil(voters.length / 2));
+    for (const id of victims) testbed.disks!.stall(testbed.dataDir(id));
+    const beganMs = journal.now();
+    let isStalled = true;
+    const write = async (key: string, i: number): Promise<void> => {
+      await sleep(i * WRITE_INTERVAL_MS);
+      if (!isStalled || (await requests.write(testbed.endpointOf(leader), key)) !== shard.id || !isStalled) return;
+      journal.violation(
+        'syncs',
+        `${shard.id} acknowledged a write of ${key}, although the disks of ${names(victims)} could not sync it`,
+      );
+    };
+    const writes = Promise.all(keys.map(write));
+    return {
+      what: `disks of ${names(victims)} stalled, a majority of ${shard.id}, whose leader is ${leader}`,
+      beganMs,
+      holdMs: HOLD_MS,
+      async heal() {
+        isStalled = false;
+        for (const id of victims) testbed.disks!.resume(testbed.dataDir(id));
+      },
+      settle: async () => void (await writes),
+    };
+  },
+});
+
+export const DISK_STALLS: readonly Nemesis[] = [
+  nemesis('followers', "stall the disks of a shard's followers, which must then acknowledge no write", false),
+  nemesis('leader', 'the same with a majority that includes the leader', true),
+];

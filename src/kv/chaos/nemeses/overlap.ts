@@ -1,0 +1,108 @@
+/**
+ * Two faults at once: a node crashes during the election or the recovery that another fault has caused. With one fault
+ * at a time, every election and every snapshot would run undisturbed. `move.ts` does the same for a cutover.
+ */
+import { bothWays } from '../network/links.js';
+import { keyPath, rawRequest } from '../support/raw-http.js';
+import { sleep } from '../support/sleep.js';
+import { metricOf, owns, votersOf, whenCanStop, within } from './aim.js';
+import type { Fault, FaultContext, Nemesis } from './nemesis.js';
+import { crash } from './power-cut.js';
+
+/** Slow links stretch an election and a snapshot, so that the second fault arrives within them. */
+const LINK_DELAY_MS = 60;
+const POLL_MS = 30;
+const WAIT_LIMIT_MS = 8_000;
+/** A leader keeps its log for a follower that has been silent for less than an election timeout. */
+const SILENCE_MS = 1_500;
+const BALLAST_BYTES = 128 * 1024;
+const HOLD_MS = 300;
+
+/** Returns a random shard with its leader and followers, if the cluster can do without any one of them. */
+async function drawGroup(context: FaultContext) {
+  const { monitor, random } = context;
+  await monitor.refresh();
+  const shard = random.pick(monitor.shards);
+  const [leader, voters] = [monitor.leaderOf(shard.id), await votersOf(context, shard.id)];
+  if (leader === null || voters === null || !(await whenCanStop(context, leader))) return null;
+  return { shard, leader, followers: random.shuffle(voters.filter((id) => id !== leader)) };
+}
+
+const slowDown = ({ testbed }: FaultContext): Promise<void> =>
+  testbed.links.set(bothWays(testbed.ids, testbed.ids), { cut: false, delayMs: LINK_DELAY_MS });
+
+/** Crashes a node a round trip or two from now. */
+async function crashSoon(context: FaultContext, victim: string): Promise<Fault> {
+  await sleep(context.random.between(0, 4 * LINK_DELAY_MS));
+  return crash(context, [victim]);
+}
+
+async function duringElection(context: FaultContext): Promise<Fault | null> {
+  const { testbed, journal, random } = context;
+  const group = await drawGroup(context);
+  if (group === null) return null;
+  const { shard, leader, followers } = group;
+  const termOf = (): Promise<number | null> =>
+    metricOf(context, followers[0]!, 'quorate_raft_term', `group="${shard.id}"`);
+  const term = await termOf();
+  await slowDown(context);
+  const beganMs = journal.now();
+  const first = await crashSoon(context, leader);
+  for (const signal = within(context, WAIT_LIMIT_MS); !signal.aborted && (await termOf()) === term; )
+    await sleep(POLL_MS);
+  const second = await crashSoon(context, random.pick(followers));
+  return {
+    what: `${first.what}, the leader of ${shard.id}; ${second.what} during the election`,
+    beganMs,
+    holdMs: HOLD_MS,
+    heal: async () => void (await Promise.all([testbed.links.heal(), first.heal(), second.heal()])),
+  };
+}
+
+/** Writes enough to the shard that its leader compacts the log. */
+async function outgrowLog({ testbed }: FaultContext, leader: string, key: string): Promise<void> {
+  const put = { method: 'PUT', body: Buffer.alloc(BALLAST_BYTES), timeoutMs: WAIT_LIMIT_MS };
+  for (let bytes = 0; bytes < 3 * testbed.snapshotLogBytes; bytes += BALLAST_BYTES)
+    await rawRequest(testbed.endpointOf(leader), keyPath(key), put).catch(() => null);
+}
+
+async function duringSnapshot(context: FaultContext): Promise<Fault | null> {
+  const { testbed, journal, random, requests } = context;
+  const group = await drawGroup(context);
+  const key = group && requests.keys.slice(1).find((each) => owns(group.shard, each));
+  if (!key) return null;
+  const [{ shard, leader, followers }, beganMs] = [group, journal.now()];
+  const laggard = followers[0]!;
+  await testbed.links.set(bothWays([laggard], testbed.ids), { cut: true });
+  await sleep(SILENCE_MS);
+  // The hash tag gives the ballast the slot of the key.
+  await outgrowLog(context, leader, `ballast/{${key}}`);
+  await sleep(SILENCE_MS);
+  await slowDown(context);
+  const isToLaggard = ({ msg }: { msg: string }): boolean =>
+    msg.startsWith('sending a snapshot') && msg.endsWith(laggard);
+  const sending = await testbed.logs.next(isToLaggard, within(context, WAIT_LIMIT_MS));
+  const second = sending && (await crashSoon(context, random.pick([laggard, sending.node])));
+  await testbed.links.heal();
+  if (second === null) return null;
+  const what = `${laggard} cut off until ${shard.id} has compacted its log; ${second.what} during the snapshot`;
+  return { ...second, what, beganMs, holdMs: HOLD_MS };
+}
+
+const COMMON = { needs: ['shaped links'], isAimed: true, excludes: 'members' } as const;
+
+export const OVERLAPS: readonly Nemesis[] = [
+  {
+    ...COMMON,
+    name: 'overlap:election',
+    description: 'crash a leader, and then a second node during the election',
+    inject: duringElection,
+  },
+  {
+    ...COMMON,
+    name: 'overlap:snapshot',
+    description: 'cut a follower off until it needs a snapshot, and crash the sender or the receiver of that',
+    workload: 'plain',
+    inject: duringSnapshot,
+  },
+];
