@@ -15,8 +15,13 @@ import { WorkloadSet } from './workloads/workload-set.js';
 
 const POLL_MS = 1_000;
 const PROGRESS_MS = 10_000;
-/** A run without `--time` ends after this long even if some faults have not had their turn. */
-const MAX_COMPLETE_RUN_MS = 600_000;
+/**
+ * A run without `--time` stops its faults this long after its start, even if some have not had their turn. With the
+ * recovery and the checks, it then ends within ten minutes.
+ */
+const MAX_COMPLETE_RUN_MS = 540_000;
+/** Loading many keys can take most of that time. */
+const MIN_FAULTS_MS = 420_000;
 /** The histories are held in memory, and checking them takes as much again. */
 const MAX_HEAP_SHARE = 0.45;
 
@@ -147,7 +152,7 @@ export class ChaosRun {
   /** Prints progress and checks the latest operations, until the faults must stop. */
   async #supervise(fromMs: number): Promise<void> {
     const [journal, { timeMs }] = [this.#journal, this.#options];
-    const endMs = fromMs + (timeMs ?? MAX_COMPLETE_RUN_MS);
+    const endMs = timeMs === null ? Math.max(MAX_COMPLETE_RUN_MS, fromMs + MIN_FAULTS_MS) : fromMs + timeMs;
     for (let printedMs = fromMs; !journal.ended.aborted && journal.now() < endMs; ) {
       await sleep(Math.min(POLL_MS, endMs - journal.now()), journal.ended);
       this.#workloads.pace.adjust(this.#probe.latencyMs);

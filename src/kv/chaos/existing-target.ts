@@ -161,7 +161,7 @@ export class ExistingTarget implements Target {
         probe,
         limitMs,
         context: contextOf('faults'),
-        background: {},
+        background: [],
         repeats: true,
         runExclusive: (work) => work(),
       }).run(),

@@ -70,10 +70,13 @@ export class LocalTarget implements Target {
   }
 
   drive({ workloads, probe, signal }: DriverContext): Promise<void>[] {
-    const { testbed, monitor, endpoints } = this;
+    const { testbed, monitor, endpoints, prefix } = this;
     const { background, limitMs, timeMs, cluster } = this.#options;
     const contextOf = (name: string): FaultContext => ({
-      ...{ testbed, monitor, endpoints, signal },
+      ...{ testbed, monitor, endpoints, prefix, limitMs, signal },
+      client: this.#client,
+      workloads: this.#options.workloads.map(({ name }) => name),
+      pace: workloads.pace,
       journal: this.#journal,
       random: this.#random.fork(name),
       plans: this.#plans,
@@ -91,7 +94,7 @@ export class LocalTarget implements Target {
       nemeses: this.#plan.nemeses,
       repeats: timeMs !== null,
       context: contextOf('faults'),
-      background: { ...(reshard && { reshard }), ...(members && { members }) },
+      background: [reshard, members].filter((driver) => driver !== undefined),
       runExclusive: (work) => testbed.runExclusive(work),
     });
     const watching = this.#logCheck.run(signal);

@@ -49,7 +49,7 @@ export function planRun(
   if (network === 'namespaces' && isolation !== 'network')
     throw new InputError('--network namespaces: needs Linux, root, and the programs unshare and ip');
   // Namespaces drop real packets. The aimed faults need proxies, which delay one direction of one link.
-  const prefersProxies = nemeses.some(({ isAimed, excludes }) => isAimed || excludes === 'reshard');
+  const prefersProxies = nemeses.some(({ isAimed }) => isAimed);
   const suitsNamespaces = isolation === 'network' && !prefersProxies && (hasNetem || !needs(nemeses, 'shaped links'));
   const chosen = network === 'auto' ? (suitsNamespaces ? 'namespaces' : 'proxy') : network;
   const lacking: Readonly<Record<Capability, string | null>> = {

@@ -3,23 +3,21 @@
  * which tries every nemesis once.
  */
 import type { AvailabilityProbe } from '../monitor/availability-probe.js';
-import type { Background, ClusterContext, Nemesis } from '../nemeses/nemesis.js';
+import type { ClusterContext, Nemesis } from '../nemeses/nemesis.js';
 import { sleep } from '../support/sleep.js';
 
-const HOLD_MS = { min: 1_500, max: 4_000 } as const;
-const INTERVAL_MS = { min: 500, max: 1_500 } as const;
+const HOLD_MS = { min: 1_500, max: 3_500 } as const;
+const INTERVAL_MS = { min: 200, max: 800 } as const;
 /** Further faults are pointless on a cluster that is this much later than the limit. */
 const GIVE_UP_MS = 30_000;
 /** In each cycle, a nemesis that finds no target gets this many attempts. */
 const MAX_ATTEMPTS = 4;
-/** The background drivers are asked to pause this many faults ahead, so that their last changes can end meanwhile. */
-const HOLD_AHEAD_FAULTS = 2;
 /** Between two cycles, the background drivers always get the time to begin a change. */
 const CYCLE_PAUSE_MS = 3_000;
 /** A cycle gives up its remaining faults if the background change that they wait for takes this long. */
 const HOLD_LIMIT_MS = 90_000;
 
-/** Makes changes to the cluster alongside the faults, and pauses for the faults that exclude it. */
+/** Makes changes to the cluster alongside the faults, and pauses for the aimed ones. */
 export interface BackgroundDriver {
   /** While set, it begins no new change. */
   isHeld: boolean;
@@ -30,7 +28,7 @@ export interface BackgroundDriver {
 export interface FaultDriverOptions<Context> {
   readonly nemeses: readonly Nemesis<Context>[];
   readonly context: Context;
-  readonly background: Readonly<Partial<Record<Background, BackgroundDriver>>>;
+  readonly background: readonly BackgroundDriver[];
   readonly probe: Pick<AvailabilityProbe, 'whenServed' | 'describeOutage'>;
   /** Time allowed for every shard to recover after healing. */
   readonly limitMs: number;
@@ -61,24 +59,17 @@ export class FaultDriver<Context extends ClusterContext> {
   }
 
   /**
-   * The aimed faults come first, on a cluster in which nothing else changes. The ordinary ones follow, while the
-   * background drivers make their changes. The faults for which those must pause come last.
+   * The aimed faults come first, on a cluster in which nothing else changes. The others follow, while the background
+   * drivers make their changes. They also fill the time until a change from the previous cycle has ended.
    */
   async #runCycle(): Promise<void> {
     const { nemeses, context, background } = this.#options;
     const { journal, random, signal } = context;
-    const rankOf = ({ isAimed, excludes }: Nemesis<Context>): number => (isAimed ? 0 : excludes === undefined ? 1 : 2);
-    const pending = random.shuffle(nemeses).sort((a, b) => rankOf(a) - rankOf(b));
+    const pending = random.shuffle(nemeses).sort((a, b) => Number(b.isAimed ?? false) - Number(a.isAimed ?? false));
     const attempts = new Map<Nemesis<Context>, number>();
-    const canRun = ({ excludes }: Nemesis<Context>): boolean => {
-      const driver = excludes && background[excludes];
-      return driver === undefined || (driver.isHeld && driver.isIdle);
-    };
-    const isLastPart = (rest: readonly Nemesis<Context>[]): boolean =>
-      rest.some(({ excludes }) => excludes) && rest.filter(({ excludes }) => !excludes).length <= HOLD_AHEAD_FAULTS;
+    const canRun = ({ isAimed }: Nemesis<Context>): boolean => !isAimed || background.every(({ isIdle }) => isIdle);
     for (let lastMs = journal.now(); pending.length > 0 && journal.now() < lastMs + HOLD_LIMIT_MS; ) {
-      const isHeld = pending.some(({ isAimed }) => isAimed) || isLastPart(pending);
-      for (const driver of Object.values(background)) driver.isHeld = isHeld;
+      for (const driver of background) driver.isHeld = pending.some(({ isAimed }) => isAimed);
       await sleep(random.between(INTERVAL_MS.min, INTERVAL_MS.max), signal);
       const nemesis = pending.find(canRun);
       if (signal.aborted) break;
@@ -89,7 +80,7 @@ export class FaultDriver<Context extends ClusterContext> {
       if (!(await this.#runFault(nemesis)) && attempts.get(nemesis)! < MAX_ATTEMPTS) pending.splice(1, 0, nemesis);
       lastMs = journal.now();
     }
-    for (const driver of Object.values(background)) driver.isHeld = false;
+    for (const driver of background) driver.isHeld = false;
   }
 
   /** Returns false if the nemesis has found no target. */

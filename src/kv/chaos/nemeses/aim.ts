@@ -19,6 +19,10 @@ export const slotOf = (key: string): number => slotOfKey(Buffer.from(key));
 
 export const owns = (shard: MonitoredShard, key: string): boolean => containsSlot(slotsOfShard(shard), slotOf(key));
 
+/** Returns two keys of the workload `plain` in each shard. */
+export const sampleKeys = ({ monitor, requests }: FaultContext): string[] =>
+  monitor.shards.flatMap((shard) => requests.keys.filter((key) => owns(shard, key)).slice(0, 2));
+
 /** True if every group of the node keeps a majority without it. */
 export async function canStop({ endpoints }: ClusterContext, node: string): Promise<boolean> {
   for (const endpoint of endpoints) {
@@ -62,6 +66,9 @@ export async function overwrite(context: FaultContext, victim: string, key: stri
   return false;
 }
 
+const transfer = (endpoint: string, shard: string, to: string): Promise<unknown> =>
+  callAdmin(endpoint, { method: 'POST', path: `/v1/admin/shards/${shard}/transfer-leader`, body: { to } });
+
 /** Gives the leadership of a shard to one of its members outside `avoided`, if it has one and the transfer succeeds. */
 export async function moveLeader(
   context: FaultContext,
@@ -74,12 +81,15 @@ export async function moveLeader(
   const members = monitor.view?.shards.find(({ id }) => id === shard)?.members ?? [];
   const candidates = members.filter(({ node, role }) => role === 'follower' && !avoided.includes(node));
   if (candidates.length === 0) return;
-  const body = { to: random.pick(candidates).node };
-  await callAdmin(testbed.endpointOf(leader), {
-    method: 'POST',
-    path: `/v1/admin/shards/${shard}/transfer-leader`,
-    body,
-  });
+  await transfer(testbed.endpointOf(leader), shard, random.pick(candidates).node);
+  await monitor.refresh();
+}
+
+/** Makes the node the leader of all its shards, so that one fault causes an election in each of them. */
+export async function gatherLeaders({ testbed, monitor }: FaultContext, node: string): Promise<void> {
+  await monitor.refresh();
+  const shards = monitor.shards.filter(({ id }) => monitor.leaderOf(id) !== node);
+  await Promise.all(shards.map(({ id }) => transfer(testbed.endpointOf(node), id, node)));
   await monitor.refresh();
 }
 

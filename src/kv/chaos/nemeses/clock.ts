@@ -1,20 +1,33 @@
-/** Shifts one node's wall clock by seconds to months in either direction. */
-import type { Nemesis } from './nemesis.js';
+/** Shifts wall clocks far ahead, and then back past the right time. Neither may shorten a TTL or a lease. */
+import { sleep } from '../support/sleep.js';
+import { drawVictims, type Nemesis, names } from './nemesis.js';
 
-const OFFSETS_S = [-5_000_000, -3_600, -60, -2, 2, 60, 3_600, 5_000_000];
+/** The longer offset exceeds every TTL of the workloads. A node may treat a small jump differently from a large one. */
+const OFFSETS_S = [[2, 5, 60], [5_000_000], [-2, -60, -3_600, -5_000_000]];
+/** The nodes compare their clocks once a second. */
+const STEP_MS = 1_300;
 
-export const CLOCK: Nemesis = {
-  name: 'clock',
-  description: 'the wall clock of one node jumps (libfaketime)',
+const nemesis = (variant: string, description: string, count: (nodes: number) => number): Nemesis => ({
+  name: `clock:${variant}`,
+  description,
   needs: ['fake clocks'],
-  inject: async ({ testbed, random }) => {
-    const clocks = testbed.clocks!;
-    const victim = random.pick(testbed.ids);
-    const offsetSeconds = random.pick(OFFSETS_S);
-    clocks.set(victim, offsetSeconds);
-    return {
-      what: `clock of ${victim} ${offsetSeconds < 0 ? 'back' : 'ahead'} by ${Math.abs(offsetSeconds)} s`,
-      heal: async () => clocks.set(victim, 0),
+  // If all nodes restarted while most clocks are ahead, the jump would count as downtime.
+  isAimed: true,
+  async inject(context) {
+    const { testbed, random } = context;
+    const victims = drawVictims(context, testbed.ids).slice(0, count(testbed.ids.length)).sort();
+    const shift = async (offsetSeconds: number): Promise<void> => {
+      for (const id of victims) testbed.clocks!.set(id, offsetSeconds);
+      await sleep(STEP_MS, context.signal);
     };
+    const offsets = OFFSETS_S.map((choices) => random.pick(choices));
+    for (const offset of offsets) await shift(offset);
+    const what = `clock of ${names(victims)} shifted by ${offsets.join(' s, then ')} s`;
+    return { what, holdMs: 0, heal: () => shift(0) };
   },
-};
+});
+
+export const CLOCKS: readonly Nemesis[] = [
+  nemesis('one', 'the wall clock of one node jumps ahead and back (libfaketime)', () => 1),
+  nemesis('all', 'the same on all nodes at once', (nodes) => nodes),
+];

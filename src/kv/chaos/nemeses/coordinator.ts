@@ -14,6 +14,8 @@ const CLIENTS = 16;
 const LINK_DELAY_MS = 40;
 const RAMP_UP_MS = { min: 100, max: 400 } as const;
 const ACKNOWLEDGEMENT_LIMIT_MS = 3_000;
+/** The other workloads commit across shards too, with ranges, appends and leases. */
+const RUSH_MS = 1_200;
 const HOLD_MS = 1_500;
 
 export interface Coordinator {
@@ -41,12 +43,13 @@ export async function findCoordinator(context: FaultContext): Promise<Coordinato
  * acknowledgement, since the node is then not coordinating anything.
  */
 export async function duringCommits(
-  { testbed, random, requests }: FaultContext,
+  { testbed, random, requests, pace }: FaultContext,
   node: string,
   strike: () => Promise<Fault>,
 ): Promise<Fault | null> {
   const links = testbed.links.shapes ? bothWays([node], testbed.ids) : [];
   await testbed.links.set(links, { delayMs: LINK_DELAY_MS });
+  pace.rush(RUSH_MS);
   let isRunning = true;
   let onAcknowledged = (): void => undefined;
   const clients = Array.from({ length: CLIENTS }, async () => {
@@ -79,7 +82,6 @@ const nemesis = (
   needs: [],
   isAimed: true,
   workload: 'retries',
-  excludes: 'members',
   async inject(context) {
     const { journal, random } = context;
     const coordinator = await findCoordinator(context);

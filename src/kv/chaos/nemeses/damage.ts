@@ -8,25 +8,31 @@ import {
   fstatSync,
   openSync,
   readdirSync,
+  readFileSync,
   readSync,
   rmSync,
   statSync,
+  truncateSync,
   writeSync,
 } from 'node:fs';
 import { join, relative } from 'node:path';
 import type { ClusterView, CompactionView } from '../../client/index.js';
+import { bothWays } from '../network/links.js';
 import { callAdmin } from '../support/admin-call.js';
 import type { SimRandom } from '../support/random.js';
 import { sleep } from '../support/sleep.js';
 import { probe } from '../testbed/process-cluster.js';
-import { metricOf, whenCanStop, within } from './aim.js';
+import { gatherLeaders, metricOf, overwrite, readAll, sampleKeys, whenCanStop, within } from './aim.js';
 import { duringCommits, findCoordinator } from './coordinator.js';
 import type { FaultContext, Nemesis } from './nemesis.js';
 
 const FLIPS = 16;
+const TRUNCATED_BYTES = 32 * 1024;
 /** A block of a table has 4 KiB before its compression. */
 const BYTES_PER_LIVE_FLIP = 1_024;
 const POLL_MS = 500;
+/** Enough for a node to start, and for an election. */
+const ELECTION_LIMIT_MS = 4_000;
 const COMPACTION_LIMIT_MS = 10_000;
 /** The clients read a damaged block within this time, unless all that they read is cached. */
 const NOTICE_LIMIT_MS = 4_000;
@@ -104,7 +110,11 @@ async function repair(context: FaultContext, victim: string, replaceAfterMs: num
   journal.stall(`${victim} was not repaired within ${REPAIR_LIMIT_MS / 1000} s`);
 }
 
-/** @param damage changes the files in a data directory, and describes what it has done */
+/**
+ * Damages a stopped node whose last writes only the leader shares, and then cuts the leader off. If the node took part in
+ * an election now, those writes would be lost.
+ * @param damage changes the files in a data directory, and describes what it has done
+ */
 const nemesis = (
   name: string,
   description: string,
@@ -115,7 +125,7 @@ const nemesis = (
   description,
   needs: [],
   // A drain cannot finish while another node is being repaired, nor the repair while a drain is stuck.
-  excludes: 'members',
+  isAimed: true,
   async inject(context) {
     const { testbed, monitor, journal, random } = context;
     const hosts = testbed.ids.filter((id) =>
@@ -125,14 +135,31 @@ const nemesis = (
     const victim = random.pick(hosts);
     // Destroying the data of a majority would lose writes through no fault of the cluster.
     if (!(await whenCanStop(context, victim))) return null;
-    const beganMs = journal.now();
+    const [leader, laggard] = random.shuffle(testbed.ids.filter((id) => id !== victim)) as [string, string];
+    await gatherLeaders(context, leader);
+    const [keys, beganMs] = [sampleKeys(context), journal.now()];
+    await testbed.links.set(bothWays([laggard], testbed.ids), { cut: true });
+    await Promise.all(keys.map((key) => overwrite(context, laggard, key)));
     testbed.damaged.add(victim);
     await testbed.kill(victim);
+    const what = `${victim}: ${damage(testbed.dataDir(victim), random)}; ${laggard} lags, and ${leader} is cut off`;
+    await testbed.links.set(bothWays([leader], testbed.ids), { cut: true });
+    await testbed.links.set(
+      bothWays(
+        [laggard],
+        testbed.ids.filter((id) => id !== leader),
+      ),
+      { cut: false },
+    );
+    testbed.start(victim);
+    // The reads wait for a leader, which the two can elect only if the victim votes without knowing what it has lost.
+    for (const signal = within(context, ELECTION_LIMIT_MS); !signal.aborted; await sleep(POLL_MS, signal))
+      void readAll(context, laggard, keys.slice(0, 2));
     return {
-      what: `${victim}: ${damage(testbed.dataDir(victim), random)}`,
+      what,
       beganMs,
       holdMs: 0,
-      heal: () => repair(context, victim, replaceAfterMs),
+      heal: () => testbed.links.heal().then(() => repair(context, victim, replaceAfterMs)),
     };
   },
 });
@@ -144,6 +171,21 @@ const corruption = (part: string, pattern: RegExp, description: string): Nemesis
     const file = random.pick(files);
     return `${flipBytes(file, random)} bytes of ${relative(dataDir, file)} flipped`;
   });
+
+/** Cuts off the last records. Unlike a torn write, they have been synced and acknowledged. */
+const TRUNCATION = nemesis(
+  'corrupt:log-end',
+  'shorten the write-ahead log of a stopped node',
+  REPLACE_AFTER_MS,
+  (dataDir) => {
+    const file = filesBelow(join(dataDir, 'log')).findLast((path) => path.endsWith('.wal'))!;
+    // The unused end of the file is filled with zeros.
+    const usedBytes = readFileSync(file).findLastIndex((byte) => byte !== 0) + 1;
+    const lostBytes = Math.min(TRUNCATED_BYTES, usedBytes >> 1);
+    truncateSync(file, usedBytes - lostBytes);
+    return `the last ${lostBytes} bytes of ${relative(dataDir, file)} cut off`;
+  },
+);
 
 const wipe = (variant: string, part: string, what: string): Nemesis =>
   nemesis(`wipe:${variant}`, `delete the ${what} of a stopped node, then replace the node`, 0, (dataDir) => {
@@ -173,7 +215,6 @@ const RUNNING: Nemesis = {
   needs: [],
   isAimed: true,
   workload: 'retries',
-  excludes: 'members',
   async inject(context) {
     const { testbed, journal, random } = context;
     const coordinator = await findCoordinator(context);
@@ -207,6 +248,7 @@ export const DAMAGES: readonly Nemesis[] = [
   RUNNING,
   corruption('log', /\.wal$/, 'flip bytes in the write-ahead log of a stopped node'),
   corruption('state', /\.ldb$|MANIFEST|\.log$/, 'flip bytes in a LevelDB file of a stopped node'),
+  TRUNCATION,
   wipe('all', '', 'data directory'),
   wipe('log', 'log', 'write-ahead log'),
 ];

@@ -4,6 +4,9 @@ import { bothWays, type LinkConditions } from '../network/links.js';
 import type { SimRandom } from '../support/random.js';
 import type { Nemesis } from './nemesis.js';
 
+/** Slow links widen every race between clients, so they all send without a pause. */
+const RUSH_MS = 2_500;
+
 type Draw = (random: SimRandom) => { readonly conditions: Partial<LinkConditions>; readonly what: string };
 
 const slow: Draw = (random) => {
@@ -24,11 +27,12 @@ const nemesis = (name: string, description: string, draw: Draw): Nemesis => ({
   name,
   description,
   needs: ['shaped links'],
-  inject: async ({ testbed, random }) => {
+  inject: async ({ testbed, random, pace }) => {
     const { conditions, what } = draw(random);
     const victim = random.pick(testbed.ids);
     const all = random.chance(0.5);
     await testbed.links.set(bothWays(all ? testbed.ids : [victim], testbed.ids), conditions);
+    pace.rush(RUSH_MS);
     return { what: `${name} links of ${all ? 'all nodes' : victim}: ${what}`, heal: () => testbed.links.heal() };
   },
 });

@@ -4,7 +4,8 @@
  * leader steps down before a new one is elected.
  */
 import { sleep } from '../support/sleep.js';
-import { freeze, overwrite, owns, readAll } from './aim.js';
+import { freeze, overwrite, readAll, sampleKeys } from './aim.js';
+import { underLoad } from './load.js';
 import type { Nemesis } from './nemesis.js';
 
 /** Lets the reads reach the socket buffers of the paused node. */
@@ -25,15 +26,16 @@ export const DEPOSED_LEADER: Nemesis = {
     const victim = monitor.leaderOf(shard);
     if (victim === null || requests.keys.length === 0) return null;
     // The other shards are included, because a follower must not answer from its old state either.
-    const keys = monitor.shards.flatMap((each) => requests.keys.filter((key) => owns(each, key)).slice(0, 2));
+    const keys = sampleKeys(context);
     await readAll(context, victim, keys);
     const beganMs = journal.now();
-    await freeze(context, victim);
+    await underLoad(context, () => freeze(context, victim));
     await Promise.all(keys.map((key) => overwrite(context, victim, key)));
     // These are the first thing that the node sees. The real build answers them only after the heal, if at all.
     void readAll(context, victim, keys);
     await sleep(QUEUE_MS);
     testbed.resume(victim);
+    context.pace.rush(HOLD_MS);
     // Nor may it acknowledge a write.
     for (const key of keys) void requests.write(testbed.endpointOf(victim), key);
     return {

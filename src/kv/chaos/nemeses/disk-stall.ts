@@ -1,10 +1,7 @@
-/**
- * Stalls the disks of a majority of a shard's replicas, and writes to the shard. No write that begins during the stall
- * may be acknowledged before its end. A power cut hardly ever shows an acknowledgement that precedes its sync, because
- * the sync follows within a millisecond.
- */
+/** Stalls disks, so that their syncs do not finish. */
 import { sleep } from '../support/sleep.js';
-import { owns, votersOf } from './aim.js';
+import { owns, votersOf, whenCanStop } from './aim.js';
+import { underLoad } from './load.js';
 import { type Nemesis, names } from './nemesis.js';
 
 const KEYS = 4;
@@ -12,14 +9,17 @@ const KEYS = 4;
 const HOLD_MS = 1_200;
 const WRITE_INTERVAL_MS = 100;
 
+/**
+ * Stalls the disks of a majority of a shard's replicas, and writes to the shard. No write that begins during the stall
+ * may be acknowledged before its end. A power cut hardly ever shows an acknowledgement that precedes its sync, because
+ * the sync follows within a millisecond.
+ */
 const nemesis = (variant: string, description: string, includesLeader: boolean): Nemesis => ({
   name: `disk-stall:${variant}`,
   description,
   needs: ['small disks', 'ext4 disks'],
   isAimed: true,
   workload: 'plain',
-  // The stalled replicas must remain a majority.
-  excludes: 'members',
   async inject(context) {
     const { testbed, monitor, journal, random, requests } = context;
     await monitor.refresh();
@@ -55,7 +55,25 @@ const nemesis = (variant: string, description: string, includesLeader: boolean):
   },
 });
 
+const ONE: Nemesis = {
+  name: 'disk-stall:one',
+  description: 'stall the disk of one leader; its shards must serve without it',
+  needs: ['small disks', 'ext4 disks'],
+  isAimed: true,
+  async inject(context) {
+    const { testbed, monitor, journal, random } = context;
+    await monitor.refresh();
+    const victim = monitor.leaderOf(random.pick(monitor.shards).id);
+    if (victim === null || !(await whenCanStop(context, victim))) return null;
+    const [disks, directory] = [testbed.disks!, testbed.dataDir(victim)];
+    await underLoad(context, async () => disks.stall(directory));
+    const heal = async (): Promise<void> => disks.resume(directory);
+    return { what: `disk of ${victim} stalled`, beganMs: journal.now(), holdMs: HOLD_MS, isTolerated: true, heal };
+  },
+};
+
 export const DISK_STALLS: readonly Nemesis[] = [
+  ONE,
   nemesis('followers', "stall the disks of a shard's followers, which must then acknowledge no write", false),
   nemesis('leader', 'the same with a majority that includes the leader', true),
 ];

@@ -41,7 +41,6 @@ const lagging = (role: keyof typeof LAG_MS, description: string): Nemesis => ({
   needs: ['shaped links'],
   isAimed: true,
   workload: 'plain',
-  excludes: 'reshard',
   async inject(context) {
     const { testbed, journal, plans, signal } = context;
     const move = await prepare(context, role === 'controller');

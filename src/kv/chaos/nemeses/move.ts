@@ -2,7 +2,7 @@
  * Starts a move, waits until it is in a given phase, and then crashes or freezes the leader of its source, of its
  * destination or of the controller. A cutover takes some tens of milliseconds, so a random fault hardly ever meets one.
  */
-import { formatSlots, intersectSlots } from '../../../shardctrl/index.js';
+import { formatSlots, intersectSlots, type SlotRanges, slotsOf } from '../../../shardctrl/index.js';
 import type { PlanView } from '../../client/index.js';
 import { slotsOfShard } from '../monitor/cluster-monitor.js';
 import { bothWays } from '../network/links.js';
@@ -10,6 +10,7 @@ import { callAdmin } from '../support/admin-call.js';
 import { codeOf, keyPath, rawRequest } from '../support/raw-http.js';
 import { sleep } from '../support/sleep.js';
 import { freeze, moveLeader, routeOf, slotOf } from './aim.js';
+import { delayLinks } from './load.js';
 import type { Fault, FaultContext, Nemesis } from './nemesis.js';
 import { crash } from './power-cut.js';
 
@@ -26,15 +27,28 @@ const PHASES = {
 type Role = keyof typeof ROLES;
 type Phase = keyof typeof PHASES;
 
-/** The slots on each side of the busy slot. The move then fits into one batch, and so has each phase once. */
-const RADIUS_SLOTS = 150;
+/** Few enough for the move to fit into one batch, so that it has each phase once. */
+const KEYS_PER_WORKLOAD = 16;
 /** Slow links stretch each phase, so that polling can see it and the fault arrives within it. */
 const LINK_DELAY_MS = 20;
+/** About the time until the cutover. */
+const RUSH_MS = 1_000;
+/** Makes a cutover miss its pause budget, and is too short for an election. */
+const LAG_MS = 400;
 const POLL_MS = 10;
-const WRITE_INTERVAL_MS = 50;
+const WRITE_INTERVAL_MS = 80;
 const WAIT_LIMIT_MS = 20_000;
 /** Longer than an election timeout, so that another node takes over. */
 const HOLD_MS = { min: 1_500, max: 2_500 } as const;
+
+/** Returns slots in which each workload has keys, so that all of them take part in the move. */
+async function busySlots({ client, prefix, workloads, movingKey }: FaultContext): Promise<SlotRanges> {
+  const pages = await Promise.allSettled(
+    workloads.map((name) => client.listPage({ prefix: `${prefix}${name}/`, keysOnly: true, limit: KEYS_PER_WORKLOAD })),
+  );
+  const keys = pages.flatMap((page) => (page.status === 'fulfilled' ? page.value.items : []));
+  return slotsOf([movingKey, ...keys.map(({ key }) => String(key))].map(slotOf));
+}
 
 /** Reads the move's phase from the plan. The plan does not show a cutover, but a frozen slot rejects even a stale read. */
 async function phaseOf({ testbed, plans }: FaultContext, leaders: Record<Role, string>, wanted: Phase, key: string) {
@@ -85,13 +99,26 @@ function startWriters({ requests }: FaultContext): () => Promise<unknown> {
 }
 
 /** Crashes a second node while the first fault's election is due, or while the new leader takes up the move. */
-async function strikeAgain(context: FaultContext, first: Fault, others: readonly string[]): Promise<Fault> {
+async function strikeTwice(context: FaultContext, victim: string, others: readonly string[]): Promise<Fault> {
+  const first = await strike(context, victim);
   await sleep(context.random.between(HOLD_MS.min, HOLD_MS.max));
   const second = await crash(context, [context.random.pick(others)]);
-  return { what: `${second.what} after ${first.what}`, heal: () => first.heal().then(second.heal) };
+  return { what: `${second.what} after ${first.what}`, holdMs: 0, heal: () => first.heal().then(second.heal) };
 }
 
-async function inject(context: FaultContext, role: Role, phase: Phase, isTwice = false): Promise<Fault | null> {
+/** The leader stays in office and applies each step of the move, but only after the driver has given up on the step. */
+async function lag({ testbed }: FaultContext, victim: string): Promise<Fault> {
+  await testbed.links.set(bothWays([victim], testbed.ids), { delayMs: LAG_MS });
+  return { what: `links of ${victim} delayed by ${LAG_MS} ms`, heal: () => testbed.links.heal() };
+}
+
+/** @param hit injects the fault, given the leader in `role` and the other nodes */
+async function inject(
+  context: FaultContext,
+  role: Role,
+  phase: Phase,
+  hit: (context: FaultContext, victim: string, others: readonly string[]) => Promise<Fault> = strike,
+): Promise<Fault | null> {
   const { testbed, monitor, journal, random, plans, signal, movingKey: key } = context;
   const route = await routeOf(context, key);
   if (route === null) return null;
@@ -102,8 +129,9 @@ async function inject(context: FaultContext, role: Role, phase: Phase, isTwice =
   const [source, destination, controller] = [from, to, 'controller'].map((group) => monitor.leaderOf(group));
   if (!source || !destination || !controller) return null;
   const leaders = { source, destination, controller };
-  const slots = intersectSlots(slotsOfShard(route.source), [[slotOf(key) - RADIUS_SLOTS, slotOf(key) + RADIUS_SLOTS]]);
-  if (testbed.links.shapes) await testbed.links.set(bothWays(testbed.ids, testbed.ids), { delayMs: LINK_DELAY_MS });
+  const slots = intersectSlots(slotsOfShard(route.source), await busySlots(context));
+  await delayLinks(context, LINK_DELAY_MS);
+  context.pace.rush(RUSH_MS);
   const stopWriters = startWriters(context);
   if (
     !(await plans.move(formatSlots(slots), to, { fast: true })) ||
@@ -114,19 +142,17 @@ async function inject(context: FaultContext, role: Role, phase: Phase, isTwice =
     return null;
   }
   // A phase has several steps, each of which takes a round trip.
-  if (phase !== 'release') await sleep(random.between(0, 4 * LINK_DELAY_MS));
+  if (phase !== 'release' && hit !== lag) await sleep(random.between(0, 4 * LINK_DELAY_MS));
   const beganMs = journal.now();
-  const first = await strike(context, leaders[role]);
-  const others = Object.values(leaders).filter((id) => id !== leaders[role]);
-  const fault = isTwice && others.length > 0 ? await strikeAgain(context, first, others) : first;
-  const written = stopWriters();
-  await testbed.links.set(bothWays(testbed.ids, testbed.ids), { delayMs: 0 });
+  const others = testbed.ids.filter((id) => id !== leaders[role]);
+  const fault = await hit(context, leaders[role], others);
   return {
     what: `${fault.what}, ${ROLES[role]}, ${PHASES[phase]}`,
     beganMs,
-    holdMs: isTwice ? 0 : random.between(HOLD_MS.min, HOLD_MS.max),
+    holdMs: fault.holdMs ?? random.between(HOLD_MS.min, HOLD_MS.max),
     heal: () => fault.heal().then(() => testbed.links.heal()),
-    settle: () => written.then(() => plans.whenEnded(signal)),
+    // The source may accept writes again until the move is taken up, and those must not be lost either.
+    settle: () => plans.whenEnded(signal).finally(stopWriters),
   };
 }
 
@@ -136,16 +162,24 @@ export const MOVES: readonly Nemesis[] = (Object.keys(PHASES) as Phase[]).flatMa
       name: `move:${phase}-${role}`,
       description: `crash or pause ${ROLES[role]} ${PHASES[phase]}`,
       needs: [],
-      excludes: 'reshard',
+      isAimed: true,
       inject: (context) => inject(context, role, phase),
     }),
   ),
 );
 
+export const SLOW_CUTOVER: Nemesis = {
+  name: 'move:slow-destination',
+  description: "delay the links of the destination's leader while the slots are frozen, so that the cutover is retried",
+  needs: ['shaped links'],
+  isAimed: true,
+  inject: (context) => inject(context, 'destination', 'cutover', lag),
+};
+
 export const CUTOVER_OVERLAP: Nemesis = {
   name: 'overlap:cutover',
   description: 'hit a leader during the cutover of a move, and crash another one while the move recovers',
   needs: [],
-  excludes: 'reshard',
-  inject: (context) => inject(context, context.random.pick(Object.keys(ROLES) as Role[]), 'cutover', true),
+  isAimed: true,
+  inject: (context) => inject(context, context.random.pick(Object.keys(ROLES) as Role[]), 'cutover', strikeTwice),
 };

@@ -1,9 +1,11 @@
 /** A nemesis injects and heals one kind of fault. Register new ones in `registry.ts`. */
+import type { QuorateClient } from '../../client/index.js';
 import type { ClusterMonitor } from '../monitor/cluster-monitor.js';
 import type { Journal } from '../monitor/journal.js';
 import type { Plans } from '../monitor/plans.js';
 import type { SimRandom } from '../support/random.js';
 import type { Testbed } from '../testbed/testbed.js';
+import type { Pace } from '../workloads/pace.js';
 import type { AimedRequests } from '../workloads/workload.js';
 
 /** Something that not every machine or network mode can do. */
@@ -25,6 +27,15 @@ export interface ClusterContext {
 export interface FaultContext extends ClusterContext {
   readonly testbed: Testbed;
   readonly plans: Plans;
+  /** For requests that no history records. */
+  readonly client: QuorateClient;
+  /** The key prefix of the run. */
+  readonly prefix: string;
+  /** The value of `--limit`. */
+  readonly limitMs: number;
+  /** The names of the selected workloads. */
+  readonly workloads: readonly string[];
+  readonly pace: Pick<Pace, 'rush'>;
   readonly requests: AimedRequests;
   /** A key in the slot where the workloads keep their busiest keys. */
   readonly movingKey: string;
@@ -50,12 +61,10 @@ export interface Nemesis<Context = FaultContext> {
   readonly name: string;
   readonly description: string;
   readonly needs: readonly Capability[];
-  /** True if it waits for a particular moment, or sends requests of its own. Those run first. */
+  /** True if it prepares a particular moment, or sends requests of its own. The background changes pause for it. */
   readonly isAimed?: boolean;
   /** The workload through which it sends its requests, if it is useless without them. */
   readonly workload?: 'plain' | 'retries';
-  /** The background changes that must pause for it. */
-  readonly excludes?: Background;
   /** Returns null if there is no eligible target now. */
   inject(context: Context): Promise<Fault | null>;
 }

@@ -5,12 +5,15 @@
 import { bothWays } from '../network/links.js';
 import { keyPath, rawRequest } from '../support/raw-http.js';
 import { sleep } from '../support/sleep.js';
-import { metricOf, owns, votersOf, whenCanStop, within } from './aim.js';
+import { gatherLeaders, metricOf, owns, votersOf, whenCanStop, within } from './aim.js';
+import { delayLinks } from './load.js';
 import type { Fault, FaultContext, Nemesis } from './nemesis.js';
 import { crash } from './power-cut.js';
 
-/** Slow links stretch an election and a snapshot, so that the second fault arrives within them. */
+/** Slow links stretch a snapshot, so that the second fault arrives within it. */
 const LINK_DELAY_MS = 60;
+/** With this delay, two replicas often stand for the same term before either hears of the other. */
+const ELECTION_DELAY_MS = 200;
 const POLL_MS = 30;
 const WAIT_LIMIT_MS = 8_000;
 /** A leader keeps its log for a follower that has been silent for less than an election timeout. */
@@ -28,9 +31,6 @@ async function drawGroup(context: FaultContext) {
   return { shard, leader, followers: random.shuffle(voters.filter((id) => id !== leader)) };
 }
 
-const slowDown = ({ testbed }: FaultContext): Promise<void> =>
-  testbed.links.set(bothWays(testbed.ids, testbed.ids), { cut: false, delayMs: LINK_DELAY_MS });
-
 /** Crashes a node a round trip or two from now. */
 async function crashSoon(context: FaultContext, victim: string): Promise<Fault> {
   await sleep(context.random.between(0, 4 * LINK_DELAY_MS));
@@ -44,13 +44,17 @@ async function duringElection(context: FaultContext): Promise<Fault | null> {
   const { shard, leader, followers } = group;
   const termOf = (): Promise<number | null> =>
     metricOf(context, followers[0]!, 'quorate_raft_term', `group="${shard.id}"`);
+  await gatherLeaders(context, leader);
   const term = await termOf();
-  await slowDown(context);
+  await delayLinks(context, ELECTION_DELAY_MS);
+  context.pace.rush(4 * LINK_DELAY_MS);
   const beganMs = journal.now();
   const first = await crashSoon(context, leader);
   for (const signal = within(context, WAIT_LIMIT_MS); !signal.aborted && (await termOf()) === term; )
     await sleep(POLL_MS);
-  const second = await crashSoon(context, random.pick(followers));
+  // Until then, the votes are on their way, or the winner's first entry is.
+  await sleep(random.between(ELECTION_DELAY_MS, 4 * ELECTION_DELAY_MS));
+  const second = await crash(context, [random.pick(followers)]);
   return {
     what: `${first.what}, the leader of ${shard.id}; ${second.what} during the election`,
     beganMs,
@@ -78,7 +82,8 @@ async function duringSnapshot(context: FaultContext): Promise<Fault | null> {
   // The hash tag gives the ballast the slot of the key.
   await outgrowLog(context, leader, `ballast/{${key}}`);
   await sleep(SILENCE_MS);
-  await slowDown(context);
+  await delayLinks(context, LINK_DELAY_MS);
+  await testbed.links.set(bothWays([laggard], testbed.ids), { cut: false });
   const isToLaggard = ({ msg }: { msg: string }): boolean =>
     msg.startsWith('sending a snapshot') && msg.endsWith(laggard);
   const sending = await testbed.logs.next(isToLaggard, within(context, WAIT_LIMIT_MS));
@@ -89,7 +94,7 @@ async function duringSnapshot(context: FaultContext): Promise<Fault | null> {
   return { ...second, what, beganMs, holdMs: HOLD_MS };
 }
 
-const COMMON = { needs: ['shaped links'], isAimed: true, excludes: 'members' } as const;
+const COMMON = { needs: ['shaped links'], isAimed: true } as const;
 
 export const OVERLAPS: readonly Nemesis[] = [
   {

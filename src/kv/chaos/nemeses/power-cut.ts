@@ -2,6 +2,7 @@
 import type { Testbed } from '../testbed/testbed.js';
 import { whenCanStop } from './aim.js';
 import { kill } from './kill.js';
+import { underLoad } from './load.js';
 import { drawVictims, type Fault, type FaultContext, type Nemesis, names } from './nemesis.js';
 
 /** Stops the nodes before it returns its promise. */
@@ -24,12 +25,15 @@ const nemesis = (variant: string, description: string, count: (nodes: number) =>
   description,
   needs: ['small disks', 'ext4 disks'],
   isAimed: true,
-  excludes: 'members',
   async inject(context) {
     const { testbed, journal } = context;
     const victims = drawVictims(context, testbed.ids).slice(0, count(testbed.ids.length)).sort();
     const isTolerated = victims.length === 1 && (await whenCanStop(context, victims[0]!));
-    return { beganMs: journal.now(), isTolerated, ...(await cutPower(testbed, victims)) };
+    return underLoad(context, async () => ({
+      beganMs: journal.now(),
+      isTolerated,
+      ...(await cutPower(testbed, victims)),
+    }));
   },
 });
 

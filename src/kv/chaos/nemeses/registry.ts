@@ -1,6 +1,6 @@
 /** Registry of nemeses. */
 import { familyOf, matchesName } from '../monitor/journal.js';
-import { CLOCK } from './clock.js';
+import { CLOCKS } from './clock.js';
 import { COORDINATORS } from './coordinator.js';
 import { DAMAGES } from './damage.js';
 import { DEGRADED_LINKS } from './degraded-links.js';
@@ -9,27 +9,33 @@ import { DISK_FULL } from './disk-full.js';
 import { DISK_STALLS } from './disk-stall.js';
 import { FORMER_OWNERS } from './former-owner.js';
 import { KILLS } from './kill.js';
-import { CUTOVER_OVERLAP, MOVES } from './move.js';
+import { LATE_MESSAGES } from './late.js';
+import { loaded } from './load.js';
+import { CUTOVER_OVERLAP, MOVES, SLOW_CUTOVER } from './move.js';
 import type { Background, Nemesis } from './nemesis.js';
+import { OUTAGES } from './outage.js';
 import { OVERLAPS } from './overlap.js';
 import { PARTITIONS } from './partition.js';
 import { POWER_CUTS } from './power-cut.js';
+import { ROTATION } from './rotation.js';
 import { STOPS } from './stop.js';
 
 export const NEMESES: readonly Nemesis[] = [
-  ...KILLS,
-  ...STOPS,
-  ...PARTITIONS,
+  ...[...KILLS, ...STOPS, ...PARTITIONS].map(loaded),
+  ROTATION,
   ...DEGRADED_LINKS,
-  DISK_FULL,
+  loaded(DISK_FULL),
   ...DISK_STALLS,
   ...DAMAGES,
-  CLOCK,
+  ...CLOCKS,
+  ...OUTAGES,
+  ...LATE_MESSAGES,
   ...POWER_CUTS,
   DEPOSED_LEADER,
   ...FORMER_OWNERS,
   ...COORDINATORS,
   ...MOVES,
+  SLOW_CUTOVER,
   ...OVERLAPS,
   CUTOVER_OVERLAP,
 ];

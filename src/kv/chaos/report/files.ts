@@ -17,6 +17,7 @@ import type { Workload } from '../workloads/workload.js';
 import type { WorkloadHistory } from '../workloads/workload-set.js';
 import { EVENTS_FILE } from './directory.js';
 import { renderHtml } from './html.js';
+import { outOfReach } from './reach.js';
 import type { Outcome, Period, RunRecord } from './run-record.js';
 import { CHECK_RESULTS } from './safety-checks.js';
 import type { FaultStats, Summary } from './summary.js';
@@ -52,6 +53,7 @@ export const outcomeFields = (outcome: Outcome) => ({
   exit_code: EXIT[verdictOf(outcome)],
   verdict: describeVerdict(outcome),
   safety_checks: outcome.checks,
+  out_of_reach: outOfReach(outcome),
   violations: outcome.findings.map((finding) => ({
     ...rounded(finding),
     operations: finding.operations.map((each) => withSnakeCaseTimes(each)),

@@ -1,6 +1,7 @@
 /** Renders `timeline.html`. Its content security policy forbids scripts and external resources. */
 import { describeOutage, describeRecovery, seconds } from './durations.js';
-import type { Finding, RunRecord } from './run-record.js';
+import { outOfReach, REACH_TITLE } from './reach.js';
+import type { Finding, RunRecord, Untested } from './run-record.js';
 import { checksHeadline } from './safety-checks.js';
 import type { Summary } from './summary.js';
 import { escapeHtml } from './svg.js';
@@ -40,6 +41,8 @@ const HINTS = {
     'Latencies are those of the successful operations that were sent between the start of a fault and the recovery from it.',
 };
 
+const untested = ({ name, reason }: Untested): string => `<p><b>${escapeHtml(name)}</b>: ${escapeHtml(reason)}</p>`;
+
 export function renderHtml(record: RunRecord, summary: Summary): string {
   const verdict = describeVerdict(record);
   const { notes } = record.journal;
@@ -60,10 +63,8 @@ ${section(
   HINTS.violations,
 )}
 ${section('Safety checks', [table(checkTable(record, summary))])}
-${section(
-  'Not tested',
-  summary.untested.map(({ name, reason }) => `<p><b>${escapeHtml(name)}</b>: ${escapeHtml(reason)}</p>`),
-)}
+${section('Not tested', summary.untested.map(untested))}
+${section(REACH_TITLE, outOfReach(record).map(untested))}
 ${section('Faults by kind', [table(nemesisTable(summary, record.limitMs))], HINTS.latency)}
 ${section('All faults', summary.faults.length === 0 ? [] : [table(faultTable(summary, record.limitMs))])}
 ${section(

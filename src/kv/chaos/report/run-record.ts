@@ -33,7 +33,7 @@ export interface Finding {
   readonly operations: readonly ShownOperation[];
 }
 
-/** A fault or workload that the run could not use. */
+/** A fault or workload that the run could not use, or a guarantee that it could not test. */
 export interface Untested {
   readonly name: string;
   readonly reason: string;

@@ -15,6 +15,7 @@ import {
   readable,
   type Table,
 } from './tables.js';
+import { outOfReach, REACH_TITLE } from './reach.js';
 import { describeVerdict } from './verdict.js';
 
 const STRIP = 60;
@@ -47,6 +48,7 @@ export function renderSummary(record: RunRecord, summary: Summary, out: string):
       'not tested',
       untested.map(({ name, reason }) => `${name}: ${reason}`),
     ),
+    ...reach(record),
     '',
     `tested: ${record.cluster}; ${record.machine}; ${seconds(record.runMs)}`,
     `rerun:  ${record.command}`,
@@ -61,9 +63,17 @@ export const renderRecheck = (outcome: Outcome): string =>
   [
     ...section(checksHeadline(outcome.checks), table(checkTable(outcome, { workloads: [] }))).slice(1),
     ...problems(outcome),
+    ...reach(outcome),
     '',
     describeVerdict(outcome),
   ].join('\n');
+
+/** A run that has failed is usually cut short, so its reach would only distract from the failure. */
+const reach = (outcome: Outcome): string[] =>
+  section(
+    REACH_TITLE.toLowerCase(),
+    outcome.findings.length + failuresOf(outcome).length > 0 ? [] : outOfReach(outcome).map(({ name, reason }) => `${name}: ${reason}`),
+  );
 
 const firstOf = <T>(items: readonly T[], count: number, render: (item: T) => string[]): string[] => [
   ...items.slice(0, count).flatMap(render),

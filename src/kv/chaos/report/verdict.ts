@@ -1,5 +1,6 @@
 /** Derives the verdict of a run, and its exit code, from its most severe result. */
 import { matchesName, type Note } from '../monitor/journal.js';
+import { GUARANTEES, outOfReach } from './reach.js';
 import type { Outcome } from './run-record.js';
 
 export const EXIT = {
@@ -44,11 +45,16 @@ const MAX_CAUSE_LENGTH = 200;
 
 const firstLineOf = ([first]: readonly Note[]): string => first!.text.split('\n')[0]!.slice(0, MAX_CAUSE_LENGTH);
 
+function describeReach(outcome: Outcome): string {
+  const { length } = outOfReach(outcome);
+  return length === 0 ? '' : `; ${length} of ${GUARANTEES.length} guarantees were out of reach`;
+}
+
 /** Returns the verdict as one line. */
 export function describeVerdict(outcome: Outcome): string {
   switch (verdictOf(outcome)) {
     case 'ok':
-      return 'PASSED: no violations, and every shard recovered in time';
+      return `PASSED: no violations, and every shard recovered in time${describeReach(outcome)}`;
     case 'violation':
       return `VIOLATION: a safety check failed (${[...new Set(outcome.findings.map(({ workload }) => workload))].join(', ')})`;
     case 'crash':

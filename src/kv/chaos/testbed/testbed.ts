@@ -200,12 +200,12 @@ export class Testbed {
     return this.cluster.node(id).http;
   }
 
-  /** Sends SIGKILL at once, and resolves when the process is gone. Like the next three, it ignores a removed node. */
-  async kill(id: string): Promise<void> {
+  /** Sends the signal at once, and resolves when the process is gone. Like the next three, it ignores a removed node. */
+  async kill(id: string, signal: NodeJS.Signals = 'SIGKILL'): Promise<void> {
     const node = this.#node(id);
     if (node === undefined || node.process === null) return;
     this.#killed.add(id);
-    await this.cluster.kill(node);
+    await this.cluster.kill(node, signal);
   }
 
   /** Does nothing if the node is running. */

@@ -2,6 +2,7 @@
 import { type HttpRequest, type HttpResponse, QuorateClient } from '../../client/index.js';
 import type { SimRandom } from '../support/random.js';
 import { accessOf } from '../support/raw-http.js';
+import { sleep } from '../support/sleep.js';
 import { traceRequest } from '../support/tracing.js';
 import type { NamedClient, WorkloadContext } from './workload.js';
 
@@ -12,10 +13,19 @@ const TIMEOUT_MS = 10_000;
 const PINNED_TIMEOUT_MS = 3_000;
 /** The chance that a chunk of a watch is lost together with its connection. That happens every few seconds. */
 const STREAM_BREAK_PROBABILITY = 0.03;
+/** After a silence, the watch resumes from before the failovers and moves that have happened meanwhile. */
+const STREAM_SILENCES_MS = [0, 0, 3_000, 8_000];
 
-async function* breaking(stream: AsyncIterable<Uint8Array>, random: SimRandom): AsyncIterable<Uint8Array> {
+async function* breaking(
+  stream: AsyncIterable<Uint8Array>,
+  random: SimRandom,
+  signal: AbortSignal,
+): AsyncIterable<Uint8Array> {
   for await (const chunk of stream) {
-    if (random.chance(STREAM_BREAK_PROBABILITY)) throw new Error('the harness broke the connection');
+    if (random.chance(STREAM_BREAK_PROBABILITY)) {
+      await sleep(random.pick(STREAM_SILENCES_MS), signal);
+      throw new Error('the harness broke the connection');
+    }
     yield chunk;
   }
 }
@@ -39,7 +49,9 @@ export function createClient(context: WorkloadContext, index: number): NamedClie
     const url = endpoint + request.url.slice(chosen.length);
     const response = await traceRequest(name, context.nodeAt(endpoint), () => context.send({ ...request, url }));
     // The first client loses the connection of each watch now and then, so that the watch has to resume even without a fault.
-    return index === 0 && response.stream ? { ...response, stream: breaking(response.stream, random) } : response;
+    return index === 0 && response.stream
+      ? { ...response, stream: breaking(response.stream, random, context.signal) }
+      : response;
   };
   const options = isPinned(index)
     ? { endpoints: endpoints.slice(0, 1), direct: false, timeoutMs: PINNED_TIMEOUT_MS }

@@ -6,7 +6,9 @@
  * loop also counts as busy while it waits for a core. An existing cluster may be weaker than this machine and has other
  * clients, so there the load starts low, and rises only while the cluster responds quickly.
  */
+import { setMaxListeners } from 'node:events';
 import type { SimRandom } from '../support/random.js';
+import { sleep } from '../support/sleep.js';
 
 const TARGET_UTILIZATION = 0.4;
 const MAX_LATENCY_MS = 100;
@@ -19,9 +21,20 @@ const SLOW_DOWN = 1.25;
 /** Smaller, because the loop is also idle during an outage, and the clients must not rush the recovery that follows. */
 const SPEED_UP = 1.08;
 
+/** Keeps a client whose requests fail at once from filling the history. */
+const RUSH_THINK_MS = 25;
+
+function newWake(): AbortController {
+  const wake = new AbortController();
+  setMaxListeners(0, wake.signal);
+  return wake;
+}
+
 export class Pace {
   readonly #cluster: keyof typeof THINK_MS;
   #meanMs: number;
+  #rushEndMs = 0;
+  #wake = newWake();
   #last = performance.eventLoopUtilization();
 
   constructor(cluster: keyof typeof THINK_MS) {
@@ -42,8 +55,16 @@ export class Pace {
     this.#meanMs = Math.min(max, Math.max(min, isOverloaded ? this.#meanMs * SLOW_DOWN : this.#meanMs / SPEED_UP));
   }
 
-  /** Returns how long a client waits before its next step. */
-  thinkMs(random: SimRandom): number {
-    return random.between(0, 2 * this.#meanMs);
+  /** Ends the clients' pauses, and lets them send with hardly any pause for a while. */
+  rush(durationMs: number): void {
+    this.#rushEndMs = Math.max(this.#rushEndMs, performance.now() + durationMs);
+    this.#wake.abort();
+    this.#wake = newWake();
+  }
+
+  /** Waits for a client's next step. */
+  think(random: SimRandom): Promise<void> {
+    const meanMs = performance.now() < this.#rushEndMs ? RUSH_THINK_MS : this.#meanMs;
+    return sleep(random.between(0, 2 * meanMs), this.#wake.signal);
   }
 }

@@ -8,7 +8,7 @@ import { codeOf, jsonOf, NoResponseError, type RawResponse, rawRequest } from '.
 import { traceRequest } from '../support/tracing.js';
 import type { WorkloadContext } from './workload.js';
 
-const SERVER_TIMEOUT_MS = 3_000;
+export const SERVER_TIMEOUT_MS = 3_000;
 /** Longer than the server's timeout together with the `wait` of a lock, so that a running node always responds. */
 const REQUEST_TIMEOUT_MS = 6_000;
 /** A client that sent the next request at once after a failure would fill the history during an outage. */
@@ -43,7 +43,7 @@ export async function sendPlain(
   endpoint: string,
   { method, path, query, body, idempotencyKey, expected = [] }: PlainRequest,
 ): Promise<RawResponse> {
-  const target = `${path}?${new URLSearchParams({ ...query, timeout: `${SERVER_TIMEOUT_MS}ms` })}`;
+  const target = `${path}?${new URLSearchParams({ timeout: `${SERVER_TIMEOUT_MS}ms`, ...query })}`;
   const response = await traceRequest(client, nodeAt(endpoint), () =>
     rawRequest(endpoint, target, {
       method,

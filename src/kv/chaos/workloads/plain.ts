@@ -6,10 +6,11 @@ import type { Answer } from '../checker/history.js';
 import type { SimRandom } from '../support/random.js';
 import { jsonOf } from '../support/raw-http.js';
 import { sleep } from '../support/sleep.js';
+import { type Call, logEvent } from './calls.js';
 import { registerAnomalies } from './check.js';
-import { AIMED, BACKOFF_MS, type PlainRequest, pathOf, sendPlain } from './plain-http.js';
+import { AIMED, BACKOFF_MS, type PlainRequest, pathOf, SERVER_TIMEOUT_MS, sendPlain } from './plain-http.js';
 import { Recorder } from './recorder.js';
-import type { NamedClient, Workload, WorkloadContext, WorkloadRun } from './workload.js';
+import type { Anomaly, History, NamedClient, Workload, WorkloadContext, WorkloadRun } from './workload.js';
 
 /** Enough for every shard of a local cluster to have some. */
 const KEYS = 48;
@@ -25,6 +26,13 @@ const answerOf = (item: Item | undefined): Answer =>
   item === undefined || item.status === 404
     ? { kind: 'missing' }
     : { kind: 'found', value: item.value, revision: Number(item.revision), version: item.version };
+
+/** A write whose outcome the node has reported as unknown. */
+interface Timeout {
+  readonly kind: 'event';
+  readonly value: string;
+  readonly timeoutMs: number;
+}
 
 type Send = (request: PlainRequest) => ReturnType<typeof sendPlain>;
 
@@ -55,15 +63,21 @@ function start(context: WorkloadContext): WorkloadRun<NamedClient> {
   const keys = Array.from({ length: KEYS }, (_, i) => `${prefix}${i === 0 ? movingTag : String(i).padStart(2, '0')}`);
   let sequence = 0;
 
-  async function write(client: string, endpoint: string, key: string): Promise<string | null> {
+  async function write(
+    client: string,
+    endpoint: string,
+    key: string,
+    timeoutMs = SERVER_TIMEOUT_MS,
+  ): Promise<string | null> {
     let shard: string | null = null;
     const value = `${client}:${sequence++}`;
     const recorder = new Recorder(client, context);
-    await recorder.recorded({ kind: 'put', key, value }, () =>
+    const attempt = await recorder.recorded({ kind: 'put', key, value }, () =>
       recorder.attempt(async () => {
         const response = await sendPlain(context, client, endpoint, {
           method: 'PUT',
           path: pathOf('kv', key),
+          query: { timeout: `${timeoutMs}ms` },
           body: value,
         });
         const stored = jsonOf<Item & { shard: string }>(response);
@@ -71,6 +85,14 @@ function start(context: WorkloadContext): WorkloadRun<NamedClient> {
         return { kind: 'stored', revision: Number(stored.revision), version: stored.version };
       }),
     );
+    // The node has read the request before its response, so the timeout ends at most that long from now.
+    if (attempt.kind === 'unknown' && attempt.reason.includes('status 504'))
+      logEvent<Timeout>(
+        context,
+        `put ${key} "${value}" got 504, with a timeout of ${timeoutMs} ms`,
+        { client },
+        { kind: 'event', value, timeoutMs },
+      );
     return shard;
   }
 
@@ -98,16 +120,42 @@ function start(context: WorkloadContext): WorkloadRun<NamedClient> {
     },
     aimed: {
       keys,
-      write: (endpoint, key) => write(AIMED, endpoint, key),
+      write: (endpoint, key, timeoutMs) => write(AIMED, endpoint, key, timeoutMs),
       read: (endpoint, key) => Promise.all(READS.map((how) => read(AIMED, endpoint, key, how))),
     },
   };
 }
 
+/**
+ * Finds a write that has overwritten one that was sent after its timeout. The linearizability check cannot, because it lets
+ * a write without a result take effect at any later time.
+ */
+function lateWrites({ operations, calls }: History): Anomaly[] {
+  const timeouts = new Map(calls.flatMap((call) => (call.input ? [[(call.input as Timeout).value, call]] : [])));
+  for (const read of operations) {
+    const { outcome } = read;
+    if (outcome.kind !== 'found' || !timeouts.has(outcome.value)) continue;
+    const timeout = timeouts.get(outcome.value) as Call<unknown, Timeout>;
+    timeouts.delete(outcome.value);
+    const overwritten = operations.find(
+      (write) =>
+        write.key === read.key &&
+        write.call > timeout.returnMs + timeout.input!.timeoutMs &&
+        write.outcome.kind === 'stored' &&
+        write.outcome.revision! < outcome.revision!,
+    );
+    if (overwritten === undefined) continue;
+    const message = `a write of ${read.key} took effect after its timeout, and overwrote a later write`;
+    return [{ message, evidence: [timeout, overwritten, read] }];
+  }
+  return [];
+}
+
 export const PLAIN: Workload = {
   name: 'plain',
-  description: 'single HTTP requests without retries; no GET, list or transaction may read a stale value',
+  description:
+    'single HTTP requests without retries; no GET, list or transaction may read a stale value, and no write may apply late',
   clients: 2,
   start,
-  check: registerAnomalies,
+  check: (history) => [...lateWrites(history), ...registerAnomalies(history)],
 };

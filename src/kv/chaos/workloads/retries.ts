@@ -20,6 +20,8 @@ const DELAYS_MS = [2_000, 5_000, 15_000, 60_000];
 const MAX_REPEAT_AGE_MS = 300_000;
 /** The sender pauses while this many requests wait for their repeat. */
 const MAX_WAITING = 2_000;
+const EARLY_REPEAT_PROBABILITY = 0.25;
+const MAX_EARLY_REPEAT_MS = 40;
 const CONCURRENT_REPEATS = 8;
 const MAX_FINAL_FAILURES = 20;
 
@@ -83,7 +85,14 @@ class RetriesRun implements WorkloadRun<NamedClient> {
     const tag = isMoving ? movingTag : '';
     const keys = Array.from({ length: keyCount }, (_, i) => `${prefix}${id}/${i}${i === 0 ? tag : ''}`);
     const request = { id, keys, sentMs: now(), dueMs: now() + delayMs };
-    const hasSucceeded = await this.#send(client, endpoint, request, 'increment');
+    const sent = [this.#send(client, endpoint, request, 'increment')];
+    // A client that gives up early repeats a request that is still running, and may use another node for that.
+    if (this.#random.chance(EARLY_REPEAT_PROBABILITY)) {
+      await sleep(this.#random.between(0, MAX_EARLY_REPEAT_MS));
+      const other = this.#random.pick([endpoint, this.#random.pick(this.#context.currentEndpoints())]);
+      sent.push(this.#send(client, other, request, 'repeat the increment of'));
+    }
+    const hasSucceeded = (await Promise.all(sent))[0]!;
     this.#waiting.push(request);
     return hasSucceeded;
   }
@@ -142,7 +151,7 @@ class RetriesRun implements WorkloadRun<NamedClient> {
   }
 }
 
-/** The calls of one request follow each other, so each must agree with the first that has shown it applied. */
+/** A read of a request follows all its earlier calls, so each call must agree with the first that has shown it applied. */
 function checker(env: CheckEnvironment): Checker {
   const requests = new Map<number, { first: RetryCall; mayBeApplied: boolean; applied?: RetryCall }>();
   return {

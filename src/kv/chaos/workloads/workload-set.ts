@@ -165,7 +165,7 @@ export class WorkloadSet {
       const own = random.fork(client.name);
       // Think time comes first, so that the clients do not all connect at once.
       do {
-        await sleep(this.pace.thinkMs(own), signal);
+        await this.pace.think(own);
         await run.step(client, own);
       } while (!signal.aborted);
     };
@@ -182,6 +182,7 @@ export class WorkloadSet {
   /** Stops the clients. Waits for their last operations only if the cluster serves, since they could not end otherwise. */
   async stop(isServing: boolean): Promise<void> {
     this.#stop.abort();
+    this.pace.rush(0);
     if (!isServing) return;
     const stopped = withTimeout(STOP_LIMIT_MS, Promise.all(this.#running.splice(0)));
     await stopped.catch((error: Error) => this.#journal.crash(`the clients ${error.message}`));

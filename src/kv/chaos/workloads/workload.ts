@@ -39,7 +39,7 @@ export interface AimedRequests {
   /** Keys in many slots. The first has the moving tag. */
   readonly keys: readonly string[];
   /** Writes a new value to one of `keys`. Resolves to the shard that has acknowledged it, or to null. */
-  write(endpoint: string, key: string): Promise<string | null>;
+  write(endpoint: string, key: string, timeoutMs?: number): Promise<string | null>;
   /** Reads one of `keys` in every way that promises its latest value. */
   read(endpoint: string, key: string): Promise<unknown>;
   /** Commits a transaction across shards. Resolves to true if that was acknowledged. */

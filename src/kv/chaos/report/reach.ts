@@ -1,0 +1,60 @@
+/**
+ * Decides which guarantees a run could not have seen broken. A check that passes says little about a guarantee if the
+ * fault that puts the guarantee at risk has not run.
+ */
+import { matchesName } from '../monitor/journal.js';
+import type { Outcome, Untested } from './run-record.js';
+
+interface Guarantee {
+  /** As in docs/guarantees.md. */
+  readonly name: string;
+  /** Each of these checks must have come to a result. */
+  readonly checks: readonly string[];
+  /** Each of these faults must have run. For a family, any of its variants will do. */
+  readonly faults: readonly string[];
+}
+
+export const GUARANTEES: readonly Guarantee[] = [
+  { name: 'Durability', checks: ['plain'], faults: ['disk-stall:followers', 'disk-stall:leader', 'power-cut:all'] },
+  {
+    name: 'Consistency',
+    checks: ['plain', 'txn', 'retries'],
+    faults: ['deposed-leader', 'partition:leaders', 'coordinator'],
+  },
+  { name: 'Safe retries', checks: ['plain', 'retries'], faults: ['late:replies', 'reshard'] },
+  { name: 'No late writes', checks: ['plain'], faults: ['late:requests'] },
+  { name: 'Consistent lists', checks: ['list', 'bank'], faults: ['slow', 'reshard'] },
+  { name: 'No phantoms', checks: ['phantoms'], faults: ['reshard'] },
+  { name: 'Ordered logs', checks: ['logs'], faults: ['coordinator'] },
+  { name: 'Complete watches', checks: ['watch'], faults: ['kill', 'reshard'] },
+  { name: 'Leases', checks: ['leases'], faults: ['kill'] },
+  { name: 'Locks', checks: ['locks'], faults: ['kill'] },
+  {
+    name: 'Safe resharding',
+    checks: ['plain', 'dataset', 'retries'],
+    faults: ['former-owner', 'move', 'reshard:split', 'reshard:merge'],
+  },
+  { name: 'Node failures', checks: [], faults: ['outage:long'] },
+  { name: 'Disk faults', checks: ['plain'], faults: ['disk-full', 'disk-stall:one', 'corrupt:log', 'corrupt:state'] },
+  { name: 'Corruption while a node runs', checks: ['dataset'], faults: ['corrupt:running'] },
+  { name: 'Clock faults', checks: ['leases', 'dataset'], faults: ['clock:one', 'clock:all'] },
+];
+
+export const REACH_TITLE = 'Guarantees that this run could not have seen broken';
+
+const listed = (noun: string, names: readonly string[]): string[] =>
+  names.length === 0 ? [] : [`the ${noun}${names.length === 1 ? '' : 's'} ${names.join(', ')}`];
+
+/** Returns the guarantees of which the run could have missed a breach, each with what the run has lacked. */
+export function outOfReach({ checks, journal }: Pick<Outcome, 'checks' | 'journal'>): Untested[] {
+  const hasResult = (name: string): boolean =>
+    checks.some((check) => check.name === name && (check.result === 'passed' || check.result === 'failed'));
+  const hasRun = (name: string): boolean => journal.faults.some(({ nemesis }) => matchesName(nemesis, name));
+  return GUARANTEES.flatMap((guarantee) => {
+    const lacking = [
+      ...listed('workload', guarantee.checks.filter((name) => !hasResult(name))),
+      ...listed('fault', guarantee.faults.filter((name) => !hasRun(name))),
+    ];
+    return lacking.length === 0 ? [] : [{ name: guarantee.name, reason: `needs ${lacking.join(' and ')}` }];
+  });
+}
