@@ -6,6 +6,7 @@ import { sleep } from '../support/sleep.js';
 import type { FaultSpan, Journal } from './journal.js';
 
 const POLL_MS = 250;
+const MAX_SLOTS_LENGTH = 30;
 /** Time allowed for a plan to end once no fault holds it up. Generous, for slow machines. */
 const END_LIMIT_MS = 60_000;
 
@@ -38,7 +39,9 @@ export class Plans {
 
   /** @param options `fast` lifts the throttle, which can stretch a plan to a minute on a machine that the run saturates */
   move(slots: string, to: string, options: { readonly fast?: boolean } = {}): Promise<boolean> {
-    return this.start(`move slots ${slots} to ${to}`, () => this.#admin.move({ slots, to, ...options }));
+    const shown =
+      slots.length > MAX_SLOTS_LENGTH ? `${slots.slice(0, slots.lastIndexOf(',', MAX_SLOTS_LENGTH))},…` : slots;
+    return this.start(`move slots ${shown} to ${to}`, () => this.#admin.move({ slots, to, ...options }));
   }
 
   reshard(shards: number, options: Pick<ReshardOptions, 'method' | 'fast'> = {}): Promise<boolean> {

@@ -133,5 +133,9 @@ export async function metricOf(
 }
 
 /** Returns a signal that aborts after the time, or when the run ends. */
-export const within = ({ signal }: ClusterContext, limitMs: number): AbortSignal =>
-  AbortSignal.any([signal, AbortSignal.timeout(limitMs)]);
+export function within({ signal }: ClusterContext, limitMs: number): AbortSignal {
+  // On Node.js 20, a timeout that only `AbortSignal.any` refers to can be garbage collected before it fires.
+  const limit = new AbortController();
+  void sleep(limitMs, signal).then(() => limit.abort());
+  return limit.signal;
+}

@@ -24,7 +24,7 @@ async function useEveryFeature(context: FaultContext): Promise<void> {
   await client.renewLease(lease, options);
   await client.listPage({ prefix: own, ...options });
   await client.revokeLease(lease, options);
-  await client.withLock(`${own}lock`, () => undefined, options);
+  await client.withLock(`${own}lock`, () => undefined, { waitMs: limitMs });
 }
 
 const LONG: Nemesis = {

@@ -12,7 +12,7 @@ import { parseLine, readHistory, writeHistory } from '../checker/history-file.js
 import { lengthOf } from '../monitor/availability.js';
 import { InputError } from '../support/input-error.js';
 import type { Call } from '../workloads/calls.js';
-import { SAVED_WORKLOADS as WORKLOADS } from '../workloads/registry.js';
+import { SAVED_WORKLOADS } from '../workloads/registry.js';
 import type { Workload } from '../workloads/workload.js';
 import type { WorkloadHistory } from '../workloads/workload-set.js';
 import { EVENTS_FILE } from './directory.js';
@@ -105,7 +105,9 @@ const eventsSchema = z.object({
   planned: z.array(z.string()),
   interrupted: z.boolean(),
   workloads: z
-    .array(z.object({ name: z.enum(WORKLOADS.map(({ name }) => name)), finished: z.boolean(), entries: z.number() }))
+    .array(
+      z.object({ name: z.enum(SAVED_WORKLOADS.map(({ name }) => name)), finished: z.boolean(), entries: z.number() }),
+    )
     .min(1),
   safety_checks: z.array(z.object({ name: z.string(), result: z.enum(CHECK_RESULTS), reason: z.string() })),
   violations: z.array(z.object({ workload: z.string(), message: z.string() })),
@@ -171,7 +173,7 @@ export function readReport(directory: string): SavedRun {
   const events = read(EVENTS_FILE, (text) => eventsSchema.parse(JSON.parse(text)));
   const { prefix, planned, interrupted, faults, crashes, stalls } = events;
   const histories = events.workloads.map(({ name, finished }): WorkloadHistory => {
-    const workload = WORKLOADS.find((each) => each.name === name)!;
+    const workload = SAVED_WORKLOADS.find((each) => each.name === name)!;
     const operations = workload.check === undefined ? [] : read(operationsFile(workload), readHistory);
     const calls = read(callsFile(workload), readCalls);
     return {

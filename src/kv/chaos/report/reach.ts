@@ -52,8 +52,14 @@ export function outOfReach({ checks, journal }: Pick<Outcome, 'checks' | 'journa
   const hasRun = (name: string): boolean => journal.faults.some(({ nemesis }) => matchesName(nemesis, name));
   return GUARANTEES.flatMap((guarantee) => {
     const lacking = [
-      ...listed('workload', guarantee.checks.filter((name) => !hasResult(name))),
-      ...listed('fault', guarantee.faults.filter((name) => !hasRun(name))),
+      ...listed(
+        'workload',
+        guarantee.checks.filter((name) => !hasResult(name)),
+      ),
+      ...listed(
+        'fault',
+        guarantee.faults.filter((name) => !hasRun(name)),
+      ),
     ];
     return lacking.length === 0 ? [] : [{ name: guarantee.name, reason: `needs ${lacking.join(' and ')}` }];
   });

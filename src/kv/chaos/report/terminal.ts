@@ -2,6 +2,7 @@
 import { join } from 'node:path';
 import type { ShardAvailability } from '../monitor/availability.js';
 import { preciseSeconds, seconds } from './durations.js';
+import { outOfReach, REACH_TITLE } from './reach.js';
 import type { Finding, Outcome, RunRecord } from './run-record.js';
 import { checksHeadline } from './safety-checks.js';
 import type { Summary } from './summary.js';
@@ -15,7 +16,6 @@ import {
   readable,
   type Table,
 } from './tables.js';
-import { outOfReach, REACH_TITLE } from './reach.js';
 import { describeVerdict } from './verdict.js';
 
 const STRIP = 60;
@@ -72,7 +72,9 @@ export const renderRecheck = (outcome: Outcome): string =>
 const reach = (outcome: Outcome): string[] =>
   section(
     REACH_TITLE.toLowerCase(),
-    outcome.findings.length + failuresOf(outcome).length > 0 ? [] : outOfReach(outcome).map(({ name, reason }) => `${name}: ${reason}`),
+    outcome.findings.length + failuresOf(outcome).length > 0
+      ? []
+      : outOfReach(outcome).map(({ name, reason }) => `${name}: ${reason}`),
   );
 
 const firstOf = <T>(items: readonly T[], count: number, render: (item: T) => string[]): string[] => [

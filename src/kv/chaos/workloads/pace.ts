@@ -14,7 +14,7 @@ const TARGET_UTILIZATION = 0.4;
 const MAX_LATENCY_MS = 100;
 /** The bounds and the first value of the mean think time. */
 const THINK_MS = {
-  local: { min: 40, initial: 300, max: 1_000 },
+  local: { min: 100, initial: 600, max: 3_000 },
   existing: { min: 100, initial: 1_500, max: 1_500 },
 } as const;
 const SLOW_DOWN = 1.25;
