@@ -19,7 +19,7 @@ const PROGRESS_MS = 10_000;
  * A run without `--time` stops its faults this long after its start, even if some have not had their turn. With the
  * recovery and the checks, it then ends within ten minutes.
  */
-const MAX_COMPLETE_RUN_MS = 540_000;
+export const MAX_COMPLETE_RUN_MS = 540_000;
 /** Loading many keys can take most of that time. */
 const MIN_FAULTS_MS = 420_000;
 /** The histories are held in memory, and checking them takes as much again. */

@@ -162,6 +162,7 @@ export class ExistingTarget implements Target {
         limitMs,
         context: contextOf('faults'),
         background: [],
+        aimedMs: 0,
         repeats: true,
         runExclusive: (work) => work(),
       }).run(),

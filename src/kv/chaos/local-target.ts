@@ -1,6 +1,6 @@
 /** A cluster that the run starts itself, and so can break in every way. */
 import { QuorateClient } from '../client/index.js';
-import { type DriverContext, newPrefix, type Target } from './chaos-run.js';
+import { type DriverContext, MAX_COMPLETE_RUN_MS, newPrefix, type Target } from './chaos-run.js';
 import { FaultDriver } from './drivers/fault-driver.js';
 import { MEMBERSHIP_KINDS, MembershipDriver } from './drivers/membership-driver.js';
 import { RESHARD_KINDS, ReshardDriver } from './drivers/reshard-driver.js';
@@ -21,6 +21,8 @@ import type { Testbed } from './testbed/testbed.js';
 const END_LIMIT_MS = 60_000;
 const ADMIN_TIMEOUT_MS = 5_000;
 const POLL_MS = 250;
+/** The rest of a run's time is enough for the other faults, and for each kind of background change. */
+const AIMED_SHARE = 0.65;
 const VERIFY_MIB_PER_S = 256;
 
 export class LocalTarget implements Target {
@@ -92,6 +94,7 @@ export class LocalTarget implements Target {
     this.#faults = new FaultDriver({
       ...{ probe, limitMs },
       nemeses: this.#plan.nemeses,
+      aimedMs: AIMED_SHARE * (timeMs ?? MAX_COMPLETE_RUN_MS),
       repeats: timeMs !== null,
       context: contextOf('faults'),
       background: [reshard, members].filter((driver) => driver !== undefined),

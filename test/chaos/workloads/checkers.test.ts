@@ -1,9 +1,11 @@
 /** Shows that the checkers of the harness's own workloads accept valid histories and can fail. */
 import { describe, expect, it } from 'vitest';
+import { HistoryRecorder } from '../../../src/kv/chaos/checker/history.js';
 import type { Call } from '../../../src/kv/chaos/workloads/calls.js';
 import { checkWorkload } from '../../../src/kv/chaos/workloads/check.js';
 import { DATASET } from '../../../src/kv/chaos/workloads/dataset.js';
 import { LOCKS } from '../../../src/kv/chaos/workloads/locks/workload.js';
+import { PLAIN } from '../../../src/kv/chaos/workloads/plain.js';
 import { RETRIES } from '../../../src/kv/chaos/workloads/retries.js';
 import type { Workload } from '../../../src/kv/chaos/workloads/workload.js';
 
@@ -34,6 +36,31 @@ describe('retries', () => {
     [[send(one), read(null)], 'request 7 was applied, and then lost [0,1]'],
     [[send(one), send(other)], 'request 7 has two different results [0,1]'],
   ])('judges history %#', (calls, violation) => expect(firstViolation(RETRIES, calls)).toBe(violation));
+});
+
+describe('plain', () => {
+  /** A write of `old` gets 504 at 100 ms and has a timeout of 200 ms. A write of `new` gets revision 5, and a read follows. */
+  function check(newAtMs: number, found: { value: string; revision: number }): string[] {
+    let nowMs = 0;
+    const history = new HistoryRecorder(() => nowMs++);
+    history.unknown(history.invoke({ client: 'a', kind: 'put', key: 'k', value: 'old' }), 'status 504');
+    nowMs = newAtMs;
+    history.ok(history.invoke({ client: 'b', kind: 'put', key: 'k', value: 'new' }), { kind: 'stored', revision: 5 });
+    history.ok(history.invoke({ client: 'b', kind: 'get', key: 'k' }), { kind: 'found', ...found });
+    const input = { kind: 'event', value: 'old', timeoutMs: 200 };
+    const calls = [{ name: '504', callMs: 100, returnMs: 100, outcome: 'committed', input } as const];
+    const run = { prefix: '', limitMs: 1, operations: history.operations(), calls, isFinished: true };
+    return checkWorkload(PLAIN, run).map(({ message }) => message);
+  }
+
+  it('reports a write that overwrites one that was sent after its timeout', () => {
+    expect(check(301, { value: 'old', revision: 6 })).toEqual([expect.stringContaining('after its timeout')]);
+  });
+
+  it('accepts a write without a result that takes effect within its timeout, or never', () => {
+    expect(check(299, { value: 'old', revision: 6 })).toEqual([]);
+    expect(check(301, { value: 'new', revision: 5 })).toEqual([]);
+  });
 });
 
 describe('long turns of locks', () => {

@@ -3,6 +3,7 @@
  * which tries every nemesis once.
  */
 import type { AvailabilityProbe } from '../monitor/availability-probe.js';
+import { familyOf } from '../monitor/journal.js';
 import type { ClusterContext, Nemesis } from '../nemeses/nemesis.js';
 import { sleep } from '../support/sleep.js';
 
@@ -32,10 +33,19 @@ export interface FaultDriverOptions<Context> {
   readonly probe: Pick<AvailabilityProbe, 'whenServed' | 'describeOutage'>;
   /** Time allowed for every shard to recover after healing. */
   readonly limitMs: number;
+  /** For how long the aimed faults of a cycle go before the others. */
+  readonly aimedMs: number;
   /** False to stop after the first cycle. */
   readonly repeats: boolean;
   /** Keeps nodes from being added or removed during `work`. */
   runExclusive<T>(work: () => Promise<T>): Promise<T>;
+}
+
+/** Puts one variant of every family before the second of any, so that a run that ends early has tried the most. */
+function familiesFirst<T extends { readonly name: string }>(nemeses: readonly T[]): T[] {
+  const rankOf = (each: T): number =>
+    nemeses.slice(0, nemeses.indexOf(each)).filter(({ name }) => familyOf(name) === familyOf(each.name)).length;
+  return nemeses.toSorted((a, b) => rankOf(a) - rankOf(b));
 }
 
 export class FaultDriver<Context extends ClusterContext> {
@@ -60,18 +70,20 @@ export class FaultDriver<Context extends ClusterContext> {
 
   /**
    * The aimed faults come first, on a cluster in which nothing else changes. The others follow, while the background
-   * drivers make their changes. They also fill the time until a change from the previous cycle has ended.
+   * drivers make their changes. They get their turn after `aimedMs` at the latest, and also fill the time until a change
+   * has ended.
    */
   async #runCycle(): Promise<void> {
-    const { nemeses, context, background } = this.#options;
+    const { nemeses, context, background, aimedMs } = this.#options;
     const { journal, random, signal } = context;
-    const pending = random.shuffle(nemeses).sort((a, b) => Number(b.isAimed ?? false) - Number(a.isAimed ?? false));
+    const [pending, beganMs] = [familiesFirst(random.shuffle(nemeses)), journal.now()];
     const attempts = new Map<Nemesis<Context>, number>();
-    const canRun = ({ isAimed }: Nemesis<Context>): boolean => !isAimed || background.every(({ isIdle }) => isIdle);
-    for (let lastMs = journal.now(); pending.length > 0 && journal.now() < lastMs + HOLD_LIMIT_MS; ) {
-      for (const driver of background) driver.isHeld = pending.some(({ isAimed }) => isAimed);
+    for (let lastMs = beganMs; pending.length > 0 && journal.now() < lastMs + HOLD_LIMIT_MS; ) {
+      const [aimed, other] = [pending.find(({ isAimed }) => isAimed), pending.find(({ isAimed }) => !isAimed)];
+      const isHeld = aimed !== undefined && (other === undefined || journal.now() < beganMs + aimedMs);
+      for (const driver of background) driver.isHeld = isHeld;
       await sleep(random.between(INTERVAL_MS.min, INTERVAL_MS.max), signal);
-      const nemesis = pending.find(canRun);
+      const nemesis = isHeld && background.every(({ isIdle }) => isIdle) ? aimed : other;
       if (signal.aborted) break;
       if (nemesis === undefined) continue;
       pending.splice(pending.indexOf(nemesis), 1);

@@ -1,9 +1,13 @@
 /** Cuts the power of one node or of all: their file systems lose whatever was not synced. */
+import { sleep } from '../support/sleep.js';
 import type { Testbed } from '../testbed/testbed.js';
 import { whenCanStop } from './aim.js';
 import { kill } from './kill.js';
 import { underLoad } from './load.js';
 import { drawVictims, type Fault, type FaultContext, type Nemesis, names } from './nemesis.js';
+
+const MAX_SHARDS_TO_SPLIT = 3;
+const MAX_RESHARD_DELAY_MS = 800;
 
 /** Stops the nodes before it returns its promise. */
 async function cutPower(testbed: Testbed, victims: readonly string[]): Promise<Fault> {
@@ -37,7 +41,33 @@ const nemesis = (variant: string, description: string, count: (nodes: number) =>
   },
 });
 
+/** A split creates a database on each node, and a merge deletes one. Each takes several steps that must survive a cut. */
+const DURING_RESHARD: Nemesis = {
+  name: 'power-cut:reshard',
+  description: 'all nodes lose their power just after the start of a split or a merge',
+  needs: ['small disks', 'ext4 disks'],
+  isAimed: true,
+  async inject(context) {
+    const { testbed, monitor, journal, random, plans, signal } = context;
+    await monitor.refresh();
+    const { length } = monitor.shards;
+    if (!(await plans.reshard(length + (length > MAX_SHARDS_TO_SPLIT ? -1 : 1), { fast: true }))) return null;
+    const beganMs = journal.now() + random.between(0, MAX_RESHARD_DELAY_MS);
+    context.pace.rush(beganMs - journal.now());
+    await sleep(beganMs - journal.now());
+    const fault = await cutPower(testbed, testbed.ids);
+    return {
+      ...fault,
+      what: `${fault.what} during a reshard`,
+      beganMs,
+      holdMs: 0,
+      settle: () => plans.whenEnded(signal),
+    };
+  },
+};
+
 export const POWER_CUTS: readonly Nemesis[] = [
+  DURING_RESHARD,
   nemesis('one', 'one node loses all writes that it has not synced', () => 1),
   nemesis('all', 'all nodes at once lose the writes that they have not synced', (nodes) => nodes),
 ];

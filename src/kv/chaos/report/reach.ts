@@ -26,7 +26,7 @@ export const GUARANTEES: readonly Guarantee[] = [
   { name: 'Consistent lists', checks: ['list', 'bank'], faults: ['slow', 'reshard'] },
   { name: 'No phantoms', checks: ['phantoms'], faults: ['reshard'] },
   { name: 'Ordered logs', checks: ['logs'], faults: ['coordinator'] },
-  { name: 'Complete watches', checks: ['watch'], faults: ['kill', 'reshard'] },
+  { name: 'Complete watches', checks: ['watch'], faults: ['kill', 'move'] },
   { name: 'Leases', checks: ['leases'], faults: ['kill'] },
   { name: 'Locks', checks: ['locks'], faults: ['kill'] },
   {

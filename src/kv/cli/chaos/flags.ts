@@ -3,7 +3,7 @@ import type { InferredOptionTypes } from 'yargs';
 import { booleanOption, type GlobalOptions, localOptions, valueOption } from '../args/options.js';
 
 export const RUN_OPTIONS = localOptions({
-  time: valueOption('How long to inject faults (default: until each has run, about 5m; 1m with --endpoints)'),
+  time: valueOption('How long to inject faults (default: until each has run, up to 10m; 1m with --endpoints)'),
   nemesis: valueOption('Comma-separated faults, such as kill or kill:all (default: all; none with --endpoints)'),
   workload: valueOption('Comma-separated workloads (default: all)'),
   list: booleanOption('List the faults and workloads'),

@@ -1,0 +1,61 @@
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { FaultDriver } from '../../../src/kv/chaos/drivers/fault-driver.js';
+import { Journal } from '../../../src/kv/chaos/monitor/journal.js';
+import type { ClusterContext } from '../../../src/kv/chaos/nemeses/nemesis.js';
+import { SimRandom } from '../../../src/kv/chaos/support/random.js';
+
+beforeEach(() => void vi.useFakeTimers());
+afterEach(() => void vi.useRealTimers());
+
+/** Runs one cycle of faults that last 10 s each. A name that begins with `aimed` is that of an aimed fault. */
+async function runCycle(
+  names: readonly string[],
+  { aimedMs = Number.POSITIVE_INFINITY, servesDuringFault = true } = {},
+) {
+  const journal = new Journal(Date.now, () => undefined);
+  const background = { isHeld: false, isIdle: true };
+  const held: boolean[] = [];
+  let isFaulty = false;
+  const nemeses = names.map((name) => ({
+    ...{ name, description: '', needs: [], isAimed: name.startsWith('aimed') },
+    async inject() {
+      held.push(background.isHeld);
+      isFaulty = true;
+      const heal = async () => {
+        isFaulty = false;
+      };
+      return { what: '', holdMs: 10_000, isTolerated: true, heal };
+    },
+  }));
+  const running = new FaultDriver({
+    ...{ nemeses, aimedMs, background: [background], limitMs: 1, repeats: false },
+    context: { journal, random: new SimRandom('1'), signal: journal.ended } as ClusterContext,
+    probe: { whenServed: async () => servesDuringFault || !isFaulty, describeOutage: () => 's1 not served' },
+    runExclusive: (work) => work(),
+  }).run();
+  await vi.runAllTimersAsync();
+  await running;
+  return { journal, held, order: journal.faults.map(({ nemesis }) => nemesis) };
+}
+
+it('tries one variant of each family before the second of any', async () => {
+  const { order } = await runCycle(['a:1', 'a:2', 'a:3', 'a:4', 'b:1', 'b:2', 'c']);
+  expect(
+    order
+      .slice(0, 3)
+      .map((name) => name[0])
+      .sort(),
+  ).toEqual(['a', 'b', 'c']);
+  expect(order).toHaveLength(7);
+});
+
+it('interrupts the aimed faults for the others and the background changes when their time is over', async () => {
+  const { order, held } = await runCycle(['other', 'aimed1', 'aimed2', 'aimed3'], { aimedMs: 15_000 });
+  expect(order.indexOf('other')).toBe(2);
+  expect(held).toEqual([true, true, false, true]);
+});
+
+it('reports a shard that serves only after the end of a fault that leaves it a majority', async () => {
+  const { journal } = await runCycle(['aimed'], { servesDuringFault: false });
+  expect(journal.stalls.map(({ text }) => text)).toEqual(['during aimed, which leaves a majority, s1 not served']);
+});
