@@ -118,7 +118,8 @@ export class FaultDriver<Context extends ClusterContext> {
     }
     await runExclusive(() => fault.heal());
     span.healedMs = journal.now();
-    if (!(await probe.whenServed(span.healedMs, limitMs))) {
+    // If the run has ended, it waits for the recovery itself.
+    if (!(await probe.whenServed(span.healedMs, limitMs, journal.ended)) && !journal.ended.aborted) {
       journal.stall(`after the heal of ${nemesis.name}, ${probe.describeOutage(span.healedMs, limitMs)}`);
       if (!(await probe.whenServed(span.healedMs, limitMs + GIVE_UP_MS, signal)))
         journal.endEarly('the cluster does not recover, so the run ends now');

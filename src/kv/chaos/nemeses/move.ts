@@ -9,7 +9,7 @@ import { bothWays } from '../network/links.js';
 import { callAdmin } from '../support/admin-call.js';
 import { codeOf, keyPath, rawRequest } from '../support/raw-http.js';
 import { sleep } from '../support/sleep.js';
-import { freeze, moveLeader, routeOf, slotOf } from './aim.js';
+import { freeze, moveLeader, routeOf, slotOf, within } from './aim.js';
 import { delayLinks } from './load.js';
 import type { Fault, FaultContext, Nemesis } from './nemesis.js';
 import { crash } from './power-cut.js';
@@ -24,17 +24,18 @@ const PHASES = {
   cutover: 'while the slots are frozen',
   release: 'before the source has released the slots',
 };
+const PLAN_PHASES = { copy: 'moving', cutover: null, release: 'purging' };
 type Role = keyof typeof ROLES;
 type Phase = keyof typeof PHASES;
 
 /** Few enough for the move to fit into one batch, so that it has each phase once. */
 const KEYS_PER_WORKLOAD = 16;
 /** Slow links stretch each phase, so that polling can see it and the fault arrives within it. */
-const LINK_DELAY_MS = 20;
+const LINK_DELAY_MS = 30;
 /** About the time until the cutover. */
 const RUSH_MS = 1_000;
 /** Makes a cutover miss its pause budget, and is too short for an election. */
-const LAG_MS = 400;
+const LAG_MS = 450;
 const POLL_MS = 10;
 const WRITE_INTERVAL_MS = 80;
 const WAIT_LIMIT_MS = 20_000;
@@ -50,29 +51,34 @@ async function busySlots({ client, prefix, workloads, movingKey }: FaultContext)
   return slotsOf([movingKey, ...keys.map(({ key }) => String(key))].map(slotOf));
 }
 
-/** Reads the move's phase from the plan. The plan does not show a cutover, but a frozen slot rejects even a stale read. */
-async function phaseOf({ testbed, plans }: FaultContext, leaders: Record<Role, string>, wanted: Phase, key: string) {
-  const path = `/v1/admin/reshard/${plans.runningId}`;
-  const staleRead = `${keyPath(key)}&consistency=stale&timeout=5ms`;
-  const [plan, read] = await Promise.all([
-    callAdmin<PlanView>(testbed.endpointOf(leaders.controller), { method: 'GET', path }),
-    wanted === 'release' ? null : rawRequest(testbed.endpointOf(leaders.source), staleRead).catch(() => null),
-  ]);
-  if (plan.kind !== 'ok') return 'unknown';
-  if (plan.value.state !== 'running') return 'over';
-  if (plan.value.moves.some(({ phase }) => phase === 'purging')) return 'release';
-  if (read !== null && codeOf(read) === 'slot_moving') return 'cutover';
-  return plan.value.moves.some(({ phase }) => phase === 'moving') ? 'copy' : 'unknown';
+/** Polls until the test passes. Returns false if the signal aborts first. */
+async function poll(signal: AbortSignal, test: () => Promise<boolean>): Promise<boolean> {
+  for (; !signal.aborted; await sleep(POLL_MS)) if (await test()) return true;
+  return false;
 }
 
 /** Returns false if the move has ended, or has not reached the phase in time. */
 async function waitForPhase(context: FaultContext, leaders: Record<Role, string>, wanted: Phase, key: string) {
-  const { journal, signal } = context;
-  for (const endMs = journal.now() + WAIT_LIMIT_MS; journal.now() < endMs && !signal.aborted; await sleep(POLL_MS)) {
-    const phase = await phaseOf(context, leaders, wanted, key);
-    if (phase === wanted || phase === 'over') return phase === wanted;
-  }
-  return false;
+  const { testbed, plans } = context;
+  const found = new AbortController();
+  const signal = AbortSignal.any([found.signal, within(context, WAIT_LIMIT_MS)]);
+  const inPlan = poll(signal, async () => {
+    const call = { method: 'GET', path: `/v1/admin/reshard/${plans.runningId}` } as const;
+    const plan = await callAdmin<PlanView>(testbed.endpointOf(leaders.controller), call);
+    if (plan.kind !== 'ok') return false;
+    if (plan.value.state !== 'running') found.abort();
+    return plan.value.moves.some(({ phase }) => phase === PLAN_PHASES[wanted]);
+  });
+  if (wanted !== 'cutover') return inPlan;
+  // The plan does not show a cutover, but a frozen slot rejects even a stale read. That read needs no other node, and
+  // must not wait for the plan's status, which takes as long as the cutover.
+  const isFrozen = await poll(signal, async () => {
+    const staleRead = `${keyPath(key)}&consistency=stale&timeout=5ms`;
+    const response = await rawRequest(testbed.endpointOf(leaders.source), staleRead).catch(() => null);
+    return response !== null && codeOf(response) === 'slot_moving';
+  });
+  found.abort();
+  return isFrozen;
 }
 
 /** A frozen leader comes back and continues where it was, which a restarted one does not. */
@@ -146,6 +152,7 @@ async function inject(
   const beganMs = journal.now();
   const others = testbed.ids.filter((id) => id !== leaders[role]);
   const fault = await hit(context, leaders[role], others);
+  if (hit !== lag) await delayLinks(context, 0);
   return {
     what: `${fault.what}, ${ROLES[role]}, ${PHASES[phase]}`,
     beganMs,

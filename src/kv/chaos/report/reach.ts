@@ -21,7 +21,7 @@ export const GUARANTEES: readonly Guarantee[] = [
     checks: ['plain', 'txn', 'retries'],
     faults: ['deposed-leader', 'partition:leaders', 'coordinator'],
   },
-  { name: 'Safe retries', checks: ['plain', 'retries'], faults: ['late:replies', 'reshard'] },
+  { name: 'Safe retries', checks: ['plain', 'retries'], faults: ['late:replies', 'late:never', 'reshard'] },
   { name: 'No late writes', checks: ['plain'], faults: ['late:requests'] },
   { name: 'Consistent lists', checks: ['list', 'bank'], faults: ['slow', 'reshard'] },
   { name: 'No phantoms', checks: ['phantoms'], faults: ['reshard'] },

@@ -13,17 +13,22 @@ const TIMEOUT_MS = 10_000;
 const PINNED_TIMEOUT_MS = 3_000;
 /** The chance that a chunk of a watch is lost together with its connection. That happens every few seconds. */
 const STREAM_BREAK_PROBABILITY = 0.03;
-/** After a silence, the watch resumes from before the failovers and moves that have happened meanwhile. */
-const STREAM_SILENCES_MS = [0, 0, 3_000, 8_000];
+/** A lagging watcher reads for a moment, and then resumes from before the failovers and moves of its silence. */
+const LAG_MS = { reading: 500, silent: 6_000 } as const;
+const LAGGING_CLIENT = 2;
 
+/** Makes a client lose the connection of each watch now and then, so that the watch has to resume even without a fault. */
 async function* breaking(
   stream: AsyncIterable<Uint8Array>,
+  isLagging: boolean,
+  { now, signal }: WorkloadContext,
   random: SimRandom,
-  signal: AbortSignal,
 ): AsyncIterable<Uint8Array> {
+  let endMs: number | undefined;
   for await (const chunk of stream) {
-    if (random.chance(STREAM_BREAK_PROBABILITY)) {
-      await sleep(random.pick(STREAM_SILENCES_MS), signal);
+    endMs ??= now() + LAG_MS.reading;
+    if (isLagging ? now() > endMs : random.chance(STREAM_BREAK_PROBABILITY)) {
+      if (isLagging) await sleep(LAG_MS.silent, signal);
       throw new Error('the harness broke the connection');
     }
     yield chunk;
@@ -48,10 +53,8 @@ export function createClient(context: WorkloadContext, index: number): NamedClie
     const endpoint = isPinned(index) && !current.includes(chosen) ? current[0]! : chosen;
     const url = endpoint + request.url.slice(chosen.length);
     const response = await traceRequest(name, context.nodeAt(endpoint), () => context.send({ ...request, url }));
-    // The first client loses the connection of each watch now and then, so that the watch has to resume even without a fault.
-    return index === 0 && response.stream
-      ? { ...response, stream: breaking(response.stream, random, context.signal) }
-      : response;
+    if (!response.stream || isPinned(index)) return response;
+    return { ...response, stream: breaking(response.stream, index === LAGGING_CLIENT, context, random) };
   };
   const options = isPinned(index)
     ? { endpoints: endpoints.slice(0, 1), direct: false, timeoutMs: PINNED_TIMEOUT_MS }
