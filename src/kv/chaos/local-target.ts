@@ -23,6 +23,7 @@ const ADMIN_TIMEOUT_MS = 5_000;
 const POLL_MS = 250;
 /** The rest of a run's time is enough for the other faults, and for each kind of background change. */
 const AIMED_SHARE = 0.65;
+const RETURN_RUSH_MS = 200;
 const VERIFY_MIB_PER_S = 256;
 
 export class LocalTarget implements Target {
@@ -98,6 +99,11 @@ export class LocalTarget implements Target {
       repeats: timeMs !== null,
       context: contextOf('faults'),
       background: [reshard, members].filter((driver) => driver !== undefined),
+      async reset() {
+        await testbed.links.heal();
+        // A node that returns with an outdated state can give a wrong response only until it has caught up.
+        workloads.pace.rush(RETURN_RUSH_MS);
+      },
       runExclusive: (work) => testbed.runExclusive(work),
     });
     const watching = this.#logCheck.run(signal);

@@ -37,6 +37,8 @@ export interface FaultDriverOptions<Context> {
   readonly aimedMs: number;
   /** False to stop after the first cycle. */
   readonly repeats: boolean;
+  /** Ends what many faults leave behind. Runs before each `heal`, and after an injection that has found no target. */
+  reset?(): Promise<void>;
   /** Keeps nodes from being added or removed during `work`. */
   runExclusive<T>(work: () => Promise<T>): Promise<T>;
 }
@@ -97,7 +99,7 @@ export class FaultDriver<Context extends ClusterContext> {
 
   /** Returns false if the nemesis has found no target. */
   async #runFault(nemesis: Nemesis<Context>): Promise<boolean> {
-    const { context, probe, limitMs, runExclusive } = this.#options;
+    const { context, probe, limitMs, reset, runExclusive } = this.#options;
     const { journal, signal } = context;
     const random = context.random.fork(`round-${++this.#rounds}`);
     // An outage can begin while the fault is still being injected.
@@ -106,6 +108,7 @@ export class FaultDriver<Context extends ClusterContext> {
       fault: await nemesis.inject({ ...context, random }),
     }));
     if (fault === null) {
+      await reset?.();
       journal.noteSilently(`${nemesis.name} found no target, or missed its moment`);
       return false;
     }
@@ -116,7 +119,10 @@ export class FaultDriver<Context extends ClusterContext> {
       journal.stall(`during ${nemesis.name}, which leaves a majority, ${probe.describeOutage(heldMs, limitMs)}`);
       journal.endEarly('the cluster does not survive the loss of one node, so the run ends now');
     }
-    await runExclusive(() => fault.heal());
+    await runExclusive(async () => {
+      await reset?.();
+      await fault.heal?.();
+    });
     span.healedMs = journal.now();
     // If the run has ended, it waits for the recovery itself.
     if (!(await probe.whenServed(span.healedMs, limitMs, journal.ended)) && !journal.ended.aborted) {

@@ -3,7 +3,7 @@
  * or on none. A coordinator that is killed leaves that to the shards. One that survives must also handle a decision of
  * which it cannot know whether it has been committed.
  */
-import { bothWays, type Direction } from '../network/links.js';
+import { bothWays, type Direction, toward } from '../network/links.js';
 import { sleep } from '../support/sleep.js';
 import { moveLeader, owns, whenCanStop } from './aim.js';
 import type { Fault, FaultContext, Nemesis } from './nemesis.js';
@@ -11,11 +11,11 @@ import { crash } from './power-cut.js';
 
 const CLIENTS = 16;
 /** On slow links, the coordinator's last messages are still on their way when it dies, and are lost with it. */
-const LINK_DELAY_MS = 40;
+const LINK_DELAY_MS = 120;
 const RAMP_UP_MS = { min: 100, max: 400 } as const;
-const ACKNOWLEDGEMENT_LIMIT_MS = 3_000;
+const ACKNOWLEDGEMENT_LIMIT_MS = 4_000;
 /** The other workloads commit across shards too, with ranges, appends and leases. */
-const RUSH_MS = 1_200;
+const RUSH_MS = 1_500;
 const HOLD_MS = 1_500;
 
 export interface Coordinator {
@@ -39,6 +39,12 @@ export async function findCoordinator(context: FaultContext): Promise<Coordinato
 }
 
 /**
+ * Concurrent commits share their steps. As one batch is acknowledged, the next takes its locks, which needs a round trip,
+ * and is then decided, which needs another. This is the middle of the second.
+ */
+export const DECIDING_MS = 3 * LINK_DELAY_MS;
+
+/**
  * Keeps many commits in flight on slow links, and calls `strike` as one is acknowledged. Returns null without an
  * acknowledgement, since the node is then not coordinating anything.
  */
@@ -47,8 +53,7 @@ export async function duringCommits(
   node: string,
   strike: () => Promise<Fault>,
 ): Promise<Fault | null> {
-  const links = testbed.links.shapes ? bothWays([node], testbed.ids) : [];
-  await testbed.links.set(links, { delayMs: LINK_DELAY_MS });
+  if (testbed.links.shapes) await testbed.links.set(bothWays([node], testbed.ids), { delayMs: LINK_DELAY_MS });
   pace.rush(RUSH_MS);
   let isRunning = true;
   let onAcknowledged = (): void => undefined;
@@ -63,18 +68,19 @@ export async function duringCommits(
   });
   const fault = (await Promise.race([acknowledged, sleep(ACKNOWLEDGEMENT_LIMIT_MS)])) ? await strike() : null;
   isRunning = false;
-  await testbed.links.set(links, { delayMs: 0 });
   return fault && { ...fault, settle: async () => void (await Promise.all(clients)) };
 }
 
 const cut = async ({ testbed }: FaultContext, links: readonly Direction[], what: string): Promise<Fault> => {
   await testbed.links.set(links, { cut: true });
-  return { what, heal: () => testbed.links.heal() };
+  return { what };
 };
 
+/** @param delayMs the time from an acknowledgement to the fault */
 const nemesis = (
   variant: string,
   description: string,
+  delayMs: number,
   strike: (context: FaultContext, node: string) => Promise<Fault>,
 ): Nemesis => ({
   name: `coordinator:${variant}`,
@@ -83,11 +89,11 @@ const nemesis = (
   isAimed: true,
   workload: 'retries',
   async inject(context) {
-    const { journal, random } = context;
+    const { journal } = context;
     const coordinator = await findCoordinator(context);
     if (coordinator === null) return null;
     return duringCommits(context, coordinator.node, async () => {
-      if (variant !== 'decided') await sleep(random.between(0, 8 * LINK_DELAY_MS));
+      await sleep(delayMs);
       const beganMs = journal.now();
       const fault = await strike(context, coordinator.node);
       const what = `${fault.what}, the coordinator of commits on ${coordinator.home}`;
@@ -99,15 +105,23 @@ const nemesis = (
 const crashOne = (context: FaultContext, node: string): Promise<Fault> => crash(context, [node]);
 
 export const COORDINATORS: readonly Nemesis[] = [
-  nemesis('preparing', 'crash the coordinator of commits across shards while several are in flight', crashOne),
-  nemesis('decided', 'the same after it has acknowledged a commit, and before the other shards apply it', crashOne),
-  nemesis('unanswered', 'the coordinator reaches the others, but gets no reply until it is deposed', (context, to) => {
-    const inbound = context.testbed.ids.filter((id) => id !== to).map((from) => ({ from, to }));
-    return cut(context, inbound, `no replies to ${to}`);
-  }),
+  nemesis(
+    'preparing',
+    'crash the coordinator of commits across shards while several are in flight',
+    DECIDING_MS,
+    crashOne,
+  ),
+  nemesis('decided', 'the same after it has acknowledged a commit, and before the other shards apply it', 0, crashOne),
+  nemesis(
+    'unanswered',
+    'the coordinator reaches the others, but gets no reply until it is deposed',
+    DECIDING_MS,
+    (context, node) => cut(context, toward(node, context.testbed.ids), `no replies to ${node}`),
+  ),
   nemesis(
     'isolated',
     'the coordinator is cut off, so that the next leader replaces its last entries',
+    LINK_DELAY_MS,
     (context, node) => cut(context, bothWays([node], context.testbed.ids), `no links to ${node}`),
   ),
 ];

@@ -17,13 +17,13 @@ import {
 } from 'node:fs';
 import { join, relative } from 'node:path';
 import type { ClusterView, CompactionView } from '../../client/index.js';
-import { bothWays } from '../network/links.js';
+import { bothWays, toward } from '../network/links.js';
 import { callAdmin } from '../support/admin-call.js';
 import type { SimRandom } from '../support/random.js';
 import { sleep } from '../support/sleep.js';
 import { probe } from '../testbed/process-cluster.js';
 import { gatherLeaders, metricOf, overwrite, readAll, sampleKeys, whenCanStop, within } from './aim.js';
-import { duringCommits, findCoordinator } from './coordinator.js';
+import { DECIDING_MS, duringCommits, findCoordinator } from './coordinator.js';
 import type { FaultContext, Nemesis } from './nemesis.js';
 
 const FLIPS = 16;
@@ -159,7 +159,7 @@ const nemesis = (
       what,
       beganMs,
       holdMs: 0,
-      heal: () => testbed.links.heal().then(() => repair(context, victim, replaceAfterMs)),
+      heal: () => repair(context, victim, replaceAfterMs),
     };
   },
 });
@@ -216,7 +216,7 @@ const RUNNING: Nemesis = {
   isAimed: true,
   workload: 'retries',
   async inject(context) {
-    const { testbed, journal, random } = context;
+    const { testbed, journal, random, requests } = context;
     const coordinator = await findCoordinator(context);
     if (coordinator === null || testbed.damaged.size > 0) return null;
     const { node, home } = coordinator;
@@ -224,6 +224,9 @@ const RUNNING: Nemesis = {
     if ((await metricOf(context, node, 'quorate_leveldb_patched')) !== 1 || !(await compact(context, node, home)))
       return null;
     return duringCommits(context, node, async () => {
+      await sleep(DECIDING_MS);
+      // Without replies, the decision stays open until the node has read a damaged block.
+      await testbed.links.set(toward(node, testbed.ids), { cut: true });
       const [state, beganMs] = [join(testbed.dataDir(node), 'state'), journal.now()];
       const isOfHome = (path: string): boolean => relative(state, path).startsWith(`g${home.slice(1)}-`);
       testbed.damaged.add(node);
@@ -236,6 +239,7 @@ const RUNNING: Nemesis = {
       const tables = filesBelow(state).filter((path) => isOfHome(path) && path.endsWith('.ldb'));
       for (const path of tables) flipBytes(path, random, Math.ceil(statSync(path).size / BYTES_PER_LIVE_FLIP));
       testbed.resume(node);
+      await requests.scanReplicas(testbed.endpointOf(node));
       // A node checks all its tables when it starts.
       if ((await stopped) === null) await testbed.kill(node);
       const what = `${node}: bytes flipped in the tables of ${home}, which it leads`;

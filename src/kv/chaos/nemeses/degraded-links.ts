@@ -33,7 +33,7 @@ const nemesis = (name: string, description: string, draw: Draw): Nemesis => ({
     const all = random.chance(0.5);
     await testbed.links.set(bothWays(all ? testbed.ids : [victim], testbed.ids), conditions);
     pace.rush(RUSH_MS);
-    return { what: `${name} links of ${all ? 'all nodes' : victim}: ${what}`, heal: () => testbed.links.heal() };
+    return { what: `${name} links of ${all ? 'all nodes' : victim}: ${what}` };
   },
 });
 

@@ -42,7 +42,6 @@ export const DEPOSED_LEADER: Nemesis = {
       what: `${victim}, the leader of ${shard}, paused, replaced, and then sent reads and writes`,
       beganMs,
       holdMs: HOLD_MS,
-      heal: () => testbed.links.heal(),
     };
   },
 };

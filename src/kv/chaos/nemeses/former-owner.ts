@@ -4,6 +4,7 @@
  * milliseconds, so hardly any read reaches a former owner. Pausing the node does not work either: the move waits for it
  * for seconds, and it then receives the new map before it routes a read.
  */
+import { toward } from '../network/links.js';
 import { sleep } from '../support/sleep.js';
 import { moveLeader, overwrite, readAll, routeOf, slotOf } from './aim.js';
 import type { FaultContext, Nemesis } from './nemesis.js';
@@ -47,8 +48,7 @@ const lagging = (role: keyof typeof LAG_MS, description: string): Nemesis => ({
     if (move === null || !(await plans.move(move.slots, move.destination, { fast: true }))) return null;
     const { key, victim, slots, source, destination } = move;
     const [beganMs, delayMs] = [journal.now(), LAG_MS[role]];
-    const inbound = testbed.ids.filter((id) => id !== victim).map((from) => ({ from, to: victim }));
-    await testbed.links.set(inbound, { delayMs });
+    await testbed.links.set(toward(victim, testbed.ids), { delayMs });
     await overwrite(context, victim, key, destination);
     for (let round = 0; round < READ_ROUNDS; round++) {
       void readAll(context, victim, [key]);
@@ -58,7 +58,6 @@ const lagging = (role: keyof typeof LAG_MS, description: string): Nemesis => ({
       what: `${victim} gets reads and lags by ${delayMs} ms, while slot ${slots} moves from ${source} to ${destination}`,
       beganMs,
       holdMs: delayMs,
-      heal: () => testbed.links.heal(),
       settle: () => plans.whenEnded(signal),
     };
   },

@@ -2,7 +2,7 @@
  * Holds the messages between a node and the others for less than an election timeout, while writes with a short timeout
  * go through that node. The leaders keep their roles, so they are still able to apply what arrives late.
  */
-import { bothWays } from '../network/links.js';
+import { bothWays, toward } from '../network/links.js';
 import { sleep } from '../support/sleep.js';
 import { gatherLeaders, readAll, sampleKeys } from './aim.js';
 import type { FaultContext, Nemesis } from './nemesis.js';
@@ -31,9 +31,8 @@ const nemesis = (variant: 'requests' | 'replies', description: string): Nemesis 
   async inject(context) {
     const { testbed, journal, requests } = context;
     const { victim, other, keys } = await prepare(context);
-    const held = testbed.ids
-      .filter((id) => id !== victim)
-      .map((id) => (variant === 'requests' ? { from: victim, to: id } : { from: id, to: victim }));
+    const inbound = toward(victim, testbed.ids);
+    const held = variant === 'replies' ? inbound : inbound.map(({ from, to }) => ({ from: to, to: from }));
     const beganMs = journal.now();
     await testbed.links.set(held, { cut: true });
     await Promise.all(keys.map((key) => requests.write(testbed.endpointOf(victim), key, TIMEOUT_MS)));
@@ -46,7 +45,6 @@ const nemesis = (variant: 'requests' | 'replies', description: string): Nemesis 
       what: `the ${variant} ${variant === 'requests' ? 'of' : 'to'} ${victim} held until its writes have timed out and been overwritten`,
       beganMs,
       holdMs: 0,
-      heal: () => testbed.links.heal(),
       settle: async () => void (await sleep(ARRIVAL_MS).then(() => readAll(context, other, keys))),
     };
   },
@@ -62,19 +60,15 @@ const LOST_REPLIES: Nemesis = {
   async inject(context) {
     const { testbed, journal, requests } = context;
     const { victim, other, keys } = await prepare(context);
-    const [links, beganMs] = [bothWays([victim], testbed.ids), journal.now()];
-    await testbed.links.set(
-      links.filter(({ to }) => to === victim),
-      { cut: true },
-    );
+    const beganMs = journal.now();
+    await testbed.links.set(toward(victim, testbed.ids), { cut: true });
     const writes = Promise.all(keys.map((key) => requests.write(testbed.endpointOf(victim), key)));
     await sleep(ARRIVAL_MS);
-    await testbed.links.set(links, { reset: 1 });
+    await testbed.links.set(bothWays([victim], testbed.ids), { reset: 1 });
     return {
       what: `the replies to ${victim} lost with their connections`,
       beganMs,
       holdMs: ARRIVAL_MS,
-      heal: () => testbed.links.heal(),
       settle: async () => void (await writes.then(() => readAll(context, other, keys))),
     };
   },

@@ -16,15 +16,13 @@ export async function delayLinks({ testbed }: FaultContext, delayMs: number): Pr
   if (testbed.links.shapes) await testbed.links.set(bothWays(testbed.ids, testbed.ids), { delayMs });
 }
 
-/** Calls `strike` while every client has a request in flight. */
+/** Calls `strike` while every client has a request in flight. The links stay slow, which stretches an election too. */
 export async function underLoad<T>(context: FaultContext, strike: () => Promise<T>): Promise<T> {
   const rampUpMs = context.random.between(RAMP_UP_MS.min, RAMP_UP_MS.max);
   await delayLinks(context, LINK_DELAY_MS);
   context.pace.rush(rampUpMs + AFTERWARDS_MS);
   await sleep(rampUpMs);
-  const result = await strike();
-  await delayLinks(context, 0);
-  return result;
+  return strike();
 }
 
 /** Returns a nemesis that injects the same fault under load. The fault must take effect without waiting for anything. */

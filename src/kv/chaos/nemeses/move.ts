@@ -11,7 +11,7 @@ import { codeOf, keyPath, rawRequest } from '../support/raw-http.js';
 import { sleep } from '../support/sleep.js';
 import { freeze, moveLeader, routeOf, slotOf, within } from './aim.js';
 import { delayLinks } from './load.js';
-import type { Fault, FaultContext, Nemesis } from './nemesis.js';
+import { type Fault, type FaultContext, healAll, type Nemesis } from './nemesis.js';
 import { crash } from './power-cut.js';
 
 const ROLES = {
@@ -109,13 +109,13 @@ async function strikeTwice(context: FaultContext, victim: string, others: readon
   const first = await strike(context, victim);
   await sleep(context.random.between(HOLD_MS.min, HOLD_MS.max));
   const second = await crash(context, [context.random.pick(others)]);
-  return { what: `${second.what} after ${first.what}`, holdMs: 0, heal: () => first.heal().then(second.heal) };
+  return { what: `${second.what} after ${first.what}`, holdMs: 0, heal: () => healAll([first, second]) };
 }
 
 /** The leader stays in office and applies each step of the move, but only after the driver has given up on the step. */
 async function lag({ testbed }: FaultContext, victim: string): Promise<Fault> {
   await testbed.links.set(bothWays([victim], testbed.ids), { delayMs: LAG_MS });
-  return { what: `links of ${victim} delayed by ${LAG_MS} ms`, heal: () => testbed.links.heal() };
+  return { what: `links of ${victim} delayed by ${LAG_MS} ms` };
 }
 
 /** @param hit injects the fault, given the leader in `role` and the other nodes */
@@ -152,12 +152,11 @@ async function inject(
   const beganMs = journal.now();
   const others = testbed.ids.filter((id) => id !== leaders[role]);
   const fault = await hit(context, leaders[role], others);
-  if (hit !== lag) await delayLinks(context, 0);
   return {
+    ...fault,
     what: `${fault.what}, ${ROLES[role]}, ${PHASES[phase]}`,
     beganMs,
     holdMs: fault.holdMs ?? random.between(HOLD_MS.min, HOLD_MS.max),
-    heal: () => fault.heal().then(() => testbed.links.heal()),
     // The source may accept writes again until the move is taken up, and those must not be lost either.
     settle: () => plans.whenEnded(signal).finally(stopWriters),
   };

@@ -50,8 +50,8 @@ export interface Fault {
   readonly holdMs?: number;
   /** True if every group keeps a majority. The fault then lasts until every shard has served in spite of it. */
   readonly isTolerated?: boolean;
-  /** Undoes the fault where possible, without waiting for recovery. */
-  heal(): Promise<void>;
+  /** Undoes the fault where possible, without waiting for recovery. The driver has healed all links by then. */
+  heal?(): Promise<void>;
   /** Runs after the recovery. Resolves when the fault's own requests and plans have ended. */
   settle?(): Promise<void>;
 }
@@ -70,6 +70,10 @@ export interface Nemesis<Context = FaultContext> {
 }
 
 export const names = (ids: readonly string[]): string => ids.join(', ');
+
+export async function healAll(faults: readonly Fault[]): Promise<void> {
+  for (const fault of faults) await fault.heal?.();
+}
 
 const LEADER_FIRST = 0.7;
 

@@ -7,7 +7,7 @@ import { keyPath, rawRequest } from '../support/raw-http.js';
 import { sleep } from '../support/sleep.js';
 import { gatherLeaders, metricOf, owns, votersOf, whenCanStop, within } from './aim.js';
 import { delayLinks } from './load.js';
-import type { Fault, FaultContext, Nemesis } from './nemesis.js';
+import { type Fault, type FaultContext, healAll, type Nemesis } from './nemesis.js';
 import { crash } from './power-cut.js';
 
 /** Slow links stretch a snapshot, so that the second fault arrives within it. */
@@ -38,7 +38,7 @@ async function crashSoon(context: FaultContext, victim: string): Promise<Fault> 
 }
 
 async function duringElection(context: FaultContext): Promise<Fault | null> {
-  const { testbed, journal, random } = context;
+  const { journal, random } = context;
   const group = await drawGroup(context);
   if (group === null) return null;
   const { shard, leader, followers } = group;
@@ -59,7 +59,7 @@ async function duringElection(context: FaultContext): Promise<Fault | null> {
     what: `${first.what}, the leader of ${shard.id}; ${second.what} during the election`,
     beganMs,
     holdMs: HOLD_MS,
-    heal: async () => void (await Promise.all([testbed.links.heal(), first.heal(), second.heal()])),
+    heal: () => healAll([first, second]),
   };
 }
 
@@ -88,7 +88,6 @@ async function duringSnapshot(context: FaultContext): Promise<Fault | null> {
     msg.startsWith('sending a snapshot') && msg.endsWith(laggard);
   const sending = await testbed.logs.next(isToLaggard, within(context, WAIT_LIMIT_MS));
   const second = sending && (await crashSoon(context, random.pick([laggard, sending.node])));
-  await testbed.links.heal();
   if (second === null) return null;
   const what = `${laggard} cut off until ${shard.id} has compacted its log; ${second.what} during the snapshot`;
   return { ...second, what, beganMs, holdMs: HOLD_MS };

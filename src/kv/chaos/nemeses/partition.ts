@@ -60,7 +60,7 @@ const nemesis = (variant: string, description: string, draw: Draw): Nemesis => (
     const { testbed, random } = context;
     const { what, cuts } = draw(drawVictims(context, testbed.ids), random);
     await testbed.links.set(cuts, { cut: true });
-    return { what: `partition ${what}`, heal: () => testbed.links.heal() };
+    return { what: `partition ${what}` };
   },
 });
 

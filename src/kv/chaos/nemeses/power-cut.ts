@@ -15,9 +15,9 @@ async function cutPower(testbed: Testbed, victims: readonly string[]): Promise<F
   // A running node would see the errors of its file system and react, which it cannot do in a real power cut.
   for (const id of victims) testbed.pause(id);
   for (const id of victims) disks.cutPower(testbed.dataDir(id));
-  const { heal } = await kill(testbed, victims);
+  const killed = await kill(testbed, victims);
   for (const id of victims) disks.restorePower(testbed.dataDir(id));
-  return { what: `power cut of ${names(victims)}`, heal };
+  return { ...killed, what: `power cut of ${names(victims)}` };
 }
 
 /** Cuts the power of the nodes if their disks allow it, and otherwise kills them. A power cut shows all that a kill does. */

@@ -37,6 +37,6 @@ export const ROTATION: Nemesis = {
       await monitor.refresh();
       if (next.length === 0) next = monitor.leaders.filter((id) => id !== victim).slice(-1);
     }
-    return { what: `${names(victims)} cut off in turn`, beganMs, holdMs: 0, heal: () => testbed.links.heal() };
+    return { what: `${names(victims)} cut off in turn`, beganMs, holdMs: 0 };
   },
 };

@@ -61,3 +61,7 @@ export function bothWays(some: readonly string[], others: readonly string[]): Di
     ),
   );
 }
+
+/** The links into a node, from all others. */
+export const toward = (to: string, all: readonly string[]): Direction[] =>
+  all.filter((id) => id !== to).map((from) => ({ from, to }));

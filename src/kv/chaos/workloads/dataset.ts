@@ -4,7 +4,9 @@
  */
 
 import type { QuorateClient } from '../../client/index.js';
+import { jsonOf } from '../support/raw-http.js';
 import { type Call, type CheckEnvironment, type Checker, call, checkErrorCode, required } from './calls.js';
+import { AIMED, sendPlain } from './plain-http.js';
 import type { Workload, WorkloadContext, WorkloadRun } from './workload.js';
 
 const INITIAL = 'initial '.repeat(12);
@@ -20,7 +22,7 @@ const optionsOf = (index: number) => (hasTtl(index) ? { ttl: TTL } : {}) as { tt
 /** A key's value, or null if it is missing. */
 type Value = string | null;
 type Input =
-  | { readonly kind: 'load' | 'scan' }
+  | { readonly kind: 'load' | 'scan' | 'stale scan' }
   | { readonly kind: 'read'; readonly index: number }
   | { readonly kind: 'write'; readonly index: number; readonly value: Value };
 /** The result of a scan: the keys, by index, that differ from how they were loaded. */
@@ -92,8 +94,23 @@ function start(context: WorkloadContext): WorkloadRun {
     await change(index, context.random.chance(0.5));
   }
 
+  /** The result has the items that no client has written. */
+  function scanReplicas(endpoint: string): Promise<unknown> {
+    const query = { prefix, consistency: 'stale', limit: '1000', timeout: '1s' };
+    const run = async (): Promise<string[]> => {
+      const response = await sendPlain(context, AIMED, endpoint, { method: 'GET', path: '/v1/kv', query });
+      return jsonOf<{ items: { key?: string; value?: string }[] }>(response)
+        .items.filter(({ key = '', value = '' }) => {
+          const isKnownKey = key === keyOf(Number.parseInt(key.slice(prefix.length), 10));
+          return !isKnownKey || !(value === INITIAL || /^v\d+$/.test(value));
+        })
+        .map((item) => JSON.stringify(item));
+    };
+    return call(context, 'list keys with consistency=stale, and show the garbled ones', run, { kind: 'stale scan' });
+  }
+
   return {
-    aimed: { changeMovingKey },
+    aimed: { changeMovingKey, scanReplicas },
     async prepare(clients) {
       client = clients[0]!;
       required(await call(context, `load ${keys} keys`, load, { kind: 'load' }));
@@ -138,6 +155,8 @@ function checker(env: CheckEnvironment): Checker {
       }
       if (outcome !== 'committed') return;
       if (input.kind === 'read') check(input.index, result as Value, logged);
+      if (input.kind === 'stale scan' && (result as string[]).length > 0)
+        env.fail('a list has a key or a value that was never written', [logged]);
       if (input.kind !== 'scan') return;
       const differences = result as Differences;
       for (const index of new Set([...writes.keys(), ...Object.keys(differences).map(Number)]))

@@ -37,6 +37,7 @@ const NO_REQUESTS: AimedRequests = {
   read: async () => undefined,
   commit: async () => false,
   changeMovingKey: async () => undefined,
+  scanReplicas: async () => undefined,
   recordMovingRequest: async () => undefined,
 };
 

@@ -46,6 +46,8 @@ export interface AimedRequests {
   commit(endpoint: string): Promise<boolean>;
   /** Overwrites or deletes a key with the moving tag. Calls must not overlap. */
   changeMovingKey(): Promise<unknown>;
+  /** Lists many keys from the node's own replicas, which needs no other node. They may be outdated, but not garbled. */
+  scanReplicas(endpoint: string): Promise<unknown>;
   /** Leaves an idempotency record in the slot of the moving tag, which a later repeat will need. */
   recordMovingRequest(): Promise<unknown>;
 }
