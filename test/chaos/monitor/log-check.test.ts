@@ -6,15 +6,16 @@ import { Journal } from '../../../src/kv/chaos/monitor/journal.js';
 import { LogCheck } from '../../../src/kv/chaos/monitor/log-check.js';
 import { NodeLogs } from '../../../src/kv/chaos/testbed/node-logs.js';
 import type { LocalNode } from '../../../src/kv/chaos/testbed/process-cluster.js';
+import { EngineCorruptError } from '../../../src/kv/storage/engine/errors.js';
 
 /** Returns a function that appends text to the log of a node, and returns all violations so far. */
-function follow(damaged: readonly string[] = []) {
+function follow(damaged: readonly string[] = [], damagedTables: readonly string[] = []) {
   const directory = mkdtempSync(join(tmpdir(), 'quorate-logs-'));
   onTestFinished(() => rmSync(directory, { recursive: true }));
   const nodes = ['n1', 'n2'].map((id) => ({ id, logFile: join(directory, id) }) as LocalNode);
   for (const { id, logFile } of nodes) writeFileSync(logFile, `node ${id} listening\n`);
   const [logs, journal] = [new NodeLogs(() => nodes), new Journal(Date.now, () => undefined)];
-  new LogCheck({ logs, damaged: new Set(damaged) }, journal);
+  new LogCheck({ logs, damaged: new Set(damaged), damagedTables: new Set(damagedTables) }, journal);
   return (node: string, text: string) => {
     appendFileSync(join(directory, node), text);
     logs.poll();
@@ -39,4 +40,12 @@ it('reports a replica that stops, unless a fault has damaged its node', () => {
   expect(log('n1', stopped('n1'))).toEqual([]);
   expect(log('n2', stopped('n2').slice(0, 20))).toEqual([]);
   expect(log('n2', stopped('n2').slice(20))).toEqual([expect.stringMatching(/^s1 on n2, .*lost entry 7$/)]);
+});
+
+it('accepts a bad block, and nothing else, on a node whose tables were corrupted before its repair', () => {
+  const log = follow([], ['n1']);
+  const msg = `replica is damaged and has stopped: ${new EngineCorruptError('g1-2', 'block checksum mismatch').message}`;
+  expect(log('n1', `${JSON.stringify({ node: 'n1', group: 's1', msg })}\n`)).toEqual([]);
+  expect(log('n1', stopped('n1'))).toHaveLength(1);
+  expect(log('n2', `${JSON.stringify({ node: 'n2', group: 's1', msg })}\n`)).toHaveLength(2);
 });

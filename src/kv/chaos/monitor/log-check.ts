@@ -8,11 +8,14 @@ import type { Journal } from './journal.js';
 
 const POLL_MS = 500;
 const REPLICA_FAILED = /^replica .*(has stopped|was not started):/;
+const BAD_TABLE = /: engine \S+ is corrupt: (?!MANIFEST|CURRENT)/;
 
 interface Nodes {
   readonly logs: NodeLogs;
   /** The nodes whose files a fault has damaged. */
   readonly damaged: ReadonlySet<string>;
+  /** The nodes that may still find a bad block, long after they seemed to be repaired. */
+  readonly damagedTables: ReadonlySet<string>;
 }
 
 export class LogCheck {
@@ -32,7 +35,9 @@ export class LogCheck {
   }
 
   #check({ node, msg, event, group, leader, term }: LogLine): void {
-    if (REPLICA_FAILED.test(msg) && !this.#nodes.damaged.has(node))
+    const { damaged, damagedTables } = this.#nodes;
+    const isExplained = damaged.has(node) || (damagedTables.has(node) && BAD_TABLE.test(msg));
+    if (REPLICA_FAILED.test(msg) && !isExplained)
       this.#journal.violation('raft', `${group} on ${node}, whose files no fault has damaged: ${msg}`);
     if (event !== 'leader_changed') return;
     const name = `${group} in term ${term}`;

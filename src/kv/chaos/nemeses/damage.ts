@@ -1,5 +1,5 @@
 /**
- * Corrupts or deletes the files of a node, and repairs it as an operator would. The cluster rebuilds a corrupt replica by
+ * Corrupts or deletes the files of a stopped node, and repairs it as an operator would. The cluster rebuilds a corrupt replica by
  * itself, but a node that has lost its log must be replaced.
  */
 import {
@@ -16,33 +16,27 @@ import {
   writeSync,
 } from 'node:fs';
 import { join, relative } from 'node:path';
-import type { ClusterView, CompactionView } from '../../client/index.js';
-import { bothWays, toward } from '../network/links.js';
+import type { ClusterView } from '../../client/index.js';
+import { bothWays } from '../network/links.js';
 import { callAdmin } from '../support/admin-call.js';
 import type { SimRandom } from '../support/random.js';
 import { sleep } from '../support/sleep.js';
 import { probe } from '../testbed/process-cluster.js';
-import { gatherLeaders, metricOf, overwrite, readAll, sampleKeys, whenCanStop, within } from './aim.js';
-import { DECIDING_MS, duringCommits, findCoordinator } from './coordinator.js';
+import { gatherLeaders, overwrite, readAll, sampleKeys, whenCanStop, within } from './aim.js';
 import type { FaultContext, Nemesis } from './nemesis.js';
 
 const FLIPS = 16;
 const TRUNCATED_BYTES = 32 * 1024;
-/** A block of a table has 4 KiB before its compression. */
-const BYTES_PER_LIVE_FLIP = 1_024;
 const POLL_MS = 500;
 /** Enough for a node to start, and for an election. */
 const ELECTION_LIMIT_MS = 4_000;
-const COMPACTION_LIMIT_MS = 10_000;
-/** The clients read a damaged block within this time, unless all that they read is cached. */
-const NOTICE_LIMIT_MS = 4_000;
 /** A corrupt node that is not back after this long is taken to have lost its log as a whole. */
 const REPLACE_AFTER_MS = 15_000;
 /** A node that exits this often is started on an empty directory instead. */
 const MAX_STARTS = 3;
 const REPAIR_LIMIT_MS = 120_000;
 
-function filesBelow(directory: string): string[] {
+export function filesBelow(directory: string): string[] {
   if (!existsSync(directory)) return [];
   return readdirSync(directory, { recursive: true, withFileTypes: true })
     .filter((entry) => entry.isFile())
@@ -52,7 +46,7 @@ function filesBelow(directory: string): string[] {
 }
 
 /** Flips bytes in the first three quarters only: corruption at the end of a log looks like a torn write. */
-function flipBytes(file: string, random: SimRandom, flips = FLIPS): number {
+export function flipBytes(file: string, random: SimRandom, flips = FLIPS): number {
   const handle = openSync(file, 'r+');
   try {
     const size = Math.floor(fstatSync(handle).size * 0.75);
@@ -85,7 +79,7 @@ async function isRepaired({ testbed }: FaultContext, victim: string, other: stri
 }
 
 /** Starts the node, and follows docs/runbooks/lost-node.md until the node is a healthy member again. */
-async function repair(context: FaultContext, victim: string, replaceAfterMs: number): Promise<void> {
+export async function repair(context: FaultContext, victim: string, replaceAfterMs = REPLACE_AFTER_MS): Promise<void> {
   const { testbed, journal, random } = context;
   const beganMs = journal.now();
   let [starts, isReplaced] = [0, false];
@@ -141,16 +135,12 @@ const nemesis = (
     await testbed.links.set(bothWays([laggard], testbed.ids), { cut: true });
     await Promise.all(keys.map((key) => overwrite(context, laggard, key)));
     testbed.damaged.add(victim);
+    if (name === 'corrupt:state') testbed.damagedTables.add(victim);
     await testbed.kill(victim);
     const what = `${victim}: ${damage(testbed.dataDir(victim), random)}; ${laggard} lags, and ${leader} is cut off`;
     await testbed.links.set(bothWays([leader], testbed.ids), { cut: true });
-    await testbed.links.set(
-      bothWays(
-        [laggard],
-        testbed.ids.filter((id) => id !== leader),
-      ),
-      { cut: false },
-    );
+    const connected = testbed.ids.filter((id) => id !== leader);
+    await testbed.links.set(bothWays([laggard], connected), { cut: false });
     testbed.start(victim);
     // The reads wait for a leader, which the two can elect only if the victim votes without knowing what it has lost.
     for (const signal = within(context, ELECTION_LIMIT_MS); !signal.aborted; await sleep(POLL_MS, signal))
@@ -193,63 +183,7 @@ const wipe = (variant: string, part: string, what: string): Nemesis =>
     return `${what} deleted`;
   });
 
-/** Moves a replica's rows into new tables, of which no block is cached yet. Returns false if that has failed. */
-async function compact(context: FaultContext, node: string, shard: string): Promise<boolean> {
-  const [endpoint, path] = [context.testbed.endpointOf(node), '/v1/admin/compact'];
-  let outcome = await callAdmin<CompactionView>(endpoint, { method: 'POST', path, body: { node, shard } });
-  for (const signal = within(context, COMPACTION_LIMIT_MS); outcome.kind === 'ok' && !signal.aborted; ) {
-    if (!outcome.value.nodes.some(({ running }) => running)) return true;
-    await sleep(POLL_MS / 10);
-    outcome = await callAdmin<CompactionView>(endpoint, { method: 'GET', path });
-  }
-  return false;
-}
-
-/**
- * The victim leads the damaged shard, and coordinates commits across shards. When it reads a damaged block, that replica
- * alone stops, so the node lives on with decisions whose outcome it cannot know. After a cut link, it would learn them.
- */
-const RUNNING: Nemesis = {
-  name: 'corrupt:running',
-  description: 'flip bytes in the tables of a running leader, while it coordinates commits across shards',
-  needs: [],
-  isAimed: true,
-  workload: 'retries',
-  async inject(context) {
-    const { testbed, journal, random, requests } = context;
-    const coordinator = await findCoordinator(context);
-    if (coordinator === null || testbed.damaged.size > 0) return null;
-    const { node, home } = coordinator;
-    // The published build of LevelDB verifies no checksums, and the guarantee does not apply to it.
-    if ((await metricOf(context, node, 'quorate_leveldb_patched')) !== 1 || !(await compact(context, node, home)))
-      return null;
-    return duringCommits(context, node, async () => {
-      await sleep(DECIDING_MS);
-      // Without replies, the decision stays open until the node has read a damaged block.
-      await testbed.links.set(toward(node, testbed.ids), { cut: true });
-      const [state, beganMs] = [join(testbed.dataDir(node), 'state'), journal.now()];
-      const isOfHome = (path: string): boolean => relative(state, path).startsWith(`g${home.slice(1)}-`);
-      testbed.damaged.add(node);
-      const stopped = testbed.logs.next(
-        (line) => line.node === node && line.msg.includes('has stopped'),
-        within(context, NOTICE_LIMIT_MS),
-      );
-      // While the node is paused, it cannot delete a table.
-      testbed.pause(node);
-      const tables = filesBelow(state).filter((path) => isOfHome(path) && path.endsWith('.ldb'));
-      for (const path of tables) flipBytes(path, random, Math.ceil(statSync(path).size / BYTES_PER_LIVE_FLIP));
-      testbed.resume(node);
-      await requests.scanReplicas(testbed.endpointOf(node));
-      // A node checks all its tables when it starts.
-      if ((await stopped) === null) await testbed.kill(node);
-      const what = `${node}: bytes flipped in the tables of ${home}, which it leads`;
-      return { what, beganMs, holdMs: 0, heal: () => repair(context, node, REPLACE_AFTER_MS) };
-    });
-  },
-};
-
 export const DAMAGES: readonly Nemesis[] = [
-  RUNNING,
   corruption('log', /\.wal$/, 'flip bytes in the write-ahead log of a stopped node'),
   corruption('state', /\.ldb$|MANIFEST|\.log$/, 'flip bytes in a LevelDB file of a stopped node'),
   TRUNCATION,

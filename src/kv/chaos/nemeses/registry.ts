@@ -10,6 +10,7 @@ import { DISK_STALLS } from './disk-stall.js';
 import { FORMER_OWNERS } from './former-owner.js';
 import { KILLS } from './kill.js';
 import { LATE_MESSAGES } from './late.js';
+import { LIVE_CORRUPTION } from './live-corruption.js';
 import { loaded } from './load.js';
 import { CUTOVER_OVERLAP, MOVES, SLOW_CUTOVER } from './move.js';
 import type { Background, Nemesis } from './nemesis.js';
@@ -27,6 +28,7 @@ export const NEMESES: readonly Nemesis[] = [
   loaded(DISK_FULL),
   ...DISK_STALLS,
   ...DAMAGES,
+  LIVE_CORRUPTION,
   ...CLOCKS,
   ...OUTAGES,
   ...LATE_MESSAGES,

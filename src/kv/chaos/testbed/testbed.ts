@@ -49,6 +49,8 @@ export class Testbed {
   readonly resumedMs = new Map<string, number>();
   /** Nodes whose files a fault has destroyed, and that are not repaired yet. They may exit without failing the run. */
   readonly damaged = new Set<string>();
+  /** Nodes whose tables a fault has ever corrupted. A node notices a bad block only when it reads that block. */
+  readonly damagedTables = new Set<string>();
   readonly snapshotLogBytes: number;
   readonly logs = new NodeLogs(() => this.cluster.nodes);
   readonly #options: TestbedOptions;
