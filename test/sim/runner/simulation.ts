@@ -312,18 +312,35 @@ export class Simulation {
     await this.#checkWatchers(watchers);
     await this.#until(() => tokens?.done !== false, RECOVERY_TIMEOUT_MS);
     if (batches.isEnabled) await this.#whilePlanAdvances();
+    const limitMs = RECOVERY_TIMEOUT_MS + this.#backlogMs();
     const settled = await this.#until(
       () => workload.open === 0 && healed() && this.#cluster.replicasAgree() && this.#cluster.leftovers().length === 0,
-      RECOVERY_TIMEOUT_MS,
+      limitMs,
     );
     if (!settled)
       return this.#fail(
-        `no recovery within ${RECOVERY_TIMEOUT_MS} ms: ` +
-          `${workload.open} operations pending; ${this.#cluster.describe()}`,
+        `no recovery within ${limitMs} ms: ` + `${workload.open} operations pending; ${this.#cluster.describe()}`,
       );
     await this.#finalChecks(http);
     backups.check();
     if (this.#violation === null) await points?.check();
+  }
+
+  /**
+   * Returns the time that the disks may need for the entries that replicas still lack. A seed can combine a slow disk with
+   * two Appends in flight and one entry in each. A follower then stores two entries per sync, which is fewer than the
+   * clients write, and has a backlog of over a minute when they stop.
+   */
+  #backlogMs(): number {
+    const [replicas, { nodes, raft }] = [this.#cluster.replicas(), this.#shape];
+    const times = replicas.map(({ node, group, replica }) => {
+      const commit = Math.max(
+        ...replicas.filter((other) => other.group === group).map((other) => other.replica.commit),
+      );
+      const syncMs = nodes.find(({ id }) => id === node)?.syncMs ?? 0;
+      return ((commit - replica.commit) * syncMs) / raft.maxInflightMessages;
+    });
+    return Math.ceil(Math.max(0, ...times));
   }
 
   /**
