@@ -107,12 +107,24 @@ export async function routeOf({ monitor, plans, random, signal }: FaultContext, 
   return { source, destination: random.pick(others) };
 }
 
-/** Returns the voters of a shard, or null while they change. */
-export async function votersOf(context: FaultContext, shard: string): Promise<readonly string[] | null> {
-  const { testbed, random } = context;
-  const call = { method: 'GET', path: `/v1/admin/shards/${shard}/members` } as const;
+export interface Group {
+  readonly shard: MonitoredShard;
+  readonly leader: string;
+  /** The other voters, in random order. */
+  readonly followers: readonly string[];
+}
+
+/** Returns a random shard with its voters, or null if it has no leader or its members are changing. */
+export async function drawGroup({ testbed, monitor, random }: FaultContext): Promise<Group | null> {
+  await monitor.refresh();
+  const shard = random.pick(monitor.shards);
+  const leader = monitor.leaderOf(shard.id);
+  const call = { method: 'GET', path: `/v1/admin/shards/${shard.id}/members` } as const;
   const outcome = await callAdmin<MembersView>(testbed.endpointOf(random.pick(testbed.ids)), call);
-  return outcome.kind === 'ok' && outcome.value.waits_for === null ? outcome.value.members : null;
+  if (leader === null || outcome.kind !== 'ok' || outcome.value.waits_for !== null) return null;
+  const { members } = outcome.value;
+  if (!members.includes(leader)) return null;
+  return { shard, leader, followers: random.shuffle(members.filter((id) => id !== leader)) };
 }
 
 /**

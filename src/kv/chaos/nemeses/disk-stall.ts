@@ -1,6 +1,6 @@
 /** Stalls disks, so that their syncs do not finish. */
 import { sleep } from '../support/sleep.js';
-import { owns, votersOf, whenCanStop } from './aim.js';
+import { drawGroup, owns, whenCanStop } from './aim.js';
 import { underLoad } from './load.js';
 import { type Nemesis, names } from './nemesis.js';
 
@@ -21,15 +21,15 @@ const nemesis = (variant: string, description: string, includesLeader: boolean):
   isAimed: true,
   workload: 'plain',
   async inject(context) {
-    const { testbed, monitor, journal, random, requests } = context;
-    await monitor.refresh();
-    const shard = random.pick(monitor.shards);
-    const [leader, voters] = [monitor.leaderOf(shard.id), await votersOf(context, shard.id)];
+    const { testbed, journal, requests } = context;
+    const group = await drawGroup(context);
+    if (group === null) return null;
+    const { shard, leader, followers } = group;
     const keys = requests.keys.filter((key) => owns(shard, key)).slice(0, KEYS);
-    if (leader === null || voters === null || !voters.includes(leader) || keys.length === 0) return null;
-    const followers = random.shuffle(voters.filter((id) => id !== leader));
+    if (keys.length === 0) return null;
+    const voters = [leader, ...followers];
     // The others fall one short of a majority, so that a single acknowledgement that comes too early commits a write.
-    const victims = (includesLeader ? [leader, ...followers] : followers).slice(0, Math.ceil(voters.length / 2));
+    const victims = (includesLeader ? voters : followers).slice(0, Math.ceil(voters.length / 2));
     for (const id of victims) testbed.disks!.stall(testbed.dataDir(id));
     const beganMs = journal.now();
     let isStalled = true;

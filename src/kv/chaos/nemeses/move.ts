@@ -112,7 +112,7 @@ async function strikeTwice(context: FaultContext, victim: string, others: readon
   return { what: `${second.what} after ${first.what}`, holdMs: 0, heal: () => healAll([first, second]) };
 }
 
-/** The leader stays in office and applies each step of the move, but only after the driver has given up on the step. */
+/** The node remains the leader and applies each step of the move, but only after the driver has given up on the step. */
 async function lag({ testbed }: FaultContext, victim: string): Promise<Fault> {
   await testbed.links.set(bothWays([victim], testbed.ids), { delayMs: LAG_MS });
   return { what: `links of ${victim} delayed by ${LAG_MS} ms` };

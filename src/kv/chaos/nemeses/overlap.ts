@@ -5,7 +5,7 @@
 import { bothWays } from '../network/links.js';
 import { keyPath, rawRequest } from '../support/raw-http.js';
 import { sleep } from '../support/sleep.js';
-import { gatherLeaders, metricOf, owns, votersOf, whenCanStop, within } from './aim.js';
+import { drawGroup, type Group, gatherLeaders, metricOf, owns, whenCanStop, within } from './aim.js';
 import { delayLinks } from './load.js';
 import { type Fault, type FaultContext, healAll, type Nemesis } from './nemesis.js';
 import { crash } from './power-cut.js';
@@ -21,14 +21,10 @@ const SILENCE_MS = 1_500;
 const BALLAST_BYTES = 128 * 1024;
 const HOLD_MS = 300;
 
-/** Returns a random shard with its leader and followers, if the cluster can do without any one of them. */
-async function drawGroup(context: FaultContext) {
-  const { monitor, random } = context;
-  await monitor.refresh();
-  const shard = random.pick(monitor.shards);
-  const [leader, voters] = [monitor.leaderOf(shard.id), await votersOf(context, shard.id)];
-  if (leader === null || voters === null || !(await whenCanStop(context, leader))) return null;
-  return { shard, leader, followers: random.shuffle(voters.filter((id) => id !== leader)) };
+/** Returns a random shard, once the cluster can do without its leader. */
+async function drawHealthyGroup(context: FaultContext): Promise<Group | null> {
+  const group = await drawGroup(context);
+  return group !== null && (await whenCanStop(context, group.leader)) ? group : null;
 }
 
 /** Crashes a node a round trip or two from now. */
@@ -39,7 +35,7 @@ async function crashSoon(context: FaultContext, victim: string): Promise<Fault> 
 
 async function duringElection(context: FaultContext): Promise<Fault | null> {
   const { journal, random } = context;
-  const group = await drawGroup(context);
+  const group = await drawHealthyGroup(context);
   if (group === null) return null;
   const { shard, leader, followers } = group;
   const termOf = (): Promise<number | null> =>
@@ -72,7 +68,7 @@ async function outgrowLog({ testbed }: FaultContext, leader: string, key: string
 
 async function duringSnapshot(context: FaultContext): Promise<Fault | null> {
   const { testbed, journal, random, requests } = context;
-  const group = await drawGroup(context);
+  const group = await drawHealthyGroup(context);
   const key = group && requests.keys.slice(1).find((each) => owns(group.shard, each));
   if (!key) return null;
   const [{ shard, leader, followers }, beganMs] = [group, journal.now()];
