@@ -1,6 +1,6 @@
 # Based on Debian because the LevelDB binding has no prebuilt binary for musl on arm64.
 # The first stage needs the full image's C++ compiler for the patched LevelDB.
-FROM node:24-bookworm AS build
+FROM node:26-bookworm AS build
 WORKDIR /app
 COPY package.json package-lock.json .npmrc tsconfig.json tsconfig.build.json ./
 RUN npm ci --ignore-scripts
@@ -8,7 +8,7 @@ COPY deploy deploy
 COPY src src
 RUN npm run build && npm run build:leveldb && npm prune --omit=dev --ignore-scripts
 
-FROM node:24-bookworm-slim
+FROM node:26-bookworm-slim
 ENV NODE_ENV=production MALLOC_ARENA_MAX=2 QUORATE_CONFIG=/etc/quorate/node.yaml QUORATE_LEVELDB=patched
 WORKDIR /app
 # `npm audit` needs the lock file.

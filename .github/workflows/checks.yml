@@ -11,7 +11,7 @@ on:
       node:
         description: Version of Node.js
         type: string
-        default: '20.19'
+        default: '26'
 
 permissions:
   contents: read

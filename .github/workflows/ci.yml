@@ -17,7 +17,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [static, fast, sim, node24]
+        part: [static, fast, sim, processes, node20]
     uses: ./.github/workflows/checks.yml
     with:
       arguments: --parts ${{ matrix.part }}

@@ -10,12 +10,12 @@ permissions:
   contents: read
 
 jobs:
-  # Both tiers run on Node.js 24 here, which covers the part node24.
+  # These jobs cover the parts processes and node20.
   tests:
     strategy:
       fail-fast: false
       matrix:
-        node: ['20.19', '22', '24']
+        node: ['20.19', '22', '24', '26']
         part: [fast, sim, slow --shard 1/4, slow --shard 2/4, slow --shard 3/4, slow --shard 4/4]
     uses: ./.github/workflows/checks.yml
     with:
@@ -46,7 +46,7 @@ jobs:
           fetch-depth: 0
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
       - uses: azure/setup-helm@v4
       - uses: helm/kind-action@v1
         with:

@@ -27,7 +27,7 @@ const PLATFORMS: Partial<Record<NodeJS.Platform, { compile: string[]; link: stri
   darwin: { compile: ['-DOS_MACOSX', '-Ideps/snappy/mac'], link: ['-bundle', '-undefined', 'dynamic_lookup'] },
 };
 const FLAGS = [
-  ...['-std=gnu++17', '-O3', '-fPIC', '-pthread', '-fno-exceptions', '-fno-rtti', '-w'],
+  ...['-std=gnu++23', '-O3', '-fPIC', '-pthread', '-fno-exceptions', '-fno-rtti', '-w'],
   // The published binding is loaded into the same process, and must not share symbols with this one.
   '-fvisibility=hidden',
   ...['-DLEVELDB_PLATFORM_POSIX', '-DSNAPPY', '-DHAVE_CONFIG_H', '-D_FILE_OFFSET_BITS=64'],

@@ -80,10 +80,10 @@ mkdirSync(dirname(RESULTS), { recursive: true });
 const results = flags.continue ? earlierResults() : {};
 console.log('Building the load generator');
 const hasGo = buildGenerator();
-if (etcd && !hasGo) throw new Error('could not build the load generator; the comparison needs Go 1.26 or newer');
+if (etcd && !hasGo) throw new Error('could not build the load generator; the comparison needs Go 1.27 or newer');
 if (!hasGo)
   console.log(
-    'That needs Go 1.26 or newer. Using the Node.js generator instead, and skipping the parts that it lacks.',
+    'That needs Go 1.27 or newer. Using the Node.js generator instead, and skipping the parts that it lacks.',
   );
 if (!etcd) console.log('Pass --etcd for the comparison with etcd.');
 if (!valkey) console.log('Put valkey-server on the PATH for the comparison with Valkey.');

@@ -1,6 +1,6 @@
 module kvload
 
-go 1.26.0
+go 1.27.0
 
 // The server to compare with: go build -o etcd go.etcd.io/etcd/server/v3
 tool go.etcd.io/etcd/server/v3

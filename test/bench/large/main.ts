@@ -132,7 +132,7 @@ async function measure(name: string, launch: StoreLauncher): Promise<Figures> {
 
 // Version 0.3.0 rejects this variable. Without it, each build uses the patched LevelDB if it has been built.
 delete process.env['QUORATE_LEVELDB'];
-if (!buildGenerator()) throw new Error('could not build the load generator, which needs Go 1.26 or newer');
+if (!buildGenerator()) throw new Error('could not build the load generator, which needs Go 1.27 or newer');
 console.log(`${figure(keys)} keys of 100 bytes, in ${shards} shards for Quorate, on ${MACHINE}`);
 // This build runs between the others, because a shared machine's speed drifts.
 const baseline = flags.baseline && (await measure(`Baseline ${flags.baseline}`, quorateStore(flags.baseline, shards)));

@@ -62,7 +62,7 @@ function quotasOrExit(): CpuQuotas {
 }
 
 const setup = { quotas: quotasOrExit(), quota, rounds, durationMs: flags.seconds * 1000 };
-if (!buildGenerator()) throw new Error('could not build the load generator, which needs Go 1.26 or newer');
+if (!buildGenerator()) throw new Error('could not build the load generator, which needs Go 1.27 or newer');
 const launchers = flags.nodes.map((nodes) =>
   quorateLauncher(`${nodes} nodes`, { nodes, shards: flags.shards ?? nodes, ...(build && buildIn(build)) }, true),
 );
